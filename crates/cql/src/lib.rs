@@ -1,9 +1,10 @@
 //! The CQL front end: what Cassandra's clients say and hear.
 
-pub mod connection;
 pub mod batch_log;
 pub mod cells;
+pub mod connection;
 pub mod definitions;
+pub mod describe;
 #[cfg(test)]
 mod fixture;
 pub mod function;
@@ -11,7 +12,6 @@ pub mod limits;
 pub mod markers;
 pub mod modify;
 pub mod moment;
-pub mod describe;
 pub mod protocol;
 pub mod refusal;
 pub mod scope;
