@@ -17,7 +17,7 @@ use kula_placement::{
     Datacentre, KeyspaceSettings, Partitioner, ReadRepair, Ring, RingContextKey, RingFacts, RingNode, Secret,
 };
 use kula_replica::{Fence, Op, Outcome, RangePage, ReplicaError, Wanted, limits::BODIES_BYTES_MAX};
-use kula_schema::{Clustering, ColumnType, Order, Schema, Table, TableDefinition, TableKind, TableOptions};
+use kula_schema::{Schema, Table, TableDefinition, TableKind, TableOptions};
 use kula_types::{
     Actor, ClusterId, ClusteringKey, Consistency, DecoratedKey, Mono, Name, NodeId, Overload, PartitionKey, TableId,
     Timestamp, Token,
@@ -121,8 +121,8 @@ pub(crate) fn table(name: &str) -> Arc<Table> {
 
 /// The table `kv.lww` as one whose partitions have many rows.
 pub(crate) fn wide_table() -> Arc<Table> {
-    let clustering = Clustering { name: name("at"), ty: ColumnType::Blob, order: Order::Ascending };
-    Arc::new(Table { clustering: vec![clustering], ..Table::clone(&table("lww")) })
+    let simple = table("lww");
+    Arc::new(Table { clustering: simple.partition_key.clone(), ..Table::clone(&simple) })
 }
 
 pub(crate) fn key(text: &str) -> PartitionKey {

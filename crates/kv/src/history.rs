@@ -194,11 +194,11 @@ mod tests {
     #[test]
     fn where_the_last_writer_wins_one_version_is_kept_and_the_latest_delete() {
         let mut schema = Schema::first();
-        let definition = kula_schema::TableDefinition {
-            name: "lww".parse().unwrap(),
-            kind: TableKind::Lww,
-            options: kula_schema::TableOptions::default(),
-        };
+        let definition = kula_schema::TableDefinition::simple(
+            "lww".parse().unwrap(),
+            TableKind::Lww,
+            kula_schema::TableOptions::default(),
+        );
         let (delta, _) = schema.create_table(&"kv".parse().unwrap(), &definition, at(1)).unwrap();
         schema.join(delta);
         let table = schema.resolve("kv", "lww").unwrap();

@@ -318,7 +318,7 @@ mod tests {
     fn schema() -> Schema {
         let mut schema = Schema::first();
         let options = TableOptions::default();
-        let definition = TableDefinition { name: "lww".parse().unwrap(), kind: TableKind::Lww, options };
+        let definition = TableDefinition::simple("lww".parse().unwrap(), TableKind::Lww, options);
         let (delta, _) =
             schema.create_table(&"kv".parse().unwrap(), &definition, Timestamp::from_micros(1).unwrap()).unwrap();
         kula_lattice::Join::join(&mut schema, delta);

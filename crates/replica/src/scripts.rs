@@ -51,8 +51,7 @@ fn schema() -> (Schema, TableId) {
     let mut schema = Schema::first();
     let keyspace = "kv".parse().unwrap();
     let [_, gone] = ["lww", "gone"].map(|name| {
-        let definition =
-            TableDefinition { name: name.parse().unwrap(), kind: TableKind::Lww, options: TableOptions::default() };
+        let definition = TableDefinition::simple(name.parse().unwrap(), TableKind::Lww, TableOptions::default());
         let (delta, table) = schema.create_table(&keyspace, &definition, Timestamp::from_micros(1).unwrap()).unwrap();
         schema.join(delta);
         table.id
