@@ -40,3 +40,39 @@ pub enum ReplicaOutcome {
     /// The owner has not acknowledged, and a hint for it is durable on this node. Never counts for the level.
     Hinted,
 }
+
+impl ReplicaOutcome {
+    /// The outcome at one replica in a few words, for errors and traces.
+    pub fn words(&self) -> &'static str {
+        match self {
+            ReplicaOutcome::NotAsked => "not asked",
+            ReplicaOutcome::Unreachable => "unreachable",
+            ReplicaOutcome::Waiting => "no answer yet",
+            ReplicaOutcome::Applied => "applied",
+            ReplicaOutcome::Data => "data",
+            ReplicaOutcome::Digest => "digest",
+            ReplicaOutcome::Lost => "answer lost",
+            ReplicaOutcome::Hinted => "hinted",
+            ReplicaOutcome::Guest => "guest",
+            ReplicaOutcome::Refused(error) => match error {
+                ReplicaError::StaleRing { .. } => "refused: our ring is older",
+                ReplicaError::Behind => "refused: its ring is older",
+                ReplicaError::UnknownTable { .. } => "refused: it does not know the table",
+                ReplicaError::Overloaded { .. } => "refused: overloaded",
+                ReplicaError::Expired => "refused: deadline passed",
+                ReplicaError::Outranked { .. } => "refused: it holds a later write",
+                ReplicaError::TriedBefore => "refused: it has another try of the request",
+                ReplicaError::DiskFull { .. } => "refused: disk full",
+                ReplicaError::SiblingCap { .. } => "refused: too many siblings",
+                ReplicaError::TooLarge { .. } => "refused: too large",
+                ReplicaError::Damaged => "damaged",
+                ReplicaError::InvalidMutation(_) | ReplicaError::Malformed | ReplicaError::Misplaced => {
+                    "refused: malformed"
+                }
+                ReplicaError::Unreachable => "unreachable",
+                ReplicaError::Closed => "refused: shutting down",
+                ReplicaError::Fenced => "failed",
+            },
+        }
+    }
+}

@@ -17,6 +17,8 @@ impl FactKey {
     pub const USER: FactKey = FactKey(3);
     /// The node that may form the first ring, according to the announcing node: a node id, 16 bytes.
     pub const FOUNDER: FactKey = FactKey(4);
+    /// The port at which a node serves CQL, 2 bytes, little endian. Announced once the node takes requests.
+    pub const CQL: FactKey = FactKey(5);
 }
 
 /// The ring that a node holds.

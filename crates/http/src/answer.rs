@@ -1,6 +1,6 @@
 //! The HTTP response to a request for a key: status, headers, body, exactly as `docs/http.md` says.
 
-use crate::{problem::KULA_CONTEXT, translate};
+use crate::problem::KULA_CONTEXT;
 use actix_web::{
     HttpResponse, HttpResponseBuilder,
     http::{
@@ -97,7 +97,7 @@ impl<'a> Participation<'a> {
                 && report.name.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_.".contains(&b));
             entry(&mut text, if is_token { &report.name } else { "replica" }, report.wait);
             text.push_str(";desc=\"");
-            text.push_str(translate::outcome(&report.outcome));
+            text.push_str(report.outcome.words());
             if let Some(digest) = &report.digest {
                 text.push(' ');
                 hex_64(&mut text, (digest.0 >> 64) as u64);

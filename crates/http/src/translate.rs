@@ -9,12 +9,11 @@ use crate::{
     refusal::Refusal,
 };
 use kula_actor::{Lost, MailboxError};
-use kula_coordinator::{self as coordinator, CoordinatorError, ReplicaOutcome, ReplicaReport};
+use kula_coordinator::{self as coordinator, CoordinatorError, ReplicaReport};
 use kula_extension::RouteError;
 use kula_kv::KvError;
 use kula_lattice::ContextError;
 use kula_operator::{OperatorError, codes};
-use kula_replica::ReplicaError;
 use kula_types::{Name, Overload, UnitError, span::millis};
 
 const READ_AGAIN: &str = "read the key again and send the Kula-Context of that answer, unchanged";
@@ -124,84 +123,65 @@ impl From<CoordinatorError> for Problem {
     fn from(error: CoordinatorError) -> Self {
         let applied = error.applied().into();
         let detail = error.to_string();
-        let about = |code, hint: &str| Problem::new(code, detail.clone(), hint).applied(applied);
+        let code = codes::of_coordinator(&error);
+        let about = |hint: &str| Problem::new(code, detail.clone(), hint).applied(applied);
         match error {
             CoordinatorError::UnknownKeyspace { keyspace } => {
-                about(&codes::NO_SUCH_KEYSPACE, &make_keyspace(&keyspace)).fact("keyspace", keyspace)
+                about(&make_keyspace(&keyspace)).fact("keyspace", keyspace)
             }
             CoordinatorError::UnknownTable { keyspace, table } => {
                 let hint = make_table(&keyspace, &table);
-                about(&codes::NO_SUCH_TABLE, &hint).fact("keyspace", keyspace).fact("table", table)
+                about(&hint).fact("keyspace", keyspace).fact("table", table)
             }
-            CoordinatorError::KeyLength { .. } => about(&codes::KEY_TOO_LONG, "use a key within these bounds"),
-            CoordinatorError::ValueTooLarge { .. } => {
-                about(&codes::VALUE_TOO_LARGE, "split the value under several keys")
-            }
-            CoordinatorError::ChangeTooLarge { .. } => about(&codes::VALUE_TOO_LARGE, "write them one after the other"),
-            CoordinatorError::TimestampNotAllowed => {
-                about(&codes::TIMESTAMP_NOT_ALLOWED, "leave Kula-Timestamp out, or use a table made with --lww")
-            }
+            CoordinatorError::KeyLength { .. } => about("use a key within these bounds"),
+            CoordinatorError::ValueTooLarge { .. } => about("split the value under several keys"),
+            CoordinatorError::ChangeTooLarge { .. } => about("write them one after the other"),
+            CoordinatorError::TimestampNotAllowed => about("leave Kula-Timestamp out, or use a table made with --lww"),
             CoordinatorError::TimestampUnit(UnitError { micros, .. }) => {
-                about(&codes::TIMESTAMP_UNIT, &format!("send Kula-Timestamp: {micros}, or leave it out"))
-                    .fact("micros", micros)
+                about(&format!("send Kula-Timestamp: {micros}, or leave it out")).fact("micros", micros)
             }
             CoordinatorError::LevelNotAllowed { n, rf } => {
-                about(&codes::CONSISTENCY_LEVEL, "ask for no more replicas than the keyspace has")
-                    .fact("asked", n)
-                    .fact("rf", rf)
+                about("ask for no more replicas than the keyspace has").fact("asked", n).fact("rf", rf)
             }
             CoordinatorError::IdempotencyKeyNotKept { need, rf } => {
-                about(&codes::CONSISTENCY_LEVEL, "ask for the level quorum, or leave Idempotency-Key out")
-                    .fact("asked", need)
-                    .fact("rf", rf)
+                about("ask for the level quorum, or leave Idempotency-Key out").fact("asked", need).fact("rf", rf)
             }
-            CoordinatorError::ReadAtAny => about(&codes::CONSISTENCY_LEVEL, "read at the level one, or a higher one"),
+            CoordinatorError::ReadAtAny => about("read at the level one, or a higher one"),
             CoordinatorError::Unavailable { need, alive, replicas } => Problem {
                 need: Some(need),
                 alive: Some(alive),
                 replicas: Some(notes(replicas)),
-                ..about(
-                    &codes::UNAVAILABLE,
-                    "kula status: which nodes are down; ask again when they are back, or for a lower level",
-                )
-                .retry()
+                ..about("kula status: which nodes are down; ask again when they are back, or for a lower level").retry()
             },
-            CoordinatorError::ClockLease => {
-                about(&codes::CLOCK_LEASE, "repeat after a second; then look at the disk").retry()
-            }
-            CoordinatorError::Stopping => about(&codes::SHUTTING_DOWN, ELSEWHERE).retry(),
+            CoordinatorError::ClockLease => about("repeat after a second; then look at the disk").retry(),
+            CoordinatorError::Stopping => about(ELSEWHERE).retry(),
             CoordinatorError::Overloaded { overload, .. } => overloaded(&overload, applied),
             CoordinatorError::SiblingCap { siblings, bytes, .. } => {
-                about(&codes::TOO_MANY_SIBLINGS, "merge what GET shows and write it with the context of that read")
+                about("merge what GET shows and write it with the context of that read")
                     .fact("siblings", siblings)
                     .fact("sibling_bytes", bytes)
             }
-            CoordinatorError::ClockAhead { by, .. } => about(
-                &codes::CLOCK_AHEAD,
-                "send microseconds since 1970, or no Kula-Timestamp; then compare the nodes' clocks",
-            )
-            .fact("ahead_ms", millis(by)),
-            CoordinatorError::DiskFull { .. } => about(&codes::DISK_FULL, DISK).retry(),
+            CoordinatorError::ClockAhead { by, .. } => {
+                about("send microseconds since 1970, or no Kula-Timestamp; then compare the nodes' clocks")
+                    .fact("ahead_ms", millis(by))
+            }
+            CoordinatorError::DiskFull { .. } => about(DISK).retry(),
             CoordinatorError::Damaged { need, acked, damaged, replicas } => Problem {
                 need: Some(need),
                 acked: Some(acked),
                 replicas: Some(notes(replicas)),
-                ..about(&codes::RANGE_UNKNOWN, "ask at a level that other replicas can meet; this is not a 404")
-                    .fact("damaged", damaged)
+                ..about("ask at a level that other replicas can meet; this is not a 404").fact("damaged", damaged)
             },
             CoordinatorError::ContextNotMet { acked, replicas } => Problem {
                 acked: Some(acked),
                 replicas: Some(notes(replicas)),
-                ..about(
-                    &codes::CONTEXT_NOT_MET,
-                    "repeat it, also through another node; or leave Kula-Context out to read what is within reach",
-                )
+                ..about("repeat it, also through another node; or leave Kula-Context out to read what is within reach")
             },
             CoordinatorError::Timeout { need, acked, replicas } => Problem {
                 need: Some(need),
                 acked: Some(acked),
                 replicas: Some(notes(replicas)),
-                ..about(&codes::TIMEOUT, REPEAT_SAFELY)
+                ..about(REPEAT_SAFELY)
             },
         }
     }
@@ -401,46 +381,12 @@ fn bad_context(error: &ContextError) -> Problem {
 
 fn notes(replicas: Vec<ReplicaReport>) -> Vec<ReplicaNote> {
     let note = |report: ReplicaReport| ReplicaNote {
-        outcome: outcome(&report.outcome),
+        outcome: report.outcome.words(),
         id: report.node.to_string(),
         name: report.name,
         wait_ms: millis(report.wait),
     };
     replicas.into_iter().map(note).collect()
-}
-
-/// The outcome at one replica in a few words, also for `Server-Timing`.
-pub fn outcome(outcome: &ReplicaOutcome) -> &'static str {
-    match outcome {
-        ReplicaOutcome::NotAsked => "not asked",
-        ReplicaOutcome::Unreachable => "unreachable",
-        ReplicaOutcome::Waiting => "no answer yet",
-        ReplicaOutcome::Applied => "applied",
-        ReplicaOutcome::Data => "data",
-        ReplicaOutcome::Digest => "digest",
-        ReplicaOutcome::Lost => "answer lost",
-        ReplicaOutcome::Hinted => "hinted",
-        ReplicaOutcome::Guest => "guest",
-        ReplicaOutcome::Refused(error) => match error {
-            ReplicaError::StaleRing { .. } => "refused: our ring is older",
-            ReplicaError::Behind => "refused: its ring is older",
-            ReplicaError::UnknownTable { .. } => "refused: it does not know the table",
-            ReplicaError::Overloaded { .. } => "refused: overloaded",
-            ReplicaError::Expired => "refused: deadline passed",
-            ReplicaError::Outranked { .. } => "refused: it holds a later write",
-            ReplicaError::TriedBefore => "refused: it has another try of the request",
-            ReplicaError::DiskFull { .. } => "refused: disk full",
-            ReplicaError::SiblingCap { .. } => "refused: too many siblings",
-            ReplicaError::TooLarge { .. } => "refused: too large",
-            ReplicaError::Damaged => "damaged",
-            ReplicaError::InvalidMutation(_) | ReplicaError::Malformed | ReplicaError::Misplaced => {
-                "refused: malformed"
-            }
-            ReplicaError::Unreachable => "unreachable",
-            ReplicaError::Closed => "refused: shutting down",
-            ReplicaError::Fenced => "failed",
-        },
-    }
 }
 
 #[cfg(test)]

@@ -3,6 +3,8 @@
 //! One table, with one page per code under `docs/codes/`. Codes are permanent: a number that was shown to a user never
 //! gets another meaning, and the page of a condition that no longer exists stays. The first two digits are the family.
 
+use kula_coordinator::CoordinatorError;
+
 /// One condition that users may meet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Code {
@@ -166,6 +168,36 @@ codes! {
     STATEMENT_VALUE = "K1203", None, "statement-value", "A value does not fit its type";
     STATEMENT_FEATURE = "K1204", None, "statement-feature", "A part of CQL is not there yet";
     STATEMENT_TOO_LARGE = "K1205", None, "statement-too-large", "A statement asks for too much at once";
+    STATEMENT_SYNTAX = "K1206", None, "statement-syntax", "A statement cannot be read";
+    STATEMENT_UNPREPARED = "K1207", None, "statement-unprepared", "The statement must be prepared again";
+    PAGING_STATE = "K1208", None, "paging-state", "The paging state is of another query";
+    SYSTEM_TABLE = "K1209", None, "system-table", "A system table could not be created";
+}
+
+/// The code of a request that failed, at every front end.
+pub const fn of_coordinator(error: &CoordinatorError) -> &'static Code {
+    match error {
+        CoordinatorError::UnknownKeyspace { .. } => &NO_SUCH_KEYSPACE,
+        CoordinatorError::UnknownTable { .. } => &NO_SUCH_TABLE,
+        CoordinatorError::KeyLength { .. } => &KEY_TOO_LONG,
+        CoordinatorError::ValueTooLarge { .. } => &VALUE_TOO_LARGE,
+        CoordinatorError::ChangeTooLarge { .. } => &VALUE_TOO_LARGE,
+        CoordinatorError::TimestampNotAllowed => &TIMESTAMP_NOT_ALLOWED,
+        CoordinatorError::TimestampUnit(_) => &TIMESTAMP_UNIT,
+        CoordinatorError::LevelNotAllowed { .. } => &CONSISTENCY_LEVEL,
+        CoordinatorError::IdempotencyKeyNotKept { .. } => &CONSISTENCY_LEVEL,
+        CoordinatorError::ReadAtAny => &CONSISTENCY_LEVEL,
+        CoordinatorError::Unavailable { .. } => &UNAVAILABLE,
+        CoordinatorError::ClockLease => &CLOCK_LEASE,
+        CoordinatorError::Stopping => &SHUTTING_DOWN,
+        CoordinatorError::Overloaded { .. } => &OVERLOADED,
+        CoordinatorError::SiblingCap { .. } => &TOO_MANY_SIBLINGS,
+        CoordinatorError::ClockAhead { .. } => &CLOCK_AHEAD,
+        CoordinatorError::DiskFull { .. } => &DISK_FULL,
+        CoordinatorError::Damaged { .. } => &RANGE_UNKNOWN,
+        CoordinatorError::ContextNotMet { .. } => &CONTEXT_NOT_MET,
+        CoordinatorError::Timeout { .. } => &TIMEOUT,
+    }
 }
 
 impl Code {

@@ -10,6 +10,8 @@ mod once;
 mod rows;
 mod verdict;
 
+pub use rows::check_rows;
+
 use crate::{
     error::{Applied, CoordinatorError},
     events::{Effect, HintAnswer, Operation, ReplicaAnswer, Tag, Times},

@@ -7,7 +7,7 @@ use crate::{
 };
 use kula_lattice::{Body, Cell, Join, Lww, OpId, Partition, RangeFloors, Row, Slice, SortedMap, idempotency};
 use kula_types::{
-    Actor, ClusteringKey, Dot, Key, Timestamp,
+    Actor, ClusteringKey, Dot, Key, PartitionKey, Timestamp,
     limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX},
 };
 use std::{ops::Bound, time::Duration};
@@ -49,6 +49,22 @@ pub(super) fn check(changes: &[RowChange], wall: Timestamp) -> Result<(), Coordi
         }
     }
     Ok(())
+}
+
+/// Checks the dates and sizes of a write as its coordinator will, so that a front end can refuse several writes before it
+/// sends the first. `date` is the client's date of the request, `wall` the cluster's time.
+pub fn check_rows(
+    key: &PartitionKey,
+    changes: &[RowChange],
+    date: Option<Timestamp>,
+    wall: Timestamp,
+) -> Result<(), CoordinatorError> {
+    check_key(key.as_bytes().len())?;
+    if let Some(date) = date {
+        date.check_unit()?;
+        check_date(date, wall)?;
+    }
+    check(changes, wall)
 }
 
 fn check_position(clustering: &ClusteringKey) -> Result<(), CoordinatorError> {
