@@ -119,7 +119,7 @@ impl Table {
     }
 
     /// A table of the schema, under the name by which it is shown.
-    fn stored(keyspace: &str, name: &str, stored: &Arc<kula_schema::Table>) -> Table {
+    pub(crate) fn stored(keyspace: &str, name: &str, stored: &Arc<kula_schema::Table>) -> Table {
         let key = |place: fn(usize) -> Place| {
             move |(position, column): (usize, &kula_schema::KeyColumn)| Column {
                 name: column.name.as_str().into(),

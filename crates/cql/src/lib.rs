@@ -3,6 +3,7 @@
 pub mod batch_log;
 pub mod cells;
 pub mod connection;
+pub mod define;
 pub mod definitions;
 pub mod describe;
 #[cfg(test)]

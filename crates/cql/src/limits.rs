@@ -6,3 +6,7 @@ pub const KEYS_MAX: usize = 10_000;
 
 /// Lifetime of a value in seconds: 20 years, as in Cassandra, whose clients may rely on the error.
 pub const TTL_SECONDS_MAX: i32 = 20 * 365 * 24 * 60 * 60;
+
+/// Wait for a change of the schema. The catalog itself gives up on other nodes after 10 s, and then says which lack the
+/// change, so this wait is a little longer.
+pub const SCHEMA_CHANGE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(12);

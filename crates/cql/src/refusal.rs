@@ -43,6 +43,19 @@ pub enum Reason {
     Arithmetic { operation: &'static str, problem: &'static str },
     #[error("{what} would be {found}; at most {max} are allowed")]
     TooMany { what: &'static str, max: usize, found: usize },
+    /// A keyspace, table, type or column cannot be defined or changed so.
+    #[error("{problem}")]
+    Definition { problem: String },
+    /// `table` is empty if the keyspace exists already.
+    #[error("{} exists already", if table.is_empty() { format!("keyspace {keyspace}") } else { format!("table {keyspace}.{table}") })]
+    Exists { keyspace: String, table: String },
+    /// An option is unknown, stands twice, or has a value of another type.
+    #[error("{problem}")]
+    OptionForm { problem: String },
+    #[error("option {option}: {problem}")]
+    OptionValue { option: &'static str, problem: String },
+    #[error("keyspace {keyspace} belongs to the system, and cannot be changed")]
+    SystemKeyspace { keyspace: String },
 }
 
 impl Refusal {
@@ -64,7 +77,15 @@ impl Refusal {
 
     /// What a driver is told.
     pub fn kind(&self) -> ErrorKind {
-        ErrorKind::Invalid
+        match &self.reason {
+            Reason::Exists { keyspace, table } => {
+                ErrorKind::AlreadyExists { keyspace: keyspace.clone(), table: table.clone() }
+            }
+            Reason::OptionForm { .. } => ErrorKind::Syntax,
+            Reason::OptionValue { .. } => ErrorKind::Configuration,
+            Reason::SystemKeyspace { .. } => ErrorKind::Unauthorized,
+            _ => ErrorKind::Invalid,
+        }
     }
 
     pub fn code(&self) -> &'static Code {
@@ -79,6 +100,11 @@ impl Refusal {
             }
             Reason::MarkerCount { .. } | Reason::Unbound { .. } | Reason::Arithmetic { .. } => &codes::STATEMENT_VALUE,
             Reason::TooMany { .. } => &codes::STATEMENT_TOO_LARGE,
+            Reason::Definition { .. } => &codes::STATEMENT_DEFINITION,
+            Reason::Exists { table, .. } if table.is_empty() => &codes::KEYSPACE_EXISTS,
+            Reason::Exists { .. } => &codes::TABLE_EXISTS,
+            Reason::OptionForm { .. } | Reason::OptionValue { .. } => &codes::STATEMENT_OPTION,
+            Reason::SystemKeyspace { .. } => &codes::SYSTEM_KEYSPACE,
         }
     }
 }

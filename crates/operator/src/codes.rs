@@ -172,6 +172,9 @@ codes! {
     STATEMENT_UNPREPARED = "K1207", None, "statement-unprepared", "The statement must be prepared again";
     PAGING_STATE = "K1208", None, "paging-state", "The paging state is of another query";
     SYSTEM_TABLE = "K1209", None, "system-table", "A system table could not be created";
+    STATEMENT_DEFINITION = "K1215", None, "statement-definition", "A definition cannot be made";
+    STATEMENT_OPTION = "K1216", None, "statement-option", "An option of a keyspace or table is wrong";
+    SYSTEM_KEYSPACE = "K1217", None, "system-keyspace", "A keyspace of the system cannot be changed";
 }
 
 /// The code of a request that failed, at every front end.

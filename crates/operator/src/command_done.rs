@@ -6,9 +6,9 @@ use kula_actor::Message;
 #[derive(Clone, Debug, PartialEq, Eq, Message)]
 #[rtype(result = "()")]
 pub struct CommandDone {
-    /// Method and path, such as `POST /v1/keyspaces`.
+    /// Method and path, such as `POST /v1/keyspaces`; or the beginning of a statement, such as `DROP TABLE shop.orders`.
     pub command: String,
-    /// The HTTP status of the answer.
+    /// The HTTP status of the answer; of a statement, the status that HTTP has for its outcome.
     pub status: u16,
     /// The error code of a refused command, such as `K0403`.
     pub code: Option<&'static str>,

@@ -1,6 +1,7 @@
 //! Why an operator's command was refused, by what the operator can do next. Nothing has changed, unless a variant says
 //! otherwise.
 
+use crate::codes::{self, Code};
 use kula_actor::{Lost, MailboxError};
 use kula_catalog::CatalogError;
 use kula_replica::ReplicaError;
@@ -92,6 +93,41 @@ pub enum OperatorError {
     /// A mistake in this program; the log has the details.
     #[error("an internal rule was broken: {what}")]
     Internal { what: String },
+}
+
+impl OperatorError {
+    pub fn code(&self) -> &'static Code {
+        match self {
+            OperatorError::UnknownKeyspace { .. } => &codes::NO_SUCH_KEYSPACE,
+            OperatorError::UnknownTable { .. } => &codes::NO_SUCH_TABLE,
+            OperatorError::UnknownNode { .. } => &codes::NO_SUCH_NODE,
+            OperatorError::UnknownTask { .. } => &codes::NO_SUCH_TASK,
+            OperatorError::TaskOver { .. } => &codes::TASK_OVER,
+            OperatorError::UnknownSnapshot { .. } => &codes::NO_SUCH_SNAPSHOT,
+            OperatorError::TaskNotThereYet { .. } => &codes::NOT_THERE_YET,
+            OperatorError::KeyspaceExists { .. } => &codes::KEYSPACE_EXISTS,
+            OperatorError::TableExists { .. } => &codes::TABLE_EXISTS,
+            OperatorError::Conflict { .. } => &codes::SCHEMA_CONFLICT,
+            OperatorError::PlanConflict { .. } => &codes::PLAN_CONFLICT,
+            OperatorError::Name(_) => &codes::NAME,
+            OperatorError::Setting { .. } => &codes::SETTING,
+            OperatorError::OptionNotThereYet { .. } => &codes::OPTION_NOT_THERE_YET,
+            OperatorError::MovesData { .. } => &codes::MOVES_DATA,
+            OperatorError::WaitingForRing { .. } => &codes::WAITING_FOR_RING,
+            OperatorError::NoRingMajority { .. } => &codes::NO_RING_MAJORITY,
+            OperatorError::RingContested => &codes::RING_CONTESTED,
+            OperatorError::NotEverywhere { .. } => &codes::NOT_EVERYWHERE,
+            OperatorError::NotAnOwner { .. } => &codes::NOT_AN_OWNER,
+            OperatorError::Overloaded(_) => &codes::OVERLOADED,
+            OperatorError::DiskRefuses { .. } => &codes::DISK_FULL,
+            OperatorError::ClockLease => &codes::CLOCK_LEASE,
+            OperatorError::Damaged => &codes::RANGE_UNKNOWN,
+            OperatorError::TimedOut => &codes::TIMEOUT,
+            OperatorError::Lost => &codes::ANSWER_LOST,
+            OperatorError::ShuttingDown => &codes::SHUTTING_DOWN,
+            OperatorError::Internal { .. } => &codes::INTERNAL,
+        }
+    }
 }
 
 impl From<ResolveError> for OperatorError {

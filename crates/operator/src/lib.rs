@@ -18,6 +18,7 @@ mod newcomers;
 mod operator;
 pub mod plan;
 mod readiness;
+mod schema_changes;
 mod status;
 #[cfg(test)]
 mod stories;
@@ -35,8 +36,11 @@ pub use error::OperatorError;
 pub use operator::{Operator, OperatorParts, ReplicaCell};
 pub use plan::{CommitPlan, PlanChange, PlanView, RecoverRing};
 pub use readiness::{Readiness, Stage};
+pub use schema_changes::Catalog;
 pub use tasks::{MissingNode, SnapshotView, Snapshots, StartTask, StartedTask, TaskView, Tasks};
 pub use verdict::Level;
 
+/// A change for `Operator::change_schema`.
+pub use kula_catalog::Change as SchemaCommand;
 /// The actions of `POST /v1/tasks/{task}/..`.
 pub use kula_wire::verbs::tasks::Steer;

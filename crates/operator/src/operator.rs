@@ -400,7 +400,7 @@ impl Operator {
     }
 
     /// Refuses copies in a data centre that has no nodes: most likely its name is misspelt.
-    fn check_datacentres(&self, settings: &KeyspaceSettings) -> Result<(), OperatorError> {
+    pub(crate) fn check_datacentres(&self, settings: &KeyspaceSettings) -> Result<(), OperatorError> {
         let ring = self.parts.ring.load();
         let known: Vec<&str> = ring.datacentres.iter().map(|dc| dc.name.as_str()).collect();
         let is_unknown = |dc: &&String| ring.version > 0 && !known.contains(&dc.as_str());
@@ -479,7 +479,7 @@ impl Operator {
     /// Asks the catalog for a change of the schema and waits for its answer. If the client's timeout is shorter than
     /// the catalog's, the client still learns whether the change is made here, and which live nodes have another
     /// schema.
-    async fn change<T: Send + 'static>(
+    pub(crate) async fn change<T: Send + 'static>(
         &self,
         tell: impl FnOnce(&Catalog, Reply<Result<T, CatalogError>>) -> Result<(), MailboxError>,
         is_done: impl Fn(&Schema) -> bool,

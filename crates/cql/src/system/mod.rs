@@ -5,7 +5,7 @@
 
 mod definitions;
 #[cfg(test)]
-mod fixture;
+pub(crate) mod fixture;
 mod node_tables;
 mod row;
 mod schema_tables;

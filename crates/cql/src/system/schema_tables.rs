@@ -8,7 +8,7 @@ use super::{
     row::{RowBuilder, SystemRow},
     view::ClusterView,
 };
-use kula_placement::KeyspaceSettings;
+use crate::define::{shown_option, shown_replication};
 use kula_schema::{CQL_OPTIONS, ColumnKind, CqlOption, Keyspace, Table};
 use kula_values::{Order, UserType, from_literal};
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,21 +35,10 @@ impl ClusterView<'_> {
             let row = RowBuilder::new(SCHEMA, "keyspaces")
                 .text("keyspace_name", name)
                 .boolean("durable_writes", true)
-                .texts("replication", self.replication(settings));
+                .texts("replication", shown_replication(settings, self.ring).into_iter().flat_map(<[String; 2]>::from));
             Some(row.finish())
         };
         self.schema.keyspaces().filter_map(row).collect()
-    }
-
-    /// The options of `CREATE KEYSPACE .. WITH replication`, keys and values in turn.
-    fn replication(&self, settings: &KeyspaceSettings) -> Vec<String> {
-        let class = ("class".to_owned(), "org.apache.cassandra.locator.NetworkTopologyStrategy".to_owned());
-        let mut options = BTreeMap::from([class]);
-        match settings.rf_by_dc.is_empty() {
-            true => options.extend(self.ring.datacentres.iter().map(|dc| (dc.name.clone(), settings.rf.to_string()))),
-            false => options.extend(settings.rf_by_dc.iter().map(|(dc, rf)| (dc.clone(), rf.to_string()))),
-        }
-        options.into_iter().flat_map(|(option, value)| [option, value]).collect()
     }
 
     pub(super) fn tables(&self) -> Vec<SystemRow> {
@@ -99,7 +88,7 @@ fn table_row(keyspace: &str, name: &str, table: &Table) -> SystemRow {
         .texts("flags", ["compound"]);
     let with_option = |row: RowBuilder, option: &CqlOption| {
         // The schema holds valid literals only.
-        let value = table.options.cql(option).and_then(|literal| from_literal(&option.ty(), literal).ok());
+        let value = shown_option(table, option).and_then(|literal| from_literal(&option.ty(), &literal).ok());
         value.into_iter().fold(row, |row, value| row.bytes(option.name, &value))
     };
     CQL_OPTIONS.iter().fold(row, with_option).finish()

@@ -1,0 +1,158 @@
+//! A plan as a command of the operator, and the operator's answer in Cassandra's terms.
+
+use super::{Action, Catalog, Outcome, Plan, resolve::Resolved};
+use crate::{
+    limits,
+    protocol::{
+        Consistency, ErrorKind, ErrorMessage, ReplicaCount, SchemaChange, SchemaChangeKind, SchemaTarget, WriteKind,
+    },
+    refusal::{Reason, Refusal},
+};
+use kula_operator::{Code, CommandDone, Operator, OperatorError};
+use std::net::SocketAddr;
+
+/// Why a statement failed, without the code at the end of the text.
+#[derive(Debug)]
+pub(super) struct Failure {
+    pub kind: ErrorKind,
+    pub text: String,
+    pub code: &'static Code,
+}
+
+impl Plan {
+    /// Makes the change, and reports the statement to the audit. Answers when every live node has the change; a node
+    /// that lacks it after 10 s is named in a warning. A write timeout means that the outcome is unknown.
+    pub async fn carry_out(&self, operator: &Operator, client: SocketAddr) -> Result<Outcome, ErrorMessage> {
+        let outcome = match self.resolve(&operator.catalog()) {
+            Ok(Some(Resolved { command, warnings })) => {
+                let answer = operator.change_schema(command, limits::SCHEMA_CHANGE_TIMEOUT).await;
+                self.outcome(answer, warnings, &operator.catalog())
+            }
+            Ok(None) => Ok(Outcome::default()),
+            Err(reason) => Err(reason.into()),
+        };
+        let code = outcome.as_ref().err().map(|failure| failure.code);
+        operator.report(&CommandDone {
+            command: self.summary(),
+            status: code.map_or(200, |code| code.status.unwrap_or(400)),
+            code: code.map(|code| code.code),
+            from: Some(client.ip().to_string()),
+        });
+        outcome.map_err(|Failure { kind, text, code }| ErrorMessage::new(kind, format!("{text} ({})", code.code)))
+    }
+
+    /// The meaning of the operator's answer. `after` is the catalog at the time of the answer.
+    pub(super) fn outcome(
+        &self,
+        answer: Result<(), OperatorError>,
+        mut warnings: Vec<String>,
+        after: &Catalog,
+    ) -> Result<Outcome, Failure> {
+        match answer {
+            Ok(()) => {}
+            // A node that lacks the truncation may still show the old rows.
+            Err(error @ OperatorError::NotEverywhere { .. }) if matches!(self.action, Action::Truncate(_)) => {
+                return Err(Failure { kind: ErrorKind::Truncate, ..error.into() });
+            }
+            // The change is permanent, and drivers wait for the agreement of all nodes themselves.
+            Err(error @ OperatorError::NotEverywhere { .. }) => {
+                warnings.push(format!("{error} ({})", error.code().code));
+            }
+            // Another statement came first, perhaps at another node. This one is answered as if it had come afterwards.
+            Err(
+                error @ (OperatorError::KeyspaceExists { .. }
+                | OperatorError::TableExists { .. }
+                | OperatorError::UnknownKeyspace { .. }
+                | OperatorError::UnknownTable { .. }
+                | OperatorError::Conflict { .. }),
+            ) => return self.resolve(after)?.map_or(Ok(Outcome::default()), |_| Err(error.into())),
+            Err(error) => return Err(error.into()),
+        }
+        Ok(Outcome { change: self.change(), warnings })
+    }
+
+    fn change(&self) -> Option<SchemaChange> {
+        use SchemaChangeKind::{Created, Dropped, Updated};
+        let (kind, target) = match &self.action {
+            Action::CreateKeyspace(_) => (Created, SchemaTarget::Keyspace),
+            Action::AlterKeyspace(_) => (Updated, SchemaTarget::Keyspace),
+            Action::DropKeyspace => (Dropped, SchemaTarget::Keyspace),
+            Action::CreateTable(name, _) => (Created, SchemaTarget::Table(name.to_string())),
+            Action::AlterTable(name, _) => (Updated, SchemaTarget::Table(name.to_string())),
+            Action::DropTable(name) => (Dropped, SchemaTarget::Table(name.to_string())),
+            Action::CreateType(name, _) => (Created, SchemaTarget::Type(name.as_str().into())),
+            Action::DropType(name) => (Dropped, SchemaTarget::Type(name.as_str().into())),
+            Action::Truncate(_) => return None,
+        };
+        Some(SchemaChange { kind, keyspace: self.keyspace.to_string(), target })
+    }
+
+    /// The statement up to the name that it is about, such as `DROP TABLE shop.orders`.
+    fn summary(&self) -> String {
+        let keyspace = &self.keyspace;
+        match &self.action {
+            Action::CreateKeyspace(_) => format!("CREATE KEYSPACE {keyspace}"),
+            Action::AlterKeyspace(_) => format!("ALTER KEYSPACE {keyspace}"),
+            Action::DropKeyspace => format!("DROP KEYSPACE {keyspace}"),
+            Action::CreateTable(name, _) => format!("CREATE TABLE {keyspace}.{name}"),
+            Action::AlterTable(name, _) => format!("ALTER TABLE {keyspace}.{name}"),
+            Action::DropTable(name) => format!("DROP TABLE {keyspace}.{name}"),
+            Action::Truncate(name) => format!("TRUNCATE TABLE {keyspace}.{name}"),
+            Action::CreateType(name, _) => format!("CREATE TYPE {keyspace}.{name:.64}", name = name.as_str()),
+            Action::DropType(name) => format!("DROP TYPE {keyspace}.{name:.64}", name = name.as_str()),
+        }
+    }
+}
+
+impl From<Reason> for Failure {
+    fn from(reason: Reason) -> Failure {
+        let refusal = Refusal::from(reason);
+        Failure { kind: refusal.kind(), text: refusal.to_string(), code: refusal.code() }
+    }
+}
+
+impl From<OperatorError> for Failure {
+    fn from(error: OperatorError) -> Failure {
+        let count = |nodes: usize| u32::try_from(nodes).unwrap_or(u32::MAX);
+        let kind = match &error {
+            OperatorError::KeyspaceExists { keyspace } => {
+                ErrorKind::AlreadyExists { keyspace: keyspace.clone(), table: String::new() }
+            }
+            OperatorError::TableExists { keyspace, table } => {
+                ErrorKind::AlreadyExists { keyspace: keyspace.clone(), table: table.clone() }
+            }
+            OperatorError::Setting { .. } | OperatorError::PlanConflict { .. } | OperatorError::MovesData { .. } => {
+                ErrorKind::Configuration
+            }
+            OperatorError::WaitingForRing { .. } => ErrorKind::Bootstrapping,
+            &OperatorError::NoRingMajority { need, answered, may_have_changed: false } => ErrorKind::Unavailable {
+                consistency: Consistency::Quorum,
+                required: count(need),
+                alive: count(answered),
+            },
+            OperatorError::NoRingMajority { may_have_changed: true, .. }
+            | OperatorError::DiskRefuses { may_have_changed: true, .. }
+            | OperatorError::NotEverywhere { .. }
+            | OperatorError::TimedOut
+            | OperatorError::Lost => {
+                let replicas = ReplicaCount { consistency: Consistency::One, received: 0, required: 1 };
+                ErrorKind::WriteTimeout { replicas, write: WriteKind::Simple }
+            }
+            // Nothing has changed, and drivers ask another node.
+            OperatorError::Overloaded(_)
+            | OperatorError::RingContested
+            | OperatorError::ClockLease
+            | OperatorError::DiskRefuses { may_have_changed: false, .. }
+            | OperatorError::ShuttingDown => ErrorKind::Overloaded,
+            OperatorError::Internal { .. } | OperatorError::Damaged => ErrorKind::Server,
+            _ => ErrorKind::Invalid,
+        };
+        let text = match &error {
+            OperatorError::Conflict { why, next } | OperatorError::PlanConflict { why, next } => {
+                format!("{why}; {next}")
+            }
+            _ => error.to_string(),
+        };
+        Failure { kind, text, code: error.code() }
+    }
+}

@@ -1,0 +1,92 @@
+//! The difference between two catalogs, as the events after which drivers read the changed parts anew.
+
+use super::{Catalog, shown_replication};
+use crate::protocol::{SchemaChange, SchemaChangeKind, SchemaTarget};
+use kula_placement::KeyspaceSettings;
+use kula_schema::{KeyspaceId, Table};
+use kula_values::{Type, UserType};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+/// A keyspace that drivers can see, with its contents.
+struct Shown<'a> {
+    id: KeyspaceId,
+    settings: &'a KeyspaceSettings,
+    /// Each type comes after those that it is made of.
+    types: Vec<&'a Arc<UserType>>,
+    tables: BTreeMap<&'a str, &'a Arc<Table>>,
+}
+
+/// The events that lead from `before` to `after`. In each keyspace the drops come first, users before what they use;
+/// then the creations in the opposite order. A name that stands for another definition now is dropped and created.
+pub fn changes(before: &Catalog, after: &Catalog) -> Vec<SchemaChange> {
+    use SchemaChangeKind::{Created, Dropped, Updated};
+    let names = before.schema.keyspaces().chain(after.schema.keyspaces()).map(|(name, _)| name);
+    let mut changes = Vec::new();
+    for name in names.collect::<BTreeSet<_>>() {
+        let mut tell = |kind, target| changes.push(SchemaChange { kind, keyspace: name.into(), target });
+        match (shown(before, name), shown(after, name)) {
+            (Some(old), Some(new)) if old.id == new.id => {
+                if shown_replication(old.settings, &before.ring) != shown_replication(new.settings, &after.ring) {
+                    tell(Updated, SchemaTarget::Keyspace);
+                }
+                old.beyond(Some(&new)).into_iter().rev().for_each(|target| tell(Dropped, target));
+                new.beyond(Some(&old)).into_iter().for_each(|target| tell(Created, target));
+                for (name, table) in &new.tables {
+                    if old.tables.get(name).is_some_and(|old| is_altered(old, table)) {
+                        tell(Updated, SchemaTarget::Table(name.to_string()));
+                    }
+                }
+            }
+            (old, new) => {
+                old.iter().flat_map(|old| old.beyond(None)).rev().for_each(|target| tell(Dropped, target));
+                new.iter().flat_map(|new| new.beyond(None)).for_each(|target| tell(Created, target));
+            }
+        }
+    }
+    changes
+}
+
+/// None also for a keyspace whose replication has not arrived yet: `system_schema.keyspaces` has no row for it.
+fn shown<'a>(catalog: &'a Catalog, name: &'a str) -> Option<Shown<'a>> {
+    let keyspace = catalog.schema.keyspace(name)?;
+    Some(Shown {
+        id: keyspace.id,
+        settings: catalog.ring.settings(&keyspace.name)?,
+        types: in_order_of_use(catalog.schema.types_of(name)),
+        tables: catalog.schema.tables_of(name).collect(),
+    })
+}
+
+/// The types, each after those that it is made of.
+pub fn in_order_of_use<'a>(types: impl Iterator<Item = &'a Arc<UserType>>) -> Vec<&'a Arc<UserType>> {
+    let mut types: Vec<_> = types.collect();
+    // A type contains all the types within its parts, and so more than each of them.
+    types.sort_by_cached_key(|ty| Type::User(Arc::clone(ty)).user_types().len());
+    types
+}
+
+impl Shown<'_> {
+    /// The definitions that the other version of the keyspace lacks, each after those that it needs.
+    fn beyond(&self, other: Option<&Shown>) -> Vec<SchemaTarget> {
+        let their_types: BTreeMap<_, _> =
+            other.iter().flat_map(|other| &other.types).map(|ty| (&ty.name, ty)).collect();
+        let types = self.types.iter().filter(|ty| their_types.get(&ty.name) != Some(ty));
+        let their_id = |name: &str| Some(other?.tables.get(name)?.id);
+        let tables = self.tables.iter().filter(|(name, table)| their_id(name) != Some(table.id));
+        let mut targets = Vec::from_iter(other.is_none().then_some(SchemaTarget::Keyspace));
+        targets.extend(types.map(|ty| SchemaTarget::Type(ty.name.as_str().into())));
+        targets.extend(tables.map(|(name, _)| SchemaTarget::Table(name.to_string())));
+        targets
+    }
+}
+
+/// Whether the same table has other columns or options. A truncation changes nothing that drivers keep.
+fn is_altered(old: &Arc<Table>, new: &Arc<Table>) -> bool {
+    !Arc::ptr_eq(old, new)
+        && old.id == new.id
+        && (&old.partition_key, &old.clustering, &old.columns, &old.options)
+            != (&new.partition_key, &new.clustering, &new.columns, &new.options)
+}

@@ -1,0 +1,103 @@
+//! Statements that change the schema: `CREATE`, `ALTER`, `DROP` and `TRUNCATE` (`docs/mechanism/schema.md`).
+//!
+//! `prepare` checks what the text alone decides. `resolve` turns a plan into a command for the schema of the moment, and
+//! `carry_out` passes that command to the operator. All but the last step are pure.
+
+mod carry_out;
+mod events;
+mod options;
+mod prepare;
+mod replication;
+mod resolve;
+mod storage_options;
+#[cfg(test)]
+pub(crate) mod tests;
+
+pub use events::changes;
+pub(crate) use events::in_order_of_use;
+pub use kula_operator::Catalog;
+pub use prepare::prepare;
+pub(crate) use replication::shown_replication;
+pub(crate) use storage_options::{map_entries, shown_option};
+
+use crate::{protocol::SchemaChange, refusal::Reason};
+use kula_schema::{ColumnKind, TableOptions};
+use kula_types::Name;
+use kula_values::{Identifier, Order};
+use replication::KeyspaceOptions;
+use uuid::Uuid;
+
+/// A schema statement whose names are resolved when it is carried out, which may be long after it was prepared.
+#[derive(Clone, Debug)]
+pub struct Plan {
+    keyspace: Name,
+    action: Action,
+    /// `IF EXISTS` or `IF NOT EXISTS` stands before the name of the keyspace, table or type.
+    is_conditional: bool,
+}
+
+/// The answer to a statement that was carried out.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Outcome {
+    /// None if the answer is void: a condition did not hold, or the statement was a `TRUNCATE`.
+    pub change: Option<SchemaChange>,
+    pub warnings: Vec<String>,
+}
+
+#[derive(Clone, Debug)]
+enum Action {
+    CreateKeyspace(KeyspaceOptions),
+    AlterKeyspace(KeyspaceOptions),
+    DropKeyspace,
+    CreateTable(Name, NewTable),
+    AlterTable(Name, Alteration),
+    DropTable(Name),
+    Truncate(Name),
+    CreateType(Identifier, Vec<Declared>),
+    DropType(Identifier),
+}
+
+/// A column or field. Its type is text, because the user types in it may be others by the time the plan is carried out.
+#[derive(Clone, Debug)]
+struct Declared {
+    name: Identifier,
+    ty: String,
+}
+
+#[derive(Clone, Debug)]
+struct NewTable {
+    partition_key: Vec<Declared>,
+    clustering: Vec<(Declared, Order)>,
+    others: Vec<(Declared, ColumnKind)>,
+    options: TableOptions,
+    /// `WITH id = ..`, which has no effect: a table's id follows from its definition.
+    id: Option<Uuid>,
+}
+
+#[derive(Clone, Debug)]
+enum Alteration {
+    Add { if_not_exists: bool, columns: Vec<(Declared, ColumnKind)> },
+    Drop { if_exists: bool, columns: Vec<Identifier> },
+    Rename { if_exists: bool, columns: Vec<(Identifier, Identifier)> },
+    Options(TableOptions),
+}
+
+/// The keyspaces that Cassandra keeps for itself, whether or not Kula has tables in them.
+const SYSTEM_KEYSPACES: [&str; 7] = [
+    "system",
+    "system_auth",
+    "system_distributed",
+    "system_schema",
+    "system_traces",
+    "system_views",
+    "system_virtual_schema",
+];
+
+fn impossible(problem: impl ToString) -> Reason {
+    Reason::Definition { problem: problem.to_string() }
+}
+
+/// The beginning of a text that a client sent, for a message.
+fn excerpt(text: &str) -> String {
+    text.chars().take(64).collect()
+}

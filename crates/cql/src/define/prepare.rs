@@ -1,0 +1,178 @@
+//! From the tree of a schema statement to its plan: all checks that need no schema.
+
+use super::{
+    Action, Alteration, Declared, NewTable, Plan, SYSTEM_KEYSPACES, impossible, options::table_options,
+    replication::KeyspaceOptions,
+};
+use crate::{
+    refusal::{Reason, Refusal},
+    scope::Scope,
+    syntax::{self, ColumnDefinition, CreateTable, QualifiedName, Statement, TableChange, TypeName},
+};
+use kula_schema::{ColumnKind, limits::COLUMNS_MAX};
+use kula_types::Name;
+use kula_values::{Identifier, Order};
+use std::str::FromStr;
+
+/// The plan of a schema statement; None for any other statement. Of `scope` only the keyspace in use counts.
+pub fn prepare(statement: &Statement, scope: Scope) -> Option<Result<Plan, Refusal>> {
+    let within = |name: &QualifiedName, is_conditional, action: &dyn Fn() -> Result<Action, Refusal>| {
+        Ok(Plan { keyspace: keyspace_of(name, scope)?, action: action()?, is_conditional })
+    };
+    let of_keyspace = |name: &syntax::Name, is_conditional, action: &dyn Fn() -> Result<Action, Refusal>| {
+        Ok(Plan { keyspace: user_keyspace(name)?, action: action()?, is_conditional })
+    };
+    Some(match statement {
+        Statement::CreateKeyspace(create) => of_keyspace(&create.name, create.if_not_exists, &|| {
+            KeyspaceOptions::of(&create.options).map(Action::CreateKeyspace)
+        }),
+        Statement::AlterKeyspace(alter) => of_keyspace(&alter.name, alter.if_exists, &|| {
+            KeyspaceOptions::of(&alter.options).map(Action::AlterKeyspace)
+        }),
+        Statement::DropKeyspace(drop) => of_keyspace(&drop.name.name, drop.if_exists, &|| Ok(Action::DropKeyspace)),
+        Statement::CreateTable(create) => within(&create.name, create.if_not_exists, &|| {
+            Ok(Action::CreateTable(parsed(&create.name.name)?, new_table(create)?))
+        }),
+        Statement::AlterTable(alter) => within(&alter.name, alter.if_exists, &|| {
+            let name = &alter.name.name;
+            Ok(Action::AlterTable(parsed(name)?, alteration(&alter.change, name)?))
+        }),
+        Statement::DropTable(drop) => {
+            within(&drop.name, drop.if_exists, &|| parsed(&drop.name.name).map(Action::DropTable))
+        }
+        Statement::Truncate(table) => within(table, false, &|| parsed(&table.name).map(Action::Truncate)),
+        Statement::CreateType(create) => within(&create.name, create.if_not_exists, &|| {
+            let fields = create.fields.iter().map(|field| declared(&field.name, &field.ty));
+            Ok(Action::CreateType(parsed(&create.name.name)?, fields.collect::<Result<_, _>>()?))
+        }),
+        Statement::AlterType(alter) => Err(not_there(&alter.name.name, "changes of user types")),
+        Statement::DropType(drop) => {
+            within(&drop.name, drop.if_exists, &|| parsed(&drop.name.name).map(Action::DropType))
+        }
+        Statement::Select(_)
+        | Statement::Modification(_)
+        | Statement::Batch(_)
+        | Statement::Use(_)
+        | Statement::Describe(_)
+        | Statement::Unsupported(_) => return None,
+    })
+}
+
+fn not_there(name: &syntax::Name, feature: &'static str) -> Refusal {
+    Refusal::at(name.at, Reason::NotThere { feature })
+}
+
+fn parsed<T: FromStr<Err: ToString>>(name: &syntax::Name) -> Result<T, Refusal> {
+    name.text.parse().map_err(|error| Refusal::at(name.at, impossible(error)))
+}
+
+/// The keyspace that a name states, or the one in use.
+fn keyspace_of(name: &QualifiedName, scope: Scope) -> Result<Name, Refusal> {
+    match (&name.keyspace, scope.keyspace) {
+        (Some(keyspace), _) => user_keyspace(keyspace),
+        (None, Some(in_use)) => user_keyspace(&syntax::Name { text: in_use.into(), at: name.name.at }),
+        (None, None) => Err(Refusal::at(name.name.at, Reason::NoKeyspace { name: name.name.text.to_string() })),
+    }
+}
+
+fn user_keyspace(name: &syntax::Name) -> Result<Name, Refusal> {
+    if SYSTEM_KEYSPACES.iter().any(|reserved| reserved.eq_ignore_ascii_case(&name.text)) {
+        return Err(Refusal::at(name.at, Reason::SystemKeyspace { keyspace: name.text.to_string() }));
+    }
+    parsed(name)
+}
+
+fn declared(name: &syntax::Name, ty: &syntax::Type) -> Result<Declared, Refusal> {
+    match &ty.name {
+        TypeName::Class(..) => Err(not_there(name, "types that are named by a Java class")),
+        TypeName::Name(_) => Ok(Declared { name: parsed(name)?, ty: ty.to_string() }),
+    }
+}
+
+fn column(column: &ColumnDefinition) -> Result<(Declared, ColumnKind), Refusal> {
+    let declared = declared(&column.name, &column.ty)?;
+    if declared.ty == "counter" {
+        return Err(not_there(&column.name, "counters"));
+    }
+    if column.mask.is_some() {
+        return Err(not_there(&column.name, "masks of columns"));
+    }
+    Ok((declared, if column.is_static { ColumnKind::Static } else { ColumnKind::Regular }))
+}
+
+fn new_table(create: &CreateTable) -> Result<NewTable, Refusal> {
+    let table = &create.name.name;
+    if create.compact_storage {
+        return Err(not_there(table, "tables with COMPACT STORAGE"));
+    }
+    if create.partition_key.is_empty() {
+        return Err(Refusal::at(table.at, impossible("a table needs a PRIMARY KEY")));
+    }
+    // The search for the columns of the key costs the square of this number.
+    if create.columns.len() > COLUMNS_MAX {
+        let found = create.columns.len();
+        return Err(Refusal::at(table.at, Reason::TooMany { what: "the columns", max: COLUMNS_MAX, found }));
+    }
+    let mut others = create.columns.iter().map(column).collect::<Result<Vec<_>, _>>()?;
+    let mut take = |name: &syntax::Name| {
+        let refused = |problem| Refusal::at(name.at, impossible(format!("column {name} of the primary key {problem}")));
+        match others.iter().position(|(column, _)| column.name.as_str() == name.text).map(|at| others.remove(at)) {
+            Some((column, ColumnKind::Regular)) => Ok(column),
+            Some((_, ColumnKind::Static)) => Err(refused("cannot be static")),
+            None if create.columns.iter().any(|column| column.name == *name) => Err(refused("stands there twice")),
+            None => Err(refused("is not defined")),
+        }
+    };
+    let partition_key = create.partition_key.iter().map(&mut take).collect::<Result<_, _>>()?;
+    let clustering: Vec<Declared> = create.clustering.iter().map(&mut take).collect::<Result<_, _>>()?;
+    let clustering = clustering.into_iter().zip(orders(create)?).collect();
+    let (options, id) = table_options(&create.options)?;
+    Ok(NewTable { partition_key, clustering, others, options, id })
+}
+
+/// The order of each clustering column. `CLUSTERING ORDER BY` names the first of them; the others are ascending.
+fn orders(create: &CreateTable) -> Result<Vec<Order>, Refusal> {
+    let mut orders = vec![Order::Ascending; create.clustering.len()];
+    for (position, order) in create.clustering_order.iter().enumerate() {
+        if create.clustering.get(position) != Some(&order.column) {
+            let problem =
+                "CLUSTERING ORDER BY names clustering columns in the order of the primary key, from the first";
+            return Err(Refusal::at(order.column.at, impossible(problem)));
+        }
+        if order.descending {
+            orders[position] = Order::Descending;
+        }
+    }
+    Ok(orders)
+}
+
+fn alteration(change: &TableChange, table: &syntax::Name) -> Result<Alteration, Refusal> {
+    Ok(match change {
+        TableChange::Add { if_not_exists, columns } => Alteration::Add {
+            if_not_exists: *if_not_exists,
+            columns: columns.iter().map(column).collect::<Result<_, _>>()?,
+        },
+        // A column that is added again is another column, so its old values stay hidden whatever their timestamps are.
+        TableChange::Drop { if_exists, columns, timestamp: _ } => {
+            Alteration::Drop { if_exists: *if_exists, columns: columns.iter().map(parsed).collect::<Result<_, _>>()? }
+        }
+        TableChange::Rename { if_exists, columns } => {
+            let pair = |rename: &syntax::Rename| -> Result<(Identifier, Identifier), Refusal> {
+                Ok((parsed(&rename.from)?, parsed(&rename.to)?))
+            };
+            Alteration::Rename { if_exists: *if_exists, columns: columns.iter().map(pair).collect::<Result<_, _>>()? }
+        }
+        TableChange::Options(options) => match table_options(options)? {
+            (options, None) => Alteration::Options(options),
+            (_, Some(_)) => {
+                let problem = "a table keeps its id".into();
+                return Err(Refusal::at(table.at, Reason::OptionValue { option: "id", problem }));
+            }
+        },
+        TableChange::Type { column, .. } => {
+            return Err(Refusal::at(column.at, impossible("the type of a column never changes; add another column")));
+        }
+        TableChange::Mask { column, .. } => return Err(not_there(column, "masks of columns")),
+        TableChange::DropCompactStorage => return Err(not_there(table, "tables with COMPACT STORAGE")),
+    })
+}

@@ -1,0 +1,149 @@
+//! The options of a keyspace: Cassandra's replication strategies as settings in the ring, and back.
+
+use super::{
+    excerpt,
+    options::{Entries, each_option},
+};
+use crate::{
+    refusal::{Reason, Refusal},
+    syntax::TableOption,
+};
+use kula_placement::{KeyspaceSettings, Replication, Ring, limits::RF_MAX};
+use std::collections::BTreeMap;
+
+const PACKAGE: &str = "org.apache.cassandra.locator.";
+const SIMPLE: &str = "SimpleStrategy";
+const NETWORK_TOPOLOGY: &str = "NetworkTopologyStrategy";
+const FACTOR: &str = "replication_factor";
+
+/// The options that a statement gives.
+#[derive(Clone, Debug, Default)]
+pub struct KeyspaceOptions {
+    strategy: Option<Strategy>,
+    durable_writes: Option<bool>,
+}
+
+#[derive(Clone, Debug)]
+enum Strategy {
+    Simple {
+        rf: u32,
+    },
+    /// `rf` holds in the data centres that `by_dc` does not name. A data centre with 0 has no replicas.
+    NetworkTopology {
+        rf: Option<u32>,
+        by_dc: BTreeMap<String, u32>,
+    },
+}
+
+fn wrong(problem: impl ToString) -> Reason {
+    Reason::OptionValue { option: "replication", problem: problem.to_string() }
+}
+
+impl KeyspaceOptions {
+    pub fn of(given: &[TableOption]) -> Result<KeyspaceOptions, Refusal> {
+        let mut options = KeyspaceOptions::default();
+        each_option(given, &["replication", "durable_writes"], |option| {
+            match option.name {
+                "replication" => options.strategy = Some(Strategy::of(option.entries()?)?),
+                _ => options.durable_writes = Some(option.boolean()?),
+            }
+            Ok(())
+        })?;
+        Ok(options)
+    }
+
+    /// The settings after the statement. `before` is None for a new keyspace.
+    pub fn settings(&self, before: Option<&KeyspaceSettings>, ring: &Ring) -> Result<KeyspaceSettings, Reason> {
+        let replication = match (&self.strategy, before) {
+            (Some(strategy), _) => strategy.replication(ring)?,
+            (None, Some(before)) => wanted(before),
+            (None, None) => {
+                return Err(wrong(format!(
+                    "a keyspace needs one, such as {{'class': '{NETWORK_TOPOLOGY}', '{FACTOR}': 3}}"
+                )));
+            }
+        };
+        Ok(before.cloned().unwrap_or_default().with_replication(replication))
+    }
+
+    /// The ways in which the cluster does something else than the statement says.
+    pub fn warnings(&self, settings: &KeyspaceSettings, ring: &Ring) -> Vec<String> {
+        let mut warnings = Vec::new();
+        if self.durable_writes == Some(false) {
+            warnings.push("durable_writes = false has no effect: every write goes to the commit log".into());
+        }
+        let Some(strategy) = &self.strategy else { return warnings };
+        let datacentres = datacentres(ring);
+        if matches!(strategy, Strategy::Simple { .. }) && datacentres.len() > 1 {
+            warnings.push(format!("{SIMPLE} keeps {} replicas in each data centre", settings.rf));
+        }
+        for dc in datacentres {
+            let (rf, nodes) = (settings.rf_in(dc), ring.nodes.iter().filter(|node| node.dc == dc).count());
+            if rf as usize > nodes {
+                warnings.push(format!("data centre {dc} has fewer nodes ({nodes}) than the replication factor {rf}"));
+            }
+        }
+        warnings
+    }
+}
+
+impl Strategy {
+    fn of(mut entries: Entries) -> Result<Strategy, Reason> {
+        let class = entries.remove("class").ok_or_else(|| wrong("'class' is missing"))?;
+        let number = |(key, value): (String, String)| match value.parse() {
+            Ok(rf) if rf <= RF_MAX => Ok((key, rf)),
+            _ => Err(wrong(format!("{:?} is a number up to {RF_MAX}, not {:?}", excerpt(&key), excerpt(&value)))),
+        };
+        let mut by_dc = entries.into_iter().map(number).collect::<Result<BTreeMap<_, _>, _>>()?;
+        match (class.strip_prefix(PACKAGE).unwrap_or(&class), by_dc.remove(FACTOR)) {
+            (SIMPLE, Some(rf)) if by_dc.is_empty() => Ok(Strategy::Simple { rf }),
+            (SIMPLE, _) => Err(wrong(format!("{SIMPLE} takes '{FACTOR}' and nothing else"))),
+            (NETWORK_TOPOLOGY, rf) => Ok(Strategy::NetworkTopology { rf, by_dc }),
+            (other, _) => Err(wrong(format!("'class' is {SIMPLE} or {NETWORK_TOPOLOGY}, not {:?}", excerpt(other)))),
+        }
+    }
+
+    fn replication(&self, ring: &Ring) -> Result<Replication, Reason> {
+        let everywhere = |rf| Replication { rf, rf_by_dc: BTreeMap::new() };
+        let replication = match self {
+            Strategy::Simple { rf } => everywhere(*rf),
+            Strategy::NetworkTopology { rf, by_dc } if by_dc.is_empty() => {
+                everywhere(rf.unwrap_or(KeyspaceSettings::default().rf))
+            }
+            Strategy::NetworkTopology { rf, by_dc } => {
+                let known = datacentres(ring);
+                if let Some((dc, _)) = by_dc.iter().find(|(dc, rf)| **rf > 0 && !known.contains(&dc.as_str())) {
+                    let (dc, known) = (excerpt(dc), known.join(", "));
+                    return Err(wrong(format!("there is no data centre {dc:?}; the cluster has {known}")));
+                }
+                let of = |dc: &&str| Some((dc.to_string(), by_dc.get(*dc).copied().or(*rf).filter(|rf| *rf > 0)?));
+                let rf_by_dc: BTreeMap<_, _> = known.iter().filter_map(of).collect();
+                Replication { rf_by_dc: rf_by_dc.clone(), ..everywhere(rf_by_dc.into_values().max().unwrap_or(0)) }
+            }
+        };
+        replication.check().map_err(wrong)?;
+        Ok(replication)
+    }
+}
+
+/// The data centres that have nodes.
+fn datacentres(ring: &Ring) -> Vec<&str> {
+    let names = ring.datacentres.iter().map(|dc| dc.name.as_str());
+    names.filter(|name| ring.nodes.iter().any(|node| node.dc == *name)).collect()
+}
+
+/// The replication that was last asked for, although its data may still be on the way.
+fn wanted(settings: &KeyspaceSettings) -> Replication {
+    settings.next.clone().unwrap_or_else(|| settings.replication())
+}
+
+/// The option `replication` of a keyspace, as Cassandra shows it.
+pub fn shown_replication(settings: &KeyspaceSettings, ring: &Ring) -> Entries {
+    let Replication { rf, rf_by_dc } = wanted(settings);
+    let mut entries: Entries = match rf_by_dc.is_empty() {
+        true => datacentres(ring).into_iter().map(|dc| (dc.to_owned(), rf.to_string())).collect(),
+        false => rf_by_dc.into_iter().map(|(dc, rf)| (dc, rf.to_string())).collect(),
+    };
+    entries.insert("class".into(), format!("{PACKAGE}{NETWORK_TOPOLOGY}"));
+    entries
+}

@@ -1,0 +1,174 @@
+//! From a plan to the command that it stands for under the schema of the moment. Pure.
+
+use super::{Action, Alteration, Catalog, Declared, NewTable, Plan, impossible};
+use crate::refusal::Reason;
+use kula_operator::SchemaCommand;
+use kula_schema::{ColumnKind, NewColumn, NewColumns, Schema, Table, TableChange, TableDefinition, TableKind};
+use kula_types::{Name, Timestamp};
+use kula_values::{Field, Identifier, Type};
+
+/// A command that the schema takes, unless it changes meanwhile.
+#[derive(Debug)]
+pub struct Resolved {
+    pub command: SchemaCommand,
+    pub warnings: Vec<String>,
+}
+
+impl From<SchemaCommand> for Resolved {
+    fn from(command: SchemaCommand) -> Resolved {
+        Resolved { command, warnings: Vec::new() }
+    }
+}
+
+/// The time of a change that is only tried.
+const ANY_TIME: Timestamp = Timestamp::MIN;
+
+impl Plan {
+    /// None if a condition of the statement leaves nothing to do.
+    pub(super) fn resolve(&self, Catalog { schema, ring }: &Catalog) -> Result<Option<Resolved>, Reason> {
+        let keyspace = self.keyspace.clone();
+        let has_keyspace = schema.keyspace(keyspace.as_str()).is_some();
+        let no_keyspace = || Reason::unknown("keyspace", keyspace.as_str(), schema.keyspaces().map(|(name, _)| name));
+        match &self.action {
+            Action::CreateKeyspace(options) => {
+                let settings = options.settings(None, ring)?;
+                if has_keyspace {
+                    return self.unless_conditional(self.exists(""));
+                }
+                let warnings = options.warnings(&settings, ring);
+                Ok(Some(Resolved { command: SchemaCommand::CreateKeyspace { name: keyspace, settings }, warnings }))
+            }
+            Action::CreateTable(..) | Action::CreateType(..) if !has_keyspace => Err(no_keyspace()),
+            _ if !has_keyspace => self.unless_conditional(no_keyspace()),
+            Action::AlterKeyspace(options) => {
+                let settings = options.settings(ring.settings(&keyspace), ring)?;
+                let warnings = options.warnings(&settings, ring);
+                Ok(Some(Resolved { command: SchemaCommand::AlterKeyspace { name: keyspace, settings }, warnings }))
+            }
+            Action::DropKeyspace => Ok(Some(SchemaCommand::DropKeyspace { name: keyspace }.into())),
+            Action::CreateTable(name, table) => self.create_table(schema, name, table),
+            Action::AlterTable(name, alteration) => {
+                self.alter_table(schema, name, |table| self.table_change(schema, table, alteration))
+            }
+            Action::Truncate(_) => Err(Reason::NotThere { feature: "truncations" }),
+            Action::DropTable(name) if schema.resolve(keyspace.as_str(), name.as_str()).is_err() => {
+                self.unless_conditional(self.no_table(schema, name))
+            }
+            Action::DropTable(name) => Ok(Some(SchemaCommand::DropTable { keyspace, name: name.clone() }.into())),
+            Action::CreateType(name, fields) => self.create_type(schema, name, fields),
+            Action::DropType(name) => self.drop_type(schema, name),
+        }
+    }
+
+    fn unless_conditional(&self, reason: Reason) -> Result<Option<Resolved>, Reason> {
+        if self.is_conditional { Ok(None) } else { Err(reason) }
+    }
+
+    fn exists(&self, table: &str) -> Reason {
+        Reason::Exists { keyspace: self.keyspace.to_string(), table: table.into() }
+    }
+
+    fn no_table(&self, schema: &Schema, name: &Name) -> Reason {
+        Reason::unknown("table", name.as_str(), schema.tables_of(self.keyspace.as_str()).map(|(name, _)| name))
+    }
+
+    fn column(&self, schema: &Schema, Declared { name, ty }: &Declared) -> Result<NewColumn, Reason> {
+        let find = |keyspace: Option<&str>, name: &str| {
+            schema.user_type(keyspace.unwrap_or(self.keyspace.as_str()), name).cloned()
+        };
+        Ok(NewColumn { name: name.clone(), ty: Type::parse(ty, &find)? })
+    }
+
+    fn create_table(&self, schema: &Schema, name: &Name, table: &NewTable) -> Result<Option<Resolved>, Reason> {
+        if schema.resolve(self.keyspace.as_str(), name.as_str()).is_ok() {
+            return self.unless_conditional(self.exists(name.as_str()));
+        }
+        let mut columns = NewColumns::default();
+        for column in &table.partition_key {
+            columns.partition_key.push(self.column(schema, column)?);
+        }
+        for (column, order) in &table.clustering {
+            columns.clustering.push((self.column(schema, column)?, *order));
+        }
+        for (column, kind) in &table.others {
+            match kind {
+                ColumnKind::Static => columns.statics.push(self.column(schema, column)?),
+                ColumnKind::Regular => columns.regular.push(self.column(schema, column)?),
+            }
+        }
+        let (keyspace, name, options) = (self.keyspace.clone(), name.clone(), table.options.clone());
+        let definition = TableDefinition { name, kind: TableKind::Lww, columns: Some(columns), options };
+        let (_, made) = schema.create_table(&keyspace, &definition, ANY_TIME).map_err(impossible)?;
+        let other_id = table.id.filter(|id| *id.as_bytes() != made.id.0);
+        let warning = other_id.map(|_| "the option id has no effect: a table's id follows from its definition".into());
+        let command = SchemaCommand::CreateTable { keyspace, definition };
+        Ok(Some(Resolved { command, warnings: warning.into_iter().collect() }))
+    }
+
+    fn alter_table(
+        &self,
+        schema: &Schema,
+        name: &Name,
+        change: impl FnOnce(&Table) -> Result<Option<TableChange>, Reason>,
+    ) -> Result<Option<Resolved>, Reason> {
+        let Ok(table) = schema.resolve(self.keyspace.as_str(), name.as_str()) else {
+            return self.unless_conditional(self.no_table(schema, name));
+        };
+        let Some(change) = change(&table)? else { return Ok(None) };
+        schema.alter_table(&self.keyspace, name, &change, ANY_TIME).map_err(impossible)?;
+        Ok(Some(SchemaCommand::AlterTable { keyspace: self.keyspace.clone(), name: name.clone(), change }.into()))
+    }
+
+    /// The change without the columns that its condition excludes; None if none is left.
+    fn table_change(
+        &self,
+        schema: &Schema,
+        table: &Table,
+        alteration: &Alteration,
+    ) -> Result<Option<TableChange>, Reason> {
+        let others = table.shown_columns();
+        let has = |name: &Identifier| {
+            let mut key = table.partition_key.iter().chain(&table.clustering);
+            others.contains_key(name) || key.any(|column| column.name == *name)
+        };
+        Ok(match alteration {
+            Alteration::Options(options) => Some(TableChange::Options(options.clone())),
+            Alteration::Add { if_not_exists, columns } => {
+                let new = columns.iter().filter(|(column, _)| !(*if_not_exists && has(&column.name)));
+                let new = new.map(|(column, kind)| Ok((self.column(schema, column)?, *kind)));
+                unless_empty(new.collect::<Result<_, Reason>>()?).map(TableChange::AddColumns)
+            }
+            Alteration::Drop { if_exists, columns } => {
+                let present = columns.iter().filter(|name| !*if_exists || has(name));
+                unless_empty(present.cloned().collect()).map(TableChange::DropColumns)
+            }
+            Alteration::Rename { if_exists, columns } => {
+                let present = columns.iter().filter(|(from, _)| !*if_exists || has(from));
+                unless_empty(present.cloned().collect()).map(TableChange::RenameColumns)
+            }
+        })
+    }
+
+    fn create_type(&self, schema: &Schema, name: &Identifier, fields: &[Declared]) -> Result<Option<Resolved>, Reason> {
+        if self.is_conditional && schema.user_type(self.keyspace.as_str(), name.as_str()).is_some() {
+            return Ok(None);
+        }
+        let field = |field| self.column(schema, field).map(|NewColumn { name, ty }| Field { name, ty });
+        let fields = fields.iter().map(field).collect::<Result<Vec<_>, _>>()?;
+        schema.create_type(&self.keyspace, name, fields.clone(), ANY_TIME).map_err(impossible)?;
+        Ok(Some(SchemaCommand::CreateType { keyspace: self.keyspace.clone(), name: name.clone(), fields }.into()))
+    }
+
+    fn drop_type(&self, schema: &Schema, name: &Identifier) -> Result<Option<Resolved>, Reason> {
+        if schema.user_type(self.keyspace.as_str(), name.as_str()).is_none() {
+            let known = schema.types_of(self.keyspace.as_str()).map(|ty| ty.name.as_str());
+            return self.unless_conditional(Reason::unknown("type", name.as_str(), known));
+        }
+        schema.drop_type(&self.keyspace, name).map_err(impossible)?;
+        Ok(Some(SchemaCommand::DropType { keyspace: self.keyspace.clone(), name: name.clone() }.into()))
+    }
+}
+
+fn unless_empty<T>(items: Vec<T>) -> Option<Vec<T>> {
+    (!items.is_empty()).then_some(items)
+}

@@ -1,0 +1,231 @@
+//! The statements that make a keyspace, a type or a table as it is now.
+
+use super::{KeyspaceText, Kind, TableText, TypeText};
+use crate::{
+    define::{map_entries, shown_option, shown_replication},
+    definitions::{self, Place},
+    syntax::{
+        self, ClusteringOrder, ColumnDefinition, Constant, ConstantKind, CreateKeyspace, CreateTable, CreateType,
+        FieldDefinition, Name, Offset, OptionEntry, OptionValue, QualifiedName, TableOption, TypeName,
+    },
+    system::{ColumnRole, SystemTable},
+};
+use kula_placement::{KeyspaceSettings, Ring};
+use kula_schema::{CqlOption, Table, TableKind};
+use kula_values::{Native, Order, Type, UserType, from_literal};
+use std::{collections::BTreeMap, sync::Arc};
+use uuid::Uuid;
+
+/// A keyspace or something in it, under the name by which it is shown.
+#[derive(Clone, Copy)]
+pub struct Element<'a> {
+    pub keyspace: &'a str,
+    pub name: &'a str,
+    pub definition: Definition<'a>,
+}
+
+#[derive(Clone, Copy)]
+pub enum Definition<'a> {
+    Keyspace(&'a KeyspaceSettings),
+    SystemKeyspace,
+    Type(&'a UserType),
+    Table(&'a Arc<Table>),
+    SystemTable(&'a SystemTable),
+}
+
+/// The options of a table in the order in which Cassandra prints them.
+const PRINTED_OPTIONS: [&str; 19] = [
+    "additional_write_policy",
+    "allow_auto_snapshot",
+    "bloom_filter_fp_chance",
+    "caching",
+    "cdc",
+    "comment",
+    "compaction",
+    "compression",
+    "memtable",
+    "crc_check_chance",
+    "default_time_to_live",
+    "extensions",
+    "gc_grace_seconds",
+    "incremental_backups",
+    "max_index_interval",
+    "memtable_flush_period_in_ms",
+    "min_index_interval",
+    "read_repair",
+    "speculative_retry",
+];
+
+/// Options of Cassandra 3, which are printed only if a table has another value than the default.
+const OBSOLETE_OPTIONS: [&str; 2] = ["dclocal_read_repair_chance", "read_repair_chance"];
+
+impl Element<'_> {
+    pub fn kind(&self) -> Kind {
+        match self.definition {
+            Definition::Keyspace(_) | Definition::SystemKeyspace => Kind::Keyspace,
+            Definition::Type(_) => Kind::Type,
+            Definition::Table(_) | Definition::SystemTable(_) => Kind::Table,
+        }
+    }
+
+    /// The `CREATE` statement. One that CQL cannot carry out is a comment, so that a described schema runs as a script.
+    pub fn statement(&self, ring: &Ring, with_internals: bool) -> String {
+        let qualified = QualifiedName { keyspace: Some(name(self.keyspace)), name: name(self.name) };
+        let keyspace = |options| CreateKeyspace { name: name(self.keyspace), if_not_exists: false, options };
+        let text = match self.definition {
+            Definition::Keyspace(settings) => {
+                let replication = option("replication", map(shown_replication(settings, ring)));
+                let durable_writes = option("durable_writes", constant(ConstantKind::Boolean, true));
+                KeyspaceText(&keyspace(vec![replication, durable_writes])).to_string()
+            }
+            Definition::SystemKeyspace => KeyspaceText(&keyspace(Vec::new())).to_string(),
+            Definition::Type(ty) => {
+                let fields = ty.fields.iter();
+                let fields =
+                    fields.map(|field| FieldDefinition { name: name(field.name.as_str()), ty: written(&field.ty) });
+                TypeText(&CreateType { name: qualified, if_not_exists: false, fields: fields.collect() }).to_string()
+            }
+            Definition::Table(stored) => {
+                let table = definitions::Table::stored(self.keyspace, self.name, stored);
+                let id = option("id", constant(ConstantKind::Uuid, Uuid::from_bytes(stored.id.0)));
+                let options = with_internals.then_some(id).into_iter().chain(table_options(stored)).collect();
+                TableText(&CreateTable { options, ..stored_table(qualified, &table) }).to_string()
+            }
+            Definition::SystemTable(table) => TableText(&system_table(qualified, table)).to_string(),
+        };
+        match self.obstacle() {
+            None => text,
+            Some(why) => {
+                let lines = why.lines().chain(text.split(['\n', '\r'])).map(|line| format!("-- {line}"));
+                lines.collect::<Vec<_>>().join("\n")
+            }
+        }
+    }
+
+    /// The reason why no statement makes this again.
+    fn obstacle(&self) -> Option<&'static str> {
+        match self.definition {
+            Definition::SystemKeyspace | Definition::SystemTable(_) => Some("Computed by each node, and read only."),
+            _ if self.keyspace.contains('@') => {
+                Some("Another keyspace was created at the same time, and has the name.")
+            }
+            Definition::Table(_) if self.name.contains('@') => {
+                Some("Another table was created at the same time, and has the name.")
+            }
+            Definition::Table(table) if table.kind == TableKind::Causal => {
+                Some("A bucket, which CQL only reads. `kula table create` makes one.")
+            }
+            Definition::Keyspace(_) | Definition::Type(_) | Definition::Table(_) => None,
+        }
+    }
+}
+
+fn name(text: &str) -> Name<'_> {
+    Name { text: text.into(), at: Offset(0) }
+}
+
+fn column<'a>(called: &'a str, ty: &'a Type, is_static: bool) -> ColumnDefinition<'a> {
+    ColumnDefinition { name: name(called), ty: written(ty), is_static, mask: None }
+}
+
+fn stored_table<'a>(qualified: QualifiedName<'a>, table: &'a definitions::Table) -> CreateTable<'a> {
+    let names = |columns: &'a [definitions::Column]| columns.iter().map(|column| name(&column.name)).collect();
+    let orders = table.clustering_key().iter().zip(&table.clustering);
+    CreateTable {
+        name: qualified,
+        if_not_exists: false,
+        columns: table
+            .columns
+            .iter()
+            .map(|it| column(&it.name, &it.ty, matches!(it.place, Place::Static(_))))
+            .collect(),
+        partition_key: names(table.partition_key()),
+        clustering: names(table.clustering_key()),
+        clustering_order: orders
+            .map(|(column, key)| ClusteringOrder {
+                column: name(&column.name),
+                descending: key.order == Order::Descending,
+            })
+            .collect(),
+        compact_storage: false,
+        options: Vec::new(),
+    }
+}
+
+fn system_table<'a>(qualified: QualifiedName<'a>, table: &'a SystemTable) -> CreateTable<'a> {
+    let names =
+        |role| table.columns.iter().filter(|column| column.role == role).map(|column| name(column.name)).collect();
+    CreateTable {
+        name: qualified,
+        if_not_exists: false,
+        columns: table.columns.iter().map(|it| column(it.name, &it.ty, false)).collect(),
+        partition_key: names(ColumnRole::PartitionKey),
+        clustering: names(ColumnRole::Clustering),
+        clustering_order: Vec::new(),
+        compact_storage: false,
+        options: Vec::new(),
+    }
+}
+
+/// A type as a statement writes it.
+fn written(ty: &Type) -> syntax::Type<'_> {
+    let (word, parameters): (&str, Vec<&Type>) = match ty {
+        Type::Native(native) => (native.name(), Vec::new()),
+        Type::User(user) => (user.name.as_str(), Vec::new()),
+        Type::List(element) => ("list", vec![element]),
+        Type::Set(element) => ("set", vec![element]),
+        Type::Map(key, value) => ("map", vec![key, value]),
+        Type::Tuple(fields) => ("tuple", fields.iter().collect()),
+        Type::Vector(element, _) => ("vector", vec![element]),
+        Type::Frozen(inner) => ("frozen", vec![inner]),
+    };
+    syntax::Type {
+        name: TypeName::Name(QualifiedName { keyspace: None, name: name(word) }),
+        parameters: parameters.into_iter().map(written).collect(),
+        dimension: if let Type::Vector(_, dimension) = ty { Some((*dimension).into()) } else { None },
+    }
+}
+
+fn table_options(table: &Table) -> impl Iterator<Item = TableOption<'static>> {
+    let is_set = |name: &&str| CqlOption::named(name).is_some_and(|option| table.options.cql(option) != option.default);
+    let names = PRINTED_OPTIONS.into_iter().chain(OBSOLETE_OPTIONS.into_iter().filter(is_set));
+    names.filter_map(|name| Some(option(name, option_value(table, name)?)))
+}
+
+fn option_value(table: &Table, name: &str) -> Option<OptionValue<'static>> {
+    let Some(option) = CqlOption::named(name) else {
+        return Some(match name {
+            "comment" => constant(ConstantKind::String, table.options.comment()),
+            _ => constant(ConstantKind::Integer, table.options.default_time_to_live()),
+        });
+    };
+    // The options that are null until they are set are printed with the value that null stands for.
+    let literal = shown_option(table, option).unwrap_or_else(|| match name {
+        "cdc" => "false".into(),
+        "memtable" => "'default'".into(),
+        _ => "true".into(),
+    });
+    Some(match option.ty() {
+        Type::Native(Native::Boolean) => constant(ConstantKind::Boolean, literal),
+        Type::Native(Native::Int) => constant(ConstantKind::Integer, literal),
+        Type::Native(Native::Double) => constant(ConstantKind::Float, literal),
+        ty @ Type::Native(_) => {
+            constant(ConstantKind::String, String::from_utf8(from_literal(&ty, &literal).ok()?).ok()?)
+        }
+        _ => map(map_entries(option, &literal)),
+    })
+}
+
+fn option(called: &'static str, value: OptionValue<'static>) -> TableOption<'static> {
+    TableOption { name: name(called), value }
+}
+
+fn constant(kind: ConstantKind, text: impl ToString) -> OptionValue<'static> {
+    OptionValue::Constant(Constant { kind, text: text.to_string().into() }, Offset(0))
+}
+
+fn map(entries: BTreeMap<String, String>) -> OptionValue<'static> {
+    let string = |text: String| Constant { kind: ConstantKind::String, text: text.into() };
+    let entry = |(key, value)| OptionEntry { key: string(key), value: string(value), at: Offset(0) };
+    OptionValue::Map(entries.into_iter().map(entry).collect(), Offset(0))
+}

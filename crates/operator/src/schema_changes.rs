@@ -1,0 +1,117 @@
+//! Typed changes of the schema, for front ends whose commands are not the JSON of `commands`.
+
+use crate::{Operator, OperatorError};
+use kula_actor::{ActorRef, Reply};
+use kula_catalog::{
+    AlterKeyspace, AlterTable, CatalogActor, CatalogError, Change, CreateKeyspace, CreateTable, CreateType,
+    DropKeyspace, DropTable, DropType,
+};
+use kula_placement::{KeyspaceSettings, Replication, Ring, StagedChange};
+use kula_ring::RingChange;
+use kula_schema::Schema;
+use kula_types::Name;
+use std::{sync::Arc, time::Duration};
+
+/// The schema in force, and the ring, which has the replication of its keyspaces.
+#[derive(Clone, Debug)]
+pub struct Catalog {
+    pub schema: Arc<Schema>,
+    pub ring: Arc<Ring>,
+}
+
+impl Operator {
+    pub fn catalog(&self) -> Catalog {
+        Catalog { schema: self.parts().schema.load(), ring: self.parts().ring.load() }
+    }
+
+    /// Makes a change. Answers when it is durable here and every live node has it.
+    ///
+    /// A replication that gives keys to other owners is planned and committed at once; its data moves after the answer.
+    /// That is refused with `PlanConflict` while data moves, or while other changes are planned.
+    pub async fn change_schema(&self, change: Change, timeout: Duration) -> Result<(), OperatorError> {
+        match change {
+            Change::CreateKeyspace { name, settings } => {
+                self.check_datacentres(&settings)?;
+                self.ask_catalog(|reply| CreateKeyspace { name, settings, reply }, timeout).await
+            }
+            Change::AlterKeyspace { name, settings } => self.replace_settings(name, settings, timeout).await,
+            Change::DropKeyspace { name } => self.ask_catalog(|reply| DropKeyspace { name, reply }, timeout).await,
+            Change::CreateTable { keyspace, definition } => {
+                self.ask_catalog(|reply| CreateTable { keyspace, definition, reply }, timeout).await
+            }
+            Change::AlterTable { keyspace, name, change } => {
+                self.ask_catalog(|reply| AlterTable { keyspace, name, change, reply }, timeout).await
+            }
+            Change::DropTable { keyspace, name } => {
+                self.ask_catalog(|reply| DropTable { keyspace, name, reply }, timeout).await
+            }
+            Change::CreateType { keyspace, name, fields } => {
+                self.ask_catalog(|reply| CreateType { keyspace, name, fields, reply }, timeout).await
+            }
+            Change::DropType { keyspace, name } => {
+                self.ask_catalog(|reply| DropType { keyspace, name, reply }, timeout).await
+            }
+        }
+    }
+
+    async fn replace_settings(
+        &self,
+        name: Name,
+        settings: KeyspaceSettings,
+        timeout: Duration,
+    ) -> Result<(), OperatorError> {
+        self.check_datacentres(&settings)?;
+        let ring = self.parts().ring.load();
+        let unknown = || OperatorError::UnknownKeyspace { keyspace: name.to_string() };
+        let before = ring.settings(&name).ok_or_else(unknown)?;
+        let wanted = settings.replication();
+        let is_under_way = before.next.as_ref() == Some(&wanted);
+        let must_move = !is_under_way && (before.next.is_some() || kula_ring::moves_data(&ring, before, &settings));
+        if must_move {
+            check_nothing_else_moves(&ring, &name)?;
+        }
+        let at_once = if must_move || is_under_way { before.replication() } else { wanted.clone() };
+        let settings = settings.with_replication(at_once);
+        self.ask_catalog(|reply| AlterKeyspace { name: name.clone(), settings, reply }, timeout).await?;
+        if must_move { self.commit_replication(name, wanted, timeout).await } else { Ok(()) }
+    }
+
+    async fn commit_replication(
+        &self,
+        keyspace: Name,
+        replication: Replication,
+        timeout: Duration,
+    ) -> Result<(), OperatorError> {
+        self.plan_replication(keyspace.clone(), replication, timeout).await?;
+        // The commit names the version that is checked here, so it never takes a change along that somebody planned since.
+        let ring = self.parts().ring.load();
+        check_nothing_else_moves(&ring, &keyspace)?;
+        self.change_ring(RingChange::BeginTransfer { version: ring.version, accepts_loss: false }, timeout).await
+    }
+
+    async fn ask_catalog<T: Send + 'static, M>(
+        &self,
+        message: impl FnOnce(Reply<Result<T, CatalogError>>) -> M,
+        timeout: Duration,
+    ) -> Result<(), OperatorError>
+    where
+        M: kula_actor::Message<Result = ()> + Send + 'static,
+        CatalogActor: actix::Handler<M>,
+    {
+        let tell = |catalog: &ActorRef<CatalogActor>, reply| catalog.tell(message(reply));
+        self.change(tell, |_| false, timeout).await.map(drop)
+    }
+}
+
+/// Refuses to commit a keyspace's replication beside a transfer, or together with changes that an operator has only planned.
+fn check_nothing_else_moves(ring: &Ring, name: &Name) -> Result<(), OperatorError> {
+    let is_own = |change: &StagedChange| matches!(change, StagedChange::Replicate { keyspace, .. } if keyspace == name);
+    let (why, next) = if ring.transfer.is_some() {
+        ("data is being moved, and another replication must wait for the end", "kula plan show: how far it is")
+    } else if !ring.staged.iter().all(is_own) {
+        ("other changes are planned, and would be committed too", "kula plan show: commit or clear them first")
+    } else {
+        return Ok(());
+    };
+    Err(OperatorError::PlanConflict { why: why.into(), next: next.into() })
+}
