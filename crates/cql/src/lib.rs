@@ -2,6 +2,7 @@
 
 pub mod batch_log;
 pub mod cells;
+pub mod client;
 pub mod connection;
 pub mod define;
 pub mod definitions;

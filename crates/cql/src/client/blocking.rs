@@ -1,0 +1,73 @@
+//! The client for programs without a runtime, with values as text.
+
+use super::{Answer, Client, ClientError, Config, Options, Statement};
+use crate::protocol::BatchKind;
+use tokio::runtime::{Builder, Runtime};
+
+/// A [`Client`] with a runtime of its own, whose calls return with their answers. Must not be used within a runtime.
+pub struct Blocking {
+    /// Settings of all requests.
+    pub options: Options,
+    client: Client,
+    runtime: Runtime,
+}
+
+impl Blocking {
+    /// Connects to `host:port`.
+    pub fn connect(address: &str, config: Config) -> Result<Self, ClientError> {
+        let unreachable = |error: std::io::Error| ClientError::Unreachable {
+            address: address.into(),
+            why: format!("cannot start a runtime: {error}"),
+        };
+        let runtime = Builder::new_current_thread().enable_all().build().map_err(unreachable)?;
+        let client = runtime.block_on(Client::connect(address, config))?;
+        Ok(Blocking { options: Options::default(), client, runtime })
+    }
+
+    /// Runs any calls of the client to their end: `cql.run(async |client| client.next_event().await)`.
+    pub fn run<T>(&self, calls: impl AsyncFnOnce(&Client) -> T) -> T {
+        self.runtime.block_on(calls(&self.client))
+    }
+
+    /// Runs a statement. A `SELECT` answers one page.
+    pub fn query(&self, text: &str) -> Result<Answer, ClientError> {
+        self.runtime.block_on(self.client.query(text, &self.options))
+    }
+
+    /// The pages of a `SELECT`, each asked for when it is taken. Nothing follows an error.
+    pub fn pages(&self, text: &str) -> impl Iterator<Item = Result<Answer, ClientError>> {
+        let mut next = Some(self.options.clone());
+        std::iter::from_fn(move || {
+            let options = next.take()?;
+            let page = self.runtime.block_on(self.client.query(text, &options));
+            let paging_state = page.as_ref().ok().and_then(Answer::paging_state);
+            next = paging_state.is_some().then_some(Options { paging_state, ..options });
+            Some(page)
+        })
+    }
+
+    /// The rows of all pages, as [`Answer::texts`] gives them.
+    pub fn rows(&self, text: &str) -> Result<Vec<Vec<String>>, ClientError> {
+        let mut rows = Vec::new();
+        for page in self.pages(text) {
+            rows.extend(page?.texts()?);
+        }
+        Ok(rows)
+    }
+
+    pub fn prepare(&self, text: &str) -> Result<Statement, ClientError> {
+        self.runtime.block_on(self.client.prepare(text))
+    }
+
+    /// Runs a prepared statement with values as [`Statement::bind`] takes them.
+    pub fn execute(&self, statement: &Statement, texts: &[&str]) -> Result<Answer, ClientError> {
+        self.runtime.block_on(self.client.execute(statement, statement.bind(texts)?, &self.options))
+    }
+
+    /// Runs prepared statements as one batch, each with values as [`Statement::bind`] takes them.
+    pub fn batch(&self, kind: BatchKind, entries: &[(&Statement, &[&str])]) -> Result<Answer, ClientError> {
+        let bound = entries.iter().map(|(statement, texts)| Ok((*statement, statement.bind(texts)?)));
+        let entries: Vec<_> = bound.collect::<Result<_, ClientError>>()?;
+        self.runtime.block_on(self.client.batch(kind, &entries, &self.options))
+    }
+}

@@ -1,0 +1,62 @@
+//! Why a request has no result.
+
+use crate::protocol::{ErrorKind, ErrorMessage, Message, Response};
+use std::time::Duration;
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ClientError {
+    /// No conversation began, so nothing has changed.
+    #[error("no CQL at {address}: {why}")]
+    Unreachable { address: String, why: String },
+    /// The connection had ended before the request, which was not sent.
+    #[error("the connection is closed")]
+    Closed,
+    /// The outcome of the request is unknown.
+    #[error("the connection broke before the answer came: {why}")]
+    Lost { why: String },
+    /// The outcome of the request is unknown. The connection goes on.
+    #[error("no answer within {after:?}")]
+    Timeout { after: Duration },
+    /// The node's ERROR.
+    #[error("{}", .0.text)]
+    Node(ErrorMessage),
+    /// The outcome of the request is unknown.
+    #[error("the answer breaks the protocol: {why}")]
+    Protocol { why: String },
+    /// Preparing again gave another statement, as after a `USE`. Nothing has changed.
+    #[error("{text:?} has another id than when it was first prepared")]
+    IdChanged { text: String },
+    /// The request was not sent.
+    #[error("the values do not fit the statement: {why}")]
+    Values { why: String },
+}
+
+impl ClientError {
+    /// The code and fields of the node's ERROR; `None` for errors on the client's side.
+    pub fn kind(&self) -> Option<&ErrorKind> {
+        match self {
+            ClientError::Node(error) => Some(&error.kind),
+            _ => None,
+        }
+    }
+
+    pub(super) fn unexpected(expected: &str) -> Self {
+        ClientError::Protocol { why: format!("expected {expected}") }
+    }
+
+    pub(super) fn protocol(why: impl ToString) -> Self {
+        ClientError::Protocol { why: why.to_string() }
+    }
+
+    pub(super) fn lost(why: impl ToString) -> Self {
+        ClientError::Lost { why: why.to_string() }
+    }
+}
+
+pub fn expect_ready(response: Response) -> Result<(), ClientError> {
+    match response.message {
+        Message::Ready => Ok(()),
+        Message::Error(error) => Err(ClientError::Node(error)),
+        Message::Supported(_) | Message::Result(_) | Message::Event(_) => Err(ClientError::unexpected("READY")),
+    }
+}
