@@ -20,7 +20,7 @@ use std::sync::LazyLock;
 /// 2026-12-24T12:00:00Z in microseconds.
 pub(crate) const NOW: i64 = 1_798_113_600_000_000;
 
-const SHOP: &[&str] = &[
+pub(crate) const SHOP: &[&str] = &[
     "CREATE TYPE address (street text, zip int, phones frozen<set<text>>)",
     "CREATE TABLE orders (customer text, at timestamp, item int, note text, owner text static, tags set<text>,
         PRIMARY KEY (customer, at, item)) WITH CLUSTERING ORDER BY (at DESC, item ASC)",
@@ -34,11 +34,11 @@ const SHOP: &[&str] = &[
 
 /// The keyspace `shop` with the tables of `SHOP`, a simple table `blobs`, and a bucket `bucket`.
 pub(crate) fn shop() -> Scope<'static> {
-    static DEFINITIONS: LazyLock<Definitions> = LazyLock::new(|| Definitions::of(&schema()));
+    static DEFINITIONS: LazyLock<Definitions> = LazyLock::new(|| Definitions::of(&schema(SHOP)));
     scope(&DEFINITIONS)
 }
 
-fn scope(definitions: &Definitions) -> Scope<'_> {
+pub(crate) fn scope(definitions: &Definitions) -> Scope<'_> {
     Scope { definitions, keyspace: Some("shop") }
 }
 
@@ -46,10 +46,11 @@ pub(crate) fn moment() -> Moment {
     Moment::new(Timestamp::from_micros(NOW).unwrap(), 0, Partitioner::Murmur3)
 }
 
-fn schema() -> Schema {
+/// The keyspace `shop` with these types and tables, a simple table `blobs`, and a bucket `bucket`.
+pub(crate) fn schema(statements: &[&str]) -> Schema {
     let (shop, created) = ("shop".parse().unwrap(), Timestamp::from_micros(NOW).unwrap());
     let (mut schema, _) = Schema::default().create_keyspace(&shop, created).unwrap();
-    for text in SHOP {
+    for text in statements {
         let statement = parse(text).unwrap().statement;
         let definitions = Definitions::of(&schema);
         let column = |name: &Name, ty: &syntax::Type| NewColumn {

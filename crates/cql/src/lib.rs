@@ -3,6 +3,7 @@
 pub mod batch_log;
 pub mod cells;
 pub mod client;
+mod condition;
 pub mod connection;
 pub mod define;
 pub mod definitions;
@@ -17,6 +18,7 @@ pub mod moment;
 pub mod protocol;
 pub mod refusal;
 pub mod scope;
+pub mod select;
 pub mod slices;
 pub mod syntax;
 pub mod system;

@@ -1,6 +1,6 @@
 //! Bounds of what one statement may ask for.
 
-/// Combinations of the values in `IN` lists of a statement that writes: each is a row of its own. A page of 10,000 rows is
+/// Combinations of the values in `IN` lists of a statement: each is a row of its own. A page of 10,000 rows is
 /// twice what drivers ask for, and more of them hold up everybody else.
 pub const KEYS_MAX: usize = 10_000;
 
@@ -10,3 +10,22 @@ pub const TTL_SECONDS_MAX: i32 = 20 * 365 * 24 * 60 * 60;
 /// Wait for a change of the schema. The catalog itself gives up on other nodes after 10 s, and then says which lack the
 /// change, so this wait is a little longer.
 pub const SCHEMA_CHANGE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(12);
+
+/// Bytes of values after which a page of a `SELECT` ends. A driver's usual 5,000 rows fit if they have 1.6 KB each.
+pub const PAGE_BYTES: usize = 8 << 20;
+/// Bytes of a result that cannot end early: one that is not paged, or is sorted across partitions. Also the bound of a page
+/// with its last row. A larger result is refused.
+pub const RESULT_BYTES_MAX: usize = 64 << 20;
+/// Rows and bytes that a `SELECT` asks the coordinator for at once. They are in memory beside the page.
+pub const READ_ROWS_MAX: usize = 10_000;
+pub const READ_BYTES_MAX: usize = 4 << 20;
+/// Rows of a page's first read if a filter may reject some. Each further read asks for twice as many.
+pub const FILTERED_READ_ROWS_MIN: usize = 128;
+/// Rows that filters may reject before a page ends with what it has. Drivers wait as little as 2 s for a page.
+pub const REJECTED_ROWS_MAX: usize = 50_000;
+/// Reads that each go on where another one stopped, after which a page ends with what it has, for the same reason.
+pub const CONTINUED_READS_MAX: usize = 32;
+/// Partitions of an `IN` list that are read at the same time, if each has at most one row to give.
+pub const READS_AT_ONCE: usize = 16;
+
+const _: () = assert!(PAGE_BYTES + kula_types::limits::MUTATION_BYTES_MAX <= RESULT_BYTES_MAX);

@@ -34,6 +34,25 @@ pub(super) fn part(function: Function, arguments: &[Argument]) -> Result<Option<
     Ok(found.flatten().map(<[u8]>::to_vec))
 }
 
+/// The part of a set or map between `bounds`. An empty part of a collection that is not frozen is null.
+pub(super) fn slice(of: &Argument, bounds: &[Argument], has_from: bool) -> Result<Option<Vec<u8>>, Reason> {
+    let (key, parts_each) = match of.ty.thawed() {
+        Type::Set(key) => (key, 1),
+        Type::Map(key, _) => (key, 2),
+        _ => return Ok(None),
+    };
+    let (from, to) = (bounds.first().filter(|_| has_from), bounds.get(usize::from(has_from)));
+    let is_within = |entry: &&[Option<&[u8]>]| {
+        let order = |bound: &Argument| compare(key, entry[0].unwrap_or_default(), &bound.value);
+        from.is_none_or(|from| order(from).is_ge()) && to.is_none_or(|to| order(to).is_le())
+    };
+    let chosen: Vec<_> = all(of)?.chunks(parts_each).filter(is_within).flatten().copied().collect();
+    if chosen.is_empty() && of.ty.is_multi_cell() {
+        return Ok(None);
+    }
+    assemble(of.ty, chosen).map(Some).map_err(broken)
+}
+
 pub(super) fn summary(function: Function, of: &Argument, returns: &Type) -> Result<Option<Vec<u8>>, Reason> {
     let parts = all(of)?;
     let is_map = matches!(of.ty.thawed(), Type::Map(..));

@@ -11,7 +11,7 @@ use crate::{moment::Moment, refusal::Reason, syntax::ArithmeticOperator};
 use bytes::Bytes;
 use kula_values::{Native, Type, key::partition_key, normal, to_text};
 
-pub(crate) use number::Number;
+pub(crate) use number::{Number, is_number};
 pub use resolve::{Signature, arithmetic, resolve};
 
 /// What is done with the arguments. Their types, and that of the result, are those that `resolve` has chosen.
@@ -57,6 +57,10 @@ pub enum Function {
     Field(usize),
     /// The value of a map's key, an element of a set, or that at a position of a list.
     Element,
+    /// The elements of a set, or the entries of a map, between two keys, both included. One of the keys may be left out.
+    Slice {
+        has_from: bool,
+    },
 }
 
 /// An argument that is not null.
@@ -88,6 +92,7 @@ impl Function {
                 Some(checked.map_err(error)?.into_owned())
             }
             Function::Field(_) | Function::Element => collection::part(self, arguments)?,
+            Function::Slice { has_from } => collection::slice(first, &arguments[1..], has_from)?,
             Function::MapKeys | Function::MapValues | Function::Count | Function::Least | Function::Greatest => {
                 collection::summary(self, first, returns)?
             }

@@ -1,22 +1,17 @@
 //! Which rows a statement that writes is about: the conditions on its key.
 
 use crate::{
-    definitions::{Column, Place, Table},
-    limits::KEYS_MAX,
-    markers::Datum,
+    condition::{Condition, combinations, edge, in_key, key_markers, shown, width},
+    definitions::{Place, Table},
     refusal::{Reason, Refusal},
     slices::slices,
-    syntax::{Left, Name, Operator, Relation, TermKind},
-    term::{Context, Label, Preparer, Term},
+    syntax::{Left, Operator, Relation},
+    term::{Context, Preparer, Term},
 };
 use bytes::Bytes;
 use kula_lattice::Slice;
 use kula_types::{ClusteringKey, PartitionKey};
-use kula_values::{
-    Type, ValueError,
-    key::{clustering_key, partition_key},
-    parts,
-};
+use kula_values::key::{clustering_key, partition_key};
 use std::{ops::Bound, slice};
 
 /// The conditions on the key. Those on the clustering key may be fewer than it has columns.
@@ -29,18 +24,6 @@ pub(super) struct Keys {
     /// Bounds of the columns after these.
     from: Bound<Condition>,
     to: Bound<Condition>,
-}
-
-/// The values that a column may have, or several columns together.
-#[derive(Clone, Debug)]
-struct Condition {
-    /// The columns, for errors.
-    name: String,
-    /// With more than one, each value is a tuple.
-    columns: usize,
-    terms: Vec<Term>,
-    /// `IN ?`: the only term is the list of the values.
-    is_list: bool,
 }
 
 /// How much of a partition a statement is about.
@@ -75,12 +58,7 @@ const TO: usize = 1;
 impl Keys {
     /// The key of an `INSERT`, column by column. Without clustering columns if it writes only static ones.
     pub fn of_values(table: &Table, partition: Vec<Term>, clustering: Vec<Term>) -> Keys {
-        let condition = |(column, term): (&Column, Term)| Condition {
-            name: column.name.to_string(),
-            columns: 1,
-            terms: vec![term],
-            is_list: false,
-        };
+        let condition = |(column, term)| Condition::equal(column, term);
         Keys {
             partition: table.partition_key().iter().zip(partition).map(condition).collect(),
             clustering: table.clustering_key().iter().zip(clustering).map(condition).collect(),
@@ -113,11 +91,7 @@ impl Keys {
 
     /// The markers that are the columns of the partition key; empty if it is not made of markers alone.
     pub fn markers(&self) -> Vec<u16> {
-        let marker = |condition: &Condition| match &condition.terms[..] {
-            [term] if !condition.is_list => term.marker_number(),
-            _ => None,
-        };
-        self.partition.iter().map(marker).collect::<Option<_>>().unwrap_or_default()
+        key_markers(&self.partition)
     }
 
     pub fn partition_keys(&self, context: Context) -> Result<Vec<PartitionKey>, Refusal> {
@@ -138,85 +112,6 @@ impl Keys {
             ranges.extend(slices(&table.clustering, &equal, from, to).map_err(in_key)?);
         }
         Ok(ranges)
-    }
-}
-
-fn in_key(error: ValueError) -> Refusal {
-    Reason::Value { name: "the key".into(), error }.into()
-}
-
-fn edge(bound: &Bound<Condition>, context: Context) -> Result<Bound<Vec<Bytes>>, Refusal> {
-    // A bound has one term, which is no list.
-    let values = |condition: &Condition| Ok::<_, Refusal>(condition.values(context)?.swap_remove(0));
-    Ok(match bound {
-        Bound::Included(condition) => Bound::Included(values(condition)?),
-        Bound::Excluded(condition) => Bound::Excluded(values(condition)?),
-        Bound::Unbounded => Bound::Unbounded,
-    })
-}
-
-/// Number of columns that conditions are about.
-fn width(conditions: &[Condition]) -> usize {
-    conditions.iter().map(|condition| condition.columns).sum()
-}
-
-/// Every combination of the values that the conditions allow.
-fn combinations(conditions: &[Condition], context: Context) -> Result<Vec<Vec<Bytes>>, Refusal> {
-    let mut combinations: Vec<Vec<Bytes>> = vec![Vec::new()];
-    for condition in conditions {
-        let values = condition.values(context)?;
-        check_count(combinations.len().saturating_mul(values.len()))?;
-        let longer = |start: &Vec<Bytes>| {
-            values.iter().map(|values| start.iter().chain(values).cloned().collect()).collect::<Vec<Vec<Bytes>>>()
-        };
-        combinations = combinations.iter().flat_map(longer).collect();
-    }
-    Ok(combinations)
-}
-
-pub(super) fn check_count(found: usize) -> Result<(), Refusal> {
-    match found {
-        ..=KEYS_MAX => Ok(()),
-        _ => Err(Reason::TooMany { what: "combinations of the values after IN", max: KEYS_MAX, found }.into()),
-    }
-}
-
-impl Condition {
-    /// The values that the columns may have together, each with as many parts as there are columns.
-    fn values(&self, context: Context) -> Result<Vec<Vec<Bytes>>, Refusal> {
-        let value_error = |error| Refusal::from(Reason::Value { name: self.name.clone(), error });
-        let mut values = Vec::with_capacity(self.terms.len());
-        for term in &self.terms {
-            let value = match term.evaluate(context)? {
-                Datum::Value(value) => value,
-                Datum::Null => return Err(Reason::rule(&*self.name, "is a part of the key and cannot be null").into()),
-                Datum::Unset => {
-                    return Err(Reason::rule(&*self.name, "is a part of the key and cannot be unset").into());
-                }
-            };
-            match self.is_list {
-                true => {
-                    for part in parts(&term.ty, &value).map_err(value_error)? {
-                        let part = part.map_err(value_error)?;
-                        values.push(self.split(part.ty, &value.slice_ref(part.value.unwrap_or_default()))?);
-                    }
-                }
-                false => values.push(self.split(&term.ty, &value)?),
-            }
-        }
-        Ok(values)
-    }
-
-    fn split(&self, ty: &Type, value: &Bytes) -> Result<Vec<Bytes>, Refusal> {
-        if self.columns == 1 {
-            return Ok(vec![value.clone()]);
-        }
-        let value_error = |error| Refusal::from(Reason::Value { name: self.name.clone(), error });
-        let part = |part: Result<kula_values::Part, ValueError>| match part.map_err(value_error)?.value {
-            Some(part) => Ok(value.slice_ref(part)),
-            None => Err(Reason::rule(&*self.name, "are parts of the key and cannot be null").into()),
-        };
-        parts(ty, value).map_err(value_error)?.map(part).collect()
     }
 }
 
@@ -247,7 +142,7 @@ impl Gathered {
         if !is_partition && !is_in_order {
             return fault("are not columns of the clustering key in its order");
         }
-        let condition = condition(preparer, &columns, names, relation)?;
+        let condition = Condition::of_relation(preparer, &columns, names, relation)?;
         let (edge, bound) = match relation.operator {
             Operator::Equal | Operator::In => {
                 let slot = if is_partition { &mut self.partition[first] } else { &mut self.clustering[first] };
@@ -299,40 +194,4 @@ impl Gathered {
         let [from, to] = edges;
         Ok(Keys { partition, clustering: self.clustering.into_iter().flatten().collect(), from, to })
     }
-}
-
-fn shown(names: &[Name]) -> String {
-    match names {
-        [name] => name.to_string(),
-        names => format!("({})", names.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")),
-    }
-}
-
-/// The right side of a relation, for these columns.
-fn condition(
-    preparer: &mut Preparer,
-    columns: &[&Column],
-    names: &[Name],
-    relation: &Relation,
-) -> Result<Condition, Refusal> {
-    let right = &relation.right;
-    let refused = |error| Refusal::at(right.at, error);
-    let ty = match columns {
-        [column] => column.ty.clone(),
-        columns => Type::tuple(columns.iter().map(|column| column.ty.clone())).map_err(refused)?,
-    };
-    let name = shown(names);
-    let label = Label::Name(&name);
-    let is_list = relation.operator == Operator::In && !matches!(right.kind, TermKind::Tuple(_));
-    let terms = match &right.kind {
-        TermKind::Tuple(terms) if relation.operator == Operator::In => {
-            terms.iter().map(|term| preparer.term(term, &label, &ty)).collect::<Result<_, _>>()?
-        }
-        _ if is_list => {
-            let list = Type::list(ty.freeze()).map_err(refused)?;
-            vec![preparer.term(right, &Label::In(&label), &list)?]
-        }
-        _ => vec![preparer.term(right, &label, &ty)?],
-    };
-    Ok(Condition { name, columns: columns.len(), terms, is_list })
 }

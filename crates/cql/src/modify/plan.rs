@@ -2,10 +2,11 @@
 
 use super::{
     assignment::Assignment,
-    keys::{Extent, Keys, check_count},
+    keys::{Extent, Keys},
 };
 use crate::{
     cells::Element,
+    condition::check_count,
     definitions::{Source, Table},
     limits::TTL_SECONDS_MAX,
     markers::{Datum, Markers},

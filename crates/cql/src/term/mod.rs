@@ -73,6 +73,11 @@ impl Term {
         if let Node::Marker(number) = self.node { Some(number) } else { None }
     }
 
+    /// The position of the input that this term is.
+    pub fn input_position(&self) -> Option<usize> {
+        if let Node::Input(position) = self.node { Some(position) } else { None }
+    }
+
     /// The value, if it is the same for all requests and rows.
     pub fn constant_value(&self) -> Option<&Datum> {
         if let Node::Constant(value) = &self.node { Some(value) } else { None }

@@ -24,15 +24,15 @@ use std::sync::Arc;
 /// What a statement can use beside constants, markers and functions: columns in a `SELECT`, and what is counted there.
 pub trait Inputs {
     /// The input that a term stands for as a whole, such as a column, `writetime(a)` or `count(*)`. None if the term is to
-    /// be taken apart.
-    fn find(&mut self, term: &syntax::Term) -> Result<Option<Term>, Refusal>;
+    /// be taken apart. Markers within the term are noted in `markers`.
+    fn find(&mut self, term: &syntax::Term, markers: &mut Markers) -> Result<Option<Term>, Refusal>;
 }
 
 /// Of statements in whose terms no column can stand.
 pub struct NoInputs;
 
 impl Inputs for NoInputs {
-    fn find(&mut self, _: &syntax::Term) -> Result<Option<Term>, Refusal> {
+    fn find(&mut self, _: &syntax::Term, _: &mut Markers) -> Result<Option<Term>, Refusal> {
         Ok(None)
     }
 }
@@ -86,7 +86,7 @@ impl Preparer<'_> {
     }
 
     fn prepare(&mut self, term: &syntax::Term, label: &Label, wanted: Option<&Type>) -> Result<Term, Refusal> {
-        if let Some(input) = self.inputs.find(term)? {
+        if let Some(input) = self.inputs.find(term, self.markers)? {
             return fitting(input, wanted, term);
         }
         let Some(ty) = wanted.cloned().or_else(|| natural(term)) else {
@@ -211,7 +211,8 @@ impl Preparer<'_> {
                 let key = self.term(&element.key, &Label::Key(&Label::Name("value")), &key)?;
                 Ok(Term { ty, node: Node::Call(Function::Element, vec![of, key]) })
             }
-            TermKind::Column(_) | TermKind::CountRows | TermKind::Slice(_) => {
+            TermKind::Slice(slice) => self.slice(slice),
+            TermKind::Column(_) | TermKind::CountRows => {
                 Err(Refusal::at(at, Reason::rule(term.to_string(), "cannot stand here")))
             }
             TermKind::Constant(_) | TermKind::Null | TermKind::Marker(_) | TermKind::List(_) => {
@@ -221,6 +222,18 @@ impl Preparer<'_> {
                 Err(untyped(term, "{}"))
             }
         }
+    }
+
+    fn slice(&mut self, slice: &syntax::Slice) -> Result<Term, Refusal> {
+        let of = self.untyped(&slice.of, &Label::Name("value"))?;
+        let (Type::Set(key) | Type::Map(key, _)) = of.ty.thawed().clone() else {
+            return Err(mismatch(&slice.of, "a set or a map", of.ty));
+        };
+        let (ty, mut arguments) = (of.ty.clone(), vec![of]);
+        for bound in slice.from.iter().chain(&slice.to) {
+            arguments.push(self.term(bound, &Label::Key(&Label::Name("value")), &key)?);
+        }
+        Ok(Term { ty, node: Node::Call(Function::Slice { has_from: slice.from.is_some() }, arguments) })
     }
 
     fn call(&mut self, call: &Call, at: Offset, wanted: Option<&Type>) -> Result<Term, Refusal> {
@@ -245,7 +258,7 @@ impl Preparer<'_> {
     }
 
     fn draft<'t>(&mut self, term: &'t syntax::Term<'t>, label: &Label) -> Result<Draft<'t>, Refusal> {
-        if let Some(input) = self.inputs.find(term)? {
+        if let Some(input) = self.inputs.find(term, self.markers)? {
             return Ok(Draft::Typed(input));
         }
         let natural = natural(term);

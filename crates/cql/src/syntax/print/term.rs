@@ -94,14 +94,19 @@ impl Display for Call<'_> {
 
 impl Display for Operand<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let operator = match self.operator {
+        write!(f, " {} {}", self.operator, self.term)
+    }
+}
+
+impl Display for ArithmeticOperator {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        f.write_char(match self {
             ArithmeticOperator::Add => '+',
             ArithmeticOperator::Subtract => '-',
             ArithmeticOperator::Multiply => '*',
             ArithmeticOperator::Divide => '/',
             ArithmeticOperator::Remainder => '%',
-        };
-        write!(f, " {operator} {}", self.term)
+        })
     }
 }
 

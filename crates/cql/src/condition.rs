@@ -1,0 +1,172 @@
+//! The right side of a relation after `WHERE`: the values that a column may have, or several columns together.
+
+use crate::{
+    definitions::Column,
+    limits::KEYS_MAX,
+    markers::Datum,
+    refusal::{Reason, Refusal},
+    syntax::{Name, Operator, Relation, TermKind},
+    term::{Context, Label, Preparer, Term},
+};
+use bytes::Bytes;
+use kula_values::{Type, ValueError, parts};
+use std::ops::Bound;
+
+/// The terms after `=`, after `IN`, or of a bound.
+#[derive(Clone, Debug)]
+pub(crate) struct Condition {
+    /// The columns, for errors.
+    name: String,
+    /// With more than one, each value is a tuple.
+    pub columns: usize,
+    is_of_key: bool,
+    terms: Vec<Term>,
+    /// `IN ?`: the only term is the list of the values.
+    is_list: bool,
+}
+
+impl Condition {
+    pub fn equal(column: &Column, term: Term) -> Condition {
+        let is_of_key = column.place.is_key();
+        Condition { name: column.name.to_string(), columns: 1, is_of_key, terms: vec![term], is_list: false }
+    }
+
+    /// The right side of a relation, for these columns.
+    pub fn of_relation(
+        preparer: &mut Preparer,
+        columns: &[&Column],
+        names: &[Name],
+        relation: &Relation,
+    ) -> Result<Condition, Refusal> {
+        let right = &relation.right;
+        let refused = |error| Refusal::at(right.at, error);
+        let ty = match columns {
+            [column] => column.ty.clone(),
+            columns => Type::tuple(columns.iter().map(|column| column.ty.clone())).map_err(refused)?,
+        };
+        let name = shown(names);
+        let label = Label::Name(&name);
+        let is_list = relation.operator == Operator::In && !matches!(right.kind, TermKind::Tuple(_));
+        let terms = match &right.kind {
+            TermKind::Tuple(terms) if relation.operator == Operator::In => {
+                terms.iter().map(|term| preparer.term(term, &label, &ty)).collect::<Result<_, _>>()?
+            }
+            _ if is_list => {
+                let list = Type::list(ty.freeze()).map_err(refused)?;
+                vec![preparer.term(right, &Label::In(&label), &list)?]
+            }
+            _ => vec![preparer.term(right, &label, &ty)?],
+        };
+        let is_of_key = columns.iter().all(|column| column.place.is_key());
+        Ok(Condition { name, columns: columns.len(), is_of_key, terms, is_list })
+    }
+
+    /// Whether each request gives exactly one value.
+    pub fn is_single(&self) -> bool {
+        self.terms.len() == 1 && !self.is_list
+    }
+
+    /// The value of a condition on one column that `is_single`.
+    pub fn only_value(&self, context: Context) -> Result<Bytes, Refusal> {
+        self.value_of(&self.terms[0], context)
+    }
+
+    /// The values that the columns may have together, each with as many parts as there are columns.
+    pub fn values(&self, context: Context) -> Result<Vec<Vec<Bytes>>, Refusal> {
+        let value_error = |error| Refusal::from(Reason::Value { name: self.name.clone(), error });
+        let mut values = Vec::with_capacity(self.terms.len());
+        for term in &self.terms {
+            let value = self.value_of(term, context)?;
+            match self.is_list {
+                true => {
+                    for part in parts(&term.ty, &value).map_err(value_error)? {
+                        let part = part.map_err(value_error)?;
+                        values.push(self.split(part.ty, &value.slice_ref(part.value.unwrap_or_default()))?);
+                    }
+                }
+                false => values.push(self.split(&term.ty, &value)?),
+            }
+        }
+        Ok(values)
+    }
+
+    fn value_of(&self, term: &Term, context: Context) -> Result<Bytes, Refusal> {
+        let rule = match (term.evaluate(context)?, self.is_of_key) {
+            (Datum::Value(value), _) => return Ok(value),
+            (Datum::Null, true) => "is a part of the key and cannot be null",
+            (Datum::Unset, true) => "is a part of the key and cannot be unset",
+            (Datum::Null | Datum::Unset, false) => NEEDS_VALUE,
+        };
+        Err(Reason::rule(&*self.name, rule).into())
+    }
+
+    fn split(&self, ty: &Type, value: &Bytes) -> Result<Vec<Bytes>, Refusal> {
+        if self.columns == 1 {
+            return Ok(vec![value.clone()]);
+        }
+        let value_error = |error| Refusal::from(Reason::Value { name: self.name.clone(), error });
+        let part = |part: Result<kula_values::Part, ValueError>| match part.map_err(value_error)?.value {
+            Some(part) => Ok(value.slice_ref(part)),
+            None => Err(Reason::rule(&*self.name, "are parts of the key and cannot be null").into()),
+        };
+        parts(ty, value).map_err(value_error)?.map(part).collect()
+    }
+}
+
+/// The rule for the right side of a filter.
+pub(crate) const NEEDS_VALUE: &str = "is compared with a value, which cannot be null or unset";
+
+/// The markers that are the columns of the partition key; empty if the key is not made of markers alone.
+pub(crate) fn key_markers(partition: &[Condition]) -> Vec<u16> {
+    let marker = |condition: &Condition| condition.is_single().then(|| condition.terms[0].marker_number()).flatten();
+    partition.iter().map(marker).collect::<Option<_>>().unwrap_or_default()
+}
+
+pub(crate) fn in_key(error: ValueError) -> Refusal {
+    Reason::Value { name: "the key".into(), error }.into()
+}
+
+/// The values of a bound.
+pub(crate) fn edge(bound: &Bound<Condition>, context: Context) -> Result<Bound<Vec<Bytes>>, Refusal> {
+    // A bound has one term, which is no list.
+    let values = |condition: &Condition| Ok::<_, Refusal>(condition.values(context)?.swap_remove(0));
+    Ok(match bound {
+        Bound::Included(condition) => Bound::Included(values(condition)?),
+        Bound::Excluded(condition) => Bound::Excluded(values(condition)?),
+        Bound::Unbounded => Bound::Unbounded,
+    })
+}
+
+/// Number of columns that conditions are about.
+pub(crate) fn width(conditions: &[Condition]) -> usize {
+    conditions.iter().map(|condition| condition.columns).sum()
+}
+
+/// Every combination of the values that the conditions allow.
+pub(crate) fn combinations(conditions: &[Condition], context: Context) -> Result<Vec<Vec<Bytes>>, Refusal> {
+    let mut combinations: Vec<Vec<Bytes>> = vec![Vec::new()];
+    for condition in conditions {
+        let values = condition.values(context)?;
+        check_count(combinations.len().saturating_mul(values.len()))?;
+        let longer = |start: &Vec<Bytes>| {
+            values.iter().map(|values| start.iter().chain(values).cloned().collect()).collect::<Vec<Vec<Bytes>>>()
+        };
+        combinations = combinations.iter().flat_map(longer).collect();
+    }
+    Ok(combinations)
+}
+
+pub(crate) fn check_count(found: usize) -> Result<(), Refusal> {
+    match found {
+        ..=KEYS_MAX => Ok(()),
+        _ => Err(Reason::TooMany { what: "combinations of the values after IN", max: KEYS_MAX, found }.into()),
+    }
+}
+
+/// The left side of a relation, as errors and markers name it.
+pub(crate) fn shown(names: &[Name]) -> String {
+    match names {
+        [name] => name.to_string(),
+        names => format!("({})", names.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")),
+    }
+}

@@ -1,0 +1,266 @@
+//! One page while it is filled: which rows of the pieces that were read are shown, and when the page ends. Pure.
+
+use super::{
+    filter::{BoundFilter, Filter},
+    inputs::Cells,
+    plan::{Page, PageRequest, Plan},
+    position::Position,
+    restrictions::is_within,
+    rows::{Content, Piece},
+    sink::Sink,
+};
+use crate::{
+    limits::{
+        CONTINUED_READS_MAX, FILTERED_READ_ROWS_MIN, PAGE_BYTES, READ_BYTES_MAX, READ_ROWS_MAX, REJECTED_ROWS_MAX,
+    },
+    markers::Datum,
+    protocol::RowsWriter,
+    refusal::{Reason, Refusal},
+    term::{Context, Term},
+};
+use bytes::Bytes;
+use kula_coordinator::ScanPosition;
+use kula_lattice::Slice;
+use kula_types::{ClusteringKey, PartitionKey};
+use std::ops::Bound;
+
+pub(super) struct Collector<'a> {
+    plan: &'a Plan,
+    /// Of the request, without inputs.
+    context: Context<'a>,
+    /// Of the row that is looked at.
+    inputs: Vec<Option<Bytes>>,
+    partition_filters: Vec<BoundFilter<'a>>,
+    row_filters: Vec<BoundFilter<'a>>,
+    /// The slices, if the reads do not keep to them, as those of a scan.
+    slices: Option<&'a [Slice]>,
+    sink: Sink,
+    page: RowsWriter,
+    limits: Limits,
+    /// Rows that have passed, in this page and those before.
+    rows: usize,
+    /// The partition of which more may follow.
+    open: Option<OpenPartition>,
+    rejected_rows: usize,
+    continued_reads: usize,
+}
+
+/// Numbers of rows that pass; `usize::MAX` where there is no limit.
+struct Limits {
+    of_result: usize,
+    of_partition: usize,
+    /// Value of `Collector::rows` at which this page is full. None if the page must hold the whole result.
+    end_of_page: Option<usize>,
+}
+
+struct OpenPartition {
+    key: PartitionKey,
+    /// Rows of it that have passed.
+    rows: usize,
+}
+
+impl<'a> Collector<'a> {
+    /// `before` is the position after the last page. `is_sorted`: rows of several partitions must be merged.
+    pub fn new(
+        plan: &'a Plan,
+        request: PageRequest<'a>,
+        before: Option<&Position>,
+        is_sorted: bool,
+    ) -> Result<Collector<'a>, Refusal> {
+        let context = Context { bound: request.bound, inputs: &[], moment: request.moment };
+        let of_result = limit(plan.limit.as_ref(), "LIMIT", context)?;
+        let of_partition = limit(plan.per_partition_limit.as_ref(), "PER PARTITION LIMIT", context)?;
+        let of_partition = if plan.is_distinct { 1 } else { of_partition };
+        let page_size = request.page_size.filter(|size| *size > 0).map(|size| size as usize);
+        let rows = before.map_or(0, |before| before.rows as usize);
+        let whole = |of_partition| Limits { of_result: usize::MAX, of_partition, end_of_page: None };
+        let (sink, limits) = match (plan.selection.aggregates.is_empty(), is_sorted) {
+            (false, _) => (Sink::aggregated(plan), whole(of_partition)),
+            (true, true) if page_size.is_some_and(|size| size < of_result) => return Err(unpageable()),
+            (true, true) => (Sink::sorted(of_result), whole(of_partition.min(of_result))),
+            (true, false) => {
+                let end_of_page = page_size.map(|size| rows.saturating_add(size));
+                (Sink::Direct, Limits { of_result, of_partition, end_of_page })
+            }
+        };
+        let open = before.and_then(|before| match &before.next {
+            ScanPosition::Within { key, .. } => {
+                Some(OpenPartition { key: key.clone(), rows: before.rows_of_partition as usize })
+            }
+            ScanPosition::From(_) | ScanPosition::After(_) => None,
+        });
+        let bind = |filters: &'a [Filter]| filters.iter().map(|filter| filter.bind(context)).collect::<Result<_, _>>();
+        Ok(Collector {
+            plan,
+            context,
+            inputs: vec![None; plan.inputs.count()],
+            partition_filters: bind(&plan.restrictions.partition_filters)?,
+            row_filters: bind(&plan.restrictions.row_filters)?,
+            slices: None,
+            sink,
+            page: RowsWriter::new(request.metadata),
+            limits,
+            rows,
+            open,
+            rejected_rows: 0,
+            continued_reads: 0,
+        })
+    }
+
+    /// Rejects the rows outside these slices from now on.
+    pub fn keep_to(&mut self, slices: &'a [Slice]) {
+        self.slices = self.plan.restrictions.has_slices().then_some(slices);
+    }
+
+    fn rejects_rows(&self) -> bool {
+        self.slices.is_some() || !self.row_filters.is_empty()
+    }
+
+    /// Rows that the page still has room for.
+    pub fn rows_missing(&self) -> usize {
+        self.limits.of_result.min(self.limits.end_of_page.unwrap_or(usize::MAX)).saturating_sub(self.rows)
+    }
+
+    /// Rows to ask for in the next read: those that are missing, or more if filters may reject some.
+    pub fn rows_wanted(&self) -> usize {
+        let at_least = match self.rejects_rows() || !self.partition_filters.is_empty() {
+            true => FILTERED_READ_ROWS_MIN << self.continued_reads.min(16),
+            false => 1,
+        };
+        self.rows_missing().max(at_least).min(READ_ROWS_MAX)
+    }
+
+    /// Rows of one partition after which its others cannot be needed.
+    pub fn rows_of_partition_wanted(&self) -> usize {
+        if self.rejects_rows() { usize::MAX } else { self.limits.of_partition }
+    }
+
+    /// Bytes to ask for in the next read, so that a page that is nearly full reads little in vain.
+    pub fn bytes_wanted(&self) -> usize {
+        let room = self.limits.end_of_page.map_or(usize::MAX, |_| PAGE_BYTES.saturating_sub(self.page.bytes()));
+        room.clamp(READ_BYTES_MAX / 16, READ_BYTES_MAX)
+    }
+
+    /// Whether the page has room for no more rows.
+    pub fn is_full(&self) -> bool {
+        self.rows_missing() == 0 || (self.limits.end_of_page.is_some() && self.page.bytes() >= PAGE_BYTES)
+    }
+
+    /// Whether the page ends here: it is full, or has taken long enough.
+    pub fn is_over(&self) -> bool {
+        let is_long = self.rejected_rows >= REJECTED_ROWS_MAX || self.continued_reads >= CONTINUED_READS_MAX;
+        self.is_full() || (is_long && self.limits.end_of_page.is_some())
+    }
+
+    /// Notes a read that stopped before its end. One that found nothing has spent its whole deadline on deleted rows, and
+    /// the client has waited as long, so the page is over.
+    pub fn note_stopped_read(&mut self, has_found_rows: bool) {
+        self.continued_reads =
+            self.continued_reads.saturating_add(if has_found_rows { 1 } else { CONTINUED_READS_MAX });
+    }
+
+    /// Takes the rows of a piece until the page is full. Returns where the partition goes on; None if it has no more to show.
+    /// The page must not be full yet.
+    pub fn take(&mut self, piece: &Piece) -> Result<Option<Bound<ClusteringKey>>, Refusal> {
+        let visible_at = piece.visible_at;
+        match &piece.content {
+            Content::Stored(partition) => {
+                let cells = |row| Cells::Stored { row, visible_at };
+                let rows = partition.rows.iter().map(|(key, row)| (key, cells(row)));
+                self.take_rows(piece, partition.statics.as_deref().map(cells), rows)
+            }
+            Content::Bucket(sibling) => {
+                let key = ClusteringKey::default();
+                self.take_rows(
+                    piece,
+                    None,
+                    sibling.iter().map(|sibling| (&key, Cells::Sibling { sibling, visible_at })),
+                )
+            }
+            Content::Computed(rows) => {
+                self.take_rows(piece, None, rows.iter().map(|(key, row)| (key, Cells::Computed(row))))
+            }
+        }
+    }
+
+    fn take_rows<'p>(
+        &mut self,
+        piece: &Piece,
+        statics: Option<Cells>,
+        mut rows: impl DoubleEndedIterator<Item = (&'p ClusteringKey, Cells<'p>)> + ExactSizeIterator,
+    ) -> Result<Option<Bound<ClusteringKey>>, Refusal> {
+        let plan = self.plan;
+        let mut passed = self.open.take().filter(|open| open.key == piece.key).map_or(0, |open| open.rows);
+        let of_partition = (&piece.key, statics.unwrap_or(Cells::Absent));
+        plan.inputs.take_partition(&plan.table, of_partition, self.context, &mut self.inputs)?;
+        if passed >= self.limits.of_partition
+            || !self.partition_filters.iter().all(|filter| filter.passes(&self.inputs))
+        {
+            self.rejected_rows += rows.len().max(1);
+            return Ok(None);
+        }
+        let mut rest = piece.rest.clone();
+        while let Some((key, cells)) = if plan.is_reverse { rows.next_back() } else { rows.next() } {
+            passed += usize::from(self.offer(Some(key), cells)?);
+            if passed >= self.limits.of_partition {
+                self.rejected_rows += rows.len();
+                return Ok(None);
+            }
+            if self.is_full() && rows.len() > 0 {
+                rest = Some(Bound::Excluded(key.clone()));
+                break;
+            }
+        }
+        if rest.is_some() {
+            self.open = Some(OpenPartition { key: piece.key.clone(), rows: passed });
+        } else if passed == 0 && statics.is_some() && !plan.restrictions.restricts_rows() {
+            // Without conditions on rows all rows pass, so the partition has none.
+            self.offer(None, Cells::Absent)?;
+        }
+        Ok(rest)
+    }
+
+    /// Returns whether the row has passed.
+    fn offer(&mut self, key: Option<&ClusteringKey>, cells: Cells) -> Result<bool, Refusal> {
+        let plan = self.plan;
+        if self.slices.zip(key).is_none_or(|(slices, key)| is_within(slices, key)) {
+            plan.inputs.take_row(&plan.table, (key, cells), self.context, &mut self.inputs)?;
+            if self.row_filters.iter().all(|filter| filter.passes(&self.inputs)) {
+                self.sink.add(plan, Context { inputs: &self.inputs, ..self.context }, &mut self.page)?;
+                self.rows += 1;
+                return Ok(true);
+            }
+        }
+        self.rejected_rows += 1;
+        Ok(false)
+    }
+
+    /// `next` is where the rows begin that were not looked at, if there may be any.
+    pub fn finish(mut self, next: Option<ScanPosition>) -> Result<Page, Refusal> {
+        self.sink.finish(self.plan, self.context, &mut self.page)?;
+        let count = |rows: usize| u32::try_from(rows).unwrap_or(u32::MAX);
+        let position = |next: ScanPosition| {
+            let is_within =
+                |open: &OpenPartition| matches!(&next, ScanPosition::Within { key, .. } if *key == open.key);
+            let rows_of_partition = self.open.filter(is_within).map_or(0, |open| count(open.rows));
+            Position { rows: count(self.rows), rows_of_partition, next }.encode()
+        };
+        Ok(Page { rows: self.page, next: next.filter(|_| self.rows < self.limits.of_result).map(position) })
+    }
+}
+
+/// `usize::MAX` if the statement has no such limit, or its marker is unset.
+fn limit(term: Option<&Term>, name: &'static str, context: Context) -> Result<usize, Refusal> {
+    let rows = match term.map(|term| term.evaluate(context)).transpose()? {
+        None | Some(Datum::Unset) => return Ok(usize::MAX),
+        Some(Datum::Null) => None,
+        Some(Datum::Value(value)) => value[..].try_into().ok().map(i32::from_be_bytes),
+    };
+    let rows = rows.and_then(|rows| usize::try_from(rows).ok()).filter(|rows| *rows > 0);
+    rows.ok_or_else(|| Reason::rule(name, "is a number of rows, at least 1").into())
+}
+
+fn unpageable() -> Refusal {
+    let rule = "cannot be paged; add a LIMIT that fits one page, turn paging off, or sort in the client";
+    Reason::rule("ORDER BY over several partitions", rule).into()
+}

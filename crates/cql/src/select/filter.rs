@@ -1,0 +1,122 @@
+//! Conditions that are tested on rows after they were read. A null passes none.
+//!
+//! The rows are the join of their owners' states, so a filter never sees the old row of a single owner.
+
+use super::{inputs::RowInputs, relations::Test};
+use crate::{
+    condition::{NEEDS_VALUE, check_count, edge},
+    definitions::Table,
+    markers::Datum,
+    refusal::{Reason, Refusal},
+    term::{Context, Term},
+};
+use bytes::Bytes;
+use kula_values::{Type, compare, parts};
+use std::{
+    cmp::Ordering,
+    ops::{Bound, Range},
+    sync::Arc,
+};
+
+#[derive(Clone, Debug)]
+pub(super) struct Filter {
+    /// The first column, for errors.
+    name: Arc<str>,
+    /// Position among the inputs, and type, of each column.
+    columns: Vec<(usize, Type)>,
+    test: Test,
+}
+
+/// A filter with the values of one request.
+#[derive(Debug)]
+pub(super) struct BoundFilter<'a> {
+    columns: &'a [(usize, Type)],
+    test: BoundTest,
+}
+
+#[derive(Debug)]
+enum BoundTest {
+    /// Sorted.
+    OneOf(Vec<Vec<Bytes>>),
+    Between(Bound<Vec<Bytes>>, Bound<Vec<Bytes>>),
+    Has {
+        key: Option<Bytes>,
+        value: Option<Bytes>,
+    },
+}
+
+impl Filter {
+    /// Adds the columns to `inputs`.
+    pub fn new(table: &Table, columns: Range<usize>, test: Test, inputs: &mut RowInputs) -> Filter {
+        let name = table.columns[columns.start].name.clone();
+        let columns = columns.map(|column| (inputs.value(table, column), table.columns[column].ty.clone()));
+        Filter { name, columns: columns.collect(), test }
+    }
+
+    pub fn bind(&self, context: Context) -> Result<BoundFilter<'_>, Refusal> {
+        let value = |term: &Term| match term.evaluate(context)? {
+            Datum::Value(value) => Ok(value),
+            Datum::Null | Datum::Unset => Err(Refusal::from(Reason::rule(&*self.name, NEEDS_VALUE))),
+        };
+        let test = match &self.test {
+            Test::OneOf(condition) => {
+                let mut values = condition.values(context)?;
+                check_count(values.len())?;
+                values.sort_by(|a, b| compare_all(self.columns.iter().map(|(_, ty)| ty), a, b));
+                BoundTest::OneOf(values)
+            }
+            Test::From(bound) => BoundTest::Between(edge(bound, context)?, Bound::Unbounded),
+            Test::To(bound) => BoundTest::Between(Bound::Unbounded, edge(bound, context)?),
+            Test::Has { key, value: element } => BoundTest::Has {
+                key: key.as_ref().map(value).transpose()?,
+                value: element.as_ref().map(value).transpose()?,
+            },
+        };
+        Ok(BoundFilter { columns: &self.columns, test })
+    }
+}
+
+impl BoundFilter<'_> {
+    pub fn passes(&self, inputs: &[Option<Bytes>]) -> bool {
+        if self.columns.iter().any(|(position, _)| inputs[*position].is_none()) {
+            return false;
+        }
+        let row = || self.columns.iter().filter_map(|(position, _)| inputs[*position].as_ref());
+        let order = |values: &Vec<Bytes>| compare_all(self.columns.iter().map(|(_, ty)| ty), row(), values);
+        let is_on_side = |bound: &Bound<Vec<Bytes>>, side: Ordering| match bound {
+            Bound::Included(values) => order(values) != side.reverse(),
+            Bound::Excluded(values) => order(values) == side,
+            Bound::Unbounded => true,
+        };
+        match &self.test {
+            BoundTest::OneOf(values) => values.binary_search_by(|values| order(values).reverse()).is_ok(),
+            BoundTest::Between(from, to) => is_on_side(from, Ordering::Greater) && is_on_side(to, Ordering::Less),
+            BoundTest::Has { key, value } => row().all(|collection| has(&self.columns[0].1, collection, key, value)),
+        }
+    }
+}
+
+/// Compares the values of several columns as a tuple.
+pub(super) fn compare_all<'t, 'a, 'b>(
+    types: impl Iterator<Item = &'t Type>,
+    a: impl IntoIterator<Item = &'a Bytes>,
+    b: impl IntoIterator<Item = &'b Bytes>,
+) -> Ordering {
+    let mut orders = types.zip(a.into_iter().zip(b)).map(|(ty, (a, b))| compare(ty, a, b));
+    orders.find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
+}
+
+/// Whether a collection has an element with this key and this value. None matches any.
+fn has(ty: &Type, collection: &[u8], key: &Option<Bytes>, value: &Option<Bytes>) -> bool {
+    let is = |part: kula_values::Part, wanted: &Option<Bytes>| {
+        wanted.as_ref().is_none_or(|wanted| part.value.is_some_and(|value| compare(part.ty, value, wanted).is_eq()))
+    };
+    let mut parts = parts(ty, collection).into_iter().flatten().map_while(Result::ok);
+    match ty.thawed() {
+        Type::Map(..) => {
+            let mut entries = std::iter::from_fn(|| parts.next().zip(parts.next()));
+            entries.any(|(its_key, its_value)| is(its_key, key) && is(its_value, value))
+        }
+        _ => parts.any(|element| is(element, value)),
+    }
+}

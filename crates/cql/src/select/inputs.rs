@@ -1,0 +1,302 @@
+//! What a statement takes from the rows that it reads: values of columns, their dates and their lifetimes.
+//!
+//! Each is an input of the statement's terms (`Context::inputs`). Columns that a statement does not name are never decoded.
+
+use crate::{
+    cells,
+    definitions::{Column, Place, Source, Table},
+    markers::Datum,
+    refusal::{Reason, Refusal},
+    system::SystemRow,
+    term::{Context, Term},
+};
+use bytes::{BufMut, Bytes};
+use kula_lattice::{Lww, Row};
+use kula_types::{ClusteringKey, ColumnId, Map, PartitionKey, Timestamp};
+use kula_values::{
+    Type, ValueError,
+    key::{clustering_values, partition_key_values},
+};
+
+/// The inputs of a statement, each with its position among `Context::inputs`.
+#[derive(Clone, Debug, Default)]
+pub(super) struct RowInputs {
+    /// Those of the partition key and of static columns.
+    of_partition: Vec<Input>,
+    of_row: Vec<Input>,
+    /// Position of the input that is a column's value, by the column's position.
+    values: Map<usize, usize>,
+    count: usize,
+}
+
+#[derive(Clone, Debug)]
+struct Input {
+    position: usize,
+    /// Position in `Table::columns`.
+    column: usize,
+    /// None for the column's value.
+    stamp: Option<(Stamp, Part)>,
+}
+
+/// What is shown of a cell instead of its value.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Stamp {
+    /// Microseconds since 1970.
+    WriteTime,
+    /// The latest date of several cells.
+    LatestWriteTime,
+    /// Seconds left, rounded up; null if the value lives for ever.
+    Ttl,
+}
+
+/// The cells of a column that a `Stamp` is about.
+#[derive(Clone, Debug)]
+pub(super) enum Part {
+    Whole,
+    /// The cell of a set's element, or of a map's key.
+    Element(Term),
+    /// The cell of a user type's field, by its position.
+    Field(usize),
+}
+
+/// The newest value of a key in a bucket.
+#[derive(Debug)]
+pub(super) struct Sibling {
+    pub value: Bytes,
+    pub content_type: Option<Bytes>,
+    pub times: Times,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Times {
+    pub written: Timestamp,
+    pub expires: Option<Timestamp>,
+}
+
+/// The columns of a row beside its key.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Cells<'a> {
+    /// All are null.
+    Absent,
+    /// In normal form (`Partition::visible`): no floor hides a cell, though cells may have expired at `visible_at`.
+    Stored {
+        row: &'a Row,
+        visible_at: Timestamp,
+    },
+    Sibling {
+        sibling: &'a Sibling,
+        visible_at: Timestamp,
+    },
+    Computed(&'a SystemRow),
+}
+
+impl RowInputs {
+    /// The position of the input that is a column's value.
+    pub fn value(&mut self, table: &Table, column: usize) -> usize {
+        if let Some(position) = self.values.get(&column) {
+            return *position;
+        }
+        let position = self.add(table, column, None);
+        self.values.insert(column, position);
+        position
+    }
+
+    /// The position of a new input that is a date or a lifetime.
+    pub fn stamp(&mut self, table: &Table, column: usize, stamp: Stamp, part: Part) -> usize {
+        self.add(table, column, Some((stamp, part)))
+    }
+
+    /// The position of a new input that is not taken from a row.
+    pub fn reserve(&mut self) -> usize {
+        self.count += 1;
+        self.count - 1
+    }
+
+    fn add(&mut self, table: &Table, column: usize, stamp: Option<(Stamp, Part)>) -> usize {
+        let input = Input { position: self.reserve(), column, stamp };
+        match table.columns[column].place {
+            Place::PartitionKey(_) | Place::Static(_) => self.of_partition.push(input),
+            Place::Clustering(_) | Place::Regular(_) | Place::ContentType => self.of_row.push(input),
+        }
+        self.count - 1
+    }
+
+    pub fn count(&self) -> usize {
+        self.count
+    }
+
+    /// Positions of the columns that are used, those of the partition as a whole first.
+    pub fn columns(&self) -> impl Iterator<Item = usize> {
+        self.of_partition.iter().chain(&self.of_row).map(|input| input.column)
+    }
+
+    pub fn has_statics(&self, table: &Table) -> bool {
+        self.columns().any(|column| matches!(table.columns[column].place, Place::Static(_)))
+    }
+
+    /// Sets the inputs that are the same for all rows of a partition.
+    pub fn take_partition(
+        &self,
+        table: &Table,
+        (key, statics): (&PartitionKey, Cells),
+        context: Context,
+        values: &mut [Option<Bytes>],
+    ) -> Result<(), Refusal> {
+        let mut key_values = Vec::new();
+        for input in &self.of_partition {
+            let column = &table.columns[input.column];
+            values[input.position] = match (column.place, table.partition_key().len()) {
+                (Place::PartitionKey(_), 1) => Some(key.0.clone()),
+                (Place::PartitionKey(at), columns) => {
+                    if key_values.is_empty() {
+                        key_values = partition_key_values(columns, key).map_err(|error| damaged(column, error))?;
+                    }
+                    key_values.get(at).cloned()
+                }
+                _ => input.of(table, statics, context)?,
+            };
+        }
+        Ok(())
+    }
+
+    /// Sets the inputs that belong to a row. A partition with static cells alone is shown as a row without a key.
+    pub fn take_row(
+        &self,
+        table: &Table,
+        (key, cells): (Option<&ClusteringKey>, Cells),
+        context: Context,
+        values: &mut [Option<Bytes>],
+    ) -> Result<(), Refusal> {
+        let mut key_values = Vec::new();
+        for input in &self.of_row {
+            let column = &table.columns[input.column];
+            values[input.position] = match (column.place, key) {
+                (Place::Clustering(at), Some(key)) => {
+                    if key_values.is_empty() {
+                        key_values =
+                            clustering_values(&table.clustering, key).map_err(|error| damaged(column, error))?;
+                    }
+                    // A column's value is one input, however often the statement names it.
+                    key_values.get_mut(at).map(|value| std::mem::take(value).into())
+                }
+                _ => input.of(table, cells, context)?,
+            };
+        }
+        Ok(())
+    }
+}
+
+fn damaged(column: &Column, error: ValueError) -> Refusal {
+    Reason::Value { name: format!("the stored value of {}", column.name), error }.into()
+}
+
+impl Input {
+    fn of(&self, table: &Table, cells: Cells, context: Context) -> Result<Option<Bytes>, Refusal> {
+        let column = &table.columns[self.column];
+        match (cells, column.place, &self.stamp) {
+            (Cells::Stored { row, visible_at }, Place::Static(id) | Place::Regular(id), stamp) => {
+                let cells = visible_cells(row, id, visible_at);
+                match stamp {
+                    None => Ok(value(column, cells)?.filter(|value| !is_no_content_type(table, id, value))),
+                    Some((stamp, part)) => stamp.of_cells(column, part, cells, (visible_at, context)),
+                }
+            }
+            (Cells::Sibling { sibling, visible_at }, place, stamp) => {
+                let value =
+                    if place == Place::ContentType { sibling.content_type.as_ref() } else { Some(&sibling.value) };
+                Ok(match stamp {
+                    None => value.cloned(),
+                    Some((stamp, _)) => value.and_then(|_| stamp.of_times(sibling.times, visible_at)),
+                })
+            }
+            (Cells::Computed(row), _, None) => Ok(row.0.get(self.column).cloned().flatten()),
+            (Cells::Absent | Cells::Stored { .. } | Cells::Computed(_), ..) => Ok(None),
+        }
+    }
+}
+
+/// Whether the value is how a simple table stores that a value has no content type (`docs/format/value.md`).
+fn is_no_content_type(table: &Table, id: ColumnId, value: &Bytes) -> bool {
+    value.is_empty()
+        && matches!(&table.source, Source::Rows(stored) if stored.is_simple() && stored.content_type_column() == Some(id))
+}
+
+/// A cell that shows a value.
+struct VisibleCell<'a> {
+    path: &'a Bytes,
+    value: &'a Bytes,
+    times: Times,
+}
+
+/// The cells of a column that show a value, by path.
+fn visible_cells(row: &Row, column: ColumnId, visible_at: Timestamp) -> impl Iterator<Item = VisibleCell<'_>> {
+    let cells = row.cells.as_slice();
+    let cells = cells[cells.partition_point(|(id, _)| id.column < column)..].iter();
+    cells.take_while(move |(id, _)| id.column == column).filter_map(move |(id, cell)| {
+        let Lww { key, exp, body } = cell.lww.as_ref()?;
+        let value = body.bytes().filter(|_| exp.is_none_or(|expires| expires > visible_at))?;
+        Some(VisibleCell { path: &id.path, value, times: Times { written: key.ts(), expires: *exp } })
+    })
+}
+
+fn value<'a>(column: &Column, mut cells: impl Iterator<Item = VisibleCell<'a>>) -> Result<Option<Bytes>, Refusal> {
+    if !column.ty.is_multi_cell() {
+        return Ok(cells.next().map(|cell| cell.value.clone()));
+    }
+    let value = cells::value(&column.ty, cells.map(|cell| (cell.path, cell.value)));
+    Ok(value.map_err(|error| damaged(column, error))?.map(Bytes::from))
+}
+
+impl Stamp {
+    fn of_times(self, times: Times, now: Timestamp) -> Option<Bytes> {
+        Some(match self {
+            Stamp::WriteTime | Stamp::LatestWriteTime => Bytes::copy_from_slice(&times.written.micros().to_be_bytes()),
+            Stamp::Ttl => {
+                let seconds = times.expires?.micros().abs_diff(now.micros()).div_ceil(1_000_000);
+                Bytes::copy_from_slice(&i32::try_from(seconds).unwrap_or(i32::MAX).to_be_bytes())
+            }
+        })
+    }
+
+    /// Of a whole column with a cell for each element or field, the result is a list with an entry for each of them.
+    fn of_cells<'a>(
+        self,
+        column: &Column,
+        part: &Part,
+        mut cells: impl Iterator<Item = VisibleCell<'a>>,
+        (now, context): (Timestamp, Context),
+    ) -> Result<Option<Bytes>, Refusal> {
+        let of = |cell: &VisibleCell| self.of_times(cell.times, now);
+        let path = match (part, &column.ty) {
+            (Part::Whole, ty) if self == Stamp::LatestWriteTime || !ty.is_multi_cell() => {
+                return Ok(cells.max_by_key(|cell| cell.times.written).as_ref().and_then(of));
+            }
+            (Part::Whole, ty) => {
+                let cells: Vec<_> = cells.collect();
+                let of_field = |at| cells.iter().find(|cell| *cell.path == cells::field_path(at)).and_then(of);
+                return Ok((!cells.is_empty()).then(|| match ty {
+                    Type::User(user) => list_with_nulls((0..user.fields.len()).map(of_field)),
+                    _ => list_with_nulls(cells.iter().map(of)),
+                }));
+            }
+            (Part::Field(position), _) => cells::field_path(*position),
+            (Part::Element(key), _) => match key.evaluate(context)? {
+                Datum::Value(value) => cells::key_path(&key.ty, &value).map_err(|error| damaged(column, error))?,
+                Datum::Null | Datum::Unset => return Ok(None),
+            },
+        };
+        Ok(cells.find(|cell| *cell.path == path).as_ref().and_then(of))
+    }
+}
+
+/// A list as the protocol has it. Only these lists have nulls within, as in Cassandra.
+fn list_with_nulls(elements: impl ExactSizeIterator<Item = Option<Bytes>>) -> Bytes {
+    let length = |length: usize| i32::try_from(length).unwrap_or(i32::MAX);
+    let mut list = Vec::new();
+    list.put_i32(length(elements.len()));
+    for element in elements {
+        list.put_i32(element.as_ref().map_or(-1, |element| length(element.len())));
+        list.put_slice(&element.unwrap_or_default());
+    }
+    list.into()
+}

@@ -1,0 +1,57 @@
+//! What a `SELECT` asks of the cluster.
+
+use crate::{definitions, system::SystemRow};
+use kula_coordinator::{ReadAnswer, RowSelection, RowsAnswer, ScanAnswer, ScanPosition, ScanRowsAnswer};
+use kula_schema::Table;
+use kula_types::{PartitionKey, Token};
+use std::sync::Arc;
+
+/// A range of rows of a table. The fields are those of `kula_coordinator::ScanRows`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct RowScan {
+    pub from: ScanPosition,
+    pub through: Token,
+    pub rows_max: usize,
+    pub rows_of_partition_max: usize,
+    pub bytes_max: usize,
+    pub has_statics: bool,
+}
+
+/// The reads of one request. Each call is one request to a coordinator, at the client's consistency level and with a
+/// deadline of its own, so that a page may take any number of them.
+pub trait Reader {
+    type Error;
+
+    fn read_rows(
+        &self,
+        table: &Arc<Table>,
+        key: PartitionKey,
+        selection: RowSelection,
+    ) -> impl Future<Output = Result<RowsAnswer, Self::Error>>;
+
+    fn scan_rows(&self, table: &Arc<Table>, scan: RowScan)
+    -> impl Future<Output = Result<ScanRowsAnswer, Self::Error>>;
+
+    /// One key of a bucket, read with `resolve_lww`.
+    fn read_bucket(
+        &self,
+        table: &Arc<Table>,
+        key: PartitionKey,
+    ) -> impl Future<Output = Result<ReadAnswer, Self::Error>>;
+
+    /// Keys of a bucket, listed with `resolve_lww`.
+    fn scan_bucket(
+        &self,
+        table: &Arc<Table>,
+        after: Option<PartitionKey>,
+        limit: u32,
+    ) -> impl Future<Output = Result<ScanAnswer, Self::Error>>;
+
+    /// The rows of a virtual table in any order, each with its values in the order of `Table::columns`. `first_key` is the
+    /// value to which the statement fixes the first column of the partition key; rows with another one may be left out.
+    fn virtual_rows(
+        &self,
+        table: &definitions::Table,
+        first_key: Option<&[u8]>,
+    ) -> impl Future<Output = Result<Vec<SystemRow>, Self::Error>>;
+}

@@ -1,0 +1,185 @@
+//! The relations after the `WHERE` of a `SELECT`, each checked against its columns and against the other relations.
+
+use crate::{
+    condition::{Condition, shown},
+    definitions::{Column, Place},
+    refusal::{Reason, Refusal},
+    syntax::{Left, Name, Offset, Operator, Relation},
+    term::{Label, Preparer, Term},
+};
+use kula_values::{Native, Type};
+use std::{
+    ops::{Bound, Range},
+    slice,
+};
+
+/// A relation on columns.
+#[derive(Clone, Debug)]
+pub(super) struct Restriction {
+    /// Positions in `Table::columns`. Several are clustering columns in their order.
+    pub columns: Range<usize>,
+    pub test: Test,
+    pub at: Offset,
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum Test {
+    /// `=` and `IN`.
+    OneOf(Condition),
+    /// `>` and `>=`; never unbounded.
+    From(Bound<Condition>),
+    /// `<` and `<=`; never unbounded.
+    To(Bound<Condition>),
+    /// `CONTAINS`, `CONTAINS KEY`, and `map[key] =`: an element with this key, this value, or both.
+    Has { key: Option<Term>, value: Option<Term> },
+}
+
+/// The bounds of `token(..)`.
+#[derive(Clone, Debug)]
+pub(super) struct Tokens {
+    pub from: Bound<Term>,
+    pub to: Bound<Term>,
+}
+
+#[derive(Debug)]
+pub(super) struct Relations {
+    /// By their first column.
+    pub restrictions: Vec<Restriction>,
+    pub tokens: Tokens,
+}
+
+/// Relations of one statement. Each is compared with all others, and tested for each row.
+const RELATIONS_MAX: usize = 1_000;
+
+const MORE_THAN_ONE: &str = "has conditions that exclude or repeat each other";
+
+impl Relations {
+    pub fn check(preparer: &mut Preparer, relations: &[Relation]) -> Result<Relations, Refusal> {
+        if relations.len() > RELATIONS_MAX {
+            let found = relations.len();
+            return Err(Reason::TooMany { what: "conditions after WHERE", max: RELATIONS_MAX, found }.into());
+        }
+        let tokens = Tokens { from: Bound::Unbounded, to: Bound::Unbounded };
+        let mut checked = Relations { restrictions: Vec::new(), tokens };
+        for relation in relations {
+            match &relation.left {
+                Left::Column(name) | Left::Element(name, _) => checked.add(preparer, slice::from_ref(name), relation),
+                Left::Columns(names) => checked.add(preparer, names, relation),
+                Left::Token(names, at) => checked.tokens.add(preparer, names, relation).map_err(|no| no.or_at(*at)),
+                Left::Index(_) => Err(Refusal::at(relation.right.at, Reason::NotThere { feature: "indexes" })),
+                Left::Field(name, _) => Err(Refusal::at(name.at, Reason::rule("a field", "cannot stand after WHERE"))),
+            }?;
+        }
+        checked.restrictions.sort_by_key(|restriction| restriction.columns.start);
+        Ok(checked)
+    }
+
+    fn add(&mut self, preparer: &mut Preparer, names: &[Name], relation: &Relation) -> Result<(), Refusal> {
+        let table = preparer.table;
+        let Some(Name { at, .. }) = names.first() else { return Ok(()) };
+        let fault = |rule| Err(Refusal::at(*at, Reason::rule(shown(names), rule)));
+        let positions = names.iter().map(|name| table.find(name)).collect::<Result<Vec<_>, _>>()?;
+        let columns: Vec<&Column> = positions.iter().map(|position| &table.columns[*position]).collect();
+        let range = positions[0]..positions[0] + positions.len();
+        let is_clustering = columns.iter().all(|column| matches!(column.place, Place::Clustering(_)));
+        if matches!(relation.left, Left::Columns(_)) && !(is_clustering && range.clone().eq(positions)) {
+            return fault("are not columns of the clustering key in its order");
+        }
+        let test = test(preparer, &columns, names, relation).map_err(|refusal| refusal.or_at(*at))?;
+        let restriction = Restriction { columns: range, test, at: *at };
+        if !self.restrictions.iter().all(|other| other.goes_with(&restriction)) {
+            return fault(MORE_THAN_ONE);
+        }
+        self.restrictions.push(restriction);
+        Ok(())
+    }
+}
+
+impl Restriction {
+    /// A column takes one `=` or `IN`, or a lower and an upper bound, or any number of conditions on its elements.
+    fn goes_with(&self, other: &Restriction) -> bool {
+        let are_apart = self.columns.end <= other.columns.start || other.columns.end <= self.columns.start;
+        are_apart
+            || match (&self.test, &other.test) {
+                (Test::From(_), Test::To(_)) | (Test::To(_), Test::From(_)) => {
+                    self.columns.start == other.columns.start
+                }
+                (Test::Has { .. }, Test::Has { .. }) => true,
+                _ => false,
+            }
+    }
+}
+
+fn test(preparer: &mut Preparer, columns: &[&Column], names: &[Name], relation: &Relation) -> Result<Test, Refusal> {
+    let fault = |rule| Err(Reason::rule(shown(names), rule).into());
+    let is_of_element = matches!(relation.left, Left::Element(..));
+    let bound = match relation.operator {
+        Operator::Like | Operator::Matches => {
+            return Err(Reason::NotThere { feature: "indexes, which LIKE needs," }.into());
+        }
+        Operator::NotEqual | Operator::IsNotNull => return fault("takes only =, IN, <, <=, >, >= and CONTAINS"),
+        Operator::Contains | Operator::ContainsKey => return element_test(preparer, columns[0], relation),
+        _ if is_of_element => return element_test(preparer, columns[0], relation),
+        _ if columns[0].ty.is_multi_cell() => return fault("is not frozen, and cannot be compared as a whole"),
+        Operator::Equal | Operator::In => {
+            return Condition::of_relation(preparer, columns, names, relation).map(Test::OneOf);
+        }
+        _ if !columns[0].ty.is_ordered() && !columns[0].ty.is_counter() => return fault("has values without an order"),
+        Operator::Greater | Operator::Less => Bound::Excluded,
+        Operator::GreaterOrEqual | Operator::LessOrEqual => Bound::Included,
+    };
+    let bound = bound(Condition::of_relation(preparer, columns, names, relation)?);
+    let is_lower = matches!(relation.operator, Operator::Greater | Operator::GreaterOrEqual);
+    Ok(if is_lower { Test::From(bound) } else { Test::To(bound) })
+}
+
+fn element_test(preparer: &mut Preparer, column: &Column, relation: &Relation) -> Result<Test, Refusal> {
+    let name = Label::Name(&column.name);
+    let (key_label, value_label) = (Label::Key(&name), Label::Value(&name));
+    let mut term = |term, label, ty: &Type| preparer.term(term, label, ty).map(Some);
+    let right = &relation.right;
+    match (&relation.left, relation.operator, column.ty.thawed()) {
+        (Left::Column(_), Operator::Contains, Type::List(value) | Type::Set(value) | Type::Map(_, value)) => {
+            Ok(Test::Has { key: None, value: term(right, &value_label, value)? })
+        }
+        (Left::Column(_), Operator::ContainsKey, Type::Map(key, _)) => {
+            Ok(Test::Has { key: term(right, &key_label, key)?, value: None })
+        }
+        (Left::Element(_, chosen), Operator::Equal, Type::Map(key, value)) if column.ty.is_multi_cell() => {
+            Ok(Test::Has { key: term(chosen, &key_label, key)?, value: term(right, &value_label, value)? })
+        }
+        (Left::Element(..), ..) => {
+            Err(Reason::rule(format!("{}[..]", column.name), "takes only =, and only of a map that is not frozen")
+                .into())
+        }
+        (_, Operator::ContainsKey, _) => Err(Reason::rule(&*column.name, "is no map, which CONTAINS KEY needs").into()),
+        _ => Err(Reason::rule(&*column.name, "is no list, set or map, which CONTAINS needs").into()),
+    }
+}
+
+impl Tokens {
+    fn add(&mut self, preparer: &mut Preparer, names: &[Name], relation: &Relation) -> Result<(), Refusal> {
+        let fault = |rule| Err(Reason::rule("token(..)", rule).into());
+        let positions = names.iter().map(|name| preparer.table.find(name)).collect::<Result<Vec<_>, _>>()?;
+        if !positions.into_iter().eq(0..preparer.table.partition_key().len()) {
+            return fault("takes all columns of the partition key, in its order");
+        }
+        let mut term = || preparer.term(&relation.right, &Label::Name("partition key token"), &Native::Bigint.into());
+        let (from, to) = match relation.operator {
+            Operator::Equal => term().map(|term| (Bound::Included(term.clone()), Bound::Included(term)))?,
+            Operator::Greater => (Bound::Excluded(term()?), Bound::Unbounded),
+            Operator::GreaterOrEqual => (Bound::Included(term()?), Bound::Unbounded),
+            Operator::Less => (Bound::Unbounded, Bound::Excluded(term()?)),
+            Operator::LessOrEqual => (Bound::Unbounded, Bound::Included(term()?)),
+            _ => return fault("takes only =, <, <=, > and >="),
+        };
+        for (known, bound) in [(&mut self.from, from), (&mut self.to, to)] {
+            match (&known, bound) {
+                (_, Bound::Unbounded) => {}
+                (Bound::Unbounded, bound) => *known = bound,
+                _ => return fault(MORE_THAN_ONE),
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,186 @@
+//! Which rows a `SELECT` reads, and which conditions are left to be tested on them.
+//!
+//! Conditions choose what is read as far as the order of keys allows: partitions by `=` or `IN` on their whole key, slices
+//! by `=` or `IN` on the first clustering columns and bounds on the next. All others are filters. The rules for
+//! `ALLOW FILTERING` are Cassandra's: it is needed for any filter, and for slices without a partition key.
+
+use super::{
+    filter::{Filter, compare_all},
+    inputs::RowInputs,
+    relations::{Relations, Restriction, Test, Tokens},
+};
+use crate::{
+    condition::{Condition, NEEDS_VALUE, combinations, edge, in_key, key_markers, width},
+    definitions::{Place, Table},
+    markers::Datum,
+    refusal::{Reason, Refusal},
+    slices::slices,
+    syntax::Offset,
+    term::{Context, Term},
+};
+use bytes::Bytes;
+use kula_lattice::Slice;
+use kula_types::{ClusteringKey, PartitionKey, Token};
+use kula_values::key::partition_key;
+use std::ops::{Bound, RangeInclusive};
+
+#[derive(Clone, Debug)]
+pub(super) struct Restrictions {
+    /// One for each column of the partition key. Empty if the table is scanned.
+    partition: Vec<Condition>,
+    tokens: Tokens,
+    /// Of the first clustering columns.
+    clustering: Vec<Condition>,
+    /// Bounds of the columns after these.
+    from: Bound<Condition>,
+    to: Bound<Condition>,
+    /// On the partition key and on static columns.
+    pub partition_filters: Vec<Filter>,
+    pub row_filters: Vec<Filter>,
+    /// The first condition that needs `ALLOW FILTERING`.
+    pub filtering: Option<Filtering>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Filtering {
+    /// Position in `Table::columns`.
+    pub column: usize,
+    pub at: Offset,
+}
+
+impl Restrictions {
+    /// Adds the columns that filters test to `inputs`.
+    pub fn new(table: &Table, Relations { restrictions, tokens }: Relations, inputs: &mut RowInputs) -> Restrictions {
+        let key_columns = table.partition_key().len();
+        let names_key = |of: &&Restriction| of.columns.start < key_columns && matches!(of.test, Test::OneOf(_));
+        let has_key = restrictions.iter().filter(names_key).count() == key_columns;
+        let mut all = Restrictions {
+            partition: Vec::new(),
+            tokens,
+            clustering: Vec::new(),
+            from: Bound::Unbounded,
+            to: Bound::Unbounded,
+            partition_filters: Vec::new(),
+            row_filters: Vec::new(),
+            filtering: None,
+        };
+        for Restriction { columns, test, at } in restrictions {
+            let place = table.columns[columns.start].place;
+            let is_next = place == Place::Clustering(width(&all.clustering));
+            let filtering = Filtering { column: columns.start, at };
+            match (test, place) {
+                (Test::OneOf(condition), Place::PartitionKey(_)) if has_key => all.partition.push(condition),
+                (Test::OneOf(condition), _) if is_next => all.clustering.push(condition),
+                (Test::From(bound), _) if is_next => all.from = bound,
+                (Test::To(bound), _) if is_next => all.to = bound,
+                (test, place) => {
+                    let filter = Filter::new(table, columns, test, inputs);
+                    match place {
+                        Place::PartitionKey(_) | Place::Static(_) => all.partition_filters.push(filter),
+                        Place::Clustering(_) | Place::Regular(_) | Place::ContentType => all.row_filters.push(filter),
+                    }
+                    all.filtering.get_or_insert(filtering);
+                }
+            }
+            if !has_key {
+                all.filtering.get_or_insert(filtering);
+            }
+        }
+        all
+    }
+
+    pub fn is_scan(&self) -> bool {
+        self.partition.is_empty()
+    }
+
+    /// Whether the statement may name several partitions by `IN`.
+    pub fn has_key_list(&self) -> bool {
+        !self.partition.iter().all(Condition::is_single)
+    }
+
+    pub fn has_slices(&self) -> bool {
+        !self.clustering.is_empty() || !matches!((&self.from, &self.to), (Bound::Unbounded, Bound::Unbounded))
+    }
+
+    /// Whether any condition is about single rows. Without one, a partition that has only static cells is shown too.
+    pub fn restricts_rows(&self) -> bool {
+        self.has_slices() || !self.row_filters.is_empty()
+    }
+
+    /// The markers that are the columns of the partition key; empty if it is not made of markers alone.
+    pub fn markers(&self) -> Vec<u16> {
+        key_markers(&self.partition)
+    }
+
+    /// The value to which the statement fixes the first column of the partition key.
+    pub fn first_key(&self, context: Context) -> Result<Option<Bytes>, Refusal> {
+        let first = self.partition.first().filter(|condition| condition.is_single());
+        first.map(|condition| condition.only_value(context)).transpose()
+    }
+
+    /// The partitions that are named, each once, in the order of their values as in Cassandra.
+    pub fn keys(&self, table: &Table, context: Context) -> Result<Vec<PartitionKey>, Refusal> {
+        let mut keys = match &self.partition[..] {
+            [column] if column.is_single() => vec![partition_key(&[column.only_value(context)?]).map_err(in_key)?],
+            conditions => {
+                let types = || table.partition_key().iter().map(|column| &column.ty);
+                let mut keys = combinations(conditions, context)?;
+                keys.sort_by(|a, b| compare_all(types(), a, b).then_with(|| a.cmp(b)));
+                keys.dedup();
+                keys.iter().map(|values| partition_key(values).map_err(in_key)).collect::<Result<_, _>>()?
+            }
+        };
+        if !matches!((&self.tokens.from, &self.tokens.to), (Bound::Unbounded, Bound::Unbounded)) {
+            let tokens = self.tokens(context)?;
+            let token = |key: &PartitionKey| context.moment.partitioner.token(key);
+            keys.retain(|key| tokens.as_ref().is_some_and(|tokens| tokens.contains(&token(key))));
+        }
+        Ok(keys)
+    }
+
+    /// The range of tokens; None if it has none. The lowest token stands for either end of the ring, as in Cassandra.
+    pub fn tokens(&self, context: Context) -> Result<Option<RangeInclusive<Token>>, Refusal> {
+        let edge = |bound: &Bound<Term>, end: Token, inward: i64| -> Result<Option<Token>, Refusal> {
+            let (Bound::Included(term) | Bound::Excluded(term)) = bound else { return Ok(Some(end)) };
+            let token = match term.evaluate(context)? {
+                Datum::Value(value) => value[..].try_into().ok().map(i64::from_be_bytes),
+                Datum::Null | Datum::Unset => None,
+            };
+            Ok(match (token.ok_or_else(|| Reason::rule("token(..)", NEEDS_VALUE))?, bound) {
+                (i64::MIN, _) => Some(end),
+                (token, Bound::Excluded(_)) => token.checked_add(inward).map(Token),
+                (token, _) => Some(Token(token)),
+            })
+        };
+        let range = edge(&self.tokens.from, Token::MIN, 1)?.zip(edge(&self.tokens.to, Token::MAX, -1)?);
+        Ok(range.filter(|(from, through)| from <= through).map(|(from, through)| from..=through))
+    }
+
+    /// The slices of each partition, in clustering order and without a row in common. There may be none.
+    pub fn slices(&self, table: &Table, context: Context) -> Result<Vec<Slice>, Refusal> {
+        if !self.has_slices() {
+            return Ok(vec![Slice::all()]);
+        }
+        let (from, to) = (edge(&self.from, context)?, edge(&self.to, context)?);
+        let mut all = Vec::new();
+        for equal in combinations(&self.clustering, context)? {
+            let (from, to) = (from.as_ref().map(Vec::as_slice), to.as_ref().map(Vec::as_slice));
+            all.extend(slices(&table.clustering, &equal, from, to).map_err(in_key)?);
+        }
+        all.retain(|slice| !slice.is_void());
+        all.sort_by(|a, b| start(a).cmp(&start(b)));
+        all.dedup();
+        Ok(all)
+    }
+}
+
+/// Whether a row lies in one of the slices that `Restrictions::slices` gave.
+pub(super) fn is_within(slices: &[Slice], row: &ClusteringKey) -> bool {
+    let begun = slices.partition_point(|slice| start(slice) <= Some(row));
+    slices[..begun].last().is_some_and(|slice| slice.contains(row))
+}
+
+/// None if the slice begins with the partition.
+fn start(slice: &Slice) -> Option<&ClusteringKey> {
+    if let Bound::Included(key) | Bound::Excluded(key) = &slice.from { Some(key) } else { None }
+}

@@ -1,0 +1,210 @@
+//! The three kinds of table behind one pair of reads: rows of a partition, and partitions of a range of tokens.
+
+use super::{
+    inputs::{Sibling, Times},
+    plan::{Plan, SelectError},
+    reader::{Reader, RowScan},
+};
+use crate::{
+    condition::in_key,
+    definitions::Source,
+    refusal::{Reason, Refusal},
+    system::SystemRow,
+    term::Context,
+};
+use bytes::Bytes;
+use kula_coordinator::{RowSelection, ScanPosition, shown_siblings};
+use kula_lattice::{Partition, Slice};
+use kula_placement::Partitioner;
+use kula_schema::Table;
+use kula_types::{ClusteringKey, DecoratedKey, PartitionKey, Timestamp};
+use kula_values::key::{clustering_key, partition_key};
+use std::{
+    collections::BTreeMap,
+    ops::{Bound, RangeBounds},
+    sync::Arc,
+};
+
+/// What one read has found of a partition.
+#[derive(Debug)]
+pub(super) struct Piece {
+    pub key: PartitionKey,
+    pub content: Content,
+    /// The time at which values are visible or have expired.
+    pub visible_at: Timestamp,
+    /// Where the rows begin that were not read yet. None if the piece reaches the end.
+    pub rest: Option<Bound<ClusteringKey>>,
+}
+
+/// Rows that exist, in clustering order.
+#[derive(Debug)]
+pub(super) enum Content {
+    Stored(Partition),
+    Bucket(Option<Sibling>),
+    Computed(Vec<(ClusteringKey, SystemRow)>),
+}
+
+/// What one scan has found. Only the last piece can have a rest.
+#[derive(Debug)]
+pub(super) struct Scanned {
+    pub pieces: Vec<Piece>,
+    /// Start of the next scan; None at the end of the range.
+    pub next: Option<ScanPosition>,
+}
+
+/// The table of one request.
+pub(super) struct Rows<'a, R> {
+    reader: &'a R,
+    origin: Origin<'a>,
+    partitioner: Partitioner,
+}
+
+enum Origin<'a> {
+    Stored(&'a Arc<Table>),
+    Bucket(&'a Arc<Table>),
+    Computed(Computed),
+}
+
+/// The rows of a virtual table, in the order of a stored one.
+struct Computed {
+    partitions: BTreeMap<DecoratedKey, BTreeMap<ClusteringKey, SystemRow>>,
+    at: Timestamp,
+}
+
+impl<'a, R: Reader> Rows<'a, R> {
+    pub async fn open(plan: &'a Plan, reader: &'a R, context: Context<'_>) -> Result<Self, SelectError<R::Error>> {
+        let origin = match &plan.table.source {
+            Source::Rows(table) => Origin::Stored(table),
+            Source::Bucket(table) => Origin::Bucket(table),
+            Source::Virtual => {
+                let first_key = plan.restrictions.first_key(context)?;
+                let rows = reader.virtual_rows(&plan.table, first_key.as_deref()).await.map_err(SelectError::Read)?;
+                Origin::Computed(Computed::new(plan, rows, context)?)
+            }
+        };
+        Ok(Rows { reader, origin, partitioner: context.moment.partitioner })
+    }
+
+    /// Rows of one partition. A virtual table gives all that follow `selection.from`, whatever their number.
+    pub async fn read(&self, key: &PartitionKey, selection: RowSelection) -> Result<Piece, SelectError<R::Error>> {
+        let key = key.clone();
+        match &self.origin {
+            Origin::Stored(table) => {
+                let answer = self.reader.read_rows(table, key.clone(), selection).await.map_err(SelectError::Read)?;
+                let content = Content::Stored(answer.partition);
+                Ok(Piece { key, content, visible_at: answer.visible_at, rest: answer.next })
+            }
+            Origin::Bucket(table) => {
+                let answer = self.reader.read_bucket(table, key.clone()).await.map_err(SelectError::Read)?;
+                Ok(of_bucket(table, key, &answer.partition, answer.visible_at)?)
+            }
+            Origin::Computed(computed) => {
+                let from = selection.from.unwrap_or(Bound::Unbounded);
+                let rest = match selection.is_reverse {
+                    true => Slice { from: Bound::Unbounded, to: from },
+                    false => Slice { from, to: Bound::Unbounded },
+                };
+                let is_wanted = |row: &_| rest.contains(row) && super::restrictions::is_within(&selection.slices, row);
+                Ok(computed.piece(&self.decorated(key), is_wanted))
+            }
+        }
+    }
+
+    pub async fn scan(&self, scan: RowScan) -> Result<Scanned, SelectError<R::Error>> {
+        match &self.origin {
+            Origin::Stored(table) => {
+                let answer = self.reader.scan_rows(table, scan).await.map_err(SelectError::Read)?;
+                let piece = |entry: kula_coordinator::ScanEntry| {
+                    let rest = match &answer.next {
+                        Some(ScanPosition::Within { key, from }) if *key == entry.key => Some(from.clone()),
+                        _ => None,
+                    };
+                    let content = Content::Stored(entry.partition);
+                    Piece { key: entry.key, content, visible_at: answer.visible_at, rest }
+                };
+                let pieces = answer.entries.into_iter().map(piece).collect();
+                Ok(Scanned { pieces, next: answer.next })
+            }
+            Origin::Bucket(table) => self.scan_bucket(table, scan).await,
+            Origin::Computed(computed) => Ok(Scanned { pieces: self.scan_computed(computed, &scan), next: None }),
+        }
+    }
+
+    /// A bucket is listed from its beginning or after a key. So the keys before a first token are read and passed over.
+    async fn scan_bucket(&self, table: &Arc<Table>, scan: RowScan) -> Result<Scanned, SelectError<R::Error>> {
+        let (mut after, first) = match scan.from {
+            ScanPosition::From(token) => (None, Bound::Included(token)),
+            ScanPosition::After(key) | ScanPosition::Within { key, .. } => (Some(key), Bound::Unbounded),
+        };
+        let mut limit = u32::try_from(scan.rows_max).unwrap_or(u32::MAX);
+        let answer = loop {
+            let answer = self.reader.scan_bucket(table, after, limit).await.map_err(SelectError::Read)?;
+            match &answer.next {
+                Some(next) if !(first, Bound::Unbounded).contains(&self.partitioner.token(next)) => {
+                    (after, limit) = (answer.next, u32::MAX);
+                }
+                _ => break answer,
+            }
+        };
+        let tokens = (first, Bound::Included(scan.through));
+        let entries = answer.entries.into_iter().filter(|entry| tokens.contains(&entry.token));
+        let pieces = entries.map(|entry| of_bucket(table, entry.key, &entry.partition, answer.visible_at));
+        let next = answer.next.filter(|next| self.partitioner.token(next) <= scan.through);
+        Ok(Scanned { pieces: pieces.collect::<Result<_, _>>()?, next: next.map(ScanPosition::After) })
+    }
+
+    fn scan_computed(&self, computed: &Computed, scan: &RowScan) -> Vec<Piece> {
+        let (first, within) = match &scan.from {
+            ScanPosition::From(token) => (Bound::Included(DecoratedKey::before(*token)), None),
+            ScanPosition::After(key) => (Bound::Excluded(self.decorated(key.clone())), None),
+            ScanPosition::Within { key, from } => (Bound::Included(self.decorated(key.clone())), Some((key, from))),
+        };
+        let ids = computed.partitions.range((first, Bound::Unbounded)).map(|(id, _)| id);
+        let piece = |id: &DecoratedKey| {
+            let from = within.filter(|(key, _)| **key == id.key).map_or(Bound::Unbounded, |(_, from)| from.as_ref());
+            computed.piece(id, |row| (from, Bound::Unbounded).contains(row))
+        };
+        ids.take_while(|id| id.token <= scan.through).map(piece).collect()
+    }
+
+    fn decorated(&self, key: PartitionKey) -> DecoratedKey {
+        DecoratedKey::new(self.partitioner.token(&key), key)
+    }
+}
+
+/// The newest value of a key in a bucket.
+fn of_bucket(table: &Table, key: PartitionKey, partition: &Partition, visible_at: Timestamp) -> Result<Piece, Refusal> {
+    let damaged = || Reason::rule(format!("the stored value of {key:?}"), "is damaged; write it anew, or delete it");
+    let mut shown = shown_siblings(partition, table, visible_at, true).map_err(|_| damaged())?;
+    let sibling = match shown.siblings.pop() {
+        Some(newest) => {
+            let (content_type, value) = kula_kv::envelope::open(&newest.body).map_err(|_| damaged())?;
+            let times = Times { written: newest.written, expires: newest.expires };
+            Some(Sibling { value, content_type: content_type.map(Bytes::from), times })
+        }
+        None => None,
+    };
+    Ok(Piece { key, content: Content::Bucket(sibling), visible_at, rest: None })
+}
+
+impl Computed {
+    fn new(plan: &Plan, rows: Vec<SystemRow>, context: Context) -> Result<Computed, Refusal> {
+        let (key_columns, clustering) = (plan.table.partition_key().len(), &plan.table.clustering);
+        let mut partitions: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
+        for row in rows {
+            let values = || row.0.iter().map(|value| value.as_deref().unwrap_or_default());
+            let key = partition_key(&values().take(key_columns).collect::<Vec<_>>()).map_err(in_key)?;
+            let row_key: Vec<_> = values().skip(key_columns).take(clustering.len()).collect();
+            let row_key = clustering_key(clustering, &row_key).map_err(in_key)?;
+            let id = DecoratedKey::new(context.moment.partitioner.token(&key), key);
+            partitions.entry(id).or_default().insert(row_key, row);
+        }
+        Ok(Computed { partitions, at: context.moment.now })
+    }
+
+    fn piece(&self, id: &DecoratedKey, is_wanted: impl Fn(&ClusteringKey) -> bool) -> Piece {
+        let rows = self.partitions.get(id).into_iter().flatten().filter(|(key, _)| is_wanted(key));
+        let content = Content::Computed(rows.map(|(key, row)| (key.clone(), row.clone())).collect());
+        Piece { key: id.key.clone(), content, visible_at: self.at, rest: None }
+    }
+}

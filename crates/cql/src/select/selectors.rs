@@ -1,0 +1,154 @@
+//! What a `SELECT` shows of each row: its selectors as terms over the inputs of a row.
+
+use super::{
+    aggregate::{Aggregate, Kind},
+    inputs::{Part, RowInputs, Stamp},
+    names::column_name,
+};
+use crate::{
+    definitions::Table,
+    markers::Markers,
+    protocol,
+    refusal::{Reason, Refusal},
+    scope::Scope,
+    syntax::{self, Selector, TermKind},
+    term::{Inputs, Label, NoInputs, Preparer, Term},
+};
+use kula_values::{Native, Type};
+
+#[derive(Clone, Debug)]
+pub(super) struct Selection {
+    /// One for each column of the result.
+    pub terms: Vec<Term>,
+    /// With any, the result is one row, whose other inputs are those of the first row that was read.
+    pub aggregates: Vec<Aggregate>,
+}
+
+/// Finds the columns, dates, lifetimes and aggregates in selectors.
+struct Finder<'a> {
+    scope: Scope<'a>,
+    table: &'a Table,
+    inputs: &'a mut RowInputs,
+    aggregates: Vec<Aggregate>,
+    is_within_aggregate: bool,
+}
+
+/// The selection and the columns of its result. No selectors stand for `*`.
+pub(super) fn selection(
+    selectors: &[Selector],
+    (scope, table): (Scope, &Table),
+    markers: &mut Markers,
+    inputs: &mut RowInputs,
+) -> Result<(Selection, Vec<protocol::Column>), Refusal> {
+    let mut finder = Finder { scope, table, inputs, aggregates: Vec::new(), is_within_aggregate: false };
+    let (mut terms, mut columns) = (Vec::new(), Vec::new());
+    let mut show = |name: String, term: Term| {
+        let (keyspace, table) = (table.keyspace.clone(), table.name.clone());
+        columns.push(protocol::Column { keyspace, table, name, ty: term.ty.clone() });
+        terms.push(term);
+    };
+    if selectors.is_empty() {
+        table.columns.iter().enumerate().for_each(|(at, column)| show(column.name.to_string(), finder.column(at)));
+    }
+    for selector in selectors {
+        show(column_name(selector), finder.term(&selector.term, &Label::Name("[selection]"), markers)?);
+    }
+    Ok((Selection { terms, aggregates: finder.aggregates }, columns))
+}
+
+impl Inputs for Finder<'_> {
+    fn find(&mut self, term: &syntax::Term, markers: &mut Markers) -> Result<Option<Term>, Refusal> {
+        let found = match &term.kind {
+            TermKind::Column(name) => Ok(self.column(self.table.find(name)?)),
+            TermKind::CountRows => self.aggregate(Kind::Count, None, markers),
+            TermKind::Call(call)
+                if call.function.keyspace.as_ref().is_none_or(|keyspace| keyspace.text == "system") =>
+            {
+                let name = &*call.function.name.text;
+                let argument = || match &call.arguments[..] {
+                    [argument] => Ok(argument),
+                    _ => Err(Refusal::at(term.at, Reason::rule(format!("{name}(..)"), "takes one argument"))),
+                };
+                match (name, Kind::named(name)) {
+                    (_, Some(kind)) => self.aggregate(kind, Some((name, argument()?)), markers),
+                    ("writetime", _) => self.stamp(Stamp::WriteTime, argument()?, markers),
+                    ("maxwritetime", _) => self.stamp(Stamp::LatestWriteTime, argument()?, markers),
+                    ("ttl", _) => self.stamp(Stamp::Ttl, argument()?, markers),
+                    _ => return Ok(None),
+                }
+            }
+            _ => return Ok(None),
+        };
+        found.map(Some).map_err(|refusal| refusal.or_at(term.at))
+    }
+}
+
+impl Finder<'_> {
+    fn term(&mut self, term: &syntax::Term, label: &Label, markers: &mut Markers) -> Result<Term, Refusal> {
+        Preparer { scope: self.scope, table: self.table, markers, inputs: self }.untyped(term, label)
+    }
+
+    fn column(&mut self, position: usize) -> Term {
+        Term::input(self.inputs.value(self.table, position), self.table.columns[position].ty.clone())
+    }
+
+    /// `call` has the function's name and its argument; it is None for `count(*)`.
+    fn aggregate(
+        &mut self,
+        kind: Kind,
+        call: Option<(&str, &syntax::Term)>,
+        markers: &mut Markers,
+    ) -> Result<Term, Refusal> {
+        if self.is_within_aggregate {
+            return Err(Reason::rule("an aggregate", "cannot stand within another").into());
+        }
+        let (mut argument, mut ty) = (None, Native::Bigint.into());
+        if let Some((name, term)) = call {
+            self.is_within_aggregate = true;
+            let term = self.term(term, &Label::Argument(name, 0), markers)?;
+            self.is_within_aggregate = false;
+            let refused =
+                || Reason::rule(format!("{name}({})", term.ty), "does not exist: the function takes other types");
+            ty = kind.returns(&term.ty).ok_or_else(refused)?;
+            argument = Some(term);
+        }
+        let position = self.inputs.reserve();
+        self.aggregates.push(Aggregate { kind, argument, position });
+        Ok(Term::input(position, ty))
+    }
+
+    /// The date or the lifetime of a column, or of one of its elements or fields.
+    fn stamp(&mut self, stamp: Stamp, of: &syntax::Term, markers: &mut Markers) -> Result<Term, Refusal> {
+        let no_cell =
+            || Reason::rule(of.to_string(), "is no cell: only columns, elements and fields have a date and a TTL");
+        let whole = match &of.kind {
+            TermKind::Element(element) => &element.of,
+            TermKind::Field(field) => &field.of,
+            _ => of,
+        };
+        let TermKind::Column(name) = &whole.kind else { return Err(no_cell().into()) };
+        let position = self.table.find(name)?;
+        let column = &self.table.columns[position];
+        if column.place.is_key() {
+            return Err(Reason::rule(&*column.name, "is a part of the key, which has no date and no TTL").into());
+        }
+        let part = match (&of.kind, &column.ty) {
+            (TermKind::Column(_), _) => Part::Whole,
+            (TermKind::Element(element), Type::Set(key) | Type::Map(key, _)) => {
+                let mut preparer = Preparer { scope: self.scope, table: self.table, markers, inputs: &mut NoInputs };
+                Part::Element(preparer.term(&element.key, &Label::Key(&Label::Name(&column.name)), key)?)
+            }
+            (TermKind::Field(field), Type::User(user)) => {
+                let known = user.fields.iter().map(|field| field.name.as_str());
+                let unknown = || Refusal::at(field.name.at, Reason::unknown("field", &field.name.text, known));
+                Part::Field(user.position(&field.name.text).ok_or_else(unknown)?)
+            }
+            _ => return Err(no_cell().into()),
+        };
+        let mut ty = Type::from(if stamp == Stamp::Ttl { Native::Int } else { Native::Bigint });
+        if matches!(part, Part::Whole) && column.ty.is_multi_cell() && stamp != Stamp::LatestWriteTime {
+            ty = Type::list(ty).map_err(Reason::from)?;
+        }
+        Ok(Term::input(self.inputs.stamp(self.table, position, stamp, part), ty))
+    }
+}

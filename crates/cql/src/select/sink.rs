@@ -1,0 +1,147 @@
+//! What becomes of the rows that pass: they are written to the page, sorted first, or added to aggregates.
+
+use super::{aggregate::Accumulator, plan::Plan};
+use crate::{
+    limits::RESULT_BYTES_MAX,
+    markers::Datum,
+    protocol::RowsWriter,
+    refusal::{Reason, Refusal},
+    term::{Context, Term},
+};
+use bytes::Bytes;
+use kula_values::{Type, compare};
+use std::cmp::Ordering;
+
+/// A column after `ORDER BY`.
+#[derive(Clone, Debug)]
+pub(super) struct SortColumn {
+    /// Position among the inputs.
+    pub position: usize,
+    pub ty: Type,
+    pub is_descending: bool,
+}
+
+/// The inputs of one row.
+type Inputs = Vec<Option<Bytes>>;
+
+pub(super) enum Sink {
+    /// Rows are shown in the order in which they are read.
+    Direct,
+    /// Rows of several partitions are shown in the order of `Plan::sort_by`; equal ones in the order of reading.
+    Sorted(Sorted),
+    Aggregated {
+        first_row: Option<Inputs>,
+        so_far: Vec<Accumulator>,
+    },
+}
+
+pub(super) struct Sorted {
+    rows: Vec<Inputs>,
+    /// Approximate memory of `rows`.
+    bytes: usize,
+    /// The statement's `LIMIT`.
+    rows_max: usize,
+}
+
+impl Sink {
+    pub fn sorted(rows_max: usize) -> Sink {
+        Sink::Sorted(Sorted { rows: Vec::new(), bytes: 0, rows_max })
+    }
+
+    pub fn aggregated(plan: &Plan) -> Sink {
+        let so_far = plan.selection.aggregates.iter().map(|_| Accumulator::default()).collect();
+        Sink::Aggregated { first_row: None, so_far }
+    }
+
+    /// Takes the row whose inputs `context` has.
+    pub fn add(&mut self, plan: &Plan, context: Context, page: &mut RowsWriter) -> Result<(), Refusal> {
+        match self {
+            Sink::Direct => write(&plan.selection.terms, context, page),
+            Sink::Sorted(sorted) => sorted.add(&plan.sort_by, context.inputs),
+            Sink::Aggregated { first_row, so_far } => {
+                first_row.get_or_insert_with(|| context.inputs.to_vec());
+                let mut aggregates = plan.selection.aggregates.iter().zip(so_far);
+                aggregates.try_for_each(|(aggregate, so_far)| aggregate.add(so_far, context))
+            }
+        }
+    }
+
+    /// Writes the rows that had to wait for the end.
+    pub fn finish(self, plan: &Plan, context: Context, page: &mut RowsWriter) -> Result<(), Refusal> {
+        let mut write = |inputs: &Inputs| write(&plan.selection.terms, Context { inputs, ..context }, page);
+        match self {
+            Sink::Direct => Ok(()),
+            Sink::Sorted(mut sorted) => {
+                sorted.keep_first(&plan.sort_by);
+                sorted.rows.iter().try_for_each(write)
+            }
+            Sink::Aggregated { first_row, so_far } => {
+                let mut inputs = first_row.unwrap_or_else(|| vec![None; plan.inputs.count()]);
+                for (aggregate, total) in plan.selection.aggregates.iter().zip(so_far) {
+                    inputs[aggregate.position] = aggregate.result(total)?;
+                }
+                write(&inputs)
+            }
+        }
+    }
+}
+
+fn write(terms: &[Term], context: Context, page: &mut RowsWriter) -> Result<(), Refusal> {
+    for term in terms {
+        match term.input_position() {
+            Some(position) => page.push(context.inputs[position].as_deref()),
+            None => match term.evaluate(context)? {
+                Datum::Value(value) => page.push(Some(&value)),
+                Datum::Null | Datum::Unset => page.push(None),
+            },
+        }
+        // A statement may name one large value many times.
+        check_bytes(page.bytes())?;
+    }
+    Ok(())
+}
+
+fn check_bytes(found: usize) -> Result<(), Refusal> {
+    match found {
+        ..=RESULT_BYTES_MAX => Ok(()),
+        _ => Err(Reason::TooMany { what: "bytes of a result in one page", max: RESULT_BYTES_MAX, found }.into()),
+    }
+}
+
+impl Sorted {
+    fn add(&mut self, columns: &[SortColumn], inputs: &[Option<Bytes>]) -> Result<(), Refusal> {
+        // Copies, because a value may share the memory of a whole answer.
+        let row: Inputs = inputs.iter().map(|input| input.as_deref().map(Bytes::copy_from_slice)).collect();
+        self.bytes += memory(&row);
+        self.rows.push(row);
+        if self.rows.len() >= self.rows_max.saturating_mul(2) || self.bytes > 2 * RESULT_BYTES_MAX {
+            self.keep_first(columns);
+            check_bytes(self.bytes)?;
+        }
+        Ok(())
+    }
+
+    fn keep_first(&mut self, columns: &[SortColumn]) {
+        self.rows.sort_by(|a, b| {
+            let mut orders = columns.iter().map(|column| column.compare(a, b));
+            orders.find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
+        });
+        self.rows.truncate(self.rows_max);
+        self.bytes = self.rows.iter().map(memory).sum();
+    }
+}
+
+fn memory(row: &Inputs) -> usize {
+    size_of_val(&row[..]) + row.iter().flatten().map(Bytes::len).sum::<usize>()
+}
+
+impl SortColumn {
+    /// Null, which a partition with static cells alone has here, is the least value.
+    fn compare(&self, a: &Inputs, b: &Inputs) -> Ordering {
+        let order = match (&a[self.position], &b[self.position]) {
+            (Some(a), Some(b)) => compare(&self.ty, a, b),
+            (a, b) => a.is_some().cmp(&b.is_some()),
+        };
+        if self.is_descending { order.reverse() } else { order }
+    }
+}

@@ -1,0 +1,7 @@
+//! `script`: statements and their results, as a person has read them. `model`: any query against a naive table. `stories`:
+//! markers, the reads that are made, and bounds.
+
+mod model;
+mod script;
+mod store;
+mod stories;

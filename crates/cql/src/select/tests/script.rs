@@ -1,0 +1,51 @@
+//! `testdata/selects.txt`: statements and their results. Each result is the same for pages of any size.
+
+use super::store::{Row, Store};
+use crate::{fixture, select::Plan};
+use kula_values::to_literal;
+use std::{fmt::Write, time::Duration};
+
+fn row_text(plan: &Plan, row: &Row) -> String {
+    let literal = |(column, value): (&crate::protocol::Column, &Option<Vec<u8>>)| match value {
+        // A list of lifetimes may have nulls within, and so is no value that a statement could write.
+        Some(value) => to_literal(&column.ty, value).unwrap_or_else(|_| format!("{value:02x?}")),
+        None => "null".into(),
+    };
+    plan.columns.iter().zip(row).map(literal).collect::<Vec<_>>().join(" | ")
+}
+
+fn result(store: &Store, text: &str) -> Vec<String> {
+    let rows = match store.pages(text, None) {
+        Ok(pages) => pages.concat(),
+        Err(refusal) => return vec![refusal.message(text)],
+    };
+    let plan = store.plan(text).unwrap();
+    let head = plan.columns.iter().map(|column| format!("{}: {}", column.name, column.ty));
+    let mut lines = vec![head.collect::<Vec<_>>().join(" | ")];
+    lines.extend(rows.iter().map(|row| row_text(&plan, row)));
+    for size in [3, 2, 1] {
+        match store.pages(text, Some(size)) {
+            Ok(pages) => assert_eq!(pages.concat(), rows, "{text} in pages of {size}"),
+            Err(refusal) => return [lines, vec![format!("in pages of {size}: {}", refusal.message(text))]].concat(),
+        }
+    }
+    lines
+}
+
+#[test]
+fn statements_give_the_results_that_a_person_has_read() {
+    let (mut store, mut output) = (Store::new(fixture::SHOP), String::new());
+    for line in include_str!("../../../testdata/selects.txt").lines() {
+        writeln!(output, "{line}").unwrap();
+        match line.split(' ').collect::<Vec<_>>()[..] {
+            ["" | "#", ..] => {}
+            ["SELECT", ..] => result(&store, line).iter().for_each(|line| writeln!(output, "    {line}").unwrap()),
+            ["put", key, value] => store.put(key, "", value),
+            ["put", key, value, content_type] => store.put(key, content_type, value),
+            ["wait", seconds] => store.now = store.now.saturating_add(Duration::from_secs(seconds.parse().unwrap())),
+            ["compute", table] => store.compute(table),
+            _ => store.write(line),
+        }
+    }
+    insta::assert_snapshot!("selects", output);
+}

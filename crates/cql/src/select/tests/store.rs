@@ -1,0 +1,337 @@
+//! Tables in memory: written by statements, and read as a coordinator reads them.
+
+use crate::{
+    definitions::{self, Column, Definitions, Keyspace, Place, Source},
+    fixture,
+    markers::Datum,
+    modify::{self, Lists},
+    moment::Moment,
+    protocol::RowsMetadata,
+    refusal::Refusal,
+    scope::Scope,
+    select::{PageRequest, Plan, Reader, RowScan, SelectError, prepare},
+    syntax::{Statement, parse},
+    system::SystemRow,
+    term::Context,
+};
+use bytes::Bytes;
+use kula_coordinator::{
+    ReadAnswer, RowSelection, RowsAnswer, ScanAnswer, ScanEntry, ScanPosition, ScanRowsAnswer, Timing, shown_siblings,
+};
+use kula_lattice::{Cell, CellId, Context as Seen, Join, NewSibling, Partition, Slice};
+use kula_placement::Partitioner;
+use kula_schema::Table;
+use kula_types::{Actor, ClusteringKey, ColumnId, DecoratedKey, Dot, Key, PartitionKey, TableId, Timestamp};
+use std::{
+    cell::{Cell as Counter, RefCell},
+    collections::BTreeMap,
+    convert::Infallible,
+    ops::Bound,
+    sync::Arc,
+    time::Duration,
+};
+
+pub(super) type Row = Vec<Option<Vec<u8>>>;
+
+#[derive(Debug)]
+pub(super) struct Page {
+    pub rows: Vec<Row>,
+    pub next: Option<Vec<u8>>,
+}
+
+pub(super) struct Store {
+    definitions: Definitions,
+    tables: BTreeMap<TableId, BTreeMap<DecoratedKey, Partition>>,
+    computed: Vec<SystemRow>,
+    pub now: Timestamp,
+    writes: u64,
+    /// For each read in turn, the rows that it looks at before its deadline comes, deleted ones included. Empty if no
+    /// deadline ever comes.
+    pub patience: Vec<usize>,
+    turn: Counter<usize>,
+    /// The reads so far.
+    pub reads: RefCell<Vec<Read>>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum Read {
+    Rows(RowSelection),
+    Scan(RowScan),
+    Bucket,
+}
+
+pub(super) fn decorated(key: PartitionKey) -> DecoratedKey {
+    DecoratedKey::new(Partitioner::Murmur3.token(&key), key)
+}
+
+impl Store {
+    /// With the tables of `fixture::schema`.
+    pub fn new(statements: &[&str]) -> Store {
+        Store {
+            definitions: Definitions::of(&fixture::schema(statements)),
+            tables: BTreeMap::new(),
+            computed: Vec::new(),
+            now: Timestamp::from_micros(fixture::NOW).unwrap(),
+            writes: 0,
+            patience: Vec::new(),
+            turn: Counter::new(0),
+            reads: RefCell::default(),
+        }
+    }
+
+    fn scope(&self) -> Scope<'_> {
+        fixture::scope(&self.definitions)
+    }
+
+    fn table(&self, name: &str) -> &Arc<definitions::Table> {
+        &self.definitions.keyspace("shop").unwrap().tables[name]
+    }
+
+    fn moment(&self) -> Moment {
+        Moment::new(self.now, self.writes.into(), Partitioner::Murmur3)
+    }
+
+    /// The dot of the next write, which happens a millisecond after the last.
+    fn tick(&mut self) -> Dot {
+        (self.writes, self.now) = (self.writes + 1, self.now.saturating_add(Duration::from_millis(1)));
+        Dot::new(Actor(1), 0, self.writes).unwrap()
+    }
+
+    pub fn write(&mut self, text: &str) {
+        let dot = self.tick();
+        let Statement::Modification(statement) = parse(text).unwrap().statement else { panic!("{text}") };
+        let plan = modify::prepare(&statement, self.scope()).unwrap_or_else(|refusal| panic!("{text}: {refusal}"));
+        let context = Context { bound: &[], inputs: &[], moment: &self.moment() };
+        for write in plan.writes(context, &Lists::default()).unwrap() {
+            let partition = self.tables.entry(write.table.id).or_default().entry(decorated(write.key)).or_default();
+            for change in write.changes {
+                let expires = change.ttl.map(|ttl| self.now.saturating_add(ttl));
+                let own = Key::of(change.timestamp.unwrap_or(self.now), dot);
+                let mut delta = fixture::delta(change, own);
+                for row in delta.rows.iter_mut().map(|(_, row)| row).chain(delta.statics.as_deref_mut()) {
+                    let registers = row.cells.iter_mut().filter_map(|(_, cell)| cell.lww.as_mut());
+                    registers.chain(&mut row.marker).for_each(|register| register.exp = expires);
+                }
+                partition.join(delta);
+            }
+        }
+    }
+
+    /// Adds a sibling to a key of the bucket.
+    pub fn put(&mut self, key: &str, content_type: &str, value: &str) {
+        let dot = self.tick();
+        let Source::Bucket(table) = self.table("bucket").source.clone() else { panic!() };
+        let body = kula_kv::envelope::seal(content_type, value.as_bytes());
+        let cell = Cell::causal_put(
+            &Seen::default(),
+            dot,
+            dot.seq() - 1,
+            NewSibling { hlc: self.now, op_id: None, exp: None, body },
+        );
+        let delta = Partition::of_cell(ClusteringKey::default(), CellId::simple(table.value_column()), cell);
+        let key = decorated(PartitionKey::copy_from(key.as_bytes()));
+        self.tables.entry(table.id).or_default().entry(key).or_default().join(delta);
+    }
+
+    /// Makes the virtual table `computed.<name>` with the columns and the present rows of a table without static columns.
+    pub fn compute(&mut self, name: &str) {
+        let table = self.table(name).clone();
+        let rows = self.select(&format!("SELECT * FROM {name}")).into_iter().rev();
+        self.computed =
+            rows.map(|row| SystemRow(row.into_iter().map(|value| value.map(Bytes::from)).collect())).collect();
+        let column = |column: &Column| Column {
+            place: if column.place.is_key() { column.place } else { Place::Regular(ColumnId(1)) },
+            ..column.clone()
+        };
+        let columns = table.columns.iter().map(column).collect();
+        let table =
+            definitions::Table::new(("computed", name), Source::Virtual, columns, table.clustering.clone(), None);
+        let tables = [(name.to_string(), Arc::new(table))].into_iter().collect();
+        self.definitions.add_keyspace("computed", Keyspace { tables, ..Keyspace::default() });
+    }
+
+    pub fn plan(&self, text: &str) -> Result<Plan, Refusal> {
+        let parsed = parse(text).unwrap_or_else(|error| panic!("{text}: {error}"));
+        let Statement::Select(select) = &parsed.statement else { panic!("{text}") };
+        prepare(select, self.scope())
+    }
+
+    pub fn page(
+        &self,
+        plan: &Plan,
+        bound: &[Datum],
+        size: Option<u32>,
+        position: Option<&[u8]>,
+    ) -> Result<Page, Refusal> {
+        let (moment, metadata) = (&self.moment(), RowsMetadata::new(plan.columns.clone()));
+        let page = plan.page(self, PageRequest { bound, moment, page_size: size, position, metadata });
+        match futures::FutureExt::now_or_never(page).expect("no read waits") {
+            Ok(page) => {
+                let owned = |row: Vec<Option<&[u8]>>| row.into_iter().map(|value| value.map(<[u8]>::to_vec)).collect();
+                Ok(Page { rows: page.rows.finish(None).iter().map(owned).collect(), next: page.next })
+            }
+            Err(SelectError::Refused(refusal)) => Err(refusal),
+        }
+    }
+
+    /// The rows of all pages. Each page is asked of a plan of its own, as of another node.
+    pub fn pages(&self, text: &str, size: Option<u32>) -> Result<Vec<Vec<Row>>, Refusal> {
+        let (mut pages, mut position) = (Vec::new(), None);
+        loop {
+            let Page { rows, next } = self.page(&self.plan(text)?, &[], size, position.as_deref())?;
+            assert!(size.is_none_or(|size| rows.len() <= size as usize), "{text}: {} rows", rows.len());
+            assert!(next.is_none() || (size.is_some() && next != position), "{text}: the pages do not end");
+            pages.push(rows);
+            position = next;
+            if position.is_none() {
+                return Ok(pages);
+            }
+        }
+    }
+
+    pub fn select(&self, text: &str) -> Vec<Row> {
+        self.pages(text, None).unwrap_or_else(|refusal| panic!("{text}: {refusal}")).concat()
+    }
+
+    fn partitions(&self, table: &Table) -> impl Iterator<Item = (&DecoratedKey, &Partition)> {
+        self.tables.get(&table.id).into_iter().flatten()
+    }
+
+    fn partition(&self, table: &Table, key: PartitionKey) -> Partition {
+        self.tables.get(&table.id).and_then(|table| table.get(&decorated(key))).cloned().unwrap_or_default()
+    }
+
+    /// Notes a read, and returns how many rows it may look at.
+    fn begin(&self, read: Read) -> usize {
+        self.reads.borrow_mut().push(read);
+        let turn = self.turn.replace(self.turn.get() + 1);
+        turn.checked_rem(self.patience.len()).map_or(usize::MAX, |at| self.patience[at])
+    }
+
+    /// The rows of a selection, and where the next ones begin. `patience` is at least 1.
+    fn gather(
+        &self,
+        stored: &Partition,
+        selection: &RowSelection,
+        patience: &mut usize,
+    ) -> (Partition, Option<Bound<ClusteringKey>>) {
+        let from = selection.from.clone().unwrap_or(Bound::Unbounded);
+        let rest = match selection.is_reverse {
+            true => Slice { from: Bound::Unbounded, to: from },
+            false => Slice { from, to: Bound::Unbounded },
+        };
+        let is_wanted = |key: &&_| rest.contains(key) && selection.slices.iter().any(|slice| slice.contains(key));
+        let mut keys: Vec<&ClusteringKey> = stored.rows.keys().filter(is_wanted).collect();
+        if selection.is_reverse {
+            keys.reverse();
+        }
+        let visible = stored.clone().visible(self.now);
+        let mut found =
+            Partition { statics: visible.statics.filter(|_| selection.has_statics), ..Partition::default() };
+        let mut bytes = 0;
+        for (at, key) in keys.iter().enumerate() {
+            if let Some(row) = visible.rows.get(key) {
+                bytes +=
+                    row.cells.values().filter_map(|cell| cell.lww.as_ref()).map(|lww| lww.body.len()).sum::<usize>();
+                found.rows.insert((*key).clone(), row.clone());
+            }
+            *patience -= 1;
+            // A table without clustering columns has one row in a partition, after which no read goes on.
+            let is_over = *patience == 0 || found.rows.len() >= selection.rows_max || bytes >= selection.bytes_max;
+            if is_over && !key.as_bytes().is_empty() {
+                // A coordinator names the place in either way.
+                let following = keys.get(at + 1).filter(|_| self.turn.get().is_multiple_of(2));
+                return (
+                    found,
+                    Some(following.map_or(Bound::Excluded((*key).clone()), |key| Bound::Included((*key).clone()))),
+                );
+            }
+        }
+        (found, None)
+    }
+}
+
+impl Reader for Store {
+    type Error = Infallible;
+
+    async fn read_rows(
+        &self,
+        table: &Arc<Table>,
+        key: PartitionKey,
+        selection: RowSelection,
+    ) -> Result<RowsAnswer, Infallible> {
+        assert!(selection.rows_max > 0 && selection.slices.windows(2).all(|pair| pair[0].common(&pair[1]).is_void()));
+        let mut patience = self.begin(Read::Rows(selection.clone()));
+        let (partition, next) = self.gather(&self.partition(table, key), &selection, &mut patience);
+        let timing = Timing::default();
+        Ok(RowsAnswer { partition, visible_at: self.now, next, acked: 1, rf: 1, replicas: Vec::new(), timing })
+    }
+
+    async fn scan_rows(&self, table: &Arc<Table>, scan: RowScan) -> Result<ScanRowsAnswer, Infallible> {
+        let mut patience = self.begin(Read::Scan(scan.clone()));
+        let (mut entries, mut next, mut rows_left) = (Vec::new(), None, scan.rows_max);
+        for (id, stored) in self.partitions(table).filter(|(id, _)| id.token <= scan.through) {
+            let from = match &scan.from {
+                ScanPosition::From(token) if id.token >= *token => None,
+                ScanPosition::Within { key, from } if *key == id.key => Some(from.clone()),
+                ScanPosition::After(key) | ScanPosition::Within { key, .. } if *id > decorated(key.clone()) => None,
+                _ => continue,
+            };
+            let selection = RowSelection {
+                slices: vec![Slice::all()],
+                is_reverse: false,
+                from,
+                rows_max: rows_left.min(scan.rows_of_partition_max),
+                bytes_max: scan.bytes_max,
+                has_statics: scan.has_statics,
+            };
+            let (partition, rest) = self.gather(stored, &selection, &mut patience);
+            let rest = rest.filter(|_| partition.rows.len() < scan.rows_of_partition_max);
+            if !partition.is_empty() {
+                rows_left -= partition.rows.len().max(1);
+                entries.push(ScanEntry { key: id.key.clone(), token: id.token, partition });
+            }
+            next = match rest {
+                Some(from) => Some(ScanPosition::Within { key: id.key.clone(), from }),
+                None => (rows_left == 0 || patience == 0).then(|| ScanPosition::After(id.key.clone())),
+            };
+            if next.is_some() {
+                break;
+            }
+        }
+        Ok(ScanRowsAnswer { entries, visible_at: self.now, next, timing: Timing::default() })
+    }
+
+    async fn read_bucket(&self, table: &Arc<Table>, key: PartitionKey) -> Result<ReadAnswer, Infallible> {
+        self.begin(Read::Bucket);
+        let (partition, timing) = (self.partition(table, key), Timing::default());
+        Ok(ReadAnswer { partition, visible_at: self.now, acked: 1, guests: 0, rf: 1, replicas: Vec::new(), timing })
+    }
+
+    async fn scan_bucket(
+        &self,
+        table: &Arc<Table>,
+        after: Option<PartitionKey>,
+        limit: u32,
+    ) -> Result<ScanAnswer, Infallible> {
+        let limit = self.begin(Read::Bucket).min(limit as usize);
+        let after = after.map(decorated);
+        let read: Vec<_> = self.partitions(table).filter(|(id, _)| Some(*id) > after.as_ref()).take(limit).collect();
+        let next = read.last().filter(|_| read.len() == limit).map(|(id, _)| id.key.clone());
+        let exists = |partition: &Partition| shown_siblings(partition, table, self.now, true).unwrap().total > 0;
+        let entry = |(id, partition): (&DecoratedKey, &Partition)| {
+            exists(partition).then(|| ScanEntry { key: id.key.clone(), token: id.token, partition: partition.clone() })
+        };
+        let entries = read.into_iter().filter_map(entry).collect();
+        Ok(ScanAnswer { entries, visible_at: self.now, next, timing: Timing::default() })
+    }
+
+    async fn virtual_rows(
+        &self,
+        _: &definitions::Table,
+        first_key: Option<&[u8]>,
+    ) -> Result<Vec<SystemRow>, Infallible> {
+        let is_wanted = |row: &&SystemRow| first_key.is_none() || row.0[0].as_deref() == first_key;
+        Ok(self.computed.iter().filter(is_wanted).cloned().collect())
+    }
+}

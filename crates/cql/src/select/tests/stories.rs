@@ -1,0 +1,145 @@
+//! Markers, the reads that a statement makes, and its bounds.
+
+use super::store::{Read, Store};
+use crate::{
+    fixture,
+    limits::{PAGE_BYTES, READ_ROWS_MAX},
+    markers::Datum,
+    select::Position,
+};
+use bytes::Bytes;
+use kula_coordinator::ScanPosition;
+use kula_types::{PartitionKey, Token};
+use proptest::{collection::vec, prelude::*};
+
+fn int(value: i32) -> Datum {
+    Datum::Value(Bytes::copy_from_slice(&value.to_be_bytes()))
+}
+
+fn text(value: &'static str) -> Datum {
+    Datum::Value(value.into())
+}
+
+/// The shop, with so many orders of `ada`. Only the last in the partition's order has a note.
+fn shop(orders: i32) -> Store {
+    let mut store = Store::new(fixture::SHOP);
+    for item in 1..=orders {
+        let note = if item == orders { "'last'" } else { "null" };
+        store.write(&format!("INSERT INTO orders (customer, at, item, note) VALUES ('ada', 0, {item}, {note})"));
+    }
+    store
+}
+
+#[test]
+fn markers_have_the_names_and_types_that_drivers_know() {
+    let markers = |text| {
+        let markers = shop(0).plan(text).unwrap().markers;
+        let named: Vec<String> = markers.iter().map(|marker| format!("{}: {}", marker.name, marker.ty)).collect();
+        (named.join(", "), markers.partition_key)
+    };
+    let by_key = "SELECT kind FROM events WHERE day = ? AND tenant = :who AND id IN ? PER PARTITION LIMIT ? LIMIT ?";
+    let names = "day: date, who: int, in(id): list<uuid>, [per_partition_limit]: int, [limit]: int";
+    assert_eq!(markers(by_key), (names.into(), vec![1, 0]));
+    let by_token = "SELECT max(scores[?]) FROM people WHERE token(id) > ? AND scores CONTAINS ? AND scores CONTAINS KEY ? \
+                    ALLOW FILTERING";
+    let names = "key(value): text, partition key token: bigint, value(scores): int, key(scores): text";
+    assert_eq!(markers(by_token), (names.into(), vec![]));
+}
+
+#[test]
+fn an_unset_limit_is_none_and_a_null_one_is_refused() {
+    let store = shop(3);
+    let plan = store.plan("SELECT item FROM orders WHERE customer = ? LIMIT ?").unwrap();
+    let rows = |limit| store.page(&plan, &[text("ada"), limit], None, None).map(|page| page.rows.len()).ok();
+    assert_eq!([int(2), Datum::Unset, Datum::Null, int(-1)].map(rows), [Some(2), Some(3), None, None]);
+}
+
+#[test]
+fn a_read_asks_for_no_more_than_is_shown() {
+    let store = shop(30);
+    let reads = |text: &str| {
+        store.page(&store.plan(text).unwrap(), &[], Some(20), None).unwrap();
+        let brief = |read: Read| match read {
+            Read::Rows(rows) => (rows.slices[0].is_row(), rows.rows_max, rows.has_statics),
+            other => panic!("{other:?}"),
+        };
+        store.reads.take().into_iter().map(brief).collect::<Vec<_>>()
+    };
+    assert_eq!(reads("SELECT note FROM orders WHERE customer = 'ada' AND at = 0 AND item = 7")[0], (true, 20, false));
+    assert_eq!(reads("SELECT note FROM orders WHERE customer = 'ada' AND at = 0 LIMIT 3"), [(false, 3, false)]);
+    assert_eq!(reads("SELECT note FROM orders WHERE customer = 'ada'"), [(false, 20, true)]);
+    assert_eq!(reads("SELECT DISTINCT owner FROM orders WHERE customer IN ('ada', 'bob')"), [(false, 1, true); 2]);
+    assert_eq!(reads("SELECT count(*) FROM orders WHERE customer = 'ada' AND at = 0"), [(false, READ_ROWS_MAX, false)]);
+    assert_eq!(reads("SELECT note FROM orders WHERE customer = 'ada' AND at IN ()"), []);
+}
+
+#[test]
+fn a_page_that_finds_nothing_for_long_ends_and_the_next_goes_on() {
+    let mut store = shop(100);
+    store.patience = vec![1];
+    for condition in ["", "customer = 'ada' AND"] {
+        let text = format!("SELECT item FROM orders WHERE {condition} note = 'last' ALLOW FILTERING");
+        let rows: Vec<usize> = store.pages(&text, Some(5_000)).unwrap().iter().map(Vec::len).collect();
+        assert_eq!(rows, [0, 0, 0, 1]);
+        assert_eq!(store.select(&text).len(), 1, "a result that is not paged is whole");
+    }
+    let counted = store.pages("SELECT count(*) FROM orders", Some(1)).unwrap();
+    assert_eq!(counted, [[[Some(100_i64.to_be_bytes().to_vec())]]]);
+}
+
+#[test]
+fn the_rest_of_a_partition_that_has_no_more_to_show_is_not_read() {
+    let mut store = shop(100);
+    store.patience = vec![2];
+    assert!(store.select("SELECT item FROM orders WHERE owner = 'nobody' ALLOW FILTERING").is_empty());
+    assert_eq!(store.reads.take().len(), 2);
+}
+
+#[test]
+fn large_rows_end_a_page_early_and_a_result_that_cannot_end_is_refused() {
+    let mut store = shop(12);
+    let items = (1..=12).map(|item| item.to_string()).collect::<Vec<_>>().join(", ");
+    let note = "n".repeat(PAGE_BYTES / 8);
+    store.write(&format!("UPDATE orders SET note = '{note}' WHERE customer = 'ada' AND at = 0 AND item IN ({items})"));
+    let rows: Vec<usize> = store.pages("SELECT note FROM orders", Some(5_000)).unwrap().iter().map(Vec::len).collect();
+    assert_eq!(rows, [8, 4]);
+    let refusal = store.pages("SELECT note, note, note, note, note, note FROM orders", None).unwrap_err();
+    assert_eq!(refusal.code().code, "K1205");
+}
+
+#[test]
+fn a_billion_combinations_are_refused_before_anything_is_read() {
+    let store = shop(1);
+    let numbers = (0..1_000).map(|number| number.to_string()).collect::<Vec<_>>();
+    let (texts, numbers) = (format!("'{}'", numbers.join("', '")), numbers.join(", "));
+    for rows in [format!("at IN ({numbers}) AND item IN ({numbers})"), format!("at IN ({numbers})")] {
+        let text = format!("SELECT note FROM orders WHERE customer IN ({texts}) AND {rows}");
+        assert_eq!(store.pages(&text, Some(1)).unwrap_err().code().code, "K1205");
+    }
+    assert_eq!(store.reads.take(), []);
+}
+
+#[test]
+fn a_position_of_another_partition_is_refused() {
+    let store = shop(3);
+    let plan = store.plan("SELECT item FROM orders WHERE customer = 'ada'").unwrap();
+    for next in [ScanPosition::After(PartitionKey::copy_from(b"bob")), ScanPosition::From(Token(0))] {
+        let position = Position { rows: 1, rows_of_partition: 0, next }.encode();
+        let refusal = store.page(&plan, &[], Some(1), Some(&position)).unwrap_err();
+        assert!(refusal.to_string().starts_with("the paging state"), "{refusal}");
+    }
+}
+
+proptest! {
+    #[test]
+    fn a_damaged_position_gives_a_page_or_a_refusal(is_scan: bool, damage in vec((0..40_usize, any::<u8>()), 1..4)) {
+        let store = shop(4);
+        let condition = if is_scan { "" } else { "WHERE customer = 'ada'" };
+        let plan = store.plan(&format!("SELECT item FROM orders {condition} PER PARTITION LIMIT 3 LIMIT 3")).unwrap();
+        let mut position = store.page(&plan, &[], Some(1), None).unwrap().next.unwrap();
+        let length = position.len();
+        damage.into_iter().for_each(|(at, byte)| position[at % length] = byte);
+        let page = store.page(&plan, &[], Some(2), Some(&position));
+        prop_assert!(page.is_err() || page.is_ok_and(|page| page.rows.len() <= 2));
+    }
+}
