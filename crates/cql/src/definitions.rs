@@ -163,6 +163,12 @@ impl Definitions {
         definitions
     }
 
+    /// Adds a table, and its keyspace, unless there is one of that name.
+    pub fn add_missing(&mut self, table: Arc<Table>) {
+        let keyspace = self.keyspaces.entry(table.keyspace.to_string()).or_default();
+        keyspace.tables.entry(table.name.to_string()).or_insert(table);
+    }
+
     /// Adds a keyspace, or replaces the one of this name.
     pub fn add_keyspace(&mut self, name: &str, keyspace: Keyspace) {
         self.keyspaces.insert(name.into(), keyspace);

@@ -19,6 +19,7 @@ pub mod protocol;
 pub mod refusal;
 pub mod scope;
 pub mod select;
+pub mod service;
 pub mod slices;
 pub mod syntax;
 pub mod system;

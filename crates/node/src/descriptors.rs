@@ -4,6 +4,7 @@
 //! end's share is fixed before its port opens.
 
 use crate::StartError;
+use kula_cql::connection::limits as cql_limits;
 use kula_http::limits;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use slog::Logger;
@@ -14,9 +15,15 @@ use std::thread::available_parallelism;
 const NEEDED: u64 = 192;
 const NEEDED_PER_CORE: u64 = 16;
 
-/// Raises the soft limit to the hard limit and logs the result. Returns the number of connections that the front end
-/// may hold.
-pub fn raise(log: &Logger) -> Result<usize, StartError> {
+/// Most connections of each front end.
+#[derive(Clone, Copy, Debug)]
+pub struct Connections {
+    pub http: usize,
+    pub cql: usize,
+}
+
+/// Raises the soft limit to the hard limit and logs the result.
+pub fn raise(log: &Logger) -> Result<Connections, StartError> {
     let before = getrlimit(Resource::Nofile);
     if before.current != before.maximum {
         let wanted = Rlimit { current: before.maximum, maximum: before.maximum };
@@ -37,7 +44,7 @@ pub fn raise(log: &Logger) -> Result<usize, StartError> {
     } else {
         slog::info!(log, "open files"; "event" => "descriptors", "limit" => shown, "connections" => connections);
     }
-    Ok(connections)
+    Ok(Connections { http: connections, cql: cql_connections(limit) })
 }
 
 fn needed(cores: u64) -> u64 {
@@ -51,6 +58,13 @@ fn connections(limit: Option<u64>) -> usize {
     half.saturating_sub(limits::CONNECTIONS_RESERVE).clamp(1, limits::CONNECTIONS_MAX)
 }
 
+/// Most CQL connections: what HTTP leaves of its half, and at least a sixteenth of the descriptors.
+fn cql_connections(limit: Option<u64>) -> usize {
+    let all = limit.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX));
+    let left = (all / 2).saturating_sub(connections(limit) + limits::CONNECTIONS_RESERVE + cql_limits::REFUSING_MAX);
+    left.max(all / 16).clamp(1, cql_limits::CONNECTIONS_MAX)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -59,6 +73,7 @@ mod tests {
     fn sockets_leave_half_of_the_descriptors_to_the_disk() {
         assert_eq!([Some(256), Some(1_024), Some(524_288), None].map(connections), [64, 448, 1_024, 1_024]);
         assert_eq!([Some(0), Some(u64::MAX)].map(connections), [1, 1_024]);
+        assert_eq!([Some(256), Some(4_096), Some(524_288), None].map(cql_connections), [16, 896, 8_192, 8_192]);
     }
 
     #[test]

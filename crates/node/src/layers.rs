@@ -4,6 +4,7 @@
 //! `alone` creates the lower three layers of a node without peers.
 //!
 //! ```text
+//! cql            the front end for drivers
 //! operation      what operators see and command
 //! coordination   coordinators
 //! streaming      data on its way to new owners
@@ -21,8 +22,9 @@ use kula_actor::{
     Supervisor,
 };
 use kula_catalog::{CatalogActor, SchemaHandle};
-use kula_clock::{ClusterClock, DirectoryAges, Entropy, Hlc};
+use kula_clock::{ClusterClock, DirectoryAges, Entropy, Hlc, NoChance};
 use kula_coordinator::{CoordinatorConfig, Coordinators, PeerSender};
+use kula_cql::connection::Bounds;
 use kula_disk::{Disk, atomic::StateError};
 use kula_gossip::{About, Gossip, GossipConfig, Membership};
 use kula_handoff::{Handoff, HandoffConfig, HandoffError};
@@ -58,6 +60,8 @@ pub struct Base {
     /// Actors that start after all of `inner`, those of the last layer first. An actor that talks to other nodes must
     /// find the actors that handle its events.
     outer: Vec<Vec<ChildSpec>>,
+    /// Actors that serve clients. They start last and stop first, so open requests still reach other nodes.
+    front: Vec<ChildSpec>,
 }
 
 /// The node's identity for its peers, and the port on which it listens for them.
@@ -138,6 +142,19 @@ pub struct OperationParts {
     pub config: serde_json::Value,
 }
 
+/// The parts that only the CQL front end needs.
+pub struct CqlParts {
+    pub me: NodeId,
+    pub coordinators: Coordinators,
+    pub operator: Operator,
+    /// The open port, and its number.
+    pub listener: Box<dyn Listener>,
+    pub port: u16,
+    pub bounds: Bounds,
+    /// Threads that serve connections.
+    pub workers: usize,
+}
+
 impl NetworkParts {
     /// A node that knows no members yet.
     pub fn new(me: LocalNode, listener: Box<dyn Listener>) -> NetworkParts {
@@ -175,6 +192,7 @@ impl Base {
             threads,
             inner: Vec::new(),
             outer: Vec::new(),
+            front: Vec::new(),
         }
     }
 
@@ -203,7 +221,8 @@ impl Base {
     pub fn into_tree(self, restart: Intensity) -> (Supervisor, crate::Threads) {
         let log = self.log_of("node");
         let mut tree = Supervisor::new("node", Strategy::OneForOne, restart, Backoff::default(), log);
-        self.inner.into_iter().chain(self.outer.into_iter().rev().flatten()).for_each(|child| tree.add(child));
+        let outer = self.outer.into_iter().rev().flatten();
+        self.inner.into_iter().chain(outer).chain(self.front).for_each(|child| tree.add(child));
         (tree, self.threads)
     }
 }
@@ -445,4 +464,29 @@ pub fn operation(base: &mut Base, control: &Control, data: &Data, parts: Operati
     });
     base.add(children);
     operator
+}
+
+/// Creates the CQL front end.
+pub fn cql(base: &mut Base, gossip: &Gossip, control: &Control, parts: CqlParts) -> Result<(), NoChance> {
+    let CqlParts { me, coordinators, operator, listener, port, bounds, workers } = parts;
+    let parts = kula_cql::service::Parts {
+        me,
+        coordinators,
+        operator,
+        catalog: control.catalog.clone(),
+        gossip: gossip.clone(),
+        net: base.net.clone(),
+        entropy: base.entropy.clone(),
+        log: base.log_of("cql"),
+    };
+    let threads = (0..workers).map(|_| base.threads.start()).collect();
+    let spawn = kula_cql::service::Spawn { parts, listener, port, bounds, threads };
+    let (cluster, children) = kula_cql::service::spawn(spawn, &base.registry)?;
+    gossip.subscribe(Subscriber::from(&cluster));
+    let told = control.ring_actor.tell(kula_ring::Subscribe(Subscriber::from(&cluster)));
+    assert!(told.is_ok(), "a ring that does not run yet takes a message");
+    let told = control.catalog.tell(kula_catalog::Subscribe(Subscriber::from(&cluster)));
+    assert!(told.is_ok(), "a catalog that does not run yet takes a message");
+    base.front.extend(children);
+    Ok(())
 }

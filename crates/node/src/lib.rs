@@ -11,6 +11,7 @@ mod hosts;
 pub mod layers;
 mod logging;
 mod membership;
+mod port;
 mod signals;
 mod start;
 mod wiring;
@@ -18,18 +19,19 @@ mod world;
 
 /// The policy of an added actor, which the command line simulates without a node.
 pub use kula_autoscale as autoscale;
+pub use port::Port;
 pub use start::StartError;
 pub use wiring::{Assembled, StartOptions, assemble};
 pub use world::{Threads, World};
 
 use config::{Layers as ConfigLayers, Loaded, load};
+use descriptors::Connections;
 use kula_clock::Clock;
 use kula_http::HttpConfig;
 use kula_ring::{JoinHandle, Removed};
 use kula_types::span::millis;
 use signals::Stop;
 use std::{net::SocketAddr, time::Duration};
-use wiring::check_peer_port;
 
 /// Interval at which a node looks whether it still belongs to the ring.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
@@ -53,7 +55,7 @@ pub fn run(layers: &ConfigLayers, options: &StartOptions) -> Result<(), StartErr
 async fn until_stopped(
     loaded: &Loaded,
     options: &StartOptions,
-    connections: usize,
+    connections: Connections,
     asked_to_stop: &Stop,
     log: &slog::Logger,
 ) -> Result<(), StartError> {
@@ -61,20 +63,22 @@ async fn until_stopped(
     let world = World::system(config)?;
     // A locked directory is reported at once, before a long log is replayed.
     kula_storage::check_unlocked(&*world.disk)?;
-    check_peer_port(config, &*world.net).await?;
+    Port::Peer.check(config, &*world.net).await?;
     let http = HttpConfig {
         address: SocketAddr::new(config.listen.address, config.listen.http),
         workers: config.listen.http_workers,
-        connections,
+        connections: connections.http,
         connections_per_client: config.listen.connections_per_client,
         answer_gap: kula_http::limits::ANSWER_GAP_MAX,
         hosts: hosts::names(config),
     };
     let server = kula_http::open(&http, world.clock.clone(), actor_log(log, "http"))?;
-    let assembled = assemble(loaded, options, world, log).await?;
+    Port::Cql.check(config, &*world.net).await?;
+    let options = StartOptions { cql_connections: connections.cql, ..*options };
+    let assembled = assemble(loaded, &options, world, log).await?;
     server.admit(assembled.keys.clone(), assembled.operator.clone(), assembled.routes.clone());
     asked_to_stop.is_started();
-    let address = server.address;
+    let (address, cql_port) = (server.address, assembled.cql_port);
     let (readiness, clock, ring) = (assembled.readiness.clone(), assembled.clock.clone(), assembled.ring.load());
     let started = || {
         let state = match clock.settles_in() {
@@ -85,7 +89,7 @@ async fn until_stopped(
         };
         slog::info!(actor_log(log, "node"), "{state}: http://{address}"; "event" => "started", "address" => address.to_string(),
             "data" => config.node.data.display().to_string(), "cluster" => &ring.name, "ring" => ring.version,
-            "took_ms" => millis(clock.mono().0));
+            "cql_port" => cql_port, "took_ms" => millis(clock.mono().0));
     };
     let membership = assembled.join.clone();
     let stop = async {

@@ -1,6 +1,6 @@
 //! The reasons why a start is refused or a node ends, each with its code and the next step.
 
-use crate::config::ConfigError;
+use crate::{config::ConfigError, port::Port};
 use kula_actor::Escalation;
 use kula_catalog::CatalogError;
 use kula_disk::{DiskError, atomic::StateError, log::LogError};
@@ -38,9 +38,8 @@ pub enum StartError {
     Catalog(#[from] CatalogError),
     #[error(transparent)]
     Handoff(#[from] HandoffError),
-    /// Other nodes could not reach this one.
-    #[error("the peer port cannot be opened at {address}: {source}")]
-    PeerPort { address: SocketAddr, source: io::Error },
+    #[error("the {} port cannot be opened at {address}: {source}", port.name())]
+    Port { port: Port, address: SocketAddr, source: io::Error },
     #[error(transparent)]
     Http(#[from] HttpError),
     #[error("signals cannot be received: {0}")]
@@ -75,8 +74,8 @@ impl StartError {
             StartError::Catalog(error) => of_catalog(error),
             StartError::Handoff(_) => codes::DIRECTORY_UNUSABLE,
             StartError::Http(HttpError::PortInUse { .. }) => codes::PORT_IN_USE,
-            StartError::PeerPort { source, .. } if source.kind() == io::ErrorKind::AddrInUse => codes::PORT_IN_USE,
-            StartError::PeerPort { .. } => codes::ADDRESS_UNUSABLE,
+            StartError::Port { source, .. } if source.kind() == io::ErrorKind::AddrInUse => codes::PORT_IN_USE,
+            StartError::Port { .. } => codes::ADDRESS_UNUSABLE,
             StartError::Http(HttpError::Address { .. }) => codes::ADDRESS_UNUSABLE,
             StartError::Removed { .. } => codes::NODE_REMOVED,
             StartError::Signals(_) | StartError::Ended(Escalation::Intensity { .. } | Escalation::Lost { .. }) => {
@@ -105,11 +104,12 @@ impl StartError {
                     address.port().wrapping_add(1)
                 )
             }
-            StartError::PeerPort { address, source } if source.kind() == io::ErrorKind::AddrInUse => format!(
-                "stop what listens there, or choose another port: --set listen.peer={}",
+            StartError::Port { port, address, source } if source.kind() == io::ErrorKind::AddrInUse => format!(
+                "stop what listens there, or choose another port: --set {}={}",
+                port.key(),
                 address.port().wrapping_add(1)
             ),
-            StartError::PeerPort { .. } | StartError::Http(HttpError::Address { .. }) => {
+            StartError::Port { .. } | StartError::Http(HttpError::Address { .. }) => {
                 "choose an address of this machine: --address 127.0.0.1".into()
             }
             StartError::Descriptors { .. } => "allow the process at least 4,096: ulimit -n 4096".into(),

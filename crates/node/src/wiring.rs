@@ -12,20 +12,23 @@
 //!       ├─ streaming                      beside ring and catalog: data on its way to new owners
 //!       ├─ operator · tasks               other nodes' questions for the status; operators' long jobs
 //!       ├─ added/…                        actors of `extensions`, on one thread; a panic never ends the node
-//!       └─ coordinator/0..n               a thread each; restarts, the others fence
+//!       ├─ coordinator/0..n               a thread each; restarts, the others fence
+//!       └─ cql/cluster · cql/worker/0..n  drivers' connections, a thread for each worker
 //! ```
 
 use crate::{
     StartError, Threads, World, advertise,
     config::{Config, Loaded, effective},
     extensions,
-    layers::{self, Base, ControlParts, CoordinationParts, GossipParts, NetworkParts, OperationParts},
+    layers::{self, Base, ControlParts, CoordinationParts, CqlParts, GossipParts, NetworkParts, OperationParts},
     membership,
+    port::{OpenPort, Port},
 };
 use kula_actor::{Escalation, Observer, ObserverConfig, Subscriber, Supervisor};
 use kula_catalog::SchemaHandle;
 use kula_clock::{Clock, ClusterClock};
 use kula_coordinator::RemoteReplicas;
+use kula_cql::connection::Bounds;
 use kula_disk::{Disk, log::Loss};
 use kula_extension::{Node, Routes};
 use kula_gossip::About;
@@ -40,9 +43,9 @@ use kula_transport::LocalNode;
 use kula_types::{DirectoryAge, NodeId};
 use serde_json::json;
 use slog::Logger;
-use std::{collections::BTreeMap, future::Future, net::SocketAddr, sync::Arc};
+use std::{collections::BTreeMap, future::Future, sync::Arc};
 
-/// Options of the command line that are not part of the configuration.
+/// Options of a start that are not part of the configuration.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct StartOptions {
     /// Whether to listen beyond loopback, although there is no authentication.
@@ -50,6 +53,8 @@ pub struct StartOptions {
     /// Whether to start although acknowledged writes are lost: the commit log is damaged before valid records, or peers
     /// know a later state of the directory.
     pub accept_loss: bool,
+    /// Most connections of CQL clients. With 0 the CQL port is not opened, as in a node within another program.
+    pub cql_connections: usize,
 }
 
 /// A node whose actors are created and not started yet.
@@ -64,6 +69,8 @@ pub struct Assembled {
     pub join: JoinHandle,
     pub schema: SchemaHandle,
     pub clock: Arc<ClusterClock>,
+    /// None if the node does not serve CQL.
+    pub cql_port: Option<u16>,
     supervisor: Supervisor,
     threads: Threads,
 }
@@ -122,7 +129,8 @@ pub async fn assemble(
         mailbox: config.actors.coordinator.mailbox,
         config: config.coordinator,
     };
-    let keys = KeyValues::new(layers::coordination(&mut base, &control, &data, parts));
+    let coordinators = layers::coordination(&mut base, &control, &data, parts);
+    let keys = KeyValues::new(coordinators.clone());
 
     let readiness = Readiness::starting();
     let parts = membership::Parts {
@@ -158,6 +166,16 @@ pub async fn assemble(
         config: shown_config(loaded),
     };
     let operator = layers::operation(&mut base, &control, &data, parts);
+    let mut cql_port = None;
+    if options.cql_connections > 0 {
+        let OpenPort { listener, number } = Port::Cql.open(config, &*base.net).await?;
+        let per_client = Some(config.listen.connections_per_client).filter(|max| *max > 0);
+        let bounds = Bounds { all: options.cql_connections, per_client };
+        let (operator, workers) = (operator.clone(), config.coordinators());
+        let parts = CqlParts { me: identity.node, coordinators, operator, listener, port: number, bounds, workers };
+        layers::cql(&mut base, &gossip, &control, parts).map_err(|_| RingError::Entropy)?;
+        cql_port = Some(number);
+    }
     let node = Node {
         id: identity.node,
         name,
@@ -179,7 +197,7 @@ pub async fn assemble(
     let clock = base.clock.clone();
     let (supervisor, threads) = base.into_tree(config.actors.coordinator.restart);
     let (ring, join, schema) = (control.ring, control.join, control.schema);
-    Ok(Assembled { keys, operator, routes, readiness, ring, join, schema, clock, supervisor, threads })
+    Ok(Assembled { keys, operator, routes, readiness, ring, join, schema, clock, cql_port, supervisor, threads })
 }
 
 fn open_storage(config: &Config, options: &StartOptions, world: &World) -> Result<OpenedStorage, StartError> {
@@ -203,16 +221,6 @@ fn shown_config(loaded: &Loaded) -> serde_json::Value {
     )
 }
 
-/// Refuses the start if the peer port cannot be opened. The port is closed again until the node can answer its peers.
-pub(crate) async fn check_peer_port(config: &Config, net: &dyn Net) -> Result<(), StartError> {
-    listen(config, net).await.map(drop)
-}
-
-async fn listen(config: &Config, net: &dyn Net) -> Result<Box<dyn Listener>, StartError> {
-    let address = SocketAddr::new(config.listen.address, config.listen.peer);
-    net.listen(&address.to_string()).await.map_err(|source| StartError::PeerPort { address, source })
-}
-
 /// The port at which other nodes reach this one.
 struct PeerPort {
     listener: Box<dyn Listener>,
@@ -223,10 +231,8 @@ struct PeerPort {
 impl PeerPort {
     /// `host` is the name or address that others are told.
     async fn open(config: &Config, net: &dyn Net, host: &str) -> Result<PeerPort, StartError> {
-        let listener = listen(config, net).await?;
-        let bound = listener.address().unwrap_or_default();
-        let port = bound.rsplit_once(':').and_then(|(_, port)| port.parse().ok()).unwrap_or(config.listen.peer);
-        Ok(PeerPort { listener, address: advertise::with_port(host, port) })
+        let OpenPort { listener, number } = Port::Peer.open(config, net).await?;
+        Ok(PeerPort { listener, address: advertise::with_port(host, number) })
     }
 
     fn ring_node(&self, config: &Config, id: NodeId) -> RingNode {

@@ -7,6 +7,7 @@ mod cluster_addresses;
 mod cluster_classroom;
 mod cluster_clocks;
 mod cluster_command;
+mod cluster_cql;
 mod cluster_cuts;
 mod cluster_faults;
 mod cluster_forming;

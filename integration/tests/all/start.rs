@@ -29,10 +29,12 @@ fn an_unknown_key_is_refused_with_line_and_suggestion() {
 fn a_port_in_use_is_refused_by_name() {
     let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("port_in_use");
-    let _taken = TcpListener::bind((sandbox.address.as_str(), 7080)).unwrap();
-    let (code, said) = refused(sandbox.command(&[]));
-    assert_eq!(code, Some(1), "{said}");
-    assert_says(&said, &["error K06", "7080", "next:"]);
+    for (port, key) in [(7080, "listen.http"), (9042, "listen.cql")] {
+        let _taken = TcpListener::bind((sandbox.address.as_str(), port)).unwrap();
+        let (code, said) = refused(sandbox.command(&[]));
+        assert_eq!(code, Some(1), "{said}");
+        assert_says(&said, &["error K06", &port.to_string(), "next:", key]);
+    }
 }
 
 #[test]

@@ -22,6 +22,13 @@ const OLD_AFTER: Duration = Duration::from_millis(2 * DEADLINE_MS_MAX);
 /// Partitions that are written at once, so that a batch does not fill the coordinator's mailbox.
 const WRITES_AT_ONCE: usize = 64;
 
+impl Record {
+    /// Whether another node may carry the batch out.
+    pub fn is_old(&self, now: Timestamp) -> bool {
+        self.date.saturating_add(OLD_AFTER) <= now
+    }
+}
+
 /// What carries out the changes of a partition.
 pub trait Cluster {
     type Error;
@@ -80,7 +87,7 @@ pub async fn carry_out_again<C: Cluster>(
     table: impl Fn(TableId) -> Option<Arc<Table>>,
     now: Timestamp,
 ) -> Result<(), BatchError<C::Error>> {
-    if record.date.saturating_add(OLD_AFTER) > now {
+    if !record.is_old(now) {
         return Ok(());
     }
     let stored = store(log, key, &record).map_err(BatchError::Refused)?;

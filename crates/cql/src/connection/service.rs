@@ -1,5 +1,6 @@
 //! What answers the statements of clients.
 
+use super::limits::STREAMS_MAX;
 use crate::protocol::{Response, StatementRequest, Version};
 use kula_actor::Reply;
 use std::{net::SocketAddr, sync::Arc};
@@ -8,6 +9,11 @@ use std::{net::SocketAddr, sync::Arc};
 pub trait Service: Send + Sync + 'static {
     /// Makes what answers the requests of one connection. Called on the connection's thread, once it has started.
     fn open(&self) -> Box<dyn RequestHandler>;
+
+    /// Most requests of one connection without an answer, up to `STREAMS_MAX`. Further ones are not read yet.
+    fn requests_max(&self) -> usize {
+        STREAMS_MAX
+    }
 }
 
 /// Answers the requests of one connection, and may remember things about it.

@@ -121,8 +121,8 @@ impl ConnectionTask {
             self.times.forgive_wait();
         }
         self.write(cx)?;
-        let was_paused = !self.may_read();
         self.read(cx)?;
+        let was_paused = !self.may_read();
         self.write(cx)?;
         if was_paused && self.may_read() {
             // Nothing else would wake this task: the socket was not asked for more.
@@ -135,7 +135,7 @@ impl ConnectionTask {
 
     /// Whether the client takes its answers, and few enough of them are due.
     fn may_read(&self) -> bool {
-        self.output_bytes() < limits::OUTPUT_BYTES && self.serving < limits::STREAMS_MAX && !self.is_stopping
+        self.output_bytes() < limits::OUTPUT_BYTES && self.serving < self.service.requests_max() && !self.is_stopping
     }
 
     fn read(&mut self, cx: &mut Context<'_>) -> Result<(), Disconnect> {

@@ -14,5 +14,5 @@ mod prepare;
 #[cfg(test)]
 mod tests;
 
-pub use plan::{ListOf, Lists, PartitionWrite, Plan, together};
+pub use plan::{ListOf, Lists, PartitionWrite, Plan, Writes};
 pub use prepare::{prepare, prepare_batch};

@@ -98,29 +98,45 @@ impl Plan {
         for step in &self.steps {
             step.write(context, lists, date, &mut room, &mut writes)?;
         }
-        together(writes)
+        if writes.len() < 2 {
+            return Ok(writes);
+        }
+        let mut joined = Writes::default();
+        joined.add(writes)?;
+        Ok(joined.finish())
     }
 }
 
-/// Joins the changes of the same partition, in their order. Also for a batch that a driver sends as single statements.
-pub fn together(writes: Vec<PartitionWrite>) -> Result<Vec<PartitionWrite>, Refusal> {
-    if writes.len() < 2 {
-        return Ok(writes);
-    }
-    let mut positions: Map<(TableId, PartitionKey), usize> = Map::default();
-    let mut merged: Vec<PartitionWrite> = Vec::new();
-    for write in writes {
-        let position = *positions.entry((write.table.id, write.key.clone())).or_insert(merged.len());
-        match merged.get_mut(position) {
-            Some(known) => known.changes.extend(write.changes),
-            None => merged.push(write),
+/// Collects the changes of a request's statements, and joins those of the same partition in their order.
+#[derive(Debug, Default)]
+pub struct Writes {
+    partitions: Vec<PartitionWrite>,
+    /// Position of each partition in `partitions`.
+    positions: Map<(TableId, PartitionKey), usize>,
+    bytes: usize,
+}
+
+impl Writes {
+    /// Refuses changes that make the request larger than one mutation may be.
+    pub fn add(&mut self, writes: Vec<PartitionWrite>) -> Result<(), Refusal> {
+        for write in writes {
+            self.bytes += write.changes.iter().map(|change| size(&change.action)).sum::<usize>();
+            if self.bytes > MUTATION_BYTES_MAX {
+                let (max, found) = (MUTATION_BYTES_MAX, self.bytes);
+                return Err(Reason::TooMany { what: "bytes of a write", max, found }.into());
+            }
+            let position = *self.positions.entry((write.table.id, write.key.clone())).or_insert(self.partitions.len());
+            match self.partitions.get_mut(position) {
+                Some(known) => known.changes.extend(write.changes),
+                None => self.partitions.push(write),
+            }
         }
+        Ok(())
     }
-    let bytes = merged.iter().flat_map(|write| &write.changes).map(|change| size(&change.action)).sum();
-    if bytes > MUTATION_BYTES_MAX {
-        return Err(Reason::TooMany { what: "bytes of a write", max: MUTATION_BYTES_MAX, found: bytes }.into());
+
+    pub fn finish(self) -> Vec<PartitionWrite> {
+        self.partitions
     }
-    Ok(merged)
 }
 
 impl Step {

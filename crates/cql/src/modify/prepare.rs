@@ -11,8 +11,7 @@ use crate::{
     refusal::{Reason, Refusal},
     scope::Scope,
     syntax::{
-        self, Batch, BatchKind, Condition, Delete, Insert, InsertValues, Modification, Name, QualifiedName, Target,
-        Update, Using,
+        self, Batch, BatchKind, Condition, Delete, Insert, InsertValues, Modification, Name, Target, Update, Using,
     },
     term::{Label, NoInputs, Preparer, Term},
 };
@@ -38,7 +37,7 @@ pub fn prepare_batch(batch: &Batch, scope: Scope) -> Result<Plan, Refusal> {
     // The table is needed for `token(..)` alone, which no date has.
     let timestamp = match (&batch.using.timestamp, batch.statements.first()) {
         (Some(timestamp), Some(first)) => {
-            let table = scope.table(table_name(first))?;
+            let table = scope.table(first.table())?;
             let mut preparer = Preparer { scope, table, markers: &mut markers, inputs: &mut NoInputs };
             Some(date(&mut preparer, timestamp)?)
         }
@@ -48,14 +47,6 @@ pub fn prepare_batch(batch: &Batch, scope: Scope) -> Result<Plan, Refusal> {
     let steps = batch.statements.iter().map(|statement| step(statement, scope, &mut markers, is_dated));
     let steps = steps.collect::<Result<_, _>>()?;
     Ok(Plan { markers, batch: Some(batch.kind), timestamp, steps })
-}
-
-fn table_name<'a, 's>(modification: &'a Modification<'s>) -> &'a QualifiedName<'s> {
-    match modification {
-        Modification::Insert(Insert { table, .. })
-        | Modification::Update(Update { table, .. })
-        | Modification::Delete(Delete { table, .. }) => table,
-    }
 }
 
 /// What all statements have in common.
@@ -71,7 +62,7 @@ fn step(
     markers: &mut Markers,
     is_dated_by_batch: bool,
 ) -> Result<Step, Refusal> {
-    let name = table_name(modification);
+    let name = modification.table();
     let table = scope.table(name)?;
     let stored = Step::stored(table).map_err(|reason| Refusal::at(name.name.at, reason))?;
     if table.columns.iter().any(|column| column.ty.is_counter()) {

@@ -141,6 +141,13 @@ impl RowsMetadata {
         RowsMetadata { columns, ..Self::default() }
     }
 
+    /// A hash of the columns with their types, by which a client of version 5 says which columns it knows.
+    pub fn id(&self) -> Bytes {
+        let mut columns = BytesMut::new();
+        put_columns(&mut columns, &self.columns, Version::V5);
+        Bytes::copy_from_slice(&blake3::hash(&columns).as_bytes()[..16])
+    }
+
     pub(super) fn put(&self, out: &mut BytesMut, version: Version) {
         let changed_id = self.changed_id.as_ref().filter(|_| version >= Version::V5 && !self.is_skipped);
         let one_table = one_table(&self.columns);

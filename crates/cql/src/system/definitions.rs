@@ -3,6 +3,9 @@
 use kula_values::Type;
 use std::sync::LazyLock;
 
+/// The keyspace of traces. Its tables are empty until the first trace creates them in the schema.
+pub const TRACES: &str = "system_traces";
+
 /// A table whose rows are computed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SystemTable {

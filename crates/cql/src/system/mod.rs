@@ -1,7 +1,7 @@
 //! The tables in which drivers read what the cluster is made of: keyspaces `system`, `system_schema`,
 //! `system_virtual_schema` and `system_traces`, with Cassandra's columns.
 //!
-//! Nothing of them is stored. Each row is computed from the ring and the schema when it is read. Pure.
+//! Each row is computed from the ring and the schema when it is read. Only traces are stored, by `crate::service`. Pure.
 
 mod definitions;
 #[cfg(test)]
@@ -11,7 +11,8 @@ mod row;
 mod schema_tables;
 mod view;
 
-pub use definitions::{ColumnRole, SystemColumn, SystemTable, system_table, system_tables};
+pub use definitions::{ColumnRole, SystemColumn, SystemTable, TRACES, system_table, system_tables};
 pub use node_tables::{CQL_VERSION, RELEASE_VERSION};
+pub(crate) use row::RowBuilder;
 pub use row::SystemRow;
 pub use view::{ClusterView, NodeAddress, NotReady};

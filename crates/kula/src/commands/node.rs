@@ -16,7 +16,7 @@ pub fn run(node: &cli::Node) -> Result<Verdict, Failure> {
         Some(Launched::WithParent) => drop(set_parent_process_death_signal(Some(Signal::KILL))),
         None => {}
     }
-    let options = StartOptions { insecure: node.insecure, accept_loss: node.accept_loss };
+    let options = StartOptions { insecure: node.insecure, accept_loss: node.accept_loss, ..StartOptions::default() };
     let ended = layers(node.config.as_deref(), flags(node)?).and_then(|layers| kula_node::run(&layers, &options));
     Ok(match ended {
         Ok(()) => Verdict::Ok,

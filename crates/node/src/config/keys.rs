@@ -67,6 +67,7 @@ pub const KEYS: &[Key] = &[
     ),
     number("listen.peer", "7000", "The port that the cluster's other nodes speak to; 0 takes a free one."),
     number("listen.http", "7080", "The HTTP port; 0 takes a free one and logs it."),
+    number("listen.cql", "9042", "The port for CQL drivers, the same at all nodes; 0 takes a free one and logs it."),
     number("listen.http_workers", "", "Threads that serve HTTP; as many as cores unless told otherwise, 1 to 64."),
     list(
         "listen.http_hosts",
@@ -76,7 +77,7 @@ pub const KEYS: &[Key] = &[
     number(
         "listen.connections_per_client",
         "256",
-        "HTTP connections that one client's address may hold; 0 sets no bound, for a proxy that brings many clients.",
+        "Connections that one client's address may hold, of HTTP and of CQL each; 0 sets no bound, for a proxy that brings many clients.",
     ),
     list(
         "join.seeds",
@@ -182,7 +183,7 @@ pub const KEYS: &[Key] = &[
 ];
 
 /// Sections of later versions. They are refused as "not there yet", never ignored.
-pub const LATER: &[&str] = &["repair", "listen.cql"];
+pub const LATER: &[&str] = &["repair"];
 
 /// The known key most similar to `wrong`, if any is similar enough.
 pub fn nearest(wrong: &str) -> Option<&'static str> {

@@ -54,6 +54,7 @@ pub struct ListenSection {
     pub advertise: String,
     pub peer: u16,
     pub http: u16,
+    pub cql: u16,
     pub http_workers: usize,
     /// Host names under which clients reach the HTTP port, in addition to the node's own.
     pub http_hosts: Vec<String>,
@@ -171,6 +172,7 @@ impl Default for ListenSection {
             advertise: String::new(),
             peer: 7000,
             http: 7080,
+            cql: 9042,
             http_workers: cores().min(64),
             http_hosts: Vec::new(),
             connections_per_client: kula_http::limits::CONNECTIONS_PER_CLIENT_DEFAULT,

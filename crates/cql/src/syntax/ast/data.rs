@@ -177,3 +177,13 @@ pub enum BatchKind {
     Unlogged,
     Counter,
 }
+
+impl<'a> Modification<'a> {
+    pub fn table(&self) -> &QualifiedName<'a> {
+        match self {
+            Modification::Insert(Insert { table, .. })
+            | Modification::Update(Update { table, .. })
+            | Modification::Delete(Delete { table, .. }) => table,
+        }
+    }
+}

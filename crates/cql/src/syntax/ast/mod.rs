@@ -105,7 +105,13 @@ pub enum Feature {
 
 impl fmt::Display for Feature {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
+        f.write_str(self.name())
+    }
+}
+
+impl Feature {
+    pub const fn name(self) -> &'static str {
+        match self {
             Feature::SecondaryIndexes => "secondary indexes",
             Feature::MaterializedViews => "materialized views",
             Feature::Functions => "user-defined functions",
@@ -113,6 +119,6 @@ impl fmt::Display for Feature {
             Feature::Triggers => "triggers",
             Feature::Roles => "roles",
             Feature::Permissions => "permissions",
-        })
+        }
     }
 }

@@ -36,6 +36,7 @@ impl OwnNode {
         let started = now();
         let child = Command::new(program)
             .args(["node", "--set", &format!("listen.http={port}"), "--set", "log.level=warning"])
+            .args(["--set", "listen.cql=0"])
             // All load comes from one address.
             .args(["--set", "listen.connections_per_client=0"])
             .args(["--launched", Launched::WithParent.word(), "--data"])

@@ -1,0 +1,216 @@
+//! `ClusterActor` (`cql/cluster`): tells drivers what changes in the cluster, tells the other nodes that this one takes
+//! requests, and finishes logged batches that were left behind.
+//!
+//! The actor owns no data. After a restart it sends the events that it has missed, because what drivers were last told is
+//! kept outside of it.
+
+use super::{
+    cluster::Cluster,
+    connection::{Connection, StatementService},
+    limits,
+    shared::{Parts, Shared},
+    topology::{self, Topology},
+    write,
+};
+use crate::{
+    connection::{self, Bounds, CqlServer},
+    define::{self, Catalog},
+    protocol::{Consistency, Event},
+    system::NodeAddress,
+};
+use actix::prelude::{Actor, ActorFutureExt, AsyncContext, Handler, WrapFuture};
+use bytes::Bytes;
+use futures::future::join_all;
+use kula_actor::{ActorRef, ActorThread, ChildSpec, KulaContext, MailboxConfig, OnPanic, Registry, child, supervised};
+use kula_catalog::SchemaChanged;
+use kula_clock::NoChance;
+use kula_gossip::{FactKey, GossipEvent};
+use kula_net::Listener;
+use kula_ring::RingChanged;
+use kula_types::{Map, NodeId};
+use slog::debug;
+use std::{
+    collections::BTreeMap,
+    net::SocketAddr,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+
+pub struct Spawn {
+    pub parts: Parts,
+    /// The open port, and its number.
+    pub listener: Box<dyn Listener>,
+    pub port: u16,
+    pub bounds: Bounds,
+    /// One worker runs on each. The first also runs `ClusterActor`.
+    pub threads: Vec<ActorThread>,
+}
+
+pub struct ClusterActor {
+    shared: Arc<Shared>,
+    server: CqlServer,
+    port: u16,
+    published: Arc<Mutex<Published>>,
+    /// Addresses of members that are known by a host name, by `host:port`.
+    resolved: Map<String, SocketAddr>,
+    is_resolving: bool,
+}
+
+/// The state of the cluster as of the last events.
+struct Published {
+    catalog: Catalog,
+    topology: Topology,
+}
+
+/// Creates the CQL front end. The caller subscribes the actor to changes of ring, schema and membership.
+pub fn spawn(spawn: Spawn, registry: &Registry) -> Result<(ActorRef<ClusterActor>, Vec<ChildSpec>), NoChance> {
+    let Spawn { parts, listener, port, bounds, threads } = spawn;
+    let (thread, log) = (threads[0].clone(), parts.log.clone());
+    let shared = Arc::new(Shared::new(parts, registry)?);
+    let service = Arc::new(StatementService(shared.clone()));
+    let (server, workers) = connection::spawn(connection::Spawn { listener, bounds, service, threads, log }, registry);
+    let published = Arc::new(Mutex::new(Published { catalog: catalog(&shared), topology: Topology::new() }));
+    let (actor, spec) = child(registry, "cql/cluster", MailboxConfig::default(), OnPanic::Restart, thread, move || {
+        let (shared, server, published) = (shared.clone(), server.clone(), published.clone());
+        ClusterActor { shared, server, port, published, resolved: Map::default(), is_resolving: false }
+    });
+    Ok((actor, [spec].into_iter().chain(workers).collect()))
+}
+
+fn catalog(shared: &Shared) -> Catalog {
+    Catalog { schema: shared.parts.coordinators.schema().load(), ring: shared.parts.coordinators.ring().load() }
+}
+
+impl ClusterActor {
+    /// Publishes the members' addresses, and then the events, so that a driver finds what an event announces.
+    fn publish(&mut self, ctx: &mut KulaContext<Self>) {
+        let catalog = catalog(&self.shared);
+        let membership = self.shared.parts.gossip.membership().load();
+        let mut addresses = BTreeMap::new();
+        for (node, address) in self.peer_addresses() {
+            let Some(peer) = address.parse().ok().or_else(|| self.resolved.get(&address).copied()) else { continue };
+            // Drivers of Cassandra expect one port at all nodes, so that is the best guess for a node that is down.
+            let port = membership.get(node).and_then(topology::announced_port).unwrap_or(self.port);
+            addresses.insert(node, NodeAddress { peer, client: SocketAddr::new(peer.ip(), port) });
+        }
+        let topology = topology::topology(&catalog.ring, &membership, &addresses);
+        let is_complete = addresses.len() == catalog.ring.nodes.len();
+        self.shared.addresses.store(Arc::new(addresses));
+
+        let mut published = self.published.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut events = topology::events(&published.topology, &topology);
+        let before = &published.catalog;
+        if !Arc::ptr_eq(&before.schema, &catalog.schema) || before.ring.keyspaces != catalog.ring.keyspaces {
+            events.extend(define::changes(before, &catalog).into_iter().map(Event::Schema));
+        }
+        events.iter().for_each(|event| self.server.publish(event));
+        *published = Published { catalog, topology };
+        drop(published);
+        if !is_complete {
+            self.resolve(ctx);
+        }
+    }
+
+    /// `host:port` of each member. Gossip knows of a new address before the ring does.
+    fn peer_addresses(&self) -> Vec<(NodeId, String)> {
+        let (ring, membership) =
+            (self.shared.parts.coordinators.ring().load(), self.shared.parts.gossip.membership().load());
+        let address = |node: &kula_placement::RingNode| {
+            membership.get(node.id).map_or(&node.address, |view| &view.introduction.address).clone()
+        };
+        ring.nodes.iter().map(|node| (node.id, address(node))).collect()
+    }
+
+    /// Looks up the members' host names. A name that is not found keeps its last address.
+    fn resolve(&mut self, ctx: &mut KulaContext<Self>) {
+        let mut names: Vec<String> = self.peer_addresses().into_iter().map(|(_, address)| address).collect();
+        names.retain(|address| address.parse::<SocketAddr>().is_err());
+        if self.is_resolving || names.is_empty() {
+            return;
+        }
+        self.is_resolving = true;
+        let net = &self.shared.parts.net;
+        let lookups =
+            join_all(names.iter().map(|name| tokio::time::timeout(limits::RESOLVE_TIME_MAX, net.resolve(name))));
+        ctx.spawn(lookups.into_actor(self).map(|found, actor, ctx| {
+            let first = found.into_iter().map(|found| found.ok()?.ok()?.first().copied());
+            let known = std::mem::take(&mut actor.resolved);
+            let entry = |(name, found): (String, Option<SocketAddr>)| {
+                Some((name.clone(), found.or(known.get(&name).copied())?))
+            };
+            actor.resolved = names.into_iter().zip(first).filter_map(entry).collect();
+            // Still marked as resolving, so that a name that nobody knows is not asked for again at once.
+            actor.publish(ctx);
+            actor.is_resolving = false;
+        }));
+    }
+
+    /// Tells the other nodes the port once requests are served, so that no driver is sent here too early. The
+    /// searches for batches begin then.
+    fn announce(&mut self, ctx: &mut KulaContext<Self>) {
+        if self.shared.parts.operator.is_serving() {
+            self.shared.parts.gossip.announce(FactKey::CQL, Bytes::copy_from_slice(&self.port.to_le_bytes()));
+            self.search_batches_after(limits::BATCH_SEARCH_FIRST, ctx);
+        } else {
+            ctx.run_later(limits::READY_CHECK_EVERY, Self::announce);
+        }
+    }
+
+    /// Searches the log of batches after a pause. The pauses differ, so that nodes seldom search at once.
+    fn search_batches_after(&mut self, pause: Duration, ctx: &mut KulaContext<Self>) {
+        let shared = self.shared.clone();
+        let search = async move {
+            tokio::time::sleep(pause.mul_f64(0.5 + shared.parts.entropy.roll())).await;
+            if shared.check_serving().is_err() {
+                return;
+            }
+            let connection = Connection::new(shared);
+            if let Err(error) = write::finish_logged_batches(Cluster::internal(&connection, Consistency::Quorum)).await
+            {
+                debug!(connection.shared.parts.log, "the log of batches cannot be read now: {}", error.text;
+                    "event" => "batch_unfinished");
+            }
+        };
+        ctx.spawn(
+            search.into_actor(self).map(|(), actor, ctx| actor.search_batches_after(limits::BATCH_SEARCH_EVERY, ctx)),
+        );
+    }
+}
+
+impl Actor for ClusterActor {
+    type Context = KulaContext<Self>;
+
+    fn started(&mut self, ctx: &mut Self::Context) {
+        self.publish(ctx);
+        self.announce(ctx);
+        ctx.run_interval(limits::RESOLVE_EVERY, Self::resolve);
+    }
+}
+
+supervised!(ClusterActor);
+
+impl Handler<RingChanged> for ClusterActor {
+    type Result = ();
+
+    fn handle(&mut self, _: RingChanged, ctx: &mut Self::Context) {
+        self.publish(ctx);
+    }
+}
+
+impl Handler<SchemaChanged> for ClusterActor {
+    type Result = ();
+
+    fn handle(&mut self, _: SchemaChanged, ctx: &mut Self::Context) {
+        self.publish(ctx);
+    }
+}
+
+impl Handler<GossipEvent> for ClusterActor {
+    type Result = ();
+
+    fn handle(&mut self, event: GossipEvent, ctx: &mut Self::Context) {
+        if !matches!(event, GossipEvent::FactChanged { key, .. } if key != FactKey::CQL) {
+            self.publish(ctx);
+        }
+    }
+}

@@ -1,0 +1,218 @@
+//! Requests to the coordinators on behalf of one statement, each with the statement's level and a deadline of its own.
+
+use super::{
+    connection::Connection,
+    failure::{self, Failure},
+    trace::Trace,
+};
+use crate::{
+    batch_log::{self, Durability},
+    definitions,
+    modify::PartitionWrite,
+    protocol::{self, ErrorMessage},
+    select::{Reader, RowScan},
+    system::{SystemRow, system_table},
+};
+use kula_actor::Reply;
+use kula_coordinator::{
+    Change, ClientDate, CoordinatorError, Coordinators, Read, ReadAnswer, ReadRows, RowSelection, RowsAnswer, Scan,
+    ScanAnswer, ScanRows, ScanRowsAnswer, Write,
+};
+use kula_operator::codes;
+use kula_schema::Table;
+use kula_types::{Consistency, Mono, PartitionKey, Timestamp};
+use std::{sync::Arc, time::Duration};
+use tokio::sync::SemaphorePermit;
+
+#[derive(Clone, Copy)]
+pub struct Cluster<'a> {
+    pub connection: &'a Connection,
+    /// The level as the client named it, for errors.
+    pub consistency: protocol::Consistency,
+    pub level: Consistency,
+    /// The driver's time of the request.
+    pub date: Option<Timestamp>,
+    /// The time at which the client wants lifetimes to be judged.
+    pub now: Option<Timestamp>,
+    pub trace: Option<&'a Trace>,
+}
+
+type Answer<T> = Reply<Result<T, CoordinatorError>>;
+
+impl<'a> Cluster<'a> {
+    /// For requests that the node makes for itself.
+    pub fn internal(connection: &'a Connection, consistency: protocol::Consistency) -> Cluster<'a> {
+        let level = consistency.level().unwrap_or(Consistency::Quorum);
+        Cluster { connection, consistency, level, date: None, now: None, trace: None }
+    }
+
+    pub fn coordinators(&self) -> &'a Coordinators {
+        &self.connection.shared.parts.coordinators
+    }
+
+    pub async fn write_at(&self, write: PartitionWrite, consistency: Consistency) -> Result<(), Failure> {
+        let PartitionWrite { table, key, changes } = write;
+        let (change, timestamp) = (Change::Rows(changes), self.date.map(ClientDate::OfRequest));
+        let traced = self.trace.map(|trace| (trace, table.clone()));
+        let send = |deadline, reply| {
+            let write = Write {
+                table,
+                key,
+                change,
+                context: None,
+                timestamp,
+                ttl: None,
+                op_id: None,
+                consistency,
+                deadline,
+                reply,
+            };
+            self.coordinators().write(write);
+        };
+        let answer = self.ask(self.coordinators().config().write_timeout, send).await;
+        if let Some((trace, table)) = traced {
+            trace.note("write", &table, answer.as_ref().map(|answer| (answer.timing, &answer.replicas[..])));
+        }
+        answer.map(drop)
+    }
+
+    /// Sends one request once the connection has a turn. The deadline counts from then.
+    async fn ask<T: Send + 'static>(
+        &self,
+        timeout: Duration,
+        send: impl FnOnce(Mono, Answer<T>),
+    ) -> Result<T, Failure> {
+        // The semaphore is never closed.
+        let _turn = self.connection.turns.acquire().await;
+        let (reply, answer) = Reply::pair();
+        send(self.coordinators().clock().mono().after(timeout), reply);
+        Ok(answer.await.map_err(|_| Failure::Lost)??)
+    }
+
+    /// As `ask`, unless nobody waits for the rows any more.
+    async fn read<T: Send + 'static>(&self, send: impl FnOnce(Mono, Answer<T>)) -> Result<T, Failure> {
+        if self.connection.is_closed.get() {
+            return Err(Failure::ClientGone);
+        }
+        self.ask(self.coordinators().config().read_timeout, send).await
+    }
+
+    async fn turn_to_scan(&self) -> Result<SemaphorePermit<'a>, ErrorMessage> {
+        let turn =
+            tokio::time::timeout(self.coordinators().config().read_timeout, self.connection.shared.scans.acquire());
+        turn.await.ok().and_then(Result::ok).ok_or_else(|| self.failed(&Failure::TooManyScans))
+    }
+
+    fn failed(&self, failure: &Failure) -> ErrorMessage {
+        failure.of_read(self.consistency)
+    }
+
+    /// Values that have expired at the coordinator are not sent, so a client's time counts only if it is later.
+    fn visible_at(&self, of_coordinator: Timestamp) -> Timestamp {
+        self.now.map_or(of_coordinator, |now| now.max(of_coordinator))
+    }
+}
+
+impl batch_log::Cluster for Cluster<'_> {
+    type Error = Failure;
+
+    async fn write(&self, write: PartitionWrite, durability: Durability) -> Result<(), Failure> {
+        let level = match durability {
+            Durability::OfRequest => self.level,
+            Durability::Quorum => Consistency::Quorum,
+        };
+        // Each change of a logged batch has its date already.
+        Cluster { date: None, ..*self }.write_at(write, level).await
+    }
+}
+
+impl Reader for Cluster<'_> {
+    type Error = ErrorMessage;
+
+    async fn read_rows(
+        &self,
+        table: &Arc<Table>,
+        key: PartitionKey,
+        selection: RowSelection,
+    ) -> Result<RowsAnswer, ErrorMessage> {
+        let send = |deadline, reply| {
+            let read = ReadRows { table: table.clone(), key, selection, consistency: self.level, deadline, reply };
+            self.coordinators().read_rows(read);
+        };
+        let answer = self.read(send).await;
+        if let Some(trace) = self.trace {
+            trace.note("read", table, answer.as_ref().map(|answer| (answer.timing, &answer.replicas[..])));
+        }
+        let answer = answer.map_err(|failure| self.failed(&failure))?;
+        Ok(RowsAnswer { visible_at: self.visible_at(answer.visible_at), ..answer })
+    }
+
+    async fn scan_rows(&self, table: &Arc<Table>, scan: RowScan) -> Result<ScanRowsAnswer, ErrorMessage> {
+        let RowScan { from, through, rows_max, rows_of_partition_max, bytes_max, has_statics } = scan;
+        let send = |deadline, reply| {
+            self.coordinators().scan_rows(ScanRows {
+                table: table.clone(),
+                from,
+                through,
+                rows_max,
+                rows_of_partition_max,
+                bytes_max,
+                has_statics,
+                consistency: self.level,
+                deadline,
+                reply,
+            });
+        };
+        let _turn = self.turn_to_scan().await?;
+        let answer = self.read(send).await;
+        if let Some(trace) = self.trace {
+            trace.note("scan", table, answer.as_ref().map(|answer| (answer.timing, &[][..])));
+        }
+        let answer = answer.map_err(|failure| self.failed(&failure))?;
+        Ok(ScanRowsAnswer { visible_at: self.visible_at(answer.visible_at), ..answer })
+    }
+
+    async fn read_bucket(&self, table: &Arc<Table>, key: PartitionKey) -> Result<ReadAnswer, ErrorMessage> {
+        let send = |deadline, reply| {
+            let (table, consistency) = (table.clone(), self.level);
+            self.coordinators().read(Read {
+                table,
+                key,
+                context: None,
+                resolve_lww: true,
+                consistency,
+                deadline,
+                reply,
+            });
+        };
+        let answer = self.read(send).await;
+        if let Some(trace) = self.trace {
+            trace.note("read", table, answer.as_ref().map(|answer| (answer.timing, &answer.replicas[..])));
+        }
+        answer.map_err(|failure| self.failed(&failure))
+    }
+
+    async fn scan_bucket(
+        &self,
+        table: &Arc<Table>,
+        after: Option<PartitionKey>,
+        limit: u32,
+    ) -> Result<ScanAnswer, ErrorMessage> {
+        let send = |deadline, reply| {
+            let (table, consistency) = (table.clone(), self.level);
+            self.coordinators().scan(Scan { table, after, limit, resolve_lww: true, consistency, deadline, reply });
+        };
+        let _turn = self.turn_to_scan().await?;
+        let answer = self.read(send).await;
+        if let Some(trace) = self.trace {
+            trace.note("scan", table, answer.as_ref().map(|answer| (answer.timing, &[][..])));
+        }
+        answer.map_err(|failure| self.failed(&failure))
+    }
+
+    async fn virtual_rows(&self, table: &definitions::Table, _: Option<&[u8]>) -> Result<Vec<SystemRow>, ErrorMessage> {
+        let Some(table) = system_table(&table.keyspace, &table.name) else { return Ok(Vec::new()) };
+        let rows = self.connection.shared.with_view(|view| view.rows(table));
+        rows.map_err(|not_ready| failure::not_serving(not_ready, &codes::NOT_READY))
+    }
+}

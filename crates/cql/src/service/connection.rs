@@ -1,0 +1,78 @@
+//! The service's side of one connection: starts a task for each request, and remembers what its client was told.
+
+use super::{limits, prepared::PreparedStatement, request::Request, shared::Shared, statement::StatementId};
+use crate::{
+    connection::{RequestHandler, Service, Session},
+    protocol::{Response, StatementRequest},
+};
+use kula_actor::Reply;
+use kula_types::Map;
+use std::{
+    cell::{Cell, RefCell},
+    rc::Rc,
+    sync::Arc,
+};
+use tokio::sync::Semaphore;
+
+pub struct StatementService(pub Arc<Shared>);
+
+/// State that the requests of one connection share. The requests may outlive the connection.
+pub struct Connection {
+    pub shared: Arc<Shared>,
+    /// Bounds the requests to coordinators, of which one statement may make many.
+    pub turns: Semaphore,
+    /// Set when the client has gone: long reads end, writes go on.
+    pub is_closed: Cell<bool>,
+    /// `columns_changed` of statements, as of their last PREPARE on this connection.
+    reprepared: RefCell<Map<StatementId, u64>>,
+}
+
+struct Handler(Rc<Connection>);
+
+impl Service for StatementService {
+    fn open(&self) -> Box<dyn RequestHandler> {
+        Box::new(Handler(Rc::new(Connection::new(self.0.clone()))))
+    }
+
+    fn requests_max(&self) -> usize {
+        limits::REQUESTS_PER_CONNECTION
+    }
+}
+
+impl RequestHandler for Handler {
+    fn answer(&mut self, request: StatementRequest, session: &Session, reply: Reply<Response>) {
+        let StatementRequest { is_traced, operation } = request;
+        let request = Request::new(self.0.clone(), session, is_traced);
+        // The task ends by its deadlines, or with the worker's thread. A panic drops `reply`, which tells the client.
+        tokio::task::spawn_local(async move { reply.send(request.answer(operation).await) });
+    }
+}
+
+impl Drop for Handler {
+    fn drop(&mut self) {
+        self.0.is_closed.set(true);
+    }
+}
+
+impl Connection {
+    pub fn new(shared: Arc<Shared>) -> Connection {
+        let turns = Semaphore::new(limits::REQUESTS_PER_CONNECTION);
+        Connection { shared, turns, is_closed: Cell::new(false), reprepared: RefCell::default() }
+    }
+
+    /// Notes that the client was told the present columns of a statement.
+    pub fn note_prepared(&self, id: StatementId, prepared: &PreparedStatement) {
+        if prepared.columns_changed > 0 {
+            let mut reprepared = self.reprepared.borrow_mut();
+            if reprepared.len() >= limits::REPREPARED_MAX {
+                reprepared.clear();
+            }
+            reprepared.insert(id, prepared.columns_changed);
+        }
+    }
+
+    /// Whether the columns of a statement have changed since this connection last prepared it.
+    pub fn has_old_columns(&self, id: &StatementId, prepared: &PreparedStatement) -> bool {
+        prepared.columns_changed > 0 && self.reprepared.borrow().get(id) != Some(&prepared.columns_changed)
+    }
+}

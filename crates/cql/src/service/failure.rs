@@ -1,0 +1,172 @@
+//! Turns errors into Cassandra's, by whose kinds and fields drivers decide whether to try again. Pure.
+//!
+//! A write that may be stored somewhere is always a timeout: drivers take *unavailable* and *overloaded* to mean that
+//! nothing was written. Each text ends with a code for `kula explain`.
+
+use crate::{
+    protocol::{Consistency, ErrorKind, ErrorMessage, ReplicaCount, WriteKind},
+    refusal::Refusal,
+    syntax::SyntaxError,
+};
+use kula_coordinator::{Applied, CoordinatorError};
+use kula_operator::codes::{self, Code};
+use std::fmt::Display;
+
+/// Why a request to a coordinator had no success.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum Failure {
+    #[error(transparent)]
+    Coordinator(#[from] CoordinatorError),
+    /// The coordinator restarted while it had the request.
+    #[error("the answer was lost")]
+    Lost,
+    /// Nothing was sent.
+    #[error("this node reads so many pages of scans that this one waited too long for its turn")]
+    TooManyScans,
+    #[error("the client has gone")]
+    ClientGone,
+}
+
+pub fn error(kind: ErrorKind, text: impl Display, code: &Code) -> ErrorMessage {
+    ErrorMessage::new(kind, format!("{text} ({})", code.code))
+}
+
+pub fn of_syntax(syntax: &SyntaxError) -> ErrorMessage {
+    error(ErrorKind::Syntax, syntax, &codes::STATEMENT_SYNTAX)
+}
+
+/// `text` is the statement.
+pub fn of_refusal(refusal: &Refusal, text: &str) -> ErrorMessage {
+    ErrorMessage::new(refusal.kind(), refusal.message(text))
+}
+
+/// Sends drivers to another node.
+pub fn not_serving(why: impl Display, code: &Code) -> ErrorMessage {
+    error(ErrorKind::Bootstrapping, why, code)
+}
+
+impl Failure {
+    /// Whether a write that failed so may be stored.
+    pub fn is_unknown(&self) -> bool {
+        match self {
+            Failure::Coordinator(error) => error.applied() == Applied::Unknown,
+            Failure::Lost => true,
+            Failure::TooManyScans | Failure::ClientGone => false,
+        }
+    }
+
+    pub fn of_read(&self, consistency: Consistency) -> ErrorMessage {
+        let replicas = self.replicas(consistency);
+        let kind = match self {
+            Failure::Coordinator(CoordinatorError::Timeout { .. }) | Failure::Lost => {
+                ErrorKind::ReadTimeout { replicas, has_data: replicas.received > 0 }
+            }
+            Failure::Coordinator(CoordinatorError::Damaged { .. }) => {
+                ErrorKind::ReadFailure { replicas, failures: Vec::new(), has_data: replicas.received > 0 }
+            }
+            _ => self.kind_of_refusal(consistency),
+        };
+        self.message(kind, "")
+    }
+
+    pub fn of_write(&self, consistency: Consistency, write: WriteKind) -> ErrorMessage {
+        if self.is_unknown() {
+            return self.of_unfinished_write(consistency, write);
+        }
+        let kind = match self {
+            Failure::Coordinator(CoordinatorError::DiskFull { .. }) => {
+                ErrorKind::WriteFailure { replicas: self.replicas(consistency), failures: Vec::new(), write }
+            }
+            _ => self.kind_of_refusal(consistency),
+        };
+        self.message(kind, "")
+    }
+
+    /// The error of a statement of which some part may be stored, whatever became of the part that failed.
+    pub fn of_unfinished_write(&self, consistency: Consistency, write: WriteKind) -> ErrorMessage {
+        let outcome = match write {
+            WriteKind::Batch => "; the batch is logged, and will be carried out whole within minutes",
+            WriteKind::BatchLog => "; the batch will be carried out whole or not at all, and may be sent again",
+            _ => "; whether the write is stored is unknown",
+        };
+        self.message(ErrorKind::WriteTimeout { replicas: self.replicas(consistency), write }, outcome)
+    }
+
+    /// The kind of a failure that has changed nothing.
+    fn kind_of_refusal(&self, consistency: Consistency) -> ErrorKind {
+        use CoordinatorError as E;
+        let Failure::Coordinator(error) = self else { return ErrorKind::Overloaded };
+        match *error {
+            E::Unavailable { need, alive, .. } => ErrorKind::Unavailable { consistency, required: need, alive },
+            // Cassandra does not tell too few replicas from too few that are alive.
+            E::LevelNotAllowed { n, rf } => ErrorKind::Unavailable { consistency, required: n, alive: rf },
+            E::Overloaded { .. } | E::ClockLease | E::Stopping | E::DiskFull { .. } => ErrorKind::Overloaded,
+            E::UnknownKeyspace { .. }
+            | E::UnknownTable { .. }
+            | E::KeyLength { .. }
+            | E::ValueTooLarge { .. }
+            | E::ChangeTooLarge { .. }
+            | E::TimestampNotAllowed
+            | E::TimestampUnit(_)
+            | E::ClockAhead { .. }
+            | E::IdempotencyKeyNotKept { .. }
+            | E::ReadAtAny => ErrorKind::Invalid,
+            E::SiblingCap { .. } | E::Damaged { .. } | E::ContextNotMet { .. } | E::Timeout { .. } => ErrorKind::Server,
+        }
+    }
+
+    fn replicas(&self, consistency: Consistency) -> ReplicaCount {
+        let (received, required) = match self {
+            Failure::Coordinator(
+                CoordinatorError::Timeout { need, acked, .. } | CoordinatorError::Damaged { need, acked, .. },
+            ) => (*acked, *need),
+            Failure::Coordinator(CoordinatorError::Unavailable { need, .. }) => (0, *need),
+            _ => (0, 1),
+        };
+        ReplicaCount { consistency, received, required }
+    }
+
+    fn message(&self, kind: ErrorKind, outcome: &str) -> ErrorMessage {
+        let code = match self {
+            Failure::Coordinator(error) => codes::of_coordinator(error),
+            Failure::Lost | Failure::ClientGone => &codes::ANSWER_LOST,
+            Failure::TooManyScans => &codes::OVERLOADED,
+        };
+        error(kind, format_args!("{self}{outcome}"), code)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use kula_types::{Load, Overload};
+
+    fn overloaded(applied: Applied) -> Failure {
+        let overload = Overload { what: "storage/shard/0".into(), load: Load::Count { waiting: 8, max: 8 } };
+        CoordinatorError::Overloaded { overload, applied }.into()
+    }
+
+    #[test]
+    fn a_write_that_may_be_stored_is_a_timeout_whatever_went_wrong() {
+        let failures = [
+            Failure::Lost,
+            overloaded(Applied::Unknown),
+            CoordinatorError::DiskFull { applied: Applied::Unknown }.into(),
+            CoordinatorError::Timeout { need: 2, acked: 1, replicas: Vec::new() }.into(),
+        ];
+        for failure in failures {
+            let ErrorMessage { kind, text } = failure.of_write(Consistency::Quorum, WriteKind::Simple);
+            assert!(matches!(kind, ErrorKind::WriteTimeout { write: WriteKind::Simple, .. }), "{failure}: {kind:?}");
+            assert!(text.contains("unknown (K03"), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_write_that_was_refused_sends_drivers_to_another_node() {
+        let consistency = Consistency::Quorum;
+        let unavailable = Failure::from(CoordinatorError::Unavailable { need: 2, alive: 1, replicas: Vec::new() });
+        let kinds =
+            [unavailable, overloaded(Applied::No)].map(|failure| failure.of_write(consistency, WriteKind::Simple).kind);
+        assert_eq!(kinds, [ErrorKind::Unavailable { consistency, required: 2, alive: 1 }, ErrorKind::Overloaded]);
+    }
+}

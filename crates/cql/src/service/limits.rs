@@ -1,0 +1,38 @@
+//! Bounds of the service, each with its reason.
+
+use std::time::Duration;
+
+/// Requests of one connection that are served at once. Further ones wait in the socket, so a driver that sends thousands
+/// at once is slowed down and not refused. A quarter of a coordinator's mailbox.
+pub const REQUESTS_PER_CONNECTION: usize = 256;
+/// Pages of scans that this node's CQL clients read at once. `COPY TO` asks for hundreds of ranges at once; they wait for
+/// their turn, and leave some of a coordinator's scans to HTTP.
+pub const SCANS_AT_ONCE: usize = kula_coordinator::limits::SCANS_MAX - 2;
+/// Partitions of one statement that are written, or lists that are read, at once.
+pub const PARTITIONS_AT_ONCE: usize = 64;
+/// Memory of prepared statements. Past it, those that were not used lately are dropped, and drivers prepare them again.
+pub const PREPARED_BYTES_MAX: usize = 64 << 20;
+/// Estimated memory of a plan for each byte of its text, and beyond that.
+pub const PLAN_BYTES_PER_TEXT_BYTE: usize = 32;
+pub const PLAN_BYTES_MIN: usize = 1_024;
+/// Longest text that can be prepared, so that one statement does not push out all others.
+pub const PREPARED_TEXT_BYTES_MAX: usize = 256 << 10;
+/// Statements with changed columns of which a connection remembers that it prepared them again.
+pub const REPREPARED_MAX: usize = 4_096;
+/// Events of one trace. A statement may make thousands of requests to coordinators.
+pub const TRACE_EVENTS_MAX: usize = 256;
+/// Characters of a statement that its trace keeps.
+pub const TRACE_TEXT_CHARS_MAX: usize = 4_096;
+/// Lifetime of a trace in seconds, as in Cassandra.
+pub const TRACE_TTL_SECONDS: u32 = 86_400;
+/// Interval at which a starting node checks whether it can tell drivers that it is up.
+pub const READY_CHECK_EVERY: Duration = Duration::from_millis(50);
+/// Interval at which host names of members are looked up again, and the time that one lookup may take.
+pub const RESOLVE_EVERY: Duration = Duration::from_secs(5);
+pub const RESOLVE_TIME_MAX: Duration = Duration::from_secs(2);
+/// Interval at which a node looks for logged batches that were left unfinished.
+pub const BATCH_SEARCH_EVERY: Duration = Duration::from_secs(30);
+/// Pause before the first search. A node that starts may be the owner for which a batch has waited.
+pub const BATCH_SEARCH_FIRST: Duration = Duration::from_secs(2);
+
+const _: () = assert!(PREPARED_TEXT_BYTES_MAX * PLAN_BYTES_PER_TEXT_BYTE <= PREPARED_BYTES_MAX / 8);

@@ -1,0 +1,25 @@
+//! Answers the requests of CQL clients (`docs/mechanism/cql.md`): finds or makes the plan of a statement, has the
+//! coordinators or the operator carry it out, and tells the outcome in Cassandra's terms. No decision about data.
+//!
+//! Each request is a task on the thread of its connection (`request`). `actor` does what belongs to no request: events
+//! for drivers, and logged batches that another coordinator did not finish.
+
+mod actor;
+mod cluster;
+mod connection;
+mod failure;
+pub mod limits;
+mod metrics;
+mod names;
+mod paging;
+mod prepared;
+mod request;
+mod shared;
+mod statement;
+mod stored;
+mod topology;
+mod trace;
+mod write;
+
+pub use actor::{ClusterActor, Spawn, spawn};
+pub use shared::Parts;

@@ -1,0 +1,63 @@
+//! The names that statements can use under one version of the schema: its own tables and the system tables. Pure.
+
+use crate::{
+    definitions::{Column, Definitions, Place, Source, Table},
+    system::{ColumnRole, SystemTable, system_tables},
+};
+use kula_schema::Schema;
+use kula_values::{KeyColumn, Order};
+use std::sync::{Arc, LazyLock};
+
+static VIRTUAL_TABLES: LazyLock<Vec<Arc<Table>>> =
+    LazyLock::new(|| system_tables().iter().map(|table| Arc::new(virtual_table(table))).collect());
+
+pub struct Names {
+    pub schema: Arc<Schema>,
+    pub definitions: Definitions,
+    /// Counts the schemas that this process has served, from 1.
+    pub generation: u64,
+}
+
+impl Names {
+    /// The tables of `system_traces` are virtual and empty until the first trace creates them in the schema.
+    pub fn new(schema: Arc<Schema>, generation: u64) -> Names {
+        let mut definitions = Definitions::of(&schema);
+        VIRTUAL_TABLES.iter().cloned().for_each(|table| definitions.add_missing(table));
+        Names { schema, definitions, generation }
+    }
+}
+
+fn virtual_table(table: &SystemTable) -> Table {
+    let of_role = |role| table.columns.iter().filter(move |column| column.role == role);
+    let partition_columns = of_role(ColumnRole::PartitionKey).count();
+    let column = |(position, column): (usize, &crate::system::SystemColumn)| Column {
+        name: column.name.into(),
+        ty: column.ty.clone(),
+        place: match column.role {
+            ColumnRole::PartitionKey => Place::PartitionKey(position),
+            ColumnRole::Clustering => Place::Clustering(position - partition_columns),
+            ColumnRole::Regular => Place::Regular(kula_types::ColumnId(position as u64)),
+        },
+    };
+    let columns = table.columns.iter().enumerate().map(column).collect();
+    let clustering =
+        of_role(ColumnRole::Clustering).map(|column| KeyColumn { ty: column.ty.clone(), order: Order::Ascending });
+    Table::new((table.keyspace, table.name), Source::Virtual, columns, clustering.collect(), None)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Computed rows are read by position.
+    #[test]
+    fn a_virtual_table_has_its_columns_in_the_order_of_its_rows() {
+        let names = Names::new(Arc::new(Schema::first()), 1);
+        for system in system_tables() {
+            let table = &names.definitions.keyspace(system.keyspace).unwrap().tables[system.name];
+            let expected: Vec<_> = system.columns.iter().map(|column| column.name).collect();
+            assert_eq!(table.columns.iter().map(|column| &*column.name).collect::<Vec<_>>(), expected);
+        }
+        assert!(names.definitions.keyspace("kv").is_some());
+    }
+}

@@ -1,0 +1,312 @@
+//! The life of one request: from its text or id to a plan, from the plan and its values to a result.
+
+use super::{
+    cluster::Cluster,
+    connection::Connection,
+    failure, limits,
+    paging::{ForeignState, Query},
+    prepared::PreparedStatement,
+    shared::Shared,
+    statement::{Plan, Statement, StatementId},
+    trace::Trace,
+    write,
+};
+use crate::{
+    connection::Session,
+    definitions::Source,
+    describe,
+    markers::Datum,
+    modify::{self, PartitionWrite},
+    moment::Moment,
+    protocol::{
+        self, Batch, BatchKind, ErrorKind, ErrorMessage, Operation, QueryParameters, QueryResult, RequestOptions,
+        Response, RowsMetadata, RowsWriter, Values, Version, WriteKind,
+    },
+    refusal::{Reason, Refusal},
+    select::{self, PageRequest, SelectError},
+    syntax,
+};
+use bytes::Bytes;
+use bytestring::ByteString;
+use kula_operator::codes;
+use kula_types::Timestamp;
+use std::{cell::RefCell, net::SocketAddr, rc::Rc, sync::Arc};
+
+pub struct Request {
+    connection: Rc<Connection>,
+    client: SocketAddr,
+    version: Version,
+    /// The connection's keyspace when the request arrived.
+    keyspace: Option<Arc<str>>,
+    trace: Option<Box<Trace>>,
+    warnings: RefCell<Vec<String>>,
+}
+
+impl Request {
+    pub fn new(connection: Rc<Connection>, session: &Session, is_traced: bool) -> Request {
+        let trace = is_traced.then(|| Box::new(Trace::new(connection.shared.clone(), session.client.ip())));
+        let (client, version, keyspace) = (session.client, session.version, session.keyspace.clone());
+        Request { connection, client, version, keyspace, trace, warnings: RefCell::default() }
+    }
+
+    pub async fn answer(self, operation: Operation) -> Response {
+        let shared = self.shared();
+        shared.metrics.count_request(&operation);
+        let mut response = match self.serve(operation).await {
+            Ok(result) => Response::from(result),
+            Err(error) => {
+                shared.metrics.count_error(error.kind.code());
+                Response::from(error)
+            }
+        };
+        response.warnings = self.warnings.take();
+        if let Some(trace) = &self.trace {
+            match Box::pin(trace.store(&self.connection, self.moment(None))).await {
+                Ok(id) => response.tracing_id = Some(id),
+                Err(error) => response.warnings.push(format!("the trace could not be stored: {}", error.text)),
+            }
+        }
+        response
+    }
+
+    fn shared(&self) -> &Shared {
+        &self.connection.shared
+    }
+
+    async fn serve(&self, operation: Operation) -> Result<QueryResult, ErrorMessage> {
+        self.shared().check_serving()?;
+        match operation {
+            Operation::Query { text, parameters } => {
+                let statement = self.statement(text, parameters.options.keyspace.as_ref())?;
+                self.run(&statement, statement.columns(), &parameters).await
+            }
+            Operation::Prepare { text, keyspace } => self.prepare(&text, keyspace.as_ref()),
+            Operation::Execute { id, result_metadata_id, parameters } => {
+                let (id, prepared) = self.prepared(&id)?;
+                let columns = self.columns_to_send(&id, &prepared, result_metadata_id, parameters.skips_metadata)?;
+                self.run(&prepared.statement, columns, &parameters).await
+            }
+            // Boxed, so that the tasks of all other requests stay small.
+            Operation::Batch(batch) => Box::pin(self.batch(batch)).await,
+        }
+    }
+
+    /// `keyspace` is the request's own, which goes before the connection's.
+    fn statement(&self, text: ByteString, keyspace: Option<&ByteString>) -> Result<Statement, ErrorMessage> {
+        let own = keyspace.map(|keyspace| Arc::from(&**keyspace));
+        Statement::new(text, own.as_ref().or(self.keyspace.as_ref()), &self.shared().names())
+    }
+
+    fn prepare(&self, text: &str, keyspace: Option<&ByteString>) -> Result<QueryResult, ErrorMessage> {
+        if text.len() > limits::PREPARED_TEXT_BYTES_MAX {
+            let (what, max) = ("bytes of a prepared statement", limits::PREPARED_TEXT_BYTES_MAX);
+            return Err(refused(Reason::TooMany { what, max, found: text.len() }));
+        }
+        // A copy, because the request's text keeps the connection's buffer alive.
+        let prepared = self.shared().prepare(self.statement(text.into(), keyspace)?);
+        self.connection.note_prepared(prepared.statement.id(), &prepared);
+        Ok(QueryResult::Prepared(prepared.statement.prepared(self.version)))
+    }
+
+    fn prepared(&self, id: &Bytes) -> Result<(StatementId, Arc<PreparedStatement>), ErrorMessage> {
+        let known = StatementId::try_from(&id[..]).map_err(|_| unprepared(id))?;
+        Ok((known, self.shared().prepared(&known)?.ok_or_else(|| unprepared(id))?))
+    }
+
+    /// The metadata of an execution's rows, so that no client reads them by columns that have changed.
+    ///
+    /// In version 5 the client says which columns it knows. In version 4 some drivers believe what is sent, so the columns
+    /// are always sent; others believe their own copy, so they are made to prepare the statement again.
+    fn columns_to_send(
+        &self,
+        id: &StatementId,
+        prepared: &PreparedStatement,
+        known_id: Option<Bytes>,
+        skips_metadata: bool,
+    ) -> Result<RowsMetadata, ErrorMessage> {
+        let columns = prepared.statement.columns();
+        match known_id {
+            Some(known_id) if known_id == prepared.columns_id => {
+                Ok(RowsMetadata { is_skipped: skips_metadata, ..columns })
+            }
+            Some(_) => Ok(RowsMetadata { changed_id: Some(prepared.columns_id.clone()), ..columns }),
+            None if skips_metadata && self.connection.has_old_columns(id, prepared) => Err(unprepared(id)),
+            None => Ok(columns),
+        }
+    }
+
+    async fn run(
+        &self,
+        statement: &Statement,
+        columns: RowsMetadata,
+        parameters: &QueryParameters,
+    ) -> Result<QueryResult, ErrorMessage> {
+        if let Some(trace) = &self.trace {
+            trace.begin(&statement.text, parameters.options.consistency);
+        }
+        match &statement.plan {
+            Plan::Select(plan) => self.select(statement, plan, columns, parameters).await,
+            Plan::Modify(plan) => {
+                let cluster = self.cluster(&parameters.options)?;
+                let writes = self.writes(statement, plan, &parameters.values, cluster).await?;
+                let kind = match plan.batch {
+                    None => WriteKind::Simple,
+                    Some(syntax::BatchKind::Logged) => WriteKind::Batch,
+                    Some(syntax::BatchKind::Unlogged | syntax::BatchKind::Counter) => WriteKind::UnloggedBatch,
+                };
+                write::carry_out(cluster, writes, kind).await.map(|()| QueryResult::Void)
+            }
+            Plan::Define(plan) => {
+                let outcome = Box::pin(plan.carry_out(&self.shared().parts.operator, self.client)).await?;
+                self.warnings.borrow_mut().extend(outcome.warnings);
+                Ok(outcome.change.map_or(QueryResult::Void, QueryResult::SchemaChanged))
+            }
+            Plan::Describe(plan) => self.describe(statement, plan, columns, parameters),
+            Plan::Use(keyspace) => Ok(QueryResult::KeyspaceSet(keyspace.clone())),
+        }
+    }
+
+    async fn select(
+        &self,
+        statement: &Statement,
+        plan: &select::Plan,
+        metadata: RowsMetadata,
+        parameters: &QueryParameters,
+    ) -> Result<QueryResult, ErrorMessage> {
+        let cluster = self.cluster(&parameters.options)?;
+        let bound = bind(statement, &parameters.values)?;
+        let table = match &plan.table.source {
+            Source::Rows(table) | Source::Bucket(table) => Some(table.id),
+            Source::Virtual => None,
+        };
+        let query = Query { statement, bound: &bound, table };
+        let (position, moment) = (self.position(&query, parameters)?, self.moment(cluster.now));
+        let request =
+            PageRequest { bound: &bound, moment: &moment, page_size: parameters.page_size, position, metadata };
+        let page = plan.page(&cluster, request).await.map_err(|error| match error {
+            SelectError::Refused(refusal) => statement.refused(&refusal),
+            SelectError::Read(error) => error,
+        })?;
+        Ok(self.finish(page.rows, &query, page.next.as_deref()))
+    }
+
+    /// The position of a page is the digest of the schema and the number of rows before the page.
+    fn describe(
+        &self,
+        statement: &Statement,
+        plan: &describe::Plan,
+        metadata: RowsMetadata,
+        parameters: &QueryParameters,
+    ) -> Result<QueryResult, ErrorMessage> {
+        let query = Query { statement, bound: &[], table: None };
+        let (rows, digest) = self.shared().with_view(|view| (plan.rows(view), view.schema.digest().0.to_be_bytes()));
+        let rows = rows.map_err(|refusal| statement.refused(&refusal))?;
+        let first = match self.position(&query, parameters)? {
+            None => 0,
+            Some(position) => {
+                let count = position.strip_prefix(&digest).and_then(|count| count.try_into().ok());
+                let changed = || refused(Reason::rule("the schema", "has changed since the page before; ask again"));
+                u32::from_be_bytes(count.ok_or_else(changed)?)
+            }
+        };
+        let count = parameters.page_size.unwrap_or(u32::MAX);
+        let mut page = RowsWriter::new(metadata);
+        let shown = rows.iter().skip(first as usize).take(count as usize);
+        shown.flat_map(|row| &row.0).for_each(|value| page.push(value.as_deref()));
+        let end = Some(first.saturating_add(count)).filter(|end| (*end as usize) < rows.len());
+        let next = end.map(|end| [&digest[..], &end.to_be_bytes()].concat());
+        Ok(self.finish(page, &query, next.as_deref()))
+    }
+
+    fn position<'p>(&self, query: &Query, parameters: &'p QueryParameters) -> Result<Option<&'p [u8]>, ErrorMessage> {
+        let Some(state) = parameters.paging_state.as_ref().filter(|state| !state.is_empty()) else { return Ok(None) };
+        let foreign = |error: ForeignState| failure::error(ErrorKind::Invalid, error, &codes::PAGING_STATE);
+        query.open(state, &self.shared().parts.coordinators.ring().peek()).map(Some).map_err(foreign)
+    }
+
+    fn finish(&self, rows: RowsWriter, query: &Query, next: Option<&[u8]>) -> QueryResult {
+        let state = next.map(|next| query.seal(next, &self.shared().parts.coordinators.ring().peek()));
+        QueryResult::Rows(rows.finish(state))
+    }
+
+    async fn writes(
+        &self,
+        statement: &Statement,
+        plan: &modify::Plan,
+        values: &Values,
+        cluster: Cluster<'_>,
+    ) -> Result<Vec<PartitionWrite>, ErrorMessage> {
+        write::changes(cluster, statement, plan, &bind(statement, values)?, &self.moment(cluster.now)).await
+    }
+
+    /// A batch whose statements come one by one. All are checked before the first is written.
+    async fn batch(&self, batch: Batch) -> Result<QueryResult, ErrorMessage> {
+        let Batch { kind, statements, options } = batch;
+        let kind = match kind {
+            BatchKind::Logged => WriteKind::Batch,
+            BatchKind::Unlogged => WriteKind::UnloggedBatch,
+            BatchKind::Counter => return Err(refused(Reason::NotThere { feature: "counters" })),
+        };
+        if let Some(trace) = &self.trace {
+            trace.begin(&format!("a batch of {} statements", statements.len()), options.consistency);
+        }
+        let cluster = self.cluster(&options)?;
+        // One moment, so that elements which the statements append to a list keep their order.
+        let moment = self.moment(cluster.now);
+        let mut writes = modify::Writes::default();
+        for protocol::BatchStatement { statement, values } in statements {
+            let (written, prepared);
+            let statement = match statement {
+                protocol::StatementId::Text(text) => {
+                    written = self.statement(text, options.keyspace.as_ref())?;
+                    &written
+                }
+                protocol::StatementId::Prepared(id) => {
+                    (_, prepared) = self.prepared(&id)?;
+                    &prepared.statement
+                }
+            };
+            let Plan::Modify(plan @ modify::Plan { batch: None, .. }) = &statement.plan else {
+                return Err(refused(Reason::rule("a batch", "holds INSERT, UPDATE and DELETE, and nothing else")));
+            };
+            let changes = write::changes(cluster, statement, plan, &bind(statement, &values)?, &moment).await?;
+            writes.add(changes).map_err(|refusal| statement.refused(&refusal))?;
+        }
+        write::carry_out(cluster, writes.finish(), kind).await.map(|()| QueryResult::Void)
+    }
+
+    fn cluster(&self, options: &RequestOptions) -> Result<Cluster<'_>, ErrorMessage> {
+        let serial = || refused(Reason::NotThere { feature: "the levels SERIAL and LOCAL_SERIAL" });
+        let date = |micros| {
+            let not_a_date = |_| refused(Reason::rule("the timestamp of a request", "is no date"));
+            Timestamp::from_micros(micros).map_err(not_a_date)
+        };
+        Ok(Cluster {
+            connection: &self.connection,
+            consistency: options.consistency,
+            level: options.consistency.level().ok_or_else(serial)?,
+            date: options.timestamp_micros.map(date).transpose()?,
+            now: options.now_seconds.map(|seconds| date(i64::from(seconds) * 1_000_000)).transpose()?,
+            trace: self.trace.as_deref(),
+        })
+    }
+
+    fn moment(&self, now: Option<Timestamp>) -> Moment {
+        let coordinators = &self.shared().parts.coordinators;
+        let now = now.unwrap_or_else(|| coordinators.clock().wall());
+        Moment::new(now, self.shared().random(), coordinators.ring().peek().partitioner)
+    }
+}
+
+fn bind(statement: &Statement, values: &Values) -> Result<Vec<Datum>, ErrorMessage> {
+    statement.markers().bind(values).map_err(|refusal| statement.refused(&refusal))
+}
+
+fn refused(reason: Reason) -> ErrorMessage {
+    failure::of_refusal(&Refusal::from(reason), "")
+}
+
+fn unprepared(id: &[u8]) -> ErrorMessage {
+    let kind = ErrorKind::Unprepared { id: Bytes::copy_from_slice(id) };
+    failure::error(kind, "the statement must be prepared at this node again", &codes::STATEMENT_UNPREPARED)
+}

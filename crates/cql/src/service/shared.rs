@@ -1,0 +1,163 @@
+//! State that all connections of a node share. Locks are held briefly, and never across an await.
+
+use super::{
+    failure, limits,
+    metrics::Metrics,
+    names::Names,
+    prepared::{PreparedStatement, PreparedStatements},
+    statement::{Statement, StatementId},
+    topology,
+};
+use crate::{
+    batch_log::Slots,
+    protocol::ErrorMessage,
+    system::{ClusterView, NodeAddress},
+};
+use kula_actor::{ActorRef, Registry, Snapshot};
+use kula_catalog::CatalogActor;
+use kula_clock::{Entropy, NoChance};
+use kula_coordinator::Coordinators;
+use kula_gossip::Gossip;
+use kula_net::Net;
+use kula_operator::{Operator, Stage, codes};
+use kula_types::NodeId;
+use slog::Logger;
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc, Mutex, PoisonError, RwLock,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+};
+use tokio::sync::Semaphore;
+
+/// The parts of a node that its CQL service needs.
+pub struct Parts {
+    pub me: NodeId,
+    /// Also the source of the ring, the schema and the time.
+    pub coordinators: Coordinators,
+    pub operator: Operator,
+    /// Creates the tables of traces and logged batches.
+    pub catalog: ActorRef<CatalogActor>,
+    pub gossip: Gossip,
+    /// Looks up host names, because drivers are told addresses.
+    pub net: Arc<dyn Net>,
+    pub entropy: Arc<dyn Entropy>,
+    pub log: Logger,
+}
+
+pub struct Shared {
+    pub parts: Parts,
+    pub metrics: Metrics,
+    /// Addresses of the members, as far as they are known. Published by `ClusterActor`.
+    pub addresses: Snapshot<BTreeMap<NodeId, NodeAddress>>,
+    pub scans: Semaphore,
+    pub slots: Mutex<Slots>,
+    /// Held while system tables are created, so that concurrent requests ask the catalog once.
+    pub creating: tokio::sync::Mutex<()>,
+    names: Snapshot<Names>,
+    /// Held while `names` is replaced, so that generations rise.
+    renaming: Mutex<()>,
+    prepared: RwLock<PreparedStatements>,
+    /// Key and counter of `random`.
+    seed: [u8; 32],
+    drawn: AtomicU64,
+}
+
+impl Shared {
+    pub fn new(parts: Parts, registry: &Registry) -> Result<Shared, NoChance> {
+        let (mut process, mut seed) = ([0; 16], [0; 32]);
+        parts.entropy.fill(&mut process)?;
+        parts.entropy.fill(&mut seed)?;
+        Ok(Shared {
+            metrics: Metrics::new(registry),
+            addresses: Snapshot::new(Arc::default()),
+            scans: Semaphore::new(limits::SCANS_AT_ONCE),
+            slots: Mutex::new(Slots::new(u128::from_le_bytes(process))),
+            creating: tokio::sync::Mutex::new(()),
+            names: Snapshot::new(Arc::new(Names::new(parts.coordinators.schema().load(), 1))),
+            renaming: Mutex::new(()),
+            prepared: RwLock::new(PreparedStatements::new(limits::PREPARED_BYTES_MAX)),
+            seed,
+            drawn: AtomicU64::new(0),
+            parts,
+        })
+    }
+
+    /// 128 bits that cannot be guessed, without a system call for each request.
+    pub fn random(&self) -> u128 {
+        let hash = blake3::keyed_hash(&self.seed, &self.drawn.fetch_add(1, Relaxed).to_le_bytes());
+        u128::from_le_bytes(std::array::from_fn(|at| hash.as_bytes()[at]))
+    }
+
+    /// Refuses a request that this node cannot serve now.
+    pub fn check_serving(&self) -> Result<(), ErrorMessage> {
+        let operator = &self.parts.operator;
+        if operator.is_serving() {
+            return Ok(());
+        }
+        if let Some(sentence) = operator.refused_by() {
+            return Err(failure::not_serving(sentence, &codes::REFUSED_BY_CLUSTER));
+        }
+        if let Some(sentence) = operator.waits_for() {
+            return Err(failure::not_serving(sentence, &codes::WAITING_FOR_RING));
+        }
+        Err(match operator.readiness().stage() {
+            Stage::Stopping => failure::not_serving("this node is stopping; ask another one", &codes::SHUTTING_DOWN),
+            _ => {
+                failure::not_serving("this node is starting; ask another one, or again in a moment", &codes::NOT_READY)
+            }
+        })
+    }
+
+    /// The names of the schema in force.
+    pub fn names(&self) -> Arc<Names> {
+        let schema = self.parts.coordinators.schema();
+        let known = self.names.load();
+        if Arc::ptr_eq(&known.schema, &schema.peek()) {
+            return known;
+        }
+        let _renaming = self.renaming.lock().unwrap_or_else(PoisonError::into_inner);
+        let (known, schema) = (self.names.load(), schema.load());
+        if !Arc::ptr_eq(&known.schema, &schema) {
+            self.names.store(Arc::new(Names::new(schema, known.generation + 1)));
+        }
+        self.names.load()
+    }
+
+    pub fn prepare(&self, statement: Statement) -> Arc<PreparedStatement> {
+        let mut all = self.prepared.write().unwrap_or_else(PoisonError::into_inner);
+        let prepared = all.insert(statement);
+        self.metrics.prepared_statements.set(i64::try_from(all.len()).unwrap_or(i64::MAX));
+        prepared
+    }
+
+    /// The statement with a plan for the schema in force. None if this node does not hold it; an error if it no longer
+    /// fits the schema.
+    pub fn prepared(&self, id: &StatementId) -> Result<Option<Arc<PreparedStatement>>, ErrorMessage> {
+        let known = self.prepared.read().unwrap_or_else(PoisonError::into_inner).get(id);
+        let names = self.names();
+        match known {
+            Some(known) if known.statement.generation < names.generation => {
+                let Statement { text, keyspace, .. } = &known.statement;
+                Ok(Some(self.prepare(Statement::new(text.clone(), keyspace.as_ref(), &names)?)))
+            }
+            known => Ok(known),
+        }
+    }
+
+    /// Calls `read` with what this node knows of its cluster.
+    pub fn with_view<T>(&self, read: impl FnOnce(&ClusterView) -> T) -> T {
+        let Parts { me, coordinators, gossip, .. } = &self.parts;
+        let (ring, schema, addresses) =
+            (coordinators.ring().load(), coordinators.schema().load(), self.addresses.load());
+        let schema_versions = topology::schema_versions(&ring, &gossip.membership().load(), schema.digest());
+        read(&ClusterView {
+            me: *me,
+            ring: &ring,
+            schema: &schema,
+            addresses: &addresses,
+            schema_versions: &schema_versions,
+        })
+    }
+}

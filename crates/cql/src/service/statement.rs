@@ -1,0 +1,162 @@
+//! A statement of any kind with its plan, and the id under which drivers know it. Pure.
+
+use super::{failure, names::Names};
+use crate::{
+    define, describe,
+    markers::Markers,
+    modify,
+    protocol::{Column, ErrorMessage, Prepared, RowsMetadata, Version},
+    refusal::{Reason, Refusal},
+    scope::Scope,
+    select,
+    syntax::{self, Parsed},
+};
+use bytes::Bytes;
+use bytestring::ByteString;
+use std::sync::{Arc, LazyLock};
+
+/// Identifies a prepared statement on all nodes, for ever: a hash of its text, and of the keyspace in use if the meaning
+/// of the text depends on it. Drivers give a statement up if its id changes.
+pub type StatementId = [u8; 16];
+
+pub struct Statement {
+    pub text: ByteString,
+    /// The keyspace of names without one. None if the statement means the same in every keyspace.
+    pub keyspace: Option<Arc<str>>,
+    pub plan: Plan,
+    /// `Names::generation` of the schema that the plan was made for.
+    pub generation: u64,
+}
+
+pub enum Plan {
+    Select(select::Plan),
+    Modify(modify::Plan),
+    Define(define::Plan),
+    Describe(describe::Plan),
+    Use(String),
+}
+
+impl Statement {
+    /// Reads and checks a statement. `keyspace` is the one in use.
+    pub fn new(text: ByteString, keyspace: Option<&Arc<str>>, names: &Names) -> Result<Statement, ErrorMessage> {
+        let parsed = syntax::parse(&text).map_err(|error| failure::of_syntax(&error))?;
+        let keyspace = keyspace.filter(|_| depends_on_keyspace(&parsed.statement)).cloned();
+        let scope = Scope { definitions: &names.definitions, keyspace: keyspace.as_deref() };
+        let plan = plan(&parsed, scope).map_err(|refusal| failure::of_refusal(&refusal, &text))?;
+        drop(parsed);
+        Ok(Statement { text, keyspace, plan, generation: names.generation })
+    }
+
+    pub fn id(&self) -> StatementId {
+        let keyspace = self.keyspace.as_deref().unwrap_or_default();
+        let mut hasher = blake3::Hasher::new();
+        hasher.update(&(keyspace.len() as u64).to_le_bytes()).update(keyspace.as_bytes()).update(self.text.as_bytes());
+        let mut id = StatementId::default();
+        hasher.finalize_xof().fill(&mut id);
+        id
+    }
+
+    pub fn markers(&self) -> &Markers {
+        static NONE: LazyLock<Markers> = LazyLock::new(Markers::default);
+        match &self.plan {
+            Plan::Select(plan) => &plan.markers,
+            Plan::Modify(plan) => &plan.markers,
+            Plan::Define(_) | Plan::Describe(_) | Plan::Use(_) => &NONE,
+        }
+    }
+
+    /// The columns of the result; none if the statement answers no rows.
+    pub fn columns(&self) -> RowsMetadata {
+        match &self.plan {
+            Plan::Select(plan) => RowsMetadata::new(plan.columns.clone()),
+            Plan::Describe(plan) => RowsMetadata::new(plan.columns.clone()),
+            Plan::Modify(_) | Plan::Define(_) | Plan::Use(_) => RowsMetadata::default(),
+        }
+    }
+
+    /// The answer to PREPARE.
+    pub fn prepared(&self, version: Version) -> Prepared {
+        let (markers, result) = (self.markers(), self.columns());
+        let columns = markers.table.iter().flat_map(|table| {
+            markers.iter().map(|marker| Column {
+                keyspace: table.keyspace.clone(),
+                table: table.name.clone(),
+                name: marker.name.clone(),
+                ty: marker.ty.clone(),
+            })
+        });
+        Prepared {
+            id: Bytes::copy_from_slice(&self.id()),
+            result_metadata_id: (version >= Version::V5).then(|| result.id()),
+            markers: columns.collect(),
+            key_markers: markers.partition_key.clone(),
+            result,
+        }
+    }
+
+    pub fn refused(&self, refusal: &Refusal) -> ErrorMessage {
+        failure::of_refusal(refusal, &self.text)
+    }
+}
+
+fn plan(parsed: &Parsed, scope: Scope) -> Result<Plan, Refusal> {
+    let plan = match &parsed.statement {
+        syntax::Statement::Select(select) => Plan::Select(select::prepare(select, scope)?),
+        syntax::Statement::Modification(modification) => Plan::Modify(modify::prepare(modification, scope)?),
+        syntax::Statement::Batch(batch) => Plan::Modify(modify::prepare_batch(batch, scope)?),
+        syntax::Statement::Describe(describe) => Plan::Describe(describe::prepare(describe, scope)?),
+        syntax::Statement::Use(name) if scope.definitions.keyspace(&name.text).is_some() => {
+            Plan::Use(name.text.to_string())
+        }
+        syntax::Statement::Use(name) => {
+            let unknown = Reason::unknown("keyspace", &name.text, scope.definitions.keyspace_names());
+            return Err(Refusal::at(name.at, unknown));
+        }
+        syntax::Statement::Unsupported(unsupported) => {
+            return Err(Reason::NotThere { feature: unsupported.feature.name() }.into());
+        }
+        other => match define::prepare(other, scope) {
+            Some(plan) => Plan::Define(plan?),
+            None => unreachable!("every other statement is about the schema"),
+        },
+    };
+    Ok(plan)
+}
+
+/// Whether the keyspace in use can change the meaning of a statement. A driver prepares a statement again on connections
+/// that use another keyspace by then, and expects the same id if all tables are named in full.
+fn depends_on_keyspace(statement: &syntax::Statement) -> bool {
+    let is_short = |modification: &syntax::Modification| modification.table().keyspace.is_none();
+    match statement {
+        syntax::Statement::Select(select) => select.table.keyspace.is_none(),
+        syntax::Statement::Modification(modification) => is_short(modification),
+        syntax::Statement::Batch(batch) => batch.statements.iter().any(is_short),
+        syntax::Statement::Use(_) => false,
+        _ => true,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use kula_schema::Schema;
+
+    fn id(text: &'static str, keyspace: Option<&str>) -> StatementId {
+        let names = Names::new(Arc::new(Schema::first()), 1);
+        Statement::new(ByteString::from_static(text), keyspace.map(Arc::from).as_ref(), &names).unwrap().id()
+    }
+
+    #[test]
+    fn an_id_depends_on_the_keyspace_in_use_only_where_the_meaning_does() {
+        let (full, short) = ("SELECT * FROM system_schema.tables", "SELECT * FROM tables");
+        assert_eq!(id(full, None), id(full, Some("kv")));
+        assert_ne!(id(short, Some("system_schema")), id(short, Some("system_virtual_schema")));
+    }
+
+    /// Nodes of different versions serve one driver.
+    #[test]
+    fn an_id_never_changes() {
+        let id = id("SELECT * FROM local", Some("system"));
+        insta::assert_snapshot!(format!("{:032x}", u128::from_be_bytes(id)), @"");
+    }
+}

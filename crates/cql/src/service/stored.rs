@@ -1,0 +1,103 @@
+//! The system tables that are stored like any other: the log of batches, and traces. Each is created when it is first
+//! needed, with the default replication, so a cluster that does not use them has none.
+
+use super::{failure, shared::Shared};
+use crate::{
+    protocol::{ErrorKind, ErrorMessage},
+    system::{ColumnRole, SystemTable, TRACES, system_tables},
+};
+use kula_actor::{MailboxError, Reply};
+use kula_catalog::{CatalogError, CreateKeyspace, CreateTable};
+use kula_operator::codes;
+use kula_placement::KeyspaceSettings;
+use kula_schema::{NewColumn, NewColumns, Schema, Table, TableDefinition, TableKind, TableOptions};
+use kula_types::Name;
+use kula_values::Order;
+use std::{fmt::Display, str::FromStr, sync::Arc};
+
+const DISTRIBUTED: &str = "system_distributed";
+const BATCHES: &str = "batches";
+
+pub fn existing_batch_log(schema: &Schema) -> Option<Arc<Table>> {
+    schema.resolve(DISTRIBUTED, BATCHES).ok()
+}
+
+pub async fn batch_log(shared: &Shared) -> Result<Arc<Table>, ErrorMessage> {
+    table(shared, DISTRIBUTED, BATCHES, || {
+        TableDefinition::simple(name(BATCHES), TableKind::Lww, TableOptions::default())
+    })
+    .await
+}
+
+pub async fn create_trace_tables(shared: &Shared) -> Result<(), ErrorMessage> {
+    for system in system_tables().iter().filter(|table| table.keyspace == TRACES) {
+        table(shared, TRACES, system.name, || definition(system)).await?;
+    }
+    Ok(())
+}
+
+/// Finds a table, or creates it. Nodes that do so at once define it alike, and so create one table.
+async fn table(
+    shared: &Shared,
+    keyspace: &str,
+    table: &str,
+    definition: impl FnOnce() -> TableDefinition,
+) -> Result<Arc<Table>, ErrorMessage> {
+    let schema = || shared.parts.coordinators.schema().load();
+    if let Ok(table) = schema().resolve(keyspace, table) {
+        return Ok(table);
+    }
+    let failed = |why: &dyn Display| {
+        let text = format_args!("the table {keyspace}.{table} is needed, and could not be created: {why}");
+        failure::error(ErrorKind::Overloaded, text, &codes::SYSTEM_TABLE)
+    };
+    let create = async {
+        let _creating = shared.creating.lock().await;
+        let catalog = &shared.parts.catalog;
+        if schema().keyspace(keyspace).is_none() {
+            let (name, settings) = (name(keyspace), KeyspaceSettings::default());
+            let created = ask(|reply| catalog.tell(CreateKeyspace { name, settings, reply })).await;
+            if schema().keyspace(keyspace).is_none() {
+                created?;
+            }
+        }
+        if schema().resolve(keyspace, table).is_err() {
+            let (keyspace, definition) = (name(keyspace), definition());
+            ask(|reply| catalog.tell(CreateTable { keyspace, definition, reply })).await?;
+        }
+        Ok::<(), String>(())
+    };
+    let timeout = shared.parts.coordinators.config().write_timeout;
+    let created = tokio::time::timeout(timeout, create).await.unwrap_or_else(|_| Err("the time has run out".into()));
+    // The table may be there in spite of an error: another node was first, or not every node has it yet.
+    schema()
+        .resolve(keyspace, table)
+        .map_err(|unknown| created.err().map_or_else(|| failed(&unknown), |why| failed(&why)))
+}
+
+async fn ask<T: Send + 'static>(
+    tell: impl FnOnce(Reply<Result<T, CatalogError>>) -> Result<(), MailboxError>,
+) -> Result<(), String> {
+    let (reply, answer) = Reply::pair();
+    tell(reply).map_err(|error| error.to_string())?;
+    answer.await.map_err(|lost| lost.to_string())?.map(drop).map_err(|error| error.to_string())
+}
+
+fn definition(table: &SystemTable) -> TableDefinition {
+    let of_role = |role| {
+        let columns = table.columns.iter().filter(move |column| column.role == role);
+        columns.map(|column| NewColumn { name: name(column.name), ty: column.ty.clone() })
+    };
+    let columns = NewColumns {
+        partition_key: of_role(ColumnRole::PartitionKey).collect(),
+        clustering: of_role(ColumnRole::Clustering).map(|column| (column, Order::Ascending)).collect(),
+        statics: Vec::new(),
+        regular: of_role(ColumnRole::Regular).collect(),
+    };
+    let name: Name = name(table.name);
+    TableDefinition { name, kind: TableKind::Lww, columns: Some(columns), options: TableOptions::default() }
+}
+
+fn name<N: FromStr>(text: &str) -> N {
+    text.parse().unwrap_or_else(|_| unreachable!("{text} is a valid name"))
+}

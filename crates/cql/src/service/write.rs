@@ -1,0 +1,206 @@
+//! Carries out statements that write: one partition as one mutation, several at once or as a logged batch.
+
+use super::{
+    cluster::Cluster,
+    failure::{self, Failure},
+    limits::PARTITIONS_AT_ONCE,
+    statement::Statement,
+    stored,
+};
+use crate::{
+    batch_log::{self, BatchError, Record},
+    cells::Element,
+    markers::Datum,
+    modify::{ListOf, Lists, PartitionWrite, Plan},
+    moment::Moment,
+    protocol::{Consistency, ErrorMessage, WriteKind},
+    select::{Reader, RowScan},
+    term::Context,
+};
+use futures::{StreamExt, TryStreamExt, stream};
+use kula_coordinator::{CoordinatorError, RowSelection, ScanPosition, limits::ROWS_ANSWER_BYTES_MAX};
+use kula_lattice::Slice;
+use kula_schema::Table;
+use kula_types::{PartitionKey, Timestamp, Token};
+use slog::{info, warn};
+use std::{
+    sync::{Arc, PoisonError},
+    time::Duration,
+};
+
+/// The changes that a statement makes with these values. Lists are read first if it names their elements.
+pub async fn changes(
+    cluster: Cluster<'_>,
+    statement: &Statement,
+    plan: &Plan,
+    bound: &[Datum],
+    moment: &Moment,
+) -> Result<Vec<PartitionWrite>, ErrorMessage> {
+    let context = Context { bound, inputs: &[], moment };
+    let wanted = plan.lists(context).map_err(|refusal| statement.refused(&refusal))?;
+    let lists = if wanted.is_empty() { Lists::default() } else { Box::pin(read_lists(cluster, wanted)).await? };
+    let mut writes = plan.writes(context, &lists).map_err(|refusal| statement.refused(&refusal))?;
+    if let Some(now) = cluster.now {
+        count_lifetimes_from(now, cluster.coordinators().clock().wall(), &mut writes);
+    }
+    Ok(writes)
+}
+
+/// Lifetimes count from the coordinator's time, `wall`. The client wants them to count from `now`.
+fn count_lifetimes_from(now: Timestamp, wall: Timestamp, writes: &mut [PartitionWrite]) {
+    for ttl in writes.iter_mut().flat_map(|write| &mut write.changes).filter_map(|change| change.ttl.as_mut()) {
+        let left_micros = now.saturating_add(*ttl).micros().saturating_sub(wall.micros());
+        *ttl = Duration::from_micros(left_micros.max(1).unsigned_abs());
+    }
+}
+
+async fn read_lists(cluster: Cluster<'_>, wanted: Vec<ListOf>) -> Result<Lists, ErrorMessage> {
+    let cluster = match cluster.consistency {
+        Consistency::Any => Cluster { level: kula_types::Consistency::One, ..cluster },
+        _ => cluster,
+    };
+    let schema = cluster.coordinators().schema().load();
+    let read = async |list: ListOf| {
+        // The write to a table that was dropped meanwhile is refused by its coordinator.
+        let Some(table) = schema.table(list.table) else { return Ok((list, Vec::new())) };
+        let elements = read_list(cluster, table, &list).await?;
+        Ok((list, elements))
+    };
+    stream::iter(wanted).map(|list| read(list)).buffer_unordered(PARTITIONS_AT_ONCE).try_collect().await
+}
+
+async fn read_list(cluster: Cluster<'_>, table: &Arc<Table>, list: &ListOf) -> Result<Vec<Element>, ErrorMessage> {
+    let selection = RowSelection {
+        slices: list.row.iter().cloned().map(Slice::row).collect(),
+        is_reverse: false,
+        from: None,
+        rows_max: 1,
+        bytes_max: ROWS_ANSWER_BYTES_MAX,
+        has_statics: list.row.is_none(),
+    };
+    let answer = cluster.read_rows(table, list.key.clone(), selection).await?;
+    let view = answer.partition.view(answer.visible_at, table.floor());
+    let row = if list.row.is_none() { Some(&view.statics) } else { view.rows.first().map(|(_, row)| row) };
+    let cells = row.into_iter().flat_map(|row| &row.cells).filter(|(id, _)| id.column == list.column);
+    let elements = cells.filter_map(|(id, cell)| {
+        Some(Element { path: id.path.clone(), value: cell.lww.as_ref()?.body.bytes()?.clone() })
+    });
+    Ok(elements.collect())
+}
+
+/// Writes the changes of one request. `kind` is `Batch` if they must happen whole or not at all.
+pub async fn carry_out(
+    cluster: Cluster<'_>,
+    mut writes: Vec<PartitionWrite>,
+    kind: WriteKind,
+) -> Result<(), ErrorMessage> {
+    if writes.len() > 1 {
+        return Box::pin(several_partitions(cluster, writes, kind)).await;
+    }
+    let Some(write) = writes.pop() else { return Ok(()) };
+    // A batch of one partition is not logged, and Cassandra reports it as unlogged.
+    let kind = if kind == WriteKind::Batch { WriteKind::UnloggedBatch } else { kind };
+    cluster.write_at(write, cluster.level).await.map_err(|failure| failure.of_write(cluster.consistency, kind))
+}
+
+async fn several_partitions(
+    cluster: Cluster<'_>,
+    writes: Vec<PartitionWrite>,
+    kind: WriteKind,
+) -> Result<(), ErrorMessage> {
+    // A change that a coordinator would refuse must not leave the others written, or stay in the log for ever.
+    let wall = cluster.coordinators().clock().wall();
+    let check = |write: &PartitionWrite| kula_coordinator::check_rows(&write.key, &write.changes, cluster.date, wall);
+    writes.iter().try_for_each(check).map_err(|error| Failure::from(error).of_write(cluster.consistency, kind))?;
+    if kind == WriteKind::Batch { logged(cluster, writes).await } else { unlogged(cluster, writes).await }
+}
+
+async fn unlogged(cluster: Cluster<'_>, writes: Vec<PartitionWrite>) -> Result<(), ErrorMessage> {
+    let (mut first_failure, mut may_be_stored) = (None, false);
+    let mut writes = writes.into_iter().peekable();
+    while first_failure.is_none() && writes.peek().is_some() {
+        let some = writes.by_ref().take(PARTITIONS_AT_ONCE).map(|write| cluster.write_at(write, cluster.level));
+        for outcome in futures::future::join_all(some).await {
+            may_be_stored |= outcome.as_ref().err().is_none_or(Failure::is_unknown);
+            first_failure = first_failure.or(outcome.err());
+        }
+    }
+    match first_failure {
+        None => Ok(()),
+        Some(failure) if may_be_stored => {
+            Err(failure.of_unfinished_write(cluster.consistency, WriteKind::UnloggedBatch))
+        }
+        Some(failure) => Err(failure.of_write(cluster.consistency, WriteKind::UnloggedBatch)),
+    }
+}
+
+async fn logged(cluster: Cluster<'_>, mut writes: Vec<PartitionWrite>) -> Result<(), ErrorMessage> {
+    let shared = &cluster.connection.shared;
+    let log = stored::batch_log(shared).await?;
+    // With the driver's date, a batch keeps its place among the client's other writes, and a retry changes nothing.
+    for change in writes.iter_mut().flat_map(|write| &mut write.changes) {
+        change.timestamp = change.timestamp.or(cluster.date);
+    }
+    let slots = || shared.slots.lock().unwrap_or_else(PoisonError::into_inner);
+    let slot = slots().take(cluster.coordinators().clock().wall());
+    match batch_log::carry_out(&cluster, &log, slot, writes).await {
+        Ok(free) => {
+            free.into_iter().for_each(|slot| slots().give_back(slot));
+            Ok(())
+        }
+        Err(BatchError::Refused(refusal)) => Err(failure::of_refusal(&refusal, "")),
+        Err(BatchError::Log(failure)) => Err(failure.of_write(Consistency::Quorum, WriteKind::BatchLog)),
+        Err(BatchError::Late(failure)) => Err(failure.of_unfinished_write(cluster.consistency, WriteKind::Batch)),
+    }
+}
+
+/// Carries out the old batches in the log. A search that fails is repeated by the next one.
+pub async fn finish_logged_batches(cluster: Cluster<'_>) -> Result<(), ErrorMessage> {
+    const RECORDS_PER_PAGE: usize = 100;
+    let Some(log) = stored::existing_batch_log(&cluster.coordinators().schema().load()) else { return Ok(()) };
+    let mut next = Some(ScanPosition::From(Token::MIN));
+    while let Some(from) = next {
+        let scan = RowScan {
+            from,
+            through: Token::MAX,
+            rows_max: RECORDS_PER_PAGE,
+            rows_of_partition_max: 1,
+            bytes_max: ROWS_ANSWER_BYTES_MAX,
+            has_statics: false,
+        };
+        let page = cluster.scan_rows(&log, scan).await?;
+        for entry in &page.entries {
+            match batch_log::record_in(&log, &entry.partition, page.visible_at) {
+                Some(Ok(record)) if record.is_old(page.visible_at) => finish(cluster, &log, &entry.key, record).await,
+                Some(Ok(_)) | None => {}
+                Some(Err(error)) => {
+                    warn!(cluster.connection.shared.parts.log, "a logged batch cannot be read: {error}";
+                    "event" => "batch_unfinished")
+                }
+            }
+        }
+        next = page.next;
+    }
+    Ok(())
+}
+
+async fn finish(cluster: Cluster<'_>, log: &Arc<Table>, slot: &PartitionKey, record: Record) {
+    let (shared, partitions) = (&cluster.connection.shared, record.writes.len());
+    let schema = cluster.coordinators().schema().load();
+    // A table that is unknown here and not dropped was created elsewhere a moment ago, or behind a cut.
+    if record.writes.iter().any(|write| schema.table(write.table).is_none() && !schema.is_dropped(write.table)) {
+        return;
+    }
+    let now = cluster.coordinators().clock().wall();
+    match batch_log::carry_out_again(&cluster, log, (slot, record), |id| schema.table(id).cloned(), now).await {
+        Ok(()) => {
+            shared.metrics.batches_finished.inc();
+            info!(shared.parts.log, "a logged batch that was left unfinished is carried out";
+                "event" => "batch_finished", "partitions" => partitions);
+        }
+        Err(BatchError::Log(Failure::Coordinator(CoordinatorError::Stopping))) => {}
+        Err(error) => {
+            warn!(shared.parts.log, "a logged batch waits for owners: {error}"; "event" => "batch_unfinished")
+        }
+    }
+}

@@ -1,0 +1,208 @@
+//! CQL on three real nodes: what drivers rely on beyond single statements.
+
+use crate::{
+    cluster::{Cluster, Sandboxes, wait_for},
+    harness::binary,
+};
+use bytes::Bytes;
+use kula_cql::{
+    batch_log::Record,
+    client::{Blocking, ClientError, Config, Options},
+    protocol::{
+        BatchKind, Consistency, ErrorKind, Event, EventKind, Message, Operation, QueryParameters, QueryResult, Request,
+        RequestOptions, SchemaChangeKind, SchemaTarget, StatementRequest, StatusChange, Values, Version, WriteKind,
+    },
+};
+use kula_types::Timestamp;
+use std::time::Duration;
+
+const SOON: Duration = Duration::from_secs(20);
+
+fn connect_with(sandboxes: &Sandboxes, number: usize, version: Version) -> Blocking {
+    Blocking::connect(&format!("{}:9042", sandboxes.of(number).address), Config { version, timeout: SOON }).unwrap()
+}
+
+fn connect(sandboxes: &Sandboxes, number: usize) -> Blocking {
+    connect_with(sandboxes, number, Version::V5)
+}
+
+/// Creates `shop.t` with so many copies.
+fn create_table(cql: &Blocking, copies: u32) {
+    let replication = format!("{{'class': 'NetworkTopologyStrategy', 'replication_factor': {copies}}}");
+    cql.query(&format!("CREATE KEYSPACE shop WITH replication = {replication}")).unwrap();
+    cql.query("CREATE TABLE shop.t (k int, c int, v text, l list<int>, PRIMARY KEY (k, c))").unwrap();
+}
+
+fn kind<T: std::fmt::Debug>(outcome: Result<T, ClientError>) -> ErrorKind {
+    let error = outcome.unwrap_err();
+    assert!(error.to_string().contains("(K"), "no code in: {error}");
+    error.kind().unwrap().clone()
+}
+
+#[test]
+fn pages_and_prepared_statements_go_on_at_another_node_and_after_restarts() {
+    let Some(_) = binary() else { return };
+    let sandboxes = Sandboxes::new("cql_pages", 3);
+    let mut cluster = Cluster::start(&sandboxes);
+    let cql = connect(&sandboxes, 1);
+    create_table(&cql, 3);
+    let insert = cql.prepare("INSERT INTO shop.t (k, c, v) VALUES (1, ?, 'x')").unwrap();
+    // Far more at once than a coordinator's mailbox holds.
+    cql.run(async |client| {
+        let options = Options::default();
+        let write = |c: i32| client.execute(&insert, insert.bind(&[&c.to_string()]).unwrap(), &options);
+        futures::future::try_join_all((0..5_000).map(write)).await.unwrap();
+    });
+    let select = cql.prepare("SELECT c FROM shop.t WHERE k = ?").unwrap();
+    let page = |cql: &Blocking, key: &str, paging_state| {
+        let options = Options { page_rows: Some(3), paging_state, ..Options::default() };
+        cql.run(async |client| client.execute(&select, select.bind(&[key]).unwrap(), &options).await)
+    };
+    let state = page(&cql, "1", None).unwrap().paging_state();
+
+    cluster.kill_all();
+    (1..=3).for_each(|number| cluster.spawn(number));
+    (1..=3).for_each(|number| cluster.wait_ready(number));
+    cluster.wait_whole();
+    let other = connect(&sandboxes, 2);
+    assert_eq!(page(&other, "1", state.clone()).unwrap().texts().unwrap(), [["3"], ["4"], ["5"]]);
+    assert_eq!(kind(page(&other, "2", state)), ErrorKind::Invalid);
+    assert_eq!(kind(page(&other, "1", Some(Bytes::from_static(b"forged")))), ErrorKind::Invalid);
+    assert_eq!(other.rows("SELECT count(*) FROM shop.t").unwrap(), [["5000"]]);
+}
+
+#[test]
+fn after_an_alter_every_connection_of_either_version_learns_the_new_columns() {
+    let Some(_) = binary() else { return };
+    let sandboxes = Sandboxes::new("cql_alter", 1);
+    let _cluster = Cluster::start(&sandboxes);
+    let new = connect(&sandboxes, 1);
+    let old = [(); 2].map(|()| connect_with(&sandboxes, 1, Version::V4));
+    create_table(&new, 1);
+    const SELECT: &str = "SELECT * FROM shop.t";
+    let select = new.prepare(SELECT).unwrap();
+    // As gocql 1 does, which reads rows by the columns that it got when it prepared.
+    let execute_skipping = |cql: &Blocking| {
+        let options = RequestOptions::new(Consistency::One);
+        let parameters = QueryParameters {
+            options,
+            values: Values::default(),
+            skips_metadata: true,
+            page_size: None,
+            paging_state: None,
+        };
+        let operation = Operation::Execute { id: select.id().clone(), result_metadata_id: None, parameters };
+        let request = Request::Statement(StatementRequest { is_traced: false, operation });
+        match cql.run(async |client| client.request(request).await).unwrap().message {
+            Message::Result(QueryResult::Rows(rows)) => Ok(rows.metadata.columns.len()),
+            Message::Error(error) => Err(error.kind),
+            other => panic!("{other:?}"),
+        }
+    };
+    assert_eq!(old.each_ref().map(execute_skipping), [Ok(4), Ok(4)]);
+
+    new.query("ALTER TABLE shop.t ADD added int").unwrap();
+    assert_eq!(new.execute(&select, &[]).unwrap().columns().len(), 5);
+    for cql in &old {
+        assert_eq!(execute_skipping(cql), Err(ErrorKind::Unprepared { id: select.id().clone() }));
+        assert_eq!(cql.prepare(SELECT).unwrap().id(), select.id());
+        assert_eq!(execute_skipping(cql), Ok(5));
+    }
+    new.query("DROP TABLE shop.t").unwrap();
+    assert_eq!(kind(new.execute(&select, &[])), ErrorKind::Invalid);
+}
+
+#[test]
+fn drivers_hear_of_changes_and_errors_say_whether_to_try_again() {
+    let Some(_) = binary() else { return };
+    let sandboxes = Sandboxes::new("cql_events", 3);
+    let mut cluster = Cluster::start(&sandboxes);
+    let cql = connect(&sandboxes, 1);
+    let kinds = [EventKind::Schema, EventKind::Status].into_iter().collect();
+    cql.run(async |client| client.register(kinds).await).unwrap();
+    let hear = |is_wanted: &dyn Fn(&Event) -> bool| {
+        while !is_wanted(&cql.run(async |client| client.next_event().await).unwrap()) {}
+    };
+    let n3 = format!("{}:9042", sandboxes.of(3).address).parse().unwrap();
+
+    create_table(&connect(&sandboxes, 2), 3);
+    let table = SchemaTarget::Table("t".into());
+    hear(
+        &|event| matches!(event, Event::Schema(change) if change.kind == SchemaChangeKind::Created && change.target == table),
+    );
+    wait_for("one version of the schema", SOON, || {
+        let mut versions = cql.rows("SELECT schema_version FROM system.peers_v2").unwrap();
+        versions.extend(cql.rows("SELECT schema_version FROM system.local").unwrap());
+        versions.len() == 3 && versions.iter().all(|version| *version == versions[0])
+    });
+
+    cluster.kill(3);
+    hear(&|event| *event == Event::Status { change: StatusChange::Down, node: n3 });
+    let at = |consistency, text: &str| {
+        cql.run(async |client| client.query(text, &Options { consistency, ..Options::default() }).await)
+    };
+    let insert = "INSERT INTO shop.t (k, c, l) VALUES (1, 1, [1, 2, 3])";
+    assert_eq!(
+        kind(at(Consistency::All, insert)),
+        ErrorKind::Unavailable { consistency: Consistency::All, required: 3, alive: 2 }
+    );
+    assert_eq!(kind(at(Consistency::Serial, "SELECT * FROM shop.t")), ErrorKind::Invalid);
+    assert_eq!(kind(cql.query("SELEC 1")), ErrorKind::Syntax);
+    cql.query(insert).unwrap();
+    cql.query("UPDATE shop.t SET l[0] = 7 WHERE k = 1 AND c = 1").unwrap();
+
+    // The first trace creates its tables while a node is down.
+    let traced = Options { is_traced: true, ..Options::default() };
+    let answer = cql.run(async |client| client.query("SELECT l FROM shop.t WHERE k = 1", &traced).await).unwrap();
+    assert_eq!(answer.texts().unwrap(), [["[7, 2, 3]"]], "{:?}", answer.warnings);
+    let events = format!("SELECT activity FROM system_traces.events WHERE session_id = {}", answer.tracing_id.unwrap());
+    let activities = connect(&sandboxes, 2).rows(&events).unwrap().concat().join("\n");
+    assert!(activities.contains("n2: ") && activities.contains("read of shop.t"), "{activities}");
+
+    // The node takes requests when it is announced.
+    cluster.spawn(3);
+    hear(&|event| *event == Event::Status { change: StatusChange::Up, node: n3 });
+    assert_eq!(connect(&sandboxes, 3).rows("SELECT key FROM system.local").unwrap(), [["local"]]);
+}
+
+#[test]
+fn a_logged_batch_that_its_coordinator_left_half_done_is_finished_by_another_node() {
+    let Some(_) = binary() else { return };
+    let sandboxes = Sandboxes::new("cql_batch", 3);
+    let mut cluster = Cluster::start(&sandboxes);
+    let cql = connect(&sandboxes, 1);
+    create_table(&cql, 1);
+    let insert = cql.prepare("INSERT INTO shop.t (k, c, v) VALUES (?, 0, ?) USING TIMESTAMP ?").unwrap();
+    let batch = |value: &str, last_date: &str| {
+        let keys: Vec<String> = (0..40).map(|key| key.to_string()).collect();
+        let date = |key: &str| if key == "39" { last_date } else { "5" };
+        let values: Vec<[&str; 3]> = keys.iter().map(|key| [key, value, date(key)]).collect();
+        cql.batch(BatchKind::Logged, &values.iter().map(|values| (&insert, &values[..])).collect::<Vec<_>>())
+    };
+    // A date in the year 5000, in the last statement.
+    assert_eq!(kind(batch("never", "95617584000000000")), ErrorKind::Invalid);
+    assert_eq!(cql.rows("SELECT count(*) FROM shop.t").unwrap(), [["0"]]);
+
+    cluster.kill(3);
+    let kind = kind(batch("whole", "5"));
+    assert!(matches!(kind, ErrorKind::WriteTimeout { write: WriteKind::Batch, .. }), "{kind:?}");
+    // Others leave a record alone for two minutes, so a copy is dated back.
+    let answer = cql.query("SELECT value FROM system_distributed.batches").unwrap();
+    let stored = Bytes::copy_from_slice(answer.rows().unwrap().iter().next().unwrap()[0].unwrap());
+    let mut record = Record::decode(&stored).unwrap();
+    record.date = Timestamp::from_micros(record.date.micros() - 180_000_000).unwrap();
+    let hex: String = record.encode().iter().map(|byte| format!("{byte:02x}")).collect();
+    let date = record.date.micros();
+    cql.query(&format!(
+        "INSERT INTO system_distributed.batches (key, value) VALUES (0x01, 0x{hex}) USING TIMESTAMP {date}"
+    ))
+    .unwrap();
+
+    // A node searches the log soon after its start.
+    cluster.restart(3);
+    let other = connect(&sandboxes, 2);
+    let is_cleared =
+        || other.rows("SELECT key FROM system_distributed.batches WHERE key = 0x01").is_ok_and(|rows| rows.is_empty());
+    wait_for("the batch to be finished", Duration::from_secs(90), is_cleared);
+    assert_eq!(other.rows("SELECT v FROM shop.t").unwrap(), [["whole"]; 40]);
+}
