@@ -467,7 +467,13 @@ pub fn operation(base: &mut Base, control: &Control, data: &Data, parts: Operati
 }
 
 /// Creates the CQL front end.
-pub fn cql(base: &mut Base, gossip: &Gossip, control: &Control, parts: CqlParts) -> Result<(), NoChance> {
+pub fn cql(
+    base: &mut Base,
+    peers: &Peers,
+    gossip: &Gossip,
+    control: &Control,
+    parts: CqlParts,
+) -> Result<(), NoChance> {
     let CqlParts { me, coordinators, operator, listener, port, bounds, workers } = parts;
     let parts = kula_cql::service::Parts {
         me,
@@ -482,6 +488,7 @@ pub fn cql(base: &mut Base, gossip: &Gossip, control: &Control, parts: CqlParts)
     let threads = (0..workers).map(|_| base.threads.start()).collect();
     let spawn = kula_cql::service::Spawn { parts, listener, port, bounds, threads };
     let (cluster, children) = kula_cql::service::spawn(spawn, &base.registry)?;
+    peers.listen(Subscriber::from(&cluster));
     gossip.subscribe(Subscriber::from(&cluster));
     let told = control.ring_actor.tell(kula_ring::Subscribe(Subscriber::from(&cluster)));
     assert!(told.is_ok(), "a ring that does not run yet takes a message");

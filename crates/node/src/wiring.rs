@@ -173,7 +173,7 @@ pub async fn assemble(
         let bounds = Bounds { all: options.cql_connections, per_client };
         let (operator, workers) = (operator.clone(), config.coordinators());
         let parts = CqlParts { me: identity.node, coordinators, operator, listener, port: number, bounds, workers };
-        layers::cql(&mut base, &gossip, &control, parts).map_err(|_| RingError::Entropy)?;
+        layers::cql(&mut base, &peers, &gossip, &control, parts).map_err(|_| RingError::Entropy)?;
         cql_port = Some(number);
     }
     let node = Node {

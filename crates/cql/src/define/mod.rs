@@ -83,7 +83,7 @@ enum Alteration {
 }
 
 /// The keyspaces that Cassandra keeps for itself, whether or not Kula has tables in them.
-const SYSTEM_KEYSPACES: [&str; 7] = [
+pub(crate) const SYSTEM_KEYSPACES: [&str; 7] = [
     "system",
     "system_auth",
     "system_distributed",

@@ -9,6 +9,7 @@ mod tests;
 pub use layout::{KeyspaceText, TableText, TypeText};
 
 use crate::{
+    define::SYSTEM_KEYSPACES,
     define::in_order_of_use,
     protocol::Column,
     refusal::{Reason, Refusal},
@@ -158,7 +159,7 @@ impl Plan {
                 all
             }
             Subject::Schema { with_system } => {
-                everything().filter(|element| *with_system || !is_system(element.keyspace)).collect()
+                everything().filter(|element| *with_system || !SYSTEM_KEYSPACES.contains(&element.keyspace)).collect()
             }
             Subject::Keyspace { with_contents } => {
                 let wanted = |element: &Element| *with_contents || element.kind() == Kind::Keyspace;

@@ -27,6 +27,7 @@ use kula_clock::NoChance;
 use kula_gossip::{FactKey, GossipEvent};
 use kula_net::Listener;
 use kula_ring::RingChanged;
+use kula_transport::LinkEvent;
 use kula_types::{Map, NodeId};
 use slog::debug;
 use std::{
@@ -54,6 +55,8 @@ pub struct ClusterActor {
     /// Addresses of members that are known by a host name, by `host:port`.
     resolved: Map<String, SocketAddr>,
     is_resolving: bool,
+    /// The boot id of each peer that this node has a link to.
+    linked: Map<NodeId, u64>,
 }
 
 /// The state of the cluster as of the last events.
@@ -62,7 +65,7 @@ struct Published {
     topology: Topology,
 }
 
-/// Creates the CQL front end. The caller subscribes the actor to changes of ring, schema and membership.
+/// Creates the CQL front end. The caller subscribes the actor to changes of ring, schema, membership and links.
 pub fn spawn(spawn: Spawn, registry: &Registry) -> Result<(ActorRef<ClusterActor>, Vec<ChildSpec>), NoChance> {
     let Spawn { parts, listener, port, bounds, threads } = spawn;
     let (thread, log) = (threads[0].clone(), parts.log.clone());
@@ -72,7 +75,15 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> Result<(ActorRef<ClusterActor
     let published = Arc::new(Mutex::new(Published { catalog: catalog(&shared), topology: Topology::new() }));
     let (actor, spec) = child(registry, "cql/cluster", MailboxConfig::default(), OnPanic::Restart, thread, move || {
         let (shared, server, published) = (shared.clone(), server.clone(), published.clone());
-        ClusterActor { shared, server, port, published, resolved: Map::default(), is_resolving: false }
+        ClusterActor {
+            shared,
+            server,
+            port,
+            published,
+            resolved: Map::default(),
+            is_resolving: false,
+            linked: Map::default(),
+        }
     });
     Ok((actor, [spec].into_iter().chain(workers).collect()))
 }
@@ -93,7 +104,7 @@ impl ClusterActor {
             let port = membership.get(node).and_then(topology::announced_port).unwrap_or(self.port);
             addresses.insert(node, NodeAddress { peer, client: SocketAddr::new(peer.ip(), port) });
         }
-        let topology = topology::topology(&catalog.ring, &membership, &addresses);
+        let topology = topology::topology(&catalog.ring, &membership, &addresses, &self.linked);
         let is_complete = addresses.len() == catalog.ring.nodes.len();
         self.shared.addresses.store(Arc::new(addresses));
 
@@ -212,5 +223,16 @@ impl Handler<GossipEvent> for ClusterActor {
         if !matches!(event, GossipEvent::FactChanged { key, .. } if key != FactKey::CQL) {
             self.publish(ctx);
         }
+    }
+}
+
+impl Handler<LinkEvent> for ClusterActor {
+    type Result = ();
+
+    fn handle(&mut self, event: LinkEvent, _: &mut Self::Context) {
+        match event {
+            LinkEvent::Up { peer } => self.linked.insert(peer.node, peer.boot),
+            LinkEvent::Lost { node } => self.linked.remove(&node),
+        };
     }
 }

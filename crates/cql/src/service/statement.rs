@@ -28,6 +28,10 @@ pub struct Statement {
     pub generation: u64,
 }
 
+#[allow(
+    clippy::large_enum_variant,
+    reason = "the largest plan is the most frequent one, and a box would cost each query"
+)]
 pub enum Plan {
     Select(select::Plan),
     Modify(modify::Plan),
@@ -157,6 +161,6 @@ mod tests {
     #[test]
     fn an_id_never_changes() {
         let id = id("SELECT * FROM local", Some("system"));
-        insta::assert_snapshot!(format!("{:032x}", u128::from_be_bytes(id)), @"");
+        assert_eq!(u128::from_be_bytes(id), 0x9d43_5790_229a_e34b_5cfb_d88d_471d_2cf8);
     }
 }

@@ -7,7 +7,7 @@ use crate::{
 use kula_gossip::{FactKey, Membership, PeerView, State};
 use kula_placement::Ring;
 use kula_schema::SchemaDigest;
-use kula_types::NodeId;
+use kula_types::{Map, NodeId};
 use std::{collections::BTreeMap, net::SocketAddr};
 use uuid::Uuid;
 
@@ -30,11 +30,21 @@ pub fn schema_versions(ring: &Ring, membership: &Membership, own: SchemaDigest) 
 }
 
 /// The other members that `system.peers` shows: those with an address that own a part of the ring.
-pub fn topology(ring: &Ring, membership: &Membership, addresses: &BTreeMap<NodeId, NodeAddress>) -> Topology {
+///
+/// `linked` has the boot id of the process at the end of each link. Gossip calls a restarted node up as soon as it is linked,
+/// and for a moment still shows what its last process announced.
+pub fn topology(
+    ring: &Ring,
+    membership: &Membership,
+    addresses: &BTreeMap<NodeId, NodeAddress>,
+    linked: &Map<NodeId, u64>,
+) -> Topology {
     let owns =
         |index: usize| ring.datacentres.iter().flat_map(|dc| &dc.owners).any(|owner| usize::from(*owner) == index);
     let others = ring.nodes.iter().enumerate().filter(|(index, node)| node.id != membership.me && owns(*index));
-    let is_up = |view: &PeerView| view.state != State::Down && announced_port(view).is_some();
+    let is_current =
+        |view: &PeerView| linked.get(&view.introduction.node).is_none_or(|boot| *boot == view.introduction.boot);
+    let is_up = |view: &PeerView| view.state != State::Down && is_current(view) && announced_port(view).is_some();
     let entry = |node: NodeId| Some((addresses.get(&node)?.client, membership.get(node).is_some_and(is_up)));
     others.filter_map(|(_, node)| entry(node.id)).collect()
 }

@@ -66,7 +66,7 @@ async fn read_lists(cluster: Cluster<'_>, wanted: Vec<ListOf>) -> Result<Lists, 
         let elements = read_list(cluster, table, &list).await?;
         Ok((list, elements))
     };
-    stream::iter(wanted).map(|list| read(list)).buffer_unordered(PARTITIONS_AT_ONCE).try_collect().await
+    stream::iter(wanted).map(read).buffer_unordered(PARTITIONS_AT_ONCE).try_collect().await
 }
 
 async fn read_list(cluster: Cluster<'_>, table: &Arc<Table>, list: &ListOf) -> Result<Vec<Element>, ErrorMessage> {
