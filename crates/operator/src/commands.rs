@@ -71,7 +71,14 @@ impl AlterKeyspace {
     pub fn applied_to(self, mut settings: KeyspaceSettings) -> Result<KeyspaceSettings, OperatorError> {
         match self.rf {
             None | Some(Value::Null) => {}
-            Some(rf) => settings = settings.with_replication(replication(&rf)?),
+            Some(rf) => {
+                let mut replication = replication(&rf)?;
+                // Only CQL chooses a strategy, and SimpleStrategy has one number for all data centres.
+                if replication.rf_by_dc.is_empty() {
+                    replication.strategy = settings.strategy;
+                }
+                settings = settings.with_replication(replication);
+            }
         }
         if let Some(word) = self.mode {
             settings.mode = word.parse::<Mode>().map_err(|_| setting("mode", "mode is strict or sloppy"))?;

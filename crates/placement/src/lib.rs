@@ -26,5 +26,5 @@ pub use partitions::{Partitions, PartitionsError, TokenRange};
 pub use place::{OldPlacement, PlacementError, place};
 pub use ring::{Datacentre, PreferenceList, Ring, RingContextKey, RingFacts, RingNode, RingValueError};
 pub use secret::Secret;
-pub use settings::{KeyspaceSettings, Mode, ReadRepair, Replication, SettingsError, SettingsWordError};
+pub use settings::{KeyspaceSettings, Mode, ReadRepair, Replication, SettingsError, SettingsWordError, Strategy};
 pub use transfer::{Arrival, OwnerSets, Phase, PhaseStep, StagedChange, Transfer, TransferError};

@@ -5,7 +5,7 @@
 
 use crate::{
     KeyspaceSettings, OldPlacement, OwnerSets, Partitioner, Partitions, PartitionsError, Phase, PlacementError, Secret,
-    SettingsError, StagedChange, Transfer, limits, partitions::TokenRange, place, walk::Circle,
+    SettingsError, StagedChange, Strategy, Transfer, limits, partitions::TokenRange, place, walk::Circle,
 };
 use kula_types::{ClusterId, Name, NodeId, PartitionKey, Timestamp, Token};
 use serde::{Deserialize, Serialize};
@@ -294,13 +294,14 @@ impl Ring {
             let sets = self.owner_sets(settings, token);
             let mut owners = sets.before.clone();
             owners.extend(sets.after.iter().filter(|node| !sets.before.contains(node)));
-            let mut fallbacks = self.walk(&self.circles_after, token, |_, order| order.to_vec());
+            let mut fallbacks = self.walk(settings, Phase::New, token, |_, order| order.to_vec());
             fallbacks.retain(|node| !owners.contains(node));
             return PreferenceList { owners, fallbacks, sets: Some(sets) };
         }
         let mut list = PreferenceList { owners: Vec::new(), fallbacks: Vec::new(), sets: None };
         for (ordinal, circle) in self.circles_in(phase).iter().enumerate() {
-            let order = circle.walk(self.partition_in(ordinal, token) as usize, usize::MAX);
+            let partition = self.partition_in(ordinal, token) as usize;
+            let order = circle.walk_by(strategy_in(settings, phase), partition, usize::MAX);
             let rf = self.rf_in(settings, phase, ordinal);
             let (owners, fallbacks) = order.split_at(order.len().min(rf));
             list.owners.extend(owners.iter().map(|&node| self.id_of(node)));
@@ -322,7 +323,7 @@ impl Ring {
     /// The owners of a token of before and of after the transfer, whatever its phase is.
     pub fn owner_sets(&self, settings: &KeyspaceSettings, token: Token) -> OwnerSets {
         let owners = |phase: Phase| {
-            self.walk(self.circles_in(phase), token, |ordinal, order| {
+            self.walk(settings, phase, token, |ordinal, order| {
                 order[..order.len().min(self.rf_in(settings, phase, ordinal))].to_vec()
             })
         };
@@ -334,7 +335,8 @@ impl Ring {
         let mut all: Vec<&KeyspaceSettings> = Vec::new();
         for settings in self.keyspaces.values() {
             let is_same = |other: &&KeyspaceSettings| {
-                (other.rf, &other.rf_by_dc, &other.next) == (settings.rf, &settings.rf_by_dc, &settings.next)
+                (other.rf, &other.rf_by_dc, other.strategy, &other.next)
+                    == (settings.rf, &settings.rf_by_dc, settings.strategy, &settings.next)
             };
             if !all.iter().any(is_same) {
                 all.push(settings);
@@ -344,10 +346,17 @@ impl Ring {
     }
 
     /// The nodes that `part` chooses from the order of each data centre, by its ordinal.
-    fn walk(&self, circles: &[Circle], token: Token, part: impl Fn(usize, &[u16]) -> Vec<u16>) -> Vec<NodeId> {
+    fn walk(
+        &self,
+        settings: &KeyspaceSettings,
+        phase: Phase,
+        token: Token,
+        part: impl Fn(usize, &[u16]) -> Vec<u16>,
+    ) -> Vec<NodeId> {
         let mut nodes = Vec::new();
-        for (ordinal, circle) in circles.iter().enumerate() {
-            let order = circle.walk(self.partition_in(ordinal, token) as usize, usize::MAX);
+        for (ordinal, circle) in self.circles_in(phase).iter().enumerate() {
+            let partition = self.partition_in(ordinal, token) as usize;
+            let order = circle.walk_by(strategy_in(settings, phase), partition, usize::MAX);
             nodes.extend(part(ordinal, &order).iter().map(|&node| self.id_of(node)));
         }
         nodes
@@ -368,7 +377,7 @@ impl Ring {
             let phase = self.phase_of(partition);
             let rf = self.rf_in(settings, phase, ordinal);
             let circle = self.circles_in(phase).get(ordinal);
-            circle.map_or_else(Vec::new, |circle| circle.walk(partition as usize, rf))
+            circle.map_or_else(Vec::new, |circle| circle.walk_by(strategy_in(settings, phase), partition as usize, rf))
         };
         (0..self.partitions.count()).map(owners).collect()
     }
@@ -437,6 +446,11 @@ impl RingFacts {
         let before = self.transfer.iter().flat_map(|transfer| &transfer.before).find(|before| before.id == node.id);
         before.unwrap_or(node)
     }
+}
+
+/// The strategy of the owners that a phase names.
+fn strategy_in(settings: &KeyspaceSettings, phase: Phase) -> Strategy {
+    settings.next.as_ref().filter(|_| phase == Phase::New).map_or(settings.strategy, |next| next.strategy)
 }
 
 fn check_settings(facts: &RingFacts) -> Result<(), RingValueError> {

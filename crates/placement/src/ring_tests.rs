@@ -2,7 +2,7 @@
 
 use crate::{
     Datacentre, KeyspaceSettings, Partitioner, Ring, RingContextKey, RingFacts, RingNode, RingValueError, Secret,
-    form::RingForm, limits,
+    Strategy as ReplicationStrategy, form::RingForm, limits,
 };
 use kula_types::{ClusterId, NodeId, PartitionKey, Token};
 use proptest::prelude::*;
@@ -113,6 +113,34 @@ proptest! {
             everybody.sort_unstable();
             prop_assert_eq!(everybody, ring.nodes.iter().map(|node| node.id).collect::<Vec<_>>());
         }
+    }
+
+    /// Cassandra's SimpleStrategy walks the tokens of all nodes. With one data centre it finds exactly the owners, and
+    /// with several only nodes that are owners.
+    #[test]
+    fn simple_strategy_has_the_owners_that_drivers_compute(ring in rings(), rf in 1usize..6, token in i64::MIN + 1..) {
+        let mut published: Vec<(Token, NodeId)> = Vec::new();
+        for (ordinal, dc) in ring.datacentres.iter().enumerate() {
+            let of = |(p, owner): (u32, &u16)| (ring.range_in(ordinal, p).through, ring.nodes[usize::from(*owner)].id);
+            published.extend((0..).zip(&dc.owners).map(of));
+        }
+        published.sort_unstable_by_key(|(end, _)| (end.0 < token, *end));
+        let mut expected: Vec<NodeId> = Vec::new();
+        for (_, node) in published {
+            if expected.len() < rf && !expected.contains(&node) {
+                expected.push(node);
+            }
+        }
+        let settings = KeyspaceSettings { strategy: ReplicationStrategy::Simple, ..with_rf(rf.try_into().unwrap()) };
+        let owners = ring.preference_list(&settings, Token(token)).owners;
+        prop_assert!(expected.iter().all(|node| owners.contains(node)), "{:?} {:?}", expected, owners);
+        let first_dc = &ring.nodes[0].dc;
+        let alone = ring.nodes.iter().filter(|node| node.dc == *first_dc).cloned().collect();
+        let alone = ring.with_nodes(alone).unwrap();
+        let one_rack = alone.nodes.iter().map(|node| RingNode { rack: "r".into(), ..node.clone() }).collect();
+        let one_rack = Ring::new(RingFacts { nodes: one_rack, ..alone.facts().clone() }).unwrap();
+        let in_one_rack = one_rack.preference_list(&with_rf(settings.rf), Token(token));
+        prop_assert_eq!(alone.preference_list(&settings, Token(token)), in_one_rack);
     }
 
     #[test]
@@ -255,4 +283,21 @@ fn the_first_ring_of_several_is_number_1_and_everybody_owns_a_share() {
         ring.context_keys[0].clone(),
     );
     assert_eq!(again.unwrap(), ring);
+}
+
+#[test]
+fn another_strategy_is_a_transfer_where_racks_made_a_difference() {
+    let nodes = vec![node(1, "dc1", "a"), node(2, "dc1", "a"), node(3, "dc1", "b"), node(4, "dc1", "b")];
+    let mut facts = facts(nodes, vec![Datacentre { name: "dc1".into(), owners: vec![0, 1, 2, 3] }], 4);
+    facts.keyspaces.values_mut().for_each(|settings| settings.rf = 2);
+    let replication = crate::Replication { strategy: ReplicationStrategy::Simple, ..with_rf(2).replication() };
+    let change = crate::StagedChange::Replicate { keyspace: "kv".parse().unwrap(), replication };
+    let ring = Ring::new(facts).unwrap().with_staged(change).unwrap().begin_transfer(false).unwrap();
+    let settings = ring.keyspaces.values().next().unwrap();
+    let sets = ring.owner_sets(settings, ring.range_in(0, 0).through);
+    assert_eq!((sets.before, sets.after), (vec![id(1), id(3)], vec![id(1), id(2)]));
+    let stored = serde_json::to_string(&RingForm::from(&ring)).unwrap();
+    assert_eq!(stored.matches("strategy").count(), 1, "the default is not stored: {stored}");
+    assert!(stored.contains(r#""next":{"rf":2,"strategy":"simple"}"#), "{stored}");
+    assert_eq!(Ring::try_from(serde_json::from_str::<RingForm>(&stored).unwrap()).unwrap(), ring);
 }

@@ -15,6 +15,8 @@ pub struct KeyspaceSettings {
     /// Replicas by data centre. Others have none. Empty if all have `rf`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty", default)]
     pub rf_by_dc: BTreeMap<String, u32>,
+    #[serde(skip_serializing_if = "Strategy::is_default", default)]
+    pub strategy: Strategy,
     /// The replication after the transfer under way, if it changes.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub next: Option<Replication>,
@@ -23,9 +25,12 @@ pub struct KeyspaceSettings {
     /// Whether hints are stored for replicas that are down.
     pub hinted_handoff: bool,
     pub anti_entropy: bool,
+    /// `durable_writes = false` of CQL, which is kept only to be shown again: every write goes to the commit log.
+    #[serde(skip_serializing_if = "std::ops::Not::not", default)]
+    pub waives_durability: bool,
 }
 
-/// The number of replicas of a keyspace.
+/// The number of replicas of a keyspace, and the rule that chooses them.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Replication {
@@ -34,6 +39,25 @@ pub struct Replication {
     /// As `KeyspaceSettings::rf_by_dc`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty", default)]
     pub rf_by_dc: BTreeMap<String, u32>,
+    #[serde(skip_serializing_if = "Strategy::is_default", default)]
+    pub strategy: Strategy,
+}
+
+/// The order in which the nodes of a data centre become replicas of a key, as in Cassandra's classes of these names.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Strategy {
+    /// Clockwise, with one node of each rack before a second one of any.
+    #[default]
+    NetworkTopology,
+    /// Clockwise, whatever the racks are.
+    Simple,
+}
+
+impl Strategy {
+    fn is_default(&self) -> bool {
+        *self == Strategy::default()
+    }
 }
 
 /// Which nodes' acknowledgements count for a quorum.
@@ -95,11 +119,13 @@ impl Default for KeyspaceSettings {
         KeyspaceSettings {
             rf: 3,
             rf_by_dc: BTreeMap::new(),
+            strategy: Strategy::NetworkTopology,
             next: None,
             mode: Mode::Strict,
             read_repair: ReadRepair::Blocking,
             hinted_handoff: true,
             anti_entropy: true,
+            waives_durability: false,
         }
     }
 }
@@ -114,13 +140,13 @@ impl KeyspaceSettings {
     }
 
     pub fn replication(&self) -> Replication {
-        Replication { rf: self.rf, rf_by_dc: self.rf_by_dc.clone() }
+        Replication { rf: self.rf, rf_by_dc: self.rf_by_dc.clone(), strategy: self.strategy }
     }
 
-    /// The same settings with another number of replicas.
+    /// The same settings with another replication.
     #[must_use]
-    pub fn with_replication(self, Replication { rf, rf_by_dc }: Replication) -> Self {
-        KeyspaceSettings { rf, rf_by_dc, ..self }
+    pub fn with_replication(self, Replication { rf, rf_by_dc, strategy }: Replication) -> Self {
+        KeyspaceSettings { rf, rf_by_dc, strategy, ..self }
     }
 
     /// Replicas in a data centre, before the transfer under way.
@@ -151,7 +177,7 @@ impl Replication {
     pub fn parse(word: &str) -> Result<Replication, SettingsError> {
         let short = || word.chars().take(32).collect();
         let number = |text: &str| text.parse::<u32>().map_err(|_| SettingsError::NotANumber { word: short() });
-        let mut replication = Replication { rf: 0, rf_by_dc: BTreeMap::new() };
+        let mut replication = Replication { rf: 0, rf_by_dc: BTreeMap::new(), strategy: Strategy::default() };
         if word.contains('=') {
             for part in word.split(',') {
                 let (dc, rf) = part.split_once('=').ok_or_else(|| SettingsError::NotByDatacentre { word: short() })?;
@@ -167,11 +193,12 @@ impl Replication {
 
 impl fmt::Display for Replication {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.rf_by_dc.is_empty() {
-            return write!(f, "{}", self.rf);
-        }
         let parts: Vec<String> = self.rf_by_dc.iter().map(|(dc, rf)| format!("{dc}={rf}")).collect();
-        f.write_str(&parts.join(","))
+        let numbers = if parts.is_empty() { self.rf.to_string() } else { parts.join(",") };
+        match self.strategy {
+            Strategy::NetworkTopology => f.write_str(&numbers),
+            Strategy::Simple => write!(f, "{numbers} (SimpleStrategy)"),
+        }
     }
 }
 

@@ -3,8 +3,10 @@
 //! it has every rack; then the skipped nodes follow in order.
 //!
 //! The order does not depend on the replication factor: the replicas are the first RF nodes, and the fallbacks are the
-//! rest. Racks without tokens are ignored, because drivers do not see them.
+//! rest. Racks without tokens are ignored, because drivers do not see them. SimpleStrategy takes the
+//! nodes as they come.
 
+use crate::Strategy;
 use std::collections::BTreeMap;
 
 /// The owners of a data centre's partitions, and their racks.
@@ -53,6 +55,19 @@ impl Circle {
         let mut walker = Walker::default();
         walker.walk(&self.owners, &self.rack_of, self.racks, partition, want.min(self.nodes));
         walker.found
+    }
+
+    /// As `walk`, in the order of a keyspace's strategy.
+    pub(crate) fn walk_by(&self, strategy: Strategy, partition: usize, want: usize) -> Vec<u16> {
+        match strategy {
+            Strategy::NetworkTopology => self.walk(partition, want),
+            Strategy::Simple => {
+                let (before, from) = self.owners.split_at(partition.min(self.owners.len()));
+                let mut is_met = vec![false; self.rack_of.len()];
+                let is_new = |node: &u16| !std::mem::replace(&mut is_met[usize::from(*node)], true);
+                from.iter().chain(before).copied().filter(is_new).take(want.min(self.nodes)).collect()
+            }
+        }
     }
 }
 

@@ -132,7 +132,12 @@ pub fn moves_data(ring: &Ring, present: &KeyspaceSettings, settings: &KeyspaceSe
         };
         ring.datacentres.iter().map(of).collect()
     };
+    let owners = |settings: &KeyspaceSettings| -> Vec<BTreeSet<u16>> {
+        let of_partitions = (0..ring.datacentres.len()).flat_map(|ordinal| ring.owners_in(ordinal, settings));
+        of_partitions.map(BTreeSet::from_iter).collect()
+    };
     copies(present) != copies(settings)
+        || (present.strategy != settings.strategy && owners(present) != owners(settings))
 }
 
 /// An error if this node's configured data centre, rack or weight differs from the ring. The ring cannot follow the

@@ -29,7 +29,9 @@ pub fn changes(before: &Catalog, after: &Catalog) -> Vec<SchemaChange> {
         let mut tell = |kind, target| changes.push(SchemaChange { kind, keyspace: name.into(), target });
         match (shown(before, name), shown(after, name)) {
             (Some(old), Some(new)) if old.id == new.id => {
-                if shown_replication(old.settings, &before.ring) != shown_replication(new.settings, &after.ring) {
+                if shown_replication(old.settings, &before.ring) != shown_replication(new.settings, &after.ring)
+                    || old.settings.waives_durability != new.settings.waives_durability
+                {
                     tell(Updated, SchemaTarget::Keyspace);
                 }
                 old.beyond(Some(&new)).into_iter().rev().for_each(|target| tell(Dropped, target));

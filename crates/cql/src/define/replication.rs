@@ -8,7 +8,7 @@ use crate::{
     refusal::{Reason, Refusal},
     syntax::TableOption,
 };
-use kula_placement::{KeyspaceSettings, Replication, Ring, limits::RF_MAX};
+use kula_placement::{KeyspaceSettings, Replication, Ring, Strategy, limits::RF_MAX};
 use std::collections::BTreeMap;
 
 const PACKAGE: &str = "org.apache.cassandra.locator.";
@@ -19,12 +19,13 @@ const FACTOR: &str = "replication_factor";
 /// The options that a statement gives.
 #[derive(Clone, Debug, Default)]
 pub struct KeyspaceOptions {
-    strategy: Option<Strategy>,
+    class: Option<Class>,
     durable_writes: Option<bool>,
 }
 
+/// The option `replication`.
 #[derive(Clone, Debug)]
-enum Strategy {
+enum Class {
     Simple {
         rf: u32,
     },
@@ -44,7 +45,7 @@ impl KeyspaceOptions {
         let mut options = KeyspaceOptions::default();
         each_option(given, &["replication", "durable_writes"], |option| {
             match option.name {
-                "replication" => options.strategy = Some(Strategy::of(option.entries()?)?),
+                "replication" => options.class = Some(Class::of(option.entries()?)?),
                 _ => options.durable_writes = Some(option.boolean()?),
             }
             Ok(())
@@ -54,8 +55,8 @@ impl KeyspaceOptions {
 
     /// The settings after the statement. `before` is None for a new keyspace.
     pub fn settings(&self, before: Option<&KeyspaceSettings>, ring: &Ring) -> Result<KeyspaceSettings, Reason> {
-        let replication = match (&self.strategy, before) {
-            (Some(strategy), _) => strategy.replication(ring)?,
+        let replication = match (&self.class, before) {
+            (Some(class), _) => class.replication(ring)?,
             (None, Some(before)) => wanted(before),
             (None, None) => {
                 return Err(wrong(format!(
@@ -63,7 +64,9 @@ impl KeyspaceOptions {
                 )));
             }
         };
-        Ok(before.cloned().unwrap_or_default().with_replication(replication))
+        let settings = before.cloned().unwrap_or_default().with_replication(replication);
+        let waives_durability = self.durable_writes.map_or(settings.waives_durability, |is_durable| !is_durable);
+        Ok(KeyspaceSettings { waives_durability, ..settings })
     }
 
     /// The ways in which the cluster does something else than the statement says.
@@ -72,9 +75,9 @@ impl KeyspaceOptions {
         if self.durable_writes == Some(false) {
             warnings.push("durable_writes = false has no effect: every write goes to the commit log".into());
         }
-        let Some(strategy) = &self.strategy else { return warnings };
+        let Some(class) = &self.class else { return warnings };
         let datacentres = datacentres(ring);
-        if matches!(strategy, Strategy::Simple { .. }) && datacentres.len() > 1 {
+        if matches!(class, Class::Simple { .. }) && datacentres.len() > 1 {
             warnings.push(format!("{SIMPLE} keeps {} replicas in each data centre", settings.rf));
         }
         for dc in datacentres {
@@ -87,8 +90,8 @@ impl KeyspaceOptions {
     }
 }
 
-impl Strategy {
-    fn of(mut entries: Entries) -> Result<Strategy, Reason> {
+impl Class {
+    fn of(mut entries: Entries) -> Result<Class, Reason> {
         let class = entries.remove("class").ok_or_else(|| wrong("'class' is missing"))?;
         let number = |(key, value): (String, String)| match value.parse() {
             Ok(rf) if rf <= RF_MAX => Ok((key, rf)),
@@ -96,21 +99,21 @@ impl Strategy {
         };
         let mut by_dc = entries.into_iter().map(number).collect::<Result<BTreeMap<_, _>, _>>()?;
         match (class.strip_prefix(PACKAGE).unwrap_or(&class), by_dc.remove(FACTOR)) {
-            (SIMPLE, Some(rf)) if by_dc.is_empty() => Ok(Strategy::Simple { rf }),
+            (SIMPLE, Some(rf)) if by_dc.is_empty() => Ok(Class::Simple { rf }),
             (SIMPLE, _) => Err(wrong(format!("{SIMPLE} takes '{FACTOR}' and nothing else"))),
-            (NETWORK_TOPOLOGY, rf) => Ok(Strategy::NetworkTopology { rf, by_dc }),
+            (NETWORK_TOPOLOGY, rf) => Ok(Class::NetworkTopology { rf, by_dc }),
             (other, _) => Err(wrong(format!("'class' is {SIMPLE} or {NETWORK_TOPOLOGY}, not {:?}", excerpt(other)))),
         }
     }
 
     fn replication(&self, ring: &Ring) -> Result<Replication, Reason> {
-        let everywhere = |rf| Replication { rf, rf_by_dc: BTreeMap::new() };
+        let everywhere = |rf| Replication { rf, rf_by_dc: BTreeMap::new(), strategy: Strategy::NetworkTopology };
         let replication = match self {
-            Strategy::Simple { rf } => everywhere(*rf),
-            Strategy::NetworkTopology { rf, by_dc } if by_dc.is_empty() => {
+            Class::Simple { rf } => Replication { strategy: Strategy::Simple, ..everywhere(*rf) },
+            Class::NetworkTopology { rf, by_dc } if by_dc.is_empty() => {
                 everywhere(rf.unwrap_or(KeyspaceSettings::default().rf))
             }
-            Strategy::NetworkTopology { rf, by_dc } => {
+            Class::NetworkTopology { rf, by_dc } => {
                 let known = datacentres(ring);
                 if let Some((dc, _)) = by_dc.iter().find(|(dc, rf)| **rf > 0 && !known.contains(&dc.as_str())) {
                     let (dc, known) = (excerpt(dc), known.join(", "));
@@ -139,7 +142,10 @@ fn wanted(settings: &KeyspaceSettings) -> Replication {
 
 /// The option `replication` of a keyspace, as Cassandra shows it.
 pub fn shown_replication(settings: &KeyspaceSettings, ring: &Ring) -> Entries {
-    let Replication { rf, rf_by_dc } = wanted(settings);
+    let Replication { rf, rf_by_dc, strategy } = wanted(settings);
+    if strategy == Strategy::Simple {
+        return Entries::from([("class".into(), format!("{PACKAGE}{SIMPLE}")), (FACTOR.into(), rf.to_string())]);
+    }
     let mut entries: Entries = match rf_by_dc.is_empty() {
         true => datacentres(ring).into_iter().map(|dc| (dc.to_owned(), rf.to_string())).collect(),
         false => rf_by_dc.into_iter().map(|(dc, rf)| (dc, rf.to_string())).collect(),

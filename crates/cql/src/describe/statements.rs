@@ -75,7 +75,8 @@ impl Element<'_> {
         let text = match self.definition {
             Definition::Keyspace(settings) => {
                 let replication = option("replication", map(shown_replication(settings, ring)));
-                let durable_writes = option("durable_writes", constant(ConstantKind::Boolean, true));
+                let durable_writes =
+                    option("durable_writes", constant(ConstantKind::Boolean, !settings.waives_durability));
                 KeyspaceText(&keyspace(vec![replication, durable_writes])).to_string()
             }
             Definition::SystemKeyspace => KeyspaceText(&keyspace(Vec::new())).to_string(),

@@ -34,7 +34,7 @@ impl ClusterView<'_> {
             let settings = self.ring.settings(&keyspace.name)?;
             let row = RowBuilder::new(SCHEMA, "keyspaces")
                 .text("keyspace_name", name)
-                .boolean("durable_writes", true)
+                .boolean("durable_writes", !settings.waives_durability)
                 .texts("replication", shown_replication(settings, self.ring).into_iter().flat_map(<[String; 2]>::from));
             Some(row.finish())
         };
