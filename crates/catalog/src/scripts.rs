@@ -95,7 +95,7 @@ fn change(words: &[&str]) -> Change {
         }
         ["truncate", word] => {
             let (keyspace, name) = table(word);
-            Change::AlterTable { keyspace, name, change: TableChange::Truncate }
+            Change::AlterTable { keyspace, name, change: TableChange::Truncate { newest: None } }
         }
         ["type", word, fields @ ..] => {
             let (keyspace, name) = word.split_once('.').unwrap();
@@ -157,7 +157,7 @@ fn effect_line(effect: &Effect) -> String {
             }
             Ok(Changed::Table(table)) => {
                 let options = match table.settings() {
-                    settings if settings == TableSettings::default() => String::new(),
+                    settings if settings.words() == TableSettings::default().words() => String::new(),
                     settings => format!(" {settings}"),
                 };
                 let emptied = table.truncated.map(|at| format!(" truncated at {}", at.micros())).unwrap_or_default();

@@ -198,95 +198,72 @@ impl From<coordinator::Applied> for Applied {
 
 impl From<OperatorError> for Problem {
     fn from(error: OperatorError) -> Self {
-        let detail = error.to_string();
-        let about = |code, hint: &str| Problem::new(code, detail.clone(), hint);
+        let (code, detail) = (error.code(), error.to_string());
+        let about = |hint: &str| Problem::new(code, detail.clone(), hint);
         match error {
-            OperatorError::UnknownKeyspace { keyspace } => {
-                about(&codes::NO_SUCH_KEYSPACE, &make_keyspace(&keyspace)).fact("keyspace", keyspace)
-            }
+            OperatorError::UnknownKeyspace { keyspace } => about(&make_keyspace(&keyspace)).fact("keyspace", keyspace),
             OperatorError::UnknownTable { keyspace, table } => {
                 let hint = make_table(&keyspace, &table);
-                about(&codes::NO_SUCH_TABLE, &hint).fact("keyspace", keyspace).fact("table", table)
+                about(&hint).fact("keyspace", keyspace).fact("table", table)
             }
-            OperatorError::UnknownNode { node } => {
-                about(&codes::NO_SUCH_NODE, "kula ring: the names of the nodes").fact("node", node)
-            }
-            OperatorError::UnknownTask { task } => {
-                about(&codes::NO_SUCH_TASK, "kula task list: the tasks of all nodes").fact("task", task)
-            }
+            OperatorError::UnknownNode { node } => about("kula ring: the names of the nodes").fact("node", node),
+            OperatorError::UnknownTask { task } => about("kula task list: the tasks of all nodes").fact("task", task),
             OperatorError::TaskOver { task } => {
-                about(&codes::TASK_OVER, &format!("kula task show {task}: how it ended")).fact("task", task)
+                about(&format!("kula task show {task}: how it ended")).fact("task", task)
             }
             OperatorError::UnknownSnapshot { snapshot } => {
-                about(&codes::NO_SUCH_SNAPSHOT, "kula snapshot list: the snapshots of all nodes")
-                    .fact("snapshot", snapshot)
+                about("kula snapshot list: the snapshots of all nodes").fact("snapshot", snapshot)
             }
-            OperatorError::TaskNotThereYet { .. } => {
-                about(&codes::NOT_THERE_YET, "/openapi.json lists what this node can do")
-            }
-            OperatorError::KeyspaceExists { keyspace } => {
-                about(&codes::KEYSPACE_EXISTS, &format!("kula keyspace show {keyspace}"))
-            }
-            OperatorError::TableExists { keyspace, table } => {
-                about(&codes::TABLE_EXISTS, &format!("kula table show {keyspace}.{table}"))
-            }
-            OperatorError::Conflict { next, .. } => about(&codes::SCHEMA_CONFLICT, &next),
-            OperatorError::PlanConflict { next, .. } => about(&codes::PLAN_CONFLICT, &next),
-            OperatorError::Name(_) => about(&codes::NAME, "choose a name of 1 to 48 of a-z, 0-9 and _"),
+            OperatorError::TaskNotThereYet { .. } => about("/openapi.json lists what this node can do"),
+            OperatorError::KeyspaceExists { keyspace } => about(&format!("kula keyspace show {keyspace}")),
+            OperatorError::TableExists { keyspace, table } => about(&format!("kula table show {keyspace}.{table}")),
+            OperatorError::Conflict { next, .. } => about(&next),
+            OperatorError::PlanConflict { next, .. } => about(&next),
+            OperatorError::Name(_) => about("choose a name of 1 to 48 of a-z, 0-9 and _"),
             OperatorError::Setting { name: name @ "table", .. } => {
-                about(&codes::SETTING, "kula table list: what exists").fact("setting", name)
+                about("kula table list: what exists").fact("setting", name)
             }
             OperatorError::Setting { name: name @ "task", .. } => {
-                about(&codes::SETTING, "/openapi.json lists the kinds of tasks").fact("setting", name)
+                about("/openapi.json lists the kinds of tasks").fact("setting", name)
             }
             OperatorError::Setting { name, .. } => {
                 let of = if matches!(name, "kind" | "options") { "table" } else { "keyspace" };
-                about(&codes::SETTING, &format!("kula {of} create --help: what {name} takes")).fact("setting", name)
+                about(&format!("kula {of} create --help: what {name} takes")).fact("setting", name)
             }
-            OperatorError::OptionNotThereYet { .. } => {
-                about(&codes::OPTION_NOT_THERE_YET, "leave the setting out for now")
-            }
+            OperatorError::OptionNotThereYet { .. } => about("leave the setting out for now"),
             OperatorError::MovesData { .. } => {
-                about(&codes::MOVES_DATA, "kula plan --help: plans such a change; kula plan show: what it would move")
+                about("kula plan --help: plans such a change; kula plan show: what it would move")
             }
             OperatorError::WaitingForRing { sentence } => Refusal::Waiting { sentence }.into(),
             OperatorError::NoRingMajority { need, answered, may_have_changed } => {
                 let applied = if may_have_changed { Applied::Unknown } else { Applied::No };
-                about(&codes::NO_RING_MAJORITY, "kula status: which members are down; ask again when they are back")
+                about("kula status: which members are down; ask again when they are back")
                     .applied(applied)
                     .fact("need", need)
                     .fact("answered", answered)
                     .retry()
             }
-            OperatorError::RingContested => {
-                about(&codes::RING_CONTESTED, "kula keyspace list: what is there now; then ask again").retry()
-            }
+            OperatorError::RingContested => about("kula keyspace list: what is there now; then ask again").retry(),
             OperatorError::NotEverywhere { lacking } => {
-                about(&codes::NOT_EVERYWHERE, "it spreads by itself; kula status: whether all nodes agree")
+                about("it spreads by itself; kula status: whether all nodes agree")
                     .applied(Applied::Unknown)
                     .fact("done_here", true)
                     .fact("lacking", lacking)
             }
             OperatorError::NotAnOwner { owners, .. } => {
                 let hint = format!("ask {}; kula ring --json: where they are", owners.join(" or "));
-                about(&codes::NOT_AN_OWNER, &hint).fact("owners", owners)
+                about(&hint).fact("owners", owners)
             }
             OperatorError::Overloaded(overload) => overloaded(&overload, Applied::No),
             OperatorError::DiskRefuses { may_have_changed, .. } => {
                 let applied = if may_have_changed { Applied::Unknown } else { Applied::No };
-                about(&codes::DISK_FULL, DISK).applied(applied).retry()
+                about(DISK).applied(applied).retry()
             }
-            OperatorError::ClockLease => {
-                about(&codes::CLOCK_LEASE, "repeat after a second; then look at the disk").retry()
-            }
-            OperatorError::Damaged => about(&codes::RANGE_UNKNOWN, "ask another replica; this is not a 404"),
-            OperatorError::TimedOut => {
-                about(&codes::TIMEOUT, "see whether it is there now, then repeat it").applied(Applied::Unknown)
-            }
-            OperatorError::Lost => {
-                about(&codes::ANSWER_LOST, "see whether it is there now, then repeat it").applied(Applied::Unknown)
-            }
-            OperatorError::ShuttingDown => about(&codes::SHUTTING_DOWN, ELSEWHERE).retry(),
+            OperatorError::ClockLease => about("repeat after a second; then look at the disk").retry(),
+            OperatorError::Damaged => about("ask another replica; this is not a 404"),
+            OperatorError::TimedOut => about("see whether it is there now, then repeat it").applied(Applied::Unknown),
+            OperatorError::Lost => about("see whether it is there now, then repeat it").applied(Applied::Unknown),
+            OperatorError::ShuttingDown => about(ELSEWHERE).retry(),
             // The cause goes to the log only.
             OperatorError::Internal { .. } => Problem::new(
                 &codes::INTERNAL,

@@ -13,7 +13,7 @@ use kula_transport::{Inbound, InboundBatch};
 use kula_wire::{
     Service,
     verbs::{
-        status::{AskView, NodeView},
+        status::{AskNewest, AskView, Newest, NodeView},
         tasks::{AskSnapshots, AskTasks, RemoveSnapshot, StartTask, SteerTask},
     },
 };
@@ -45,7 +45,7 @@ impl Operator {
 }
 
 impl OperatorActor {
-    fn asked(&mut self, inbound: Inbound) {
+    fn asked(&mut self, inbound: Inbound, ctx: &mut KulaContext<Self>) {
         // An invalid request, or one too many, is dropped, so the other node gets no answer.
         let tasks = self.operator.tasks_actor();
         if let Ok(task) = inbound.read::<StartTask>() {
@@ -58,6 +58,15 @@ impl OperatorActor {
             drop(tasks.tell(ListSnapshots { reply: inbound.reply_of::<AskSnapshots>() }));
         } else if let Ok(RemoveSnapshot { id }) = inbound.read() {
             drop(tasks.tell(RemoveOne { id, reply: inbound.reply_of::<RemoveSnapshot>() }));
+        } else if let Ok(AskNewest { table }) = inbound.read() {
+            // The mailboxes of the shards bound the number of these futures.
+            let (operator, reply) = (self.operator.clone(), inbound.reply_of::<AskNewest>());
+            let answered = async move {
+                if let Ok(timestamp) = operator.own_newest(table, limits::NEWEST_TIMEOUT).await {
+                    reply.send(Newest { timestamp });
+                }
+            };
+            ctx.spawn(answered.into_actor(self));
         } else if inbound.read::<AskView>().is_ok() && self.askers.len() < limits::ASKERS_MAX {
             self.askers.push(inbound.reply_of::<AskView>());
         }
@@ -105,7 +114,7 @@ impl Handler<InboundBatch> for OperatorActor {
     type Result = ();
 
     fn handle(&mut self, batch: InboundBatch, ctx: &mut Self::Context) {
-        batch.frames.into_iter().for_each(|inbound| self.asked(inbound));
+        batch.frames.into_iter().for_each(|inbound| self.asked(inbound, ctx));
         self.make(ctx);
     }
 }

@@ -49,3 +49,6 @@ pub const TAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Bytes of moving data that a node stores in a second, for estimates.
 pub const RECEIVED_PER_SECOND: u64 = 30 << 20;
+
+/// Time for the members to tell the highest timestamp in a table before a truncate. Each shard looks through its memory.
+pub const NEWEST_TIMEOUT: Duration = Duration::from_secs(5);

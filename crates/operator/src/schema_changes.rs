@@ -1,15 +1,20 @@
 //! Typed changes of the schema, for front ends whose commands are not the JSON of `commands`.
 
-use crate::{Operator, OperatorError};
+use crate::{Operator, OperatorError, limits};
+use futures::future::{join, try_join_all};
 use kula_actor::{ActorRef, Reply};
 use kula_catalog::{
     AlterKeyspace, AlterTable, CatalogActor, CatalogError, Change, CreateKeyspace, CreateTable, CreateType,
     DropKeyspace, DropTable, DropType,
 };
+use kula_clock::{Clock, limits::CLIENT_AHEAD_MAX};
 use kula_placement::{KeyspaceSettings, Replication, Ring, StagedChange};
 use kula_ring::RingChange;
-use kula_schema::Schema;
-use kula_types::Name;
+use kula_schema::{Schema, TableChange};
+use kula_storage::GetNewest;
+use kula_transport::TransportError;
+use kula_types::{Name, TableId, Timestamp};
+use kula_wire::verbs::status::{AskNewest, Newest};
 use std::{sync::Arc, time::Duration};
 
 /// The schema in force, and the ring, which has the replication of its keyspaces.
@@ -28,6 +33,7 @@ impl Operator {
     ///
     /// A replication that gives keys to other owners is planned and committed at once; its data moves after the answer.
     /// That is refused with `PlanConflict` while data moves, or while other changes are planned.
+    /// A truncate gets its `newest` here, from all members that are up.
     pub async fn change_schema(&self, change: Change, timeout: Duration) -> Result<(), OperatorError> {
         match change {
             Change::CreateKeyspace { name, settings } => {
@@ -39,7 +45,11 @@ impl Operator {
             Change::CreateTable { keyspace, definition } => {
                 self.ask_catalog(|reply| CreateTable { keyspace, definition, reply }, timeout).await
             }
-            Change::AlterTable { keyspace, name, change } => {
+            Change::AlterTable { keyspace, name, mut change } => {
+                if let TableChange::Truncate { newest } = &mut change {
+                    let table = self.parts().schema.load().resolve(keyspace.as_str(), name.as_str())?;
+                    *newest = self.newest_in_cluster(table.id, timeout).await?;
+                }
                 self.ask_catalog(|reply| AlterTable { keyspace, name, change, reply }, timeout).await
             }
             Change::DropTable { keyspace, name } => {
@@ -52,6 +62,38 @@ impl Operator {
                 self.ask_catalog(|reply| DropType { keyspace, name, reply }, timeout).await
             }
         }
+    }
+
+    /// The highest timestamp that a member within reach has in a table, but no higher than a client may give.
+    async fn newest_in_cluster(&self, table: TableId, timeout: Duration) -> Result<Option<Timestamp>, OperatorError> {
+        let timeout = timeout.min(limits::NEWEST_TIMEOUT);
+        let (own, others) =
+            join(self.own_newest(table, timeout), self.ask_members(&AskNewest { table }, timeout)).await;
+        let mut newest = own?;
+        for (node, answer) in others {
+            match answer {
+                Ok(Newest { timestamp }) => newest = newest.max(timestamp),
+                Err(TransportError::NotConnected) => {}
+                Err(_) if self.is_up(node) => return Err(OperatorError::TimedOut),
+                Err(_) => {}
+            }
+        }
+        Ok(newest.min(Some(self.parts().clock.wall().saturating_add(CLIENT_AHEAD_MAX))))
+    }
+
+    /// The highest timestamp that this node has in a table.
+    pub(crate) async fn own_newest(
+        &self,
+        table: TableId,
+        timeout: Duration,
+    ) -> Result<Option<Timestamp>, OperatorError> {
+        let asked = self.parts().storage.shards.iter().map(|shard| async move {
+            let (reply, answer) = Reply::pair();
+            shard.tell(GetNewest { table, reply })?;
+            Ok::<_, OperatorError>(answer.await?)
+        });
+        let answers = tokio::time::timeout(timeout, try_join_all(asked)).await.map_err(|_| OperatorError::TimedOut)?;
+        Ok(answers?.into_iter().max().flatten())
     }
 
     async fn replace_settings(

@@ -135,7 +135,7 @@ impl Walker {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use proptest::prelude::*;
+    use proptest::{prelude::*, strategy::Strategy};
 
     /// A reference implementation that follows Cassandra's Java source for a given RF: an ordered set of replicas, an
     /// ordered set of skipped nodes, and a set of racks seen.

@@ -20,7 +20,7 @@ use kula_lattice::{Mutation, Seal, SliceLimit, SlicePage, idempotency};
 use kula_placement::Ring;
 use kula_schema::Schema;
 use kula_storage::{ApplyOp, ReadOp, StorageError};
-use kula_types::{DecoratedKey, Mono, NodeId, Overload, TableId, Token};
+use kula_types::{DecoratedKey, Key, Mono, NodeId, Overload, TableId, Token};
 use std::sync::Arc;
 
 /// Inputs of a step: the machine itself reads no clock and no shared state.
@@ -173,8 +173,8 @@ impl Machine {
                 };
                 match checked {
                     Ok(()) => {
-                        let (key, limit, reply) =
-                            (DecoratedKey::new(token, key), limit_of(&wanted), read(wanted, reply));
+                        let (key, limit) = (DecoratedKey::new(token, key), limit_of(&wanted));
+                        let reply = read(wanted, table_floor(view.schema, table), reply);
                         if of_guests {
                             let tables = guest_tables(view, table, token);
                             let read =
@@ -212,6 +212,13 @@ impl Machine {
             idempotency::TABLE if origin == Origin::Stream => self.check_shard(mutation.token)?,
             table => self.check_place(view.schema, table, mutation.token)?,
         }
+        // A write after a truncate gets a later date, as after any other delete (ADR 0013).
+        if origin.began().is_some()
+            && let Some(date) = table_floor(view.schema, mutation.table).map(Key::ts)
+            && mutation.delta.date().is_some_and(|own| own <= date)
+        {
+            return Err(ReplicaError::Outranked { date });
+        }
         Ok(mutation)
     }
 
@@ -237,6 +244,11 @@ fn guest_tables(view: View<'_>, table: TableId, token: Token) -> Vec<TableId> {
         tables.push(TableId([0; 16]));
     }
     tables
+}
+
+/// The floor of the table's latest truncate.
+fn table_floor(schema: &Schema, table: TableId) -> Option<Key> {
+    schema.table(table)?.floor()
 }
 
 fn check_table(schema: &Schema, table: TableId) -> Result<(), ReplicaError> {
@@ -296,7 +308,9 @@ fn limit_of(wanted: &Wanted) -> SliceLimit {
     }
 }
 
-fn read(wanted: Wanted, reply: OutcomeReply) -> Reply<Result<SlicePage, StorageError>> {
+/// The floor of a truncate is answered as a delete of the partition. So it also hides what an owner sends that has not heard
+/// of the truncate, and states that differ only below it have one digest.
+fn read(wanted: Wanted, table_floor: Option<Key>, reply: OutcomeReply) -> Reply<Result<SlicePage, StorageError>> {
     Reply::new(move |read: Result<Result<SlicePage, StorageError>, _>| {
         let outcome = |SlicePage { mut partition, covers }| match wanted {
             Wanted::Data => {
@@ -311,7 +325,10 @@ fn read(wanted: Wanted, reply: OutcomeReply) -> Reply<Result<SlicePage, StorageE
             // No seal exists yet, so the digest covers everything.
             Wanted::Digest => Outcome::Digest { digest: partition.digest(None, Seal::NONE), seal: Seal::NONE },
         };
-        if let Ok(read) = read {
+        if let Ok(mut read) = read {
+            if let Ok(page) = &mut read {
+                page.partition.floor = page.partition.floor.max(table_floor);
+            }
             reply.send(read.map(outcome).map_err(ReplicaError::from));
         }
     })

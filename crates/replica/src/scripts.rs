@@ -243,3 +243,49 @@ fn a_guest_lies_in_a_table_of_its_owners_epoch_until_the_epoch_ends() {
     assert!(effects.drop.contains(&epoch.table(table, owner)));
     assert!(step(line(vec!["read", "lww", "k"]), ended).0.drop.is_empty());
 }
+
+/// The effects of one request after `kv.lww` was truncated, and the request's answer.
+fn after_truncate(truncated: Timestamp, words: Vec<&str>) -> (Effects, impl Future<Output = Option<Outcome>> + use<>) {
+    let (ring, mut schema) = (ring(), schema());
+    let (names, change) =
+        (["kv", "lww"].map(|name| name.parse().unwrap()), kula_schema::TableChange::Truncate { newest: None });
+    schema.0.join(schema.0.alter_table(&names[0], &names[1], &change, truncated).unwrap().0);
+    let (reply, answer) = Reply::pair();
+    let op = Line { words }.op(&ring, &schema);
+    let requests = vec![Request { from: None, fence: Fence::of(3), deadline: Mono::from_millis(1), op, reply }];
+    let view = View { now: Mono::default(), ring: &ring, schema: &schema.0, guests: &GuestEpochs::new() };
+    let mut effects = Effects::default();
+    Machine::new("replica/0".into(), 0, Arc::new(|_| 0)).step(view, ReplicaBatch { requests }, &mut effects);
+    (effects, async { answer.await.ok()?.ok() })
+}
+
+#[test]
+fn a_new_write_must_be_dated_above_a_truncate_and_a_hint_keeps_its_date() {
+    let (effects, _) = after_truncate(at(0), vec!["write", "lww", "k", "began=0"]);
+    assert!(matches!(effects.refused[..], [(_, ReplicaError::Outranked { date })] if date == at(0)));
+    assert_eq!(after_truncate(at(-1), vec!["write", "lww", "k", "began=0"]).0.apply.len(), 1);
+    assert_eq!(after_truncate(at(0), vec!["write", "lww", "k", "from=hint"]).0.apply.len(), 1);
+}
+
+#[test]
+fn a_read_hides_what_storage_still_has_from_before_a_truncate() {
+    let Op::Apply { mutation, .. } = Line { words: vec!["write", "lww", "k"] }.op(&ring(), &schema()) else {
+        unreachable!()
+    };
+    let stored = Mutation::decode(&mutation).unwrap().delta;
+    let answer = |truncated, form, partition: &Partition| {
+        let (mut effects, answer) = after_truncate(truncated, vec!["read", "lww", "k", form]);
+        let page = kula_lattice::SlicePage { partition: partition.clone(), covers: Slice::all() };
+        effects.read.pop().unwrap().reply.send(Ok(page));
+        answer.now_or_never().flatten().unwrap()
+    };
+    for (truncated, rows) in [(at(-1), 1), (at(0), 0)] {
+        let Outcome::Data(partition) = answer(truncated, "data", &stored) else { panic!("data was asked for") };
+        assert_eq!(partition.view(at(1), None).rows.len(), rows);
+    }
+    let digests = [&stored, &Partition::default()].map(|partition| match answer(at(0), "digest", partition) {
+        Outcome::Digest { digest, .. } => digest,
+        _ => panic!("a digest was asked for"),
+    });
+    assert_eq!(digests[0], digests[1]);
+}

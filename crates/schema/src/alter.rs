@@ -21,8 +21,11 @@ pub enum TableChange {
     DropColumns(Vec<Identifier>),
     /// New names of columns of the key, by the old ones.
     RenameColumns(Vec<(Identifier, Identifier)>),
-    /// Deletes everything that is dated no later than the change.
-    Truncate,
+    /// Deletes everything that is dated no later than the change, or than `newest` if that is later: clients' clocks date
+    /// writes, and may be ahead.
+    Truncate {
+        newest: Option<Timestamp>,
+    },
 }
 
 impl Schema {
@@ -45,7 +48,7 @@ impl Schema {
             TableChange::RenameColumns(names) => {
                 names.iter().try_for_each(|(from, to)| table.rename_column(from, to, now))?;
             }
-            TableChange::Truncate => table.truncated = table.truncated.max(Some(now)),
+            TableChange::Truncate { newest } => table.truncated = table.truncated.max(Some(now)).max(*newest),
         }
         let table = Arc::new(table);
         let fact = BTreeMap::from([(table.id, TableFact::Alive(table.clone()))]);

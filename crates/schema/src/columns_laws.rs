@@ -106,7 +106,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         name().prop_map(|name| TableChange::DropColumns(vec![name])),
         (name(), name()).prop_map(|names| TableChange::RenameColumns(vec![names])),
         options,
-        Just(TableChange::Truncate),
+        Just(TableChange::Truncate { newest: None }),
     ];
     let step = prop_oneof![
         3 => (node.clone(), change).prop_map(|(node, change)| Step::Alter(node, change)),
@@ -132,7 +132,7 @@ proptest! {
                     altered(&nodes[node], &change, now).map(|after| {
                         let gone = |id: &ColumnId| table(&after).columns.iter().all(|column| column.id != *id);
                         dropped.extend(before.columns.iter().map(|column| column.id).filter(gone));
-                        if change == TableChange::Truncate {
+                        if change == (TableChange::Truncate { newest: None }) {
                             last_truncate = Some(Key::delete_at(at(now)));
                         }
                         (node, after)
@@ -311,7 +311,7 @@ fn options_of_cql_are_shown_as_they_were_given() {
 /// Pinned: this form is in data directories and is sent to peers, and the ids are in stored data.
 #[test]
 fn a_table_with_columns_has_this_form_and_these_ids() {
-    let truncated = altered(&shop(), &TableChange::Truncate, 30).unwrap();
+    let truncated = altered(&shop(), &TableChange::Truncate { newest: None }, 30).unwrap();
     let dropped = altered(&truncated, &drop_of("tags"), 31).unwrap();
     let stored = String::from_utf8(form::encode(&dropped).unwrap()).unwrap();
     assert_eq!(stored, include_str!("../testdata/columns_schema.json").trim_end());
@@ -323,5 +323,13 @@ fn a_table_with_columns_has_this_form_and_these_ids() {
         ("user_types", "types"),
     ] {
         assert!(form::decode(stored.replace(text, other).as_bytes()).is_err(), "{other}");
+    }
+}
+
+#[test]
+fn a_truncate_lies_over_values_that_are_dated_ahead_and_reaches_storage() {
+    for (newest, floor) in [(20, 30), (40, 40)] {
+        let truncated = altered(&shop(), &TableChange::Truncate { newest: Some(at(newest)) }, 30).unwrap();
+        assert_eq!(truncated.table_settings()[&table(&truncated).id].truncated, Some(at(floor)));
     }
 }

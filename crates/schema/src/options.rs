@@ -167,6 +167,7 @@ impl OptionRegisters {
             window: self.window.as_ref().map_or_else(Window::default, |latest| latest.value),
             compression: self.compression.as_ref().map_or_else(TableCompression::default, |latest| latest.value),
             lww_collapse: self.lww_collapse.as_ref().map_or_else(LwwCollapse::default, |latest| latest.value),
+            truncated: None,
         }
     }
 

@@ -129,7 +129,7 @@ impl Table {
 
     /// The settings for merging and storing the table's files.
     pub fn settings(&self) -> TableSettings {
-        self.options.settings()
+        TableSettings { truncated: self.truncated, ..self.options.settings() }
     }
 
     /// The floor over the whole table, which every function of `kula_lattice` gets that asks for one.

@@ -28,8 +28,8 @@ pub use identity::{Identity, IdentityFile, check_unlocked, remake_identity};
 pub use kula_types::Compression;
 pub use messages::{
     Apply, ApplyOp, BindCluster, CleanUp, Command, CommandEnd, Drain, DropTables, ExtendLease, Flush, FlushReport,
-    GetIdentity, RangePage, Read, ReadOp, ReadRange, RunCommand, ScrubReport, SealSnapshot, SetTables, Settle,
-    ShardStatistics, SnapshotPart, Statistics, Steer, SteerCommand, TakeSnapshot, WritesChecked,
+    GetIdentity, GetNewest, RangePage, Read, ReadOp, ReadRange, RunCommand, ScrubReport, SealSnapshot, SetTables,
+    Settle, ShardStatistics, SnapshotPart, Statistics, Steer, SteerCommand, TakeSnapshot, WritesChecked,
 };
 pub use open::{OpenedStorage, open, renew_identity};
 pub use progress::{Progress, ProgressReport};

@@ -732,6 +732,11 @@ impl ShardMachine {
         }
     }
 
+    /// The highest timestamp of a table's data.
+    pub fn newest(&self, table: TableId) -> Option<Timestamp> {
+        self.shard.newest(table)
+    }
+
     pub fn statistics(&self) -> ShardStatistics {
         let pending_bytes = u64::try_from(self.pending_bytes).unwrap_or(u64::MAX);
         let statistics = self.shard.statistics();

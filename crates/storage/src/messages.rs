@@ -255,6 +255,13 @@ pub struct FlushReport {
     pub generation: u64,
 }
 
+/// Returns the highest timestamp that a shard has stored in a table; None if it has nothing of the table.
+#[derive(Debug)]
+pub struct GetNewest {
+    pub table: TableId,
+    pub reply: Reply<Option<kula_types::Timestamp>>,
+}
+
 /// Sizes of a shard.
 #[derive(Debug)]
 pub struct Statistics {

@@ -11,6 +11,8 @@ pub struct TableSettings {
     pub window: Window,
     pub compression: TableCompression,
     pub lww_collapse: LwwCollapse,
+    /// Time of the latest truncate. Storage may drop everything that is dated no later.
+    pub truncated: Option<Timestamp>,
 }
 
 /// Whether merges favour writes or reads, as in Cassandra's UnifiedCompactionStrategy.
@@ -216,7 +218,7 @@ impl fmt::Display for LwwCollapse {
 impl TableSettings {
     /// Every setting with its value, in the words that users give.
     pub fn words(&self) -> [(&'static str, String); 4] {
-        let TableSettings { scaling, window, compression, lww_collapse } = self;
+        let TableSettings { scaling, window, compression, lww_collapse, truncated: _ } = self;
         [
             ("scaling", scaling.to_string()),
             ("window", window.to_string()),
@@ -228,7 +230,7 @@ impl TableSettings {
 
 impl fmt::Display for TableSettings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let TableSettings { scaling, window, compression, lww_collapse } = self;
+        let TableSettings { scaling, window, compression, lww_collapse, truncated: _ } = self;
         write!(f, "scaling={scaling} window={window} compression={compression} lww_collapse={lww_collapse}")
     }
 }

@@ -379,6 +379,8 @@ fn node_view() -> NodeView {
 fn the_bytes_of_a_view() {
     let mut out = String::new();
     golden(&mut out, "ask_view", &AskView);
+    golden(&mut out, "ask_newest", &status::AskNewest { table: kula_types::TableId([7; 16]) });
+    golden(&mut out, "newest", &status::Newest { timestamp: kula_types::Timestamp::from_micros(5).ok() });
     for stage in [status::Stage::Starting, status::Stage::Ready, status::Stage::Stopping] {
         golden(&mut out, "node_view", &NodeView { stage, ..node_view() });
     }

@@ -218,7 +218,9 @@ impl Scanning {
     /// Moves the available partitions of the first run into the page.
     fn show(&mut self) -> Shown {
         let Some(run) = self.runs.front_mut() else { return Shown::All };
-        while let Some((id, partition)) = run.ready.pop_front() {
+        while let Some((id, mut partition)) = run.ready.pop_front() {
+            // Pages of owners may still have rows from before a truncate.
+            partition.floor = partition.floor.max(self.table.floor());
             let is_different = run.differing.pop_front_if(|next| *next == id).is_some();
             match self.listing.take(&id, partition, is_different, (&self.table, self.visible_at)) {
                 Taken::Yes => {}

@@ -7,7 +7,7 @@
 //! hold nX.. KEY=VALUE@TIME..      what replicas hold; KEY-@TIME: a delete
 //! short nX N                      its pages have at most N partitions
 //! down nX | up nX | suspect nX    no way to it; a way again; gossip suspects it
-//! list [limit=N] [after=KEY] [c=LEVEL]
+//! list [limit=N] [after=KEY] [c=LEVEL] [truncated=TIME]
 //! serve nX..                      the oldest waiting question is served and answered
 //! lose nX | swallow nX            it is lost; no answer ever comes
 //! refuse nX overloaded|damaged|dropped
@@ -80,6 +80,9 @@ impl Script {
                 let mut scan = list("lww", option(rest, "limit").map_or(100, |limit| limit.parse().unwrap()));
                 scan.after = option(rest, "after").map(|key| PartitionKey::copy_from(key.as_bytes()));
                 scan.consistency = option(rest, "c").map_or(scan.consistency, |level| level.parse().unwrap());
+                let truncated =
+                    option(rest, "truncated").map(|at| Timestamp::from_micros(at.parse().unwrap()).unwrap());
+                std::sync::Arc::make_mut(&mut scan.table).truncated = truncated;
                 let (_, effects) = self.coordinator.scan(scan);
                 self.effects(effects);
             }
@@ -218,4 +221,13 @@ macro_rules! scripts {
     )+};
 }
 
-scripts!(scan_pages, scan_differs, scan_repairs, scan_failures, scan_hedges, scan_other_ring, scan_runs);
+scripts!(
+    scan_pages,
+    scan_differs,
+    scan_repairs,
+    scan_failures,
+    scan_hedges,
+    scan_other_ring,
+    scan_runs,
+    scan_truncated
+);

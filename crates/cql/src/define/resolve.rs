@@ -50,7 +50,10 @@ impl Plan {
             Action::AlterTable(name, alteration) => {
                 self.alter_table(schema, name, |table| self.table_change(schema, table, alteration))
             }
-            Action::Truncate(_) => Err(Reason::NotThere { feature: "truncations" }),
+            Action::Truncate(name) => self.alter_table(schema, name, |table| match table.kind {
+                TableKind::Lww => Ok(Some(TableChange::Truncate { newest: None })),
+                TableKind::Causal => Err(impossible(format!("{name} is a bucket, which CQL only reads"))),
+            }),
             Action::DropTable(name) if schema.resolve(keyspace.as_str(), name.as_str()).is_err() => {
                 self.unless_conditional(self.no_table(schema, name))
             }

@@ -9,8 +9,8 @@ use super::{
     worker::{Free, JobEnded, ReadEnded, RunJob, RunRead},
 };
 use crate::{
-    Apply, CleanUp, Drain, DropTables, Flush, Read, ReadRange, RunCommand, SetTables, Settle, Statistics, SteerCommand,
-    StorageError, TakeSnapshot, WritesChecked,
+    Apply, CleanUp, Drain, DropTables, Flush, GetNewest, Read, ReadRange, RunCommand, SetTables, Settle, Statistics,
+    SteerCommand, StorageError, TakeSnapshot, WritesChecked,
     engine::{DiskRoom, Job, LossSearch},
     limits,
     machine::{Effect, ShardMachine, WaitingRead},
@@ -123,6 +123,10 @@ impl Message for SteerCommand {
 }
 
 impl Message for TakeSnapshot {
+    type Result = ();
+}
+
+impl Message for GetNewest {
     type Result = ();
 }
 
@@ -442,6 +446,14 @@ impl Handler<TakeSnapshot> for ShardActor {
     fn handle(&mut self, take: TakeSnapshot, ctx: &mut Self::Context) {
         let lowest_clock = self.clock.lowest();
         self.step(ctx, |machine, effects| machine.take_snapshot(take, lowest_clock, effects));
+    }
+}
+
+impl Handler<GetNewest> for ShardActor {
+    type Result = ();
+
+    fn handle(&mut self, GetNewest { table, reply }: GetNewest, _ctx: &mut Self::Context) {
+        reply.send(self.machine.newest(table));
     }
 }
 

@@ -53,6 +53,11 @@ impl Arrivals {
         steps.clone().find(|step| step.at <= then).map(|step| step.highest)
     }
 
+    /// The highest timestamp that has arrived at any time.
+    pub fn highest(&self) -> Option<Timestamp> {
+        self.last.iter().chain(&self.earlier).map(|step| step.highest).max()
+    }
+
     pub fn heap_bytes(&self) -> usize {
         self.earlier.capacity() * mem::size_of::<Step>()
     }

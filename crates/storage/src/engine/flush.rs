@@ -168,9 +168,10 @@ impl FlushJob {
     ) -> Result<Option<SstableMeta>, FlushError> {
         let log = self.memtable.until().map(|until| LogSpan { first: self.manifest.flushed, last: until });
         let options = WriteOptions { log, ..WriteOptions::new(table, self.settings.compression(table)) };
+        let table_floor = self.settings.floor(table);
         let mut writer = None;
         for (key, mut partition) in self.memtable.scan(table, Bound::Unbounded) {
-            partition.compact(None, None);
+            partition.compact(None, table_floor);
             if planted(Mutant::EarlyPurgeAtFlush) {
                 partition.floor = None;
             }

@@ -91,6 +91,11 @@ impl Memtable {
         self.tables.get(&table)?.get(key)?.arrivals.highest_by(then)
     }
 
+    /// The highest timestamp that has arrived in a table.
+    pub fn newest(&self, table: TableId) -> Option<Timestamp> {
+        self.tables.get(&table)?.values().filter_map(|entry| entry.arrivals.highest()).max()
+    }
+
     /// The partitions of a table in token order, beginning at `from`.
     pub fn scan(&self, table: TableId, from: Bound<DecoratedKey>) -> impl Iterator<Item = (&DecoratedKey, Partition)> {
         let partitions = self.tables.get(&table).into_iter();

@@ -11,7 +11,7 @@ use super::{
 use crate::{RangePage, StorageError, limits};
 use kula_fault::{Site, buggify};
 use kula_lattice::{Join, Partition};
-use kula_types::{ClusteringKey, DecoratedKey, TableId, Token};
+use kula_types::{ClusteringKey, DecoratedKey, Key, TableId, Token};
 use std::{iter::Peekable, mem, ops::Bound};
 
 /// A partition, joined from all sources.
@@ -99,16 +99,27 @@ impl PageBudget {
 }
 
 impl<'a> Scan<'a> {
-    /// Adds the memtables' partitions of the range as sources.
+    /// Adds the memtables' partitions of the range as sources, without what the floor of a truncate hides.
     pub(super) fn add_memtables(
         &mut self,
         memtables: impl Iterator<Item = &'a Memtable>,
         table: TableId,
         from: &Bound<DecoratedKey>,
+        table_floor: Option<Key>,
     ) {
+        let through = self.through;
+        let above_floor = move |(key, mut partition): (&DecoratedKey, Partition)| {
+            if table_floor.is_some() {
+                partition.compact(None, table_floor);
+                if partition.is_empty() {
+                    return None;
+                }
+            }
+            Some(Ok((key.clone(), partition)))
+        };
         for memtable in memtables {
-            let partitions = memtable.scan(table, from.clone());
-            self.add(partitions.map(|(key, partition)| Ok((key.clone(), partition))));
+            let partitions = memtable.scan(table, from.clone()).take_while(move |(key, _)| key.token <= through);
+            self.add(partitions.filter_map(above_floor));
         }
     }
 

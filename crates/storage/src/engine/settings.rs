@@ -1,6 +1,6 @@
 //! How the files of each table of the schema are merged and stored, as a shard was told.
 
-use kula_types::{Compression, TableCompression, TableId, TableSettings};
+use kula_types::{Compression, Key, TableCompression, TableId, TableSettings};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// Settings by table. Cheap to clone.
@@ -23,6 +23,11 @@ impl SettingsByTable {
 
     pub fn of(&self, table: TableId) -> TableSettings {
         self.tables.get(&table).copied().unwrap_or_default()
+    }
+
+    /// The floor of the table's latest truncate. It is durable, because a schema is stored before it is published.
+    pub fn floor(&self, table: TableId) -> Option<Key> {
+        self.of(table).truncated.map(Key::delete_at)
     }
 
     pub fn compression(&self, table: TableId) -> Compression {

@@ -233,10 +233,11 @@ impl Shard {
         };
         let from = Bound::Excluded(after.clone());
         let mut scan = Scan::new(ScanOptions::default(), self.index, table, from.clone(), through, std::iter::empty());
-        scan.add_memtables(self.memtables(), table, &from);
+        scan.add_memtables(self.memtables(), table, &from, self.settings.floor(table));
         let memory = scan.page(budget)?;
         let tokens = TokenSpan { first: after.token, last: through };
-        let is_within = |sstable: &&Arc<Sstable>| sstable.meta().tokens().overlaps(tokens);
+        let is_within =
+            |sstable: &&Arc<Sstable>| sstable.meta().tokens().overlaps(tokens) && !self.is_truncated(sstable);
         let sstables = self.sstables(table).iter().filter(is_within).cloned().collect();
         Ok(RangeRead { shard: self.index, table, after, through, damage, budget, memory, sstables })
     }
@@ -593,6 +594,7 @@ impl Shard {
         let inputs = self.sstables(plan.table).iter().filter(|sstable| plan.inputs.contains(&sstable.meta().file));
         let inputs = inputs.map(|sstable| (&**sstable).into()).collect();
         Merge::new(self.index, plan.table, inputs, self.settings.compression(plan.table))
+            .above(self.settings.floor(plan.table))
     }
 
     /// Job that verifies a live SSTable. If the file must be rewritten, the blocks in `given_up` may be missing from
@@ -618,10 +620,25 @@ impl Shard {
         self.overlap
     }
 
-    /// Manifest change that removes all SSTables and damaged ranges of dropped tables; None if there are none.
+    /// Whether a truncate hides everything in the SSTable. The dots of siblings outlive every delete.
+    fn is_truncated(&self, sstable: &Sstable) -> bool {
+        let truncated = self.settings.of(sstable.meta().table).truncated;
+        truncated.is_some() && sstable.highest_timestamp() <= truncated && !sstable.has_causal()
+    }
+
+    /// The highest timestamp of a table's data. Looks at each of the table's partitions in memory.
+    pub fn newest(&self, table: TableId) -> Option<Timestamp> {
+        let on_disk = self.sstables(table).iter().map(|sstable| sstable.highest_timestamp());
+        self.memtables().map(|memtable| memtable.newest(table)).chain(on_disk).max().flatten()
+    }
+
+    /// Manifest change that removes all SSTables and damaged ranges of dropped tables, and the SSTables that a truncate
+    /// hides; None if there are none.
     pub fn piece_without(&self, dropped: &BTreeSet<TableId>) -> Option<Piece> {
         let gone = self.manifest.tables.iter().filter(|meta| dropped.contains(&meta.table));
-        let used_up: Vec<FileId> = gone.map(|meta| meta.file).collect();
+        let truncated = self.tables.values().flatten().filter(|sstable| self.is_truncated(sstable));
+        let truncated = truncated.map(|sstable| sstable.meta()).filter(|meta| !dropped.contains(&meta.table));
+        let used_up: Vec<FileId> = gone.chain(truncated).map(|meta| meta.file).collect();
         let ranges = self.manifest.damaged.iter().filter(|range| dropped.contains(&range.table));
         let given_up: Vec<BlockId> = ranges.map(|range| range.block).collect();
         let has_any = !used_up.is_empty() || !given_up.is_empty();

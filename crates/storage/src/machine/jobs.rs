@@ -55,7 +55,7 @@ impl ShardMachine {
         }
     }
 
-    /// Manifest change that removes SSTables without reading them: of dropped tables, or of ranges that were given up.
+    /// Manifest change that removes SSTables without reading them: of dropped or truncated tables, or of ranges that were given up.
     pub(super) fn piece_without_gone(&mut self, effects: &mut Vec<Effect>) -> Option<Piece> {
         if let Some(piece) = self.shard.piece_without(&self.dropped) {
             return Some(piece);

@@ -5,7 +5,7 @@ use crate::{
     limits::TEXT_BYTES_MAX,
     verb::{Lane, Verb},
 };
-use kula_types::{NodeId, Timestamp};
+use kula_types::{NodeId, TableId, Timestamp};
 use serde::{Deserialize, Serialize};
 
 /// Nodes in one view. A ring has no more, and a view must fit a frame.
@@ -142,6 +142,25 @@ impl Health {
     pub const fn is_heard(self) -> bool {
         matches!(self, Health::Up | Health::Slow)
     }
+}
+
+/// Asks for the highest timestamp that a node has stored in a table, which a truncate must cover.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AskNewest {
+    pub table: TableId,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Newest {
+    /// None if the node has nothing of the table.
+    pub timestamp: Option<Timestamp>,
+}
+
+impl Verb for AskNewest {
+    const CODE: u16 = 0x0707;
+    const NAME: &'static str = "ask_newest";
+    const LANE: Lane = Lane::Request;
+    type Answer = Newest;
 }
 
 impl Verb for AskView {

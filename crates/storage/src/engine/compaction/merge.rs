@@ -26,7 +26,7 @@ use crate::{
 use kula_disk::{Disk, DiskError};
 use kula_fault::{Mutant, planted};
 use kula_lattice::idempotency;
-use kula_types::{DecoratedKey, TableId, Timestamp, Token};
+use kula_types::{DecoratedKey, Key, TableId, Timestamp, Token};
 use std::ops::{Bound, ControlFlow};
 
 /// A merge and its progress.
@@ -46,6 +46,8 @@ pub struct Merge {
     /// Generation of the next piece.
     generation: u64,
     lowest_clock: Option<Timestamp>,
+    /// Floor of the table's latest truncate.
+    table_floor: Option<Key>,
     owned: OwnedTokens,
     /// The merge only serves to drop what this node gave up. Without enough of that it writes nothing.
     is_clean_up: bool,
@@ -149,9 +151,16 @@ impl Merge {
             keep_free_bytes: 0,
             generation: 0,
             lowest_clock: None,
+            table_floor: None,
             owned: OwnedTokens::default(),
             is_clean_up: false,
         }
+    }
+
+    /// A merge that drops what lies at or below the floor of a truncate.
+    #[must_use]
+    pub fn above(self, table_floor: Option<Key>) -> Merge {
+        Merge { table_floor, ..self }
     }
 
     /// A rewrite of the only input that drops what this node gave up.
@@ -338,14 +347,14 @@ impl Merge {
             }
             let is_first_piece = last.as_ref() != Some(&key);
             if is_first_piece {
-                floor = partition.floor;
+                floor = partition.floor.filter(|floor| Some(*floor) > self.table_floor);
                 last = Some(key.clone());
             }
             if pace(partition.heap_bytes()).is_break() {
                 return Err(MergeError::Stopped);
             }
             partition.floor = floor;
-            partition.compact(self.lowest_clock, None);
+            partition.compact(self.lowest_clock, self.table_floor);
             if self.table == idempotency::TABLE {
                 partition.forget_expired();
             }
