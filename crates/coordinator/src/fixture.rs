@@ -121,8 +121,9 @@ pub(crate) fn table(name: &str) -> Arc<Table> {
 
 /// The table `kv.lww` as one whose partitions have many rows.
 pub(crate) fn wide_table() -> Arc<Table> {
-    let simple = table("lww");
-    Arc::new(Table { clustering: simple.partition_key.clone(), ..Table::clone(&simple) })
+    let mut wide = Table::clone(&table("lww"));
+    wide.clustering = wide.partition_key.clone();
+    Arc::new(wide)
 }
 
 pub(crate) fn key(text: &str) -> PartitionKey {
