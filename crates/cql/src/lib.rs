@@ -1,7 +1,6 @@
 //! The CQL front end: what Cassandra's clients say and hear.
 
 pub mod batch_log;
-pub mod cells;
 pub mod client;
 mod condition;
 pub mod connection;
@@ -24,3 +23,5 @@ pub mod slices;
 pub mod syntax;
 pub mod system;
 pub mod term;
+
+pub use kula_kv::cells;

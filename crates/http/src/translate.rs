@@ -114,6 +114,12 @@ impl From<KvError> for Problem {
             KvError::ContentTypeTooLong { .. } => about("shorten Content-Type, or leave it out"),
             KvError::IdempotencyKeyLength { .. } => about("shorten Idempotency-Key, or leave it out"),
             KvError::BadContext(error) => bad_context(&error),
+            KvError::NeedsCql { .. } => {
+                Problem::new(&codes::NEEDS_CQL, detail, "kula cql: reads and writes any table").applied(Applied::No)
+            }
+            KvError::KeyValue(_) | KvError::KeyNotText { .. } => {
+                Problem::new(&codes::KEY_ENCODING, detail, "write the key as CQL does, without quotes")
+            }
             KvError::Coordinator { error, context } => Problem { context, ..error.into() },
         }
     }
@@ -260,6 +266,7 @@ impl From<OperatorError> for Problem {
                 about(DISK).applied(applied).retry()
             }
             OperatorError::ClockLease => about("repeat after a second; then look at the disk").retry(),
+            OperatorError::Key(error) => (*error).into(),
             OperatorError::Damaged => about("ask another replica; this is not a 404"),
             OperatorError::TimedOut => about("see whether it is there now, then repeat it").applied(Applied::Unknown),
             OperatorError::Lost => about("see whether it is there now, then repeat it").applied(Applied::Unknown),

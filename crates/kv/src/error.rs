@@ -2,6 +2,8 @@
 
 use kula_coordinator::{Applied, CoordinatorError};
 use kula_lattice::ContextError;
+use kula_schema::Table;
+use kula_values::ValueError;
 
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum KvError {
@@ -12,6 +14,13 @@ pub enum KvError {
     IdempotencyKeyLength { bytes: usize, max: usize },
     #[error("the context is not usable: {0}")]
     BadContext(ContextError),
+    /// `table` is `keyspace.table`.
+    #[error("{table} {why}")]
+    NeedsCql { table: String, why: &'static str },
+    #[error("the key is named by its text: {0}")]
+    KeyValue(ValueError),
+    #[error("a key of type {ty} is named by its text, and this one is not UTF-8")]
+    KeyNotText { ty: String },
 
     #[error("{error}")]
     Coordinator {
@@ -22,12 +31,19 @@ pub enum KvError {
 }
 
 impl KvError {
+    pub(crate) fn needs_cql(table: &Table, why: &'static str) -> Self {
+        KvError::NeedsCql { table: format!("{}.{}", table.keyspace, table.name), why }
+    }
+
     /// Whether a write that failed with this error may be stored. A read never changes anything.
     pub const fn applied(&self) -> Applied {
         match self {
-            KvError::ContentTypeTooLong { .. } | KvError::IdempotencyKeyLength { .. } | KvError::BadContext(_) => {
-                Applied::No
-            }
+            KvError::ContentTypeTooLong { .. }
+            | KvError::IdempotencyKeyLength { .. }
+            | KvError::BadContext(_)
+            | KvError::NeedsCql { .. }
+            | KvError::KeyValue(_)
+            | KvError::KeyNotText { .. } => Applied::No,
             KvError::Coordinator { error, .. } => error.applied(),
         }
     }

@@ -4,6 +4,7 @@
 //! change or read of one partition. The coordinator's answer becomes the values of the key, and the context for the
 //! next write. This crate has no actor and decides nothing about replicas.
 
+pub mod cells;
 mod context;
 pub mod envelope;
 mod error;
@@ -12,6 +13,7 @@ mod history;
 pub mod limits;
 mod messages;
 mod present;
+pub mod row;
 mod translate;
 
 pub use error::KvError;
@@ -21,5 +23,5 @@ pub use messages::{
     AskHistory, Change, Found, HistoryAnswer, Read, ReadAnswer, Scan, ScanAnswer, ScanEntry, Sibling, Target, Value,
     Write, WriteAnswer,
 };
-pub use present::{PresentError, Presented, present};
+pub use present::{PresentError, Presented, present, present_key};
 pub use translate::Translator;

@@ -6,6 +6,7 @@ use crate::{
     context,
     envelope::{self, EnvelopeError},
     messages::{Found, Sibling, Value},
+    row,
 };
 use kula_coordinator::{ForeignKey, ShownSibling, context_of_register, shown_siblings};
 use kula_lattice::{Body, CellId, Context, Lww, Partition, RowView};
@@ -36,6 +37,8 @@ pub enum PresentError {
     Key(#[from] ForeignKey),
     #[error("its content type is not text")]
     ContentType,
+    #[error("a value does not fit the type of its column")]
+    Row,
 }
 
 impl Presented {
@@ -45,7 +48,25 @@ impl Presented {
     }
 }
 
-/// The values of a key at `now`. With `resolve_lww` only the newest is shown, and the context covers all.
+/// As `present`; of a table with columns and one key column, the row as JSON, without a context.
+pub fn present_key(
+    key: &PartitionKey,
+    partition: &Partition,
+    table: &Table,
+    now: Timestamp,
+    resolve_lww: bool,
+) -> Result<Presented, PresentError> {
+    if table.is_simple() {
+        return present(partition, table, now, resolve_lww);
+    }
+    let none = nothing(Context::default());
+    Ok(match row::rows(key, partition, table, now)?.pop() {
+        Some(row) => Presented { found: Found::One(row), values: 1, ..none },
+        None => none,
+    })
+}
+
+/// The values of a simple table's key at `now`. With `resolve_lww` only the newest is shown, and the context covers all.
 pub fn present(
     partition: &Partition,
     table: &Table,

@@ -1,10 +1,11 @@
 //! Translates requests for keys into requests for partitions, and the answers back. Pure.
 
 use crate::{
-    AskHistory, Change, Found, HistoryAnswer, KvError, Read, ReadAnswer, Scan, ScanAnswer, ScanEntry, Write,
+    AskHistory, Change, Found, HistoryAnswer, KvError, Read, ReadAnswer, Scan, ScanAnswer, ScanEntry, Target, Write,
     WriteAnswer, context, envelope,
     history::{Coordinators, history},
-    present::present,
+    present::present_key,
+    row,
 };
 use bytes::Bytes;
 use kula_actor::{Lost, Reply};
@@ -17,7 +18,7 @@ use kula_types::{
     limits::{CONTENT_TYPE_BYTES_MAX, IDEMPOTENCY_KEY_BYTES_MAX, VALUE_BYTES_MAX},
 };
 use std::{sync::Arc, time::Duration};
-use xxhash_rust::xxh3::Xxh3Default;
+use xxhash_rust::xxh3::{Xxh3Default, xxh3_128};
 
 /// Translates one request with the current ring, schema and time.
 pub struct Translator<'a> {
@@ -32,7 +33,7 @@ impl Translator<'_> {
     pub fn write(&self, write: Write) -> Option<coordinator::Write> {
         let Write { target, change, context, timestamp, ttl, idempotency_key, consistency, deadline, reply } = write;
         let checked = check(&change, idempotency_key.as_ref()).and_then(|()| {
-            let table = self.resolve(&target.keyspace, &target.table)?;
+            let table = self.simple(&target, "has columns, which only CQL writes")?;
             let context = self.open(context.as_deref(), &table, &target.key)?;
             Ok((table, context))
         });
@@ -73,20 +74,25 @@ impl Translator<'_> {
     /// As `write`.
     pub fn read(&self, read: Read) -> Option<coordinator::Read> {
         let Read { target, context, resolve_lww, consistency, deadline, reply } = read;
-        let checked = self
-            .resolve(&target.keyspace, &target.table)
-            .and_then(|table| Ok((self.open(context.as_deref(), &table, &target.key)?, table)));
-        let (context, table) = match checked {
+        let checked = self.resolve(&target.keyspace, &target.table).and_then(|table| {
+            let key = row::stored_key(&table, target.key)?;
+            Ok((self.open(context.as_deref(), &table, &key)?, table, key))
+        });
+        let (context, table, stored_key) = match checked {
             Ok(checked) => checked,
             Err(error) => return refuse(reply, error),
         };
-        let (contexts, of, key) = (Contexts::new(self.ring, &table), Arc::clone(&table), target.key.clone());
+        let (contexts, of, key) = (Contexts::new(self.ring, &table), Arc::clone(&table), stored_key.clone());
         let reply = answered(reply, move |answer| {
             let coordinator::ReadAnswer { partition, visible_at, acked, guests, rf, replicas, timing } = answer?;
-            let Ok(presented) = present(&partition, &of, visible_at, resolve_lww) else {
+            let Ok(presented) = present_key(&key, &partition, &of, visible_at, resolve_lww) else {
                 return Err(CoordinatorError::Damaged { need: acked, acked, damaged: acked, replicas }.into());
             };
             let etag = (presented.values > 0).then(|| {
+                // A row changes when a cell expires or a column is dropped.
+                if let (false, Found::One(row)) = (of.is_simple(), &presented.found) {
+                    return format!("{:032x}-r", xxh3_128(&row.value));
+                }
                 // The digest alone is not enough: as values expire, the same state shows less.
                 let digest = partition.digest(None, Seal::NONE);
                 let form = if resolve_lww { "n" } else { "s" };
@@ -95,13 +101,13 @@ impl Translator<'_> {
             let context = contexts.seal(&presented.context, &key);
             Ok(ReadAnswer { found: presented.found, context, etag, acked, guests, rf, replicas, timing })
         });
-        Some(coordinator::Read { table, key: target.key, context, resolve_lww, consistency, deadline, reply })
+        Some(coordinator::Read { table, key: stored_key, context, resolve_lww, consistency, deadline, reply })
     }
 
     /// As `write`.
     pub fn history(&self, ask: AskHistory) -> Option<coordinator::Read> {
         let AskHistory { target, consistency, deadline, reply } = ask;
-        let table = match self.resolve(&target.keyspace, &target.table) {
+        let table = match self.simple(&target, "has columns, each of which has a date of its own") {
             Ok(table) => table,
             Err(error) => return refuse(reply, error),
         };
@@ -120,8 +126,12 @@ impl Translator<'_> {
     /// As `write`.
     pub fn scan(&self, scan: Scan) -> Option<coordinator::Scan> {
         let Scan { keyspace, table, after, limit, resolve_lww, consistency, deadline, reply } = scan;
-        let table = match self.resolve(&keyspace, &table) {
-            Ok(table) => table,
+        let checked = self.resolve(&keyspace, &table).and_then(|table| {
+            row::key_type(&table)?;
+            Ok((after.map(|after| row::stored_key(&table, after)).transpose()?, table))
+        });
+        let (after, table) = match checked {
+            Ok(checked) => checked,
             Err(error) => return refuse(reply, error),
         };
         let (contexts, of) = (Contexts::new(self.ring, &table), Arc::clone(&table));
@@ -132,6 +142,12 @@ impl Translator<'_> {
     fn open(&self, context: Option<&str>, table: &Table, key: &PartitionKey) -> Result<Option<Context>, KvError> {
         let opened = context.map(|text| context::open(text, self.ring, self.now, table.id, key)).transpose();
         opened.map_err(KvError::BadContext)
+    }
+
+    /// The target's table, unless it has columns. `why` completes the refusal behind the table's name.
+    fn simple(&self, target: &Target, why: &'static str) -> Result<Arc<Table>, KvError> {
+        let table = self.resolve(&target.keyspace, &target.table)?;
+        if table.is_simple() { Ok(table) } else { Err(KvError::needs_cql(&table, why)) }
     }
 
     fn resolve(&self, keyspace: &str, table: &str) -> Result<Arc<Table>, KvError> {
@@ -257,14 +273,14 @@ fn page(
     contexts: &Contexts,
     resolve_lww: bool,
 ) -> Result<ScanAnswer, KvError> {
-    let coordinator::ScanAnswer { entries: partitions, visible_at, mut next, timing } = answer;
+    let coordinator::ScanAnswer { entries: partitions, visible_at, next, timing } = answer;
+    let damaged = || CoordinatorError::Damaged { need: 1, acked: 1, damaged: 1, replicas: Vec::new() };
+    let mut next = next.map(|next| row::named_key(table, next)).transpose().map_err(|_| damaged())?;
     let mut entries: Vec<ScanEntry> = Vec::with_capacity(partitions.len());
     for coordinator::ScanEntry { key, token, partition } in partitions {
-        let Ok(presented) = present(&partition, table, visible_at, resolve_lww) else {
-            let Some(last) = entries.last() else {
-                return Err(CoordinatorError::Damaged { need: 1, acked: 1, damaged: 1, replicas: Vec::new() }.into());
-            };
-            next = Some(last.key.clone());
+        let presented = present_key(&key, &partition, table, visible_at, resolve_lww);
+        let (Ok(presented), Ok(key)) = (presented, row::named_key(table, key)) else {
+            next = Some(entries.last().ok_or_else(damaged)?.key.clone());
             break;
         };
         if presented.found != Found::Nothing {
@@ -278,7 +294,6 @@ fn page(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Target;
     use kula_lattice::Partition;
     use kula_placement::{Datacentre, KeyspaceSettings, Partitioner, RingContextKey, RingFacts, RingNode, Secret};
     use kula_schema::{TableDefinition, TableOptions};

@@ -175,6 +175,9 @@ codes! {
     STATEMENT_DEFINITION = "K1215", None, "statement-definition", "A definition cannot be made";
     STATEMENT_OPTION = "K1216", None, "statement-option", "An option of a keyspace or table is wrong";
     SYSTEM_KEYSPACE = "K1217", None, "system-keyspace", "A keyspace of the system cannot be changed";
+    // Tables with columns, outside of CQL.
+    NEEDS_CQL = "K1220", Some(400), "needs-cql", "This needs CQL";
+    RECORDS_UNLIKE_TABLE = "K1221", None, "records-unlike-table", "The records do not fit the table's columns";
 }
 
 /// The code of a request that failed, at every front end.

@@ -4,6 +4,7 @@
 use crate::codes::{self, Code};
 use kula_actor::{Lost, MailboxError};
 use kula_catalog::CatalogError;
+use kula_kv::KvError;
 use kula_replica::ReplicaError;
 use kula_ring::RingError;
 use kula_schema::ResolveError;
@@ -47,6 +48,9 @@ pub enum OperatorError {
     },
     #[error(transparent)]
     Name(NameError),
+    /// The key does not fit a table with columns.
+    #[error(transparent)]
+    Key(Box<KvError>),
     #[error("{accepts}")]
     Setting { name: &'static str, accepts: String },
     #[error("{what}")]
@@ -110,6 +114,8 @@ impl OperatorError {
             OperatorError::Conflict { .. } => &codes::SCHEMA_CONFLICT,
             OperatorError::PlanConflict { .. } => &codes::PLAN_CONFLICT,
             OperatorError::Name(_) => &codes::NAME,
+            OperatorError::Key(error) if matches!(**error, KvError::NeedsCql { .. }) => &codes::NEEDS_CQL,
+            OperatorError::Key(_) => &codes::KEY_ENCODING,
             OperatorError::Setting { .. } => &codes::SETTING,
             OperatorError::OptionNotThereYet { .. } => &codes::OPTION_NOT_THERE_YET,
             OperatorError::MovesData { .. } => &codes::MOVES_DATA,

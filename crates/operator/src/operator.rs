@@ -9,8 +9,8 @@ use crate::{
     tasks::{self, TasksActor, TasksParts},
     view::health,
     views::{
-        Actors, ColumnView, DatacentreView, Hints, HintsView, KeyspaceView, Keyspaces, RingNodeView, RingView, Status,
-        TableView,
+        Actors, ColumnView, DatacentreView, Hints, HintsView, KeyColumnView, KeyspaceView, Keyspaces, RingNodeView,
+        RingView, Status, TableView,
     },
 };
 use futures::future::{join, join_all};
@@ -20,16 +20,17 @@ use kula_clock::{Clock, ClusterClock, Hlc};
 use kula_disk::Disk;
 use kula_gossip::{Gossip, Membership, PeerView};
 use kula_handoff::Handoff;
-use kula_kv::{Found, Target, present};
+use kula_kv::{Found, Target, present_key, row};
 use kula_lattice::{Join, Partition, Seal, Slice};
 use kula_placement::{Datacentre, KeyspaceSettings, Replication, Ring, StagedChange};
 use kula_replica::{Fence, Op, Outcome, Replicas, Request, Wanted};
 use kula_ring::{JoinHandle, RingActor, RingHandle};
-use kula_schema::{ColumnKind, Schema, Table, TableChange, TableKind};
+use kula_schema::{ColumnKind, KeyColumn, Schema, Table, TableChange, TableKind};
 use kula_storage::StorageHandles;
 use kula_streaming::TransferHandle;
 use kula_transport::{Peers, TransportError};
 use kula_types::{Mono, Name, NodeId, PartitionKey, Token, span::millis};
+use kula_values::Order;
 use kula_wire::verbs::{
     status::{AskView, Health, NodeView},
     tasks::{AskTasks, NodeTasks},
@@ -514,6 +515,7 @@ impl Operator {
     ) -> Result<ReplicaCell, OperatorError> {
         let parts = &self.parts;
         let table = parts.schema.load().resolve(&keyspace, &table).map_err(OperatorError::from)?;
+        let key = row::stored_key(&table, key).map_err(|error| OperatorError::Key(Box::new(error)))?;
         let ring = parts.ring.load();
         self.check_owner(&ring, &table, &key)?;
         let now = parts.clock.wall();
@@ -523,7 +525,7 @@ impl Operator {
         let token = ring.token(&key);
         let mut partition = self.read_own(token, fence, read(Wanted::Data), deadline).await?;
         let shown = loop {
-            let shown = present(&partition, &table, now, resolve_lww).map_err(|_| OperatorError::Damaged)?;
+            let shown = present_key(&key, &partition, &table, now, resolve_lww).map_err(|_| OperatorError::Damaged)?;
             if shown.lacking.is_empty() {
                 break shown;
             }
@@ -604,14 +606,20 @@ fn planned_replication<'a>(ring: &'a Ring, keyspace: &Name) -> Option<&'a Replic
 }
 
 fn table_view(shown: &str, table: &Table) -> TableView {
-    let columns = table.columns.iter().map(|column| ColumnView {
-        name: column.name.as_str().into(),
+    let columns = table.shown_columns().into_iter().map(|(name, column)| ColumnView {
+        name: name.into(),
         ty: column.ty.to_string(),
         kind: match column.kind {
             ColumnKind::Regular => "regular",
             ColumnKind::Static => "static",
         },
     });
+    let key = |column: &KeyColumn, order| KeyColumnView {
+        name: column.name.as_str().into(),
+        ty: column.ty.to_string(),
+        order,
+    };
+    let order = |column: &KeyColumn| if column.order == Order::Ascending { "asc" } else { "desc" };
     TableView {
         name: shown.to_string(),
         keyspace: table.keyspace.to_string(),
@@ -621,6 +629,9 @@ fn table_view(shown: &str, table: &Table) -> TableView {
             TableKind::Causal => "causal",
         },
         options: table.settings().words().into(),
+        holds: if row::holds_rows(table) { "rows" } else { "values" },
+        partition_key: table.partition_key.iter().map(|column| key(column, None)).collect(),
+        clustering: table.clustering.iter().map(|column| key(column, Some(order(column)))).collect(),
         columns: columns.collect(),
     }
 }

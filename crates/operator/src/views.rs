@@ -162,7 +162,22 @@ pub struct TableView {
     pub kind: &'static str,
     /// Every option with its value, in the form that commands accept.
     pub options: BTreeMap<&'static str, String>,
+    /// `values` (a key has a value and its content type) or `rows` (the table has other or further columns).
+    pub holds: &'static str,
+    pub partition_key: Vec<KeyColumnView>,
+    pub clustering: Vec<KeyColumnView>,
+    /// The columns outside of the primary key, by name.
     pub columns: Vec<ColumnView>,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub struct KeyColumnView {
+    pub name: String,
+    #[serde(rename = "type")]
+    pub ty: String,
+    /// `asc` or `desc`; None in the partition key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub order: Option<&'static str>,
 }
 
 #[derive(Clone, Debug, Serialize)]

@@ -96,6 +96,7 @@ pub fn kv(error: &KvError) -> Met {
     match error {
         KvError::Coordinator { error, .. } => coordinator(error),
         KvError::ContentTypeTooLong { .. } | KvError::IdempotencyKeyLength { .. } => Never(SOUND),
+        KvError::NeedsCql { .. } | KvError::KeyValue(_) | KvError::KeyNotText { .. } => Never(SOUND),
         KvError::BadContext(_) => Never("clients send back only what they were given"),
     }
 }
