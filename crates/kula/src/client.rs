@@ -1,6 +1,12 @@
 //! The HTTP client of the command line, and the failures that every command reports.
 
-use crate::{cli::Global, cluster::ClusterError, commands::transfer, exit::Verdict, proxy};
+use crate::{
+    cli::Global,
+    cluster::ClusterError,
+    commands::{cql::CqlFailure, transfer},
+    exit::Verdict,
+    proxy,
+};
 use kula_operator::codes;
 use kula_records::{Http, NodeClient, RequestError, TransferError};
 use kula_sim::scenario::ScenarioError;
@@ -29,6 +35,9 @@ pub enum Failure {
     /// A development cluster on this machine.
     #[error("{0}")]
     Cluster(Box<ClusterError>),
+    /// A statement of `kula cql`, or its connection.
+    #[error("{0}")]
+    Cql(Box<CqlFailure>),
     /// An import or export.
     #[error("{0}")]
     Transfer(Box<TransferError>),
@@ -85,6 +94,7 @@ impl Failure {
         match self {
             Failure::Problem(problem) => problem["code"].as_str(),
             Failure::Cluster(error) => Some(error.page().code),
+            Failure::Cql(failure) => failure.code.map(|code| code.code),
             Failure::Transfer(error) => transfer::code(error),
             Failure::UnknownFormat { .. } => Some(codes::FILE_FORMAT.code),
             Failure::Scenario(_) => Some(codes::SCENARIO.code),
@@ -114,6 +124,7 @@ impl Failure {
             Failure::Unreachable { .. } => Verdict::Unavailable,
             Failure::Usage(_) | Failure::UnknownFormat { .. } | Failure::Scenario(_) => Verdict::Usage,
             Failure::Cluster(error) => error.verdict(),
+            Failure::Cql(failure) => failure.verdict,
             Failure::Transfer(error) => transfer::verdict(error),
             Failure::Strange { .. } | Failure::Output(_) | Failure::Local(_) => Verdict::Error,
         }

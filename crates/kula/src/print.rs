@@ -27,6 +27,9 @@ pub fn failure(failure: &Failure, asked: &Invocation<'_>) {
         _ => &Value::Null,
     };
     errln!("{red}error{named}{plain}: {failure}{}", numbers(problem));
+    if let Failure::Cql(failure) = failure {
+        failure.excerpt.iter().for_each(|line| errln!("  {line}"));
+    }
     if let Some(why) = failure.why() {
         errln!("  why: {}", asked.in_options(&why));
     }

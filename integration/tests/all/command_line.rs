@@ -256,6 +256,7 @@ fn every_command_ends_quietly_when_its_reader_has_enough() {
         &["table", "alter", "shop.carts", "--option", "scaling=L10"],
         &["table", "show", "shop.carts"],
         &["import", records, "--key", "id", "--verify"],
+        &["cql", "-e", "HELP; SELECT * FROM system_schema.columns"],
         &["export", "-"],
         &["export", "-", "--format", "csv"],
         &["config", "check"],

@@ -18,6 +18,7 @@ mod cluster_sessions;
 mod cluster_sizes;
 mod cluster_sloppy;
 mod command_line;
+mod cql_shell;
 mod damage;
 mod deploy;
 mod durability;

@@ -3,6 +3,7 @@
 mod autoscale;
 mod bench;
 mod cluster;
+mod cql;
 mod import;
 mod plan;
 mod sim;
@@ -16,6 +17,7 @@ pub use bench::{
     BenchReplay, BenchStart,
 };
 pub use cluster::{Cluster, ClusterCommand, DIRECTORY};
+pub use cql::Cql;
 pub use import::{Export, FormatName, Import};
 pub use plan::Plan;
 pub use sim::{Repair, Sim, Sync};
@@ -97,6 +99,7 @@ pub enum Command {
     History(History),
     Resolve(Resolve),
     Lost(Lost),
+    Cql(Cql),
     Import(Import),
     Export(Export),
     /// Say how the cluster is: one verdict sentence, then the table; the exit code is the health

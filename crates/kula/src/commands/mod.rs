@@ -5,6 +5,7 @@ mod autoscale;
 mod bench;
 mod cluster;
 mod config;
+pub mod cql;
 mod explain;
 mod kv;
 mod node;
@@ -36,6 +37,7 @@ pub fn run(arguments: &Arguments) -> Result<Verdict, Failure> {
         Command::History(history) => kv::history(history, global),
         Command::Resolve(resolve) => kv::resolve(resolve, global),
         Command::Lost(lost) => kv::lost(lost, global),
+        Command::Cql(cql) => cql::run(cql, global),
         Command::Import(import) => transfer::import(import, global),
         Command::Export(export) => transfer::export(export, global),
         Command::Status(watch) => views::status(watch, global),

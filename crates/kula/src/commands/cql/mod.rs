@@ -1,0 +1,125 @@
+//! `kula cql`: statements from a terminal, a file or a pipe, sent to one node (`docs/cql.md`).
+
+mod failure;
+mod page;
+mod script;
+mod session;
+mod setting;
+mod terminal;
+
+pub use failure::CqlFailure;
+
+use crate::{
+    cli::{Cql, Global},
+    client::{Client, Failure},
+    exit::Verdict,
+    next::Invocation,
+    print,
+};
+use anyhow::Context;
+use kula_cql::syntax::limits::STATEMENT_BYTES_MAX;
+use script::Script;
+use session::{Flow, Session};
+use std::{
+    fs::File,
+    io::{self, BufRead, BufReader, IsTerminal, Read},
+    net::Ipv6Addr,
+};
+use terminal::{Terminal, Typed};
+
+/// The port at which nodes serve CQL unless `listen.cql` says otherwise.
+pub const PORT: u16 = 9042;
+
+pub fn run(wanted: &Cql, global: &Global) -> Result<Verdict, Failure> {
+    let address = address(wanted.address.as_deref(), &Client::new(global)?.at)?;
+    let run_all = |input: &mut dyn BufRead, name| run_script(Session::open(&address, global, name)?, input, name);
+    match (&wanted.execute, &wanted.file) {
+        (Some(text), _) => run_all(&mut text.as_bytes(), None),
+        (None, Some(path)) if path.as_os_str() != "-" => {
+            let name = path.display().to_string();
+            let file = File::options().read(true).open(path).with_context(|| format!("cannot read {name}"))?;
+            run_script(Session::open(&address, global, Some(&name))?, &mut BufReader::new(file), Some(&name))
+        }
+        (None, None) if io::stdin().is_terminal() => converse(&address, global),
+        (None, _) => run_all(&mut io::stdin().lock(), Some("standard input")),
+    }?;
+    Ok(Verdict::Ok)
+}
+
+/// `host:port` from the argument, or else from the URL of `--at`.
+fn address(given: Option<&str>, at: &str) -> Result<String, Failure> {
+    let of_url = at.parse::<ureq::http::Uri>().ok().and_then(|url| Some(url.host()?.to_string()));
+    let given = given.or(of_url.as_deref()).unwrap_or_default();
+    if given.parse::<Ipv6Addr>().is_ok() {
+        return Ok(format!("[{given}]:{PORT}"));
+    }
+    let (host, port) = match given.rsplit_once(':').filter(|_| !given.ends_with(']')) {
+        Some((host, port)) => (host, port.parse().ok().filter(|&port: &u16| port > 0)),
+        None => (given, Some(PORT)),
+    };
+    let address = port.filter(|_| !host.is_empty() && !host.contains('/')).map(|port| format!("{host}:{port}"));
+    address.ok_or_else(|| Failure::Usage(format!("a node is named as in 127.0.0.1 or db1:{PORT}, not {given:?}")))
+}
+
+/// Runs each statement as soon as it is read, up to the first that fails.
+fn run_script(mut session: Session<'_>, input: &mut dyn BufRead, name: Option<&str>) -> Result<(), Failure> {
+    let (mut script, mut line) = (Script::default(), String::new());
+    loop {
+        line.clear();
+        let read = input.take(STATEMENT_BYTES_MAX as u64 + 1).read_line(&mut line);
+        let is_over = read.with_context(|| format!("cannot read {}", name.unwrap_or("the statements")))? == 0;
+        for statement in if is_over { script.finish() } else { script.push(&line)? } {
+            if session.run(&statement, None)? == Flow::Exit {
+                return Ok(());
+            }
+        }
+        if is_over {
+            return Ok(());
+        }
+    }
+}
+
+/// The shell: runs what a person types, and goes on after errors.
+fn converse(address: &str, global: &Global) -> Result<(), Failure> {
+    let mut session = Session::open(address, global, None)?;
+    let (mut terminal, mut script) = (Terminal::open()?, Script::default());
+    session.greet();
+    let tell = |failure| print::failure(&failure, &Invocation { global, command: None, name: "cql" });
+    loop {
+        let statements = match terminal.read(&session, script.pending())? {
+            Typed::Line(line) => script.push(&format!("{line}\n")),
+            Typed::End => return Ok(()),
+        };
+        for statement in statements.map_err(tell).unwrap_or_default() {
+            match session.run(&statement, Some(&mut terminal)).map_err(tell) {
+                Ok(Flow::Exit) => return Ok(()),
+                Ok(Flow::Next) => {}
+                Err(()) => break,
+            }
+        }
+        if script.pending().is_empty() {
+            // Lines are counted from the prompt.
+            script = Script::default();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_is_named_by_its_host_and_perhaps_a_port() {
+        let named = |given| address(given, "http://db9:7080").ok();
+        assert_eq!(named(None).as_deref(), Some("db9:9042"));
+        assert_eq!(address(None, "http://[::1]:7080").ok().as_deref(), Some("[::1]:9042"));
+        for (given, expected) in
+            [("db1", "db1:9042"), ("db1:7", "db1:7"), ("::1", "[::1]:9042"), ("[::1]:7", "[::1]:7")]
+        {
+            assert_eq!(named(Some(given)).as_deref(), Some(expected));
+        }
+        for wrong in ["", ":7", "db1:", "db1:0", "db1:99999", "http://db1:9042"] {
+            assert_eq!(named(Some(wrong)), None, "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,146 @@
+//! The shell's own commands, which no node sees. Pure.
+
+use crate::client::Failure;
+use kula_cql::{
+    protocol::Consistency,
+    syntax::{TokenKind, tokens},
+};
+
+pub const HELP: &str = "\
+Statements of CQL end with ; and may take several lines. DESCRIBE KEYSPACES; shows what there is.
+
+CONSISTENCY [LEVEL]     the level of all statements, at first QUORUM
+PAGING [ON|OFF|ROWS]    rows of a page; OFF shows all pages without asking
+EXPAND [AUTO|ON|OFF]    each value on a line of its own; AUTO: if rows are wider than the terminal
+TRACING [ON|OFF]        show how each statement went
+HELP, EXIT              Ctrl-D ends the shell too
+
+More: docs/cql.md";
+
+/// First words of the shell's commands.
+pub const COMMANDS: [&str; 7] = ["CONSISTENCY", "EXIT", "EXPAND", "HELP", "PAGING", "QUIT", "TRACING"];
+
+/// Levels of ordinary reads and writes by their names.
+pub const LEVELS: [(&str, Consistency); 9] = [
+    ("ANY", Consistency::Any),
+    ("ONE", Consistency::One),
+    ("TWO", Consistency::Two),
+    ("THREE", Consistency::Three),
+    ("QUORUM", Consistency::Quorum),
+    ("ALL", Consistency::All),
+    ("LOCAL_ONE", Consistency::LocalOne),
+    ("LOCAL_QUORUM", Consistency::LocalQuorum),
+    ("EACH_QUORUM", Consistency::EachQuorum),
+];
+const SWITCHES: [(&str, bool); 2] = [("ON", true), ("OFF", false)];
+const LAYOUTS: [(&str, Expand); 3] = [("AUTO", Expand::Auto), ("ON", Expand::On), ("OFF", Expand::Off)];
+
+/// Rows of a page at a terminal, as in cqlsh.
+pub const TERMINAL_PAGE_ROWS: u32 = 100;
+
+/// Whether rows are shown upright, each value on a line of its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Expand {
+    /// If they are wider than the terminal.
+    Auto,
+    On,
+    Off,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Settings {
+    pub consistency: Consistency,
+    /// Rows of a page; `None` if all pages are shown without a question.
+    pub page_rows: Option<u32>,
+    pub expand: Expand,
+    pub is_traced: bool,
+}
+
+/// The effect of a command.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Obeyed {
+    Say(String),
+    Exit,
+}
+
+/// Whether a statement is for the shell and not for a node.
+pub fn is_command(text: &str) -> bool {
+    let first = tokens(text).next().map(|token| &text[token.start..token.end]);
+    first.is_some_and(|first| COMMANDS.iter().chain(&["COPY"]).any(|word| word.eq_ignore_ascii_case(first)))
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Settings { consistency: Consistency::Quorum, page_rows: None, expand: Expand::Auto, is_traced: false }
+    }
+}
+
+impl Settings {
+    /// Carries out a text for which `is_command` holds. A command without argument shows its setting.
+    pub fn obey(&mut self, text: &str) -> Result<Obeyed, Failure> {
+        let words = tokens(text).filter(|token| token.kind != TokenKind::Comment);
+        let mut words = words.map(|token| text[token.start..token.end].to_ascii_uppercase());
+        let (command, argument) = (words.next().unwrap_or_default(), words.collect::<Vec<_>>().join(" "));
+        let value = match command.as_str() {
+            "CONSISTENCY" => choose(&command, &argument, &LEVELS, &mut self.consistency)?.to_string(),
+            "EXPAND" => choose(&command, &argument, &LAYOUTS, &mut self.expand)?.to_string(),
+            "TRACING" => choose(&command, &argument, &SWITCHES, &mut self.is_traced)?.to_string(),
+            "PAGING" => self.page(&argument)?,
+            "EXIT" | "QUIT" => return Ok(Obeyed::Exit),
+            "HELP" => return Ok(Obeyed::Say(HELP.into())),
+            _ => return Err(Failure::Usage("COPY is cqlsh's; kula export and kula import take any table".into())),
+        };
+        Ok(Obeyed::Say(format!("{} is {value}", command.to_ascii_lowercase())))
+    }
+
+    fn page(&mut self, argument: &str) -> Result<String, Failure> {
+        let wrong = || Failure::Usage(format!("PAGING takes ON, OFF or a number of rows, not {argument:?}"));
+        self.page_rows = match argument {
+            "" => self.page_rows,
+            "ON" => Some(TERMINAL_PAGE_ROWS),
+            "OFF" => None,
+            rows => Some(rows.parse().ok().filter(|&rows| rows > 0).ok_or_else(wrong)?),
+        };
+        Ok(self.page_rows.map_or("OFF".into(), |rows| rows.to_string()))
+    }
+}
+
+/// Sets `setting` to the choice that `argument` names, unless that is empty. Returns the name of the setting's value.
+fn choose<T: Copy + PartialEq>(
+    command: &str,
+    argument: &str,
+    choices: &[(&'static str, T)],
+    setting: &mut T,
+) -> Result<&'static str, Failure> {
+    let is_meant = |(name, value): &&(&str, T)| *name == argument || (argument.is_empty() && value == setting);
+    let Some(&(name, value)) = choices.iter().find(is_meant) else {
+        let names: Vec<&str> = choices.iter().map(|(name, _)| *name).collect();
+        return Err(Failure::Usage(format!("{command} takes one of {}, not {argument:?}", names.join(", "))));
+    };
+    *setting = value;
+    Ok(name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_command_changes_its_setting_shows_it_or_changes_nothing() {
+        let mut settings = Settings::default();
+        let mut obey = |text: &str| match settings.obey(text) {
+            Ok(Obeyed::Say(said)) => said,
+            Ok(Obeyed::Exit) => "exit".into(),
+            Err(failure) => failure.to_string(),
+        };
+        assert_eq!(obey("consistency"), "consistency is QUORUM");
+        assert_eq!(obey("Consistency local_one"), "consistency is LOCAL_ONE");
+        assert!(obey("CONSISTENCY SERIAL").starts_with("CONSISTENCY takes one of ANY, ONE,"));
+        assert_eq!(obey("PAGING /* rows */ 7"), "paging is 7");
+        assert_eq!(obey("PAGING 0"), "PAGING takes ON, OFF or a number of rows, not \"0\"");
+        assert_eq!([obey("tracing on"), obey("quit")], ["tracing is ON", "exit"]);
+        let consistency = Consistency::LocalOne;
+        assert_eq!(settings, Settings { consistency, page_rows: Some(7), expand: Expand::Auto, is_traced: true });
+        assert!(is_command("exit") && !is_command("exits") && !is_command("SELECT help FROM t"));
+    }
+}
