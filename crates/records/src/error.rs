@@ -2,6 +2,7 @@
 
 use crate::{Format, ReadError, RequestError, Unfit, shortened};
 use kula_client::{ClientError, Problem};
+use kula_types::Consistency;
 use std::{io, time::Duration};
 
 /// Why an import or export is incomplete. Each variant says what is stored.
@@ -31,6 +32,15 @@ pub enum TransferError {
     /// No file was written.
     #[error("the key {key:?} has more siblings than a line of a file holds: concurrent writes that nobody has merged")]
     Siblings { key: String, table: String },
+    /// Nothing has changed.
+    #[error("{table} holds one value for each key, and gets no columns")]
+    NoColumns { table: String },
+    /// Nothing has changed.
+    #[error("the key of {table} is {key}, not {given}")]
+    OtherKey { table: String, key: String, given: String },
+    /// Nothing has changed.
+    #[error("rows are read and written through CQL, which has no level of {0} replicas")]
+    Level(Consistency),
     /// A node answered with an error that a retry cannot change.
     #[error(transparent)]
     Request(#[from] RequestError),

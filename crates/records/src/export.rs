@@ -5,7 +5,7 @@
 //! and the table is read only once.
 
 use crate::{
-    Digest, Format, Nodes, Observer, Output, Progress, Reader, Stored, TableName, TransferError, Unfit, Writer,
+    Digest, Format, Nodes, Observer, Output, Progress, Reader, Stored, Table, TransferError, Unfit, Writer,
     files::nameless,
     limits::FILE_BUFFER_BYTES,
     pages::{Pages, Scan},
@@ -19,10 +19,10 @@ use std::{
 
 /// An export: the table, the format, and the options.
 pub struct Export<'a> {
-    pub table: &'a TableName,
+    pub table: &'a Table,
     pub nodes: &'a Nodes<'a>,
     pub format: Format,
-    /// The field that already holds the key. If None, a field `_key` is written first.
+    /// The field that already holds the key. If None, a field `_key` is written first, unless the table has columns.
     pub key: Option<String>,
     pub consistency: Consistency,
     /// Whether only the newest sibling is written. Otherwise a key with siblings ends the export, unless the format is
@@ -44,13 +44,18 @@ pub struct Exported {
 impl Export<'_> {
     /// Writes every record. The caller must finish or abandon the output.
     pub fn write(&self, output: &mut Output) -> Result<Exported, TransferError> {
-        let mut writer = Writer::new(self.format, self.key.as_deref());
+        self.table.check_key(self.key.as_deref())?;
+        let mut writer = self.writer(self.format, self.key.as_deref());
         let mut buffer = Vec::new();
         let mut exported = if self.format == Format::Csv {
             let (spool, exported) = self.spool(&mut writer)?;
             writer.head(&mut buffer);
             output.write(&buffer)?;
-            let mut spool = Reader::new(BufReader::with_capacity(FILE_BUFFER_BYTES, spool), Format::Jsonl, None);
+            let spool = BufReader::with_capacity(FILE_BUFFER_BYTES, spool);
+            let mut spool = match self.table.columns {
+                Some(_) => Reader::of_rows(spool, Format::Jsonl),
+                None => Reader::new(spool, Format::Jsonl, None),
+            };
             let broken =
                 |error| TransferError::File { what: "read a temporary file".into(), source: io::Error::other(error) };
             while let Some(record) = spool.next_record().map_err(broken)? {
@@ -62,6 +67,10 @@ impl Export<'_> {
         };
         (exported.turned_to_text, exported.expiring) = (writer.turned_to_text, writer.without_expiry);
         Ok(exported)
+    }
+
+    fn writer(&self, format: Format, key: Option<&str>) -> Writer {
+        if self.table.columns.is_some() { Writer::of_rows(format) } else { Writer::new(format, key) }
     }
 
     fn write_one(
@@ -80,7 +89,7 @@ impl Export<'_> {
     fn spool(&self, writer: &mut Writer) -> Result<(File, Exported), TransferError> {
         let failed = || TransferError::file("write a temporary file");
         let mut spool = BufWriter::with_capacity(FILE_BUFFER_BYTES, nameless().map_err(failed())?);
-        let (mut plain, mut buffer) = (Writer::new(Format::Jsonl, None), Vec::new());
+        let (mut plain, mut buffer) = (self.writer(Format::Jsonl, None), Vec::new());
         let exported = self.each(|stored| {
             buffer.clear();
             let taken = writer.look_at(stored).and_then(|()| plain.write(stored, &mut buffer));
@@ -104,9 +113,8 @@ impl Export<'_> {
         take: &mut impl FnMut(Stored<'_>) -> Result<(), TransferError>,
     ) -> Result<Exported, TransferError> {
         let (retries, mut exported, mut bytes) = (Retries::default(), Exported::default(), 0);
-        let clients = self.nodes.clients();
         let scan = Scan { table: self.table, consistency: self.consistency, newest: self.newest };
-        let mut pages = Pages::new(scan, self.nodes, &clients, &retries);
+        let mut pages = Pages::new(scan, self.nodes, None, &retries)?;
         while let Some(page) = pages.next()? {
             for entry in &page {
                 let stored = entry.stored();
@@ -124,6 +132,6 @@ impl Export<'_> {
     }
 
     fn unfit(&self, key: &[u8], unfit: Unfit) -> TransferError {
-        TransferError::unfit(key, self.table.to_string(), self.format, unfit)
+        TransferError::unfit(key, self.table.name.to_string(), self.format, unfit)
     }
 }

@@ -25,6 +25,7 @@ mod observer;
 mod output;
 mod pages;
 mod retries;
+mod rows;
 mod table;
 mod verify;
 
@@ -39,5 +40,6 @@ pub use nodes::{Node, Nodes};
 pub use observer::{Notice, Observer, Progress};
 pub use output::Output;
 pub use retries::RetryCounts;
+pub use rows::{Columns, Defined, define_columns};
 pub use table::{Table, TableName};
 pub use verify::{ReadBack, judge};

@@ -54,6 +54,9 @@ pub const BACKOFF_MOST: Duration = Duration::from_secs(8);
 /// Time for a node to say whether it is ready.
 pub const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Time for a change of a table's columns, which may wait 10 s for other nodes.
+pub const DEFINE_TIMEOUT: Duration = Duration::from_secs(15);
+
 /// Entries of a page: the most that a node returns.
 pub const PAGE_ENTRIES: usize = 1_000;
 

@@ -7,12 +7,13 @@ use crate::{
     TableName,
     http::{Http, NodeClient, RequestError, get_json, strange},
     limits::{BACKOFF_FIRST, BACKOFF_MOST, BATCH_DEADLINE, GRACE, PROBE_TIMEOUT},
+    rows::Link,
 };
 use kula_client::{ClientError, OnRetry, Options};
 use kula_clock::stopwatch::now;
 use serde_json::Value;
 use std::{
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Mutex, MutexGuard, OnceLock, PoisonError},
     time::{Duration, Instant},
 };
 
@@ -44,6 +45,8 @@ pub struct Nodes<'a> {
     timeout: Duration,
     /// The node whose URL the caller gave.
     seed: Box<dyn NodeClient>,
+    /// Asked for when a table with columns needs it.
+    cql_port: OnceLock<u16>,
     /// Identifies the cluster: an import's state is valid only for its own cluster.
     pub cluster_id: String,
     pub all: Vec<Node>,
@@ -59,7 +62,7 @@ impl<'a> Nodes<'a> {
         let cluster_id = ring["cluster_id"].as_str().unwrap_or_default().to_string();
         let mut all = members(&ring, port(url));
         all.sort_by(|one, other| (one.name.len(), &one.name).cmp(&(other.name.len(), &other.name)));
-        let mut nodes = Nodes { http, timeout, seed, cluster_id, all, by_seed_only: false };
+        let mut nodes = Nodes { http, timeout, seed, cql_port: OnceLock::new(), cluster_id, all, by_seed_only: false };
         if !nodes.all.iter().any(|node| nodes.probe(node)) {
             nodes.all = vec![Node::new(url.trim_start_matches("http://").to_string(), url.to_string())];
             nodes.by_seed_only = true;
@@ -82,6 +85,28 @@ impl<'a> Nodes<'a> {
         let options = Options { proxy: self.http.proxy(), on_retry: Some(on_retry), ..Options::default() };
         let client = kula_client::Client::with_options(self.all.iter().map(|node| &node.url), options)?;
         Ok(client.table(&table.to_string())?.within(self.timeout.min(BATCH_DEADLINE)))
+    }
+
+    /// A connection for CQL that asks the node at index `home` first.
+    pub(crate) fn link(&self, home: usize, timeout: Duration) -> Result<Link<'_>, RequestError> {
+        Ok(Link::new(&self.all, home, self.cql_port()?, timeout))
+    }
+
+    /// The port at which all nodes serve CQL.
+    pub(crate) fn cql_port(&self) -> Result<u16, RequestError> {
+        if let Some(port) = self.cql_port.get() {
+            return Ok(*port);
+        }
+        let config = get_json(self.seed(), "/v1/config")?;
+        let setting = config.as_array().into_iter().flatten().find(|setting| setting["key"] == "listen.cql");
+        let port = setting.and_then(|setting| setting["value"].as_str()?.parse().ok()).filter(|&port| port > 0);
+        let port = port.ok_or_else(|| strange(self.seed(), "its listen.cql names no port for CQL".into()))?;
+        Ok(*self.cql_port.get_or_init(|| port))
+    }
+
+    /// Longest wait for the answer to a statement.
+    pub(crate) fn cql_timeout(&self) -> Duration {
+        self.timeout + GRACE
     }
 
     /// One client per node, in order.
@@ -117,6 +142,12 @@ impl<'a> Nodes<'a> {
 impl Node {
     pub(crate) fn new(name: String, url: String) -> Self {
         Node { name, url, backoff: Mutex::new(Backoff::default()) }
+    }
+
+    /// The URL without scheme and port.
+    pub(crate) fn host(&self) -> &str {
+        let authority = self.url.trim_start_matches("http://").split('/').next().unwrap_or_default();
+        authority.rsplit_once(':').filter(|_| !authority.ends_with(']')).map_or(authority, |(host, _)| host)
     }
 
     /// Returns `ProbeDue` to one caller only. For the others the pause lasts until the probe has ended.
@@ -202,6 +233,7 @@ mod tests {
             http: &Clocks,
             timeout: Duration::from_secs(5),
             seed: Clocks.client(url, Duration::ZERO, Duration::ZERO),
+            cql_port: OnceLock::new(),
             cluster_id: String::new(),
             all: members(&ring, port(url)),
             by_seed_only: false,
@@ -214,6 +246,7 @@ mod tests {
         let urls: Vec<&str> = nodes.all.iter().map(|node| node.url.as_str()).collect();
         assert_eq!(urls, ["http://127.0.0.1:8080", "http://[::1]:8080", "http://db3:8080"]);
         assert_eq!(["http://h", "http://[::1]", "http://[::1]:9", "http://h:1/x"].map(port), [80, 80, 9, 1]);
+        assert_eq!(nodes.all.iter().map(Node::host).collect::<Vec<_>>(), ["127.0.0.1", "[::1]", "db3"]);
         assert!(members(&json!({ "nodes": [] }), 1).is_empty());
     }
 

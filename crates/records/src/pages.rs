@@ -2,11 +2,12 @@
 //! because the start of a page is valid on every node.
 
 use crate::{
-    Nodes, Sibling, Stored, TableName,
+    Nodes, Sibling, Stored, Table, TransferError,
     format::{Text, date},
     http::{NodeClient, RequestError, Response, get, strange},
     limits::{PAGE_ENTRIES, PAGE_TIMEOUT, RETRY_FIRST, RETRY_MOST},
     retries::Retries,
+    rows::{Link, RowPages},
 };
 use base64::{
     Engine,
@@ -38,16 +39,26 @@ impl Entry {
 /// Options for reading a table.
 #[derive(Clone, Copy)]
 pub struct Scan<'a> {
-    pub table: &'a TableName,
+    pub table: &'a Table,
     pub consistency: Consistency,
     /// Whether only the newest sibling is read.
     pub newest: bool,
 }
 
 pub struct Pages<'a> {
-    nodes: &'a Nodes<'a>,
-    clients: &'a [Box<dyn NodeClient>],
+    form: Form<'a>,
     retries: &'a Retries,
+}
+
+enum Form<'a> {
+    Values(ValuePages<'a>),
+    Rows(Box<RowPages<'a>>),
+}
+
+/// The listing of a table over HTTP.
+struct ValuePages<'a> {
+    nodes: &'a Nodes<'a>,
+    clients: Vec<Box<dyn NodeClient>>,
     /// Index of the client that is asked first.
     home: usize,
     path: String,
@@ -99,41 +110,66 @@ enum PageError {
 }
 
 impl<'a> Pages<'a> {
-    /// `clients` are the clients of all `nodes`, or of one of them.
-    pub fn new(scan: Scan<'_>, nodes: &'a Nodes<'a>, clients: &'a [Box<dyn NodeClient>], retries: &'a Retries) -> Self {
-        let newest = if scan.newest { "&resolve=lww" } else { "" };
-        let path = format!("{}?limit={PAGE_ENTRIES}{newest}&after=", scan.table.path());
-        let (consistency, after) = (scan.consistency.to_string(), String::new());
-        Pages { nodes, clients, retries, home: 0, path, consistency, after, more: true }
+    /// `through` is the index of the one node that is asked; with None any node is.
+    pub fn new(
+        scan: Scan<'a>,
+        nodes: &'a Nodes<'a>,
+        through: Option<usize>,
+        retries: &'a Retries,
+    ) -> Result<Self, TransferError> {
+        let asked = through.map_or(0..nodes.all.len(), |place| place..place + 1);
+        let form = match &scan.table.columns {
+            Some(columns) => {
+                let link = Link::new(&nodes.all[asked], 0, nodes.cql_port()?, nodes.cql_timeout());
+                Form::Rows(Box::new(RowPages::new(scan, columns, link)?))
+            }
+            None => Form::Values(ValuePages::new(scan, nodes, nodes.clients().drain(asked).collect())),
+        };
+        Ok(Pages { form, retries })
     }
 
     /// The next page, which may be empty; None after the last one.
     pub fn next(&mut self) -> Result<Option<Vec<Entry>>, RequestError> {
-        if !self.more {
-            return Ok(None);
-        }
         let began = now();
         let mut wait = RETRY_FIRST;
         loop {
-            match self.page() {
-                Err(error) if !is_passing(&error) || began.elapsed() > PAGE_TIMEOUT => return Err(error),
-                Err(error) => self.retries.add(1, error.to_string()),
-                Ok(page) => return Ok(Some(page)),
+            let page = match &mut self.form {
+                Form::Values(pages) => pages.page().inspect_err(|_| pages.home += 1),
+                Form::Rows(pages) => pages.page(),
+            };
+            match page {
+                Err(error) if is_passing(&error) && began.elapsed() <= PAGE_TIMEOUT => {
+                    self.retries.add(1, error.to_string());
+                }
+                ended => return ended,
             }
-            self.home += 1;
             std::thread::sleep(wait);
             wait = (wait * 2).min(RETRY_MOST);
         }
     }
+}
 
-    fn page(&mut self) -> Result<Vec<Entry>, RequestError> {
+impl<'a> ValuePages<'a> {
+    /// `clients` are the clients of all `nodes`, or of one of them.
+    fn new(scan: Scan<'_>, nodes: &'a Nodes<'a>, clients: Vec<Box<dyn NodeClient>>) -> Self {
+        let newest = if scan.newest { "&resolve=lww" } else { "" };
+        let path = format!("{}?limit={PAGE_ENTRIES}{newest}&after=", scan.table.name.path());
+        let (consistency, after) = (scan.consistency.to_string(), String::new());
+        ValuePages { nodes, clients, home: 0, path, consistency, after, more: true }
+    }
+
+    /// One attempt at the next page; None after the last one.
+    fn page(&mut self) -> Result<Option<Vec<Entry>>, RequestError> {
+        if !self.more {
+            return Ok(None);
+        }
         let place = if self.clients.len() > 1 { self.nodes.choose(self.home) } else { 0 };
         let client = &*self.clients[place];
         let path = format!("{}{}", self.path, self.after);
         let response = get(client, &path, &[("Kula-Consistency", &self.consistency)])?;
         let page = entries(&response.body).map_err(|error| strange(client, error.to_string()))?;
         self.go_on(&response);
-        Ok(page)
+        Ok(Some(page))
     }
 
     fn go_on(&mut self, response: &Response) {

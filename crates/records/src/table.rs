@@ -1,10 +1,11 @@
 //! The table of an import or export.
 
 use crate::{
-    Nodes,
+    Columns, Nodes, TransferError,
     http::{RequestError, get_json},
 };
 use kula_types::Name;
+use kula_values::Quoted;
 use std::fmt;
 
 /// A table by its names: `demo.packages`.
@@ -22,6 +23,8 @@ pub struct Table {
     pub id: String,
     /// Whether the table is a bucket, which keeps concurrent writes as siblings.
     pub is_causal: bool,
+    /// The columns of a table whose records are rows; None for one with a value for each key.
+    pub columns: Option<Columns>,
 }
 
 impl Table {
@@ -29,7 +32,20 @@ impl Table {
         let path = format!("/v1/keyspaces/{}/tables/{}", name.keyspace, name.table);
         let found = get_json(nodes.seed(), &path)?;
         let id = found["id"].as_str().unwrap_or_default().to_string();
-        Ok(Table { name, id, is_causal: found["kind"] == "causal" })
+        let columns = (found["holds"] == "rows").then(|| Columns::find(nodes, &name, &found)).transpose()?;
+        Ok(Table { name, id, is_causal: found["kind"] == "causal", columns })
+    }
+
+    /// Refuses a field for the key that is not in the primary key of a table with columns.
+    pub(crate) fn check_key(&self, field: Option<&str>) -> Result<(), TransferError> {
+        match (&self.columns, field) {
+            (Some(columns), Some(field)) if !columns.is_key(field) => Err(TransferError::OtherKey {
+                table: self.name.to_string(),
+                key: columns.key().join(", "),
+                given: field.into(),
+            }),
+            _ => Ok(()),
+        }
     }
 }
 
@@ -37,6 +53,11 @@ impl TableName {
     /// The path of its keys.
     pub(crate) fn path(&self) -> String {
         format!("/kv/{}/{}", self.keyspace, self.table)
+    }
+
+    /// The name as CQL has it.
+    pub(crate) fn quoted(&self) -> String {
+        format!("{}.{}", Quoted(self.keyspace.as_str()), Quoted(self.table.as_str()))
     }
 }
 

@@ -5,9 +5,8 @@
 //! not bring do not matter.
 
 use crate::{
-    Comparison, Node, Nodes, Observer, Progress, RequestError, TransferError,
+    Comparison, Nodes, Observer, Progress, RequestError, TransferError,
     digest::key_hash,
-    http::NodeClient,
     ledger::Ledger,
     pages::{Pages, Scan},
     retries::Retries,
@@ -48,7 +47,6 @@ pub(crate) fn read_back(
     nodes: &Nodes<'_>,
     observer: &dyn Observer,
 ) -> Result<Vec<ReadBack>, TransferError> {
-    let clients = nodes.clients();
     let reading = Reading {
         scan,
         nodes,
@@ -57,14 +55,13 @@ pub(crate) fn read_back(
         bytes: AtomicU64::new(0),
         nodes_done: AtomicU64::new(0),
     };
-    let each: Vec<_> = nodes.all.iter().zip(clients.chunks(1)).collect();
+    let each: Vec<_> = (0..nodes.all.len()).collect();
     let mut all = Vec::new();
     std::thread::scope(|scope| {
         let watch = scope.spawn(|| reading.watch(keys, observer));
         for some in each.chunks(AT_ONCE_MAX) {
             let reading = &reading;
-            let started: Vec<_> =
-                some.iter().map(|&(node, client)| scope.spawn(move || reading.through(node, client))).collect();
+            let started: Vec<_> = some.iter().map(|&place| scope.spawn(move || reading.through(place))).collect();
             for thread in started {
                 all.push(thread.join().unwrap_or(Err(TransferError::Panicked("the reader failed"))));
                 reading.nodes_done.fetch_add(1, Ordering::Relaxed);
@@ -88,14 +85,14 @@ pub(crate) fn read_back(
 type NodeRead = (Result<Ledger, String>, Duration);
 
 impl Reading<'_> {
-    /// Reads the whole table through one node, whose client is the only one in the slice.
-    fn through(&self, node: &Node, client: &[Box<dyn NodeClient>]) -> Result<NodeRead, TransferError> {
+    /// Reads the whole table through the node at this index.
+    fn through(&self, place: usize) -> Result<NodeRead, TransferError> {
         let began = now();
-        if !self.nodes.probe(node) {
+        if !self.nodes.probe(&self.nodes.all[place]) {
             return Ok((Err("it does not answer".into()), began.elapsed()));
         }
         let mut ledger = Ledger::new();
-        let mut pages = Pages::new(self.scan, self.nodes, client, &self.retries);
+        let mut pages = Pages::new(self.scan, self.nodes, Some(place), &self.retries)?;
         loop {
             let page = match pages.next() {
                 Ok(Some(page)) => page,

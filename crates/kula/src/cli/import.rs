@@ -28,7 +28,7 @@ impl From<FormatName> for Format {
 /// Put every record of a file (jsonl, csv, Debian's package index) into a table
 ///
 /// A record becomes one JSON object, stored as application/json under its key, so that `kula get` shows it and any
-/// format may be exported as any other. Records go to all nodes of the cluster in batches, each at QUORUM; if a node
+/// format may be exported as any other. In a table with columns it becomes a row instead, which CQL reads. Records go to all nodes of the cluster in batches, each at QUORUM; if a node
 /// dies, the others take its share. Memory is bounded however large the file is.
 ///
 /// An import that is interrupted, by Ctrl-C, kill -9 or a lost cluster, goes on where it was when the same command is
@@ -40,6 +40,7 @@ impl From<FormatName> for Format {
     deb822   Debian's package index: stanzas of `Field: value` lines\n\n\
     Examples:\n  \
     kula import packages.deb822 --key Package --verify     into demo.packages, made if it is not there\n  \
+    kula import packages.deb822 --key Package --columns    a text column of each field: kula cql reads them\n  \
     apt-cache dumpavail | kula import - --format deb822 --key Package\n  \
     kula import orders.csv --key order_id -t shop.orders   (kula table create shop.orders)\n  \
     kula import backup.jsonl -t shop.orders                what kula export wrote needs no --key\n\n\
@@ -57,6 +58,9 @@ pub struct Import {
     /// The field that holds the key [default: a field _key that comes first, as kula export writes it]
     #[arg(long, value_name = "FIELD")]
     pub key: Option<String>,
+    /// Give the table a text column for each field; a table that is not there is made, with --key as its primary key
+    #[arg(long)]
+    pub columns: bool,
     /// Consistency of every put, and of the read-back
     #[arg(short, long, value_name = "LEVEL", default_value = "quorum")]
     pub consistency: String,
@@ -79,11 +83,11 @@ pub struct Import {
 /// Records come in the ring's order. The file appears when it is whole, or not at all. What is written reads back the same: an import of it changes
 /// nothing. Without --key the key stands first, in a field of its own called _key, which an import takes out again; so
 /// any table can be written as jsonl, whatever its values are. With --key FIELD nothing is added, and every record must
-/// hold its key in that field.
+/// hold its key in that field. Of a table with columns each row is a record, and nothing is added.
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:\n  \
     kula export packages.jsonl                                     the table demo.packages\n  \
-    kula export packages.deb822 --key Package                      stanzas as they came\n  \
+    kula export packages.deb822 --key Package                      one stanza a record\n  \
     kula export - -t shop.orders --format csv --key order_id | head\n\n\
     csv and deb822 hold text only: numbers would come back as text, and the summary says how many. More: docs/import.md")]
 pub struct Export {

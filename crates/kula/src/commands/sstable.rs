@@ -10,7 +10,7 @@ use crate::{
 };
 use kula_clock::{Clock, SystemClock};
 use kula_disk::{Disk, DiskError, OsDisk};
-use kula_kv::{Found as Shown, Value, present};
+use kula_kv::{Found as Shown, PresentError, Value, present, row};
 use kula_lattice::idempotency;
 use kula_node::StartError;
 use kula_records::{Format, Sibling, Stored, TransferError, Unfit, Writer, shortened};
@@ -215,6 +215,7 @@ impl Files {
             shards.entry(files.shard).or_default().push(sstable);
         }
         let known = self.schema.as_ref().and_then(|schema| schema.table(id)).cloned();
+        let is_known = known.is_some();
         let table = known.unwrap_or_else(|| {
             let is_causal = shards.values().flatten().any(Sstable::has_causal);
             Arc::new(Table::unnamed(id, if is_causal { TableKind::Causal } else { TableKind::Lww }))
@@ -224,7 +225,11 @@ impl Files {
             name: self.name_of(id),
             newest: wanted.newest,
             now: SystemClock::new().wall(),
-            writer: Writer::new(Format::Jsonl, None),
+            writer: match is_known && row::holds_rows(&table) {
+                true => Writer::of_rows(Format::Jsonl),
+                false => Writer::new(Format::Jsonl, None),
+            },
+            is_known,
             output: BufWriter::with_capacity(OUTPUT_BUFFER_BYTES, Stdout),
             buffer: Vec::new(),
             written: 0,
@@ -255,6 +260,8 @@ fn unreadable(shard: u16, table: TableId, error: &SstableError) -> StorageError 
 struct Records<'a, W: Write> {
     table: &'a Table,
     name: String,
+    /// Whether `table` comes from a schema. Otherwise it is a guess, which holds for a table with one value a key.
+    is_known: bool,
     newest: bool,
     now: Timestamp,
     writer: Writer,
@@ -266,25 +273,44 @@ struct Records<'a, W: Write> {
 impl<W: Write> Records<'_, W> {
     /// Returns false once nobody reads any more.
     fn add(&mut self, key: &DecoratedKey, partition: &kula_lattice::Partition) -> Result<bool, Failure> {
-        let key = key.key.as_bytes();
-        let unfit = |unfit| TransferError::unfit(key, self.name.clone(), Format::Jsonl, unfit);
-        let presented = present(partition, self.table, self.now, self.newest).map_err(|error| {
+        let (partition_key, key) = (&key.key, key.key.as_bytes());
+        let damaged = |error: PresentError| {
             let key = shortened(&String::from_utf8_lossy(key));
             anyhow::anyhow!("the value of {key} in {} is damaged: {error}", self.name)
-        })?;
-        let (newest, siblings) = match presented.found {
-            Shown::Nothing => return Ok(true),
-            Shown::One(value) => (value, Vec::new()),
-            Shown::Siblings { siblings, more } => match newest_first(siblings) {
-                Some(values) if more == 0 => values,
-                Some(_) | None => return Err(unfit(Unfit::SiblingsTooLarge).into()),
-            },
         };
+        if !self.is_known && !row::is_one_value(partition, self.table) {
+            let why = "has columns, whose names and types are in the schema: name a whole snapshot or data directory";
+            return Err(Failure::Usage(format!("the table {} {why}", self.name)));
+        }
+        if self.is_known && row::holds_rows(self.table) {
+            for row in row::rows(partition_key, partition, self.table, self.now).map_err(damaged)? {
+                if !self.write(key, row, Vec::new())? {
+                    return Ok(false);
+                }
+            }
+            return Ok(true);
+        }
+        match present(partition, self.table, self.now, self.newest).map_err(damaged)?.found {
+            Shown::Nothing => Ok(true),
+            Shown::One(value) => self.write(key, value, Vec::new()),
+            Shown::Siblings { siblings, more } => match newest_first(siblings) {
+                Some((newest, siblings)) if more == 0 => self.write(key, newest, siblings),
+                Some(_) | None => Err(self.unfit(key, Unfit::SiblingsTooLarge)),
+            },
+        }
+    }
+
+    fn unfit(&self, key: &[u8], unfit: Unfit) -> Failure {
+        TransferError::unfit(key, self.name.clone(), Format::Jsonl, unfit).into()
+    }
+
+    /// Writes one record. Returns false once nobody reads any more.
+    fn write(&mut self, key: &[u8], newest: Value, siblings: Vec<Value>) -> Result<bool, Failure> {
         let siblings: Vec<Sibling> = siblings.into_iter().map(sibling_of).collect();
         let Sibling { value, content_type, expires } = sibling_of(newest);
         let stored = Stored { key, value: &value, content_type: &content_type, expires, siblings: &siblings };
         self.buffer.clear();
-        self.writer.write(stored, &mut self.buffer).map_err(unfit)?;
+        self.writer.write(stored, &mut self.buffer).map_err(|unfit| self.unfit(key, unfit))?;
         self.written += 1;
         // `streams` keeps the failure, which is judged when the command has ended.
         Ok(self.output.write_all(&self.buffer).is_ok() || streams::is_read())
@@ -367,6 +393,7 @@ mod tests {
         let mut records = Records {
             table: &table,
             name: "shop.orders".into(),
+            is_known: false,
             newest: false,
             now: Timestamp::from_micros(10).unwrap(),
             writer: Writer::new(Format::Jsonl, None),
@@ -379,6 +406,10 @@ mod tests {
         // A deleted key is none, and neither is one that has expired.
         assert!(records.add(&place, &Partition::default()).unwrap());
         assert!(records.add(&place, &expiring(9)).unwrap());
+        // Without a schema, cells of other columns are not passed over in silence.
+        let other = Cell::put(key, None, "x".into());
+        let other = Partition::of_cell(ClusteringKey::default(), CellId::simple(kula_types::ColumnId(7)), other);
+        assert!(records.add(&place, &other).unwrap_err().to_string().contains("has columns"));
         assert_eq!(records.written, 1);
         let mut reader = Reader::new(&records.output[..], Format::Jsonl, None);
         let record = reader.next_record().unwrap().unwrap();

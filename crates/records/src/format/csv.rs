@@ -47,7 +47,7 @@ pub fn next<R: BufRead>(
         return Err(ReadError::Malformed { line, what });
     }
     let fields = header.names.iter().zip(cells).filter_map(|(name, cell)| Some((name.clone(), cell?))).collect();
-    let record = value::record(fields, source.key(), |name, key| name == key, line);
+    let record = source.record(fields, |name, key| name == key, line);
     record.map(Some).map_err(|fault| match fault {
         // The header has a column for the key, so the cell in this row is empty.
         ReadError::NoKey { line, .. } => ReadError::EmptyKey { line },
@@ -97,7 +97,8 @@ impl Header {
             other => other,
         };
         let Some((line, cells)) = row(source).map_err(unusable)? else { return Ok(None) };
-        Header::new(cells, source.key(), line).map(Some)
+        let header = Header::new(cells);
+        if source.is_of_rows { Ok(Some(header)) } else { header.with_key(source.key(), line).map(Some) }
     }
 
     /// Remarks about columns whose names were invented.
@@ -105,7 +106,7 @@ impl Header {
         &self.notes
     }
 
-    fn new(cells: Vec<Cell>, key: Option<&str>, line: u64) -> Result<Self, ReadError> {
+    fn new(cells: Vec<Cell>) -> Self {
         let given: Vec<String> = cells.into_iter().map(Option::unwrap_or_default).collect();
         let mut taken: Set<String> = given.iter().cloned().collect();
         let mut header = Header { names: Vec::new(), named: 0, notes: Vec::new() };
@@ -129,7 +130,7 @@ impl Header {
             header.notes.push(format!("column {number} {why}: what stands in it is stored as {}", shortened(&free)));
             header.names.push(free);
         }
-        header.with_key(key, line)
+        header
     }
 
     /// Finds the column that holds the key, or fails if there is none.
@@ -138,15 +139,7 @@ impl Header {
             None => self.names.first().is_some_and(|name| name == value::KEY),
             Some(key) => self.names.iter().any(|name| name == key),
         };
-        if has_key {
-            return Ok(self);
-        }
-        match value::no_key(line, key, self.names.iter().map(String::as_str)) {
-            ReadError::NoKey { line, what, field } => {
-                Err(ReadError::NoKeyColumn { line, what: what.replacen("the record", "the file", 1), field })
-            }
-            other => Err(other),
-        }
+        if has_key { Ok(self) } else { Err(value::no_key_column(line, key, &self.names)) }
     }
 }
 

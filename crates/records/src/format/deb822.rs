@@ -9,7 +9,7 @@ use super::{
     limits::{FIELDS_MAX, RECORD_BYTES_MAX},
     lines::Next,
     record_source::{RecordSource, too_large},
-    value::{self, Field, Unfit, shortened},
+    value::{Field, Unfit, shortened},
 };
 use std::io::BufRead;
 
@@ -47,7 +47,7 @@ pub fn next<R: BufRead>(source: &mut RecordSource<R>) -> Result<Option<Record>, 
     match (fault, first) {
         (Some(fault), _) => Err(fault),
         (None, None) => Ok(None),
-        (None, Some(line)) => value::record(fields, source.key(), str::eq_ignore_ascii_case, line).map(Some),
+        (None, Some(line)) => source.record(fields, str::eq_ignore_ascii_case, line).map(Some),
     }
 }
 

@@ -37,9 +37,15 @@ pub fn next<R: BufRead>(source: &mut RecordSource<R>) -> Result<Option<Record>, 
             .map_err(|_| ReadError::Malformed { line, what: "it is not UTF-8".into() })?;
         let text = text.trim_ascii();
         if !text.is_empty() {
-            return record(text, source.key(), line).map(Some);
+            return if source.is_of_rows { row(text, line) } else { record(text, source.key(), line) }.map(Some);
         }
     }
+}
+
+/// The record of a row, in which no member has a meaning of its own.
+fn row(text: &str, line: u64) -> Result<Record, ReadError> {
+    value::walk(text, |_, _| {}).map_err(|error| ReadError::Malformed { line, what: complaint(&error) })?;
+    Ok(Record::new(line, Vec::new(), text.into(), Cow::Borrowed(JSON)))
 }
 
 /// The members that stand before a value and are no part of it, such as `_key`.

@@ -15,7 +15,7 @@ mod value;
 mod tests;
 
 pub(crate) use jsonl::date;
-pub(crate) use value::Text;
+pub(crate) use value::{JSON, Text, no_key_column, text_of, walk};
 pub use value::{Unfit, shortened};
 
 use crate::{digest::record_hash, limits};
@@ -120,6 +120,8 @@ pub enum ReadError {
     Malformed { line: u64, what: String },
     #[error("line {line}: {what}")]
     NoKey { line: u64, what: String, field: String },
+    #[error("line {line}: the table has no column for the field {field}")]
+    NoColumn { line: u64, field: String },
     /// The field for the key is empty.
     #[error("line {line}: the key is empty")]
     EmptyKey { line: u64 },
@@ -134,6 +136,7 @@ impl ReadError {
             ReadError::Io(_) | ReadError::Header { .. } | ReadError::NoKeyColumn { .. } => false,
             ReadError::Malformed { .. }
             | ReadError::NoKey { .. }
+            | ReadError::NoColumn { .. }
             | ReadError::EmptyKey { .. }
             | ReadError::TooLarge { .. } => true,
         }
@@ -166,6 +169,13 @@ impl<R: BufRead> Reader<R> {
         Reader { source: RecordSource::new(source, key), form }
     }
 
+    /// Reads records for a table with columns. Their keys are empty, and their values have all fields.
+    pub fn of_rows(source: R, format: Format) -> Self {
+        let mut reader = Reader::new(source, format, None);
+        reader.source.is_of_rows = true;
+        reader
+    }
+
     /// The next record; `None` at the end of the file.
     pub fn next_record(&mut self) -> Result<Option<Record>, ReadError> {
         let read = match &mut self.form {
@@ -173,7 +183,7 @@ impl<R: BufRead> Reader<R> {
             Form::Csv(header) => csv::next(&mut self.source, header),
             Form::Deb822 => deb822::next(&mut self.source),
         };
-        read.and_then(|record| record.map(fits).transpose())
+        if self.source.is_of_rows { read } else { read.and_then(|record| record.map(fits).transpose()) }
     }
 
     /// Remarks for the user about how the file is read. Complete after the first record.
@@ -240,6 +250,8 @@ impl Stored<'_> {
 pub struct Writer {
     format: Format,
     key: Option<String>,
+    /// Whether the values are rows, which hold their keys in their own fields.
+    is_of_rows: bool,
     columns: Option<csv::Columns>,
     /// Number of fields that were not text and would be text after reading.
     pub turned_to_text: u64,
@@ -251,17 +263,38 @@ impl Writer {
     /// `key` names the field that holds the key; without one, a field `_key` is written first.
     pub fn new(format: Format, key: Option<&str>) -> Self {
         let columns = (format == Format::Csv).then(csv::Columns::default);
-        Writer { format, key: key.map(str::to_string), columns, turned_to_text: 0, without_expiry: 0 }
+        Writer {
+            format,
+            key: key.map(str::to_string),
+            is_of_rows: false,
+            columns,
+            turned_to_text: 0,
+            without_expiry: 0,
+        }
+    }
+
+    /// Writes the rows of a table with columns. Each value must be a JSON object on one line.
+    pub fn of_rows(format: Format) -> Self {
+        Writer { is_of_rows: true, ..Writer::new(format, None) }
+    }
+
+    fn fields<'a>(&self, stored: Stored<'a>) -> Result<Vec<value::Field<'a>>, Unfit> {
+        match self.is_of_rows {
+            true => value::fields_of(None, stored.value),
+            false => value::fields_to_write(stored, self.key.as_deref()),
+        }
     }
 
     /// Collects the columns of a record, which only a csv needs.
     pub fn look_at(&mut self, stored: Stored<'_>) -> Result<(), Unfit> {
-        let Some(columns) = &mut self.columns else { return Ok(()) };
+        if self.columns.is_none() {
+            return Ok(());
+        }
         if !stored.siblings.is_empty() {
             return Err(Unfit::Siblings);
         }
-        let fields = value::fields_to_write(stored, self.key.as_deref())?;
-        columns.take(&fields)
+        let fields = self.fields(stored)?;
+        self.columns.as_mut().map_or(Ok(()), |columns| columns.take(&fields))
     }
 
     /// Appends the column names, if the format is csv.
@@ -273,6 +306,11 @@ impl Writer {
 
     /// Appends one record to `out`, or nothing if the record is refused.
     pub fn write(&mut self, stored: Stored<'_>, out: &mut Vec<u8>) -> Result<(), Unfit> {
+        if self.format == Format::Jsonl && self.is_of_rows {
+            out.extend_from_slice(stored.value);
+            out.push(b'\n');
+            return Ok(());
+        }
         if self.format == Format::Jsonl && self.key.is_none() {
             return jsonl::write(stored, out);
         }
@@ -284,13 +322,16 @@ impl Writer {
             self.without_expiry += u64::from(stored.expires.is_some());
             return Ok(());
         }
-        let fields = value::fields_to_write(stored, self.key.as_deref())?;
+        let fields = self.fields(stored)?;
         match &self.columns {
             Some(columns) => columns.write(&fields, out)?,
             None => deb822::write(&fields, out)?,
         }
         self.without_expiry += u64::from(stored.expires.is_some());
-        self.turned_to_text += fields.iter().map(|field| u64::from(field.turned)).sum::<u64>();
+        // The type of a column turns its text into a value again.
+        if !self.is_of_rows {
+            self.turned_to_text += fields.iter().map(|field| u64::from(field.turned)).sum::<u64>();
+        }
         Ok(())
     }
 }

@@ -1,27 +1,43 @@
 //! The input of all formats' readers: the lines of a file, and the name of the field that holds the key.
 
 use super::{
-    ReadError,
+    ReadError, Record,
     limits::RECORD_BYTES_MAX,
     lines::{Lines, Next},
+    value::{self, JSON},
 };
 use std::io::{self, BufRead};
 
 pub struct RecordSource<R> {
     lines: Lines<R>,
     key: Option<String>,
+    /// Whether records are rows: all their fields are columns, and the table knows which are the key.
+    pub is_of_rows: bool,
     /// The lines of the current record.
     buffer: Vec<u8>,
 }
 
 impl<R: BufRead> RecordSource<R> {
     pub fn new(source: R, key: Option<&str>) -> Self {
-        RecordSource { lines: Lines::new(source), key: key.map(str::to_string), buffer: Vec::new() }
+        RecordSource { lines: Lines::new(source), key: key.map(str::to_string), is_of_rows: false, buffer: Vec::new() }
     }
 
     /// The field that holds the key, if the caller named one.
     pub fn key(&self) -> Option<&str> {
         self.key.as_deref()
+    }
+
+    /// The record with these fields. `same` compares field names, with or without case.
+    pub fn record(
+        &self,
+        fields: Vec<(String, String)>,
+        same: fn(&str, &str) -> bool,
+        line: u64,
+    ) -> Result<Record, ReadError> {
+        match self.is_of_rows {
+            true => Ok(Record::new(line, Vec::new(), value::object(&fields), JSON.into())),
+            false => value::record(fields, self.key(), same, line),
+        }
     }
 
     /// Replaces the buffer's content with the next line.

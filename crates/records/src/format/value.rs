@@ -173,6 +173,16 @@ pub fn no_key<'a>(line: u64, key: Option<&str>, names: impl Iterator<Item = &'a 
     ReadError::NoKey { line, what, field: names.first().copied().unwrap_or("FIELD").to_string() }
 }
 
+/// The error of a file in which no record can have a key.
+pub fn no_key_column(line: u64, key: Option<&str>, names: &[String]) -> ReadError {
+    match no_key(line, key, names.iter().map(String::as_str)) {
+        ReadError::NoKey { line, what, field } => {
+            ReadError::NoKeyColumn { line, what: what.replacen("the record", "the file", 1), field }
+        }
+        other => other,
+    }
+}
+
 /// A name for error messages, cut if it is long.
 pub fn shortened(name: &str) -> String {
     let cut: String = name.chars().take(64).collect();
@@ -194,11 +204,19 @@ pub fn fields_to_write<'a>(stored: Stored<'a>, key: Option<&str>) -> Result<Vec<
         return Err(Unfit::OtherType(stored.content_type.to_string()));
     }
     let key_text = std::str::from_utf8(stored.key).map_err(|_| Unfit::KeyNotText)?;
-    let text = std::str::from_utf8(stored.value).map_err(|_| Unfit::NotAnObject)?;
-    let mut fields = Vec::new();
-    if key.is_none() {
-        fields.push(Field { name: Cow::Borrowed(KEY), text: Cow::Borrowed(key_text), turned: false });
+    let own = Field { name: Cow::Borrowed(KEY), text: Cow::Borrowed(key_text), turned: false };
+    let fields = fields_of(key.is_none().then_some(own), stored.value)?;
+    if let Some(key) = key {
+        let held = fields.iter().find(|field| field.name == key);
+        is_key(held.map(|field| &*field.text), key, key_text)?;
     }
+    Ok(fields)
+}
+
+/// The members of a JSON object as fields, behind `first`.
+pub fn fields_of<'a>(first: Option<Field<'a>>, object: &'a [u8]) -> Result<Vec<Field<'a>>, Unfit> {
+    let text = std::str::from_utf8(object).map_err(|_| Unfit::NotAnObject)?;
+    let mut fields = Vec::from_iter(first);
     let mut fits = true;
     let walked = walk(text, |name, value| {
         let turned = !value.get().starts_with('"');
@@ -214,10 +232,6 @@ pub fn fields_to_write<'a>(stored: Stored<'a>, key: Option<&str>) -> Result<Vec<
     let twice = fields.iter().enumerate().find(|(place, field)| fields[..*place].iter().any(|f| f.name == field.name));
     if let Some((_, field)) = twice {
         return Err(Unfit::Twice(field.name.to_string()));
-    }
-    if let Some(key) = key {
-        let held = fields.iter().find(|field| field.name == key);
-        is_key(held.map(|field| &*field.text), key, key_text)?;
     }
     Ok(fields)
 }

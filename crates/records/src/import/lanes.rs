@@ -16,6 +16,7 @@ use super::{failures::Failures, lifetimes::Lifetimes, window::Window};
 use crate::{
     Record, Sibling, TransferError,
     limits::{BATCH_BYTES_MAX, BATCH_CAUSAL_MAX, BATCH_RECORDS_MAX, BATCH_TIMEOUT, RETRY_FIRST, RETRY_MOST},
+    rows::{Link, RowPut, RowWriter},
 };
 use bytes::Bytes;
 use kula_client::{ClientError, Context, Put, Table, Write};
@@ -66,11 +67,28 @@ impl QueuedRecord {
     }
 }
 
-/// The state that all lanes share.
-pub struct Lanes<'a> {
+/// The way of records into their table.
+pub enum Target<'a> {
+    Values(Box<ValueWriter>),
+    Rows(Box<RowWriter<'a>>),
+}
+
+/// Puts values over HTTP.
+pub struct ValueWriter {
     /// Drives the connections on the thread of a lane that waits.
     pub runtime: Runtime,
     pub table: Table,
+}
+
+/// The target as one lane uses it.
+enum Sender<'a> {
+    Values(&'a ValueWriter),
+    Rows(&'a RowWriter<'a>, Box<Link<'a>>),
+}
+
+/// The state that all lanes share.
+pub struct Lanes<'a> {
+    pub target: Target<'a>,
     pub window: &'a Window,
     pub failures: &'a Failures,
     pub consistency: Consistency,
@@ -100,7 +118,11 @@ struct Batch {
 
 impl Lanes<'_> {
     /// Sends records until no more come or the import is stopped.
-    pub fn lane(&self, records: &Receiver<QueuedRecord>) {
+    pub fn lane(&self, number: usize, records: &Receiver<QueuedRecord>) {
+        let mut sender = match &self.target {
+            Target::Values(writer) => Sender::Values(writer),
+            Target::Rows(writer) => Sender::Rows(writer, Box::new(writer.link(number))),
+        };
         let mut kept = None;
         while let Some(first) = kept.take().or_else(|| records.recv().ok()) {
             let mut batch = Batch::default();
@@ -116,7 +138,7 @@ impl Lanes<'_> {
                 }
             }
             while batch.has_values() {
-                if let Err(error) = self.deliver(&batch) {
+                if let Err(error) = self.deliver(&mut sender, &batch) {
                     self.fail(error);
                 }
                 if self.window.is_stopped() {
@@ -133,13 +155,13 @@ impl Lanes<'_> {
     }
 
     /// Sends one value of each record, until every one is acknowledged.
-    fn deliver(&self, batch: &Batch) -> Result<(), TransferError> {
+    fn deliver(&self, sender: &mut Sender<'_>, batch: &Batch) -> Result<(), TransferError> {
         let mut left = batch.places_of_values();
         let mut contexts = Map::default();
         let (mut tries, mut since) = (0, now());
         while !self.window.is_stopped() {
             let before = left.len();
-            let Some(error) = self.attempt(batch, &mut left, &mut contexts)? else { return Ok(()) };
+            let Some(error) = self.attempt(sender, batch, &mut left, &mut contexts)? else { return Ok(()) };
             self.failures.add(left.len(), &error);
             if left.len() < before {
                 (tries, since) = (0, now());
@@ -159,13 +181,18 @@ impl Lanes<'_> {
     /// of the others. `contexts` has what earlier attempts read, by record.
     fn attempt(
         &self,
+        sender: &mut Sender<'_>,
         batch: &Batch,
         left: &mut Vec<usize>,
         contexts: &mut Map<usize, Context>,
     ) -> Result<Option<ClientError>, TransferError> {
-        if self.reads_first && batch.step == 0 && (contexts.is_empty() || !self.consistency.is_majority()) {
+        let needs_contexts = batch.step == 0 && (contexts.is_empty() || !self.consistency.is_majority());
+        if let Sender::Values(writer) = sender
+            && self.reads_first
+            && needs_contexts
+        {
             let keys: Vec<Bytes> = left.iter().map(|&place| batch.records[place].key.clone()).collect();
-            let seen = self.runtime.block_on(self.table.contexts(&keys));
+            let seen = writer.runtime.block_on(writer.table.contexts(&keys));
             let mut read = Vec::with_capacity(left.len());
             for (&place, context) in left.iter().zip(seen) {
                 match context {
@@ -175,14 +202,23 @@ impl Lanes<'_> {
             }
             contexts.extend(read);
         }
-        let put = |&place: &usize| self.put(&batch.records[place], batch.step, contexts.get(&place));
-        let puts: Vec<Put> = left.iter().map(put).collect();
-        let outcomes = self.runtime.block_on(self.table.put_many(&puts));
+        let outcomes = match sender {
+            Sender::Values(writer) => {
+                let put = |&place: &usize| self.put(&batch.records[place], batch.step, contexts.get(&place));
+                let puts: Vec<Put> = left.iter().map(put).collect();
+                let outcomes = writer.runtime.block_on(writer.table.put_many(&puts));
+                outcomes.into_iter().map(|outcome| outcome.map(drop)).collect()
+            }
+            Sender::Rows(writer, link) => {
+                let puts: Vec<RowPut<'_>> = left.iter().map(|&place| self.row_put(&batch.records[place])).collect();
+                writer.put_many(link, &puts)
+            }
+        };
         let (mut rest, mut last) = (Vec::new(), None);
         for (&place, outcome) in left.iter().zip(outcomes) {
             match outcome {
-                Ok(_) if batch.records[place].values.len() > batch.step + 1 => {}
-                Ok(_) => self.window.acknowledge(&batch.numbers[place]),
+                Ok(()) if batch.records[place].values.len() > batch.step + 1 => {}
+                Ok(()) => self.window.acknowledge(&batch.numbers[place]),
                 Err(error) => {
                     last = Some(self.temporary(error, &batch.records[place])?);
                     rest.push(place);
@@ -205,6 +241,12 @@ impl Lanes<'_> {
             idempotency_key: takes_key.then(|| format!("import-{}-{}-{step}", self.run, record.number)),
         };
         Put { key: record.key.clone(), value: value.clone(), write }
+    }
+
+    /// A row takes two dates: one for its delete, one for its insert.
+    fn row_put<'r>(&self, record: &'r QueuedRecord) -> RowPut<'r> {
+        let deleted = timestamp(self.begun_at.unwrap_or_default(), record.number.saturating_mul(2));
+        RowPut { json: &record.values[0].value, micros: deleted.micros() }
     }
 
     /// Returns the error if another attempt may succeed. Any other one ends the import.

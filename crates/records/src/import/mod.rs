@@ -25,13 +25,14 @@ use crate::{
     ledger::Ledger,
     limits::{LANE_RECORDS_MAX, LANES_MAX, LANES_PER_NODE, STATE_EVERY},
     pages::Scan,
+    rows::RowWriter,
     verify,
 };
 use failures::Failures;
 use kula_client::Retry;
 use kula_clock::stopwatch::now;
 use kula_types::Consistency;
-use lanes::{Lanes, QueuedRecord};
+use lanes::{Lanes, QueuedRecord, Target, ValueWriter};
 use lifetimes::Lifetimes;
 use source::Input;
 use state::{Earlier, State, Subject};
@@ -51,7 +52,8 @@ use window::{Checkpoint, Window};
 pub struct Import<'a> {
     pub source: Source,
     pub format: Format,
-    /// The field that holds the key. If None, the first field must be `_key`, as an export writes it.
+    /// The field that holds the key. If None, the first field must be `_key`, as an export writes it. A
+    /// table with columns knows its key.
     pub key: Option<String>,
     pub table: &'a Table,
     pub nodes: &'a Nodes<'a>,
@@ -173,7 +175,7 @@ impl Imported<'_> {
     /// an error.
     pub fn read_back(&self, observer: &dyn Observer) -> Result<Vec<ReadBack>, TransferError> {
         let Import { table, consistency, nodes, .. } = self.import;
-        let scan = Scan { table: &table.name, consistency, newest: false };
+        let scan = Scan { table, consistency, newest: false };
         verify::read_back(scan, &self.ledger, self.totals.digest.records, nodes, observer)
     }
 }
@@ -181,6 +183,7 @@ impl Imported<'_> {
 impl<'a> Import<'a> {
     /// Opens the file, and skips the records that an earlier run of the same import has stored.
     pub fn start(self) -> Result<Importing<'a>, TransferError> {
+        self.table.check_key(self.key.as_deref())?;
         let Table { name, id, .. } = self.table;
         let subject = Subject::new(&self.nodes.cluster_id, name, id, self.format, self.key.as_deref());
         let begun = self.begin(&subject)?;
@@ -216,7 +219,7 @@ impl<'a> Import<'a> {
     }
 
     fn beginning(&self, begun_at: i64) -> Result<Begun<'a>, TransferError> {
-        let input = Input::new(&self.source, self.format, self.key.as_deref(), self.left_out_max, self.observer)?;
+        let input = Input::new(self)?;
         let (ledger, checkpoint, lifetimes) = (Ledger::new(), Checkpoint::default(), Lifetimes::new(begun_at));
         Ok(Begun { input, ledger, expired: 0, checkpoint, begun_at, lifetimes })
     }
@@ -262,12 +265,8 @@ impl<'a> Import<'a> {
         let (failures, is_over, left_out) =
             (Arc::new(Failures::new(&self.nodes.all)), AtomicBool::new(false), Arc::clone(&begun.input.left_out));
         let is_causal = self.table.is_causal;
-        let counted = Arc::clone(&failures);
-        let on_retry = Arc::new(move |retry: &Retry| counted.add(retry.keys, &retry.error));
-        let runtime = Builder::new_current_thread().enable_all().build();
         let lanes = Lanes {
-            runtime: runtime.map_err(TransferError::file("open connections"))?,
-            table: self.nodes.target(&self.table.name, on_retry)?.at(self.consistency),
+            target: self.target(&failures)?,
             window,
             failures: &failures,
             consistency: self.consistency,
@@ -284,8 +283,8 @@ impl<'a> Import<'a> {
                 (0..lane_count).map(|_| sync_channel::<QueuedRecord>(LANE_RECORDS_MAX)).unzip();
             let (lanes, is_over, progress, observer) = (&lanes, &is_over, &progress, self.observer);
             let mut started = Vec::new();
-            for records in receivers {
-                started.push(scope.spawn(move || lanes.lane(&records)));
+            for (number, records) in receivers.into_iter().enumerate() {
+                started.push(scope.spawn(move || lanes.lane(number, &records)));
             }
             let watch = scope.spawn(move || progress.until(is_over, state_file, observer));
             let read = self.read_all(begun, window, senders);
@@ -305,6 +304,21 @@ impl<'a> Import<'a> {
             return Err(TransferError::Panicked("a part of the import failed; the same command again goes on"));
         }
         Ok((read, failures.counts()))
+    }
+
+    fn target(&self, failures: &Arc<Failures>) -> Result<Target<'a>, TransferError> {
+        let Import { table, nodes, consistency, .. } = *self;
+        if let Some(columns) = &table.columns {
+            let writer = RowWriter::prepare(&table.name, columns, consistency, nodes)?;
+            return Ok(Target::Rows(Box::new(writer)));
+        }
+        let counted = Arc::clone(failures);
+        let on_retry = Arc::new(move |retry: &Retry| counted.add(retry.keys, &retry.error));
+        let runtime = Builder::new_current_thread().enable_all().build();
+        Ok(Target::Values(Box::new(ValueWriter {
+            runtime: runtime.map_err(TransferError::file("open connections"))?,
+            table: nodes.target(&table.name, on_retry)?.at(consistency),
+        })))
     }
 
     /// Reads the file and gives each record to the lane of its key. Ends early if the import is stopped.

@@ -1,13 +1,14 @@
 //! The sources of an import's records.
 
 use crate::{
-    Format, Notice, Observer, Reader, Record, TransferError,
+    Columns, Import, Notice, Observer, Reader, Record, TransferError,
+    files::nameless,
     import::state,
     limits::{FILE_BUFFER_BYTES, LEFT_OUT_NAMED_MAX},
 };
 use std::{
     fs::File,
-    io::{self, BufRead, BufReader},
+    io::{self, BufRead, BufReader, Seek},
     path::{Path, PathBuf},
     sync::{
         Arc,
@@ -22,11 +23,13 @@ pub struct Source {
     path: Option<PathBuf>,
     /// Bytes of a regular file. None for a pipe, which cannot be read twice.
     length: Option<u64>,
+    /// The bytes of a pipe that must be read twice.
+    copy: Option<File>,
 }
 
 impl Source {
     pub fn standard_input() -> Self {
-        Source { name: "standard input".into(), path: None, length: None }
+        Source { name: "standard input".into(), path: None, length: None, copy: None }
     }
 
     pub fn file(path: &Path) -> Result<Self, TransferError> {
@@ -37,7 +40,7 @@ impl Source {
             return Err(TransferError::File { what: format!("read {name}"), source });
         }
         let length = metadata.is_file().then_some(metadata.len());
-        Ok(Source { name, path: Some(path.to_path_buf()), length })
+        Ok(Source { name, path: Some(path.to_path_buf()), length, copy: None })
     }
 
     /// The name for messages.
@@ -54,7 +57,22 @@ impl Source {
         self.path.as_deref().filter(|_| self.length.is_some()).map(state::path_of)
     }
 
-    fn read(&self) -> Result<Box<dyn BufRead>, TransferError> {
+    /// Copies a pipe to a temporary file, so that it can be read more than once.
+    pub(crate) fn keep(&mut self) -> Result<(), TransferError> {
+        if self.length.is_none() && self.copy.is_none() {
+            let mut pipe = self.read()?;
+            let copied = nameless().and_then(|mut copy| io::copy(&mut pipe, &mut copy).map(|_| copy));
+            self.copy = Some(copied.map_err(TransferError::file(format!("copy {} to a temporary file", self.name)))?);
+        }
+        Ok(())
+    }
+
+    pub(crate) fn read(&self) -> Result<Box<dyn BufRead>, TransferError> {
+        if let Some(copy) = &self.copy {
+            let rewound = copy.try_clone().and_then(|mut copy| copy.rewind().map(|()| copy));
+            let copy = rewound.map_err(TransferError::file("read a temporary file"))?;
+            return Ok(Box::new(BufReader::with_capacity(FILE_BUFFER_BYTES, copy)));
+        }
         Ok(match &self.path {
             None => Box::new(io::stdin().lock()),
             Some(path) => Box::new(BufReader::with_capacity(FILE_BUFFER_BYTES, open(path)?)),
@@ -69,6 +87,8 @@ fn open(path: &Path) -> Result<File, TransferError> {
 /// The readable records of a source. The import ends if too many others were skipped.
 pub struct Input<'a> {
     reader: Reader<Box<dyn BufRead>>,
+    /// The columns of the table, if its records are rows.
+    columns: Option<&'a Columns>,
     name: String,
     /// Number of skipped records, shared with the display of progress.
     pub left_out: Arc<AtomicU64>,
@@ -77,21 +97,24 @@ pub struct Input<'a> {
 }
 
 impl<'a> Input<'a> {
-    pub fn new(
-        source: &Source,
-        format: Format,
-        key: Option<&str>,
-        left_out_max: u64,
-        observer: &'a dyn Observer,
-    ) -> Result<Self, TransferError> {
-        let reader = Reader::new(source.read()?, format, key);
-        Ok(Input { reader, name: source.name.clone(), left_out: Arc::default(), left_out_max, observer })
+    pub fn new(import: &Import<'a>) -> Result<Self, TransferError> {
+        let Import { ref source, format, ref key, table, left_out_max, observer, .. } = *import;
+        let columns = table.columns.as_ref();
+        let reader = match columns {
+            Some(_) => Reader::of_rows(source.read()?, format),
+            None => Reader::new(source.read()?, format, key.as_deref()),
+        };
+        Ok(Input { reader, columns, name: source.name.clone(), left_out: Arc::default(), left_out_max, observer })
     }
 
     /// The next readable record. With `tells`, the observer is told of each skipped one.
     pub fn next(&mut self, tells: bool) -> Result<Option<Record>, TransferError> {
         loop {
-            let error = match self.reader.next_record() {
+            let read = match (self.reader.next_record(), self.columns) {
+                (Ok(Some(record)), Some(columns)) => columns.normal(&record).map(Some),
+                (read, _) => read,
+            };
+            let error = match read {
                 Ok(record) => return Ok(record),
                 Err(error) => error,
             };

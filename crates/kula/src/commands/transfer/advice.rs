@@ -13,6 +13,7 @@ fn page(error: &TransferError) -> Option<&'static Code> {
             ReadError::NoKey { .. } | ReadError::NoKeyColumn { .. } | ReadError::EmptyKey { .. } => {
                 &codes::RECORD_WITHOUT_KEY
             }
+            ReadError::NoColumn { .. } => &codes::RECORDS_UNLIKE_TABLE,
             ReadError::TooLarge { .. } => &codes::RECORD_TOO_LARGE,
         },
         TransferError::Refused { problem, .. } => return codes::find(&problem.code),
@@ -22,6 +23,8 @@ fn page(error: &TransferError) -> Option<&'static Code> {
         TransferError::Unread { .. } => &codes::READ_BACK_INCOMPLETE,
         TransferError::Unfit { .. } => &codes::RECORD_UNFIT,
         TransferError::Siblings { .. } => &codes::EXPORT_SIBLINGS,
+        TransferError::NoColumns { .. } | TransferError::OtherKey { .. } => &codes::RECORDS_UNLIKE_TABLE,
+        TransferError::Level(_) => &codes::CONSISTENCY_LEVEL,
         TransferError::Request(RequestError::Problem(problem)) => return codes::find(problem["code"].as_str()?),
         TransferError::Request(_) | TransferError::Client(_) | TransferError::Panicked(_) => return None,
     })
@@ -60,6 +63,7 @@ pub fn next(error: &TransferError) -> String {
                 let field = next::word(field);
                 format!("the same command with the field that holds the key of every record, as in --key {field}")
             }
+            ReadError::NoColumn { .. } => "the same command with --columns adds the columns that are missing".into(),
             ReadError::Malformed { .. } | ReadError::EmptyKey { .. } | ReadError::TooLarge { .. } => {
                 "mend that line and give the same command again, or leave such records out: --skip-bad 10".into()
             }
@@ -85,6 +89,9 @@ pub fn next(error: &TransferError) -> String {
             let get = next::on_key("get", &[key], table, &[]);
             format!("{get}: shows them, and the command that merges them; or export the newest of each with --newest")
         }
+        TransferError::NoColumns { .. } => "leave --columns out, or name a new table with -t".into(),
+        TransferError::OtherKey { .. } => "leave --key out: a table with columns knows its key".into(),
+        TransferError::Level(_) => "the same command with -c quorum, or with -c all".into(),
         TransferError::Request(_) | TransferError::Client(_) | TransferError::Panicked(_) => {
             "kula status: what is amiss".into()
         }
@@ -95,6 +102,7 @@ pub fn verdict(error: &TransferError) -> Verdict {
     match error {
         TransferError::GaveUp { .. } => Verdict::Unavailable,
         TransferError::Unread { .. } => Verdict::Degraded,
+        TransferError::NoColumns { .. } | TransferError::OtherKey { .. } | TransferError::Level(_) => Verdict::Usage,
         TransferError::File { .. }
         | TransferError::Record { .. }
         | TransferError::Refused { .. }

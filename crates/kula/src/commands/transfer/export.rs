@@ -13,7 +13,7 @@ use crate::{
     streams::{self, Stdout},
 };
 use kula_clock::stopwatch::now;
-use kula_records::{Export, Exported, Format, Output};
+use kula_records::{Export, Exported, Format, Output, Table};
 use kula_types::span::micros;
 use serde_json::json;
 use std::time::Duration;
@@ -23,6 +23,7 @@ pub fn run(wanted: &cli::Export, global: &Global) -> Result<Verdict, Failure> {
     let consistency = level(&wanted.consistency)?;
     let table = table_name(&wanted.table)?;
     let nodes = nodes(&Client::new(global)?, global)?;
+    let table = Table::find(&nodes, table)?;
     let mut output = if is_standard(&wanted.file) {
         Output::stream(Box::new(Stdout), "standard output")
     } else {

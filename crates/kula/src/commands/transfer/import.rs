@@ -18,13 +18,16 @@ use kula_records::{Importing, Source, judge};
 pub fn run(wanted: &Import, global: &Global) -> Result<Verdict, Failure> {
     let format = format_of(&wanted.file, wanted.format, None)?;
     let consistency = level(&wanted.consistency)?;
-    let source = if is_standard(&wanted.file) { Source::standard_input() } else { Source::file(&wanted.file)? };
+    let mut source = if is_standard(&wanted.file) { Source::standard_input() } else { Source::file(&wanted.file)? };
     let client = Client::new(global)?;
     let nodes = nodes(&client, global)?;
     if nodes.by_seed_only && global.output == Output::Human {
         errln!("note: no member answers at its own address; everything goes through {}", client.at);
     }
-    let table = table::find_or_make(&client, &nodes, wanted.table.as_deref(), global)?;
+    let table = match wanted.columns {
+        true => table::with_columns(&client, &nodes, wanted, &mut source, format, global)?,
+        false => table::find_or_make(&client, &nodes, wanted.table.as_deref(), global)?,
+    };
     let import = kula_records::Import {
         source,
         format,

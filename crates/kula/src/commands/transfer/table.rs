@@ -1,11 +1,11 @@
 //! The table that records go into.
 
-use super::table_name;
+use super::{many, table_name};
 use crate::{
-    cli::{Global, Output},
+    cli::{Global, Import, Output},
     client::{Client, Failure, JSON},
 };
-use kula_records::{Nodes, Table, TableName};
+use kula_records::{Defined, Format, Nodes, Source, Table, TableName, define_columns};
 
 /// The target of an import without `-t`: a keyspace of three copies, last writer wins.
 const DEFAULT: &str = "demo.packages";
@@ -19,10 +19,39 @@ pub fn find_or_make(client: &Client, nodes: &Nodes<'_>, name: Option<&str>, glob
     Ok(Table::find(nodes, table)?)
 }
 
+/// The table of an import with `--columns`, which gets a column for each field of the source.
+pub fn with_columns(
+    client: &Client,
+    nodes: &Nodes<'_>,
+    wanted: &Import,
+    source: &mut Source,
+    format: Format,
+    global: &Global,
+) -> Result<Table, Failure> {
+    let name = table_name(wanted.table.as_deref().unwrap_or(DEFAULT))?;
+    if wanted.table.is_none() {
+        make_keyspace(client, &name)?;
+    }
+    let Defined { table, is_new, added } = define_columns(nodes, name, source, format, wanted.key.as_deref())?;
+    if global.output == Output::Human && !added.is_empty() {
+        let columns = many(added.len() as u64, "text column");
+        match table.columns.as_ref().filter(|_| is_new) {
+            Some(all) => errln!("created the table {}: {columns}, the key is {}", table.name, all.key().join(", ")),
+            None => errln!("added {columns} to {}: {}", table.name, added.join(", ")),
+        }
+    }
+    Ok(table)
+}
+
+/// Whether the keyspace was not there before.
+fn make_keyspace(client: &Client, name: &TableName) -> Result<bool, Failure> {
+    post(client, "/v1/keyspaces", &format!("{{\"name\":\"{}\",\"rf\":3}}", name.keyspace))
+}
+
 /// Creates the keyspace and the table; whether one of them was not there before.
 fn make(client: &Client, name: &TableName) -> Result<bool, Failure> {
     let TableName { keyspace, table } = name;
-    let has_new_keyspace = post(client, "/v1/keyspaces", &format!("{{\"name\":\"{keyspace}\",\"rf\":3}}"))?;
+    let has_new_keyspace = make_keyspace(client, name)?;
     let path = format!("/v1/keyspaces/{keyspace}/tables");
     Ok(post(client, &path, &format!("{{\"name\":\"{table}\",\"kind\":\"lww\"}}"))? || has_new_keyspace)
 }

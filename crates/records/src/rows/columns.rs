@@ -1,0 +1,191 @@
+//! The columns of a table, and which field of a record goes into which. Pure.
+
+use super::json::value_of;
+use crate::{
+    ReadError, Record,
+    format::{JSON, walk},
+    shortened,
+};
+use kula_kv::row::{Member, object};
+use kula_types::Map;
+use kula_values::{Quoted, Type, ValueError, parts};
+
+/// A value for each column; `None` is null.
+pub type Row = Vec<Option<Vec<u8>>>;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Column {
+    pub name: String,
+    pub ty: Type,
+    pub kind: Kind,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Kind {
+    PartitionKey,
+    Clustering,
+    Static,
+    Regular,
+}
+
+/// The columns of a table in the order of `SELECT *`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Columns {
+    pub(super) all: Vec<Column>,
+    positions: Map<String, usize>,
+}
+
+/// The column that `--columns` makes of a field: `installed_size` of `Installed-Size`.
+pub fn column_name(field: &str) -> String {
+    field
+        .chars()
+        .flat_map(char::to_lowercase)
+        .map(|letter| if letter.is_alphanumeric() { letter } else { '_' })
+        .collect()
+}
+
+impl Column {
+    pub fn is_key(&self) -> bool {
+        self.kind <= Kind::Clustering
+    }
+
+    pub fn quoted(&self) -> String {
+        Quoted(&self.name).to_string()
+    }
+}
+
+impl Columns {
+    pub(super) fn new(all: Vec<Column>) -> Self {
+        let positions = all.iter().enumerate().map(|(at, column)| (column.name.clone(), at)).collect();
+        Columns { all, positions }
+    }
+
+    /// The names of the primary key's columns.
+    pub fn key(&self) -> Vec<&str> {
+        self.all.iter().filter(|column| column.is_key()).map(|column| column.name.as_str()).collect()
+    }
+
+    /// Whether a field goes into a column of the primary key.
+    pub fn is_key(&self, field: &str) -> bool {
+        self.position(field).is_some_and(|at| self.all[at].is_key())
+    }
+
+    /// The column with the field's own name, or else with the name that `column_name` makes of it.
+    pub(super) fn position(&self, field: &str) -> Option<usize> {
+        self.positions.get(field).or_else(|| self.positions.get(&column_name(field))).copied()
+    }
+
+    /// A record of a file as the row that it becomes.
+    pub(crate) fn normal(&self, record: &Record) -> Result<Record, ReadError> {
+        let (line, row) = (record.line, self.row(record.line, &record.value)?);
+        let record = self.record(line, &row.iter().map(Option::as_deref).collect::<Vec<_>>());
+        record.map_err(|error| ReadError::Malformed { line, what: error.to_string() })
+    }
+
+    /// The record of a row. Its key is the object of the primary key's columns.
+    pub(super) fn record(&self, line: u64, row: &[Option<&[u8]>]) -> Result<Record, ValueError> {
+        let members = |count: usize| {
+            let present = self.all.iter().zip(row).take(count).filter_map(|(column, value)| Some((column, (*value)?)));
+            object(present.map(|(column, value)| Member { name: &column.name, ty: &column.ty, value }))
+        };
+        let key_columns = self.all.partition_point(Column::is_key);
+        Ok(Record::new(line, members(key_columns)?, members(row.len())?, JSON.into()))
+    }
+
+    /// The values of a JSON object's members.
+    pub(super) fn row(&self, line: u64, json: &[u8]) -> Result<Row, ReadError> {
+        let malformed = |what: String| ReadError::Malformed { line, what };
+        let mut members = Vec::new();
+        let text = std::str::from_utf8(json).map_err(|_| malformed("it is not UTF-8".into()))?;
+        walk(text, |name, value| members.push((name, value))).map_err(|error| malformed(error.to_string()))?;
+        let mut row: Row = vec![None; self.all.len()];
+        for (field, json) in members {
+            let at = self.position(&field).ok_or_else(|| ReadError::NoColumn { line, field: shortened(&field) })?;
+            let Column { name, ty, .. } = &self.all[at];
+            let value = value_of(ty, json).map_err(|why| malformed(format!("{}: {why}", shortened(&field))))?;
+            let value = value.filter(|value| !is_stored_as_null(ty, value));
+            if value.is_some() && std::mem::replace(&mut row[at], value).is_some() {
+                return Err(malformed(format!("two fields go into the column {name}")));
+            }
+        }
+        self.check_key(line, &row)?;
+        Ok(row)
+    }
+
+    /// Whether a row is a partition with static columns and no rows, as `SELECT` shows one.
+    pub(super) fn is_static_only(&self, row: &Row) -> bool {
+        let mut present = self.all.iter().zip(row).filter(|(_, value)| value.is_some()).map(|(column, _)| column.kind);
+        present.clone().any(|kind| kind == Kind::Static)
+            && present.all(|kind| matches!(kind, Kind::PartitionKey | Kind::Static))
+    }
+
+    fn check_key(&self, line: u64, row: &Row) -> Result<(), ReadError> {
+        let last = if self.is_static_only(row) { Kind::PartitionKey } else { Kind::Clustering };
+        let mut needed = self.all.iter().zip(row).filter(|(column, _)| column.kind <= last);
+        if let Some((column, _)) = needed.find(|(_, value)| value.is_none()) {
+            let what = format!("the record has no field for {}, a column of the key", column.name);
+            return Err(ReadError::Malformed { line, what });
+        }
+        let has_one_part = self.all.get(1).is_none_or(|second| second.kind != Kind::PartitionKey);
+        let is_empty = has_one_part && row.first().is_some_and(|value| value.as_deref() == Some(&[]));
+        if is_empty { Err(ReadError::EmptyKey { line }) } else { Ok(()) }
+    }
+}
+
+/// A collection or user type that is not frozen is null if nothing is in it.
+fn is_stored_as_null(ty: &Type, value: &[u8]) -> bool {
+    ty.is_multi_cell()
+        && parts(ty, value).is_ok_and(|mut parts| parts.all(|part| part.is_ok_and(|part| part.value.is_none())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use kula_values::Native;
+
+    fn normal(json: &str) -> String {
+        let column = |name: &str, ty, kind| Column { name: name.into(), ty, kind };
+        let columns = Columns::new(vec![
+            column("customer", Type::TEXT, Kind::PartitionKey),
+            column("order_id", Native::Int.into(), Kind::Clustering),
+            column("owner", Type::TEXT, Kind::Static),
+            column("Note", Type::TEXT, Kind::Regular),
+            column("tags", Type::set(Type::TEXT).unwrap(), Kind::Regular),
+        ]);
+        match columns.normal(&Record::new(3, Vec::new(), json.into(), JSON.into())) {
+            Ok(record) => {
+                format!("{} {}", String::from_utf8(record.key).unwrap(), String::from_utf8(record.value).unwrap())
+            }
+            Err(error) => error.to_string(),
+        }
+    }
+
+    #[test]
+    fn a_record_becomes_the_row_that_is_read_back() {
+        assert_eq!(
+            normal(r#"{"tags":["b","a","b"],"Note":1.50,"Order-ID":"7","customer":"ann","owner":null}"#),
+            r#"{"customer":"ann","order_id":7} {"customer":"ann","order_id":7,"Note":"1.50","tags":["a","b"]}"#
+        );
+        assert_eq!(
+            normal(r#"{"customer":"ann","owner":"bo","tags":[]}"#),
+            r#"{"customer":"ann"} {"customer":"ann","owner":"bo"}"#
+        );
+    }
+
+    #[test]
+    fn a_record_that_is_no_row_is_refused_with_its_line() {
+        let refusals = [
+            (r#"{"customer":"ann","Note":"x"}"#, "line 3: the record has no field for order_id, a column of the key"),
+            (r#"{"customer":"","order_id":1}"#, "line 3: the key is empty"),
+            (r#"{"customer":"ann","order_id":1,"note":""}"#, "line 3: the table has no column for the field note"),
+            (r#"{"customer":"ann","order_id":1,"Customer":"bo"}"#, "line 3: two fields go into the column customer"),
+            (
+                r#"{"order_id":1.5}"#,
+                "line 3: order_id: \"1.5\" is no value of type int: expected an integer of 32 bits",
+            ),
+        ];
+        for (json, refusal) in refusals {
+            assert_eq!(normal(json), refusal);
+        }
+    }
+}

@@ -1,0 +1,17 @@
+//! Tables with columns, whose records are rows. They are written and read through CQL (`docs/import.md`).
+//!
+//! The record of a row is the JSON object of [`kula_kv::row::object`]: the same for a line of a file that is imported and
+//! for the row that is read back, so digests compare as those of values do.
+
+mod columns;
+mod define;
+mod json;
+mod link;
+mod pages;
+mod writer;
+
+pub use columns::Columns;
+pub use define::{Defined, define_columns};
+pub(crate) use link::Link;
+pub(crate) use pages::RowPages;
+pub(crate) use writer::{RowPut, RowWriter};

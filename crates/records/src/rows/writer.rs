@@ -1,0 +1,123 @@
+//! Writes records as rows.
+//!
+//! A record replaces its row: one mutation deletes the row and inserts it a microsecond later. Nulls for the missing
+//! fields would do the same with a tombstone for each. Both dates are given, so a record that is sent twice is one write.
+
+use super::{
+    Columns, Link,
+    columns::{Column, Kind},
+    link::level,
+};
+use crate::{Nodes, RequestError, TableName, TransferError};
+use futures::future::join_all;
+use kula_client::{Applied, ClientError as SendError};
+use kula_cql::{
+    client::{Client, ClientError, Options, Statement},
+    protocol::{BoundValue, Values},
+};
+use kula_types::Consistency;
+
+/// The prepared statements of one import.
+pub struct RowWriter<'a> {
+    columns: &'a Columns,
+    nodes: &'a Nodes<'a>,
+    port: u16,
+    replace: Statement,
+    /// For a partition without rows; None if the table has no static column.
+    set_statics: Option<Statement>,
+    options: Options,
+}
+
+/// A record to be written.
+pub struct RowPut<'a> {
+    /// As `Columns::normal` made it.
+    pub json: &'a [u8],
+    /// Date of the delete in µs; that of the insert is the next one.
+    pub micros: i64,
+}
+
+impl<'a> RowWriter<'a> {
+    pub fn prepare(
+        table: &TableName,
+        columns: &'a Columns,
+        consistency: Consistency,
+        nodes: &'a Nodes<'a>,
+    ) -> Result<Self, TransferError> {
+        let consistency = level(consistency).ok_or(TransferError::Level(consistency))?;
+        let table = table.quoted();
+        let insert = |is_named: fn(&&Column) -> bool| {
+            let names: Vec<String> = columns.all.iter().filter(is_named).map(Column::quoted).collect();
+            let markers = vec!["?"; names.len()].join(", ");
+            format!("INSERT INTO {table} ({}) VALUES ({markers}) USING TIMESTAMP ?", names.join(", "))
+        };
+        let key = columns.all.iter().filter(|column| column.is_key()).map(|column| format!("{} = ?", column.quoted()));
+        let delete = format!("DELETE FROM {table} USING TIMESTAMP ? WHERE {}", key.collect::<Vec<_>>().join(" AND "));
+        let replace = format!("BEGIN UNLOGGED BATCH {delete}; {}; APPLY BATCH", insert(|_| true));
+        let has_statics = columns.all.iter().any(|column| column.kind == Kind::Static);
+        let set_statics = has_statics.then(|| insert(|column| is_of_partition(column)));
+        let mut link = nodes.link(0, nodes.cql_timeout())?;
+        let mut prepare = |text: String| link.ask_any(|cql| cql.prepare(&text));
+        Ok(RowWriter {
+            columns,
+            nodes,
+            port: nodes.cql_port()?,
+            replace: prepare(replace)?,
+            set_statics: set_statics.map(prepare).transpose()?,
+            options: Options { consistency, ..Options::default() },
+        })
+    }
+
+    /// The connection of the lane with this number. Lanes are spread over the nodes.
+    pub fn link(&self, lane: usize) -> Link<'a> {
+        Link::new(&self.nodes.all, lane, self.port, self.nodes.cql_timeout())
+    }
+
+    /// Sends all records at once, and returns the outcome of each.
+    pub fn put_many(&self, link: &mut Link<'_>, puts: &[RowPut<'_>]) -> Vec<Result<(), SendError>> {
+        let send = async |client: &Client| join_all(puts.iter().map(|put| self.put(client, put))).await;
+        let outcomes: Vec<_> = match link.ask(|cql| Ok(cql.run(send))) {
+            Ok(outcomes) => outcomes,
+            Err(error) => return puts.iter().map(|_| Err(send_error(&error))).collect(),
+        };
+        let told = |outcome: Result<(), _>| outcome.map_err(|error| send_error(&link.error(error)));
+        let outcomes: Vec<_> = outcomes.into_iter().map(told).collect();
+        if outcomes.iter().any(Result::is_err) {
+            link.move_on();
+        }
+        outcomes
+    }
+
+    async fn put(&self, client: &Client, put: &RowPut<'_>) -> Result<(), ClientError> {
+        let row = self.columns.row(0, put.json).map_err(|error| ClientError::Values { why: error.to_string() })?;
+        let (deleted, inserted) = (put.micros.to_be_bytes(), put.micros.saturating_add(1).to_be_bytes());
+        let values = |is_named: fn(&Column) -> bool| {
+            let named = self.columns.all.iter().zip(&row).filter(move |(column, _)| is_named(column));
+            named.map(|(_, value)| value.as_deref().map_or(BoundValue::Unset, BoundValue::Bytes))
+        };
+        let (deleted, inserted) = ([BoundValue::Bytes(&deleted)], [BoundValue::Bytes(&inserted)]);
+        let (statement, values) = match &self.set_statics {
+            Some(set_statics) if self.columns.is_static_only(&row) => {
+                (set_statics, Values::of(values(is_of_partition).chain(inserted)))
+            }
+            _ => {
+                let of_delete = deleted.into_iter().chain(values(Column::is_key));
+                (&self.replace, Values::of(of_delete.chain(values(|_| true)).chain(inserted)))
+            }
+        };
+        client.execute(statement, values, &self.options).await.map(drop)
+    }
+}
+
+fn is_of_partition(column: &Column) -> bool {
+    matches!(column.kind, Kind::PartitionKey | Kind::Static)
+}
+
+/// An error in the form in which lanes judge those of values.
+fn send_error(error: &RequestError) -> SendError {
+    let problem = match error {
+        RequestError::Problem(problem) => serde_json::from_value(problem.clone()).ok(),
+        RequestError::Unreachable { .. } | RequestError::Strange { .. } => None,
+    };
+    let unanswered = || SendError::Unanswered { why: error.to_string(), applied: Applied::Unknown };
+    problem.map_or_else(unanswered, SendError::Problem)
+}
