@@ -1,6 +1,6 @@
 //! The words of `kula bench`.
 
-use clap::{Args, Subcommand};
+use clap::{Args, Subcommand, ValueEnum};
 use std::{path::PathBuf, time::Duration};
 
 #[derive(Args, Debug)]
@@ -15,6 +15,8 @@ pub enum BenchKind {
     Http(BenchHttp),
     /// A cluster of real processes of its own: ready, puts, gets, a mix, memory, and how soon a killed node is seen down
     Cluster(BenchCluster),
+    /// Prepared statements over CQL on a cluster of its own: puts, gets, a wide partition, a whole table, idle connections
+    Cql(BenchCql),
     /// The cost of faults, on clusters of its own: sloppy beside strict quorums, nodes killed and stopped beside healthy ones
     Faults(BenchFaults),
     /// Nodes join and leave a cluster of three: how long it takes, and what requests notice of it
@@ -125,6 +127,65 @@ pub struct BenchCluster {
     /// Write the figures as JSON to this file
     #[arg(long, value_name = "FILE")]
     pub json: Option<PathBuf>,
+}
+
+#[derive(Args, Debug)]
+pub struct BenchCql {
+    /// How many nodes; each row has three copies where there are three
+    #[arg(long, default_value_t = 1)]
+    pub nodes: u32,
+    /// What is measured, with commas between [default: everything]
+    #[arg(long, value_name = "PART,..", value_delimiter = ',')]
+    pub only: Vec<CqlPart>,
+    /// Puts or gets under way at once
+    #[arg(long, default_value_t = 128)]
+    pub in_flight: usize,
+    /// Connections to each node, over which requests are spread
+    #[arg(long, default_value_t = 2)]
+    pub connections: usize,
+    /// How long each phase runs
+    #[arg(long, value_name = "SPAN", default_value = "10s", value_parser = humantime::parse_duration)]
+    pub span: Duration,
+    /// Bytes of a value
+    #[arg(long, default_value_t = 1024)]
+    pub value_bytes: usize,
+    /// How many different keys; also the rows of the table that is scanned
+    #[arg(long, default_value_t = 100_000)]
+    pub keys: u64,
+    /// Rows of the wide partition
+    #[arg(long, value_name = "ROWS", default_value_t = 1_000_000)]
+    pub wide_rows: u64,
+    /// How many idle connections
+    #[arg(long, value_name = "CONNECTIONS", default_value_t = 5_000)]
+    pub idle: usize,
+    /// Set a configuration key at every node, as in --set storage.sync.mode=periodic
+    #[arg(long = "set", value_name = "SECTION.KEY=VALUE")]
+    pub set: Vec<String>,
+    /// Write the figures as JSON to this file
+    #[arg(long, value_name = "FILE")]
+    pub json: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum CqlPart {
+    /// Inserts of one row
+    Put,
+    /// Reads of one row
+    Get,
+    /// Reads of 100 rows out of a wide partition
+    Slice,
+    /// A table of small rows, page by page
+    Scan,
+    /// Statements parsed and checked, without a node
+    Parse,
+    /// Memory of a node for idle connections
+    Idle,
+}
+
+impl BenchCql {
+    pub fn has(&self, part: CqlPart) -> bool {
+        self.only.is_empty() || self.only.contains(&part)
+    }
 }
 
 #[derive(Args, Debug)]

@@ -13,8 +13,8 @@ mod versions;
 
 pub use autoscale::Autoscale;
 pub use bench::{
-    Bench, BenchClient, BenchCluster, BenchFaults, BenchGrow, BenchHttp, BenchKind, BenchOverload, BenchProcess,
-    BenchReplay, BenchStart,
+    Bench, BenchClient, BenchCluster, BenchCql, BenchFaults, BenchGrow, BenchHttp, BenchKind, BenchOverload,
+    BenchProcess, BenchReplay, BenchStart, CqlPart,
 };
 pub use cluster::{Cluster, ClusterCommand, DIRECTORY};
 pub use cql::Cql;

@@ -5,6 +5,7 @@
 
 mod client;
 mod cluster;
+mod cql;
 mod faults;
 mod grow;
 mod http;
@@ -16,6 +17,7 @@ mod process;
 mod replay;
 mod report;
 mod start;
+mod statements;
 
 use crate::{
     cli::{Bench, BenchKind, Global},
@@ -28,6 +30,7 @@ pub fn run(bench: &Bench, global: &Global) -> Result<Verdict, Failure> {
         BenchKind::Http(wanted) => http::run(wanted, global),
         BenchKind::Client(wanted) => client::run(wanted, global),
         BenchKind::Cluster(wanted) => cluster::run(wanted, global),
+        BenchKind::Cql(wanted) => cql::run(wanted),
         BenchKind::Faults(wanted) => faults::run(wanted, global),
         BenchKind::Grow(wanted) => grow::run(wanted, global),
         BenchKind::Overload(wanted) => overload::run(wanted, global),

@@ -1,0 +1,264 @@
+//! Prepared statements over CQL against a cluster of the bench's own, and what a node needs for idle connections.
+
+use super::{
+    cluster::OwnCluster,
+    http::nodes_word,
+    load::{WARM_UP, accounts, value},
+    meter::usage,
+    report::{Phase, count, histogram, page, write},
+    statements,
+};
+use crate::{
+    cli::{BenchCql, CqlPart},
+    commands::cql::PORT,
+    print,
+};
+use anyhow::{Context, ensure};
+use futures::{StreamExt, TryStreamExt, future::join_all, stream};
+use kula_clock::{Random, stopwatch::now};
+use kula_cql::{
+    client::{Answer, Client, Config, Options, Statement},
+    protocol::{BatchKind, BoundValue, Rows, Values},
+};
+use kula_types::span::micros;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use serde_json::{Value, json};
+use std::{
+    cell::{Cell, RefCell},
+    collections::BTreeMap,
+    time::Duration,
+};
+
+const SCHEMA: [&str; 4] = [
+    "CREATE KEYSPACE bench WITH replication = {'class': 'NetworkTopologyStrategy', 'replication_factor': 3}",
+    "CREATE TABLE bench.blobs (id bigint PRIMARY KEY, payload blob)",
+    "CREATE TABLE bench.wide (id int, place bigint, note text, PRIMARY KEY (id, place))",
+    "CREATE TABLE bench.small (id bigint PRIMARY KEY, note text)",
+];
+const NOTE: &[u8] = b"a small row's note";
+/// Rows of one read of the wide partition, and of one batch that fills it.
+const SLICE_ROWS: u64 = 100;
+/// Batches in flight that fill the wide partition.
+const BATCHES_IN_FLIGHT: usize = 8;
+/// Idle connections that are opened at once.
+const CONNECTS_IN_FLIGHT: usize = 32;
+/// Before memory is read: time for a node to free the buffers of silent connections.
+const SETTLE: Duration = Duration::from_secs(2);
+
+/// The connections and settings of one run.
+struct Load<'a> {
+    wanted: &'a BenchCql,
+    clients: Vec<Client>,
+    pids: Vec<u32>,
+    options: Options,
+}
+
+/// Resident memory of a node before and with idle connections.
+struct Idle {
+    before_bytes: u64,
+    with_bytes: u64,
+}
+
+pub fn run(wanted: &BenchCql) -> anyhow::Result<()> {
+    ensure!(wanted.in_flight > 0 && wanted.connections > 0 && wanted.keys > 0, "counts are more than 0");
+    ensure!(wanted.wide_rows >= SLICE_ROWS, "--wide-rows is at least {SLICE_ROWS}");
+    let files = getrlimit(Resource::Nofile);
+    setrlimit(Resource::Nofile, Rlimit { current: files.maximum, ..files }).context("cannot allow more open files")?;
+    // All load comes from one address.
+    let set = [&["listen.connections_per_client=0".to_string()], &wanted.set[..]].concat();
+    let (own, _) = OwnCluster::start(wanted.nodes, &set)?;
+    let addresses: Vec<String> = own.members().iter().map(|node| format!("{}:{PORT}", node.http.ip())).collect();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let pids = own.pids();
+    let idle = wanted.has(CqlPart::Idle).then(|| runtime.block_on(idle(&addresses[0], pids[0], wanted.idle)));
+    let idle = idle.transpose()?;
+    let phases = runtime.block_on(async { Load::open(wanted, &addresses, pids).await?.phases().await })?;
+    drop(own);
+    let checked = wanted.has(CqlPart::Parse).then(|| statements::per_second(wanted.span)).transpose()?;
+    report(wanted, &phases, idle, checked)
+}
+
+fn report(wanted: &BenchCql, phases: &[Phase], idle: Option<Idle>, checked: Option<f64>) -> anyhow::Result<()> {
+    let BenchCql { nodes, in_flight, connections, value_bytes, keys, wide_rows, .. } = wanted;
+    let title = format!(
+        "CQL, {}, prepared, {in_flight} in flight on {connections} connections a node, {value_bytes} B values, \
+         {keys} keys, QUORUM, closed loop",
+        nodes_word(*nodes)
+    );
+    outln!("{title}\n{}", page(phases));
+    let rate = |name: &str| phases.iter().find(|phase| phase.name == name).map(Phase::per_second);
+    if rate("slice").is_some() {
+        outln!("slice: {SLICE_ROWS} rows out of a partition of {wide_rows}, one read at a time");
+    }
+    let scanned = rate("scan").map(|scans| scans * count(*keys));
+    if let Some(rows) = scanned {
+        outln!("scan: a table of {keys} small rows, page by page: {rows:.0} rows/s");
+    }
+    if let Some(statements) = checked {
+        outln!("statements parsed and checked, one core: {statements:.0}/s");
+    }
+    let idle = idle.map(|Idle { before_bytes, with_bytes }| {
+        let (more, all) = (print::bytes(with_bytes.saturating_sub(before_bytes)), print::bytes(with_bytes));
+        outln!("{} idle connections: {more} more memory of the node, {all} in all", wanted.idle);
+        json!({ "connections": wanted.idle, "resident_bytes_before": before_bytes, "resident_bytes": with_bytes })
+    });
+    let phases: Vec<Value> = phases.iter().map(Phase::json).collect();
+    let figures =
+        json!({ "title": title, "phases": phases, "scan_rows_s": scanned, "statements_s": checked, "idle": idle });
+    write(&figures, wanted.json.as_deref())
+}
+
+/// Opens connections that send nothing after STARTUP.
+async fn idle(address: &str, pid: u32, connections: usize) -> anyhow::Result<Idle> {
+    let before_bytes = usage(pid)?.resident_bytes;
+    let connects = stream::iter(0..connections).map(|_| Client::connect(address, Config::default()));
+    let clients: Vec<Client> = connects.buffer_unordered(CONNECTS_IN_FLIGHT).try_collect().await?;
+    tokio::time::sleep(SETTLE).await;
+    let with_bytes = usage(pid)?.resident_bytes;
+    ensure!(!clients.iter().any(Client::is_closed), "the node has closed idle connections");
+    drop(clients);
+    // The node counts the connections until it has seen them end.
+    tokio::time::sleep(SETTLE / 4).await;
+    Ok(Idle { before_bytes, with_bytes })
+}
+
+impl<'a> Load<'a> {
+    async fn open(wanted: &'a BenchCql, addresses: &[String], pids: Vec<u32>) -> anyhow::Result<Self> {
+        let (mut clients, options) = (Vec::new(), Options::default());
+        for address in addresses.iter().cycle().take(addresses.len() * wanted.connections) {
+            clients.push(Client::connect(address, Config::default()).await?);
+        }
+        for statement in SCHEMA {
+            clients[0].query(statement, &options).await.context(statement)?;
+        }
+        Ok(Load { wanted, clients, pids, options })
+    }
+
+    async fn phases(&self) -> anyhow::Result<Vec<Phase>> {
+        let BenchCql { keys, in_flight, .. } = *self.wanted;
+        let payload = value(self.wanted.value_bytes);
+        let insert = self.prepare("INSERT INTO bench.blobs (id, payload) VALUES (?, ?)").await?;
+        let put = async |client: &Client, id: u64| self.put(client, &insert, id, &payload).await;
+        let mut phases = Vec::new();
+        if self.wanted.has(CqlPart::Put) {
+            phases.push(self.phase("put", in_flight, async |client, random| put(client, random % keys).await).await?);
+        }
+        if self.wanted.has(CqlPart::Get) {
+            self.fill(keys, in_flight, put).await?;
+            let select = self.prepare("SELECT payload FROM bench.blobs WHERE id = ?").await?;
+            let get = async |client: &Client, random: u64| self.read(client, &select, random % keys, 1).await;
+            phases.push(self.phase("get", in_flight, get).await?);
+        }
+        if self.wanted.has(CqlPart::Slice) {
+            phases.push(self.slices().await?);
+        }
+        if self.wanted.has(CqlPart::Scan) {
+            phases.push(self.scans().await?);
+        }
+        Ok(phases)
+    }
+
+    async fn slices(&self) -> anyhow::Result<Phase> {
+        let rows = self.wanted.wide_rows;
+        let insert = self.prepare("INSERT INTO bench.wide (id, place, note) VALUES (0, ?, ?)").await?;
+        let batch = async |client: &Client, number: u64| {
+            let places = number * SLICE_ROWS..rows.min((number + 1) * SLICE_ROWS);
+            let entries: Vec<_> = places.map(|place| (&insert, values(&[&place.to_be_bytes(), NOTE]))).collect();
+            Ok(client.batch(BatchKind::Unlogged, &entries, &self.options).await.map(drop)?)
+        };
+        self.fill(rows.div_ceil(SLICE_ROWS), BATCHES_IN_FLIGHT, batch).await?;
+        let select = format!("SELECT place, note FROM bench.wide WHERE id = 0 AND place >= ? LIMIT {SLICE_ROWS}");
+        let (select, starts) = (self.prepare(&select).await?, rows - SLICE_ROWS + 1);
+        self.phase("slice", 1, async |client, random| self.read(client, &select, random % starts, SLICE_ROWS).await)
+            .await
+    }
+
+    /// One operation reads the whole table.
+    async fn scans(&self) -> anyhow::Result<Phase> {
+        let BenchCql { keys, in_flight, .. } = *self.wanted;
+        let insert = self.prepare("INSERT INTO bench.small (id, note) VALUES (?, ?)").await?;
+        self.fill(keys, in_flight, async |client, id| self.put(client, &insert, id, NOTE).await).await?;
+        let select = self.prepare("SELECT id, note FROM bench.small").await?;
+        let scan = async |client: &Client, _| {
+            let (mut options, mut rows) = (self.options.clone(), 0);
+            loop {
+                let page = client.execute(&select, Values::default(), &options).await?;
+                (rows, options.paging_state) = (rows + row_count(&page), page.paging_state());
+                if options.paging_state.is_none() {
+                    ensure!(rows == keys, "rows are missing or too many");
+                    return Ok(());
+                }
+            }
+        };
+        self.phase("scan", 1, scan).await
+    }
+
+    async fn put(&self, client: &Client, insert: &Statement, id: u64, value: &[u8]) -> anyhow::Result<()> {
+        Ok(client.execute(insert, values(&[&id.to_be_bytes(), value]), &self.options).await.map(drop)?)
+    }
+
+    async fn read(&self, client: &Client, select: &Statement, key: u64, rows: u64) -> anyhow::Result<()> {
+        let page = client.execute(select, values(&[&key.to_be_bytes()]), &self.options).await?;
+        ensure!(row_count(&page) == rows, "rows are missing or too many");
+        Ok(())
+    }
+
+    async fn prepare(&self, text: &str) -> anyhow::Result<Statement> {
+        self.clients[0].prepare(text).await.with_context(|| text.to_string())
+    }
+
+    /// Runs `write` once for each number below `count`.
+    async fn fill(
+        &self,
+        count: u64,
+        in_flight: usize,
+        write: impl AsyncFn(&Client, u64) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        let writes = stream::iter(self.clients.iter().cycle().zip(0..count)).map(|(client, id)| write(client, id));
+        writes.buffer_unordered(in_flight).try_collect::<()>().await.context("the table was not filled")
+    }
+
+    /// Warms up, then measures `operation`, which gets a random number each time.
+    async fn phase(
+        &self,
+        name: &str,
+        in_flight: usize,
+        operation: impl AsyncFn(&Client, u64) -> anyhow::Result<()>,
+    ) -> anyhow::Result<Phase> {
+        let (latency, errors) = (RefCell::new(histogram()?), RefCell::new(BTreeMap::new()));
+        let (random, until) = (RefCell::new(Random::new(1)), Cell::new(now() + WARM_UP.min(self.wanted.span / 4)));
+        let worker = async |client: &Client| {
+            while now() < until.get() {
+                let (number, began) = (random.borrow_mut().next(), now());
+                match operation(client, number).await {
+                    Ok(()) => latency.borrow_mut().saturating_record(micros(began.elapsed())),
+                    Err(error) => *errors.borrow_mut().entry(error.to_string()).or_insert(0) += 1,
+                }
+                // A closed connection fails without a wait, and would keep the others from running.
+                if client.is_closed() {
+                    return;
+                }
+            }
+        };
+        let drive = || join_all(self.clients.iter().cycle().take(in_flight).map(&worker));
+        drive().await;
+        latency.borrow_mut().reset();
+        errors.borrow_mut().clear();
+        let (nodes_before, client_before, began) = (accounts(&self.pids)?, usage(std::process::id())?, now());
+        until.set(began + self.wanted.span);
+        drive().await;
+        let (wall, latency, errors) = (began.elapsed(), latency.into_inner(), errors.into_inner());
+        ensure!(!latency.is_empty(), "no {name} succeeded: {errors:?}");
+        let (node, client) =
+            (nodes_before.zip(accounts(&self.pids)?), Some((client_before, usage(std::process::id())?)));
+        Ok(Phase { name: name.into(), operations: latency.len(), errors, wall, latency, node, client })
+    }
+}
+
+fn values(values: &[&[u8]]) -> Values {
+    Values::of(values.iter().map(|value| BoundValue::Bytes(value)))
+}
+
+fn row_count(page: &Answer) -> u64 {
+    page.rows().map_or(0, Rows::len) as u64
+}
