@@ -332,7 +332,7 @@ impl Double {
             partition.outline(self.bodies_max.unwrap_or(BODIES_BYTES_MAX));
         }
         let resume = rows.last().filter(|_| is_cut).map(|(key, _)| key.clone());
-        RangePage { rows, resume }
+        RangePage { rows, resume, rest: None }
     }
 }
 

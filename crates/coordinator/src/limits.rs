@@ -27,6 +27,9 @@ pub const STRAGGLERS_BYTES_MAX: usize = 32 << 20;
 /// New dates that one write may get: one for each owner that holds something later, and as many again in case that
 /// tables are flushed meanwhile.
 pub const REDATED_MAX: u32 = 8;
+/// Of those, the dates that lie just above what an owner holds, for a write that its driver dated. Further ones are the
+/// cluster's time, so that a write of a row that others keep writing comes to an end.
+pub const RAISED_LEAST_MAX: u32 = REDATED_MAX / 2;
 /// Wait before a hint is sent again to a hand-off that was busy.
 pub const HINT_RETRY: Duration = Duration::from_millis(100);
 /// Time after a request's deadline in which its hints are still sent again. Afterwards they are lost, and hand-off

@@ -104,10 +104,20 @@ impl Plan {
     /// As `again`, but without fallbacks and without the check that enough nodes can be reached: a node out of reach
     /// may have served the request already. The owners' answers to earlier sends become late.
     pub fn under_new_ring(&self, view: &View<'_>) -> Result<Plan, CoordinatorError> {
-        let mut plan = Plan::of_table(view, Arc::clone(&self.table), self.key.clone(), self.consistency)?;
-        plan.first_round = self.owners.iter().map(|owner| owner.round).max().unwrap_or(0);
-        plan.owners.iter_mut().for_each(|owner| owner.round = plan.first_round);
-        Ok(plan)
+        let plan = Plan::of_table(view, Arc::clone(&self.table), self.key.clone(), self.consistency)?;
+        Ok(plan.after_round(self.last_round()))
+    }
+
+    /// The highest round in which an owner was asked.
+    pub fn last_round(&self) -> u16 {
+        self.owners.iter().map(|owner| owner.round).max().unwrap_or(0)
+    }
+
+    /// The plan of a request that has used the rounds up to `round`, so that answers to those are late.
+    pub fn after_round(mut self, round: u16) -> Plan {
+        self.first_round = round;
+        self.owners.iter_mut().for_each(|owner| owner.round = round);
+        self
     }
 
     fn of_table(

@@ -66,14 +66,14 @@ impl ExpiryActor {
     }
 
     fn read(&mut self, page: NextPage, ctx: &mut KulaContext<Self>) {
-        let NextPage { shard, table, after } = page;
+        let NextPage { shard, table, after, within } = page;
         let handle = ctx.actor_ref().clone();
         let reply = Reply::new(move |page: Result<Result<RangePage, StorageError>, Lost>| {
             // One answer is awaited at a time; an actor that is gone needs none.
             drop(handle.tell_forced(PageRead(page)));
         });
         let (partitions_max, bytes_max) = (PAGE_PARTITIONS, PAGE_BYTES);
-        let read = ReadRange { table, after, through: Token::MAX, partitions_max, bytes_max, reply };
+        let read = ReadRange { table, after, within, through: Token::MAX, partitions_max, bytes_max, reply };
         // A full mailbox drops the reply, which says so.
         drop(self.node.storage.shards[shard].tell(read));
     }

@@ -1,7 +1,7 @@
 //! The count of what expires soon. Pure: it says which page to read next, and counts what the page shows.
 
 use kula_storage::RangePage;
-use kula_types::{DecoratedKey, TableId, Timestamp, Token};
+use kula_types::{ClusteringKey, DecoratedKey, TableId, Timestamp, Token};
 use serde::Serialize;
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -30,6 +30,8 @@ pub struct NextPage {
     pub shard: usize,
     pub table: TableId,
     pub after: DecoratedKey,
+    /// If set, the page begins at this position of the wide partition `after` instead.
+    pub within: Option<ClusteringKey>,
 }
 
 /// A whole count.
@@ -71,7 +73,9 @@ impl Machine {
         let start = DecoratedKey::before(Token::MIN);
         let pages = tables
             .iter()
-            .flat_map(|table| (0..shards).map(|shard| NextPage { shard, table: *table, after: start.clone() }))
+            .flat_map(|table| {
+                (0..shards).map(|shard| NextPage { shard, table: *table, after: start.clone(), within: None })
+            })
             .collect::<VecDeque<_>>();
         let first = pages.front().cloned();
         let tables = tables.iter().map(|table| (*table, Expiring::default())).collect();
@@ -84,11 +88,12 @@ impl Machine {
         let running = self.running.as_mut()?;
         let read = running.pages.front_mut()?;
         let expiring = running.tables.entry(read.table).or_default();
+        // Each part of a wide partition has its static cells.
+        let has_new_statics = read.within.as_ref().is_none_or(|from| from.as_bytes().is_empty());
         for (_, partition) in &page.rows {
             let view = partition.view(now, None);
-            for cell in
-                view.rows.iter().flat_map(|(_, row)| &row.cells).chain(&view.statics.cells).map(|(_, cell)| cell)
-            {
+            let statics = view.statics.cells.iter().filter(|_| has_new_statics);
+            for cell in view.rows.iter().flat_map(|(_, row)| &row.cells).chain(statics).map(|(_, cell)| cell) {
                 let register = cell.lww.iter().map(|lww| (lww.exp, lww.body.len()));
                 let siblings = cell.siblings.iter().map(|sibling| (sibling.exp, sibling.body.len()));
                 for (expires, bytes) in register.chain(siblings) {
@@ -97,7 +102,7 @@ impl Machine {
             }
         }
         match &page.resume {
-            Some(resume) => read.after = resume.clone(),
+            Some(resume) => (read.after, read.within) = (resume.clone(), page.rest.clone()),
             None => drop(running.pages.pop_front()),
         }
         let next = running.pages.front().cloned();
@@ -164,6 +169,7 @@ mod tests {
         assert_eq!(machine.begin(2, &[table]).map(|page| page.shard), Some(0));
         assert_eq!(machine.begin(2, &[table]), None, "one count at a time");
         let first = RangePage {
+            rest: None,
             rows: vec![row(1, None), row(2, Some(5)), row(3, Some(30 * MINUTE)), row(4, Some(2 * DAY))],
             resume: Some(key_of(4)),
         };
@@ -171,7 +177,7 @@ mod tests {
         assert_eq!((next.shard, next.after), (0, key_of(4)));
         assert_eq!(machine.take(&RangePage::default(), now).map(|page| page.shard), Some(1));
         assert_eq!(machine.last(), &Count::default(), "a count counts when it is whole");
-        let last = RangePage { rows: vec![row(5, Some(DAY))], resume: None };
+        let last = RangePage { rows: vec![row(5, Some(DAY))], resume: None, rest: None };
         assert_eq!(machine.take(&last, now), None);
         assert_eq!(machine.last().at, Some(now));
         assert_eq!(amounts(machine.last().tables[&table]), [(1, 10), (2, 20), (3, 30)]);

@@ -34,6 +34,12 @@ list! {
         DigestUncompacted,
         /// Cell: digests ignore floors.
         DigestOfVisible,
+        /// Cell: a row exists as long as it has a marker, though that has expired.
+        ExpiredRowExists,
+        /// An owner accepts the delete of a row below a value that it acknowledged earlier.
+        LateRowDeleteTaken,
+        /// The range deletes of a write keep their date when that of the write is raised.
+        RangeKeepsOldDate,
         // clock
         /// R3: timestamps come from each node's own wall clock.
         OwnClockDates,
@@ -86,6 +92,8 @@ list! {
         ReplayErrorsIgnored,
         /// R26: a page lacks its last row, and the next page continues after it.
         PageTooShort,
+        /// A slice of a memtable lacks the range deletes over its rows.
+        SliceWithoutRanges,
         // ring, catalog
         /// P1: a ring is published before it is durable.
         RingNotStored,
@@ -108,6 +116,8 @@ list! {
         ArrivalNotDurable,
         /// What a new owner fetched before it was down counts when its partition moves again.
         FirstAttemptBelieved,
+        /// A new owner gets only the first part of a wide partition.
+        WideStreamedInPart,
         // handoff
         /// A hint is acknowledged but not stored.
         HintForgotten,
@@ -148,6 +158,37 @@ list! {
         PageBelievedPastLeast,
         /// Cell: the `prev` of a dot is too low, so its interval covers earlier dots.
         PrevTooLow,
+        /// The limit of a page counts rows that are deleted.
+        LimitCountsDeleted,
+        /// A full page is continued after the rows that were read, not after those that it shows.
+        PageSkipsRow,
+        /// A page is continued at its last row, not after it.
+        PageRepeatsRow,
+        /// A slice that is read backwards lacks the row at its lower bound.
+        ReversedSliceLosesEnd,
+        /// Several slices that are read backwards are taken in ascending order.
+        SlicesNotReversed,
+        /// A scan whose page ends within a partition is continued after that partition.
+        ScanSkipsRestOfPartition,
+        /// A scan passes over a partition that is too wide for an owner's page.
+        ScanSkipsWidePartition,
+        /// The replacement of a collection deletes its own new elements.
+        ReplacementDeletesItself,
+        /// A write of several changes lacks its last one.
+        LastChangeLost,
+        /// The date that a client gave to a single change is not checked.
+        DateOfChangeUnchecked,
+        /// A driver's time is never raised, so a write is lost to one that was acknowledged before.
+        DriverDateKept,
+        /// A driver's retry is raised like a new write, and brings back a value that was replaced.
+        DriverRetryRaised,
+        // cql
+        /// Half a batch: its parts are written without a record in the log.
+        BatchNotLogged,
+        /// Half a batch: its record is cleared before its parts are acknowledged.
+        BatchClearedEarly,
+        /// Half a batch: of a record that is found in the log only the first part is carried out.
+        BatchReplayedInPart,
         // The simulated shells
         /// P1: a write is acknowledged before the log is synced.
         AckBeforeSync,

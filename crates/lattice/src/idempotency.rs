@@ -5,17 +5,19 @@
 //! table of its own (`TABLE`): in the partition of the same key, a row for each op-id, with the key of the write as its
 //! marker. The records follow from the data, so each copy of a write, a hint and a repair too, brings its record along.
 //!
-//! A record expires `limits::OPERATION_KEPT` after its write, and a merge then drops it whole. A copy in an older
-//! SSTable may outlive it, which is harmless, because a record changes no value.
+//! A record expires `limits::OPERATION_KEPT` after its write, that of a driver's request after `limits::REQUEST_KEPT`,
+//! and a merge then drops it whole. A copy in an older SSTable may outlive it, which is harmless, because a record changes
+//! no value.
 
 use crate::{
     Body, Cell, CellId, Lww, Mutation, OpId, Partition, Row, SortedMap,
     codec::encode_partition,
-    limits::{OPERATION_KEPT, RECORD_BYTES_MAX},
+    limits::{OPERATION_KEPT, RECORD_BYTES_MAX, REQUEST_KEPT},
 };
 use bytes::Bytes;
 use kula_fault::{Mutant, planted};
 use kula_types::{ClusteringKey, ColumnId, Dot, Key, TableId, Timestamp};
+use std::time::Duration;
 use xxhash_rust::xxh3::xxh3_128;
 
 /// The table of the records. No schema has it, and each node fills its own.
@@ -77,11 +79,27 @@ pub fn marker(key: Key, exp: Option<Timestamp>, id: Option<OpId>) -> Lww {
     Lww { key, exp, body: Body::Full(body) }
 }
 
-/// The id of an operation that is known by what it writes: equal deltas have equal ids, on every node.
-pub fn id_of(delta: &Partition) -> OpId {
-    let mut bytes = Vec::new();
+/// First bytes of the id of a driver's request. The hash of an Idempotency-Key begins so once in four billion times.
+const OF_REQUEST: [u8; 4] = *b"cql\0";
+
+/// The id of a driver's request, which is known by what it writes to which table: the same on every node. The table is a
+/// part of it because the records of all tables share the partition of a key.
+pub fn id_of_request(table: TableId, delta: &Partition) -> OpId {
+    let mut bytes = table.0.to_vec();
     encode_partition(delta, &mut bytes);
-    OpId(xxh3_128(&bytes).to_be_bytes())
+    let mut id = xxh3_128(&bytes).to_be_bytes();
+    id[..OF_REQUEST.len()].copy_from_slice(&OF_REQUEST);
+    OpId(id)
+}
+
+/// Whether the id comes from `id_of_request`.
+pub fn is_of_request(id: OpId) -> bool {
+    id.0.starts_with(&OF_REQUEST)
+}
+
+/// Lifetime of the record of an operation.
+fn kept(id: OpId) -> Duration {
+    if is_of_request(id) { REQUEST_KEPT } else { OPERATION_KEPT }
 }
 
 /// Expiry of the marker, or sibling, that carries the op-id of a delete: it is never shown.
@@ -102,8 +120,8 @@ impl Mutation {
             let siblings = row.cells.values().flat_map(|cell| &cell.dots).flat_map(|dots| dots.live.iter());
             let siblings = siblings.filter_map(|(dot, live)| Some((live.op_id?, live.key(*dot), live.prev, live.exp)));
             for (id, key, prev, exp) in marker.chain(siblings) {
-                if let Some(marker) = self.record(key, prev, exp) {
-                    let tries = row.marker.iter().filter_map(|marker| try_of(marker.key));
+                if let Some(marker) = self.record(id, key, prev, exp) {
+                    let tries = row.marker.iter().filter_map(|marker| try_of(id, marker.key));
                     rows.insert(self::row(id), Row { marker: Some(marker), cells: tries.collect(), ..Row::default() });
                 }
             }
@@ -136,7 +154,7 @@ impl Mutation {
 
     /// The marker of an operation's record. A delete that came with a repair has none, because a repair does not tell
     /// what the delete covered.
-    fn record(&self, key: Key, prev: u64, exp: Option<Timestamp>) -> Option<Lww> {
+    fn record(&self, id: OpId, key: Key, prev: u64, exp: Option<Timestamp>) -> Option<Lww> {
         let body = match exp {
             // A client's delete has one row. The bound is for what a peer might send.
             OF_DELETE if key == Key::of(key.ts(), self.mid) && self.delta.rows.len() == 1 => {
@@ -148,7 +166,7 @@ impl Mutation {
                 Bytes::from([prev.to_be_bytes(), exp.to_be_bytes()].concat())
             }
         };
-        Some(Lww { key, exp: Some(key.ts().saturating_add(OPERATION_KEPT)), body: Body::Full(body) })
+        Some(Lww { key, exp: Some(key.ts().saturating_add(kept(id))), body: Body::Full(body) })
     }
 }
 
@@ -160,10 +178,10 @@ impl Partition {
 }
 
 /// The cell of a try. Its id is that of the mutation, so that joined records name all tries.
-fn try_of(key: Key) -> Option<(CellId, Cell)> {
+fn try_of(id: OpId, key: Key) -> Option<(CellId, Cell)> {
     let dot = key.dot()?;
     let path = [dot.actor().0.to_be_bytes(), dot.seq().to_be_bytes()].concat();
-    let expires = Some(key.ts().saturating_add(OPERATION_KEPT));
+    let expires = Some(key.ts().saturating_add(kept(id)));
     Some((CellId::element(TRIES, path.into()), Cell::put(key, expires, Bytes::new())))
 }
 
@@ -230,6 +248,28 @@ mod tests {
         assert_eq!((found.mid, found.write), (dot(3), RecordedWrite::Delete(delete.encode())));
         let repair = Mutation { mid: dot(9), ..delete };
         assert_eq!(repair.records(), None);
+    }
+
+    /// At 40,000 writes a second, each minute of records is 2.4 million of them.
+    #[test]
+    fn a_drivers_request_is_remembered_for_minutes() {
+        let id = id_of_request(TableId([1; 16]), &Partition::default());
+        let row = Row { marker: Some(marker(Key::of(at(0), dot(3)), None, Some(id))), ..Row::default() };
+        let records = mutation(dot(3), Partition::of_row(ClusteringKey::default(), row)).records().unwrap().delta;
+        let is_found_after_a_merge_at = |seconds| {
+            let mut merged = records.clone();
+            merged.compact(Some(at(seconds)), None);
+            merged.forget_expired();
+            !merged.is_empty()
+        };
+        assert!(is_found_after_a_merge_at(11 * 60) && !is_found_after_a_merge_at(12 * 60));
+    }
+
+    /// One unlogged batch may delete the same key from two tables, with one time.
+    #[test]
+    fn equal_changes_of_two_tables_are_two_requests() {
+        let delete = Partition { floor: Some(Key::delete_at(at(5))), ..Partition::default() };
+        assert_ne!(id_of_request(TableId([1; 16]), &delete), id_of_request(TableId([2; 16]), &delete));
     }
 
     #[test]

@@ -8,6 +8,9 @@ use std::time::Duration;
 pub const STUB_AFTER: Duration = Duration::from_secs(600);
 /// Time for which a repeated request is recognised by its Idempotency-Key.
 pub const OPERATION_KEPT: Duration = Duration::from_secs(3_600);
+/// The same for a request that is known by its driver's time. Each write of a driver leaves such a record, and drivers try
+/// again within seconds. Merges drop the record `STUB_AFTER` later.
+pub const REQUEST_KEPT: Duration = Duration::from_secs(120);
 /// Longest record of a delete. It has the key and the dots of a context.
 pub const RECORD_BYTES_MAX: usize = 256 << 10;
 /// A context token as text: it must fit one HTTP header line of every common proxy.

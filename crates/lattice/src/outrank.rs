@@ -2,6 +2,7 @@
 //! (ADR 0013).
 
 use crate::{Cell, Partition, Row, Slice};
+use kula_fault::{Mutant, planted};
 use kula_types::{Key, Timestamp};
 use std::ops::Bound;
 
@@ -14,15 +15,16 @@ impl Partition {
         rows.chain(self.floor).chain(ranges).min().map(Key::ts)
     }
 
-    /// The rows that a mutation with this delta touches, and those between them.
+    /// The rows that a mutation with this delta touches, and those between them. The slice is void if the mutation changes
+    /// only static cells.
     pub fn touches(&self) -> Slice {
-        match (self.rows.as_slice(), self.floor, self.ranges.is_empty()) {
-            ([(first, _), .., (last, _)], None, true) => {
-                Slice { from: Bound::Included(first.clone()), to: Bound::Included(last.clone()) }
-            }
-            ([(only, _)], None, true) => Slice::row(only.clone()),
-            _ => Slice::all(),
+        if self.floor.is_some() {
+            return Slice::all();
         }
+        let first = self.rows.keys().next().map(|first| Bound::Included(first.clone()));
+        let last = self.rows.keys().next_back().map(|last| Bound::Included(last.clone()));
+        let rows = first.zip(last).map(|(from, to)| Slice { from, to });
+        rows.into_iter().chain(self.ranges.span()).reduce(|one, other| one.hull(&other)).unwrap_or_else(Slice::void)
     }
 
     /// The latest timestamp here that hides a part of `delta`: that of a value or delete that wins over a value of
@@ -69,6 +71,9 @@ fn row_outranks(held: Option<&Row>, enclosing: Option<Key>, delta: &Row) -> Opti
     let mut latest = None;
     if let Some(floor) = delta.floor {
         latest = latest.max(above(floor, newest_of_row(held).max(here)));
+    }
+    if planted(Mutant::LateRowDeleteTaken) {
+        latest = None;
     }
     for (column, floor) in delta.collections.iter() {
         let elements = held.cells.iter().filter(|(id, _)| id.column == *column);

@@ -61,6 +61,33 @@ impl RangeFloors {
         self.steps.iter().map(|step| (&step.start, step.floor))
     }
 
+    /// The positions from the first floor to the end of the last one. None if there is no floor.
+    pub fn span(&self) -> Option<Slice> {
+        let from = Bound::Included(ClusteringKey(self.steps.first()?.start.clone()));
+        Some(Slice { from, to: self.end().map_or(Bound::Unbounded, |end| Bound::Excluded(ClusteringKey(end.clone()))) })
+    }
+
+    /// The part at the beginning of a slice, or at its end with `is_reverse`, in which at most `steps_max` steps start.
+    /// `steps_max` is at least 2.
+    pub fn covered(&self, slice: &Slice, steps_max: usize, is_reverse: bool) -> Slice {
+        let mut covers = slice.clone();
+        if self.steps.len() <= steps_max {
+            return covers;
+        }
+        let (start, end) = (start_of(&slice.from), end_of(&slice.to));
+        let first = self.steps.partition_point(|step| step.start <= start);
+        let past = self.steps.partition_point(|step| end.as_ref().is_none_or(|end| step.start < *end));
+        if past.saturating_sub(first) > steps_max {
+            let position = |index: usize| ClusteringKey(self.steps[index].start.clone());
+            if is_reverse {
+                covers.from = Bound::Included(position(past - steps_max));
+            } else {
+                covers.to = Bound::Excluded(position(first + steps_max));
+            }
+        }
+        covers
+    }
+
     /// The function with every floor replaced.
     #[must_use]
     pub(crate) fn map(self, mut floor_of: impl FnMut(Key) -> Key) -> Self {
@@ -194,7 +221,7 @@ fn just_after(clustering: &ClusteringKey) -> Bytes {
     Bytes::from(position)
 }
 
-fn start_of(from: &Bound<ClusteringKey>) -> Bytes {
+pub(crate) fn start_of(from: &Bound<ClusteringKey>) -> Bytes {
     match from {
         Bound::Unbounded => Bytes::new(),
         Bound::Included(clustering) => clustering.0.clone(),

@@ -21,6 +21,26 @@ impl Slice {
         Slice { from: Bound::Included(clustering.clone()), to: Bound::Included(clustering) }
     }
 
+    /// No row: a read of it finds the static row and the partition's floor.
+    pub fn void() -> Self {
+        Slice { from: Bound::Excluded(ClusteringKey::default()), to: Bound::Excluded(ClusteringKey::default()) }
+    }
+
+    /// The rows of both slices, and those between them. Neither slice may be void.
+    #[must_use]
+    pub fn hull(&self, other: &Slice) -> Slice {
+        let common = self.common(other);
+        let outer = |mine: &Bound<ClusteringKey>, theirs: &Bound<ClusteringKey>, inner| {
+            if *mine == inner { theirs.clone() } else { mine.clone() }
+        };
+        Slice { from: outer(&self.from, &other.from, common.from), to: outer(&self.to, &other.to, common.to) }
+    }
+
+    /// The lowest position that a row of the slice may have.
+    pub fn start(&self) -> ClusteringKey {
+        ClusteringKey(crate::ranges::start_of(&self.from))
+    }
+
     pub fn is_all(&self) -> bool {
         matches!((&self.from, &self.to), (Bound::Unbounded, Bound::Unbounded))
     }

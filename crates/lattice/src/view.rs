@@ -10,6 +10,7 @@
 //! The coordinator decides how a register value beside siblings is presented and how many siblings an answer shows.
 
 use crate::{Body, Cell, CellId, Context, Dots, Lww, OpId, Partition, Row, Seal, limits::GROUP_BY_SCAN_MAX};
+use kula_fault::{Mutant, planted};
 use kula_types::{ClusteringKey, Dot, Key, Map, Timestamp};
 
 /// The existing rows, in clustering order.
@@ -95,6 +96,9 @@ impl Partition {
 impl Row {
     /// Whether a row in normal form, in which no floor hides anything, exists at the time `now`.
     fn exists(&self, now: Timestamp) -> bool {
+        if planted(Mutant::ExpiredRowExists) && self.marker.is_some() {
+            return true;
+        }
         let is_shown = |lww: &Lww| lww.body.shown_at(lww.exp, now);
         let mut cells = self.cells.values();
         self.marker.as_ref().is_some_and(is_shown)

@@ -96,7 +96,7 @@ impl Gather {
             return Step::Wait;
         }
         let pages = std::mem::take(&mut self.pages);
-        let RangePage { rows, resume } = merge(pages);
+        let RangePage { rows, resume, rest } = merge(pages);
         for (key, mut partition) in rows {
             let bytes = key.key.as_bytes().len() + partition.heap_bytes();
             // The shards together may return more than the page has room for. The first partition always fits.
@@ -110,7 +110,7 @@ impl Gather {
             self.rows.push((key, partition));
         }
         if resume.is_some() {
-            return Step::Done(self.page(resume));
+            return Step::Done(RangePage { rest, ..self.page(resume) });
         }
         match self.through.0.checked_add(1) {
             Some(next) if self.through < self.range.through => {
@@ -129,7 +129,7 @@ impl Gather {
     }
 
     fn page(&mut self, resume: Option<DecoratedKey>) -> RangePage {
-        RangePage { rows: std::mem::take(&mut self.rows), resume }
+        RangePage { rows: std::mem::take(&mut self.rows), resume, rest: None }
     }
 
     fn has_rows(&self) -> bool {
@@ -140,10 +140,11 @@ impl Gather {
 /// Merges the pages of several shards. The result is complete only up to the lowest key at which a shard stopped.
 fn merge(pages: Vec<RangePage>) -> RangePage {
     let resume = pages.iter().filter_map(|page| page.resume.clone()).min();
+    let rest = pages.iter().find(|page| page.resume == resume).and_then(|page| page.rest.clone());
     let rows = pages.into_iter().flat_map(|page| page.rows);
     let mut rows: Vec<_> = rows.filter(|(key, _)| resume.as_ref().is_none_or(|end| key <= end)).collect();
     rows.sort_unstable_by(|(key, _), (other, _)| key.cmp(other));
-    RangePage { rows, resume }
+    RangePage { rows, resume, rest }
 }
 
 /// A page that is being gathered. The thread that delivers the last answer of a round starts the next round.
@@ -185,7 +186,7 @@ fn ask(gathering: &Arc<Gathering>, Round { shards, range }: &Round) {
         let own = Arc::clone(gathering);
         let reply = Reply::new(move |answer| answered(&own, answer));
         let Range { table, after, through, partitions_max, bytes_max } = range.clone();
-        let question = ReadRange { table, after, through, partitions_max, bytes_max, reply };
+        let question = ReadRange { table, after, within: None, through, partitions_max, bytes_max, reply };
         (gathering.shards)(*shard, question);
     }
 }

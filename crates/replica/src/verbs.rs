@@ -244,14 +244,15 @@ fn answer_of(served: Result<Outcome, ReplicaError>) -> verbs::Answer {
             Ok(Served::Page(verbs::SlicePage { partition: blob_of(&partition), from, to }))
         }
         Ok(Outcome::Digest { digest, seal }) => Ok(Served::Digest { digest: digest.0, seal: seal.0 }),
-        Ok(Outcome::Range(RangePage { rows, resume })) => {
+        Ok(Outcome::Range(RangePage { rows, resume, rest })) => {
             let row = |(DecoratedKey { token, key }, partition): (DecoratedKey, Partition)| verbs::RangeRow {
                 token,
                 key: key.0.into(),
                 partition: blob_of(&partition),
             };
             let resume = resume.map(|at| (at.token, at.key.0.into()));
-            Ok(Served::Range(verbs::RangePage { rows: rows.into_iter().map(row).collect(), resume }))
+            let page = verbs::RangePage { rows: rows.into_iter().map(row).collect(), resume };
+            Ok(if rest.is_some() { Served::RangeUntilWide(page) } else { Served::Range(page) })
         }
         Err(error) => Err(refused_of(error)),
     }
@@ -289,6 +290,13 @@ fn refused_of(error: ReplicaError) -> Refused {
     }
 }
 
+fn range_of(verbs::RangePage { rows, resume }: verbs::RangePage, rest: Option<ClusteringKey>) -> Option<RangePage> {
+    let key_of = |token: Token, key: Blob| DecoratedKey::new(token, PartitionKey(key.0));
+    let row = |row: verbs::RangeRow| Some((key_of(row.token, row.key), partition_of(&row.partition.0)?));
+    let rows = rows.into_iter().map(row).collect::<Option<Vec<_>>>()?;
+    Some(RangePage { rows, resume: resume.map(|(token, key)| key_of(token, key)), rest })
+}
+
 /// The outcome in an answer of the peer named `peer`; none for bytes that are no answer: the outcome is *unknown* then.
 fn outcome_of(peer: &str, answer: verbs::Answer) -> Option<Result<Outcome, ReplicaError>> {
     Some(match answer {
@@ -298,12 +306,8 @@ fn outcome_of(peer: &str, answer: verbs::Answer) -> Option<Result<Outcome, Repli
             Ok(Outcome::Page(SlicePage { partition: partition_of(&partition.0)?, covers: slice_of(from, to) }))
         }
         Ok(Served::Digest { digest, seal }) => Ok(Outcome::Digest { digest: Digest(digest), seal: Seal(seal) }),
-        Ok(Served::Range(verbs::RangePage { rows, resume })) => {
-            let key_of = |token: Token, key: Blob| DecoratedKey::new(token, PartitionKey(key.0));
-            let row = |row: verbs::RangeRow| Some((key_of(row.token, row.key), partition_of(&row.partition.0)?));
-            let rows = rows.into_iter().map(row).collect::<Option<Vec<_>>>()?;
-            Ok(Outcome::Range(RangePage { rows, resume: resume.map(|(token, key)| key_of(token, key)) }))
-        }
+        Ok(Served::Range(page)) => Ok(Outcome::Range(range_of(page, None)?)),
+        Ok(Served::RangeUntilWide(page)) => Ok(Outcome::Range(range_of(page, Some(ClusteringKey::default()))?)),
         Err(refused) => Err(error_of(peer, refused)),
     })
 }
@@ -485,6 +489,7 @@ mod tests {
             Ok(Outcome::Page(SlicePage { partition: partition(), covers: Slice::row(ClusteringKey::copy_from(b"a")) })),
             Ok(Outcome::Digest { digest: Digest(11), seal: Seal(12) }),
             Ok(Outcome::Range(RangePage {
+                rest: Some(ClusteringKey::default()),
                 rows: vec![(DecoratedKey::new(Token(-5), PartitionKey::copy_from(b"key")), partition())],
                 resume: Some(DecoratedKey::before(Token(7))),
             })),

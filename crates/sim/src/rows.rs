@@ -1,7 +1,8 @@
-//! Rows, range deletes, static cells, collections and pages, at the replicas' own interface: what CQL will send.
+//! Rows, range deletes, static cells, collections and pages, at the replicas' own interface. `row_clients` has them through
+//! coordinators.
 //!
-//! No coordinator speaks these yet, so a client mints by itself and applies to the owners that it reaches. Dates are few, so
-//! that many are equal. Reads are checked against the ledger of the one machine that answers.
+//! A client mints by itself and applies to the owners that it reaches. Dates are few, so that many are equal. Reads are
+//! checked against the ledger of the one machine that answers.
 
 use crate::{
     oracle::{KeyId, holds_the_same, normal},
@@ -220,9 +221,11 @@ fn judge_page(world: &World, question: &Question, page: &RangePage) -> Option<St
     if !page.rows.is_sorted_by(|(one, _), (other, _)| one < other) {
         return Some("its rows are out of order".into());
     }
+    // A page has nothing of the wide partition at which it ends.
+    let is_read = |key: &DecoratedKey, resume: &DecoratedKey| key < resume || (key == resume && page.rest.is_none());
     for (id, ledger) in &question.ledgers {
         let key = DecoratedKey::new(kula_placement::Partitioner::Murmur3.token(&id.1), id.1.clone());
-        let is_within = key > question.after && page.resume.as_ref().is_none_or(|resume| key <= *resume);
+        let is_within = key > question.after && page.resume.as_ref().is_none_or(|resume| is_read(&key, resume));
         if !is_within || ledger.is_empty() {
             continue;
         }

@@ -45,6 +45,12 @@ pub const SHORT_PAGE_PARTITIONS: usize = 128;
 pub const RANGE_BYTES_MAX: usize = 1 << 20;
 /// Most rows of a page of one partition, deleted ones included.
 pub const SLICE_ROWS_MAX: usize = 10_000;
+/// Size from which a partition of several rows is *wide*: a page of partitions ends at it, and it is read in parts of this
+/// size. Bounds the memory of a page, whatever the partitions hold. Less where a quarter of a shard's memory is less,
+/// because a new owner takes each part as one write.
+pub const WIDE_BYTES: usize = 256 << 10;
+/// Most rows that are read to find out whether something hides a write. The shard's thread waits meanwhile.
+pub const OUTRANK_ROWS_MAX: usize = 256;
 
 /// First and longest delay before a flush is repeated after the disk was full.
 pub const FLUSH_RETRY_MIN: Duration = Duration::from_millis(250);

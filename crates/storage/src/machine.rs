@@ -23,8 +23,8 @@ use crate::{
     ApplyOp, FlushReport, ReadOp, ReadRange, RunCommand, ShardStatistics, SnapshotPart, Steer, StorageError,
     TakeSnapshot, WritesChecked,
     engine::{
-        BlockId, DiskRoom, Done, Flushed, Job, JobError, LossSearch, LossStep, OwnedTokens, PageBudget, ReadStep,
-        Scrubbed, Shard, Siblings,
+        BlockId, DiskRoom, Done, Flushed, Job, JobError, LossSearch, LossStep, OwnedTokens, PageBudget, PageRead,
+        ReadStep, Scrubbed, Shard, Siblings,
         compaction::{Merge, Piece},
         sstable::{FileId, SstableMeta},
     },
@@ -458,8 +458,15 @@ impl ShardMachine {
     /// Prepares the read of a page of partitions for a thread that may wait for the device. None if the read already
     /// failed, and its error was sent.
     pub fn read_range(&self, read: ReadRange) -> Option<WaitingRead> {
-        let ReadRange { table, after, through, partitions_max, bytes_max, reply } = read;
-        match self.shard.begin_read_range(table, after, through, PageBudget::of(partitions_max, bytes_max)) {
+        let ReadRange { table, after, within, through, partitions_max, bytes_max, reply } = read;
+        let waiting = match within {
+            Some(from) => self.shard.begin_read_part(table, after, from).map(PageRead::Part),
+            None => {
+                let budget = PageBudget::of(partitions_max, bytes_max);
+                self.shard.begin_read_range(table, after, through, budget).map(PageRead::Whole)
+            }
+        };
+        match waiting {
             Ok(read) => Some(WaitingRead::Range { read, reply }),
             Err(error) => {
                 reply.send(Err(error));

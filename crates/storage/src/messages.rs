@@ -8,7 +8,7 @@ use crate::{
 use bytes::Bytes;
 use kula_actor::{MailboxError, Reply};
 use kula_lattice::{Basis, Mutation, Partition, Slice, SliceLimit, SlicePage};
-use kula_types::{ClusterId, DecoratedKey, Mono, TableId, TableSettings, Token};
+use kula_types::{ClusterId, ClusteringKey, DecoratedKey, Mono, TableId, TableSettings, Token};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// Joins mutations, all of which must belong to this shard. Each is answered when it is as durable as the log's mode
@@ -110,13 +110,15 @@ pub struct ReadOp {
     pub reply: Reply<Result<SlicePage, StorageError>>,
 }
 
-/// Reads a page of whole partitions of a table in this shard, in the order of tokens and keys. Deleted partitions are
-/// included, because other replicas may lack the delete.
+/// Reads a page of whole partitions of a table in this shard, in the order of tokens and keys, or the next part of a wide
+/// one. Deleted partitions are included, because other replicas may lack the delete.
 #[derive(Debug)]
 pub struct ReadRange {
     pub table: TableId,
     /// The page begins right after this key. `DecoratedKey::before` includes the whole token.
     pub after: DecoratedKey,
+    /// `rest` of the page before. If set, the page is the part of the partition `after` that begins at this position.
+    pub within: Option<ClusteringKey>,
     /// The last token of the range.
     pub through: Token,
     /// Most partitions in the page, up to `limits::RANGE_PARTITIONS_MAX`.
@@ -138,8 +140,20 @@ pub struct RangePage {
     /// Ascending, each key once.
     pub rows: Vec<(DecoratedKey, Partition)>,
     /// Last key that the page covers; there may be more partitions after it. Above `after`, and not below the last row.
-    /// None if the range was read to its end.
+    /// None if the range was read to its end. Of a part of a wide partition it is that partition's key.
     pub resume: Option<DecoratedKey>,
+    /// Set if the partition `resume` is wide (`limits::WIDE_BYTES`): the page lacks its rows from this position on. A page of
+    /// whole partitions has nothing of a wide one. Each part has the partition's floor and its static row.
+    pub rest: Option<ClusteringKey>,
+}
+
+impl RangePage {
+    /// The page with a part of a wide partition. `slice` was read, and `read` has its beginning.
+    pub fn of_part(key: DecoratedKey, slice: &Slice, read: SlicePage) -> RangePage {
+        let rest = slice.after(&read.covers, false).map(|rest| rest.start());
+        let rows = if read.partition.is_empty() { Vec::new() } else { vec![(key.clone(), read.partition)] };
+        RangePage { rows, resume: Some(key), rest }
+    }
 }
 
 /// Flushes the memtable. Answered when all earlier writes are in tables.

@@ -241,7 +241,17 @@ fn a_shard_answers_its_part_of_a_range_page_by_page() {
             loop {
                 let (reply, answer) = Reply::pair();
                 let (table, through) = (partition_id(0, 0).0, Token::MAX);
-                handle.tell(ReadRange { table, after, through, partitions_max: 2, bytes_max: 1 << 20, reply }).unwrap();
+                handle
+                    .tell(ReadRange {
+                        table,
+                        after,
+                        within: None,
+                        through,
+                        partitions_max: 2,
+                        bytes_max: 1 << 20,
+                        reply,
+                    })
+                    .unwrap();
                 let page = answer.await.unwrap().unwrap();
                 assert!(page.rows.len() <= 2);
                 found.extend(page.rows.into_iter().map(|(key, _)| key));

@@ -28,8 +28,8 @@ use kula_storage::{CleanUp, Flush, FlushReport, RangePage, ReadRange, StorageErr
 use kula_transport::{Inbound, InboundBatch, LinkState, Peers, TransportError};
 use kula_types::{Dot, Mono, NodeId, Token};
 use kula_wire::{
-    Service,
-    verbs::streaming::{AskProgress, Fetch, Fetched, Progress},
+    Service, Verb,
+    verbs::streaming::{AskProgress, Fetch, FetchWithin, Fetched, Progress},
 };
 use slog::Logger;
 use std::{collections::BTreeMap, sync::Arc};
@@ -194,7 +194,10 @@ impl StreamingActor {
 
     fn carry_out(&mut self, effect: Effect, ctx: &mut KulaContext<Self>) {
         match effect {
-            Effect::Fetch { ticket, from, fetch } => self.fetch(ticket, from, &fetch, ctx),
+            Effect::Fetch { ticket, from, fetch, within: None } => self.fetch(ticket, from, &fetch, ctx),
+            Effect::Fetch { ticket, from, fetch, within: Some(row) } => {
+                self.fetch(ticket, from, &FetchWithin { fetch, from: row }, ctx);
+            }
             Effect::Apply { ticket, rows } => {
                 self.metrics.fetched(&rows);
                 let reply = back(ctx, move |answer: Result<(Ticket, bool), Lost>| {
@@ -265,7 +268,7 @@ impl StreamingActor {
         }
     }
 
-    fn fetch(&self, ticket: Ticket, from: NodeId, fetch: &Fetch, ctx: &KulaContext<Self>) {
+    fn fetch<V: Verb<Answer = Fetched>>(&self, ticket: Ticket, from: NodeId, fetch: &V, ctx: &KulaContext<Self>) {
         let reply = back(ctx, move |answer: Result<Result<Fetched, TransportError>, Lost>| {
             Event::Intake(intake::Event::Fetched { ticket, answer: answer.ok().and_then(Result::ok) })
         });
@@ -281,26 +284,27 @@ impl StreamingActor {
     }
 
     fn read(&self, page: PageId, read: ShardRead, ctx: &KulaContext<Self>) {
-        let ShardRead { table, shard, after, through, bytes_max } = read;
+        let ShardRead { table, shard, after, within, through, bytes_max } = read;
         let reply = back(ctx, move |read: Result<Result<RangePage, StorageError>, Lost>| Event::Read {
             page,
             outcome: read.unwrap_or(Err(StorageError::ShuttingDown)),
         });
         let partitions_max = kula_storage::limits::RANGE_PARTITIONS_MAX;
-        let read = ReadRange { table, after, through, partitions_max, bytes_max, reply };
+        let read = ReadRange { table, after, within, through, partitions_max, bytes_max, reply };
         if let Err(back) = self.parts.storage.shards[usize::from(shard)].try_tell(read) {
             back.message.refuse(&back.error);
         }
     }
 
     fn heard(&mut self, inbound: Inbound, ctx: &mut KulaContext<Self>) {
-        if let Ok(fetch) = inbound.read::<Fetch>() {
+        let within = inbound.read::<FetchWithin>().map(|FetchWithin { fetch, from }| (fetch, Some(from)));
+        if let Ok((fetch, within)) = within.or_else(|_| inbound.read::<Fetch>().map(|fetch| (fetch, None))) {
             // A node that is behind asks for the ring of the one that is ahead.
             if fetch.since > self.parts.ring.peek().version {
                 drop(self.parts.ring_actor.tell(Pull { from: inbound.from }));
             }
             let reply = inbound.reply_of::<Fetch>();
-            self.run(Event::Asked { fetch, reply }, ctx);
+            self.run(Event::Asked { fetch, within, reply }, ctx);
         } else if inbound.read::<AskProgress>().is_ok() {
             let reply = inbound.reply_of::<AskProgress>();
             self.run(Event::AskedProgress { reply }, ctx);

@@ -8,7 +8,10 @@ use crate::{arrived::Arrived, limits, pace::Pace};
 use kula_fault::{Mutant, planted};
 use kula_placement::{Arrival, Ring, TokenRange};
 use kula_types::{Mono, NodeId, Token};
-use kula_wire::verbs::streaming::{Cursor, Fetch, Fetched, FetchedRow};
+use kula_wire::{
+    Blob,
+    verbs::streaming::{Cursor, Fetch, Fetched, FetchedRow},
+};
 use std::{
     collections::{BTreeMap, VecDeque},
     sync::Arc,
@@ -45,6 +48,8 @@ pub enum Effect {
         ticket: Ticket,
         from: NodeId,
         fetch: Fetch,
+        /// Set if the verb is `FetchWithin`: its `from`.
+        within: Option<Blob>,
     },
     Apply {
         ticket: Ticket,
@@ -90,6 +95,15 @@ struct Copying {
 struct Part {
     source: NodeId,
     fetch: Fetch,
+    /// As in `Next`.
+    within: Option<Blob>,
+}
+
+/// Where the next page begins.
+struct Next {
+    after: Cursor,
+    /// The position in the partition `after` at which the last page ended, if that is a wide one.
+    within: Option<Blob>,
 }
 
 enum Stage {
@@ -98,12 +112,12 @@ enum Stage {
         ticket: Ticket,
         began: Mono,
         rows: Vec<FetchedRow>,
-        next: Option<Cursor>,
+        next: Option<Next>,
     },
     /// The rows of the last page, if they are to be applied again.
     Waiting {
         until: Mono,
-        page: Option<(Vec<FetchedRow>, Option<Cursor>)>,
+        page: Option<(Vec<FetchedRow>, Option<Next>)>,
     },
 }
 
@@ -269,7 +283,8 @@ impl Intake {
                     Stage::Applying { ticket, began: now, rows, next }
                 }
                 None => {
-                    effects.push(Effect::Fetch { ticket, from: part.source, fetch: part.fetch.clone() });
+                    let (fetch, within) = (part.fetch.clone(), part.within.clone());
+                    effects.push(Effect::Fetch { ticket, from: part.source, fetch, within });
                     Stage::Asked(ticket)
                 }
             };
@@ -285,14 +300,18 @@ impl Intake {
         let Some(copying) = self.copies.values_mut().find(of_ticket) else { return };
         let source = copying.parts.front().map(|part| part.source);
         let wait = Stage::Waiting { until: now.after(limits::RETRY), page: None };
-        let (stage, cause) = match answer {
-            Some(Fetched::Page { rows, next }) if rows.is_empty() => {
+        let mut take = |rows: Vec<FetchedRow>, next: Option<Next>| {
+            if rows.is_empty() {
                 copying.pass(next);
-                (Stage::Waiting { until: now, page: None }, None)
+                return Stage::Waiting { until: now, page: None };
             }
-            Some(Fetched::Page { rows, next }) => {
-                self.bytes += bytes_of(&rows) as u64;
-                (Stage::Waiting { until: now, page: Some((rows, next)) }, None)
+            self.bytes += bytes_of(&rows) as u64;
+            Stage::Waiting { until: now, page: Some((rows, next)) }
+        };
+        let (stage, cause) = match answer {
+            Some(Fetched::Page { rows, next }) => (take(rows, next.map(|after| Next { after, within: None })), None),
+            Some(Fetched::PageWithin { rows, next: after, from }) => {
+                (take(rows, Some(Next { after, within: Some(from) })), None)
             }
             Some(Fetched::NotYet) => (wait, None),
             Some(Fetched::Damaged) => (wait, Some("cannot read a part of it")),
@@ -335,9 +354,9 @@ impl Copying {
     }
 
     /// Goes on behind a page that is done.
-    fn pass(&mut self, next: Option<Cursor>) {
+    fn pass(&mut self, next: Option<Next>) {
         match (next, self.parts.front_mut()) {
-            (Some(next), Some(part)) => part.fetch.after = Some(next),
+            (Some(next), Some(part)) => (part.fetch.after, part.within) = (Some(next.after), next.within),
             (None, _) | (_, None) => drop(self.parts.pop_front()),
         }
     }
@@ -356,7 +375,7 @@ fn parts_of(arrivals: &[Arrival], reaches: &dyn Fn(NodeId) -> bool) -> Result<Ve
         for source in here.into_iter().take(need) {
             for (first, last) in spans(*range) {
                 let fetch = Fetch { since: *since, keyspace: keyspace.to_string(), first, last, after: None };
-                parts.push_back(Part { source, fetch });
+                parts.push_back(Part { source, fetch, within: None });
             }
         }
     }

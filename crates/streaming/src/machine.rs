@@ -19,7 +19,10 @@ use kula_storage::{
     engine::{OwnedTokens, Sharding},
 };
 use kula_types::{Mono, NodeId};
-use kula_wire::verbs::streaming::{Fetch, Fetched, FetchedRow, Progress};
+use kula_wire::{
+    Blob,
+    verbs::streaming::{Fetch, Fetched, FetchedRow, Progress},
+};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// Identifies a page that is gathered for another node.
@@ -50,6 +53,8 @@ pub enum Event {
     /// Another node asks for a page.
     Asked {
         fetch: Fetch,
+        /// Set if the verb is `FetchWithin`: its `from`.
+        within: Option<Blob>,
         reply: Reply<Fetched>,
     },
     /// Another node asks how far this one is.
@@ -84,6 +89,8 @@ pub enum Effect {
         ticket: Ticket,
         from: NodeId,
         fetch: Fetch,
+        /// Set if the verb is `FetchWithin`: its `from`.
+        within: Option<Blob>,
     },
     Apply {
         ticket: Ticket,
@@ -187,7 +194,7 @@ impl Machine {
                 self.wakes = None;
                 self.intake(view, intake::Event::Tick, effects);
             }
-            Event::Asked { fetch, reply } => self.asked(view, &fetch, reply, effects),
+            Event::Asked { fetch, within, reply } => self.asked(view, &fetch, within, reply, effects),
             Event::AskedProgress { reply } => reply.send(self.progress(view)),
             Event::Read { page, outcome } => self.read(page, outcome, effects),
             Event::Settled { version, is_settled } => {
@@ -212,7 +219,7 @@ impl Machine {
         let mut own = Vec::new();
         self.intake.step(view.now, event, view.reaches, &mut own);
         effects.extend(own.into_iter().map(|effect| match effect {
-            intake::Effect::Fetch { ticket, from, fetch } => Effect::Fetch { ticket, from, fetch },
+            intake::Effect::Fetch { ticket, from, fetch, within } => Effect::Fetch { ticket, from, fetch, within },
             intake::Effect::Apply { ticket, rows } => Effect::Apply { ticket, rows },
             intake::Effect::Store(arrived) => Effect::Store(arrived),
         }));
@@ -266,7 +273,14 @@ impl Machine {
         }
     }
 
-    fn asked(&mut self, view: View<'_>, fetch: &Fetch, reply: Reply<Fetched>, effects: &mut Vec<Effect>) {
+    fn asked(
+        &mut self,
+        view: View<'_>,
+        fetch: &Fetch,
+        within: Option<Blob>,
+        reply: Reply<Fetched>,
+        effects: &mut Vec<Effect>,
+    ) {
         let version = self.intake.ring().version;
         if version >= fetch.since && self.settled < fetch.since && self.settling.is_none() {
             self.settling = Some(version);
@@ -277,7 +291,7 @@ impl Machine {
         }
         let page = PageId(self.next_page);
         self.next_page += 1;
-        self.pages.insert(page, (Page::new(fetch, view.schema, self.sharding), reply));
+        self.pages.insert(page, (Page::new(fetch, within, view.schema, self.sharding), reply));
         self.go_on(page, effects);
     }
 
@@ -340,7 +354,7 @@ mod tests {
             let answers = Arc::clone(&answers);
             let (first, last) = (kula_types::Token::MIN, kula_types::Token::MAX);
             let fetch = Fetch { since: ring.version, keyspace: "kv".into(), first, last, after: None };
-            Event::Asked { fetch, reply: Reply::new(move |answer| answers.lock().unwrap().push(answer)) }
+            Event::Asked { fetch, within: None, reply: Reply::new(move |answer| answers.lock().unwrap().push(answer)) }
         };
         assert!(step(asked()), "it lets them settle");
         assert!(!step(asked()), "once");

@@ -1,14 +1,14 @@
 //! A page of a range for a new owner, gathered from this node's shards. Pure.
 //!
 //! The tables of the keyspace are read one after another, and of each the shards that have a part of the range. Partitions
-//! go out as they are stored, with every tombstone and every body.
+//! go out as they are stored, with every tombstone and every body; a wide one over several pages.
 
 use crate::limits;
-use kula_fault::{Site, buggify};
+use kula_fault::{Mutant, Site, buggify, planted};
 use kula_lattice::{codec::encode_partition, idempotency};
 use kula_schema::Schema;
 use kula_storage::{RangePage, engine::Sharding};
-use kula_types::{DecoratedKey, PartitionKey, TableId, Token};
+use kula_types::{ClusteringKey, DecoratedKey, PartitionKey, TableId, Token};
 use kula_wire::{
     Blob,
     verbs::streaming::{Cursor, Fetch, Fetched, FetchedRow},
@@ -22,6 +22,8 @@ pub struct ShardRead {
     pub shard: u16,
     /// The read begins right after this key.
     pub after: DecoratedKey,
+    /// If set, the read begins at this position of the wide partition `after` instead.
+    pub within: Option<ClusteringKey>,
     pub through: Token,
     pub bytes_max: usize,
 }
@@ -36,7 +38,8 @@ pub struct Page {
 }
 
 impl Page {
-    pub fn new(fetch: &Fetch, schema: &Schema, sharding: Sharding) -> Page {
+    /// `within` is `from` of a `FetchWithin`.
+    pub fn new(fetch: &Fetch, within: Option<Blob>, schema: &Schema, sharding: Sharding) -> Page {
         let of_keyspace = schema.tables().filter(|table| table.keyspace.as_str() == fetch.keyspace);
         // Owners also keep the records of writes with an Idempotency-Key, in a table that no schema has.
         let mut tables: Vec<TableId> = of_keyspace.map(|table| table.id).chain([idempotency::TABLE]).collect();
@@ -44,13 +47,13 @@ impl Page {
         let shards = sharding.shards_of(fetch.first, fetch.last);
         let start = fetch.after.as_ref().map(|cursor| (cursor.table, cursor.shard));
         let read = |(table, shard): (TableId, u16)| {
-            let after = match &fetch.after {
-                Some(cursor) if start == Some((table, shard)) => {
-                    DecoratedKey::new(cursor.token, PartitionKey(cursor.key.0.clone()))
-                }
-                Some(_) | None => DecoratedKey::before(fetch.first),
+            let cursor = fetch.after.as_ref().filter(|_| start == Some((table, shard)));
+            let after = match cursor {
+                Some(cursor) => DecoratedKey::new(cursor.token, PartitionKey(cursor.key.0.clone())),
+                None => DecoratedKey::before(fetch.first),
             };
-            ShardRead { table, shard, after, through: fetch.last, bytes_max: limits::PAGE_BYTES }
+            let within = cursor.and(within.clone()).map(|from| ClusteringKey(from.0));
+            ShardRead { table, shard, after, within, through: fetch.last, bytes_max: limits::PAGE_BYTES }
         };
         let mut places: Vec<(TableId, u16)> =
             tables.into_iter().flat_map(|table| shards.iter().map(move |shard| (table, *shard))).collect();
@@ -67,19 +70,24 @@ impl Page {
                 Ok(ShardRead { bytes_max: limits::PAGE_BYTES - self.bytes, ..read.clone() })
             }
             next => {
+                let within = next.and_then(|read| read.within.clone());
                 let next = next.map(|read| Cursor {
                     table: read.table,
                     shard: read.shard,
                     token: read.after.token,
                     key: Blob(read.after.key.0.clone()),
                 });
-                Err(Fetched::Page { rows: std::mem::take(&mut self.rows), next })
+                let rows = std::mem::take(&mut self.rows);
+                Err(match (next, within) {
+                    (Some(next), Some(from)) => Fetched::PageWithin { rows, next, from: Blob(from.0) },
+                    (next, _) => Fetched::Page { rows, next },
+                })
             }
         }
     }
 
     /// Takes the answer to the read that `next_read` returned.
-    pub fn take(&mut self, RangePage { rows, resume }: RangePage) {
+    pub fn take(&mut self, RangePage { rows, resume, mut rest }: RangePage) {
         let Some(read) = self.reads.front_mut() else { return };
         for (key, partition) in rows {
             self.bytes += key.key.as_bytes().len() + partition.heap_bytes();
@@ -90,8 +98,11 @@ impl Page {
                 self.rows.push(FetchedRow { table, token, key, partition: Blob(bytes.into()) });
             }
         }
+        if planted(Mutant::WideStreamedInPart) && read.within.is_some() {
+            rest = None;
+        }
         match resume {
-            Some(resume) => read.after = resume,
+            Some(resume) => (read.after, read.within) = (resume, rest),
             None => drop(self.reads.pop_front()),
         }
     }

@@ -12,7 +12,7 @@ use crate::{
         },
         ring::{Accept, Accepted, Ballot, Learn, Objection, Prepare, Prepared, PullRing, PulledRing, Vote},
         status::{self, AskView, Health, HintsFor, NodeView, RefusedPeer, Sight, SlowestMailbox},
-        streaming::{ArrivedRun, AskProgress, Cursor, Fetch, Fetched, FetchedRow, Progress},
+        streaming::{ArrivedRun, AskProgress, Cursor, Fetch, FetchWithin, Fetched, FetchedRow, Progress},
         tasks::{
             AskSnapshots, AskTasks, NodeSnapshots, NodeTasks, RemoveSnapshot, Removed, SnapshotReport, StartTask,
             Steer, SteerTask, Steered, TASKS_MAX, TaskId, TaskKind, TaskOrder, TaskReport, TaskState, TooManyTasks,
@@ -131,6 +131,7 @@ proptest! {
         drop(decode::<NodeSnapshots>(&body));
         drop(decode::<Removed>(&body));
         drop(decode::<Fetch>(&body));
+        drop(decode::<FetchWithin>(&body));
         drop(decode::<Fetched>(&body));
         drop(decode::<Progress>(&body));
     }
@@ -499,6 +500,21 @@ fn the_bytes_of_the_ring_and_the_catalogue() {
     assert_eq!(rooms, [Service::Ring, Service::Ring, Service::Ring, Service::Ring, Service::Catalog, Service::Catalog]);
     insta::with_settings!({ snapshot_path => "../testdata", prepend_module_to_snapshot => false, omit_expression => true }, {
         insta::assert_snapshot!("protocol_1_ring_catalog", out);
+    });
+}
+
+#[test]
+fn the_bytes_of_wide_partitions() {
+    let blob = |bytes: &'static [u8]| Blob(Bytes::from_static(bytes));
+    let next = Cursor { table: TableId([9; 16]), shard: 2, token: Token(-5), key: blob(b"k") };
+    let fetch = Fetch { since: 3, keyspace: "kv".into(), first: Token(-9), last: Token(9), after: Some(next.clone()) };
+    let page = RangePage { rows: Vec::new(), resume: Some((Token(8), blob(b"k"))) };
+    let mut out = String::new();
+    golden(&mut out, "fetch_within", &FetchWithin { fetch, from: blob(b"row") });
+    golden(&mut out, "fetched", &Fetched::PageWithin { rows: Vec::new(), next, from: blob(b"row") });
+    golden::<Answer>(&mut out, "served", &Ok(Served::RangeUntilWide(page)));
+    insta::with_settings!({ snapshot_path => "../testdata", prepend_module_to_snapshot => false, omit_expression => true }, {
+        insta::assert_snapshot!("protocol_1_wide_partitions", out);
     });
 }
 

@@ -6,6 +6,7 @@
 //! is asked as well (a hedge), and any R answers are enough.
 
 mod parts;
+mod purpose;
 mod repair;
 
 use crate::{
@@ -855,42 +856,4 @@ impl Request for Reading {
 
     /// Drops the repair: the next read finds the difference again.
     fn abandon(self: Box<Self>, _: &mut Turn<'_, '_>) {}
-}
-
-impl Purpose {
-    /// The part of the partition that is read.
-    fn slice(&self) -> Slice {
-        match self {
-            Purpose::FindRecord { id, .. } => Slice::row(idempotency::row(*id)),
-            Purpose::Rows { page, .. } => page.slice.clone(),
-            Purpose::Answer { .. } | Purpose::Context(_) | Purpose::Entry { .. } | Purpose::Rest => Slice::all(),
-        }
-    }
-
-    fn limit(&self) -> SliceLimit {
-        if let Purpose::Rows { page, .. } = self { page.limit } else { SliceLimit::NONE }
-    }
-
-    /// Time until which a search waits for all nodes within reach.
-    fn all_until(&self) -> Option<Mono> {
-        if let Purpose::FindRecord { all_until, .. } = self { *all_until } else { None }
-    }
-
-    fn fail(self, turn: &mut Turn<'_, '_>, times: Times, error: CoordinatorError) -> Option<Pending> {
-        match self {
-            Purpose::Answer { reply, .. } => {
-                turn.effects.push(Effect::AnswerRead {
-                    timing: times.timing(turn.view.now),
-                    reply,
-                    answer: Err(error),
-                });
-                None
-            }
-            Purpose::Context(then)
-            | Purpose::FindRecord { then, .. }
-            | Purpose::Entry { then, .. }
-            | Purpose::Rows { then, .. } => then(turn, Err(error)),
-            Purpose::Rest => None,
-        }
-    }
 }

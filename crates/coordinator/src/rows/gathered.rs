@@ -1,6 +1,7 @@
 //! The rows that a read has found so far, and what it still has to look at. Pure.
 
 use crate::{limits, messages::RowSelection};
+use kula_fault::{Mutant, planted};
 use kula_lattice::{Join, Partition, Row, Slice, SliceLimit, SortedMap};
 use kula_types::{ClusteringKey, Timestamp};
 use std::{collections::VecDeque, ops::Bound};
@@ -27,12 +28,20 @@ impl Gathered {
             (Some(to), true) => Slice { from: Bound::Unbounded, to },
         };
         // The static cells come with any slice, even with one that has no row.
-        let position = || Bound::Excluded(ClusteringKey::default());
-        let no_row = (has_statics && slices.is_empty()).then(|| Slice { from: position(), to: position() });
+        let no_row = (has_statics && slices.is_empty()).then(Slice::void);
         let slices = slices.iter().map(|slice| slice.common(&rest_of_partition)).filter(|slice| !slice.is_void());
         let mut rest: VecDeque<Slice> = slices.chain(no_row).collect();
         if is_reverse {
             rest.make_contiguous().reverse();
+        }
+        if planted(Mutant::SlicesNotReversed) && is_reverse {
+            rest.make_contiguous().reverse();
+        }
+        if planted(Mutant::ReversedSliceLosesEnd)
+            && let Some(Slice { from, .. }) = rest.back_mut().filter(|_| is_reverse)
+            && let Bound::Included(end) = from
+        {
+            *from = Bound::Excluded(end.clone());
         }
         let bytes_left = bytes_max.clamp(1, limits::ROWS_ANSWER_BYTES_MAX);
         let found = Partition::default();
@@ -57,16 +66,31 @@ impl Gathered {
     pub fn add(&mut self, page: Partition, covers: &Slice, now: Timestamp) {
         self.pages += 1;
         let Some(slice) = self.rest.pop_front() else { return };
+        let stored = page.rows.len();
         let mut page = page.visible(now);
-        self.found.statics.join(page.statics.take().filter(|_| self.has_statics));
+        // The static cells of a later page may be those of another write, and the two would mix.
+        if self.pages == 1 && self.has_statics {
+            self.found.statics = page.statics.take();
+        }
+        let deleted = stored - page.rows.len();
         let (count, last) = self.take(&page.rows);
-        let read = match last.filter(|_| count < page.rows.len()) {
+        if count == 0 && !page.rows.is_empty() {
+            // The rows of earlier pages leave no room for the first of these.
+            return self.rest.push_front(slice);
+        }
+        let mut read = match last.filter(|_| count < page.rows.len()) {
             Some(last) if self.is_reverse => slice.common(&Slice { from: Bound::Included(last), to: Bound::Unbounded }),
             Some(last) => slice.common(&Slice { from: Bound::Unbounded, to: Bound::Included(last) }),
             None => covers.clone(),
         };
         self.found.rows.join(page.clip(&read).rows);
         self.rows_left -= count;
+        if planted(Mutant::LimitCountsDeleted) {
+            self.rows_left = self.rows_left.saturating_sub(deleted);
+        }
+        if planted(Mutant::PageSkipsRow) {
+            read = covers.clone();
+        }
         if let Some(rest) = slice.after(&read, self.is_reverse) {
             self.rest.push_front(rest);
         }
@@ -104,10 +128,60 @@ impl Gathered {
 
     /// Where the next page begins. None if everything was read.
     pub fn resume(&self) -> Option<Bound<ClusteringKey>> {
-        self.rest.front().map(|slice| if self.is_reverse { slice.to.clone() } else { slice.from.clone() })
+        let next = self.rest.front().map(|slice| if self.is_reverse { slice.to.clone() } else { slice.from.clone() });
+        if planted(Mutant::PageRepeatsRow)
+            && let Some(Bound::Excluded(last)) = next
+        {
+            return Some(Bound::Included(last));
+        }
+        next
     }
 
     pub fn into_found(self) -> Partition {
         self.found
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use kula_lattice::{Cell, CellId};
+    use kula_types::{Actor, ColumnId, Dot, Key};
+
+    fn now() -> Timestamp {
+        Timestamp::from_micros(1).unwrap()
+    }
+
+    fn row(column: u64, bytes: usize) -> Row {
+        let key = Key::of(now(), Dot::new(Actor(1), 0, 1).unwrap());
+        Row::of_cell(CellId::simple(ColumnId(column)), Cell::put(key, None, vec![7; bytes].into()))
+    }
+
+    /// Reads the rows `a` and `b` with a page each, whose static cells are in the columns 1 and 2.
+    fn two_pages(bytes_max: usize) -> Gathered {
+        let rows = [b"a", b"b"].map(|name| ClusteringKey::copy_from(name));
+        let slices = rows.clone().map(Slice::row).to_vec();
+        let selection =
+            RowSelection { slices, is_reverse: false, from: None, rows_max: 9, bytes_max, has_statics: true };
+        let mut gathered = Gathered::new(selection);
+        for (column, clustering) in (1..).zip(rows) {
+            let statics = Some(Box::new(row(column, 1)));
+            let page = Partition { statics, ..Partition::of_row(clustering.clone(), row(3, 1_000)) };
+            gathered.add(page, &Slice::row(clustering), now());
+        }
+        gathered
+    }
+
+    #[test]
+    fn a_page_of_which_no_row_fits_is_left_for_the_next_answer() {
+        let gathered = two_pages(2_000);
+        assert!(gathered.is_full());
+        assert_eq!(gathered.resume(), Some(Bound::Included(ClusteringKey::copy_from(b"b"))));
+        assert_eq!(gathered.into_found().rows.len(), 1);
+    }
+
+    #[test]
+    fn static_cells_of_two_moments_do_not_mix() {
+        assert_eq!(two_pages(usize::MAX).into_found().statics.as_deref(), Some(&row(1, 1)));
     }
 }

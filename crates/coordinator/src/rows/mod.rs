@@ -40,20 +40,22 @@ pub(crate) struct Options {
     pub is_of_scan: bool,
 }
 
-/// Takes the rows.
-type Continuation = Box<dyn FnOnce(&mut Turn<'_, '_>, Result<RowsAnswer, CoordinatorError>) -> Option<Pending> + Send>;
+/// Takes the rows, and the round in which owners were asked for the last page of them.
+type Continuation =
+    Box<dyn FnOnce(&mut Turn<'_, '_>, Result<RowsAnswer, CoordinatorError>, u16) -> Option<Pending> + Send>;
 
 #[derive(Default)]
 struct Served {
     acked: u32,
     rf: u32,
+    round: u16,
     replicas: Vec<ReplicaReport>,
 }
 
 impl RowsReading {
     pub fn begin(turn: &mut Turn<'_, '_>, read: ReadRows, times: Times) -> Option<Pending> {
         let ReadRows { table, key, selection, consistency, deadline: _, reply } = read;
-        let then: Continuation = Box::new(move |turn, answer| {
+        let then: Continuation = Box::new(move |turn, answer, _| {
             turn.effects.push(Effect::AnswerRows { timing: times.timing(turn.view.now), reply, answer });
             None
         });
@@ -62,7 +64,7 @@ impl RowsReading {
                 let options = Options { visible_at: turn.view.wall, read_repair: plan.read_repair, is_of_scan: false };
                 RowsReading::ask_for(turn, plan, selection, (times, options), then)
             }
-            Err(error) => then(turn, Err(error)),
+            Err(error) => then(turn, Err(error), 0),
         }
     }
 
@@ -95,7 +97,8 @@ impl RowsReading {
     fn add(mut self, turn: &mut Turn<'_, '_>, found: Found) -> Option<Pending> {
         let Found { plan, partition, covers, .. } = found;
         self.gathered.add(partition, &covers, self.options.visible_at);
-        self.served = Served { acked: plan.need, rf: plan.rf, replicas: plan.reports(turn.view) };
+        self.served =
+            Served { acked: plan.need, rf: plan.rf, round: plan.last_round(), replicas: plan.reports(turn.view) };
         if self.gathered.is_full() {
             return self.answer(turn);
         }
@@ -107,14 +110,14 @@ impl RowsReading {
 
     /// Ends the read early. If any page was read, its rows are the answer, and the next page meets the error.
     fn fail(self, turn: &mut Turn<'_, '_>, error: CoordinatorError) -> Option<Pending> {
-        if self.gathered.has_begun() { self.answer(turn) } else { (self.then)(turn, Err(error)) }
+        if self.gathered.has_begun() { self.answer(turn) } else { (self.then)(turn, Err(error), 0) }
     }
 
     fn answer(self, turn: &mut Turn<'_, '_>) -> Option<Pending> {
         let RowsReading { times, options, gathered, served, then } = self;
         let (next, timing) = (gathered.resume(), times.timing(turn.view.now));
-        let Served { acked, rf, replicas } = served;
+        let Served { acked, rf, round, replicas } = served;
         let (partition, visible_at) = (gathered.into_found(), options.visible_at);
-        then(turn, Ok(RowsAnswer { partition, visible_at, next, acked, rf, replicas, timing }))
+        then(turn, Ok(RowsAnswer { partition, visible_at, next, acked, rf, replicas, timing }), round)
     }
 }

@@ -10,6 +10,7 @@ use crate::{
     turn::Turn,
 };
 use kula_actor::Reply;
+use kula_fault::{Mutant, planted};
 use kula_lattice::{Partition, Slice};
 use kula_schema::{Table, TableKind};
 use kula_types::{ClusteringKey, DecoratedKey, PartitionKey, Timestamp};
@@ -56,18 +57,18 @@ pub(super) enum Taken {
 }
 
 impl Listing {
-    /// Offers the next partition. `is_different`: its owners hold different states, and must be repaired first.
+    /// Offers the next partition. `is_apart`: it is wide, or its owners hold different states and must be repaired first.
     pub fn take(
         &mut self,
         id: &DecoratedKey,
         partition: Partition,
-        is_different: bool,
+        is_apart: bool,
         (table, now): (&Table, Timestamp),
     ) -> Taken {
         match self {
-            Listing::Keys(keys) => keys.take(id, partition, is_different, (table, now)),
+            Listing::Keys(keys) => keys.take(id, partition, is_apart, (table, now)),
             Listing::Rows(rows) if rows.is_full() => Taken::Full,
-            Listing::Rows(_) if is_different => Taken::Apart,
+            Listing::Rows(_) if is_apart => Taken::Apart,
             Listing::Rows(rows) => rows.take(id, partition, now),
         }
     }
@@ -97,7 +98,12 @@ impl Listing {
                 Effect::AnswerScan { timing, reply, answer }
             }
             Listing::Rows(Rows { reply, entries, within, .. }) => {
-                let next = within.or(last.map(ScanPosition::After));
+                let mut next = within.or(last.map(ScanPosition::After));
+                if planted(Mutant::ScanSkipsRestOfPartition)
+                    && let Some(ScanPosition::Within { key, .. }) = &next
+                {
+                    next = Some(ScanPosition::After(key.clone()));
+                }
                 Effect::AnswerScanRows {
                     timing,
                     reply,
@@ -121,7 +127,7 @@ impl Keys {
         &mut self,
         id: &DecoratedKey,
         partition: Partition,
-        is_different: bool,
+        is_apart: bool,
         (table, now): (&Table, Timestamp),
     ) -> Taken {
         let Ok(extent) = Extent::of(&partition, table, now, self.resolve_lww) else { return Taken::Damaged };
@@ -134,12 +140,12 @@ impl Keys {
             if is_full && !self.entries.is_empty() {
                 return Taken::Full;
             }
-            if is_different {
+            if is_apart {
                 return Taken::Apart;
             }
             self.bytes += bytes;
             self.entries.push(ScanEntry { key: id.key.clone(), token: id.token, partition });
-        } else if is_different {
+        } else if is_apart {
             // A separate read may find a value after all.
             return if self.entries.len() >= self.limit { Taken::Full } else { Taken::Apart };
         }

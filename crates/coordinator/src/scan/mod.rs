@@ -3,9 +3,9 @@
 //!
 //! Neighbouring partitions with the same owners are read as one *run* (`run`). Runs are read one by one until some have
 //! ended without filling the page, then several at a time. Entries are shown in token order, so a run that is read
-//! ahead waits for its turn. Only a scan at level `all` repairs: a key whose owners differ is then read by itself. The
-//! number of runs and requests, and the bytes of requests and of the page, are bounded; a page that ends early says
-//! where the next one begins.
+//! ahead waits for its turn. Only a scan at level `all` repairs: a key whose owners differ is then read by itself. So is a
+//! partition that is too wide for an owner's page. The number of runs and requests, and the bytes of requests and of the
+//! page, are bounded; a page that ends early says where the next one begins.
 
 mod listing;
 #[cfg(test)]
@@ -63,6 +63,9 @@ pub(crate) struct Scanning {
     /// The last key that was read.
     last: Option<PartitionKey>,
     questions: usize,
+    /// Last round of the keys that were read by themselves. The next one goes on from it: a late answer about one key must
+    /// not be taken for that about another.
+    round: u16,
     /// Time of the next retry, after an owner refused because it and this node know different rings or schemas.
     retry_at: Option<Mono>,
     tries: u32,
@@ -138,6 +141,7 @@ impl Scanning {
             reached,
             last: None,
             questions: 0,
+            round: 0,
             retry_at: None,
             tries: 0,
         });
@@ -221,8 +225,8 @@ impl Scanning {
         while let Some((id, mut partition)) = run.ready.pop_front() {
             // Pages of owners may still have rows from before a truncate.
             partition.floor = partition.floor.max(self.table.floor());
-            let is_different = run.differing.pop_front_if(|next| *next == id).is_some();
-            match self.listing.take(&id, partition, is_different, (&self.table, self.visible_at)) {
+            let is_apart = run.apart.pop_front_if(|next| *next == id).is_some();
+            match self.listing.take(&id, partition, is_apart, (&self.table, self.visible_at)) {
                 Taken::Yes => {}
                 Taken::Full => return Shown::Full,
                 Taken::Apart => return Shown::Apart(id.key),
@@ -244,7 +248,7 @@ impl Scanning {
         from: Option<Bound<ClusteringKey>>,
     ) -> Option<Pending> {
         let plan = match Plan::new(turn.view, Arc::clone(&self.table), key, self.consistency) {
-            Ok(plan) => plan,
+            Ok(plan) => plan.after_round(self.round),
             Err(error) => return self.fail(turn, error),
         };
         let (times, visible_at) = (self.times, self.visible_at);
@@ -262,8 +266,8 @@ impl Scanning {
                 let selection = RowSelection { from, ..rows.selection() };
                 let id = DecoratedKey::new(plan.token, plan.key.clone());
                 let options = rows::Options { visible_at, read_repair, is_of_scan: true };
-                let then = Box::new(move |turn: &mut Turn<'_, '_>, read| match read {
-                    Ok(answer) => self.rows_apart(turn, id, answer),
+                let then = Box::new(move |turn: &mut Turn<'_, '_>, read, round| match read {
+                    Ok(answer) => Box::new(Scanning { round, ..*self }).rows_apart(turn, id, answer),
                     Err(error) => self.fail(turn, error),
                 });
                 RowsReading::ask_for(turn, plan, selection, (times, options), then)
@@ -274,6 +278,7 @@ impl Scanning {
     /// Continues the scan after a key that was read by itself.
     fn shown_apart(mut self: Box<Self>, turn: &mut Turn<'_, '_>, found: Found) -> Option<Pending> {
         let Found { plan, partition, .. } = found;
+        self.round = plan.last_round();
         let id = DecoratedKey::new(plan.token, plan.key);
         if let Listing::Keys(keys) = &mut self.listing
             && keys.add(id.clone(), partition, (&self.table, self.visible_at)).is_err()

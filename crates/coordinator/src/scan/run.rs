@@ -86,8 +86,9 @@ pub(super) struct Run {
     pub complete: bool,
     pub parts: Vec<Part>,
     pub ready: VecDeque<Row>,
-    /// Keys of `ready`, in order, whose owners hold different states.
-    pub differing: VecDeque<DecoratedKey>,
+    /// Keys of `ready`, in order, that must be read by themselves: their owners hold different states, or one of them has
+    /// left the partition out because it is wide.
+    pub apart: VecDeque<DecoratedKey>,
     /// Number of completed rounds.
     pub rounds: u32,
     /// Time at which another owner is asked as well in this round.
@@ -140,7 +141,7 @@ impl Run {
             complete: false,
             parts,
             ready: VecDeque::new(),
-            differing: VecDeque::new(),
+            apart: VecDeque::new(),
             rounds: 0,
             hedge_at: None,
         }
@@ -236,9 +237,17 @@ impl Run {
             _ => None,
         });
         let pages: Vec<RangePage> = pages.collect();
-        let differing = if is_compared { differing(&pages) } else { BTreeSet::new() };
-        let joined = join_pages(pages);
-        self.differing.extend(joined.rows.iter().map(|(key, _)| key).filter(|key| differing.contains(*key)).cloned());
+        let mut apart = if is_compared { differing(&pages) } else { BTreeSet::new() };
+        let mut joined = join_pages(pages);
+        if planted(Mutant::ScanSkipsWidePartition) {
+            joined.rest = None;
+        }
+        if let Some(wide) = joined.resume.clone().filter(|_| joined.rest.is_some()) {
+            joined.rows.retain(|(key, _)| *key != wide);
+            joined.rows.push((wide.clone(), Partition::default()));
+            apart.insert(wide);
+        }
+        self.apart.extend(joined.rows.iter().map(|(key, _)| key).filter(|key| apart.contains(*key)).cloned());
         self.ready.extend(joined.rows);
         match joined.resume {
             Some(resume) => self.after = resume,
@@ -272,6 +281,7 @@ pub(super) fn join_pages(pages: Vec<RangePage>) -> RangePage {
     if planted(Mutant::PageBelievedPastLeast) {
         resume = pages.iter().filter_map(|page| page.resume.clone()).max();
     }
+    let rest = pages.iter().filter(|page| page.resume == resume).find_map(|page| page.rest.clone());
     let rows = pages.into_iter().flat_map(|page| page.rows);
     let mut rows: Vec<Row> = rows.filter(|(key, _)| resume.as_ref().is_none_or(|end| key <= end)).collect();
     rows.sort_by(|(key, _), (other, _)| key.cmp(other));
@@ -282,5 +292,5 @@ pub(super) fn join_pages(pages: Vec<RangePage>) -> RangePage {
             _ => joined.push((key, partition)),
         }
     }
-    RangePage { rows: joined, resume }
+    RangePage { rows: joined, resume, rest }
 }

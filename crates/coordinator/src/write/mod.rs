@@ -133,12 +133,18 @@ impl Writing {
             Some(ClientDate::Fixed(given) | ClientDate::OfRequest(given)) => (Some(given), None),
             None => (None, None),
         };
-        let given = given.or_else(|| change.own_date());
+        let mut given = given.or_else(|| change.own_date());
+        if planted(Mutant::DriverDateKept) {
+            given = given.or(requested);
+        }
         // A client's date decides each time alike, and a delete with a context covers the same siblings each time.
         let is_repeatable = given.is_some() || (change == Change::DeleteSiblings && context.is_some());
         let mut op_id = op_id.filter(|_| !is_repeatable);
         if let (Some(requested), Change::Rows(changes), None, None) = (requested, &change, op_id, given) {
-            op_id = Some(rows::op_id(changes, requested, ttl));
+            op_id = Some(rows::op_id(plan.table.id, changes, requested, ttl));
+        }
+        if planted(Mutant::DriverRetryRaised) && requested.is_some() {
+            op_id = None;
         }
         if planted(Mutant::RetryIsNew) {
             op_id = None;
@@ -313,7 +319,8 @@ impl Writing {
         }
         let verdict = verdict::of(&self.plan);
         // Once a hint is on its way, this node cannot search for another try any more, which an owner may still know of.
-        let is_open = matches!((self.dating, &verdict), (Dating::NewSibling, Verdict::Waiting));
+        let is_open =
+            matches!(verdict, Verdict::Waiting) && (matches!(self.dating, Dating::NewSibling) || self.is_of_driver());
         if matches!(verdict, Verdict::Waiting | Verdict::Acked(_)) && !is_open {
             self.hint_missed(turn);
         }
@@ -596,6 +603,10 @@ impl Request for Writing {
                 if redated < limits::REDATED_MAX && self.may_search_again() =>
             {
                 return self.search_again(turn, Some(hides));
+            }
+            // Enough owners took the date. A later one, without a search, could be that of a retry which undoes a write.
+            (Some(_), _) if self.is_of_driver() && matches!(verdict::of(&self.plan), Verdict::Acked(_)) => {
+                self.send_to_owner(turn, tag.owner, false);
             }
             (Some(hides), Dating::Clock { date, redated }) if redated < limits::REDATED_MAX => {
                 self.redate(turn, date, hides, redated + 1);

@@ -1,20 +1,23 @@
 //! Writes with an Idempotency-Key: before the coordinator makes a new mutation it searches for an earlier try, and then
 //! sends that one's mutation again (`docs/mechanism/write.md`, "One write, however often it is sent").
 
-use super::{Client, Dating, Draft, Writing, delta::Intent, delta::Redating};
+use super::{Client, Dating, Draft, Writing, delta::Intent, delta::Redating, rows};
 use crate::{
     error::CoordinatorError,
     events::Effect,
     limits,
+    messages::Change,
     mint::Minted,
     plan::{Hint, Plan},
-    read::{Found, Purpose, Reading},
+    read::{Found, Purpose, Reading, RowsPage},
+    rows::Options,
     turn::{Pending, Request, Turn},
 };
 use kula_lattice::{
-    Mutation, OpId,
+    Mutation, OpId, Slice, SliceLimit,
     idempotency::{self, Recorded, RecordedWrite},
 };
+use kula_placement::ReadRepair;
 use kula_schema::TableKind;
 use kula_types::{Dot, Mono, Timestamp};
 
@@ -78,7 +81,10 @@ impl Client {
     }
 
     fn search(self, turn: &mut Turn<'_, '_>, plan: Plan, intent: Intent, id: OpId, scope: Scope) -> Option<Pending> {
-        let intent = Intent { proposed: turn.hlc.stamp(turn.view.wall).ok(), ..intent };
+        // A driver's time is raised no further than needed: its next write may be at a level where nothing is raised.
+        let keeps_time = idempotency::is_of_request(id) && intent.redating.times <= limits::RAISED_LEAST_MAX;
+        let proposed = intent.proposed.filter(|_| keeps_time).or_else(|| turn.hlc.stamp(turn.view.wall).ok());
+        let intent = Intent { proposed, ..intent };
         let (times, began) = (self.times, turn.view.now);
         let patience = limits::SEARCH_ALL_MAX.min(times.deadline.since(began) / 4);
         let all_until = (scope == Scope::All).then(|| began.after(patience));
@@ -120,23 +126,50 @@ impl Client {
         recorded_by: u32,
     ) -> Option<Pending> {
         let times = self.times;
+        let page = page_of_changes(&plan, &intent, turn.view.wall);
+        let wanted = page.as_ref().map_or(Slice::all(), |page| page.slice.clone());
         let then = move |turn: &mut Turn<'_, '_>, read: Result<Found, CoordinatorError>| {
             let read = read.and_then(|found| Ok((found.plan.again(turn.view)?, found)));
             let (plan, found) = match read {
                 Ok(read) => read,
                 Err(error) => return self.refuse(turn, error),
             };
-            if found.partition.highest_timestamp() > Some(recorded.date.max(turn.view.wall)) {
+            let is_ahead = found.partition.highest_timestamp() > Some(recorded.date.max(turn.view.wall));
+            // The rows that were not read may be dated ahead.
+            if is_ahead || found.covers != wanted {
                 let (need, replicas) = (plan.need, found.plan.reports(turn.view));
                 return self.refuse(turn, CoordinatorError::Timeout { need, acked: recorded_by, replicas });
             }
             Writing::repeat(turn, self, plan, intent, recorded)
         };
-        Reading::ask(turn, plan, times, Purpose::Context(Box::new(then)))
+        let then = Box::new(then);
+        let purpose = match page {
+            Some(page) => Purpose::Rows { page, then },
+            None => Purpose::Context(then),
+        };
+        Reading::ask(turn, plan, times, purpose)
     }
 }
 
+/// The first page of the rows that a write changes. None if the table's partitions have one row, and are read whole.
+fn page_of_changes(plan: &Plan, intent: &Intent, visible_at: Timestamp) -> Option<RowsPage> {
+    let Change::Rows(changes) = &intent.change else { return None };
+    if plan.table.clustering.is_empty() {
+        return None;
+    }
+    let slice = rows::touched(changes);
+    let some = SliceLimit { rows: limits::ROWS_PAGE_MAX, bytes: limits::ROWS_PAGE_BYTES_MAX, is_reverse: false };
+    let limit = if slice.is_row() || slice.is_void() { SliceLimit::NONE } else { some };
+    let options = Options { visible_at, read_repair: ReadRepair::Off, is_of_scan: false };
+    Some(RowsPage { options, slice, limit, held_bytes: 0 })
+}
+
 impl Writing {
+    /// Whether the write is known by its driver's time. Nothing is searched for before such a write is first sent.
+    pub(super) fn is_of_driver(&self) -> bool {
+        self.searched.as_ref().and_then(|searched| searched.intent.op_id).is_some_and(idempotency::is_of_request)
+    }
+
     /// Sends the write of an earlier try again, under the id and date that it has. It is no new sibling, and no owner may
     /// ask for a later date: what replaced it since stays above it. In a bucket it replaces the sibling that this node sent
     /// itself before it knew of the earlier try.

@@ -5,9 +5,10 @@ use crate::{
     error::CoordinatorError,
     row_change::{CellChange, RowAction, RowChange},
 };
+use kula_fault::{Mutant, planted};
 use kula_lattice::{Body, Cell, Join, Lww, OpId, Partition, RangeFloors, Row, Slice, SortedMap, idempotency};
 use kula_types::{
-    Actor, ClusteringKey, Dot, Key, PartitionKey, Timestamp,
+    Actor, ClusteringKey, Dot, Key, PartitionKey, TableId, Timestamp,
     limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX},
 };
 use std::{ops::Bound, time::Duration};
@@ -26,6 +27,9 @@ pub(super) struct Defaults {
 /// Checks dates and sizes. `wall` is the cluster's time.
 pub(super) fn check(changes: &[RowChange], wall: Timestamp) -> Result<(), CoordinatorError> {
     for RowChange { timestamp, ttl: _, action } in changes {
+        if planted(Mutant::DateOfChangeUnchecked) {
+            continue;
+        }
         if let Some(given) = timestamp {
             given.check_unit()?;
             check_date(*given, wall)?;
@@ -86,10 +90,25 @@ fn check_key(bytes: usize) -> Result<(), CoordinatorError> {
 }
 
 /// The id of a request that is known by its date and content: the same on every node, and for each retry.
-pub(super) fn op_id(changes: &[RowChange], requested: Timestamp, ttl: Option<Duration>) -> OpId {
+pub(super) fn op_id(table: TableId, changes: &[RowChange], requested: Timestamp, ttl: Option<Duration>) -> OpId {
     let mid = Dot::new(Actor(0), 0, 1).unwrap_or_else(|error| unreachable!("{error}"));
     let expires = ttl.map(|ttl| requested.saturating_add(ttl));
-    idempotency::id_of(&delta(changes.to_vec(), None, Defaults { date: requested, expires, wall: requested, mid }))
+    let defaults = Defaults { date: requested, expires, wall: requested, mid };
+    idempotency::id_of_request(table, &delta(changes.to_vec(), None, defaults))
+}
+
+/// The rows that the changes touch, and those between them.
+pub(super) fn touched(changes: &[RowChange]) -> Slice {
+    let slice_of = |change: &RowChange| match &change.action {
+        RowAction::Insert { clustering, .. }
+        | RowAction::Update { clustering, .. }
+        | RowAction::DeleteRow { clustering } => Slice::row(clustering.clone()),
+        RowAction::UpdateStatics { .. } => Slice::void(),
+        RowAction::DeleteRange { range } => range.clone(),
+        RowAction::DeletePartition => Slice::all(),
+    };
+    let slices = changes.iter().map(slice_of).filter(|slice| !slice.is_void());
+    slices.reduce(|one, other| one.hull(&other)).unwrap_or_else(Slice::void)
 }
 
 /// The changes as one delta. `op_id` is carried by the marker of the row if the write only inserts one, and else by that
@@ -98,6 +117,9 @@ pub(super) fn delta(changes: Vec<RowChange>, op_id: Option<OpId>, defaults: Defa
     let is_insert = matches!(&changes[..], [RowChange { timestamp: None, action: RowAction::Insert { .. }, .. }]);
     let (in_row, in_statics) = if is_insert { (op_id, None) } else { (None, op_id) };
     let mut deltas: Vec<Partition> = changes.into_iter().map(|change| delta_of(change, in_row, defaults)).collect();
+    if planted(Mutant::LastChangeLost) && deltas.len() > 1 {
+        deltas.pop();
+    }
     if in_statics.is_some() {
         let marker = idempotency::marker(Key::of(defaults.date, defaults.mid), defaults.expires, in_statics);
         deltas.push(of_statics(Row { marker: Some(marker), ..Row::default() }));
@@ -109,7 +131,10 @@ fn delta_of(RowChange { timestamp, ttl, action }: RowChange, op_id: Option<OpId>
     let date = timestamp.unwrap_or(defaults.date);
     let expires = ttl.map_or(defaults.expires, |ttl| Some(defaults.wall.saturating_add(ttl)));
     let (own, delete) = (Key::of(date, defaults.mid), Key::delete_at(date));
-    let replace = Key::before(date, defaults.mid);
+    let mut replace = Key::before(date, defaults.mid);
+    if planted(Mutant::ReplacementDeletesItself) {
+        replace = delete;
+    }
     let row_of = |cells: Vec<CellChange>| {
         merged(cells.into_iter().map(|change| changed_cell(change, own, replace, expires)).collect(), merge_rows)
             .unwrap_or_default()

@@ -19,7 +19,7 @@ use kula_transport::{Inbound, LinkState, Outbound, TransportError};
 use kula_types::{Actor, Dot, NodeId};
 use kula_wire::{
     Verb, decode, encode,
-    verbs::streaming::{AskProgress, Fetch},
+    verbs::streaming::{AskProgress, Fetch, FetchWithin},
 };
 use std::sync::{
     Arc, Mutex, PoisonError,
@@ -81,9 +81,13 @@ impl Process {
     fn stream(&mut self, effect: Effect, step: &mut Step) {
         let post = self.post.clone();
         match effect {
-            Effect::Fetch { ticket, from, fetch } => self.ask(from, &fetch, step, move |answer| {
-                post.message(Event::Intake(intake::Event::Fetched { ticket, answer }));
-            }),
+            Effect::Fetch { ticket, from, fetch, within } => {
+                let answered = move |answer| post.message(Event::Intake(intake::Event::Fetched { ticket, answer }));
+                match within {
+                    Some(row) => self.ask(from, &FetchWithin { fetch, from: row }, step, answered),
+                    None => self.ask(from, &fetch, step, answered),
+                }
+            }
             Effect::Apply { ticket, rows } => {
                 step.outs.push(Out::Seen(Seen::Streamed { rows: rows.len() as u64 }));
                 let reply = Reply::new(move |answer: Result<(Ticket, bool), Lost>| {
@@ -124,13 +128,13 @@ impl Process {
                 }
             }
             Effect::Read { page, read } => {
-                let ShardRead { table, shard, after, through, bytes_max } = read;
+                let ShardRead { table, shard, after, within, through, bytes_max } = read;
                 let reply = Reply::new(move |read: Result<Result<RangePage, StorageError>, Lost>| {
                     let outcome = read.unwrap_or(Err(StorageError::ShuttingDown));
                     post.message(Event::Read { page, outcome });
                 });
                 let partitions_max = kula_storage::limits::RANGE_PARTITIONS_MAX;
-                let question = Box::new(ReadRange { table, after, through, partitions_max, bytes_max, reply });
+                let question = Box::new(ReadRange { table, after, within, through, partitions_max, bytes_max, reply });
                 step.later.push((0, Message::ReadRange { shard: usize::from(shard), question }));
             }
             Effect::AskProgress { node } => self.ask(node, &AskProgress, step, move |progress| {
@@ -172,12 +176,13 @@ impl Process {
     }
 
     pub(super) fn streaming_heard(&mut self, inbound: Inbound, step: &mut Step) {
-        if let Ok(fetch) = inbound.read::<Fetch>() {
+        let within = inbound.read::<FetchWithin>().map(|FetchWithin { fetch, from }| (fetch, Some(from)));
+        if let Ok((fetch, within)) = within.or_else(|_| inbound.read::<Fetch>().map(|fetch| (fetch, None))) {
             if fetch.since > self.ring.version {
                 self.ring(Pull { from: inbound.from }.into(), step);
             }
             let reply = inbound.reply_of::<Fetch>();
-            self.streaming(Event::Asked { fetch, reply }, step);
+            self.streaming(Event::Asked { fetch, within, reply }, step);
         } else if inbound.read::<AskProgress>().is_ok() {
             let reply = inbound.reply_of::<AskProgress>();
             self.streaming(Event::AskedProgress { reply }, step);

@@ -5,9 +5,10 @@
 //! a body keeps at most `PINNED_RATIO_MAX` times its own length alive.
 
 use super::{arrivals::Arrivals, siblings::Siblings};
-use crate::limits::{FEW_ROWS_MAX, PINNED_RATIO_MAX};
+use crate::limits::{FEW_ROWS_MAX, PINNED_RATIO_MAX, SLICE_ROWS_MAX};
 use bytes::Bytes;
 use kula_disk::log::Position;
+use kula_fault::{Mutant, planted};
 use kula_lattice::{
     Body, CellId, Join, Mutation, Partition, RangeFloors, Row, Slice, SliceLimit, SlicePage, SortedMap,
 };
@@ -81,8 +82,11 @@ impl Memtable {
     /// A page of a slice of a partition; None if the partition is unknown here.
     pub fn page(&self, table: TableId, key: &DecoratedKey, slice: &Slice, limit: SliceLimit) -> Option<SlicePage> {
         let entry = self.tables.get(&table)?.get(key)?;
-        let covers = entry.rows.covered(slice, limit);
-        let partition = entry.partition(&covers);
+        let covers = entry.covered(slice, limit);
+        let mut partition = entry.partition(&covers);
+        if planted(Mutant::SliceWithoutRanges) && !covers.is_all() {
+            partition.ranges = RangeFloors::new();
+        }
         Some(SlicePage { partition, covers })
     }
 
@@ -98,10 +102,27 @@ impl Memtable {
 
     /// The partitions of a table in token order, beginning at `from`.
     pub fn scan(&self, table: TableId, from: Bound<DecoratedKey>) -> impl Iterator<Item = (&DecoratedKey, Partition)> {
+        self.entries(table, from).map(|(key, entry)| (key, entry.partition(&Slice::all())))
+    }
+
+    /// As `scan`, but a partition of many rows that take more than `wide_bytes` is not copied, and is None.
+    pub fn scan_narrow(
+        &self,
+        table: TableId,
+        from: Bound<DecoratedKey>,
+        wide_bytes: usize,
+    ) -> impl Iterator<Item = (&DecoratedKey, Option<Partition>)> {
+        let limit = SliceLimit { bytes: wide_bytes, ..SliceLimit::NONE };
+        self.entries(table, from).map(move |(key, entry)| {
+            let covers = entry.covered(&Slice::all(), limit);
+            (key, covers.is_all().then(|| entry.partition(&covers)))
+        })
+    }
+
+    fn entries(&self, table: TableId, from: Bound<DecoratedKey>) -> impl Iterator<Item = (&DecoratedKey, &Entry)> {
         let partitions = self.tables.get(&table).into_iter();
-        partitions
-            .flat_map(move |partitions| partitions.range((from.clone(), Bound::Unbounded)))
-            .map(|(key, entry)| (key, entry.partition(&Slice::all())))
+        let entries = partitions.flat_map(move |partitions| partitions.range((from.clone(), Bound::Unbounded)));
+        entries.map(|(key, entry)| (key, &**entry))
     }
 
     pub fn tables(&self) -> impl Iterator<Item = TableId> {
@@ -154,6 +175,14 @@ impl Entry {
             siblings = siblings.max(joined.siblings);
         }
         Joined { before, after, siblings }
+    }
+
+    /// The part of the slice that a page covers. Range deletes have a bound of their own: there may be no row among them.
+    fn covered(&self, slice: &Slice, limit: SliceLimit) -> Slice {
+        if limit == SliceLimit::NONE {
+            return slice.clone();
+        }
+        self.ranges.covered(&self.rows.covered(slice, limit), SLICE_ROWS_MAX, limit.is_reverse)
     }
 
     fn partition(&self, slice: &Slice) -> Partition {

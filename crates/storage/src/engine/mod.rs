@@ -44,7 +44,7 @@ pub use manifest::{Manifest, PartitionFence};
 pub use memtable::Memtable;
 pub use owned::{OwnedTokens, TokenSet};
 pub use pool::MemtablePool;
-pub use reading::{RangeRead, ReadStep, SliceRead};
+pub use reading::{PageRead, PartRead, RangeRead, ReadStep, SliceRead};
 pub use scan::{PageBudget, Scan, ScanError, Scanned};
 pub use scrub::{BlockId, DamagedBlock, ScrubJob, Scrubbed};
 pub use settings::SettingsByTable;

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{RangePage, StorageError};
 use kula_fault::{Mutant, planted};
-use kula_lattice::{Partition, SliceLimit, SlicePage};
+use kula_lattice::{Partition, Slice, SliceLimit, SlicePage};
 use kula_types::{DecoratedKey, Key, TableId, Token};
 use std::{ops::Bound, sync::Arc};
 
@@ -38,9 +38,52 @@ pub struct RangeRead {
     /// Error to report for tokens after `through`.
     pub(super) damage: Option<StorageError>,
     pub(super) budget: PageBudget,
+    /// As in `ScanOptions`.
+    pub(super) wide_bytes: usize,
     /// The page as far as the memtables have it.
     pub(super) memory: RangePage,
     pub(super) sstables: Vec<Arc<Sstable>>,
+}
+
+/// A read of the next part of a wide partition.
+pub struct PartRead {
+    pub(super) key: DecoratedKey,
+    /// The rest of the partition.
+    pub(super) slice: Slice,
+    pub(super) step: ReadStep,
+}
+
+/// A read that answers a `ReadRange`.
+pub enum PageRead {
+    Whole(RangeRead),
+    Part(PartRead),
+}
+
+impl PageRead {
+    /// Reads the page. May wait for the device.
+    pub fn run(self) -> Result<RangePage, StorageError> {
+        match self {
+            PageRead::Whole(read) => read.run(),
+            PageRead::Part(read) => read.run(),
+        }
+    }
+}
+
+impl PartRead {
+    /// Reads the part. May wait for the device.
+    pub fn run(self) -> Result<RangePage, StorageError> {
+        Ok(RangePage::of_part(self.key, &self.slice, self.step.finish()?))
+    }
+}
+
+impl ReadStep {
+    /// Finishes the read. May wait for the device.
+    pub fn finish(self) -> Result<SlicePage, StorageError> {
+        match self {
+            ReadStep::Done(page) => Ok(page),
+            ReadStep::Waits(read) => read.run(),
+        }
+    }
 }
 
 impl SliceRead {
@@ -56,19 +99,20 @@ impl SliceRead {
 impl RangeRead {
     /// Reads the page. May wait for the device.
     pub fn run(self) -> Result<RangePage, StorageError> {
-        let RangeRead { shard, table, after, through, damage, budget, memory, sstables } = self;
+        let RangeRead { shard, table, after, through, damage, budget, wide_bytes, memory, sstables } = self;
         let mut page = if sstables.is_empty() {
             memory
         } else {
-            let options = ScanOptions { caching: budget.caching(), ..ScanOptions::default() };
+            let options = ScanOptions { caching: budget.caching(), wide_bytes, ..ScanOptions::default() };
             let sstables = sstables.iter().map(|sstable| &**sstable);
             let mut scan = Scan::new(options, shard, table, Bound::Excluded(after), through, sstables);
-            scan.add(memory.rows.into_iter().map(Ok));
+            let wide = memory.resume.clone().filter(|_| memory.rest.is_some()).map(|key| (key, None));
+            scan.add(memory.rows.into_iter().map(|(key, partition)| (key, Some(partition))).chain(wide).map(Ok));
             let mut page = scan.page(budget)?;
             // The memtables may have more after the end of their page, so the joined page ends there too.
             if let Some(end) = memory.resume.filter(|end| page.resume.as_ref().is_none_or(|resume| end < resume)) {
                 page.rows.retain(|(key, _)| *key <= end);
-                page.resume = Some(end);
+                (page.resume, page.rest) = (Some(end), None);
             }
             page
         };

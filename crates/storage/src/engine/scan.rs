@@ -1,7 +1,7 @@
 //! A scan of one table in one shard, in token order. Merges memtables and SSTables partition by partition.
 //!
 //! A scan holds one partition of each source at a time, or only a piece of a wide partition. So its memory depends
-//! neither on the size of the table nor on the widest partition.
+//! neither on the size of the table nor on the widest partition. A page of whole partitions ends at a wide one.
 
 use super::{
     memtable::Memtable,
@@ -12,12 +12,19 @@ use crate::{RangePage, StorageError, limits};
 use kula_fault::{Site, buggify};
 use kula_lattice::{Join, Partition};
 use kula_types::{ClusteringKey, DecoratedKey, Key, TableId, Token};
-use std::{iter::Peekable, mem, ops::Bound};
+use std::{
+    iter::{self, Peekable},
+    mem,
+    ops::Bound,
+};
 
 /// A partition, joined from all sources.
 pub type Scanned = (DecoratedKey, Partition);
 
-type Partitions<'a> = Peekable<Box<dyn Iterator<Item = Result<Scanned, ScanError>> + 'a>>;
+/// What one source has of a partition. None if that is too wide for a page (`ScanOptions::wide_bytes`).
+pub(super) type Offered = (DecoratedKey, Option<Partition>);
+
+type Partitions<'a> = Peekable<Box<dyn Iterator<Item = Result<Offered, ScanError>> + 'a>>;
 
 /// An SSTable that could not be read.
 #[derive(Clone, Debug)]
@@ -32,6 +39,8 @@ pub struct Scan<'a> {
     through: Token,
     /// Size from which a partition of an SSTable is returned in pieces (`ScanOptions::piece_bytes`).
     piece_bytes: usize,
+    /// As in `ScanOptions`.
+    wide_bytes: usize,
     /// The partition of which further pieces follow.
     open: Option<Open>,
     /// Memory of the partitions returned so far.
@@ -52,6 +61,8 @@ struct Source<'a> {
     /// Lowest position that the next piece of the current partition can have. None once the partition was read
     /// completely.
     next_piece: Option<ClusteringKey>,
+    /// Whether the source has left out a wide partition. Nothing more may be read then.
+    met_wide: bool,
 }
 
 /// How a scan reads SSTables.
@@ -60,6 +71,8 @@ pub(super) struct ScanOptions<'a> {
     /// Encoded size from which a partition of an SSTable is returned in pieces with the same key. The rows and range
     /// deletes ascend from piece to piece. Only the first piece has the partition's floor and the static row.
     pub piece_bytes: usize,
+    /// For `Scan::page` alone: size from which a partition of several rows ends the page, and is not read any further.
+    pub wide_bytes: usize,
     pub caching: Caching,
     /// Leaves out what this node gave up, if set.
     pub owned: Option<&'a OwnedTokens>,
@@ -68,7 +81,7 @@ pub(super) struct ScanOptions<'a> {
 impl Default for ScanOptions<'_> {
     /// Whole partitions, without adding blocks to the cache.
     fn default() -> Self {
-        ScanOptions { piece_bytes: usize::MAX, caching: Caching::Leaves, owned: None }
+        ScanOptions { piece_bytes: usize::MAX, wide_bytes: usize::MAX, caching: Caching::Leaves, owned: None }
     }
 }
 
@@ -108,8 +121,8 @@ impl<'a> Scan<'a> {
         table_floor: Option<Key>,
     ) {
         let through = self.through;
-        let above_floor = move |(key, mut partition): (&DecoratedKey, Partition)| {
-            if table_floor.is_some() {
+        let above_floor = move |(key, mut partition): (&DecoratedKey, Option<Partition>)| {
+            if let Some(partition) = partition.as_mut().filter(|_| table_floor.is_some()) {
                 partition.compact(None, table_floor);
                 if partition.is_empty() {
                     return None;
@@ -118,14 +131,14 @@ impl<'a> Scan<'a> {
             Some(Ok((key.clone(), partition)))
         };
         for memtable in memtables {
-            let partitions = memtable.scan(table, from.clone()).take_while(move |(key, _)| key.token <= through);
-            self.add(partitions.filter_map(above_floor));
+            let partitions = memtable.scan_narrow(table, from.clone(), self.wide_bytes);
+            self.add(partitions.take_while(move |(key, _)| key.token <= through).filter_map(above_floor));
         }
     }
 
     /// Scans SSTables.
     pub(super) fn new(
-        ScanOptions { piece_bytes, caching, owned }: ScanOptions<'_>,
+        ScanOptions { piece_bytes, wide_bytes, caching, owned }: ScanOptions<'_>,
         shard: u16,
         table: TableId,
         from: Bound<DecoratedKey>,
@@ -133,20 +146,26 @@ impl<'a> Scan<'a> {
         sstables: impl Iterator<Item = &'a Sstable>,
     ) -> Self {
         let past = through.0.checked_add(1).map(|next| DecoratedKey::before(Token(next)));
-        let limits = ScanLimits { to: past.map_or(Bound::Unbounded, Bound::Excluded), piece_bytes, caching };
+        let to = past.map_or(Bound::Unbounded, Bound::Excluded);
+        let limits = ScanLimits { to, piece_bytes: piece_bytes.min(wide_bytes), caching };
         let first = match &from {
             Bound::Included(key) | Bound::Excluded(key) => key.token,
             Bound::Unbounded => Token::MIN,
         };
-        let mut scan = Scan { sources: Vec::new(), through, piece_bytes, open: None, bytes: 0 };
+        let mut scan = Scan { sources: Vec::new(), through, piece_bytes, wide_bytes, open: None, bytes: 0 };
         // Tables outside the range cost no disk read.
         for sstable in sstables.filter(|sstable| sstable.meta().tokens().overlaps(TokenSpan { first, last: through })) {
             let file = sstable.meta().file;
             let failed = move |error| ScanError { file, error: StorageError::of_sstable(shard, table, error) };
-            let partitions = sstable.scan(from.clone(), limits.clone()).map(move |partition| partition.map_err(failed));
+            let mut pieces = sstable.scan(from.clone(), limits.clone());
+            let partitions = iter::from_fn(move || {
+                let piece = pieces.next()?.map_err(failed);
+                let is_wide = wide_bytes < piece_bytes && pieces.is_within_partition();
+                Some(piece.map(|(key, piece)| (key, (!is_wide).then_some(piece))))
+            });
             match owned.and_then(|owned| owned.of(sstable.meta())).cloned() {
                 Some(owned) => {
-                    let is_kept = move |scanned: &Result<Scanned, ScanError>| match scanned {
+                    let is_kept = move |scanned: &Result<Offered, ScanError>| match scanned {
                         Ok((key, _)) => owned.contains(key.token),
                         Err(_) => true,
                     };
@@ -159,9 +178,9 @@ impl<'a> Scan<'a> {
     }
 
     /// Adds a source of whole partitions in order.
-    pub(super) fn add(&mut self, partitions: impl Iterator<Item = Result<Scanned, ScanError>> + 'a) {
+    pub(super) fn add(&mut self, partitions: impl Iterator<Item = Result<Offered, ScanError>> + 'a) {
         let partitions = (Box::new(partitions) as Box<dyn Iterator<Item = _>>).peekable();
-        self.sources.push(Source { partitions, held: Partition::default(), next_piece: None });
+        self.sources.push(Source { partitions, held: Partition::default(), next_piece: None, met_wide: false });
     }
 
     /// All partitions of a table in these SSTables of one shard.
@@ -169,8 +188,8 @@ impl<'a> Scan<'a> {
         Scan::new(ScanOptions::default(), shard, table, Bound::Unbounded, Token::MAX, sstables.iter())
     }
 
-    /// Reads partitions until the budget is used up. The page ends before damaged data, and the next page returns the
-    /// error.
+    /// Reads partitions until the budget is used up, or one is wide. The page ends before damaged data, and the next page
+    /// returns the error.
     pub fn page(mut self, budget: PageBudget) -> Result<RangePage, StorageError> {
         let mut page = RangePage::default();
         for _ in 0..budget.partitions {
@@ -183,6 +202,10 @@ impl<'a> Scan<'a> {
                 Err(_) if page.resume.is_some() => return Ok(page),
                 Err(ScanError { error, .. }) => return Err(error),
             };
+            let is_wide = partition.rows.len() > 1 && partition.heap_bytes() > self.wide_bytes;
+            if is_wide || self.sources.iter().any(|source| source.met_wide) {
+                return Ok(RangePage { resume: Some(key), rest: Some(ClusteringKey::default()), ..page });
+            }
             if self.bytes > budget.bytes && page.resume.is_some() {
                 // The last partition did not fit and is read again with the next page.
                 return Ok(page);
@@ -244,8 +267,12 @@ impl Source<'_> {
     /// Reads the next piece of the partition, if the source has one.
     fn read(&mut self, key: &DecoratedKey, piece_bytes: usize) -> Result<(), ScanError> {
         self.next_piece = None;
-        let is_here = |next: &Result<Scanned, ScanError>| matches!(next, Ok((here, _)) if here == key);
+        let is_here = |next: &Result<Offered, ScanError>| matches!(next, Ok((here, _)) if here == key);
         while let Some(Ok((_, piece))) = self.partitions.next_if(is_here) {
+            let Some(piece) = piece else {
+                self.met_wide = true;
+                return Ok(());
+            };
             self.held.join(piece);
             if piece_bytes == usize::MAX {
                 return Ok(());

@@ -5,6 +5,8 @@
 //! it, and in the order of the log. So everything that a read returns is in the log or in SSTables, and a replay of the
 //! log rebuilds the same shard.
 
+mod outranking;
+
 use super::{
     compaction::{self, Candidate, Merge, MergeRoom, MergeSpace, MergeSpaceShare, Piece, Plan, RunStep},
     damaged_range::DamagedRange,
@@ -17,7 +19,7 @@ use super::{
     memtable::Memtable,
     owned::OwnedTokens,
     pool::{MemtablePool, PoolShare},
-    reading::{RangeRead, ReadStep, SliceRead, join_sstables},
+    reading::{PartRead, RangeRead, ReadStep, SliceRead, join_sstables},
     scan::{PageBudget, Scan, ScanOptions},
     scrub::{BlockId, ScrubJob},
     settings::SettingsByTable,
@@ -29,7 +31,7 @@ use crate::{RangePage, ShardStatistics, SnapshotId, StorageError, limits};
 use kula_disk::log::{Loss, Position};
 use kula_fault::{Mutant, Site, buggify, planted};
 use kula_lattice::{Basis, Join, Mutation, Partition, Slice, SliceLimit, SlicePage, idempotency};
-use kula_types::{DecoratedKey, Mono, Overload, TableId, TableSettings, Timestamp, Token};
+use kula_types::{ClusteringKey, DecoratedKey, Mono, Overload, TableId, TableSettings, Timestamp, Token};
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
@@ -166,10 +168,7 @@ impl Shard {
         slice: &Slice,
         limit: SliceLimit,
     ) -> Result<SlicePage, StorageError> {
-        match self.begin_read(table, key, slice, limit)? {
-            ReadStep::Done(page) => Ok(page),
-            ReadStep::Waits(read) => read.run(),
-        }
+        self.begin_read(table, key, slice, limit)?.finish()
     }
 
     /// Like `read_page`, but hands back the rest of the read if a block must be fetched from the device.
@@ -206,7 +205,7 @@ impl Shard {
         self.manifest.damaged.iter().filter(overlaps).min_by_key(|range| range.tokens.first)
     }
 
-    /// Reads a page of whole partitions: those after the key `after`, up to the token `through`.
+    /// Reads a page of whole partitions: those after the key `after`, up to the token `through` or to a wide partition.
     pub fn read_range(
         &self,
         table: TableId,
@@ -232,14 +231,33 @@ impl Shard {
             None => (through, None),
         };
         let from = Bound::Excluded(after.clone());
-        let mut scan = Scan::new(ScanOptions::default(), self.index, table, from.clone(), through, std::iter::empty());
+        let wide_bytes = self.wide_bytes();
+        let options = ScanOptions { wide_bytes, ..ScanOptions::default() };
+        let mut scan = Scan::new(options, self.index, table, from.clone(), through, std::iter::empty());
         scan.add_memtables(self.memtables(), table, &from, self.settings.floor(table));
         let memory = scan.page(budget)?;
         let tokens = TokenSpan { first: after.token, last: through };
         let is_within =
             |sstable: &&Arc<Sstable>| sstable.meta().tokens().overlaps(tokens) && !self.is_truncated(sstable);
         let sstables = self.sstables(table).iter().filter(is_within).cloned().collect();
-        Ok(RangeRead { shard: self.index, table, after, through, damage, budget, memory, sstables })
+        Ok(RangeRead { shard: self.index, table, after, through, damage, budget, wide_bytes, memory, sstables })
+    }
+
+    /// Begins to read the part of a wide partition that starts at the position `from`.
+    pub fn begin_read_part(
+        &self,
+        table: TableId,
+        key: DecoratedKey,
+        from: ClusteringKey,
+    ) -> Result<PartRead, StorageError> {
+        let slice = Slice { from: Bound::Included(from), to: Bound::Unbounded };
+        let limit = SliceLimit { rows: limits::SLICE_ROWS_MAX, bytes: self.wide_bytes(), is_reverse: false };
+        let step = self.begin_read(table, &key, &slice, limit)?;
+        Ok(PartRead { key, slice, step })
+    }
+
+    fn wide_bytes(&self) -> usize {
+        limits::WIDE_BYTES.min(self.budget.heap_max / 4)
     }
 
     /// Live SSTables of a table of the schema, newest first.
@@ -328,56 +346,6 @@ impl Shard {
         }
         let read = SliceRead { shard: self.index, table: write.table, key, limit, found, sstables };
         LossStep::Waits(Box::new(LossSearch { read, write: write.clone(), basis }))
-    }
-
-    /// Timestamp of a value or delete that would hide the mutation although it arrived before `began`; None if there is
-    /// none. SSTables are read only if they hold a timestamp at least as high as the mutation's, which is rare while
-    /// clocks agree.
-    fn outranks(&self, mutation: &Mutation, began: Mono) -> Option<Timestamp> {
-        if planted(Mutant::OutrankedTaken) {
-            return None;
-        }
-        let Mutation { table, token, key, delta, .. } = mutation;
-        let date = delta.date()?;
-        let key = DecoratedKey::new(*token, key.clone());
-        let is_below = |highest: Option<Timestamp>| highest >= Some(date);
-        let slice = delta.touches();
-        let mut outranking = None;
-        let mut memtables = std::iter::once(&self.active).chain(self.frozen.as_deref());
-        if memtables.any(|memtable| is_below(memtable.highest_by(*table, &key, began))) {
-            outranking = self.in_memory(*table, &key, &slice, SliceLimit::NONE).partition.outranks(delta);
-        }
-        for sstable in self.tables.get(table).into_iter().flatten() {
-            let highest = sstable.highest_timestamp();
-            if is_below(highest) {
-                let there = match sstable.get(&key, &slice) {
-                    Ok(held) => held.and_then(|held| held.outranks(delta)),
-                    // The damaged block may hold any timestamp up to the SSTable's highest.
-                    Err(_) => highest,
-                };
-                outranking = outranking.max(there);
-            }
-        }
-        // The same holds for lost blocks. If the statistics of their SSTable are lost too, the highest timestamp of the
-        // other SSTables stands in for the unknown one. That may be too low: then the write is accepted although the
-        // lost data hides it.
-        let newest = || self.sstables(*table).first().and_then(|sstable| sstable.highest_timestamp());
-        for range in self.damaged_at(*table, *token) {
-            outranking = outranking.max(range.highest.or_else(newest).filter(|highest| *highest >= date));
-        }
-        outranking
-    }
-
-    /// Whether newer data hides a hint of a write with an Idempotency-Key, as far as memory and cached blocks tell. The hint
-    /// must leave no record then: a retry takes the date of a write for settled if enough owners have recorded it, because
-    /// each of them could have refused that date. A hint cannot be refused.
-    pub fn hides_hint(&self, hint: &Mutation) -> bool {
-        let Some(date) = hint.delta.date().filter(|_| hint.has_registers_operation()) else { return false };
-        let (key, slice) = (DecoratedKey::new(hint.token, hint.key.clone()), hint.delta.touches());
-        let hides = |held: &SlicePage| held.partition.outranks(&hint.delta).is_some();
-        let later = self.sstables(hint.table).iter().filter(|sstable| sstable.highest_timestamp() >= Some(date));
-        let mut cached = later.filter_map(|sstable| sstable.page(&key, &slice, SliceLimit::NONE, false).ok().flatten());
-        hides(&self.in_memory(hint.table, &key, &slice, SliceLimit::NONE)) || cached.any(|page| hides(&page))
     }
 
     /// Why the shard must refuse a write; None if it can accept it. `pending_bytes` are those of writes that wait for

@@ -2,14 +2,14 @@
 
 use crate::{
     RangePage, StorageError,
-    engine::{RangeRead, SliceRead},
+    engine::{PageRead, SliceRead},
 };
 use kula_actor::{MailboxError, Reply};
 use kula_lattice::SlicePage;
 
 pub enum WaitingRead {
     Slice { read: SliceRead, reply: Reply<Result<SlicePage, StorageError>> },
-    Range { read: RangeRead, reply: Reply<Result<RangePage, StorageError>> },
+    Range { read: PageRead, reply: Reply<Result<RangePage, StorageError>> },
 }
 
 impl WaitingRead {

@@ -48,7 +48,7 @@ fn bytes_of((key, partition): &(DecoratedKey, Partition)) -> usize {
     key.key.as_bytes().len() + partition.heap_bytes()
 }
 
-/// All pages of a shard's range.
+/// All pages of a shard's range. A wide partition is read in its parts, and added to the page that ends at it.
 pub fn walk(
     shard: &Shard,
     table: TableId,
@@ -58,8 +58,17 @@ pub fn walk(
 ) -> Result<Vec<RangePage>, StorageError> {
     let (mut pages, mut after) = (Vec::new(), after.clone());
     loop {
-        let page = shard.read_range(table, after.clone(), through, budget)?;
+        let mut page = shard.read_range(table, after.clone(), through, budget)?;
         let resume = page.resume.clone();
+        if let Some(key) = resume.clone().filter(|_| page.rest.is_some()) {
+            let mut whole = Partition::default();
+            while let Some(from) = page.rest.take() {
+                let part = shard.begin_read_part(table, key.clone(), from)?.run()?;
+                part.rows.into_iter().for_each(|(_, partition)| whole.join(partition));
+                page.rest = part.rest;
+            }
+            page.rows.push((key, whole));
+        }
         pages.push(page);
         let Some(resume) = resume else { return Ok(pages) };
         assert!(resume > after && resume.token <= through, "a page goes on");

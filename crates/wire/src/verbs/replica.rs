@@ -135,6 +135,8 @@ pub enum Served {
     },
     Range(RangePage),
     Page(SlicePage),
+    /// A page that ends at a partition too wide for it. `resume` is the key of that partition, which `rows` lacks.
+    RangeUntilWide(RangePage),
 }
 
 /// The rows at one end of a slice, and the part of it that they cover.

@@ -22,6 +22,14 @@ pub struct Fetch {
     pub after: Option<Cursor>,
 }
 
+/// As `Fetch`, after a page that ended within a wide partition: the one that `fetch.after` names.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FetchWithin {
+    pub fetch: Fetch,
+    /// The clustering position at which the page begins.
+    pub from: Blob,
+}
+
 /// A position in a range: tables are read one after another, and their shards too.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cursor {
@@ -44,6 +52,14 @@ pub enum Fetched {
     NotYet,
     /// Part of the range cannot be read.
     Damaged,
+    /// A page that ends within the partition that `next` names. `FetchWithin` gets the next one.
+    PageWithin {
+        #[serde(deserialize_with = "crate::list::grown")]
+        rows: Vec<FetchedRow>,
+        next: Cursor,
+        /// The first clustering position of that partition that is still to be fetched.
+        from: Blob,
+    },
 }
 
 /// A partition, or a part of a large one.
@@ -97,4 +113,11 @@ impl Verb for AskProgress {
     const NAME: &'static str = "ask_progress";
     const LANE: Lane = Lane::Urgent;
     type Answer = Progress;
+}
+
+impl Verb for FetchWithin {
+    const CODE: u16 = 0x0803;
+    const NAME: &'static str = "fetch_within";
+    const LANE: Lane = Lane::Bulk;
+    type Answer = Fetched;
 }

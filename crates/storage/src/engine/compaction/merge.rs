@@ -393,7 +393,8 @@ impl Merge {
     fn remaining<'a>(&'a self, inputs: &'a [Sstable], through: Token) -> Scan<'a> {
         let from = Bound::Included(DecoratedKey::before(self.start()));
         let piece_bytes = usize::try_from(self.piece_bytes).unwrap_or(usize::MAX).min(limits::MERGE_READ_BYTES);
-        let options = ScanOptions { piece_bytes, owned: Some(&self.owned), ..ScanOptions::default() };
+        let options =
+            ScanOptions { wide_bytes: usize::MAX, piece_bytes, owned: Some(&self.owned), ..ScanOptions::default() };
         Scan::new(options, self.shard, self.table, from, through, inputs.iter())
     }
 

@@ -87,6 +87,11 @@ impl Sstable {
 }
 
 impl<'a> Scan<'a> {
+    /// Whether the last piece that was returned is followed by more of its partition.
+    pub fn is_within_partition(&self) -> bool {
+        self.open.is_some()
+    }
+
     fn step(&mut self) -> Result<Option<(DecoratedKey, Partition)>, SstableError> {
         loop {
             match &mut self.state {

@@ -1,0 +1,84 @@
+//! Finds out whether a shard holds something that hides a write (ADR 0013).
+//!
+//! The shard's thread does this before it accepts the write. So it reads a bounded number of rows, however wide the
+//! partition is, and takes the rows that it has not read for later ones: a date that is raised without need does no harm.
+
+use super::Shard;
+use crate::limits;
+use kula_fault::{Mutant, planted};
+use kula_lattice::{Mutation, Partition, Slice, SliceLimit, SlicePage};
+use kula_types::{DecoratedKey, Mono, Timestamp};
+
+/// The rows that may hide a write, and how many of them are read.
+struct Touched<'a> {
+    delta: &'a Partition,
+    slice: Slice,
+    limit: SliceLimit,
+}
+
+impl<'a> Touched<'a> {
+    fn by(delta: &'a Partition) -> Self {
+        let slice = delta.touches();
+        let some = SliceLimit { rows: limits::OUTRANK_ROWS_MAX, bytes: limits::RANGE_BYTES_MAX, is_reverse: false };
+        Touched { delta, limit: if slice.is_row() { SliceLimit::NONE } else { some }, slice }
+    }
+
+    /// The latest timestamp that may hide the write, by a page of a source whose highest timestamp is `highest`.
+    fn outranked(&self, held: &SlicePage, highest: Option<Timestamp>) -> Option<Timestamp> {
+        held.partition.outranks(self.delta).max(highest.filter(|_| held.covers != self.slice))
+    }
+}
+
+impl Shard {
+    /// Timestamp of a value or delete that would hide the mutation although it arrived before `began`; None if there is
+    /// none. SSTables are read only if they hold a timestamp at least as high as the mutation's, which is rare while
+    /// clocks agree. If the mutation touches more rows than are read, the answer may be a timestamp that hides nothing.
+    pub(super) fn outranks(&self, mutation: &Mutation, began: Mono) -> Option<Timestamp> {
+        if planted(Mutant::OutrankedTaken) {
+            return None;
+        }
+        let Mutation { table, token, key, delta, .. } = mutation;
+        let date = delta.date()?;
+        let key = DecoratedKey::new(*token, key.clone());
+        let is_below = |highest: Option<Timestamp>| highest >= Some(date);
+        let touched = Touched::by(delta);
+        let mut outranking = None;
+        let memtables = std::iter::once(&self.active).chain(self.frozen.as_deref());
+        let highest = memtables.filter_map(|memtable| memtable.highest_by(*table, &key, began)).max();
+        if is_below(highest) {
+            outranking = touched.outranked(&self.in_memory(*table, &key, &touched.slice, touched.limit), highest);
+        }
+        for sstable in self.sstables(*table) {
+            let highest = sstable.highest_timestamp();
+            if is_below(highest) {
+                let there = match sstable.page(&key, &touched.slice, touched.limit, true) {
+                    Ok(held) => held.and_then(|held| touched.outranked(&held, highest)),
+                    // The damaged block may hold any timestamp up to the SSTable's highest.
+                    Err(_) => highest,
+                };
+                outranking = outranking.max(there);
+            }
+        }
+        // The same holds for lost blocks. If the statistics of their SSTable are lost too, the highest timestamp of the
+        // other SSTables stands in for the unknown one. That may be too low: then the write is accepted although the
+        // lost data hides it.
+        let newest = || self.sstables(*table).first().and_then(|sstable| sstable.highest_timestamp());
+        for range in self.damaged_at(*table, *token) {
+            outranking = outranking.max(range.highest.or_else(newest).filter(|highest| *highest >= date));
+        }
+        outranking
+    }
+
+    /// Whether newer data hides a hint of a write with an Idempotency-Key, as far as memory and cached blocks tell. The hint
+    /// must leave no record then: a retry takes the date of a write for settled if enough owners have recorded it, because
+    /// each of them could have refused that date. A hint cannot be refused.
+    pub fn hides_hint(&self, hint: &Mutation) -> bool {
+        let Some(date) = hint.delta.date().filter(|_| hint.has_registers_operation()) else { return false };
+        let (key, touched) = (DecoratedKey::new(hint.token, hint.key.clone()), Touched::by(&hint.delta));
+        let (slice, limit) = (&touched.slice, touched.limit);
+        let hides = |held: &SlicePage| touched.outranked(held, Some(date)).is_some();
+        let later = self.sstables(hint.table).iter().filter(|sstable| sstable.highest_timestamp() >= Some(date));
+        let mut cached = later.filter_map(|sstable| sstable.page(&key, slice, limit, false).ok().flatten());
+        hides(&self.in_memory(hint.table, &key, slice, limit)) || cached.any(|page| hides(&page))
+    }
+}

@@ -1,0 +1,176 @@
+//! The work for a few rows does not depend on the size of their partition, in memory and on disk. Work is counted in bytes
+//! allocated and in reads of the disk. A binary of its own, with one test: it counts the allocations of the whole process.
+
+#![allow(clippy::unwrap_used, reason = "helpers of tests are tests; the lint knows only functions marked so")]
+
+use bytes::Bytes;
+use kula_clock::ManualClock;
+use kula_disk::{SimDisk, log::Loss, sim::Target};
+use kula_lattice::{Cell, CellId, Mutation, Partition, RangeFloors, Row, Slice, SliceLimit};
+use kula_storage::{
+    OpenedStorage, StorageConfig, StorageError,
+    engine::{Incoming, PageBudget, Shard},
+    limits::WIDE_BYTES,
+    open,
+};
+use kula_types::{
+    Actor, ClusteringKey, ColumnId, DecoratedKey, Dot, Key, Mono, PartitionKey, TableId, Timestamp, Token,
+};
+use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
+use std::{alloc::System, ops::Bound, sync::Arc};
+
+#[global_allocator]
+static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
+
+const TABLE: TableId = TableId([1; 16]);
+/// Rows of the smaller partition, which is wide in memory and on disk too, and of the larger one.
+const SIZES: [u32; 2] = [4_000, 40_000];
+/// Date of what is stored. The writes of the test are dated below it, as by a slow clock.
+const STORED_AT: i64 = 1_000;
+
+fn key() -> DecoratedKey {
+    DecoratedKey::new(Token(7), PartitionKey::copy_from(b"wide"))
+}
+
+fn position(row: u32) -> ClusteringKey {
+    ClusteringKey::copy_from(&row.to_be_bytes())
+}
+
+fn at(micros: i64) -> Timestamp {
+    Timestamp::from_micros(micros).unwrap()
+}
+
+fn mutation(delta: Partition) -> Mutation {
+    let DecoratedKey { token, key } = key();
+    Mutation { table: TABLE, token, key, mid: Dot::new(Actor(1), 0, 1).unwrap(), previous: 0, delta }
+}
+
+fn row(micros: i64) -> Row {
+    let written = Key::of(at(micros), Dot::new(Actor(1), 0, 1).unwrap());
+    Row::of_cell(CellId::simple(ColumnId(1)), Cell::put(written, None, Bytes::from(vec![7; 100])))
+}
+
+fn deleted(rows: Slice, micros: i64) -> RangeFloors {
+    RangeFloors::one(rows.from, rows.to, Key::delete_at(at(micros)))
+}
+
+/// A shard with one partition, and a range delete after every fourth of its rows.
+struct Stored {
+    disk: SimDisk,
+    storage: OpenedStorage,
+    rows: u32,
+}
+
+#[derive(Debug)]
+struct Work {
+    allocated_bytes: usize,
+    disk_reads: u64,
+}
+
+/// Something that is done to the rows about this one.
+type Task = fn(&Shard, u32);
+
+impl Stored {
+    fn new(rows: u32) -> Stored {
+        let (disk, config) = (SimDisk::new(1), StorageConfig { shards: Some(1), ..StorageConfig::default() });
+        let mut storage = open(Arc::new(disk.clone()), &config, &ManualClock::at(at(1)), Loss::Refuse).unwrap();
+        for first in (0..rows).step_by(1_000) {
+            let mut delta = Partition::default();
+            for number in first..first + 1_000 {
+                delta.rows.insert(position(number), row(STORED_AT));
+            }
+            for number in (first..first + 1_000).step_by(4) {
+                let (from, to) = (Bound::Excluded(position(number)), Bound::Excluded(position(number + 1)));
+                delta.ranges.cover(from, to, Key::delete_at(at(STORED_AT)));
+            }
+            let write = mutation(delta);
+            let encoded = write.encode();
+            storage.engine.apply(vec![(write, encoded)]).unwrap();
+        }
+        Stored { disk, storage, rows }
+    }
+
+    fn shard(&self) -> &Shard {
+        &self.storage.engine.shards[0]
+    }
+
+    fn work(&self, task: Task) -> Work {
+        let (region, reads) = (Region::new(ALLOCATOR), self.disk.calls(Target::Read));
+        task(self.shard(), self.rows / 2);
+        Work { allocated_bytes: region.change().bytes_allocated, disk_reads: self.disk.calls(Target::Read) - reads }
+    }
+
+    /// Reads the partition as a new owner does.
+    fn comes_in_parts(&self) {
+        let (mut rest, mut rows) = (Some(ClusteringKey::default()), 0..self.rows);
+        while let Some(from) = rest {
+            let part = self.shard().begin_read_part(TABLE, key(), from).unwrap().run().unwrap();
+            for (_, partition) in &part.rows {
+                assert!(partition.heap_bytes() < 16 * WIDE_BYTES, "{} bytes", partition.heap_bytes());
+                assert!(partition.rows.keys().all(|found| Some(found) == rows.next().map(position).as_ref()));
+            }
+            rest = part.rest;
+        }
+        assert!(rows.is_empty(), "the rows {rows:?} are missing");
+    }
+}
+
+fn ten_rows(shard: &Shard, slice: &Slice, is_reverse: bool) {
+    let page = shard.read_page(TABLE, &key(), slice, SliceLimit { rows: 10, bytes: 1 << 20, is_reverse }).unwrap();
+    assert_eq!(page.partition.rows.len(), 10);
+}
+
+fn is_outranked(shard: &Shard, delta: Partition) -> bool {
+    let write = Incoming { mutation: &mutation(delta), bytes: 100, began: Some(Mono::from_millis(1 << 40)) };
+    let refusal = shard.refuses(&write, usize::MAX, 0, (&"shard".into(), None));
+    matches!(refusal, Some(StorageError::Outranked { date }) if date == at(STORED_AT))
+}
+
+const TASKS: [(&str, Task); 9] = [
+    ("one row", |shard, row| {
+        assert_eq!(shard.read(TABLE, &key(), &Slice::row(position(row))).unwrap().rows.len(), 1);
+    }),
+    ("ten rows", |shard, row| {
+        ten_rows(shard, &Slice { from: Bound::Included(position(row / 2)), to: Bound::Unbounded }, false);
+    }),
+    ("the last ten rows", |shard, _| ten_rows(shard, &Slice::all(), true)),
+    ("a late write of a row", |shard, number| {
+        assert!(is_outranked(shard, Partition::of_row(position(number), row(1))))
+    }),
+    ("a late write of static cells", |shard, _| {
+        assert!(!is_outranked(shard, Partition { statics: Some(Box::new(row(1))), ..Partition::default() }));
+    }),
+    ("a late write of rows far apart", |shard, number| {
+        let rows = [1, number].map(|number| (position(number), row(1))).into_iter().collect();
+        assert!(is_outranked(shard, Partition { rows, ..Partition::default() }));
+    }),
+    ("a late delete of a range", |shard, row| {
+        let rows = Slice { from: Bound::Included(position(row + 1)), to: Bound::Excluded(position(row + 3)) };
+        assert!(is_outranked(shard, Partition { ranges: deleted(rows, 1), ..Partition::default() }));
+    }),
+    ("a late delete of the partition", |shard, _| {
+        assert!(is_outranked(shard, Partition { floor: Some(Key::delete_at(at(1))), ..Partition::default() }));
+    }),
+    ("a page of partitions", |shard, _| {
+        let page =
+            shard.read_range(TABLE, DecoratedKey::before(Token::MIN), Token::MAX, PageBudget::default()).unwrap();
+        assert_eq!((page.rows.len(), page.resume, page.rest), (0, Some(key()), Some(ClusteringKey::default())));
+    }),
+];
+
+#[test]
+fn a_partition_of_ten_times_the_rows_and_range_deletes_takes_no_more_work() {
+    let [mut small, mut large] = SIZES.map(Stored::new);
+    for place in ["in memory", "on disk"] {
+        for (name, task) in TASKS {
+            let (little, much) = (small.work(task), large.work(task));
+            let is_alike = much.allocated_bytes <= 2 * little.allocated_bytes + (64 << 10)
+                && much.disk_reads <= little.disk_reads + 3;
+            assert!(is_alike, "{name}, {place}: {little:?}, and in the large partition {much:?}");
+        }
+        large.comes_in_parts();
+        for stored in [&mut small, &mut large] {
+            stored.storage.engine.flush(0).unwrap();
+        }
+    }
+}
