@@ -37,6 +37,9 @@ pub struct Sim {
     /// Whole nodes with all their actors, in place of the crates' machines
     #[arg(long, conflicts_with_all = ["whole", "minutes"])]
     actors: bool,
+    /// The series of seeds whose clients have rows, pages and batches in place of keys and values
+    #[arg(long, conflicts_with_all = ["actors", "mutants"])]
+    rows: bool,
 }
 
 impl Sim {
@@ -44,7 +47,7 @@ impl Sim {
         let numbers =
             [("--seeds", self.seeds), ("--first", self.first), ("--seed", self.seed), ("--minutes", self.minutes)];
         let given = numbers.into_iter().filter_map(|(name, number)| Some([name.to_owned(), number?.to_string()]));
-        let flags = [("--whole", self.whole), ("--mutants", self.mutants), ("--ci", self.ci)];
+        let flags = [("--whole", self.whole), ("--mutants", self.mutants), ("--ci", self.ci), ("--rows", self.rows)];
         let only = self.only.iter().flat_map(|only| ["--only".to_owned(), only.clone()]);
         let flags = flags.into_iter().filter(|(_, set)| *set).map(|(name, _)| name.to_owned());
         let given: Vec<String> = given.flatten().chain(only).chain(flags).collect();
@@ -61,6 +64,7 @@ impl Sim {
             || self.seeds.is_some_and(|seeds| seeds >= SOAK_SEEDS);
         let (name, of): (_, fn(&str) -> _) = match () {
             () if self.actors => (self.ci.then_some("sim-actors"), figures::of_sim),
+            () if self.rows => (None, figures::of_sim),
             () if self.mutants => (Some("sim-mutants"), figures::of_mutants),
             () if self.ci => (Some("sim-ci"), figures::of_sim),
             () => (is_soak.then_some("sim-soak"), figures::of_sim),

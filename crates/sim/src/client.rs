@@ -158,7 +158,7 @@ impl Clients {
             Wish::DropTable | Wish::Alter { .. } | Wish::Made { .. } | Wish::Repeat { .. } | Wish::Members(_) => {
                 (BUCKET, true)
             }
-            Wish::Rows { .. } => (ROWS, false),
+            Wish::Rows { .. } | Wish::Table { .. } => (ROWS, false),
             Wish::Scan { causal, .. } | Wish::CreateTable { causal } => {
                 (if causal { BUCKET } else { REGISTERS }, causal)
             }
@@ -210,8 +210,8 @@ impl Clients {
                 let write = Again { operation, table, key, id, change: Change::Delete, context, ttl: None };
                 self.write_or_retry(world, index, write, None, retries);
             }
-            // Answered above.
-            Wish::Repeat { .. } | Wish::Members(_) => {}
+            // Answered above, and by `RowClients`.
+            Wish::Repeat { .. } | Wish::Members(_) | Wish::Table { .. } => {}
             Wish::Scan { limit, .. } => self.scan(world, index, &operation, (table, id), causal, limit),
             Wish::CreateTable { causal } => self.create_table(world, index, machine, causal),
             Wish::Rows { wish, seed } => self.rows(world, index, machine, (id, wish), seed),
@@ -842,13 +842,15 @@ fn judge_order(world: &mut World, index: usize, key: &KeyId, dated: Dated, befor
 }
 
 /// The answer of a coordinator whose mailbox is full (`Coordinators::write`, `read`, `scan`).
-fn refuse(event: Event, depth: usize) {
+pub(crate) fn refuse(event: Event, depth: usize) {
     let overload = Overload::count(&"coordinator".into(), depth, depth);
     let full = || CoordinatorError::Overloaded { overload: overload.clone(), applied: Applied::No };
     match event {
         Event::Write { write, .. } => write.reply.send(Err(full())),
         Event::Read { read, .. } => read.reply.send(Err(full())),
         Event::Scan { scan, .. } => scan.reply.send(Err(full())),
+        Event::ReadRows { read, .. } => read.reply.send(Err(full())),
+        Event::ScanRows { scan, .. } => scan.reply.send(Err(full())),
         _ => unreachable!("a client asks nothing else"),
     }
 }

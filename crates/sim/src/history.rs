@@ -88,6 +88,7 @@ impl History {
                 | Wish::DropTable
                 | Wish::Alter { .. }
                 | Wish::Rows { .. }
+                | Wish::Table { .. }
                 | Wish::Made { .. }
                 | Wish::Members(_),
             ) => return,

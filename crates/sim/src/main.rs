@@ -5,7 +5,7 @@ use kula_fault::Mutant;
 use kula_sim::{
     Plan, Report,
     plan::FaultKind,
-    run,
+    row_clients, run,
     shrink::shrink,
     suite::{Goal, Suite, canary, hunts, never_met},
     time::SECOND,
@@ -44,6 +44,9 @@ struct Arguments {
     /// With --mutants: only those whose names hold this
     #[arg(long, requires = "mutants")]
     only: Option<String>,
+    /// The series of seeds whose clients have rows, pages and batches in place of keys and values
+    #[arg(long, conflicts_with = "mutants")]
+    rows: bool,
     /// Seeds at a time
     #[arg(long, default_value_t = 2)]
     threads: usize,
@@ -54,6 +57,8 @@ const CI_WITHIN: Duration = Duration::from_secs(330);
 /// The goal of CI, and the time that reaching it may take: its machines are shared.
 const CI_GOAL: Goal = Goal { seeds: 1_000, loaded_hours: 100 };
 const CI_AT_MOST: Duration = Duration::from_secs(460);
+/// Seeds with rows in the bounded form. So many meet everything in `row_clients::MET`.
+const CI_ROW_SEEDS: u64 = 40;
 /// One seed in so many is run twice, and must make the same history.
 const TWICE_ONE_IN: u64 = 20;
 
@@ -63,7 +68,9 @@ fn main() -> ExitCode {
         return mutants(&arguments);
     }
     match arguments.seed {
-        Some(seed) => one(seed, arguments.whole),
+        Some(seed) if arguments.rows => one(Plan::with_rows(seed), arguments.whole),
+        Some(seed) => one(Plan::of(seed), arguments.whole),
+        None if arguments.rows => many_with_rows(&arguments),
         None => many(&arguments),
     }
 }
@@ -93,6 +100,23 @@ fn many(arguments: &Arguments) -> ExitCode {
             CI_AT_MOST.as_secs()
         );
     }
+    if outcome.is_good() && never.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+fn many_with_rows(arguments: &Arguments) -> ExitCode {
+    std::panic::set_hook(Box::new(|_| ()));
+    let within = arguments.minutes.map(|minutes| Duration::from_secs(60 * minutes));
+    let seeds = match within {
+        Some(_) => u64::MAX / 2,
+        None if arguments.ci => CI_ROW_SEEDS,
+        None => arguments.seeds,
+    };
+    let (first, threads) = (arguments.first, arguments.threads);
+    let suite = Suite { first, seeds, within, goal: None, twice_one_in: TWICE_ONE_IN, threads };
+    let outcome = suite.run(|seed| run(&Plan::with_rows(seed), false).into());
+    let wanted = row_clients::MET.into_iter().filter(|_| outcome.seeds >= CI_ROW_SEEDS);
+    let never = outcome.lacks(wanted, |_| false);
+    outcome.print(&FaultKind::NAMES, &never, "cargo xtask sim --rows");
     if outcome.is_good() && never.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
@@ -128,8 +152,7 @@ fn mutants(arguments: &Arguments) -> ExitCode {
     if living == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-fn one(seed: u64, whole: bool) -> ExitCode {
-    let plan = Plan::of(seed);
+fn one(plan: Plan, whole: bool) -> ExitCode {
     let report = run(&plan, true);
     if report.violations.is_empty() || whole {
         return tell(&plan, &report);

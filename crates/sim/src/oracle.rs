@@ -6,6 +6,7 @@
 //! Values name their operation, so one read proves where it comes from. Content that a fault destroyed is taken out of the
 //! ledger.
 
+pub use crate::sameness::{holds_the_same, normal};
 use crate::{recalled::covers, subsets::subsets, time::Micros};
 use bytes::Bytes;
 use kula_fault::inside;
@@ -124,6 +125,8 @@ pub struct Oracle {
     acknowledged: BTreeMap<KeyId, Vec<Acknowledged>>,
     /// By operation: how often a coordinator sent a mutation for it.
     sends: BTreeMap<usize, u64>,
+    /// By operation: the id of the mutation that was sent last.
+    pub last_sent: BTreeMap<usize, Dot>,
     /// Acknowledged writes with an idempotency key: they must not happen again.
     done_once: BTreeSet<usize>,
     pub violations: Vec<String>,
@@ -138,6 +141,7 @@ impl Oracle {
     /// `dated`: the machine whose clock dated it just now, and what that clock shows, if the node could not be mistaken.
     pub fn mutation_sent(&mut self, dated: Option<(usize, Option<i64>)>, operation: usize, mutation: &Mutation) {
         *self.sends.entry(operation).or_default() += 1;
+        self.last_sent.insert(operation, mutation.mid);
         let state = self.keys.entry((mutation.table, mutation.key.clone())).or_default();
         // To another owner, or again; perhaps anew, to replace another try of its own request.
         let is_known = state.mutations.iter().any(|sent| sent.mid == mutation.mid);
@@ -502,7 +506,7 @@ impl Oracle {
     }
 
     fn key_of(&self, key: &KeyId, sent: &SentMutation) -> Option<Key> {
-        let table = self.tables.get(&key.0).filter(|table| table.kind == TableKind::Lww)?;
+        let table = self.tables.get(&key.0).filter(|table| table.kind == TableKind::Lww && table.is_simple())?;
         let value = sent.delta.cell(&ClusteringKey::default(), &CellId::simple(table.value_column()));
         value.and_then(|cell| cell.lww.as_ref()).map(|lww| lww.key).or(sent.delta.floor)
     }
@@ -868,21 +872,6 @@ fn values_of(found: &Found) -> Vec<&Bytes> {
         Found::One(value) => vec![&value.value],
         Found::Siblings { siblings, .. } => siblings.iter().map(|sibling| &sibling.value.value).collect(),
     }
-}
-
-pub fn normal(partition: &Partition) -> Partition {
-    partition.clone().normal(None, Seal::NONE)
-}
-
-/// Whether two states differ in nothing but the bytes of values that expire: a merge drops them where all clocks say that
-/// it is time.
-pub fn holds_the_same(one: &Partition, other: &Partition) -> bool {
-    let without_expiring = |partition: &Partition| {
-        let mut partition = normal(partition);
-        partition.compact(Some(Timestamp::MAX), None);
-        partition
-    };
-    normal(one) == normal(other) || without_expiring(one) == without_expiring(other)
 }
 
 fn shown((_, key): &KeyId) -> String {

@@ -3,18 +3,19 @@
 //! A plan is plain data made before the run, so that a failing one can be shrunk: leave out operations and faults, and see
 //! whether it still fails.
 
+mod hosts;
+
 use crate::{
     mailroom::Scheduling,
     process::Host,
+    row_clients::{TableWish, is_hunted_with_rows},
     rows::RowWish,
     time::{MILLISECOND, Micros, SECOND},
 };
 use kula_clock::Random;
 use kula_disk::sim::{Fault as DiskFault, SyncFault, Target};
 use kula_fault::Mutant;
-use kula_handoff::{HandoffConfig, Sizes, machine::Window};
 use kula_placement::{Mode, ReadRepair};
-use kula_storage::{Compression, Reserve, StorageConfig, SyncMode};
 use kula_types::Consistency;
 use std::collections::BTreeSet;
 
@@ -72,6 +73,11 @@ pub enum Wish {
     /// Rows and ranges at the replicas' own interface.
     Rows {
         wish: RowWish,
+        seed: u64,
+    },
+    /// Rows, pages and batches through a coordinator.
+    Table {
+        wish: TableWish,
         seed: u64,
     },
     /// A put or a get of one key in a table of this name, if there is one.
@@ -402,31 +408,33 @@ impl Mix {
 
 /// One seed in so many has changes of members.
 const MEMBERS_CHANGE_IN: u64 = 3;
+/// Seconds under load beyond the first minute, at most.
+const MORE_SECONDS_MAX: u64 = 300;
 
 impl Plan {
     pub fn of(seed: u64) -> Plan {
-        Plan::drawn(seed, true)
+        Plan::drawn(seed, true, MORE_SECONDS_MAX)
     }
 
     /// The plan of a seed without changes of members.
     pub fn with_fixed_members(seed: u64) -> Plan {
-        Plan::drawn(seed, false)
+        Plan::drawn(seed, false, MORE_SECONDS_MAX)
     }
 
-    fn drawn(seed: u64, may_members_change: bool) -> Plan {
+    pub(crate) fn drawn(seed: u64, may_members_change: bool, more_seconds_max: u64) -> Plan {
         let mut random = Random::new(seed ^ 0x6b75_6c61_5f73_696d);
         let nodes = match random.below(20) {
             0 => 1,
             1..4 => 5,
             _ => 3,
         };
-        let lasts = (60 + random.next() % 300) * SECOND;
+        let lasts = (60 + random.next() % more_seconds_max) * SECOND;
         let shape = match random.below(12) {
             0 | 1 => Shape::Tiny,
             2 => Shape::Blind,
             _ => Shape::Common,
         };
-        let hosts = hosts(nodes, shape, &mut random);
+        let hosts = hosts::hosts(nodes, shape, &mut random);
         let none = Mix {
             process: false,
             net: false,
@@ -500,7 +508,8 @@ impl Plan {
 
     /// The plan of a seed with a planted mistake, and with more of the faults without which the mistake rarely shows.
     pub fn with_mutant(seed: u64, mutant: Mutant) -> Plan {
-        let mut plan = Plan { mutant: Some(mutant), ..Plan::of(seed) };
+        let plan = if is_hunted_with_rows(mutant) { Plan::with_rows(seed) } else { Plan::of(seed) };
+        let mut plan = Plan { mutant: Some(mutant), ..plan };
         let (mut random, machine) = (Random::new(seed), plan.hosts.len() - 1);
         for part in 1..MUTANT_FAULTS {
             let kind = match mutant {
@@ -546,7 +555,7 @@ impl Plan {
     /// itself is away, and a link that is cut for no reason lets it.
     pub fn unkind_seed(&self) -> Option<u64> {
         let has_copies = self.faults.iter().any(|fault| matches!(fault.kind, FaultKind::Clone { .. }));
-        (!has_copies).then_some(self.seed)
+        (!has_copies && !self.is_calm()).then_some(self.seed)
     }
 
     pub fn size(&self) -> usize {
@@ -556,80 +565,6 @@ impl Plan {
 
 fn kept<T: Clone>(all: &[T], keeps: impl Fn(usize) -> bool) -> Vec<T> {
     all.iter().enumerate().filter(|(index, _)| keeps(*index)).map(|(_, one)| one.clone()).collect()
-}
-
-fn hosts(nodes: usize, shape: Shape, random: &mut Random) -> Vec<Host> {
-    let address = |index: usize| format!("n{}:7000", index + 1);
-    // A key's join must fit a record, or its owners can never be brought together: a segment holds some of the largest.
-    let segment = match shape {
-        Shape::Tiny => 20 << 10,
-        // Hundreds of siblings in one bucket.
-        Shape::Blind => 1 << 20,
-        _ => 48 << 10 << random.below(3),
-    };
-    let sync = match random.below(6) {
-        0 => SyncMode::Periodic { ms: 10 + random.next() % 190 },
-        _ => SyncMode::Group {},
-    };
-    let shards = u16::try_from(1 + random.below(3)).unwrap_or(1);
-    let coordinators = 1 + random.below(2);
-    let storage = StorageConfig {
-        shards: Some(shards),
-        memtable_heap: (if shape == Shape::Blind { 1 << 20 } else { 64 << 10 }) * u64::from(shards),
-        // Tests take a memtable of a few KiB: many small tables.
-        memtable_cleanup_threshold: [0.02, 0.08, 0.125, 0.4][random.below(4)],
-        commitlog_total: segment * (6 + random.next() % 20),
-        commitlog_segment: segment,
-        sync,
-        compression: if random.percent(70) { Compression::Lz4 } else { Compression::None },
-        cache: 4 << 20,
-        // Without a reserve the disk fills to the last byte.
-        reserve: if random.percent(50) { Reserve::Percent(5) } else { Reserve::Bytes(0) },
-    };
-    // Logs of hints that take many segments and rounds.
-    let small = Sizes {
-        owed_max: [1 << 20, 1 << 20, 6 << 10][random.below(3)],
-        segment: 16 << 10,
-        segment_record: 4 << 10,
-        large_segment: 64 << 10,
-        large_record: 24 << 10,
-    };
-    let sizes = match random.below(20) {
-        // A start reads such a log whole: a few seeds of it are enough.
-        0 => Sizes::of(&HandoffConfig::default()),
-        1..6 => Sizes {
-            segment: 4 * small.segment,
-            segment_record: 4 * small.segment_record,
-            large_segment: 4 * small.large_segment,
-            large_record: 4 * small.large_record,
-            ..small
-        },
-        _ => small,
-    };
-    let window = match random.below(4) {
-        0 => Window { read_records: 7, read_bytes: 2_000, in_flight: 3, in_flight_bytes: 3_000 },
-        1 => Window { read_records: 1, read_bytes: 200, in_flight: 1, in_flight_bytes: 200 },
-        _ => Window::default(),
-    };
-    let (expect, seeds) = (u32::try_from(nodes).unwrap_or(1), nodes.min(3));
-    (0..nodes)
-        .map(|index| Host {
-            name: format!("n{}", index + 1),
-            address: address(index),
-            rack: format!("r{}", index % 3),
-            // Each list begins with another node, its own where it is a seed.
-            seeds: if nodes == 1 {
-                Vec::new()
-            } else {
-                (0..seeds).map(|turn| address((index + turn) % seeds)).collect()
-            },
-            expect,
-            storage: storage.clone(),
-            coordinators,
-            sizes,
-            window,
-        })
-        .collect()
 }
 
 /// Machines that start later, with the first nodes as their seeds.

@@ -101,7 +101,7 @@ pub fn kv(error: &KvError) -> Met {
     }
 }
 
-fn coordinator(error: &CoordinatorError) -> Met {
+pub fn coordinator(error: &CoordinatorError) -> Met {
     match error {
         CoordinatorError::UnknownTable { .. } => Sometimes("coordinator: UnknownTable"),
         CoordinatorError::LevelNotAllowed { .. } => Sometimes("coordinator: LevelNotAllowed"),

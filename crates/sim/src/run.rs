@@ -1,12 +1,15 @@
 //! One seed, one history: the cluster forms, clients work while the nemesis does, everything heals, and then the replicas
 //! must come to the same state within bounds. What the oracle saw on the way is the verdict.
 
+mod rows;
+
 use crate::{
     account::RunRecords,
     client::{ClientAnswer, Clients},
     oracle::KeyId,
     plan::Plan,
     process::Message,
+    row_clients::{self, RowClients},
     snapshots::survives_power_loss,
     time::{MILLISECOND, Micros, SECOND},
     trace::Trace,
@@ -92,14 +95,15 @@ type SchemaAnswer = Result<Changed, Option<CatalogError>>;
 struct Simulation {
     world: World,
     clients: Clients,
+    row_clients: RowClients,
     loaded: Micros,
     base: Micros,
 }
 
 impl Simulation {
     fn new(plan: Plan, keeps_lines: bool) -> Simulation {
-        let clients = Clients::new(&plan);
-        Simulation { world: World::new(plan, keeps_lines), clients, loaded: 0, base: 0 }
+        let (clients, row_clients) = (Clients::new(&plan), RowClients::new(&plan));
+        Simulation { world: World::new(plan, keeps_lines), clients, row_clients, loaded: 0, base: 0 }
     }
 
     fn run(&mut self) {
@@ -127,8 +131,10 @@ impl Simulation {
         self.until(self.world.now + 35 * SECOND);
         self.world.heal();
         if !self.is_violated() && self.drain() {
+            self.empty_batch_log();
             self.sweep();
             self.compare();
+            self.judge_batches();
             self.snapshot();
         }
     }
@@ -146,12 +152,17 @@ impl Simulation {
                 Happening::Fault { index, begins } => {
                     self.world.fault(index, begins);
                 }
-                Happening::Operation { index } => self.clients.begin(&mut self.world, index),
+                Happening::Operation { index } => {
+                    if !self.row_clients.begin(&mut self.world, index) {
+                        self.clients.begin(&mut self.world, index);
+                    }
+                }
                 Happening::Start { machine } => self.world.start(machine),
                 Happening::PowerOff { machine, survivors } => self.world.power_off(machine, survivors),
             }
             self.clients.losses(&mut self.world);
             self.clients.end(&mut self.world);
+            self.row_clients.end(&mut self.world);
             if self.is_violated() {
                 return;
             }
@@ -194,13 +205,17 @@ impl Simulation {
             table(BUCKET, TableKind::Causal),
             table(ROWS, TableKind::Lww),
         ];
-        for change in changes {
+        let of_rows = if self.world.plan.has_rows() { row_clients::definitions().to_vec() } else { Vec::new() };
+        let mut tables = [REGISTERS, BUCKET, ROWS].map(name_of).to_vec();
+        tables.extend(of_rows.iter().map(|definition| definition.name.clone()));
+        let create = |definition| Change::CreateTable { keyspace: name_of(KEYSPACE), definition };
+        for change in changes.into_iter().chain(of_rows.into_iter().map(create)) {
             if let Err(error) = self.change(0, change) {
                 self.world.oracle.violated(format!("a sound cluster does not change its schema: {error:?}"));
                 return false;
             }
         }
-        for table in [REGISTERS, BUCKET, ROWS] {
+        for table in tables.iter().map(Name::as_str) {
             let known = self.world.running().find_map(|(_, process)| process.schema.resolve(KEYSPACE, table).ok());
             if let Some(known) = known {
                 self.world.oracle.tables.insert(known.id, known);
@@ -208,7 +223,7 @@ impl Simulation {
         }
         let agree = |world: &World| {
             let known = |table| world.running().all(|(_, process)| process.schema.resolve(KEYSPACE, table).is_ok());
-            known(REGISTERS) && known(BUCKET) && known(ROWS)
+            tables.iter().map(Name::as_str).all(known)
         };
         let agreed = self.until_so(10 * SECOND, agree);
         if !agreed {
@@ -345,7 +360,9 @@ impl Simulation {
     }
 
     fn read_all_keys(&mut self, machine: usize) {
-        let keys = self.keys_in_the_end();
+        let (of_rows, keys): (Vec<KeyId>, Vec<KeyId>) =
+            self.keys_in_the_end().into_iter().partition(|key| RowClients::owns(&self.world, key));
+        self.read_all_rows(machine, &of_rows);
         for chunk in keys.chunks(16) {
             let mut left: Vec<KeyId> = chunk.to_vec();
             for tries in 1..=SWEEP_TRIES {
@@ -384,8 +401,13 @@ impl Simulation {
         self.world.oracle.keys.keys().filter(|(table, _)| schema.table(*table).is_some()).cloned().collect()
     }
 
-    /// At all owners; where one is lost for good, or cannot read what it has, at those that are left.
     fn sweep_one(&mut self, machine: usize, key: &KeyId) -> usize {
+        let level = self.sweep_level(machine, key);
+        self.clients.sweep(&mut self.world, machine, key, level)
+    }
+
+    /// All owners; where one is lost for good, or cannot read what it has, those that are left.
+    fn sweep_level(&self, machine: usize, key: &KeyId) -> Consistency {
         let owners = self.world.owners(machine, key.0, &key.1);
         let reads = |owner: &usize| {
             let of = &self.world.machines[*owner];
@@ -393,9 +415,7 @@ impl Simulation {
                 && (!of.wear.is_rotten
                     || of.process.as_ref().is_some_and(|process| process.holds(key.0, &key.1).is_ok()))
         };
-        let is_whole = owners.iter().all(reads);
-        let level = if is_whole { Consistency::All } else { Consistency::Quorum };
-        self.clients.sweep(&mut self.world, machine, key, level)
+        if owners.iter().all(reads) { Consistency::All } else { Consistency::Quorum }
     }
 
     /// Of one machine, whose disk was never at fault.

@@ -1,6 +1,9 @@
 //! The events of a run, in order: a hash of everything, and lines for people where they are wanted.
 
 use crate::time::Micros;
+use kula_lattice::Mutation;
+use kula_placement::{Phase, Ring};
+use kula_types::NodeId;
 use std::{collections::BTreeMap, fmt};
 
 /// The hash of a run, its lines, and how often each kind of thing happened.
@@ -69,5 +72,25 @@ impl Trace {
 impl fmt::Debug for Trace {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Trace({:016x}, {} events)", self.hash, self.events)
+    }
+}
+
+/// A ring in a line of the trace.
+pub fn described(ring: &Ring) -> String {
+    let Some(transfer) = &ring.transfer else { return format!("{}, {} members", ring.version, ring.nodes.len()) };
+    let names = |nodes: &[NodeId]| {
+        nodes.iter().filter_map(|id| ring.node(*id)).map(|node| node.name.as_str()).collect::<Vec<_>>().join(" ")
+    };
+    let left = transfer.phases.iter().filter(|phase| **phase != Phase::New).count();
+    let (joining, leaving) = (names(&transfer.joining), names(&transfer.leaving));
+    let begun = transfer.begun;
+    format!("{}: transfer of ring {begun}, {left} partitions left, [{joining}] join, [{leaving}] leave", ring.version)
+}
+
+/// A mutation in a line of the trace.
+pub fn brief(bytes: &[u8]) -> String {
+    match Mutation::decode(&bytes::Bytes::copy_from_slice(bytes)) {
+        Ok(Mutation { key, mid, .. }) => format!("{} by {mid:?}", String::from_utf8_lossy(key.as_bytes())),
+        Err(error) => error.to_string(),
     }
 }

@@ -13,7 +13,7 @@ use crate::{
     process::{Host, Message, Out, Posted, Process, Seen, StartFailure, Step, start},
     refused::{self, Met},
     time::{MILLISECOND, Micros, SECOND, SimClock, WallClock},
-    trace::Trace,
+    trace::{Trace, brief, described},
 };
 use kula_clock::{Random, limits::READINGS_KEPT};
 use kula_disk::{
@@ -23,7 +23,7 @@ use kula_disk::{
 };
 use kula_fault::{Mutant, inside, planted};
 use kula_lattice::{Mutation, Partition};
-use kula_placement::{Phase, Ring};
+use kula_placement::Ring;
 use kula_storage::{StorageError, SyncMode};
 use kula_types::{DirectoryAge, Map, NodeId};
 use std::{
@@ -174,6 +174,8 @@ pub struct World {
     pub started: u64,
     /// Number of times that data was lost of which somebody had been told.
     pub losses: u64,
+    /// Number of times that a crate said no.
+    pub refusals: u64,
     /// Until everything heals: what mailboxes hold, and how crates take turns.
     pub mailbox_max: Option<usize>,
     pub scheduling: Scheduling,
@@ -202,6 +204,7 @@ impl World {
             peer_ages: Map::default(),
             started: 0,
             losses: 0,
+            refusals: 0,
             // A cluster forms in peace.
             mailbox_max: None,
             scheduling: Scheduling::Even,
@@ -294,6 +297,7 @@ impl World {
 
     /// A crate said no.
     pub fn met(&mut self, what: Met) {
+        self.refusals += 1;
         match what {
             Met::Sometimes(name) => self.trace.count(name),
             Met::Never(why) => self.oracle.violated(format!("a refusal came that cannot come: {why}")),
@@ -867,26 +871,6 @@ pub fn found(process: &Process, (table, key): &KeyId) -> Result<Partition, Strin
         return Err("its table was dropped".into());
     }
     process.holds(*table, key).map_err(|error| error.to_string())
-}
-
-/// A ring in a line of the trace.
-fn described(ring: &Ring) -> String {
-    let Some(transfer) = &ring.transfer else { return format!("{}, {} members", ring.version, ring.nodes.len()) };
-    let names = |nodes: &[NodeId]| {
-        nodes.iter().filter_map(|id| ring.node(*id)).map(|node| node.name.as_str()).collect::<Vec<_>>().join(" ")
-    };
-    let left = transfer.phases.iter().filter(|phase| **phase != Phase::New).count();
-    let (joining, leaving) = (names(&transfer.joining), names(&transfer.leaving));
-    let begun = transfer.begun;
-    format!("{}: transfer of ring {begun}, {left} partitions left, [{joining}] join, [{leaving}] leave", ring.version)
-}
-
-/// A mutation in a line of the trace.
-fn brief(bytes: &[u8]) -> String {
-    match Mutation::decode(&bytes::Bytes::copy_from_slice(bytes)) {
-        Ok(Mutation { key, mid, .. }) => format!("{} by {mid:?}", String::from_utf8_lossy(key.as_bytes())),
-        Err(error) => error.to_string(),
-    }
 }
 
 /// Longest time that a cluster may take to form.

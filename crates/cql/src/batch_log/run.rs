@@ -7,6 +7,7 @@ use crate::{
 };
 use futures::future::join_all;
 use kula_coordinator::{CellChange, RowAction, RowChange};
+use kula_fault::{Mutant, planted};
 use kula_lattice::{CellId, Partition};
 use kula_schema::Table;
 use kula_types::{
@@ -67,10 +68,16 @@ pub async fn carry_out<C: Cluster>(
     mut writes: Vec<PartitionWrite>,
 ) -> Result<Option<Slot>, BatchError<C::Error>> {
     let record = Record::new(slot.date(), &writes);
-    let stored = store(log, slot.key(), &record).map_err(BatchError::Refused)?;
+    let mut stored = store(log, slot.key(), &record).map_err(BatchError::Refused)?;
+    if planted(Mutant::BatchNotLogged) {
+        stored = clear(log, slot.key(), slot.date());
+    }
     cluster.write(stored, Durability::Quorum).await.map_err(BatchError::Log)?;
     for (write, recorded) in writes.iter_mut().zip(record.writes) {
         write.changes = recorded.changes;
+    }
+    if planted(Mutant::BatchClearedEarly) {
+        writes.push(clear(log, slot.key(), slot.date()));
     }
     write_all(cluster, writes, Durability::OfRequest).await.map_err(BatchError::Late)?;
     // Otherwise the batch is carried out once more, which changes nothing.
@@ -97,7 +104,10 @@ pub async fn carry_out_again<C: Cluster>(
         let changes = changes.into_iter().map(|change| aged(change, Duration::from_micros(age))).collect();
         Some(PartitionWrite { table: table(id)?, key, changes })
     };
-    let writes = record.writes.into_iter().filter_map(write).collect();
+    let mut writes: Vec<PartitionWrite> = record.writes.into_iter().filter_map(write).collect();
+    if planted(Mutant::BatchReplayedInPart) {
+        writes.truncate(1);
+    }
     write_all(cluster, writes, Durability::Quorum).await.map_err(BatchError::Late)?;
     cluster.write(clear(log, key, record.date), Durability::Quorum).await.map_err(BatchError::Late)
 }

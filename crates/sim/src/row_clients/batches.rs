@@ -1,0 +1,280 @@
+//! Logged batches, by `kula_cql::batch_log` itself: its futures are polled here, and their writes go to coordinators.
+//!
+//! Each part of a batch inserts a row that nothing else touches. In the end a batch has all its rows or none.
+
+use super::{
+    Answer, Answered, BATCH_LOG, EVENTS, Request, RowClients,
+    changes::{first_column, put},
+    failed, table,
+    writes::Wanted,
+};
+use crate::{net::ProcessId, time::stamp, world::World};
+use kula_clock::Random;
+use kula_coordinator::{RowAction, RowChange, ScanPosition, ScanRows, ScanRowsAnswer, machine::Event};
+use kula_cql::{
+    batch_log::{Cluster, Durability, Slot, Slots, carry_out, carry_out_again, record_in},
+    modify::PartitionWrite,
+};
+use kula_fault::inside;
+use kula_types::{ClusteringKey, Consistency, PartitionKey, Timestamp, Token};
+use std::{
+    cell::{Cell, RefCell},
+    collections::{BTreeMap, BTreeSet},
+    future::{Future, poll_fn},
+    pin::Pin,
+    rc::Rc,
+    task::{Context, Poll, Waker},
+};
+
+/// Partitions that batches choose from.
+const PARTITIONS: usize = 5;
+
+/// Whether a write was acknowledged; None until it is answered.
+type Outcome = Rc<Cell<Option<bool>>>;
+
+/// The writes that a batch has asked for, and that are not handed over yet.
+#[derive(Clone, Default)]
+struct Outbox(Rc<RefCell<Vec<(PartitionWrite, Durability, Outcome)>>>);
+
+impl Cluster for Outbox {
+    type Error = ();
+
+    fn write(&self, write: PartitionWrite, durability: Durability) -> impl Future<Output = Result<(), ()>> {
+        let outcome = Outcome::default();
+        self.0.borrow_mut().push((write, durability, Rc::clone(&outcome)));
+        poll_fn(move |_| outcome.get().map_or(Poll::Pending, |is_done| Poll::Ready(is_done.then_some(()).ok_or(()))))
+    }
+}
+
+/// A fault at one write of a batch. The nemesis hardly ever strikes within those few milliseconds.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mishap {
+    /// The write is refused, as by a full mailbox.
+    Refused,
+    /// The work ends before the write, as if the process died.
+    Abandoned,
+}
+
+enum Ended {
+    Acknowledged { operation: usize, slot: Option<Slot> },
+    Replayed,
+    Failed,
+}
+
+/// A batch that is being carried out, for its client or from the log.
+struct Work {
+    process: ProcessId,
+    level: Consistency,
+    outbox: Outbox,
+    future: Pin<Box<dyn Future<Output = Ended>>>,
+    /// Whether something has happened since it was last polled.
+    is_due: bool,
+    writes: usize,
+    /// By the number of the write, from 0.
+    mishaps: BTreeMap<usize, Mishap>,
+}
+
+/// A batch that a client has sent.
+struct Sent {
+    keys: BTreeSet<PartitionKey>,
+    is_acknowledged: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Batches {
+    works: Vec<Work>,
+    /// By the number of a request.
+    awaited: BTreeMap<usize, Outcome>,
+    /// By the boot id of a process.
+    slots: BTreeMap<u64, Slots>,
+    /// By operation.
+    sent: BTreeMap<usize, Sent>,
+    /// Searches of the log under way.
+    searches: usize,
+    /// Whether the last search read the whole log, and found no record.
+    is_log_empty: bool,
+}
+
+impl Batches {
+    pub fn is_busy(&self) -> bool {
+        self.searches > 0 || !self.works.is_empty()
+    }
+
+    pub fn answered(&mut self, number: usize, is_done: bool) {
+        if let Some(outcome) = self.awaited.remove(&number) {
+            outcome.set(Some(is_done));
+            self.works.iter_mut().for_each(|work| work.is_due = true);
+        }
+    }
+}
+
+impl Work {
+    fn new(
+        process: ProcessId,
+        level: Consistency,
+        outbox: Outbox,
+        future: impl Future<Output = Ended> + 'static,
+    ) -> Work {
+        Work { process, level, outbox, future: Box::pin(future), is_due: true, writes: 0, mishaps: BTreeMap::new() }
+    }
+}
+
+impl RowClients {
+    pub(super) fn batch(&mut self, world: &mut World, request: Request, random: &mut Random) {
+        let (operation, machine) = (request.number, request.machine);
+        let Some(process) = world.machines[machine].process.as_ref().map(|process| process.id) else { return };
+        let key = |_| PartitionKey::copy_from(format!("batched{}", random.below(PARTITIONS)).as_bytes());
+        let keys: BTreeSet<PartitionKey> = (0..4).map(key).collect();
+        world.trace.line(world.now, || format!("op {operation}: batch of {keys:?} at n{}", machine + 1));
+        let part = |key: &PartitionKey| {
+            let action =
+                RowAction::Insert { clustering: row_of(operation), cells: vec![put(first_column(), operation)] };
+            PartitionWrite { table: table(world, EVENTS), key: key.clone(), changes: vec![RowChange::new(action)] }
+        };
+        let parts: Vec<PartitionWrite> = keys.iter().map(part).collect();
+        let mishap = [Some(Mishap::Refused), Some(Mishap::Abandoned), None, None][random.below(4)];
+        // The record, the parts, and the clearing of the record.
+        let mishaps = mishap.map(|mishap| (random.below(parts.len() + 2), mishap)).into_iter().collect();
+        let slots = self.batches.slots.entry(process.boot).or_insert_with(|| Slots::new(process.boot.into()));
+        let (slot, log, outbox) =
+            (slots.take(stamp(world.time_at(machine))), table(world, BATCH_LOG), Outbox::default());
+        let work = Work::new(process, request.level, outbox.clone(), async move {
+            let done = carry_out(&outbox, &log, slot, parts).await;
+            done.map_or(Ended::Failed, |slot| Ended::Acknowledged { operation, slot })
+        });
+        self.batches.works.push(Work { mishaps, ..work });
+        self.batches.sent.insert(operation, Sent { keys, is_acknowledged: false });
+    }
+
+    /// Lets a node carry out the batches in the log, however young: their age only saves work.
+    pub fn search_log(&mut self, world: &mut World, machine: usize) {
+        let (request, table) = (self.own_request(machine, Consistency::Quorum), table(world, BATCH_LOG));
+        let reply = self.reply(request.number, move |answer| Answer::Log(machine, answer));
+        self.batches.searches += 1;
+        request.hand_over(world, None, |submitted, deadline| Event::ScanRows {
+            scan: ScanRows {
+                table,
+                from: ScanPosition::From(Token::MIN),
+                through: Token::MAX,
+                rows_max: usize::MAX,
+                rows_of_partition_max: usize::MAX,
+                bytes_max: usize::MAX,
+                has_statics: false,
+                consistency: request.level,
+                deadline,
+                reply,
+            },
+            submitted,
+        });
+    }
+
+    pub fn is_log_empty(&self) -> bool {
+        self.batches.is_log_empty
+    }
+
+    pub(super) fn log_searched(&mut self, world: &mut World, machine: usize, answer: Answered<ScanRowsAnswer>) {
+        self.batches.searches -= 1;
+        self.batches.is_log_empty = answer.as_ref().is_ok_and(|page| page.entries.is_empty() && page.next.is_none());
+        let page = match answer {
+            Ok(page) => page,
+            Err(error) => return failed(world, 0, "scans of rows failed", error.as_ref()),
+        };
+        let Some(process) = world.machines[machine].process.as_ref().map(|process| process.id) else { return };
+        for entry in page.entries {
+            let (log, events, outbox) = (table(world, BATCH_LOG), table(world, EVENTS), Outbox::default());
+            let Some(Ok(record)) = record_in(&log, &entry.partition, page.visible_at) else {
+                return world.oracle.violated(format!("the log of batches shows no record in {:?}", entry.key));
+            };
+            self.batches.works.push(Work::new(process, Consistency::Quorum, outbox.clone(), async move {
+                let table = |id| Some(events.clone()).filter(|table| table.id == id);
+                let done = carry_out_again(&outbox, &log, (&entry.key, record), table, Timestamp::MAX).await;
+                done.map_or(Ended::Failed, |()| Ended::Replayed)
+            }));
+        }
+    }
+
+    /// Polls the batches whose writes were answered. A batch ends with its process, and stands still with it.
+    pub(super) fn advance_batches(&mut self, world: &mut World) {
+        for mut work in std::mem::take(&mut self.batches.works) {
+            let machine = &world.machines[work.process.machine];
+            let is_alive = machine.process.as_ref().is_some_and(|process| process.id == work.process);
+            let is_waiting = !work.is_due || machine.parked.is_some();
+            if is_alive && (is_waiting || self.advance(world, &mut work)) {
+                self.batches.works.push(work);
+            }
+        }
+    }
+
+    /// False once the work is over.
+    fn advance(&mut self, world: &mut World, work: &mut Work) -> bool {
+        work.is_due = false;
+        if let Poll::Ready(ended) = inside(|| work.future.as_mut().poll(&mut Context::from_waker(Waker::noop()))) {
+            self.ended(world, work.process, ended);
+            return false;
+        }
+        for (write, durability, outcome) in work.outbox.0.take() {
+            work.writes += 1;
+            match work.mishaps.get(&(work.writes - 1)) {
+                Some(Mishap::Abandoned) => return false,
+                Some(Mishap::Refused) => {
+                    outcome.set(Some(false));
+                    work.is_due = true;
+                }
+                None => {
+                    let level = if durability == Durability::Quorum { Consistency::Quorum } else { work.level };
+                    let request = self.own_request(work.process.machine, level);
+                    self.batches.awaited.insert(request.number, outcome);
+                    self.write(world, request, Wanted { write, date: None, ttl: None });
+                }
+            }
+        }
+        true
+    }
+
+    fn ended(&mut self, world: &mut World, process: ProcessId, ended: Ended) {
+        match ended {
+            Ended::Acknowledged { operation, slot } => {
+                world.trace.count("batches acknowledged");
+                self.batches.sent.entry(operation).and_modify(|sent| sent.is_acknowledged = true);
+                if let (Some(slots), Some(slot)) = (self.batches.slots.get_mut(&process.boot), slot) {
+                    slots.give_back(slot);
+                }
+            }
+            Ended::Replayed => world.trace.count("batches replayed"),
+            Ended::Failed => world.trace.count("batches failed"),
+        }
+    }
+
+    /// Whether the batches of this run must be whole in the end. A part that was acknowledged by one owner goes with that
+    /// owner's data, and a record that a wrong clock dated ahead is refused until its time has come.
+    pub fn are_batches_judged(world: &World) -> bool {
+        let is_sound = |machine: &crate::world::Machine| !machine.wear.is_rotten && !machine.wear.lied;
+        world.losses == 0 && !world.plan.has_clock_faults() && world.machines.iter().all(is_sound)
+    }
+
+    /// In the end, with an empty log and equal replicas: each batch has all its rows or none, all if it was acknowledged.
+    pub fn judge_batches(&self, world: &mut World) {
+        let Some((machine, _)) = world.running().next().filter(|_| RowClients::are_batches_judged(world)) else {
+            return;
+        };
+        let events = table(world, EVENTS).id;
+        for (operation, Sent { keys, is_acknowledged }) in &self.batches.sent {
+            let has_row = |key: &&PartitionKey| {
+                let owners = world.owners(machine, events, key);
+                let mut held =
+                    owners.iter().filter_map(|owner| world.machines[*owner].process.as_ref()?.holds(events, key).ok());
+                held.any(|partition| partition.rows.contains(&row_of(*operation)))
+            };
+            let (done, all) = (keys.iter().filter(has_row).count(), keys.len());
+            if done < all && (done > 0 || *is_acknowledged) {
+                world
+                    .oracle
+                    .violated(format!("in the end batch {operation} has changed {done} of its {all} partitions"));
+            }
+        }
+    }
+}
+
+fn row_of(operation: usize) -> ClusteringKey {
+    ClusteringKey::copy_from(format!("{operation:06}").as_bytes())
+}

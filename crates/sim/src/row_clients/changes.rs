@@ -1,0 +1,136 @@
+//! Random keys, slices and changes of rows. There are few of each, so that they meet.
+
+use crate::time::{SECOND, stamp};
+use bytes::Bytes;
+use kula_clock::Random;
+use kula_coordinator::{CellChange, RowAction, RowChange};
+use kula_lattice::{CellId, Slice};
+use kula_types::{ClusteringKey, ColumnId, PartitionKey};
+use std::{collections::BTreeSet, ops::Bound, time::Duration};
+
+/// Partitions that fill several blocks, and become too wide for a page of a simulated shard.
+const WIDE_PARTITIONS: usize = 2;
+const WIDE_ROWS: usize = 48;
+const NARROW_PARTITIONS: usize = 6;
+const NARROW_ROWS: usize = 3;
+const COLUMNS: [ColumnId; 2] = [ColumnId(1), ColumnId(2)];
+const COLLECTION: ColumnId = ColumnId(9);
+const ELEMENTS: [&str; 2] = ["a", "b"];
+
+/// A partition, and the number of rows that it may have.
+pub struct Target {
+    pub key: PartitionKey,
+    rows: usize,
+}
+
+impl Target {
+    pub fn any(random: &mut Random) -> Target {
+        let (name, rows) = if random.percent(70) {
+            (format!("wide{}", random.below(WIDE_PARTITIONS)), WIDE_ROWS)
+        } else {
+            (format!("narrow{}", random.below(NARROW_PARTITIONS)), NARROW_ROWS)
+        };
+        Target { key: PartitionKey::copy_from(name.as_bytes()), rows }
+    }
+
+    pub fn row(&self, random: &mut Random) -> ClusteringKey {
+        row(random.below(self.rows))
+    }
+
+    /// Up to three slices in clustering order that have no row in common: all rows, ranges, single rows, or none.
+    pub fn slices(&self, random: &mut Random) -> Vec<Slice> {
+        let count = match random.below(20) {
+            0 => 0,
+            1..6 => return vec![Slice::all()],
+            6..14 => 1,
+            _ => 2 + random.below(2),
+        };
+        let ends: BTreeSet<usize> = (0..2 * count).map(|_| random.below(self.rows)).collect();
+        let slice = |ends: &[usize]| match ends {
+            [from, to] if random.percent(80) => Slice { from: bound(*from, random), to: bound(*to, random) },
+            _ => Slice::row(row(ends[0])),
+        };
+        Vec::from_iter(ends).chunks(2).map(slice).collect()
+    }
+
+    /// The changes of one write. No two are of the same cell. `wall` is the time, in microseconds, near which some of them
+    /// are dated; None if the client dates none.
+    pub fn changes(&self, operation: usize, wall: Option<i64>, random: &mut Random) -> Vec<RowChange> {
+        let count = [1, 1, 1, 1, 2, 3, 4, 12][random.below(8)];
+        let rows: BTreeSet<ClusteringKey> = (0..count).map(|_| self.row(random)).collect();
+        let mut actions: Vec<RowAction> = Vec::new();
+        for clustering in rows {
+            let is_static = |action: &RowAction| matches!(action, RowAction::UpdateStatics { .. });
+            actions.push(match random.below(if count > 4 { 75 } else { 100 }) {
+                0..45 => RowAction::Insert { clustering, cells: cells(operation, random) },
+                45..65 => RowAction::Update { clustering, cells: cells(operation, random) },
+                80..90 if !actions.iter().any(is_static) => {
+                    RowAction::UpdateStatics { cells: cells(operation, random) }
+                }
+                90..98 => RowAction::DeleteRange { range: self.range(random) },
+                98 if self.rows == NARROW_ROWS || random.percent(30) => RowAction::DeletePartition,
+                _ => RowAction::DeleteRow { clustering },
+            });
+        }
+        let change = |action| {
+            let offset = i64::try_from(random.next() % (8 * SECOND)).unwrap_or(0) - 4_000_000;
+            let timestamp = wall.filter(|_| random.percent(50)).map(|wall| stamp(wall + offset));
+            RowChange { timestamp, ttl: lifetime(random), action }
+        };
+        actions.into_iter().map(change).collect()
+    }
+
+    /// A few rows, or all at one end.
+    fn range(&self, random: &mut Random) -> Slice {
+        let (first, length) = (random.below(self.rows), 1 + random.below(8));
+        match random.below(8) {
+            0 => Slice { from: Bound::Unbounded, to: bound(length, random) },
+            1 => Slice { from: bound(self.rows.saturating_sub(length), random), to: Bound::Unbounded },
+            _ => Slice { from: bound(first, random), to: bound(first + length, random) },
+        }
+    }
+}
+
+/// Seconds, for one write in ten.
+pub fn lifetime(random: &mut Random) -> Option<Duration> {
+    random.percent(10).then(|| Duration::from_micros(SECOND + random.next() % (20 * SECOND)))
+}
+
+/// The put of a value that names its operation.
+pub fn put(id: CellId, operation: usize) -> CellChange {
+    CellChange::Put { id, value: Bytes::from(format!("op{operation:06}")) }
+}
+
+pub fn first_column() -> CellId {
+    CellId::simple(COLUMNS[0])
+}
+
+fn row(number: usize) -> ClusteringKey {
+    ClusteringKey::copy_from(format!("{number:02}").as_bytes())
+}
+
+fn bound(number: usize, random: &mut Random) -> Bound<ClusteringKey> {
+    if random.percent(60) { Bound::Included(row(number)) } else { Bound::Excluded(row(number)) }
+}
+
+/// At least one change of a cell.
+fn cells(operation: usize, random: &mut Random) -> Vec<CellChange> {
+    let mut cells = Vec::new();
+    match random.below(12) {
+        0 => cells.push(CellChange::DeleteElements { column: COLLECTION }),
+        1 | 2 => cells.push(CellChange::ReplaceElements { column: COLLECTION }),
+        _ => {}
+    }
+    let elements = ELEMENTS.map(|path| CellId::element(COLLECTION, Bytes::from_static(path.as_bytes())));
+    for id in COLUMNS.map(CellId::simple).into_iter().chain(elements) {
+        match random.below(10) {
+            0..4 => cells.push(put(id, operation)),
+            4 => cells.push(CellChange::Delete { id }),
+            _ => {}
+        }
+    }
+    if cells.is_empty() {
+        cells.push(put(first_column(), operation));
+    }
+    cells
+}

@@ -1,0 +1,199 @@
+//! Clients of a table with clustering columns, as CQL's are: changes of rows, pages, scans and logged batches, all through
+//! coordinators (`docs/mechanism/simulation.md`, "Rows").
+//!
+//! Their seeds are a series of their own (`Plan::with_rows`), so that those of keys and values keep their histories.
+
+mod batches;
+mod changes;
+mod model;
+mod plan;
+mod reads;
+mod writes;
+
+use crate::{
+    client::refuse,
+    oracle::KeyId,
+    plan::{Operation, Plan, Wish},
+    process::{Message, Queue},
+    refused,
+    run::KEYSPACE,
+    time::Micros,
+    world::{AnswerQueue, World},
+};
+use batches::Batches;
+use kula_actor::{Lost, Reply};
+use kula_clock::Random;
+use kula_coordinator::{CoordinatorError, RowsAnswer, ScanRowsAnswer, WriteAnswer, machine::Event};
+use kula_placement::Mode;
+use kula_schema::Table;
+use kula_types::{Consistency, Mono, PartitionKey};
+pub use plan::{MET, TableWish, definitions, is_hunted_with_rows};
+use reads::Reads;
+use std::{sync::Arc, time::Duration};
+use writes::Writes;
+
+/// The table with clustering, static and collection columns.
+pub const EVENTS: &str = "events";
+/// The log of batches.
+pub const BATCH_LOG: &str = "batches";
+/// First number of the requests that are no operation of the plan: parts of batches, and the checker's reads.
+const OWN_REQUESTS_FROM: usize = 1_000_000;
+
+/// An answer of a coordinator. The error is None if the process is gone.
+type Answered<T> = Result<T, Option<CoordinatorError>>;
+
+enum Answer {
+    Write(Answered<WriteAnswer>),
+    Page(Answered<RowsAnswer>),
+    Scan(Answered<ScanRowsAnswer>),
+    /// A scan of the log of batches, by this machine.
+    Log(usize, Answered<ScanRowsAnswer>),
+}
+
+/// Who is asked, and how.
+#[derive(Clone, Copy, Debug)]
+struct Request {
+    /// The number by which oracle and trace know the request.
+    number: usize,
+    machine: usize,
+    level: Consistency,
+    within: Micros,
+}
+
+pub struct RowClients {
+    answers: AnswerQueue<Answer>,
+    writes: Writes,
+    reads: Reads,
+    batches: Batches,
+    next_number: usize,
+    /// `World::losses` at the last look.
+    losses: u64,
+}
+
+impl RowClients {
+    pub fn new(plan: &Plan) -> RowClients {
+        RowClients {
+            answers: AnswerQueue::default(),
+            writes: Writes::default(),
+            reads: Reads::new(plan.is_calm()),
+            batches: Batches::default(),
+            next_number: OWN_REQUESTS_FROM,
+            losses: 0,
+        }
+    }
+
+    /// Begins an operation of the plan. False if it is for other clients.
+    pub fn begin(&mut self, world: &mut World, number: usize) -> bool {
+        let Some(&Operation { wish: Wish::Table { wish, seed }, client, machine, level, within, .. }) =
+            world.plan.operations.get(number)
+        else {
+            return false;
+        };
+        if !world.serves(machine) {
+            world.trace.count("operations: nobody there");
+            return true;
+        }
+        world.trace.count("operations");
+        let (request, random) = (Request { number, machine, level, within }, &mut Random::new(seed));
+        match wish {
+            TableWish::Write => self.write_some(world, request, client, random),
+            TableWish::WriteFarAhead => self.write_far_ahead(world, request, random),
+            TableWish::Repeat => self.repeat(world, machine, random),
+            TableWish::Page => self.read_some(world, request, client, random),
+            TableWish::Scan => self.scan(world, request, client, random),
+            TableWish::Batch => self.batch(world, request, random),
+            TableWish::Replay => self.search_log(world, machine),
+        }
+        true
+    }
+
+    /// Judges what came back, and lets batches go on.
+    pub fn end(&mut self, world: &mut World) {
+        if std::mem::replace(&mut self.losses, world.losses) != world.losses {
+            self.writes.forget_acknowledged();
+            self.reads.void();
+        }
+        for (number, answer) in self.answers.take() {
+            match answer {
+                Answer::Write(answer) => {
+                    self.batches.answered(number, answer.is_ok());
+                    self.written(world, number, answer);
+                }
+                Answer::Page(answer) => self.page_read(world, number, answer),
+                Answer::Scan(answer) => self.scanned(world, number, answer),
+                Answer::Log(machine, answer) => self.log_searched(world, machine, answer),
+            }
+        }
+        self.advance_batches(world);
+    }
+
+    /// Whether an answer or a batch is awaited.
+    pub fn is_busy(&self) -> bool {
+        self.reads.is_busy() || self.batches.is_busy()
+    }
+
+    /// Whether a key is of these clients' tables.
+    pub fn owns(world: &World, (table, _): &KeyId) -> bool {
+        world.oracle.tables.get(table).is_some_and(|table| [EVENTS, BATCH_LOG].contains(&table.name.as_str()))
+    }
+
+    fn own_request(&mut self, machine: usize, level: Consistency) -> Request {
+        self.next_number += 1;
+        Request { number: self.next_number, machine, level, within: 5 * crate::time::SECOND }
+    }
+
+    fn reply<T: Send + 'static>(
+        &self,
+        number: usize,
+        wrap: impl FnOnce(Answered<T>) -> Answer + Send + 'static,
+    ) -> Reply<Result<T, CoordinatorError>> {
+        let answers = self.answers.clone();
+        Reply::new(move |answer: Result<Result<T, CoordinatorError>, Lost>| {
+            answers.put(number, wrap(answer.map_or(Err(None), |answer| answer.map_err(Some))));
+        })
+    }
+}
+
+impl Request {
+    /// Hands the request to the coordinator of a key. `event` gets the time of now, and the deadline.
+    fn hand_over(self, world: &mut World, key: Option<&PartitionKey>, event: impl FnOnce(Mono, Mono) -> Event) {
+        world.handing_over = Some(self.number);
+        let (cap, machine) = (world.mailbox_max, &world.machines[self.machine]);
+        let index = key.zip(machine.process.as_ref()).map_or(0, |(key, process)| process.coordinator_of(key));
+        let depth = machine.mailroom.waiting(Queue::Coordinator(index));
+        world.step(self.machine, |process, step| {
+            let event = event(process.now(), process.now().after(Duration::from_micros(self.within)));
+            if cap.is_some_and(|cap| depth >= cap) {
+                return refuse(event, depth);
+            }
+            process.handle(Message::Coordinator { index, event: Box::new(event) }, step);
+        });
+        world.handing_over = None;
+    }
+
+    /// Owners that must answer, by the ring of the node that is asked.
+    fn need(self, world: &World) -> usize {
+        let ring = world.machines[self.machine].process.as_ref().map(|process| &process.ring);
+        let rf = ring.and_then(|ring| Some(ring.rf_effective(ring.settings(&crate::run::name_of(KEYSPACE))?)));
+        self.level.required(rf.unwrap_or(1)).map_or(1, |need| usize::try_from(need).unwrap_or(1))
+    }
+
+    /// Owners that are certain to take part. In sloppy mode, and at the level `any`, fallbacks may stand in for all.
+    fn owners_met(self, world: &World) -> usize {
+        if world.plan.mode == Mode::Sloppy || self.level == Consistency::Any { 0 } else { self.need(world) }
+    }
+}
+
+/// A table that every cluster with these clients has.
+fn table(world: &World, name: &str) -> Arc<Table> {
+    let found = world.oracle.tables.values().find(|table| table.name.as_str() == name);
+    Arc::clone(found.unwrap_or_else(|| unreachable!("the cluster has formed with the table {name}")))
+}
+
+/// Counts and tells a failure.
+fn failed(world: &mut World, number: usize, what: &'static str, error: Option<&CoordinatorError>) {
+    world.trace.count(what);
+    error.into_iter().for_each(|error| world.met(refused::coordinator(error)));
+    let text = || error.map_or_else(|| "its process is gone".into(), ToString::to_string);
+    world.trace.line(world.now, || format!("op {number}: {}", text()));
+}

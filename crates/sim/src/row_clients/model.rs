@@ -1,0 +1,251 @@
+//! What a row shows, and what a write must bring, as `docs/mechanism/cell.md` says it.
+//!
+//! The rules are written down a second time here, value by value, and use neither the lattice's view nor its normal form. So
+//! a mistake in those, or in the coordinator's deltas, is not repeated by the judge.
+
+use crate::{oracle::SentMutation, subsets::subsets};
+use bytes::Bytes;
+use kula_coordinator::{CellChange, RowAction, RowChange};
+use kula_lattice::{Body, Cell, CellId, Join, Lww, Partition, RangeFloors, Row, SortedMap};
+use kula_types::{ClusteringKey, Dot, Key, Timestamp};
+
+/// A row of a partition.
+#[derive(Clone, Copy, Debug)]
+pub enum At<'a> {
+    Statics,
+    Row(&'a ClusteringKey),
+}
+
+/// A register of a row: a cell, or None for the row's marker.
+type Place<'a> = Option<&'a CellId>;
+
+/// The deletes over a register, by their reach.
+struct Floors {
+    /// Of the partition, a range or the row.
+    row: Option<Key>,
+    collection: Option<Key>,
+    cell: Option<Key>,
+}
+
+impl Floors {
+    fn highest(&self) -> Option<Key> {
+        self.row.max(self.collection).max(self.cell)
+    }
+}
+
+impl At<'_> {
+    fn of(self, partition: &Partition) -> Option<&Row> {
+        match self {
+            At::Statics => partition.statics.as_deref(),
+            At::Row(clustering) => partition.rows.get(clustering),
+        }
+    }
+
+    /// The values of the row, hidden ones too. The marker of the static row is none.
+    fn values(self, partition: &Partition) -> Vec<(Place<'_>, &Lww)> {
+        let Some(row) = self.of(partition) else { return Vec::new() };
+        let marker = row.marker.iter().filter(|_| matches!(self, At::Row(_))).map(|marker| (None, marker));
+        marker.chain(row.cells.iter().filter_map(|(id, cell)| Some((Some(id), cell.lww.as_ref()?)))).collect()
+    }
+
+    fn value<'p>(self, partition: &'p Partition, place: Place<'_>) -> Option<&'p Lww> {
+        let row = self.of(partition)?;
+        place.map_or(row.marker.as_ref(), |id| row.cells.get(id)?.lww.as_ref())
+    }
+
+    fn floors(self, partition: &Partition, place: Place<'_>) -> Floors {
+        let range = if let At::Row(clustering) = self { partition.ranges.at(clustering) } else { None };
+        let row = self.of(partition);
+        Floors {
+            row: partition.floor.max(range).max(row.and_then(|row| row.floor)),
+            collection: row.zip(place).and_then(|(row, id)| row.collections.get(&id.column).copied()),
+            cell: row.zip(place).and_then(|(row, id)| row.cells.get(id)?.floor),
+        }
+    }
+
+    /// Whether a delete or a later value of `partition` hides the value with this key.
+    fn hides(self, partition: &Partition, place: Place<'_>, key: Key) -> bool {
+        self.floors(partition, place).highest() >= Some(key)
+            || self.value(partition, place).is_some_and(|other| other.key > key)
+    }
+
+    /// The values that the row shows at `now` if it holds all of `parts`. Each may be listed several times.
+    fn shown<'p>(self, parts: &[&'p Partition], now: Timestamp) -> Vec<(Place<'p>, &'p Lww)> {
+        let mut values: Vec<_> = parts.iter().flat_map(|part| self.values(part)).collect();
+        values.retain(|(place, value)| {
+            !has_expired(value, now) && !parts.iter().any(|part| self.hides(part, *place, value.key))
+        });
+        values
+    }
+}
+
+fn has_expired(value: &Lww, now: Timestamp) -> bool {
+    value.body == Body::STUB || value.exp.is_some_and(|ends| ends <= now)
+}
+
+/// What is known of a partition that was read.
+pub struct Truth<'a> {
+    /// What each owner had said is durable when the read began.
+    pub ledgers: &'a [(usize, Partition)],
+    /// Owners that took part for certain.
+    pub need: usize,
+    /// All mutations of the partition so far.
+    pub sent: &'a [SentMutation],
+    pub now: Timestamp,
+}
+
+impl Truth<'_> {
+    /// Judges one row of an answer, or its absence. Answers the operations whose values it shows.
+    ///
+    /// There must be `need` owners whose ledgers, together with the whole writes of the values that are shown, hide none of
+    /// those, and show nothing else that no delete on its way may have hidden. Each row may come from other owners.
+    pub fn judge(&self, answer: &Partition, at: At<'_>) -> Result<Vec<usize>, String> {
+        let shown = at.shown(&[answer], self.now);
+        if shown.is_empty() && at.of(answer).is_some() {
+            return Err(format!("{at:?} is listed, and does not exist"));
+        }
+        let mut writes = Vec::new();
+        for (place, value) in &shown {
+            // A marker may have lost its op-id in a hint.
+            let is_it =
+                |sent: &Lww| sent == *value || (place.is_none() && (sent.key, sent.exp) == (value.key, value.exp));
+            let write = self.sent.iter().find(|sent| at.value(&sent.delta, *place).is_some_and(is_it));
+            writes.push(write.ok_or_else(|| format!("{at:?} shows {value:?}, which nobody wrote"))?);
+        }
+        let mut whys = Vec::new();
+        for subset in subsets(self.ledgers.len(), self.need) {
+            let ledgers = subset.iter().map(|index| &self.ledgers[*index].1);
+            let least: Vec<&Partition> = ledgers.chain(writes.iter().map(|write| &write.delta)).collect();
+            match self.explain(at, &shown, &least) {
+                Ok(()) => return Ok(writes.iter().map(|write| write.operation).collect()),
+                Err(why) => whys.push(why),
+            }
+        }
+        Err(format!("no {} owners may have answered so of {at:?}:\n  {}", self.need, whys.join("\n  ")))
+    }
+
+    fn explain(&self, at: At<'_>, shown: &[(Place<'_>, &Lww)], least: &[&Partition]) -> Result<(), String> {
+        let is_hidden =
+            |(place, value): &&(Place<'_>, &Lww)| least.iter().any(|part| at.hides(part, *place, value.key));
+        if let Some((place, value)) = shown.iter().find(is_hidden) {
+            return Err(format!("{value:?} in {place:?} was replaced or deleted"));
+        }
+        for (place, value) in at.shown(least, self.now) {
+            let is_shown = shown.iter().any(|(other, _)| *other == place);
+            if !is_shown && !self.sent.iter().any(|sent| self.may_hide(&sent.delta, at, (place, value.key), shown)) {
+                return Err(format!("{value:?} in {place:?} is missing"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a write leaves nothing to show in place of a value, by a delete that spares what is shown, or by a value that
+    /// has expired.
+    fn may_hide(
+        &self,
+        write: &Partition,
+        at: At<'_>,
+        (place, key): (Place<'_>, Key),
+        shown: &[(Place<'_>, &Lww)],
+    ) -> bool {
+        let Floors { row, collection, cell } = at.floors(write, place);
+        let column = |place: Place<'_>| place.map(|id| id.column);
+        let lowest = shown.iter().map(|(_, value)| value.key).min();
+        let elements = shown.iter().filter(|(other, _)| column(*other) == column(place));
+        let lowest_element = elements.map(|(_, value)| value.key).min();
+        let hides_only =
+            |floor: Option<Key>, spared: Option<Key>| floor >= Some(key) && (spared.is_none() || spared > floor);
+        hides_only(row, lowest)
+            || hides_only(collection, lowest_element)
+            || cell >= Some(key)
+            || at.value(write, place).is_some_and(|value| value.key >= key && has_expired(value, self.now))
+    }
+}
+
+/// A part of the write `later` that has no effect because of `earlier`, if there is one.
+pub fn lost_to(later: &Partition, earlier: &Partition) -> Option<String> {
+    let rows = later.rows.keys().chain(earlier.rows.keys()).map(At::Row);
+    rows.chain([At::Statics]).find_map(|at| {
+        let hidden = at.values(later).into_iter().find(|(place, value)| at.hides(earlier, *place, value.key));
+        let survives = |(place, value): &(Place<'_>, &Lww)| {
+            at.floors(later, *place).highest().is_some_and(|floor| floor < value.key)
+        };
+        let hidden = hidden.map(|(place, _)| format!("its value in {place:?} of {at:?} is hidden"));
+        hidden.or_else(|| {
+            let (place, _) = at.values(earlier).into_iter().find(survives)?;
+            Some(format!("its delete spares {place:?} of {at:?}"))
+        })
+    })
+}
+
+/// Whether a mutation brings these changes and nothing else, all without a date of their own under one date. Of lifetimes
+/// only the presence is compared. `has_ttl`: the write as a whole has one.
+pub fn brings(sent: &SentMutation, changes: &[RowChange], has_ttl: bool) -> bool {
+    let brought = comparable(sent.delta.clone());
+    dates(&brought).into_iter().any(|date| {
+        let mut wanted = Partition::default();
+        changes.iter().for_each(|change| wanted.join(delta_of(change, date, sent.mid, has_ttl)));
+        comparable(wanted) == brought
+    })
+}
+
+/// The timestamps in a delta, and one more in case that later changes of the same write cover all of the write's own date.
+fn dates(delta: &Partition) -> Vec<Timestamp> {
+    let rows = delta.rows.values().chain(delta.statics.as_deref());
+    let of_rows = rows.flat_map(|row| {
+        let cells =
+            row.cells.values().flat_map(|cell| cell.floor.into_iter().chain(cell.lww.iter().map(|lww| lww.key)));
+        cells.chain(row.floor).chain(row.marker.iter().map(|lww| lww.key)).chain(row.collections.values().copied())
+    });
+    let keys = of_rows.chain(delta.floor).chain(delta.ranges.iter().filter_map(|(_, floor)| floor));
+    let mut dates: Vec<Timestamp> = keys.map(Key::ts).chain([crate::time::stamp(0)]).collect();
+    dates.sort_unstable();
+    dates.dedup();
+    dates
+}
+
+/// The delta without op-ids, and with the same expiry for all values that have one.
+fn comparable(mut delta: Partition) -> Partition {
+    delta.statics.iter_mut().for_each(|row| row.marker = None);
+    for row in delta.rows.iter_mut().map(|(_, row)| row).chain(delta.statics.as_deref_mut()) {
+        row.marker.iter_mut().for_each(|marker| marker.body = Body::Full(Bytes::new()));
+        let cells = row.cells.iter_mut().filter_map(|(_, cell)| cell.lww.as_mut());
+        cells.chain(&mut row.marker).for_each(|value| value.exp = value.exp.map(|_| Timestamp::MAX));
+    }
+    delta.pruned()
+}
+
+fn delta_of(change: &RowChange, date: Timestamp, mid: Dot, has_ttl: bool) -> Partition {
+    let date = change.timestamp.unwrap_or(date);
+    let (key, delete) = (Key::of(date, mid), Key::delete_at(date));
+    let exp = (has_ttl || change.ttl.is_some()).then_some(Timestamp::MAX);
+    let row_of = |cells: &[CellChange]| {
+        let collection = |column, floor| Row { collections: SortedMap::one(column, floor), ..Row::default() };
+        let mut row = Row::default();
+        for cell in cells.iter().cloned() {
+            row.join(match cell {
+                CellChange::Put { id, value } => Row::of_cell(id, Cell::put(key, exp, value)),
+                CellChange::Delete { id } => Row::of_cell(id, Cell::delete(date)),
+                CellChange::DeleteElements { column } => collection(column, delete),
+                CellChange::ReplaceElements { column } => collection(column, Key::before(date, mid)),
+            });
+        }
+        row
+    };
+    let none = Partition::default();
+    match &change.action {
+        RowAction::Insert { clustering, cells } => {
+            let marker = Some(Lww { key, exp, body: Body::Full(Bytes::new()) });
+            Partition::of_row(clustering.clone(), Row { marker, ..row_of(cells) })
+        }
+        RowAction::Update { clustering, cells } => Partition::of_row(clustering.clone(), row_of(cells)),
+        RowAction::UpdateStatics { cells } => Partition { statics: Some(Box::new(row_of(cells))), ..none },
+        RowAction::DeleteRow { clustering } => {
+            Partition::of_row(clustering.clone(), Row { floor: Some(delete), ..Row::default() })
+        }
+        RowAction::DeleteRange { range } => {
+            Partition { ranges: RangeFloors::one(range.from.clone(), range.to.clone(), delete), ..none }
+        }
+        RowAction::DeletePartition => Partition { floor: Some(delete), ..none },
+    }
+}

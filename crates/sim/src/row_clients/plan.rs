@@ -1,0 +1,145 @@
+//! Plans with rows: the cluster, faults and changes of members of a seed, and other wishes of its clients.
+
+use super::{BATCH_LOG, EVENTS};
+use crate::{
+    mailroom::Scheduling,
+    plan::{Plan, Wish},
+    run::name_of,
+};
+use kula_clock::Random;
+use kula_fault::Mutant;
+use kula_schema::{NewColumn, NewColumns, TableDefinition, TableKind, TableOptions};
+use kula_values::{Order, Type};
+
+/// The wish of a client of rows. Its details are drawn from a seed when it happens.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TableWish {
+    /// Changes of one partition, dated by the cluster, by the client's driver or by the client.
+    Write,
+    /// The delete of one cell, dated in the year 5000.
+    WriteFarAhead,
+    /// A driver's request that was acknowledged arrives once more.
+    Repeat,
+    /// A page of a partition: the next one of the client's read, or the first of another.
+    Page,
+    /// The same of a scan of the table.
+    Scan,
+    /// A logged batch over several partitions.
+    Batch,
+    /// A node carries out the batches that it finds in the log.
+    Replay,
+}
+
+/// The events that a run of many seeds with rows must have met.
+pub const MET: [&str; 13] = [
+    "row writes acknowledged",
+    "row writes unknown",
+    "row writes raised",
+    "row writes repeated",
+    "dates far ahead refused",
+    "pages of rows",
+    "pages of rows backwards",
+    "pages of rows known to be full",
+    "scans of rows",
+    "scans that end within a partition",
+    "batches acknowledged",
+    "batches replayed",
+    "rows streamed",
+];
+
+/// Seconds under load beyond the first minute, at most. Rows cost more than keys, and meet in fewer operations.
+const MORE_SECONDS_MAX: u64 = 40;
+/// One seed in so many is calm (`Plan::is_calm`).
+const CALM_ONE_IN: u64 = 10;
+/// A segment of the commit log holds the repair of a whole partition.
+const SEGMENT_BYTES_MIN: u64 = 96 << 10;
+
+impl Plan {
+    /// The plan of a seed whose clients read and write rows.
+    pub fn with_rows(seed: u64) -> Plan {
+        let is_calm = seed % CALM_ONE_IN == 2;
+        let mut plan = Plan::drawn(seed, !is_calm, MORE_SECONDS_MAX);
+        let mut random = Random::new(seed ^ 0x726f_7773);
+        for operation in &mut plan.operations {
+            if is_calm || !matches!(operation.wish, Wish::Members(_) | Wish::Alter { .. }) {
+                operation.wish = Wish::Table { wish: wish(&mut random), seed: random.next() };
+            }
+        }
+        // Members change once the partitions have become wide.
+        for operation in plan.operations.iter_mut().filter(|operation| matches!(operation.wish, Wish::Members(_))) {
+            operation.at = (plan.lasts + 2 * operation.at) / 3;
+        }
+        for storage in plan.hosts.iter_mut().map(|host| &mut host.storage) {
+            storage.commitlog_segment = storage.commitlog_segment.max(SEGMENT_BYTES_MIN);
+            storage.commitlog_total = storage.commitlog_total.max(6 * SEGMENT_BYTES_MIN);
+        }
+        if is_calm {
+            (plan.faults, plan.mailbox_max, plan.scheduling) = (Vec::new(), None, Scheduling::Even);
+        }
+        plan
+    }
+
+    pub fn has_rows(&self) -> bool {
+        self.operations.iter().any(|operation| matches!(operation.wish, Wish::Table { .. }))
+    }
+
+    /// Whether the plan has rows and nothing that makes a request fail: no fault, no unkind moment, no other ring. A page
+    /// then has no reason to be short.
+    pub fn is_calm(&self) -> bool {
+        let is_of_rows = |operation: &crate::plan::Operation| matches!(operation.wish, Wish::Table { .. });
+        let is_unhindered = self.faults.is_empty() && self.mailbox_max.is_none() && self.scheduling == Scheduling::Even;
+        is_unhindered && self.has_rows() && self.operations.iter().all(is_of_rows)
+    }
+}
+
+fn wish(random: &mut Random) -> TableWish {
+    match random.below(100) {
+        0..45 => TableWish::Write,
+        45 => TableWish::WriteFarAhead,
+        46..51 => TableWish::Repeat,
+        51..82 => TableWish::Page,
+        82..94 => TableWish::Scan,
+        94..99 => TableWish::Batch,
+        _ => TableWish::Replay,
+    }
+}
+
+/// The tables of the clients of rows. Coordinators and replicas know cells by their ids alone, so `EVENTS` names only the
+/// columns of its key.
+pub fn definitions() -> [TableDefinition; 2] {
+    let column = |name: &str| {
+        let name = name.parse().unwrap_or_else(|error| unreachable!("{name}: {error}"));
+        NewColumn { name, ty: Type::BLOB }
+    };
+    let simple = |name| TableDefinition::simple(name_of(name), TableKind::Lww, TableOptions::default());
+    let (partition_key, clustering) = (vec![column("source")], vec![(column("at"), Order::Ascending)]);
+    let columns = NewColumns { partition_key, clustering, ..NewColumns::default() };
+    [TableDefinition { columns: Some(columns), ..simple(EVENTS) }, simple(BATCH_LOG)]
+}
+
+/// Whether only the clients of rows reach the line of a planted mistake, or see what it does.
+pub fn is_hunted_with_rows(mutant: Mutant) -> bool {
+    matches!(
+        mutant,
+        Mutant::ExpiredRowExists
+            | Mutant::LateRowDeleteTaken
+            | Mutant::RangeKeepsOldDate
+            | Mutant::SliceWithoutRanges
+            | Mutant::WideStreamedInPart
+            | Mutant::LimitCountsDeleted
+            | Mutant::PageSkipsRow
+            | Mutant::PageRepeatsRow
+            | Mutant::ReversedSliceLosesEnd
+            | Mutant::SlicesNotReversed
+            | Mutant::ScanSkipsRestOfPartition
+            | Mutant::ScanSkipsWidePartition
+            | Mutant::ReplacementDeletesItself
+            | Mutant::LastChangeLost
+            | Mutant::DateOfChangeUnchecked
+            | Mutant::DriverDateKept
+            | Mutant::DriverRetryRaised
+            | Mutant::BatchNotLogged
+            | Mutant::BatchClearedEarly
+            | Mutant::BatchReplayedInPart
+    )
+}

@@ -1,0 +1,270 @@
+//! Writes of rows: each mutation is its request, an acknowledged one is durable, and comes after those before it, once.
+
+use super::{
+    Answer, Answered, EVENTS, Request, RowClients,
+    changes::{Target, first_column, lifetime},
+    failed, model, table,
+};
+use crate::{
+    oracle::{KeyId, SentMutation},
+    time::{WALL_START, stamp},
+    world::World,
+};
+use kula_clock::Random;
+use kula_coordinator::{
+    Applied, CellChange, Change, ClientDate, RowAction, RowChange, Write, WriteAnswer, machine::Event,
+};
+use kula_cql::modify::PartitionWrite;
+use kula_lattice::Partition;
+use kula_placement::Mode;
+use kula_types::{Consistency, Timestamp};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+/// Microseconds by which the clocks of the clients' machines are off.
+const CLOCKS_OFF: [i64; 5] = [0, -3_000_000, 2_000_000, -40_000, 0];
+/// Microseconds from 1970 to the year 5000.
+const YEAR_5000: i64 = 95_617_584_000_000_000;
+/// Acknowledged requests of drivers that may arrive once more: those of the last seconds.
+const REPEATED_OF_LAST: usize = 8;
+
+/// A write as its client makes it.
+#[derive(Clone)]
+pub(super) struct Wanted {
+    pub write: PartitionWrite,
+    pub date: Option<ClientDate>,
+    pub ttl: Option<Duration>,
+}
+
+/// A write under way.
+struct Going {
+    request: Request,
+    wanted: Wanted,
+    kind: Try,
+    /// Owners that must acknowledge it, and those of them that no fallback can stand in for.
+    need: usize,
+    owners_met: usize,
+    /// Owners of the key when it began.
+    owners: usize,
+    /// Number of writes to the key that were acknowledged when it began.
+    after: usize,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Try {
+    First,
+    /// A first try that every coordinator must refuse.
+    FarAhead,
+    /// The outcome of the first try was unknown.
+    Second,
+    /// The request was acknowledged, and no try had a later date than this.
+    Repeated(Option<Timestamp>),
+}
+
+/// A write that was acknowledged at its first try.
+struct Acknowledged {
+    operation: usize,
+    delta: Partition,
+    owners_met: usize,
+}
+
+#[derive(Default)]
+pub(super) struct Writes {
+    going: BTreeMap<usize, Going>,
+    acknowledged: BTreeMap<KeyId, Vec<Acknowledged>>,
+    /// Drivers' requests that two quorums have in common, in the order of their answers.
+    repeatable: Vec<(Request, Wanted)>,
+    /// Operations that were answered "not applied".
+    pub denied: BTreeSet<usize>,
+}
+
+impl Writes {
+    /// Owners have lost data, so nothing is certain of what was acknowledged.
+    pub fn forget_acknowledged(&mut self) {
+        self.acknowledged.clear();
+        self.repeatable.clear();
+        for going in self.going.values_mut() {
+            going.after = 0;
+            going.owners_met = 0;
+            if let Try::Repeated(_) = going.kind {
+                going.kind = Try::Second;
+            }
+        }
+    }
+}
+
+impl Wanted {
+    fn key(&self) -> KeyId {
+        (self.write.table.id, self.write.key.clone())
+    }
+
+    fn is_of_driver(&self) -> bool {
+        matches!(self.date, Some(ClientDate::OfRequest(_)))
+    }
+
+    fn has_own_dates(&self) -> bool {
+        matches!(self.date, Some(ClientDate::Fixed(_))) || self.write.changes.iter().any(|one| one.timestamp.is_some())
+    }
+}
+
+impl Going {
+    /// Whether owners may ask for a later date for all of it. A driver's time stays where two requests need not meet.
+    fn may_be_raised(&self) -> bool {
+        !self.wanted.has_own_dates() && (!self.wanted.is_of_driver() || 2 * self.owners_met > self.owners)
+    }
+}
+
+impl RowClients {
+    pub(super) fn write_some(&mut self, world: &mut World, request: Request, client: usize, random: &mut Random) {
+        let wall = WALL_START + i64::try_from(world.now).unwrap_or(0) + CLOCKS_OFF[client % CLOCKS_OFF.len()];
+        let target = Target::any(random);
+        let changes = target.changes(request.number, random.percent(10).then_some(wall), random);
+        let date = match random.below(20) {
+            0 => Some(ClientDate::Fixed(stamp(wall))),
+            1..7 => None,
+            _ => Some(ClientDate::OfRequest(stamp(wall))),
+        };
+        let write = PartitionWrite { table: table(world, EVENTS), key: target.key, changes };
+        self.write(world, request, Wanted { write, date, ttl: lifetime(random) });
+    }
+
+    pub(super) fn write_far_ahead(&mut self, world: &mut World, request: Request, random: &mut Random) {
+        let target = Target::any(random);
+        let cells = vec![CellChange::Delete { id: first_column() }];
+        let action = RowAction::Update { clustering: target.row(random), cells };
+        let mut changes = vec![RowChange { timestamp: Some(stamp(YEAR_5000)), ttl: None, action }];
+        // Beside a change without a date, the far one is not the date of the write as a whole.
+        if random.percent(70) {
+            changes.push(RowChange::new(RowAction::DeleteRow { clustering: target.row(random) }));
+        }
+        let write = PartitionWrite { table: table(world, EVENTS), key: target.key, changes };
+        self.send(world, request, Wanted { write, date: None, ttl: None }, Try::FarAhead);
+    }
+
+    pub(super) fn repeat(&mut self, world: &mut World, machine: usize, random: &mut Random) {
+        let earlier = self.writes.repeatable.iter().rev().nth(random.below(REPEATED_OF_LAST));
+        let Some((request, wanted)) = earlier.cloned() else { return };
+        if !self.writes.going.contains_key(&request.number) {
+            world.trace.count("row writes repeated");
+            let latest = latest_date(world, &wanted.key(), request.number);
+            self.send(world, Request { machine, ..request }, wanted, Try::Repeated(latest));
+        }
+    }
+
+    pub(super) fn write(&mut self, world: &mut World, request: Request, wanted: Wanted) {
+        self.send(world, request, wanted, Try::First);
+    }
+
+    fn send(&mut self, world: &mut World, request: Request, wanted: Wanted, kind: Try) {
+        let Request { number, machine, level: consistency, .. } = request;
+        let Wanted { write: PartitionWrite { table, key, changes }, date: timestamp, ttl } = wanted.clone();
+        world.trace.line(world.now, || {
+            format!("op {number}: write {key:?} at n{}, {consistency:?}, {timestamp:?}: {changes:?}", machine + 1)
+        });
+        let going = Going {
+            request,
+            kind,
+            need: request.need(world),
+            owners_met: request.owners_met(world),
+            owners: world.owners(machine, table.id, &key).len(),
+            after: self.writes.acknowledged.get(&wanted.key()).map_or(0, Vec::len),
+            wanted,
+        };
+        self.writes.going.insert(number, going);
+        let (reply, change) = (self.reply(number, Answer::Write), Change::Rows(changes));
+        request.hand_over(world, Some(&key.clone()), |submitted, deadline| {
+            let (context, op_id) = (None, None);
+            let write = Write { table, key, change, context, timestamp, ttl, op_id, consistency, deadline, reply };
+            Event::Write { write, submitted }
+        });
+    }
+
+    pub(super) fn written(&mut self, world: &mut World, number: usize, answer: Answered<WriteAnswer>) {
+        let Some(going) = self.writes.going.remove(&number) else { return };
+        if let Some(why) = wrong_mutation(world, &going) {
+            return world.oracle.violated(format!("write {number} {why}"));
+        }
+        match answer {
+            Ok(_) => self.acknowledged(world, going),
+            Err(_) if going.kind == Try::FarAhead => world.trace.count("dates far ahead refused"),
+            Err(Some(error)) if error.applied() == Applied::No => {
+                failed(world, number, "row writes refused", Some(&error));
+                self.writes.denied.extend((going.kind == Try::First).then_some(number));
+            }
+            Err(error) => {
+                failed(world, number, "row writes unknown", error.as_ref());
+                let is_other = |machine: &usize| *machine != going.request.machine && world.serves(*machine);
+                let other = (0..world.machines.len()).find(is_other);
+                if let Some(machine) = other.filter(|_| going.kind == Try::First && going.wanted.is_of_driver()) {
+                    self.send(world, Request { machine, ..going.request }, going.wanted, Try::Second);
+                }
+            }
+        }
+    }
+
+    fn acknowledged(&mut self, world: &mut World, going: Going) {
+        let (Request { number, machine, level, .. }, key) = (going.request, going.wanted.key());
+        world.trace.count("row writes acknowledged");
+        world.trace.line(world.now, || format!("op {number}: ok"));
+        let owners = world.owners(machine, key.0, &key.1);
+        let guests_count = world.plan.mode == Mode::Sloppy || level == Consistency::Any;
+        world.oracle.acked(number, &key, &owners, going.need, guests_count);
+        if mutations_of(world, &key, number).count() > 1 && going.kind == Try::First {
+            world.trace.count("row writes raised");
+        }
+        let last = world.oracle.last_sent.get(&number);
+        let last = mutations_of(world, &key, number).find(|sent| Some(&sent.mid) == last);
+        let Some(delta) = last.map(|sent| sent.delta.clone()) else {
+            return world.oracle.violated(format!("write {number} was acknowledged, and never sent"));
+        };
+        match going.kind {
+            Try::Repeated(latest) if latest_date(world, &key, number) > latest => {
+                world
+                    .oracle
+                    .violated(format!("write {number} was acknowledged, and is written anew with a later date"));
+            }
+            Try::First => self.follow(world, going, delta),
+            Try::Repeated(_) | Try::Second | Try::FarAhead => {}
+        }
+    }
+
+    /// A write takes effect over all that were acknowledged before it began, by an owner that it has in common with them.
+    fn follow(&mut self, world: &mut World, going: Going, delta: Partition) {
+        let (operation, owners_met) = (going.request.number, going.owners_met);
+        let acknowledged = self.writes.acknowledged.entry(going.wanted.key()).or_default();
+        let before = acknowledged.iter().take(going.after).filter(|_| going.may_be_raised());
+        for earlier in before.filter(|earlier| earlier.owners_met + owners_met > going.owners) {
+            if let Some(why) = model::lost_to(&delta, &earlier.delta) {
+                let earlier = earlier.operation;
+                world.oracle.violated(format!("write {operation} began after {earlier} was acknowledged, and {why}"));
+            }
+        }
+        acknowledged.push(Acknowledged { operation, delta, owners_met });
+        // The records of requests end by the cluster's time.
+        if going.wanted.is_of_driver() && going.may_be_raised() && !world.plan.has_clock_faults() {
+            self.writes.repeatable.push((going.request, going.wanted));
+        }
+    }
+}
+
+/// What is wrong with the mutations that were sent for a write.
+fn wrong_mutation(world: &World, going: &Going) -> Option<String> {
+    let Wanted { write, ttl, .. } = &going.wanted;
+    let mut sent = mutations_of(world, &going.wanted.key(), going.request.number);
+    if going.kind == Try::FarAhead {
+        return sent.next().map(|_| "is dated in the year 5000, and was sent to owners".into());
+    }
+    let wrong = sent.find(|sent| !model::brings(sent, &write.changes, ttl.is_some()))?;
+    Some(format!("was sent with other changes than its client's: {:?} for {:?}", wrong.delta, write.changes))
+}
+
+fn mutations_of<'a>(world: &'a World, key: &KeyId, number: usize) -> impl Iterator<Item = &'a SentMutation> + use<'a> {
+    let all = world.oracle.keys.get(key).into_iter().flat_map(|state| &state.mutations);
+    all.filter(move |sent| sent.operation == number)
+}
+
+fn latest_date(world: &World, key: &KeyId, number: usize) -> Option<Timestamp> {
+    mutations_of(world, key, number).filter_map(|sent| sent.delta.highest_timestamp()).max()
+}

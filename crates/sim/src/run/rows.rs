@@ -1,0 +1,60 @@
+//! The end of a run whose clients had rows: the log of batches is carried out, and every partition is repaired.
+
+use super::{SWEEP_REST, SWEEP_TRIES, Simulation};
+use crate::{
+    oracle::KeyId,
+    row_clients::RowClients,
+    time::{MILLISECOND, SECOND},
+};
+
+impl Simulation {
+    pub(super) fn empty_batch_log(&mut self) {
+        let Some(machine) = self.world.running().map(|(machine, _)| machine).next() else { return };
+        if !self.world.plan.has_rows() || !RowClients::are_batches_judged(&self.world) {
+            return;
+        }
+        for tries in 1..=SWEEP_TRIES {
+            self.row_clients.search_log(&mut self.world, machine);
+            self.await_row_clients();
+            if self.row_clients.is_log_empty() || self.is_violated() || !RowClients::are_batches_judged(&self.world) {
+                return;
+            }
+            self.until(self.world.now + tries * SWEEP_REST);
+        }
+        self.world.oracle.violated("a healed cluster does not carry out the batches in its log".into());
+    }
+
+    /// One partition after the other: the repairs of all at once would not fit a simulated memtable.
+    pub(super) fn read_all_rows(&mut self, machine: usize, keys: &[KeyId]) {
+        for key in keys {
+            let is_swept = (0..SWEEP_TRIES).any(|tries| {
+                self.until(self.world.now + tries * SWEEP_REST);
+                let level = self.sweep_level(machine, key);
+                self.row_clients.sweep(&mut self.world, machine, key, level);
+                self.await_row_clients();
+                self.row_clients.was_swept(key) || self.is_violated()
+            });
+            if !is_swept {
+                let what = format!("a healed cluster does not answer a read of {:?} at all its owners", key.1);
+                self.world.oracle.violated(what);
+            }
+            if self.is_violated() {
+                return;
+            }
+        }
+    }
+
+    pub(super) fn judge_batches(&mut self) {
+        if self.world.plan.has_rows() && !self.is_violated() {
+            self.row_clients.judge_batches(&mut self.world);
+        }
+    }
+
+    fn await_row_clients(&mut self) {
+        let end = self.world.now + 20 * SECOND;
+        while self.row_clients.is_busy() && self.world.now < end && !self.is_violated() {
+            self.until(self.world.now + 5 * MILLISECOND);
+            self.row_clients.end(&mut self.world);
+        }
+    }
+}
