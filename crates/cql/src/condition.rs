@@ -2,7 +2,7 @@
 
 use crate::{
     definitions::Column,
-    limits::KEYS_MAX,
+    limits::{KEYS_BYTES_MAX, KEYS_MAX},
     markers::Datum,
     refusal::{Reason, Refusal},
     syntax::{Name, Operator, Relation, TermKind},
@@ -57,6 +57,9 @@ impl Condition {
             }
             _ => vec![preparer.term(right, &label, &ty)?],
         };
+        if columns.len() > 1 {
+            name_markers(preparer, columns, relation);
+        }
         let is_of_key = columns.iter().all(|column| column.place.is_key());
         Ok(Condition { name, columns: columns.len(), is_of_key, terms, is_list })
     }
@@ -74,13 +77,17 @@ impl Condition {
     /// The values that the columns may have together, each with as many parts as there are columns.
     pub fn values(&self, context: Context) -> Result<Vec<Vec<Bytes>>, Refusal> {
         let value_error = |error| Refusal::from(Reason::Value { name: self.name.clone(), error });
-        let mut values = Vec::with_capacity(self.terms.len());
+        let (mut values, mut bytes) = (Vec::with_capacity(self.terms.len()), 0);
         for term in &self.terms {
             let value = self.value_of(term, context)?;
+            // A marker may be named many times.
+            bytes += value.len();
+            check_bytes(bytes)?;
             match self.is_list {
                 true => {
                     for part in parts(&term.ty, &value).map_err(value_error)? {
                         let part = part.map_err(value_error)?;
+                        check_count(values.len() + 1)?;
                         values.push(self.split(part.ty, &value.slice_ref(part.value.unwrap_or_default()))?);
                     }
                 }
@@ -110,6 +117,22 @@ impl Condition {
             None => Err(Reason::rule(&*self.name, "are parts of the key and cannot be null").into()),
         };
         parts(ty, value).map_err(value_error)?.map(part).collect()
+    }
+}
+
+/// Names the markers of `(a, b) > (?, ?)` after their columns, as Cassandra does.
+fn name_markers(preparer: &mut Preparer, columns: &[&Column], relation: &Relation) {
+    let tuples = match &relation.right.kind {
+        TermKind::Tuple(tuples) if relation.operator == Operator::In => tuples,
+        _ => std::slice::from_ref(&relation.right),
+    };
+    for tuple in tuples {
+        let TermKind::Tuple(parts) = &tuple.kind else { continue };
+        for (part, column) in parts.iter().zip(columns) {
+            if let TermKind::Marker(marker) = &part.kind {
+                preparer.markers.define(marker, || column.name.to_string(), &column.ty);
+            }
+        }
     }
 }
 
@@ -148,6 +171,8 @@ pub(crate) fn combinations(conditions: &[Condition], context: Context) -> Result
     for condition in conditions {
         let values = condition.values(context)?;
         check_count(combinations.len().saturating_mul(values.len()))?;
+        let bytes = |all: &[Vec<Bytes>]| all.iter().flatten().map(Bytes::len).sum::<usize>();
+        check_bytes(bytes(&combinations) * values.len() + bytes(&values) * combinations.len())?;
         let longer = |start: &Vec<Bytes>| {
             values.iter().map(|values| start.iter().chain(values).cloned().collect()).collect::<Vec<Vec<Bytes>>>()
         };
@@ -160,6 +185,13 @@ pub(crate) fn check_count(found: usize) -> Result<(), Refusal> {
     match found {
         ..=KEYS_MAX => Ok(()),
         _ => Err(Reason::TooMany { what: "combinations of the values after IN", max: KEYS_MAX, found }.into()),
+    }
+}
+
+pub(crate) fn check_bytes(found: usize) -> Result<(), Refusal> {
+    match found {
+        ..=KEYS_BYTES_MAX => Ok(()),
+        _ => Err(Reason::TooMany { what: "bytes of the values after WHERE", max: KEYS_BYTES_MAX, found }.into()),
     }
 }
 

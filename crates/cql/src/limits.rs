@@ -3,6 +3,8 @@
 /// Combinations of the values in `IN` lists of a statement: each is a row of its own. A page of 10,000 rows is
 /// twice what drivers ask for, and more of them hold up everybody else.
 pub const KEYS_MAX: usize = 10_000;
+/// Bytes of these combinations together: no more than a request could have sent one by one.
+pub const KEYS_BYTES_MAX: usize = kula_types::limits::MUTATION_BYTES_MAX;
 
 /// Lifetime of a value in seconds: 20 years, as in Cassandra, whose clients may rely on the error.
 pub const TTL_SECONDS_MAX: i32 = 20 * 365 * 24 * 60 * 60;

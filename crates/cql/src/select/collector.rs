@@ -41,6 +41,8 @@ pub(super) struct Collector<'a> {
     rows: usize,
     /// The partition of which more may follow.
     open: Option<OpenPartition>,
+    /// Whether a row was read that has only cells of dropped columns. The reads count such rows, and the page does not.
+    has_met_dropped: bool,
     rejected_rows: usize,
     continued_reads: usize,
 }
@@ -102,6 +104,7 @@ impl<'a> Collector<'a> {
             limits,
             rows,
             open,
+            has_met_dropped: false,
             rejected_rows: 0,
             continued_reads: 0,
         })
@@ -113,7 +116,7 @@ impl<'a> Collector<'a> {
     }
 
     fn rejects_rows(&self) -> bool {
-        self.slices.is_some() || !self.row_filters.is_empty()
+        self.slices.is_some() || !self.row_filters.is_empty() || self.has_met_dropped
     }
 
     /// Rows that the page still has room for.
@@ -167,7 +170,8 @@ impl<'a> Collector<'a> {
             Content::Stored(partition) => {
                 let cells = |row| Cells::Stored { row, visible_at };
                 let rows = partition.rows.iter().map(|(key, row)| (key, cells(row)));
-                self.take_rows(piece, partition.statics.as_deref().map(cells), rows)
+                let statics = partition.statics.as_deref().map(cells).filter(|cells| cells.exist_in(&self.plan.table));
+                self.take_rows(piece, statics, rows)
             }
             Content::Bucket(sibling) => {
                 let key = ClusteringKey::default();
@@ -214,7 +218,7 @@ impl<'a> Collector<'a> {
         if rest.is_some() {
             self.open = Some(OpenPartition { key: piece.key.clone(), rows: passed });
         } else if passed == 0 && statics.is_some() && !plan.restrictions.restricts_rows() {
-            // Without conditions on rows all rows pass, so the partition has none.
+            // Without conditions on rows all rows that exist pass, so the partition has none.
             self.offer(None, Cells::Absent)?;
         }
         Ok(rest)
@@ -223,7 +227,9 @@ impl<'a> Collector<'a> {
     /// Returns whether the row has passed.
     fn offer(&mut self, key: Option<&ClusteringKey>, cells: Cells) -> Result<bool, Refusal> {
         let plan = self.plan;
-        if self.slices.zip(key).is_none_or(|(slices, key)| is_within(slices, key)) {
+        if key.is_some() && !cells.exist_in(&plan.table) {
+            self.has_met_dropped = true;
+        } else if self.slices.zip(key).is_none_or(|(slices, key)| is_within(slices, key)) {
             plan.inputs.take_row(&plan.table, (key, cells), self.context, &mut self.inputs)?;
             if self.row_filters.iter().all(|filter| filter.passes(&self.inputs)) {
                 self.sink.add(plan, Context { inputs: &self.inputs, ..self.context }, &mut self.page)?;

@@ -233,10 +233,26 @@ fn visible_cells(row: &Row, column: ColumnId, visible_at: Timestamp) -> impl Ite
     let cells = row.cells.as_slice();
     let cells = cells[cells.partition_point(|(id, _)| id.column < column)..].iter();
     cells.take_while(move |(id, _)| id.column == column).filter_map(move |(id, cell)| {
-        let Lww { key, exp, body } = cell.lww.as_ref()?;
-        let value = body.bytes().filter(|_| exp.is_none_or(|expires| expires > visible_at))?;
-        Some(VisibleCell { path: &id.path, value, times: Times { written: key.ts(), expires: *exp } })
+        let lww = cell.lww.as_ref()?;
+        let times = Times { written: lww.key.ts(), expires: lww.exp };
+        Some(VisibleCell { path: &id.path, value: visible_value(lww, visible_at)?, times })
     })
+}
+
+impl Cells<'_> {
+    /// Whether a row shows anything. Storage knows no schema, so a stored row may live on cells of dropped columns alone.
+    pub fn exist_in(self, table: &Table) -> bool {
+        let Cells::Stored { row, visible_at } = self else { return !matches!(self, Cells::Absent) };
+        let is_visible = |lww: &Lww| visible_value(lww, visible_at).is_some();
+        let is_known =
+            |id| table.columns.iter().any(|column| [Place::Static(id), Place::Regular(id)].contains(&column.place));
+        row.marker.as_ref().is_some_and(is_visible)
+            || row.cells.iter().any(|(id, cell)| cell.lww.as_ref().is_some_and(is_visible) && is_known(id.column))
+    }
+}
+
+fn visible_value(lww: &Lww, visible_at: Timestamp) -> Option<&Bytes> {
+    lww.body.bytes().filter(|_| lww.exp.is_none_or(|expires| expires > visible_at))
 }
 
 fn value<'a>(column: &Column, mut cells: impl Iterator<Item = VisibleCell<'a>>) -> Result<Option<Bytes>, Refusal> {

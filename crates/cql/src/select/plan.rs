@@ -200,7 +200,9 @@ fn take_scanned(Scanned { pieces, next }: Scanned, page: &mut Collector) -> Resu
             return Ok(Some(ScanPosition::Within { key: piece.key, from }));
         }
         // The rest of a partition that has no more to show is not read.
-        if piece.rest.is_some() || (page.is_full() && pieces.len() > 0) {
+        if matches!(&next, Some(ScanPosition::Within { key, .. }) if *key == piece.key)
+            || (page.is_full() && pieces.len() > 0)
+        {
             return Ok(Some(ScanPosition::After(piece.key)));
         }
     }

@@ -10,7 +10,7 @@ use super::{
     relations::{Relations, Restriction, Test, Tokens},
 };
 use crate::{
-    condition::{Condition, NEEDS_VALUE, combinations, edge, in_key, key_markers, width},
+    condition::{Condition, NEEDS_VALUE, check_bytes, combinations, edge, in_key, key_markers, width},
     definitions::{Place, Table},
     markers::Datum,
     refusal::{Reason, Refusal},
@@ -163,7 +163,14 @@ impl Restrictions {
         }
         let (from, to) = (edge(&self.from, context)?, edge(&self.to, context)?);
         let mut all = Vec::new();
-        for equal in combinations(&self.clustering, context)? {
+        let combinations = combinations(&self.clustering, context)?;
+        // Each slice has a copy of the bounds.
+        let bytes = |bound: &Bound<Vec<Bytes>>| match bound {
+            Bound::Included(values) | Bound::Excluded(values) => values.iter().map(Bytes::len).sum(),
+            Bound::Unbounded => 0,
+        };
+        check_bytes((bytes(&from) + bytes(&to)) * combinations.len())?;
+        for equal in combinations {
             let (from, to) = (from.as_ref().map(Vec::as_slice), to.as_ref().map(Vec::as_slice));
             all.extend(slices(&table.clustering, &equal, from, to).map_err(in_key)?);
         }

@@ -17,7 +17,7 @@ use kula_coordinator::{RowSelection, ScanPosition, shown_siblings};
 use kula_lattice::{Partition, Slice};
 use kula_placement::Partitioner;
 use kula_schema::Table;
-use kula_types::{ClusteringKey, DecoratedKey, PartitionKey, Timestamp};
+use kula_types::{ClusteringKey, DecoratedKey, PartitionKey, Timestamp, Token};
 use kula_values::key::{clustering_key, partition_key};
 use std::{
     collections::BTreeMap,
@@ -44,7 +44,7 @@ pub(super) enum Content {
     Computed(Vec<(ClusteringKey, SystemRow)>),
 }
 
-/// What one scan has found. Only the last piece can have a rest.
+/// What one scan has found. A piece with a rest is the last one, or has as many rows as one partition was allowed.
 #[derive(Debug)]
 pub(super) struct Scanned {
     pub pieces: Vec<Piece>,
@@ -113,11 +113,13 @@ impl<'a, R: Reader> Rows<'a, R> {
     pub async fn scan(&self, scan: RowScan) -> Result<Scanned, SelectError<R::Error>> {
         match &self.origin {
             Origin::Stored(table) => {
+                let rows_max = if table.clustering.is_empty() { usize::MAX } else { scan.rows_of_partition_max };
                 let answer = self.reader.scan_rows(table, scan).await.map_err(SelectError::Read)?;
                 let piece = |entry: kula_coordinator::ScanEntry| {
                     let rest = match &answer.next {
                         Some(ScanPosition::Within { key, from }) if *key == entry.key => Some(from.clone()),
-                        _ => None,
+                        _ if entry.partition.rows.len() < rows_max => None,
+                        _ => entry.partition.rows.keys().next_back().cloned().map(Bound::Excluded),
                     };
                     let content = Content::Stored(entry.partition);
                     Piece { key: entry.key, content, visible_at: answer.visible_at, rest }
@@ -130,10 +132,10 @@ impl<'a, R: Reader> Rows<'a, R> {
         }
     }
 
-    /// A bucket is listed from its beginning or after a key. So the keys before a first token are read and passed over.
+    /// A bucket is listed from its beginning or after a key. So some keys before a first token are read and passed over.
     async fn scan_bucket(&self, table: &Arc<Table>, scan: RowScan) -> Result<Scanned, SelectError<R::Error>> {
         let (mut after, first) = match scan.from {
-            ScanPosition::From(token) => (None, Bound::Included(token)),
+            ScanPosition::From(token) => (key_shortly_before(token, self.partitioner), Bound::Included(token)),
             ScanPosition::After(key) | ScanPosition::Within { key, .. } => (Some(key), Bound::Unbounded),
         };
         let mut limit = u32::try_from(scan.rows_max).unwrap_or(u32::MAX);
@@ -170,6 +172,15 @@ impl<'a, R: Reader> Rows<'a, R> {
     fn decorated(&self, key: PartitionKey) -> DecoratedKey {
         DecoratedKey::new(self.partitioner.token(&key), key)
     }
+}
+
+/// A key whose token lies shortly before this one, so that a range is not listed from the beginning of the ring. No key can
+/// be computed from a token; the nearest of 4,096 keys is on average a 4,096th of the ring away.
+fn key_shortly_before(token: Token, partitioner: Partitioner) -> Option<PartitionKey> {
+    let count = if token == Token::MIN { 0 } else { 4_096_u16 };
+    let keys = (0..count).map(|number| PartitionKey::copy_from(&number.to_be_bytes()));
+    let keys = keys.map(|key| DecoratedKey::new(partitioner.token(&key), key));
+    keys.filter(|id| id.token < token).max().map(|id| id.key)
 }
 
 /// The newest value of a key in a bucket.

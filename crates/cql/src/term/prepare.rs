@@ -212,6 +212,10 @@ impl Preparer<'_> {
                 Ok(Term { ty, node: Node::Call(Function::Element, vec![of, key]) })
             }
             TermKind::Slice(slice) => self.slice(slice),
+            TermKind::Tuple(parts) if parts.len() == 1 => self.untyped(&parts[0], &Label::Name("value")),
+            TermKind::List(parts) | TermKind::Set(parts) | TermKind::Tuple(parts) if !parts.is_empty() => {
+                self.compound(term, parts)
+            }
             TermKind::Column(_) | TermKind::CountRows => {
                 Err(Refusal::at(at, Reason::rule(term.to_string(), "cannot stand here")))
             }
@@ -222,6 +226,22 @@ impl Preparer<'_> {
                 Err(untyped(term, "{}"))
             }
         }
+    }
+
+    /// A list, set or tuple that takes its type from its parts, such as `(a, b)` of two columns.
+    fn compound(&mut self, term: &syntax::Term, parts: &[syntax::Term]) -> Result<Term, Refusal> {
+        let (label, is_tuple) = (Label::Name("value"), matches!(term.kind, TermKind::Tuple(_)));
+        let mut terms = vec![self.untyped(&parts[0], &label)?];
+        let first = terms[0].ty.clone().freeze();
+        for part in &parts[1..] {
+            terms.push(if is_tuple { self.untyped(part, &label)? } else { self.element(part, &label, &first)? });
+        }
+        let ty = match term.kind {
+            TermKind::List(_) => Type::list(first),
+            TermKind::Set(_) => Type::set(first),
+            _ => Type::tuple(terms.iter().map(|term| term.ty.clone())),
+        };
+        Ok(Term { ty: ty.map_err(|error| Refusal::at(term.at, error))?, node: Node::Compound(terms) })
     }
 
     fn slice(&mut self, slice: &syntax::Slice) -> Result<Term, Refusal> {

@@ -36,6 +36,10 @@ enum Change {
     InsertExpiring,
     Set(Option<i32>),
     AddTag(i32),
+    /// Of a regular and a static column, which are dropped before any query.
+    SetDropped {
+        is_static: bool,
+    },
     SetStatic(Option<i32>),
     /// All rows that share so many clustering columns with the write's row.
     Delete(usize),
@@ -126,7 +130,9 @@ impl Shape {
         let order = self.descending.iter().enumerate().map(order).collect::<Vec<_>>().join(", ");
         let order = if order.is_empty() { order } else { format!("WITH CLUSTERING ORDER BY ({order})") };
         let kind = if self.has_static { "static" } else { "" };
-        format!("CREATE TABLE t ({columns}s int {kind}, v int, tags set<int>, PRIMARY KEY ({key})) {order}")
+        format!(
+            "CREATE TABLE t ({columns}s int {kind}, old_s int {kind}, old_v int, v int, tags set<int>, PRIMARY KEY ({key})) {order}"
+        )
     }
 
     fn compare_rows(&self, a: &[i32], b: &[i32]) -> Ordering {
@@ -174,6 +180,10 @@ impl Write {
                 partition.of_static = value;
                 format!("UPDATE t SET s = {} WHERE {}", literal(value), first(0))
             }
+            Change::SetDropped { is_static } => match is_static && shape.has_static {
+                true => format!("UPDATE t SET old_s = 1 WHERE {}", first(0)),
+                false => format!("UPDATE t SET old_v = 1 WHERE {}", first(row.len())),
+            },
             Change::Delete(count) => {
                 let count = count.min(row.len());
                 partition.rows.retain(|other, _| other[..count] != row[..count]);
@@ -370,6 +380,7 @@ fn write() -> impl Strategy<Value = Write> {
         4 => option::of(number()).prop_map(Change::Set),
         4 => number().prop_map(Change::AddTag),
         4 => option::weighted(0.8, number()).prop_map(Change::SetStatic),
+        5 => any::<bool>().prop_map(|is_static| Change::SetDropped { is_static }),
         2 => (0..4_usize).prop_map(Change::Delete),
         1 => Just(Change::DeleteGreater),
     ];
@@ -450,6 +461,7 @@ proptest! {
         writes.iter().filter_map(|write| write.apply(&shape, &mut table)).for_each(|text| store.write(&text));
         store.now = store.now.saturating_add(Duration::from_secs(1));
         store.patience = patience;
+        ["old_s", "old_v"].into_iter().for_each(|column| store.drop_column("t", column));
         let mut tables = vec!["t"];
         if !shape.has_static {
             store.compute("t");

@@ -117,6 +117,16 @@ impl Store {
         }
     }
 
+    /// Takes a column from a table's definition. The cells stay, as they do in storage.
+    pub fn drop_column(&mut self, name: &str, column: &str) {
+        let mut shop = self.definitions.keyspace("shop").unwrap().clone();
+        let definitions::Table { source, mut columns, clustering, .. } = (*shop.tables[name]).clone();
+        columns.retain(|other| &*other.name != column);
+        let table = definitions::Table::new(("shop", name), source, columns, clustering, None);
+        shop.tables.insert(name.into(), Arc::new(table));
+        self.definitions.add_keyspace("shop", shop);
+    }
+
     /// Adds a sibling to a key of the bucket.
     pub fn put(&mut self, key: &str, content_type: &str, value: &str) {
         let dot = self.tick();

@@ -44,6 +44,8 @@ fn markers_have_the_names_and_types_that_drivers_know() {
                     ALLOW FILTERING";
     let names = "key(value): text, partition key token: bigint, value(scores): int, key(scores): text";
     assert_eq!(markers(by_token), (names.into(), vec![]));
+    let by_tuple = "SELECT note FROM orders WHERE customer = ? AND (at, item) > (?, ?)";
+    assert_eq!(markers(by_tuple), ("customer: text, at: timestamp, item: int".into(), vec![0]));
 }
 
 #[test]
@@ -117,6 +119,35 @@ fn a_billion_combinations_are_refused_before_anything_is_read() {
         assert_eq!(store.pages(&text, Some(1)).unwrap_err().code().code, "K1205");
     }
     assert_eq!(store.reads.take(), []);
+}
+
+#[test]
+fn long_values_in_many_combinations_are_refused() {
+    let store = Store::new(&["CREATE TABLE t (a text, b int, c int, d text, PRIMARY KEY ((a, b), c, d))"]);
+    let numbers = (0..1_000).map(|number| number.to_string()).collect::<Vec<_>>().join(", ");
+    let long = [Datum::Value(vec![b'x'; 60_000].into())];
+    for condition in
+        [format!("a = ? AND b IN ({numbers})"), format!("a = 'a' AND b = 1 AND c IN ({numbers}) AND d > ?")]
+    {
+        let plan = store.plan(&format!("SELECT c FROM t WHERE {condition}")).unwrap();
+        assert_eq!(store.page(&plan, &long, None, None).unwrap_err().code().code, "K1205");
+    }
+}
+
+#[test]
+fn ranges_of_a_bucket_have_each_key_once_and_are_not_read_from_the_beginning() {
+    let mut store = shop(0);
+    (0..400).for_each(|number| store.put(&format!("k{number}"), "", "v"));
+    let all = store.select("SELECT key FROM bucket");
+    assert_eq!((all.len(), store.reads.take().len()), (400, 1));
+    store.patience = vec![10];
+    let ends: Vec<i64> = (-4..4).map(|eighth| eighth << 61).chain([i64::MAX]).collect();
+    let range = |ends: &[i64]| {
+        store.select(&format!("SELECT key FROM bucket WHERE token(key) > {} AND token(key) <= {}", ends[0], ends[1]))
+    };
+    assert_eq!(ends.windows(2).flat_map(range).collect::<Vec<_>>(), all);
+    let reads = store.reads.take().len();
+    assert!(reads <= 400 / 10 + 2 * 8, "{reads} reads");
 }
 
 #[test]
