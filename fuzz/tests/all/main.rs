@@ -19,6 +19,7 @@ mod input;
 mod log;
 mod meter;
 mod mutation;
+mod paging;
 mod records;
 mod regressions;
 mod state;
