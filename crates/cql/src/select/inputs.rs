@@ -10,11 +10,11 @@ use crate::{
     system::SystemRow,
     term::{Context, Term},
 };
-use bytes::{BufMut, Bytes};
+use bytes::Bytes;
 use kula_lattice::{Lww, Row};
 use kula_types::{ClusteringKey, ColumnId, Map, PartitionKey, Timestamp};
 use kula_values::{
-    Type, ValueError,
+    Type, ValueError, assemble,
     key::{clustering_values, partition_key_values},
 };
 
@@ -290,10 +290,11 @@ impl Stamp {
             (Part::Whole, ty) => {
                 let cells: Vec<_> = cells.collect();
                 let of_field = |at| cells.iter().find(|cell| *cell.path == cells::field_path(at)).and_then(of);
-                return Ok((!cells.is_empty()).then(|| match ty {
-                    Type::User(user) => list_with_nulls((0..user.fields.len()).map(of_field)),
-                    _ => list_with_nulls(cells.iter().map(of)),
-                }));
+                return match ty {
+                    _ if cells.is_empty() => Ok(None),
+                    Type::User(user) => list(column, (0..user.fields.len()).map(of_field)),
+                    _ => list(column, cells.iter().map(of)),
+                };
             }
             (Part::Field(position), _) => cells::field_path(*position),
             (Part::Element(key), _) => match key.evaluate(context)? {
@@ -305,14 +306,9 @@ impl Stamp {
     }
 }
 
-/// A list as the protocol has it. Only these lists have nulls within, as in Cassandra.
-fn list_with_nulls(elements: impl ExactSizeIterator<Item = Option<Bytes>>) -> Bytes {
-    let length = |length: usize| i32::try_from(length).unwrap_or(i32::MAX);
-    let mut list = Vec::new();
-    list.put_i32(length(elements.len()));
-    for element in elements {
-        list.put_i32(element.as_ref().map_or(-1, |element| length(element.len())));
-        list.put_slice(&element.unwrap_or_default());
-    }
-    list.into()
+/// A list of numbers, in which a missing one is an empty value. Cassandra sends a null there, at which the Python driver
+/// gives up its connection; drivers show an empty number as null.
+fn list(column: &Column, numbers: impl Iterator<Item = Option<Bytes>>) -> Result<Option<Bytes>, Refusal> {
+    let list = assemble(&Type::List(Type::BLOB.into()), numbers.map(|number| Some(number.unwrap_or_default())));
+    Ok(Some(list.map_err(|error| damaged(column, error))?.into()))
 }

@@ -7,8 +7,7 @@ use std::{fmt::Write, time::Duration};
 
 fn row_text(plan: &Plan, row: &Row) -> String {
     let literal = |(column, value): (&crate::protocol::Column, &Option<Vec<u8>>)| match value {
-        // A list of lifetimes may have nulls within, and so is no value that a statement could write.
-        Some(value) => to_literal(&column.ty, value).unwrap_or_else(|_| format!("{value:02x?}")),
+        Some(value) => to_literal(&column.ty, value).unwrap(),
         None => "null".into(),
     };
     plan.columns.iter().zip(row).map(literal).collect::<Vec<_>>().join(" | ")
