@@ -17,6 +17,7 @@ mod cluster_refusals;
 mod cluster_sessions;
 mod cluster_sizes;
 mod cluster_sloppy;
+mod cluster_wide;
 mod columns;
 mod command_line;
 mod cql_shell;
