@@ -376,6 +376,8 @@ fn notes(replicas: Vec<ReplicaReport>) -> Vec<ReplicaNote> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use kula_coordinator::ReplicaOutcome;
+    use kula_replica::ReplicaError;
     use kula_types::{ConsistencyError, NameError, NodeId, Timestamp};
     use std::time::Duration;
 
