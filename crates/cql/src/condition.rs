@@ -5,7 +5,7 @@ use crate::{
     limits::{KEYS_BYTES_MAX, KEYS_MAX},
     markers::Datum,
     refusal::{Reason, Refusal},
-    syntax::{Name, Operator, Relation, TermKind},
+    syntax::{self, Left, Name, Operator, Relation, TermKind},
     term::{Context, Label, Preparer, Term},
 };
 use bytes::Bytes;
@@ -48,14 +48,15 @@ impl Condition {
         let label = Label::Name(&name);
         let is_list = relation.operator == Operator::In && !matches!(right.kind, TermKind::Tuple(_));
         let terms = match &right.kind {
-            TermKind::Tuple(terms) if relation.operator == Operator::In => {
-                terms.iter().map(|term| preparer.term(term, &label, &ty)).collect::<Result<_, _>>()?
-            }
+            TermKind::Tuple(terms) if relation.operator == Operator::In => terms
+                .iter()
+                .map(|term| preparer.term(value_in(term, relation), &label, &ty))
+                .collect::<Result<_, _>>()?,
             _ if is_list => {
                 let list = Type::list(ty.freeze()).map_err(refused)?;
                 vec![preparer.term(right, &Label::In(&label), &list)?]
             }
-            _ => vec![preparer.term(right, &label, &ty)?],
+            _ => vec![preparer.term(value_in(right, relation), &label, &ty)?],
         };
         if columns.len() > 1 {
             name_markers(preparer, columns, relation);
@@ -133,6 +134,14 @@ fn name_markers(preparer: &mut Preparer, columns: &[&Column], relation: &Relatio
                 preparer.markers.define(marker, || column.name.to_string(), &column.ty);
             }
         }
+    }
+}
+
+/// The value without the brackets of `(a) > (1)`, which would be taken for those of a column that is a tuple.
+fn value_in<'t, 's>(term: &'t syntax::Term<'s>, relation: &Relation) -> &'t syntax::Term<'s> {
+    match (&relation.left, &term.kind) {
+        (Left::Columns(names), TermKind::Tuple(parts)) if names.len() == 1 && parts.len() == 1 => &parts[0],
+        _ => term,
     }
 }
 

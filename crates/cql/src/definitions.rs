@@ -75,7 +75,7 @@ impl Place {
     }
 
     /// Place in the order of a table's columns.
-    const fn rank(self) -> (u8, usize) {
+    pub(crate) const fn rank(self) -> (u8, usize) {
         match self {
             Place::PartitionKey(position) => (0, position),
             Place::Clustering(position) => (1, position),
@@ -108,6 +108,11 @@ impl Table {
     /// The position in `columns`.
     pub fn position(&self, name: &str) -> Option<usize> {
         self.positions.get(name).copied()
+    }
+
+    /// Whether stored rows may have cells of columns that the table no longer has.
+    pub fn has_dropped_columns(&self) -> bool {
+        matches!(&self.source, Source::Rows(stored) if stored.has_dropped_columns())
     }
 
     pub fn partition_key(&self) -> &[Column] {

@@ -70,6 +70,15 @@ pub(crate) fn schema(statements: &[&str]) -> Schema {
                 let definition = definition(create, &|definition| column(&definition.name, &definition.ty));
                 schema.create_table(&shop, &definition, created).unwrap().0
             }
+            Statement::AlterTable(syntax::AlterTable {
+                name,
+                change: syntax::TableChange::Drop { columns, .. },
+                ..
+            }) => {
+                let names = columns.iter().map(|column| column.text.parse().unwrap()).collect();
+                let change = kula_schema::TableChange::DropColumns(names);
+                schema.alter_table(&shop, &name.name.text.parse().unwrap(), &change, created).unwrap().0
+            }
             other => panic!("{other}"),
         };
         schema.join(delta);

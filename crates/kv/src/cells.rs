@@ -77,7 +77,8 @@ pub fn value<'a>(
             Type::User(user) => {
                 let position = path[..].try_into().map_or(usize::MAX, |path| usize::from(u16::from_be_bytes(path)));
                 if position < user.fields.len() {
-                    parts.resize(parts.len().max(position + 1), None);
+                    // Some drivers leave a field out, and do not make it null, if the value ends before it.
+                    parts.resize(user.fields.len(), None);
                     parts[position] = Some(value.clone());
                 }
             }

@@ -166,6 +166,11 @@ impl Table {
         shown
     }
 
+    /// Whether stored rows may have cells of columns that the table no longer has.
+    pub fn has_dropped_columns(&self) -> bool {
+        !self.dropped_columns.is_empty()
+    }
+
     /// The two simple forms: a bucket (key, value) whose writes are causal, or an LWW table (key, value, content type).
     pub(crate) fn simple(
         keyspace: (&Name, u64),

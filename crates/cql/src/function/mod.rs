@@ -5,11 +5,12 @@
 mod collection;
 mod number;
 mod resolve;
+mod text;
 mod time;
 
 use crate::{moment::Moment, refusal::Reason, syntax::ArithmeticOperator};
 use bytes::Bytes;
-use kula_values::{Native, Type, key::partition_key, normal, to_text};
+use kula_values::{Native, Type, key::partition_key, normal};
 
 pub(crate) use number::{Number, is_number};
 pub use resolve::{Signature, arithmetic, resolve};
@@ -163,11 +164,14 @@ fn cast(from: &Argument, to: &Type) -> Result<Option<Vec<u8>>, Reason> {
     if from.ty.thawed() == to.thawed() {
         return Ok(Some(from.value.to_vec()));
     }
+    let text = || text::cast_text(from.ty, &from.value).map_err(|error| Reason::Value { name: "cast".into(), error });
     match to.thawed() {
-        Type::Native(Native::Text | Native::Ascii) => match to_text(from.ty, &from.value) {
-            Ok(text) => Ok(Some(text.into_bytes())),
-            Err(error) => Err(Reason::Value { name: "cast".into(), error }),
-        },
+        Type::Native(Native::Text | Native::Ascii) => Ok(Some(text()?.into_bytes())),
+        // The shortest digits: the float 0.1 is the decimal 0.1, not 0.10000000149011612.
+        Type::Native(Native::Decimal) if matches!(from.ty, Type::Native(Native::Float | Native::Double)) => {
+            let no_number = Reason::Arithmetic { operation: "cast", problem: "the result is no number" };
+            Ok(Some(text()?.parse::<kula_values::Decimal>().map_err(|_| no_number)?.to_bytes()))
+        }
         Type::Native(Native::Timestamp | Native::Date) => time::convert(from, to),
         _ => Number::read(from).map(|number| number.write(to, "cast")).transpose(),
     }

@@ -238,13 +238,13 @@ pub(super) fn of_one(function: Function, argument: &Argument, returns: &Type) ->
     let Some(number) = Number::read(argument) else { return Ok(None) };
     let zero = Number::Integer(BigInt::ZERO);
     let is_negative = match &number {
-        Number::Float(float) => *float < 0.0,
+        Number::Float(float) => float.is_sign_negative(),
         Number::Integer(integer) => *integer < BigInt::ZERO,
         Number::Decimal(decimal) => decimal.unscaled < BigInt::ZERO,
     };
     let result = match function {
         Function::Absolute if !is_negative => number,
-        Function::Negate if matches!(number, Number::Float(_)) => Number::Float(-number.float()),
+        Function::Absolute | Function::Negate if matches!(number, Number::Float(_)) => Number::Float(-number.float()),
         Function::Absolute | Function::Negate => zero.compute(ArithmeticOperator::Subtract, &number, returns)?,
         Function::Exponential => Number::Float(number.float().exp()),
         Function::Logarithm => Number::Float(number.float().ln()),
@@ -255,10 +255,11 @@ pub(super) fn of_one(function: Function, argument: &Argument, returns: &Type) ->
     result.write(returns, "a function").map(Some)
 }
 
-/// The nearest integer; of two the one farther from zero.
+/// The nearest integer. A tie goes up for floats, and away from zero for decimals, as in Cassandra.
 fn rounded(number: Number) -> Number {
     match number {
-        Number::Float(float) => Number::Float(float.round()),
+        // Adding zero turns -0 into 0.
+        Number::Float(float) => Number::Float(if float.fract() == -0.5 { float.ceil() } else { float.round() } + 0.0),
         Number::Decimal(Decimal { unscaled, scale }) if scale > 0 => {
             let power = power_of_ten(scale.unsigned_abs());
             let sign = if unscaled < BigInt::ZERO { -1 } else { 1 };

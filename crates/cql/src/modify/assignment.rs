@@ -27,6 +27,8 @@ pub(super) struct Assignment {
 enum Operation {
     /// The whole value. Null deletes it.
     Set(Term),
+    /// `DELETE column`. Unlike a null that is set, it also removes the elements that have the statement's own date.
+    Delete,
     /// Elements of a collection, at the end of a list.
     Add(Term),
     /// Elements at the beginning of a list.
@@ -103,6 +105,7 @@ impl Assignment {
     pub fn of_target(preparer: &mut Preparer, column: &Column, target: &Target) -> Result<Assignment, Refusal> {
         let label = Label::Name(&column.name);
         let operation = match (target, &column.ty) {
+            (Target::Column(_), ty) if ty.is_multi_cell() => Operation::Delete,
             (Target::Column(_), ty) => Operation::Set(Term::null(ty.clone())),
             (Target::Element(_, key), ty @ (Type::List(element) | Type::Map(_, element) | Type::Set(element))) => {
                 Operation::SetElement { at: at(preparer, &label, ty, key)?, value: Term::null((**element).clone()) }
@@ -123,7 +126,8 @@ impl Assignment {
         match &self.operation {
             Operation::SetElement { at: At::Index(_), .. } => true,
             Operation::Remove(_) => matches!(self.ty, Type::List(_)),
-            Operation::Set(_) | Operation::Add(_) | Operation::Prepend(_) | Operation::SetElement { .. } => false,
+            Operation::Set(_) | Operation::Delete | Operation::Add(_) | Operation::Prepend(_) => false,
+            Operation::SetElement { .. } => false,
         }
     }
 
@@ -133,6 +137,10 @@ impl Assignment {
         let term = match &self.operation {
             Operation::Set(term) | Operation::Add(term) | Operation::Prepend(term) | Operation::Remove(term) => term,
             Operation::SetElement { value, .. } => value,
+            Operation::Delete => {
+                out.push(CellChange::DeleteElements { column: self.column });
+                return Ok(());
+            }
         };
         let value = match term.evaluate(context)? {
             Datum::Unset => return Ok(()),
@@ -147,7 +155,7 @@ impl Assignment {
                 Ok(())
             }
             // Nothing is added or removed.
-            (Operation::Add(_) | Operation::Prepend(_) | Operation::Remove(_), None) => Ok(()),
+            (Operation::Add(_) | Operation::Prepend(_) | Operation::Remove(_), None) | (Operation::Delete, _) => Ok(()),
             (Operation::Add(_), Some(value)) => {
                 self.put(elements(&self.ty, &value, || context.moment.timeuuid()).map_err(refused)?, out);
                 Ok(())
@@ -176,7 +184,7 @@ impl Assignment {
         let column = self.column;
         match value {
             value if !self.ty.is_multi_cell() => out.push(self.cell(Bytes::new(), value)),
-            None => out.push(CellChange::DeleteElements { column }),
+            None => out.push(CellChange::ReplaceElements { column }),
             Some(value) => {
                 out.push(CellChange::ReplaceElements { column });
                 self.put(elements(&self.ty, &value, || context.moment.timeuuid())?, out);
@@ -230,7 +238,7 @@ impl Assignment {
 fn at(preparer: &mut Preparer, label: &Label, ty: &Type, key: &TermTree) -> Result<At, Refusal> {
     match ty {
         Type::Map(key_type, _) | Type::Set(key_type) => {
-            Ok(At::Key(preparer.term(key, &Label::Key(label), key_type)?))
+            Ok(At::Key(preparer.term(key, &Label::of_key(label, ty), key_type)?))
         }
         _ => Ok(At::Index(preparer.term(key, &Label::Index(label), &Native::Int.into())?)),
     }

@@ -95,13 +95,16 @@ impl Keys {
     }
 
     pub fn partition_keys(&self, context: Context) -> Result<Vec<PartitionKey>, Refusal> {
-        combinations(&self.partition, context)?.iter().map(|values| partition_key(values).map_err(in_key)).collect()
+        distinct(combinations(&self.partition, context)?)
+            .iter()
+            .map(|values| partition_key(values).map_err(in_key))
+            .collect()
     }
 
     /// The rows' keys, of a statement whose extent is `Rows`.
     pub fn rows(&self, table: &Table, context: Context) -> Result<Vec<ClusteringKey>, Refusal> {
         let key = |values: &Vec<Bytes>| clustering_key(&table.clustering, values).map_err(in_key);
-        combinations(&self.clustering, context)?.iter().map(key).collect()
+        distinct(combinations(&self.clustering, context)?).iter().map(key).collect()
     }
 
     pub fn ranges(&self, table: &Table, context: Context) -> Result<Vec<Slice>, Refusal> {
@@ -113,6 +116,15 @@ impl Keys {
         }
         Ok(ranges)
     }
+}
+
+/// A key that `IN` names twice is changed once: an append to a list would otherwise be made twice.
+fn distinct(mut keys: Vec<Vec<Bytes>>) -> Vec<Vec<Bytes>> {
+    if keys.len() > 1 {
+        let mut seen = kula_types::Set::default();
+        keys.retain(|key| seen.insert(key.clone()));
+    }
+    keys
 }
 
 impl Gathered {

@@ -206,11 +206,16 @@ impl Step {
     /// Changes of static cells come first.
     fn changes(&self, context: Context, lists: &Lists, key: &PartitionKey) -> Result<Vec<RowAction>, Refusal> {
         let mut actions = Vec::new();
+        let rows = self.rows(context)?;
+        // `IN ()` names no row, and then the statement leaves the static columns alone too.
+        if rows.is_empty() && self.keys.extent(&self.table) == Extent::Rows {
+            return Ok(actions);
+        }
         let cells = self.cells(context, lists, key, None)?;
         if !cells.is_empty() {
             actions.push(RowAction::UpdateStatics { cells });
         }
-        for clustering in self.rows(context)? {
+        for clustering in rows {
             let cells = self.cells(context, lists, key, Some(&clustering))?;
             match self.action {
                 Action::Insert(_) => actions.push(RowAction::Insert { clustering, cells }),

@@ -259,6 +259,36 @@ fn lists_keep_the_order_in_which_they_were_written() {
 }
 
 #[test]
+fn a_key_that_is_named_twice_is_changed_once() {
+    let mut store = Store::default();
+    store.run("UPDATE people SET visits = visits + [1] WHERE id IN (1, 1)");
+    assert_eq!(store.rows("people"), [": visits=['1970-01-01T00:00:00.001Z']"]);
+}
+
+#[test]
+fn a_statement_that_names_no_row_leaves_static_columns_alone() {
+    let update = "UPDATE orders SET owner = 'bob', note = 'x' WHERE customer = 'ada' AND at = 1 AND item IN ()";
+    assert!(writes(update, &Lists::default()).unwrap().is_empty());
+}
+
+#[test]
+fn a_collection_that_is_set_to_null_keeps_the_elements_of_its_own_date_and_a_deleted_one_does_not() {
+    let after = |removal: &str| {
+        let batch = format!("BEGIN BATCH UPDATE people SET scores['a'] = 1 WHERE id = 1; {removal} APPLY BATCH");
+        Store::default().run("INSERT INTO people (id, scores) VALUES (1, {'old': 0})").run(&batch).rows("people")
+    };
+    assert_eq!(after("UPDATE people SET scores = null WHERE id = 1"), [": scores={'a': 1}"]);
+    assert_eq!(after("DELETE scores FROM people WHERE id = 1"), [":"]);
+}
+
+#[test]
+fn a_user_type_is_read_with_all_its_fields() {
+    let home = &fixture::shop().definitions.keyspace("shop").unwrap().tables["people"].column("home").unwrap().ty;
+    let value = cells::value(home, [(&cells::field_path(0), &Bytes::from("a"))]).unwrap().unwrap();
+    assert_eq!(value, b"\0\0\0\x01a\xff\xff\xff\xff\xff\xff\xff\xff");
+}
+
+#[test]
 fn deletes_reach_as_far_as_they_say() {
     let rows = |delete: &str| {
         let mut store = Store::default();

@@ -116,7 +116,9 @@ impl<'a> Collector<'a> {
     }
 
     fn rejects_rows(&self) -> bool {
-        self.slices.is_some() || !self.row_filters.is_empty() || self.has_met_dropped
+        // A scan must know before its first read that rows may not count towards a partition's limit.
+        let has_dropped = self.has_met_dropped || self.plan.table.has_dropped_columns();
+        self.slices.is_some() || !self.row_filters.is_empty() || has_dropped
     }
 
     /// Rows that the page still has room for.

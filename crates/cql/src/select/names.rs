@@ -1,9 +1,23 @@
 //! The names of a result's columns, as Cassandra gives them: drivers make the fields of rows of them.
 
-use crate::syntax::{ConstantKind, Selector, Term, TermKind};
+use crate::{
+    definitions::Table,
+    syntax::{ConstantKind, Selector, Term, TermKind},
+};
+use kula_values::Type;
 
-pub(super) fn column_name(selector: &Selector) -> String {
-    selector.alias.as_ref().map_or_else(|| name(&selector.term), |alias| alias.text.to_string())
+/// `ty` is the type of the selector's values.
+pub(super) fn column_name(selector: &Selector, table: &Table, ty: &Type) -> String {
+    let has_type = |term: &Term| match &term.kind {
+        TermKind::Column(column) => table.column(&column.text).is_some_and(|column| column.ty == *ty),
+        _ => false,
+    };
+    match (&selector.alias, &selector.term.kind) {
+        (Some(alias), _) => alias.text.to_string(),
+        // A cast to the column's own type is left out.
+        (None, TermKind::Cast(cast)) if has_type(&cast.term) => name(&cast.term),
+        (None, _) => name(&selector.term),
+    }
 }
 
 /// Whether the term is `count(1)`, which is another way to write `count(*)`.

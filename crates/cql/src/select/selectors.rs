@@ -51,7 +51,8 @@ pub(super) fn selection(
         table.columns.iter().enumerate().for_each(|(at, column)| show(column.name.to_string(), finder.column(at)));
     }
     for selector in selectors {
-        show(column_name(selector), finder.term(&selector.term, &Label::Name("[selection]"), markers)?);
+        let term = finder.term(&selector.term, &Label::Name("[selection]"), markers)?;
+        show(column_name(selector, table, &term.ty), term);
     }
     Ok((Selection { terms, aggregates: finder.aggregates }, columns))
 }

@@ -1,5 +1,6 @@
 //! Names of what a value is for, as drivers see them in the metadata of a prepared statement.
 
+use kula_values::Type;
 use std::fmt;
 
 /// Made of borrowed parts, because it is written only where a marker stands or something is wrong.
@@ -21,7 +22,12 @@ pub enum Label<'a> {
     Argument(&'a str, usize),
 }
 
-impl Label<'_> {
+impl<'a> Label<'a> {
+    /// The place within `of[..]`, where `of` has the type `ty`: the key of a map, or an element of a set.
+    pub fn of_key(of: &'a Label<'a>, ty: &Type) -> Label<'a> {
+        if matches!(ty.thawed(), Type::Set(_)) { Label::Value(of) } else { Label::Key(of) }
+    }
+
     /// As `to_string`, without the cost of formatting where the name is a plain one, as nearly always.
     pub fn text(&self) -> String {
         if let Label::Name(name) = self { (*name).into() } else { self.to_string() }

@@ -14,11 +14,11 @@ use crate::{
     moment::Moment,
     refusal::{Reason, Refusal},
     scope::Scope,
-    syntax::{self, Arithmetic, Call, Constant, Offset, TermKind},
+    syntax::{self, Arithmetic, Call, Constant, ConstantKind, Offset, TermKind},
 };
 use kula_placement::Partitioner;
 use kula_types::Timestamp;
-use kula_values::{Native, Type, UserType, from_text};
+use kula_values::{Native, Type, UserType, check, from_text};
 use std::sync::Arc;
 
 /// What a statement can use beside constants, markers and functions: columns in a `SELECT`, and what is counted there.
@@ -208,7 +208,7 @@ impl Preparer<'_> {
                     }
                     _ => return Err(mismatch(&element.of, "a collection", of.ty)),
                 };
-                let key = self.term(&element.key, &Label::Key(&Label::Name("value")), &key)?;
+                let key = self.term(&element.key, &Label::of_key(&named(&element.of), &of.ty), &key)?;
                 Ok(Term { ty, node: Node::Call(Function::Element, vec![of, key]) })
             }
             TermKind::Slice(slice) => self.slice(slice),
@@ -251,7 +251,7 @@ impl Preparer<'_> {
         };
         let (ty, mut arguments) = (of.ty.clone(), vec![of]);
         for bound in slice.from.iter().chain(&slice.to) {
-            arguments.push(self.term(bound, &Label::Key(&Label::Name("value")), &key)?);
+            arguments.push(self.term(bound, &Label::of_key(&named(&slice.of), &ty), &key)?);
         }
         Ok(Term { ty, node: Node::Call(Function::Slice { has_from: slice.from.is_some() }, arguments) })
     }
@@ -285,6 +285,8 @@ impl Preparer<'_> {
         match &term.kind {
             TermKind::Marker(_) | TermKind::Null => Ok(Draft::Open { term, natural: None }),
             TermKind::Tuple(parts) if parts.len() == 1 => self.draft(&parts[0], label),
+            TermKind::List(parts) | TermKind::Set(parts) if parts.is_empty() => Ok(Draft::Open { term, natural }),
+            TermKind::Map(_) | TermKind::UserType(_) => Ok(Draft::Open { term, natural }),
             _ if natural.is_some() => Ok(Draft::Open { term, natural }),
             _ => Ok(Draft::Typed(self.untyped(term, label)?)),
         }
@@ -331,6 +333,11 @@ impl Preparer<'_> {
     }
 }
 
+/// The column that a term is, for the names of markers.
+fn named<'t>(term: &'t syntax::Term) -> Label<'t> {
+    Label::Name(if let TermKind::Column(name) = &term.kind { &name.text } else { "value" })
+}
+
 /// The type of a constant, or of a collection of constants, where any type may stand.
 fn natural(term: &syntax::Term) -> Option<Type> {
     match &term.kind {
@@ -350,6 +357,13 @@ fn natural(term: &syntax::Term) -> Option<Type> {
 
 fn constant_term(constant: &Constant, ty: &Type, label: &Label, at: Offset) -> Result<Term, Refusal> {
     match ty.thawed() {
+        // A time may be written as its nanoseconds since midnight.
+        Type::Native(Native::Time) if constant.kind == ConstantKind::Integer => {
+            let nanos =
+                from_text(&Native::Bigint.into(), &constant.text).and_then(|nanos| check(ty, &nanos).map(|()| nanos));
+            let refused = |error| Refusal::at(at, Reason::Value { name: label.to_string(), error });
+            Ok(Term::constant(ty.clone(), Datum::Value(nanos.map_err(refused)?.into())))
+        }
         Type::Native(native) if fits(constant.kind, *native) => match from_text(ty, &constant.text) {
             Ok(value) => Ok(Term::constant(ty.clone(), Datum::Value(value.into()))),
             Err(error) => Err(Refusal::at(at, Reason::Value { name: label.to_string(), error })),

@@ -79,6 +79,11 @@ impl Store {
         }
     }
 
+    /// Replaces the schema, and keeps the rows.
+    pub fn redefine(&mut self, statements: &[&str]) {
+        self.definitions = Definitions::of(&fixture::schema(statements));
+    }
+
     fn scope(&self) -> Scope<'_> {
         fixture::scope(&self.definitions)
     }

@@ -42,10 +42,32 @@ fn markers_have_the_names_and_types_that_drivers_know() {
     assert_eq!(markers(by_key), (names.into(), vec![1, 0]));
     let by_token = "SELECT max(scores[?]) FROM people WHERE token(id) > ? AND scores CONTAINS ? AND scores CONTAINS KEY ? \
                     ALLOW FILTERING";
-    let names = "key(value): text, partition key token: bigint, value(scores): int, key(scores): text";
+    let names = "key(scores): text, partition key token: bigint, value(scores): int, key(scores): text";
     assert_eq!(markers(by_token), (names.into(), vec![]));
     let by_tuple = "SELECT note FROM orders WHERE customer = ? AND (at, item) > (?, ?)";
     assert_eq!(markers(by_tuple), ("customer: text, at: timestamp, item: int".into(), vec![0]));
+}
+
+#[test]
+fn markers_in_tuples_and_brackets_are_named_after_their_columns() {
+    let plan = shop(0).plan("SELECT note FROM orders WHERE customer = 'ada' AND (at, item) > (?, ?)").unwrap();
+    assert_eq!(plan.markers.iter().map(|marker| marker.name.to_string()).collect::<Vec<_>>(), ["at", "item"]);
+    let plan = shop(0).plan("SELECT tags[?] FROM orders").unwrap();
+    assert_eq!(plan.markers.iter().map(|marker| marker.name.to_string()).collect::<Vec<_>>(), ["value(tags)"]);
+}
+
+#[test]
+fn a_row_that_had_values_only_in_a_dropped_column_is_gone_and_counts_towards_no_limit() {
+    let mut store = shop(0);
+    store.write("UPDATE orders SET note = 'x' WHERE customer = 'ada' AND at = 0 AND item = 1");
+    store.write("INSERT INTO orders (customer, at, item, note) VALUES ('ada', 0, 2, 'x')");
+    store.write("UPDATE orders SET note = 'x', tags = {'a'} WHERE customer = 'ada' AND at = 0 AND item = 3");
+    store.write("UPDATE orders SET owner = 'x' WHERE customer = 'bob'");
+    store.redefine(&[fixture::SHOP, &["ALTER TABLE orders DROP (note, owner)"]].concat());
+    let item = |item: i32| vec![Some(item.to_be_bytes().to_vec())];
+    assert_eq!(store.select("SELECT item FROM orders"), [item(2), item(3)]);
+    assert_eq!(store.select("SELECT item FROM orders PER PARTITION LIMIT 1"), [item(2)]);
+    assert_eq!(store.select("SELECT item FROM orders WHERE customer = 'ada' LIMIT 1"), [item(2)]);
 }
 
 #[test]

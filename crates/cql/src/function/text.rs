@@ -1,0 +1,42 @@
+//! The text that `CAST(a AS text)` makes of a value. Applications compare and store these texts, so they are spelled as
+//! Cassandra spells them, which is Java's way.
+
+use kula_values::{Decimal, Native, Type, ValueError, to_text};
+use num_bigint::Sign;
+
+pub(super) fn cast_text(ty: &Type, value: &[u8]) -> Result<String, ValueError> {
+    let text = to_text(ty, value)?;
+    let spelled = match ty.thawed() {
+        Type::Native(Native::Float | Native::Double) => text.parse().ok().map(|float| float_text(&text, float)),
+        Type::Native(Native::Decimal) => text.parse().ok().map(|decimal| decimal_text(&decimal)),
+        Type::Native(Native::Inet) if value.len() == 16 => {
+            let group = |pair: &[u8]| format!("{:x}", u16::from_be_bytes([pair[0], pair[1]]));
+            Some(value.chunks_exact(2).map(group).collect::<Vec<_>>().join(":"))
+        }
+        _ => None,
+    };
+    Ok(spelled.unwrap_or(text))
+}
+
+/// `plain` from 0.001 up to ten million, else a form such as `1.0E10`.
+fn float_text(plain: &str, float: f64) -> String {
+    let scientific = format!("{float:E}");
+    match scientific.split_once('E') {
+        Some((digits, exponent)) if float != 0.0 && !(1e-3..1e7).contains(&float.abs()) => {
+            format!("{digits}{}E{exponent}", if digits.contains('.') { "" } else { ".0" })
+        }
+        _ => plain.into(),
+    }
+}
+
+/// With an exponent, as in `1.5E+3`, if the scale is negative or the number is below 0.000001.
+fn decimal_text(decimal: &Decimal) -> String {
+    let digits = decimal.unscaled.magnitude().to_string();
+    let (first, rest) = digits.split_at(1);
+    let exponent = rest.len() as i64 - i64::from(decimal.scale);
+    if decimal.scale >= 0 && exponent >= -6 {
+        return decimal.to_string();
+    }
+    let sign = if decimal.unscaled.sign() == Sign::Minus { "-" } else { "" };
+    format!("{sign}{first}{}{rest}E{exponent:+}", if rest.is_empty() { "" } else { "." })
+}
