@@ -2,7 +2,10 @@
 
 mod actors;
 mod bench;
+mod cluster;
 mod deny;
+mod differential;
+mod drivers;
 mod figures;
 mod promises;
 mod sim;
@@ -62,6 +65,10 @@ enum Chore {
         #[arg(long, default_value_t = 100_000, conflicts_with = "ci")]
         inputs: u64,
     },
+    /// Run Cassandra's drivers and cqlsh against three nodes
+    Drivers(drivers::Drivers),
+    /// Send the same random statements to Kula and to a running Cassandra, and compare the answers
+    Differential(differential::Differential),
     /// Measure Kula beside other stores
     #[command(subcommand)]
     Bench(bench::Bench),
@@ -124,6 +131,8 @@ fn run() -> anyhow::Result<()> {
             figures::cargo(&root, &test, &[("KULA_CRASH_IMAGES", images.to_string())], &heard)
         }
         Chore::Walkthrough { page } => walkthrough::run(&root, &page),
+        Chore::Drivers(drivers) => drivers.run(&root),
+        Chore::Differential(differential) => differential.run(&root),
         Chore::Promises => promises::run(&root),
         Chore::Bench(bench) => bench.run(&root),
         Chore::Sim(sim) => sim.run(&root),

@@ -1,0 +1,119 @@
+"""Sends the same random statements to Kula and to Cassandra and compares the answers. See README.md."""
+
+import argparse
+import sys
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import fields
+from math import ceil
+from pathlib import Path
+from random import Random
+
+from intended import intended
+from protocol import Connection
+from statements import TTL_STEP_SECONDS, Table
+from values import USER_TYPE
+
+STATEMENTS_PER_TABLE = 250
+TABLES_AT_ONCE = 8
+KEYSPACE = "CREATE KEYSPACE differential WITH replication = {'class': 'SimpleStrategy', 'replication_factor': %d}"
+
+
+def round_ttls(answer):
+    """The servers ran the statements at slightly different times; TTLs are multiples of a large step."""
+    def rounded(value):
+        return value and round(int.from_bytes(value, "big") / TTL_STEP_SECONDS).to_bytes(4, "big")
+
+    for index, (name, type) in enumerate(answer.columns):
+        for row in answer.rows if name.startswith("ttl(") else ():
+            # A list has its length first, then a length before each element.
+            value = row[index]
+            if value and type.startswith("list"):
+                parts, rest = [], value[4:]
+                while rest:
+                    is_null = rest[0] == 0xFF
+                    parts.append(b"null" if is_null else rounded(rest[4:8]))
+                    rest = rest[4 if is_null else 8 :]
+                row[index] = b"".join(parts)
+            else:
+                row[index] = rounded(value)
+    return answer
+
+
+def shown(value):
+    if isinstance(value, (list, tuple)):
+        return f"[{', '.join(map(shown, value))}]"
+    return "0x" + value.hex() if isinstance(value, bytes) else str(value)
+
+
+def report(kula, cassandra):
+    """The first part in which two answers differ."""
+    if kula.error != cassandra.error:
+        part, sides = "error", [f"{a.error:#06x} {a.message}" if a.error is not None else "none" for a in (kula, cassandra)]
+    else:
+        part = next(f.name for f in fields(kula) if f.compare and getattr(kula, f.name) != getattr(cassandra, f.name))
+        sides = [shown(getattr(answer, part)) for answer in (kula, cassandra)]
+    return f"  {part} of Kula:      {sides[0][:1500]}\n  {part} of Cassandra: {sides[1][:1500]}"
+
+
+def run_table(addresses, seed, transcripts):
+    """Runs the statements of one seed, until the tables of the two servers may differ. Returns a count of outcomes."""
+    table = Table(Random(seed), f"t{seed}")
+    definition = table.definition()
+    tally, transcript = Counter(), [definition]
+    servers = [Connection(address) for address in addresses]
+    for server in servers:
+        demand(server, "USE differential", definition)
+    for _ in range(STATEMENTS_PER_TABLE):
+        statement = table.statement()
+        kula, cassandra = (round_ttls(server.run(**vars(statement))) for server in servers)
+        details = f"{shown(statement.values)} at {statement.timestamp}, pages of {statement.page_rows}"
+        transcript.append(f"{statement.text}; -- {details}")
+        if kula == cassandra:
+            tally["same" if kula.error is None else "refused by both"] += 1
+            continue
+        reason = intended(statement, kula, cassandra)
+        tally[f"intended: {reason}" if reason else "DIFFERENT"] += 1
+        if not reason:
+            print(f"seed {seed}: {definition}\n  {transcript[-1]}\n{report(kula, cassandra)}\n\n", end="", flush=True)
+            (transcripts / f"{seed}.cql").write_text("\n".join(transcript) + "\n", encoding="utf-8")
+        is_read = statement.text.startswith(("SELECT", "DESCRIBE"))
+        is_run_by_one = (kula.error is None) != (cassandra.error is None)
+        if is_run_by_one and not is_read or not reason and statement.text == f"SELECT * FROM {table.name}":
+            break
+    for server in servers:
+        demand(server, f"DROP TABLE {table.name}")
+    return tally
+
+
+def demand(server, *texts):
+    for text in texts:
+        answer = server.run(text)
+        if answer.error is not None:
+            sys.exit(f"{server.socket.getpeername()} refused {text}: {answer.message}")
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--kula", required=True, metavar="HOST:PORT")
+    parser.add_argument("--beside", required=True, metavar="HOST:PORT")
+    parser.add_argument("--seed", type=int, required=True)
+    parser.add_argument("--statements", type=int, required=True)
+    parser.add_argument("--transcripts", type=Path, required=True)
+    arguments = parser.parse_args()
+    arguments.transcripts.mkdir(parents=True, exist_ok=True)
+    addresses = arguments.kula, arguments.beside
+    for server in map(Connection, addresses):
+        copies = 1 + min(2, len(server.run("SELECT peer FROM system.peers").rows))
+        demand(server, "DROP KEYSPACE IF EXISTS differential", KEYSPACE % copies, "USE differential", USER_TYPE)
+    seeds = range(arguments.seed, arguments.seed + ceil(arguments.statements / STATEMENTS_PER_TABLE))
+    with ThreadPoolExecutor(TABLES_AT_ONCE) as pool:
+        tally = sum(pool.map(lambda seed: run_table(addresses, seed, arguments.transcripts), seeds), Counter())
+    print(f"{tally.total()} statements, seeds {seeds[0]} to {seeds[-1]}")
+    for outcome, count in tally.most_common():
+        print(f"{count:8} {outcome}")
+    if tally["DIFFERENT"]:
+        sys.exit(f"the statements up to each difference are in {arguments.transcripts}")
+
+
+main()

@@ -1,0 +1,166 @@
+"""A client of protocol 4 that leaves values as bytes, so that no driver's conversion hides a difference."""
+
+import socket
+import struct
+from dataclasses import dataclass, field
+
+ERROR, STARTUP, QUERY, PREPARE, EXECUTE = 0x00, 0x01, 0x07, 0x09, 0x0A
+QUORUM = 4
+UNPREPARED = 0x2500
+ROWS, PREPARED, SCHEMA_CHANGE = 2, 4, 5
+UNSET = "unset"
+PAGES_MAX = 10_000
+
+
+@dataclass
+class Answer:
+    """Everything of a server's answer that is compared, with all pages joined."""
+
+    error: int | None = None
+    message: str = field(default="", compare=False)
+    kind: int | None = None
+    change: list = field(default_factory=list)
+    markers: list = field(default_factory=list)
+    key_markers: list = field(default_factory=list)
+    columns: list = field(default_factory=list)
+    rows: list = field(default_factory=list)
+
+
+class Reader:
+    def __init__(self, body):
+        self.body, self.at = body, 0
+
+    def take(self, count):
+        self.at += count
+        return self.body[self.at - count : self.at]
+
+    def int(self):
+        return int.from_bytes(self.take(4), "big", signed=True)
+
+    def short(self):
+        return int.from_bytes(self.take(2), "big")
+
+    def string(self):
+        return self.take(self.short()).decode()
+
+    def value(self):
+        length = self.int()
+        return None if length < 0 else self.take(length)
+
+    def type(self):
+        match self.short():
+            case 0:
+                return self.string().replace("org.apache.cassandra.db.marshal.", "")
+            case 0x20:
+                return f"list<{self.type()}>"
+            case 0x21:
+                return f"map<{self.type()}, {self.type()}>"
+            case 0x22:
+                return f"set<{self.type()}>"
+            case 0x30:
+                name = f"{self.string()}.{self.string()}"
+                return f"{name}({', '.join(f'{self.string()} {self.type()}' for _ in range(self.short()))})"
+            case 0x31:
+                return f"tuple<{', '.join(self.type() for _ in range(self.short()))}>"
+            case native:
+                return f"{native:#x}"
+
+    def columns(self, flags, count):
+        """Names and types."""
+        if flags & 4:
+            return []
+        if flags & 1:
+            self.string(), self.string()
+        columns = []
+        for _ in range(count):
+            if not flags & 1:
+                self.string(), self.string()
+            columns.append((self.string(), self.type()))
+        return columns
+
+
+def sized(value):
+    """A value behind its length: bytes, None or UNSET."""
+    if isinstance(value, bytes):
+        return struct.pack(">i", len(value)) + value
+    return struct.pack(">i", -1 if value is None else -2)
+
+
+class Refused(Exception):
+    pass
+
+
+class Connection:
+    def __init__(self, address):
+        host, port = address.rsplit(":", 1)
+        self.socket = socket.create_connection((host, int(port)), timeout=120)
+        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self.input = self.socket.makefile("rb")
+        self.request(STARTUP, b"\0\1\0\x0bCQL_VERSION\0\0053.4.7")
+
+    def request(self, opcode, body):
+        self.socket.sendall(struct.pack(">BBhBi", 4, 0, 0, opcode, len(body)) + body)
+        header = self.input.read(9)
+        if len(header) < 9:
+            raise ConnectionError(f"{self.socket.getpeername()} closed the connection")
+        _, flags, _, opcode, length = struct.unpack(">BBhBi", header)
+        reader = Reader(self.input.read(length))
+        for _ in range(reader.short() if flags & 8 else 0):
+            reader.string()
+        if opcode == ERROR:
+            raise Refused(reader.int(), reader.string())
+        return reader
+
+    def run(self, text, values=(), timestamp=None, page_rows=None):
+        """Runs a statement to its last page. A statement with values is prepared first."""
+        answer = Answer()
+        try:
+            if not values:
+                self.pages(answer, QUERY, sized(text.encode()), values, timestamp, page_rows)
+                return answer
+            try:
+                self.pages(answer, EXECUTE, self.prepare(answer, text), values, timestamp, page_rows)
+            except Refused as refusal:
+                if refusal.args[0] != UNPREPARED:
+                    raise
+                self.pages(answer, EXECUTE, self.prepare(answer, text), values, timestamp, page_rows)
+            return answer
+        except Refused as refusal:
+            return Answer(*refusal.args)
+
+    def prepare(self, answer, text):
+        reader = self.request(PREPARE, sized(text.encode()))
+        assert reader.int() == PREPARED
+        id = reader.take(reader.short())
+        flags, count = reader.int(), reader.int()
+        answer.key_markers = [reader.short() for _ in range(reader.int())]
+        answer.markers = reader.columns(flags, count)
+        return struct.pack(">H", len(id)) + id
+
+    def pages(self, answer, opcode, statement, values, timestamp, page_rows):
+        state = None
+        for _ in range(PAGES_MAX):
+            flags, body = 0, b""
+            if values:
+                flags, body = 1, struct.pack(">H", len(values)) + b"".join(map(sized, values))
+            if page_rows:
+                flags, body = flags | 4, body + struct.pack(">i", page_rows)
+            if state:
+                flags, body = flags | 8, body + sized(state)
+            if timestamp:
+                flags, body = flags | 0x20, body + struct.pack(">q", timestamp)
+            reader = self.request(opcode, statement + struct.pack(">HB", QUORUM, flags) + body)
+            answer.kind = reader.int()
+            if answer.kind == SCHEMA_CHANGE:
+                answer.change = [reader.string(), reader.string(), reader.string()]
+            if answer.kind != ROWS:
+                return
+            flags, count = reader.int(), reader.int()
+            state = reader.value() if flags & 2 else None
+            answer.columns = reader.columns(flags, count)
+            rows = [[reader.value() for _ in range(count)] for _ in range(reader.int())]
+            assert not page_rows or len(rows) <= page_rows, f"{len(rows)} rows in a page of {page_rows}"
+            answer.rows += rows
+            if not state:
+                return
+        raise AssertionError("the pages do not end")

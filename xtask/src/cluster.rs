@@ -1,0 +1,77 @@
+//! Real nodes for a chore: `kula cluster` in a directory below `target/`, removed when the chore ends.
+
+use anyhow::{Context, ensure};
+use clap::Args;
+use std::{
+    net::Ipv4Addr,
+    path::{Path, PathBuf},
+    process::{Command, Stdio},
+};
+
+/// Which binary runs the nodes, and where they listen.
+#[derive(Args)]
+pub struct Nodes {
+    /// The binary [default: target/release/kula, which is built first]
+    #[arg(long, value_name = "FILE")]
+    kula: Option<PathBuf>,
+    /// Node i listens on this loopback address + i
+    #[arg(long, value_name = "ADDRESS", default_value = "127.64.0.0")]
+    base: Ipv4Addr,
+}
+
+/// Running nodes. Dropping the value stops them; their logs stay until the next run.
+pub struct Cluster {
+    pub binary: PathBuf,
+    pub directory: PathBuf,
+    base: Ipv4Addr,
+}
+
+impl Nodes {
+    /// Starts `count` empty nodes in `directory`.
+    pub fn start(&self, root: &Path, directory: PathBuf, count: u32) -> anyhow::Result<Cluster> {
+        let binary = match &self.kula {
+            Some(binary) => binary.canonicalize().with_context(|| format!("there is no {}", binary.display()))?,
+            None => {
+                crate::cargo(root, &["build", "--release", "--locked", "-p", "kula"], &[])?;
+                root.join("target/release/kula")
+            }
+        };
+        let cluster = Cluster { binary, directory, base: self.base };
+        if cluster.directory.join("cluster.toml").exists() {
+            cluster.control(&["down", "--wipe"])?;
+        }
+        // A busy machine must not turn into failed requests.
+        let patience = ["--set", "coordinator.write_timeout=20s", "--set", "coordinator.read_timeout=20s"];
+        cluster.control(&[&["up", &count.to_string(), "--base", &self.base.to_string()], &patience[..]].concat())?;
+        Ok(cluster)
+    }
+}
+
+impl Cluster {
+    /// Address of the node `n{number}`.
+    pub fn address(&self, number: u32) -> Ipv4Addr {
+        Ipv4Addr::from_bits(self.base.to_bits() + number)
+    }
+
+    /// Runs `kula cluster ARGUMENTS` for these nodes.
+    pub fn control(&self, arguments: &[&str]) -> anyhow::Result<()> {
+        self.kula(&[&["cluster"], arguments, &["--dir", &self.directory.to_string_lossy()]].concat()).map(drop)
+    }
+
+    /// Runs `kula ARGUMENTS` against the first node, and returns its standard output.
+    pub fn kula(&self, arguments: &[&str]) -> anyhow::Result<String> {
+        let mut command = Command::new(&self.binary);
+        command.env("KULA_AT", format!("http://{}:7080", self.address(1))).args(arguments).stderr(Stdio::inherit());
+        let output = command.output().context("kula did not start")?;
+        ensure!(output.status.success(), "kula {} ended with {}", arguments.join(" "), output.status);
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    }
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        if let Err(error) = self.control(&["down"]) {
+            eprintln!("the nodes in {} may still run: {error:#}", self.directory.display());
+        }
+    }
+}

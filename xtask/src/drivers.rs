@@ -1,0 +1,112 @@
+//! Cassandra's own clients against three nodes: each goes through the scenario of `integration/drivers/README.md`.
+
+use crate::cluster::{Cluster, Nodes};
+use anyhow::{Context, bail, ensure};
+use clap::{Args, ValueEnum};
+use std::{path::Path, process::Command};
+
+/// How long one client may take with its installation. The bound only ends a client that hangs.
+const SECONDS_MAX: &str = "900";
+/// Number of keys whose owner each client must find.
+const PLACED_KEYS: u32 = 20;
+
+#[derive(Args)]
+pub struct Drivers {
+    /// Only these [default: all]
+    names: Vec<Driver>,
+    #[command(flatten)]
+    nodes: Nodes,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Driver {
+    Python,
+    Cqlsh,
+    Node,
+    Gocql1,
+    Gocql2,
+    Java,
+    Rust,
+}
+
+impl Driver {
+    /// The script that installs and runs the client, from `integration/drivers`.
+    fn command(self) -> &'static [&'static str] {
+        match self {
+            Driver::Python => &["python/run"],
+            Driver::Cqlsh => &["cqlsh/run"],
+            Driver::Node => &["node/run"],
+            Driver::Gocql1 => &["go/run", "1"],
+            Driver::Gocql2 => &["go/run", "2"],
+            Driver::Java => &["java/run"],
+            Driver::Rust => &["rust/run"],
+        }
+    }
+
+    /// The first program that the script needs and this machine lacks.
+    fn missing_program(self) -> Option<&'static str> {
+        let programs: &[&str] = match self {
+            Driver::Python | Driver::Cqlsh => &["python3"],
+            Driver::Node => &["node", "npm"],
+            Driver::Gocql1 | Driver::Gocql2 => &["go"],
+            Driver::Java => &["javac", "mvn"],
+            Driver::Rust => &["cargo"],
+        };
+        let path = std::env::var_os("PATH").unwrap_or_default();
+        programs.iter().copied().find(|name| !std::env::split_paths(&path).any(|folder| folder.join(name).is_file()))
+    }
+}
+
+impl Drivers {
+    pub fn run(&self, root: &Path) -> anyhow::Result<()> {
+        let cluster = self.nodes.start(root, root.join("target/drivers/cluster"), 3)?;
+        store_owners(&cluster)?;
+        let drivers = if self.names.is_empty() { Driver::value_variants() } else { &self.names };
+        let mut failed = Vec::new();
+        for &driver in drivers {
+            println!("-- {driver:?}");
+            if let Some(program) = driver.missing_program() {
+                ensure!(!std::env::var("CI").is_ok_and(|ci| ci == "true"), "{driver:?} needs {program}");
+                println!("SKIPPED: {program} is not installed");
+                continue;
+            }
+            // The client before has killed a node.
+            cluster.control(&["up"])?;
+            if !passes(driver, root, &cluster)? {
+                failed.push(driver);
+            }
+        }
+        if !failed.is_empty() {
+            bail!("failed: {failed:?}; the logs of the nodes are in {}", cluster.directory.display());
+        }
+        Ok(())
+    }
+}
+
+/// Makes the table `placed.owners` with one copy of each key. A key's value is the address of the node that stored it.
+fn store_owners(cluster: &Cluster) -> anyhow::Result<()> {
+    cluster.kula(&["keyspace", "create", "placed", "--rf", "1"])?;
+    cluster.kula(&["table", "create", "placed.owners"])?;
+    for key in 0..PLACED_KEYS {
+        let put = |value: &str| cluster.kula(&["put", &format!("k{key}"), value, "-t", "placed.owners"]);
+        let answer = put("")?;
+        let owner = answer.split_whitespace().find_map(|word| word.strip_prefix('n')?.parse().ok());
+        put(&cluster.address(owner.with_context(|| format!("no node is named in: {answer}"))?).to_string())?;
+    }
+    Ok(())
+}
+
+fn passes(driver: Driver, root: &Path, cluster: &Cluster) -> anyhow::Result<bool> {
+    let status = Command::new("timeout")
+        .arg(SECONDS_MAX)
+        .args(driver.command())
+        .current_dir(root.join("integration/drivers"))
+        .env("INSTALLS", root.join("target/drivers"))
+        .env("CONTACT", cluster.address(1).to_string())
+        .env("SURVIVOR", cluster.address(2).to_string())
+        .env("KILL_NODE", r#""$KULA" cluster kill n1 --dir "$CLUSTER" >/dev/null"#)
+        .env("KULA", &cluster.binary)
+        .env("CLUSTER", &cluster.directory)
+        .status();
+    Ok(status.context("timeout did not start")?.success())
+}
