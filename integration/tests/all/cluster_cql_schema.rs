@@ -1,0 +1,117 @@
+//! Schema statements of CQL on three real nodes: truncates, dropped columns, races, and another replication.
+
+use crate::{
+    cluster::{Cluster, Sandboxes, wait_for},
+    harness::binary,
+};
+use kula_cql::{
+    client::{Blocking, Config, Options},
+    protocol::{Consistency, ErrorKind, Version},
+};
+use std::time::Duration;
+
+const SOON: Duration = Duration::from_secs(30);
+
+fn connect(sandboxes: &Sandboxes, number: usize) -> Blocking {
+    let config = Config { version: Version::V5, timeout: SOON };
+    Blocking::connect(&format!("{}:9042", sandboxes.of(number).address), config).unwrap()
+}
+
+fn replicate(cql: &Blocking, verb: &str, copies: u32) {
+    let replication = format!("{{'class': 'SimpleStrategy', 'replication_factor': {copies}}}");
+    cql.query(&format!("{verb} KEYSPACE shop WITH replication = {replication}")).unwrap();
+}
+
+/// The values of the answer, row after row; None if the statement failed.
+fn read(cql: &Blocking, consistency: Consistency, text: &str) -> Option<Vec<String>> {
+    let answer = cql.run(async |client| client.query(text, &Options { consistency, ..Options::default() }).await);
+    Some(answer.ok()?.texts().unwrap().concat())
+}
+
+/// Runs `client` at each of the three nodes at the same time, with the node's number.
+fn at_once(sandboxes: &Sandboxes, client: impl Fn(&Blocking, usize) + Sync) {
+    let (start, client) = (&std::sync::Barrier::new(3), &client);
+    std::thread::scope(|scope| {
+        for number in 1..=3 {
+            let address = format!("{}:9042", sandboxes.of(number).address);
+            scope.spawn(move || {
+                let cql = Blocking::connect(&address, Config { version: Version::V5, timeout: SOON });
+                start.wait();
+                client(&cql.unwrap(), number);
+            });
+        }
+    });
+}
+
+#[test]
+fn nothing_from_before_a_truncate_or_of_a_dropped_column_returns() {
+    let Some(_) = binary() else { return };
+    let sandboxes = Sandboxes::new("cql_truncate", 3);
+    let mut cluster = Cluster::start(&sandboxes);
+    let cql = connect(&sandboxes, 1);
+    replicate(&cql, "CREATE", 3);
+    cql.query("CREATE TABLE shop.t (k int, c int, v text, s text static, PRIMARY KEY (k, c))").unwrap();
+    let insert = |k: u32, v: &str, using: &str| {
+        cql.query(&format!("INSERT INTO shop.t (k, c, v, s) VALUES ({k}, 0, '{v}', '{v}') {using}")).unwrap();
+    };
+    (0..20).for_each(|k| insert(k, "stored", ""));
+    // The third node keeps old rows, misses the truncate, and gets hints from before it.
+    cluster.kill(3);
+    (10..30).for_each(|k| insert(k, "hinted", ""));
+    let now: i64 = cql.rows("SELECT writetime(v) FROM shop.t WHERE k = 29").unwrap()[0][0].parse().unwrap();
+    insert(30, "dated ahead", &format!("USING TIMESTAMP {}", now + 50_000_000));
+    connect(&sandboxes, 2).query("TRUNCATE shop.t").unwrap();
+    assert_eq!(cql.rows("SELECT count(*) FROM shop.t").unwrap(), [["0"]]);
+    insert(15, "later", "");
+
+    cluster.spawn(3);
+    cluster.wait_ready(3);
+    cluster.wait_whole();
+    let third = connect(&sandboxes, 3);
+    let all = |text: &str| read(&third, Consistency::All, text);
+    wait_for("a read of all owners", SOON, || all("SELECT count(*) FROM shop.t").is_some());
+    assert_eq!(all("SELECT k, v, s FROM shop.t").unwrap(), ["15", "later", "later"]);
+    assert_eq!(all("SELECT v FROM shop.t WHERE k IN (0, 10, 15, 29, 30)").unwrap(), ["later"]);
+    assert_eq!(read(&third, Consistency::One, "SELECT v FROM shop.t").unwrap(), ["later"]);
+
+    cql.query("ALTER TABLE shop.t DROP v").unwrap();
+    cql.query("ALTER TABLE shop.t ADD v text").unwrap();
+    assert!(all("SELECT k FROM shop.t WHERE v = 'later' ALLOW FILTERING").unwrap().is_empty());
+    assert_eq!(all("SELECT s FROM shop.t").unwrap(), ["later"]);
+}
+
+#[test]
+fn nodes_that_create_one_table_at_once_agree_and_another_replication_moves_its_rows() {
+    let Some(_) = binary() else { return };
+    let sandboxes = Sandboxes::new("cql_define", 3);
+    let mut cluster = Cluster::start(&sandboxes);
+    let cql = connect(&sandboxes, 1);
+    replicate(&cql, "CREATE", 1);
+    at_once(&sandboxes, |cql, number| {
+        cql.query("CREATE TABLE IF NOT EXISTS shop.t (k int PRIMARY KEY)").unwrap();
+        for k in 20 * number..20 * (number + 1) {
+            cql.query(&format!("INSERT INTO shop.t (k) VALUES ({k})")).unwrap();
+        }
+    });
+    at_once(&sandboxes, |cql, number| {
+        if let Err(error) = cql.query(&format!("CREATE TABLE shop.u (k{number} int PRIMARY KEY)")) {
+            assert_eq!(error.kind(), Some(&ErrorKind::AlreadyExists { keyspace: "shop".into(), table: "u".into() }));
+        }
+    });
+    let described = |number| connect(&sandboxes, number).rows("DESCRIBE KEYSPACE shop WITH INTERNALS").unwrap();
+    wait_for("one schema", SOON, || described(1) == described(2) && described(2) == described(3));
+    assert_eq!(cql.rows("SELECT count(*) FROM shop.t").unwrap(), [["60"]]);
+
+    replicate(&cql, "ALTER", 3);
+    let shown = cql.rows("SELECT replication FROM system_schema.keyspaces WHERE keyspace_name = 'shop'").unwrap();
+    assert_eq!(shown, [["{'class': 'org.apache.cassandra.locator.SimpleStrategy', 'replication_factor': '3'}"]]);
+    let is_moved = |number| {
+        let keyspace = cluster.node(number).get("/v1/keyspaces/shop").json();
+        keyspace["rf"] == 3 && keyspace["rf_planned"].is_null()
+    };
+    wait_for("the end of the transfer", Duration::from_secs(90), || (1..=3).all(is_moved));
+    cluster.kill(3);
+    let count = || read(&cql, Consistency::Quorum, "SELECT count(*) FROM shop.t");
+    wait_for("a read without the third node", SOON, || count().is_some());
+    assert_eq!(count().unwrap(), ["60"]);
+}
