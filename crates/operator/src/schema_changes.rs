@@ -2,7 +2,7 @@
 
 use crate::{Operator, OperatorError, limits};
 use futures::future::{join, try_join_all};
-use kula_actor::{ActorRef, Reply};
+use kula_actor::{ActorRef, MailboxError, Reply};
 use kula_catalog::{
     AlterKeyspace, AlterTable, CatalogActor, CatalogError, Change, CreateKeyspace, CreateTable, CreateType,
     DropKeyspace, DropTable, DropType,
@@ -38,28 +38,33 @@ impl Operator {
         match change {
             Change::CreateKeyspace { name, settings } => {
                 self.check_datacentres(&settings)?;
-                self.ask_catalog(|reply| CreateKeyspace { name, settings, reply }, timeout).await
+                self.ask_catalog(|catalog, reply| catalog.tell(CreateKeyspace { name, settings, reply }), timeout).await
             }
             Change::AlterKeyspace { name, settings } => self.replace_settings(name, settings, timeout).await,
-            Change::DropKeyspace { name } => self.ask_catalog(|reply| DropKeyspace { name, reply }, timeout).await,
+            Change::DropKeyspace { name } => {
+                self.ask_catalog(|catalog, reply| catalog.tell(DropKeyspace { name, reply }), timeout).await
+            }
             Change::CreateTable { keyspace, definition } => {
-                self.ask_catalog(|reply| CreateTable { keyspace, definition, reply }, timeout).await
+                self.ask_catalog(|catalog, reply| catalog.tell(CreateTable { keyspace, definition, reply }), timeout)
+                    .await
             }
             Change::AlterTable { keyspace, name, mut change } => {
                 if let TableChange::Truncate { newest } = &mut change {
                     let table = self.parts().schema.load().resolve(keyspace.as_str(), name.as_str())?;
                     *newest = self.newest_in_cluster(table.id, timeout).await?;
                 }
-                self.ask_catalog(|reply| AlterTable { keyspace, name, change, reply }, timeout).await
+                self.ask_catalog(|catalog, reply| catalog.tell(AlterTable { keyspace, name, change, reply }), timeout)
+                    .await
             }
             Change::DropTable { keyspace, name } => {
-                self.ask_catalog(|reply| DropTable { keyspace, name, reply }, timeout).await
+                self.ask_catalog(|catalog, reply| catalog.tell(DropTable { keyspace, name, reply }), timeout).await
             }
             Change::CreateType { keyspace, name, fields } => {
-                self.ask_catalog(|reply| CreateType { keyspace, name, fields, reply }, timeout).await
+                self.ask_catalog(|catalog, reply| catalog.tell(CreateType { keyspace, name, fields, reply }), timeout)
+                    .await
             }
             Change::DropType { keyspace, name } => {
-                self.ask_catalog(|reply| DropType { keyspace, name, reply }, timeout).await
+                self.ask_catalog(|catalog, reply| catalog.tell(DropType { keyspace, name, reply }), timeout).await
             }
         }
     }
@@ -114,7 +119,8 @@ impl Operator {
         }
         let at_once = if must_move || is_under_way { before.replication() } else { wanted.clone() };
         let settings = settings.with_replication(at_once);
-        self.ask_catalog(|reply| AlterKeyspace { name: name.clone(), settings, reply }, timeout).await?;
+        self.ask_catalog(|catalog, reply| catalog.tell(AlterKeyspace { name: name.clone(), settings, reply }), timeout)
+            .await?;
         if must_move { self.commit_replication(name, wanted, timeout).await } else { Ok(()) }
     }
 
@@ -131,16 +137,11 @@ impl Operator {
         self.change_ring(RingChange::BeginTransfer { version: ring.version, accepts_loss: false }, timeout).await
     }
 
-    async fn ask_catalog<T: Send + 'static, M>(
+    async fn ask_catalog<T: Send + 'static>(
         &self,
-        message: impl FnOnce(Reply<Result<T, CatalogError>>) -> M,
+        tell: impl FnOnce(&ActorRef<CatalogActor>, Reply<Result<T, CatalogError>>) -> Result<(), MailboxError>,
         timeout: Duration,
-    ) -> Result<(), OperatorError>
-    where
-        M: kula_actor::Message<Result = ()> + Send + 'static,
-        CatalogActor: actix::Handler<M>,
-    {
-        let tell = |catalog: &ActorRef<CatalogActor>, reply| catalog.tell(message(reply));
+    ) -> Result<(), OperatorError> {
         self.change(tell, |_| false, timeout).await.map(drop)
     }
 }
