@@ -2,15 +2,12 @@
 
 use super::rows::{self, Defaults};
 use crate::{
-    error::CoordinatorError,
     messages::Change,
     mint::Minted,
     row_change::{RowAction, RowChange},
     siblings::{causal_cell, context_of_register},
 };
 use bytes::Bytes;
-use kula_clock::limits::CLIENT_AHEAD_MAX;
-use kula_fault::{Mutant, planted};
 use kula_lattice::{Basis, Body, Cell, Context, Mutation, NewSibling, OpId, Partition, Seen, idempotency};
 use kula_schema::{Table, TableKind};
 use kula_types::{ClusteringKey, Dot, Timestamp};
@@ -58,19 +55,6 @@ pub(super) fn basis_of(table: &Table, intent: &Intent) -> Option<Basis> {
         None if intent.change.is_delete() => None,
         None => Some(Basis::Nothing),
     }
-}
-
-/// Refuses a client's date too far in the future, because it would win over all other writes until then. `now` is the
-/// cluster's time.
-pub(super) fn check_date(given: Timestamp, now: Timestamp) -> Result<Timestamp, CoordinatorError> {
-    if planted(Mutant::FarFutureTaken) {
-        return Ok(given);
-    }
-    let by = Duration::from_micros(given.micros().saturating_sub(now.micros()).max(0).unsigned_abs());
-    if by > CLIENT_AHEAD_MAX {
-        return Err(CoordinatorError::ClockAhead { by });
-    }
-    Ok(given)
 }
 
 /// The same mutation of an LWW table under another id, with `date` in place of `old_date`.

@@ -5,6 +5,7 @@
 //! coordinator keeps the write until each owner has acknowledged it or has a hint. A hint never counts as an
 //! acknowledgement.
 
+mod date;
 mod delta;
 mod once;
 mod rows;
@@ -116,7 +117,7 @@ impl Writing {
             }
             if let Some(ClientDate::Fixed(given) | ClientDate::OfRequest(given)) = timestamp {
                 given.check_unit()?;
-                delta::check_date(given, turn.view.wall)?;
+                date::check_date(given, turn.view.wall)?;
             }
             if let Change::Rows(changes) = &change {
                 rows::check(changes, turn.view.wall)?;
@@ -172,7 +173,7 @@ impl Writing {
     /// Makes a new mutation and sends it.
     fn start(turn: &mut Turn<'_, '_>, client: Client, plan: Plan, intent: Intent) -> Option<Pending> {
         let dated = match (intent.timestamp, intent.proposed) {
-            (Some(given), _) => delta::check_date(given, turn.view.wall),
+            (Some(given), _) => date::check_date(given, turn.view.wall),
             // A retry that the search missed, and what replaced it, are newer than the beginning of the search. They must
             // have the later dates.
             (None, Some(proposed)) => Ok(proposed),

@@ -1,6 +1,6 @@
 //! Makes the delta of a write's row changes, and checks them before anything is sent.
 
-use super::delta::check_date;
+use super::date::check_date;
 use crate::{
     error::CoordinatorError,
     row_change::{CellChange, RowAction, RowChange},
