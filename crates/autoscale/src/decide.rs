@@ -5,7 +5,7 @@
 //! Between the two lies more than what noise of a fifth can do (`limits::AIM`, `limits::SHRINK_BELOW`).
 
 use crate::{AutoscaleConfig, ProvisionerKind, limits};
-use kula_types::span::{in_words, millis};
+use kula_types::span;
 use serde::{Deserialize, Serialize};
 use std::{fmt, time::Duration};
 
@@ -358,10 +358,6 @@ impl fmt::Display for Load {
     }
 }
 
-fn span(span: Duration) -> String {
-    in_words(millis(span), " ")
-}
-
 impl fmt::Display for Why {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -371,26 +367,35 @@ impl fmt::Display for Why {
             }
             Why::Moving => f.write_str("data is being moved to new owners: the next change waits for its end"),
             Why::Down { node, down_for, replaced_after } => {
-                write!(f, "{node} is down for {}: it is replaced after {}", span(*down_for), span(*replaced_after))
+                write!(
+                    f,
+                    "{node} is down for {}: it is replaced after {}",
+                    span::text(*down_for),
+                    span::text(*replaced_after)
+                )
             }
             Why::StartsAgainItself { node, down_for } => {
-                write!(f, "{node} is down for {}: Kubernetes starts it again, nobody takes its place", span(*down_for))
+                write!(
+                    f,
+                    "{node} is down for {}: Kubernetes starts it again, nobody takes its place",
+                    span::text(*down_for)
+                )
             }
             Why::MostAreDown { down, members } => {
                 write!(f, "{down} of {members} members are down: too few are left to change the ring")
             }
-            Why::Lost { node, down_for } => write!(f, "{node} is down for {}", span(*down_for)),
+            Why::Lost { node, down_for } => write!(f, "{node} is down for {}", span::text(*down_for)),
             Why::TooFew { members, min } => write!(f, "there are {members} nodes, and at least {min} are needed"),
             Why::TooMany { members, max } => write!(f, "there are {members} nodes, and at most {max} are allowed"),
             Why::Rests { rested, rest } if *rested < limits::MINUTE => {
-                write!(f, "the nodes have just changed: the next change of size comes after {}", span(*rest))
+                write!(f, "the nodes have just changed: the next change of size comes after {}", span::text(*rest))
             }
             Why::Rests { rested, rest } => {
                 write!(
                     f,
                     "the nodes changed {} ago: the next change of size comes after {}",
-                    span(*rested),
-                    span(*rest)
+                    span::text(*rested),
+                    span::text(*rest)
                 )
             }
             Why::NoTargets => f.write_str("no target is set"),

@@ -51,10 +51,12 @@ pub(crate) fn verdict(survey: &Survey<'_>, differences: &[Difference]) -> Verdic
     reasons.extend(hints(survey));
 
     let is_alone_and_halt = survey.ring.nodes.len() == 1 && survey.mine.shards_silent > 0;
-    let level = match () {
-        () if !availability.is_whole() || is_alone_and_halt => Level::Unavailable,
-        () if survey.mine.cut_off || !reasons.is_empty() => Level::Degraded,
-        () => Level::Ok,
+    let level = if !availability.is_whole() || is_alone_and_halt {
+        Level::Unavailable
+    } else if survey.mine.cut_off || !reasons.is_empty() {
+        Level::Degraded
+    } else {
+        Level::Ok
     };
     let code = match reasons.first() {
         _ if survey.mine.cut_off => Some(&codes::CUT_OFF),

@@ -65,23 +65,19 @@ impl Pace {
 mod tests {
     use super::*;
 
-    fn millis(count: u64) -> Duration {
-        Duration::from_millis(count)
-    }
-
     #[test]
     fn an_idle_node_stores_many_pages_at_a_time_and_a_busy_one_seldom() {
         let (mut pace, page) = (Pace::new(), limits::PAGE_BYTES);
         let at = Mono::from_millis;
-        (0..100).for_each(|number| pace.ended(at(number * 10), millis(10)));
+        (0..100).for_each(|number| pace.ended(at(number * 10), Duration::from_millis(10)));
         assert_eq!(pace.begins(at(1_000), limits::STORING_BYTES_MAX - page, page), Some(at(1_000)));
         assert_eq!(pace.begins(at(1_000), limits::STORING_BYTES_MAX, page), None);
         // Clients come, and each page waits behind their requests.
-        (100..120).for_each(|number| pace.ended(at(number * 10), millis(90)));
+        (100..120).for_each(|number| pace.ended(at(number * 10), Duration::from_millis(90)));
         assert_eq!(pace.begins(at(1_200), page, page), None, "one at a time");
         assert_eq!(pace.begins(at(1_200), 0, page), Some(at(1_190).after(limits::PAUSE_MAX)));
         // They go.
-        (120..200).for_each(|number| pace.ended(at(number * 10), millis(10)));
+        (120..200).for_each(|number| pace.ended(at(number * 10), Duration::from_millis(10)));
         assert_eq!(pace.begins(at(2_000), page, page), Some(at(2_000)));
     }
 }

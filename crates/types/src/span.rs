@@ -29,6 +29,11 @@ pub fn in_words(millis: u64, between: &str) -> String {
     format!("{number}{between}{unit}")
 }
 
+/// A span in its largest whole unit, as in a sentence: 14 s, 3 min.
+pub fn text(span: Duration) -> String {
+    in_words(millis(span), " ")
+}
+
 pub fn serialize<S: Serializer>(span: &Duration, to: S) -> Result<S::Ok, S::Error> {
     to.collect_str(&humantime::format_duration(*span))
 }

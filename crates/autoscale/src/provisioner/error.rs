@@ -1,6 +1,6 @@
 //! Why a machine was not started or stopped, each with the next step.
 
-use kula_types::span::{in_words, millis};
+use kula_types::span;
 use std::{io, time::Duration};
 
 #[derive(Debug, thiserror::Error)]
@@ -9,7 +9,7 @@ pub enum ProvisionerError {
     #[error("{program} cannot be run: {source}")]
     NotRun { program: String, source: io::Error },
     /// The program was ended. Whether it has done anything is unknown.
-    #[error("{program} did not end within {}", span(*limit))]
+    #[error("{program} did not end within {}", span::text(*limit))]
     Hangs { program: String, limit: Duration },
     #[error("{program} failed ({status}): {said}")]
     Failed { program: String, status: String, said: String },
@@ -30,10 +30,6 @@ pub enum ProvisionerError {
     NoModel,
     #[error("{what}: {source}")]
     File { what: String, source: io::Error },
-}
-
-fn span(span: Duration) -> String {
-    in_words(millis(span), " ")
 }
 
 impl ProvisionerError {

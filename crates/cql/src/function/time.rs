@@ -16,7 +16,7 @@ const TICKS_OF_MS: i128 = 10_000;
 const OUT_OF_RANGE: Reason = Reason::Arithmetic { operation: "a point in time", problem: "the result is out of range" };
 
 /// Milliseconds since 1970. None if the value is no point in time.
-fn millis(argument: &Argument) -> Option<i64> {
+fn epoch_millis(argument: &Argument) -> Option<i64> {
     let value = &argument.value[..];
     match argument.ty.thawed() {
         Type::Native(Native::Timestamp) => Some(i64::from_be_bytes(value.try_into().ok()?)),
@@ -42,12 +42,12 @@ pub(super) fn from_millis(millis: i64, ty: &Type) -> Result<Option<Vec<u8>>, Rea
 }
 
 pub(super) fn convert(argument: &Argument, to: &Type) -> Result<Option<Vec<u8>>, Reason> {
-    millis(argument).map_or(Ok(None), |millis| from_millis(millis, to))
+    epoch_millis(argument).map_or(Ok(None), |millis| from_millis(millis, to))
 }
 
 /// The least or the greatest UUID of a millisecond, in the order of Cassandra, which compares the last 8 bytes as signed.
 pub(super) fn bound(function: Function, timestamp: &Argument) -> Option<Vec<u8>> {
-    let ticks = i128::from(millis(timestamp)?) * TICKS_OF_MS;
+    let ticks = i128::from(epoch_millis(timestamp)?) * TICKS_OF_MS;
     let uuid = match function {
         Function::MaxTimeuuid => timeuuid(ticks + TICKS_OF_MS - 1, [0x7F; 8]),
         _ => timeuuid(ticks, [0x80; 8]),
@@ -63,7 +63,7 @@ pub(super) fn shift(start: &Argument, duration: &Argument, is_back: bool) -> Res
     if nanos != 0 && matches!(start.ty, Type::Native(Native::Date)) {
         return Err(Reason::rule("a duration that is added to a date", "has months and days alone"));
     }
-    let Some(millis) = millis(start) else { return Ok(None) };
+    let Some(millis) = epoch_millis(start) else { return Ok(None) };
     let sign = if is_back { -1 } else { 1 };
     let day = add_months(millis.div_euclid(DAY_MS), i64::from(months) * sign).ok_or(OUT_OF_RANGE)?;
     let sum = (day + i64::from(days) * sign)

@@ -109,7 +109,7 @@ impl Process {
                 self.streaming(Event::Intake(intake::Event::Stored { is_durable }), step);
             }
             Effect::Wake { after } => {
-                let after = u64::try_from(after.as_micros()).unwrap_or(u64::MAX);
+                let after = kula_types::span::micros(after);
                 step.later.push((after, Event::Woken.into()));
             }
             Effect::Settle { version } => {
