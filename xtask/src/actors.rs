@@ -147,7 +147,7 @@ impl Flags {
         match flag {
             "peers" => Ok(self.peers),
             "http" => Ok(self.http),
-            // Somebody else sends it messages.
+            // The actor gets messages from peers or from HTTP.
             "asked" => Ok(self.peers || self.http),
             _ => anyhow::bail!("a template knows no flag {flag:?}"),
         }

@@ -1,4 +1,4 @@
-//! What the long chores reached: read from what they print, kept in `target/figures/` until `cargo xtask promises` folds
+//! The figures of the long chores: read from their output, kept in `target/figures/` until `cargo xtask promises` folds
 //! them into `docs/figures.json`, which is committed.
 
 use crate::tidy::read;
@@ -29,7 +29,7 @@ pub struct Record {
     pub figures: Vec<(String, String)>,
 }
 
-/// What a program prints, and which of it are figures.
+/// A run of a program, and the function that picks the figures out of its output.
 pub struct Heard<'a> {
     /// The run, or `None` if it was too short to be kept.
     pub name: Option<&'a str>,
@@ -126,7 +126,7 @@ pub fn fold(root: &Path) -> anyhow::Result<Figures> {
     Ok(figures)
 }
 
-/// What is committed; nothing before the first time.
+/// The committed figures; empty before the first commit of any.
 pub fn committed(root: &Path) -> anyhow::Result<Figures> {
     let file = root.join(COMMITTED);
     if !file.exists() {
@@ -154,7 +154,7 @@ fn commit(root: &Path) -> String {
     }
 }
 
-/// What another program says, if it ends well.
+/// The output of another program, if it succeeds.
 fn said(root: &Path, program: &str, arguments: &[&str]) -> Option<String> {
     let output = Command::new(program).current_dir(root).args(arguments).stderr(Stdio::null()).output().ok()?;
     output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_string())

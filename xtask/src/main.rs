@@ -81,7 +81,7 @@ enum Chore {
     },
 }
 
-/// What CI must reach.
+/// Crash images that CI must try.
 const CRASH_IMAGES_CI: u64 = 50_000;
 /// Inputs a fuzz target in CI: what fits three minutes on two cores.
 const FUZZ_INPUTS_CI: u64 = 400_000;

@@ -43,7 +43,7 @@ fn steps(page: &str) -> Vec<Step> {
     steps
 }
 
-/// What two runs have in common: numbers, their units and tokens are gone.
+/// The part of a line that is equal in all runs: without numbers, their units and tokens.
 fn shape(line: &str) -> String {
     let mut words: Vec<String> = Vec::new();
     for word in line.split_whitespace() {

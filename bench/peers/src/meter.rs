@@ -49,7 +49,7 @@ fn field(file: &str, name: &str) -> anyhow::Result<u64> {
     number.with_context(|| format!("{file} has no {name}"))
 }
 
-/// Bytes that the files below a folder take. What is deleted meanwhile does not count.
+/// Bytes that the files below a folder take. Files that are deleted meanwhile do not count.
 pub fn disk_bytes(folder: &Path) -> u64 {
     let entries = fs::read_dir(folder).into_iter().flatten().flatten();
     let bytes = entries.filter_map(|entry| {

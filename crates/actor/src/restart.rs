@@ -7,9 +7,9 @@ use std::{collections::BTreeSet, collections::VecDeque, fmt, sync::Arc, time::Du
 /// Which other children are restarted with a child that failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Strategy {
-    /// None.
+    /// Only the failed child is restarted.
     OneForOne,
-    /// All.
+    /// All children are restarted.
     OneForAll,
     /// All children that were started after the failed one.
     RestForOne,

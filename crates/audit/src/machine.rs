@@ -11,7 +11,7 @@ use std::{
 
 /// Entries that are kept.
 pub const ENTRIES_MAX: usize = 1_000;
-/// Bytes of any text in an entry. What is longer is cut where it comes from, and refused from peers.
+/// Bytes of any text in an entry. A longer text is cut on the node that records it, and refused from peers.
 pub const TEXT_BYTES_MAX: usize = 256;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -29,12 +29,12 @@ pub struct AutoscaleActor {
     node: Node,
     config: AutoscaleConfig,
     machine: Machine,
-    /// `None`: the autoscaler is off.
+    /// The provisioner; `None` if the autoscaler is off.
     provisioner: Option<Rc<dyn Provisioner>>,
     began: Mono,
     /// The counters at the last full minute.
     counted: Option<(Mono, Counters)>,
-    /// The last report that others were told.
+    /// The last report that was sent to the other members.
     told: Report,
 }
 
@@ -109,7 +109,7 @@ impl AutoscaleActor {
         let spent = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
         let seconds = Duration::from_secs(spent.tv_sec.try_into().unwrap_or(0));
         let data = shown_value(self.node.operator.config(), "node.data");
-        // A file system that cannot be asked counts as full: then only other loads speak for fewer nodes.
+        // A file system that cannot be asked counts as full.
         let free = rustix::fs::statvfs(data).map_or(0, |space| space.f_bavail.saturating_mul(space.f_frsize));
         let mut counters = Counters::of_metrics(&self.node.operator.metrics());
         counters.cpu = seconds + Duration::from_nanos(spent.tv_nsec.try_into().unwrap_or(0));
@@ -134,7 +134,7 @@ impl AutoscaleActor {
             let handle = ctx.actor_ref().clone();
             let reply = Reply::new(move |answer: Result<Result<Measured, TransportError>, Lost>| {
                 if let Ok(Ok(measured)) = answer {
-                    // A full mailbox: the next look asks again.
+                    // If the mailbox is full, the next look asks again.
                     drop(handle.tell(Told { node, measured }));
                 }
             });
@@ -142,7 +142,7 @@ impl AutoscaleActor {
         }
     }
 
-    /// Tells the others what this member does, if it acts and there is news.
+    /// Sends the report to the other members, if this member acts and the report has changed.
     fn report(&mut self) {
         let report = self.machine.report();
         let is_news = Report { at: None, ..report.clone() } != Report { at: None, ..self.told.clone() };
@@ -208,7 +208,7 @@ impl AutoscaleActor {
     }
 }
 
-/// A minute in the words of a trace.
+/// A minute with the field names of a trace.
 fn shown_minute(minute: &Minute) -> Value {
     let Minute { operations, cpu, p99_us, disk } = *minute;
     json!({ "operations": operations.round(), "cpu": rounded(cpu), "p99_us": p99_us.round(), "disk": rounded(disk) })
@@ -229,7 +229,7 @@ fn seen(ring: &Ring, membership: &Membership, me: NodeId, now: Mono, began: Mono
         _ if id == me => None,
         Some(PeerView { state: State::Down, since, .. }) => Some(now.since(*since)),
         Some(_) => None,
-        // Nobody has heard of it since this process began.
+        // Gossip has not heard of the member since this process began.
         None => Some(now.since(began)),
     };
     let is_leaving = |id: &NodeId| ring.transfer.as_ref().is_some_and(|transfer| transfer.leaving.contains(id));

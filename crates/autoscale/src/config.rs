@@ -1,4 +1,4 @@
-//! The `[autoscale]` section of the configuration: the policy, and who starts machines.
+//! The `[autoscale]` section of the configuration: the policy, and the provisioner.
 
 use crate::limits;
 use kula_types::span;
@@ -9,7 +9,7 @@ use std::time::Duration;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct AutoscaleConfig {
-    /// Who starts and stops machines. Without one the autoscaler is off.
+    /// The way to start and stop machines. Without a provisioner the autoscaler is off.
     pub provisioner: ProvisionerKind,
     pub min_nodes: u32,
     pub max_nodes: u32,
@@ -42,7 +42,7 @@ pub struct Targets {
     /// The 99th percentile of the time that requests take.
     #[serde(with = "span")]
     pub p99: Duration,
-    /// Share of the disk that Kula fills, of what it fills and what is free.
+    /// Share of the disk that Kula fills: its data divided by the sum of its data and the free space.
     pub disk: Share,
 }
 
@@ -200,7 +200,7 @@ impl AutoscaleConfig {
     }
 }
 
-/// Whether a text can be a word of a command: it is no option, no path and no pattern.
+/// Whether a text is safe as an argument of a command: no option, no path and no pattern.
 pub(crate) fn is_name(text: &str) -> bool {
     let is_of_a_name = |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '_' | '-' | '.');
     (1..=63).contains(&text.len())

@@ -1,15 +1,17 @@
-//! Which change of nodes the load asks for, if any. Pure: the same minutes, ring and policy give the same decision.
+//! Decides which change of nodes the load needs, if any. Pure: the same minutes, ring and policy give the same
+//! decision.
 //!
-//! Noise around a target changes nothing. A cluster grows when the median minute is above a target, and then so far that a
-//! load a fifth higher stays below it. It shrinks when one node fewer would leave every load at half of its target at most.
-//! Between the two lies more than what noise of a fifth can do (`limits::AIM`, `limits::SHRINK_BELOW`).
+//! Noise around a target changes nothing. A cluster grows when the median minute is above a target, far enough that a
+//! load 20 % higher stays below the target. The cluster shrinks when one node fewer would leave every load at half of
+//! its target at most. The gap between the two thresholds is wider than noise of 20 % (`limits::AIM`,
+//! `limits::SHRINK_BELOW`).
 
 use crate::{AutoscaleConfig, ProvisionerKind, limits};
 use kula_types::span;
 use serde::{Deserialize, Serialize};
 use std::{fmt, time::Duration};
 
-/// What one node did in one minute.
+/// The load of one node in one minute.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Minute {
     /// Requests answered in a second.
@@ -18,7 +20,7 @@ pub struct Minute {
     pub cpu: f64,
     /// 99th percentile of the time that requests took, in µs; 0 without any.
     pub p99_us: f64,
-    /// Share of the disk that data fills, of what it fills and what is free, 0 to 1.
+    /// Share of the disk that data fills, 0 to 1: data divided by the sum of data and free space.
     pub disk: f64,
 }
 
@@ -29,7 +31,7 @@ pub struct NodeMinutes {
     pub minutes: Vec<Minute>,
 }
 
-/// What the members that are up have measured.
+/// The measurements of the members that are up.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Signals {
     pub nodes: Vec<NodeMinutes>,
@@ -39,7 +41,7 @@ pub struct Signals {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
     pub name: String,
-    /// Time since it is down; `None` while it is up.
+    /// Time for which the member has been down; `None` while it is up.
     pub down_for: Option<Duration>,
 }
 
@@ -80,7 +82,7 @@ pub enum Why {
         datacentres: usize,
     },
     Moving,
-    /// A node is down, and its place is not given away yet.
+    /// A node is down, and is not replaced yet.
     Down {
         node: String,
         down_for: Duration,
@@ -194,7 +196,7 @@ fn bounds(ring: &RingView, policy: &AutoscaleConfig) -> (usize, usize) {
     (min, whole(policy.max_nodes).max(min))
 }
 
-/// What to do about the member that is down for the longest time, if any is.
+/// The decision about the member that has been down longest; `None` if all are up.
 fn replacement(ring: &RingView, policy: &AutoscaleConfig) -> Option<Decision> {
     let down = ring.members.iter().filter_map(|member| Some((member.down_for?, member)));
     let count = down.clone().count();
@@ -233,7 +235,7 @@ fn together(signals: &Signals, members: usize) -> Vec<Minute> {
     (1..=shortest).rev().map(minute).collect()
 }
 
-/// The middle value; of two the lower one, so that a load must last for more than half of the time.
+/// The median; of two middle values the lower one, so that a load must last for more than half of the time.
 fn median(values: impl Iterator<Item = f64>) -> f64 {
     let mut values: Vec<f64> = values.collect();
     values.sort_by(f64::total_cmp);
@@ -280,7 +282,7 @@ fn by_load(loads: &[Load], ring: &RingView, min: usize, max: usize) -> Decision 
 }
 
 impl Load {
-    /// Above 1 the cluster must grow.
+    /// The load divided by its target. Above 1 the cluster must grow.
     fn pressure(&self) -> f64 {
         let over = if self.kind == LoadKind::P99 { limits::P99_OVER } else { 1.0 };
         self.value / (self.target * over)
@@ -290,7 +292,7 @@ impl Load {
     fn with_one_fewer(&self, members: usize) -> f64 {
         let part = self.value / self.target;
         match self.kind {
-            // What fewer nodes do to it is unknown.
+            // The effect of fewer nodes on latency is unknown.
             LoadKind::P99 => part,
             LoadKind::Operations | LoadKind::Cpu | LoadKind::Disk if members < 2 => f64::INFINITY,
             LoadKind::Operations | LoadKind::Cpu | LoadKind::Disk => part * members as f64 / (members - 1) as f64,
@@ -316,7 +318,7 @@ fn last_member(ring: &RingView) -> Option<Change> {
     last.map(|node| Change::Remove { node: node.into() })
 }
 
-/// Names of new nodes: those of the members counted on. They follow from the ring alone.
+/// Names of new nodes, which continue the members' numbering. The names depend on the ring alone.
 fn new_names(ring: &RingView, count: usize) -> Vec<String> {
     let names = ring.members.iter().map(|member| numbered(&member.name));
     let last = names.max().unwrap_or(Numbered { number: 0, stem: "n" });
@@ -326,7 +328,7 @@ fn new_names(ring: &RingView, count: usize) -> Vec<String> {
 /// A name such as `n4` or `kula-4`, ordered by its number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Numbered<'a> {
-    /// 0 for a name without one.
+    /// The number at the end of the name; 0 if there is none.
     number: u64,
     stem: &'a str,
 }

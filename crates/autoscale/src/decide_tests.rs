@@ -103,7 +103,7 @@ proptest! {
         prop_assert!(cluster.changes.len() <= 1, "{:?}", cluster.changes);
     }
 
-    /// Whatever the load does, the size stays between the fewest and the most nodes, and each key has its copies.
+    /// Under any load the size stays between the fewest and the most nodes, and each key has its copies.
     #[test]
     fn the_size_stays_within_its_bounds(
         members in 1..12usize,

@@ -8,7 +8,7 @@ pub const LOOK_EVERY: Duration = Duration::from_secs(5);
 pub const MINUTE: Duration = Duration::from_secs(60);
 /// Samples that a node keeps of itself, and the longest `autoscale.window`.
 pub const MINUTES_MAX: usize = 60;
-/// Time after which a member that has told nothing new counts as silent. Some answers may be lost.
+/// Time after which a member that has sent no new minutes counts as silent. Some answers may be lost.
 pub const SILENT_AFTER: Duration = Duration::from_secs(30);
 /// Time for another node to answer.
 pub const ASK_TIMEOUT: Duration = Duration::from_secs(3);
@@ -44,6 +44,6 @@ pub const TEXT_BYTES_MAX: usize = 512;
 pub const TRACE_LINES_MAX: usize = 366 * 24 * 60;
 
 const _: () = assert!(AIM * 1.2 < 1.0, "after growth, noise of a fifth stays below the target");
-// The most that growth can make of a load at a target with noise of a fifth is 1.2 / AIM times the nodes. Noise of a fifth
-// downwards must then not shrink the cluster.
+// A load at its target with noise of +20 % grows the cluster to at most 1.2 / AIM times its nodes. Noise of −20 % must
+// then not shrink it.
 const _: () = assert!(0.8 / (1.2 / AIM) > SHRINK_BELOW);

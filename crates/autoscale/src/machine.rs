@@ -1,8 +1,8 @@
 //! The steps of a change: machines are started, their nodes awaited, the ring changed, machines of nodes that left stopped. Pure.
 //!
-//! Each look derives the next step from the ring and from who is there, so a member that takes over after a crash goes on where
-//! the one before it stopped. Two members that act at once start the same machines and plan the same change, which the ring
-//! takes once. A machine is stopped only when the ring no longer contains its node.
+//! Each look derives the next step from the ring and from the nodes that are up, so a member that takes over after a
+//! crash goes on where the one before it stopped. Two members that act at once start the same machines and plan the
+//! same change, which the ring takes once. A machine is stopped only when the ring no longer contains its node.
 
 use crate::{
     AutoscaleConfig, Change, Decision, Minute, NodeMinutes, RingView, Signals, decide, limits,
@@ -11,12 +11,12 @@ use crate::{
 use kula_types::{Mono, NodeId, Timestamp};
 use std::{collections::BTreeMap, time::Duration};
 
-/// What a node sees of the cluster.
+/// One node's view of the cluster.
 #[derive(Clone, Debug, Default)]
 pub struct Seen {
     /// The member that acts: the first of those that are up.
     pub acts: Option<String>,
-    /// Without `rested`, which the machine knows.
+    /// The ring without `rested`, which the machine fills in.
     pub ring: RingView,
     /// All nodes of the ring, also those that are leaving.
     pub in_ring: BTreeMap<NodeId, String>,
@@ -41,7 +41,7 @@ pub enum Step {
         node: String,
         by: String,
     },
-    /// Only an operator plans it.
+    /// A step that only an operator plans.
     Other,
 }
 
@@ -58,7 +58,7 @@ pub enum Effect {
     Commit {
         steps: Vec<Step>,
     },
-    /// Drop what is planned: nobody wants it any more.
+    /// Drop the planned steps, which are no longer wanted.
     Clear,
 }
 
@@ -66,13 +66,13 @@ pub enum Effect {
 pub enum Event {
     /// This node has measured a minute.
     Minute(Minute),
-    /// Another member told its minutes.
+    /// Another member sent its minutes.
     Told {
         node: String,
         measured: Measured,
     },
     Paused(Pause),
-    /// Another member acts.
+    /// The report of another member, which is the acting one.
     Reported(Report),
     Look(Seen),
     /// The effect has ended; an error says what, why and what next.
@@ -89,7 +89,7 @@ pub struct Machine {
     told: BTreeMap<String, Told>,
     pause: Pause,
     in_ring: BTreeMap<NodeId, String>,
-    /// When the members changed last, as far as this process has seen; `None` before its first look.
+    /// Time of the last change of members, as far as this process has seen; `None` before its first look.
     changed: Option<Mono>,
     /// Nodes that have left the ring lately, and whose machines may run.
     gone: BTreeMap<NodeId, Gone>,
@@ -97,7 +97,7 @@ pub struct Machine {
     started: BTreeMap<String, Started>,
     /// Steps that this node planned, and that may not be committed.
     planned: Vec<Step>,
-    /// When the ring refused the change last.
+    /// Time when the ring last refused the change.
     refused: Option<Mono>,
     /// One effect is carried out at a time.
     is_busy: bool,
@@ -113,7 +113,7 @@ struct Gone {
     name: String,
     since: Mono,
     stops: u32,
-    /// When its machine is stopped, or stopped again; `None` once that is done or given up.
+    /// Time of the next attempt to stop the node's machine; `None` once it is stopped or given up.
     stop_at: Option<Mono>,
 }
 
@@ -182,7 +182,7 @@ impl Machine {
         self.pause
     }
 
-    /// What the member that acts says; an older one's until it has looked.
+    /// The acting member's report; that of its predecessor until its first look.
     pub fn report(&self) -> &Report {
         &self.report
     }
@@ -209,7 +209,7 @@ impl Machine {
         effect
     }
 
-    /// Keeps who has left, and when the members changed last.
+    /// Records the nodes that have left, and the time of the last change of members.
     fn note_members(&mut self, now: Mono, seen: &Seen) {
         if self.changed.is_none() || self.in_ring.keys().ne(seen.in_ring.keys()) {
             self.changed = Some(now);
@@ -218,7 +218,7 @@ impl Machine {
         let stop_at = Some(now.after(limits::ENDS_WITHIN));
         let gone = |(id, name): (&NodeId, &String)| (*id, Gone { name: name.clone(), since: now, stops: 0, stop_at });
         self.gone.extend(left.map(gone));
-        // The first name holds: a node whose place was taken by one of the same name is renamed in the ring.
+        // The first name is kept, because the ring renames a node that is replaced by one of the same name.
         let names = seen.in_ring.iter().map(|(id, name)| (*id, self.in_ring.get(id).unwrap_or(name).clone()));
         self.in_ring = names.collect();
         self.gone.retain(|id, gone| !seen.in_ring.contains_key(id) && now.since(gone.since) < limits::CARRY_ON);
@@ -230,12 +230,13 @@ impl Machine {
         }
     }
 
-    /// Whether a new node of this name is there. One that has left may still be up for a moment.
+    /// Whether a new node of this name is up. A node that has left does not count, though it may still be up for a
+    /// moment.
     fn is_waiting(&self, seen: &Seen, name: &str) -> bool {
         seen.waiting.iter().any(|(id, waiting)| waiting == name && !self.gone.contains_key(id))
     }
 
-    /// Why nothing may be decided now.
+    /// The reason why nothing may be decided now, if there is one.
     fn hindrance(&self, now: Mono, seen: &Seen) -> Option<String> {
         if let Pause { since: Some(since), is_paused: true } = self.pause {
             return Some(format!("paused by an operator at {}", since.to_rfc3339()));
@@ -250,7 +251,7 @@ impl Machine {
         up.filter(is_silent).min().map(|name| format!("{name} is up and has not told its load yet"))
     }
 
-    /// A machine whose node has left the ring.
+    /// Stops the next machine whose node has left the ring.
     fn next_stop(&self, now: Mono) -> Option<Effect> {
         let due = self.gone.values().find(|gone| gone.stop_at.is_some_and(|at| now >= at))?;
         Some(Effect::Stop { node: due.name.clone() })
@@ -279,7 +280,7 @@ impl Machine {
             |node: &&String| self.started.get(*node).is_some_and(|start| start.is_refused || start.times > 1);
         let steps: Vec<Step> =
             change.steps().into_iter().filter(|step| !missing.iter().any(|node| step.adds(node))).collect();
-        // Those that are there need not wait for one that nobody can start.
+        // New nodes that are up need not wait for one that cannot be started.
         if steps.is_empty() || !missing.iter().all(is_given_up) {
             return None;
         }
@@ -299,14 +300,14 @@ impl Machine {
         Some(Effect::Commit { steps })
     }
 
-    /// A plan that is left over: this node made it and wants another one, or others have carried it out already. An
+    /// Clears a leftover plan: this node made it and now wants another one, or other members have carried it out. An
     /// operator's plan is left alone.
     fn next_clear(&self, seen: &Seen, wanted: &[Step]) -> Option<Effect> {
         let is_left = |step: &Step| !wanted.contains(step) && (self.planned.contains(step) || step.is_done(seen));
         (!seen.planned.is_empty() && seen.planned.iter().all(is_left)).then_some(Effect::Clear)
     }
 
-    /// The next machine to start of those whose nodes are missing.
+    /// Starts the next machine whose node is missing.
     fn next_start(&mut self, now: Mono, at: Timestamp, missing: &[&String]) -> Option<Effect> {
         for node in missing {
             match self.started.get(*node).copied() {
@@ -346,7 +347,7 @@ impl Machine {
         let done = match effect {
             Effect::Start { node } => {
                 let times = self.started.get(&node).map_or(1, |start| start.times + 1);
-                // A provisioner that says so again has not brought the node yet.
+                // A repeated start means that the last successful one did not bring the node.
                 is_solved = times == 1;
                 let done = format!("started the machine of {node}");
                 self.started.insert(node, Started { at: now, is_refused, times });
@@ -386,7 +387,7 @@ impl Machine {
         }
     }
 
-    /// Adds an event to the report. One that repeats is told once.
+    /// Adds an event to the report. A repeated event is listed once.
     fn tell(&mut self, at: Timestamp, what: &str) {
         let (what, events) = (cut(what), &mut self.report.events);
         if events.last().is_none_or(|last| last.what != what) {
@@ -403,7 +404,7 @@ impl Machine {
 }
 
 impl Begun {
-    /// Whether its machines are still to be awaited, whatever the load does meanwhile.
+    /// Whether the change's machines are still awaited, regardless of the load meanwhile.
     fn goes_on(&self, now: Mono, ring: &RingView) -> bool {
         let member = |name: &String| ring.members.iter().find(|member| member.name == *name);
         let is_asked_for = match &self.change {

@@ -1,11 +1,12 @@
-//! Stories of machines beside one model of a ring: who decides at once, dies over it, or has a provisioner that lies.
+//! Stories of machines beside one model of a ring: members that decide at once, die during a change, or have a
+//! provisioner that lies.
 
 use super::*;
 use crate::{Member, ProvisionerKind};
 use proptest::prelude::*;
 use std::collections::BTreeSet;
 
-/// What `Effect::Commit` does at the ring, in single steps that others may come between.
+/// The steps of `Effect::Commit` at the ring. Other nodes' steps may come between them.
 #[derive(Clone)]
 enum RingStep {
     Stage(Step),
@@ -34,7 +35,7 @@ struct World {
     /// Machines that run, with the time at which their nodes come.
     machines: BTreeMap<String, Duration>,
     dead_since: BTreeMap<String, Duration>,
-    /// What the provisioner says to a start.
+    /// The provisioner's answer to a start.
     start: fn(&str) -> Result<bool, String>,
     stops: Vec<String>,
 }
@@ -124,7 +125,7 @@ impl World {
         }
     }
 
-    /// One look of every node. `acting`: how many believe to be the first.
+    /// One look of every node. `acting` nodes believe that they are the acting member.
     fn look(&mut self, acting: usize) {
         self.now += limits::LOOK_EVERY;
         self.move_data();
@@ -260,7 +261,7 @@ fn policy(min_nodes: u32, max_nodes: u32) -> AutoscaleConfig {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
-    /// Whatever the order in which their steps reach the ring, nodes that decide at once make one change.
+    /// Nodes that decide at once make one change, in any order in which their steps reach the ring.
     #[test]
     fn nodes_that_decide_at_once_make_one_change(
         acting in 2..4usize,
@@ -295,7 +296,7 @@ proptest! {
         prop_assert_eq!((world.machines.len(), world.stops.len()), (4, 0));
     }
 
-    /// If it stays dead, the machine that it started takes its place.
+    /// If the acting member stays dead, the machine that it started replaces it.
     #[test]
     fn one_that_dies_for_good_over_a_change_is_replaced_too(seconds in 0..120u64) {
         let mut world = World::new(3, &policy(4, 9));

@@ -5,15 +5,15 @@ use kula_types::Timestamp;
 use kula_wire::{Lane, Service, Verb, grown};
 use serde::{Deserialize, Serialize};
 
-/// Whether the operator has paused the autoscaler. Of two the later one holds, so all nodes end with the same.
+/// Whether the operator has paused the autoscaler. The later of two values wins, so all nodes end with the same.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Pause {
-    /// When the operator said so; `None` if nobody did.
+    /// Time of the operator's command; `None` if there was none.
     pub since: Option<Timestamp>,
     pub is_paused: bool,
 }
 
-/// "What have you measured?", from the member that acts.
+/// The acting member's request for a node's measurements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AskMinutes {
     pub pause: Pause,
@@ -27,7 +27,8 @@ pub struct Measured {
     pub pause: Pause,
 }
 
-/// What the member that acts thinks and did, to all others: any of them shows it, and one that takes over goes on with it.
+/// The acting member's decisions and actions, sent to all others. Any member shows the report, and a successor
+/// continues it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
     /// Name of the member that acts.
@@ -37,7 +38,7 @@ pub struct Report {
     pub change: Option<String>,
     /// The reason of the last decision.
     pub reason: String,
-    /// What holds the change up, with the next step.
+    /// The obstacle to the change, with the next step.
     pub problem: Option<String>,
     /// Changes and problems, the latest last.
     #[serde(deserialize_with = "grown")]

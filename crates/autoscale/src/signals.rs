@@ -3,13 +3,13 @@
 use crate::decide::Minute;
 use std::{collections::BTreeMap, time::Duration};
 
-/// What a node has counted since its start, and what it holds now.
+/// A node's counters since its start, and its present use of the disk.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Counters {
     requests: f64,
     /// Requests that took at most so many µs, by that bound.
     within_us: BTreeMap<u64, f64>,
-    /// Disk that its tables take.
+    /// Bytes that the node's tables take on disk.
     data_bytes: f64,
     /// CPU time of the process.
     pub cpu: Duration,
@@ -18,7 +18,8 @@ pub struct Counters {
 }
 
 impl Counters {
-    /// Those of a page of metrics. A scan takes as long as its page is large, so it is no part of the p99.
+    /// Reads the counters from a page of metrics. A scan takes as long as its page is large, so it is no part of the
+    /// p99.
     pub fn of_metrics(page: &str) -> Counters {
         let mut counters = Counters::default();
         for line in page.lines() {
@@ -63,7 +64,7 @@ impl Counters {
         let (mut from_us, mut below) = (0, 0.0);
         for (bound, count) in self.within_us.iter().map(new) {
             if count >= wanted {
-                // What is beyond the last bound took longer than it.
+                // The last bucket has no upper bound, so its lower bound is the estimate.
                 let width = if bound == u64::MAX { 0 } else { bound - from_us };
                 return from_us as f64 + width as f64 * (wanted - below) / (count - below).max(1.0);
             }

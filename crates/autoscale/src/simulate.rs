@@ -1,4 +1,4 @@
-//! `kula autoscale simulate`: what the policy makes of a recorded or invented load. Pure and deterministic.
+//! `kula autoscale simulate`: the policy's decisions under a recorded or invented load. Pure and deterministic.
 //!
 //! A trace has the load of the whole cluster, a minute a line. The nodes of the moment share it evenly, so a decision changes what
 //! the next minutes show. Nodes join and leave `MOVES` minutes after they are decided on.
@@ -60,7 +60,7 @@ pub fn simulate(trace: &str, nodes: usize, policy: &AutoscaleConfig) -> Result<V
     for (minute, load) in (1..).zip(loads(trace)?) {
         cluster.take(&load);
         let decision = decide(&cluster.signals(), &cluster.ring, policy);
-        // Numbers in a reason change each minute; what counts is another reason.
+        // The numbers in a reason change each minute, so only its kind is compared.
         let kind = discriminant(&decision.why);
         if decision.change.is_some() || last != Some(kind) {
             let (nodes, reason) = (cluster.ring.members.len(), decision.why.to_string());

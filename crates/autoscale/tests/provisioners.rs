@@ -1,5 +1,6 @@
-//! The provisioners beside doubles: small shell scripts in the place of systemctl, kubectl, an operator's program and kula.
-//! They say what they were asked for, and keep what runs in a file. No test speaks to a real systemd or Kubernetes.
+//! The provisioners beside doubles: small shell scripts in the place of systemctl, kubectl, an operator's program and
+//! kula. The doubles record their arguments, and list the running machines in a file. No test speaks to a real systemd
+//! or Kubernetes.
 
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "these are tests, helpers included")]
 
@@ -156,7 +157,7 @@ fn a_program_that_writes_without_end_is_ended() {
 #[test]
 fn a_process_is_started_beside_this_one_and_stopped_by_its_directory() {
     let place = Place::new("process");
-    // Its own name stays in the command line, as a node's does.
+    // The script's name stays in the command line, as a node's does.
     let kula = place.double("kula", "trap 'exit 0' TERM; while :; do sleep 0.05; done");
     let model = SelfAsModel {
         program: kula.path.into(),

@@ -207,7 +207,7 @@ impl Clock for ClusterClock {
             return Some(self.own.wall());
         }
         let members = self.members();
-        // None right after a start, when the members are unknown: this machine's clock alone may be wrong.
+        // Right after a start the members are unknown, and there is no result: this machine's clock alone may be wrong.
         let mut others = members.others.as_ref()?.iter().map(|node| members.heard.get(node));
         others.try_fold(self.own.wall(), |lowest, heard| Some(lowest.min(heard?.last)))
     }

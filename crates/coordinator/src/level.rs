@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 pub(crate) struct Level {
     /// Number of owners that must serve. The larger one, if there are two sets of them.
     pub need: u32,
-    /// What each set of owners must fulfil. Empty if any `need` of all owners are enough.
+    /// The demands on each set of owners. Empty if any `need` of all owners are enough.
     sets: Vec<Vec<Demand>>,
 }
 
@@ -117,7 +117,7 @@ fn required(
     }
 }
 
-/// What the level asks of these owners.
+/// The level's demands on these owners.
 fn demands(
     (ring, me): (&Ring, NodeId),
     settings: &KeyspaceSettings,

@@ -95,7 +95,7 @@ mod tests {
     const TABLE: TableId = TableId([7; 16]);
 
     proptest! {
-        /// Whatever is minted between, the interval of a dot holds no other dot of its key, nor of its partition.
+        /// The interval of a dot holds no other dot of its key or of its partition, in any order of minting.
         #[test]
         fn intervals_hold_no_other_dot(steps in prop::collection::vec((0i64..8, 0u8..8), 1..100)) {
             let mut minter = Minter::new(Actor(1));

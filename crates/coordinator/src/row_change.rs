@@ -1,6 +1,6 @@
 //! The changes that one write makes to the rows of a partition of a last-writer-wins table.
 //!
-//! They become one mutation, so readers see all of them or none. What the operations of CQL become:
+//! The changes become one mutation, so readers see all of them or none. CQL's operations map to changes as follows:
 //!
 //! | statement | change |
 //! |---|---|

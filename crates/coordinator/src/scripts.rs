@@ -266,7 +266,7 @@ impl Script {
                 Effect::AnswerRows { .. } | Effect::AnswerScan { .. } | Effect::AnswerScanRows { .. } => {
                     unreachable!("scans have scripts of their own")
                 }
-                // Somebody was just made to say so.
+                // The effect only echoes the script's own `keep` line.
                 Effect::Hinted(_) => continue,
                 Effect::PullRing { from } => format!("pull the ring from {}", self.name_of(from)),
                 Effect::OtherRing => continue,

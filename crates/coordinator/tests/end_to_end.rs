@@ -309,7 +309,7 @@ fn what_was_acknowledged_is_there_after_a_restart() {
     assert_eq!(ended, Ok(()));
 }
 
-/// Nobody changes the schema while the node runs, so it has the options from its start.
+/// The schema does not change while the node runs, so the options must be applied at the start.
 #[test]
 fn a_node_that_starts_obeys_the_options_of_its_tables() {
     let disk = SimDisk::new(9);

@@ -1,7 +1,7 @@
 //! Tables and types as statements see them: by name, with the type and the place of each column.
 //!
-//! They are made anew for each version of the schema, together with the virtual tables, and are shared by all statements
-//! that are prepared under it.
+//! The definitions are made anew for each version of the schema, together with the virtual tables, and are shared by
+//! all statements that are prepared under it.
 
 use kula_schema::{ColumnKind, Schema, TableKind};
 use kula_types::{ColumnId, Map};
@@ -156,7 +156,7 @@ impl Table {
 }
 
 impl Definitions {
-    /// What the schema defines, without virtual tables.
+    /// The definitions of the schema, without virtual tables.
     pub fn of(schema: &Schema) -> Definitions {
         let mut definitions = Definitions::default();
         for (keyspace, _) in schema.keyspaces() {

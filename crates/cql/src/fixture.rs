@@ -129,7 +129,8 @@ pub(crate) fn planned(text: &str) -> Result<Plan, Refusal> {
     }
 }
 
-/// What a change adds to the state of its partition (`docs/mechanism/cell.md`, "Mutations"). `own` is the key of the write.
+/// The delta that a change adds to the state of its partition (`docs/mechanism/cell.md`, "Mutations"). `own` is the key
+/// of the write.
 pub(crate) fn delta(change: RowChange, own: Key) -> Partition {
     let delete = Key::delete_at(own.ts());
     let floor = |floor| Row { floor: Some(floor), ..Row::default() };

@@ -1,4 +1,4 @@
-//! Bounds of what one statement may ask for.
+//! Bounds of a single statement.
 
 /// Combinations of the values in `IN` lists of a statement: each is a row of its own. A page of 10,000 rows is
 /// twice what drivers ask for, and more of them hold up everybody else.

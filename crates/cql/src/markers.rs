@@ -10,10 +10,10 @@ use bytes::Bytes;
 use kula_values::{Type, normal};
 use std::{borrow::Cow, sync::Arc};
 
-/// What a term stands for in one request.
+/// The value of a term in one request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Datum {
-    /// The client left the value out: what it would change stays as it is.
+    /// The client left the value unset, so the statement does not change its column.
     Unset,
     Null,
     /// The bytes of a value in its normal form (`kula_values::normal`).
@@ -23,7 +23,7 @@ pub enum Datum {
 /// A place in a statement for a value that comes with the request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Marker {
-    /// The name that the statement gives it, or else that of what it is for: a column, `[ttl]`, `value(tags)`.
+    /// The marker's name in the statement, or else the name of its target: a column, `[ttl]`, `value(tags)`.
     pub name: String,
     pub ty: Type,
 }
@@ -40,7 +40,7 @@ pub struct Markers {
 }
 
 impl Markers {
-    /// Notes what a marker is for. `name` serves if the statement gives it none.
+    /// Records the target of a marker. `name` is used if the statement gives the marker no name.
     pub(crate) fn define(&mut self, marker: &syntax::Marker, name: impl FnOnce() -> String, ty: &Type) {
         let at = usize::from(marker.index);
         if self.markers.len() <= at {

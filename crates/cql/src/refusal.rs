@@ -1,4 +1,4 @@
-//! Why a statement or its values were refused, in words for whoever wrote them. Nothing has changed then.
+//! The refusal of a statement or its values, worded for the statement's author. A refused statement changes nothing.
 
 use crate::{
     protocol::ErrorKind,
@@ -11,7 +11,7 @@ use kula_values::{TypeError, ValueError};
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{reason}")]
 pub struct Refusal {
-    /// Place in the statement's text. None if the fault lies in the values of a request.
+    /// Position in the statement's text. None if the fault lies in the values of a request.
     pub at: Option<Offset>,
     pub reason: Reason,
 }
@@ -75,7 +75,7 @@ impl Refusal {
         format!("{place}{} ({})", self.reason, self.code().code)
     }
 
-    /// What a driver is told.
+    /// The kind of error that the driver gets.
     pub fn kind(&self) -> ErrorKind {
         match &self.reason {
             Reason::Exists { keyspace, table } => {

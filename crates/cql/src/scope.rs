@@ -1,4 +1,4 @@
-//! What the names of a statement refer to.
+//! Resolves the names in a statement.
 
 use crate::{
     definitions::{Definitions, Keyspace, Table},

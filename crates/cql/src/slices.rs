@@ -58,7 +58,7 @@ fn intersection(a: &Slice, b: &Slice) -> Slice {
     Slice { from, to }
 }
 
-/// None if there is no bound.
+/// The key at the slice's start; None if the start is unbounded.
 fn start(slice: &Slice) -> Option<&ClusteringKey> {
     if let Bound::Included(key) | Bound::Excluded(key) = &slice.from { Some(key) } else { None }
 }

@@ -37,7 +37,7 @@ pub struct Node {
     pub thread: ActorThread,
     pub ring: RingHandle,
     pub schema: SchemaHandle,
-    /// Who is there and who is alive.
+    /// The known nodes and their liveness.
     pub gossip: Gossip,
     /// Messages to the same actor on other nodes.
     pub peers: Peers,

@@ -114,7 +114,7 @@ list! {
         MovedBeforeArrival,
         /// A page that could not be stored counts as stored.
         ArrivalNotDurable,
-        /// What a new owner fetched before it was down counts when its partition moves again.
+        /// Data that a new owner fetched before it went down counts when its partition moves again.
         FirstAttemptBelieved,
         /// A new owner gets only the first part of a wide partition.
         WideStreamedInPart,

@@ -19,7 +19,7 @@ use std::{
 #[derive(Clone)]
 pub struct Gossip {
     membership: Snapshot<Membership>,
-    /// None in tests without an actor.
+    /// The settings shared with the actor; None in tests without an actor.
     settings: Option<Arc<SharedSettings>>,
 }
 

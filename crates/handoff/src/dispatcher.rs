@@ -255,7 +255,7 @@ impl Dispatcher {
     }
 }
 
-/// None if the disk has no room. The caller repeats the step later.
+/// Turns a full disk into None. The caller repeats the step later.
 fn unless_full<T>(done: Result<T, LogFailure>) -> Result<Option<T>, LogFailure> {
     match done {
         Ok(done) => Ok(Some(done)),

@@ -245,7 +245,7 @@ fn that_hints_were_not_kept_outlives_the_node_and_costs_no_sync_each() {
     let not_kept = |world: &mut World| world.dispatcher.not_kept().collect::<Vec<_>>();
     let mut world = World::new(SimDisk::new(1));
     assert_eq!(not_kept(&mut world), []);
-    // None of them fits a record.
+    // The hint is too large for a record.
     world.keep(1, &[5_000]);
     let synced = world.disk.calls(Target::Sync);
     (0..100).for_each(|_| world.keep(1, &[5_000]));

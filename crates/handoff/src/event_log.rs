@@ -134,8 +134,8 @@ impl EventLog {
     /// lines that were suppressed since the last one.
     fn due(&mut self, now: Mono, target: NodeId, kind: Frequent, hints: u64) -> Option<u64> {
         let Some(last) = self.written.get_mut(&(target, kind)) else {
-            // Room for three kinds of lines, both for the targets with a log and for as many targets that were refused
-            // one.
+            // Capacity for three kinds of lines, both for the targets with a log and for as many targets that were
+            // refused one.
             if self.written.len() < 6 * limits::TARGETS_MAX {
                 self.written.insert((target, kind), Written { at: now, suppressed: 0 });
             }

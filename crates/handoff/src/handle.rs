@@ -22,7 +22,7 @@ use std::{
 /// Sends hints to the hand-off actor. Cheap to clone, usable from any thread.
 #[derive(Clone)]
 pub struct Handoff {
-    /// None if this node keeps no hints.
+    /// The actor and its queue; None if this node keeps no hints.
     actor: Option<(ActorRef<HandoffActor>, Arc<Queue>)>,
     counts: Snapshot<HintCounts>,
     guests: Snapshot<GuestEpochs>,

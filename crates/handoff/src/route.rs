@@ -1,4 +1,4 @@
-//! Who gets a hint, once its target may no longer own the key. Pure.
+//! Chooses the receivers of a hint whose target may no longer own the key. Pure.
 
 use crate::{HandoffError, Kept, StoreHint, record::Hint};
 use kula_actor::{Lost, Message, Reply};

@@ -212,7 +212,7 @@ mod tests {
         StoreHint { is_guest: false, target: node(target), token: Token(0), mutation, reply: Reply::pair().0 }
     }
 
-    /// Whom hints were sent to.
+    /// The nodes that hints were sent to.
     fn sent(orders: Vec<Order>) -> Vec<NodeId> {
         let target = |order| if let Order::Send { target, .. } = order { Some(target) } else { None };
         orders.into_iter().filter_map(target).collect()

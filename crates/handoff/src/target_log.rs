@@ -129,7 +129,7 @@ pub struct TargetLog {
     /// Name of the file with the delivered position.
     delivered_file: String,
     sizes: Sizes,
-    /// None if the disk had no room to open the log. The next `append` tries again.
+    /// The open log; None if the disk was too full to open it. The next `append` tries again.
     log: Option<SegmentLog>,
     is_large: bool,
     /// Whether records were appended since the last sync.

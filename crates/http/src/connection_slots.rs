@@ -46,7 +46,7 @@ pub struct HeldSlot {
 pub struct AdmittedStream<T> {
     inner: T,
     held: Rc<HeldSlot>,
-    /// None for an ordinary connection, which is never cut.
+    /// The signal that cuts the connection; None for an ordinary connection, which is never cut.
     cut: Option<oneshot::Receiver<()>>,
 }
 

@@ -12,7 +12,7 @@ use std::{cmp::Reverse, net::IpAddr};
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
     pub all: usize,
-    /// None behind a proxy, which brings many clients from one address.
+    /// Connections from one address. Unlimited (None) behind a proxy, which brings many clients from one address.
     pub per_client: Option<usize>,
     /// Connections in the reserve, in addition to `all`.
     pub reserve: usize,

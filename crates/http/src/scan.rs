@@ -260,7 +260,7 @@ mod tests {
         // As every HTTP library writes a space.
         assert_eq!(good("after=user+5").after, key(b"user 5"));
         assert_eq!(good("%61fter=user%205&limit=%31").after, key(b"user 5"));
-        // Whatever comes first.
+        // The order of the parameters does not matter.
         assert_eq!(good("after=AAEC_w&key-encoding=base64url&resolve=lww").after, key(&[0, 1, 2, 255]));
         for bad in [
             "limit=0",

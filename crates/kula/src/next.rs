@@ -1,4 +1,4 @@
-//! What a person does next after a failure: the command that helps, ready to be typed.
+//! The next step after a failure: the command that helps, ready to be typed.
 //!
 //! In such a line a command begins with `kula` and ends before `: `, `; ` or `, `. So `--at` and `--dir` of the failed command
 //! can be added to it, and the tests parse every such command with this version's command line.
@@ -51,7 +51,7 @@ pub struct Invocation<'a> {
     pub global: &'a Global,
     /// `None` for a failure that does not end the command, as under `--watch`.
     pub command: Option<&'a Command>,
-    /// Its words: `keyspace create`.
+    /// The command's words: `keyspace create`.
     pub name: &'a str,
 }
 
@@ -117,7 +117,7 @@ pub fn after(failure: &Failure, asked: &Invocation<'_>) -> Option<String> {
 }
 
 fn of_problem(problem: &Value, asked: &Invocation<'_>) -> String {
-    // These read before they write, so the node does not know that a new table would help.
+    // These commands read before they write, so the node does not know that a new table would help.
     if matches!(asked.command, Some(Command::Put(_) | Command::Import(_)))
         && let Some(creation) = creation(problem)
     {

@@ -58,7 +58,7 @@ fn applied(problem: &Value, asked: &Invocation<'_>) -> Option<&'static str> {
     }
 }
 
-/// What each replica did, where a problem says it: `n2: no answer yet, 5000 ms`.
+/// Each replica's outcome, if the problem lists them: `n2: no answer yet, 5000 ms`.
 fn replicas(problem: &Value) -> Vec<String> {
     let line = |replica: &Value| {
         let (name, outcome) = (replica["name"].as_str()?, replica["outcome"].as_str()?);

@@ -1,4 +1,4 @@
-//! Bounds of this crate; each with its reason. What several crates share is in `kula_types::limits`.
+//! Bounds of this crate; each with its reason. Bounds that several crates share are in `kula_types::limits`.
 
 use kula_types::limits::{KEY_BYTES_MAX, MUTATION_BYTES_MAX};
 use std::time::Duration;

@@ -6,7 +6,7 @@
 use crate::{Partition, Row};
 use kula_types::Key;
 
-/// What a client had read of a row when it wrote or deleted it.
+/// The version of a row that a client had read when it wrote or deleted the row.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Basis {
     /// The client gave no context.
@@ -34,7 +34,7 @@ pub enum LossKind {
     Blind,
 }
 
-/// What an owner finds when it joins a client's write.
+/// The result of an owner's check for lost writes when it joins a client's write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Finding {
     Lost(LostWrite),
@@ -44,8 +44,8 @@ pub enum Finding {
 }
 
 impl Partition {
-    /// What the join of `delta`, a client's write or delete of one row, finds in this state. `basis` is what the client
-    /// had read. A delete without a context means whatever is there, so it loses nothing.
+    /// Checks whether joining `delta`, a client's write or delete of one row, into this state loses a write. `basis` is
+    /// the version that the client had read. A delete without a context is meant for any version, so it loses nothing.
     pub fn finding(&self, delta: &Partition, basis: Basis) -> Option<Finding> {
         let new = delta.rows.iter().next();
         let written = delta.floor.or_else(|| Some(new?.1.marker.as_ref()?.key))?;

@@ -7,8 +7,9 @@ use kula_types::{Key, Timestamp};
 use std::ops::Bound;
 
 impl Partition {
-    /// The lowest timestamp of the values and deletes in a mutation with this delta. What lies below it hides none of
-    /// them. The floor of a causal write is left out, because it has the timestamp of the value that the write saw.
+    /// The lowest timestamp of the values and deletes in a mutation with this delta. Data with a lower timestamp hides
+    /// none of them. The floor of a causal write is left out, because it has the timestamp of the value that the write
+    /// saw.
     pub fn date(&self) -> Option<Timestamp> {
         let rows = self.rows.values().chain(self.statics.as_deref()).filter_map(date_of_row);
         let ranges = self.ranges.iter().filter_map(|(_, floor)| floor);

@@ -137,7 +137,7 @@ impl RangeFloors {
         kept
     }
 
-    /// None if the steps are not in canonical form.
+    /// Returns None if the steps are not in canonical form.
     pub(crate) fn from_steps(steps: Vec<Step>) -> Option<Self> {
         let first_bites = steps.first().is_none_or(|first| first.floor.is_some());
         let canonical = steps.is_sorted_by(|left, right| left.start < right.start && left.floor != right.floor);

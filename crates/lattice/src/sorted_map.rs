@@ -66,7 +66,7 @@ impl<K, V> SortedMap<K, V> {
 }
 
 impl<K: Ord, V> SortedMap<K, V> {
-    /// None if the keys do not strictly ascend.
+    /// Returns None if the keys do not strictly ascend.
     pub fn from_sorted(entries: Vec<(K, V)>) -> Option<Self> {
         entries.is_sorted_by(|(left, _), (right, _)| left < right).then_some(SortedMap { entries })
     }

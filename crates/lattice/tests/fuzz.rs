@@ -12,7 +12,7 @@ mod tests {
 
     const ITERATIONS: usize = 5_000;
 
-    /// Whatever decodes must be fit for all that is done to data.
+    /// A partition that decodes must be fit for every operation on data.
     fn use_it(partition: Partition) {
         let digest = partition.digest(None, Seal::NONE);
         let mut compacted = partition.clone();

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AskLosses {}
 
-/// What the process of one node has counted.
+/// The lost writes that one node's process has counted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LossesOfNode {
     /// Start of the count.
@@ -51,7 +51,7 @@ pub enum Kind {
     Blind,
 }
 
-/// Who wrote a version, and when.
+/// The writer and the date of a version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VersionId {
     pub written: Timestamp,

@@ -326,7 +326,7 @@ fn found_cluster(
     Ok((ring, schema))
 }
 
-/// The ring with all keyspaces of the schema. Those that the ring lacks get default settings.
+/// The ring with all keyspaces of the schema. Keyspaces that the ring lacks get default settings.
 fn with_keyspaces(ring: &Ring, schema: &Schema) -> Result<Ring, RingError> {
     let mut facts = ring.facts().clone();
     for name in schema.keyspaces().filter_map(|(name, _)| name.parse().ok()) {

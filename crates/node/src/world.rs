@@ -31,7 +31,7 @@ const BACKGROUND_NICENESS: i32 = 10;
 
 /// The threads on which actors run.
 pub struct Threads {
-    /// None if all actors run on the thread of their supervisor.
+    /// The threads; None if all actors run on the thread of their supervisor.
     arbiters: Option<Vec<Arbiter>>,
 }
 

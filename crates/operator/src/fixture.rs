@@ -74,7 +74,7 @@ pub fn heard(view: NodeView) -> ViewAnswer {
     ViewAnswer::View { view, asked: at(-2_000), came: at(2_000) }
 }
 
-/// What n1 finds when everybody is well and answers.
+/// The survey of n1 when all members are healthy and answer.
 pub fn survey(ring: &Ring) -> Survey<'_> {
     let count = u128::try_from(ring.nodes.len()).unwrap();
     Survey {

@@ -1,4 +1,4 @@
-//! What operators see and command, and the catalogue of error codes.
+//! Views and commands for operators, and the catalogue of error codes.
 //!
 //! The crate reads what other crates publish, asks other nodes for their views, and passes commands to the crates that
 //! carry them out. Decisions about data, rings and schemas belong to those crates. Every answer is a value that

@@ -183,7 +183,7 @@ impl Operator {
         self.parts.peers.refused_by().map(|by| format!("{} refuses this node: {}", by.peer, by.why))
     }
 
-    /// What this node waits for while it has no ring, as a sentence.
+    /// The reason why this node has no ring yet, as a sentence.
     pub fn waits_for(&self) -> Option<String> {
         let has_none = self.parts.ring.peek().version == 0;
         has_none.then(|| self.parts.join.load().sentence.clone()).map(|sentence| match sentence.is_empty() {

@@ -60,7 +60,7 @@ pub struct CommitPlan {
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RecoverRing {
-    /// Without it nothing is done, and the answer says what may be lost.
+    /// Without this consent nothing is done, and the answer says which data may be lost.
     #[serde(default)]
     pub accept_loss: bool,
 }
@@ -72,7 +72,7 @@ pub struct PlanView {
     pub version: u64,
     /// The planned changes, as sentences.
     pub changes: Vec<String>,
-    /// What a commit would do; None if nothing is planned.
+    /// The effect of a commit; None if nothing is planned.
     pub outcome: Option<PlanOutcome>,
     /// Nodes that run and are not in the ring.
     pub waiting: Vec<String>,
@@ -91,7 +91,7 @@ pub struct PlanOutcome {
     pub seconds: u64,
     /// The fewest copies of any key that nodes within reach hold meanwhile.
     pub copies_min: usize,
-    /// What to know before the commit.
+    /// Warnings to read before the commit.
     pub warnings: Vec<String>,
 }
 
@@ -113,20 +113,20 @@ pub struct PlannedMove {
     pub bytes: u64,
 }
 
-/// How far a transfer is, as the members tell it.
+/// The progress of a transfer, as the members report it.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct TransferProgress {
-    /// Ring version that began it.
+    /// Ring version that began the transfer.
     pub begun: u64,
     pub is_abort: bool,
-    /// Partitions that have their new owners, and all.
+    /// Number of partitions that have their new owners.
     pub partitions_done: usize,
     pub partitions: usize,
     /// Bytes that have arrived at new owners.
     pub bytes_done: u64,
     pub joining: Vec<String>,
     pub leaving: Vec<String>,
-    /// What holds it up, by node.
+    /// The reasons why the transfer waits, by node.
     pub causes: Vec<String>,
 }
 
@@ -225,7 +225,7 @@ impl Operator {
         node == self.parts().me || membership.get(node).is_some_and(|view| health(view) == Health::Up)
     }
 
-    /// What each member that answers says of itself.
+    /// The view of each member that answers.
     async fn member_views(&self, ring: &Ring) -> Vec<NodeView> {
         let membership = self.parts().gossip.membership().load();
         let mut views: Vec<NodeView> = self.views_of(ring, &membership).await;
@@ -258,7 +258,7 @@ impl Operator {
         self.change_ring(RingChange::Stage(StagedChange::Replicate { keyspace, replication }), timeout).await
     }
 
-    /// The id of a member that is given up. One that is up is refused: it can hand on its data itself.
+    /// The id of a member that is given up. A member that is up is refused, because it can hand over its data itself.
     fn lost_member(&self, name: &str, member: &RingNode) -> Result<NodeId, OperatorError> {
         if self.is_up(member.id) {
             let why = format!("{name} is up; only a node that is down is given up");
@@ -369,7 +369,7 @@ fn partitions_without(ring: &Ring, lost: &BTreeSet<NodeId>) -> usize {
     (0..ring.partitions).filter(is_unsure).count()
 }
 
-/// What the step from one ring to the next does. `loads` are the bytes on each member.
+/// The effect of the step from `ring` to `next`. `loads` are the bytes on each member.
 fn outcome(ring: &Ring, next: &Ring, loads: &BTreeMap<NodeId, u64>, is_up: impl Fn(NodeId) -> bool) -> PlanOutcome {
     let Some(transfer) = &next.transfer else {
         let warnings = vec!["no data moves; the change takes effect at once".into()];
@@ -428,7 +428,7 @@ fn outcome(ring: &Ring, next: &Ring, loads: &BTreeMap<NodeId, u64>, is_up: impl 
         owns_after: share(node.id),
     });
     let mut warnings = Vec::new();
-    // Where all nodes of a data centre stand in one rack, nothing else is possible, and the operator knows.
+    // A data centre with a single rack gets no warning, because no other placement is possible there.
     let has_racks = |dc: &str| {
         let racks = next.nodes.iter().filter(|node| node.dc == dc && !transfer.leaving.contains(&node.id));
         racks.map(|node| &node.rack).collect::<BTreeSet<_>>().len() > 1

@@ -1,9 +1,9 @@
 //! A transfer: a committed change of owners whose data is still being moved (`docs/mechanism/streaming.md`).
 //!
 //! The ring holds two placements meanwhile, and a phase for each partition. While a partition is in `Phase::Both`, each
-//! request meets its consistency level among the owners of before *and* among those of after (as Raft's joint
-//! consensus does for votes). So whatever was acknowledged or shown under one of two neighbouring phases is found under
-//! the other. Each function returns the next ring; the crate `ring` gets it agreed.
+//! request meets its consistency level among the owners of before *and* among those of after (as Raft's joint consensus
+//! does for votes). So a write that was acknowledged or read under one of two neighbouring phases is found under the
+//! other. Each function returns the next ring; the crate `ring` gets it agreed.
 
 use crate::{
     Datacentre, KeyspaceSettings, PartitionsError, Replication, Ring, RingFacts, RingNode, RingValueError, TokenRange,
@@ -13,39 +13,39 @@ use kula_types::{Name, NodeId, Token};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Ring versions that members may have decided without this one's knowledge before a majority of them was lost: more than there
-/// are in an hour of transfers.
+/// Versions that a recovered ring skips, because the lost majority may have decided rings that this member never saw.
+/// An hour of transfers uses fewer.
 const RECOVERED_VERSIONS: u64 = 100_000;
 
 /// The owners that serve the keys of a partition during a transfer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Phase {
-    /// Those of before.
+    /// The old owners.
     Old,
-    /// Those of before and those of after. The new ones fetch the data.
+    /// The old and the new owners. The new owners fetch the data.
     Both {
         /// Ring version that began this phase. Data fetched under an earlier one does not count.
         since: u64,
     },
-    /// Those of after.
+    /// The new owners.
     New,
 }
 
 /// A committed change of owners.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Transfer {
-    /// Ring version that began it, or turned it round.
+    /// Ring version that began or reversed the transfer.
     pub begun: u64,
-    /// Whether an operator aborted it, so that what has moved moves back.
+    /// Whether an operator aborted the transfer, so that moved partitions move back.
     pub is_abort: bool,
-    /// Whether an operator stopped it for a while: no partition begins to move, and no data is fetched.
+    /// Whether an operator paused the transfer: no partition begins to move, and no data is fetched.
     pub is_paused: bool,
     /// By data centre: the owner of each partition after the transfer, an index into `RingFacts::nodes`.
     pub owners: Vec<Vec<u16>>,
-    /// Phase of each partition of the first data centre (`Ring::partition`). It holds for a key in all data centres.
+    /// Phase of each partition of the first data centre (`Ring::partition`). A key has this phase in all data centres.
     pub phases: Vec<Phase>,
-    /// Members that decide on the ring: those of before, without lost ones.
+    /// Members that decide on the ring: the old members, without lost ones.
     pub voters: Vec<NodeId>,
     /// Members that were not in the ring before.
     pub joining: Vec<NodeId>,
@@ -72,7 +72,7 @@ pub enum StagedChange {
         old: NodeId,
         new: RingNode,
     },
-    /// A member whose data is lost goes, and the others share its place.
+    /// A member whose data is lost is removed, and the others share its partitions.
     Remove {
         node: NodeId,
     },
@@ -134,7 +134,7 @@ pub struct PhaseStep {
     pub is_back: bool,
 }
 
-/// The owners of a key of before and of after a transfer, by data centre and then by preference.
+/// The old and the new owners of a key, by data centre and then by preference.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct OwnerSets {
     pub before: Vec<NodeId>,
@@ -179,7 +179,7 @@ impl Ring {
         self.transfer.as_ref().is_some_and(|transfer| transfer.lost.contains(&node))
     }
 
-    /// Phase of a token's partition. Without a transfer the owners are those of before.
+    /// Phase of a token's partition; `Phase::Old` without a transfer.
     pub fn phase(&self, token: Token) -> Phase {
         if self.transfer.is_none() { Phase::Old } else { self.phase_of(self.partition(token)) }
     }
@@ -189,13 +189,13 @@ impl Ring {
         phase.copied().unwrap_or(Phase::Old)
     }
 
-    /// The next ring, with one more change planned. It takes the place of an earlier one of the same node.
+    /// The next ring, with one more change planned. The change replaces an earlier change of the same node.
     pub fn with_staged(&self, change: StagedChange) -> Result<Ring, TransferError> {
         let mut staged = self.staged.clone();
         staged.retain(|other| other.subject() != change.subject());
         staged.push(change);
         let next = Ring::new(RingFacts { staged, ..self.facts().next() })?;
-        // What cannot be carried out is refused now, not at the commit.
+        // An impossible change is refused now, not at the commit.
         if next.transfer.is_none() {
             next.begin_transfer(true)?;
         }
@@ -207,8 +207,8 @@ impl Ring {
         Ok(Ring::new(RingFacts { staged: Vec::new(), ..self.facts().next() })?)
     }
 
-    /// The next ring, in which the planned changes are committed and their transfer begins. What moves no data has ended
-    /// at once. Fails if data may be missing at the owners that are left, unless `accepts_loss`.
+    /// The next ring, in which the planned changes are committed and their transfer begins. A transfer that moves no
+    /// data ends at once. Fails if data may be missing at the owners that are left, unless `accepts_loss`.
     pub fn begin_transfer(&self, accepts_loss: bool) -> Result<Ring, TransferError> {
         if let Some(transfer) = &self.transfer {
             return Err(TransferError::UnderWay { begun: transfer.begun });
@@ -218,7 +218,7 @@ impl Ring {
         let target = base.with_nodes(nodes)?;
         let is_of = |ring: &Ring, node: &RingNode| ring.node(node.id).is_some();
         let leaving = base.nodes.iter().filter(|node| !is_of(&target, node));
-        // The node in the place of a lost one may have its name.
+        // The successor of a lost node may have the same name.
         let renamed = |node: &RingNode| match target.nodes.iter().any(|other| other.name == node.name) {
             true => RingNode { name: format!("{}-replaced", node.name), ..node.clone() },
             false => node.clone(),
@@ -338,9 +338,9 @@ impl Ring {
         if is_over { ring.with_transfer_ended(ring.version) } else { Ok(ring) }
     }
 
-    /// A later ring of the members that are left, after so many are `lost` that no majority can decide again. Decided by the
-    /// node `by` alone. The version leaves room for rings that the lost members decided last; and two members that do this at
-    /// once make different versions, of which the higher one wins.
+    /// A ring of the remaining members, after so many are `lost` that no majority is left. The node `by` decides it
+    /// alone. The version skips any rings that the lost members decided last. Two members that recover at once make
+    /// different versions, and the higher one wins.
     pub fn without_majority(&self, lost: &BTreeSet<NodeId>, by: NodeId) -> Result<Ring, TransferError> {
         let staged = lost.iter().map(|node| StagedChange::Remove { node: *node }).collect();
         let spread = u64::try_from(by.0.as_u128() % u128::from(RECOVERED_VERSIONS)).unwrap_or(0);
@@ -404,7 +404,7 @@ impl Ring {
         Ok(Ring::new(facts)?)
     }
 
-    /// The next ring, in which the transfer stands still or goes on; None if it does so already.
+    /// The next ring, in which the transfer is paused or resumed; None if it is in that state already.
     pub fn with_pause(&self, is_paused: bool) -> Result<Option<Ring>, TransferError> {
         let mut facts = self.facts().next();
         let Some(transfer) = &mut facts.transfer else { return Err(TransferError::NoneUnderWay) };
@@ -534,7 +534,7 @@ impl Ring {
 }
 
 impl StagedChange {
-    /// What the change is about. There is one change for each.
+    /// The subject of the change. Each subject has at most one planned change.
     fn subject(&self) -> Subject<'_> {
         match self {
             StagedChange::Join { node } => Subject::Node(node.id),

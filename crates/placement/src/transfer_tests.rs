@@ -1,4 +1,4 @@
-//! Tests of transfers: whatever is planned, the owners of before serve until the end, and those of after then.
+//! Tests of transfers: under any plan the old owners serve until the end, and the new owners afterwards.
 
 use crate::{
     Arrival, Datacentre, KeyspaceSettings, OwnerSets, Partitioner, Phase, PhaseStep, Replication, Ring, RingContextKey,
@@ -34,13 +34,13 @@ fn join(number: u128) -> StagedChange {
     StagedChange::Join { node: node(number, number % 3) }
 }
 
-/// All that moves is in `Phase::Both`.
+/// The ring in which every moving partition is in `Phase::Both`.
 fn begun(ring: &Ring, changes: impl IntoIterator<Item = StagedChange>) -> Ring {
     let begun = staged(ring, changes).begin_transfer(false).unwrap();
     if begun.transfer.is_some() { stepped(&begun, false) } else { begun }
 }
 
-/// All partitions in `from` go on, or back.
+/// The ring after every moving partition has made one step forward, or back.
 fn stepped(ring: &Ring, is_back: bool) -> Ring {
     let phases = ring.transfer.as_ref().unwrap().phases.clone();
     let steps: Vec<PhaseStep> =

@@ -84,7 +84,7 @@ struct Joined {
     /// Reads that are not answered yet.
     left: usize,
     page: Option<SlicePage>,
-    /// None once it is answered, or lost.
+    /// The reply; None once it is answered or lost.
     reply: Option<Reply<Result<SlicePage, StorageError>>>,
 }
 

@@ -103,7 +103,8 @@ pub enum Origin {
         /// arrived by then would hide it. None if the client chose the timestamp, or if the write is already
         /// acknowledged.
         began: Option<Mono>,
-        /// What the client had read. Sent to one owner, which looks for a write that is lost to this one; None for the others.
+        /// The version that the client had read. One owner gets it and checks whether this write destroys an unseen
+        /// one; the others get None.
         basis: Option<Basis>,
     },
     Hint,

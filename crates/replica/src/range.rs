@@ -150,7 +150,7 @@ fn merge(pages: Vec<RangePage>) -> RangePage {
 /// A page that is being gathered. The thread that delivers the last answer of a round starts the next round.
 struct Gathering {
     shards: Shards,
-    /// None once the request is answered.
+    /// The progress and the reply; None once the request is answered.
     state: Mutex<Option<(Gather, OutcomeReply)>>,
 }
 

@@ -86,7 +86,7 @@ impl RingChange {
         if keyspaces == ring.keyspaces && !replaces_dropped {
             return Ok(None);
         }
-        // Who does not know these settings may ask other owners.
+        // A node with an earlier ring lacks these settings and may ask other owners, so no earlier version stays valid.
         let owned_since = Vec::new();
         let version = ring.version + 1;
         Ok(Some(Ring::new(RingFacts { version, keyspaces, owned_since, ..ring.facts().clone() })?))

@@ -1,5 +1,5 @@
-//! The current ring and its changes: members, keyspace settings, versions (`docs/mechanism/ring.md`). What a ring means
-//! is in `placement`.
+//! The current ring and its changes: members, keyspace settings, versions (`docs/mechanism/ring.md`). The ring value
+//! itself is in `placement`.
 //!
 //! At its start a node loads its ring, forms ring 1 alone, or waits with ring 0, which stands for "no ring yet"
 //! (`open`). After that one actor makes all changes: a majority of the members decides each, and a new ring is durable

@@ -177,7 +177,7 @@ impl World {
         }
     }
 
-    /// None if the member crashed during the write, which then may be durable or not.
+    /// Returns None if the member crashed during the write, which then may be durable or not.
     fn write(&mut self, at: usize, write: impl FnOnce(&mut (Arc<Ring>, Acceptor))) -> Option<Result<(), RingError>> {
         match (self.faults, self.random.below(100)) {
             (true, 0) => {

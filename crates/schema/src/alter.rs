@@ -17,7 +17,7 @@ pub enum TableChange {
     /// Options that are not given stay.
     Options(TableOptions),
     AddColumns(Vec<(NewColumn, ColumnKind)>),
-    /// What is in the columns never shows again, also if columns of the same names are added later.
+    /// The columns' data never shows again, even if columns of the same names are added later.
     DropColumns(Vec<Identifier>),
     /// New names of columns of the key, by the old ones.
     RenameColumns(Vec<(Identifier, Identifier)>),

@@ -1,5 +1,5 @@
 //! The options that CQL's tables have, as Cassandra 5 knows them: their types and defaults. A value is kept as its CQL
-//! literal, and shown as it was given. Which of them have an effect is decided by those who read them.
+//! literal, and shown as it was given. The crates that read an option decide whether it has an effect.
 
 use crate::OptionError;
 use kula_values::{Native, Type, from_literal, to_literal};
@@ -19,7 +19,7 @@ enum OptionType {
     Double,
     Int,
     Text,
-    /// From text to text.
+    /// A map from text to text.
     Map,
 }
 
@@ -72,7 +72,7 @@ impl CqlOption {
         CQL_OPTIONS.iter().find(|option| option.name == name)
     }
 
-    /// The type of its values.
+    /// The type of the option's values.
     pub fn ty(&self) -> Type {
         match self.ty {
             OptionType::Boolean => Native::Boolean.into(),
@@ -83,7 +83,7 @@ impl CqlOption {
         }
     }
 
-    /// The literal in one form. Refuses what is no value of the option's type.
+    /// The literal in its canonical form. Fails if it is no value of the option's type.
     pub(crate) fn checked(&self, literal: &str) -> Result<String, OptionError> {
         if literal.len() > LITERAL_BYTES_MAX {
             return Err(OptionError::Value {

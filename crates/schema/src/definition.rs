@@ -1,4 +1,4 @@
-//! What a user defines: a new table with its columns, and which columns a table can have.
+//! A user's definition of a new table, and the rules for its columns.
 
 use crate::{
     Column, ColumnKind, KeyColumn, Schema, Table, TableKind, TableOptions,
@@ -16,7 +16,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct TableDefinition {
     pub name: Name,
     pub kind: TableKind,
-    /// None: a simple table, (key, value) for a bucket or (key, value, content type). A bucket has no other form.
+    /// The columns; None for a simple table: (key, value) for a bucket, else (key, value, content type). A bucket is
+    /// always simple.
     pub columns: Option<NewColumns>,
     pub options: TableOptions,
 }
@@ -130,7 +131,7 @@ fn check_in_key(column: &NewColumn) -> Result<(), ColumnError> {
     }
 }
 
-/// Of the columns outside of the key, all are counters or none is.
+/// Checks that the columns outside of the key are all counters, or that none is.
 pub(crate) fn check_counters<'a>(columns: impl Iterator<Item = (&'a Identifier, &'a Type)>) -> Result<(), ColumnError> {
     let (counters, others): (Vec<_>, Vec<_>) = columns.partition(|(_, ty)| **ty == Type::Native(Native::Counter));
     match (counters.first(), others.is_empty()) {
@@ -149,7 +150,7 @@ impl NewColumn {
         }
     }
 
-    /// Refuses cells within cells.
+    /// Refuses a user type that is not frozen and has a field of several cells.
     pub(crate) fn check_cells(&self) -> Result<(), ColumnError> {
         match &self.ty {
             Type::User(user) if user.fields.iter().any(|field| field.ty.is_multi_cell()) => {
@@ -166,7 +167,7 @@ impl TableDefinition {
         TableDefinition { name, kind, columns: None, options }
     }
 
-    /// The table, or why it cannot be.
+    /// Builds the table, or fails if the definition is invalid.
     pub(crate) fn table(
         &self,
         schema: &Schema,
@@ -212,7 +213,7 @@ impl TableDefinition {
 }
 
 impl NewColumns {
-    /// The same for the same columns, in whatever order those outside of the key were given.
+    /// A hash of the columns that does not depend on the order of those outside of the key.
     fn shape(&self) -> Shape {
         let clustering = self.clustering.iter().map(|(column, _)| column);
         let key = self.partition_key.iter().chain(clustering).map(|column| (column.name.as_str(), &column.ty, 0));

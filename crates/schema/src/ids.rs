@@ -1,4 +1,4 @@
-//! The ids of tables, columns and user types: hashes of what they are, so that nodes which define the same thing
+//! The ids of tables, columns and user types: hashes of their definitions, so that nodes which define the same thing
 //! independently give it the same id (`docs/format/schema.md`, "Ids").
 
 use crate::{
@@ -25,8 +25,8 @@ const SEVERAL_KEY_COLUMNS: u64 = 200;
 impl Table {
     /// The id that follows from the definition. Invariant: every table of a schema has this `id`.
     ///
-    /// The names of key columns and the columns outside of the key can change. They are covered as they were at first, by
-    /// the `shape`.
+    /// The names of key columns and the columns outside of the key can change. The `shape` covers them as they were at
+    /// the table's creation.
     pub(crate) fn expected_id(&self) -> TableId {
         let hash = Canonical::of("kula.table")
             .text(self.keyspace.as_str())

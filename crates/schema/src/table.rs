@@ -32,7 +32,7 @@ pub enum TableKind {
 #[serde(rename_all = "lowercase")]
 pub enum ColumnKind {
     Regular,
-    /// One for the whole partition.
+    /// One value for the whole partition.
     Static,
 }
 
@@ -40,11 +40,11 @@ pub enum ColumnKind {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct KeyColumn {
     pub name: Identifier,
-    /// Time of the latest rename. None: it has its first name.
+    /// Time of the latest rename. None if the column was never renamed.
     pub renamed: Option<Timestamp>,
     pub ty: Type,
-    /// In which order rows are stored. A column of the partition key is ascending, which says nothing: partitions are
-    /// in the order of their tokens.
+    /// The order in which rows are stored. A column of the partition key is always ascending, without effect:
+    /// partitions are in the order of their tokens.
     pub order: Order,
 }
 
@@ -59,7 +59,7 @@ pub struct Column {
     pub ty: Type,
 }
 
-/// What is left of a dropped column. It prevents that the id is used again.
+/// The remains of a dropped column, which keep its id from being used again.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct DroppedColumn {
     pub(crate) name: Identifier,
@@ -87,7 +87,7 @@ pub struct Table {
     /// The other columns, sorted by id.
     pub columns: Vec<Column>,
     pub(crate) dropped_columns: BTreeMap<ColumnId, DroppedColumn>,
-    /// None in a simple table: (key, value) or (key, value, content type).
+    /// The hash of the first columns; None in a simple table: (key, value) or (key, value, content type).
     pub(crate) shape: Option<Shape>,
     pub options: OptionRegisters,
     /// Time of the latest truncate: everything dated no later is deleted.
@@ -132,12 +132,12 @@ impl Table {
         TableSettings { truncated: self.truncated, ..self.options.settings() }
     }
 
-    /// The floor over the whole table, which every function of `kula_lattice` gets that asks for one.
+    /// The tombstone of the latest truncate, for the functions of `kula_lattice` that take a table's floor.
     pub fn floor(&self) -> Option<Key> {
         self.truncated.map(Key::delete_at)
     }
 
-    /// The id of the keyspace it belongs to.
+    /// The id of the table's keyspace.
     pub fn keyspace_id(&self) -> KeyspaceId {
         KeyspaceId::of(&self.keyspace, self.keyspace_generation)
     }
@@ -207,8 +207,8 @@ impl Table {
         table
     }
 
-    /// Adds all that the id does not cover. Nothing is added for what a table of the first release does not have, so
-    /// that its digest stays.
+    /// Hashes the fields that the id does not cover. Fields that the first release lacked add nothing while unset, so
+    /// old tables keep their digests.
     pub(crate) fn hashed(&self, hash: Canonical) -> Canonical {
         let names = self.clustering.iter().fold(hash, |hash, column| hash.text(column.name.as_str()));
         let columns = names.number(self.columns.len() as u64);
@@ -234,8 +234,8 @@ impl Table {
         self.is_simple() && (column == self.value_column() || Some(column) == self.content_type_column())
     }
 
-    /// Joins another definition of the same table. They can differ only in fields that the id does not cover: time of
-    /// creation, names of key columns, other columns, options and the latest truncate.
+    /// Joins another definition of the same table. The two can differ only in fields that the id does not cover: time
+    /// of creation, names of key columns, other columns, options and the latest truncate.
     pub(crate) fn join(&mut self, theirs: &Table) {
         self.created = self.created.max(theirs.created);
         let theirs_of_key = theirs.partition_key.iter().chain(&theirs.clustering);

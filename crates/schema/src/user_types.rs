@@ -27,7 +27,7 @@ pub(crate) struct TypeDefinition {
     pub(crate) ty: Arc<UserType>,
 }
 
-/// What is left of a dropped type. It prevents that the id is used again.
+/// The remains of a dropped type, which keep its id from being used again.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct DroppedType {
     pub(crate) keyspace: KeyspaceId,
@@ -93,7 +93,7 @@ impl Schema {
         Ok((Schema::of_type(definition.id, TypeFact::Alive(definition)), ty))
     }
 
-    /// The delta that drops a user type. One that a table or another type uses is refused.
+    /// The delta that drops a user type. A type that a table or another type uses is refused.
     pub fn drop_type(&self, keyspace: &Name, name: &Identifier) -> Result<Schema, ChangeError> {
         let home = self.existing(keyspace)?;
         let definition = self.type_definition(keyspace.as_str(), name.as_str());

@@ -70,7 +70,7 @@ pub struct Cluster {
     scheduled: u64,
     /// By direction: how many faults cut it now.
     cuts: BTreeMap<(usize, usize), u32>,
-    /// Who is who.
+    /// The index of each node's machine.
     pub by_node: BTreeMap<NodeId, usize>,
     /// Number of times that data was lost of which somebody had been told.
     pub losses: u64,
@@ -204,7 +204,7 @@ impl Cluster {
     /// Tells the oracle the state that is durable now.
     pub fn look(&mut self, durable: &[Placed]) {
         for machine in &self.machines {
-            // Whoever runs has told who it is.
+            // A running node's id is in its ring.
             if let Some(life) = &*machine.life.borrow() {
                 let ring = life.handles.ring.peek();
                 let mine = ring.nodes.iter().find(|node| node.name == machine.name);

@@ -30,7 +30,7 @@ const FORM_WITHIN: Duration = Duration::from_secs(60);
 /// The longest that an actor may take to answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 
-/// What a put may have besides its value.
+/// The optional parts of a put.
 #[derive(Clone, Debug, Default)]
 pub struct PutOptions {
     pub ttl: Option<Duration>,

@@ -2,11 +2,11 @@
 //! reads, the clients that were served. The oracle says whether promises held; this says what it was like where they
 //! did.
 //!
-//! A write is *lost* if it was acknowledged and what the owners hold in the end does not contain it: joined with it, they
-//! would change. What a later write replaced is contained. A write is *outranked* if it began after another was
-//! acknowledged and lies below it: the clocks were apart, and no read that meets both shows it. A read is *stale* if it lacks a write
-//! that was acknowledged before the read began; its age is how long ago the first such was. Lost and outranked writes make
-//! no read stale.
+//! A write is *lost* if it was acknowledged and the owners' final state does not contain it: joining the write would
+//! change that state. A write that a later one replaced counts as contained. A write is *outranked* if it began after
+//! another was acknowledged and lies below it: the clocks were apart, and no read that meets both shows it. A read is
+//! *stale* if it lacks a write that was acknowledged before the read began; its age is how long ago the first such was.
+//! Lost and outranked writes make no read stale.
 
 use crate::{
     Plan, Report,

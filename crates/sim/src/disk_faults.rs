@@ -40,7 +40,7 @@ impl DiskFaults {
         self.may_fence || self.are_under_way()
     }
 
-    /// One that is no fault of the plan's was met.
+    /// Records a disk fault that the plan did not inject.
     pub fn met(&mut self) {
         self.may_fence = true;
     }

@@ -92,7 +92,7 @@ fn many(arguments: &Arguments) -> ExitCode {
     let never = never_met(&outcome);
     outcome.print(&FaultKind::NAMES, &never, "cargo xtask sim");
     if goal.is_some_and(|(goal, _)| !goal.is_reached(outcome.seeds, outcome.loaded)) {
-        // Not a failure: how fast a shared machine is says nothing of the code.
+        // Slowness is no failure: the speed of a shared machine says nothing about the code.
         println!(
             "\na slow machine: {} seeds and {} loaded hours were wanted within {} s",
             CI_GOAL.seeds,

@@ -14,7 +14,7 @@ use std::{
     sync::Arc,
 };
 
-/// What new owners owe, by key and node. A machine whose disk was lost has had two nodes.
+/// The data that new owners must have, by key and node. A machine whose disk was lost has had two nodes.
 #[derive(Default)]
 pub struct Moves {
     /// The latest ring that any node has.
@@ -108,7 +108,7 @@ fn lacking(world: &World, ring: &Ring, key: &KeyId, node: NodeId, owed: &Owed) -
         both.join(owed.content.clone());
         holds_the_same(&both, &held)
     };
-    // What the sources lost themselves, by a fault of their disks, nobody can fetch.
+    // Data that the sources lost to a fault of their own disks cannot be fetched.
     let is_wrong =
         is_owner && !is_periodic && has(held(world, key, &owed.sources)) && !has(held(world, key, &[machine]));
     is_wrong.then(|| {

@@ -166,7 +166,7 @@ impl World {
         }
     }
 
-    /// Nobody says so to its peers, and some of what was not synced is gone.
+    /// Cuts the power: peers are not notified, and some of the unsynced data is lost.
     pub fn power_off(&mut self, machine: usize, survivors: u64) {
         self.end_process(machine, false);
         self.machines[machine].is_off = true;

@@ -1,8 +1,8 @@
 //! The network: connections that are two streams of bytes each, as TCP has them.
 //!
-//! A stream keeps its order and loses nothing by itself. What goes wrong is what goes wrong with TCP: a way in one direction
-//! is cut and the bytes wait; a connection is reset and an unknown suffix of what was on its way is gone; a machine dies
-//! and nobody says so; a byte is flipped after the checksum of the network; some segments take very long.
+//! A stream keeps its order and loses nothing by itself. The faults are those of TCP: one direction is cut and the
+//! bytes wait; a connection is reset and an unknown suffix of the bytes in flight is lost; a machine dies without
+//! notice; a byte is flipped after the checksum of the network; some segments take very long.
 
 use crate::time::{MILLISECOND, Micros, SECOND};
 use bytes::Bytes;
@@ -30,7 +30,7 @@ pub enum Piece {
 /// A later event of the network.
 #[derive(Clone, Debug)]
 pub enum NetEvent {
-    /// Somebody's wish to connect reaches the machine.
+    /// A connection attempt reaches the machine.
     Knock { connection: ConnectionId },
     /// The answer to it is back.
     Answered { connection: ConnectionId, accepted: bool },
@@ -59,7 +59,7 @@ struct Connection {
     knocking: bool,
     /// Reset: what is on its way is lost.
     broken: bool,
-    /// Who closed it, is gone, or was told of its end.
+    /// For each end, whether it has closed, died, or learnt that the connection has ended.
     over: [bool; 2],
 }
 
@@ -247,7 +247,7 @@ impl Net {
         }
     }
 
-    /// Who gets a piece that arrives; none if its end is gone, and then the sender hears of that.
+    /// The receiver of a piece that arrives; None if that end is gone, in which case the sender is notified.
     pub fn arrived(
         &mut self,
         connection: ConnectionId,

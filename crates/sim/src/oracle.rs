@@ -95,7 +95,7 @@ struct Acknowledged {
 pub struct Made {
     pub table: TableId,
     pub name: Name,
-    /// Who answered.
+    /// The machine that answered.
     pub machine: usize,
 }
 
@@ -682,7 +682,7 @@ impl Oracle {
         let mut sent = state.sent.clone();
         for (machine, partition) in held {
             let mut must = partition.clone();
-            // What a former owner alone has was never acknowledged.
+            // A write that only a former owner has was never acknowledged.
             let is_owner = |machine: &usize| held.iter().any(|(owner, _)| owner == machine);
             let ledgers = state.ledgers.iter().filter(|(machine, _)| is_owner(machine));
             ledgers.for_each(|(_, ledger)| must.join(ledger.clone()));
@@ -809,8 +809,8 @@ fn sibling_of(mutation: &Mutation) -> Option<&Live> {
     cells.filter_map(|cell| cell.dots.as_ref()).find_map(|dots| dots.live.get(&mutation.mid))
 }
 
-/// A causal write kills exactly what its client was shown. What expires may be covered without being shown, and so may what
-/// another write had replaced before. Of several twins which one was shown is not known.
+/// A causal write removes exactly the values that its client was shown. A value that expires, or that another write had
+/// replaced before, may be covered without being shown. Among equal values it is unknown which one was shown.
 fn judge_context(mutation: &Mutation, operation: usize, shown: &[usize], known: &[SentMutation]) -> Vec<String> {
     let cells = mutation.delta.rows.iter().flat_map(|(_, row)| row.cells.values());
     let seen: Vec<&Seen> = cells.filter_map(|cell| cell.dots.as_ref()).map(|dots| &dots.seen).collect();

@@ -400,7 +400,8 @@ struct Mix {
 }
 
 impl Mix {
-    /// Not beside copies and disks that go back: members must know who is who.
+    /// Changes of members are not combined with copied or rolled-back disks: members must be sure of each other's
+    /// identity.
     fn allows_members_to_change(self) -> bool {
         !self.copies && !self.images && !self.loss && !self.rot
     }

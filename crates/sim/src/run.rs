@@ -1,5 +1,5 @@
-//! One seed, one history: the cluster forms, clients work while the nemesis does, everything heals, and then the replicas
-//! must come to the same state within bounds. What the oracle saw on the way is the verdict.
+//! One seed, one history: the cluster forms, clients work while the nemesis does, everything heals, and then the
+//! replicas must come to the same state within bounds. The oracle's findings are the verdict.
 
 mod rows;
 

@@ -87,7 +87,7 @@ pub fn stamp(micros: i64) -> Timestamp {
     Timestamp::from_micros(micros).unwrap_or(Timestamp::MIN)
 }
 
-/// Rounded up: who is woken too early has nothing to do.
+/// Rounded up, because a machine that is woken too early has nothing to do.
 pub fn micros(span: Duration) -> Micros {
     u64::try_from(span.as_nanos().div_ceil(1_000)).unwrap_or(u64::MAX / 4).min(u64::MAX / 4)
 }

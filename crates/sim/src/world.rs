@@ -84,11 +84,11 @@ pub struct Machine {
     pub dies_at_ack: Option<u64>,
     /// The machine's data is gone, or is a copy: the others refuse it.
     pub is_outcast: bool,
-    /// It lost its disk, and its members do not know the new one yet.
+    /// The machine lost its disk, and the members do not know its new node yet.
     pub has_new_disk: bool,
     /// The machine starts after the cluster has formed, and joins or does not.
     pub is_spare: bool,
-    /// Its node has left the cluster.
+    /// The machine's node has left the cluster.
     pub has_left: bool,
     pub past: Option<Past>,
     /// A bit of a file that it needs to start is flipped.
@@ -719,7 +719,7 @@ impl World {
             self.losses += 1;
             self.schedule(SECOND, Happening::Start { machine });
         } else if is_met || of.faults.may_refuse_a_start() {
-            // Somebody looks after the disk, and starts it again.
+            // An operator repairs the disk and starts the node again.
             of.faults.refused_a_start();
             of.disk.clear_faults();
             of.disk.set_space(None);

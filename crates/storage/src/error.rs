@@ -1,4 +1,4 @@
-//! What can go wrong in storage, by what a caller may do about it. Every variant says whether state changed.
+//! The errors of storage, grouped by the caller's possible reaction. Every variant says whether state changed.
 
 use crate::engine::sstable::{FileId, SstableError};
 use kula_actor::MailboxError;
@@ -34,7 +34,7 @@ pub enum StorageError {
     /// Nothing was written. Another try of the same request is here already.
     #[error("another try of this request is here already; nothing was written")]
     TriedBefore,
-    /// Nothing has changed. What was asked for is *unknown*, not absent: ask another replica.
+    /// Nothing has changed. The requested data is *unknown*, not absent: ask another replica.
     #[error("shard {shard}: table {table} is damaged here, so this range is unknown: {what}")]
     Damaged { shard: u16, table: TableId, file: Option<FileId>, what: Arc<str> },
     /// Nothing has changed. The clock's durable lease could not be extended: no stamp may be given.
@@ -90,8 +90,8 @@ pub enum StorageError {
 }
 
 impl StorageError {
-    /// What a call that the disk refused for now, before anything was written, answers: `path` has no room on the disk,
-    /// or as many files open as it may.
+    /// The error for a call that the disk refused for now, before anything was written: the disk of `path` is full, or
+    /// too many files are open.
     pub fn refused(error: &DiskError, path: &str) -> StorageError {
         if error.is_full() {
             StorageError::DiskFull { wrote: false }

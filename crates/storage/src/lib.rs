@@ -1,7 +1,7 @@
 //! The storage engine: commit log, memtable, SSTables, manifest, identity; and the actors that own them.
 //!
 //! `engine` is synchronous over `&dyn Disk`, free of threads and actors; `actor` gives each of its parts a thread. Data
-//! enters by one message, `Apply`, a join. What is dropped when: `docs/mechanism/storage.md`.
+//! enters by one message, `Apply`, a join. The rules for dropping data: `docs/mechanism/storage.md`.
 
 mod actor;
 pub mod config;

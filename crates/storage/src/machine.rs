@@ -686,7 +686,7 @@ impl ShardMachine {
         let retry = self.retry;
         self.retry = (retry * 2).min(limits::FLUSH_RETRY_MAX);
         effects.push(Effect::Waits { what: "storage/compaction", cause: cause.to_owned(), retry });
-        // Pieces that were finished stay. What they hold twice is merged with the next plan.
+        // Finished pieces stay. The next plan merges the data that now exists twice.
         self.merge = MergeState::Idle;
         match self.command.as_mut().filter(|command| command.is_working()) {
             Some(command) => command.interrupted(merge, cause),

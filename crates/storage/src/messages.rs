@@ -35,7 +35,7 @@ pub struct ApplyOp {
     /// Start of a new write, by this process's clock. The write is refused as `Outranked` if data that had arrived by
     /// then would hide it. None if the write may already be on other replicas; it is then always joined.
     pub began: Option<Mono>,
-    /// What the client had read. Set if this owner looks for a write that is lost to this one.
+    /// The version that the client had read. Set if this owner checks whether the write destroys an unseen one.
     pub basis: Option<Basis>,
     /// Whether the mutation is a read repair. Its values may use part of `storage.reserve`, because a read waits for
     /// it.
@@ -73,7 +73,8 @@ impl ApplyOp {
     }
 }
 
-/// What clients' writes to last-writer-wins tables found at their keys. Published to the subscribers of `Losses`.
+/// The results of checking clients' writes to last-writer-wins tables for lost writes. Published to the subscribers of
+/// `Losses`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, kula_actor::Message)]
 #[rtype(result = "()")]
 pub struct WritesChecked {
@@ -166,7 +167,7 @@ pub struct Flush {
 #[derive(Debug)]
 pub struct RunCommand {
     pub command: Command,
-    /// None for every table.
+    /// The table; None for all tables.
     pub table: Option<TableId>,
     /// Progress of the command, updated by the shard.
     pub progress: Progress,
@@ -218,7 +219,7 @@ pub enum Steer {
 #[derive(Debug)]
 pub struct TakeSnapshot {
     pub id: SnapshotId,
-    /// None for every table.
+    /// The table; None for all tables.
     pub table: Option<TableId>,
     pub reply: Reply<Result<SnapshotPart, StorageError>>,
 }

@@ -19,7 +19,7 @@ pub struct SstableFiles {
     pub directory: String,
     pub shard: u16,
     pub file: FileId,
-    /// None if the statistics cannot be read and no manifest names the table.
+    /// The SSTable's metadata; None if the statistics cannot be read and no manifest names the table.
     pub meta: Option<SstableMeta>,
 }
 

@@ -100,7 +100,7 @@ impl OpenedStorage {
         renew_identity(&mut self.identity, &self.hlc, &self.ages, clock)
     }
 
-    /// Its parts, for whoever drives them without actors.
+    /// The parts of storage, for callers that drive them without actors.
     pub fn into_parts(self) -> (IdentityFile, SyncMode, Engine, Arc<Hlc>) {
         (self.identity, self.sync, self.engine, self.hlc)
     }

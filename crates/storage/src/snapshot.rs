@@ -40,7 +40,7 @@ pub struct SnapshotAbout {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Snapshot {
     pub id: SnapshotId,
-    /// None if the snapshot was not finished, or if this file is damaged.
+    /// The snapshot's description; None if the snapshot was not finished or its file is damaged.
     pub about: Option<SnapshotAbout>,
 }
 
@@ -149,7 +149,7 @@ fn encode(about: &SnapshotAbout) -> Vec<u8> {
     [&made.micros().to_le_bytes()[..], &bytes.to_le_bytes(), table.as_bytes()].concat()
 }
 
-/// None if this version does not know what it says.
+/// Returns None if this version cannot read the payload.
 fn decode(payload: &[u8]) -> Option<SnapshotAbout> {
     let mut fields = Cursor::new(payload);
     let made = Timestamp::from_micros(fields.i64().ok()?).ok()?;

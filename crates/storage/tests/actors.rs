@@ -202,19 +202,19 @@ fn a_fresh_write_below_what_was_there_before_it_is_refused_in_memory_and_in_tabl
         let before = running.clock.mono();
         running.clock.advance(Duration::from_millis(1));
         fresh(1, 500, running.clock.mono()).await.unwrap();
-        // It ran beside the first one, and lies below it.
+        // A write that was concurrent with the first one may have a lower date.
         fresh(2, 400, before).await.unwrap();
         running.clock.advance(Duration::from_millis(1));
         assert_eq!(outranked(fresh(3, 450, running.clock.mono()).await), date(500));
         fresh(4, 501, running.clock.mono()).await.unwrap();
-        // Nobody may refuse what was acknowledged elsewhere, nor a date that a client gave.
+        // A write that was acknowledged elsewhere, or dated by its client, is never refused.
         running.apply_one(register(5, 1), false).await.unwrap();
         assert!(running.flush().await.iter().all(Result::is_ok));
         assert_eq!(outranked(fresh(6, 450, running.clock.mono()).await), date(501));
         fresh(7, 502, running.clock.mono()).await.unwrap();
     });
     assert_eq!(ended, Ok(()));
-    // What a replay finds was there before everything else.
+    // Replayed writes count as earlier than every new write.
     let ended = run(&disk, &tiny(), |running| async move {
         let answer = running.apply_begun(register(8, 450), Some(running.clock.mono())).await;
         assert!(matches!(answer, Err(StorageError::Outranked { date: found }) if found == date(502)), "{answer:?}");
@@ -427,7 +427,7 @@ fn a_full_disk_is_said_before_an_ack_reads_go_on_and_writes_resume() {
 /// Whichever call the disk refuses for now, of log or flush: the write is refused or taken, and nothing is fenced.
 #[test]
 fn one_call_refused_for_now_fences_nothing() {
-    // Room enough to go on while a refused flush waits.
+    // Enough space to go on while a refused flush waits.
     let config = StorageConfig { memtable_heap: 256 << 10, commitlog_total: 1 << 20, ..tiny() };
     for fault in [Fault::Full, Fault::TooManyFiles] {
         let mut refusals = 0;
@@ -485,7 +485,7 @@ fn memory_is_bounded_when_flushes_cannot_keep_up() {
                     break error;
                 }
             };
-            // What the flush waits for is what the writer hears.
+            // The writer gets the error that holds up the flush.
             assert!(matches!(error, StorageError::DiskFull { wrote: false }), "{error}");
             // The idle shard leaves it almost all of 64 KiB.
             assert!((60..160).contains(&sequence), "{sequence} writes");
@@ -533,7 +533,7 @@ fn the_lease_is_durable_before_a_stamp_passes_the_old_one() {
             stamp(&running).unwrap();
             running.clock.advance(Duration::from_secs(60));
             assert!(stamp(&running).is_err(), "the lease ended long ago");
-            // Whatever else asks for space now is refused too.
+            // Every other request for space is refused too.
             (0..8).for_each(|call| disk.inject(Target::Space, call, Fault::Full));
             let (reply, extended) = Reply::pair();
             running.handles.identity.tell(ExtendLease { reply }).unwrap();

@@ -29,7 +29,7 @@ use std::{
 };
 use workload::{Batch, KEYS, PartitionId, batches, digest, mutation, open_on, partition_id, partition_ids};
 
-/// What a plain `cargo test` tries.
+/// Crash images that a plain `cargo test` tries.
 const IMAGES_DEFAULT: usize = 600;
 /// Batches of one recorded run: enough that every log segment is flushed, retired and used again.
 const BATCHES: usize = 60;
@@ -45,7 +45,7 @@ const IMAGES_A_SNAPSHOT_SEED: u64 = 5_000;
 const DEEPER_ONE_IN: usize = 40;
 const DEEPER_PER_MOMENT_MAX: usize = 4;
 
-/// What every partition holds after the first so many batches, and after each prefix of the next.
+/// The state of every partition after each batch, and after each prefix of the next.
 struct Truth {
     batches: Vec<Batch>,
     /// States after 0, 1, 2, … batches.
@@ -92,7 +92,7 @@ impl Truth {
         Truth { batches, states }
     }
 
-    /// What may be there once so many batches are acknowledged: they, and a prefix of the next.
+    /// The legal states once `acked` batches are acknowledged: these batches and any prefix of the next.
     fn legal(&self, acked: usize) -> Vec<State> {
         match self.batches.get(acked) {
             Some(next) => self.states[acked].with_prefixes(next),

@@ -40,7 +40,7 @@ use workload::{
     Batch, KEYS, PartitionId, TABLES, batches, clock, digest, mutation, open_on, partition_id, partition_ids, tiny,
 };
 
-/// What must be there, the join of all that was acknowledged; and what may be, the join of all that was sent.
+/// The bounds of the stored state: at least the join of all acknowledged writes, at most the join of all sent ones.
 #[derive(Default, Clone)]
 struct Model {
     acked: BTreeMap<PartitionId, Partition>,
@@ -315,7 +315,7 @@ fn check_failure(target: Target, fault: Fault, survivors: Survivors, stride: usi
                 let failed = drive(&mut storage, &mut model, &batches).is_err();
                 let again = storage.engine.apply(batches[0].clone());
                 if failed && again.is_ok() {
-                    // It was a flush that failed: the log is whole, and the actor fences the node.
+                    // A flush has failed: the log is whole, and the actor fences the node.
                     model.acked(batches[0].iter().map(|(mutation, _)| mutation));
                 }
                 failed
@@ -630,7 +630,7 @@ fn a_table_whose_data_is_cut_short_refuses_the_start_until_its_loss_is_accepted_
 fn a_lost_log_and_lost_manifests_give_up_no_table() {
     for has_log in [false, true] {
         let (disk, model) = filled(17);
-        // What is in memory only goes with the log.
+        // Data that is only in memory would be lost with the log.
         let mut storage = open_on(&disk).unwrap();
         flush_all(&mut storage);
         drop(storage);
@@ -860,7 +860,7 @@ fn files_of(disk: &SimDisk, shard: u16, table: TableId) -> Vec<([i64; 2], bool)>
     files
 }
 
-/// What expires together must lie in files of its own, whatever was flushed and merged meanwhile.
+/// Data that expires together must lie in files of its own, after any flushes and merges.
 #[test]
 fn a_file_holds_one_window_and_is_stored_as_its_table_says() {
     let disk = SimDisk::new(1);

@@ -1,5 +1,5 @@
-//! What a decoder may allocate is bounded by what it was given, whatever that is. A binary of its own: it counts the
-//! allocations of the whole process, so nothing else may run beside it.
+//! A decoder's allocations are bounded by the size of its input, for any input. The test is a binary of its own: it
+//! counts the allocations of the whole process, so nothing else may run beside it.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests; the lint knows only functions marked so")]
 

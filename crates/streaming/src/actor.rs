@@ -34,14 +34,14 @@ use kula_wire::{
 use slog::Logger;
 use std::{collections::BTreeMap, sync::Arc};
 
-/// How far the members are with the transfer under way, as they told this node. Empty if there is none.
+/// The members' progress in the current transfer, as reported to this node. Empty if there is no transfer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TransferView {
     pub members: BTreeMap<NodeId, MemberView>,
     pub start: Option<TransferStart>,
 }
 
-/// When this node first knew of a transfer.
+/// The time when this node first knew of a transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TransferStart {
     /// As in `Transfer::begun`.
@@ -77,7 +77,7 @@ pub struct StreamingActor {
     hints: Snapshot<HintCounts>,
     view: TransferHandle,
     start: Option<TransferStart>,
-    /// When the progress is logged again.
+    /// Time of the next log line about the progress.
     next_log: Mono,
     metrics: Metrics,
     /// Source of the ids of the mutations that this node makes of fetched rows.
@@ -96,7 +96,7 @@ pub fn spawn(
     thread: ActorThread,
     registry: &Registry,
 ) -> Result<(ActorRef<StreamingActor>, TransferHandle, ChildSpec), StateError> {
-    // What cannot be read now must stop the start, not a later restart of the actor.
+    // An unreadable state file must stop the start, not a later restart of the actor.
     Arrived::load(&*parts.disk)?;
     let view = Snapshot::new(Arc::default());
     let published = view.clone();
@@ -115,7 +115,8 @@ impl StreamingActor {
         let arrived = Arrived::load(&*parts.disk).unwrap_or_default();
         let metrics = Metrics::new(&parts.registry);
         let machine = Machine::new(parts.me, parts.storage.sharding(), parts.ring.load(), arrived);
-        // Without entropy the ids may repeat those of an earlier actor. They are in no chain, so only logs would show it.
+        // Without entropy the ids may repeat those of an earlier actor. These ids are in no chain, so a repetition
+        // would show in logs only.
         let actor = kula_types::Actor::of(parts.me, parts.entropy.draw().unwrap_or_default());
         let (membership, hints) = (parts.gossip.membership(), parts.handoff.counts());
         StreamingActor {
@@ -357,7 +358,7 @@ impl Handler<RingChanged> for StreamingActor {
 impl Handler<OwnHint> for StreamingActor {
     type Result = ();
 
-    /// Applies a write that this node kept for a former owner, in whose place it is now.
+    /// Applies a hint that this node kept for a former owner whose keys it owns now.
     fn handle(&mut self, OwnHint { hint, reply }: OwnHint, _: &mut Self::Context) {
         let stored = Reply::new(move |answer: Result<Result<Outcome, ReplicaError>, Lost>| {
             reply.send(matches!(answer, Ok(Ok(Outcome::Applied))));

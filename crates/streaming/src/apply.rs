@@ -39,7 +39,7 @@ pub fn requests(
         let fence = Fence::of(ring_version);
         requests.push((token, Request { from: None, fence, deadline, op, reply }));
     }
-    // The last answer counts once all requests are made.
+    // One extra answer is counted here, so that `done` cannot be called before all requests are made.
     answered(&all, true);
     requests
 }

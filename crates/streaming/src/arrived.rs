@@ -17,7 +17,8 @@ const FORMAT: Format = Format { magic: *b"KulaMove", version: 1 };
 pub struct Arrived(BTreeMap<u32, u64>);
 
 impl Arrived {
-    /// What the last process of this node had fetched. A damaged file costs only time: everything is fetched again.
+    /// Loads the partitions that this node's last process had fetched. A damaged file costs only time: everything is
+    /// fetched again.
     pub fn load(disk: &dyn Disk) -> Result<Arrived, StateError> {
         let payload = match atomic::read_atomic(disk, FILE, FORMAT) {
             Ok(payload) => payload,
@@ -45,7 +46,7 @@ impl Arrived {
         self.0.insert(partition, since);
     }
 
-    /// Forgets what was fetched for phases that are over. Returns whether there was any.
+    /// Forgets the arrivals of phases that are over. Returns whether there were any.
     pub fn keep_current(&mut self, ring: &Ring) -> bool {
         let phases = ring.transfer.as_ref().map_or(&[][..], |transfer| &transfer.phases);
         let before = self.0.len();

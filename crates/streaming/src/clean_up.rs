@@ -1,8 +1,8 @@
 //! Tells this node's shards which data they may drop, because other nodes own it now. Pure.
 //!
-//! The ring may make this node an owner of the same range again, and what it takes then must stay. So each shard is asked
-//! for its newest SSTable first. If the ring that replicas go by is still the same after the answer, no write of a later
-//! ring can be in that SSTable or an older one, and only from these the shard drops anything.
+//! A later ring may make this node an owner of the same range again, and the writes that it takes then must stay. So
+//! each shard is first asked for its newest SSTable. If the replicas' ring is still the same after the answer, that
+//! SSTable and older ones contain no write of a later ring. The shard drops data from those SSTables only.
 
 use crate::machine::Effect;
 use kula_placement::{Ring, TokenRange};
@@ -18,7 +18,7 @@ type ByTable = Arc<BTreeMap<TableId, Arc<TokenSet>>>;
 
 pub struct CleanUp {
     shards: u16,
-    /// Shards that do not know yet what this node gave up.
+    /// Shards that have not learnt yet which ranges this node gave up.
     due: BTreeSet<u16>,
     asked: Option<Asked>,
 }
@@ -34,7 +34,7 @@ struct Asked {
 #[derive(Clone, Copy, Debug)]
 pub struct Flushed {
     pub shard: u16,
-    /// The ring under which it was asked.
+    /// The ring under which the shard was asked.
     pub ring_version: u64,
     /// Generation of the shard's newest SSTable; None if it could not flush.
     pub generation: Option<u64>,
@@ -86,8 +86,8 @@ impl CleanUp {
     }
 }
 
-/// The tokens that a member owns, for each table whose keyspace is in the ring. Empty for a node that is no member: nobody
-/// may need its data, but an operator decides that.
+/// The tokens that a member owns, for each table whose keyspace is in the ring. Empty for a node that is no member:
+/// only an operator may decide to drop its data.
 fn owned(me: NodeId, ring: &Ring, schema: &Schema) -> BTreeMap<TableId, Arc<TokenSet>> {
     let Some(index) = ring.nodes.iter().position(|node| node.id == me) else { return BTreeMap::new() };
     let Some(ordinal) = ring.datacentres.iter().position(|dc| dc.name == ring.nodes[index].dc) else {
@@ -154,7 +154,7 @@ mod tests {
         effects.len()
     }
 
-    /// Whether the shard is told what to keep.
+    /// Whether the shard learns which tokens to keep.
     fn is_told(clean_up: &mut CleanUp, shard: u16, generation: Option<u64>, published: u64) -> bool {
         let mut effects = Vec::new();
         clean_up.flushed(Flushed { shard, ring_version: 1, generation }, published, &mut effects);

@@ -1,4 +1,4 @@
-//! Decides when partitions of a transfer go on to their next phase, from what the members tell of themselves. Pure.
+//! Decides when partitions of a transfer go on to their next phase, from the progress that the members report. Pure.
 //!
 //! Every member has the same rules and much the same knowledge, so the first one that is up acts, and another carries on if
 //! it dies. Two that act at once do no harm: a step is made only if its partition is still in the phase that was seen.
@@ -17,12 +17,12 @@ use std::{
 /// A member as this node sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberView {
-    /// What it told last; None if it has not answered lately.
+    /// The member's last report; None if it has not answered lately.
     pub progress: Option<Progress>,
     pub is_down: bool,
 }
 
-/// Whom each partition concerns: computed once for each ring.
+/// The nodes that each partition's move concerns, computed once for each ring.
 #[derive(Clone, Debug, Default)]
 pub struct Concerns {
     /// By partition: its new owners, and all owners of before and after.
@@ -92,7 +92,7 @@ pub fn next_change(
             Phase::Old if is_new_down || is_paused || !is_calm(partition) => return None,
             Phase::Old if !concerned.new.iter().all(knows_begun) => return None,
             Phase::Old => false,
-            // What the old owners can serve must not wait for a new one that is down.
+            // Requests that the old owners can serve must not wait for a new owner that is down.
             Phase::Both { .. } if is_new_down => true,
             Phase::Both { .. } if is_paused => return None,
             Phase::Both { since } => {
@@ -136,7 +136,7 @@ fn is_over(ring: &Ring, transfer: &Transfer, members: &BTreeMap<NodeId, MemberVi
         let hints = view.progress.iter().flat_map(|told| &told.hints);
         hints.into_iter().any(|(target, _)| transfer.leaving.contains(target))
     };
-    // An owner of before may go, and a new one serve alone, only when everybody knows the new owners.
+    // An old owner may go, and a new one serve alone, only when all members know the new owners.
     let knows = |node: &NodeId| told(node).is_some_and(|told| told.ring_version >= ring.version);
     leaving.clone().all(has_delivered) && leaving.clone().all(knows) && !members.values().any(owes)
 }
@@ -176,7 +176,7 @@ mod tests {
             self.members.get_mut(&node(number).id).unwrap().progress.as_mut().unwrap()
         }
 
-        /// Everything is at the new owner.
+        /// Lets all data arrive at the new owner.
         fn arrive(&mut self) {
             let (since, count) = (self.ring.version, self.ring.partitions);
             self.told(4).arrived = vec![ArrivedRun { first: 0, count, since }];

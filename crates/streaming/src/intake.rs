@@ -55,38 +55,38 @@ pub enum Effect {
         ticket: Ticket,
         rows: Vec<FetchedRow>,
     },
-    /// Make this durable.
+    /// Make these arrivals durable.
     Store(Arrived),
 }
 
 pub struct Intake {
     me: NodeId,
     ring: Arc<Ring>,
-    /// What this node has to fetch under the ring in force, by partition.
+    /// The data that this node has to fetch under the ring in force, by partition.
     wanted: BTreeMap<u32, Vec<Arrival>>,
-    /// Durable. Invariant: only what the ring in force still asks for.
+    /// The durable arrivals. Invariant: the ring in force still asks for each of them.
     arrived: Arrived,
-    /// Partitions that arrived since, and are being made durable or will be at the next tick.
+    /// Partitions that have arrived since the last store, and are being made durable or will be at the next tick.
     news: Vec<(u32, u64)>,
     storing: Option<Arrived>,
-    /// When further arrivals may be stored, after a disk that had no room.
+    /// Earliest time of the next store, after the disk was full.
     store_again_at: Mono,
     stored: Mono,
     pace: Pace,
-    /// When the next page may be stored, if one waits for its time.
+    /// Earliest time at which the next page may be stored; None if no page waits for the pace.
     next_page: Option<Mono>,
     copies: BTreeMap<u32, Copying>,
     next_ticket: u64,
     /// Bytes fetched for the transfer under way, since this process started.
     bytes: u64,
-    /// What holds the last page up.
+    /// The reason why the last page waits.
     cause: String,
 }
 
 /// A partition that is being fetched.
 struct Copying {
     since: u64,
-    /// What is left, the current part first.
+    /// The parts that are left, the current one first.
     parts: VecDeque<Part>,
     stage: Stage,
 }
@@ -151,7 +151,7 @@ impl Intake {
         &self.arrived
     }
 
-    /// When the next page may be stored, if one waits for its time.
+    /// Earliest time at which the next page may be stored; None if no page waits for the pace.
     pub fn next_page(&self) -> Option<Mono> {
         self.next_page
     }
@@ -160,7 +160,7 @@ impl Intake {
         self.bytes
     }
 
-    /// What holds this node up, for people; empty if nothing does.
+    /// The reason why this node waits, as text for operators; empty if it does not wait.
     pub fn cause(&self) -> &str {
         &self.cause
     }
@@ -264,7 +264,7 @@ impl Intake {
                 let bytes = bytes_of(rows);
                 match self.pace.begins(now, busy, bytes) {
                     Some(begins) if begins <= now => busy += bytes,
-                    // The end of another page, or its time, lets this one go on.
+                    // This page goes on when another page ends, or when the pace allows it.
                     later => {
                         self.next_page = self.next_page.into_iter().chain(later).min();
                         continue;

@@ -1,9 +1,8 @@
 //! Moves ranges of keys to new owners, and the ring from phase to phase (Dynamo §4.9).
 //!
 //! A new owner fetches the data of its partitions from those that have it, page by page, and applies it like any write.
-//! Members compare how far they are, and the first of them that is up gets the next phase decided. After the transfer the
-//! former owners drop the data. See
-//! `docs/mechanism/streaming.md`.
+//! Members exchange their progress, and the first of them that is up gets the next phase decided. After the transfer
+//! the former owners drop the data. See `docs/mechanism/streaming.md`.
 
 mod actor;
 mod apply;

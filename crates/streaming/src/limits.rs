@@ -2,24 +2,24 @@
 
 use std::time::Duration;
 
-/// Partitions that a node fetches at the same time. Small ones take the time of their round trips and syncs, which overlap;
-/// of large ones, so many pages are in memory.
+/// Partitions that a node fetches at the same time. Small partitions overlap their round trips and syncs; large ones
+/// each keep one page in memory.
 pub const FETCHES_MAX: usize = 8;
 /// Pages that a node reads for others at the same time: those of two receivers. Further requests are answered `NotYet`.
 pub const SERVED_MAX: usize = 2 * FETCHES_MAX;
 /// Memory of the partitions in one page, beside the last one. A client's request waits behind a page in a shard, so that is some
 /// milliseconds of work.
 pub const PAGE_BYTES: usize = 128 << 10;
-/// Pages that are stored at the same time on a node that does nothing else.
+/// Bytes of the pages that are stored at the same time on a node that does nothing else.
 pub const STORING_BYTES_MAX: usize = FETCHES_MAX * PAGE_BYTES;
 /// Time that a page may wait for other work before fewer are stored.
 pub const DELAY_MAX: Duration = Duration::from_millis(15);
 /// Bounds of the pauses between pages on a node that is busy with other work. At the longest one a gigabyte takes half an hour.
 pub const PAUSE_MIN: Duration = Duration::from_millis(2);
 pub const PAUSE_MAX: Duration = Duration::from_millis(200);
-/// Interval over which the shortest time of a page is remembered: once or twice as long.
+/// Interval over which the shortest time of a page is remembered. A value is kept for one to two intervals.
 pub const SHORTEST_OVER: Duration = Duration::from_secs(20);
-/// Interval at which it is made durable which partitions have arrived. Each time costs syncs.
+/// Interval at which arrivals are made durable. Each store costs syncs.
 pub const STORE_EVERY: Duration = Duration::from_millis(200);
 /// Size from which a partition is sent in parts. Each part must fit one mutation.
 pub const PART_BYTES: usize = 8 << 20;
@@ -27,7 +27,7 @@ pub const PART_BYTES: usize = 8 << 20;
 pub const FETCH_TIMEOUT: Duration = Duration::from_secs(30);
 /// Wait before a page is asked for again, or applied again.
 pub const RETRY: Duration = Duration::from_millis(100);
-/// Interval at which nodes compare how far they are, and the ring may go on.
+/// Interval at which nodes exchange their progress, and the ring may go on.
 pub const TICK: Duration = Duration::from_millis(250);
 /// Messages in the actor's mailbox: answers to the few requests under way, and those of other nodes.
 pub const MAILBOX: usize = 1_024;

@@ -1,5 +1,5 @@
-//! Everything that a node decides about a transfer: what it fetches, what it gives to others, and when the ring goes on.
-//! Pure, but for the replies that it answers.
+//! A node's decisions in a transfer: which data it fetches and serves, and when the ring advances. Pure, except that it
+//! answers replies.
 
 use crate::{
     arrived::Arrived,
@@ -57,7 +57,7 @@ pub enum Event {
         within: Option<Blob>,
         reply: Reply<Fetched>,
     },
-    /// Another node asks how far this one is.
+    /// Another node asks for this node's progress.
     AskedProgress {
         reply: Reply<Progress>,
     },
@@ -132,10 +132,10 @@ pub struct Machine {
     me: NodeId,
     sharding: Sharding,
     intake: Intake,
-    /// Of the ring in force.
+    /// The concerns under the ring in force.
     concerns: Concerns,
     members: BTreeMap<NodeId, MemberView>,
-    /// When the ring last changed.
+    /// Time of the last change of the ring.
     changed: Mono,
     /// Whether a change of the ring was asked for and not answered yet.
     is_committing: bool,
@@ -145,7 +145,7 @@ pub struct Machine {
     clean_up: CleanUp,
     pages: BTreeMap<PageId, (Page, Reply<Fetched>)>,
     next_page: u64,
-    /// When `Event::Woken` comes.
+    /// Time of the pending `Event::Woken`.
     wakes: Option<Mono>,
 }
 
@@ -168,7 +168,7 @@ impl Machine {
         }
     }
 
-    /// What the members told of themselves, for operators.
+    /// The members' reported progress, for operators.
     pub fn members(&self) -> &BTreeMap<NodeId, MemberView> {
         &self.members
     }

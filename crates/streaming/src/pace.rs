@@ -1,4 +1,4 @@
-//! How fast fetched data is stored, so that clients notice little of it. Pure.
+//! Paces the storing of fetched data, so that clients notice little of it. Pure.
 //!
 //! As in LEDBAT (RFC 6817), the delay is the signal: a page that takes longer than the quickest one did had to wait for other
 //! work, and so does a client's request. While pages wait too long, fewer are stored at a time, and at last there are pauses
@@ -14,7 +14,7 @@ pub struct Pace {
     window: usize,
     /// Wait between two pages, while one alone delays others too much.
     pause: Duration,
-    /// When the next page may be stored.
+    /// Earliest time at which the next page may be stored.
     next: Mono,
     /// The shortest time that a page took, in the last interval and in this one.
     shortest: [Option<Duration>; 2],
@@ -32,13 +32,13 @@ impl Pace {
         }
     }
 
-    /// When a page of `bytes` may be stored beside others of `busy` bytes; None if one of those must end first.
+    /// Earliest time to store a page of `bytes` beside pages of `busy` bytes; None if one of those must end first.
     pub fn begins(&self, now: Mono, busy: usize, bytes: usize) -> Option<Mono> {
         let has_room = busy == 0 || busy + bytes <= self.window;
         has_room.then(|| self.next.max(now))
     }
 
-    /// A page was stored, and took so long.
+    /// Records the time that storing a page took.
     pub fn ended(&mut self, now: Mono, took: Duration) {
         if now >= self.interval_ends {
             self.interval_ends = now.after(limits::SHORTEST_OVER);
@@ -76,7 +76,7 @@ mod tests {
         (100..120).for_each(|number| pace.ended(at(number * 10), Duration::from_millis(90)));
         assert_eq!(pace.begins(at(1_200), page, page), None, "one at a time");
         assert_eq!(pace.begins(at(1_200), 0, page), Some(at(1_190).after(limits::PAUSE_MAX)));
-        // They go.
+        // The clients stop.
         (120..200).for_each(|number| pace.ended(at(number * 10), Duration::from_millis(10)));
         assert_eq!(pace.begins(at(2_000), page, page), Some(at(2_000)));
     }

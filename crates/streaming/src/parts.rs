@@ -10,7 +10,7 @@ pub fn parts(partition: Partition, bytes_max: usize) -> Vec<Partition> {
         return vec![partition];
     }
     let Partition { floor, statics, ranges, rows } = partition;
-    // The tombstones go first, so that no part shows what they hide.
+    // The tombstones go first, so that no part shows deleted data.
     let mut parts = vec![Partition { floor, statics, ranges, rows: SortedMap::new() }];
     let mut bytes = 0;
     for (clustering, row) in rows {
@@ -51,7 +51,7 @@ fn split_siblings(row: &Partition, bytes_max: usize) -> Vec<Partition> {
     groups.iter().enumerate().map(|(number, group)| with_siblings(row.clone(), group, number == 0)).collect()
 }
 
-/// The row with these siblings only. What it leaves out is not covered by it, so joining it removes nothing.
+/// The row with these siblings only. The result does not cover the other siblings, so joining it removes nothing.
 fn with_siblings(mut partition: Partition, siblings: &BTreeSet<Dot>, with_register: bool) -> Partition {
     for (_, row) in partition.rows.iter_mut() {
         for (_, cell) in row.cells.iter_mut() {

@@ -7,7 +7,7 @@ use kula_wire::verbs::link::Introduction;
 /// gossip.
 #[derive(Clone, Debug, Default)]
 pub struct Admission {
-    /// None before there is a ring. Then nodes are compared by the name of their cluster only.
+    /// The cluster's id; None before there is a ring. Nodes are then compared by their cluster's name only.
     pub cluster: Option<ClusterId>,
     pub ring_version: u64,
     /// Nodes to keep a link to. This node may be among them.
@@ -22,7 +22,7 @@ pub struct Member {
     /// Host and port where peers reach the member: as the member itself announces, or as in the ring until it was
     /// heard.
     pub address: String,
-    /// None until the member was heard.
+    /// The member's life; None until the member was heard.
     pub life: Option<Life>,
 }
 

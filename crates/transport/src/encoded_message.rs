@@ -20,7 +20,7 @@ pub struct EncodedMessage<E> {
     lane: Lane,
     verb: u16,
     body: Result<Bytes, TransportError>,
-    /// None for a one-way message.
+    /// The awaited answer; None for a one-way message.
     awaited: Option<Awaited<E>>,
 }
 

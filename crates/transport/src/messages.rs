@@ -131,7 +131,7 @@ pub struct SeedState {
 /// A node that connected to this one and was refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RefusedPeer {
-    /// None if its introduction could not be read; the texts are empty then.
+    /// The peer's id; None if its hello could not be read, in which case the texts are empty.
     pub node: Option<NodeId>,
     pub name: String,
     pub address: String,

@@ -88,7 +88,7 @@ fn zone_minutes(zone: &str) -> Option<i64> {
     is_formed.then_some((hours * 60 + minutes) * if sign == "-" { -1 } else { 1 })
 }
 
-/// None if the year has not four digits.
+/// `2024-02-29`, from days since 1970; None if the year does not have four digits.
 fn day_text(days: i64) -> Option<String> {
     let julian = i32::try_from(days + EPOCH_JULIAN_DAY).ok()?;
     let (year, month, day) = Date::from_julian_day(julian).ok()?.to_calendar_date();

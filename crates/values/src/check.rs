@@ -54,8 +54,8 @@ pub(crate) fn signed(value: &[u8]) -> i64 {
     value.iter().fold(sign, |number, byte| number << 8 | i64::from(*byte))
 }
 
-/// Checks a value, and puts the elements of its sets and the keys of its maps in order, each once: of those that are
-/// equal the last one stays. Clients may send them in any order, and what is stored is compared by its bytes.
+/// Checks a value, and puts the elements of its sets and the keys of its maps in order, each once: among equal ones the
+/// last stays. Clients may send them in any order, and stored values are compared by their bytes.
 pub fn normal<'a>(ty: &Type, value: &'a [u8]) -> Result<Cow<'a, [u8]>, ValueError> {
     check(ty, value)?;
     if !has_order_within(ty) || value.is_empty() {

@@ -87,7 +87,7 @@ fn halves(uuid: &[u8]) -> (u64, u64) {
 
 const VERSION: u64 = 0xF000;
 
-/// Version first; then, of version 1, the time, and of others the bytes. `uuid_of_key` is the way back.
+/// A sort key: the version, then the time for version 1 and the bytes for other versions. `uuid_of_key` is the inverse.
 pub(crate) fn uuid_key(uuid: &[u8]) -> (u64, u64) {
     let (first, second) = halves(uuid);
     let key = match (first & VERSION) >> 12 {
@@ -112,7 +112,7 @@ fn in_order_of_time_back(key: u64) -> u64 {
 /// Cassandra compares the second half of a timeuuid as signed bytes.
 const SIGNS: u64 = 0x8080_8080_8080_8080;
 
-/// The time, then the rest. `timeuuid_of_key` is the way back.
+/// A sort key: the time, then the other bytes. `timeuuid_of_key` is the inverse.
 pub(crate) fn timeuuid_key(uuid: &[u8]) -> (u64, u64) {
     let (first, second) = halves(uuid);
     (in_order_of_time(first), second ^ SIGNS)

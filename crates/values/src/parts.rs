@@ -1,4 +1,4 @@
-//! What compound values are made of: their elements, keys and fields, and how these are put together again.
+//! Splits compound values into their elements, keys and fields, and puts them together again.
 //!
 //! A collection is a count (4 bytes) and its elements, each with its length (4 bytes) in front; a map has a key and a
 //! value for each. Tuples and user types have no count. A vector has neither count nor lengths, save for elements whose
@@ -10,7 +10,7 @@ use crate::{Type, ValueError, vint};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Part<'a> {
     pub ty: &'a Type,
-    /// None is null, which only fields can be.
+    /// The bytes; None stands for null, which only fields can be.
     pub value: Option<&'a [u8]>,
 }
 

@@ -106,7 +106,7 @@ fn to_hex(value: &[u8]) -> String {
     ['0', 'x'].into_iter().chain(digits).collect()
 }
 
-/// The shortest text that gives the same number, with the names that CQL has for what is no number.
+/// The shortest text that gives the same number, with the names that CQL has for NaN and the infinities.
 fn float_text(value: &[u8]) -> String {
     let text = match (<[u8; 4]>::try_from(value), <[u8; 8]>::try_from(value)) {
         (Ok(single), _) => format!("{:?}", f32::from_be_bytes(single)),
@@ -115,8 +115,8 @@ fn float_text(value: &[u8]) -> String {
     text.replace("inf", "Infinity")
 }
 
-/// A value as JSON. Numbers of any length (`varint`, `decimal`), and what JSON has no number for, are texts, because
-/// readers would round them. The entries of a map are the members of an object, named by the texts of their keys.
+/// A value as JSON. Numbers of any length (`varint`, `decimal`) are texts, because readers would round them; so are NaN
+/// and the infinities. The entries of a map are the members of an object, named by the texts of their keys.
 pub fn to_json(ty: &Type, value: &[u8]) -> Result<Value, ValueError> {
     check(ty, value)?;
     json(ty.thawed(), value)

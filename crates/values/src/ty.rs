@@ -7,7 +7,7 @@ use std::{fmt, sync::Arc};
 /// The type of a column, or of a part of one.
 ///
 /// `Type::parse` and the constructors (`list`, `set`, ..) give types that CQL allows, in one form: a tuple and a vector
-/// are always frozen, and bear no `Frozen`; what stands within a frozen type is frozen itself. The bytes of a frozen
+/// are always frozen, and bear no `Frozen`; every type within a frozen type is frozen itself. The bytes of a frozen
 /// type are those of the type within.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Type {
@@ -109,7 +109,7 @@ impl Type {
         }
     }
 
-    /// The type without `frozen` around it: the one that says what the bytes are.
+    /// The type without `frozen` around it: the type that defines the bytes.
     pub fn thawed(&self) -> &Type {
         match self {
             Type::Frozen(inner) => inner.thawed(),
@@ -157,7 +157,7 @@ impl Type {
         found
     }
 
-    /// Refuses what CQL does not allow.
+    /// Refuses a type that CQL does not allow.
     pub(crate) fn checked(self) -> Result<Type, TypeError> {
         let mut parts_left = limits::TYPE_PARTS_MAX;
         self.check_size(limits::TYPE_DEPTH_MAX, &mut parts_left)?;

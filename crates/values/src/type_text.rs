@@ -22,7 +22,7 @@ struct Word {
 }
 
 impl Type {
-    /// A type from its CQL text. What stands within a frozen type, a tuple or a vector becomes frozen.
+    /// A type from its CQL text. A type within a frozen type, a tuple or a vector becomes frozen.
     pub fn parse(text: &str, find: FindUserType) -> Result<Type, TypeError> {
         if text.len() > limits::TYPE_TEXT_BYTES_MAX {
             return Err(TypeError::Limit { what: "bytes of text", max: limits::TYPE_TEXT_BYTES_MAX });

@@ -1,5 +1,5 @@
-//! Integers of variable length, as vectors and durations have them: the ones at the beginning of the first byte say how
-//! many bytes follow, and the rest is the number, big-endian.
+//! Integers of variable length, as vectors and durations have them: the leading 1 bits of the first byte say how many
+//! bytes follow, and the rest is the number, big-endian.
 
 /// Takes a number from the front; none if the bytes end too early.
 pub(crate) fn take(bytes: &mut &[u8]) -> Option<u64> {

@@ -4,7 +4,7 @@ use kula_types::limits::{KEY_BYTES_MAX, MUTATION_BYTES_MAX};
 
 /// Size of a frame's header, without the length field: `docs/format/frame.md`.
 pub const FRAME_HEADER_BYTES: usize = 40;
-/// Room for the other fields of a message beside its mutation or partition.
+/// Bytes for the other fields of a message beside its mutation or partition.
 pub const BODY_HEADROOM_BYTES: usize = 256 << 10;
 /// Body of one frame: the largest mutation and the other fields of its message.
 pub const BODY_BYTES_MAX: usize = MUTATION_BYTES_MAX + BODY_HEADROOM_BYTES;

@@ -1,4 +1,4 @@
-//! What a CQL client may send: streams of both versions of the native protocol, in every framing.
+//! Input from CQL clients: streams of both versions of the native protocol, in every framing.
 //!
 //! Promise: P19
 
@@ -75,7 +75,7 @@ fn read(input: &Input, meter: &Meter) -> bool {
         }
         requests
     });
-    // What was understood can be said again, and means the same.
+    // A decoded request encodes and decodes to the same request.
     let mut encoder = EnvelopeEncoder::default();
     requests.iter().for_each(|request| request.put(version, 1, &mut encoder));
     let mut decoder = EnvelopeDecoder::of_requests(REQUEST_BYTES_MAX);

@@ -19,7 +19,7 @@ fn statements() -> Vec<Bytes> {
     statements.chain(dense).map(Bytes::from).collect()
 }
 
-/// What is read is written as something that is read as the same.
+/// A parsed statement prints as a text that parses to the same statement.
 fn statement(input: &Input, meter: &Meter) -> bool {
     let text = String::from_utf8_lossy(&input.bytes);
     let parsed = meter.bounded(text.len(), FACTOR, || parse(&text));

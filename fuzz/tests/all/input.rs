@@ -1,4 +1,4 @@
-//! What a decoder is fed: an entry of a corpus with some edits, or bytes of any kind.
+//! The input of a decoder: an entry of a corpus with some edits, or bytes of any kind.
 
 use bolero::{Driver, ValueGenerator};
 use bytes::Bytes;
@@ -35,7 +35,7 @@ const NUMBERS: [u64; 16] = [
     u64::MAX,
 ];
 
-/// What a target is given. `pick` is the entry of its corpus that the bytes came from; a target may read more into it.
+/// The input of a target. `pick` is the entry of its corpus that the bytes came from; a target may read more into it.
 #[derive(Clone)]
 pub struct Input {
     pub pick: usize,

@@ -125,7 +125,7 @@ fn sealed(file: &mut [u8]) {
 
 type Records = Vec<(Position, Vec<u8>)>;
 
-/// What a replay delivers until its end or its refusal.
+/// The records that a replay delivers until it ends or fails.
 fn replayed(disk: &SimDisk, loss: Loss) -> Result<(Records, Result<Replayed, LogError>), LogError> {
     let (_, replay) = open(disk)?;
     let mut records = Records::new();
@@ -152,7 +152,7 @@ fn log_of(first: &[u8], second: bool, meter: &Meter) -> bool {
     let (until_damage, refused) = replayed(&disk, Loss::Refuse).unwrap();
     assert_eq!(refused.is_ok(), replayed_whole.damage_count == 0);
     assert!(records.starts_with(&until_damage));
-    // Whatever was found, the log goes on behind it and loses none of it.
+    // After any replay the log accepts appends and keeps all replayed records.
     let (mut log, _) = open(&disk).unwrap();
     let position = log.append(&[b"after"]).unwrap();
     log.sync().unwrap();

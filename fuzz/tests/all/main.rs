@@ -3,8 +3,8 @@
 //!
 //! An input is a valid encoding with a few edits, or bytes of any kind (`input`). Checksums and MACs are made right
 //! again after the edits where the format is ours to write, so that the decoders behind them are reached too. Inputs
-//! come from bolero: at random here, guided by coverage under `cargo bolero test --package kula-fuzz <target>`.
-//! What once broke stays in `testdata/regressions.txt` and runs first.
+//! come from bolero: at random here, guided by coverage under `cargo bolero test --package kula-fuzz <target>`. An
+//! input that once broke a target stays in `testdata/regressions.txt` and runs first.
 
 #![allow(clippy::unwrap_used, reason = "a helper of a test may fail the test")]
 #![allow(clippy::cast_possible_truncation, reason = "a fuzzer picks places and lengths: any bits will do")]

@@ -1,4 +1,4 @@
-//! What a decoder may cost: memory by the allocator's count, and time.
+//! Bounds on a decoder's cost: memory by the allocator's count, and time.
 //!
 //! The allocator counts for the whole process, and targets run beside each other. So a first measurement can only be
 //! too high: what stays within its bound has passed, and what does not is run again while every other target waits.
@@ -15,7 +15,7 @@ use std::{
     time::Duration,
 };
 
-/// What any decoder may allocate, however short its input: tables, windows, errors with their texts.
+/// Bytes that any decoder may allocate, however short its input: tables, windows, errors with their texts.
 const BASE_BYTES: usize = 64 << 10;
 /// One decoder with one input takes microseconds; a machine that does something else meanwhile must not fail a test.
 const TIME_MAX: Duration = Duration::from_millis(200);
@@ -29,7 +29,7 @@ pub fn shared<T>(work: impl FnOnce() -> T) -> T {
     work()
 }
 
-/// What one run of a check cost.
+/// The cost of one run of a check.
 #[derive(Default)]
 pub struct Meter {
     /// The first measurement past its bound.
@@ -62,7 +62,7 @@ impl Meter {
     }
 }
 
-/// What became of a target's inputs.
+/// The outcomes of a target's inputs.
 #[derive(Default)]
 pub struct Tally {
     inputs: AtomicUsize,
@@ -76,8 +76,8 @@ impl Tally {
         let mut decoded = shared(|| check(input, &meter));
         if meter.passed.get().is_some() {
             let _alone = TURN.write().unwrap_or_else(PoisonError::into_inner);
-            // What another target was about to be given may still be in the making, and the machine may stand still:
-            // neither happens each time.
+            // Another target may still be allocating its input, and the machine may stall. Neither happens on every
+            // try.
             for _ in 0..TRIES_ALONE {
                 meter = Meter::default();
                 decoded = check(input, &meter);

@@ -61,7 +61,7 @@ fn row_is_sound(row: &Row) {
     }
 }
 
-/// What decodes must be fit for all that is done to data.
+/// A partition that decodes must be fit for every operation on data.
 fn is_sound(partition: Partition) {
     live_is_seen(&partition);
     let digest = partition.digest(None, Seal::NONE);

@@ -35,7 +35,7 @@ fn entries() -> Vec<Entry> {
         .zip(samples(lattice::partition(), 14).into_iter().filter(|partition| !partition.clone().pruned().is_empty()))
         .map(|(number, partition)| (key(number << 40, number), partition.pruned()))
         .collect();
-    // One that goes on over several blocks, and deletes of ranges with it.
+    // A partition that spans several blocks and has range deletes.
     let value = Key::of(Timestamp::MIN, Dot::new(Actor(1), 0, 1).unwrap());
     let row = |number: u8| {
         let cell = Cell::put(value, None, Bytes::from(vec![number; 40]));
@@ -176,7 +176,7 @@ fn is_unchanged(parts: &Parts, component: Component, at: usize) {
     }
 }
 
-/// What is taken apart and put together unchanged is the table that the writer made.
+/// A table that is taken apart and put together unchanged equals the writer's table.
 #[test]
 fn an_unchanged_part_makes_the_table_it_came_from() {
     for parts in shared(|| [&*PLAIN, &*COMPRESSED, &*ZSTD]) {

@@ -41,7 +41,7 @@ pub struct Parts {
     frames: [Vec<Frame>; 6],
     /// The separators in each frame of the index.
     separators: Vec<Vec<Vec<u8>>>,
-    /// Those of the summary.
+    /// The separators in the summary.
     summary: Vec<Vec<u8>>,
 }
 

@@ -1,4 +1,4 @@
-//! What a peer may send: frames of a stream, with wrong and with right checksums, and the bodies of every verb.
+//! Input from peers: frames of a stream, with wrong and with right checksums, and the bodies of every verb.
 //!
 //! Promise: P19
 
@@ -35,7 +35,7 @@ fn bodies() -> Vec<Bytes> {
     lines.filter_map(|(_, hex)| bytes(hex)).map(Bytes::from).collect()
 }
 
-/// What decodes says the same when it is sent on.
+/// A decoded message encodes and decodes to the same message.
 fn is<M: Serialize + DeserializeOwned + PartialEq + Debug>(body: &[u8], meter: &Meter) -> bool {
     let Ok(message) = meter.bounded(body.len(), BODY_FACTOR, || decode::<M>(body)) else { return false };
     let again = encode(&message).unwrap();

@@ -22,7 +22,7 @@ fn words() -> Vec<Bytes> {
     texts.map(Bytes::from).collect()
 }
 
-/// What parses prints as something that parses to the same.
+/// A parsed value prints as a text that parses to the same value.
 fn parses<T: FromStr + Display + PartialEq>(text: &str) -> bool {
     let Ok(value) = text.parse::<T>() else { return false };
     assert!(value.to_string().parse::<T>().is_ok_and(|again| again == value), "{text}");

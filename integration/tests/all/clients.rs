@@ -22,7 +22,7 @@ use std::{
 
 /// A program that uses a client, by the words of `clients.txt`.
 trait Program {
-    /// What the program sees after one step.
+    /// The program's output after one step.
     fn step(&mut self, words: &str) -> String;
 }
 

@@ -38,7 +38,7 @@ fn as_many_writes_are_counted_as_last_writer_wins_destroyed() {
     for key in 0..KEYS {
         put(&cluster, 2, key, "second", &[]);
         let context = put(&cluster, 3, key, "third", &[("Kula-Context", &read[usize::try_from(key).unwrap()])]);
-        // Who has read the value destroys nothing, and an equal value does not either.
+        // A client that has read the value destroys nothing, and neither does a write of an equal value.
         put(&cluster, 1, key, "fourth", &[("Kula-Context", context.header("kula-context"))]);
         put(&cluster, 2, key, "fourth", &[]);
         // Never shown: the date that the client gave is lower than what is there.

@@ -1,4 +1,4 @@
-//! Who does not belong is refused by name, and what comes in at the peer port hurts nobody.
+//! A node that does not belong is refused by name, and garbage at the peer port does no harm.
 
 use crate::{
     cluster::{Cluster, Sandboxes, arguments, wait_for},

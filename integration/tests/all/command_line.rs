@@ -139,7 +139,7 @@ fn without_a_node_the_command_line_says_what_to_do() {
     assert_eq!(code(&run(&["--version"])), Some(0));
 }
 
-/// What a command prints on a terminal, and its exit code.
+/// A command's exit code and its output on a terminal.
 fn on_a_terminal(command: Command) -> (Option<i32>, String) {
     at_a_terminal(command, None)
 }

@@ -1,4 +1,4 @@
-//! What was acknowledged is there after the node is killed, stopped or started again.
+//! Acknowledged writes are there after the node is killed, stopped or started again.
 
 use crate::harness::{Node, SMALL_STORE, Sandbox, binary};
 use std::{

@@ -23,7 +23,7 @@ pub struct Load<'a> {
 /// Clients, and the wait of each between two requests: bounded, so that what was written can be read back in a test's time.
 const CLIENTS: usize = 8;
 const PAUSE: Duration = Duration::from_millis(12);
-/// What a machine with other things to do may add to a deadline.
+/// The delay that a busy machine may add to a deadline.
 const LATE_MAX: Duration = Duration::from_millis(1_500);
 
 #[derive(Default)]

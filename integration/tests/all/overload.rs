@@ -122,7 +122,7 @@ fn idle_connections_of_a_few_clients_shut_nobody_out() {
     assert!((0..100).any(|_| is_served()), "places that were given back");
 }
 
-/// What one client does at full speed, over all connections that it may have.
+/// A request that one client repeats at full speed, over all connections that it may have.
 struct Greed {
     name: &'static str,
     request: Vec<u8>,
@@ -167,7 +167,7 @@ fn share_of_the_polite(greed: &Greed, sandbox: &Sandbox) -> usize {
                 while !over.load(Relaxed) {
                     match caller.ask(&greed.request) {
                         Ok((status, _)) if status < 300 => drop(taken.fetch_add(1, Relaxed)),
-                        // It comes back at once.
+                        // The client retries at once.
                         Ok(_) | Err(_) => {}
                     }
                 }

@@ -1,4 +1,4 @@
-//! What a start refuses, and how it says so: what, why, what next.
+//! Refusals at a node's start, each with its cause and the next step.
 
 use crate::harness::{Node, Sandbox, binary, refused};
 use std::{fs, net::TcpListener, process::Command};

@@ -1,5 +1,5 @@
-//! What tests say that they prove: `// Promise: P1, R28` above a test, `//! Promise: P19` in the header of a file all of
-//! whose tests do, and `/// R28: what goes wrong` above a planted mistake.
+//! The marks by which tests name their promises: `// Promise: P1, R28` above a test, `//! Promise: P19` in the header
+//! of a file all of whose tests do, and `/// R28: what goes wrong` above a planted mistake.
 
 use crate::tidy::{Fault, Source};
 

@@ -22,7 +22,7 @@ const LIST: &str = include_str!("promises.toml");
 #[serde(deny_unknown_fields)]
 struct List {
     promise: Vec<Promise>,
-    /// What is promised once it is there.
+    /// Promises of features that do not exist yet.
     later: Vec<Later>,
     bug: Vec<Bug>,
 }

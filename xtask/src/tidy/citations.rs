@@ -62,7 +62,7 @@ fn resolved(folder: &str, cited: &str) -> String {
 mod tests {
     use super::*;
 
-    /// What is wrong with `text` in the file `name`, beside two pages that exist.
+    /// The faults of `text` in the file `name`, beside two pages that exist.
     fn faults_of(name: &str, text: &str) -> Vec<String> {
         let source = |name: &str, text: &str| Source { name: name.into(), text: text.into() };
         let sources = [source("docs/mechanism/cell.md", ""), source("docs/format/mutation.md", ""), source(name, text)];

@@ -6,7 +6,7 @@ use super::{Fault, Source};
 const FILE_LINES_MAX: usize = 900;
 
 struct Rule {
-    /// What the line must not contain.
+    /// Text that the line must not contain.
     pattern: &'static str,
     why: &'static str,
     /// Where the rule holds.

@@ -1,4 +1,4 @@
-//! Why a machine was not started or stopped, each with the next step.
+//! Errors of starting or stopping a machine, each with the next step.
 
 use kula_types::span;
 use std::{io, time::Duration};

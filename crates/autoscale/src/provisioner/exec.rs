@@ -1,4 +1,4 @@
-//! Machines are the business of a program of the operator's: one JSON object in, one out (`docs/mechanism/autoscale.md`).
+//! An operator's program starts and stops machines: one JSON object in, one out (`docs/mechanism/autoscale.md`).
 
 use super::{Answer, Program, Provisioner, ProvisionerError};
 use serde::Deserialize;
@@ -8,7 +8,7 @@ pub struct Exec {
     pub program: Program,
 }
 
-/// The program's answer. A failure is said by its exit status, with the reason on standard error.
+/// The program's answer. The exit status signals a failure, with the reason on standard error.
 #[derive(Deserialize)]
 struct Answered {
     /// Nodes whose machines run; asked for by `list`.

@@ -1,4 +1,5 @@
-//! Machines are the pods of a StatefulSet. It has a number of pods, not names: `kula-3` runs if there are at least four.
+//! Machines are the pods of a StatefulSet. A StatefulSet has a count of pods, not a list of names: `kula-3` runs if
+//! there are at least four.
 
 use super::{Answer, Program, Provisioner, ProvisionerError};
 
@@ -13,7 +14,7 @@ impl Kubernetes {
         self.statefulset.rsplit('/').next().unwrap_or_default()
     }
 
-    /// The words that name the set, after those of a command.
+    /// The arguments of a command, followed by those that name the set.
     fn words<'a>(&'a self, command: &[&'a str]) -> Vec<&'a str> {
         let mut words = command.to_vec();
         words.extend(["statefulset", self.set()]);

@@ -1,7 +1,8 @@
-//! Who starts and stops the machines of nodes. Each way runs a program, with a time limit, and looks afterwards whether it
-//! did what it said.
+//! Provisioners start and stop the machines of nodes. Each runs a program with a time limit, and checks its effect
+//! afterwards.
 //!
-//! Starting a machine that runs, and stopping one that does not, do nothing: whoever takes over may do it again.
+//! Starting a machine that runs, and stopping one that does not, do nothing: a member that takes over may repeat
+//! either.
 
 mod error;
 mod exec;

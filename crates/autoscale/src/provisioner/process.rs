@@ -21,13 +21,13 @@ use tokio::process::Command;
 const OLD_MAX: u32 = 9;
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
-/// The node that others are started like.
+/// This node, as the model for new ones.
 pub struct SelfAsModel {
     pub program: PathBuf,
-    /// Its command line after the program.
+    /// The node's command line after the program.
     pub words: Vec<String>,
     pub name: String,
-    /// The address that it listens on.
+    /// The address that the node listens on.
     pub address: String,
     pub data: PathBuf,
 }
@@ -39,7 +39,7 @@ pub struct Process {
 }
 
 impl Process {
-    /// Where the directories of all nodes lie: `HOME/n1/data`.
+    /// The parent of all nodes' directories: `HOME` in `HOME/n1/data`.
     fn home(&self) -> PathBuf {
         // Nodes are known by the path of their data, so it must read the same from everywhere.
         let data = std::path::absolute(&self.model.data).unwrap_or_else(|_| self.model.data.clone());
@@ -67,7 +67,7 @@ impl Process {
         command.args(words).stdin(Stdio::null()).stderr(log.try_clone().map_err(file("open the log of a new node"))?);
         let program = self.model.program.display().to_string();
         let child = command.stdout(log).spawn().map_err(|source| ProvisionerError::NotRun { program, source })?;
-        // The runtime collects it when it ends. It lives on if this node ends first.
+        // The runtime reaps the child when it ends. The child keeps running if this node ends first.
         write(&place.join("pid"), &format!("{}\n", child.id().unwrap_or_default()))
     }
 }
@@ -93,7 +93,7 @@ impl Provisioner for Process {
     fn stop<'a>(&'a self, node: &'a str) -> Answer<'a, ()> {
         Box::pin(async move {
             let Some(pid) = self.running(node) else { return Ok(()) };
-            // A handle never moves on to another process, so what is signalled is what was looked at.
+            // A pidfd never refers to another process, so the signal goes to the process that was checked.
             let Ok(handle) = pidfd_open(pid, PidfdFlags::empty()) else { return Ok(()) };
             if self.running(node) != Some(pid) {
                 return Ok(());
@@ -169,8 +169,8 @@ impl SelfAsModel {
     }
 }
 
-/// An empty directory of this path. One that is there belongs to a node that has left, whose directory cannot join again: it is
-/// put aside.
+/// Creates an empty directory. An existing one belongs to a node that has left and cannot join again, so it is moved
+/// aside.
 #[allow(clippy::disallowed_methods, reason = "the directory of another process, not this node's data")]
 fn make_place(place: &Path) -> Result<(), ProvisionerError> {
     if place.exists() {

@@ -21,11 +21,11 @@ impl Program {
         Program { path: path.into(), limit: limits::PROGRAM_TIMEOUT }
     }
 
-    /// Runs it with these words and returns what it wrote. Anything but success is an error.
+    /// Runs the program with these arguments and returns its output. Any exit status but success is an error.
     pub async fn run(&self, words: &[&str], input: &[u8]) -> Result<String, ProvisionerError> {
         let mut command = Command::new(&self.path);
         command.args(words).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        // A group of its own, so that what it started ends with it.
+        // A process group of its own, so that its children can be killed with it.
         let spawned = command.process_group(0).kill_on_drop(true).spawn();
         let mut child = spawned.map_err(|source| ProvisionerError::NotRun { program: self.path.clone(), source })?;
         let group = child.id().and_then(|id| i32::try_from(id).ok()).and_then(Pid::from_raw);
@@ -57,7 +57,7 @@ impl Program {
     }
 }
 
-/// The begin of a stream as text. The rest is read and dropped, so that its writer is not held up.
+/// The beginning of a stream as text. The rest is read and dropped, so that its writer is not held up.
 async fn text(stream: Option<impl AsyncRead + Unpin>) -> String {
     let Some(mut stream) = stream else { return String::new() };
     let (mut kept, mut part) = (Vec::new(), [0; 4096]);

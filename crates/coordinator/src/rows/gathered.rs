@@ -1,4 +1,4 @@
-//! The rows that a read has found so far, and what it still has to look at. Pure.
+//! The rows that a read has found so far, and the slices that are left. Pure.
 
 use crate::{limits, messages::RowSelection};
 use kula_fault::{Mutant, planted};
@@ -48,15 +48,15 @@ impl Gathered {
         Gathered { rest, is_reverse, has_statics, rows_left: rows_max.max(1), bytes_left, found, pages: 0 }
     }
 
-    /// The slice to read next, and how much of it at once. None once everything was read. `has_one_row`: the table's
-    /// partitions have no more.
+    /// The slice to read next, and how much of it at once. None once everything was read. `has_one_row` is true for a
+    /// table with one row in each partition.
     pub fn next(&self, has_one_row: bool) -> Option<(Slice, SliceLimit)> {
         let slice = self.rest.front()?.clone();
         // One row is read like a whole partition: one owner sends it, and the others digests.
         if has_one_row || slice.is_void() || slice.is_row() {
             return Some((slice, SliceLimit::NONE));
         }
-        // Twice as many with each page, because a slice may hold mostly deleted rows.
+        // The number of rows doubles with each page, because a slice may hold mostly deleted rows.
         let rows = self.rows_left.saturating_mul(1 << self.pages.min(16)).min(limits::ROWS_PAGE_MAX);
         Some((slice, SliceLimit { rows, bytes: limits::ROWS_PAGE_BYTES_MAX, is_reverse: self.is_reverse }))
     }
@@ -96,7 +96,7 @@ impl Gathered {
         }
     }
 
-    /// Finds how many of the rows there is room for, and the last of them in reading order. One row always fits.
+    /// Returns the number of rows that fit, and the last of them in reading order. One row always fits.
     fn take(&mut self, rows: &SortedMap<ClusteringKey, Row>) -> (usize, Option<ClusteringKey>) {
         let (mut count, mut last) = (0, None);
         let mut rows = rows.iter();
@@ -126,7 +126,7 @@ impl Gathered {
         self.found.heap_bytes()
     }
 
-    /// Where the next page begins. None if everything was read.
+    /// Start of the next page; None if everything was read.
     pub fn resume(&self) -> Option<Bound<ClusteringKey>> {
         let next = self.rest.front().map(|slice| if self.is_reverse { slice.to.clone() } else { slice.from.clone() });
         if planted(Mutant::PageRepeatsRow)

@@ -104,7 +104,7 @@ impl World {
         self.serve(Event::ReadRows { read, submitted }, take)
     }
 
-    /// As `page`, of all partitions.
+    /// As `page`, but over all partitions.
     fn page_of_table(&mut self, from: ScanPosition, rows_max: usize) -> Result<ScanRowsAnswer, CoordinatorError> {
         let scan = ScanRows {
             table: wide_table(),

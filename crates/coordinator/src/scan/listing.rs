@@ -1,4 +1,4 @@
-//! What a scan has found: keys with what they show, or rows, of which a partition may have more than a page.
+//! The page that a scan is filling: keys with their values, or rows. A partition's rows may span several pages.
 
 use crate::{
     error::CoordinatorError,
@@ -41,17 +41,17 @@ pub(super) struct Rows {
     pub rows_of_partition_max: usize,
     pub has_statics: bool,
     pub entries: Vec<ScanEntry>,
-    /// The partition with which the page ends before all its rows.
+    /// The position within the last partition, if the page ends before that partition does.
     pub within: Option<ScanPosition>,
 }
 
-/// What became of a partition that was offered to the page.
+/// The result of offering a partition to the page.
 pub(super) enum Taken {
-    /// It was added, or shows nothing.
+    /// The partition was added, or has nothing visible.
     Yes,
-    /// It is for the next page, or a part of it.
+    /// The partition, or the rest of it, belongs to the next page.
     Full,
-    /// It must be read by itself, because its values do not fit a page or its owners differ.
+    /// The partition must be read by itself, because its values do not fit a page or its owners differ.
     Apart,
     Damaged,
 }

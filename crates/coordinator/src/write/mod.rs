@@ -208,7 +208,7 @@ impl Writing {
         Some(writing)
     }
 
-    /// None if the client was refused.
+    /// Sends a new write to its owners. Returns None if the client was refused.
     fn send_new(turn: &mut Turn<'_, '_>, client: Client, plan: Plan, draft: Draft) -> Option<Box<Writing>> {
         let Draft { intent, stamp, expires, minted, dating, basis } = draft;
         let delta = delta::of(&plan.table, intent, stamp, expires, turn.view.wall, minted);

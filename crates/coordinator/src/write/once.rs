@@ -38,8 +38,8 @@ enum Scope {
     Level,
     /// The same once more, because the first search took long.
     LevelAgain,
-    /// All nodes within reach, because fewer have the record than the level asks for. Those that hang are not awaited for
-    /// long.
+    /// All nodes within reach, because fewer have the record than the level asks for. Nodes that hang are not awaited
+    /// for long.
     All,
 }
 
@@ -192,8 +192,8 @@ impl Writing {
         }
         match write {
             RecordedWrite::Delete(mutation) => {
-                // A fallback recorded it for its own table of guests. What is no delete of this key came from a faulty
-                // peer.
+                // A fallback recorded it for its own table of guests. Any mutation other than a delete of this key came
+                // from a faulty peer.
                 let decoded = Mutation::decode(&mutation).ok().filter(|delete| delete.key == plan.key);
                 let Some(delete) = decoded else { return Writing::start(turn, client, plan, intent) };
                 let delete = Mutation { table: plan.table.id, token: plan.token, ..delete };

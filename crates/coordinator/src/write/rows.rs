@@ -13,7 +13,7 @@ use kula_types::{
 };
 use std::{ops::Bound, time::Duration};
 
-/// What changes get that have neither date nor lifetime of their own.
+/// The date and lifetime of changes that have none of their own.
 #[derive(Clone, Copy)]
 pub(super) struct Defaults {
     pub date: Timestamp,
@@ -276,7 +276,7 @@ mod tests {
         statics.into_iter().chain(view.rows.iter().map(|(at, row)| text(&name(at), row))).collect()
     }
 
-    /// What a reader sees after writes, each with a later date than the one before.
+    /// The visible rows after these writes, each with a later date than the one before.
     fn after(writes: Vec<Vec<RowChange>>) -> Vec<String> {
         let mut partition = Partition::default();
         for (seq, changes) in (1..).zip(writes) {

@@ -1,4 +1,4 @@
-//! What the log keeps of a batch, and its bytes.
+//! The log's record of a batch, and its bytes.
 #![doc = include_str!("../../../../docs/format/batch-record.md")]
 
 use crate::modify::PartitionWrite;

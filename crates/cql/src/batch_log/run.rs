@@ -30,7 +30,7 @@ impl Record {
     }
 }
 
-/// What carries out the changes of a partition.
+/// The cluster, which applies the changes of each partition.
 pub trait Cluster {
     type Error;
 
@@ -38,10 +38,10 @@ pub trait Cluster {
     fn write(&self, write: PartitionWrite, durability: Durability) -> impl Future<Output = Result<(), Self::Error>>;
 }
 
-/// How many owners must have a write.
+/// The number of owners that must have a write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Durability {
-    /// As many as the client's request asks for.
+    /// The level of the client's request.
     OfRequest,
     Quorum,
 }

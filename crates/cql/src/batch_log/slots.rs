@@ -25,7 +25,8 @@ impl Slots {
         Slots { process, made: 0, free: Vec::new() }
     }
 
-    /// A slot for a batch at `now`. There are as many as batches at once; what bounds the requests bounds them.
+    /// A slot for a batch at `now`. There is one slot for each concurrent batch, so the bound on requests bounds the
+    /// slots.
     pub fn take(&mut self, now: Timestamp) -> Slot {
         match self.free.pop() {
             Some(Slot { key, date }) => Slot { key, date: now.max(date.next()) },

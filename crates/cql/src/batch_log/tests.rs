@@ -18,14 +18,14 @@ use std::{
     sync::Arc,
 };
 
-/// What happens to a write.
+/// The outcome of a write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Fate {
     Done,
     Lost,
-    /// It is done, and its answer is lost.
+    /// The write is done, and its answer is lost.
     Unheard,
-    /// Too few owners have it. Whoever looks through the log next finds it, and nobody after that.
+    /// The write reaches too few owners. Only the next search of the log finds it.
     Minority,
     /// The process dies: neither this write nor any later one of it is done.
     Death,
@@ -39,7 +39,7 @@ struct Memory {
     partitions: RefCell<BTreeMap<(TableId, PartitionKey), Partition>>,
     /// Records that too few owners have.
     minority: RefCell<Found>,
-    /// Of the writes to come, the next one last. Those after them are done.
+    /// The outcomes of the coming writes, the next one last. All later writes succeed.
     fates: RefCell<Vec<Fate>>,
     is_dead: Cell<bool>,
     writes: Cell<u64>,
@@ -86,14 +86,14 @@ fn writes(batch: usize) -> Vec<PartitionWrite> {
 }
 
 impl Memory {
-    /// What a node finds in the log.
+    /// The records that a node finds in the log.
     fn log(&self) -> Found {
         let partitions = self.partitions.borrow();
         let stored = partitions.iter().filter(|((table, _), _)| *table == log().id);
         stored.map(|((_, key), partition)| (key.clone(), partition.clone())).chain(self.minority.take()).collect()
     }
 
-    /// Carries out what a node has found in the log.
+    /// Carries out the batches that a node has found in the log.
     fn finish(&self, found: &Found, seconds: i64) {
         for (key, partition) in found {
             if let Some(record) = record_in(&log(), partition, at(seconds)) {
@@ -236,7 +236,7 @@ fn a_record_that_was_found_long_ago_does_not_take_the_next_one_with_it() {
     let mut slots = Slots::new(0);
     let slot = run(slots.take(at(0)), 1).unwrap().expect("the record is cleared");
     slots.give_back(slot);
-    // It dies in the middle of its next batch, which has the same slot.
+    // The process dies in the middle of its next batch, which has the same slot.
     memory.fates.replace(vec![Fate::Death, Fate::Done, Fate::Done]);
     assert_eq!(run(slots.take(at(130)), 2), Err(BatchError::Late(())));
     memory.is_dead.set(false);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 /// Open connections of all workers together. Drivers keep some to every node, and an idle one costs a few KiB.
 pub const CONNECTIONS_MAX: usize = 8_192;
-/// Connections past the bounds that are told so. Further ones are closed at once.
+/// Connections past the bounds that get an error message. Further ones are closed at once.
 pub const REFUSING_MAX: usize = 64;
 /// Requests of one connection without an answer: as many as there are numbers for streams.
 pub const STREAMS_MAX: usize = 1 << 15;

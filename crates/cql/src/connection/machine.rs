@@ -1,7 +1,7 @@
-//! What a message means for its connection. Pure.
+//! The state machine of a connection. Pure.
 //!
 //! A client may ask for the options, then starts with a version and a compression, and from then on sends statements.
-//! Whoever brings a password is let in without being asked for it.
+//! No client is asked for a password, so a client that has one is let in too.
 
 use super::service::Session;
 use crate::protocol::{
@@ -14,7 +14,7 @@ use bytestring::ByteString;
 #[derive(Debug, PartialEq, Eq)]
 pub enum Reaction {
     Respond(Response),
-    /// Answer READY; what follows travels in this framing.
+    /// Answer READY; later messages travel in this framing.
     Start(Framing),
     /// Answer READY, and send these events from now on.
     Register(EventKinds),

@@ -3,7 +3,7 @@
 //!
 //! `machine` decides what a message means for the connection; `task` moves bytes; `outbox` takes answers and events
 //! from any thread; `slots` and `share` bound what one client takes. Everything a client can make grow has a bound in
-//! `limits`, and a client past one is refused or cut off, never another.
+//! `limits`, and only the client that exceeds a bound is refused or cut off.
 
 mod actor;
 mod disconnect;

@@ -97,7 +97,7 @@ impl Outbox {
         self.task.wake();
     }
 
-    /// Exchanges what waits for an empty queue.
+    /// Exchanges the waiting messages for an empty queue.
     pub fn take(&self, empty: &mut VecDeque<Outgoing>) -> OutboxState {
         assert!(empty.is_empty());
         let mut queue = self.queue();

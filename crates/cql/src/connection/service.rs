@@ -1,4 +1,4 @@
-//! What answers the statements of clients.
+//! The interface of the service that answers clients' statements.
 
 use super::limits::STREAMS_MAX;
 use crate::protocol::{Response, StatementRequest, Version};
@@ -7,7 +7,8 @@ use std::{net::SocketAddr, sync::Arc};
 
 /// Answers the requests of all connections.
 pub trait Service: Send + Sync + 'static {
-    /// Makes what answers the requests of one connection. Called on the connection's thread, once it has started.
+    /// Makes the handler of one connection's requests. Called on the connection's thread, once the connection has
+    /// started.
     fn open(&self) -> Box<dyn RequestHandler>;
 
     /// Most requests of one connection without an answer, up to `STREAMS_MAX`. Further ones are not read yet.
@@ -23,7 +24,7 @@ pub trait RequestHandler {
     fn answer(&mut self, request: StatementRequest, session: &Session, reply: Reply<Response>);
 }
 
-/// What is known about a connection.
+/// The facts about one connection.
 #[derive(Clone, Debug)]
 pub struct Session {
     pub client: SocketAddr,

@@ -54,7 +54,7 @@ impl Share {
         Ok(Some(AnswerPermit { _of_client: take(&self.answers)?, _of_all: take(&self.answers_of_all)? }))
     }
 
-    /// Memory for what a request has grown to when it was unpacked.
+    /// Memory for the growth of a request when it is decompressed.
     pub fn take_for_request(&self, bytes: usize) -> Result<OwnedSemaphorePermit, NoMemory> {
         self.requests.clone().try_acquire_many_owned(permits(bytes)).map_err(|_| NoMemory)
     }

@@ -37,7 +37,7 @@ pub struct Shared {
     all_ended: Notify,
 }
 
-/// The place of one connection, given back on drop.
+/// The registration of one connection, which holds its slot until it is dropped.
 pub struct Place {
     number: u64,
     slot: Slot,
@@ -66,7 +66,7 @@ impl Shared {
         }
     }
 
-    /// Finds a place for a new connection; `None` if it must be closed at once.
+    /// Registers a new connection; `None` if it must be closed at once.
     pub fn admit(self: &Arc<Self>, number: u64, socket: Socket, from: &str) -> Option<(Accepted, Place)> {
         // A socket without an address has been closed by its client already.
         let client = from.parse().unwrap_or(SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)));

@@ -11,11 +11,11 @@ use std::{net::IpAddr, sync::Arc};
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
     pub all: usize,
-    /// None behind a proxy, which brings many clients from one address.
+    /// Connections from one address. Unlimited (None) behind a proxy, which brings many clients from one address.
     pub per_client: Option<usize>,
 }
 
-/// What becomes of a new connection.
+/// The reason why a new connection is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     #[error(
@@ -40,14 +40,14 @@ struct Client {
     share: Arc<Share>,
 }
 
-/// The place of an open connection.
+/// The slot of an open connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Slot {
     Open(IpAddr),
     Refusing,
 }
 
-/// A new connection that is served, or told why not.
+/// A new connection, which is either served or answered with a refusal.
 pub struct Entry {
     pub slot: Slot,
     pub refusal: Option<Refusal>,

@@ -53,7 +53,7 @@ pub struct ConnectionTask {
     /// Requests without an answer.
     serving: usize,
     upload: Upload,
-    /// Why the connection ends once its last words are sent.
+    /// The reason to end the connection once its last messages are sent.
     parting: Option<Disconnect>,
     is_stopping: bool,
     times: Times,
@@ -66,7 +66,7 @@ struct Upload {
     permit: Option<OwnedSemaphorePermit>,
 }
 
-/// Moments from which the client's patience is measured.
+/// The starts of the connection's timeouts.
 struct Times {
     opened: Instant,
     last_read: Instant,
@@ -77,7 +77,7 @@ struct Times {
     parted: Option<Instant>,
 }
 
-/// What a new connection consists of.
+/// The parts of a new connection.
 pub struct Accepted {
     pub socket: Socket,
     pub client: SocketAddr,
@@ -157,7 +157,7 @@ impl ConnectionTask {
                 Poll::Ready(Ok(())) => {}
             }
             self.times.last_read = Instant::now();
-            // After an error the rest is read for the client's sake alone, who might not see the error otherwise.
+            // After an error the remaining input is read, because the client might not see the error otherwise.
             if self.parting.is_none() {
                 self.decoder.extend(read.filled());
             }
@@ -268,7 +268,7 @@ impl ConnectionTask {
         self.times.parted = Some(Instant::now());
     }
 
-    /// Encodes what waits and writes it, until the socket takes no more.
+    /// Encodes and writes the waiting messages, until the socket takes no more.
     fn write(&mut self, cx: &mut Context<'_>) -> Result<(), Disconnect> {
         loop {
             if self.parting.is_none() {
@@ -363,7 +363,7 @@ impl ConnectionTask {
         }
     }
 
-    /// When the client's time is up, and for what.
+    /// The connection's next timeout, and the reason to disconnect then.
     fn due(&self) -> (Instant, Disconnect) {
         let Times { opened, last_read, message_began, stalled, parted } = self.times;
         if let (Some(parted), Some(why)) = (parted, &self.parting) {
@@ -387,7 +387,7 @@ impl ConnectionTask {
 }
 
 impl Times {
-    /// Measures the client's patience anew, because nothing was read for a while that is not its fault.
+    /// Restarts the client's timeouts after a pause in reading that the client did not cause.
     fn forgive_wait(&mut self) {
         let now = Instant::now();
         self.last_read = now;

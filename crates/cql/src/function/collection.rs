@@ -1,4 +1,4 @@
-//! Functions of collections, and of what compound values are made of.
+//! Functions of collections, and of the parts of compound values.
 
 use super::{Argument, Function, Number};
 use crate::{refusal::Reason, syntax::ArithmeticOperator};

@@ -1,4 +1,4 @@
-//! The functions and operators that Kula has: which there are for which types, and what they compute.
+//! Kula's functions and operators: their signatures and their evaluation.
 //!
 //! Values are in their normal form, and never null. An empty value of a type that is no text counts as null.
 
@@ -15,7 +15,7 @@ use kula_values::{Native, Type, key::partition_key, normal};
 pub(crate) use number::{Number, is_number};
 pub use resolve::{Signature, arithmetic, resolve};
 
-/// What is done with the arguments. Their types, and that of the result, are those that `resolve` has chosen.
+/// A function of CQL. `resolve` chooses the types of its arguments and result.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Function {
     /// A new UUID of version 1.
@@ -30,7 +30,7 @@ pub enum Function {
     MaxTimeuuid,
     /// Another type for the same point in time; as a `bigint` the milliseconds since 1970.
     ConvertTime,
-    /// Where a partition lies on the ring.
+    /// The token of a partition key.
     Token,
     /// The same bytes as a value of another type.
     Reinterpret,

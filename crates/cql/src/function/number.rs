@@ -53,7 +53,7 @@ pub(super) fn common(a: Native, b: Native) -> Native {
 }
 
 impl Number {
-    /// None if the value is empty, or of no type of numbers.
+    /// Returns None if the value is empty or not numeric.
     pub(crate) fn read(argument: &Argument) -> Option<Number> {
         let Type::Native(native) = argument.ty.thawed() else { return None };
         let value = &argument.value[..];
@@ -106,7 +106,7 @@ impl Number {
         }
     }
 
-    /// None for what is no finite number.
+    /// Returns None for NaN and the infinities.
     fn decimal(&self) -> Option<Decimal> {
         match self {
             Number::Float(float) => format!("{float:?}").parse().ok(),
@@ -115,7 +115,7 @@ impl Number {
         }
     }
 
-    /// Without the fraction. None for what is no finite number, or has too many digits.
+    /// The integer part. None for NaN, the infinities, and numbers with too many digits.
     fn integer(&self) -> Option<BigInt> {
         match self {
             Number::Float(float) => format!("{:.0}", float.trunc()).parse().ok(),
@@ -162,7 +162,7 @@ impl Number {
     }
 }
 
-/// None if the power is longer than numbers may be.
+/// Returns None if the power exceeds the longest allowed number.
 fn power_of_ten(exponent: u32) -> Option<BigInt> {
     // 10 has more than 3 bits.
     (u64::from(exponent) * 3 <= 8 * NUMBER_BYTES_MAX as u64).then(|| BigInt::from(10).pow(exponent))
@@ -233,7 +233,7 @@ pub(super) fn arithmetic(
     }
 }
 
-/// The functions of one number. Those of integers give integers.
+/// The functions of one number. An integer argument gives an integer.
 pub(super) fn of_one(function: Function, argument: &Argument, returns: &Type) -> Result<Option<Vec<u8>>, Reason> {
     let Some(number) = Number::read(argument) else { return Ok(None) };
     let zero = Number::Integer(BigInt::ZERO);

@@ -1,4 +1,4 @@
-//! What a statement does to a column, and the changes of cells that this makes.
+//! A statement's assignment to a column, and the changes of cells that it makes.
 
 use crate::{
     cells::{Element, elements, field_path, key_path},
@@ -101,7 +101,7 @@ impl Assignment {
         Assignment::new(column, operation)
     }
 
-    /// What a `DELETE` of a part of a row does.
+    /// The assignment for a `DELETE` of a part of a row.
     pub fn of_target(preparer: &mut Preparer, column: &Column, target: &Target) -> Result<Assignment, Refusal> {
         let label = Label::Name(&column.name);
         let operation = match (target, &column.ty) {
@@ -209,7 +209,7 @@ impl Assignment {
         Ok(())
     }
 
-    /// None if the place is unset.
+    /// The path of the element; None if its key or index is unset.
     fn path(&self, at: &At, context: Context, list: &[Element]) -> Result<Option<Bytes>, Refusal> {
         let (key, is_index) = match at {
             At::Field(position) => return Ok(Some(field_path(*position))),

@@ -1,4 +1,4 @@
-//! Which rows a statement that writes is about: the conditions on its key.
+//! The conditions on the key of a writing statement, which select its rows.
 
 use crate::{
     condition::{Condition, combinations, edge, in_key, key_markers, shown, width},
@@ -14,19 +14,19 @@ use kula_types::{ClusteringKey, PartitionKey};
 use kula_values::key::{clustering_key, partition_key};
 use std::{ops::Bound, slice};
 
-/// The conditions on the key. Those on the clustering key may be fewer than it has columns.
+/// The conditions on the key. The clustering key may have conditions on its first columns only.
 #[derive(Clone, Debug)]
 pub(super) struct Keys {
-    /// One for each column.
+    /// One condition for each column.
     partition: Vec<Condition>,
-    /// Of the first columns.
+    /// Conditions on the first columns.
     clustering: Vec<Condition>,
     /// Bounds of the columns after these.
     from: Bound<Condition>,
     to: Bound<Condition>,
 }
 
-/// How much of a partition a statement is about.
+/// The part of a partition that a statement selects.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Extent {
     /// Nothing is said of the clustering key, though there is one.

@@ -1,6 +1,6 @@
 //! `INSERT`, `UPDATE`, `DELETE` and `BATCH`.
 //!
-//! `prepare` checks a statement against its table and makes a plan, which owns what it needs. For each request
+//! `prepare` checks a statement against its table and makes a plan, which borrows nothing. For each request
 //! `Plan::writes` makes the changes of each partition from it, which the coordinator carries out: all changes of one
 //! partition are one mutation. Everything here is pure.
 //!

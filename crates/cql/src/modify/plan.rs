@@ -1,4 +1,4 @@
-//! Plans of statements that write, and what they make of the values of a request.
+//! Plans of writing statements, and the changes that they make from a request's values.
 
 use super::{
     assignment::Assignment,
@@ -22,7 +22,8 @@ use std::{sync::Arc, time::Duration};
 #[derive(Clone, Debug)]
 pub struct Plan {
     pub markers: Markers,
-    /// None if the statement is no batch. A logged one over several partitions is carried out by `crate::batch_log`.
+    /// The kind of batch; None for a single statement. A logged batch over several partitions is carried out by
+    /// `crate::batch_log`.
     pub batch: Option<BatchKind>,
     /// The date that a batch gives to all its statements.
     pub(super) timestamp: Option<Term>,
@@ -62,7 +63,7 @@ pub struct PartitionWrite {
 pub struct ListOf {
     pub table: TableId,
     pub key: PartitionKey,
-    /// None for a static column.
+    /// The row; None for a static column.
     pub row: Option<ClusteringKey>,
     pub column: ColumnId,
 }
@@ -242,7 +243,7 @@ impl Step {
         Ok(cells)
     }
 
-    /// None if the values live for ever.
+    /// The time to live; None if the values never expire.
     fn ttl(&self, context: Context) -> Result<Option<Duration>, Refusal> {
         if matches!(self.action, Action::Delete) {
             return Ok(None);
@@ -257,7 +258,7 @@ impl Step {
     }
 }
 
-/// None if the value is unset.
+/// The client's timestamp; None if the value is unset.
 fn timestamp(term: &Term, context: Context) -> Result<Option<Timestamp>, Refusal> {
     let micros = match term.evaluate(context)? {
         Datum::Unset => return Ok(None),

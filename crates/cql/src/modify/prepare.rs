@@ -49,7 +49,7 @@ pub fn prepare_batch(batch: &Batch, scope: Scope) -> Result<Plan, Refusal> {
     Ok(Plan { markers, batch: Some(batch.kind), timestamp, steps })
 }
 
-/// What all statements have in common.
+/// The clauses that all writing statements have.
 struct Clauses<'t> {
     using: &'t Using<'t>,
     keys: Keys,

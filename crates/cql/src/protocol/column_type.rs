@@ -1,6 +1,6 @@
 //! The type of a column, as the metadata of a result describes it (section 4.2.5.2 of the specification).
 //!
-//! Whether a type is frozen is not told. What is read is a column's type whose parts are frozen.
+//! The protocol does not say whether a type is frozen. A decoded type is a column's type whose parts are frozen.
 
 use super::{
     limits::TYPE_DEPTH_MAX,

@@ -1,6 +1,6 @@
 //! Compression of bodies (version 4) and of segments (version 5).
 //!
-//! A length that the sender claims is compared with what the format can gain before memory is reserved for it.
+//! A length that the sender claims is compared with the format's highest ratio before memory is reserved for it.
 
 use super::{reader::BodyError, version::Version};
 use bytes::Bytes;

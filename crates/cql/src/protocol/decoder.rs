@@ -76,7 +76,7 @@ impl EnvelopeDecoder {
         EnvelopeDecoder { of_responses: true, ..Self::of_requests(body_bytes_max) }
     }
 
-    /// Reads what follows in another framing.
+    /// Reads the following bytes in another framing.
     pub fn set_framing(&mut self, framing: Framing) {
         self.framing = framing;
     }

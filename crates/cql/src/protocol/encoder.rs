@@ -37,7 +37,7 @@ impl Default for EnvelopeEncoder {
 }
 
 impl EnvelopeEncoder {
-    /// Writes what follows in another framing. Everything before must have been taken.
+    /// Writes the following messages in another framing. All earlier bytes must have been taken.
     pub fn set_framing(&mut self, framing: Framing) {
         assert!(self.envelopes.is_empty() && self.segments.is_empty(), "one stream has one framing at a time");
         self.framing = framing;

@@ -48,7 +48,7 @@ pub enum SchemaChangeKind {
     Dropped,
 }
 
-/// What has changed in the keyspace.
+/// The object that has changed in the keyspace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SchemaTarget {
     Keyspace,

@@ -24,11 +24,11 @@ mod flag {
 
     pub const OF_V4: u32 = 0x7f;
     pub const OF_V5: u32 = 0x1ff;
-    /// Those that a batch has too.
+    /// The flags that a batch has too.
     pub const OF_BATCH: u32 = SERIAL_CONSISTENCY | TIMESTAMP | KEYSPACE | NOW;
 }
 
-/// What a statement and a batch have in common.
+/// The options that a statement and a batch have in common.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequestOptions {
     pub consistency: Consistency,
@@ -51,7 +51,7 @@ pub struct QueryParameters {
     pub skips_metadata: bool,
     /// Rows of a page; `None` asks for all rows at once.
     pub page_size: Option<u32>,
-    /// Where the page begins: the state that came with the page before it.
+    /// The start of the page: the paging state of the previous one.
     pub paging_state: Option<Bytes>,
 }
 
@@ -82,7 +82,7 @@ impl RequestOptions {
         self.put(out, version);
     }
 
-    /// Reads what follows the flags, and for a statement its own parameters.
+    /// Reads the options after the flags, and for a statement its own parameters.
     fn read(consistency: Consistency, flags: u32, reader: &mut Reader) -> Result<Self, BodyError> {
         let has = |flag| flags & flag != 0;
         let mut options = RequestOptions::new(consistency);
@@ -202,7 +202,7 @@ fn read_flags(reader: &mut Reader, version: Version) -> Result<u32, BodyError> {
     Ok(flags)
 }
 
-/// What version 4 does not know is not sent.
+/// Flags that version 4 lacks are not sent.
 fn put_flags(out: &mut BytesMut, version: Version, flags: u32) {
     match version {
         Version::V4 => out.put_u8((flags & flag::OF_V4).to_be_bytes()[3]),

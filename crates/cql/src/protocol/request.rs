@@ -1,4 +1,4 @@
-//! Requests: what clients send.
+//! The requests that clients send.
 
 use super::{
     encoder::{EnvelopeEncoder, Head},

@@ -1,4 +1,4 @@
-//! Responses: what servers send, events included.
+//! The responses that servers send, events included.
 
 use super::{
     encoder::{EnvelopeEncoder, Head},

@@ -1,4 +1,4 @@
-//! RESULT: what a successful request answers.
+//! RESULT, the response to a successful request.
 
 use super::{
     event::SchemaChange,

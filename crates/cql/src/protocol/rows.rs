@@ -30,10 +30,10 @@ pub struct Column {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RowsMetadata {
     pub columns: Arc<[Column]>,
-    /// Whether only the number of the columns is sent, because the client knows them. In what a client reads, the
-    /// columns are empty then.
+    /// Whether only the number of the columns is sent, because the client knows them. A decoded result then has no
+    /// column definitions.
     pub is_skipped: bool,
-    /// Where the next page begins; `None` after the last one.
+    /// The paging state of the next page; `None` after the last one.
     pub paging_state: Option<Bytes>,
     /// Identifies these columns, if the client's are out of date. Version 5 only, and never together with `is_skipped`.
     pub changed_id: Option<Bytes>,

@@ -1,4 +1,4 @@
-//! What is written is read back, what others send is understood, and damage is an error.
+//! Encoded messages decode to themselves, other implementations' bytes are understood, and damage is an error.
 
 use super::{
     BatchStatement, BodyError, BoundValue, Column, Compression, Consistency, Decoded, EnvelopeDecoder, EnvelopeEncoder,
@@ -321,7 +321,7 @@ proptest! {
     #[test]
     fn any_body_is_read_or_refused(opcode in 0..16u8, flags in 0..16u8, body in vec(0..9u8, 0..60), version in versions()) {
         let envelope = super::Envelope { version, stream: 0, flags, opcode, body: body.into() };
-        // What is read has a meaning that can be sent on.
+        // A request that decodes can be encoded again with the same meaning.
         if let Ok(request) = Request::read(envelope.clone()) {
             assert_requests_arrive(version, 1_000, &[request]);
         }
@@ -357,7 +357,7 @@ fn a_message_may_be_larger_than_a_segment_and_smaller_ones_around_it_stay_whole(
     }
 }
 
-/// What a server makes of these bytes.
+/// The requests that a server decodes from these bytes.
 fn decoded(framing: Framing, bytes: &[u8]) -> Result<Vec<Decoded>, FramingError> {
     let mut decoder = EnvelopeDecoder::of_requests(REQUEST_BYTES_MAX);
     decoder.set_framing(framing);

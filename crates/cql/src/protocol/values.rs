@@ -1,7 +1,7 @@
 //! The values that are bound to a statement's markers, kept as they were received.
 //!
-//! They are checked once, when a request is read. Reading them costs no allocation, and `Values::share` makes one of
-//! them outlive the request without a copy.
+//! The values are checked once, when a request is read. Reading them costs no allocation, and `Values::share` makes one
+//! of them outlive the request without a copy.
 
 use super::{
     reader::{BodyError, Reader},

@@ -1,4 +1,4 @@
-//! Why a text is no statement of CQL, in words for whoever wrote it.
+//! Syntax errors, worded for the statement's author.
 
 use super::{
     ast::Offset,

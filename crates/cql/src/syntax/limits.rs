@@ -1,10 +1,10 @@
-//! Bounds of a statement's text, which whoever sends it cannot pass.
+//! Bounds of a statement's text.
 
 /// As much as the largest mutation, so that a statement may contain it as text. Fits the offsets of the tree.
 pub const STATEMENT_BYTES_MAX: usize = 16 << 20;
 
 /// Words, constants and symbols of a statement. Each costs at most some hundred bytes in the tree, so a tree stays far
-/// below what a node has.
+/// below a node's memory.
 pub const TOKENS_MAX: u32 = 1 << 19;
 
 /// Brackets in brackets, types in types, fields of fields. The parser and whatever walks a tree recurse this deep.

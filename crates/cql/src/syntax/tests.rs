@@ -47,7 +47,7 @@ fn a_statement_is_bounded_in_bytes_tokens_and_markers() {
         format!("SELECT a FROM t WHERE a IN ({value}{})", format!(",{value}").repeat(count))
     };
     assert_eq!(problem(&list("1", limits::TOKENS_MAX as usize / 2)), Problem::TooManyTokens);
-    // What was read so far would be a whole statement.
+    // The text before the limit would be a whole statement.
     let uses = format!("USE a{}", ";".repeat(limits::TOKENS_MAX as usize));
     assert_eq!(problem(&uses), Problem::TooManyTokens);
     assert_eq!(parse(&list("?", usize::from(u16::MAX) - 1)).unwrap().marker_count, u16::MAX);

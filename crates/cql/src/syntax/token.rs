@@ -1,7 +1,7 @@
 //! Text as tokens: words, constants, symbols and comments.
 //!
-//! The lexer never fails: what is no token becomes one of the kind `Invalid`, so that a shell can colour what is being
-//! typed. It allocates nothing, and passes over each byte a bounded number of times.
+//! The lexer never fails: invalid text becomes a token of the kind `Invalid`, so that a shell can colour unfinished
+//! input. The lexer allocates nothing, and passes over each byte a bounded number of times.
 
 use super::{
     ast::ConstantKind,
@@ -236,7 +236,7 @@ fn number(rest: &str) -> (TokenKind, usize) {
     }
 }
 
-/// Length of what continues a word, and of the Greek letter in `5µs`.
+/// Length of a character that continues a word, including the Greek letter in `5µs`.
 fn letters_length(rest: &str) -> usize {
     rest.char_indices()
         .find(|(_, letter)| !letter.is_ascii_alphanumeric() && !matches!(letter, '_' | 'µ'))

@@ -1,5 +1,5 @@
-//! The tables in which drivers read what the cluster is made of: keyspaces `system`, `system_schema`,
-//! `system_virtual_schema` and `system_traces`, with Cassandra's columns.
+//! The tables that describe the cluster to drivers: keyspaces `system`, `system_schema`, `system_virtual_schema` and
+//! `system_traces`, with Cassandra's columns.
 //!
 //! Each row is computed from the ring and the schema when it is read. Only traces are stored, by `crate::service`. Pure.
 

@@ -21,7 +21,7 @@ const VIRTUAL_SCHEMA: &str = "system_virtual_schema";
 /// A column as `system_schema.columns` shows it.
 struct ShownColumn {
     kind: &'static str,
-    /// Place in its part of the key; −1 for a column outside of the key.
+    /// Position in its part of the key; −1 for a column outside of the key.
     position: i32,
     order: &'static str,
     ty: String,

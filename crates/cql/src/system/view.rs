@@ -1,4 +1,4 @@
-//! What the system tables are computed from, and which rows each has.
+//! The view of the cluster from which system tables are computed.
 
 use super::{
     definitions::SystemTable,
@@ -11,16 +11,16 @@ use kula_types::NodeId;
 use std::{collections::BTreeMap, net::SocketAddr};
 use uuid::Uuid;
 
-/// Where a node is reached.
+/// The addresses of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NodeAddress {
     /// By other nodes.
     pub peer: SocketAddr,
-    /// By drivers. All nodes have the same port, because old drivers are told none.
+    /// The address for drivers. All nodes have the same port, because old drivers cannot learn a peer's port.
     pub client: SocketAddr,
 }
 
-/// What a node knows of its cluster at one moment.
+/// A node's view of its cluster at one moment.
 #[derive(Clone, Copy, Debug)]
 pub struct ClusterView<'a> {
     /// The node that is asked.

@@ -1,4 +1,4 @@
-//! Names of what a value is for, as drivers see them in the metadata of a prepared statement.
+//! Names of the targets of values, as drivers see them in the metadata of a prepared statement.
 
 use kula_values::Type;
 use std::fmt;

@@ -1,6 +1,6 @@
-//! Terms with their types: what stands for a value in a statement, ready to be evaluated for each request, or row.
+//! Typed terms: the expressions of a statement, ready to be evaluated for each request or row.
 //!
-//! `Preparer` makes them of the syntax tree. What needs neither markers, columns nor time is computed there once.
+//! `Preparer` makes terms from the syntax tree. A term that needs no marker, column or time is computed there once.
 
 mod constant;
 mod label;
@@ -39,12 +39,12 @@ enum Node {
     Call(Function, Vec<Term>),
 }
 
-/// What terms are evaluated with.
+/// The inputs for evaluating terms.
 #[derive(Clone, Copy, Debug)]
 pub struct Context<'a> {
     /// The values of the markers (`Markers::bind`).
     pub bound: &'a [Datum],
-    /// What `Inputs` has promised. None is null.
+    /// The values of the inputs that `Inputs` has declared; None stands for null.
     pub inputs: &'a [Option<Bytes>],
     pub moment: &'a Moment,
 }

@@ -1,6 +1,6 @@
 //! Makes typed terms of the syntax tree.
 //!
-//! Types flow both ways: a constant, a marker or a collection takes the type of what it is for; a function, a cast or a
+//! Types flow both ways: a constant, a marker or a collection takes the type of its target; a function, a cast or a
 //! column has a type of its own, which must fit. Recursion goes as deep as the tree, which the parser bounds.
 
 use super::{
@@ -21,14 +21,15 @@ use kula_types::Timestamp;
 use kula_values::{Native, Type, UserType, check, from_text};
 use std::sync::Arc;
 
-/// What a statement can use beside constants, markers and functions: columns in a `SELECT`, and what is counted there.
+/// The terms that a statement can use beside constants, markers and functions: the columns and aggregates of a
+/// `SELECT`.
 pub trait Inputs {
     /// The input that a term stands for as a whole, such as a column, `writetime(a)` or `count(*)`. None if the term is to
     /// be taken apart. Markers within the term are noted in `markers`.
     fn find(&mut self, term: &syntax::Term, markers: &mut Markers) -> Result<Option<Term>, Refusal>;
 }
 
-/// Of statements in whose terms no column can stand.
+/// The inputs of a statement whose terms cannot contain columns.
 pub struct NoInputs;
 
 impl Inputs for NoInputs {
@@ -47,9 +48,9 @@ pub struct Preparer<'a> {
 
 /// An argument whose function is not chosen yet.
 enum Draft<'t> {
-    /// It has a type of its own.
+    /// The argument has a type of its own.
     Typed(Term),
-    /// It takes the type that the function asks for. `natural` is the type it has if the function takes any.
+    /// The argument takes the type that the function asks for. `natural` is the type it has if the function takes any.
     Open { term: &'t syntax::Term<'t>, natural: Option<Type> },
 }
 
@@ -75,7 +76,7 @@ impl Draft<'_> {
 }
 
 impl Preparer<'_> {
-    /// A term for a value of this type. `label` names what the value is for.
+    /// A term for a value of this type. `label` names the value's target.
     pub fn term(&mut self, term: &syntax::Term, label: &Label, ty: &Type) -> Result<Term, Refusal> {
         self.prepare(term, label, Some(ty))
     }
@@ -157,7 +158,7 @@ impl Preparer<'_> {
         }
     }
 
-    /// The fields of a user type in their order. Those that are not named are null.
+    /// The fields of a user type in their order. Fields that are not named are null.
     fn fields(&mut self, values: &[syntax::FieldValue], label: &Label, user: &UserType) -> Result<Vec<Term>, Refusal> {
         let null = |field: &kula_values::Field| Term::constant(field.ty.clone(), Datum::Null);
         let mut parts: Vec<Term> = user.fields.iter().map(null).collect();

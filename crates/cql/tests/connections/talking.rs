@@ -1,4 +1,4 @@
-//! What drivers do: agree on a version, ask much at once, listen to events.
+//! A driver's behaviour: it agrees on a version, sends many requests at once, and listens to events.
 
 use crate::house::{error, house, query, roomy, row};
 use kula_actor::Reply;

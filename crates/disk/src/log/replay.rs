@@ -14,7 +14,7 @@ use std::{fmt, sync::Arc};
 #[derive(Clone, Debug)]
 pub(super) struct Segment {
     pub id: u64,
-    /// None if no copy of the header can be read.
+    /// The segment's header; None if no copy of it can be read.
     pub header: Option<SegmentHeader>,
     /// End of the records; None without a header.
     pub end: Option<u32>,

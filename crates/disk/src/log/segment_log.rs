@@ -403,7 +403,7 @@ impl SegmentLog {
     fn make_spare(&mut self) -> Result<(String, Box<dyn File>), LogError> {
         let name = spare_name(&self.dir, self.next_segment);
         let created = match self.disk.create(&name) {
-            // Not one of `spares`, which are none now: what an earlier try could not remove.
+            // `spares` is empty, so this file is left over from an earlier attempt that could not remove it.
             Err(DiskError::Exists { .. }) => self.disk.unlink(&name).and_then(|()| self.disk.create(&name)),
             created => created,
         };

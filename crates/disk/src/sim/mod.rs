@@ -126,8 +126,8 @@ impl SimDisk {
         self.state().journal().unwrap_or_else(empty)
     }
 
-    /// Steps recorded so far. What is acknowledged now must be in every crash image of this many operations or more;
-    /// `mark` it too, or images that lack it may be left out as made before.
+    /// Number of operations recorded so far. Data that is acknowledged now must be in every crash image of this many
+    /// operations or more. Call `mark` too, or images that lack the data may be skipped as duplicates of earlier ones.
     pub fn operations(&self) -> usize {
         self.state().operations()
     }

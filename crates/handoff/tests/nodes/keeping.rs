@@ -28,7 +28,7 @@ fn what_is_told_before_a_stop_is_synced_before_the_exit() {
 #[test]
 fn more_than_may_wait_is_refused_at_once_and_shown() {
     in_system(async {
-        // Nobody takes messages yet.
+        // The actor does not take messages yet.
         let made = Node::make(1, SimDisk::new(1), APPLIED).await;
         let large = Bytes::from(vec![7; 15 << 20]);
         let mut answers = Vec::new();

@@ -74,7 +74,7 @@ fn a_target_that_comes_and_goes_has_all_of_them_in_the_end() {
             }
             let some = usize::try_from(round * 1_000 + 100).unwrap();
             until(|| target.applied.lock().unwrap().len() >= some).await;
-            // Nobody is a member any more: the link goes.
+            // Without members the link is closed.
             owing.peers.admit(Default::default());
         }
         introduce(&[&owing, &target]);

@@ -258,7 +258,7 @@ fn the_largest_value_passes_and_one_byte_more_does_not() {
     let mut client = Client::to(node.address);
     client.send(b"PUT /kv/kv/default/big HTTP/1.1\r\nHost: n1\r\nContent-Length: 8388609\r\n\r\n").unwrap();
     assert_eq!(client.answer(true).unwrap().problem(), "413 K0103");
-    // Not announced: cut off at the bound.
+    // A body without an announced length is cut off at the bound.
     let mut client = Client::to(node.address);
     client.send(b"PUT /kv/kv/default/big HTTP/1.1\r\nHost: n1\r\nTransfer-Encoding: chunked\r\n\r\n").unwrap();
     let chunk = [b"100000\r\n".as_slice(), &vec![b'w'; 1 << 20], b"\r\n"].concat();

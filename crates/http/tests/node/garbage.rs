@@ -1,4 +1,4 @@
-//! Whatever comes over the wire: an answer or a closed connection, never a hang, and the node serves on.
+//! Any bytes from a client get an answer or a closed connection, never a hang, and the node keeps serving.
 
 use crate::{client::Client, stack::Node};
 use std::io::ErrorKind;

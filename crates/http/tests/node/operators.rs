@@ -120,7 +120,7 @@ fn options_of_a_table_are_given_altered_and_shown() {
     let altered = ask("PATCH", table, r#"{"window":"24h","scaling":null}"#);
     assert_eq!((altered.status, &altered.json()["options"]), (200, &options("L10", "1d")));
     assert_eq!(ask("GET", table, "").json()["options"], options("L10", "1d"));
-    // What a GET shows is accepted back.
+    // A PATCH accepts options in the form that a GET shows.
     assert_eq!(ask("PATCH", table, &options("T4", "none").to_string()).json()["options"], options("T4", "none"));
     for (body, code) in [
         (r#"{"scaling":"fast"}"#, "400 K0120"),

@@ -42,7 +42,7 @@ async fn stranger(clock: Arc<dyn Clock>) -> (Peers, Supervisor) {
     (peers, tree)
 }
 
-/// Who is at the address, once there is a connection.
+/// The id of the node at the address, once there is a connection.
 async fn met(peers: &Peers, address: &str) -> NodeId {
     peers.dial(address);
     for _ in 0..500 {

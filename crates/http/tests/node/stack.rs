@@ -51,7 +51,7 @@ impl Node {
         node
     }
 
-    /// Not ready yet.
+    /// A node that is not ready yet.
     pub fn starting(coordinator_mailbox: MailboxConfig) -> Node {
         Node::with(SimDisk::new(7), coordinator_mailbox, false)
     }

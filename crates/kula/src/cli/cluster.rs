@@ -29,8 +29,8 @@ pub struct Cluster {
 pub enum ClusterCommand {
     /// Start the nodes; returns when all are ready and see each other up
     ///
-    /// What runs is left, what is dead is started, what is paused goes on, and data is kept: it may be repeated. Waits
-    /// at most 60 s; then exit 4, and it says what is missing.
+    /// Running nodes are left alone, dead ones are started, paused ones resume, and data is kept, so the command may be
+    /// repeated. Waits at most 60 s; then it says what is missing, with exit 4.
     Up {
         /// How many nodes, 1 to 64 [default: what the directory has, else 3]
         ///

@@ -80,7 +80,7 @@ pub struct Import {
 
 /// Write every record of a table to a file (jsonl, csv, deb822)
 ///
-/// Records come in the ring's order. The file appears when it is whole, or not at all. What is written reads back the same: an import of it changes
+/// Records come in the ring's order. The file appears when it is whole, or not at all. Importing an export changes
 /// nothing. Without --key the key stands first, in a field of its own called _key, which an import takes out again; so
 /// any table can be written as jsonl, whatever its values are. With --key FIELD nothing is added, and every record must
 /// hold its key in that field. Of a table with columns each row is a record, and nothing is added.

@@ -192,17 +192,17 @@ pub struct Node {
     /// accepts the loss of what is missing
     #[arg(long)]
     pub accept_loss: bool,
-    /// What becomes of the node when its launcher goes; for launchers
+    /// The node's fate when its launcher ends; for launchers
     #[arg(long, hide = true, value_name = "HOW")]
     pub launched: Option<Launched>,
 }
 
-/// What a launcher asks of a node, which only the node can do for itself.
+/// A launcher's request for something that only the node's own process can do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Launched {
-    /// It leaves the terminal and lives on.
+    /// The node detaches from the terminal and keeps running.
     Background,
-    /// It ends with the process that started it, as SIGKILL does.
+    /// The node is killed, as by SIGKILL, when the process that started it ends.
     WithParent,
 }
 
@@ -215,7 +215,7 @@ impl Launched {
     }
 }
 
-/// What every command on a key takes.
+/// The arguments of every command on a key.
 #[derive(Args, Debug)]
 pub struct Keyed {
     /// The key, as UTF-8 text

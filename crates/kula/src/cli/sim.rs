@@ -37,7 +37,7 @@ pub struct Sim {
     /// Keys of the registers, and of the bucket: few make many conflicts
     #[arg(long, value_name = "N", default_value_t = 8)]
     pub keys: usize,
-    /// What clients do, with commas between them
+    /// The clients' workloads, with commas between them
     #[arg(short, long, value_name = "WORKLOAD,..", value_delimiter = ',', default_value = "register,set,bucket")]
     pub workload: Vec<Workload>,
     /// Consistency of reads: one, two, three, quorum, all or a number of replicas; of several each read takes one
@@ -55,7 +55,7 @@ pub struct Sim {
     /// When the commit log is synced: group (before each acknowledgement), or a span between syncs, as in 100ms
     #[arg(long, value_name = "WHEN", default_value = "group", value_parser = sync)]
     pub sync: Sync,
-    /// What goes wrong, with commas between them
+    /// The faults to inject, with commas between them
     #[arg(long, value_name = "FAULT,..", value_delimiter = ',', default_value = "kill,partition")]
     pub faults: Vec<FaultChoice>,
     /// From one fault to the next, on average; each lasts 2 s to 12 s

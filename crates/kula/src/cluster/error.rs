@@ -1,4 +1,4 @@
-//! What `kula cluster` refuses, and what a person does next.
+//! The errors of `kula cluster`, each with the next step.
 
 use super::limits::MISSING_SHOWN_MAX;
 use crate::exit::Verdict;

@@ -9,7 +9,7 @@ use crate::client::{Client, Failure, Response};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// What is known of a node after it was asked.
+/// The result of asking a node for its health.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NodeHealth {
     /// The node did not answer, and why.
@@ -61,12 +61,12 @@ fn health_of(client: &Client) -> NodeHealth {
     });
     asked.unwrap_or_else(|failure| match failure {
         Failure::Unreachable { why, .. } => NodeHealth::Silent(why),
-        // It answers, and is not there yet.
+        // The node answers, but is not ready yet.
         other => NodeHealth::Starting(other.to_string()),
     })
 }
 
-/// What a node that is not ready says of itself.
+/// The reason that a node gives for not being ready.
 fn why_not(answer: &Response) -> String {
     let problem: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
     let told =
@@ -81,7 +81,7 @@ fn states(status: &Value) -> BTreeMap<String, Seen> {
     nodes.filter_map(|node| Some((node["name"].as_str()?.into(), seen(node)?))).collect()
 }
 
-/// What is missing until each node of `needed` is ready, and all that are ready see each other up. Empty: nothing.
+/// The conditions that are still unmet: each node of `needed` is ready, and all ready nodes see each other up.
 pub fn missing(answers: &[(String, NodeHealth)], needed: &[String]) -> Vec<String> {
     let mut missing = Vec::new();
     for (name, answer) in answers.iter().filter(|(name, _)| needed.contains(name)) {

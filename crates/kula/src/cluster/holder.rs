@@ -1,4 +1,4 @@
-//! Who listens on a port: the kernel's tables, read as a person would with `ss -ltnp`.
+//! Finds the process that listens on a port in the kernel's tables, as `ss -ltnp` does.
 
 use super::process::read;
 use std::{

@@ -32,7 +32,7 @@ pub fn verdict(lines: &[String]) -> Option<String> {
     complaint(lines).or_else(|| lines.iter().rev().find(|line| !line.trim().is_empty()).map(|line| short(line)))
 }
 
-/// Its last error, else its last warning.
+/// The last error in a node's log, else the last warning.
 pub fn complaint(lines: &[String]) -> Option<String> {
     let last = |wanted: fn(&str) -> bool| lines.iter().rev().find(|line| wanted(line));
     let found = last(|line| is_level(line, &["CRIT", "ERROR"]) || line.starts_with("error "))

@@ -56,7 +56,7 @@ pub struct Outdated {
     pub settings: Vec<String>,
 }
 
-/// What `up` or `start` did to one node.
+/// The action that `up` or `start` took on one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Done {
     Started,

@@ -18,7 +18,7 @@ pub const FILE: &str = "cluster.toml";
 
 const HEADER: &str = "# A development cluster of Kula. `kula cluster` writes and reads this file.\n";
 
-/// What the user asked of `kula cluster up`.
+/// The user's options of `kula cluster up`.
 #[derive(Clone, Debug, Default)]
 pub struct ClusterOptions {
     pub nodes: Option<u32>,
@@ -57,7 +57,7 @@ pub struct Member {
     pub name: String,
     pub http: SocketAddr,
     pub peer: SocketAddr,
-    /// Its own directory: data, log, pid.
+    /// The node's own directory: data, log, pid.
     pub directory: PathBuf,
 }
 

@@ -72,7 +72,7 @@ impl Process {
         self.pid.as_raw_nonzero().get()
     }
 
-    /// What it was started with.
+    /// The settings on the process's command line.
     pub fn settings(&self) -> Settings {
         let command_line = read(Path::new(&format!("/proc/{}/cmdline", self.pid()))).unwrap_or_default();
         Settings::of(&command_line.split('\0').collect::<Vec<_>>())

@@ -246,7 +246,7 @@ async fn following(client: &Client, id: &str) -> Result<Verdict, Failure> {
             let width = print::width().saturating_sub(1);
             let shown: String = line.chars().take(width).collect();
             let mut err = std::io::stderr().lock();
-            // Nobody may be watching.
+            // A closed terminal is no error.
             write!(err, "\r\x1b[K{shown}{}", if is_over || forgot.is_some() { "\n" } else { "" }).ok();
         } else if look % LOOKS_A_LINE == 0 || is_over {
             errln!("{line}");

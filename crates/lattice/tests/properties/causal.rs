@@ -66,7 +66,7 @@ proptest! {
         prop_assert_eq!(&after.lww, &before.lww);
         prop_assert_eq!(after.floor, before.floor.max(context.lww));
         prop_assert_eq!(after.view(now, None).lww.is_some(), view.lww.is_some() && context.lww.is_none());
-        // Whatever other value arrives later lives iff it beats what was seen.
+        // Any value that arrives later survives if and only if it beats the value that was seen.
         let mut later = Cell { lww: None, ..after.clone() };
         later.join(Cell::put(other, None, Bytes::new()));
         prop_assert_eq!(later.view(now, None).lww.is_some(), Some(other) > before.floor.max(context.lww));

@@ -73,7 +73,8 @@ proptest! {
         }
     }
 
-    /// Whatever another replica holds: a part brings its siblings unless they are dead there, and no other one dies.
+    /// Joined into any other replica, a part adds its siblings unless they are dead there, and removes no other
+    /// sibling.
     #[test]
     fn a_part_kills_nobody(history in history(20), seed in any::<u64>()) {
         let mut random = Random::new(seed);

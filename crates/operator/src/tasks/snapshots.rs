@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Snapshots {
-    /// Snapshots, latest first. Those of one command on several nodes are next to each other.
+    /// Snapshots, latest first. The snapshots of one command on several nodes are next to each other.
     pub snapshots: Vec<SnapshotView>,
     /// Nodes that did not answer.
     pub silent: Vec<String>,

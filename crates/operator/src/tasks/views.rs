@@ -48,7 +48,7 @@ pub struct MissingNode {
 
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Tasks {
-    /// Tasks, latest command first. Those of one command on several nodes are next to each other.
+    /// Tasks, latest command first. The tasks of one command on several nodes are next to each other.
     pub tasks: Vec<TaskView>,
     /// Nodes that did not answer.
     pub silent: Vec<String>,

@@ -6,7 +6,8 @@
 //! same write. In a bucket the Idempotency-Key does so, with the same context. At levels that take no such key the
 //! client sends a batch once, and the lane reads the context again, which covers the first write.
 //!
-//! What the client gives up, the lane tries again after a pause: an import waits for a cluster that is down.
+//! A request that the client gives up on is repeated by the lane after a pause: an import waits for a cluster that is
+//! down.
 //!
 //! A record with siblings is put in steps, the newest value last: the first one replaces what is there, as any record's,
 //! and then the others are put beside it, without a context. The record is acknowledged after the last step, so a resumed

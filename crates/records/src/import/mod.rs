@@ -104,7 +104,7 @@ pub struct Totals {
     pub took: Duration,
 }
 
-/// What was read of a file.
+/// The result of reading a file.
 struct ReadRecords {
     ledger: Ledger,
     expired: u64,

@@ -19,7 +19,7 @@ use std::{
 /// A file, a named pipe, or standard input.
 pub struct Source {
     name: String,
-    /// None for standard input.
+    /// The file; None for standard input.
     path: Option<PathBuf>,
     /// Bytes of a regular file. None for a pipe, which cannot be read twice.
     length: Option<u64>,

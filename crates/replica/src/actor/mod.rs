@@ -138,8 +138,8 @@ impl Replicas {
         sent.map_err(|refused| (refused.message.requests, refused.error))
     }
 
-    /// Answers once every write that the replicas accepted before is in the tables, or refused. What comes later is checked
-    /// against the ring that is in force now, or a newer one.
+    /// Answers once every write that the replicas accepted before is in the tables, or refused. Later writes are
+    /// checked against the ring that is in force now, or a newer one.
     pub fn settle(&self, reply: Reply<()>) {
         let all = Arc::new(Mutex::new(Some(reply)));
         let left = Arc::new(AtomicUsize::new(self.handles.len()));
@@ -220,7 +220,7 @@ impl Handler<Settle> for ReplicaActor {
     type Result = ();
 
     fn handle(&mut self, Settle { reply }: Settle, ctx: &mut Self::Context) {
-        // What was gathered must reach the shard first.
+        // Gathered writes must reach the shard first.
         self.flush(ctx);
         drop(self.shard.tell_forced(kula_storage::Settle { reply }));
     }

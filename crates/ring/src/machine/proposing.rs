@@ -16,7 +16,7 @@ use std::{
     sync::Arc,
 };
 
-/// Who asked for a change.
+/// The origin of a request for a change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Requester {
     Commit(CommitId),

@@ -94,7 +94,7 @@ struct KeyColumnForm {
     renamed: Option<i64>,
     #[serde(rename = "type")]
     ty: TypeForm,
-    /// Only of clustering columns.
+    /// The sort order; only clustering columns have one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     order: Option<Order>,
 }
@@ -126,7 +126,7 @@ struct TypeDefinitionForm {
     keyspace_generation: u64,
     generation: u64,
     created: i64,
-    /// A type that is nothing but the defined one.
+    /// The user type itself, with the definitions of the types that it uses.
     #[serde(rename = "type")]
     ty: TypeForm,
 }

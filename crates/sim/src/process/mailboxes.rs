@@ -10,7 +10,7 @@ use kula_types::Overload;
 use std::sync::Arc;
 
 impl Process {
-    /// The mailbox has `depth` of `cap`. What is told by force comes back; everything else is answered.
+    /// The mailbox has `depth` of `cap`. A forced message is returned to the caller; any other gets a refusal.
     pub fn refuse(&mut self, message: Message, depth: usize, cap: usize) -> Option<Message> {
         let path: Arc<str> = format!("{:?}", message.queue()).into();
         let full = MailboxError::Overloaded(Overload::count(&path, depth, cap));

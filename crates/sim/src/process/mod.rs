@@ -1,8 +1,8 @@
 //! A simulated process: the machines of all crates and the real storage engine, joined as their actors join them.
 //!
-//! Each crate's file does with its machine's effects what the crate's `actor.rs` does, over messages of this process instead
-//! of mailboxes; a mailbox is a queue in the order of sending, and so is each crate's queue here. What the actors decide
-//! stands in the machines; a decision that is repeated here is marked with the actor it is taken from.
+//! Each crate's file does with its machine's effects what the crate's `actor.rs` does, over messages of this process
+//! instead of mailboxes; a mailbox is a queue in the order of sending, and so is each crate's queue here. Decisions
+//! belong in the machines; a decision that is repeated here is marked with the actor it is taken from.
 
 mod coordinator;
 mod handoff;
@@ -582,7 +582,7 @@ impl Process {
     }
 
     fn timer(&mut self, timer: Timer, step: &mut Step) {
-        // One that was armed anew since fires again, earlier or later.
+        // A timer that was set again meanwhile fires at its new time instead.
         let due = self.timers.get(&timer).copied();
         if due.is_none_or(|due| due > micros(self.now().0)) {
             return;

@@ -62,7 +62,7 @@ impl Storage {
         200 + random.next() % 2_000 + tail
     }
 
-    /// Time until the device is looked at again; none: it answers. A stall may end early.
+    /// Time until the device is looked at again; None if it does not stall. A stall may end early.
     fn stall(&self, now: Mono) -> Option<Micros> {
         let left = self.stalled_until.saturating_sub(micros(now.0));
         (left > 0).then_some(left.min(50 * MILLISECOND))

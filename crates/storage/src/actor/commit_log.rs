@@ -1,4 +1,4 @@
-//! The commit log's thread: a sync blocks it. What the log does and when is the machine's (`machine/commit_log.rs`).
+//! The commit log's thread: a sync blocks it. All decisions are in the machine (`machine/commit_log.rs`).
 
 use super::ShardActor;
 use super::shard::{FlushForLog, Logged, RoomChanged};

@@ -35,11 +35,11 @@ use std::sync::{Arc, atomic::AtomicBool};
 pub struct StorageThreads {
     /// One for each shard, in order.
     pub shards: Vec<ActorThread>,
-    /// Its own thread: a sync blocks it.
+    /// A thread of its own, because a sync blocks.
     pub commit_log: ActorThread,
-    /// Its own thread: a flush blocks it.
+    /// A thread of its own, because a flush blocks.
     pub flush: ActorThread,
-    /// Its own thread: a merge blocks it.
+    /// A thread of its own, because a merge blocks.
     pub compaction: ActorThread,
     /// Threads for reads that wait for the device: each blocks one thread. At least one.
     pub readers: Vec<ActorThread>,
@@ -52,7 +52,7 @@ pub struct StorageHandles {
     pub shards: Vec<ActorRef<ShardActor>>,
     pub identity: ActorRef<IdentityActor>,
     pub commit_log: ActorRef<CommitLogActor>,
-    /// What clients' writes to last-writer-wins tables found at their keys.
+    /// Reports of lost writes in last-writer-wins tables.
     pub losses: Losses,
     sharding: Sharding,
 }

@@ -117,7 +117,7 @@ mod tests {
         let date = |micros: u64| Timestamp::from_micros(i64::try_from(micros).unwrap()).unwrap();
         for begun in (10_000..2_000_000).step_by(100) {
             arrivals.note(at(begun + 3_000), date(begun));
-            // One that took up to 12 ms.
+            // A write that took up to 12 ms is not refused.
             for slow in [3_000, 6_000, 12_000] {
                 let began = (begun + 3_000).saturating_sub(slow);
                 let there = arrivals.highest_by(at(began));

@@ -482,7 +482,7 @@ mod tests {
         log.flushed(1, early);
         log.release().unwrap();
         assert_eq!(log.bytes(), 12 << 10, "only the newest stays");
-        // What comes later is needed again, from there on.
+        // A later append keeps the log from its own position on.
         append(&mut log, 1, 1);
         log.release().unwrap();
         let (_, records) = open(&disk, 1 << 20, &[late, early]);

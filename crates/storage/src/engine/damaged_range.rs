@@ -14,7 +14,7 @@ use crate::{
 };
 use kula_types::{TableId, Timestamp, Token};
 
-/// The tokens of a block that is lost. What this node holds of them is unknown, not absent.
+/// The tokens of a block that is lost. This node's data for them is unknown, not absent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DamagedRange {
     /// The lost block. Its file is no longer live.
@@ -31,7 +31,7 @@ const UNKNOWN: i64 = i64::MIN;
 impl DamagedRange {
     pub const ENCODED_BYTES: usize = 64;
 
-    /// None if the error names no block of a table's data.
+    /// Returns None if the error names no block of a table's data.
     pub fn of(table: TableId, highest: Option<Timestamp>, error: &SstableError) -> Option<Self> {
         let SstableError::Damaged { tokens, .. } = error else { return None };
         Some(DamagedRange { block: BlockId::of(error)?, table, tokens: *tokens, highest })

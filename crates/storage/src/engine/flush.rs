@@ -30,7 +30,7 @@ pub struct FlushJob {
     written: Option<Vec<SstableMeta>>,
 }
 
-/// What a flush made durable.
+/// The durable result of a flush.
 pub struct Flushed {
     pub manifest: Manifest,
     /// The new SSTables, open.

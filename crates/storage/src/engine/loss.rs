@@ -4,7 +4,7 @@ use super::reading::SliceRead;
 use kula_lattice::{Basis, Finding, Mutation, Partition, SlicePage};
 use kula_types::{PartitionKey, TableId};
 
-/// What a client's write found.
+/// The result of the check for lost writes at one key.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct KeyFinding {
     pub table: TableId,

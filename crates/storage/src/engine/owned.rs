@@ -53,7 +53,7 @@ impl TokenSet {
     }
 }
 
-/// What merges keep of a shard's older SSTables. The default keeps everything.
+/// The tokens that merges keep from a shard's older SSTables. The default keeps everything.
 #[derive(Clone, Debug, Default)]
 pub struct OwnedTokens {
     /// Highest generation of the SSTables from which data may be dropped. All that they hold was written while this node

@@ -23,7 +23,7 @@ pub struct BlockId {
 }
 
 impl BlockId {
-    /// None if the error names no block of a table's data.
+    /// Returns None if the error names no block of a table's data.
     pub fn of(error: &SstableError) -> Option<BlockId> {
         match error {
             SstableError::Damaged { file, component: Component::Data, block, .. } => {
@@ -37,7 +37,7 @@ impl BlockId {
 /// A block that cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DamagedBlock {
-    /// None if the damage is not in a block. Such damage cannot be given up.
+    /// The damaged block; None if the damage is not in a block. Such damage cannot be given up.
     pub id: Option<BlockId>,
     pub what: String,
 }

@@ -623,7 +623,7 @@ impl Shard {
         &self.manifest.damaged
     }
 
-    /// Highest generation of an SSTable whose data is all here by now. What is written later gets a higher one.
+    /// Highest generation of an SSTable whose data is all here by now. A later SSTable gets a higher one.
     pub fn generation(&self) -> u64 {
         self.manifest.generation
     }

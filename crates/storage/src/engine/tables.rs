@@ -331,8 +331,8 @@ impl Finder<'_> {
                     self.serve(&meta, Unreadable::Refuse)?;
                     self.taken_back(file);
                 }
-                // Somebody put an old SSTable back. It does not serve, because its damaged blocks would make keys
-                // unknown that others have.
+                // An old SSTable was put back by hand. The file is not read, because its damaged blocks would make keys
+                // unknown that other SSTables have.
                 None if found.is_finished => self.leave_alone(file)?,
                 None => self.start.remove(file)?,
             }

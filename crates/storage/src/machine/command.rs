@@ -48,7 +48,7 @@ enum Work {
     Scrub {
         /// Damaged blocks whose loss the operator accepted.
         given_up: BTreeSet<BlockId>,
-        /// Those of `given_up` whose file is gone: only the manifest still lists their token ranges.
+        /// The blocks of `given_up` whose file is gone: only the manifest still lists their token ranges.
         ranges: Vec<BlockId>,
         report: ScrubReport,
     },

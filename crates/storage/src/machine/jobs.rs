@@ -1,5 +1,5 @@
-//! What a shard does next beside serving: flushes, merges, commands, snapshots. At most one job at a time may change the
-//! manifest.
+//! Chooses a shard's next background job: flushes, merges, commands, snapshots. At most one job at a time may change
+//! the manifest.
 
 use super::{
     Effect, MergeState, ShardMachine, Wake,

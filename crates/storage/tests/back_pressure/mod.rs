@@ -1,4 +1,4 @@
-//! What storage does when the disk is nearly full, when merges fall behind, and when a table cannot be merged.
+//! Back pressure when the disk is nearly full, when merges fall behind, and when a table cannot be merged.
 
 use crate::{
     one_thread::OneThread,

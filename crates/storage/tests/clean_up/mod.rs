@@ -136,13 +136,13 @@ fn a_range_that_is_owned_again_keeps_what_it_takes_then() {
     }
 }
 
-/// What a node must have, and what it may have of earlier times.
+/// The data that a node must have, and the data of earlier ownership that it may have.
 #[derive(Default)]
 struct Model {
     owned: Vec<bool>,
     /// Rises when the node owns other keys.
     ring: u64,
-    /// What owned keys took since the node owned them last.
+    /// The writes to each owned key since the node last became its owner.
     due: BTreeMap<PartitionId, Partition>,
     sent: BTreeMap<PartitionId, Partition>,
 }
@@ -189,7 +189,7 @@ enum Step {
     Own(Vec<bool>),
     /// Shards are asked for their newest SSTables.
     Ask,
-    /// They are told what to keep, if the ring is still the same.
+    /// The shards learn which tokens to keep, if the ring is still the same.
     CleanUp,
     AskToFlush,
     RunFlushes,

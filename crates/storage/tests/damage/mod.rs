@@ -257,7 +257,7 @@ fn sectors_that_the_disk_cannot_read_hide_their_own_blocks_alone() {
     }
 }
 
-/// The newest writes of a table were in its lost block. What is dated below them would not be seen.
+/// The newest writes of a table were in its lost block. A write with a lower date would be hidden by them.
 #[test]
 fn a_write_below_what_a_lost_block_may_hold_is_refused() {
     let disk = filled();

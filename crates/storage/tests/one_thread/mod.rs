@@ -194,7 +194,7 @@ impl OneThread {
         Ok(())
     }
 
-    /// Lets a second pass. What waited for the disk is tried again.
+    /// Lets a second pass. Work that waited for the disk is tried again.
     pub fn settle(&mut self) -> Result<(), StorageError> {
         self.now = self.now.after(Duration::from_secs(1));
         self.jobs.extend(self.later_jobs.drain(..));

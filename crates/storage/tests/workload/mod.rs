@@ -1,4 +1,4 @@
-//! What the tests of this crate share: a tiny storage, minted writes, and the model that a read must equal.
+//! Shared by the tests of this crate: a tiny storage, minted writes, and the model that a read must equal.
 
 use bytes::Bytes;
 use kula_clock::ManualClock;
@@ -64,7 +64,7 @@ pub fn partition_id(table: u8, key: u8) -> PartitionId {
     (TableId([table; 16]), DecoratedKey::new(token, PartitionKey::copy_from(&[key; 3])))
 }
 
-/// What a reader sees: equal for equal normal forms.
+/// A digest of the visible state: equal for equal normal forms.
 pub fn digest(partition: Partition) -> Digest {
     partition.pruned().digest(None, Seal::NONE)
 }

@@ -97,7 +97,7 @@ pub fn hello(me: &LocalNode, admission: &Admission) -> Bytes {
 
 /// A hello with the answer to it.
 pub struct JudgedHello {
-    /// None if the hello cannot be read.
+    /// The peer's hello; None if it cannot be read.
     pub hello: Option<Hello>,
     /// Reason why the peer is refused; None if it is welcome.
     pub refusal: Option<Refusal>,

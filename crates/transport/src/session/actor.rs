@@ -238,7 +238,7 @@ impl SessionActor {
         self.registration.as_ref().map(|registration| registration.node)
     }
 
-    /// Sends each crate its frames. Those that a crate refuses are answered with a fault.
+    /// Sends each crate its frames. Frames that a crate refuses are answered with a fault.
     fn hand_over(&mut self) {
         for (service, frames) in std::mem::take(&mut self.batches) {
             let (requests, frames): (Vec<_>, Vec<_>) =

@@ -15,8 +15,8 @@ const END: u8 = 0x08;
 const NULL: u8 = 0x10;
 const EMPTY: u8 = 0x20;
 const VALUE: u8 = 0x40;
-/// Above each byte with which a column begins, in either order. Behind the first columns of a key it is the position
-/// after all rows that have these.
+/// A byte greater than the first byte of any column, in either order. Appended to the first columns of a key, it gives
+/// the position after all rows with that prefix.
 pub(super) const AFTER: u8 = 0xFF;
 
 /// Exponents of decimals lie within ±2^39: a scale has 32 bits, and there are few digits.
@@ -111,7 +111,7 @@ fn put_native(native: Native, value: &[u8], out: &mut Vec<u8>) -> Result<(), Val
     Ok(())
 }
 
-/// Zeros are followed by FF, and two zeros are the end.
+/// Each zero is followed by FF, and two zeros mark the end.
 fn put_escaped(value: &[u8], out: &mut Vec<u8>) {
     for byte in value {
         out.push(*byte);
@@ -168,7 +168,7 @@ impl Reader<'_> {
         Ok(self.take(ty, 1)?[0])
     }
 
-    /// None is null.
+    /// Reads one value; None stands for null.
     fn value(&mut self, ty: &Type) -> Result<Option<Vec<u8>>, ValueError> {
         let ty = ty.thawed();
         match self.byte(ty)? {

@@ -24,7 +24,7 @@ pub enum Order {
     Descending,
 }
 
-/// A clustering column, as far as its values' place in the key goes.
+/// The properties of a clustering column that decide its bytes in the key.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct KeyColumn {
     pub ty: Type,
@@ -105,7 +105,7 @@ fn width<V>(bound: Bound<&[V]>) -> usize {
     }
 }
 
-/// The bytes with which the keys of all rows begin that have these values in their first columns.
+/// The common prefix of the keys of all rows that have these values in their first columns.
 fn beginning<V: AsRef<[u8]>>(columns: &[KeyColumn], values: &[V]) -> Result<Vec<u8>, ValueError> {
     if values.len() > columns.len() {
         return Err(ValueError::ColumnCount { expected: columns.len(), found: values.len() });

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 /// The identity of a node and its process.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Introduction {
-    /// None before the node has a ring.
+    /// The cluster's id; None before the node has a ring.
     pub cluster: Option<ClusterId>,
     pub cluster_name: String,
     pub node: NodeId,

@@ -89,7 +89,7 @@ pub struct Progress {
     /// Hints that the receiver keeps, by target. Targets without hints are left out.
     #[serde(deserialize_with = "crate::list::grown")]
     pub hints: Vec<(NodeId, u64)>,
-    /// What holds the receiver up, for people; empty if nothing does.
+    /// The reason why the receiver waits, as text for operators; empty if it does not wait.
     pub cause: String,
 }
 

@@ -143,7 +143,7 @@ pub struct NodeSnapshots {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotReport {
     pub id: TaskId,
-    /// None if it was not finished.
+    /// The facts of a finished snapshot; None for an unfinished one.
     pub whole: Option<WholeSnapshot>,
 }
 

@@ -116,7 +116,7 @@ impl Handler<InboundBatch> for __Name__Actor {
 
     fn handle(&mut self, InboundBatch { frames }: InboundBatch, _: &mut Self::Context) {
         for inbound in frames {
-            // What cannot be read comes from a newer version.
+            // An unreadable message comes from a newer version.
             if let Ok(CountIs { greetings }) = inbound.read() {
                 self.step(Event::Heard { from: inbound.from, greetings });
             }

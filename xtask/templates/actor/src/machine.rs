@@ -1,23 +1,24 @@
-//! What `__name__` decides. Pure: events go in, effects come out; the shell in `actor.rs` has the clock, the log and the peers.
+//! The decisions of `__name__`. Pure: events go in, effects come out; the shell in `actor.rs` has the clock, the log
+//! and the peers.
 
 #+peers
 use kula_types::NodeId;
 use std::collections::BTreeMap;
 
 #-
-/// What the machine hears.
+/// An input of the machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {
     Greeted { times: u64 },
     /// A second has passed.
     Tick,
 #+peers
-    /// Another node told its count.
+    /// Another node sent its count.
     Heard { from: NodeId, greetings: u64 },
 #-
 }
 
-/// What the shell is to do.
+/// An action that the shell carries out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// Write the count to the log.
@@ -34,7 +35,7 @@ pub struct Machine {
     /// The count that was written to the log last.
     logged: u64,
 #+peers
-    /// As other nodes told last. Only members of the cluster are heard, so it has a bound.
+    /// The last count of each other node. Only members of the cluster can send one, so the map is bounded.
     others: BTreeMap<NodeId, u64>,
 #-
 }
@@ -46,7 +47,7 @@ impl Machine {
     }
 
 #+peers
-    /// Greetings of the other nodes, as they told last.
+    /// Greetings of the other nodes, as last reported.
     pub fn others(&self) -> &BTreeMap<NodeId, u64> {
         &self.others
     }

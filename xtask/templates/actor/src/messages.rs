@@ -1,4 +1,4 @@
-//! What `__name__` accepts.
+//! The messages that `__name__` accepts.
 
 use kula_actor::Message;
 #+peers

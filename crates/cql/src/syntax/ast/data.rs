@@ -32,7 +32,7 @@ pub struct Relation<'a> {
     pub right: Term<'a>,
 }
 
-/// What a relation restricts.
+/// The left side of a relation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Left<'a> {
     Column(Name<'a>),
@@ -121,7 +121,7 @@ pub struct Assignment<'a> {
     pub change: Change<'a>,
 }
 
-/// What an assignment does to its column `c`.
+/// The operation of an assignment on its column `c`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Change<'a> {
     /// `c = a`.

@@ -1,7 +1,7 @@
 //! The abstract syntax tree of a CQL statement.
 //!
-//! The tree borrows from the statement's text. It says what was written and not what it means: names are not resolved,
-//! constants keep their text, types are names with parameters.
+//! The tree borrows from the statement's text. The tree records syntax only: names are not resolved, constants keep
+//! their text, types are names with parameters.
 
 mod data;
 mod schema;
@@ -25,7 +25,7 @@ use std::{borrow::Cow, fmt};
 /// Text that is borrowed from the statement unless escapes or capitals changed it.
 pub type Text<'a> = Cow<'a, str>;
 
-/// Place in a statement's text, in bytes from its beginning.
+/// Position in a statement's text, in bytes from its beginning.
 ///
 /// Every offset equals every other one, so that two statements are equal if they say the same in different layouts.
 #[derive(Clone, Copy, Default)]
@@ -89,7 +89,7 @@ pub struct Unsupported<'a> {
     pub text: Text<'a>,
 }
 
-/// What whole statements of CQL are about and Kula does not have.
+/// A feature of CQL that has statements of its own and that Kula lacks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Feature {
     SecondaryIndexes,

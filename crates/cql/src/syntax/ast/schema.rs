@@ -164,7 +164,7 @@ pub enum Described<'a> {
         full: bool,
     },
     Keyspaces,
-    /// No name: the keyspace in use. `only`: without what is in it.
+    /// Without a name, the keyspace in use. `only` leaves out the keyspace's tables and types.
     Keyspace {
         name: Option<Name<'a>>,
         only: bool,

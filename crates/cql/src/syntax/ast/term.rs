@@ -2,7 +2,7 @@
 
 use super::{Name, Offset, QualifiedName, Text};
 
-/// What stands for a value, and where it begins.
+/// An expression for a value, and its position.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Term<'a> {
     pub at: Offset,

@@ -133,7 +133,7 @@ fn arithmetic(inner: BoxedStrategy<Term<'static>>) -> BoxedStrategy<TermKind<'st
     prop_oneof![product, chain(vec![Add, Subtract], summand)].boxed()
 }
 
-/// What a `SELECT` can show: values, columns and their parts.
+/// The selectors of a `SELECT`: values, columns and their parts.
 fn selected() -> BoxedStrategy<Term<'static>> {
     let leaf = prop_oneof![
         3 => name().prop_map(TermKind::Column),

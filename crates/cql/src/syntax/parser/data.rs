@@ -296,7 +296,7 @@ impl<'a> Parser<'a> {
         Ok(Assignment { column, change })
     }
 
-    /// What is behind `column =`: a value, `column + value`, `column - value` or `value + column`.
+    /// The text after `column =`: a value, `column + value`, `column - value` or `value + column`.
     fn assigned(&mut self, column: &Name<'a>) -> Parse<Change<'a>> {
         let is_sum = matches!(self.next.kind, TokenKind::Symbol(Symbol::Plus | Symbol::Minus));
         if is_name(self.current.kind) && is_sum {

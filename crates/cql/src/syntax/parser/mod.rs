@@ -1,7 +1,7 @@
 //! The parser: recursive descent over two tokens, without going back.
 //!
-//! What a rule looks for and does not find is noted until the next token is taken, so an error can name everything that
-//! could have stood there. Recursion is bounded by `NESTING_MAX`, memory by `TOKENS_MAX`.
+//! Each token that a rule expects and does not find is noted until the next token is taken, so an error can name
+//! everything that could have stood there. Recursion is bounded by `NESTING_MAX`, memory by `TOKENS_MAX`.
 
 mod data;
 mod schema;
@@ -50,7 +50,8 @@ struct Parser<'a> {
     next: Token,
     /// End of the token before the current one.
     previous_end: usize,
-    /// What was looked for at the current token; what does not fit is left out of an error's text.
+    /// The tokens that were expected at the current position. Any beyond the array's size are left out of an error's
+    /// text.
     expected: [Expected; 16],
     expected_count: usize,
     token_count: u32,
@@ -105,7 +106,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// The error that the current token is none of what was looked for.
+    /// The error for a current token that is none of the expected ones.
     fn error<T>(&self) -> Parse<T> {
         let problem = match self.has_too_many_tokens() {
             true => Problem::TooManyTokens,

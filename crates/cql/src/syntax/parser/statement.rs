@@ -1,4 +1,4 @@
-//! The first word of a statement, and what follows the last.
+//! The first word of a statement, and its end.
 
 use super::{Parse, Parser};
 use crate::syntax::{
@@ -49,7 +49,7 @@ impl<'a> Parser<'a> {
         })
     }
 
-    /// What is defined stands in the second word.
+    /// The second word names the kind of object.
     fn create(&mut self) -> Parse<Statement<'a>> {
         match self.next.kind {
             TokenKind::Keyword(Keyword::Keyspace | Keyword::Schema) => {

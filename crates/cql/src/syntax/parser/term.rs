@@ -83,7 +83,7 @@ impl<'a> Parser<'a> {
         Ok(Term { at, kind: TermKind::Negation(Box::new(negated)) })
     }
 
-    /// What a sign can be a part of.
+    /// Takes a number or duration, the tokens that a sign can belong to.
     fn eat_number(&mut self) -> Option<Token> {
         let is_number = matches!(
             self.current.kind,
@@ -178,7 +178,7 @@ impl<'a> Parser<'a> {
         Ok(Marker { index, name })
     }
 
-    /// What begins with a name: a function, a cast, a column.
+    /// A term that begins with a name: a function, a cast, a column.
     fn named(&mut self, columns: Columns) -> Parse<TermKind<'a>> {
         let is_called = self.next.kind == TokenKind::Symbol(Symbol::LeftParenthesis);
         if self.is_keyword(Keyword::Cast) && is_called {
@@ -260,7 +260,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Whether the parenthesis begins `(type) term`, and not a tuple. Only a `SELECT` can have tuples that begin with a
-    /// name: there a type is followed by what it is the type of.
+    /// name: there a type is followed by the term that it applies to.
     fn is_type_hint(&self, columns: Columns) -> bool {
         let mut ahead = self.lexer.clone();
         let mut token = ahead.next();
@@ -343,7 +343,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// What is between the brackets of `term[..]`, and the closing one.
+    /// The text between the brackets of `term[..]`, and the closing bracket.
     fn element(&mut self, of: Term<'a>) -> Parse<TermKind<'a>> {
         let from = if self.is(Symbol::Range) { None } else { Some(self.nested(Self::value)?) };
         let kind = match (self.eat(Symbol::Range), from) {
@@ -390,7 +390,7 @@ pub(super) fn begins_term(kind: TokenKind, is_scalar: bool) -> bool {
     match kind {
         TokenKind::Name | TokenKind::QuotedName | TokenKind::Constant(_) => true,
         TokenKind::Keyword(keyword) => match keyword {
-            // What may follow a selector.
+            // These keywords may follow a selector.
             Keyword::As | Keyword::Per => false,
             Keyword::Null | Keyword::True | Keyword::False | Keyword::Nan | Keyword::Infinity | Keyword::Token => true,
             _ => !keyword.is_reserved(),

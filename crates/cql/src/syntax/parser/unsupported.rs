@@ -8,7 +8,7 @@ use crate::syntax::{
     token::{Symbol, TokenKind},
 };
 
-/// What can be granted on a resource.
+/// The permissions that can be granted on a resource.
 const PERMISSIONS: [Keyword; 10] = [
     Keyword::Create,
     Keyword::Alter,
@@ -52,7 +52,7 @@ impl Parser<'_> {
     }
 
     fn create_feature(&mut self) -> Parse<Feature> {
-        // What else can be created, for the error's text.
+        // The other objects that can be created, for the error's text.
         self.note(Expected::Keyword(Keyword::Keyspace));
         self.note(Expected::Keyword(Keyword::Table));
         self.note(Expected::Keyword(Keyword::Type));

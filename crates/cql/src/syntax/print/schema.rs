@@ -43,7 +43,7 @@ impl Display for AlterKeyspace<'_> {
     }
 }
 
-/// What follows `DROP TABLE` and the like.
+/// The text after `DROP TABLE` and the like.
 impl Display for Drop<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         write!(f, "{}{}", If(self.if_exists, IF_EXISTS), self.name)
@@ -75,7 +75,7 @@ impl CreateTable<'_> {
         clause + ")"
     }
 
-    /// What stands behind `WITH`, with `AND` between.
+    /// The options after `WITH`, which are printed with `AND` between them.
     pub(crate) fn all_options(&self) -> impl Iterator<Item = String> {
         let compact = self.compact_storage.then(|| "COMPACT STORAGE".to_string());
         let order = &self.clustering_order;

@@ -37,7 +37,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(7);
 /// The longest that the event of `Load::around` may take.
 pub const EVENT_MAX: Duration = Duration::from_secs(60);
 
-/// What a request does.
+/// The kinds of requests in a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mix {
     Put,
@@ -56,7 +56,7 @@ impl Mix {
     }
 }
 
-/// What is asked of the nodes.
+/// The load that is put on the nodes.
 pub struct Shape {
     /// `http://host:port`, each as often as the others.
     pub nodes: Vec<String>,
@@ -87,7 +87,7 @@ struct Request {
     after_host: Vec<u8>,
 }
 
-/// Who takes the next request, when it is due, and what came of them.
+/// The state that a run's connections share: the next request, the time when it is due, and the results.
 struct State {
     next: Cell<u64>,
     limit: Cell<u64>,

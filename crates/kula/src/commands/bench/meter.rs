@@ -1,4 +1,4 @@
-//! What a process costs, as the kernel accounts it: CPU time and resident memory.
+//! The cost of a process as the kernel accounts it: CPU time and resident memory.
 
 use anyhow::Context;
 use std::time::Duration;

@@ -16,7 +16,7 @@ pub struct Phase {
     pub wall: Duration,
     /// Microseconds.
     pub latency: Histogram<u64>,
-    /// What the node and the load generator spent, where they are two processes; else all is the node's.
+    /// Resources used by the node and by the load generator. If they are one process, all usage counts as the node's.
     pub node: Option<(Usage, Usage)>,
     pub client: Option<(Usage, Usage)>,
 }

@@ -22,7 +22,7 @@ pub use resolve::resolve;
 use std::io::{IsTerminal, Read};
 use summary::{context, explained, summary};
 
-/// What a key may hold unescaped in a path (RFC 3986, unreserved).
+/// Escapes all characters of a key in a path except the unreserved ones (RFC 3986).
 const PLAIN: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 pub fn get(get: &Get, global: &Global) -> Result<Verdict, Failure> {

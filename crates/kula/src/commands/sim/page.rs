@@ -1,4 +1,5 @@
-//! What `kula sim` prints: the verdict, what ran, what writes and reads met, examples of what is gone, and the command again.
+//! The output of `kula sim`: the verdict, the run's settings, the outcomes of writes and reads, examples of lost
+//! writes, and the command that repeats the run.
 
 use crate::{
     commands::transfer::{grouped, many},
@@ -56,7 +57,7 @@ impl Page<'_> {
         lines.join("\n")
     }
 
-    /// What is worth a try next.
+    /// A suggestion for the next run.
     fn next(&self) -> Option<&'static str> {
         let (lost, outranked) = self.account.losses();
         let is_stale = self.account.reads.values().any(|served| !served.ages.is_empty());

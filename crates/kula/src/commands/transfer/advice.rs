@@ -1,4 +1,4 @@
-//! What a person does after an import or export that failed.
+//! The next step after an import or export that failed.
 
 use crate::{exit::Verdict, next};
 use kula_operator::codes::{self, Code};

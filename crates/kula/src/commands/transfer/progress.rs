@@ -63,7 +63,7 @@ impl Observer for ProgressLine {
         let every = if self.width.is_some() { DRAW_EVERY } else { LINE_EVERY };
         let Some(rates) = self.history().rates_if_due(progress, every) else { return };
         let mut err = std::io::stderr().lock();
-        // Nobody may be watching.
+        // A closed terminal is no error.
         match self.width {
             Some(width) => {
                 write!(err, "\r\x1b[K{}", cut(&bar(self.verb, progress, rates), width - 1)).and_then(|()| err.flush())
@@ -76,7 +76,7 @@ impl Observer for ProgressLine {
     /// Takes the bar away, so that what follows begins its own line.
     fn finished(&self) {
         if self.width.is_some() {
-            // Nobody may be watching.
+            // A closed terminal is no error.
             std::io::stderr().write_all(b"\r\x1b[K").ok();
         }
     }

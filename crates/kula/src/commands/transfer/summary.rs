@@ -1,4 +1,4 @@
-//! What an import says at its end.
+//! The summary at the end of an import.
 
 use super::progress::{grouped, many};
 use crate::print;
@@ -57,7 +57,7 @@ impl Summary<'_> {
     }
 }
 
-/// What one node showed.
+/// The result of reading back through one node.
 pub fn line(read: &ReadBack) -> String {
     let through = format!("read back through {}:", read.node);
     match &read.outcome {

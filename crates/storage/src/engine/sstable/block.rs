@@ -113,7 +113,7 @@ impl BlockBuilder {
             self.bytes[open.flags_at] |= RANGES;
             let end = self.bytes.len();
             put_bytes(ranges, &mut self.bytes);
-            // They are complete only after the last row, and lie before the first.
+            // The range deletes are known only after the last row, but are stored before the first.
             let added = self.bytes.len() - end;
             self.bytes[open.rows_at..].rotate_right(added);
         }

@@ -1,8 +1,8 @@
 //! A cache of uncompressed blocks, bounded in bytes and shared by all tables of a node.
 //!
 //! Eviction is CLOCK (second chance). Blocks never change, so none is ever invalidated; those of a deleted table are
-//! evicted in time. Point reads and short scans fill the cache, long scans only use it. What open tables keep in memory, their filters and
-//! indexes, counts too: blocks get the rest.
+//! evicted in time. Point reads and short scans fill the cache, long scans only use it. The filters and indexes that
+//! open tables keep in memory count too: blocks get the rest.
 
 use super::name::{Component, FileId};
 use bytes::Bytes;
@@ -26,7 +26,7 @@ const STRIPES_MAX: usize = 16;
 /// Blocks keep at least this share (1/4) of the cache, however much memory open tables take.
 const BLOCKS_SHARE_MIN: usize = 4;
 
-/// What a scan does with the cache, which it uses in any case.
+/// Whether a scan adds blocks to the cache. Every scan reads from the cache.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Caching {
     /// Adds its blocks: somebody may read the same rows again.

@@ -372,7 +372,7 @@ mod tests {
                     while cursor.advance()? {}
                     block.check_restarts()
                 };
-                // What a verification passes, no seek finds damaged.
+                // A seek finds no damage in a block that passes verification.
                 prop_assert!(walks().is_err() || IndexCursor::seek(block.clone(), &target).is_ok());
                 prop_assert!(IndexCursor::seek(block.clone(), &target).is_err() || block.covers().bytes > 0);
             }

@@ -7,7 +7,7 @@ use kula_lattice::{Partition, RangeFloors, Row};
 use kula_types::{ClusteringKey, Key};
 use std::{iter, mem, ops::Bound};
 
-/// What a partition has at one position: a row, or a step of its range floors, or both.
+/// A partition's content at one position: a row, or a step of its range floors, or both.
 pub(super) struct Entry<'a> {
     /// A clustering key, or the byte string at which a range begins or ends.
     pub position: &'a Bytes,
@@ -44,7 +44,7 @@ pub(in crate::engine) struct Taken {
 }
 
 impl Taken {
-    /// None if the piece has neither rows nor range deletes.
+    /// Returns None if the piece has neither rows nor range deletes.
     pub fn of(partition: &Partition) -> Option<Self> {
         let (mut first, mut end) = (None, None);
         for Entry { position, step, row } in entries(None, partition) {

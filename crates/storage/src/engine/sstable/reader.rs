@@ -42,7 +42,7 @@ pub struct Sstable {
     pub(super) data: Arc<ComponentReader>,
     pub(super) index: Arc<ComponentReader>,
     pub(super) top: Top,
-    /// None if the filter is damaged. Then each key may be in the table.
+    /// The Bloom filter; None if it is damaged, in which case any key may be in the table.
     filter: Option<Arc<Filter>>,
     filter_damage: Option<SstableError>,
     /// Damage to the header of `Data.db`, which no read needs.

@@ -49,8 +49,8 @@ struct Gap {
 }
 
 impl Rebuild<'_> {
-    /// Writes a table from the readable data of `damaged`, which stays unchanged. What a merge has used up is left out. The
-    /// new file names are not durable yet. After an error the caller deletes the new files.
+    /// Writes a table from the readable data of `damaged`, which stays unchanged. Data that a merge has consumed is
+    /// left out. The new file names are not durable yet. After an error the caller deletes the new files.
     pub fn run(self, damaged: &SstableMeta) -> Result<Rebuilt, SstableError> {
         // A merge may have used up all that a gap had.
         let unknown = |gap: Gap, last: Token| {

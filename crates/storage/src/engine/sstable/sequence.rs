@@ -39,7 +39,7 @@ impl From<Why> for Unread {
     }
 }
 
-/// What was read. None if it is damaged.
+/// The value that was read; None if it is damaged.
 fn readable<T>(read: Result<T, Unread>) -> Result<Option<T>, SstableError> {
     match read {
         Ok(read) => Ok(Some(read)),

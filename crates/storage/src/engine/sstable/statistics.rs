@@ -24,7 +24,7 @@ const FLAG_LOG: u8 = 4;
 const FLAG_SIBLINGS: u8 = 8;
 /// Stands for "no timestamp". No valid timestamp is i64::MIN.
 const NO_TIMESTAMP: i64 = i64::MIN;
-/// Room for the epoch of seals (`docs/mechanism/cell.md`, "Garbage collection").
+/// Reserved space for the epoch of seals (`docs/mechanism/cell.md`, "Garbage collection").
 const RESERVED: [u8; 4] = [0; 4];
 /// Powers of two that a size of 64 bits can have.
 const SIZES_MAX: usize = 64;
@@ -79,7 +79,7 @@ pub struct Statistics {
     pub format: Format,
 }
 
-/// What differs between the formats.
+/// The statistics that differ between the formats.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Format {
     /// The last block of `Index.db`, at this offset, stands for the `Summary.db` of format 2.
@@ -93,7 +93,7 @@ pub enum Format {
     },
 }
 
-/// What is known of the entries since format 2.
+/// The statistics of the entries, which exist since format 2.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Contents {
     /// The earliest and the latest expiry of a body; None if no body expires.
@@ -156,7 +156,7 @@ impl Statistics {
         self.contents().and_then(|contents| contents.siblings_max).unwrap_or_default()
     }
 
-    /// None for a table of format 1.
+    /// Returns None for a table of format 1.
     pub fn contents(&self) -> Option<&Contents> {
         match &self.format {
             Format::V1 { .. } => None,

@@ -34,7 +34,7 @@ pub struct WriteOptions {
     /// Plain bytes a data block aims for, `limits::BLOCK_BYTES_MIN` to `limits::BLOCK_BYTES_MAX`.
     pub block_bytes: usize,
     pub compression: Compression,
-    /// What of the commit log the table makes superfluous, if it comes from a memtable.
+    /// The span of the commit log that the table makes superfluous, if it comes from a memtable.
     pub log: Option<LogSpan>,
 }
 

@@ -1,4 +1,4 @@
-//! Whatever a disk does to the files, no read gives anything but what was written, or says which tokens are unknown.
+//! After any damage to the files, a read returns the written data or names the tokens that are unknown.
 
 use super::*;
 use crate::engine::sstable::{

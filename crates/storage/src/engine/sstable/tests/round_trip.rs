@@ -1,4 +1,4 @@
-//! What was written is what is read: gets, slices, scans, statistics, with and without cache and filter.
+//! Reads return the written data: gets, slices, scans, statistics, with and without cache and filter.
 
 use super::*;
 use crate::engine::sstable::{BlockCache, ScanLimits, TimestampSpan, limits::BLOCK_BYTES_DEFAULT};
