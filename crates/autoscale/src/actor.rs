@@ -2,9 +2,9 @@
 
 use crate::{
     AutoscaleConfig, Member, Minute, ProvisionerKind, RingView, limits,
-    machine::{Effect, Event, Machine, Seen, Step},
+    machine::{ClusterView, Effect, Event, Machine, Step},
     messages::{AskMinutes, Measured, Pause, Report},
-    provisioner::{self, Exec, Kubernetes, Process, Program, Provisioner, SelfAsModel, Systemd},
+    provisioner::{self, Exec, Kubernetes, NodeTemplate, Process, Program, Provisioner, Systemd},
     signals::Counters,
 };
 use actix::{
@@ -35,13 +35,13 @@ pub struct AutoscaleActor {
     /// The counters at the last full minute.
     counted: Option<(Mono, Counters)>,
     /// The last report that was sent to the other members.
-    told: Report,
+    last_sent: Report,
 }
 
 /// Another member's answer to `AskMinutes`.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
-struct Told {
+struct MinutesArrived {
     node: String,
     measured: Measured,
 }
@@ -69,7 +69,7 @@ impl AutoscaleActor {
             node,
             config,
             counted: None,
-            told: Report::default(),
+            last_sent: Report::default(),
         }
     }
 
@@ -117,7 +117,7 @@ impl AutoscaleActor {
         counters
     }
 
-    fn seen(&self) -> Seen {
+    fn seen(&self) -> ClusterView {
         let (ring, membership) = (self.node.ring.load(), self.node.gossip.membership().load());
         seen(&ring, &membership, self.node.id, self.node.clock.mono(), self.began)
     }
@@ -135,7 +135,7 @@ impl AutoscaleActor {
             let reply = Reply::new(move |answer: Result<Result<Measured, TransportError>, Lost>| {
                 if let Ok(Ok(measured)) = answer {
                     // If the mailbox is full, the next look asks again.
-                    drop(handle.tell(Told { node, measured }));
+                    drop(handle.tell(MinutesArrived { node, measured }));
                 }
             });
             self.node.peers.ask(id, &AskMinutes { pause: self.machine.pause() }, deadline, reply);
@@ -145,16 +145,16 @@ impl AutoscaleActor {
     /// Sends the report to the other members, if this member acts and the report has changed.
     fn report(&mut self) {
         let report = self.machine.report();
-        let is_news = Report { at: None, ..report.clone() } != Report { at: None, ..self.told.clone() };
+        let is_news = Report { at: None, ..report.clone() } != Report { at: None, ..self.last_sent.clone() };
         if report.node != *self.node.name || !is_news {
             return;
         }
-        if report.change != self.told.change || report.problem != self.told.problem {
+        if report.change != self.last_sent.change || report.problem != self.last_sent.problem {
             let (change, problem) = (report.change.as_deref().unwrap_or("nothing"), report.problem.as_deref());
             slog::info!(self.node.log, "{change}: {}", report.reason; "event" => "autoscale", "problem" => problem);
         }
-        self.told = report.clone();
-        self.other_members().into_iter().for_each(|(id, _)| self.node.peers.tell(id, &self.told));
+        self.last_sent = report.clone();
+        self.other_members().into_iter().for_each(|(id, _)| self.node.peers.tell(id, &self.last_sent));
     }
 
     fn carry_out(&self, effect: Effect, ctx: &mut KulaContext<Self>) {
@@ -223,7 +223,7 @@ fn cores() -> usize {
 }
 
 /// The ring and the nodes as `me` sees them.
-fn seen(ring: &Ring, membership: &Membership, me: NodeId, now: Mono, began: Mono) -> Seen {
+fn seen(ring: &Ring, membership: &Membership, me: NodeId, now: Mono, began: Mono) -> ClusterView {
     let is_up = |id: NodeId| id == me || membership.get(id).is_some_and(|view| view.state.is_up());
     let down_for = |id: NodeId| match membership.get(id) {
         _ if id == me => None,
@@ -247,7 +247,7 @@ fn seen(ring: &Ring, membership: &Membership, me: NodeId, now: Mono, began: Mono
         | StagedChange::Partitions { .. } => Step::Other,
     };
     let waits = |(id, view): (NodeId, &PeerView)| ring.node(id).is_none().then(|| (id, view.introduction.name.clone()));
-    Seen {
+    ClusterView {
         acts: ring.voters().iter().find(|id| is_up(**id)).map(name),
         ring: RingView {
             members: stays.map(member).collect(),
@@ -302,7 +302,7 @@ fn provisioner(node: &Node, config: &AutoscaleConfig) -> Option<Rc<dyn Provision
 
 fn process(node: &Node) -> Process {
     let (shown, ring) = (node.operator.config(), node.ring.clone());
-    let model = SelfAsModel {
+    let model = NodeTemplate {
         program: std::env::current_exe().unwrap_or_else(|_| "kula".into()),
         words: std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned()).collect(),
         name: node.name.to_string(),
@@ -332,11 +332,11 @@ impl Actor for AutoscaleActor {
 
 supervised!(AutoscaleActor);
 
-impl Handler<Told> for AutoscaleActor {
+impl Handler<MinutesArrived> for AutoscaleActor {
     type Result = ();
 
-    fn handle(&mut self, Told { node, measured }: Told, ctx: &mut Self::Context) {
-        self.step(Event::Told { node, measured }, ctx);
+    fn handle(&mut self, MinutesArrived { node, measured }: MinutesArrived, ctx: &mut Self::Context) {
+        self.step(Event::Measured { node, measured }, ctx);
     }
 }
 

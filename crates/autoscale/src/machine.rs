@@ -6,14 +6,14 @@
 
 use crate::{
     AutoscaleConfig, Change, Decision, Minute, NodeMinutes, RingView, Signals, decide, limits,
-    messages::{HappenedAt, Measured, Pause, Report},
+    messages::{Measured, Pause, Report, ReportedEvent},
 };
 use kula_types::{Mono, NodeId, Timestamp};
 use std::{collections::BTreeMap, time::Duration};
 
 /// One node's view of the cluster.
 #[derive(Clone, Debug, Default)]
-pub struct Seen {
+pub struct ClusterView {
     /// The member that acts: the first of those that are up.
     pub acts: Option<String>,
     /// The ring without `rested`, which the machine fills in.
@@ -67,14 +67,14 @@ pub enum Event {
     /// This node has measured a minute.
     Minute(Minute),
     /// Another member sent its minutes.
-    Told {
+    Measured {
         node: String,
         measured: Measured,
     },
     Paused(Pause),
     /// The report of another member, which is the acting one.
     Reported(Report),
-    Look(Seen),
+    Look(ClusterView),
     /// The effect has ended; an error says what, why and what next.
     Ended {
         effect: Effect,
@@ -86,14 +86,14 @@ pub struct Machine {
     me: String,
     policy: AutoscaleConfig,
     minutes: Vec<Minute>,
-    told: BTreeMap<String, Told>,
+    peers: BTreeMap<String, PeerMinutes>,
     pause: Pause,
     in_ring: BTreeMap<NodeId, String>,
     /// Time of the last change of members, as far as this process has seen; `None` before its first look.
     changed: Option<Mono>,
     /// Nodes that have left the ring lately, and whose machines may run.
-    gone: BTreeMap<NodeId, Gone>,
-    begun: Option<Begun>,
+    gone: BTreeMap<NodeId, DepartedNode>,
+    begun: Option<PendingChange>,
     started: BTreeMap<String, Started>,
     /// Steps that this node planned, and that may not be committed.
     planned: Vec<Step>,
@@ -104,12 +104,12 @@ pub struct Machine {
     report: Report,
 }
 
-struct Told {
+struct PeerMinutes {
     at: Mono,
     minutes: Vec<Minute>,
 }
 
-struct Gone {
+struct DepartedNode {
     name: String,
     since: Mono,
     stops: u32,
@@ -118,7 +118,7 @@ struct Gone {
 }
 
 /// A change whose machines are being started.
-struct Begun {
+struct PendingChange {
     change: Change,
     reason: String,
     since: Mono,
@@ -138,7 +138,7 @@ impl Machine {
             me,
             policy,
             minutes: Vec::new(),
-            told: BTreeMap::new(),
+            peers: BTreeMap::new(),
             pause: Pause::default(),
             in_ring: BTreeMap::new(),
             changed: None,
@@ -160,11 +160,11 @@ impl Machine {
                 let surplus = self.minutes.len().saturating_sub(limits::MINUTES_MAX);
                 self.minutes.drain(..surplus);
             }
-            Event::Told { node, measured } if measured.is_sound() => {
+            Event::Measured { node, measured } if measured.is_sound() => {
                 self.pause = self.pause.max(measured.pause);
-                self.told.insert(node, Told { at: now, minutes: measured.minutes });
+                self.peers.insert(node, PeerMinutes { at: now, minutes: measured.minutes });
             }
-            Event::Told { .. } => {}
+            Event::Measured { .. } => {}
             Event::Paused(pause) => self.pause = self.pause.max(pause),
             Event::Reported(report) if report.is_sound() => self.report = report,
             Event::Reported(_) => {}
@@ -187,7 +187,7 @@ impl Machine {
         &self.report
     }
 
-    fn look(&mut self, now: Mono, at: Timestamp, seen: &Seen) -> Option<Effect> {
+    fn look(&mut self, now: Mono, at: Timestamp, seen: &ClusterView) -> Option<Effect> {
         self.note_members(now, seen);
         if seen.acts.as_ref() != Some(&self.me) {
             (self.begun, self.refused) = (None, None);
@@ -210,13 +210,14 @@ impl Machine {
     }
 
     /// Records the nodes that have left, and the time of the last change of members.
-    fn note_members(&mut self, now: Mono, seen: &Seen) {
+    fn note_members(&mut self, now: Mono, seen: &ClusterView) {
         if self.changed.is_none() || self.in_ring.keys().ne(seen.in_ring.keys()) {
             self.changed = Some(now);
         }
         let left = self.in_ring.iter().filter(|(id, _)| !seen.in_ring.contains_key(id));
         let stop_at = Some(now.after(limits::ENDS_WITHIN));
-        let gone = |(id, name): (&NodeId, &String)| (*id, Gone { name: name.clone(), since: now, stops: 0, stop_at });
+        let gone =
+            |(id, name): (&NodeId, &String)| (*id, DepartedNode { name: name.clone(), since: now, stops: 0, stop_at });
         self.gone.extend(left.map(gone));
         // The first name is kept, because the ring renames a node that is replaced by one of the same name.
         let names = seen.in_ring.iter().map(|(id, name)| (*id, self.in_ring.get(id).unwrap_or(name).clone()));
@@ -232,12 +233,12 @@ impl Machine {
 
     /// Whether a new node of this name is up. A node that has left does not count, though it may still be up for a
     /// moment.
-    fn is_waiting(&self, seen: &Seen, name: &str) -> bool {
+    fn is_waiting(&self, seen: &ClusterView, name: &str) -> bool {
         seen.waiting.iter().any(|(id, waiting)| waiting == name && !self.gone.contains_key(id))
     }
 
     /// The reason why nothing may be decided now, if there is one.
-    fn hindrance(&self, now: Mono, seen: &Seen) -> Option<String> {
+    fn hindrance(&self, now: Mono, seen: &ClusterView) -> Option<String> {
         if let Pause { since: Some(since), is_paused: true } = self.pause {
             return Some(format!("paused by an operator at {}", since.to_rfc3339()));
         }
@@ -245,7 +246,7 @@ impl Machine {
             return Some("another node knows a later ring, which this one is fetching".into());
         }
         let is_silent = |name: &&String| {
-            **name != self.me && self.told.get(*name).is_none_or(|told| now.since(told.at) > limits::SILENT_AFTER)
+            **name != self.me && self.peers.get(*name).is_none_or(|peer| now.since(peer.at) > limits::SILENT_AFTER)
         };
         let up = seen.ring.members.iter().filter(|member| member.down_for.is_none()).map(|member| &member.name);
         up.filter(is_silent).min().map(|name| format!("{name} is up and has not told its load yet"))
@@ -257,16 +258,16 @@ impl Machine {
         Some(Effect::Stop { node: due.name.clone() })
     }
 
-    fn next_step(&mut self, now: Mono, at: Timestamp, seen: &Seen) -> Option<Effect> {
+    fn next_step(&mut self, now: Mono, at: Timestamp, seen: &ClusterView) -> Option<Effect> {
         let rested = self.changed.map_or(Duration::ZERO, |changed| now.since(changed));
         let ring = RingView { rested, ..seen.ring.clone() };
         let Decision { change, why } = decide(&self.signals(seen), &ring, &self.policy);
         self.begun = self.begun.take().filter(|begun| begun.goes_on(now, &ring));
         if self.begun.is_none() {
             self.started.clear();
-            self.begun = change.map(|change| Begun { change, reason: why.to_string(), since: now });
+            self.begun = change.map(|change| PendingChange { change, reason: why.to_string(), since: now });
         }
-        let Some(Begun { change, reason, .. }) = &self.begun else {
+        let Some(PendingChange { change, reason, .. }) = &self.begun else {
             self.say(None, why.to_string(), None);
             return self.next_clear(seen, &[]);
         };
@@ -302,7 +303,7 @@ impl Machine {
 
     /// Clears a leftover plan: this node made it and now wants another one, or other members have carried it out. An
     /// operator's plan is left alone.
-    fn next_clear(&self, seen: &Seen, wanted: &[Step]) -> Option<Effect> {
+    fn next_clear(&self, seen: &ClusterView, wanted: &[Step]) -> Option<Effect> {
         let is_left = |step: &Step| !wanted.contains(step) && (self.planned.contains(step) || step.is_done(seen));
         (!seen.planned.is_empty() && seen.planned.iter().all(is_left)).then_some(Effect::Clear)
     }
@@ -330,10 +331,10 @@ impl Machine {
     }
 
     /// The minutes of all members that are up.
-    fn signals(&self, seen: &Seen) -> Signals {
-        let minutes = |name: &String| match self.told.get(name) {
+    fn signals(&self, seen: &ClusterView) -> Signals {
+        let minutes = |name: &String| match self.peers.get(name) {
             _ if *name == self.me => self.minutes.clone(),
-            told => told.map_or_else(Vec::new, |told| told.minutes.clone()),
+            peer => peer.map_or_else(Vec::new, |peer| peer.minutes.clone()),
         };
         let up = seen.ring.members.iter().filter(|member| member.down_for.is_none());
         let node = |name: &String| NodeMinutes { node: name.clone(), minutes: minutes(name) };
@@ -391,19 +392,19 @@ impl Machine {
     fn tell(&mut self, at: Timestamp, what: &str) {
         let (what, events) = (cut(what), &mut self.report.events);
         if events.last().is_none_or(|last| last.what != what) {
-            events.push(HappenedAt { at, what });
+            events.push(ReportedEvent { at, what });
             let surplus = events.len().saturating_sub(limits::EVENTS_MAX);
             events.drain(..surplus);
         }
     }
 
     fn say(&mut self, change: Option<String>, reason: String, problem: Option<String>) {
-        let Report { change: told, reason: because, problem: held_up, .. } = &mut self.report;
-        (*told, *because, *held_up) = (change.map(|change| cut(&change)), cut(&reason), problem);
+        let Report { change: shown, reason: because, problem: held_up, .. } = &mut self.report;
+        (*shown, *because, *held_up) = (change.map(|change| cut(&change)), cut(&reason), problem);
     }
 }
 
-impl Begun {
+impl PendingChange {
     /// Whether the change's machines are still awaited, regardless of the load meanwhile.
     fn goes_on(&self, now: Mono, ring: &RingView) -> bool {
         let member = |name: &String| ring.members.iter().find(|member| member.name == *name);
@@ -443,7 +444,7 @@ impl Step {
         }
     }
 
-    fn is_done(&self, seen: &Seen) -> bool {
+    fn is_done(&self, seen: &ClusterView) -> bool {
         let is_member = |name: &String| seen.in_ring.values().any(|member| member == name);
         match self {
             Step::Join { node } | Step::Replace { by: node, .. } => is_member(node),

@@ -99,7 +99,7 @@ impl World {
         self.dead_since.remove(name);
     }
 
-    fn seen(&self, acts: Option<String>) -> Seen {
+    fn seen(&self, acts: Option<String>) -> ClusterView {
         let member = |name: &String| Member {
             name: name.clone(),
             down_for: self.dead_since.get(name).map(|since| self.now - *since),
@@ -109,7 +109,7 @@ impl World {
             let is_new = *comes <= self.now && !self.in_ring.contains_key(&id_of(name));
             is_new.then(|| (id_of(name), name.clone()))
         };
-        Seen {
+        ClusterView {
             acts,
             ring: RingView {
                 members: stays.map(member).collect(),
@@ -135,7 +135,7 @@ impl World {
             let first = if place < acting { index } else { alive[0] };
             for other in &alive {
                 let (node, measured) = (self.nodes[*other].name.clone(), self.nodes[*other].machine.measured());
-                self.nodes[index].machine.step(now, at, Event::Told { node, measured });
+                self.nodes[index].machine.step(now, at, Event::Measured { node, measured });
             }
             let seen = self.seen(Some(self.nodes[first].name.clone()));
             if let Some(effect) = self.nodes[index].machine.step(now, at, Event::Look(seen)) {
@@ -338,7 +338,7 @@ fn a_pause_holds_at_all_nodes_and_outlives_the_one_that_was_told() {
 
 #[test]
 fn a_provisioner_that_fails_or_lies_is_reported_and_the_others_join() {
-    let told = |start: fn(&str) -> Result<bool, String>| {
+    let report_after = |start: fn(&str) -> Result<bool, String>| {
         let mut world = World::new(3, &policy(5, 9));
         world.start = start;
         world.run(Duration::from_secs(900), 1);
@@ -346,9 +346,10 @@ fn a_provisioner_that_fails_or_lies_is_reported_and_the_others_join() {
         let problem = world.report().problem.as_deref().unwrap_or("none");
         format!("{}\nproblem: {problem}\n{events}", world.members().join(" "))
     };
-    let fails = told(|_| Err("no machine is free; next: buy one".into()));
-    let fails_once = told(|node| if node == "n5" { Err("no machine is free; next: buy one".into()) } else { Ok(true) });
-    let lies = told(|_| Ok(false));
+    let fails = report_after(|_| Err("no machine is free; next: buy one".into()));
+    let fails_once =
+        report_after(|node| if node == "n5" { Err("no machine is free; next: buy one".into()) } else { Ok(true) });
+    let lies = report_after(|_| Ok(false));
     insta::assert_snapshot!([fails, fails_once, lies].join("\n"));
 }
 

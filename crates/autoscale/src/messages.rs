@@ -42,11 +42,11 @@ pub struct Report {
     pub problem: Option<String>,
     /// Changes and problems, the latest last.
     #[serde(deserialize_with = "grown")]
-    pub events: Vec<HappenedAt>,
+    pub events: Vec<ReportedEvent>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HappenedAt {
+pub struct ReportedEvent {
     pub at: Timestamp,
     pub what: String,
 }

@@ -5,7 +5,7 @@
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "these are tests, helpers included")]
 
 use kula_autoscale::provisioner::{
-    Exec, Kubernetes, Process, Program, Provisioner, ProvisionerError, SelfAsModel, Systemd, start, stop,
+    Exec, Kubernetes, NodeTemplate, Process, Program, Provisioner, ProvisionerError, Systemd, start, stop,
 };
 use std::{
     fs,
@@ -20,22 +20,23 @@ use std::{
 static TURN: Mutex<()> = Mutex::new(());
 
 /// A directory of one test, with its doubles.
-struct Place(PathBuf, #[expect(dead_code, reason = "held until the test ends")] MutexGuard<'static, ()>);
+struct TestDirectory(PathBuf, #[expect(dead_code, reason = "held until the test ends")] MutexGuard<'static, ()>);
 
-impl Place {
-    fn new(test: &str) -> Place {
+impl TestDirectory {
+    fn new(test: &str) -> TestDirectory {
         let turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
-        let place = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("provisioners-{test}-{}", std::process::id()));
-        fs::remove_dir_all(&place).ok();
-        fs::create_dir_all(&place).unwrap();
-        Place(place, turn)
+        let directory =
+            Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("provisioners-{test}-{}", std::process::id()));
+        fs::remove_dir_all(&directory).ok();
+        fs::create_dir_all(&directory).unwrap();
+        TestDirectory(directory, turn)
     }
 
     /// A script that notes its words and input in `asked`, and then does `body`.
     fn double(&self, name: &str, body: &str) -> Program {
         let path = self.0.join(name);
-        let place = self.0.display();
-        let script = format!("#!/bin/sh\ncd '{place}' || exit 9\necho \"$*\" >> asked\n{body}\n");
+        let directory = self.0.display();
+        let script = format!("#!/bin/sh\ncd '{directory}' || exit 9\necho \"$*\" >> asked\n{body}\n");
         fs::write(&path, script).unwrap();
         fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
         Program::new(path.display().to_string())
@@ -46,7 +47,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for TestDirectory {
     fn drop(&mut self) {
         fs::remove_dir_all(&self.0).ok();
     }
@@ -67,8 +68,8 @@ esac";
 
 #[test]
 fn systemd_starts_and_stops_units_of_a_template() {
-    let place = Place::new("systemd");
-    let systemd = Systemd { systemctl: place.double("systemctl", SYSTEMCTL), unit: "kula".into() };
+    let directory = TestDirectory::new("systemd");
+    let systemd = Systemd { systemctl: directory.double("systemctl", SYSTEMCTL), unit: "kula".into() };
     run(async {
         start(&systemd, "n4").await.unwrap();
         start(&systemd, "n4").await.unwrap();
@@ -77,7 +78,7 @@ fn systemd_starts_and_stops_units_of_a_template() {
         stop(&systemd, "n4").await.unwrap();
         assert_eq!(systemd.list().await.unwrap(), ["n5"]);
     });
-    assert!(place.asked().starts_with("start kula@n4.service\nlist-units "), "{}", place.asked());
+    assert!(directory.asked().starts_with("start kula@n4.service\nlist-units "), "{}", directory.asked());
 }
 
 const KUBECTL: &str = "[ -e pods ] || echo 3 > pods
@@ -88,8 +89,8 @@ esac";
 
 #[test]
 fn kubernetes_scales_a_set_and_removes_only_its_last_pod() {
-    let place = Place::new("kubernetes");
-    let kubernetes = Kubernetes { kubectl: place.double("kubectl", KUBECTL), statefulset: "prod/kula".into() };
+    let directory = TestDirectory::new("kubernetes");
+    let kubernetes = Kubernetes { kubectl: directory.double("kubectl", KUBECTL), statefulset: "prod/kula".into() };
     run(async {
         start(&kubernetes, "kula-3").await.unwrap();
         start(&kubernetes, "kula-3").await.unwrap();
@@ -101,7 +102,7 @@ fn kubernetes_scales_a_set_and_removes_only_its_last_pod() {
         assert!(matches!(start(&kubernetes, "n4").await, Err(ProvisionerError::NoPod { .. })));
     });
     let scaled = "scale statefulset kula --namespace prod --current-replicas=3 --replicas=4\n";
-    assert_eq!(place.asked().matches(scaled).count(), 1, "{}", place.asked());
+    assert_eq!(directory.asked().matches(scaled).count(), 1, "{}", directory.asked());
 }
 
 const MACHINES: &str = "read -r question; echo \"$question\" >> questions; touch runs
@@ -114,25 +115,25 @@ esac";
 
 #[test]
 fn a_program_of_the_operator_is_asked_in_json() {
-    let place = Place::new("exec");
-    let exec = Exec { program: place.double("machines", MACHINES) };
+    let directory = TestDirectory::new("exec");
+    let exec = Exec { program: directory.double("machines", MACHINES) };
     run(async {
         start(&exec, "n4").await.unwrap();
         stop(&exec, "n4").await.unwrap();
         assert_eq!(exec.list().await.unwrap(), [""; 0]);
     });
-    let questions = fs::read_to_string(place.0.join("questions")).unwrap();
+    let questions = fs::read_to_string(directory.0.join("questions")).unwrap();
     let expected = "{\"action\":\"start\",\"node\":\"n4\"}\n{\"action\":\"list\",\"node\":null}\n";
     assert!(questions.starts_with(expected), "{questions}");
 }
 
 #[test]
 fn a_program_that_fails_hangs_or_lies_is_named_with_the_next_step() {
-    let place = Place::new("faults");
+    let directory = TestDirectory::new("faults");
     let exec = |name: &str, body: &str| {
-        let program = Program { limit: Duration::from_millis(500), ..place.double(name, body) };
+        let program = Program { limit: Duration::from_millis(500), ..directory.double(name, body) };
         let refused = run(start(&Exec { program }, "n4")).unwrap_err();
-        refused.in_full().replace(&format!("{}/", place.0.display()), "")
+        refused.in_full().replace(&format!("{}/", directory.0.display()), "")
     };
     let missing = Exec { program: Program::new("kula-has-no-such-program") };
     let refusals = [
@@ -148,36 +149,36 @@ fn a_program_that_fails_hangs_or_lies_is_named_with_the_next_step() {
 
 #[test]
 fn a_program_that_writes_without_end_is_ended() {
-    let place = Place::new("endless");
-    let program = Program { limit: Duration::from_millis(500), ..place.double("yes", "exec yes") };
+    let directory = TestDirectory::new("endless");
+    let program = Program { limit: Duration::from_millis(500), ..directory.double("yes", "exec yes") };
     let refused = run(program.run(&[], b"")).unwrap_err();
     assert!(matches!(refused, ProvisionerError::Hangs { .. }), "{refused}");
 }
 
 #[test]
 fn a_process_is_started_beside_this_one_and_stopped_by_its_directory() {
-    let place = Place::new("process");
+    let directory = TestDirectory::new("process");
     // The script's name stays in the command line, as a node's does.
-    let kula = place.double("kula", "trap 'exit 0' TERM; while :; do sleep 0.05; done");
-    let model = SelfAsModel {
+    let kula = directory.double("kula", "trap 'exit 0' TERM; while :; do sleep 0.05; done");
+    let model = NodeTemplate {
         program: kula.path.into(),
         words: ["node", "--name", "n1", "--expect", "3"].map(str::to_owned).to_vec(),
         name: "n1".into(),
         address: "127.61.9.1".into(),
-        data: place.0.join("n1/data"),
+        data: directory.0.join("n1/data"),
     };
     let process = Process { model, seeds: Box::new(|| vec!["127.61.9.1:7000".into()]) };
     run(async {
         start(&process, "n4").await.unwrap();
-        let pid = fs::read_to_string(place.0.join("n4/pid")).unwrap();
+        let pid = fs::read_to_string(directory.0.join("n4/pid")).unwrap();
         start(&process, "n4").await.unwrap();
-        assert_eq!(fs::read_to_string(place.0.join("n4/pid")).unwrap(), pid, "it runs already");
+        assert_eq!(fs::read_to_string(directory.0.join("n4/pid")).unwrap(), pid, "it runs already");
         stop(&process, "n4").await.unwrap();
         stop(&process, "n4").await.unwrap();
         start(&process, "n4").await.unwrap();
-        assert!(place.0.join("n4.old1").is_dir(), "the directory of a node that has left is put aside");
+        assert!(directory.0.join("n4.old1").is_dir(), "the directory of a node that has left is put aside");
         stop(&process, "n4").await.unwrap();
     });
     let expected = "node --expect 3 --launched background --name n4 --address 127.61.9.4 --data";
-    assert!(place.asked().starts_with(expected), "{}", place.asked());
+    assert!(directory.asked().starts_with(expected), "{}", directory.asked());
 }

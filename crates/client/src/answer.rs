@@ -48,7 +48,7 @@ pub struct Page {
 
 /// The response is not one of Kula's.
 #[derive(Debug)]
-pub struct Strange(pub String);
+pub struct ForeignResponse(pub String);
 
 #[derive(Deserialize)]
 struct Siblings {
@@ -102,7 +102,7 @@ fn retry_after(response: &Response) -> Duration {
 }
 
 /// Parses the answer to a GET of a key. None for any problem except "no such key".
-pub fn read(response: &Response, from: &Address) -> Result<Option<Read>, Strange> {
+pub fn read(response: &Response, from: &Address) -> Result<Option<Read>, ForeignResponse> {
     let context = || Context::new(response.header("kula-context"), from);
     match response.status {
         200 => {
@@ -122,7 +122,7 @@ pub fn read(response: &Response, from: &Address) -> Result<Option<Read>, Strange
     }
 }
 
-pub fn page(response: &Response) -> Result<Page, Strange> {
+pub fn page(response: &Response) -> Result<Page, ForeignResponse> {
     let lines = response.body.split(|&byte| byte == b'\n').filter(|line| !line.is_empty());
     let entry = |line: &[u8]| {
         let line: Line = json(line)?;
@@ -134,13 +134,13 @@ pub fn page(response: &Response) -> Result<Page, Strange> {
     let next = match (response.header("kula-more"), response.header("kula-next")) {
         ("true", next) if !next.is_empty() => Some(next.to_string()),
         ("false", _) => None,
-        _ => return Err(Strange("a page without Kula-More".into())),
+        _ => return Err(ForeignResponse("a page without Kula-More".into())),
     };
     Ok(Page { entries, next })
 }
 
-fn json<'a, T: Deserialize<'a>>(text: &'a [u8]) -> Result<T, Strange> {
-    serde_json::from_slice(text).map_err(|error| Strange(error.to_string()))
+fn json<'a, T: Deserialize<'a>>(text: &'a [u8]) -> Result<T, ForeignResponse> {
+    serde_json::from_slice(text).map_err(|error| ForeignResponse(error.to_string()))
 }
 
 fn base64_bytes<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Bytes, D::Error> {

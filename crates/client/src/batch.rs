@@ -2,7 +2,7 @@
 
 use crate::{
     ArgumentError, ClientError, Context, Problem, Table, Write,
-    answer::Strange,
+    answer::ForeignResponse,
     http::Message,
     limits::{BATCH_ITEMS_MAX, BATCH_RESPONSE_BYTES_MAX, BATCH_VALUE_BYTES_MAX},
     machine::{Group, Kind},
@@ -140,14 +140,16 @@ impl Table {
         };
         let answer = self.client.send(self.subject(kind, None, group.owner.as_ref()), message, self.timeout).await?;
         let outcomes: Outcomes = serde_json::from_slice(&answer.response.body)
-            .map_err(|error| foreign(&answer, Strange(error.to_string())))?;
+            .map_err(|error| foreign(&answer, ForeignResponse(error.to_string())))?;
         if outcomes.items.len() != batch.items.len() {
             let why = format!("{} outcomes for {} items", outcomes.items.len(), batch.items.len());
-            return Err(foreign(&answer, Strange(why)));
+            return Err(foreign(&answer, ForeignResponse(why)));
         }
         let outcome = |outcome: Outcome| match outcome.problem {
             Some(problem) => Err(ClientError::Problem(problem)),
-            None if outcome.status >= 400 => Err(foreign(&answer, Strange(format!("status {}", outcome.status)))),
+            None if outcome.status >= 400 => {
+                Err(foreign(&answer, ForeignResponse(format!("status {}", outcome.status))))
+            }
             None => Ok(outcome.context.answered_by(&answer.from)),
         };
         Ok(outcomes.items.into_iter().map(outcome).collect())

@@ -2,7 +2,7 @@
 
 use crate::{
     ArgumentError, Client, ClientError, Context, Entry, Read,
-    answer::{self, Strange},
+    answer::{self, ForeignResponse},
     client::Answer,
     http::{Message, checked},
     limits::{RESPONSE_BYTES_MAX, TIMEOUT_DEFAULT, TIMEOUT_MAX},
@@ -88,7 +88,7 @@ impl Table {
         let subject = self.subject(Kind::Read, Some(&key), context.owner());
         let answer = self.client.send(subject, message, self.timeout).await?;
         let read = answer::read(&answer.response, &answer.from).map_err(|error| foreign(&answer, error))?;
-        read.ok_or_else(|| foreign(&answer, Strange(format!("status {}", answer.response.status))))
+        read.ok_or_else(|| foreign(&answer, ForeignResponse(format!("status {}", answer.response.status))))
     }
 
     /// Stores a value. Returns the context of this value, for a further write or read by the same program.
@@ -120,7 +120,7 @@ impl Table {
         let subject = self.subject(Kind::Write, Some(&key), write.context.owner());
         let answer = self.client.send(subject, message, self.timeout).await?;
         if answer.response.status >= 300 {
-            return Err(foreign(&answer, Strange(format!("status {}", answer.response.status))));
+            return Err(foreign(&answer, ForeignResponse(format!("status {}", answer.response.status))));
         }
         Ok(Context::new(answer.response.header("kula-context"), &answer.from))
     }
@@ -162,7 +162,7 @@ impl Scan {
         let answer = table.client.send(table.subject(Kind::Page, None, None), message, table.timeout).await?;
         let page = answer::page(&answer.response).map_err(|error| foreign(&answer, error))?;
         if page.next.as_ref() == Some(after) {
-            return Err(foreign(&answer, Strange("the page after this one is this one".into())));
+            return Err(foreign(&answer, ForeignResponse("the page after this one is this one".into())));
         }
         self.after = page.next;
         Ok(Some(page.entries))
@@ -203,6 +203,6 @@ pub fn set(headers: &mut HeaderMap, header: &'static str, value: &str) -> Result
 }
 
 /// The error for a successful status whose content is not Kula's.
-pub fn foreign(answer: &Answer, Strange(why): Strange) -> ClientError {
+pub fn foreign(answer: &Answer, ForeignResponse(why): ForeignResponse) -> ClientError {
     ClientError::Foreign { address: answer.from.to_string(), why, applied: Applied::Unknown }
 }

@@ -1,4 +1,4 @@
-//! Figures of the disk room: `cargo bench -p kula-disk`. Napkin first: replay and append are a CRC and a copy, so near
+//! Figures of `kula-disk`: `cargo bench -p kula-disk`. Napkin first: replay and append are a CRC and a copy, so near
 //! a gigabyte a second and core; a crash image is some pages and pointers, so tens of microseconds.
 
 #![allow(clippy::unwrap_used, reason = "a bench that fails has no figures")]

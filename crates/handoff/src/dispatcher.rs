@@ -259,7 +259,7 @@ impl Dispatcher {
 fn unless_full<T>(done: Result<T, LogFailure>) -> Result<Option<T>, LogFailure> {
     match done {
         Ok(done) => Ok(Some(done)),
-        Err(LogFailure::NoRoom) => Ok(None),
+        Err(LogFailure::DiskFull) => Ok(None),
         Err(broken) => Err(broken),
     }
 }

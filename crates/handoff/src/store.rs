@@ -104,7 +104,7 @@ impl HintStore {
         }
         match append_and_sync(log, &hints) {
             Ok(()) => Ok(()),
-            Err(LogFailure::NoRoom) => {
+            Err(LogFailure::DiskFull) => {
                 indices.iter().for_each(|index| answers[*index] = Err(HandoffError::DiskFull));
                 Ok(())
             }
@@ -143,7 +143,7 @@ impl HintStore {
             }
             Entry::Vacant(entry) => match TargetLog::open(Arc::clone(&self.disk), target, self.sizes) {
                 Ok(log) => Ok(entry.insert(log)),
-                Err(LogFailure::NoRoom) => Err(NoLog::Refused(HandoffError::DiskFull)),
+                Err(LogFailure::DiskFull) => Err(NoLog::Refused(HandoffError::DiskFull)),
                 Err(broken) => Err(NoLog::Broken(broken)),
             },
         }

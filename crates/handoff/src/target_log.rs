@@ -80,7 +80,7 @@ impl Owed {
 pub enum LogFailure {
     /// The disk is full, or no more files can be opened. The call can be repeated later.
     #[error("there is no room on the disk")]
-    NoRoom,
+    DiskFull,
     /// The disk failed. The contents of the log are unknown until a restart reads it again.
     #[error("the log of hints for {target} failed: {cause}")]
     Broken { target: NodeId, cause: LogError },
@@ -174,8 +174,8 @@ impl From<LogError> for Stop {
 impl LogFailure {
     pub(crate) fn of(target: NodeId, cause: LogError) -> LogFailure {
         match cause {
-            LogError::Full { .. } => LogFailure::NoRoom,
-            LogError::Disk(error) if error.is_temporary() => LogFailure::NoRoom,
+            LogError::Full { .. } => LogFailure::DiskFull,
+            LogError::Disk(error) if error.is_temporary() => LogFailure::DiskFull,
             cause => LogFailure::Broken { target, cause },
         }
     }
@@ -209,7 +209,7 @@ impl TargetLog {
         log.stored = log.delivered;
         let replay = match log.reopen(false) {
             Ok(replay) => replay,
-            Err(LogFailure::NoRoom) => return Err(LogFailure::NoRoom),
+            Err(LogFailure::DiskFull) => return Err(LogFailure::DiskFull),
             Err(LogFailure::Broken { cause, .. }) => {
                 let dir = log.put_aside().map_err(|error| log.failure(error))?;
                 log.findings.push(Finding::PutAside { dir, cause });
@@ -271,7 +271,7 @@ impl TargetLog {
         usize::try_from(self.sizes.large_record).unwrap_or(usize::MAX)
     }
 
-    /// Appends hints, none larger than `hint_bytes_max`. They are durable after `sync`. After `NoRoom` the whole batch
+    /// Appends hints, none larger than `hint_bytes_max`. They are durable after `sync`. After `DiskFull` the whole batch
     /// counts as refused, although some of its hints may be delivered.
     pub fn append(&mut self, hints: &[Hint]) -> Result<(), LogFailure> {
         let largest = hints.iter().map(Hint::bytes).max().unwrap_or(0);
@@ -290,7 +290,7 @@ impl TargetLog {
             payload
         };
         let payloads: Vec<&[u8]> = hints.iter().map(payload).collect();
-        let Some(log) = &mut self.log else { return Err(LogFailure::NoRoom) };
+        let Some(log) = &mut self.log else { return Err(LogFailure::DiskFull) };
         self.is_dirty = true;
         log.append(&payloads).map_err(|cause| LogFailure::of(self.target, cause))?;
         hints.iter().for_each(|hint| self.in_tail.add(hint.stored, hint.bytes() as u64));
@@ -411,7 +411,7 @@ impl TargetLog {
         let Some(log) = &mut self.log else { return Ok(()) };
         match log.retire_before(before).map_err(|cause| LogFailure::of(self.target, cause)) {
             // A later call deletes the remaining segments.
-            Ok(()) | Err(LogFailure::NoRoom) => Ok(()),
+            Ok(()) | Err(LogFailure::DiskFull) => Ok(()),
             Err(broken) => Err(broken),
         }
     }
@@ -445,7 +445,7 @@ impl TargetLog {
                 Some(position) => return Ok(position),
                 None => format!("it holds {} bytes that are no position", payload.len()),
             },
-            Err(StateError::Disk(error)) if error.is_temporary() => return Err(LogFailure::NoRoom),
+            Err(StateError::Disk(error)) if error.is_temporary() => return Err(LogFailure::DiskFull),
             Err(error) => error.to_string(),
         };
         self.findings.push(Finding::PositionLost { cause });

@@ -106,17 +106,17 @@ impl Context {
     }
 
     /// The largest number of dots from the front that fits.
-    fn encode_within(&self, room: usize) -> Vec<u8> {
-        let mut taken = self.dots.len().min(room / DOT_BYTES_MIN);
+    fn encode_within(&self, bytes_max: usize) -> Vec<u8> {
+        let mut taken = self.dots.len().min(bytes_max / DOT_BYTES_MIN);
         let whole = self.encode(taken);
-        if whole.len() <= room {
+        if whole.len() <= bytes_max {
             return whole;
         }
         // The length grows with the number of dots, so a binary search finds the largest number that fits.
         let (mut fits, mut too_many) = (0, taken);
         while too_many - fits > 1 {
             taken = fits + (too_many - fits) / 2;
-            if self.encode(taken).len() <= room {
+            if self.encode(taken).len() <= bytes_max {
                 fits = taken;
             } else {
                 too_many = taken;

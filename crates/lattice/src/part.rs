@@ -25,9 +25,9 @@ impl Dots {
 }
 
 impl Partition {
-    /// Makes an outline. Siblings keep their bodies, in dot order, as long as these fit `room` bytes together with the
+    /// Makes an outline. Siblings keep their bodies, in dot order, as long as these fit `bytes_max` together with the
     /// values of the registers, which always stay.
-    pub fn outline(&mut self, room: usize) {
+    pub fn outline(&mut self, bytes_max: usize) {
         let value = |lww: &Lww| lww.body.len();
         let of_row = |row: &Row| {
             row.marker.iter().map(value).sum::<usize>()
@@ -35,7 +35,7 @@ impl Partition {
         };
         let registers =
             self.statics.iter().map(|row| of_row(row)).sum::<usize>() + self.rows.values().map(of_row).sum::<usize>();
-        let mut left = room.saturating_sub(registers);
+        let mut left = bytes_max.saturating_sub(registers);
         for row in self.statics.iter_mut().map(AsMut::as_mut).chain(self.rows.iter_mut().map(|(_, row)| row)) {
             for dots in row.cells.iter_mut().filter_map(|(_, cell)| cell.dots.as_mut()) {
                 for (_, live) in dots.live.iter_mut().filter(|(_, live)| !live.body.is_omitted()) {
@@ -51,10 +51,10 @@ impl Partition {
         }
     }
 
-    /// Makes a part of the siblings in `named` that exist here: as many as fit `room` bytes, in dot order, but at least
+    /// Makes a part of the siblings in `named` that exist here: as many as fit `bytes_max`, in dot order, but at least
     /// one.
-    pub fn part(&self, named: &[Dot], room: usize) -> Partition {
-        let (mut left, mut is_any) = (room, false);
+    pub fn part(&self, named: &[Dot], bytes_max: usize) -> Partition {
+        let (mut left, mut is_any) = (bytes_max, false);
         let mut of_row = |row: &Row| {
             let cells = row.cells.iter().filter_map(|(id, cell)| {
                 let mut dots = Dots::default();

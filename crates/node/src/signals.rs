@@ -25,10 +25,10 @@ const INTERRUPTED: i32 = 130;
 
 /// The request of a person or a supervisor to stop the node.
 #[derive(Clone, Default)]
-pub struct Stop(Arc<Wish>);
+pub struct Stop(Arc<StopState>);
 
 #[derive(Default)]
-struct Wish {
+struct StopState {
     /// Set by the end of the start or by a signal, whichever comes first. Decides whether the process ends at once or
     /// in order.
     is_past_start: AtomicBool,

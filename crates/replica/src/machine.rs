@@ -284,7 +284,7 @@ fn check_deadline(view: View<'_>, deadline: Mono) -> Result<(), ReplicaError> {
 }
 
 /// Upper bound for the bytes of values in one answer.
-pub(crate) fn bodies_room() -> usize {
+pub(crate) fn bodies_bytes_max() -> usize {
     if buggify(Site::BodiesLeftOut) { 0 } else { limits::BODIES_BYTES_MAX }
 }
 
@@ -314,14 +314,14 @@ fn read(wanted: Wanted, table_floor: Option<Key>, reply: OutcomeReply) -> Reply<
     Reply::new(move |read: Result<Result<SlicePage, StorageError>, _>| {
         let outcome = |SlicePage { mut partition, covers }| match wanted {
             Wanted::Data => {
-                partition.outline(bodies_room());
+                partition.outline(bodies_bytes_max());
                 Outcome::Data(partition)
             }
             Wanted::Page(_) => {
-                partition.outline(bodies_room());
+                partition.outline(bodies_bytes_max());
                 Outcome::Page(SlicePage { partition, covers })
             }
-            Wanted::Part(named) => Outcome::Data(partition.part(&named, bodies_room())),
+            Wanted::Part(named) => Outcome::Data(partition.part(&named, bodies_bytes_max())),
             // No seal exists yet, so the digest covers everything.
             Wanted::Digest => Outcome::Digest { digest: partition.digest(None, Seal::NONE), seal: Seal::NONE },
         };

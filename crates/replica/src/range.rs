@@ -7,7 +7,7 @@
 //! returns more than the page has room for.
 
 use crate::{
-    machine::bodies_room,
+    machine::bodies_bytes_max,
     messages::{Outcome, OutcomeReply},
 };
 use kula_actor::{Lost, Reply};
@@ -39,7 +39,7 @@ pub(crate) struct Range {
 
 /// One round of requests. Each of the shards gets the same range.
 #[derive(Debug)]
-struct Round {
+struct ShardRequests {
     shards: Vec<u16>,
     range: Range,
 }
@@ -47,7 +47,7 @@ struct Round {
 #[derive(Debug)]
 enum Step {
     Wait,
-    Ask(Round),
+    Ask(ShardRequests),
     Done(RangePage),
 }
 
@@ -85,7 +85,7 @@ impl Gather {
             return Step::Done(RangePage::default());
         }
         self.waiting = shards.len();
-        Step::Ask(Round { shards, range: Range { through: self.through, ..self.range.clone() } })
+        Step::Ask(ShardRequests { shards, range: Range { through: self.through, ..self.range.clone() } })
     }
 
     fn take(&mut self, page: RangePage) -> Step {
@@ -106,7 +106,7 @@ impl Gather {
             self.range.partitions_max -= 1;
             self.range.bytes_max = self.range.bytes_max.saturating_sub(bytes);
             self.range.after = key.clone();
-            partition.outline(bodies_room());
+            partition.outline(bodies_bytes_max());
             self.rows.push((key, partition));
         }
         if resume.is_some() {
@@ -181,7 +181,7 @@ pub fn begin_over(sharding: Sharding, shards: Shards, RangeOp { range, reply }: 
     }
 }
 
-fn ask(gathering: &Arc<Gathering>, Round { shards, range }: &Round) {
+fn ask(gathering: &Arc<Gathering>, ShardRequests { shards, range }: &ShardRequests) {
     for shard in shards {
         let own = Arc::clone(gathering);
         let reply = Reply::new(move |answer| answered(&own, answer));
@@ -266,7 +266,7 @@ mod tests {
             match step {
                 Step::Done(page) => return page,
                 Step::Wait => unreachable!("all answers were given"),
-                Step::Ask(Round { mut shards, range }) => {
+                Step::Ask(ShardRequests { mut shards, range }) => {
                     rounds += 1;
                     assert!(rounds <= 9, "rounds double");
                     step = Step::Wait;
@@ -349,7 +349,7 @@ mod tests {
         let range =
             Range { table: TableId([1; 16]), after, through: Token::MAX, partitions_max: 10, bytes_max: 1 << 20 };
         let mut gather = Gather::new(sharding, range);
-        let Step::Ask(Round { shards, range }) = gather.next_round() else { panic!() };
+        let Step::Ask(ShardRequests { shards, range }) = gather.next_round() else { panic!() };
         assert_eq!(shards.len(), 1);
         let Step::Done(page) = gather.take(shard(&table, sharding, shards[0], &range)) else { panic!() };
         assert_eq!((page.rows.len(), page.resume.is_some()), (10, true));

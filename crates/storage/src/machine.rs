@@ -151,7 +151,7 @@ pub struct ShardMachine {
     /// Largest input of an ordinary merge, in bytes. Lowered for a while when a merge finds too little disk space.
     merge_bytes_max: u64,
     /// Free disk space as the commit log last measured it.
-    room: DiskRoom,
+    space: DiskRoom,
     /// Time of the last flush that scarce disk space caused.
     scarce_flush_at: Option<Mono>,
     /// SSTables that no merge may touch, because of a damaged block or a row that would become too large. Their
@@ -224,7 +224,7 @@ impl ShardMachine {
             linking: None,
             waits_for_expiry: false,
             merge_bytes_max: u64::MAX,
-            room: DiskRoom::default(),
+            space: DiskRoom::default(),
             scarce_flush_at: None,
             damaged: BTreeMap::new(),
             misread: BTreeSet::new(),
@@ -289,7 +289,7 @@ impl ShardMachine {
         if self.is_stopping {
             return Some(StorageError::ShuttingDown);
         }
-        let is_full = if op.is_repair { self.room.is_exhausted } else { self.room.is_scarce };
+        let is_full = if op.is_repair { self.space.is_exhausted } else { self.space.is_scarce };
         if is_full && op.mutation.delta.has_values() {
             return Some(StorageError::DiskFull { wrote: false });
         }
@@ -429,11 +429,11 @@ impl ShardMachine {
     }
 
     /// New measurement of the free disk space, repeated while space is scarce.
-    pub fn disk_has(&mut self, room: DiskRoom, now: Mono, lowest_clock: Option<Timestamp>, effects: &mut Vec<Effect>) {
-        self.room = room;
-        self.shard.flush_at_most(table_bytes_max(room).try_into().unwrap_or(usize::MAX));
+    pub fn disk_has(&mut self, space: DiskRoom, now: Mono, lowest_clock: Option<Timestamp>, effects: &mut Vec<Effect>) {
+        self.space = space;
+        self.shard.flush_at_most(table_bytes_max(space).try_into().unwrap_or(usize::MAX));
         let is_flush_due = self.scarce_flush_at.is_none_or(|last| now.since(last) >= limits::SCARCE_FLUSH_EVERY);
-        if room.is_scarce && is_flush_due {
+        if space.is_scarce && is_flush_due {
             // A delete frees space only when its tombstone is in an SSTable and merged with the data below it.
             self.scarce_flush_at = Some(now);
             self.begin_flush(effects);

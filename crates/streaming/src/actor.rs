@@ -236,7 +236,7 @@ impl StreamingActor {
             }
             Effect::Read { page, read } => self.read(page, read, ctx),
             Effect::AskProgress { node } => {
-                let reply = back(ctx, move |answer: Result<Result<Progress, TransportError>, Lost>| Event::Told {
+                let reply = back(ctx, move |answer: Result<Result<Progress, TransportError>, Lost>| Event::Reported {
                     node,
                     progress: answer.ok().and_then(Result::ok),
                 });

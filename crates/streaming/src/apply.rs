@@ -21,44 +21,45 @@ pub fn requests(
     mut mint: impl FnMut() -> Dot,
     done: Reply<(Ticket, bool)>,
 ) -> Vec<(Token, Request)> {
-    let all = Arc::new(Mutex::new(All { left: rows.len() + 1, is_durable: true, ticket, done: Some(done) }));
+    let answers =
+        Arc::new(Mutex::new(PageAnswers { left: rows.len() + 1, is_durable: true, ticket, done: Some(done) }));
     let mut requests = Vec::with_capacity(rows.len());
     for FetchedRow { table, token, key, partition } in rows {
         let mut input = Input::new(&partition.0);
         let Ok(delta) = decode_partition(&mut input) else {
-            answered(&all, false);
+            answered(&answers, false);
             continue;
         };
         let mid = mint();
         let mutation = Mutation { table, token, key: PartitionKey(key.0), mid, previous: mid.seq() - 1, delta };
-        let all = Arc::clone(&all);
+        let answers = Arc::clone(&answers);
         let reply = Reply::new(move |answer: Result<Result<Outcome, ReplicaError>, Lost>| {
-            answered(&all, matches!(answer, Ok(Ok(Outcome::Applied))));
+            answered(&answers, matches!(answer, Ok(Ok(Outcome::Applied))));
         });
         let op = Op::Apply { mutation: mutation.encode(), origin: Origin::Stream };
         let fence = Fence::of(ring_version);
         requests.push((token, Request { from: None, fence, deadline, op, reply }));
     }
     // One extra answer is counted here, so that `done` cannot be called before all requests are made.
-    answered(&all, true);
+    answered(&answers, true);
     requests
 }
 
 /// The answers to the rows of one page.
-struct All {
+struct PageAnswers {
     left: usize,
     is_durable: bool,
     ticket: Ticket,
     done: Option<Reply<(Ticket, bool)>>,
 }
 
-fn answered(all: &Mutex<All>, is_durable: bool) {
-    let mut all = all.lock().unwrap_or_else(PoisonError::into_inner);
-    all.left -= 1;
-    all.is_durable &= is_durable;
-    if all.left == 0
-        && let Some(done) = all.done.take()
+fn answered(answers: &Mutex<PageAnswers>, is_durable: bool) {
+    let mut answers = answers.lock().unwrap_or_else(PoisonError::into_inner);
+    answers.left -= 1;
+    answers.is_durable &= is_durable;
+    if answers.left == 0
+        && let Some(done) = answers.done.take()
     {
-        done.send((all.ticket, all.is_durable));
+        done.send((answers.ticket, answers.is_durable));
     }
 }

@@ -72,7 +72,7 @@ pub enum Event {
         is_settled: bool,
     },
     /// The answer to `Effect::AskProgress`; None if there was none.
-    Told {
+    Reported {
         node: NodeId,
         progress: Option<Progress>,
     },
@@ -203,7 +203,7 @@ impl Machine {
                     self.settled = self.settled.max(version);
                 }
             }
-            Event::Told { node, progress } => {
+            Event::Reported { node, progress } => {
                 if let Some(member) = self.members.get_mut(&node) {
                     member.progress = progress;
                 }

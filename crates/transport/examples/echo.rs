@@ -27,7 +27,7 @@ fn main() {
         let (a, b) = (Node::start(1, 1, "127.88.30.1:0").await, Node::start(2, 2, "127.88.30.2:0").await);
         introduce(&[&a, &b]);
         a.connected(2).await;
-        assert!(a.echo(2).await.is_ok() && b.room.tell(Fill).is_ok() && !b.seen.is_poisoned());
+        assert!(a.echo(2).await.is_ok() && b.service.tell(Fill).is_ok() && !b.seen.is_poisoned());
         println!("{:>6} {:>6} {:>12} {:>12}", "bytes", "depth", "cpu µs/req", "wall µs/req");
         for bytes in [64, 1_024, 65_536] {
             let requests = if bytes > 4_096 { REQUESTS / 20 } else { REQUESTS };

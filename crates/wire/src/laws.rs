@@ -489,7 +489,7 @@ fn the_bytes_of_the_ring_and_the_catalogue() {
     for pulled in [PulledSchema::Same, PulledSchema::Schema(Blob(Bytes::from_static(b"schema")))] {
         golden(&mut out, "pulled_schema", &pulled);
     }
-    let rooms = [
+    let services = [
         Prepare::SERVICE,
         Accept::SERVICE,
         Learn::SERVICE,
@@ -497,7 +497,10 @@ fn the_bytes_of_the_ring_and_the_catalogue() {
         SchemaStatus::SERVICE,
         PullSchema::SERVICE,
     ];
-    assert_eq!(rooms, [Service::Ring, Service::Ring, Service::Ring, Service::Ring, Service::Catalog, Service::Catalog]);
+    assert_eq!(
+        services,
+        [Service::Ring, Service::Ring, Service::Ring, Service::Ring, Service::Catalog, Service::Catalog]
+    );
     insta::with_settings!({ snapshot_path => "../testdata", prepend_module_to_snapshot => false, omit_expression => true }, {
         insta::assert_snapshot!("protocol_1_ring_catalog", out);
     });

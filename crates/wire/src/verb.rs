@@ -59,8 +59,8 @@ pub trait Verb: Serialize + DeserializeOwned {
     type Answer: Serialize + DeserializeOwned;
     /// The crate that handles it.
     const SERVICE: Service = match Service::of(Self::CODE) {
-        Some(room) => room,
-        None => panic!("the high byte of a verb's code names its room"),
+        Some(service) => service,
+        None => panic!("the high byte of a verb's code names its service"),
     };
 }
 

@@ -303,7 +303,7 @@ fn garbage_at_the_peer_port_is_hung_up_on_and_the_cluster_goes_on() {
             }
             // Frames whose bodies are no message of their verb, for every crate and for none.
             4 => {
-                let verbs = (0..=0x0A).flat_map(|room: u16| (0..6).map(move |verb| room << 8 | verb));
+                let verbs = (0..=0x0A).flat_map(|service: u16| (0..6).map(move |verb| service << 8 | verb));
                 let body = Bytes::from((0..random.random_range(0..200)).map(|_| random.random()).collect::<Vec<u8>>());
                 let asked = verbs.clone().zip(10..).filter(|(verb, _)| *verb != Hello::CODE);
                 let asked = asked.flat_map(|(verb, request)| frame(Kind::Request, verb, request, body.clone()));

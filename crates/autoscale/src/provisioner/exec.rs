@@ -10,14 +10,14 @@ pub struct Exec {
 
 /// The program's answer. The exit status signals a failure, with the reason on standard error.
 #[derive(Deserialize)]
-struct Answered {
+struct ProgramAnswer {
     /// Nodes whose machines run; asked for by `list`.
     #[serde(default)]
     nodes: Option<Vec<String>>,
 }
 
 impl Exec {
-    async fn ask(&self, action: &str, node: Option<&str>) -> Result<Answered, ProvisionerError> {
+    async fn ask(&self, action: &str, node: Option<&str>) -> Result<ProgramAnswer, ProvisionerError> {
         let question = json!({ "action": action, "node": node });
         let answer = self.program.run(&[], format!("{question}\n").as_bytes()).await?;
         let strange = |_| ProvisionerError::Strange {
@@ -39,7 +39,7 @@ impl Provisioner for Exec {
 
     fn list(&self) -> Answer<'_, Vec<String>> {
         Box::pin(async move {
-            let Answered { nodes } = self.ask("list", None).await?;
+            let ProgramAnswer { nodes } = self.ask("list", None).await?;
             let none =
                 || ProvisionerError::Strange { program: self.program.path.clone(), answer: "no \"nodes\"".into() };
             nodes.ok_or_else(none)

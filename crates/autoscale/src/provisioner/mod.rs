@@ -14,7 +14,7 @@ mod systemd;
 pub use error::ProvisionerError;
 pub use exec::Exec;
 pub use kubernetes::Kubernetes;
-pub use process::{Process, SelfAsModel};
+pub use process::{NodeTemplate, Process};
 pub use program::Program;
 pub use systemd::Systemd;
 

@@ -22,7 +22,7 @@ const OLD_MAX: u32 = 9;
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 /// This node, as the model for new ones.
-pub struct SelfAsModel {
+pub struct NodeTemplate {
     pub program: PathBuf,
     /// The node's command line after the program.
     pub words: Vec<String>,
@@ -33,7 +33,7 @@ pub struct SelfAsModel {
 }
 
 pub struct Process {
-    pub model: SelfAsModel,
+    pub model: NodeTemplate,
     /// Peer addresses of the members at present.
     pub seeds: Box<dyn Fn() -> Vec<String>>,
 }
@@ -49,26 +49,27 @@ impl Process {
     }
 
     fn running(&self, node: &str) -> Option<Pid> {
-        let place = self.home().join(node);
-        let pid = read(&place.join("pid")).ok()?.trim().parse().ok().filter(|pid| *pid > 0).and_then(Pid::from_raw)?;
+        let directory = self.home().join(node);
+        let pid =
+            read(&directory.join("pid")).ok()?.trim().parse().ok().filter(|pid| *pid > 0).and_then(Pid::from_raw)?;
         let command_line = read(Path::new(&format!("/proc/{}/cmdline", pid.as_raw_nonzero()))).ok()?;
         let words: Vec<&str> = command_line.split('\0').collect();
-        let data = place.join("data");
+        let data = directory.join("data");
         words.windows(2).any(|pair| pair[0] == "--data" && Path::new(pair[1]) == data).then_some(pid)
     }
 
     fn spawn(&self, node: &str) -> Result<(), ProvisionerError> {
-        let place = self.home().join(node);
-        let words = self.model.words_for(node, &place.join("data"), &(self.seeds)())?;
-        make_place(&place)?;
-        let log = File::options().create(true).append(true).open(place.join("log.jsonl"));
+        let directory = self.home().join(node);
+        let words = self.model.words_for(node, &directory.join("data"), &(self.seeds)())?;
+        make_directory(&directory)?;
+        let log = File::options().create(true).append(true).open(directory.join("log.jsonl"));
         let log = log.map_err(file("open the log of a new node"))?;
         let mut command = Command::new(&self.model.program);
         command.args(words).stdin(Stdio::null()).stderr(log.try_clone().map_err(file("open the log of a new node"))?);
         let program = self.model.program.display().to_string();
         let child = command.stdout(log).spawn().map_err(|source| ProvisionerError::NotRun { program, source })?;
         // The runtime reaps the child when it ends. The child keeps running if this node ends first.
-        write(&place.join("pid"), &format!("{}\n", child.id().unwrap_or_default()))
+        write(&directory.join("pid"), &format!("{}\n", child.id().unwrap_or_default()))
     }
 }
 
@@ -118,7 +119,7 @@ impl Provisioner for Process {
     }
 }
 
-impl SelfAsModel {
+impl NodeTemplate {
     /// The command line of a node that is like this one.
     fn words_for(&self, node: &str, data: &Path, seeds: &[String]) -> Result<Vec<String>, ProvisionerError> {
         /// Options that each node has its own value of.
@@ -172,16 +173,16 @@ impl SelfAsModel {
 /// Creates an empty directory. An existing one belongs to a node that has left and cannot join again, so it is moved
 /// aside.
 #[allow(clippy::disallowed_methods, reason = "the directory of another process, not this node's data")]
-fn make_place(place: &Path) -> Result<(), ProvisionerError> {
-    if place.exists() {
-        let name = place.file_name().unwrap_or_default().to_string_lossy();
-        let old = |number| place.with_file_name(format!("{name}.old{number}"));
+fn make_directory(directory: &Path) -> Result<(), ProvisionerError> {
+    if directory.exists() {
+        let name = directory.file_name().unwrap_or_default().to_string_lossy();
+        let old = |number| directory.with_file_name(format!("{name}.old{number}"));
         let free = (1..=OLD_MAX).map(old).find(|old| !old.exists());
         let full = || io::Error::other(format!("there are {OLD_MAX} old ones already"));
-        let free = free.ok_or_else(full).map_err(file(&format!("put {} aside", place.display())))?;
-        std::fs::rename(place, free).map_err(file("put an old directory aside"))?;
+        let free = free.ok_or_else(full).map_err(file(&format!("put {} aside", directory.display())))?;
+        std::fs::rename(directory, free).map_err(file("put an old directory aside"))?;
     }
-    std::fs::create_dir_all(place).map_err(file("make a directory for a new node"))
+    std::fs::create_dir_all(directory).map_err(file("make a directory for a new node"))
 }
 
 #[allow(clippy::disallowed_methods, reason = "files of another process, and /proc")]
@@ -209,8 +210,8 @@ fn file(what: &str) -> impl FnOnce(io::Error) -> ProvisionerError {
 mod tests {
     use super::*;
 
-    fn model(words: &str, address: &str) -> SelfAsModel {
-        SelfAsModel {
+    fn model(words: &str, address: &str) -> NodeTemplate {
+        NodeTemplate {
             program: "/bin/kula".into(),
             words: words.split(' ').map(str::to_owned).collect(),
             name: "n1".into(),

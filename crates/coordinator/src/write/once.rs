@@ -86,8 +86,8 @@ impl Client {
         let proposed = intent.proposed.filter(|_| keeps_time).or_else(|| turn.hlc.stamp(turn.view.wall).ok());
         let intent = Intent { proposed, ..intent };
         let (times, began) = (self.times, turn.view.now);
-        let patience = limits::SEARCH_ALL_MAX.min(times.deadline.since(began) / 4);
-        let all_until = (scope == Scope::All).then(|| began.after(patience));
+        let timeout = limits::SEARCH_ALL_MAX.min(times.deadline.since(began) / 4);
+        let all_until = (scope == Scope::All).then(|| began.after(timeout));
         let then = move |turn: &mut Turn<'_, '_>, read: Result<Found, CoordinatorError>| {
             let found = read.and_then(|found| Ok((found.plan.again(turn.view)?, found)));
             let (plan, found) = match found {

@@ -113,12 +113,12 @@ impl WorkerActor {
 
     fn serve(&mut self, socket: Socket, from: String) {
         let number = self.workers.next_connection.fetch_add(1, Relaxed);
-        let Some((accepted, place)) = self.shared.admit(number, socket, &from) else { return };
+        let Some((accepted, registration)) = self.shared.admit(number, socket, &from) else { return };
         let shared = self.shared.clone();
         self.connections.spawn_local(async move {
             let why = ConnectionTask::new(accepted).await;
             shared.ended(&from, &why);
-            drop(place);
+            drop(registration);
         });
     }
 }

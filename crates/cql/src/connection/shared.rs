@@ -38,7 +38,7 @@ pub struct Shared {
 }
 
 /// The registration of one connection, which holds its slot until it is dropped.
-pub struct Place {
+pub struct Registration {
     number: u64,
     slot: Slot,
     shared: Arc<Shared>,
@@ -67,7 +67,7 @@ impl Shared {
     }
 
     /// Registers a new connection; `None` if it must be closed at once.
-    pub fn admit(self: &Arc<Self>, number: u64, socket: Socket, from: &str) -> Option<(Accepted, Place)> {
+    pub fn admit(self: &Arc<Self>, number: u64, socket: Socket, from: &str) -> Option<(Accepted, Registration)> {
         // A socket without an address has been closed by its client already.
         let client = from.parse().unwrap_or(SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)));
         let entry = lock(&self.slots).enter(client.ip());
@@ -84,7 +84,7 @@ impl Shared {
         }
         let refusal = entry.refusal.map(|refusal| refusal.to_string());
         let accepted = Accepted { socket, client, refusal, share: entry.share, outbox, service: self.service.clone() };
-        Some((accepted, Place { number, slot: entry.slot, shared: self.clone() }))
+        Some((accepted, Registration { number, slot: entry.slot, shared: self.clone() }))
     }
 
     pub fn ended(&self, from: &str, why: &Disconnect) {
@@ -123,7 +123,7 @@ impl Shared {
     }
 }
 
-impl Drop for Place {
+impl Drop for Registration {
     fn drop(&mut self) {
         lock(&self.shared.slots).leave(self.slot);
         let mut open = lock(&self.shared.open);

@@ -95,9 +95,9 @@ impl Plan {
     pub fn writes(&self, context: Context, lists: &Lists) -> Result<Vec<PartitionWrite>, Refusal> {
         let date = self.timestamp.as_ref().map(|term| timestamp(term, context)).transpose()?.flatten();
         let mut writes = Vec::new();
-        let mut room = MUTATION_BYTES_MAX;
+        let mut bytes_left = MUTATION_BYTES_MAX;
         for step in &self.steps {
-            step.write(context, lists, date, &mut room, &mut writes)?;
+            step.write(context, lists, date, &mut bytes_left, &mut writes)?;
         }
         if writes.len() < 2 {
             return Ok(writes);
@@ -165,7 +165,7 @@ impl Step {
         context: Context,
         lists: &Lists,
         date: Option<Timestamp>,
-        room: &mut usize,
+        bytes_left: &mut usize,
         writes: &mut Vec<PartitionWrite>,
     ) -> Result<(), Refusal> {
         let own = self.timestamp.as_ref().map(|term| timestamp(term, context)).transpose()?.flatten();
@@ -180,7 +180,7 @@ impl Step {
             for action in &actions {
                 let bytes = size(action) + key.as_bytes().len();
                 let too_many = Reason::TooMany { what: "bytes of a write", max: MUTATION_BYTES_MAX, found: bytes };
-                *room = room.checked_sub(bytes).ok_or(too_many)?;
+                *bytes_left = bytes_left.checked_sub(bytes).ok_or(too_many)?;
             }
             if !actions.is_empty() {
                 let changes = actions.into_iter().map(|action| RowChange { timestamp, ttl, action }).collect();

@@ -145,7 +145,7 @@ impl SegmentLog {
         self.check_poison()?;
         let Some(active) = &self.active else { return Ok(()) };
         let is_noted = active.noted >= active.records_end || active.synced < active.records_end;
-        if is_noted || self.room() < record_bytes(0) {
+        if is_noted || self.bytes_left() < record_bytes(0) {
             // Without room for this record, the header of the next segment will carry the information.
             return Ok(());
         }
@@ -293,18 +293,18 @@ impl SegmentLog {
     }
 
     /// Bytes left for records in the active segment.
-    fn room(&self) -> u64 {
+    fn bytes_left(&self) -> u64 {
         let active = self.active.as_ref().filter(|active| !active.is_closed);
         active.map_or(0, |active| u64::from(self.config.segment_bytes - active.end))
     }
 
     /// Number of the payloads that fit the active segment.
     fn fitting(&self, payloads: &[&[u8]]) -> usize {
-        let mut room = self.room();
+        let mut bytes_left = self.bytes_left();
         let fits = |payload: &&&[u8]| {
             let bytes = u32::try_from(payload.len()).map_or(u64::MAX, record_bytes);
-            let fits = bytes <= room;
-            room = room.saturating_sub(bytes);
+            let fits = bytes <= bytes_left;
+            bytes_left = bytes_left.saturating_sub(bytes);
             fits
         };
         payloads.iter().take_while(fits).count()
@@ -316,7 +316,7 @@ impl SegmentLog {
             self.sync_names()?;
             self.tell_span(0)?;
         }
-        let Some(active) = &mut self.active else { unreachable!("there is room only in an active segment") };
+        let Some(active) = &mut self.active else { unreachable!("there is space only in an active segment") };
         let first = active.end;
         let mut end = first;
         self.buffer.clear();

@@ -122,11 +122,11 @@ impl Node {
         };
         let (peers, mut specs) = kula_transport::spawn(parts, &registry);
         let has = Arc::clone(&applied);
-        let (room, spec) =
+        let (service, spec) =
             child(&registry, "replica", MailboxConfig::default(), OnPanic::Restart, ActorThread::Local, move || {
                 ReplicaService { applied: Arc::clone(&has), script, asked: 0 }
             });
-        peers.register(Service::Replica, Subscriber::from(&room));
+        peers.register(Service::Replica, Subscriber::from(&service));
         specs.push(spec);
         let membership = Membership { me: id(number), cut_off: false, nodes: BTreeMap::new() };
         let parts = kula_handoff::Spawn {

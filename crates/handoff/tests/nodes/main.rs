@@ -1,4 +1,4 @@
-//! Hand-off over loopback: the real transport, a simulated disk, a replica's room that answers as a test says.
+//! Hand-off over loopback: the real transport, a simulated disk, a replica that answers as a test says.
 
 #[cfg(test)]
 mod house;

@@ -42,13 +42,13 @@ proptest! {
     #![proptest_config(property())]
 
     #[test]
-    fn an_outline_and_the_parts_it_names_join_to_the_whole(history in history(20), room in 0usize..6, part_room in 0usize..4) {
+    fn an_outline_and_the_parts_it_names_join_to_the_whole(history in history(20), bytes_max in 0usize..6, part_bytes_max in 0usize..4) {
         let whole = history.whole();
         let mut found = whole.clone();
-        found.outline(room);
+        found.outline(bytes_max);
         let mut left = left_out(&found);
         while !left.is_empty() {
-            let part = whole.part(&left, part_room);
+            let part = whole.part(&left, part_bytes_max);
             prop_assert!(!part.is_empty(), "one at least");
             found.join(part);
             let now = left_out(&found);
@@ -110,9 +110,9 @@ proptest! {
     }
 
     #[test]
-    fn an_outline_travels_and_is_never_taken_for_a_whole(history in history(20), room in 0usize..4) {
+    fn an_outline_travels_and_is_never_taken_for_a_whole(history in history(20), bytes_max in 0usize..4) {
         let mut outline = history.whole();
-        outline.outline(room);
+        outline.outline(bytes_max);
         let mut out = Vec::new();
         encode_partition(&outline, &mut out);
         let bytes = Bytes::from(out);

@@ -232,12 +232,12 @@ impl Config {
         if let Some(seed) = self.join.seeds.iter().find(|seed| !is_seed(seed)) {
             return out("join.seeds", seed, "a list of host:port");
         }
-        let of_a_room = |why: String| ConfigError::Value { at: "the configuration".into(), shown: String::new(), why };
-        self.gossip.check().map_err(|error| of_a_room(error.to_string()))?;
-        self.hints.check().map_err(|error| of_a_room(error.to_string()))?;
-        self.coordinator.check().map_err(|error| of_a_room(error.to_string()))?;
-        self.autoscale.check().map_err(|error| of_a_room(error.to_string()))?;
-        self.storage.check().map_err(|error| of_a_room(error.to_string()))
+        let of_section = |why: String| ConfigError::Value { at: "the configuration".into(), shown: String::new(), why };
+        self.gossip.check().map_err(|error| of_section(error.to_string()))?;
+        self.hints.check().map_err(|error| of_section(error.to_string()))?;
+        self.coordinator.check().map_err(|error| of_section(error.to_string()))?;
+        self.autoscale.check().map_err(|error| of_section(error.to_string()))?;
+        self.storage.check().map_err(|error| of_section(error.to_string()))
     }
 }
 

@@ -75,9 +75,9 @@ pub enum Message {
         shard: usize,
         wake: Wake,
     },
-    RoomChanged {
+    SpaceChanged {
         shard: usize,
-        room: DiskRoom,
+        space: DiskRoom,
     },
     RunJob {
         job: Box<Job>,
@@ -235,7 +235,7 @@ impl Message {
             | Message::FlushForLog { shard }
             | Message::Settle { shard, .. }
             | Message::ShardWoken { shard, .. }
-            | Message::RoomChanged { shard, .. } => Queue::Shard(*shard),
+            | Message::SpaceChanged { shard, .. } => Queue::Shard(*shard),
             Message::JobEnded { job, .. } => Queue::Shard(usize::from(job.shard())),
             Message::Log { .. } | Message::LogTick => Queue::Log,
             Message::RunJob { job } if job.is_background() => Queue::Compaction,
@@ -517,9 +517,9 @@ impl Process {
             Message::ShardWoken { shard, wake } => {
                 self.shard(shard, step, |machine, lowest, effects| machine.woken(wake, lowest, effects));
             }
-            Message::RoomChanged { shard, room } => {
+            Message::SpaceChanged { shard, space } => {
                 let now = self.now();
-                self.shard(shard, step, |machine, lowest, effects| machine.disk_has(room, now, lowest, effects));
+                self.shard(shard, step, |machine, lowest, effects| machine.disk_has(space, now, lowest, effects));
             }
             Message::RunJob { job } => self.run_job(job, step),
             Message::RunRead { read } => self.run_read(read, step),

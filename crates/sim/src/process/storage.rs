@@ -188,9 +188,9 @@ impl Process {
                 CommitLogEffect::Logged { shard, appends, outcome } => {
                     step.later.push((0, Message::Logged { shard: usize::from(shard), appends, outcome }));
                 }
-                CommitLogEffect::Room { room } => {
+                CommitLogEffect::SpaceMeasured { space } => {
                     for shard in 0..self.storage.shards.len() {
-                        self.post.message(Message::RoomChanged { shard, room });
+                        self.post.message(Message::SpaceChanged { shard, space });
                     }
                 }
                 CommitLogEffect::AskToFlush { shard } => {

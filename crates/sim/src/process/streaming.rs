@@ -138,7 +138,7 @@ impl Process {
                 step.later.push((0, Message::ReadRange { shard: usize::from(shard), question }));
             }
             Effect::AskProgress { node } => self.ask(node, &AskProgress, step, move |progress| {
-                post.message(Event::Told { node, progress });
+                post.message(Event::Reported { node, progress });
             }),
             Effect::Commit { change } => {
                 let reply = Reply::new(move |_| post.message(Event::Committed));

@@ -1,7 +1,7 @@
 //! The commit log's thread: a sync blocks it. All decisions are in the machine (`machine/commit_log.rs`).
 
 use super::ShardActor;
-use super::shard::{FlushForLog, Logged, RoomChanged};
+use super::shard::{FlushForLog, Logged, SpaceChanged};
 use crate::{
     Drain, SyncMode,
     engine::{CommitLog, DiskRoom},
@@ -82,7 +82,7 @@ impl CommitLogActor {
                 CommitLogEffect::Sync => self.step(CommitLogEvent::Sync, ctx),
                 CommitLogEffect::Logged { shard, appends, outcome } => self.tell(shard, Logged { appends, outcome }),
                 CommitLogEffect::AskToFlush { shard } => self.tell(shard, FlushForLog),
-                CommitLogEffect::Room { room } => self.say_room(room),
+                CommitLogEffect::SpaceMeasured { space } => self.publish_space(space),
                 CommitLogEffect::Appended { records, bytes } => {
                     self.metrics.appended(records, bytes, self.machine.log().bytes());
                 }
@@ -96,8 +96,8 @@ impl CommitLogActor {
         }
     }
 
-    fn say_room(&mut self, room: DiskRoom) {
-        let DiskRoom { free_bytes, reserve_bytes, is_scarce, .. } = room;
+    fn publish_space(&mut self, space: DiskRoom) {
+        let DiskRoom { free_bytes, reserve_bytes, is_scarce, .. } = space;
         match (std::mem::replace(&mut self.is_disk_scarce, is_scarce), is_scarce) {
             (false, true) => slog::warn!(self.logger, "values are refused: less than storage.reserve is free";
                 "event" => "disk_scarce", "free_bytes" => free_bytes, "reserve_bytes" => reserve_bytes),
@@ -105,7 +105,7 @@ impl CommitLogActor {
                 "free_bytes" => free_bytes),
             (false, false) | (true, true) => {}
         }
-        self.shards.keys().for_each(|shard| self.tell(*shard, RoomChanged { room }));
+        self.shards.keys().for_each(|shard| self.tell(*shard, SpaceChanged { space }));
     }
 
     fn tell<M>(&self, shard: u16, message: M)

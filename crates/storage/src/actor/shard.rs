@@ -78,8 +78,8 @@ pub(super) struct Logged {
 pub(super) struct FlushForLog;
 
 /// The free disk space, when it becomes scarce or ceases to be, and repeatedly while it is.
-pub(super) struct RoomChanged {
-    pub room: DiskRoom,
+pub(super) struct SpaceChanged {
+    pub space: DiskRoom,
 }
 
 impl Message for Apply {
@@ -142,7 +142,7 @@ impl Message for FlushForLog {
     type Result = ();
 }
 
-impl Message for RoomChanged {
+impl Message for SpaceChanged {
     type Result = ();
 }
 
@@ -377,12 +377,12 @@ impl Handler<FlushForLog> for ShardActor {
     }
 }
 
-impl Handler<RoomChanged> for ShardActor {
+impl Handler<SpaceChanged> for ShardActor {
     type Result = ();
 
-    fn handle(&mut self, RoomChanged { room }: RoomChanged, ctx: &mut Self::Context) {
+    fn handle(&mut self, SpaceChanged { space }: SpaceChanged, ctx: &mut Self::Context) {
         let (now, lowest_clock) = (self.clock.mono(), self.clock.lowest());
-        self.step(ctx, |machine, effects| machine.disk_has(room, now, lowest_clock, effects));
+        self.step(ctx, |machine, effects| machine.disk_has(space, now, lowest_clock, effects));
     }
 }
 

@@ -69,8 +69,8 @@ pub struct CommitLog {
     disk: Arc<dyn Disk>,
     total: u64,
     segment: u64,
-    space: SpaceRule,
-    room: DiskRoom,
+    space_rule: SpaceRule,
+    space: DiskRoom,
     mutation_bytes_max: usize,
     shards: Vec<Held>,
     /// Buffer in which a batch is encoded, kept to save allocations.
@@ -187,8 +187,8 @@ impl CommitLog {
     ) -> Result<(Self, Replay), LogError> {
         let newest = flushed.iter().map(|position| position.segment).fold(config.extent.synced.segment, u64::max);
         // With the small segments of tests the largest record is smaller.
-        let room = config.segment.saturating_sub(SEGMENT_OVERHEAD_MAX);
-        let record_bytes_max = if room >= RECORD_BYTES_MAX { RECORD_BYTES_MAX } else { room / 2 };
+        let payload_bytes = config.segment.saturating_sub(SEGMENT_OVERHEAD_MAX);
+        let record_bytes_max = if payload_bytes >= RECORD_BYTES_MAX { RECORD_BYTES_MAX } else { payload_bytes / 2 };
         let log_config = LogConfig {
             segment_bytes: config.segment,
             first_segment: newest + 1,
@@ -209,8 +209,8 @@ impl CommitLog {
             disk,
             total: config.total,
             segment,
-            space: SpaceRule::new(config.reserve, segment),
-            room: DiskRoom::default(),
+            space_rule: SpaceRule::new(config.reserve, segment),
+            space: DiskRoom::default(),
             mutation_bytes_max,
             shards,
             buffer: Vec::new(),
@@ -322,24 +322,24 @@ impl CommitLog {
             // is full.
             let spare_to_come = if self.log.spare_bytes() == 0 { self.segment } else { 0 };
             let space = Space { free_bytes: free_bytes.saturating_sub(spare_to_come), total_bytes };
-            self.room = self.space.judge(space, self.room.is_scarce);
+            self.space = self.space_rule.judge(space, self.space.is_scarce);
         }
-        self.room
+        self.space
     }
 
     /// Deletes all spare segments but one while disk space is tight.
     fn keep_suitable_spares(&mut self) -> Result<(), LogError> {
-        self.log.keep_spares(if self.room.is_tight { 1 } else { LOG_SPARES_DEFAULT })
+        self.log.keep_spares(if self.space.is_tight { 1 } else { LOG_SPARES_DEFAULT })
     }
 
-    pub fn room(&self) -> DiskRoom {
-        self.room
+    pub fn space(&self) -> DiskRoom {
+        self.space
     }
 
     /// Size of the log at which flushes begin: half of its bound. On a small disk it is lower, so that there is still
     /// room for the SSTables that replace the segments.
     fn flush_at(&self) -> u64 {
-        let DiskRoom { free_bytes, reserve_bytes, .. } = self.room;
+        let DiskRoom { free_bytes, reserve_bytes, .. } = self.space;
         let within_disk = self.log.bytes().saturating_add(free_bytes.saturating_sub(reserve_bytes)) / 2;
         (self.total / 2).min(within_disk.max(2 * self.segment))
     }
@@ -360,7 +360,7 @@ impl CommitLog {
     }
 
     /// Refuses while the log is full: flushes make room.
-    pub fn check_room(&self) -> Result<(), StorageError> {
+    pub fn check_not_full(&self) -> Result<(), StorageError> {
         if !self.is_full() {
             return Ok(());
         }

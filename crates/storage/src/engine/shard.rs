@@ -8,7 +8,7 @@
 mod outranking;
 
 use super::{
-    compaction::{self, Candidate, Merge, MergeRoom, MergeSpace, MergeSpaceShare, Piece, Plan, RunStep},
+    compaction::{self, Candidate, Merge, MergeBounds, MergeSpace, MergeSpaceShare, Piece, Plan, RunStep},
     damaged_range::DamagedRange,
     edit::{EditJob, Edited},
     flush::{FlushJob, Flushed},
@@ -478,13 +478,13 @@ impl Shard {
     }
 
     /// Merge that saves reads the most, if one is due. Only SSTables for which `free` holds take part.
-    pub fn plan_merge(&self, level_bytes: u64, room: MergeRoom, free: impl Fn(FileId) -> bool) -> Option<Merge> {
+    pub fn plan_merge(&self, level_bytes: u64, bounds: MergeBounds, free: impl Fn(FileId) -> bool) -> Option<Merge> {
         let settings = |table| self.settings.of(table);
-        compaction::plan(&self.candidates(free), level_bytes, room, settings).map(|plan| self.merge_of(&plan))
+        compaction::plan(&self.candidates(free), level_bytes, bounds, settings).map(|plan| self.merge_of(&plan))
     }
 
     /// Next merge on the way to one run (SSTables that do not overlap) for each table of the schema, and whether its
-    /// result already is the run. None if no SSTable of `files` is live. `extra_bytes_max` is as in `MergeRoom`.
+    /// result already is the run. None if no SSTable of `files` is live. `extra_bytes_max` is as in `MergeBounds`.
     pub fn plan_run(&self, files: &BTreeSet<FileId>, extra_bytes_max: u64) -> Option<(Merge, bool)> {
         let candidates = self.candidates(|file| files.contains(&file));
         let RunStep { plan, is_run } = compaction::plan_run(&candidates, extra_bytes_max)?;

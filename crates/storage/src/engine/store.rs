@@ -5,7 +5,7 @@
 
 use super::{
     commit_log::{self, CommitLog, CommitLogConfig, LogExtent, Records, Unflushed},
-    compaction::{Merge, MergeError, MergeRoom},
+    compaction::{Merge, MergeBounds, MergeError},
     edit::EditJob,
     flush::{FlushError, FlushJob, Flushed},
     layout,
@@ -300,7 +300,7 @@ impl Engine {
         }
         let mut pieces = 0;
         while !self.shards[usize::from(index)].is_flushing()
-            && let Some(merge) = self.shards[usize::from(index)].plan_merge(level_bytes, MergeRoom::ANY, |_| true)
+            && let Some(merge) = self.shards[usize::from(index)].plan_merge(level_bytes, MergeBounds::ANY, |_| true)
         {
             pieces += self.merge(merge.in_pieces_of(piece_bytes))?;
         }

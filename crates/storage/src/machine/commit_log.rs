@@ -49,8 +49,8 @@ pub enum CommitLogEffect {
         outcome: Result<Position, StorageError>,
     },
     /// Free disk space, for all shards. Sent when a shard attaches, and repeatedly while space is tight.
-    Room {
-        room: DiskRoom,
+    SpaceMeasured {
+        space: DiskRoom,
     },
     /// Asks the shard to flush, because the log is too long and its oldest segment has records of this shard.
     AskToFlush {
@@ -135,7 +135,7 @@ impl CommitLogMachine {
         let done = match event {
             CommitLogEvent::Attached { shard } => {
                 self.shards.insert(shard, Gathered::default());
-                effects.push(CommitLogEffect::Room { room: self.log.room() });
+                effects.push(CommitLogEffect::SpaceMeasured { space: self.log.space() });
                 // The replayed log may already be too long, and perhaps no write will come that would trigger the
                 // check.
                 self.ask_to_flush(effects);
@@ -197,7 +197,7 @@ impl CommitLogMachine {
         let outcome = self.write_gathered()?;
         let is_written = outcome.is_ok();
         self.unseen_bytes += u64::try_from(self.gathered_bytes).unwrap_or(u64::MAX);
-        let reserve_bytes = self.log.room().reserve_bytes;
+        let reserve_bytes = self.log.space().reserve_bytes;
         if reserve_bytes > 0 && self.unseen_bytes > reserve_bytes / limits::SPACE_LOOKS_PER_RESERVE {
             self.look_at_disk(effects);
         }
@@ -222,7 +222,7 @@ impl CommitLogMachine {
 
     /// Writes the batch of all shards with one call. The inner error is a refusal that leaves the log unchanged.
     fn write_gathered(&mut self) -> Result<Result<Position, StorageError>, LogError> {
-        if let Err(full) = self.log.check_room() {
+        if let Err(full) = self.log.check_not_full() {
             return Ok(Err(full));
         }
         let gathered = self.shards.iter().filter(|(_, gathered)| gathered.appends > 0);
@@ -285,10 +285,10 @@ impl CommitLogMachine {
 
     fn look_at_disk(&mut self, effects: &mut Vec<CommitLogEffect>) {
         self.unseen_bytes = 0;
-        let was_tight = self.log.room().is_tight;
-        let room = self.log.look_at_disk();
-        if room.is_tight || was_tight {
-            effects.push(CommitLogEffect::Room { room });
+        let was_tight = self.log.space().is_tight;
+        let space = self.log.look_at_disk();
+        if space.is_tight || was_tight {
+            effects.push(CommitLogEffect::SpaceMeasured { space });
         }
         self.ask_to_flush(effects);
     }

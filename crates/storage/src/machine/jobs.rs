@@ -9,7 +9,7 @@ use crate::{
     TakeSnapshot,
     engine::{
         DiskRoom, Job,
-        compaction::{Merge, MergeRoom, Piece},
+        compaction::{Merge, MergeBounds, Piece},
         sstable::FileId,
     },
     limits,
@@ -117,21 +117,24 @@ impl ShardMachine {
 
     /// Size of a piece, smaller on a small disk.
     pub(super) fn piece_bytes(&self) -> u64 {
-        self.merges.piece_bytes.min(table_bytes_max(self.room) / 2)
+        self.merges.piece_bytes.min(table_bytes_max(self.space) / 2)
     }
 
     /// The ordinary merge that is most urgent.
     pub(super) fn choose_merge(&mut self, lowest_clock: Option<Timestamp>, effects: &mut Vec<Effect>) -> Option<Merge> {
         let is_whole = |file: FileId| !self.damaged.contains_key(&file);
         // A waiting flush lacks disk space or file descriptors. Merges free both.
-        if self.room.is_tight || self.flush_waits.is_some() {
+        if self.space.is_tight || self.flush_waits.is_some() {
             // Values are refused now, so only merges can free space. They may use most of the reserve.
             let keep_free_bytes =
-                if self.room.is_scarce { self.room.reserve_bytes / 8 } else { self.keep_free_bytes() };
+                if self.space.is_scarce { self.space.reserve_bytes / 8 } else { self.keep_free_bytes() };
             // Small merges free space step by step. A large merge that runs out of space would leave its finished
             // pieces behind.
-            let bytes_max =
-                self.room.free_bytes.saturating_sub(keep_free_bytes).min(table_bytes_max(self.room).saturating_mul(2));
+            let bytes_max = self
+                .space
+                .free_bytes
+                .saturating_sub(keep_free_bytes)
+                .min(table_bytes_max(self.space).saturating_mul(2));
             let bytes_max = bytes_max.min(self.merge_bytes_max);
             if let Some(relief) = self.shard.plan_relief(bytes_max, is_whole) {
                 return Some(relief.keeping_free(keep_free_bytes));
@@ -139,8 +142,8 @@ impl ShardMachine {
         }
         let is_kept = |file: FileId| self.command.as_ref().is_some_and(|command| command.keeps(file));
         let is_free = |file: FileId| is_whole(file) && !is_kept(file);
-        let room = MergeRoom { input_bytes_max: self.merge_bytes_max, extra_bytes_max: self.extra_bytes_max() };
-        if let Some(due) = self.shard.plan_merge(self.merges.level_bytes, room, is_free) {
+        let bounds = MergeBounds { input_bytes_max: self.merge_bytes_max, extra_bytes_max: self.extra_bytes_max() };
+        if let Some(due) = self.shard.plan_merge(self.merges.level_bytes, bounds, is_free) {
             return Some(due.keeping_free(self.keep_free_bytes()));
         }
         if let Some(clean_up) = &self.clean_up
@@ -179,7 +182,7 @@ impl ShardMachine {
     /// Disk space that a merge must leave free. Normally that is the whole reserve, so that no merge causes values to
     /// be refused. While values are refused anyway, half of the reserve is enough for the log and for flushes.
     pub(super) fn keep_free_bytes(&self) -> u64 {
-        if self.room.is_scarce { self.room.reserve_bytes / 2 } else { self.room.reserve_bytes }
+        if self.space.is_scarce { self.space.reserve_bytes / 2 } else { self.space.reserve_bytes }
     }
 
     pub(super) fn take_piece_up(&mut self, effects: &mut Vec<Effect>) {
@@ -215,6 +218,6 @@ impl ShardMachine {
 }
 
 /// Largest size of one SSTable: small enough to be merged within the reserve when the disk is nearly full.
-pub(super) fn table_bytes_max(room: DiskRoom) -> u64 {
-    if room.reserve_bytes == 0 { u64::MAX } else { (room.reserve_bytes / 4).max(limits::TABLE_BYTES_MIN) }
+pub(super) fn table_bytes_max(space: DiskRoom) -> u64 {
+    if space.reserve_bytes == 0 { u64::MAX } else { (space.reserve_bytes / 4).max(limits::TABLE_BYTES_MIN) }
 }

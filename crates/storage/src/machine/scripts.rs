@@ -51,7 +51,7 @@ fn shown(effect: &CommitLogEffect) -> String {
         CommitLogEffect::Logged { shard, appends, outcome } => {
             format!("to shard {shard}: {appends} logged, {}", answer(outcome))
         }
-        CommitLogEffect::Room { room } => format!("to all shards: disk space is scarce: {}", room.is_scarce),
+        CommitLogEffect::SpaceMeasured { space } => format!("to all shards: disk space is scarce: {}", space.is_scarce),
         CommitLogEffect::AskToFlush { shard } => format!("to shard {shard}: flush"),
         CommitLogEffect::Appended { records, bytes } => format!("appended {records} ({bytes} bytes)"),
         CommitLogEffect::Synced => "synced".into(),

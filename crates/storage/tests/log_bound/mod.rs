@@ -21,7 +21,7 @@ fn a_log_larger_than_a_new_bound_makes_room_at_the_start() {
         model.apply(&mut storage, batch);
         drop(storage);
         storage = open_on(&disk).unwrap();
-        storage.engine.commit_log.check_room().unwrap();
+        storage.engine.commit_log.check_not_full().unwrap();
     }
     model.check(&storage, &Slice::all()).unwrap();
 }

@@ -256,9 +256,9 @@ impl OneThread {
                             machine.logged(appends, &outcome, now, effects);
                         })?;
                     }
-                    CommitLogEffect::Room { room } => {
+                    CommitLogEffect::SpaceMeasured { space } => {
                         for shard in 0..self.sharding.shards() {
-                            self.shard(shard, |machine, effects| machine.disk_has(room, now, None, effects))?;
+                            self.shard(shard, |machine, effects| machine.disk_has(space, now, None, effects))?;
                         }
                     }
                     CommitLogEffect::AskToFlush { shard } => self.shard(shard, ShardMachine::flush_for_log)?,

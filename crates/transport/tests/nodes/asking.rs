@@ -109,10 +109,10 @@ fn a_full_room_at_the_peer_is_named() {
         let mut named = 0;
         for _ in 0..200 {
             let asked = a.echo(2);
-            b.room.tell(Fill).ok();
+            b.service.tell(Fill).ok();
             let filler = async {
                 for _ in 0..20 {
-                    b.room.tell(Fill).ok();
+                    b.service.tell(Fill).ok();
                     tokio::task::yield_now().await;
                 }
             };
@@ -120,7 +120,7 @@ fn a_full_room_at_the_peer_is_named() {
             match outcome {
                 Ok(_) => {}
                 Err(TransportError::Overloaded(Overload { what, load: Load::Count { max, .. } })) => {
-                    assert_eq!((what.as_ref(), max), ("n2:room", 1));
+                    assert_eq!((what.as_ref(), max), ("n2:service", 1));
                     named += 1;
                 }
                 Err(other) => panic!("{other:?}"),

@@ -73,7 +73,7 @@ impl Handler<Fill> for EchoService {
 
 pub struct Node {
     pub peers: Peers,
-    pub room: ActorRef<EchoService>,
+    pub service: ActorRef<EchoService>,
     pub seen: Seen,
     pub clock: Arc<SystemClock>,
     pub ages: Arc<DirectoryAges>,
@@ -128,16 +128,16 @@ impl Node {
         let (peers, specs) = spawn(parts, &registry);
         let saw = Arc::clone(&seen);
         let mailbox = MailboxConfig { cap: room_cap };
-        let (room, spec) = child(&registry, "room", mailbox, OnPanic::Restart, ActorThread::Local, move || {
+        let (service, spec) = child(&registry, "service", mailbox, OnPanic::Restart, ActorThread::Local, move || {
             EchoService { seen: Arc::clone(&saw), kept: Vec::new() }
         });
-        peers.register(Service::Replica, Subscriber::from(&room));
+        peers.register(Service::Replica, Subscriber::from(&service));
         let mut tree = Supervisor::new("node", Strategy::OneForOne, Intensity::default(), Backoff::default(), log);
         tree.add(spec);
         specs.into_iter().for_each(|spec| tree.add(spec));
         let (stop, stopped) = oneshot::channel();
         let tree = spawn_local(async move { tree.run(stopped).await.unwrap() });
-        Node { peers, room, seen, clock, ages, me, stop: Some(stop), tree }
+        Node { peers, service, seen, clock, ages, me, stop: Some(stop), tree }
     }
 
     pub async fn stop(mut self) {

@@ -136,7 +136,7 @@ fn garbage_is_hung_up_on_and_hurts_nobody() {
             assert!(is_hung_up(&mut socket).await, "{text:?}");
         }
         assert_eq!(b.echo(1).await.unwrap(), "hello");
-        assert!(a.seen.lock().unwrap().iter().all(|(_, bytes)| *bytes == 5), "nothing early reached a room");
+        assert!(a.seen.lock().unwrap().iter().all(|(_, bytes)| *bytes == 5), "nothing early reached a service");
     });
 }
 

@@ -167,8 +167,8 @@ impl Machines {
                     CommitLogEffect::Logged { appends, outcome, .. } => {
                         self.step(|shard, effects| shard.logged(appends, &outcome, now, effects))?;
                     }
-                    CommitLogEffect::Room { room } => {
-                        self.step(|shard, effects| shard.disk_has(room, now, None, effects))?;
+                    CommitLogEffect::SpaceMeasured { space } => {
+                        self.step(|shard, effects| shard.disk_has(space, now, None, effects))?;
                     }
                     CommitLogEffect::AskToFlush { .. } => self.step(ShardMachine::flush_for_log)?,
                     CommitLogEffect::Appended { .. }

@@ -16,6 +16,6 @@ mod run;
 
 pub use extra::{MergeSpace, MergeSpaceShare};
 pub use merge::{Merge, MergeError, MergeInput, PartlyMerged, Piece};
-pub use plan::{Candidate, MergeRoom, Plan, plan};
+pub use plan::{Candidate, MergeBounds, Plan, plan};
 pub use relief::plan_relief;
 pub use run::{RunStep, plan_run};

@@ -3,7 +3,7 @@
 //!
 //! A table is its bytes in each token slot. Keys are new, so nothing is saved by a merge: the worst case.
 
-use super::plan::{Candidate, MergeRoom, plan};
+use super::plan::{Candidate, MergeBounds, plan};
 use crate::{engine::sstable::FileId, limits};
 use kula_testkit::Random;
 use kula_types::{TableId, TableSettings, Timestamp, Token};
@@ -93,8 +93,8 @@ impl Model {
 
     fn merge(&mut self) -> bool {
         let candidates: Vec<Candidate> = self.live.values().map(|(candidate, _)| *candidate).collect();
-        let room = MergeRoom { extra_bytes_max: self.extra_bytes_max, ..MergeRoom::ANY };
-        let Some(plan) = plan(&candidates, FLUSH / 16, room, |_| self.settings) else { return false };
+        let bounds = MergeBounds { extra_bytes_max: self.extra_bytes_max, ..MergeBounds::ANY };
+        let Some(plan) = plan(&candidates, FLUSH / 16, bounds, |_| self.settings) else { return false };
         assert!((2..=limits::MERGE_INPUTS_MAX).contains(&plan.inputs.len()));
         let inputs: Vec<_> = plan.inputs.iter().map(|file| self.live.remove(&file.0).unwrap()).collect();
         let highest = inputs.iter().map(|(candidate, _)| candidate.highest).max().unwrap();

@@ -49,7 +49,7 @@ pub struct Plan {
 
 /// Bounds of the next merge, in bytes.
 #[derive(Clone, Copy, Debug)]
-pub struct MergeRoom {
+pub struct MergeBounds {
     /// Larger merges are not considered.
     pub input_bytes_max: u64,
     /// Disk space that the merge may take beside its inputs. A merge that would need more gets fewer inputs, but at least
@@ -57,8 +57,8 @@ pub struct MergeRoom {
     pub extra_bytes_max: u64,
 }
 
-impl MergeRoom {
-    pub const ANY: MergeRoom = MergeRoom { input_bytes_max: u64::MAX, extra_bytes_max: u64::MAX };
+impl MergeBounds {
+    pub const ANY: MergeBounds = MergeBounds { input_bytes_max: u64::MAX, extra_bytes_max: u64::MAX };
 }
 
 /// A possible merge.
@@ -76,7 +76,7 @@ struct Choice<'a> {
 pub fn plan(
     candidates: &[Candidate],
     level_bytes: u64,
-    room: MergeRoom,
+    bounds: MergeBounds,
     settings: impl Fn(TableId) -> TableSettings,
 ) -> Option<Plan> {
     let mut tables: BTreeMap<TableId, Vec<&Candidate>> = BTreeMap::new();
@@ -85,11 +85,11 @@ pub fn plan(
     }
     let choices = tables.iter().flat_map(|(table, candidates)| choices(candidates, level_bytes, settings(*table)));
     // Of equally urgent merges the cheaper one wins.
-    let ranked = choices.map(|choice| ((choice.past, Reverse(density_of(&choice.crowd))), choice.plan(room)));
-    let best = ranked.filter(|(_, plan)| plan.bytes <= room.input_bytes_max).max_by_key(|(rank, _)| *rank);
+    let ranked = choices.map(|choice| ((choice.past, Reverse(density_of(&choice.crowd))), choice.plan(bounds)));
+    let best = ranked.filter(|(_, plan)| plan.bytes <= bounds.input_bytes_max).max_by_key(|(rank, _)| *rank);
     best.map(|(_, plan)| plan).or_else(|| {
         let neighbours = tables.iter().filter_map(|(table, all)| smallest_neighbours(all, settings(*table)));
-        neighbours.map(|choice| choice.plan(room)).find(|plan| plan.bytes <= room.input_bytes_max)
+        neighbours.map(|choice| choice.plan(bounds)).find(|plan| plan.bytes <= bounds.input_bytes_max)
     })
 }
 
@@ -186,7 +186,7 @@ impl Plan {
 impl Choice<'_> {
     /// SSTables within the token range of the crowd join the merge. Otherwise a wide SSTable would be rewritten once
     /// for each narrow one that it overlaps.
-    fn plan(mut self, room: MergeRoom) -> Plan {
+    fn plan(mut self, bounds: MergeBounds) -> Plan {
         self.crowd.sort_by_key(|table| (table.bytes, table.file));
         self.others.sort_by_key(|table| (table.first, table.file));
         let first = self.crowd.iter().map(|table| table.first).min();
@@ -195,18 +195,18 @@ impl Choice<'_> {
         let mut chosen = BTreeSet::new();
         let all = self.crowd.iter().chain(within).filter(|table| chosen.insert(table.file));
         let inputs: Vec<&Candidate> = all.take(limits::MERGE_INPUTS_MAX).copied().collect();
-        Plan::of(within_room(&inputs, room.extra_bytes_max))
+        Plan::of(inputs_that_fit(&inputs, bounds.extra_bytes_max))
     }
 }
 
 /// Whether a merge of these inputs fits into the extra disk space.
-pub(super) fn has_room(inputs: &[&Candidate], extra_bytes_max: u64) -> bool {
+pub(super) fn fits_extra_bytes(inputs: &[&Candidate], extra_bytes_max: u64) -> bool {
     extra_bytes(inputs.iter().map(|input| InputSize::from(*input))) <= extra_bytes_max
 }
 
 /// The first inputs that fit together into the extra disk space, at least two.
-pub(super) fn within_room<'a, 'b>(inputs: &'b [&'a Candidate], extra_bytes_max: u64) -> &'b [&'a Candidate] {
-    let fits = |count: &usize| has_room(&inputs[..*count], extra_bytes_max);
+pub(super) fn inputs_that_fit<'a, 'b>(inputs: &'b [&'a Candidate], extra_bytes_max: u64) -> &'b [&'a Candidate] {
+    let fits = |count: &usize| fits_extra_bytes(&inputs[..*count], extra_bytes_max);
     let count = (3..=inputs.len()).take_while(fits).last().unwrap_or(2);
     &inputs[..count.min(inputs.len())]
 }
@@ -268,7 +268,7 @@ mod tests {
     }
 
     fn chosen_with(candidates: &[Candidate], settings: TableSettings) -> Vec<u8> {
-        let plan = plan(candidates, LEVEL, MergeRoom::ANY, |_| settings);
+        let plan = plan(candidates, LEVEL, MergeBounds::ANY, |_| settings);
         plan.map_or(Vec::new(), |plan| plan.inputs.iter().map(|file| file.0[0]).collect())
     }
 
@@ -312,8 +312,8 @@ mod tests {
         let new: Vec<Candidate> = (6..=9).map(|number| table(number, LEVEL, 0..256)).collect();
         let all = [&old[..], &new[..]].concat();
         let inputs = |input_bytes_max| {
-            let room = MergeRoom { input_bytes_max, ..MergeRoom::ANY };
-            let plan = plan(&all, LEVEL, room, |_| TableSettings::default());
+            let bounds = MergeBounds { input_bytes_max, ..MergeBounds::ANY };
+            let plan = plan(&all, LEVEL, bounds, |_| TableSettings::default());
             plan.map(|plan| plan.inputs.iter().map(|file| file.0[0]).collect::<Vec<_>>())
         };
         assert_eq!(inputs(20 * LEVEL), Some(vec![1, 2, 3, 4, 5]));
@@ -325,8 +325,8 @@ mod tests {
     fn a_merge_that_needs_too_much_extra_space_gets_fewer_inputs() {
         let wide: Vec<Candidate> = (1..=8).map(|number| table(number, LEVEL, 0..256)).collect();
         let inputs = |extra_bytes_max| {
-            let room = MergeRoom { extra_bytes_max, ..MergeRoom::ANY };
-            plan(&wide, LEVEL, room, |_| TableSettings::default()).unwrap().inputs.len()
+            let bounds = MergeBounds { extra_bytes_max, ..MergeBounds::ANY };
+            plan(&wide, LEVEL, bounds, |_| TableSettings::default()).unwrap().inputs.len()
         };
         assert_eq!((inputs(8 * LEVEL), inputs(8 * LEVEL - 1), inputs(3 * LEVEL)), (8, 7, 3));
         assert_eq!(inputs(0), 2, "two are always merged");

@@ -3,7 +3,7 @@
 //! A merge keeps one input open for each SSTable over the current token, and takes disk space beside its inputs. If too
 //! many overlap, the smallest of them are merged first; then one last merge turns everything into the run.
 
-use super::plan::{Candidate, Plan, has_room, largest_crowd, within_room};
+use super::plan::{Candidate, Plan, fits_extra_bytes, inputs_that_fit, largest_crowd};
 use crate::limits;
 use kula_types::TableId;
 
@@ -16,17 +16,17 @@ pub struct RunStep {
 }
 
 /// The next merge on the way to one run. The candidates' tables are treated one after another. None if there are no
-/// candidates. `extra_bytes_max` is as in `MergeRoom`.
+/// candidates. `extra_bytes_max` is as in `MergeBounds`.
 pub fn plan_run(candidates: &[Candidate], extra_bytes_max: u64) -> Option<RunStep> {
     let table: TableId = candidates.iter().map(|candidate| candidate.table).min()?;
     let of_table: Vec<&Candidate> = candidates.iter().filter(|candidate| candidate.table == table).collect();
     let mut crowd = largest_crowd(&of_table);
     crowd.sort_by_key(|candidate| (candidate.bytes, candidate.file));
-    if crowd.len() <= 2 || (crowd.len() <= limits::MERGE_INPUTS_MAX && has_room(&of_table, extra_bytes_max)) {
+    if crowd.len() <= 2 || (crowd.len() <= limits::MERGE_INPUTS_MAX && fits_extra_bytes(&of_table, extra_bytes_max)) {
         return Some(RunStep { plan: Plan::of(&of_table), is_run: true });
     }
     crowd.truncate(limits::MERGE_INPUTS_MAX);
-    Some(RunStep { plan: Plan::of(within_room(&crowd, extra_bytes_max)), is_run: false })
+    Some(RunStep { plan: Plan::of(inputs_that_fit(&crowd, extra_bytes_max)), is_run: false })
 }
 
 #[cfg(test)]
