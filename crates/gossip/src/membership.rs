@@ -42,6 +42,8 @@ pub struct PeerView {
     pub seen_by: Vec<NodeId>,
     /// This node's own probes of it fail.
     pub suspected_here: bool,
+    /// The node stands in another data centre, of whose members this node hears none. It is not declared down meanwhile.
+    pub is_cut: bool,
     /// The node announced a clean stop.
     pub left: bool,
     pub incarnation: u64,
@@ -79,10 +81,16 @@ impl PeerView {
             since: Mono::default(),
             seen_by: Vec::new(),
             suspected_here: false,
+            is_cut: false,
             left: false,
             incarnation: 0,
             facts: Map::default(),
         }
+    }
+
+    /// Whether nothing should wait for the node: it is down, or its data centre is cut off.
+    pub fn is_away(&self) -> bool {
+        self.state == State::Down || self.is_cut
     }
 
     /// Version of the ring that the node holds; 0 if it has none.

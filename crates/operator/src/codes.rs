@@ -81,6 +81,7 @@ codes! {
     CLOCK_SKEW = "K0213", None, "clock-skew", "Clocks are apart";
     REFUSED_BY_CLUSTER = "K0214", Some(503), "refused-by-cluster", "The cluster refuses this node";
     TIME_UNKNOWN = "K0215", None, "time-unknown", "The cluster's time is not known";
+    DATACENTRE_CUT = "K0216", None, "datacentre-cut", "A data centre is cut off";
     // Availability.
     UNAVAILABLE = "K0301", Some(503), "unavailable", "Too few replicas";
     TIMEOUT = "K0302", Some(504), "timeout", "The deadline passed";

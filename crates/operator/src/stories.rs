@@ -257,3 +257,20 @@ fn a_crowd_of_differences_is_cut_short() {
     assert_eq!(status.disagreements.last().map(String::as_str), Some("and 36 more"));
     assert!(status.sentence.len() < 1_000, "{}", status.sentence);
 }
+
+#[test]
+fn two_data_centres() {
+    let mut nodes = ring(6).nodes.clone();
+    nodes[3..].iter_mut().for_each(|node| node.dc = "dc2".into());
+    let ring = ring(6).with_nodes(nodes).unwrap();
+    let cut = |survey: &mut Survey<'_>, health| (4..=6).for_each(|number| lose(survey, number, health, 12_000));
+    let told = stories(&[
+        of("cut", &ring, |survey| cut(survey, Health::Suspect)),
+        of("cut, and no quorum here", &ring, |survey| {
+            cut(survey, Health::Suspect);
+            (2..=3).for_each(|number| lose(survey, number, Health::Suspect, 3_000));
+        }),
+        of("one was stopped", &ring, |survey| cut(survey, Health::Down)),
+    ]);
+    insta::assert_snapshot!(told);
+}

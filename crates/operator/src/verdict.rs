@@ -14,7 +14,7 @@ use kula_types::{
     NodeId,
     span::{in_words, millis},
 };
-use kula_wire::verbs::status::{NodeView, Stage};
+use kula_wire::verbs::status::{Health, NodeView, Stage};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
@@ -45,11 +45,21 @@ pub(crate) fn verdict(survey: &Survey<'_>, differences: &[Difference]) -> Verdic
     }
     let availability = Availability::of(survey.ring, |node| survey.serves(node));
     let mut reasons: Vec<Reason> = Vec::new();
-    reasons.extend(lost(survey));
+    let cut = cut_datacentres(survey);
+    reasons.extend(cut.iter().map(|dc| cut_reason(survey, dc)));
+    reasons.extend(lost(survey, &cut));
     reasons.extend(survey.views().flat_map(|view| own(survey, view)));
     reasons.extend(differences.iter().map(|difference| (difference.code, difference.sentence.clone())));
     reasons.extend(hints(survey));
 
+    if !cut.is_empty()
+        && !availability.is_whole()
+        && let Some(dc) = serves_locally(survey)
+    {
+        let headline = format!("every key readable and writable at LOCAL_QUORUM in {dc}, not at QUORUM");
+        let sentence = [headline].into_iter().chain(joined(reasons)).collect::<Vec<_>>().join(".  ");
+        return Verdict { level: Level::Degraded, sentence, code: Some(&codes::DATACENTRE_CUT) };
+    }
     let is_alone_and_halt = survey.ring.nodes.len() == 1 && survey.mine.shards_silent > 0;
     let level = if !availability.is_whole() || is_alone_and_halt {
         Level::Unavailable
@@ -138,9 +148,46 @@ fn cut_off(survey: &Survey<'_>) -> String {
     format!("{} is cut off: it hears {heard} of {} other members", survey.mine.name, others.count())
 }
 
-/// Members that serve no requests.
-fn lost(survey: &Survey<'_>) -> impl Iterator<Item = Reason> {
+fn own_datacentre<'a>(survey: &Survey<'a>) -> Option<&'a str> {
+    survey.ring.node(survey.mine.node).map(|node| node.dc.as_str())
+}
+
+fn members_in<'a>(survey: &Survey<'a>, dc: &'a str) -> impl Iterator<Item = NodeId> + Clone + use<'a> {
+    survey.ring.nodes.iter().filter(move |node| node.dc == dc).map(|node| node.id)
+}
+
+/// Other data centres of several members, of which none is heard. Members that were stopped in order are down, not cut off.
+fn cut_datacentres<'a>(survey: &Survey<'a>) -> Vec<&'a str> {
+    let is_cut = |dc: &&'a str| {
+        let mut healths = members_in(survey, dc).map(|node| survey.sight(node).0);
+        healths.clone().count() > 1
+            && !healths.clone().any(|health| health.is_heard())
+            && healths.any(|health| health == Health::Suspect)
+    };
+    survey.ring.datacentres.iter().map(|dc| dc.name.as_str()).filter(is_cut).collect()
+}
+
+/// `dc2 is cut off: none of n4, n5 and n6 was heard for 12 s`.
+fn cut_reason<'a>(survey: &Survey<'a>, dc: &'a str) -> Reason {
+    let since_ms = members_in(survey, dc).map(|node| survey.sight(node).1).min().unwrap_or(0);
+    let (names, since) = (listed(&survey.names(members_in(survey, dc))), in_words(since_ms, " "));
+    (&codes::DATACENTRE_CUT, format!("{dc} is cut off: none of {names} was heard for {since}"))
+}
+
+/// This node's data centre, if a majority of each key's owners there serves.
+fn serves_locally<'a>(survey: &Survey<'a>) -> Option<&'a str> {
+    let own = own_datacentre(survey)?;
+    let ordinal = survey.ring.datacentres.iter().position(|dc| dc.name == own)?;
+    let serves = |owner: &&u16| survey.serves(survey.ring.nodes[usize::from(**owner)].id);
+    let has_quorum = |owners: Vec<u16>| 2 * owners.iter().filter(serves).count() > owners.len();
+    let mut partitions = survey.ring.replications().into_iter().flat_map(|of| survey.ring.owners_in(ordinal, of));
+    partitions.all(has_quorum).then_some(own)
+}
+
+/// Members that serve no requests, without those of the data centres that are `cut` off.
+fn lost(survey: &Survey<'_>, cut: &[&str]) -> impl Iterator<Item = Reason> {
     let members = survey.nodes().into_iter().filter(|node| node.is_member && !survey.serves(node.id));
+    let members = members.filter(|node| !cut.contains(&node.dc.as_str()));
     members.map(|node| {
         let (health, since_ms) = survey.sight(node.id);
         let stage = survey.view_of(node.id).map(|view| view.stage);

@@ -19,7 +19,7 @@ use kula_actor::{
 use kula_catalog::SchemaHandle;
 use kula_clock::{Clock, Entropy};
 use kula_disk::{Disk, atomic::StateError};
-use kula_gossip::{Gossip, Membership, State};
+use kula_gossip::{Gossip, Membership, PeerView};
 use kula_handoff::{Handoff, HintCounts, route::OwnHint};
 use kula_placement::Phase;
 use kula_replica::{Fence, Op, Origin, Outcome, ReplicaError, Replicas, Request};
@@ -142,7 +142,7 @@ impl StreamingActor {
             ring_version: self.parts.ring.peek().version,
             hints: &hints,
             reaches: &|node| matches!(peers.link_state(node), Some(LinkState::Up { .. })),
-            is_down: &|node| membership.get(node).is_some_and(|view| matches!(view.state, State::Down)),
+            is_down: &|node| membership.get(node).is_some_and(PeerView::is_away),
         };
         let mut effects = Vec::new();
         self.machine.step(view, event, &mut effects);

@@ -40,7 +40,7 @@ pub struct View<'a> {
     pub hints: &'a HintCounts,
     /// Whether a request to a node is worth while.
     pub reaches: &'a dyn Fn(NodeId) -> bool,
-    /// Whether gossip declared a node down.
+    /// Whether gossip declared a node down, or its data centre is cut off.
     pub is_down: &'a dyn Fn(NodeId) -> bool,
 }
 

@@ -33,6 +33,10 @@ pub(crate) struct PeerHealth {
     latency: Option<Duration>,
     slow: bool,
     pub down: Option<Down>,
+    /// No voter of the peer's data centre is heard.
+    pub is_cut: bool,
+    /// When `is_cut` last ended.
+    cut_ended: Option<Mono>,
     /// Earliest time at which the peer may be declared down, after it raised its incarnation.
     hold_until: Mono,
     /// Number of times that the peer raised its incarnation lately.
@@ -82,6 +86,17 @@ pub(crate) struct Evidence<'a> {
     pub left: bool,
     /// Other nodes that suspect the peer's process under its current incarnation, with the probes they missed.
     pub suspected_by: &'a [(NodeId, u32)],
+    /// The peer's data centre, if it is not this node's and has several voters.
+    pub remote: Option<RemoteDatacentre>,
+}
+
+/// Another data centre, as far as this node hears its voters.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct RemoteDatacentre {
+    /// Voters that have not announced a stop.
+    pub voters: usize,
+    /// Last sign of life of any of them that this node does not suspect. None if all are silent.
+    pub last_heard: Option<Mono>,
 }
 
 impl PeerHealth {
@@ -100,6 +115,8 @@ impl PeerHealth {
             latency: None,
             slow: false,
             down: None,
+            is_cut: false,
+            cut_ended: None,
             hold_until: Mono::default(),
             incarnations: 0,
             incarnation_at: Mono::default(),
@@ -163,10 +180,15 @@ impl PeerHealth {
 
     /// Derives the state from the evidence. True if the state or the list of sources changed.
     pub fn judge(&mut self, now: Mono, evidence: &Evidence, down_rule: &DownRule) -> bool {
+        let is_cut = self.missed > 0 && evidence.remote.is_some_and(|remote| remote.last_heard.is_none());
+        let was_cut = std::mem::replace(&mut self.is_cut, is_cut);
+        if was_cut && !is_cut {
+            self.cut_ended = Some(now);
+        }
         let beats = |down: &Down| evidence.heartbeat.saturating_sub(down.heartbeat);
         self.down.take_if(|down| beats(down) >= limits::REVIVING_HEARTBEATS);
         if self.down.is_none() && !evidence.left && now >= self.hold_until {
-            self.down = down_rule.declare(self, evidence);
+            self.down = down_rule.declare(now, self, evidence);
         }
         let state = if evidence.left || self.down.is_some() {
             State::Down
@@ -183,7 +205,7 @@ impl PeerHealth {
             seen_by.insert(down_rule.me);
         }
         let seen_by: Vec<NodeId> = seen_by.into_iter().collect();
-        let changed = state != self.state || seen_by != self.seen_by;
+        let changed = state != self.state || seen_by != self.seen_by || was_cut != self.is_cut;
         if state != self.state {
             (self.state, self.since) = (state, now);
         }
@@ -205,8 +227,16 @@ impl DownRule {
 
     /// Declares a peer down if enough sources suspect it. This node must be among those whose probes failed. A node
     /// that is cut off declares nobody down, because the fault is probably its own.
-    fn declare(&self, health: &PeerHealth, evidence: &Evidence) -> Option<Down> {
+    fn declare(&self, now: Mono, health: &PeerHealth, evidence: &Evidence) -> Option<Down> {
         if self.cut_off || health.missed == 0 || !self.hears_enough(health.suspected_since) {
+            return None;
+        }
+        // A data centre that falls silent as a whole has more likely lost its line than all of its nodes.
+        if evidence.remote.is_some_and(|remote| remote.last_heard.is_none_or(|heard| heard < health.suspected_since)) {
+            return None;
+        }
+        // After a cut its nodes are heard again one after another.
+        if health.cut_ended.is_some_and(|ended| now.since(ended) < limits::CUT_OFF_AFTERMATH) {
             return None;
         }
         let needed = self.threshold(evidence.target);

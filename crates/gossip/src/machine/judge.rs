@@ -1,7 +1,10 @@
 //! Derives the state of every peer from this node's probes and the other nodes' suspicions, and removes dead nodes that
 //! are not in the ring.
 
-use super::{Machine, down_rule::Evidence};
+use super::{
+    Machine,
+    down_rule::{Evidence, RemoteDatacentre},
+};
 use crate::{FactKey, GossipEvent, Membership, PeerView, State, limits, log_line::LogLine};
 use kula_types::{Mono, NodeId};
 use std::collections::BTreeMap;
@@ -10,12 +13,15 @@ impl Machine {
     pub(super) fn judge(&mut self, now: Mono) {
         self.look_for_cut(now);
         let (down_rule, suspicions) = (self.down_rule(now), self.suspicions(now));
+        let remotes = self.remote_datacentres();
         for (target, health) in &mut self.healths {
             let Some(state) = self.cluster_state.get(*target) else { continue };
             let suspected_by = suspicions.get(target).map_or(&[][..], Vec::as_slice);
             let (node, left, heartbeat) = (*target, state.is_leaving(), state.heartbeat());
             let before = health.state;
-            self.changed |= health.judge(now, &Evidence { target: node, heartbeat, left, suspected_by }, &down_rule);
+            let remote = remotes.get(&state.about().dc).copied().filter(|remote| remote.voters > 1);
+            let evidence = Evidence { target: node, heartbeat, left, suspected_by, remote };
+            self.changed |= health.judge(now, &evidence, &down_rule);
             match health.state {
                 state if state == before => {}
                 State::Down => {
@@ -32,6 +38,20 @@ impl Machine {
                 State::Up | State::Suspect => {}
             }
         }
+    }
+
+    /// The other data centres that have members of the ring, by name.
+    fn remote_datacentres(&self) -> BTreeMap<String, RemoteDatacentre> {
+        let mut remotes: BTreeMap<String, RemoteDatacentre> = BTreeMap::new();
+        for node in &self.voters {
+            let (Some(state), Some(health)) = (self.cluster_state.get(*node), self.healths.get(node)) else { continue };
+            if state.about().dc != self.cluster_state.mine().about().dc && !state.is_leaving() {
+                let remote = remotes.entry(state.about().dc.clone()).or_default();
+                remote.voters += 1;
+                remote.last_heard = remote.last_heard.max(health.last_heard.filter(|_| !health.is_suspected()));
+            }
+        }
+        remotes
     }
 
     /// For each suspected node, the nodes that suspect it and the number of probes that each has missed. A source
@@ -120,6 +140,7 @@ impl Machine {
                 (view.state, view.since) = (health.state, health.since);
                 view.seen_by = health.seen_by.clone();
                 view.suspected_here = health.is_suspected();
+                view.is_cut = health.is_cut;
             }
             (node, view)
         };

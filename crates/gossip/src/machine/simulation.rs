@@ -315,3 +315,45 @@ fn a_restart_at_any_clock_is_known_by_what_it_says_now() {
         assert_eq!(world.shown(1).get(id(2)).unwrap().about, about());
     }
 }
+
+/// Nodes 1 to 3 stand in dc1, the others in dc2. All are members, and see each other up.
+fn two_datacentres(seed: u64, nodes: usize) -> World {
+    let mut world = World::new(seed);
+    world.in_dc2 = (4..=nodes).collect();
+    (1..=nodes).for_each(|number| world.start(number, 1));
+    world.voters(&world.numbers());
+    world.run_until(5_000, World::all_up);
+    world.run(2_000 + 37 * seed);
+    world
+}
+
+#[test]
+fn data_centres_that_are_cut_off_from_each_other_declare_nobody_down() {
+    for seed in 0..8 {
+        let nodes = if seed % 2 == 0 { 6 } else { 5 };
+        let mut world = two_datacentres(seed, nodes);
+        for (one, other) in (1..=3).flat_map(|one| (4..=nodes).map(move |other| (one, other))) {
+            world.cut(one, other);
+            world.cut(other, one);
+        }
+        world.run(20_000);
+        for (at, of) in (1..=nodes).flat_map(|at| (1..=nodes).map(move |of| (at, of))) {
+            let is_across = (at <= 3) != (of <= 3);
+            assert_eq!(world.shown(at).get(id(of)).unwrap().is_cut, is_across, "seed {seed}: n{of} at n{at}");
+        }
+        world.heal();
+        world.run_until(15_000, World::all_up);
+        let is_down = |flip: &&(u64, usize, usize, State)| flip.3 == State::Down;
+        assert_eq!(world.flips.iter().find(is_down), None, "seed {seed}\n{}", world.lines.join("\n"));
+    }
+}
+
+#[test]
+fn a_node_that_dies_alone_is_down_in_other_data_centres_too() {
+    for seed in 0..10 {
+        let mut world = two_datacentres(seed, 6);
+        world.kill(5);
+        world.run_until(3_000, |world| world.all_see(5, State::Down));
+        assert!(!world.shown(1).get(id(5)).unwrap().is_cut);
+    }
+}

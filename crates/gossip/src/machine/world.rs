@@ -100,6 +100,8 @@ pub struct World {
     /// Percentage of messages that are lost.
     pub loss: u32,
     pub cut: BTreeSet<(usize, usize)>,
+    /// Nodes that stand in dc2 from their next start on.
+    pub in_dc2: BTreeSet<usize>,
     pub largest: usize,
     /// The log lines that operators would read, and the events that other crates would receive.
     pub lines: Vec<String>,
@@ -120,6 +122,7 @@ impl World {
             entropy: StdRng::seed_from_u64(seed),
             loss: 0,
             cut: BTreeSet::new(),
+            in_dc2: BTreeSet::new(),
             largest: 0,
             lines: Vec::new(),
             flips: Vec::new(),
@@ -142,9 +145,10 @@ impl World {
     pub fn start_as(&mut self, me: Introduction, generation: u64) {
         let number = number_of(me.node);
         let (seeds, config) = (vec!["n1:7000".to_owned()], GossipConfig::default());
-        let shown = Membership::alone(me.clone(), about());
+        let about = if self.in_dc2.contains(&number) { About { dc: "dc2".into(), ..about() } } else { about() };
+        let shown = Membership::alone(me.clone(), about.clone());
         let boot = me.boot;
-        let init = Init { me, about: about(), generation, seeds, config };
+        let init = Init { me, about, generation, seeds, config };
         let machine = Machine::new(self.mono(), init);
         self.nodes.insert(number, Node { machine, shown, links: BTreeMap::new(), frozen: false, boot });
         self.push(0, Job::Wake { node: number });

@@ -3,7 +3,7 @@
 use super::{Message, Out, Process, Seen, Step, Timer};
 use kula_actor::{Lost, Reply};
 use kula_clock::Clock;
-use kula_gossip::State;
+use kula_gossip::PeerView;
 use kula_handoff::{HintCounts, TargetHints, route::OwnHint};
 use kula_replica::{Fence, Op, Origin, Outcome, ReplicaError, Request};
 use kula_ring::Pull;
@@ -54,7 +54,7 @@ impl Process {
             ring_version: self.ring.version,
             hints: &hints,
             reaches: &|node| matches!(peers.link_state(node), Some(LinkState::Up { .. })),
-            is_down: &|node| membership.get(node).is_some_and(|view| matches!(view.state, State::Down)),
+            is_down: &|node| membership.get(node).is_some_and(PeerView::is_away),
         };
         let mut effects = Vec::new();
         self.streaming.machine.step(view, event, &mut effects);
