@@ -423,9 +423,7 @@ impl CoordinatorActor {
                 self.send(index);
             }
         }
-        for (node, requests) in self.to_peers.drain() {
-            self.parts.peers.send(node, requests);
-        }
+        self.parts.peers.send_all(&mut self.to_peers);
         self.send_hints();
         self.machine.renew_if_spent(|| Minting::of(self.parts.me, draw(&*self.parts.entropy)));
         self.parts.metrics.in_hand(self.machine.in_flight(), self.machine.straggling());
@@ -524,6 +522,7 @@ impl Handler<GossipEvent> for CoordinatorActor {
 
     fn handle(&mut self, event: GossipEvent, _: &mut Self::Context) {
         if let Some(node) = suspect_of(&event) {
+            self.parts.peers.suspected(node);
             // Forced past the mailbox's bound, because the message relieves coordinators that are full.
             self.parts.siblings.get().iter().flat_map(|handles| handles.iter()).for_each(|handle| {
                 drop(handle.tell_forced(Suspected(node)));

@@ -11,6 +11,7 @@ mod error;
 mod events;
 #[cfg(test)]
 mod fixture;
+mod forward;
 mod level;
 pub mod limits;
 pub mod machine;

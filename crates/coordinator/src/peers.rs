@@ -1,7 +1,7 @@
 //! The interface through which requests reach owners on other nodes.
 
 use kula_replica::{ReplicaError, Request};
-use kula_types::{NodeId, Token};
+use kula_types::{Map, NodeId, Token};
 
 /// Carries requests to peers, and answers those that it cannot carry. A dropped reply means *unknown*.
 pub trait PeerSender: Send + Sync + 'static {
@@ -9,6 +9,12 @@ pub trait PeerSender: Send + Sync + 'static {
     fn reaches(&self, node: NodeId) -> bool;
     /// Sends all requests that one mailbox poll has for this node.
     fn send(&self, node: NodeId, requests: Vec<(Token, Request)>);
+    /// Sends the requests of one mailbox poll for all nodes, and leaves `requests` empty.
+    fn send_all(&self, requests: &mut Map<NodeId, Vec<(Token, Request)>>) {
+        requests.drain().for_each(|(node, requests)| self.send(node, requests));
+    }
+    /// Gossip suspects this node, so requests that it was to pass on need another way.
+    fn suspected(&self, _node: NodeId) {}
 }
 
 /// The peers of a node without links: all are unreachable.

@@ -2,32 +2,77 @@
 //! outcome.
 //!
 //! A request that certainly did not start is refused with the reason. After any other loss the reply is dropped, which
-//! means *unknown*. There is no batching here, because a link writes all queued requests at once.
+//! means *unknown*. There is no batching here, because a link writes all queued requests at once. Writes for another
+//! data centre go through one node there (`forward`).
 
-use crate::peers::PeerSender;
-use kula_actor::Snapshot;
+use crate::{
+    forward::{Addressed, Awaited, Group, Routes, conclude, route},
+    peers::PeerSender,
+};
+use kula_actor::{Reply, Snapshot};
 use kula_clock::Clock;
 use kula_gossip::{GossipEvent, Membership, PeerView, State};
-use kula_replica::{Request, verbs};
+use kula_replica::{
+    Request,
+    forward::{self, Delivery, Position},
+    verbs,
+};
 use kula_transport::{LinkState, Peers};
-use kula_types::{Mono, NodeId, Token};
-use std::sync::Arc;
+use kula_types::{Map, Mono, NodeId, Token};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The replicas of all other nodes.
+#[derive(Clone)]
 pub struct RemoteReplicas {
     peers: Peers,
     membership: Snapshot<Membership>,
     clock: Arc<dyn Clock>,
+    awaited: Arc<Mutex<Awaited>>,
 }
 
 impl RemoteReplicas {
     pub fn new(peers: Peers, membership: Snapshot<Membership>, clock: Arc<dyn Clock>) -> Self {
-        RemoteReplicas { peers, membership, clock }
+        let awaited = Arc::new(Mutex::new(Awaited::new(peers.me().boot)));
+        RemoteReplicas { peers, membership, clock, awaited }
     }
 
     fn send_one(&self, node: NodeId, name: &Arc<str>, now: Mono, token: Token, request: Request) {
         if let Some(outbound) = verbs::outbound(request, token, Arc::clone(name), now) {
             self.peers.send(node, outbound);
+        }
+    }
+
+    fn send_directly(&self, Addressed { owner, token, request }: Addressed) {
+        self.send(owner, vec![(token, request)]);
+    }
+
+    /// Never held while a request is sent or answered, because an answer may come at once and needs the lock.
+    fn awaited(&self) -> MutexGuard<'_, Awaited> {
+        self.awaited.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn forward(&self, Group { forwarder, requests }: Group) {
+        let (write, now, count) = (self.awaited().number(), self.clock.mono(), requests.len());
+        for (index, addressed) in requests.into_iter().enumerate() {
+            let following = u8::try_from(count - 1 - index).unwrap_or(u8::MAX);
+            let position = Position { write, is_first: index == 0, following };
+            let Some(verb) = forward::verb(&addressed.request, addressed.token, addressed.owner, position, now) else {
+                self.send_directly(addressed);
+                continue;
+            };
+            let (name, deadline) = (self.membership.peek().name_of(addressed.owner), addressed.request.deadline);
+            let (number, remote) = (self.awaited().insert(forwarder, addressed), self.clone());
+            let reply = Reply::new(move |answer| {
+                let addressed = remote.awaited().take(number);
+                remote.conclude(addressed, forward::delivery(&name, answer));
+            });
+            self.peers.ask(forwarder, &verb, deadline, reply);
+        }
+    }
+
+    fn conclude(&self, addressed: Option<Addressed>, delivery: Delivery) {
+        if let Some(again) = addressed.and_then(|addressed| conclude(addressed, delivery)) {
+            self.send_directly(again);
         }
     }
 }
@@ -57,5 +102,30 @@ impl PeerSender for RemoteReplicas {
         let name: Arc<str> = self.membership.peek().name_of(node).into();
         let now = self.clock.mono();
         requests.into_iter().for_each(|(token, request)| self.send_one(node, &name, now, token, request));
+    }
+
+    fn send_all(&self, requests: &mut Map<NodeId, Vec<(Token, Request)>>) {
+        if requests.is_empty() {
+            return;
+        }
+        let membership = self.membership.load();
+        let dc_of = |node: NodeId| membership.get(node).map(|view| view.about.dc.as_str());
+        let mut far = Vec::new();
+        for (owner, requests) in requests.drain() {
+            match dc_of(owner).filter(|dc| dc_of(membership.me).is_some_and(|own| own != *dc)) {
+                Some(dc) => {
+                    far.extend(requests.into_iter().map(|(token, request)| (dc, Addressed { owner, token, request })));
+                }
+                None => self.send(owner, requests),
+            }
+        }
+        let Routes { direct, forwarded } = route(far);
+        direct.into_iter().for_each(|addressed| self.send_directly(addressed));
+        forwarded.into_iter().for_each(|group| self.forward(group));
+    }
+
+    fn suspected(&self, node: NodeId) {
+        let requests = self.awaited().take_through(node);
+        requests.into_iter().for_each(|addressed| self.conclude(Some(addressed), Delivery::Unknown));
     }
 }

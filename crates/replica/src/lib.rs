@@ -7,6 +7,7 @@
 
 mod actor;
 mod error;
+pub mod forward;
 mod guest;
 pub mod limits;
 pub mod machine;

@@ -10,6 +10,10 @@ pub const MAILBOX: usize = 1_024;
 /// Batches of peers' requests that may wait to be decoded. A batch is one read of a socket: 64 KiB, or one larger
 /// frame. Further requests are answered `Overloaded`.
 pub const INBOUND_MAILBOX: usize = 256;
+/// Mutations that are kept for further owners of this data centre, and their bytes. The requests for one write follow
+/// each other, so few are needed. Past a bound the oldest is dropped, and its coordinator asks the owners itself.
+pub const FORWARDED_MAX: usize = 256;
+pub const FORWARDED_BYTES_MAX: usize = 2 * MUTATION_BYTES_MAX;
 /// Shortest time between two attempts to fetch a newer ring or schema.
 pub const PULL_EVERY: Duration = Duration::from_millis(20);
 

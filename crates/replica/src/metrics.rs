@@ -12,6 +12,7 @@ pub(crate) struct Metrics {
     /// Requests of peers that were refused before they were decoded.
     pub inbound_expired: Counter,
     pub inbound_malformed: Counter,
+    pub forwarded: Counter,
 }
 
 /// Labels in the order of the indices that `reason` returns.
@@ -38,6 +39,11 @@ impl Metrics {
             refused: REASONS.map(refused),
             inbound_expired: unread("expired"),
             inbound_malformed: unread("malformed"),
+            forwarded: registry.counter(
+                "kula_replica_forwarded",
+                "Writes of other data centres passed on to owners",
+                &[],
+            ),
         }
     }
 

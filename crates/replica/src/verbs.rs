@@ -70,11 +70,7 @@ fn encode_op(fence: Fence, token: Token, op: &Op, now: Mono) -> Result<Encoded, 
             let apply = verbs::Apply { fence, token, mutation, origin: origin_sent(*origin, now) };
             match origin.basis() {
                 None => encoded(&apply),
-                Some(Basis::Nothing) => encoded(&verbs::ApplyWatched { apply, read: None }),
-                Some(Basis::Version(read)) => {
-                    let (date, mid) = read.parts();
-                    encoded(&verbs::ApplyWatched { apply, read: Some(verbs::VersionKey { date, mid }) })
-                }
+                Some(basis) => encoded(&verbs::ApplyWatched { apply, read: basis_sent(basis) }),
             }
         }
         Op::KeepGuest { owner, mutation } => {
@@ -153,14 +149,16 @@ fn request_of(inbound: Inbound, now: Mono) -> Result<(Token, Request), Inbound> 
             }
             Err(_) => Err(inbound),
         },
-        verbs::ApplyWatched::CODE => match inbound.read().map(|watched| (basis_of(&watched), watched)) {
-            Ok((Some(basis), verbs::ApplyWatched { apply, .. })) => {
-                let verbs::Apply { fence, token, mutation, origin } = apply;
-                let op = Op::Apply { mutation: mutation.0, origin: origin_of(origin, Some(basis), now) };
-                Ok((token, request::<verbs::ApplyWatched>(inbound, fence, op)))
+        verbs::ApplyWatched::CODE => {
+            match inbound.read().map(|watched: verbs::ApplyWatched| (basis_of(watched.read), watched)) {
+                Ok((Some(basis), verbs::ApplyWatched { apply, .. })) => {
+                    let verbs::Apply { fence, token, mutation, origin } = apply;
+                    let op = Op::Apply { mutation: mutation.0, origin: origin_of(origin, Some(basis), now) };
+                    Ok((token, request::<verbs::ApplyWatched>(inbound, fence, op)))
+                }
+                Ok((None, _)) | Err(_) => Err(inbound),
             }
-            Ok((None, _)) | Err(_) => Err(inbound),
-        },
+        }
         verbs::KeepGuest::CODE => match inbound.read::<verbs::KeepGuest>() {
             Ok(verbs::KeepGuest { fence, owner, token, mutation }) => {
                 let op = Op::KeepGuest { owner, mutation: mutation.0 };
@@ -235,7 +233,7 @@ fn refuse(inbound: Inbound, error: ReplicaError) {
 }
 
 /// Wire form of an outcome.
-fn answer_of(served: Result<Outcome, ReplicaError>) -> verbs::Answer {
+pub(crate) fn answer_of(served: Result<Outcome, ReplicaError>) -> verbs::Answer {
     match served {
         Ok(Outcome::Applied) => Ok(Served::Applied),
         Ok(Outcome::Data(partition)) => Ok(Served::Data(blob_of(&partition))),
@@ -298,7 +296,7 @@ fn range_of(verbs::RangePage { rows, resume }: verbs::RangePage, rest: Option<Cl
 }
 
 /// The outcome in an answer of the peer named `peer`; none for bytes that are no answer: the outcome is *unknown* then.
-fn outcome_of(peer: &str, answer: verbs::Answer) -> Option<Result<Outcome, ReplicaError>> {
+pub(crate) fn outcome_of(peer: &str, answer: verbs::Answer) -> Option<Result<Outcome, ReplicaError>> {
     Some(match answer {
         Ok(Served::Applied) => Ok(Outcome::Applied),
         Ok(Served::Data(bytes)) => Ok(Outcome::Data(partition_of(&bytes.0)?)),
@@ -371,7 +369,7 @@ impl From<Fence> for verbs::Fence {
     }
 }
 
-fn origin_sent(origin: Origin, now: Mono) -> verbs::Origin {
+pub(crate) fn origin_sent(origin: Origin, now: Mono) -> verbs::Origin {
     match origin {
         Origin::Client { began, basis: _ } => {
             let age = |began| micros(now.since(began));
@@ -383,15 +381,21 @@ fn origin_sent(origin: Origin, now: Mono) -> verbs::Origin {
     }
 }
 
+pub(crate) fn basis_sent(basis: Basis) -> Option<verbs::VersionKey> {
+    let Basis::Version(read) = basis else { return None };
+    let (date, mid) = read.parts();
+    Some(verbs::VersionKey { date, mid })
+}
+
 /// None if the version that the client had read is not a valid one.
-fn basis_of(watched: &verbs::ApplyWatched) -> Option<Basis> {
-    let Some(verbs::VersionKey { date, mid }) = watched.read else { return Some(Basis::Nothing) };
+pub(crate) fn basis_of(read: Option<verbs::VersionKey>) -> Option<Basis> {
+    let Some(verbs::VersionKey { date, mid }) = read else { return Some(Basis::Nothing) };
     Key::from_parts(date, mid).ok().map(Basis::Version)
 }
 
 /// The time that the request was in transit is not known, so its write seems to have begun later than it did. Data that
 /// arrived meanwhile may cause a needless refusal, but no older data is overlooked.
-fn origin_of(origin: verbs::Origin, basis: Option<Basis>, now: Mono) -> Origin {
+pub(crate) fn origin_of(origin: verbs::Origin, basis: Option<Basis>, now: Mono) -> Origin {
     match origin {
         verbs::Origin::Client { contextless: _, age_us } => {
             let began = |age| Mono(now.since(Mono(Duration::from_micros(age))));

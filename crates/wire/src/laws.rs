@@ -7,8 +7,8 @@ use crate::{
         gossip::{About, Ack, Delta, Digest, IndirectProbe, Probe, Push, StateEntry, Suspicion, Syn},
         link::{Fault, Hello, Introduction, Ping, Refusal, Welcome},
         replica::{
-            Answer, Apply, ApplyWatched, Fence, KeepGuest, Origin, RangePage, RangeRow, Read, ReadGuests, ReadRange,
-            Refused, Served, SlicePage, VersionKey, Wanted,
+            Answer, Apply, ApplyWatched, Fence, Forward, Forwarded, KeepGuest, Origin, RangePage, RangeRow, Read,
+            ReadGuests, ReadRange, Refused, Served, SlicePage, VersionKey, Wanted,
         },
         ring::{Accept, Accepted, Ballot, Learn, Objection, Prepare, Prepared, PullRing, PulledRing, Vote},
         status::{self, AskView, Health, HintsFor, NodeView, RefusedPeer, Sight, SlowestMailbox},
@@ -108,6 +108,8 @@ proptest! {
         drop(decode::<Fault>(&body));
         drop(decode::<Apply>(&body));
         drop(decode::<ApplyWatched>(&body));
+        drop(decode::<Forward>(&body));
+        drop(decode::<Forwarded>(&body));
         drop(decode::<Read>(&body));
         drop(decode::<ReadGuests>(&body));
         drop(decode::<KeepGuest>(&body));
@@ -540,5 +542,22 @@ fn the_bytes_of_streaming() {
     golden(&mut out, "progress", &Progress { ring_version: 4, arrived, bytes: 5, hints: vec![(node, 6)], cause });
     insta::with_settings!({ snapshot_path => "../testdata", prepend_module_to_snapshot => false, omit_expression => true }, {
         insta::assert_snapshot!("protocol_1_streaming", out);
+    });
+}
+
+#[test]
+fn the_bytes_of_forwarded_writes() {
+    let mut out = String::new();
+    let owner = NodeId("00000000-0000-0000-0000-000000000002".parse().unwrap());
+    let (fence, mutation) = (Fence { ring_version: 6, since: 1 }, Blob(Bytes::from_static(b"mu")));
+    let apply = Apply { fence, token: Token(-7), mutation, origin: Origin::Hint };
+    for watched in [None, Some(None)] {
+        golden(&mut out, "forward", &Forward { write: 9, following: 2, owner, apply: apply.clone(), watched });
+    }
+    for answer in [Forwarded::Answered(Ok(Served::Applied)), Forwarded::NotSent] {
+        golden(&mut out, "forwarded", &answer);
+    }
+    insta::with_settings!({ snapshot_path => "../testdata", prepend_module_to_snapshot => false, omit_expression => true }, {
+        insta::assert_snapshot!("protocol_1_forward", out);
     });
 }

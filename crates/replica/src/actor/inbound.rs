@@ -1,17 +1,27 @@
 //! Receives peers' requests, and turns each batch of frames into one batch for each shard. Decides nothing.
 //!
-//! Requests are only decoded here; the replica of their shard checks them. A panic loses answers but no data, so the
+//! Requests are only decoded here; the replica of their shard checks them. Forwarded writes for other owners go on to
+//! those. A panic loses answers but no data, so the
 //! actor is restarted.
 
-use crate::{ReplicaError, Replicas, Request, metrics::Metrics, verbs};
+use crate::{
+    ReplicaError, Replicas, Request,
+    forward::{ForOwner, Forwarder},
+    metrics::Metrics,
+    verbs,
+};
 use actix::prelude::{Actor, Handler};
 use kula_actor::{KulaContext, supervised};
 use kula_clock::Clock;
-use kula_transport::InboundBatch;
+use kula_transport::{Inbound, InboundBatch, Peers};
+use kula_types::Mono;
+use kula_wire::{Verb, verbs::replica::Forward};
 use std::{mem, sync::Arc};
 
 pub(crate) struct InboundActor {
     replicas: Replicas,
+    peers: Peers,
+    forwarder: Forwarder,
     clock: Arc<dyn Clock>,
     /// Requests decoded from the current batch of frames, by shard.
     batches: Vec<Vec<Request>>,
@@ -19,9 +29,21 @@ pub(crate) struct InboundActor {
 }
 
 impl InboundActor {
-    pub fn new(replicas: Replicas, clock: Arc<dyn Clock>, metrics: Metrics) -> Self {
+    pub fn new(replicas: Replicas, peers: Peers, clock: Arc<dyn Clock>, metrics: Metrics) -> Self {
         let batches = (0..replicas.count()).map(|_| Vec::new()).collect();
-        InboundActor { replicas, clock, batches, metrics }
+        InboundActor { replicas, peers, forwarder: Forwarder::default(), clock, batches, metrics }
+    }
+
+    fn forward(&mut self, inbound: Inbound, now: Mono) {
+        let Some(ForOwner { owner, token, request }) = self.forwarder.receive(inbound, now) else { return };
+        if owner == self.peers.me().node {
+            return self.batches[self.replicas.index_of(token)].push(request);
+        }
+        self.metrics.forwarded.inc();
+        // The coordinator puts the owner's name before the path of a refusal.
+        if let Some(outbound) = verbs::outbound(request, token, "forwarded".into(), now) {
+            self.peers.send(owner, outbound);
+        }
     }
 }
 
@@ -37,6 +59,10 @@ impl Handler<InboundBatch> for InboundActor {
     fn handle(&mut self, batch: InboundBatch, _: &mut Self::Context) {
         let now = self.clock.mono();
         for inbound in batch.frames {
+            if inbound.verb == Forward::CODE {
+                self.forward(inbound, now);
+                continue;
+            }
             match verbs::receive(inbound, now) {
                 Ok((token, request)) => self.batches[self.replicas.index_of(token)].push(request),
                 Err(ReplicaError::Expired) => drop(self.metrics.inbound_expired.inc()),

@@ -112,10 +112,10 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> (Replicas, Vec<ChildSpec>) {
     let (handles, mut specs): (Vec<_>, Vec<_>) = threads.into_iter().zip(handles).enumerate().map(beside).unzip();
     let replicas = Replicas { handles: handles.into(), shard_of };
 
-    let (own, own_clock) = (replicas.clone(), Arc::clone(&clock));
+    let (own, own_peers, own_clock) = (replicas.clone(), peers.clone(), Arc::clone(&clock));
     let mailbox = MailboxConfig { cap: limits::INBOUND_MAILBOX };
     let (handle, spec) = child(registry, "replica/inbound", mailbox, OnPanic::Restart, inbound, move || {
-        InboundActor::new(own.clone(), Arc::clone(&own_clock), metrics.clone())
+        InboundActor::new(own.clone(), own_peers.clone(), Arc::clone(&own_clock), metrics.clone())
     });
     peers.register(Service::Replica, Subscriber::from(&handle));
     specs.push(spec);

@@ -53,6 +53,32 @@ pub struct ApplyWatched {
     pub read: Option<VersionKey>,
 }
 
+/// A client's write for one owner in the receiver's data centre, which the receiver passes on. The requests for all
+/// owners there follow each other, and only the first one has the mutation. A node of an earlier version does not know
+/// this verb; the sender then asks each owner itself.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Forward {
+    /// The same in all requests for one write. The sender counts on from a random number, so its processes differ.
+    pub write: u64,
+    /// Number of requests for this write that follow.
+    pub following: u8,
+    /// The owner, which may be the receiver.
+    pub owner: NodeId,
+    /// The mutation is empty in all requests but the first.
+    pub apply: Apply,
+    /// `ApplyWatched::read`, if this owner looks for lost writes.
+    pub watched: Option<Option<VersionKey>>,
+}
+
+/// The answer to `Forward`. If it is lost, the owner may have the write.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Forwarded {
+    /// The owner's answer.
+    Answered(Answer),
+    /// The owner was not asked: the receiver has no link to it, or lacks the mutation.
+    NotSent,
+}
+
 /// A key of the order of last-writer-wins, in the form of `kula_types::Key::parts`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VersionKey {
@@ -228,4 +254,11 @@ impl Verb for ReadGuests {
     const NAME: &'static str = "read_guests";
     const LANE: Lane = Lane::Request;
     type Answer = Answer;
+}
+
+impl Verb for Forward {
+    const CODE: u16 = 0x0507;
+    const NAME: &'static str = "forward";
+    const LANE: Lane = Lane::Request;
+    type Answer = Forwarded;
 }
