@@ -135,20 +135,24 @@ impl Plan {
             return Err(CoordinatorError::UnknownKeyspace { keyspace: table.keyspace.to_string() });
         };
         let token = view.ring.token(&key);
-        let list = view.ring.preference_list(settings, token);
-        let level = Level::new((view.ring, view.me), settings, consistency, &list)?;
-        let PreferenceList { owners: mut nodes, mut fallbacks, .. } = list;
         let mut mode = settings.mode;
         if planted(Mutant::GuestCountsInStrict) {
             mode = Mode::Sloppy;
         }
+        // Fallbacks cost a walk over all nodes, and most requests may use none.
+        let list = if mode == Mode::Sloppy || consistency == Consistency::Any {
+            view.ring.preference_list(settings, token)
+        } else {
+            view.ring.owners(settings, token)
+        };
+        let level = Level::new((view.ring, view.me), settings, consistency, &list)?;
+        let PreferenceList { owners: mut nodes, mut fallbacks, .. } = list;
         match mode {
             // A guest is stored as a hint, so without hinted hand-off there are no fallbacks.
             _ if !settings.hinted_handoff => fallbacks.clear(),
-            Mode::Sloppy => {}
             // At the level `any` one copy on any node is enough, so this node can be the fallback.
             Mode::Strict if consistency == Consistency::Any => fallbacks.retain(|node| *node == view.me),
-            Mode::Strict => fallbacks.clear(),
+            Mode::Strict | Mode::Sloppy => {}
         }
         let counts_losses = nodes.iter().copied().find(|node| view.reaches(*node));
         if let Some(at) = nodes.iter().position(|node| *node == view.me) {

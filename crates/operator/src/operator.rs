@@ -214,6 +214,12 @@ impl Operator {
         answers.filter_map(view).collect()
     }
 
+    /// The views of those of these other nodes that answer. They need not be members.
+    pub(crate) async fn views_at(&self, nodes: &[NodeId]) -> Vec<NodeView> {
+        let view = |answer| if let ViewAnswer::View { view, .. } = answer { Some(view) } else { None };
+        join_all(nodes.iter().map(|id| self.ask(*id))).await.into_iter().filter_map(view).collect()
+    }
+
     async fn ask(&self, id: NodeId) -> ViewAnswer {
         let clock = &self.parts.clock;
         let asked = clock.wall();

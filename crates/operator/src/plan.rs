@@ -3,7 +3,7 @@
 use crate::{Operator, OperatorError, error::of_ring, limits, view::health};
 use kula_actor::Reply;
 use kula_placement::{KeyspaceSettings, Phase, Replication, Ring, RingNode, StagedChange};
-use kula_ring::{Commit, RingChange};
+use kula_ring::{Commit, RingChange, RingError};
 use kula_types::{Name, NodeId};
 use kula_wire::verbs::status::{Health, NodeView};
 use serde::{Deserialize, Serialize};
@@ -93,6 +93,9 @@ pub struct PlanOutcome {
     pub copies_min: usize,
     /// Warnings to read before the commit.
     pub warnings: Vec<String>,
+    /// Those of the warnings that name a disk without room for what it gets. They forbid the commit.
+    #[serde(skip)]
+    small_disks: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -199,18 +202,12 @@ impl Operator {
             Ok(next) => next,
             Err(error) => return PlanOutcome { warnings: vec![error.to_string()], ..PlanOutcome::default() },
         };
-        let views = self.member_views(ring).await;
-        let loads = loads(&views);
-        let mut outcome = outcome(ring, &next, &loads, |node| self.is_up(node));
-        // The free space of a node that joins is known once it has a ring.
-        let free = views.iter().filter_map(|view| Some((self.name_of(view.node), view.free_bytes?)));
-        for (node, free) in free {
-            let gets: u64 =
-                outcome.moves.iter().filter(|planned| planned.to == node).map(|planned| planned.bytes).sum();
-            if gets > free {
-                outcome.warnings.push(format!("{node} gets {gets} bytes, and its disk has room for {free}"));
-            }
-        }
+        let joining = next.transfer.as_ref().map_or(&[][..], |transfer| &transfer.joining);
+        let (views, new) = futures::future::join(self.member_views(ring), self.views_at(joining)).await;
+        let mut outcome = outcome(ring, &next, &loads(&views), |node| self.is_up(node));
+        let free = views.iter().chain(&new).filter_map(|view| Some((next.name_of(view.node), view.free_bytes?)));
+        outcome.small_disks = small_disks(&outcome.moves, free);
+        outcome.warnings.extend(outcome.small_disks.iter().cloned());
         outcome
     }
 
@@ -295,8 +292,31 @@ impl Operator {
     /// Commits the planned changes. Answers when the transfer has begun.
     pub async fn commit_plan(&self, commit: CommitPlan, timeout: Duration) -> Result<PlanView, OperatorError> {
         let CommitPlan { version, accept_loss } = commit;
+        self.check_commit(version).await?;
         self.change_ring(RingChange::BeginTransfer { version, accepts_loss: accept_loss }, timeout).await?;
         Ok(self.plan().await)
+    }
+
+    /// Refuses what this node can tell by itself. If its ring is older than `version`, the members' vote decides alone.
+    async fn check_commit(&self, version: u64) -> Result<(), OperatorError> {
+        let ring = self.parts().ring.load();
+        if ring.version > version {
+            let changes: Vec<String> = ring.staged.iter().map(|change| self.sentence(&ring, change)).collect();
+            let now = match &ring.transfer {
+                Some(transfer) => format!("data is being moved since ring {}", transfer.begun),
+                None if changes.is_empty() => "nothing is planned now".into(),
+                None => format!("planned now: {}", changes.join(", ")),
+            };
+            let why = format!("{}; {now}", RingError::PlanChanged { shown: version, now: ring.version });
+            let next = "kula plan show: the plan as it is now, with the version to commit".into();
+            return Err(OperatorError::PlanConflict { why, next });
+        }
+        let small_disks = if ring.version == version { self.outcome(&ring).await.small_disks } else { Vec::new() };
+        if small_disks.is_empty() {
+            return Ok(());
+        }
+        let next = "make room there, or give the node a smaller share: kula plan weight NODE WEIGHT".into();
+        Err(OperatorError::PlanConflict { why: small_disks.join("; "), next })
     }
 
     /// Turns the transfer round: what has moved moves back.
@@ -353,6 +373,16 @@ impl Operator {
     }
 }
 
+/// A sentence for each node that gets more bytes than its disk has `free`.
+fn small_disks(moves: &[PlannedMove], free: impl Iterator<Item = (String, u64)>) -> Vec<String> {
+    let sentence = |(node, free): (String, u64)| {
+        let gets: u64 = moves.iter().filter(|planned| planned.to == node).map(|planned| planned.bytes).sum();
+        let (gets_mib, free_mib) = (gets.div_ceil(1 << 20), free >> 20);
+        (gets > free).then(|| format!("{node} gets {gets_mib} MiB, and its disk has room for {free_mib} MiB"))
+    };
+    free.filter_map(sentence).collect()
+}
+
 fn loads(views: &[NodeView]) -> BTreeMap<NodeId, u64> {
     views.iter().filter_map(|view| Some((view.node, view.load_bytes?))).collect()
 }
@@ -402,7 +432,7 @@ fn outcome(ring: &Ring, next: &Ring, loads: &BTreeMap<NodeId, u64>, is_up: impl 
     };
     let mut moves: BTreeMap<(NodeId, NodeId), BTreeSet<u32>> = BTreeMap::new();
     for arrival in next.arrivals_left() {
-        for source in arrival.sources.iter().take(arrival.need) {
+        for source in arrival.sources().iter().take(arrival.need()) {
             moves.entry((*source, arrival.node)).or_default().insert(arrival.partition);
         }
     }
@@ -465,5 +495,25 @@ fn outcome(ring: &Ring, next: &Ring, loads: &BTreeMap<NodeId, u64>, is_up: impl 
         moves,
         copies_min: if copies_min == usize::MAX { 0 } else { copies_min },
         warnings,
+        small_disks: Vec::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::{id, ring};
+
+    #[test]
+    fn a_plan_names_moves_copies_and_disks_that_are_too_small() {
+        let ring = ring(4).with_staged(StagedChange::Leave { node: id(4) }).unwrap();
+        let loads = (1..=4).map(|number| (id(number), 192 << 20)).collect();
+        let planned = outcome(&ring, &ring.begin_transfer(false).unwrap(), &loads, |node| node != id(3));
+        let moves: Vec<(&str, &str)> = planned.moves.iter().map(|planned| (&*planned.from, &*planned.to)).collect();
+        assert_eq!(moves, [("n4", "n1"), ("n4", "n2"), ("n4", "n3")]);
+        assert_eq!((planned.bytes >> 20, planned.copies_min), (192, 2));
+        assert_eq!(planned.warnings, ["n3 is not up: the partitions that it owns wait for it"]);
+        let free = [("n1".to_owned(), 1 << 30), ("n2".to_owned(), 10 << 20)];
+        assert_eq!(small_disks(&planned.moves, free.into_iter()), ["n2 gets 64 MiB, and its disk has room for 10 MiB"]);
     }
 }

@@ -4,6 +4,7 @@
 //! Pure functions of a versioned value: the same ring gives the same owners on every node. The crate `ring` decides
 //! which ring is in force.
 
+mod arrival;
 pub mod form;
 pub mod limits;
 mod md5;
@@ -21,10 +22,11 @@ mod transfer;
 mod transfer_tests;
 mod walk;
 
+pub use arrival::{Arrival, Quorum};
 pub use partitioner::{Partitioner, PartitionerError};
 pub use partitions::{Partitions, PartitionsError, TokenRange};
 pub use place::{OldPlacement, PlacementError, place};
 pub use ring::{Datacentre, PreferenceList, Ring, RingContextKey, RingFacts, RingNode, RingValueError};
 pub use secret::Secret;
 pub use settings::{KeyspaceSettings, Mode, ReadRepair, Replication, SettingsError, SettingsWordError, Strategy};
-pub use transfer::{Arrival, OwnerSets, Phase, PhaseStep, StagedChange, Transfer, TransferError};
+pub use transfer::{OwnerSets, Phase, PhaseStep, StagedChange, Transfer, TransferError};

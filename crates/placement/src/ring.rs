@@ -287,27 +287,45 @@ impl Ring {
         self.facts.owned_since.get(self.partition(token) as usize).copied().unwrap_or(self.version)
     }
 
-    /// The preference list of a token.
+    /// The preference list of a token. Its cost grows with the number of nodes.
     pub fn preference_list(&self, settings: &KeyspaceSettings, token: Token) -> PreferenceList {
-        let phase = self.phase(token);
-        if let Phase::Both { .. } = phase {
-            let sets = self.owner_sets(settings, token);
-            let mut owners = sets.before.clone();
-            owners.extend(sets.after.iter().filter(|node| !sets.before.contains(node)));
-            let mut fallbacks = self.walk(settings, Phase::New, token, |_, order| order.to_vec());
-            fallbacks.retain(|node| !owners.contains(node));
-            return PreferenceList { owners, fallbacks, sets: Some(sets) };
-        }
-        let mut list = PreferenceList { owners: Vec::new(), fallbacks: Vec::new(), sets: None };
+        let mut list = self.owners(settings, token);
+        // While a key moves, its fallbacks are those of after.
+        let phase = if self.phase(token) == Phase::Old { Phase::Old } else { Phase::New };
         for (ordinal, circle) in self.circles_in(phase).iter().enumerate() {
             let partition = self.partition_in(ordinal, token) as usize;
             let order = circle.walk_by(strategy_in(settings, phase), partition, usize::MAX);
-            let rf = self.rf_in(settings, phase, ordinal);
-            let (owners, fallbacks) = order.split_at(order.len().min(rf));
-            list.owners.extend(owners.iter().map(|&node| self.id_of(node)));
-            list.fallbacks.extend(fallbacks.iter().map(|&node| self.id_of(node)));
+            let others = order.into_iter().map(|node| self.id_of(node)).filter(|node| !list.owners.contains(node));
+            list.fallbacks.extend(others);
         }
         list
+    }
+
+    /// The preference list of a token without its fallbacks: a look-up in a table.
+    pub fn owners(&self, settings: &KeyspaceSettings, token: Token) -> PreferenceList {
+        let phase = self.phase(token);
+        let Phase::Both { .. } = phase else {
+            return PreferenceList {
+                owners: self.owners_at(settings, token, phase),
+                fallbacks: Vec::new(),
+                sets: None,
+            };
+        };
+        let sets = self.owner_sets(settings, token);
+        let mut owners = sets.before.clone();
+        owners.extend(sets.after.iter().filter(|node| !sets.before.contains(node)));
+        PreferenceList { owners, fallbacks: Vec::new(), sets: Some(sets) }
+    }
+
+    /// The owners of a token in a phase with one set of them.
+    fn owners_at(&self, settings: &KeyspaceSettings, token: Token, phase: Phase) -> Vec<NodeId> {
+        let mut owners = Vec::new();
+        for (ordinal, circle) in self.circles_in(phase).iter().enumerate() {
+            let partition = self.partition_in(ordinal, token) as usize;
+            let first = circle.first(strategy_in(settings, phase), partition, self.rf_in(settings, phase, ordinal));
+            owners.extend(first.iter().map(|&node| self.id_of(node)));
+        }
+        owners
     }
 
     /// Replicas in the data centre with this ordinal, for the owners that a phase names.
@@ -322,11 +340,7 @@ impl Ring {
 
     /// The owners of a token of before and of after the transfer, whatever its phase is.
     pub fn owner_sets(&self, settings: &KeyspaceSettings, token: Token) -> OwnerSets {
-        let owners = |phase: Phase| {
-            self.walk(settings, phase, token, |ordinal, order| {
-                order[..order.len().min(self.rf_in(settings, phase, ordinal))].to_vec()
-            })
-        };
+        let owners = |phase: Phase| self.owners_at(settings, token, phase);
         OwnerSets { before: owners(Phase::Old), after: owners(Phase::New) }
     }
 
@@ -343,23 +357,6 @@ impl Ring {
             }
         }
         all
-    }
-
-    /// The nodes that `part` chooses from the order of each data centre, by its ordinal.
-    fn walk(
-        &self,
-        settings: &KeyspaceSettings,
-        phase: Phase,
-        token: Token,
-        part: impl Fn(usize, &[u16]) -> Vec<u16>,
-    ) -> Vec<NodeId> {
-        let mut nodes = Vec::new();
-        for (ordinal, circle) in self.circles_in(phase).iter().enumerate() {
-            let partition = self.partition_in(ordinal, token) as usize;
-            let order = circle.walk_by(strategy_in(settings, phase), partition, usize::MAX);
-            nodes.extend(part(ordinal, &order).iter().map(|&node| self.id_of(node)));
-        }
-        nodes
     }
 
     /// The owners that decide in a phase with one set of them.

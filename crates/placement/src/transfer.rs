@@ -8,7 +8,6 @@
 use crate::{
     Datacentre, KeyspaceSettings, PartitionsError, Replication, Ring, RingFacts, RingNode, RingValueError, TokenRange,
 };
-use kula_fault::{Mutant, planted};
 use kula_types::{Name, NodeId, Token};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -139,23 +138,6 @@ pub struct PhaseStep {
 pub struct OwnerSets {
     pub before: Vec<NodeId>,
     pub after: Vec<NodeId>,
-}
-
-/// Data that a new owner must fetch: a range of keys, for the tables of one keyspace.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Arrival {
-    /// The new owner.
-    pub node: NodeId,
-    pub partition: u32,
-    /// As in `Phase::Both`.
-    pub since: u64,
-    pub keyspace: Name,
-    pub range: TokenRange,
-    /// Owners that hold the data.
-    pub sources: Vec<NodeId>,
-    /// Number of `sources` that must be read. It is 1 if the new owner copies the one whose place it takes. Otherwise it is
-    /// so high that every write at `quorum` is among what is read.
-    pub need: usize,
 }
 
 impl Transfer {
@@ -350,7 +332,7 @@ impl Ring {
 
     /// Refuses a transfer after which acknowledged writes may be missing, because too many of their owners are lost.
     pub fn check_sources(&self) -> Result<(), TransferError> {
-        let unsure = self.arrivals_left().into_iter().filter(|arrival| arrival.sources.len() < arrival.need);
+        let unsure = self.arrivals_left().into_iter().filter(|arrival| arrival.sources().len() < arrival.need());
         match unsure.map(|arrival| arrival.partition).collect::<BTreeSet<u32>>().len() {
             0 => Ok(()),
             partitions => Err(TransferError::TooFewSources { partitions }),
@@ -465,71 +447,6 @@ impl Ring {
         let mut after = whole.after;
         let segment = |through| TokenRange { after: std::mem::replace(&mut after, through), through };
         ends.into_iter().map(segment).collect()
-    }
-
-    /// What new owners must fetch in the present phases, by partition.
-    pub fn arrivals(&self) -> Vec<Arrival> {
-        self.arrivals_in(|phase| if let Phase::Both { since } = phase { Some(since) } else { None })
-    }
-
-    /// What new owners must fetch until the end of the transfer. `Arrival::since` is not known for all of it.
-    pub fn arrivals_left(&self) -> Vec<Arrival> {
-        self.arrivals_in(|phase| match phase {
-            Phase::Old => Some(0),
-            Phase::Both { since } => Some(since),
-            Phase::New => None,
-        })
-    }
-
-    fn arrivals_in(&self, since: impl Fn(Phase) -> Option<u64>) -> Vec<Arrival> {
-        let phases = self.transfer.iter().flat_map(|transfer| &transfer.phases);
-        let mut arrivals = Vec::new();
-        for (partition, phase) in (0u32..).zip(phases) {
-            let Some(since) = since(*phase) else { continue };
-            for range in self.segments(partition) {
-                for (keyspace, settings) in &self.keyspaces {
-                    let sets = self.owner_sets(settings, range.through);
-                    arrivals.extend(self.heirs(&sets).into_iter().map(|(node, gone)| {
-                        let (sources, need) = self.sources(&sets, gone);
-                        Arrival { node, partition, since, keyspace: keyspace.clone(), range, sources, need }
-                    }));
-                }
-            }
-        }
-        arrivals
-    }
-
-    /// The owners from which a new one fetches its data in the place of `gone`, and how many of them it must read.
-    fn sources(&self, sets: &OwnerSets, gone: Option<NodeId>) -> (Vec<NodeId>, usize) {
-        match gone {
-            Some(gone) if !self.is_lost(gone) => (vec![gone], 1),
-            Some(_) | None => {
-                let owners = sets.before.len();
-                let sources = sets.before.iter().copied().filter(|node| !self.is_lost(*node)).collect();
-                let mut need = owners - owners / 2;
-                if planted(Mutant::LostOwnerCopiedFromOne) {
-                    need = 1;
-                }
-                (sources, need)
-            }
-        }
-    }
-
-    /// Each new owner, with the owner whose place it takes: one of its own data centre if possible. A new owner copies that
-    /// one, so each write has as many owners as before, whatever its level was.
-    fn heirs(&self, OwnerSets { before, after }: &OwnerSets) -> Vec<(NodeId, Option<NodeId>)> {
-        let mut gone: Vec<NodeId> = before.iter().copied().filter(|node| !after.contains(node)).collect();
-        let new = after.iter().copied().filter(|node| !before.contains(node));
-        let mut heirs: Vec<(NodeId, Option<NodeId>)> = new.map(|node| (node, None)).collect();
-        let dc_before = |node: NodeId| self.node(node).map(|node| self.before_transfer(node).dc.as_str());
-        for is_near in [true, false] {
-            for (new, place) in heirs.iter_mut().filter(|(_, place)| place.is_none()) {
-                let dc = self.node(*new).map(|node| node.dc.as_str());
-                let fits = |old: &NodeId| !is_near || dc_before(*old) == dc;
-                *place = gone.iter().position(fits).map(|at| gone.remove(at));
-            }
-        }
-        heirs
     }
 }
 

@@ -180,8 +180,8 @@ proptest! {
             let of_token = |arrival: &Arrival| arrival.node == *new && arrival.range.contains(Token(token));
             let arrivals: Vec<Arrival> = ring.arrivals().into_iter().filter(of_token).collect();
             prop_assert_eq!(arrivals.len(), 1);
-            prop_assert_eq!((arrivals[0].sources.len(), arrivals[0].need), (1, 1));
-            if have.contains(&arrivals[0].sources[0]) {
+            prop_assert_eq!((arrivals[0].sources().len(), arrivals[0].need()), (1, 1));
+            if have.contains(&arrivals[0].sources()[0]) {
                 have.insert(*new);
             }
         }
@@ -205,7 +205,7 @@ fn a_new_owner_in_the_place_of_a_lost_one_reads_so_many_others_that_no_quorum_wr
         begun(&ring, [StagedChange::Replace { old: id(2), new: RingNode { name: "n2".into(), ..node(7, 2) } }]);
     let arrivals = replaced.arrivals();
     assert_eq!(arrivals.len(), 32);
-    assert!(arrivals.iter().all(|arrival| (arrival.sources.len(), arrival.need) == (2, 2)));
+    assert!(arrivals.iter().all(|arrival| (arrival.sources().len(), arrival.need()) == (2, 2)));
     assert_eq!(replaced.voters(), [id(1), id(3)]);
     assert_eq!((replaced.node(id(2)).unwrap().name.as_str(), replaced.is_lost(id(2))), ("n2-replaced", true));
     let end = moved(&replaced);

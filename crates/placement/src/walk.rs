@@ -7,7 +7,7 @@
 //! nodes as they come.
 
 use crate::Strategy;
-use std::collections::BTreeMap;
+use std::{borrow::Cow, collections::BTreeMap, sync::OnceLock};
 
 /// The owners of a data centre's partitions, and their racks.
 #[derive(Clone, Debug)]
@@ -18,9 +18,14 @@ pub(crate) struct Circle {
     rack_of: Vec<u16>,
     racks: usize,
     nodes: usize,
+    /// The first nodes of each partition's walk, one partition after the other. Made when a request first needs it,
+    /// because most rings that a node sees are only steps of a plan.
+    table: OnceLock<Vec<u16>>,
 }
 
 const NO_RACK: u16 = u16::MAX;
+/// Nodes of each walk that `Circle::table` has: the usual replication factors, in 640 KiB for the largest ring.
+const TABLE_WIDTH: usize = 5;
 
 impl Circle {
     /// `rack_names[i]` is the rack of node i; every owner is an index into it.
@@ -37,7 +42,7 @@ impl Circle {
             }
         }
         let racks = numbers.len();
-        Circle { owners, rack_of, racks, nodes }
+        Circle { owners, rack_of, racks, nodes, table: OnceLock::new() }
     }
 
     /// Number of nodes that own a token here.
@@ -68,6 +73,23 @@ impl Circle {
                 from.iter().chain(before).copied().filter(is_new).take(want.min(self.nodes)).collect()
             }
         }
+    }
+
+    /// The same as `walk_by`, from a table if few nodes are wanted and racks count.
+    pub(crate) fn first(&self, strategy: Strategy, partition: usize, want: usize) -> Cow<'_, [u16]> {
+        let (want, width) = (want.min(self.nodes), TABLE_WIDTH.min(self.nodes));
+        if want > width || strategy == Strategy::Simple {
+            return Cow::Owned(self.walk_by(strategy, partition, want));
+        }
+        let table = self.table.get_or_init(|| {
+            let (mut walker, mut table) = (Walker::default(), Vec::with_capacity(self.owners.len() * width));
+            for partition in 0..self.owners.len() {
+                walker.walk(&self.owners, &self.rack_of, self.racks, partition, width);
+                table.extend_from_slice(&walker.found[..width]);
+            }
+            table
+        });
+        Cow::Borrowed(&table[partition * width..][..want])
     }
 }
 
@@ -195,6 +217,8 @@ mod tests {
             let circle = Circle::new(owners.clone(), &racks);
             for partition in 0..owners.len() {
                 prop_assert_eq!(circle.walk(partition, rf), reference(&owners, &racks, partition, rf));
+                let first = circle.first(crate::Strategy::NetworkTopology, partition, rf);
+                prop_assert_eq!(first.into_owned(), circle.walk(partition, rf));
             }
         }
 

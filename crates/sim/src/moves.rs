@@ -68,8 +68,8 @@ fn begin(world: &mut World, ring: &Ring) {
     for arrival in ring.arrivals().into_iter().filter(|arrival| arrival.since == ring.version) {
         let machine_of = |node| world.by_machine.get(node).copied();
         // Of several sources only some are read, unless all are needed.
-        let all = arrival.need == arrival.sources.len();
-        let sources: Vec<usize> = arrival.sources.iter().filter_map(machine_of).filter(|_| all).collect();
+        let all = arrival.need() == arrival.sources().len();
+        let sources: Vec<usize> = arrival.sources().iter().filter_map(machine_of).filter(|_| all).collect();
         let is_moved = |key: &KeyId| {
             let keyspace = world.oracle.tables.get(&key.0).map(|table| &table.keyspace);
             keyspace == Some(&arrival.keyspace) && arrival.range.contains(ring.token(&key.1))

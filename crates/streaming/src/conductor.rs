@@ -25,7 +25,7 @@ pub struct MemberView {
 /// The nodes that each partition's move concerns, computed once for each ring.
 #[derive(Clone, Debug, Default)]
 pub struct Concerns {
-    /// By partition: its new owners, and all owners of before and after.
+    /// By partition: the owners that must fetch it, and all owners of before and after.
     partitions: BTreeMap<u32, Concerned>,
 }
 
@@ -45,7 +45,7 @@ impl Concerns {
             for range in ring.segments(partition) {
                 for settings in &replications {
                     let sets = ring.owner_sets(settings, range.through);
-                    concerned.new.extend(sets.after.iter().filter(|node| !sets.before.contains(node)));
+                    concerned.new.extend(ring.receivers(&sets));
                     concerned.all.extend(sets.before.into_iter().chain(sets.after));
                 }
             }
@@ -114,9 +114,19 @@ pub fn next_change(
     let (begin, mut steps): (Vec<PhaseStep>, Vec<PhaseStep>) =
         concerns.partitions.iter().filter_map(step).partition(|step| step.from == Phase::Old);
     // Writes to moving partitions go to more owners, so only some move at a time.
-    let moving = transfer.phases.iter().filter(|phase| matches!(phase, Phase::Both { .. })).count() - steps.len();
+    let is_moving = |partition: &&u32| matches!(transfer.phases[**partition as usize], Phase::Both { .. });
+    let moving = concerns.partitions.keys().filter(is_moving).count() - steps.len();
     let moving_max = limits::MOVING_MIN.max(transfer.phases.len() / 16);
-    steps.extend(begin.into_iter().take(moving_max.saturating_sub(moving)));
+    // Partitions that wait for an owner that is down take no room from the others.
+    let waits = |partition: &u32| !concerns.partitions[partition].all.iter().all(is_up);
+    let stays = |partition: &&u32| steps.iter().all(|step| step.partition != **partition);
+    let waiting =
+        concerns.partitions.keys().filter(is_moving).filter(|partition| waits(partition)).filter(stays).count();
+    let (held_up, mut begin): (Vec<PhaseStep>, Vec<PhaseStep>) =
+        begin.into_iter().partition(|step| waits(&step.partition));
+    begin.truncate(moving_max.saturating_sub(moving - waiting));
+    begin.extend(held_up.into_iter().take(moving_max.saturating_sub(moving + begin.len())));
+    steps.extend(begin);
     (!steps.is_empty()).then_some(RingChange::StepTransfer { steps })
 }
 

@@ -2,7 +2,8 @@
 //!
 //! A partition is fetched page by page: a page is asked of a source, its rows are applied like any write, and when all are
 //! durable the next one follows. A partition has arrived once every page of each of its sources is durable here. What a
-//! crash interrupts begins again with the partition's first page; doing so twice is harmless, because apply is a join.
+//! crash interrupts begins again with the partition's first page; doing so twice is harmless, because apply is a join. A
+//! partition whose source is damaged or faulty begins again at other owners.
 
 use crate::{arrived::Arrived, limits, pace::Pace};
 use kula_fault::{Mutant, planted};
@@ -89,6 +90,8 @@ struct Copying {
     /// The parts that are left, the current one first.
     parts: VecDeque<Part>,
     stage: Stage,
+    /// Sources that could not read the partition, or sent something else.
+    faulty: Vec<NodeId>,
 }
 
 /// A range of a keyspace at one source.
@@ -170,7 +173,7 @@ impl Intake {
         match event {
             Event::Ring(ring) if ring.version > self.ring.version => self.take_ring(ring),
             Event::Ring(_) | Event::Tick => {}
-            Event::Fetched { ticket, answer } => self.fetched(now, ticket, answer, effects),
+            Event::Fetched { ticket, answer } => self.fetched(now, ticket, answer, reaches, effects),
             Event::Applied { ticket, is_durable } => self.applied(now, ticket, is_durable, effects),
             Event::Stored { is_durable } => {
                 if !is_durable {
@@ -223,18 +226,20 @@ impl Intake {
             self.cause.clear();
         }
         for partition in due {
-            if self.copies.len() >= limits::FETCHES_MAX {
+            // Partitions whose source went away leave their room to others.
+            let is_active = |copying: &&Copying| copying.parts.front().is_none_or(|part| reaches(part.source));
+            if self.copies.values().filter(is_active).count() >= limits::FETCHES_MAX {
                 return;
             }
             if self.copies.contains_key(&partition) {
                 continue;
             }
             let arrivals = &self.wanted[&partition];
-            match parts_of(arrivals, reaches) {
+            match parts_of(arrivals, reaches, &[]) {
                 Ok(parts) => {
                     let since = arrivals[0].since;
                     let stage = Stage::Waiting { until: now, page: None };
-                    self.copies.insert(partition, Copying { since, parts, stage });
+                    self.copies.insert(partition, Copying { since, parts, stage, faulty: Vec::new() });
                 }
                 // A partition whose sources are away holds up no other one.
                 Err(source) => self.cause = format!("waits for {}", self.name_of(source)),
@@ -295,10 +300,19 @@ impl Intake {
         }
     }
 
-    fn fetched(&mut self, now: Mono, ticket: Ticket, answer: Option<Fetched>, effects: &mut Vec<Effect>) {
-        let of_ticket = |copying: &&mut Copying| matches!(copying.stage, Stage::Asked(asked) if asked == ticket);
-        let Some(copying) = self.copies.values_mut().find(of_ticket) else { return };
-        let source = copying.parts.front().map(|part| part.source);
+    fn fetched(
+        &mut self,
+        now: Mono,
+        ticket: Ticket,
+        answer: Option<Fetched>,
+        reaches: &dyn Fn(NodeId) -> bool,
+        effects: &mut Vec<Effect>,
+    ) {
+        let is_asked = |copying: &Copying| matches!(copying.stage, Stage::Asked(asked) if asked == ticket);
+        let Some((partition, copying)) = self.copies.iter_mut().find(|(_, copying)| is_asked(copying)) else { return };
+        let Some(part) = copying.parts.front() else { return };
+        let (source, arrivals) = (part.source, &self.wanted[partition]);
+        let is_faulty = answer.as_ref().is_some_and(|answer| !is_sound(part, answer));
         let wait = Stage::Waiting { until: now.after(limits::RETRY), page: None };
         let mut take = |rows: Vec<FetchedRow>, next: Option<Next>| {
             if rows.is_empty() {
@@ -309,16 +323,23 @@ impl Intake {
             Stage::Waiting { until: now, page: Some((rows, next)) }
         };
         let (stage, cause) = match answer {
+            _ if is_faulty => {
+                copying.avoid(source, arrivals, reaches);
+                (wait, Some("sent a page that is not the one asked for"))
+            }
             Some(Fetched::Page { rows, next }) => (take(rows, next.map(|after| Next { after, within: None })), None),
             Some(Fetched::PageWithin { rows, next: after, from }) => {
                 (take(rows, Some(Next { after, within: Some(from) })), None)
             }
             Some(Fetched::NotYet) => (wait, None),
-            Some(Fetched::Damaged) => (wait, Some("cannot read a part of it")),
+            Some(Fetched::Damaged) => {
+                copying.avoid(source, arrivals, reaches);
+                (wait, Some("cannot read a part of it"))
+            }
             None => (wait, Some("did not answer")),
         };
         copying.stage = stage;
-        if let (Some(cause), Some(source)) = (cause, source) {
+        if let Some(cause) = cause {
             self.cause = format!("{} {cause}", self.name_of(source));
         }
         self.resume(now, effects);
@@ -353,6 +374,15 @@ impl Copying {
         if let Stage::Applying { rows, .. } = &self.stage { bytes_of(rows) } else { 0 }
     }
 
+    /// Begins again without this source, if enough other owners are within reach. Otherwise the source is asked again.
+    fn avoid(&mut self, source: NodeId, arrivals: &[Arrival], reaches: &dyn Fn(NodeId) -> bool) {
+        self.faulty.push(source);
+        match parts_of(arrivals, reaches, &self.faulty) {
+            Ok(parts) => self.parts = parts,
+            Err(_) => drop(self.faulty.pop()),
+        }
+    }
+
     /// Goes on behind a page that is done.
     fn pass(&mut self, next: Option<Next>) {
         match (next, self.parts.front_mut()) {
@@ -362,17 +392,36 @@ impl Copying {
     }
 }
 
-/// What must be read of each source, or a source that is needed and away.
-fn parts_of(arrivals: &[Arrival], reaches: &dyn Fn(NodeId) -> bool) -> Result<VecDeque<Part>, NodeId> {
+/// Whether a page has only keys of the range that was asked for, and leads on. Protects from a faulty peer.
+fn is_sound(Part { fetch, within, .. }: &Part, answer: &Fetched) -> bool {
+    let (rows, next, from) = match answer {
+        Fetched::Page { rows, next } => (rows, next.as_ref(), None),
+        Fetched::PageWithin { rows, next, from } => (rows, Some(next), Some(from)),
+        Fetched::NotYet | Fetched::Damaged => return true,
+    };
+    let position = |cursor: &Cursor| (cursor.table, cursor.shard, cursor.token);
+    let leads_on = match (&fetch.after, next) {
+        (Some(after), Some(next)) => (next, from) != (after, within.as_ref()) && position(next) >= position(after),
+        (None, _) | (_, None) => true,
+    };
+    leads_on && rows.iter().all(|row| (fetch.first..=fetch.last).contains(&row.token))
+}
+
+/// What must be read of each source, or a source that is needed and is away or among the `faulty` ones.
+fn parts_of(
+    arrivals: &[Arrival],
+    reaches: &dyn Fn(NodeId) -> bool,
+    faulty: &[NodeId],
+) -> Result<VecDeque<Part>, NodeId> {
+    let is_usable = |node: NodeId| reaches(node) && !faulty.contains(&node);
     let mut parts = VecDeque::new();
-    for Arrival { since, keyspace, range, sources, need, .. } in arrivals {
-        let (here, away): (Vec<NodeId>, Vec<NodeId>) = sources.iter().partition(|source| reaches(**source));
-        // If data was lost, fewer sources are left than would be sure.
-        let need = (*need).min(sources.len());
-        if here.len() < need {
-            return Err(away[0]);
-        }
-        for source in here.into_iter().take(need) {
+    for arrival in arrivals {
+        let Arrival { since, keyspace, range, predecessor, quorum, .. } = arrival;
+        let sources = match predecessor {
+            Some(node) if faulty.contains(node) => quorum.choose(is_usable)?,
+            Some(_) | None => arrival.choose(is_usable)?,
+        };
+        for source in sources {
             for (first, last) in spans(*range) {
                 let fetch = Fetch { since: *since, keyspace: keyspace.to_string(), first, last, after: None };
                 parts.push_back(Part { source, fetch, within: None });

@@ -15,9 +15,13 @@ pub mod intake;
 pub mod limits;
 pub mod machine;
 mod metrics;
+#[cfg(test)]
+mod model;
 mod pace;
 mod parts;
 pub mod source;
+#[cfg(test)]
+mod stories;
 
 pub use actor::{Spawn, StreamingActor, TransferHandle, TransferStart, TransferView, spawn};
 pub use apply::requests;

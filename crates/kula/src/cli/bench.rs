@@ -27,6 +27,8 @@ pub enum BenchKind {
     Client(BenchClient),
     /// Durable puts through the coordinators, without HTTP
     Process(BenchProcess),
+    /// How long it takes to find the owners of a key, in a ring of 64 nodes and 4,096 partitions
+    Owners(BenchOwners),
     /// How fast the commit log is replayed
     Replay(BenchReplay),
     /// How long a start takes, and what an idle node weighs
@@ -86,6 +88,15 @@ pub struct BenchReplay {
     pub mebibytes: u64,
     #[arg(long, default_value_t = 1024)]
     pub value_bytes: usize,
+    #[arg(long, value_name = "FILE")]
+    pub json: Option<PathBuf>,
+}
+
+#[derive(Args, Debug)]
+pub struct BenchOwners {
+    /// How many keys are looked up
+    #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(1..=1_000_000_000))]
+    pub keys: u64,
     #[arg(long, value_name = "FILE")]
     pub json: Option<PathBuf>,
 }

@@ -14,7 +14,7 @@ mod versions;
 pub use autoscale::Autoscale;
 pub use bench::{
     Bench, BenchClient, BenchCluster, BenchCql, BenchFaults, BenchGrow, BenchHttp, BenchKind, BenchOverload,
-    BenchProcess, BenchReplay, BenchStart, CqlPart,
+    BenchOwners, BenchProcess, BenchReplay, BenchStart, CqlPart,
 };
 pub use cluster::{Cluster, ClusterCommand, DIRECTORY};
 pub use cql::Cql;

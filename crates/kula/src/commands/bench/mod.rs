@@ -13,6 +13,7 @@ mod load;
 mod meter;
 mod overload;
 mod own_node;
+mod owners;
 mod process;
 mod replay;
 mod report;
@@ -34,6 +35,7 @@ pub fn run(bench: &Bench, global: &Global) -> Result<Verdict, Failure> {
         BenchKind::Faults(wanted) => faults::run(wanted, global),
         BenchKind::Grow(wanted) => grow::run(wanted, global),
         BenchKind::Overload(wanted) => overload::run(wanted, global),
+        BenchKind::Owners(wanted) => owners::run(wanted),
         BenchKind::Process(wanted) => process::run(wanted),
         BenchKind::Replay(wanted) => replay::run(wanted),
         BenchKind::Start(wanted) => start::run(wanted),

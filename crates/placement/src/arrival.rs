@@ -1,0 +1,162 @@
+//! What the owners after a transfer must fetch, and from whom (`docs/mechanism/streaming.md`).
+//!
+//! The rules keep each write that was acknowledged at `quorum` or `local_quorum` at so many owners that a later read at
+//! the same level finds it.
+
+use crate::{OwnerSets, Phase, Ring, TokenRange};
+use kula_fault::{Mutant, planted};
+use kula_types::{Name, NodeId};
+
+/// Data that an owner must fetch: a range of keys, for the tables of one keyspace.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Arrival {
+    /// A new owner; or one that stays, if there will be fewer copies.
+    pub node: NodeId,
+    pub partition: u32,
+    /// As in `Phase::Both`.
+    pub since: u64,
+    pub keyspace: Name,
+    pub range: TokenRange,
+    /// The owner that goes, and whose data the node takes. None if there is no such owner, or its data is lost.
+    pub predecessor: Option<NodeId>,
+    /// The owners that are read if there is no predecessor, or if it cannot read the range.
+    pub quorum: Quorum,
+}
+
+/// Owners of before of which so many are read that no write at `quorum` or `local_quorum` is missed.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Quorum {
+    /// The owners whose data is not lost, without the receiver. Those of the receiver's data centre come first.
+    pub owners: Vec<NodeId>,
+    /// Number of `owners` that must be read. There may be fewer, if data is lost.
+    pub need: usize,
+    /// Number of `owners` in the receiver's data centre.
+    pub local: usize,
+    /// Number of these that must be among those that are read; at most `local` and `need`.
+    pub local_need: usize,
+}
+
+impl Arrival {
+    /// The owners that hold the data, in the order in which they are chosen.
+    pub fn sources(&self) -> &[NodeId] {
+        if self.predecessor.is_some() { self.predecessor.as_slice() } else { &self.quorum.owners }
+    }
+
+    /// Number of `sources` that must be read.
+    pub fn need(&self) -> usize {
+        if self.predecessor.is_some() { 1 } else { self.quorum.need }
+    }
+
+    /// The owners to read, of those that are usable; or one that is needed and is not.
+    pub fn choose(&self, is_usable: impl Fn(NodeId) -> bool) -> Result<Vec<NodeId>, NodeId> {
+        match self.predecessor {
+            Some(node) if is_usable(node) => Ok(vec![node]),
+            Some(node) => Err(node),
+            None => self.quorum.choose(is_usable),
+        }
+    }
+}
+
+impl Quorum {
+    /// As `Arrival::choose`. If data was lost, all owners that are left are read.
+    pub fn choose(&self, is_usable: impl Fn(NodeId) -> bool) -> Result<Vec<NodeId>, NodeId> {
+        let first = |owners: &[NodeId], need: usize| {
+            let (here, away): (Vec<NodeId>, Vec<NodeId>) = owners.iter().partition(|owner| is_usable(**owner));
+            match away.first() {
+                Some(away) if here.len() < need => Err(*away),
+                Some(_) | None => Ok(here.into_iter().take(need).collect::<Vec<_>>()),
+            }
+        };
+        first(&self.owners[..self.local], self.local_need)?;
+        first(&self.owners, self.need)
+    }
+}
+
+/// An owner that must fetch a key, and the owner that goes whose data it takes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Heir {
+    node: NodeId,
+    predecessor: Option<NodeId>,
+}
+
+impl Ring {
+    /// What owners must fetch in the present phases, by partition.
+    pub fn arrivals(&self) -> Vec<Arrival> {
+        self.arrivals_in(|phase| if let Phase::Both { since } = phase { Some(since) } else { None })
+    }
+
+    /// What owners must fetch until the end of the transfer. `Arrival::since` is not known for all of it.
+    pub fn arrivals_left(&self) -> Vec<Arrival> {
+        self.arrivals_in(|phase| match phase {
+            Phase::Old => Some(0),
+            Phase::Both { since } => Some(since),
+            Phase::New => None,
+        })
+    }
+
+    /// The nodes that must fetch a key with these owners. One may be named more than once.
+    pub fn receivers(&self, sets: &OwnerSets) -> impl Iterator<Item = NodeId> {
+        self.heirs(sets).into_iter().map(|heir| heir.node)
+    }
+
+    fn arrivals_in(&self, since: impl Fn(Phase) -> Option<u64>) -> Vec<Arrival> {
+        let phases = self.transfer.iter().flat_map(|transfer| &transfer.phases);
+        let mut arrivals = Vec::new();
+        for (partition, phase) in (0u32..).zip(phases) {
+            let Some(since) = since(*phase) else { continue };
+            for range in self.segments(partition) {
+                for (keyspace, settings) in &self.keyspaces {
+                    let sets = self.owner_sets(settings, range.through);
+                    arrivals.extend(self.heirs(&sets).into_iter().map(|Heir { node, predecessor }| {
+                        let (keyspace, quorum) = (keyspace.clone(), self.quorum(&sets.before, node));
+                        Arrival { node, partition, since, keyspace, range, predecessor, quorum }
+                    }));
+                }
+            }
+        }
+        arrivals
+    }
+
+    fn quorum(&self, before: &[NodeId], receiver: NodeId) -> Quorum {
+        let is_local = |node: &NodeId| self.dc_before(*node) == self.node(receiver).map(|node| node.dc.as_str());
+        let (near, far): (Vec<NodeId>, Vec<NodeId>) = before.iter().copied().partition(is_local);
+        // A majority of n owners and any n − ⌊n/2⌋ of them share one. The receiver has what it stores itself.
+        let need_of = |owners: &[NodeId]| owners.len().div_ceil(2) - usize::from(owners.contains(&receiver));
+        let mut need = need_of(before);
+        if planted(Mutant::LostOwnerCopiedFromOne) {
+            need = 1;
+        }
+        let is_source = |node: &&NodeId| **node != receiver && !self.is_lost(**node);
+        let local = near.iter().filter(is_source).count();
+        let owners = near.iter().chain(&far).filter(is_source).copied().collect();
+        Quorum { owners, need, local, local_need: need_of(&near).min(local).min(need) }
+    }
+
+    /// Each new owner takes the place of one that goes, of its own data centre if possible. It copies that one, so each
+    /// write has as many owners as before, whatever its level was. If more owners go than come, a write may be at those
+    /// alone, so all owners of after take what they hold.
+    fn heirs(&self, OwnerSets { before, after }: &OwnerSets) -> Vec<Heir> {
+        let mut gone: Vec<NodeId> = before.iter().copied().filter(|node| !after.contains(node)).collect();
+        let new = after.iter().copied().filter(|node| !before.contains(node));
+        let mut heirs: Vec<Heir> = new.map(|node| Heir { node, predecessor: None }).collect();
+        for is_near in [true, false] {
+            for heir in heirs.iter_mut().filter(|heir| heir.predecessor.is_none()) {
+                let dc = self.node(heir.node).map(|node| node.dc.as_str());
+                let fits = |old: &NodeId| !is_near || self.dc_before(*old) == dc;
+                heir.predecessor = gone.iter().position(fits).map(|at| gone.remove(at));
+            }
+        }
+        for &node in after {
+            heirs.extend(gone.iter().map(|&old| Heir { node, predecessor: Some(old) }));
+        }
+        for heir in &mut heirs {
+            heir.predecessor.take_if(|old| self.is_lost(*old));
+        }
+        heirs.dedup();
+        heirs
+    }
+
+    fn dc_before(&self, node: NodeId) -> Option<&str> {
+        self.node(node).map(|node| self.before_transfer(node).dc.as_str())
+    }
+}

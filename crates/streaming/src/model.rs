@@ -1,0 +1,373 @@
+//! A model of the phases: the real rings, conductor and intake, around nodes whose data is a set of numbers.
+//!
+//! Rings reach nodes late, writes and pages are delayed and lost, nodes crash, and operators plan and abort at any moment.
+//! After each step no read at `quorum`, planned under any ring that some node has, may miss an acknowledged write. There
+//! are no hints and no repairs, which would hide a loss. The agreement on rings has its own model, in the crate `ring`.
+
+use crate::{
+    arrived::Arrived,
+    conductor::{Concerns, MemberView, next_change},
+    fixture::{node, ring},
+    intake::{Effect, Event, Intake},
+    limits,
+};
+use kula_clock::Random;
+use kula_placement::{KeyspaceSettings, Replication, Ring, StagedChange};
+use kula_ring::RingChange;
+use kula_types::{Mono, NodeId, TableId, Token};
+use kula_wire::{
+    Blob,
+    verbs::streaming::{Cursor, Fetch, Fetched, FetchedRow, Progress},
+};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+/// Nodes that may become members.
+const NODES: u128 = 7;
+
+/// A fault of a node as a source.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum SourceFault {
+    Damaged,
+    KeysOutsideTheRange,
+    NeverLeadsOn,
+}
+
+pub struct Node {
+    intake: Intake,
+    stored: Arrived,
+    /// Indices into `Model::writes`.
+    pub data: BTreeSet<usize>,
+    pub is_up: bool,
+    pub is_lost: bool,
+    pub fault: Option<SourceFault>,
+    /// The node's last report, which may be old.
+    told: Option<Progress>,
+}
+
+struct Write {
+    token: Token,
+    /// The ring that it was planned under.
+    ring: Arc<Ring>,
+    acked_by: BTreeSet<NodeId>,
+}
+
+enum Message {
+    Write { to: NodeId, write: usize },
+    Intake { at: NodeId, effect: Effect },
+}
+
+pub struct Model {
+    /// The last ring that was decided.
+    pub ring: Arc<Ring>,
+    nodes: BTreeMap<NodeId, Node>,
+    writes: Vec<Write>,
+    under_way: Vec<Message>,
+    now_ms: u64,
+}
+
+fn settings(ring: &Ring) -> &KeyspaceSettings {
+    ring.keyspaces.values().next().unwrap()
+}
+
+/// Whether these nodes are a majority of each set of a key's owners.
+fn is_quorum(ring: &Ring, token: Token, is_among: impl Fn(NodeId) -> bool) -> bool {
+    let list = ring.owners(settings(ring), token);
+    let sets = list.sets.map_or_else(|| vec![list.owners], |sets| vec![sets.before, sets.after]);
+    sets.iter().all(|set| 2 * set.iter().filter(|owner| is_among(**owner)).count() > set.len())
+}
+
+pub fn copies(rf: u32) -> StagedChange {
+    StagedChange::Replicate {
+        keyspace: "kv".parse().unwrap(),
+        replication: Replication { rf, ..KeyspaceSettings::default().replication() },
+    }
+}
+
+impl Node {
+    /// The fence of a replica.
+    fn serves(&self, planned: &Ring, token: Token) -> bool {
+        let own = self.intake.ring();
+        !self.is_lost && planned.version >= own.owned_since(token) && planned.owned_since(token) <= own.version
+    }
+}
+
+impl Model {
+    pub fn new(ring: Ring) -> Model {
+        let ring = Arc::new(ring);
+        let start = |number| {
+            let id = node(number).id;
+            let (intake, stored) = (Intake::new(id, Arc::clone(&ring), Arrived::default()), Arrived::default());
+            (id, Node { intake, stored, data: BTreeSet::new(), is_up: true, is_lost: false, fault: None, told: None })
+        };
+        let nodes = (1..=NODES).map(start).collect();
+        Model { ring, nodes, writes: Vec::new(), under_way: Vec::new(), now_ms: 0 }
+    }
+
+    pub fn node(&mut self, id: NodeId) -> &mut Node {
+        self.nodes.get_mut(&id).unwrap()
+    }
+
+    /// Stages the changes and commits them. False if the ring refuses that.
+    pub fn commit(&mut self, changes: impl IntoIterator<Item = StagedChange>) -> bool {
+        let staged = changes.into_iter().try_fold((*self.ring).clone(), |ring, change| ring.with_staged(change));
+        staged.and_then(|ring| ring.begin_transfer(false)).map(|ring| self.ring = Arc::new(ring)).is_ok()
+    }
+
+    pub fn abort(&mut self) {
+        if let Ok(ring) = self.ring.with_abort() {
+            self.ring = Arc::new(ring);
+        }
+    }
+
+    /// Writes a key of each partition, which reaches only the owners that `reaches` lets it. Returns the number of
+    /// writes that were acknowledged.
+    pub fn write_all(&mut self, reaches: impl Fn(NodeId) -> bool) -> usize {
+        let first = self.writes.len();
+        for partition in 0..self.ring.partitions {
+            self.write(Arc::clone(&self.ring), self.ring.range_in(0, partition).through);
+        }
+        for message in std::mem::take(&mut self.under_way) {
+            match message {
+                Message::Write { to, .. } => self.deliver(message, !reaches(to)),
+                Message::Intake { .. } => self.under_way.push(message),
+            }
+        }
+        self.writes[first..].iter().filter(|write| write.is_acknowledged()).count()
+    }
+
+    fn write(&mut self, ring: Arc<Ring>, token: Token) {
+        let (write, owners) = (self.writes.len(), ring.owners(settings(&ring), token).owners);
+        self.under_way.extend(owners.into_iter().map(|to| Message::Write { to, write }));
+        self.writes.push(Write { token, ring, acked_by: BTreeSet::new() });
+    }
+
+    pub fn crash(&mut self, id: NodeId) {
+        self.under_way.retain(|message| !matches!(message, Message::Intake { at, .. } if *at == id));
+        let node = self.node(id);
+        node.intake = Intake::new(id, Arc::clone(node.intake.ring()), node.stored.clone());
+        node.is_up = false;
+    }
+
+    pub fn lose(&mut self, id: NodeId) {
+        self.crash(id);
+        self.node(id).is_lost = true;
+    }
+
+    fn step(&mut self, at: NodeId, event: Event) {
+        self.now_ms += 150;
+        let up: BTreeSet<NodeId> = self.nodes.iter().filter(|(_, node)| node.is_up).map(|(id, _)| *id).collect();
+        let (now, mut effects) = (Mono::from_millis(self.now_ms), Vec::new());
+        self.node(at).intake.step(now, event, &|node| up.contains(&node), &mut effects);
+        self.under_way.extend(effects.into_iter().map(|effect| Message::Intake { at, effect }));
+    }
+
+    /// A node gets the last ring. Outside of a transfer it drops the keys that it does not own.
+    fn learn(&mut self, at: NodeId) {
+        let ring = Arc::clone(&self.ring);
+        self.step(at, Event::Ring(Arc::clone(&ring)));
+        let is_owned = |write: &usize| ring.owners(settings(&ring), self.writes[*write].token).owners.contains(&at);
+        if ring.transfer.is_none() {
+            self.nodes.get_mut(&at).unwrap().data.retain(is_owned);
+        }
+    }
+
+    fn tell(&mut self, at: NodeId) {
+        let node = self.node(at);
+        let (ring_version, arrived) = (node.intake.ring().version, node.intake.arrived().runs());
+        node.told = Some(Progress { ring_version, arrived, ..Progress::default() });
+    }
+
+    pub fn cause(&self, at: NodeId) -> &str {
+        self.nodes[&at].intake.cause()
+    }
+
+    /// A node proposes what its own ring needs, which may be an old one.
+    fn conduct(&mut self, at: NodeId) {
+        let view = |node: &Node| MemberView { progress: node.told.clone(), is_down: !node.is_up };
+        let members = self.nodes.iter().map(|(id, node)| (*id, view(node))).collect();
+        let own = self.nodes[&at].intake.ring();
+        let next = match next_change(own, &Concerns::of(own), at, &members, limits::CALM_AFTER) {
+            Some(RingChange::StepTransfer { steps }) => self.ring.with_steps(&steps).unwrap(),
+            Some(RingChange::EndTransfer { begun }) => self.ring.with_end_of(begun).unwrap(),
+            Some(change) => panic!("{change:?}"),
+            None => None,
+        };
+        if let Some(next) = next {
+            self.ring = Arc::new(next);
+        }
+    }
+
+    fn page(&self, from: NodeId, fetch: &Fetch) -> Fetched {
+        let (source, table) = (&self.nodes[&from], TableId([1; 16]));
+        let row = |write: &usize, token: Token| {
+            let bytes = Blob(write.to_le_bytes().to_vec().into());
+            FetchedRow { table, token, key: bytes.clone(), partition: bytes }
+        };
+        let rows = source.data.iter().map(|write| row(write, self.writes[*write].token));
+        let cursor = Cursor { table, shard: 0, token: fetch.first, key: Blob(Vec::new().into()) };
+        match source.fault {
+            _ if source.intake.ring().version < fetch.since => Fetched::NotYet,
+            Some(SourceFault::Damaged) => Fetched::Damaged,
+            Some(SourceFault::KeysOutsideTheRange) => {
+                Fetched::Page { rows: vec![row(&0, Token(fetch.last.0.wrapping_add(1)))], next: None }
+            }
+            Some(SourceFault::NeverLeadsOn) => Fetched::Page { rows: Vec::new(), next: Some(cursor) },
+            None => {
+                let rows = rows.filter(|row| (fetch.first..=fetch.last).contains(&row.token)).collect();
+                Fetched::Page { rows, next: None }
+            }
+        }
+    }
+
+    fn deliver(&mut self, message: Message, fails: bool) {
+        match message {
+            Message::Write { to, write } => {
+                let (owner, sent) = (self.nodes.get_mut(&to).unwrap(), &mut self.writes[write]);
+                if !fails && owner.is_up && owner.serves(&sent.ring, sent.token) {
+                    owner.data.insert(write);
+                    sent.acked_by.insert(to);
+                }
+            }
+            Message::Intake { at, effect: Effect::Fetch { ticket, from, fetch, .. } } => {
+                let answer = (!fails && self.nodes[&from].is_up).then(|| self.page(from, &fetch));
+                self.step(at, Event::Fetched { ticket, answer });
+            }
+            Message::Intake { at, effect: Effect::Apply { ticket, rows } } => {
+                let write = |row: &FetchedRow| usize::from_le_bytes(row.key.0[..].try_into().unwrap());
+                self.node(at).data.extend(rows.iter().filter(|_| !fails).map(write));
+                self.step(at, Event::Applied { ticket, is_durable: !fails });
+            }
+            Message::Intake { at, effect: Effect::Store(arrived) } => {
+                if !fails {
+                    self.node(at).stored = arrived;
+                }
+                self.step(at, Event::Stored { is_durable: !fails });
+            }
+        }
+    }
+
+    /// Nodes that are up learn the ring and fetch for a while. The ring stays as it is.
+    pub fn fetch(&mut self) {
+        let up: Vec<NodeId> = self.nodes.iter().filter(|(_, node)| node.is_up).map(|(id, _)| *id).collect();
+        for _ in 0..12 {
+            up.iter().for_each(|at| self.learn(*at));
+            std::mem::take(&mut self.under_way).into_iter().for_each(|message| self.deliver(message, false));
+        }
+        up.iter().for_each(|at| self.tell(*at));
+    }
+
+    /// `fetch`, and then the next change of the ring.
+    pub fn round(&mut self) {
+        self.fetch();
+        let up: Vec<NodeId> = self.nodes.iter().filter(|(_, node)| node.is_up).map(|(id, _)| *id).collect();
+        up.iter().for_each(|at| self.conduct(*at));
+        up.iter().for_each(|at| self.learn(*at));
+        self.check("after a round");
+    }
+
+    /// Goes on without further faults. Returns whether the transfer has ended, and all nodes that are up know it.
+    pub fn settle(&mut self) -> bool {
+        (0..30).any(|_| {
+            self.round();
+            self.ring.transfer.is_none()
+                && self.nodes.values().all(|node| !node.is_up || *node.intake.ring() == self.ring)
+        })
+    }
+
+    fn check(&self, when: &str) {
+        let known = self.nodes.values().map(|node| node.intake.ring()).chain([&self.ring]);
+        let rings: BTreeMap<u64, &Arc<Ring>> = known.map(|ring| (ring.version, ring)).collect();
+        for (index, write) in self.writes.iter().enumerate().filter(|(_, write)| write.is_acknowledged()) {
+            for (version, ring) in &rings {
+                let misses = |id| !self.nodes[&id].data.contains(&index) && self.nodes[&id].serves(ring, write.token);
+                let planned = write.ring.version;
+                assert!(
+                    !is_quorum(ring, write.token, misses),
+                    "{when}: a read under ring {version} misses write {index} of ring {planned}"
+                );
+            }
+        }
+    }
+
+    fn plan(&mut self, random: &mut Random) {
+        let (mut changes, mut lost) = (Vec::new(), Vec::new());
+        for _ in 0..=random.below(3) {
+            let member = self.ring.nodes[random.below(self.ring.nodes.len())].id;
+            let (new, number) =
+                (node(1 + random.below(NODES as usize) as u128), u32::try_from(random.below(5)).unwrap());
+            let is_empty = self.nodes[&new.id].data.is_empty() && !self.nodes[&new.id].is_lost;
+            let change = match random.below(9) {
+                0 | 1 if is_empty => StagedChange::Join { node: new },
+                2 if is_empty => StagedChange::Replace { old: member, new },
+                3 => StagedChange::Remove { node: member },
+                4 => StagedChange::Leave { node: member },
+                5 => StagedChange::Weight { node: member, weight: 1 + number },
+                6 if self.ring.partitions < 16 => StagedChange::Partitions { partitions: 16 },
+                _ => copies(1 + number),
+            };
+            changes.push(change);
+        }
+        if self.commit(changes) {
+            lost.extend(self.ring.transfer.iter().flat_map(|transfer| transfer.lost.clone()));
+        }
+        lost.into_iter().for_each(|id| self.lose(id));
+    }
+
+    fn random_step(&mut self, random: &mut Random) {
+        let at = node(1 + random.below(NODES as usize) as u128).id;
+        let Node { is_up, is_lost, .. } = self.nodes[&at];
+        match random.below(200) {
+            0..6 if self.ring.transfer.is_none() => self.plan(random),
+            6 if random.percent(30) => self.abort(),
+            7 if is_up => self.crash(at),
+            8..100 if !self.under_way.is_empty() => {
+                let message = self.under_way.swap_remove(random.below(self.under_way.len()));
+                self.deliver(message, random.percent(25));
+            }
+            _ if !is_up => self.node(at).is_up = !is_lost && random.percent(10),
+            100..106 => {
+                let token = Token(random.next().cast_signed());
+                self.write(Arc::clone(self.nodes[&at].intake.ring()), token);
+            }
+            106..140 => self.learn(at),
+            140..170 => self.tell(at),
+            _ => self.conduct(at),
+        }
+    }
+}
+
+impl Write {
+    fn is_acknowledged(&self) -> bool {
+        is_quorum(&self.ring, self.token, |owner| self.acked_by.contains(&owner))
+    }
+}
+
+// Promise: P2
+#[test]
+fn no_read_at_quorum_misses_an_acknowledged_write_whatever_moves_and_crashes() {
+    let seeds = std::env::var("KULA_MODEL_SEEDS").map_or(30, |seeds| seeds.parse().unwrap());
+    let (mut acknowledged, mut ended) = (0, 0);
+    for seed in 0..seeds {
+        let mut random = Random::new(seed);
+        let mut model = Model::new(ring(3 + u128::from(seed % 3), 8, [3, 3, 2, 5][random.below(4)]));
+        for step in 0..2_000 {
+            let (version, was_moving) = (model.ring.version, model.ring.transfer.is_some());
+            model.random_step(&mut random);
+            ended += u64::from(was_moving && model.ring.transfer.is_none());
+            if step % 8 == 0 || version != model.ring.version {
+                model.check(&format!("seed {seed}, step {step}"));
+            }
+        }
+        acknowledged += model.writes.iter().filter(|write| write.is_acknowledged()).count() as u64;
+        model.nodes.values_mut().for_each(|node| node.is_up = !node.is_lost);
+        // After an abort a lost node is a member again, and what it owns waits for it.
+        let is_missed = |id: NodeId| model.nodes[&id].is_lost && !model.ring.is_lost(id);
+        let waits = model.ring.nodes.iter().any(|node| is_missed(node.id)) || model.ring.voters().is_empty();
+        assert!(waits || model.settle(), "seed {seed}: the transfer does not end");
+    }
+    println!("{acknowledged} acknowledged writes, {ended} transfers that ended amid faults");
+    assert!(acknowledged > 10 * seeds && ended > seeds, "too little happened to mean anything");
+}

@@ -1,0 +1,135 @@
+//! Transfers that went wrong in other systems, and sources that fail, played in the model. Each of its rounds checks
+//! that no read at `quorum` misses an acknowledged write.
+
+use crate::{
+    fixture::{node, ring, ring_of},
+    model::{Model, SourceFault, copies},
+};
+use kula_placement::{Phase, RingNode, StagedChange};
+use kula_types::NodeId;
+
+fn id(number: u128) -> NodeId {
+    node(number).id
+}
+
+fn join(number: u128) -> StagedChange {
+    StagedChange::Join { node: node(number) }
+}
+
+fn replace(old: u128, new: u128) -> StagedChange {
+    StagedChange::Replace { old: id(old), new: node(new) }
+}
+
+/// Writes that each of these nodes misses in turn.
+fn write_around(model: &mut Model, numbers: impl IntoIterator<Item = u128>) {
+    for number in numbers {
+        assert_eq!(model.write_all(|owner| owner != id(number)), model.ring.partitions as usize);
+    }
+}
+
+/// scylladb#4488: a node was killed while it joined, and writes that needed it kept failing.
+#[test]
+fn writes_go_on_after_a_newcomer_has_died() {
+    let mut model = Model::new(ring(2, 8, 2));
+    assert!(model.commit([join(3)]));
+    model.round();
+    model.crash(id(3));
+    assert!(model.write_all(|_| true) < 8, "some keys need the newcomer");
+    model.round();
+    assert_eq!(model.write_all(|_| true), 8);
+    model.node(id(3)).is_up = true;
+    assert!(model.settle());
+}
+
+/// scylladb#9757: of two dead nodes neither could be replaced, because each replacement needed the other node.
+#[test]
+fn two_dead_nodes_are_replaced_by_one_plan_unless_writes_may_be_missing() {
+    let mut model = Model::new(ring(5, 8, 5));
+    assert_eq!(model.write_all(|owner| owner != id(4) && owner != id(5)), 8);
+    [2, 3].into_iter().for_each(|number| model.lose(id(number)));
+    assert!(model.commit([replace(2, 6), replace(3, 7)]));
+    assert!(model.settle());
+    assert_eq!((model.node(id(6)).data.len(), model.node(id(7)).data.len()), (8, 8));
+    assert!(!Model::new(ring(3, 8, 3)).commit([replace(2, 6), replace(3, 7)]), "this needs --accept-loss");
+}
+
+/// CASSANDRA-16290: a node began to leave, stopped, and began again. Ranges that had been sent the first time were
+/// skipped, and with them the writes of the meantime.
+#[test]
+fn a_leave_that_is_begun_again_brings_the_writes_of_the_meantime() {
+    let mut model = Model::new(ring(4, 8, 3));
+    assert!(model.commit([StagedChange::Leave { node: id(4) }]));
+    model.round();
+    model.fetch();
+    model.abort();
+    assert!(model.settle());
+    write_around(&mut model, 1..=3);
+    assert!(model.commit([StagedChange::Leave { node: id(4) }]));
+    assert!(model.settle());
+}
+
+#[test]
+fn with_fewer_copies_those_that_stay_first_take_what_the_others_hold() {
+    let leave = |number| StagedChange::Leave { node: id(number) };
+    for changes in [vec![copies(1)], vec![leave(2), leave(3)]] {
+        let mut model = Model::new(ring(3, 8, 3));
+        write_around(&mut model, 1..=3);
+        assert!(model.commit(changes));
+        assert!(model.settle());
+        assert_eq!((1..=3).map(|number| model.node(id(number)).data.len()).sum::<usize>(), 24);
+    }
+}
+
+#[test]
+fn the_successor_of_a_lost_node_gets_what_a_local_quorum_acknowledged() {
+    let placed = |number| RingNode { dc: if number > 3 { "dc2" } else { "dc1" }.into(), ..node(number) };
+    let mut model = Model::new(ring_of((1..=6).map(placed).collect(), 8, 3));
+    model.write_all(|owner| owner == id(5) || owner == id(6));
+    model.lose(id(6));
+    model.crash(id(5));
+    assert!(model.commit([StagedChange::Replace { old: id(6), new: placed(7) }]));
+    model.round();
+    model.fetch();
+    assert_eq!(model.cause(id(7)), "waits for n5");
+    model.node(id(5)).is_up = true;
+    assert!(model.settle());
+    assert_eq!(model.node(id(7)).data.len(), 8);
+}
+
+#[test]
+fn a_range_that_its_source_cannot_give_comes_from_the_other_owners() {
+    for fault in [SourceFault::Damaged, SourceFault::KeysOutsideTheRange, SourceFault::NeverLeadsOn] {
+        let mut model = Model::new(ring(4, 8, 3));
+        write_around(&mut model, 1..=3);
+        model.node(id(4)).fault = Some(fault);
+        assert!(model.commit([StagedChange::Leave { node: id(4) }]));
+        assert!(model.settle());
+        assert!((1..=3).all(|number| model.node(id(number)).data.len() >= 16));
+    }
+}
+
+#[test]
+fn a_range_whose_only_copy_is_damaged_waits_and_says_why() {
+    let mut model = Model::new(ring(1, 8, 1));
+    model.write_all(|_| true);
+    model.node(id(1)).fault = Some(SourceFault::Damaged);
+    assert!(model.commit([join(2)]));
+    assert!(!model.settle());
+    assert_eq!(model.cause(id(2)), "n1 cannot read a part of it");
+}
+
+#[test]
+fn a_member_that_is_down_holds_up_only_what_it_owns() {
+    let mut model = Model::new(ring(6, 512, 3));
+    assert!(model.commit([join(7)]));
+    // The member goes down while it is being read.
+    model.round();
+    model.crash(id(2));
+    (0..12).for_each(|_| model.round());
+    let ring = &model.ring;
+    let left = (0u32..).zip(&ring.transfer.as_ref().unwrap().phases).filter(|(_, phase)| **phase != Phase::New);
+    let owners =
+        |partition| ring.owner_sets(ring.keyspaces.values().next().unwrap(), ring.range_in(0, partition).through);
+    let left: Vec<bool> = left.map(|(partition, _)| owners(partition).before.contains(&id(2))).collect();
+    assert!(left.len() > 64 && left.iter().all(|is_its| *is_its), "{left:?}");
+}
