@@ -1,12 +1,12 @@
 //! Nodes join, leave and are replaced under load, and are killed meanwhile: nothing acknowledged is lost.
 
 use crate::{
-    cluster::{Cluster, Sandboxes, arguments, name, wait_for},
+    cluster::{Cluster, Sandboxes, arguments, name, states_of, wait_for},
     harness::{Client, Node, Sandbox, binary},
     load::{Load, assert_all_there},
 };
 use serde_json::{Value, json};
-use std::{thread::sleep, time::Duration};
+use std::{collections::BTreeMap, thread::sleep, time::Duration};
 
 const TABLES: &[&str] = &["kv/default", "t/lww"];
 /// The longest that a transfer of some megabytes may take, with nodes that are killed meanwhile.
@@ -118,5 +118,60 @@ fn a_node_whose_disk_is_lost_gets_its_place_and_its_data_again() {
     cluster.wait_drained(Duration::from_secs(15));
     // Each of the three nodes owns every key.
     assert_all_there(cluster.node(2), "/v1/replica", "", &outcome.acknowledged);
+    cluster.assert_calm();
+}
+
+// Promise: P2
+#[test]
+fn one_node_becomes_three_and_alone_again_has_the_writes_that_it_missed() {
+    let Some(_) = binary() else { return };
+    let sandboxes = Sandboxes::new("cluster_from_one", 1);
+    let mut cluster = Cluster::start(&sandboxes);
+    // Without hints only a transfer can bring a node what it missed.
+    let created = cluster.node(1).ask("POST", "/v1/keyspaces", &[], br#"{"name":"t","hinted_handoff":false}"#);
+    assert_eq!(created.status, 201, "{}", created.text());
+    cluster.node(1).make_table("t", "lww", "lww");
+    let write = |client: &Client, tag: &str| -> BTreeMap<String, String> {
+        let write = |number| {
+            let key = format!("t/lww/{tag}-{number}");
+            let answer = client.ask("PUT", &format!("/kv/{key}"), &[("Kula-Deadline-Ms", "10000")], key.as_bytes());
+            assert_eq!(answer.status, 204, "{}", answer.text());
+            (key.clone(), key)
+        };
+        (0..100).map(write).collect()
+    };
+    let first = (**cluster.node(1)).clone();
+    let early = write(&first, "early");
+
+    let home = &sandboxes.home;
+    let spare = [2, 3].map(|number| home.member(&name(number), &home.address_of(number)));
+    let mut others = [newcomer(&spare[0], 2, &sandboxes), newcomer(&spare[1], 3, &sandboxes)];
+    wait_for("both to wait", MOVED_MAX, || ["n2", "n3"].iter().all(|node| waits(&first, node)));
+    let shown = post(&first, "/v1/plan", &json!({ "change": "join", "node": "n2" }));
+    let planned = post(&first, "/v1/plan", &json!({ "change": "join", "node": "n3" }));
+    let refused =
+        first.ask("POST", "/v1/plan/commit", &[], json!({ "version": shown["version"] }).to_string().as_bytes());
+    assert!(refused.status == 409 && refused.text().contains("planned now: n2 joins, n3 joins"), "{}", refused.text());
+    post(&first, "/v1/plan/commit", &json!({ "version": planned["version"] }));
+    wait_moved(&first);
+    for node in &mut others {
+        node.wait_ready();
+        wait_moved(node);
+        assert_all_there(node, "/v1/replica", "", &early);
+    }
+
+    cluster.kill(1);
+    let missed = write(&others[0], "missed");
+    cluster.restart(1);
+    let is_whole = || states_of(&first).iter().filter(|(_, state)| state == "up").count() == 3;
+    wait_for("n1 to see the others", MOVED_MAX, is_whole);
+    assert_eq!(first.get("/v1/replica/t/lww/missed-0").status, 404);
+    commit(&first, &[json!({ "change": "leave", "node": "n2" }), json!({ "change": "leave", "node": "n3" })]);
+    wait_moved(&first);
+    for mut node in others {
+        assert!(node.wait().success(), "a node that has left ends by itself");
+    }
+    assert_all_there(&first, "/kv", "quorum", &early);
+    assert_all_there(&first, "/kv", "quorum", &missed);
     cluster.assert_calm();
 }

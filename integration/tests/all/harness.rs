@@ -149,6 +149,8 @@ impl Deref for Node<'_> {
 pub struct Client {
     pub address: String,
     agent: ureq::Agent,
+    /// Consistency level of requests that name none.
+    level: Option<&'static str>,
 }
 
 /// An answer over HTTP.
@@ -190,7 +192,12 @@ impl Client {
             .max_redirects(0)
             .max_redirects_will_error(false)
             .timeout_global(Some(Duration::from_secs(20)));
-        Client { address: address.to_owned(), agent: config.build().into() }
+        Client { address: address.to_owned(), agent: config.build().into(), level: None }
+    }
+
+    /// The same client, with another default of the consistency level.
+    pub fn at_level(&self, level: &'static str) -> Client {
+        Client { level: Some(level), ..self.clone() }
     }
 
     pub fn url(&self) -> String {
@@ -209,7 +216,9 @@ impl Client {
         body: &[u8],
     ) -> Result<Response, ureq::Error> {
         let mut request = http::Request::builder().method(method).uri(format!("{}{path}", self.url()));
-        for (name, value) in headers {
+        let is_named = headers.iter().any(|(name, _)| *name == "Kula-Consistency");
+        let level = self.level.filter(|_| !is_named).map(|level| ("Kula-Consistency", level));
+        for (name, value) in headers.iter().chain(&level) {
             request = request.header(*name, *value);
         }
         let mut answer = self.agent.run(request.body(body).unwrap())?;
