@@ -81,6 +81,29 @@ fn nothing_from_before_a_truncate_or_of_a_dropped_column_returns() {
 }
 
 #[test]
+fn writes_after_a_truncate_show_though_the_clock_of_their_driver_is_behind() {
+    let Some(_) = binary() else { return };
+    let sandboxes = Sandboxes::new("cql_truncate_clock", 3);
+    let _cluster = Cluster::start(&sandboxes);
+    let cql = connect(&sandboxes, 1);
+    replicate(&cql, "CREATE", 3);
+    cql.query("CREATE TABLE shop.t (k int PRIMARY KEY, v int)").unwrap();
+    let insert = |k: u32| format!("INSERT INTO shop.t (k, v) VALUES ({k}, 0)");
+    cql.query(&insert(0)).unwrap();
+    let before = cql.rows("SELECT writetime(v) FROM shop.t").unwrap()[0][0].parse().ok();
+    cql.query("TRUNCATE shop.t").unwrap();
+    let batch = format!("BEGIN BATCH {}; {} APPLY BATCH", insert(3), insert(4));
+    for (consistency, text) in
+        [(Consistency::LocalOne, insert(1)), (Consistency::Quorum, insert(2)), (Consistency::Quorum, batch)]
+    {
+        let options = Options { consistency, timestamp_micros: before, ..Options::default() };
+        cql.run(async |client| client.query(&text, &options).await).unwrap();
+    }
+    let shown = read(&cql, Consistency::All, "SELECT k FROM shop.t WHERE k IN (0, 1, 2, 3, 4)");
+    assert_eq!(shown.unwrap(), ["1", "2", "3", "4"]);
+}
+
+#[test]
 fn nodes_that_create_one_table_at_once_agree_and_another_replication_moves_its_rows() {
     let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cql_define", 3);

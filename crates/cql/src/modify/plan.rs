@@ -121,7 +121,8 @@ impl Writes {
     /// Refuses changes that make the request larger than one mutation may be.
     pub fn add(&mut self, writes: Vec<PartitionWrite>) -> Result<(), Refusal> {
         for write in writes {
-            self.bytes += write.changes.iter().map(|change| size(&change.action)).sum::<usize>();
+            self.bytes +=
+                write.key.as_bytes().len() + write.changes.iter().map(|change| size(&change.action)).sum::<usize>();
             if self.bytes > MUTATION_BYTES_MAX {
                 let (max, found) = (MUTATION_BYTES_MAX, self.bytes);
                 return Err(Reason::TooMany { what: "bytes of a write", max, found }.into());

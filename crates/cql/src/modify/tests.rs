@@ -361,6 +361,14 @@ fn a_list_of_keys_may_come_as_one_value_and_products_are_bounded() {
 }
 
 #[test]
+fn the_keys_of_a_batch_count_towards_its_size() {
+    let text = format!("DELETE FROM orders WHERE customer = '{}'", "x".repeat(60_000));
+    let delete = writes(&text, &Lists::default()).unwrap();
+    let mut batch = super::Writes::default();
+    assert!((0..1_000).try_for_each(|_| batch.add(delete.clone())).is_err());
+}
+
+#[test]
 fn one_value_in_many_columns_makes_no_write_without_bound() {
     let long = vec![b'a'; 6 << 20];
     let text =

@@ -146,6 +146,11 @@ impl<'a> Collector<'a> {
         room.clamp(READ_BYTES_MAX / 16, READ_BYTES_MAX)
     }
 
+    /// Approximate memory of the rows so far.
+    pub fn memory_bytes(&self) -> usize {
+        self.page.bytes() + self.sink.memory_bytes()
+    }
+
     /// Whether the page has room for no more rows.
     pub fn is_full(&self) -> bool {
         self.rows_missing() == 0 || (self.limits.end_of_page.is_some() && self.page.bytes() >= PAGE_BYTES)

@@ -130,6 +130,7 @@ impl Plan {
         // Pieces of the keys from `at` on that were read ahead.
         let mut ahead = Vec::new().into_iter();
         while let Some(key) = keys.get(at) {
+            rows.hold(page.memory_bytes())?;
             let selection = |from| RowSelection {
                 slices: slices.to_vec(),
                 is_reverse: self.is_reverse,
@@ -174,6 +175,7 @@ impl Plan {
     ) -> Result<Option<ScanPosition>, SelectError<R::Error>> {
         let mut from = from.unwrap_or(ScanPosition::From(*tokens.start()));
         loop {
+            rows.hold(page.memory_bytes())?;
             let scan = RowScan {
                 from,
                 through: *tokens.end(),

@@ -22,6 +22,11 @@ pub struct RowScan {
 pub trait Reader {
     type Error;
 
+    /// Notes the memory that the page holds while it waits for the next read, and refuses it if there is too little.
+    fn hold(&self, _bytes: usize) -> Result<(), Self::Error> {
+        Ok(())
+    }
+
     fn read_rows(
         &self,
         table: &Arc<Table>,

@@ -85,6 +85,11 @@ impl<'a, R: Reader> Rows<'a, R> {
         Ok(Rows { reader, origin, partitioner: context.moment.partitioner })
     }
 
+    /// See `Reader::hold`.
+    pub fn hold(&self, bytes: usize) -> Result<(), SelectError<R::Error>> {
+        self.reader.hold(bytes).map_err(SelectError::Read)
+    }
+
     /// Rows of one partition. A virtual table gives all that follow `selection.from`, whatever their number.
     pub async fn read(&self, key: &PartitionKey, selection: RowSelection) -> Result<Piece, SelectError<R::Error>> {
         let key = key.clone();

@@ -53,6 +53,14 @@ impl Sink {
         Sink::Aggregated { first_row: None, so_far }
     }
 
+    /// Approximate memory of the rows that wait for the end.
+    pub fn memory_bytes(&self) -> usize {
+        match self {
+            Sink::Sorted(sorted) => sorted.bytes,
+            Sink::Direct | Sink::Aggregated { .. } => 0,
+        }
+    }
+
     /// Takes the row whose inputs `context` has.
     pub fn add(&mut self, plan: &Plan, context: Context, page: &mut RowsWriter) -> Result<(), Refusal> {
         match self {

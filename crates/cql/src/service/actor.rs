@@ -176,7 +176,8 @@ impl ClusterActor {
                 return;
             }
             let connection = Connection::new(shared);
-            if let Err(error) = write::finish_logged_batches(Cluster::internal(&connection, Consistency::Quorum)).await
+            if let Err(error) =
+                write::finish_logged_batches(Cluster::internal(&connection, Consistency::LocalQuorum)).await
             {
                 debug!(connection.shared.parts.log, "the log of batches cannot be read now: {}", error.text;
                     "event" => "batch_unfinished");

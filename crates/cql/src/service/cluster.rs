@@ -3,6 +3,7 @@
 use super::{
     connection::Connection,
     failure::{self, Failure},
+    page_memory::PageMemory,
     trace::Trace,
 };
 use crate::{
@@ -35,6 +36,8 @@ pub struct Cluster<'a> {
     /// The time at which the client wants lifetimes to be judged.
     pub now: Option<Timestamp>,
     pub trace: Option<&'a Trace>,
+    /// None unless a page of a `SELECT` is read.
+    pub page_memory: Option<&'a PageMemory<'a>>,
 }
 
 type Answer<T> = Reply<Result<T, CoordinatorError>>;
@@ -43,7 +46,7 @@ impl<'a> Cluster<'a> {
     /// For requests that the node makes for itself.
     pub fn internal(connection: &'a Connection, consistency: protocol::Consistency) -> Cluster<'a> {
         let level = consistency.level().unwrap_or(Consistency::Quorum);
-        Cluster { connection, consistency, level, date: None, now: None, trace: None }
+        Cluster { connection, consistency, level, date: None, now: None, trace: None, page_memory: None }
     }
 
     pub fn coordinators(&self) -> &'a Coordinators {
@@ -52,7 +55,8 @@ impl<'a> Cluster<'a> {
 
     pub async fn write_at(&self, write: PartitionWrite, consistency: Consistency) -> Result<(), Failure> {
         let PartitionWrite { table, key, changes } = write;
-        let (change, timestamp) = (Change::Rows(changes), self.date.map(ClientDate::OfRequest));
+        let (change, timestamp) =
+            (Change::Rows(changes), self.date_for(&table, consistency).map(ClientDate::OfRequest));
         let traced = self.trace.map(|trace| (trace, table.clone()));
         let send = |deadline, reply| {
             let write = Write {
@@ -74,6 +78,16 @@ impl<'a> Cluster<'a> {
             trace.note("write", &table, answer.as_ref().map(|answer| (answer.timing, &answer.replicas[..])));
         }
         answer.map(drop)
+    }
+
+    /// The driver's time, unless a truncate would hide a write of that date. Below a quorum coordinators do not raise a
+    /// driver's time, so the cluster dates such a write.
+    fn date_for(&self, table: &Table, level: Consistency) -> Option<Timestamp> {
+        let is_raised = matches!(
+            level,
+            Consistency::Quorum | Consistency::LocalQuorum | Consistency::EachQuorum | Consistency::All
+        );
+        self.date.filter(|date| is_raised || table.truncated < Some(*date))
     }
 
     /// Sends one request once the connection has a turn. The deadline counts from then.
@@ -119,7 +133,8 @@ impl batch_log::Cluster for Cluster<'_> {
     async fn write(&self, write: PartitionWrite, durability: Durability) -> Result<(), Failure> {
         let level = match durability {
             Durability::OfRequest => self.level,
-            Durability::Quorum => Consistency::Quorum,
+            // Data centres that are cut off from each other go on.
+            Durability::Quorum => Consistency::LocalQuorum,
         };
         // Each change of a logged batch has its date already.
         Cluster { date: None, ..*self }.write_at(write, level).await
@@ -128,6 +143,13 @@ impl batch_log::Cluster for Cluster<'_> {
 
 impl Reader for Cluster<'_> {
     type Error = ErrorMessage;
+
+    fn hold(&self, bytes: usize) -> Result<(), ErrorMessage> {
+        match self.page_memory {
+            Some(memory) if !memory.grow_to(bytes) => Err(self.failed(&Failure::TooManyLargePages)),
+            Some(_) | None => Ok(()),
+        }
+    }
 
     async fn read_rows(
         &self,

@@ -23,6 +23,10 @@ pub enum Failure {
     /// Nothing was sent.
     #[error("this node reads so many pages of scans that this one waited too long for its turn")]
     TooManyScans,
+    #[error(
+        "the pages that this node is reading take all memory there is for them; ask for smaller pages, or again later"
+    )]
+    TooManyLargePages,
     #[error("the client has gone")]
     ClientGone,
 }
@@ -51,7 +55,7 @@ impl Failure {
         match self {
             Failure::Coordinator(error) => error.applied() == Applied::Unknown,
             Failure::Lost => true,
-            Failure::TooManyScans | Failure::ClientGone => false,
+            Failure::TooManyScans | Failure::TooManyLargePages | Failure::ClientGone => false,
         }
     }
 
@@ -130,7 +134,7 @@ impl Failure {
         let code = match self {
             Failure::Coordinator(error) => codes::of_coordinator(error),
             Failure::Lost | Failure::ClientGone => &codes::ANSWER_LOST,
-            Failure::TooManyScans => &codes::OVERLOADED,
+            Failure::TooManyScans | Failure::TooManyLargePages => &codes::OVERLOADED,
         };
         error(kind, format_args!("{self}{outcome}"), code)
     }

@@ -8,6 +8,8 @@ pub const REQUESTS_PER_CONNECTION: usize = 256;
 /// Pages of scans that this node's CQL clients read at once. `COPY TO` asks for hundreds of ranges at once; they wait for
 /// their turn, and leave some of a coordinator's scans to HTTP.
 pub const SCANS_AT_ONCE: usize = kula_coordinator::limits::SCANS_MAX - 2;
+/// Bytes of all pages that wait for further reads: four of the largest results. A page that grows past it is *overloaded*.
+pub const OPEN_PAGES_BYTES_MAX: usize = 4 * crate::limits::RESULT_BYTES_MAX;
 /// Partitions of one statement that are written, or lists that are read, at once.
 pub const PARTITIONS_AT_ONCE: usize = 64;
 /// Memory of prepared statements. Past it, those that were not used lately are dropped, and drivers prepare them again.

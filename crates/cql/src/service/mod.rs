@@ -11,6 +11,7 @@ mod failure;
 pub mod limits;
 mod metrics;
 mod names;
+mod page_memory;
 mod paging;
 mod prepared;
 mod request;

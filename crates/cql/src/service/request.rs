@@ -4,6 +4,7 @@ use super::{
     cluster::Cluster,
     connection::Connection,
     failure, limits,
+    page_memory::PageMemory,
     paging::{ForeignState, Query},
     prepared::PreparedStatement,
     shared::Shared,
@@ -173,7 +174,8 @@ impl Request {
         metadata: RowsMetadata,
         parameters: &QueryParameters,
     ) -> Result<QueryResult, ErrorMessage> {
-        let cluster = self.cluster(&parameters.options)?;
+        let memory = PageMemory::new(&self.shared().open_pages_bytes);
+        let cluster = Cluster { page_memory: Some(&memory), ..self.cluster(&parameters.options)? };
         let bound = bind(statement, &parameters.values)?;
         let table = match &plan.table.source {
             Source::Rows(table) | Source::Bucket(table) => Some(table.id),
@@ -288,6 +290,7 @@ impl Request {
             date: options.timestamp_micros.map(date).transpose()?,
             now: options.now_seconds.map(|seconds| date(i64::from(seconds) * 1_000_000)).transpose()?,
             trace: self.trace.as_deref(),
+            page_memory: None,
         })
     }
 

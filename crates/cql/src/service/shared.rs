@@ -26,7 +26,7 @@ use std::{
     collections::BTreeMap,
     sync::{
         Arc, Mutex, PoisonError, RwLock,
-        atomic::{AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
     },
 };
 use tokio::sync::Semaphore;
@@ -52,6 +52,8 @@ pub struct Shared {
     /// Addresses of the members, as far as they are known. Published by `ClusterActor`.
     pub addresses: Snapshot<BTreeMap<NodeId, NodeAddress>>,
     pub scans: Semaphore,
+    /// The total of all `PageMemory`s.
+    pub open_pages_bytes: AtomicUsize,
     pub slots: Mutex<Slots>,
     /// Held while system tables are created, so that concurrent requests ask the catalog once.
     pub creating: tokio::sync::Mutex<()>,
@@ -73,6 +75,7 @@ impl Shared {
             metrics: Metrics::new(registry),
             addresses: Snapshot::new(Arc::default()),
             scans: Semaphore::new(limits::SCANS_AT_ONCE),
+            open_pages_bytes: AtomicUsize::new(0),
             slots: Mutex::new(Slots::new(u128::from_le_bytes(process))),
             creating: tokio::sync::Mutex::new(()),
             names: Snapshot::new(Arc::new(Names::new(parts.coordinators.schema().load(), 1))),

@@ -10,10 +10,12 @@ use super::{
 use crate::{
     batch_log::{self, BatchError, Record},
     cells::Element,
+    limits::RESULT_BYTES_MAX,
     markers::Datum,
     modify::{ListOf, Lists, PartitionWrite, Plan},
     moment::Moment,
     protocol::{Consistency, ErrorMessage, WriteKind},
+    refusal::Reason,
     select::{Reader, RowScan},
     term::Context,
 };
@@ -24,6 +26,7 @@ use kula_schema::Table;
 use kula_types::{PartitionKey, Timestamp, Token};
 use slog::{info, warn};
 use std::{
+    cell::Cell,
     sync::{Arc, PoisonError},
     time::Duration,
 };
@@ -60,10 +63,18 @@ async fn read_lists(cluster: Cluster<'_>, wanted: Vec<ListOf>) -> Result<Lists, 
         _ => cluster,
     };
     let schema = cluster.coordinators().schema().load();
+    let bytes = Cell::new(0);
     let read = async |list: ListOf| {
         // The write to a table that was dropped meanwhile is refused by its coordinator.
         let Some(table) = schema.table(list.table) else { return Ok((list, Vec::new())) };
         let elements = read_list(cluster, table, &list).await?;
+        bytes.update(|bytes| {
+            bytes + elements.iter().map(|element| element.path.len() + element.value.len()).sum::<usize>()
+        });
+        if bytes.get() > RESULT_BYTES_MAX {
+            let (what, max) = ("bytes of the lists that a statement reads", RESULT_BYTES_MAX);
+            return Err(failure::of_refusal(&Reason::TooMany { what, max, found: bytes.get() }.into(), ""));
+        }
         Ok((list, elements))
     };
     stream::iter(wanted).map(read).buffer_unordered(PARTITIONS_AT_ONCE).try_collect().await
@@ -137,19 +148,22 @@ async fn unlogged(cluster: Cluster<'_>, writes: Vec<PartitionWrite>) -> Result<(
 async fn logged(cluster: Cluster<'_>, mut writes: Vec<PartitionWrite>) -> Result<(), ErrorMessage> {
     let shared = &cluster.connection.shared;
     let log = stored::batch_log(shared).await?;
-    // With the driver's date, a batch keeps its place among the client's other writes, and a retry changes nothing.
-    for change in writes.iter_mut().flat_map(|write| &mut write.changes) {
-        change.timestamp = change.timestamp.or(cluster.date);
-    }
     let slots = || shared.slots.lock().unwrap_or_else(PoisonError::into_inner);
     let slot = slots().take(cluster.coordinators().clock().wall());
+    // With the driver's date, a batch keeps its place among the client's other writes, and a retry changes nothing. No
+    // coordinator raises the date, so it must lie above every truncate already.
+    let floors = writes.iter().filter_map(|write| write.table.truncated.map(Timestamp::next));
+    let date = floors.fold(cluster.date.unwrap_or(slot.date()), Timestamp::max);
+    for change in writes.iter_mut().flat_map(|write| &mut write.changes) {
+        change.timestamp.get_or_insert(date);
+    }
     match batch_log::carry_out(&cluster, &log, slot, writes).await {
         Ok(free) => {
             free.into_iter().for_each(|slot| slots().give_back(slot));
             Ok(())
         }
         Err(BatchError::Refused(refusal)) => Err(failure::of_refusal(&refusal, "")),
-        Err(BatchError::Log(failure)) => Err(failure.of_write(Consistency::Quorum, WriteKind::BatchLog)),
+        Err(BatchError::Log(failure)) => Err(failure.of_write(Consistency::LocalQuorum, WriteKind::BatchLog)),
         Err(BatchError::Late(failure)) => Err(failure.of_unfinished_write(cluster.consistency, WriteKind::Batch)),
     }
 }

@@ -11,8 +11,8 @@ use kula_types::Token;
 use std::net::IpAddr;
 use uuid::Uuid;
 
-/// The release of Cassandra whose system tables and queries these are. Drivers choose their queries by it.
-pub const RELEASE_VERSION: &str = "5.0.9";
+/// The release of Cassandra whose system tables and queries these are. Drivers choose their queries by it, and `cqlsh` warns of any other.
+pub const RELEASE_VERSION: &str = "5.0.0";
 /// The version of the language.
 pub const CQL_VERSION: &str = "3.4.7";
 /// The latest version of the protocol.
