@@ -55,14 +55,14 @@ pub struct ClusterActor {
     /// Addresses of members that are known by a host name, by `host:port`.
     resolved: Map<String, SocketAddr>,
     is_resolving: bool,
-    /// The boot id of each peer that this node has a link to.
-    linked: Map<NodeId, u64>,
 }
 
 /// The state of the cluster as of the last events.
 struct Published {
     catalog: Catalog,
     topology: Topology,
+    /// The boot id of each peer that this node has a link to.
+    linked: Map<NodeId, u64>,
 }
 
 /// Creates the CQL front end. The caller subscribes the actor to changes of ring, schema, membership and links.
@@ -72,18 +72,14 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> Result<(ActorRef<ClusterActor
     let shared = Arc::new(Shared::new(parts, registry)?);
     let service = Arc::new(StatementService(shared.clone()));
     let (server, workers) = connection::spawn(connection::Spawn { listener, bounds, service, threads, log }, registry);
-    let published = Arc::new(Mutex::new(Published { catalog: catalog(&shared), topology: Topology::new() }));
+    let published = Arc::new(Mutex::new(Published {
+        catalog: catalog(&shared),
+        topology: Topology::new(),
+        linked: Map::default(),
+    }));
     let (actor, spec) = child(registry, "cql/cluster", MailboxConfig::default(), OnPanic::Restart, thread, move || {
         let (shared, server, published) = (shared.clone(), server.clone(), published.clone());
-        ClusterActor {
-            shared,
-            server,
-            port,
-            published,
-            resolved: Map::default(),
-            is_resolving: false,
-            linked: Map::default(),
-        }
+        ClusterActor { shared, server, port, published, resolved: Map::default(), is_resolving: false }
     });
     Ok((actor, [spec].into_iter().chain(workers).collect()))
 }
@@ -104,18 +100,19 @@ impl ClusterActor {
             let port = membership.get(node).and_then(topology::announced_port).unwrap_or(self.port);
             addresses.insert(node, NodeAddress { peer, client: SocketAddr::new(peer.ip(), port) });
         }
-        let topology = topology::topology(&catalog.ring, &membership, &addresses, &self.linked);
+        let mut published = self.published.lock().unwrap_or_else(PoisonError::into_inner);
+        let topology =
+            topology::topology(&catalog.ring, &membership, &addresses, &published.linked, &published.topology);
         let is_complete = addresses.len() == catalog.ring.nodes.len();
         self.shared.addresses.store(Arc::new(addresses));
 
-        let mut published = self.published.lock().unwrap_or_else(PoisonError::into_inner);
         let mut events = topology::events(&published.topology, &topology);
         let before = &published.catalog;
         if !Arc::ptr_eq(&before.schema, &catalog.schema) || before.ring.keyspaces != catalog.ring.keyspaces {
             events.extend(define::changes(before, &catalog).into_iter().map(Event::Schema));
         }
         events.iter().for_each(|event| self.server.publish(event));
-        *published = Published { catalog, topology };
+        (published.catalog, published.topology) = (catalog, topology);
         drop(published);
         if !is_complete {
             self.resolve(ctx);
@@ -230,10 +227,13 @@ impl Handler<GossipEvent> for ClusterActor {
 impl Handler<LinkEvent> for ClusterActor {
     type Result = ();
 
-    fn handle(&mut self, event: LinkEvent, _: &mut Self::Context) {
+    fn handle(&mut self, event: LinkEvent, ctx: &mut Self::Context) {
+        let mut published = self.published.lock().unwrap_or_else(PoisonError::into_inner);
         match event {
-            LinkEvent::Up { peer } => self.linked.insert(peer.node, peer.boot),
-            LinkEvent::Lost { node } => self.linked.remove(&node),
+            LinkEvent::Up { peer } => published.linked.insert(peer.node, peer.boot),
+            LinkEvent::Lost { node } => published.linked.remove(&node),
         };
+        drop(published);
+        self.publish(ctx);
     }
 }

@@ -31,21 +31,27 @@ pub fn schema_versions(ring: &Ring, membership: &Membership, own: SchemaDigest) 
 
 /// The other members that `system.peers` shows: those with an address that own a part of the ring.
 ///
-/// `linked` has the boot id of the process at the end of each link. Gossip calls a restarted node up as soon as it is linked,
-/// and for a moment still shows what its last process announced.
+/// `linked` has the boot id of the process at the end of each link. A node that was not up `before` must be linked to the
+/// process that made its announcement: gossip calls a restarted node up at its first message, and for a moment still shows
+/// what its last process announced.
 pub fn topology(
     ring: &Ring,
     membership: &Membership,
     addresses: &BTreeMap<NodeId, NodeAddress>,
     linked: &Map<NodeId, u64>,
+    before: &Topology,
 ) -> Topology {
     let owns =
         |index: usize| ring.datacentres.iter().flat_map(|dc| &dc.owners).any(|owner| usize::from(*owner) == index);
     let others = ring.nodes.iter().enumerate().filter(|(index, node)| node.id != membership.me && owns(*index));
-    let is_current =
-        |view: &PeerView| linked.get(&view.introduction.node).is_none_or(|boot| *boot == view.introduction.boot);
-    let is_up = |view: &PeerView| view.state != State::Down && is_current(view) && announced_port(view).is_some();
-    let entry = |node: NodeId| Some((addresses.get(&node)?.client, membership.get(node).is_some_and(is_up)));
+    let entry = |node: NodeId| {
+        let client = addresses.get(&node)?.client;
+        let is_up = |view: &PeerView| {
+            let is_current = before.get(&client) == Some(&true) || linked.get(&node) == Some(&view.introduction.boot);
+            view.state != State::Down && is_current && announced_port(view).is_some()
+        };
+        Some((client, membership.get(node).is_some_and(is_up)))
+    };
     others.filter_map(|(_, node)| entry(node.id)).collect()
 }
 
