@@ -165,7 +165,8 @@ fn a_refused_overwrite_leaves_its_key_readable_while_two_disks_are_nearly_full()
         let Some(disk) = SmallDisk::mount(sandboxes.of(node), "400m") else { return skip("cannot mount a tmpfs") };
         disks.push(disk);
     }
-    let cluster = Cluster::start(&sandboxes);
+    // The default reserve is 20 MiB here: with 12 MiB free, values are refused and repairs are not.
+    let cluster = Cluster::start_with(&sandboxes, &["--set", "storage.reserve=5%"]);
     cluster.node(1).make_table("t", "lww", "lww");
     let keys = ["/kv/t/lww/k", "/kv/kv/default/k"];
     keys.iter().for_each(|key| assert_eq!(cluster.node(1).put(key, "old").status, 204));
