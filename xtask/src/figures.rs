@@ -37,15 +37,10 @@ pub struct Heard<'a> {
     pub figures: fn(&str) -> Vec<(String, String)>,
 }
 
-/// Runs cargo, shows what it prints, and keeps its figures if it ends well.
-pub fn cargo(root: &Path, arguments: &[&str], environment: &[(&str, String)], heard: &Heard) -> anyhow::Result<()> {
-    let program = std::env::var("CARGO").unwrap_or_else(|_| "cargo".into());
-    let mut command = Command::new(program);
-    command.current_dir(root).args(arguments).stdout(Stdio::piped());
-    for (name, value) in environment {
-        command.env(name, value);
-    }
-    let mut child = command.spawn().context("cargo did not start")?;
+/// Runs a program, shows what it prints, and keeps its figures if it ends well.
+pub fn run(root: &Path, command: &mut Command, heard: &Heard) -> anyhow::Result<()> {
+    command.current_dir(root).stdout(Stdio::piped());
+    let mut child = command.spawn().with_context(|| format!("{} did not start", heard.command))?;
     let mut printed = String::new();
     for line in child.stdout.take().into_iter().flat_map(|stdout| BufReader::new(stdout).lines()) {
         let line = line.context("what it prints cannot be read")?;
@@ -53,9 +48,9 @@ pub fn cargo(root: &Path, arguments: &[&str], environment: &[(&str, String)], he
         printed.push_str(&line);
         printed.push('\n');
     }
-    let status = child.wait().context("cargo did not end")?;
+    let status = child.wait().context("the program did not end")?;
     if !status.success() {
-        bail!("cargo {} ended with {status}", arguments.join(" "));
+        bail!("{} ended with {status}", heard.command);
     }
     let Some(name) = heard.name else { return Ok(()) };
     let figures = (heard.figures)(&printed);

@@ -7,6 +7,7 @@ mod deny;
 mod differential;
 mod drivers;
 mod figures;
+mod long;
 mod promises;
 mod sim;
 mod tidy;
@@ -65,6 +66,8 @@ enum Chore {
         #[arg(long, default_value_t = 100_000, conflicts_with = "ci")]
         inputs: u64,
     },
+    /// Build what crash, sim and fuzz run, so that they start at once
+    BuildLong,
     /// Run Cassandra's drivers and cqlsh against three nodes
     Drivers(drivers::Drivers),
     /// Send the same random statements to Kula and to a running Cassandra, and compare the answers
@@ -123,14 +126,14 @@ fn run() -> anyhow::Result<()> {
         }
         Chore::Crash { ci, images } => {
             let images = if ci { CRASH_IMAGES_CI } else { images };
-            let test = ["test", "--profile", "ci", "-p", "kula-storage", "--test", "crash", "--", "--nocapture"];
             let command =
                 if ci { "cargo xtask crash --ci".into() } else { format!("cargo xtask crash --images {images}") };
             let name = (images >= CRASH_IMAGES_CI).then_some("crash");
             let heard = figures::Heard { name, command, figures: figures::of_crash };
-            figures::cargo(&root, &test, &[("KULA_CRASH_IMAGES", images.to_string())], &heard)
+            figures::run(&root, long::test("crash").env("KULA_CRASH_IMAGES", images.to_string()), &heard)
         }
         Chore::Walkthrough { page } => walkthrough::run(&root, &page),
+        Chore::BuildLong => long::build_all(&root),
         Chore::Drivers(drivers) => drivers.run(&root),
         Chore::Differential(differential) => differential.run(&root),
         Chore::Promises => promises::run(&root),
@@ -138,13 +141,11 @@ fn run() -> anyhow::Result<()> {
         Chore::Sim(sim) => sim.run(&root),
         Chore::Fuzz { ci, inputs } => {
             let inputs = if ci { FUZZ_INPUTS_CI } else { inputs };
-            let environment = [("KULA_FUZZ_INPUTS", inputs.to_string())];
             let command =
                 if ci { "cargo xtask fuzz --ci".into() } else { format!("cargo xtask fuzz --inputs {inputs}") };
             let name = (inputs >= FUZZ_INPUTS_CI).then_some("fuzz");
             let heard = figures::Heard { name, command, figures: figures::of_fuzz };
-            let test = ["test", "--profile", "ci", "-p", "kula-fuzz", "--", "--nocapture"];
-            figures::cargo(&root, &test, &environment, &heard)
+            figures::run(&root, long::test("all").env("KULA_FUZZ_INPUTS", inputs.to_string()), &heard)
         }
     }
 }

@@ -1,6 +1,9 @@
 //! `cargo xtask sim`: whole clusters from seeds, built for speed (`crates/sim`, `docs/mechanism/simulation.md`).
 
-use crate::figures::{self, Heard};
+use crate::{
+    figures::{self, Heard},
+    long,
+};
 use clap::Args;
 use std::path::Path;
 
@@ -31,6 +34,9 @@ pub struct Sim {
     /// With --mutants: only those whose names hold this
     #[arg(long, requires = "mutants")]
     only: Option<String>,
+    /// With --mutants: only every fifth one. Five numbers in a row cover all
+    #[arg(long, requires = "mutants", conflicts_with = "actors")]
+    fifth: Option<u64>,
     /// The bounded form that CI runs: 1,000 seeds and 100 loaded hours, six to eight minutes on two cores
     #[arg(long)]
     ci: bool,
@@ -44,31 +50,33 @@ pub struct Sim {
 
 impl Sim {
     pub fn run(&self, root: &Path) -> anyhow::Result<()> {
-        let numbers =
-            [("--seeds", self.seeds), ("--first", self.first), ("--seed", self.seed), ("--minutes", self.minutes)];
+        let numbers = [
+            ("--seeds", self.seeds),
+            ("--first", self.first),
+            ("--seed", self.seed),
+            ("--minutes", self.minutes),
+            ("--fifth", self.fifth),
+        ];
         let given = numbers.into_iter().filter_map(|(name, number)| Some([name.to_owned(), number?.to_string()]));
         let flags = [("--whole", self.whole), ("--mutants", self.mutants), ("--ci", self.ci), ("--rows", self.rows)];
         let only = self.only.iter().flat_map(|only| ["--only".to_owned(), only.clone()]);
         let flags = flags.into_iter().filter(|(_, set)| *set).map(|(name, _)| name.to_owned());
         let given: Vec<String> = given.flatten().chain(only).chain(flags).collect();
         let package = if self.actors { "kula-sim-actors" } else { "kula-sim" };
-        let heard = self.heard(&given);
-        let build = ["run", "--quiet", "--profile", "ci", "-p", package, "--features", "mutants", "--"];
-        let fixed = build.map(str::to_owned);
-        let arguments: Vec<String> = fixed.into_iter().chain(given).collect();
-        figures::cargo(root, &arguments.iter().map(String::as_str).collect::<Vec<_>>(), &[], &heard)
+        figures::run(root, long::binary(root, package)?.args(&given), &self.heard(&given))
     }
 
     fn heard(&self, given: &[String]) -> Heard<'static> {
         let is_soak = self.minutes.is_some_and(|minutes| minutes >= SOAK_MINUTES)
             || self.seeds.is_some_and(|seeds| seeds >= SOAK_SEEDS);
-        let (name, of): (_, fn(&str) -> _) = match () {
-            () if self.actors => (self.ci.then_some("sim-actors"), figures::of_sim),
-            () if self.rows => (None, figures::of_sim),
-            () if self.mutants => (Some("sim-mutants"), figures::of_mutants),
-            () if self.ci => (Some("sim-ci"), figures::of_sim),
-            () => (is_soak.then_some("sim-soak"), figures::of_sim),
+        let name = match self {
+            Sim { actors: true, .. } => self.ci.then_some("sim-actors"),
+            Sim { rows: true, .. } | Sim { fifth: Some(_), .. } => None,
+            Sim { mutants: true, .. } => Some("sim-mutants"),
+            Sim { ci: true, .. } => Some("sim-ci"),
+            Sim { .. } => is_soak.then_some("sim-soak"),
         };
+        let of = if self.mutants && !self.actors { figures::of_mutants } else { figures::of_sim };
         let actors = if self.actors { "--actors " } else { "" };
         Heard { name, command: format!("cargo xtask sim {actors}{}", given.join(" ")), figures: of }
     }

@@ -44,6 +44,9 @@ struct Arguments {
     /// With --mutants: only those whose names hold this
     #[arg(long, requires = "mutants")]
     only: Option<String>,
+    /// With --mutants: only every fifth one. Five numbers in a row cover all
+    #[arg(long, requires = "mutants")]
+    fifth: Option<usize>,
     /// The series of seeds whose clients have rows, pages and batches in place of keys and values
     #[arg(long, conflicts_with = "mutants")]
     rows: bool,
@@ -134,7 +137,8 @@ fn mutants(arguments: &Arguments) -> ExitCode {
     }
     std::panic::set_hook(Box::new(|_| ()));
     let wanted = |mutant: &Mutant| arguments.only.as_ref().is_none_or(|only| format!("{mutant:?}").contains(only));
-    let mutants: Vec<Mutant> = Mutant::ALL.iter().copied().filter(wanted).collect();
+    let (first, step) = arguments.fifth.map_or((0, 1), |number| (number % 5, 5));
+    let mutants: Vec<Mutant> = Mutant::ALL.iter().copied().skip(first).step_by(step).filter(wanted).collect();
     let living = AtomicUsize::new(0);
     let run_one = |mutant, seed| run(&Plan::with_mutant(seed, mutant), false).violations;
     hunts(&mutants, MUTANT_SEEDS, arguments.threads, run_one, |mutant, found| match found {
