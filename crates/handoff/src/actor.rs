@@ -17,7 +17,7 @@ use crate::{
     outcome,
     record::Hint,
     request::{Request, request},
-    route::{OwnHint, Route, is_gone, pass_on, route},
+    route::{FirstStep, NextStep, OwnHint, is_gone, route},
     service::{Committed, HintReply, HintService, View, reaches, target_of},
     step::{Outcome, Ticket},
     store::HintStore,
@@ -154,8 +154,8 @@ impl HandoffActor {
         let done = act(&mut self.service, View { now, reaches: &reaches }, &mut orders);
         drop((membership, ring));
         orders.into_iter().for_each(|order| self.carry_out(now, order, ctx));
-        if let Err(trouble) = done {
-            ctx.fence(trouble.to_string());
+        if let Err(failure) = done {
+            ctx.fence(failure.to_string());
         }
     }
 
@@ -164,7 +164,7 @@ impl HandoffActor {
         let began = self.clock.mono();
         match self.service.commit(self.clock.wall()) {
             Ok(committed) => self.answer(began, committed),
-            Err(trouble) => return ctx.fence(trouble.to_string()),
+            Err(failure) => return ctx.fence(failure.to_string()),
         }
         self.attempt(ctx, HintService::deliver);
         self.arm(ctx);
@@ -220,25 +220,17 @@ impl HandoffActor {
 
     /// Sends a hint to its target, or passes it on if the target no longer owns the key.
     fn send(&self, target: NodeId, ticket: Ticket, hint: Hint, ctx: &KulaContext<Self>) {
-        let (owners, delivers) = match route(&self.ring.peek(), &self.schema.peek(), target, &hint) {
-            Route::Target => return self.deliver(target, ticket, hint, ctx),
-            Route::TargetAfter(owners) => (owners, true),
-            Route::Owners(owners) => (owners, false),
-        };
         let handle = ctx.actor_ref().clone();
-        let later = hint.clone();
-        let done = Reply::new(move |answer: Result<bool, Lost>| {
-            // Past the mailbox's bound, as the answers of targets.
-            drop(match answer {
-                Ok(true) if delivers => handle.tell_forced(Deliver { target, ticket, hint: later }),
-                Ok(true) => handle.tell_forced(HintAnswered { target, ticket, outcome: Outcome::Applied }),
-                Ok(false) | Err(Lost) => {
-                    let outcome = Outcome::NotNow("the new owners could not be sent it");
-                    handle.tell_forced(HintAnswered { target, ticket, outcome })
-                }
-            });
-        });
-        let (hints, own) = pass_on(self.peers.me().node, &owners, &hint, done);
+        // Past the mailbox's bound, as the answers of targets.
+        let then = move |next| match next {
+            NextStep::Deliver(hint) => drop(handle.tell_forced(Deliver { target, ticket, hint })),
+            NextStep::Conclude(outcome) => drop(handle.tell_forced(HintAnswered { target, ticket, outcome })),
+        };
+        let route = route(&self.ring.peek(), &self.schema.peek(), target, &hint);
+        let (hints, own) = match route.begin(self.peers.me().node, hint, then) {
+            FirstStep::Deliver(hint) => return self.deliver(target, ticket, hint, ctx),
+            FirstStep::PassOn { hints, own } => (hints, own),
+        };
         if !hints.is_empty() {
             self.queue.add(&hints);
             drop(ctx.actor_ref().tell_forced(StoreBatch { hints }));

@@ -1,13 +1,12 @@
 //! Chooses the receivers of a hint whose target may no longer own the key. Pure.
 
-use crate::{HandoffError, Kept, StoreHint, record::Hint};
-use kula_actor::{Lost, Message, Reply};
+use crate::{HandoffError, Kept, StoreHint, record::Hint, step::Outcome};
+use kula_actor::{FanIn, Lost, Message, Reply};
 use kula_fault::{Mutant, planted};
 use kula_lattice::Mutation;
 use kula_placement::Ring;
 use kula_schema::Schema;
 use kula_types::NodeId;
-use std::sync::{Arc, Mutex, PoisonError};
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Route {
@@ -56,40 +55,45 @@ pub struct OwnHint {
     pub reply: Reply<bool>,
 }
 
-/// Hints that bring a write to these owners, and the write itself if this node is one of them. `done` is told whether all
-/// of it is durable.
-pub fn pass_on(me: NodeId, owners: &[NodeId], hint: &Hint, done: Reply<bool>) -> (Vec<StoreHint>, Option<OwnHint>) {
-    let all = Arc::new(Mutex::new(PassedOn { left: owners.len() + 1, is_durable: true, done: Some(done) }));
-    let others = owners.iter().filter(|owner| **owner != me).map(|owner| {
-        let all = Arc::clone(&all);
-        let kept = move |answer: Result<Result<Kept, HandoffError>, Lost>| answered(&all, matches!(answer, Ok(Ok(_))));
-        let (token, mutation) = (hint.token, hint.mutation.clone());
-        StoreHint { is_guest: false, target: *owner, token, mutation, reply: Reply::new(kept) }
-    });
-    let others = others.collect();
-    let own = owners.contains(&me).then(|| {
-        let all = Arc::clone(&all);
-        let reply = Reply::new(move |answer: Result<bool, Lost>| answered(&all, answer == Ok(true)));
-        OwnHint { hint: hint.clone(), reply }
-    });
-    // The last answer counts once everything is made.
-    answered(&all, true);
-    (others, own)
+/// The first step in the delivery of a hint.
+pub enum FirstStep {
+    /// The hint is sent to its target.
+    Deliver(Hint),
+    /// The write goes to the key's new owners: as hints, and directly if this node is one of them.
+    PassOn { hints: Vec<StoreHint>, own: Option<OwnHint> },
 }
 
-struct PassedOn {
-    left: usize,
-    is_durable: bool,
-    done: Option<Reply<bool>>,
+/// The step that follows `FirstStep::PassOn`.
+pub enum NextStep {
+    /// The hint is sent to its target.
+    Deliver(Hint),
+    /// The delivery ends as if the target had given this answer.
+    Conclude(Outcome),
 }
 
-fn answered(all: &Mutex<PassedOn>, is_durable: bool) {
-    let mut all = all.lock().unwrap_or_else(PoisonError::into_inner);
-    all.left -= 1;
-    all.is_durable &= is_durable;
-    if all.left == 0
-        && let Some(done) = all.done.take()
-    {
-        done.send(all.is_durable);
+impl Route {
+    /// Begins the delivery of a hint by this route. After `FirstStep::PassOn`, `then` is called when all owners have answered.
+    pub fn begin(self, me: NodeId, hint: Hint, then: impl FnOnce(NextStep) + Send + 'static) -> FirstStep {
+        let (owners, when_durable) = match self {
+            Route::Target => return FirstStep::Deliver(hint),
+            Route::TargetAfter(owners) => (owners, NextStep::Deliver(hint.clone())),
+            Route::Owners(owners) => (owners, NextStep::Conclude(Outcome::Applied)),
+        };
+        let all = FanIn::new(Reply::new(move |is_durable| {
+            then(match is_durable {
+                Ok(true) => when_durable,
+                Ok(false) | Err(Lost) => NextStep::Conclude(Outcome::NotNow("the new owners could not be sent it")),
+            });
+        }));
+        let hints = owners.iter().filter(|owner| **owner != me).map(|owner| StoreHint {
+            is_guest: false,
+            target: *owner,
+            token: hint.token,
+            mutation: hint.mutation.clone(),
+            reply: all.reply(|kept: Result<Kept, HandoffError>| kept.is_ok()),
+        });
+        let hints = hints.collect();
+        let own = owners.contains(&me).then(|| OwnHint { hint, reply: all.reply(|is_durable| is_durable) });
+        FirstStep::PassOn { hints, own }
     }
 }

@@ -14,10 +14,11 @@ use kula_clock::{Clock, ClusterClock};
 use kula_fault::{Site, buggify};
 use kula_gossip::{Gossip, GossipEvent};
 use kula_operator::Readiness;
+use kula_replica::TableCommands;
 use kula_ring::{Belonging, Changes, Members, RingChanged, RingHandle};
-use kula_storage::{BindCluster, DropTables, IdentityActor, SetTables, ShardActor};
+use kula_storage::{BindCluster, IdentityActor, ShardActor};
 use kula_transport::{LinkState, Peers};
-use kula_types::{Mono, NodeId, TableId};
+use kula_types::{Mono, NodeId};
 use std::{sync::Arc, time::Duration};
 
 /// Interval at which a starting node checks whether a member has admitted it.
@@ -128,14 +129,13 @@ impl Handler<SchemaChanged> for MembershipActor {
 
     /// Passes the options of tables to the shards, which also delete the files of dropped tables.
     fn handle(&mut self, SchemaChanged(schema): SchemaChanged, _: &mut Self::Context) {
-        let settings = Arc::new(schema.table_settings());
-        let dropped: Vec<TableId> = schema.dropped_tables().collect();
-        for shard in &self.parts.shards {
+        let shards = &self.parts.shards;
+        for (shard, commands) in shards.iter().zip(TableCommands::for_shards(&schema, shards.len())) {
             // Forced past the mailbox's bound, because changes of the schema are rare. Fails only if the node is
             // ending.
-            drop(shard.tell_forced(SetTables { settings: settings.clone() }));
-            if !dropped.is_empty() {
-                drop(shard.tell_forced(DropTables { tables: dropped.clone() }));
+            drop(shard.tell_forced(commands.set));
+            if let Some(tables) = commands.drop {
+                drop(shard.tell_forced(tables));
             }
         }
     }

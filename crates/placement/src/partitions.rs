@@ -6,6 +6,7 @@
 
 use crate::limits::{PARTITIONS_DEFAULT, PARTITIONS_MAX};
 use kula_types::Token;
+use std::ops::RangeInclusive;
 
 /// The number of partitions of a data centre, a power of two.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -31,6 +32,15 @@ impl TokenRange {
     pub fn contains(&self, token: Token) -> bool {
         let from_after = |t: Token| t.to_unsigned().wrapping_sub(self.after.to_unsigned()).wrapping_sub(1);
         from_after(token) <= from_after(self.through)
+    }
+
+    /// The tokens in their order on the circle: two spans if the range goes past the highest token.
+    pub fn spans(&self) -> Vec<RangeInclusive<Token>> {
+        let first = Token(self.after.0.wrapping_add(1));
+        if first <= self.through {
+            return vec![first..=self.through];
+        }
+        vec![first..=Token::MAX, Token::MIN..=self.through]
     }
 }
 

@@ -16,6 +16,7 @@ mod metrics;
 pub mod range;
 #[cfg(test)]
 mod scripts;
+mod table_commands;
 pub mod verbs;
 
 pub use actor::{ReplicaActor, Replicas, Spawn, spawn};
@@ -23,3 +24,4 @@ pub use error::ReplicaError;
 pub use guest::GuestWrite;
 pub use kula_storage::RangePage;
 pub use messages::{Fence, Op, Origin, Outcome, OutcomeReply, ReplicaBatch, Request, Wanted};
+pub use table_commands::TableCommands;

@@ -1,10 +1,11 @@
 //! The shell of streaming: the ring, other nodes, storage and a timer → machine → peers, replicas, storage and the ring.
 
 use crate::{
-    apply,
+    apply::{self, MutationIds},
     arrived::Arrived,
     clean_up::Flushed,
     conductor::MemberView,
+    inbound::event_of,
     intake::{self, Ticket},
     limits,
     machine::{Effect, Event, Machine, PageId, View},
@@ -22,14 +23,14 @@ use kula_disk::{Disk, atomic::StateError};
 use kula_gossip::{Gossip, Membership, PeerView};
 use kula_handoff::{Handoff, HintCounts, route::OwnHint};
 use kula_placement::Phase;
-use kula_replica::{Fence, Op, Origin, Outcome, ReplicaError, Replicas, Request};
+use kula_replica::{Replicas, Request};
 use kula_ring::{Commit, Pull, RingActor, RingChanged, RingHandle};
 use kula_storage::{CleanUp, Flush, FlushReport, RangePage, ReadRange, StorageError, StorageHandles};
-use kula_transport::{Inbound, InboundBatch, LinkState, Peers, TransportError};
-use kula_types::{Dot, Mono, NodeId, Token};
+use kula_transport::{InboundBatch, LinkState, Peers, TransportError};
+use kula_types::{Mono, NodeId, Token};
 use kula_wire::{
     Service, Verb,
-    verbs::streaming::{AskProgress, Fetch, FetchWithin, Fetched, Progress},
+    verbs::streaming::{AskProgress, FetchWithin, Fetched, Progress},
 };
 use slog::Logger;
 use std::{collections::BTreeMap, sync::Arc};
@@ -80,9 +81,7 @@ pub struct StreamingActor {
     /// Time of the next log line about the progress.
     next_log: Mono,
     metrics: Metrics,
-    /// Source of the ids of the mutations that this node makes of fetched rows.
-    actor: kula_types::Actor,
-    minted: u64,
+    ids: MutationIds,
 }
 
 /// An event that returns to the machine through the mailbox.
@@ -128,8 +127,7 @@ impl StreamingActor {
             start: None,
             next_log: Mono::default(),
             metrics,
-            actor,
-            minted: 0,
+            ids: MutationIds::new(actor),
         }
     }
 
@@ -206,13 +204,8 @@ impl StreamingActor {
                     Event::Intake(intake::Event::Applied { ticket, is_durable })
                 });
                 let deadline = self.parts.clock.mono().after(limits::FETCH_TIMEOUT);
-                let (actor, minted) = (self.actor, &mut self.minted);
-                let mint = || {
-                    *minted = *minted % Dot::SEQ_MAX + 1;
-                    Dot::new(actor, 0, *minted).unwrap_or_else(|error| unreachable!("{error}"))
-                };
                 let ring_version = self.parts.ring.peek().version;
-                let requests = apply::requests(ticket, rows, ring_version, deadline, mint, reply);
+                let requests = apply::requests(ticket, rows, ring_version, deadline, || self.ids.mint(), reply);
                 self.apply(requests);
             }
             Effect::Store(arrived) => {
@@ -230,8 +223,7 @@ impl StreamingActor {
                 ctx.run_later(after, |actor, ctx| actor.run(Event::Woken, ctx));
             }
             Effect::Settle { version } => {
-                let reply =
-                    back(ctx, move |settled: Result<(), Lost>| Event::Settled { version, is_settled: settled.is_ok() });
+                let reply = back(ctx, move |all| Event::Settled { version, is_settled: all == Ok(true) });
                 self.parts.replicas.settle(reply);
             }
             Effect::Read { page, read } => self.read(page, read, ctx),
@@ -240,9 +232,10 @@ impl StreamingActor {
                     node,
                     progress: answer.ok().and_then(Result::ok),
                 });
-                let deadline = self.parts.clock.mono().after(4 * limits::TICK);
+                let deadline = self.parts.clock.mono().after(limits::PROGRESS_TIMEOUT);
                 self.parts.peers.ask(node, &AskProgress, deadline, reply);
             }
+            Effect::PullRing { from } => drop(self.parts.ring_actor.tell(Pull { from })),
             Effect::Commit { change } => {
                 let log = self.parts.log.clone();
                 let reply = back(ctx, move |answer: Result<Result<_, kula_ring::RingError>, Lost>| {
@@ -297,21 +290,6 @@ impl StreamingActor {
         }
     }
 
-    fn heard(&mut self, inbound: Inbound, ctx: &mut KulaContext<Self>) {
-        let within = inbound.read::<FetchWithin>().map(|FetchWithin { fetch, from }| (fetch, Some(from)));
-        if let Ok((fetch, within)) = within.or_else(|_| inbound.read::<Fetch>().map(|fetch| (fetch, None))) {
-            // A node that is behind asks for the ring of the one that is ahead.
-            if fetch.since > self.parts.ring.peek().version {
-                drop(self.parts.ring_actor.tell(Pull { from: inbound.from }));
-            }
-            let reply = inbound.reply_of::<Fetch>();
-            self.run(Event::Asked { fetch, within, reply }, ctx);
-        } else if inbound.read::<AskProgress>().is_ok() {
-            let reply = inbound.reply_of::<AskProgress>();
-            self.run(Event::AskedProgress { reply }, ctx);
-        }
-    }
-
     fn tick(&mut self, ctx: &mut KulaContext<Self>) {
         self.run(Event::Tick, ctx);
         self.log_progress();
@@ -358,15 +336,9 @@ impl Handler<RingChanged> for StreamingActor {
 impl Handler<OwnHint> for StreamingActor {
     type Result = ();
 
-    /// Applies a hint that this node kept for a former owner whose keys it owns now.
-    fn handle(&mut self, OwnHint { hint, reply }: OwnHint, _: &mut Self::Context) {
-        let stored = Reply::new(move |answer: Result<Result<Outcome, ReplicaError>, Lost>| {
-            reply.send(matches!(answer, Ok(Ok(Outcome::Applied))));
-        });
-        let fence = Fence::of(self.parts.ring.peek().version);
-        let deadline = self.parts.clock.mono().after(limits::FETCH_TIMEOUT);
-        let op = Op::Apply { mutation: hint.mutation, origin: Origin::Hint };
-        self.apply(vec![(hint.token, Request { from: None, fence, deadline, op, reply: stored })]);
+    fn handle(&mut self, hint: OwnHint, _: &mut Self::Context) {
+        let ring_version = self.parts.ring.peek().version;
+        self.apply(vec![apply::own_request(hint, ring_version, self.parts.clock.mono())]);
     }
 }
 
@@ -374,6 +346,6 @@ impl Handler<InboundBatch> for StreamingActor {
     type Result = ();
 
     fn handle(&mut self, InboundBatch { frames }: InboundBatch, ctx: &mut Self::Context) {
-        frames.into_iter().for_each(|inbound| self.heard(inbound, ctx));
+        frames.into_iter().filter_map(event_of).for_each(|event| self.run(event, ctx));
     }
 }

@@ -5,10 +5,10 @@
 //! SSTable and older ones contain no write of a later ring. The shard drops data from those SSTables only.
 
 use crate::machine::Effect;
-use kula_placement::{Ring, TokenRange};
+use kula_placement::Ring;
 use kula_schema::Schema;
 use kula_storage::engine::{OwnedTokens, TokenSet, sstable::TokenSpan};
-use kula_types::{NodeId, TableId, Token};
+use kula_types::{NodeId, TableId};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -100,7 +100,8 @@ fn owned(me: NodeId, ring: &Ring, schema: &Schema) -> BTreeMap<TableId, Arc<Toke
         .map(|(keyspace, settings)| {
             let owners = ring.owners_in(ordinal, settings);
             let partitions = (0u32..).zip(&owners).filter(|(_, owners)| is_mine(owners));
-            let tokens = partitions.flat_map(|(partition, _)| spans(ring.range_in(ordinal, partition)));
+            let spans = partitions.flat_map(|(partition, _)| ring.range_in(ordinal, partition).spans());
+            let tokens = spans.map(|span| TokenSpan { first: *span.start(), last: *span.end() });
             (keyspace, Arc::new(tokens.collect::<TokenSet>()))
         })
         .collect();
@@ -108,21 +109,12 @@ fn owned(me: NodeId, ring: &Ring, schema: &Schema) -> BTreeMap<TableId, Arc<Toke
     of_table.collect()
 }
 
-/// The tokens of a range in their order on disk, where a range that goes past the highest token has two parts.
-fn spans(TokenRange { after, through }: TokenRange) -> Vec<TokenSpan> {
-    let first = Token(after.0.wrapping_add(1));
-    if first <= through {
-        return vec![TokenSpan { first, last: through }];
-    }
-    vec![TokenSpan { first: Token::MIN, last: through }, TokenSpan { first, last: Token::MAX }]
-}
-
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "a test may stop")]
 mod tests {
     use super::*;
     use kula_placement::{KeyspaceSettings, Partitioner, RingContextKey, RingFacts, RingNode, Secret};
-    use kula_types::ClusterId;
+    use kula_types::{ClusterId, Token};
 
     const SHARDS: u16 = 2;
 

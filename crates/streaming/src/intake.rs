@@ -7,14 +7,15 @@
 
 use crate::{arrived::Arrived, limits, pace::Pace};
 use kula_fault::{Mutant, planted};
-use kula_placement::{Arrival, Ring, TokenRange};
-use kula_types::{Mono, NodeId, Token};
+use kula_placement::{Arrival, Ring};
+use kula_types::{Mono, NodeId};
 use kula_wire::{
     Blob,
     verbs::streaming::{Cursor, Fetch, Fetched, FetchedRow},
 };
 use std::{
     collections::{BTreeMap, VecDeque},
+    ops::RangeInclusive,
     sync::Arc,
 };
 
@@ -422,22 +423,13 @@ fn parts_of(
             Some(_) | None => arrival.choose(is_usable)?,
         };
         for source in sources {
-            for (first, last) in spans(*range) {
+            for (first, last) in range.spans().into_iter().map(RangeInclusive::into_inner) {
                 let fetch = Fetch { since: *since, keyspace: keyspace.to_string(), first, last, after: None };
                 parts.push_back(Part { source, fetch, within: None });
             }
         }
     }
     Ok(parts)
-}
-
-/// The range as first and last tokens: two spans if it crosses the end of the circle.
-fn spans(range: TokenRange) -> Vec<(Token, Token)> {
-    let first = Token(range.after.0.wrapping_add(1));
-    if first <= range.through {
-        return vec![(first, range.through)];
-    }
-    vec![(first, Token::MAX), (Token::MIN, range.through)]
 }
 
 #[cfg(test)]

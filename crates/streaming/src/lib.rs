@@ -11,6 +11,7 @@ pub mod clean_up;
 pub mod conductor;
 #[cfg(test)]
 mod fixture;
+mod inbound;
 pub mod intake;
 pub mod limits;
 pub mod machine;
@@ -24,4 +25,5 @@ pub mod source;
 mod stories;
 
 pub use actor::{Spawn, StreamingActor, TransferHandle, TransferStart, TransferView, spawn};
-pub use apply::requests;
+pub use apply::{MutationIds, own_request, requests};
+pub use inbound::event_of;

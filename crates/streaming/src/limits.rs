@@ -29,6 +29,8 @@ pub const FETCH_TIMEOUT: Duration = Duration::from_secs(30);
 pub const RETRY: Duration = Duration::from_millis(100);
 /// Interval at which nodes exchange their progress, and the ring may go on.
 pub const TICK: Duration = Duration::from_millis(250);
+/// Longest wait for a member's progress: four ticks. A member that does not answer in time has no known progress.
+pub const PROGRESS_TIMEOUT: Duration = TICK.saturating_mul(4);
 /// Messages in the actor's mailbox: answers to the few requests under way, and those of other nodes.
 pub const MAILBOX: usize = 1_024;
 /// Partitions that may move at the same time; more where a ring has more than 1,024. The ring changes for each wave of them.

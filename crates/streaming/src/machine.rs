@@ -52,6 +52,7 @@ pub enum Event {
     Woken,
     /// Another node asks for a page.
     Asked {
+        from: NodeId,
         fetch: Fetch,
         /// Set if the verb is `FetchWithin`: its `from`.
         within: Option<Blob>,
@@ -111,6 +112,10 @@ pub enum Effect {
     },
     AskProgress {
         node: NodeId,
+    },
+    /// Fetch the ring of a node that has a newer one.
+    PullRing {
+        from: NodeId,
     },
     /// Get this change of the ring decided. There is one at a time.
     Commit {
@@ -194,7 +199,12 @@ impl Machine {
                 self.wakes = None;
                 self.intake(view, intake::Event::Tick, effects);
             }
-            Event::Asked { fetch, within, reply } => self.asked(view, &fetch, within, reply, effects),
+            Event::Asked { from, fetch, within, reply } => {
+                if fetch.since > view.ring_version {
+                    effects.push(Effect::PullRing { from });
+                }
+                self.asked(view, &fetch, within, reply, effects);
+            }
             Event::AskedProgress { reply } => reply.send(self.progress(view)),
             Event::Read { page, outcome } => self.read(page, outcome, effects),
             Event::Settled { version, is_settled } => {
@@ -354,12 +364,30 @@ mod tests {
             let answers = Arc::clone(&answers);
             let (first, last) = (kula_types::Token::MIN, kula_types::Token::MAX);
             let fetch = Fetch { since: ring.version, keyspace: "kv".into(), first, last, after: None };
-            Event::Asked { fetch, within: None, reply: Reply::new(move |answer| answers.lock().unwrap().push(answer)) }
+            let reply = Reply::new(move |answer| answers.lock().unwrap().push(answer));
+            Event::Asked { from: node(4).id, fetch, within: None, reply }
         };
         assert!(step(asked()), "it lets them settle");
         assert!(!step(asked()), "once");
         assert_eq!(*answers.lock().unwrap(), [Ok(Fetched::NotYet), Ok(Fetched::NotYet)]);
         step(Event::Settled { version: ring.version, is_settled: true });
         assert!(step(asked()), "now it reads");
+    }
+
+    #[test]
+    fn a_node_pulls_the_ring_of_a_peer_that_asks_under_a_newer_one() {
+        let (ring, peer) = (Arc::new(joining(3, 4)), node(4).id);
+        let mut machine = Machine::new(node(1).id, Sharding::new(1, 0).unwrap(), Arc::clone(&ring), Arrived::default());
+        let (schema, hints) = (Schema::default(), HintCounts::default());
+        let (now, ring_version) = (Mono::from_millis(1), ring.version);
+        let view = View { now, ring_version, schema: &schema, hints: &hints, reaches: &|_| true, is_down: &|_| false };
+        let pulls = [ring_version, ring_version + 1].map(|since| {
+            let (first, last) = (kula_types::Token::MIN, kula_types::Token::MAX);
+            let fetch = Fetch { since, keyspace: "kv".into(), first, last, after: None };
+            let mut effects = Vec::new();
+            machine.step(view, Event::Asked { from: peer, fetch, within: None, reply: Reply::ignored() }, &mut effects);
+            effects.iter().any(|effect| matches!(effect, Effect::PullRing { from } if *from == peer))
+        });
+        assert_eq!(pulls, [false, true]);
     }
 }

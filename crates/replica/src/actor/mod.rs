@@ -16,7 +16,7 @@ use crate::{
 use actix::prelude::{Actor, Handler};
 use inbound::InboundActor;
 use kula_actor::{
-    ActorRef, ActorThread, ChildSpec, KulaContext, Lost, MailboxConfig, MailboxError, OnPanic, Registry, Reply,
+    ActorRef, ActorThread, ChildSpec, FanIn, KulaContext, MailboxConfig, MailboxError, OnPanic, Registry, Reply,
     Snapshot, Subscriber, child, supervised,
 };
 use kula_catalog::{CatalogActor, SchemaHandle};
@@ -27,13 +27,7 @@ use kula_storage::{Apply, ApplyOp, DropTables, Read, ShardActor, StorageHandles}
 use kula_transport::Peers;
 use kula_types::Token;
 use kula_wire::Service;
-use std::{
-    mem,
-    sync::{
-        Arc, Mutex, PoisonError,
-        atomic::{AtomicUsize, Ordering},
-    },
-};
+use std::{mem, sync::Arc};
 
 pub struct ReplicaActor {
     machine: Machine,
@@ -138,26 +132,13 @@ impl Replicas {
         sent.map_err(|refused| (refused.message.requests, refused.error))
     }
 
-    /// Answers once every write that the replicas accepted before is in the tables, or refused. Later writes are
-    /// checked against the ring that is in force now, or a newer one.
-    pub fn settle(&self, reply: Reply<()>) {
-        let all = Arc::new(Mutex::new(Some(reply)));
-        let left = Arc::new(AtomicUsize::new(self.handles.len()));
+    /// Answers `true` once every write that the replicas accepted before is in the tables, or refused; `false` if a replica
+    /// has stopped. Later writes are checked against the ring that is in force now, or a newer one.
+    pub fn settle(&self, reply: Reply<bool>) {
+        let all = FanIn::new(reply);
         for handle in &*self.handles {
-            let (all, left) = (Arc::clone(&all), Arc::clone(&left));
-            let settled = move |answer: Result<(), Lost>| {
-                let mut all = all.lock().unwrap_or_else(PoisonError::into_inner);
-                if answer.is_err() {
-                    drop(all.take());
-                }
-                if left.fetch_sub(1, Ordering::AcqRel) == 1
-                    && let Some(reply) = all.take()
-                {
-                    reply.send(());
-                }
-            };
             // Past the mailbox's bound, because a transfer asks for it once for each ring.
-            drop(handle.tell_forced(Settle { reply: Reply::new(settled) }));
+            drop(handle.tell_forced(Settle { reply: all.reply(|()| true) }));
         }
     }
 

@@ -10,7 +10,7 @@ use kula_handoff::{
     limits, outcome,
     record::Hint,
     request::{Request, request},
-    route::{Route, is_gone, pass_on, route},
+    route::{FirstStep, NextStep, is_gone, route},
     service::{HintReply, HintService, View, reaches},
     step::{Outcome, Ticket},
 };
@@ -54,8 +54,8 @@ impl Process {
         for order in orders {
             self.obey(order, step);
         }
-        if let Err(trouble) = done {
-            fence(step, trouble);
+        if let Err(failure) = done {
+            fence(step, failure);
         }
     }
 
@@ -70,7 +70,7 @@ impl Process {
         match self.handoff.service.commit(stored) {
             Ok(committed) => committed.answers.into_iter().for_each(|answer| self.answer_hint(answer, step)),
             // The replies are dropped: what was written is unknown.
-            Err(trouble) => return fence(step, trouble),
+            Err(failure) => return fence(step, failure),
         }
         self.attempt(step, HintService::deliver);
         let now = self.now();
@@ -103,28 +103,21 @@ impl Process {
     }
 
     fn send_hint(&mut self, target: NodeId, ticket: Ticket, hint: Hint, step: &mut Step) {
-        let (owners, delivers) = match route(&self.ring, &self.schema, target, &hint) {
-            Route::Target => return self.deliver_hint(target, ticket, hint, step),
-            Route::TargetAfter(owners) => (owners, true),
-            Route::Owners(owners) => (owners, false),
+        let post = self.post.clone();
+        let then = move |next| match next {
+            NextStep::Deliver(hint) => post.message(Message::DeliverHint { target, ticket, hint }),
+            NextStep::Conclude(outcome) => post.message(Message::HintAnswered { target, ticket, outcome }),
         };
-        let (post, later) = (self.post.clone(), hint.clone());
-        let done = Reply::new(move |answer: Result<bool, Lost>| {
-            post.message(match answer {
-                Ok(true) if delivers => Message::DeliverHint { target, ticket, hint: later },
-                Ok(true) => Message::HintAnswered { target, ticket, outcome: Outcome::Applied },
-                Ok(false) | Err(Lost) => {
-                    let outcome = Outcome::NotNow("the new owners could not be sent it");
-                    Message::HintAnswered { target, ticket, outcome }
-                }
-            });
-        });
-        let (hints, own) = pass_on(self.node, &owners, &hint, done);
+        let (hints, own) = match route(&self.ring, &self.schema, target, &hint).begin(self.node, hint, then) {
+            FirstStep::Deliver(hint) => return self.deliver_hint(target, ticket, hint, step),
+            FirstStep::PassOn { hints, own } => (hints, own),
+        };
         if !hints.is_empty() {
             step.later.push((0, Message::StoreHints { hints }));
         }
         if let Some(own) = own {
-            self.apply_own(own, step);
+            let (token, request) = kula_streaming::own_request(own, self.ring.version, self.now());
+            step.later.push((0, self.request_for_shard(token, request)));
         }
     }
 

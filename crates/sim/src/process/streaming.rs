@@ -1,14 +1,14 @@
 //! Streaming's actor (`streaming/src/actor.rs`).
 
 use super::{Message, Out, Process, Seen, Step, Timer};
-use kula_actor::{Lost, Reply};
+use kula_actor::{FanIn, Lost, Reply};
 use kula_clock::Clock;
 use kula_gossip::PeerView;
-use kula_handoff::{HintCounts, TargetHints, route::OwnHint};
-use kula_replica::{Fence, Op, Origin, Outcome, ReplicaError, Request};
+use kula_handoff::{HintCounts, TargetHints};
 use kula_ring::Pull;
 use kula_storage::{FlushReport, RangePage, ReadRange, StorageError};
 use kula_streaming::{
+    MutationIds,
     clean_up::Flushed,
     intake::{self, Ticket},
     limits,
@@ -16,25 +16,21 @@ use kula_streaming::{
     source::ShardRead,
 };
 use kula_transport::{Inbound, LinkState, Outbound, TransportError};
-use kula_types::{Actor, Dot, NodeId};
+use kula_types::{Actor, NodeId};
 use kula_wire::{
     Verb, decode, encode,
-    verbs::streaming::{AskProgress, Fetch, FetchWithin},
+    verbs::streaming::{AskProgress, FetchWithin},
 };
-use std::sync::{
-    Arc, Mutex, PoisonError,
-    atomic::{AtomicUsize, Ordering},
-};
+use std::{sync::Arc, time::Duration};
 
 pub struct StreamingHost {
     pub machine: Machine,
-    actor: Actor,
-    minted: u64,
+    ids: MutationIds,
 }
 
 impl StreamingHost {
     pub fn new(machine: Machine, actor: Actor) -> StreamingHost {
-        StreamingHost { machine, actor, minted: 0 }
+        StreamingHost { machine, ids: MutationIds::new(actor) }
     }
 }
 
@@ -84,8 +80,10 @@ impl Process {
             Effect::Fetch { ticket, from, fetch, within } => {
                 let answered = move |answer| post.message(Event::Intake(intake::Event::Fetched { ticket, answer }));
                 match within {
-                    Some(row) => self.ask(from, &FetchWithin { fetch, from: row }, step, answered),
-                    None => self.ask(from, &fetch, step, answered),
+                    Some(row) => {
+                        self.ask(from, &FetchWithin { fetch, from: row }, limits::FETCH_TIMEOUT, step, answered)
+                    }
+                    None => self.ask(from, &fetch, limits::FETCH_TIMEOUT, step, answered),
                 }
             }
             Effect::Apply { ticket, rows } => {
@@ -95,11 +93,7 @@ impl Process {
                     post.message(Event::Intake(intake::Event::Applied { ticket, is_durable }));
                 });
                 let (version, deadline) = (self.ring.version, self.now().after(limits::FETCH_TIMEOUT));
-                let (actor, minted) = (self.streaming.actor, &mut self.streaming.minted);
-                let mint = || {
-                    *minted += 1;
-                    Dot::new(actor, 0, *minted).unwrap_or_else(|error| unreachable!("{error}"))
-                };
+                let mint = || self.streaming.ids.mint();
                 let requests = kula_streaming::requests(ticket, rows, version, deadline, mint, reply);
                 step.later
                     .extend(requests.into_iter().map(|(token, request)| (0, self.request_for_shard(token, request))));
@@ -113,18 +107,11 @@ impl Process {
                 step.later.push((after, Event::Woken.into()));
             }
             Effect::Settle { version } => {
-                let left = Arc::new(AtomicUsize::new(self.replicas.len()));
-                let lost = Arc::new(Mutex::new(false));
+                let all = FanIn::new(Reply::new(move |all| {
+                    post.message(Event::Settled { version, is_settled: all == Ok(true) });
+                }));
                 for shard in 0..self.replicas.len() {
-                    let (left, lost, post) = (Arc::clone(&left), Arc::clone(&lost), post.clone());
-                    let reply = Reply::new(move |settled: Result<(), Lost>| {
-                        let mut lost = lost.lock().unwrap_or_else(PoisonError::into_inner);
-                        *lost |= settled.is_err();
-                        if left.fetch_sub(1, Ordering::Relaxed) == 1 {
-                            post.message(Event::Settled { version, is_settled: !*lost });
-                        }
-                    });
-                    step.later.push((0, Message::SettleReplica { shard, reply }));
+                    step.later.push((0, Message::SettleReplica { shard, reply: all.reply(|()| true) }));
                 }
             }
             Effect::Read { page, read } => {
@@ -137,9 +124,12 @@ impl Process {
                 let question = Box::new(ReadRange { table, after, within, through, partitions_max, bytes_max, reply });
                 step.later.push((0, Message::ReadRange { shard: usize::from(shard), question }));
             }
-            Effect::AskProgress { node } => self.ask(node, &AskProgress, step, move |progress| {
-                post.message(Event::Reported { node, progress });
-            }),
+            Effect::AskProgress { node } => {
+                self.ask(node, &AskProgress, limits::PROGRESS_TIMEOUT, step, move |progress| {
+                    post.message(Event::Reported { node, progress });
+                })
+            }
+            Effect::PullRing { from } => self.ring(Pull { from }.into(), step),
             Effect::Commit { change } => {
                 let reply = Reply::new(move |_| post.message(Event::Committed));
                 step.later.push((0, Message::RingCommit { change, reply }));
@@ -164,6 +154,7 @@ impl Process {
         &mut self,
         to: NodeId,
         verb: &V,
+        timeout: Duration,
         step: &mut Step,
         answered: impl FnOnce(Option<V::Answer>) + Send + 'static,
     ) {
@@ -171,33 +162,13 @@ impl Process {
             answered(answer.ok().and_then(Result::ok).and_then(|body| decode(&body).ok()));
         });
         let Ok(body) = encode(verb) else { return };
-        let deadline = Some(self.now().after(limits::FETCH_TIMEOUT));
+        let deadline = Some(self.now().after(timeout));
         self.send(to, Outbound { lane: V::LANE, verb: V::CODE, body, deadline, trace: 0, reply: Some(reply) }, step);
     }
 
     pub(super) fn streaming_heard(&mut self, inbound: Inbound, step: &mut Step) {
-        let within = inbound.read::<FetchWithin>().map(|FetchWithin { fetch, from }| (fetch, Some(from)));
-        if let Ok((fetch, within)) = within.or_else(|_| inbound.read::<Fetch>().map(|fetch| (fetch, None))) {
-            if fetch.since > self.ring.version {
-                self.ring(Pull { from: inbound.from }.into(), step);
-            }
-            let reply = inbound.reply_of::<Fetch>();
-            self.streaming(Event::Asked { fetch, within, reply }, step);
-        } else if inbound.read::<AskProgress>().is_ok() {
-            let reply = inbound.reply_of::<AskProgress>();
-            self.streaming(Event::AskedProgress { reply }, step);
+        if let Some(event) = kula_streaming::event_of(inbound) {
+            self.streaming(event, step);
         }
-    }
-
-    /// Applies a write that this node kept for a former owner, in whose place it is now.
-    pub(super) fn apply_own(&mut self, OwnHint { hint, reply }: OwnHint, step: &mut Step) {
-        let stored = Reply::new(move |answer: Result<Result<Outcome, ReplicaError>, Lost>| {
-            reply.send(matches!(answer, Ok(Ok(Outcome::Applied))));
-        });
-        let fence = Fence::of(self.ring.version);
-        let deadline = self.now().after(limits::FETCH_TIMEOUT);
-        let op = Op::Apply { mutation: hint.mutation, origin: Origin::Hint };
-        let request = Request { from: None, fence, deadline, op, reply: stored };
-        step.later.push((0, self.request_for_shard(hint.token, request)));
     }
 }

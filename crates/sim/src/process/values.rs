@@ -11,9 +11,9 @@ use kula_gossip::{
     machine::{Effect as GossipEffect, Event as GossipEvent, Machine as Gossip},
 };
 use kula_placement::Ring;
+use kula_replica::TableCommands;
 use kula_ring::{Changes, ClusterView, CommitId, Members, RingChange, RingError, ToStore};
 use kula_transport::Inbound;
-use kula_types::TableId;
 use std::{collections::BTreeMap, sync::Arc};
 
 pub struct GossipHost {
@@ -86,6 +86,7 @@ impl Process {
     // Ring.
 
     pub(super) fn ring(&mut self, event: kula_ring::Event, step: &mut Step) {
+        use kula_replica::TableCommands;
         use kula_ring::{Effect, Event};
         let mut effects = Vec::new();
         self.values.ring.step(self.now(), roll(step.random), event, &mut effects);
@@ -219,13 +220,12 @@ impl Process {
     // The wiring.
 
     fn tell_shards(&mut self, step: &mut Step) {
-        let settings = Arc::new(self.schema.table_settings());
-        let dropped: Vec<TableId> = self.schema.dropped_tables().collect();
-        for shard in 0..self.storage.shards.len() {
+        let commands = TableCommands::for_shards(&self.schema, self.storage.shards.len());
+        for (shard, commands) in commands.into_iter().enumerate() {
             self.shard(shard, step, |machine, lowest, effects| {
-                machine.set_tables(settings.clone(), lowest, effects);
-                if !dropped.is_empty() {
-                    machine.drop_tables(dropped.iter().copied(), lowest, effects);
+                machine.set_tables(commands.set.settings, lowest, effects);
+                if let Some(dropped) = commands.drop {
+                    machine.drop_tables(dropped.tables, lowest, effects);
                 }
             });
         }

@@ -1,0 +1,26 @@
+//! The commands that bring a shard of storage in line with a schema.
+
+use kula_schema::Schema;
+use kula_storage::{DropTables, SetTables};
+use kula_types::TableId;
+use std::sync::Arc;
+
+/// The commands for one shard, in the order in which it must get them.
+pub struct TableCommands {
+    pub set: SetTables,
+    /// Deletes the files of dropped tables; None if the schema has no such table.
+    pub drop: Option<DropTables>,
+}
+
+impl TableCommands {
+    /// The same commands for each of `shards` shards.
+    pub fn for_shards(schema: &Schema, shards: usize) -> Vec<TableCommands> {
+        let settings = Arc::new(schema.table_settings());
+        let dropped: Vec<TableId> = schema.dropped_tables().collect();
+        let commands = |_| TableCommands {
+            set: SetTables { settings: Arc::clone(&settings) },
+            drop: (!dropped.is_empty()).then(|| DropTables { tables: dropped.clone() }),
+        };
+        (0..shards).map(commands).collect()
+    }
+}
