@@ -15,6 +15,7 @@ use crate::{
     metrics::Metrics,
     peers::PeerSender,
     remote::suspect_of,
+    submitted,
 };
 use actix::prelude::{Actor, AsyncContext, Handler, SpawnHandle};
 use kula_actor::{
@@ -124,46 +125,6 @@ struct Suspected(NodeId);
 #[derive(actix::Message)]
 #[rtype(result = "()")]
 struct Drain;
-
-/// Client requests with their submission times, under the names that the mailbox log shows.
-mod submitted {
-    use kula_types::Mono;
-
-    #[derive(actix::Message)]
-    #[rtype(result = "()")]
-    pub struct Write {
-        pub write: super::Write,
-        pub at: Mono,
-    }
-
-    #[derive(actix::Message)]
-    #[rtype(result = "()")]
-    pub struct Read {
-        pub read: super::Read,
-        pub at: Mono,
-    }
-
-    #[derive(actix::Message)]
-    #[rtype(result = "()")]
-    pub struct ReadRows {
-        pub read: super::ReadRows,
-        pub at: Mono,
-    }
-
-    #[derive(actix::Message)]
-    #[rtype(result = "()")]
-    pub struct Scan {
-        pub scan: super::Scan,
-        pub at: Mono,
-    }
-
-    #[derive(actix::Message)]
-    #[rtype(result = "()")]
-    pub struct ScanRows {
-        pub scan: super::ScanRows,
-        pub at: Mono,
-    }
-}
 
 /// Creates the actors at paths `coordinator/i`.
 pub fn spawn(spawn: Spawn, registry: &Registry) -> (Coordinators, Vec<ChildSpec>) {

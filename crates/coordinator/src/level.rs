@@ -18,6 +18,16 @@ pub(crate) struct Level {
     sets: Vec<Vec<Demand>>,
 }
 
+/// The inputs from which the level of any token follows.
+#[derive(Clone, Copy)]
+pub(crate) struct LevelRule<'a> {
+    pub ring: &'a Ring,
+    /// The coordinator's node, whose data centre is the local one.
+    pub me: NodeId,
+    pub settings: &'a KeyspaceSettings,
+    pub consistency: Consistency,
+}
+
 /// So many of these owners must serve.
 #[derive(Clone, Debug)]
 struct Demand {
@@ -32,13 +42,8 @@ impl Demand {
 }
 
 impl Level {
-    /// `me` is the coordinator's node.
-    pub fn new(
-        (ring, me): (&Ring, NodeId),
-        settings: &KeyspaceSettings,
-        consistency: Consistency,
-        list: &PreferenceList,
-    ) -> Result<Level, CoordinatorError> {
+    pub fn new(rule: LevelRule<'_>, list: &PreferenceList) -> Result<Level, CoordinatorError> {
+        let LevelRule { settings, consistency, .. } = rule;
         if let (Some(need), None) = (required(settings, consistency, list.owners.len())?, &list.sets) {
             return Ok(Level { need, sets: Vec::new() });
         }
@@ -46,7 +51,7 @@ impl Level {
             None => vec![&list.owners],
             Some(sets) => vec![&sets.before, &sets.after],
         };
-        let sets = sets.into_iter().map(|owners| demands((ring, me), settings, consistency, owners));
+        let sets = sets.into_iter().map(|owners| demands(rule, owners));
         let sets = sets.collect::<Result<Vec<_>, _>>()?;
         let need = sets.iter().map(|demands| demands.iter().map(|demand| demand.need).sum()).max();
         Ok(Level { need: need.unwrap_or(1), sets })
@@ -118,12 +123,8 @@ fn required(
 }
 
 /// The level's demands on these owners.
-fn demands(
-    (ring, me): (&Ring, NodeId),
-    settings: &KeyspaceSettings,
-    consistency: Consistency,
-    owners: &[NodeId],
-) -> Result<Vec<Demand>, CoordinatorError> {
+fn demands(rule: LevelRule<'_>, owners: &[NodeId]) -> Result<Vec<Demand>, CoordinatorError> {
+    let LevelRule { ring, me, settings, consistency } = rule;
     if let Some(need) = required(settings, consistency, owners.len())? {
         return Ok(vec![Demand { owners: owners.to_vec(), need }]);
     }
@@ -158,7 +159,8 @@ mod tests {
     }
 
     fn level_of(ring: &Ring, consistency: Consistency, list: &PreferenceList) -> Level {
-        Level::new((ring, fixture::node(1)), &KeyspaceSettings::default(), consistency, list).unwrap()
+        let settings = &KeyspaceSettings::default();
+        Level::new(LevelRule { ring, me: fixture::node(1), settings, consistency }, list).unwrap()
     }
 
     #[test]

@@ -35,6 +35,7 @@ mod siblings;
 mod speed;
 #[cfg(test)]
 mod standing_still;
+mod submitted;
 mod turn;
 #[cfg(test)]
 mod two_tries;

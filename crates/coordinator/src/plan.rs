@@ -3,7 +3,7 @@
 use crate::{
     error::{Applied, CoordinatorError},
     events::{Tag, View},
-    level::Level,
+    level::{Level, LevelRule},
     report::{ReplicaOutcome, ReplicaReport},
     shortfall::Shortfall,
 };
@@ -145,7 +145,7 @@ impl Plan {
         } else {
             view.ring.owners(settings, token)
         };
-        let level = Level::new((view.ring, view.me), settings, consistency, &list)?;
+        let level = Level::new(LevelRule { ring: view.ring, me: view.me, settings, consistency }, &list)?;
         let PreferenceList { owners: mut nodes, mut fallbacks, .. } = list;
         match mode {
             // A guest is stored as a hint, so without hinted hand-off there are no fallbacks.

@@ -16,78 +16,18 @@ use crate::{
     messages::{Read, ReadAnswer},
     plan::{Owner, Plan, check_read},
     report::ReplicaOutcome,
-    rows,
     siblings::{ShownSiblings, covers, exists, shown_siblings},
     turn::{Pending, Request, Turn},
 };
 use kula_actor::Reply;
 use kula_fault::{Mutant, Site, buggify, planted};
-use kula_lattice::{Context, Digest, Join, OpId, Partition, Seal, Slice, SliceLimit, idempotency};
+use kula_lattice::{Digest, Join, Partition, Seal, Slice, SliceLimit, idempotency};
 use kula_placement::ReadRepair;
 use kula_replica::{Op, Origin, Outcome, ReplicaError, Wanted};
 use kula_schema::TableKind;
 use kula_types::{Dot, Mono, NodeId, Timestamp};
+pub(crate) use purpose::{EntryRead, Found, Purpose, RowsOptions, RowsPage};
 use std::time::Duration;
-
-/// The purpose of a read.
-pub(crate) enum Purpose {
-    /// A client's own read.
-    Answer {
-        resolve_lww: bool,
-        /// The context of an earlier answer. This one shows no less.
-        known: Option<Context>,
-        reply: Reply<Result<ReadAnswer, CoordinatorError>>,
-    },
-    /// The read before a write: no value is shown and none repaired.
-    Context(Continuation),
-    /// The search for the record of an operation, before its write. Nothing is repaired: the write that follows is the
-    /// same at all owners. With `all_until` every node within reach is asked, and until then the search waits for more
-    /// answers than the level asks for.
-    FindRecord { id: OpId, all_until: Option<Mono>, then: Continuation },
-    /// The read of one key of a scan, whose siblings do not fit a page or whose owners differ.
-    Entry { entry: EntryRead, then: Continuation },
-    /// A page of rows, for a read that counts them.
-    Rows { page: RowsPage, then: Continuation },
-    /// Repair after the answer, of values that the client was not shown.
-    Rest,
-}
-
-/// The rows at one end of a slice.
-#[derive(Clone, Debug)]
-pub(crate) struct RowsPage {
-    pub options: rows::Options,
-    pub slice: Slice,
-    /// `SliceLimit::NONE` for the whole slice.
-    pub limit: SliceLimit,
-    /// Bytes of the rows that earlier pages brought.
-    pub held_bytes: usize,
-}
-
-/// Continues the request that needed the read.
-pub(crate) type Continuation =
-    Box<dyn FnOnce(&mut Turn<'_, '_>, Result<Found, CoordinatorError>) -> Option<Pending> + Send>;
-
-/// The result of a read for another request.
-pub(crate) struct Found {
-    /// The plan, with the owners' answers.
-    pub plan: Plan,
-    pub partition: Partition,
-    /// The slice of which the partition has everything.
-    pub covers: Slice,
-    /// The time at which values are visible or have expired.
-    pub visible_at: Timestamp,
-    /// In a search for an operation's record: how many nodes have it.
-    pub recorded_by: u32,
-}
-
-/// Options of a read that belongs to a scan.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct EntryRead {
-    /// The time at which values are visible or have expired, the same for all keys of the page.
-    pub visible_at: Timestamp,
-    pub resolve_lww: bool,
-    pub read_repair: ReadRepair,
-}
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stage {

@@ -14,30 +14,19 @@ use crate::{
     events::{Effect, Times},
     messages::{ReadRows, RowSelection, RowsAnswer},
     plan::{Plan, check_read},
-    read::{Found, Purpose, Reading, RowsPage},
+    read::{Found, Purpose, Reading, RowsOptions, RowsPage},
     report::ReplicaReport,
     turn::{Pending, Turn},
 };
 pub(crate) use gathered::Gathered;
-use kula_placement::ReadRepair;
-use kula_types::Timestamp;
 
 pub(crate) struct RowsReading {
     times: Times,
-    options: Options,
+    options: RowsOptions,
     gathered: Gathered,
     /// The owners' answers to the last page that was read.
     served: Served,
     then: Continuation,
-}
-
-/// What is the same for all pages of a read.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Options {
-    /// The time at which values are visible or have expired.
-    pub visible_at: Timestamp,
-    pub read_repair: ReadRepair,
-    pub is_of_scan: bool,
 }
 
 /// Takes the rows, and the round in which owners were asked for the last page of them.
@@ -61,8 +50,9 @@ impl RowsReading {
         });
         match check_read(consistency).and_then(|()| Plan::new(turn.view, table, key, consistency)) {
             Ok(plan) => {
-                let options = Options { visible_at: turn.view.wall, read_repair: plan.read_repair, is_of_scan: false };
-                RowsReading::ask_for(turn, plan, selection, (times, options), then)
+                let options =
+                    RowsOptions { visible_at: turn.view.wall, read_repair: plan.read_repair, is_of_scan: false };
+                RowsReading::ask_for(turn, plan, selection, times, options, then)
             }
             Err(error) => then(turn, Err(error), 0),
         }
@@ -73,7 +63,8 @@ impl RowsReading {
         turn: &mut Turn<'_, '_>,
         plan: Plan,
         selection: RowSelection,
-        (times, options): (Times, Options),
+        times: Times,
+        options: RowsOptions,
         then: Continuation,
     ) -> Option<Pending> {
         let gathered = Gathered::new(selection);

@@ -46,7 +46,7 @@ pub(super) struct Rows {
 }
 
 /// The result of offering a partition to the page.
-pub(super) enum Taken {
+pub(super) enum OfferOutcome {
     /// The partition was added, or has nothing visible.
     Yes,
     /// The partition, or the rest of it, belongs to the next page.
@@ -63,12 +63,13 @@ impl Listing {
         id: &DecoratedKey,
         partition: Partition,
         is_apart: bool,
-        (table, now): (&Table, Timestamp),
-    ) -> Taken {
+        table: &Table,
+        now: Timestamp,
+    ) -> OfferOutcome {
         match self {
-            Listing::Keys(keys) => keys.take(id, partition, is_apart, (table, now)),
-            Listing::Rows(rows) if rows.is_full() => Taken::Full,
-            Listing::Rows(_) if is_apart => Taken::Apart,
+            Listing::Keys(keys) => keys.take(id, partition, is_apart, table, now),
+            Listing::Rows(rows) if rows.is_full() => OfferOutcome::Full,
+            Listing::Rows(_) if is_apart => OfferOutcome::Apart,
             Listing::Rows(rows) => rows.take(id, partition, now),
         }
     }
@@ -128,28 +129,29 @@ impl Keys {
         id: &DecoratedKey,
         partition: Partition,
         is_apart: bool,
-        (table, now): (&Table, Timestamp),
-    ) -> Taken {
-        let Ok(extent) = Extent::of(&partition, table, now, self.resolve_lww) else { return Taken::Damaged };
+        table: &Table,
+        now: Timestamp,
+    ) -> OfferOutcome {
+        let Ok(extent) = Extent::of(&partition, table, now, self.resolve_lww) else { return OfferOutcome::Damaged };
         if extent.is_lacking {
-            return if self.entries.is_empty() { Taken::Apart } else { Taken::Full };
+            return if self.entries.is_empty() { OfferOutcome::Apart } else { OfferOutcome::Full };
         }
         if extent.exists {
             let bytes = extent.bytes + id.key.as_bytes().len();
             let is_full = self.entries.len() >= self.limit || self.bytes + bytes > limits::SCAN_ANSWER_BYTES_MAX;
             if is_full && !self.entries.is_empty() {
-                return Taken::Full;
+                return OfferOutcome::Full;
             }
             if is_apart {
-                return Taken::Apart;
+                return OfferOutcome::Apart;
             }
             self.bytes += bytes;
             self.entries.push(ScanEntry { key: id.key.clone(), token: id.token, partition });
         } else if is_apart {
             // A separate read may find a value after all.
-            return if self.entries.len() >= self.limit { Taken::Full } else { Taken::Apart };
+            return if self.entries.len() >= self.limit { OfferOutcome::Full } else { OfferOutcome::Apart };
         }
-        Taken::Yes
+        OfferOutcome::Yes
     }
 
     /// Adds a partition that was read by itself, if it shows anything.
@@ -157,9 +159,10 @@ impl Keys {
         &mut self,
         id: DecoratedKey,
         partition: Partition,
-        about: (&Table, Timestamp),
+        table: &Table,
+        now: Timestamp,
     ) -> Result<(), ForeignKey> {
-        let extent = Extent::of(&partition, about.0, about.1, self.resolve_lww)?;
+        let extent = Extent::of(&partition, table, now, self.resolve_lww)?;
         if extent.exists {
             self.bytes += extent.bytes;
             self.entries.push(ScanEntry { key: id.key, token: id.token, partition });
@@ -185,12 +188,12 @@ impl Rows {
         }
     }
 
-    fn take(&mut self, id: &DecoratedKey, partition: Partition, now: Timestamp) -> Taken {
+    fn take(&mut self, id: &DecoratedKey, partition: Partition, now: Timestamp) -> OfferOutcome {
         let mut gathered = Gathered::new(self.selection());
         gathered.add(partition, &Slice::all(), now);
         let next = gathered.resume();
         self.add(id.clone(), gathered.into_found(), next);
-        if self.within.is_some() { Taken::Full } else { Taken::Yes }
+        if self.within.is_some() { OfferOutcome::Full } else { OfferOutcome::Yes }
     }
 
     /// Adds rows of a partition. `next` says where more of them begin.

@@ -17,12 +17,13 @@ mod scripts;
 use crate::{
     error::{Applied, CoordinatorError},
     events::{Effect, HintAnswer, ReplicaAnswer, Tag, Times, View},
+    level::LevelRule,
     limits,
     messages::{RowSelection, RowsAnswer, Scan, ScanPosition, ScanRows},
     plan::{Plan, check_read, passes},
-    read::{EntryRead, Found, Purpose, Reading},
+    read::{EntryRead, Found, Purpose, Reading, RowsOptions},
     report::{ReplicaOutcome, ReplicaReport},
-    rows::{self, RowsReading},
+    rows::RowsReading,
     shortfall::Shortfall,
     turn::{Pending, Request, Turn},
 };
@@ -32,8 +33,8 @@ use kula_schema::Table;
 use kula_types::{
     ClusteringKey, Consistency, DecoratedKey, Mono, NodeId, PartitionKey, Timestamp, Token, limits::KEY_BYTES_MAX,
 };
-use listing::{Keys, Listing, Rows, Taken};
-use run::{Part, Run, State, Stretch, stretch};
+use listing::{Keys, Listing, OfferOutcome, Rows};
+use run::{OwnerRange, Part, Run, State, owner_range};
 use std::{collections::VecDeque, ops::Bound, sync::Arc, time::Duration};
 
 pub(crate) struct Scanning {
@@ -71,8 +72,15 @@ pub(crate) struct Scanning {
     tries: u32,
 }
 
+/// The part of a table that a scan reads.
+struct ScanRange {
+    table: Arc<Table>,
+    from: ScanPosition,
+    through: Token,
+}
+
 /// The reason why `show` stopped.
-enum Shown {
+enum StopReason {
     /// All available partitions were taken.
     All,
     /// The page is full.
@@ -88,7 +96,7 @@ impl Scanning {
         let limit = usize::try_from(limit).unwrap_or(usize::MAX).clamp(1, limits::SCAN_ENTRIES_MAX);
         let listing = Listing::Keys(Keys { reply, resolve_lww, limit, entries: Vec::new(), bytes: 0 });
         let from = after.map_or(ScanPosition::From(Token::MIN), ScanPosition::After);
-        Scanning::begin_at(turn, listing, (table, consistency), (from, Token::MAX), times)
+        Scanning::begin_at(turn, listing, ScanRange { table, from, through: Token::MAX }, consistency, times)
     }
 
     pub fn begin_rows(turn: &mut Turn<'_, '_>, scan: ScanRows, times: Times) -> Option<Pending> {
@@ -102,14 +110,14 @@ impl Scanning {
             entries: Vec::new(),
             within: None,
         });
-        Scanning::begin_at(turn, listing, (table, scan.consistency), (from, through), times)
+        Scanning::begin_at(turn, listing, ScanRange { table, from, through }, scan.consistency, times)
     }
 
     fn begin_at(
         turn: &mut Turn<'_, '_>,
         listing: Listing,
-        (table, consistency): (Arc<Table>, Consistency),
-        (from, through): (ScanPosition, Token),
+        ScanRange { table, from, through }: ScanRange,
+        consistency: Consistency,
         times: Times,
     ) -> Option<Pending> {
         let (reached, within) = match from {
@@ -173,9 +181,9 @@ impl Scanning {
             let error = CoordinatorError::UnknownKeyspace { keyspace: self.table.keyspace.to_string() };
             return self.fail(turn, error);
         };
-        let first = || stretch((turn.view.ring, turn.view.me), settings, self.consistency, self.reached.token, 1);
-        match first() {
-            Ok(Stretch { need, .. }) => self.need = need,
+        let rule = LevelRule { ring: turn.view.ring, me: turn.view.me, settings, consistency: self.consistency };
+        match owner_range(rule, self.reached.token, 1) {
+            Ok(OwnerRange { need, .. }) => self.need = need,
             Err(error) => return self.fail(turn, error),
         }
         self.repairs = self.consistency == Consistency::All && settings.read_repair != ReadRepair::Off;
@@ -193,14 +201,14 @@ impl Scanning {
         }
         loop {
             match self.show() {
-                Shown::Full => return self.finish(turn, true),
-                Shown::Apart(key) => return self.read_apart(turn, key, None),
-                Shown::Damaged => {
+                StopReason::Full => return self.finish(turn, true),
+                StopReason::Apart(key) => return self.read_apart(turn, key, None),
+                StopReason::Damaged => {
                     let error = self.damaged(turn.view, self.need);
                     return self.fail(turn, error);
                 }
-                Shown::All if self.runs.front().is_some_and(|run| run.complete) => self.end_run(),
-                Shown::All => break,
+                StopReason::All if self.runs.front().is_some_and(|run| run.complete) => self.end_run(),
+                StopReason::All => break,
             }
         }
         if self.runs.is_empty() && self.unplanned.is_none() {
@@ -220,23 +228,23 @@ impl Scanning {
     }
 
     /// Moves the available partitions of the first run into the page.
-    fn show(&mut self) -> Shown {
-        let Some(run) = self.runs.front_mut() else { return Shown::All };
+    fn show(&mut self) -> StopReason {
+        let Some(run) = self.runs.front_mut() else { return StopReason::All };
         while let Some((id, mut partition)) = run.ready.pop_front() {
             // Pages of owners may still have rows from before a truncate.
             partition.floor = partition.floor.max(self.table.floor());
             let is_apart = run.apart.pop_front_if(|next| *next == id).is_some();
-            match self.listing.take(&id, partition, is_apart, (&self.table, self.visible_at)) {
-                Taken::Yes => {}
-                Taken::Full => return Shown::Full,
-                Taken::Apart => return Shown::Apart(id.key),
-                Taken::Damaged => return Shown::Damaged,
+            match self.listing.take(&id, partition, is_apart, &self.table, self.visible_at) {
+                OfferOutcome::Yes => {}
+                OfferOutcome::Full => return StopReason::Full,
+                OfferOutcome::Apart => return StopReason::Apart(id.key),
+                OfferOutcome::Damaged => return StopReason::Damaged,
             }
             self.last = Some(id.key.clone());
             self.reached = id;
         }
         self.reached = run.after.clone();
-        Shown::All
+        StopReason::All
     }
 
     /// Reads one key by itself, its rows from `from` on. Answers to the scan's open requests are ignored from now on, and
@@ -265,12 +273,12 @@ impl Scanning {
             Listing::Rows(rows) => {
                 let selection = RowSelection { from, ..rows.selection() };
                 let id = DecoratedKey::new(plan.token, plan.key.clone());
-                let options = rows::Options { visible_at, read_repair, is_of_scan: true };
+                let options = RowsOptions { visible_at, read_repair, is_of_scan: true };
                 let then = Box::new(move |turn: &mut Turn<'_, '_>, read, round| match read {
                     Ok(answer) => Box::new(Scanning { round, ..*self }).rows_apart(turn, id, answer),
                     Err(error) => self.fail(turn, error),
                 });
-                RowsReading::ask_for(turn, plan, selection, (times, options), then)
+                RowsReading::ask_for(turn, plan, selection, times, options, then)
             }
         }
     }
@@ -281,7 +289,7 @@ impl Scanning {
         self.round = plan.last_round();
         let id = DecoratedKey::new(plan.token, plan.key);
         if let Listing::Keys(keys) = &mut self.listing
-            && keys.add(id.clone(), partition, (&self.table, self.visible_at)).is_err()
+            && keys.add(id.clone(), partition, &self.table, self.visible_at).is_err()
         {
             let error = self.damaged(turn.view, self.need);
             return self.fail(turn, error);
@@ -342,8 +350,8 @@ impl Scanning {
         let after = self.unplanned.take()?;
         // The level was checked when the scan was planned.
         let partitions_max = limits::SCAN_RUN_PARTITIONS_MAX;
-        let Stretch { through, mut owners, need } =
-            stretch((view.ring, view.me), settings, self.consistency, after.token, partitions_max).ok()?;
+        let rule = LevelRule { ring: view.ring, me: view.me, settings, consistency: self.consistency };
+        let OwnerRange { through, mut owners, need } = owner_range(rule, after.token, partitions_max).ok()?;
         let through = through.min(self.through);
         let next = through.0.checked_add(1).filter(|_| through < self.through);
         self.unplanned = next.map(|next| DecoratedKey::before(Token(next)));

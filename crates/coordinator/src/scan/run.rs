@@ -4,12 +4,15 @@
 //! has told all it knows, so with R + W > N no acknowledged write is missing. Keys after that are read again in the
 //! next round.
 
-use crate::{error::CoordinatorError, level::Level};
+use crate::{
+    error::CoordinatorError,
+    level::{Level, LevelRule},
+};
 use kula_fault::{Mutant, planted};
 use kula_lattice::{Digest, Join, Partition, Seal};
-use kula_placement::{KeyspaceSettings, Ring};
+use kula_placement::Ring;
 use kula_replica::{RangePage, ReplicaError};
-use kula_types::{Consistency, DecoratedKey, Mono, NodeId, Token};
+use kula_types::{DecoratedKey, Mono, NodeId, Token};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// One partition, joined from its owners' pages.
@@ -17,7 +20,7 @@ pub(super) type Row = (DecoratedKey, Partition);
 
 /// A range of tokens with the same owners.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Stretch {
+pub(super) struct OwnerRange {
     pub through: Token,
     /// The owners, in the order of preference for the first token.
     pub owners: Vec<NodeId>,
@@ -25,43 +28,35 @@ pub(super) struct Stretch {
     pub need: u32,
 }
 
-/// The longest range from `from` on with the same set of owners, at most `partitions_max` ring partitions. `me` is the
-/// coordinator's node.
-pub(super) fn stretch(
-    (ring, me): (&Ring, NodeId),
-    settings: &KeyspaceSettings,
-    consistency: Consistency,
+/// The longest range from `from` on with the same set of owners, at most `partitions_max` ring partitions.
+pub(super) fn owner_range(
+    rule: LevelRule<'_>,
     from: Token,
     partitions_max: usize,
-) -> Result<Stretch, CoordinatorError> {
-    let (owners, need) = owners((ring, me), settings, consistency, from)?;
+) -> Result<OwnerRange, CoordinatorError> {
+    let (owners, need) = owners(rule, from)?;
     let sorted = |mut owners: Vec<NodeId>| {
         owners.sort_unstable();
         owners
     };
     let set = (sorted(owners.clone()), need);
-    let mut through = division(ring, from);
+    let mut through = division(rule.ring, from);
     for _ in 1..partitions_max {
         let Some(next) = through.0.checked_add(1).map(Token) else { break };
-        let (others, need) = self::owners((ring, me), settings, consistency, next)?;
+        let (others, need) = self::owners(rule, next)?;
         if (sorted(others), need) != set {
             break;
         }
-        through = division(ring, next);
+        through = division(rule.ring, next);
     }
-    Ok(Stretch { through, owners, need })
+    Ok(OwnerRange { through, owners, need })
 }
 
 /// The owners of a token, and how many of them must be read, whichever they are.
-fn owners(
-    (ring, me): (&Ring, NodeId),
-    settings: &KeyspaceSettings,
-    consistency: Consistency,
-    token: Token,
-) -> Result<(Vec<NodeId>, u32), CoordinatorError> {
-    let list = ring.preference_list(settings, token);
+fn owners(rule: LevelRule<'_>, token: Token) -> Result<(Vec<NodeId>, u32), CoordinatorError> {
+    let list = rule.ring.preference_list(rule.settings, token);
     let owners = u32::try_from(list.owners.len()).unwrap_or(u32::MAX);
-    let need = Level::new((ring, me), settings, consistency, &list)?.need_of_any(owners);
+    let need = Level::new(rule, &list)?.need_of_any(owners);
     Ok((list.owners, need))
 }
 

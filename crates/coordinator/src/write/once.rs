@@ -9,8 +9,7 @@ use crate::{
     messages::Change,
     mint::Minted,
     plan::{Hint, Plan},
-    read::{Found, Purpose, Reading, RowsPage},
-    rows::Options,
+    read::{Found, Purpose, Reading, RowsOptions, RowsPage},
     turn::{Pending, Request, Turn},
 };
 use kula_lattice::{
@@ -160,7 +159,7 @@ fn page_of_changes(plan: &Plan, intent: &Intent, visible_at: Timestamp) -> Optio
     let slice = rows::touched(changes);
     let some = SliceLimit { rows: limits::ROWS_PAGE_MAX, bytes: limits::ROWS_PAGE_BYTES_MAX, is_reverse: false };
     let limit = if slice.is_row() || slice.is_void() { SliceLimit::NONE } else { some };
-    let options = Options { visible_at, read_repair: ReadRepair::Off, is_of_scan: false };
+    let options = RowsOptions { visible_at, read_repair: ReadRepair::Off, is_of_scan: false };
     Some(RowsPage { options, slice, limit, held_bytes: 0 })
 }
 

@@ -1,0 +1,39 @@
+//! Client requests with their submission times, under the names that the mailbox log shows.
+
+use crate::messages;
+use kula_types::Mono;
+
+#[derive(actix::Message)]
+#[rtype(result = "()")]
+pub struct Write {
+    pub write: messages::Write,
+    pub at: Mono,
+}
+
+#[derive(actix::Message)]
+#[rtype(result = "()")]
+pub struct Read {
+    pub read: messages::Read,
+    pub at: Mono,
+}
+
+#[derive(actix::Message)]
+#[rtype(result = "()")]
+pub struct ReadRows {
+    pub read: messages::ReadRows,
+    pub at: Mono,
+}
+
+#[derive(actix::Message)]
+#[rtype(result = "()")]
+pub struct Scan {
+    pub scan: messages::Scan,
+    pub at: Mono,
+}
+
+#[derive(actix::Message)]
+#[rtype(result = "()")]
+pub struct ScanRows {
+    pub scan: messages::ScanRows,
+    pub at: Mono,
+}
