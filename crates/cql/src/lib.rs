@@ -2,6 +2,7 @@
 
 pub mod batch_log;
 pub mod client;
+mod coded;
 mod condition;
 pub mod connection;
 pub mod define;

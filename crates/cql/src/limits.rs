@@ -29,5 +29,8 @@ pub const REJECTED_ROWS_MAX: usize = 50_000;
 pub const CONTINUED_READS_MAX: usize = 32;
 /// Partitions of an `IN` list that are read at the same time, if each has at most one row to give.
 pub const READS_AT_ONCE: usize = 16;
+/// Partitions of one statement or batch that are written, or lists that are read, at once. More could fill the coordinator's
+/// mailbox.
+pub const PARTITIONS_AT_ONCE: usize = 64;
 
 const _: () = assert!(PAGE_BYTES + kula_types::limits::MUTATION_BYTES_MAX <= RESULT_BYTES_MAX);

@@ -1,6 +1,7 @@
 //! The refusal of a statement or its values, worded for the statement's author. A refused statement changes nothing.
 
 use crate::{
+    coded,
     protocol::ErrorKind,
     syntax::{Offset, Position},
 };
@@ -72,7 +73,7 @@ impl Refusal {
     /// The message for a client, with the place in the statement's text and our code.
     pub fn message(&self, text: &str) -> String {
         let place = self.at.map_or_else(String::new, |at| format!("{}: ", Position::of(text, at)));
-        format!("{place}{} ({})", self.reason, self.code().code)
+        coded::text(format_args!("{place}{}", self.reason), self.code())
     }
 
     /// The kind of error that the driver gets.

@@ -479,7 +479,6 @@ pub fn cql(
         me,
         coordinators,
         operator,
-        catalog: control.catalog.clone(),
         gossip: gossip.clone(),
         net: base.net.clone(),
         entropy: base.entropy.clone(),

@@ -137,7 +137,8 @@ impl Operator {
         self.change_ring(RingChange::BeginTransfer { version: ring.version, accepts_loss: false }, timeout).await
     }
 
-    async fn ask_catalog<T: Send + 'static>(
+    /// Sends a change to the catalog, and waits until every live node has it.
+    pub async fn ask_catalog<T: Send + 'static>(
         &self,
         tell: impl FnOnce(&ActorRef<CatalogActor>, Reply<Result<T, CatalogError>>) -> Result<(), MailboxError>,
         timeout: Duration,

@@ -1,6 +1,7 @@
 //! Clusters under test: nodes that are started with the same arguments, each with its own loopback address and directory.
 
 use crate::harness::{Client, Node, SMALL_STORE, Sandbox};
+use kula_cql::client::{Blocking, Config};
 use rustix::process::Signal;
 use serde_json::Value;
 use std::{
@@ -27,6 +28,11 @@ impl Sandboxes {
     /// The sandbox of node `number`; n1 is 1.
     pub fn of(&self, number: usize) -> &Sandbox {
         &self.members[number - 1]
+    }
+
+    /// A CQL client of node `number`.
+    pub fn cql(&self, number: usize, config: Config) -> Blocking {
+        Blocking::connect(&format!("{}:9042", self.of(number).address), config).unwrap()
     }
 }
 

@@ -17,14 +17,7 @@ use kula_types::Timestamp;
 use std::time::Duration;
 
 const SOON: Duration = Duration::from_secs(20);
-
-fn connect_with(sandboxes: &Sandboxes, number: usize, version: Version) -> Blocking {
-    Blocking::connect(&format!("{}:9042", sandboxes.of(number).address), Config { version, timeout: SOON }).unwrap()
-}
-
-fn connect(sandboxes: &Sandboxes, number: usize) -> Blocking {
-    connect_with(sandboxes, number, Version::V5)
-}
+const CLIENT: Config = Config { version: Version::V5, timeout: SOON };
 
 /// Creates `shop.t` with so many copies.
 fn create_table(cql: &Blocking, copies: u32) {
@@ -44,7 +37,7 @@ fn pages_and_prepared_statements_go_on_at_another_node_and_after_restarts() {
     let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cql_pages", 3);
     let mut cluster = Cluster::start(&sandboxes);
-    let cql = connect(&sandboxes, 1);
+    let cql = sandboxes.cql(1, CLIENT);
     create_table(&cql, 3);
     let insert = cql.prepare("INSERT INTO shop.t (k, c, v) VALUES (1, ?, 'x')").unwrap();
     // Far more at once than a coordinator's mailbox holds.
@@ -64,7 +57,7 @@ fn pages_and_prepared_statements_go_on_at_another_node_and_after_restarts() {
     (1..=3).for_each(|number| cluster.spawn(number));
     (1..=3).for_each(|number| cluster.wait_ready(number));
     cluster.wait_whole();
-    let other = connect(&sandboxes, 2);
+    let other = sandboxes.cql(2, CLIENT);
     assert_eq!(page(&other, "1", state.clone()).unwrap().texts().unwrap(), [["3"], ["4"], ["5"]]);
     assert_eq!(kind(page(&other, "2", state)), ErrorKind::Invalid);
     assert_eq!(kind(page(&other, "1", Some(Bytes::from_static(b"forged")))), ErrorKind::Invalid);
@@ -76,8 +69,8 @@ fn after_an_alter_every_connection_of_either_version_learns_the_new_columns() {
     let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cql_alter", 1);
     let _cluster = Cluster::start(&sandboxes);
-    let new = connect(&sandboxes, 1);
-    let old = [(); 2].map(|()| connect_with(&sandboxes, 1, Version::V4));
+    let new = sandboxes.cql(1, CLIENT);
+    let old = [(); 2].map(|()| sandboxes.cql(1, Config { version: Version::V4, ..CLIENT }));
     create_table(&new, 1);
     const SELECT: &str = "SELECT * FROM shop.t";
     let select = new.prepare(SELECT).unwrap();
@@ -117,7 +110,7 @@ fn drivers_hear_of_changes_and_errors_say_whether_to_try_again() {
     let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cql_events", 3);
     let mut cluster = Cluster::start(&sandboxes);
-    let cql = connect(&sandboxes, 1);
+    let cql = sandboxes.cql(1, CLIENT);
     let kinds = [EventKind::Schema, EventKind::Status].into_iter().collect();
     cql.run(async |client| client.register(kinds).await).unwrap();
     let hear = |is_wanted: &dyn Fn(&Event) -> bool| {
@@ -125,7 +118,7 @@ fn drivers_hear_of_changes_and_errors_say_whether_to_try_again() {
     };
     let n3 = format!("{}:9042", sandboxes.of(3).address).parse().unwrap();
 
-    create_table(&connect(&sandboxes, 2), 3);
+    create_table(&sandboxes.cql(2, CLIENT), 3);
     let table = SchemaTarget::Table("t".into());
     hear(
         &|event| matches!(event, Event::Schema(change) if change.kind == SchemaChangeKind::Created && change.target == table),
@@ -156,13 +149,13 @@ fn drivers_hear_of_changes_and_errors_say_whether_to_try_again() {
     let answer = cql.run(async |client| client.query("SELECT l FROM shop.t WHERE k = 1", &traced).await).unwrap();
     assert_eq!(answer.texts().unwrap(), [["[7, 2, 3]"]], "{:?}", answer.warnings);
     let events = format!("SELECT activity FROM system_traces.events WHERE session_id = {}", answer.tracing_id.unwrap());
-    let activities = connect(&sandboxes, 2).rows(&events).unwrap().concat().join("\n");
+    let activities = sandboxes.cql(2, CLIENT).rows(&events).unwrap().concat().join("\n");
     assert!(activities.contains("n2: ") && activities.contains("read of shop.t"), "{activities}");
 
     // The node takes requests when it is announced.
     cluster.spawn(3);
     hear(&|event| *event == Event::Status { change: StatusChange::Up, node: n3 });
-    assert_eq!(connect(&sandboxes, 3).rows("SELECT key FROM system.local").unwrap(), [["local"]]);
+    assert_eq!(sandboxes.cql(3, CLIENT).rows("SELECT key FROM system.local").unwrap(), [["local"]]);
 }
 
 #[test]
@@ -170,7 +163,7 @@ fn a_logged_batch_that_its_coordinator_left_half_done_is_finished_by_another_nod
     let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cql_batch", 3);
     let mut cluster = Cluster::start(&sandboxes);
-    let cql = connect(&sandboxes, 1);
+    let cql = sandboxes.cql(1, CLIENT);
     create_table(&cql, 1);
     let insert = cql.prepare("INSERT INTO shop.t (k, c, v) VALUES (?, 0, ?) USING TIMESTAMP ?").unwrap();
     let batch = |value: &str, last_date: &str| {
@@ -200,7 +193,7 @@ fn a_logged_batch_that_its_coordinator_left_half_done_is_finished_by_another_nod
 
     // A node searches the log soon after its start.
     cluster.restart(3);
-    let other = connect(&sandboxes, 2);
+    let other = sandboxes.cql(2, CLIENT);
     let is_cleared =
         || other.rows("SELECT key FROM system_distributed.batches WHERE key = 0x01").is_ok_and(|rows| rows.is_empty());
     wait_for("the batch to be finished", Duration::from_secs(90), is_cleared);

@@ -11,11 +11,7 @@ use kula_cql::{
 use std::time::Duration;
 
 const SOON: Duration = Duration::from_secs(30);
-
-fn connect(sandboxes: &Sandboxes, number: usize) -> Blocking {
-    let config = Config { version: Version::V5, timeout: SOON };
-    Blocking::connect(&format!("{}:9042", sandboxes.of(number).address), config).unwrap()
-}
+const CLIENT: Config = Config { version: Version::V5, timeout: SOON };
 
 fn replicate(cql: &Blocking, verb: &str, copies: u32) {
     let replication = format!("{{'class': 'SimpleStrategy', 'replication_factor': {copies}}}");
@@ -48,7 +44,7 @@ fn nothing_from_before_a_truncate_or_of_a_dropped_column_returns() {
     let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cql_truncate", 3);
     let mut cluster = Cluster::start(&sandboxes);
-    let cql = connect(&sandboxes, 1);
+    let cql = sandboxes.cql(1, CLIENT);
     replicate(&cql, "CREATE", 3);
     cql.query("CREATE TABLE shop.t (k int, c int, v text, s text static, PRIMARY KEY (k, c))").unwrap();
     let insert = |k: u32, v: &str, using: &str| {
@@ -60,14 +56,14 @@ fn nothing_from_before_a_truncate_or_of_a_dropped_column_returns() {
     (10..30).for_each(|k| insert(k, "hinted", ""));
     let now: i64 = cql.rows("SELECT writetime(v) FROM shop.t WHERE k = 29").unwrap()[0][0].parse().unwrap();
     insert(30, "dated ahead", &format!("USING TIMESTAMP {}", now + 50_000_000));
-    connect(&sandboxes, 2).query("TRUNCATE shop.t").unwrap();
+    sandboxes.cql(2, CLIENT).query("TRUNCATE shop.t").unwrap();
     assert_eq!(cql.rows("SELECT count(*) FROM shop.t").unwrap(), [["0"]]);
     insert(15, "later", "");
 
     cluster.spawn(3);
     cluster.wait_ready(3);
     cluster.wait_whole();
-    let third = connect(&sandboxes, 3);
+    let third = sandboxes.cql(3, CLIENT);
     let all = |text: &str| read(&third, Consistency::All, text);
     wait_for("a read of all owners", SOON, || all("SELECT count(*) FROM shop.t").is_some());
     assert_eq!(all("SELECT k, v, s FROM shop.t").unwrap(), ["15", "later", "later"]);
@@ -85,7 +81,7 @@ fn writes_after_a_truncate_show_though_the_clock_of_their_driver_is_behind() {
     let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cql_truncate_clock", 3);
     let _cluster = Cluster::start(&sandboxes);
-    let cql = connect(&sandboxes, 1);
+    let cql = sandboxes.cql(1, CLIENT);
     replicate(&cql, "CREATE", 3);
     cql.query("CREATE TABLE shop.t (k int PRIMARY KEY, v int)").unwrap();
     let insert = |k: u32| format!("INSERT INTO shop.t (k, v) VALUES ({k}, 0)");
@@ -108,7 +104,7 @@ fn nodes_that_create_one_table_at_once_agree_and_another_replication_moves_its_r
     let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cql_define", 3);
     let mut cluster = Cluster::start(&sandboxes);
-    let cql = connect(&sandboxes, 1);
+    let cql = sandboxes.cql(1, CLIENT);
     replicate(&cql, "CREATE", 1);
     at_once(&sandboxes, |cql, number| {
         cql.query("CREATE TABLE IF NOT EXISTS shop.t (k int PRIMARY KEY)").unwrap();
@@ -121,7 +117,7 @@ fn nodes_that_create_one_table_at_once_agree_and_another_replication_moves_its_r
             assert_eq!(error.kind(), Some(&ErrorKind::AlreadyExists { keyspace: "shop".into(), table: "u".into() }));
         }
     });
-    let described = |number| connect(&sandboxes, number).rows("DESCRIBE KEYSPACE shop WITH INTERNALS").unwrap();
+    let described = |number| sandboxes.cql(number, CLIENT).rows("DESCRIBE KEYSPACE shop WITH INTERNALS").unwrap();
     wait_for("one schema", SOON, || described(1) == described(2) && described(2) == described(3));
     assert_eq!(cql.rows("SELECT count(*) FROM shop.t").unwrap(), [["60"]]);
 

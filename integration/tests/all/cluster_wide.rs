@@ -64,14 +64,13 @@ fn start(sandboxes: &Sandboxes) -> Cluster<'_> {
     })
 }
 
-fn connect(sandboxes: &Sandboxes, number: usize) -> Blocking {
-    let config = Config { timeout: 10 * PATIENCE, ..Config::default() };
-    Blocking::connect(&format!("{}:9042", sandboxes.of(number).address), config).unwrap()
+fn client_config() -> Config {
+    Config { timeout: 10 * PATIENCE, ..Config::default() }
 }
 
 impl Clients {
     fn new(sandboxes: &Sandboxes) -> Self {
-        Clients((1..=3).map(|number| connect(sandboxes, number)).collect())
+        Clients((1..=3).map(|number| sandboxes.cql(number, client_config())).collect())
     }
 
     fn run(&self, text: &str) -> Vec<Vec<String>> {
@@ -101,7 +100,7 @@ impl Clients {
 /// Writes the rows `0..rows` through all nodes at once, in batches.
 fn write(sandboxes: &Sandboxes, rows: i64) {
     let writer = |number: usize| {
-        let cql = connect(sandboxes, number);
+        let cql = sandboxes.cql(number, client_config());
         let insert = cql.prepare("INSERT INTO wide.rows (key, at, value) VALUES ('wide', ?, ?)").unwrap();
         for first in (0..rows).step_by(BATCH_ROWS).skip(number - 1).step_by(3) {
             let values = |at: i64| (&insert, insert.bind(&[&at.to_string(), &(-at).to_string()]).unwrap());

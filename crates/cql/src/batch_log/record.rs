@@ -1,8 +1,11 @@
 //! The log's record of a batch, and its bytes.
 #![doc = include_str!("../../../../docs/format/batch-record.md")]
 
-use crate::modify::PartitionWrite;
-use bytes::{Buf, BufMut, Bytes};
+use crate::{
+    modify::PartitionWrite,
+    protocol::{BodyError, Reader},
+};
+use bytes::{BufMut, Bytes};
 use kula_coordinator::{CellChange, RowAction, RowChange};
 use kula_lattice::{CellId, Slice};
 use kula_types::{ClusteringKey, ColumnId, PartitionKey, TableId, Timestamp};
@@ -58,17 +61,17 @@ impl Record {
     }
 
     pub fn decode(bytes: &Bytes) -> Result<Record, RecordError> {
-        let mut reader = Reader(bytes.clone());
+        let reader = &mut Reader::new(bytes.clone());
         if reader.u8("version")? != VERSION {
             return Err(RecordError { expected: "known version" });
         }
-        let date = reader.timestamp()?;
-        let writes = reader.list(|reader| {
-            let table = reader.0.try_get_u128().map_err(|_| RecordError { expected: "table" })?;
-            let key = PartitionKey(reader.bytes("key")?);
-            Ok(RecordedWrite { table: TableId(table.to_be_bytes()), key, changes: reader.list(Reader::change)? })
+        let date = read_timestamp(reader)?;
+        let writes = read_list(reader, |reader| {
+            let table = TableId(reader.uuid("table")?.into_bytes());
+            let key = PartitionKey(read_bytes(reader, "key")?);
+            Ok(RecordedWrite { table, key, changes: read_list(reader, read_change)? })
         })?;
-        if reader.0.is_empty() { Ok(Record { date, writes }) } else { Err(RecordError { expected: "end" }) }
+        if reader.peek().is_empty() { Ok(Record { date, writes }) } else { Err(RecordError { expected: "end" }) }
     }
 }
 
@@ -144,72 +147,71 @@ fn put_cells(out: &mut Vec<u8>, cells: &[CellChange]) {
     }
 }
 
-struct Reader(Bytes);
-
-impl Reader {
-    fn u8(&mut self, expected: &'static str) -> Result<u8, RecordError> {
-        self.0.try_get_u8().map_err(|_| RecordError { expected })
+impl From<BodyError> for RecordError {
+    fn from(error: BodyError) -> RecordError {
+        // Numbers and bytes can only be too short.
+        RecordError { expected: if let BodyError::Short { what } = error { what } else { "field" } }
     }
+}
 
-    fn timestamp(&mut self) -> Result<Timestamp, RecordError> {
-        let error = RecordError { expected: "date" };
-        Timestamp::from_micros(self.0.try_get_i64().map_err(|_| error)?).map_err(|_| error)
+fn read_timestamp(reader: &mut Reader) -> Result<Timestamp, RecordError> {
+    Timestamp::from_micros(reader.i64("date")?).map_err(|_| RecordError { expected: "date" })
+}
+
+fn read_bytes(reader: &mut Reader, expected: &'static str) -> Result<Bytes, RecordError> {
+    let length = usize::try_from(reader.u32(expected)?).unwrap_or(usize::MAX);
+    Ok(reader.take(length, expected)?)
+}
+
+/// The count in front of the entries reserves no memory.
+fn read_list<T>(reader: &mut Reader, one: fn(&mut Reader) -> Result<T, RecordError>) -> Result<Vec<T>, RecordError> {
+    let mut list = Vec::new();
+    for _ in 0..reader.u32("number")? {
+        list.push(one(reader)?);
     }
+    Ok(list)
+}
 
-    fn bytes(&mut self, expected: &'static str) -> Result<Bytes, RecordError> {
-        let error = RecordError { expected };
-        let length = usize::try_from(self.0.try_get_u32().map_err(|_| error)?).map_err(|_| error)?;
-        if length <= self.0.len() { Ok(self.0.split_to(length)) } else { Err(error) }
+fn read_change(reader: &mut Reader) -> Result<RowChange, RecordError> {
+    let timestamp = Some(read_timestamp(reader)?);
+    let ttl = reader.u64("lifetime")?;
+    let ttl = (ttl > 0).then(|| Duration::from_micros(ttl));
+    let action = match reader.u8("change")? {
+        0 => RowAction::Insert { clustering: read_clustering(reader)?, cells: read_list(reader, read_cell)? },
+        1 => RowAction::Update { clustering: read_clustering(reader)?, cells: read_list(reader, read_cell)? },
+        2 => RowAction::UpdateStatics { cells: read_list(reader, read_cell)? },
+        3 => RowAction::DeleteRow { clustering: read_clustering(reader)? },
+        4 => RowAction::DeleteRange { range: Slice { from: read_bound(reader)?, to: read_bound(reader)? } },
+        5 => RowAction::DeletePartition,
+        _ => return Err(RecordError { expected: "known change" }),
+    };
+    Ok(RowChange { timestamp, ttl, action })
+}
+
+fn read_clustering(reader: &mut Reader) -> Result<ClusteringKey, RecordError> {
+    read_bytes(reader, "clustering key").map(ClusteringKey)
+}
+
+fn read_bound(reader: &mut Reader) -> Result<Bound<ClusteringKey>, RecordError> {
+    match reader.u8("bound")? {
+        0 => Ok(Bound::Unbounded),
+        1 => read_clustering(reader).map(Bound::Included),
+        2 => read_clustering(reader).map(Bound::Excluded),
+        _ => Err(RecordError { expected: "known bound" }),
     }
+}
 
-    /// Nothing is reserved for the number that stands in front.
-    fn list<T>(&mut self, mut one: impl FnMut(&mut Self) -> Result<T, RecordError>) -> Result<Vec<T>, RecordError> {
-        let count = self.0.try_get_u32().map_err(|_| RecordError { expected: "number" })?;
-        let mut list = Vec::new();
-        for _ in 0..count {
-            list.push(one(self)?);
-        }
-        Ok(list)
-    }
-
-    fn change(&mut self) -> Result<RowChange, RecordError> {
-        let timestamp = Some(self.timestamp()?);
-        let ttl = self.0.try_get_u64().map_err(|_| RecordError { expected: "lifetime" })?;
-        let ttl = (ttl > 0).then(|| Duration::from_micros(ttl));
-        let action = match self.u8("change")? {
-            0 => RowAction::Insert { clustering: self.clustering()?, cells: self.list(Reader::cell)? },
-            1 => RowAction::Update { clustering: self.clustering()?, cells: self.list(Reader::cell)? },
-            2 => RowAction::UpdateStatics { cells: self.list(Reader::cell)? },
-            3 => RowAction::DeleteRow { clustering: self.clustering()? },
-            4 => RowAction::DeleteRange { range: Slice { from: self.bound()?, to: self.bound()? } },
-            5 => RowAction::DeletePartition,
-            _ => return Err(RecordError { expected: "known change" }),
-        };
-        Ok(RowChange { timestamp, ttl, action })
-    }
-
-    fn clustering(&mut self) -> Result<ClusteringKey, RecordError> {
-        self.bytes("clustering key").map(ClusteringKey)
-    }
-
-    fn bound(&mut self) -> Result<Bound<ClusteringKey>, RecordError> {
-        match self.u8("bound")? {
-            0 => Ok(Bound::Unbounded),
-            1 => self.clustering().map(Bound::Included),
-            2 => self.clustering().map(Bound::Excluded),
-            _ => Err(RecordError { expected: "known bound" }),
-        }
-    }
-
-    fn cell(&mut self) -> Result<CellChange, RecordError> {
-        let tag = self.u8("change of a cell")?;
-        let column = ColumnId(self.0.try_get_u64().map_err(|_| RecordError { expected: "column" })?);
-        match tag {
-            0 => Ok(CellChange::Put { id: CellId::element(column, self.bytes("path")?), value: self.bytes("value")? }),
-            1 => Ok(CellChange::Delete { id: CellId::element(column, self.bytes("path")?) }),
-            2 => Ok(CellChange::DeleteElements { column }),
-            3 => Ok(CellChange::ReplaceElements { column }),
-            _ => Err(RecordError { expected: "known change of a cell" }),
-        }
+fn read_cell(reader: &mut Reader) -> Result<CellChange, RecordError> {
+    let tag = reader.u8("change of a cell")?;
+    let column = ColumnId(reader.u64("column")?);
+    match tag {
+        0 => Ok(CellChange::Put {
+            id: CellId::element(column, read_bytes(reader, "path")?),
+            value: read_bytes(reader, "value")?,
+        }),
+        1 => Ok(CellChange::Delete { id: CellId::element(column, read_bytes(reader, "path")?) }),
+        2 => Ok(CellChange::DeleteElements { column }),
+        3 => Ok(CellChange::ReplaceElements { column }),
+        _ => Err(RecordError { expected: "known change of a cell" }),
     }
 }

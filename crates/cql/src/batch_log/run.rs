@@ -2,6 +2,7 @@
 
 use super::{Record, RecordError, RecordedWrite, Slot};
 use crate::{
+    limits::PARTITIONS_AT_ONCE,
     modify::PartitionWrite,
     refusal::{Reason, Refusal},
 };
@@ -19,9 +20,6 @@ use std::{future::Future, sync::Arc, time::Duration};
 /// A record is carried out by others after this time. No request takes half as long, so its coordinator has ended its
 /// work, or is gone.
 const OLD_AFTER: Duration = Duration::from_millis(2 * DEADLINE_MS_MAX);
-
-/// Partitions that are written at once, so that a batch does not fill the coordinator's mailbox.
-const WRITES_AT_ONCE: usize = 64;
 
 impl Record {
     /// Whether another node may carry the batch out.
@@ -134,7 +132,8 @@ async fn write_all<C: Cluster>(
 ) -> Result<(), C::Error> {
     let mut writes = writes.into_iter();
     loop {
-        let some: Vec<_> = writes.by_ref().take(WRITES_AT_ONCE).map(|write| cluster.write(write, durability)).collect();
+        let some: Vec<_> =
+            writes.by_ref().take(PARTITIONS_AT_ONCE).map(|write| cluster.write(write, durability)).collect();
         if some.is_empty() {
             return Ok(());
         }

@@ -20,7 +20,7 @@ use std::{
 
 /// The outcome of a write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Fate {
+enum WriteOutcome {
     Done,
     Lost,
     /// The write is done, and its answer is lost.
@@ -40,7 +40,7 @@ struct Memory {
     /// Records that too few owners have.
     minority: RefCell<Found>,
     /// The outcomes of the coming writes, the next one last. All later writes succeed.
-    fates: RefCell<Vec<Fate>>,
+    fates: RefCell<Vec<WriteOutcome>>,
     is_dead: Cell<bool>,
     writes: Cell<u64>,
 }
@@ -49,9 +49,9 @@ impl Cluster for Memory {
     type Error = ();
 
     async fn write(&self, write: PartitionWrite, _: Durability) -> Result<(), ()> {
-        let fate = self.fates.borrow_mut().pop().unwrap_or(Fate::Done);
-        self.is_dead.set(self.is_dead.get() || fate == Fate::Death);
-        if self.is_dead.get() || fate == Fate::Lost {
+        let fate = self.fates.borrow_mut().pop().unwrap_or(WriteOutcome::Done);
+        self.is_dead.set(self.is_dead.get() || fate == WriteOutcome::Death);
+        if self.is_dead.get() || fate == WriteOutcome::Lost {
             return Err(());
         }
         self.writes.set(self.writes.get() + 1);
@@ -61,12 +61,12 @@ impl Cluster for Memory {
             let date = change.timestamp.expect("each change of a logged batch has a date");
             written.join(delta(change, Key::of(date, dot)));
         }
-        if fate == Fate::Minority {
+        if fate == WriteOutcome::Minority {
             self.minority.borrow_mut().extend((write.table.id == log().id).then_some((write.key, written)));
             return Err(());
         }
         self.partitions.borrow_mut().entry((write.table.id, write.key)).or_default().join(written);
-        if fate == Fate::Done { Ok(()) } else { Err(()) }
+        if fate == WriteOutcome::Done { Ok(()) } else { Err(()) }
     }
 }
 
@@ -119,10 +119,10 @@ impl Memory {
     }
 }
 
-fn fates() -> impl Strategy<Value = Vec<Fate>> {
+fn fates() -> impl Strategy<Value = Vec<WriteOutcome>> {
     vec(
-        prop_oneof![6 => Just(Fate::Done), 1 => Just(Fate::Lost), 1 => Just(Fate::Unheard), 1 => Just(Fate::Minority),
-        1 => Just(Fate::Death)],
+        prop_oneof![6 => Just(WriteOutcome::Done), 1 => Just(WriteOutcome::Lost), 1 => Just(WriteOutcome::Unheard), 1 => Just(WriteOutcome::Minority),
+        1 => Just(WriteOutcome::Death)],
         0..8,
     )
 }
@@ -208,7 +208,7 @@ fn a_record_has_its_golden_bytes() {
 #[test]
 fn a_batch_that_is_carried_out_late_undoes_no_later_write() {
     let (memory, log) = (Memory::default(), log());
-    memory.fates.replace(vec![Fate::Death, Fate::Done, Fate::Done]);
+    memory.fates.replace(vec![WriteOutcome::Death, WriteOutcome::Done, WriteOutcome::Done]);
     let late = carry_out(&memory, &log, Slots::new(0).take(at(0)), writes(1)).now_or_never().unwrap();
     assert_eq!(late, Err(BatchError::Late(())));
     memory.is_dead.set(false);
@@ -229,7 +229,7 @@ fn a_record_that_was_found_long_ago_does_not_take_the_next_one_with_it() {
     let (memory, log) = (Memory::default(), log());
     let run = |slot, batch| carry_out(&memory, &log, slot, writes(batch)).now_or_never().unwrap();
     // A coordinator stands still after it has stored the record, which another node finds; then it goes on.
-    memory.fates.replace(vec![Fate::Death, Fate::Done]);
+    memory.fates.replace(vec![WriteOutcome::Death, WriteOutcome::Done]);
     assert_eq!(run(Slots::new(0).take(at(0)), 1), Err(BatchError::Late(())));
     let found = memory.log();
     memory.is_dead.set(false);
@@ -237,7 +237,7 @@ fn a_record_that_was_found_long_ago_does_not_take_the_next_one_with_it() {
     let slot = run(slots.take(at(0)), 1).unwrap().expect("the record is cleared");
     slots.give_back(slot);
     // The process dies in the middle of its next batch, which has the same slot.
-    memory.fates.replace(vec![Fate::Death, Fate::Done, Fate::Done]);
+    memory.fates.replace(vec![WriteOutcome::Death, WriteOutcome::Done, WriteOutcome::Done]);
     assert_eq!(run(slots.take(at(130)), 2), Err(BatchError::Late(())));
     memory.is_dead.set(false);
     memory.finish(&found, 140);

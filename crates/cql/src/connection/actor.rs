@@ -41,7 +41,7 @@ pub struct WorkerActor {
 /// Tells a worker that the next connection is its own.
 #[derive(Message)]
 #[rtype(result = "()")]
-struct YourTurn;
+struct AcceptNext;
 
 impl Workers {
     pub fn set(&self, handles: Vec<ActorRef<WorkerActor>>) {
@@ -55,7 +55,7 @@ impl Workers {
     fn pass_turn_to(&self, number: usize) {
         if let Some(worker) = self.handles.get().and_then(|workers| workers.get(number)) {
             // Fails if the node is stopping.
-            worker.tell_forced(YourTurn).ok();
+            worker.tell_forced(AcceptNext).ok();
         }
     }
 }
@@ -149,9 +149,9 @@ impl Actor for WorkerActor {
 
 supervised!(WorkerActor);
 
-impl Handler<YourTurn> for WorkerActor {
+impl Handler<AcceptNext> for WorkerActor {
     type Result = ();
 
     /// `Drive` runs after each message, and sees whose turn it is.
-    fn handle(&mut self, _: YourTurn, _: &mut Self::Context) {}
+    fn handle(&mut self, _: AcceptNext, _: &mut Self::Context) {}
 }

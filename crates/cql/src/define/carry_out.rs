@@ -2,7 +2,7 @@
 
 use super::{Action, Catalog, Outcome, Plan, resolve::Resolved};
 use crate::{
-    limits,
+    coded, limits,
     protocol::{
         Consistency, ErrorKind, ErrorMessage, ReplicaCount, SchemaChange, SchemaChangeKind, SchemaTarget, WriteKind,
     },
@@ -38,7 +38,7 @@ impl Plan {
             code: code.map(|code| code.code),
             from: Some(client.ip().to_string()),
         });
-        outcome.map_err(|Failure { kind, text, code }| ErrorMessage::new(kind, format!("{text} ({})", code.code)))
+        outcome.map_err(|Failure { kind, text, code }| coded::error(kind, text, code))
     }
 
     /// The meaning of the operator's answer. `after` is the catalog at the time of the answer.
@@ -56,7 +56,7 @@ impl Plan {
             }
             // The change is permanent, and drivers wait for the agreement of all nodes themselves.
             Err(error @ OperatorError::NotEverywhere { .. }) => {
-                warnings.push(format!("{error} ({})", error.code().code));
+                warnings.push(coded::text(&error, error.code()));
             }
             // Another statement came first, perhaps at another node. This one is answered as if it had come afterwards.
             Err(

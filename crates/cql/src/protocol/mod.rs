@@ -41,6 +41,7 @@ pub use event::{
 };
 pub use parameters::{QueryParameters, RequestOptions};
 pub use reader::BodyError;
+pub(crate) use reader::Reader;
 pub use request::{Batch, BatchKind, BatchStatement, Operation, Request, StatementId, StatementRequest};
 pub use response::{Message, Response, Supported};
 pub use result::{Prepared, QueryResult};

@@ -56,6 +56,7 @@ impl Reader {
         u8: u8 = try_get_u8,
         u16: u16 = try_get_u16,
         u32: u32 = try_get_u32,
+        u64: u64 = try_get_u64,
         i32: i32 = try_get_i32,
         i64: i64 = try_get_i64,
     }

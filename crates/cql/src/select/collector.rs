@@ -202,8 +202,8 @@ impl<'a> Collector<'a> {
     ) -> Result<Option<Bound<ClusteringKey>>, Refusal> {
         let plan = self.plan;
         let mut passed = self.open.take().filter(|open| open.key == piece.key).map_or(0, |open| open.rows);
-        let of_partition = (&piece.key, statics.unwrap_or(Cells::Absent));
-        plan.inputs.take_partition(&plan.table, of_partition, self.context, &mut self.inputs)?;
+        let static_cells = statics.unwrap_or(Cells::Absent);
+        plan.inputs.take_partition(&plan.table, &piece.key, static_cells, self.context, &mut self.inputs)?;
         if passed >= self.limits.of_partition
             || !self.partition_filters.iter().all(|filter| filter.passes(&self.inputs))
         {
@@ -237,7 +237,7 @@ impl<'a> Collector<'a> {
         if key.is_some() && !cells.exist_in(&plan.table) {
             self.has_met_dropped = true;
         } else if self.slices.zip(key).is_none_or(|(slices, key)| is_within(slices, key)) {
-            plan.inputs.take_row(&plan.table, (key, cells), self.context, &mut self.inputs)?;
+            plan.inputs.take_row(&plan.table, key, cells, self.context, &mut self.inputs)?;
             if self.row_filters.iter().all(|filter| filter.passes(&self.inputs)) {
                 self.sink.add(plan, Context { inputs: &self.inputs, ..self.context }, &mut self.page)?;
                 self.rows += 1;

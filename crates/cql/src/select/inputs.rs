@@ -138,7 +138,8 @@ impl RowInputs {
     pub fn take_partition(
         &self,
         table: &Table,
-        (key, statics): (&PartitionKey, Cells),
+        key: &PartitionKey,
+        statics: Cells,
         context: Context,
         values: &mut [Option<Bytes>],
     ) -> Result<(), Refusal> {
@@ -163,7 +164,8 @@ impl RowInputs {
     pub fn take_row(
         &self,
         table: &Table,
-        (key, cells): (Option<&ClusteringKey>, Cells),
+        key: Option<&ClusteringKey>,
+        cells: Cells,
         context: Context,
         values: &mut [Option<Bytes>],
     ) -> Result<(), Refusal> {

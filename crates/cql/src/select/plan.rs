@@ -100,7 +100,7 @@ impl Plan {
         let from = before.map(|before| before.next);
         let next = match partitions {
             _ if slices.is_empty() || page.is_full() => None,
-            Partitions::Named(keys) => self.read_named(&rows, (&keys, &slices), from, &mut page).await?,
+            Partitions::Named(keys) => self.read_named(&rows, &keys, &slices, from, &mut page).await?,
             Partitions::Range(Some(tokens)) => {
                 page.keep_to(&slices);
                 self.scan(&rows, tokens, from, &mut page).await?
@@ -114,7 +114,8 @@ impl Plan {
     async fn read_named<R: Reader>(
         &self,
         rows: &Rows<'_, R>,
-        (keys, slices): (&[PartitionKey], &[Slice]),
+        keys: &[PartitionKey],
+        slices: &[Slice],
         from: Option<ScanPosition>,
         page: &mut Collector<'_>,
     ) -> Result<Option<ScanPosition>, SelectError<R::Error>> {

@@ -33,7 +33,7 @@ fn plan(select: &Select, scope: Scope, table: &Arc<Table>) -> Result<Plan, Refus
         return Err(Refusal::at(first.at, Reason::NotThere { feature: "groups (GROUP BY)" }));
     }
     let (mut markers, mut inputs) = (Markers::default(), RowInputs::default());
-    let (selection, columns) = selection(&select.selectors, (scope, table), &mut markers, &mut inputs)?;
+    let (selection, columns) = selection(&select.selectors, scope, table, &mut markers, &mut inputs)?;
     let shown: Vec<usize> = inputs.columns().collect();
     let mut preparer = Preparer { scope, table, markers: &mut markers, inputs: &mut NoInputs };
     let relations = Relations::check(&mut preparer, &select.relations)?;

@@ -36,7 +36,8 @@ struct Finder<'a> {
 /// The selection and the columns of its result. No selectors stand for `*`.
 pub(super) fn selection(
     selectors: &[Selector],
-    (scope, table): (Scope, &Table),
+    scope: Scope,
+    table: &Table,
     markers: &mut Markers,
     inputs: &mut RowInputs,
 ) -> Result<(Selection, Vec<protocol::Column>), Refusal> {

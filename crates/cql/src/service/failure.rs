@@ -3,6 +3,7 @@
 //! A write that may be stored somewhere is always a timeout: drivers take *unavailable* and *overloaded* to mean that
 //! nothing was written. Each text ends with a code for `kula explain`.
 
+pub use crate::coded::error;
 use crate::{
     protocol::{Consistency, ErrorKind, ErrorMessage, ReplicaCount, WriteKind},
     refusal::Refusal,
@@ -29,10 +30,6 @@ pub enum Failure {
     TooManyLargePages,
     #[error("the client has gone")]
     ClientGone,
-}
-
-pub fn error(kind: ErrorKind, text: impl Display, code: &Code) -> ErrorMessage {
-    ErrorMessage::new(kind, format!("{text} ({})", code.code))
 }
 
 pub fn of_syntax(syntax: &SyntaxError) -> ErrorMessage {

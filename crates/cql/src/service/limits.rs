@@ -10,8 +10,6 @@ pub const REQUESTS_PER_CONNECTION: usize = 256;
 pub const SCANS_AT_ONCE: usize = kula_coordinator::limits::SCANS_MAX - 2;
 /// Bytes of all pages that wait for further reads: four of the largest results. A page that grows past it is *overloaded*.
 pub const OPEN_PAGES_BYTES_MAX: usize = 4 * crate::limits::RESULT_BYTES_MAX;
-/// Partitions of one statement that are written, or lists that are read, at once.
-pub const PARTITIONS_AT_ONCE: usize = 64;
 /// Memory of prepared statements. Past it, those that were not used lately are dropped, and drivers prepare them again.
 pub const PREPARED_BYTES_MAX: usize = 64 << 20;
 /// Estimated memory of a plan for each byte of its text, and beyond that.

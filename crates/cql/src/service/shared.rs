@@ -13,8 +13,7 @@ use crate::{
     protocol::ErrorMessage,
     system::{ClusterView, NodeAddress},
 };
-use kula_actor::{ActorRef, Registry, Snapshot};
-use kula_catalog::CatalogActor;
+use kula_actor::{Registry, Snapshot};
 use kula_clock::{Entropy, NoChance};
 use kula_coordinator::Coordinators;
 use kula_gossip::Gossip;
@@ -38,7 +37,6 @@ pub struct Parts {
     pub coordinators: Coordinators,
     pub operator: Operator,
     /// Creates the tables of traces and logged batches.
-    pub catalog: ActorRef<CatalogActor>,
     pub gossip: Gossip,
     /// Looks up host names, because drivers are told addresses.
     pub net: Arc<dyn Net>,

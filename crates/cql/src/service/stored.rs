@@ -6,9 +6,8 @@ use crate::{
     protocol::{ErrorKind, ErrorMessage},
     system::{ColumnRole, SystemTable, TRACES, system_tables},
 };
-use kula_actor::{MailboxError, Reply};
-use kula_catalog::{CatalogError, CreateKeyspace, CreateTable};
-use kula_operator::codes;
+use kula_catalog::{CreateKeyspace, CreateTable};
+use kula_operator::{OperatorError, codes};
 use kula_placement::KeyspaceSettings;
 use kula_schema::{NewColumn, NewColumns, Schema, Table, TableDefinition, TableKind, TableOptions};
 use kula_types::Name;
@@ -51,36 +50,32 @@ async fn table(
         let text = format_args!("the table {keyspace}.{table} is needed, and could not be created: {why}");
         failure::error(ErrorKind::Overloaded, text, &codes::SYSTEM_TABLE)
     };
+    let timeout = shared.parts.coordinators.config().write_timeout;
     let create = async {
         let _creating = shared.creating.lock().await;
-        let catalog = &shared.parts.catalog;
+        let operator = &shared.parts.operator;
         if schema().keyspace(keyspace).is_none() {
             let (name, settings) = (name(keyspace), KeyspaceSettings::default());
-            let created = ask(|reply| catalog.tell(CreateKeyspace { name, settings, reply })).await;
+            let created = operator
+                .ask_catalog(|catalog, reply| catalog.tell(CreateKeyspace { name, settings, reply }), timeout)
+                .await;
             if schema().keyspace(keyspace).is_none() {
                 created?;
             }
         }
         if schema().resolve(keyspace, table).is_err() {
             let (keyspace, definition) = (name(keyspace), definition());
-            ask(|reply| catalog.tell(CreateTable { keyspace, definition, reply })).await?;
+            operator
+                .ask_catalog(|catalog, reply| catalog.tell(CreateTable { keyspace, definition, reply }), timeout)
+                .await?;
         }
-        Ok::<(), String>(())
+        Ok(())
     };
-    let timeout = shared.parts.coordinators.config().write_timeout;
-    let created = tokio::time::timeout(timeout, create).await.unwrap_or_else(|_| Err("the time has run out".into()));
+    let created = tokio::time::timeout(timeout, create).await.unwrap_or(Err(OperatorError::TimedOut));
     // The table may be there in spite of an error: another node was first, or not every node has it yet.
     schema()
         .resolve(keyspace, table)
         .map_err(|unknown| created.err().map_or_else(|| failed(&unknown), |why| failed(&why)))
-}
-
-async fn ask<T: Send + 'static>(
-    tell: impl FnOnce(Reply<Result<T, CatalogError>>) -> Result<(), MailboxError>,
-) -> Result<(), String> {
-    let (reply, answer) = Reply::pair();
-    tell(reply).map_err(|error| error.to_string())?;
-    answer.await.map_err(|lost| lost.to_string())?.map(drop).map_err(|error| error.to_string())
 }
 
 fn definition(table: &SystemTable) -> TableDefinition {

@@ -3,13 +3,13 @@
 use super::{
     cluster::Cluster,
     failure::{self, Failure},
-    limits::PARTITIONS_AT_ONCE,
     statement::Statement,
     stored,
 };
 use crate::{
     batch_log::{self, BatchError, Record},
     cells::Element,
+    limits::PARTITIONS_AT_ONCE,
     limits::RESULT_BYTES_MAX,
     markers::Datum,
     modify::{ListOf, Lists, PartitionWrite, Plan},

@@ -3,6 +3,7 @@
 //!
 //! Each row is computed from the ring and the schema when it is read. Only traces are stored, by `crate::service`. Pure.
 
+mod contents;
 mod definitions;
 #[cfg(test)]
 pub(crate) mod fixture;

@@ -1,10 +1,5 @@
 //! The view of the cluster from which system tables are computed.
 
-use super::{
-    definitions::SystemTable,
-    row::SystemRow,
-    schema_tables::{virtual_columns, virtual_keyspaces, virtual_tables},
-};
 use kula_placement::Ring;
 use kula_schema::Schema;
 use kula_types::NodeId;
@@ -37,23 +32,3 @@ pub struct ClusterView<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("this node does not know yet how the others are reached; ask again in a moment, or another node")]
 pub struct NotReady;
-
-impl ClusterView<'_> {
-    /// All rows of a system table, those of one partition in the order of their clustering columns.
-    pub fn rows(&self, table: &SystemTable) -> Result<Vec<SystemRow>, NotReady> {
-        Ok(match (table.keyspace, table.name) {
-            ("system", "local") => vec![self.local()?],
-            ("system", "peers") => self.peers()?,
-            ("system", "peers_v2") => self.peers_v2()?,
-            ("system_schema", "keyspaces") => self.keyspaces(),
-            ("system_schema", "tables") => self.tables(),
-            ("system_schema", "columns") => self.columns(),
-            ("system_schema", "types") => self.types(),
-            ("system_virtual_schema", "keyspaces") => virtual_keyspaces(),
-            ("system_virtual_schema", "tables") => virtual_tables(),
-            ("system_virtual_schema", "columns") => virtual_columns(),
-            // There are no functions, indexes, triggers, views and traces.
-            _ => Vec::new(),
-        })
-    }
-}

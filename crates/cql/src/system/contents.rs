@@ -1,0 +1,28 @@
+//! Chooses the function that computes the rows of a system table.
+
+use super::{
+    definitions::SystemTable,
+    row::SystemRow,
+    schema_tables::{virtual_columns, virtual_keyspaces, virtual_tables},
+    view::{ClusterView, NotReady},
+};
+
+impl ClusterView<'_> {
+    /// All rows of a system table, those of one partition in the order of their clustering columns.
+    pub fn rows(&self, table: &SystemTable) -> Result<Vec<SystemRow>, NotReady> {
+        Ok(match (table.keyspace, table.name) {
+            ("system", "local") => vec![self.local()?],
+            ("system", "peers") => self.peers()?,
+            ("system", "peers_v2") => self.peers_v2()?,
+            ("system_schema", "keyspaces") => self.keyspaces(),
+            ("system_schema", "tables") => self.tables(),
+            ("system_schema", "columns") => self.columns(),
+            ("system_schema", "types") => self.types(),
+            ("system_virtual_schema", "keyspaces") => virtual_keyspaces(),
+            ("system_virtual_schema", "tables") => virtual_tables(),
+            ("system_virtual_schema", "columns") => virtual_columns(),
+            // There are no functions, indexes, triggers, views and traces.
+            _ => Vec::new(),
+        })
+    }
+}
