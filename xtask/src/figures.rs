@@ -30,7 +30,7 @@ pub struct Record {
 }
 
 /// A run of a program, and the function that picks the figures out of its output.
-pub struct Heard<'a> {
+pub struct FigureSource<'a> {
     /// The run, or `None` if it was too short to be kept.
     pub name: Option<&'a str>,
     pub command: String,
@@ -38,7 +38,7 @@ pub struct Heard<'a> {
 }
 
 /// Runs a program, shows what it prints, and keeps its figures if it ends well.
-pub fn run(root: &Path, command: &mut Command, heard: &Heard) -> anyhow::Result<()> {
+pub fn run(root: &Path, command: &mut Command, heard: &FigureSource) -> anyhow::Result<()> {
     command.current_dir(root).stdout(Stdio::piped());
     let mut child = command.spawn().with_context(|| format!("{} did not start", heard.command))?;
     let mut printed = String::new();

@@ -129,7 +129,7 @@ fn run() -> anyhow::Result<()> {
             let command =
                 if ci { "cargo xtask crash --ci".into() } else { format!("cargo xtask crash --images {images}") };
             let name = (images >= CRASH_IMAGES_CI).then_some("crash");
-            let heard = figures::Heard { name, command, figures: figures::of_crash };
+            let heard = figures::FigureSource { name, command, figures: figures::of_crash };
             figures::run(&root, long::test("crash").env("KULA_CRASH_IMAGES", images.to_string()), &heard)
         }
         Chore::Walkthrough { page } => walkthrough::run(&root, &page),
@@ -144,7 +144,7 @@ fn run() -> anyhow::Result<()> {
             let command =
                 if ci { "cargo xtask fuzz --ci".into() } else { format!("cargo xtask fuzz --inputs {inputs}") };
             let name = (inputs >= FUZZ_INPUTS_CI).then_some("fuzz");
-            let heard = figures::Heard { name, command, figures: figures::of_fuzz };
+            let heard = figures::FigureSource { name, command, figures: figures::of_fuzz };
             figures::run(&root, long::test("all").env("KULA_FUZZ_INPUTS", inputs.to_string()), &heard)
         }
     }

@@ -1,7 +1,7 @@
 //! `cargo xtask sim`: whole clusters from seeds, built for speed (`crates/sim`, `docs/mechanism/simulation.md`).
 
 use crate::{
-    figures::{self, Heard},
+    figures::{self, FigureSource},
     long,
 };
 use clap::Args;
@@ -66,7 +66,7 @@ impl Sim {
         figures::run(root, long::binary(root, package)?.args(&given), &self.heard(&given))
     }
 
-    fn heard(&self, given: &[String]) -> Heard<'static> {
+    fn heard(&self, given: &[String]) -> FigureSource<'static> {
         let is_soak = self.minutes.is_some_and(|minutes| minutes >= SOAK_MINUTES)
             || self.seeds.is_some_and(|seeds| seeds >= SOAK_SEEDS);
         let name = match self {
@@ -78,6 +78,6 @@ impl Sim {
         };
         let of = if self.mutants && !self.actors { figures::of_mutants } else { figures::of_sim };
         let actors = if self.actors { "--actors " } else { "" };
-        Heard { name, command: format!("cargo xtask sim {actors}{}", given.join(" ")), figures: of }
+        FigureSource { name, command: format!("cargo xtask sim {actors}{}", given.join(" ")), figures: of }
     }
 }

@@ -130,7 +130,7 @@ struct Member {
 }
 
 /// A step that was ordered and is not finished yet.
-struct Underway {
+struct PendingStep {
     child: usize,
     done: Pending<()>,
     until: Instant,
@@ -160,29 +160,29 @@ impl RunningSupervisor {
         mut up: Option<Reply<()>>,
     ) -> Result<I::Output, Escalation> {
         let mut steps = self.children.start_steps();
-        let mut underway: Option<Underway> = None;
+        let mut pending_step: Option<PendingStep> = None;
         loop {
-            if underway.is_none() {
-                underway = steps.pop_front().map(|step| self.take_step(step));
+            if pending_step.is_none() {
+                pending_step = steps.pop_front().map(|step| self.take_step(step));
             }
-            if underway.is_none()
+            if pending_step.is_none()
                 && let Some(up) = up.take()
             {
                 up.send(());
             }
-            let due = self.children.due().filter(|_| underway.is_none()).map(|due| self.began + due);
+            let due = self.children.due().filter(|_| pending_step.is_none()).map(|due| self.began + due);
             tokio::select! {
                 biased;
                 interrupted = &mut interrupt => return Ok(interrupted),
                 report = next_report(&mut self.reports) => self.judge(report)?,
-                obeyed = obeyed(&mut underway) => self.step_taken(obeyed, &mut underway),
+                obeyed = obeyed(&mut pending_step) => self.step_taken(obeyed, &mut pending_step),
                 () = until(due) => steps = self.children.restart_steps(),
             }
         }
     }
 
     /// Orders a step of a start or restart.
-    fn take_step(&mut self, step: Step) -> Underway {
+    fn take_step(&mut self, step: Step) -> PendingStep {
         let (done, wait) = Reply::pair();
         let (child, order, within) = match step {
             Step::Start(child) => {
@@ -197,11 +197,11 @@ impl RunningSupervisor {
             }
         };
         send(&self.members[child].orders, order);
-        Underway { child, done: wait, until: Instant::now() + within }
+        PendingStep { child, done: wait, until: Instant::now() + within }
     }
 
-    fn step_taken(&self, in_time: bool, underway: &mut Option<Underway>) {
-        if let Some(step) = underway.take()
+    fn step_taken(&self, in_time: bool, pending_step: &mut Option<PendingStep>) {
+        if let Some(step) = pending_step.take()
             && !in_time
         {
             let path = self.members[step.child].path.as_ref();
@@ -385,8 +385,8 @@ async fn next_escalation(reports: &mut mpsc::UnboundedReceiver<Report>) -> Escal
 }
 
 /// Whether the child carried out the current step in time. Never resolves if there is no step.
-async fn obeyed(underway: &mut Option<Underway>) -> bool {
-    match underway {
+async fn obeyed(pending_step: &mut Option<PendingStep>) -> bool {
+    match pending_step {
         Some(step) => timeout_at(step.until, &mut step.done).await.is_ok(),
         None => pending().await,
     }

@@ -71,12 +71,12 @@ pub enum Change {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Decision {
     pub change: Option<Change>,
-    pub why: Why,
+    pub why: DecisionReason,
 }
 
 /// The reason of a decision; its text is a sentence for the operator.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Why {
+pub enum DecisionReason {
     NoRing,
     SeveralDatacentres {
         datacentres: usize,
@@ -160,11 +160,11 @@ pub fn decide(signals: &Signals, ring: &RingView, policy: &AutoscaleConfig) -> D
     let members = ring.members.len();
     let none = |why| Decision { change: None, why };
     match ring {
-        RingView { members, .. } if members.is_empty() => return none(Why::NoRing),
+        RingView { members, .. } if members.is_empty() => return none(DecisionReason::NoRing),
         RingView { datacentres, .. } if *datacentres > 1 => {
-            return none(Why::SeveralDatacentres { datacentres: *datacentres });
+            return none(DecisionReason::SeveralDatacentres { datacentres: *datacentres });
         }
-        RingView { is_moving: true, .. } => return none(Why::Moving),
+        RingView { is_moving: true, .. } => return none(DecisionReason::Moving),
         _ => {}
     }
     if let Some(decision) = replacement(ring, policy) {
@@ -173,17 +173,17 @@ pub fn decide(signals: &Signals, ring: &RingView, policy: &AutoscaleConfig) -> D
     let (min, max) = bounds(ring, policy);
     if members < min {
         let change = Change::Add { nodes: new_names(ring, min - members) };
-        return Decision { change: Some(change), why: Why::TooFew { members, min } };
+        return Decision { change: Some(change), why: DecisionReason::TooFew { members, min } };
     }
     if members > max {
-        return Decision { change: last_member(ring), why: Why::TooMany { members, max } };
+        return Decision { change: last_member(ring), why: DecisionReason::TooMany { members, max } };
     }
     if ring.rested < policy.rest {
-        return none(Why::Rests { rested: ring.rested, rest: policy.rest });
+        return none(DecisionReason::Rests { rested: ring.rested, rest: policy.rest });
     }
     let (minutes, window) = (together(signals, members), policy.window_minutes());
     if minutes.len() < window {
-        return none(Why::TooFewMinutes { minutes: minutes.len(), window });
+        return none(DecisionReason::TooFewMinutes { minutes: minutes.len(), window });
     }
     let loads = loads(&minutes[minutes.len() - window..], policy);
     by_load(&loads, ring, min, max)
@@ -204,16 +204,19 @@ fn replacement(ring: &RingView, policy: &AutoscaleConfig) -> Option<Decision> {
     let node = member.name.clone();
     let none = |why| Some(Decision { change: None, why });
     if count * 2 >= ring.members.len() {
-        return none(Why::MostAreDown { down: count, members: ring.members.len() });
+        return none(DecisionReason::MostAreDown { down: count, members: ring.members.len() });
     }
     if policy.provisioner == ProvisionerKind::Kubernetes {
-        return none(Why::StartsAgainItself { node, down_for });
+        return none(DecisionReason::StartsAgainItself { node, down_for });
     }
     if down_for < policy.replace_after {
-        return none(Why::Down { node, down_for, replaced_after: policy.replace_after });
+        return none(DecisionReason::Down { node, down_for, replaced_after: policy.replace_after });
     }
     let by = new_names(ring, 1).remove(0);
-    Some(Decision { change: Some(Change::Replace { node: node.clone(), by }), why: Why::Lost { node, down_for } })
+    Some(Decision {
+        change: Some(Change::Replace { node: node.clone(), by }),
+        why: DecisionReason::Lost { node, down_for },
+    })
 }
 
 /// The minutes of the whole cluster that all members have measured, the latest last.
@@ -262,23 +265,26 @@ fn by_load(loads: &[Load], ring: &RingView, min: usize, max: usize) -> Decision 
     let highest = |than: fn(&Load, usize) -> f64| {
         loads.iter().copied().max_by(|a, b| than(a, members).total_cmp(&than(b, members)))
     };
-    let Some(load) = highest(|load, _| load.pressure()) else { return none(Why::NoTargets) };
+    let Some(load) = highest(|load, _| load.pressure()) else { return none(DecisionReason::NoTargets) };
     if load.pressure() > 1.0 {
         if members >= max {
-            return none(Why::AboveAtMost { load, max });
+            return none(DecisionReason::AboveAtMost { load, max });
         }
         let wanted = loads.iter().map(|load| load.nodes_wanted(members)).max().unwrap_or(members);
         let more = wanted.clamp(members + 1, max) - members;
-        return Decision { change: Some(Change::Add { nodes: new_names(ring, more) }), why: Why::Above { load } };
+        return Decision {
+            change: Some(Change::Add { nodes: new_names(ring, more) }),
+            why: DecisionReason::Above { load },
+        };
     }
-    let Some(load) = highest(Load::with_one_fewer) else { return none(Why::NoTargets) };
+    let Some(load) = highest(Load::with_one_fewer) else { return none(DecisionReason::NoTargets) };
     if load.with_one_fewer(members) > limits::SHRINK_BELOW {
-        return none(Why::Fits { load });
+        return none(DecisionReason::Fits { load });
     }
     if members <= min {
-        return none(Why::IdleAtLeast { load, min });
+        return none(DecisionReason::IdleAtLeast { load, min });
     }
-    Decision { change: last_member(ring), why: Why::Idle { load } }
+    Decision { change: last_member(ring), why: DecisionReason::Idle { load } }
 }
 
 impl Load {
@@ -360,15 +366,17 @@ impl fmt::Display for Load {
     }
 }
 
-impl fmt::Display for Why {
+impl fmt::Display for DecisionReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Why::NoRing => f.write_str("this node has no ring yet"),
-            Why::SeveralDatacentres { datacentres } => {
+            DecisionReason::NoRing => f.write_str("this node has no ring yet"),
+            DecisionReason::SeveralDatacentres { datacentres } => {
                 write!(f, "the ring has {datacentres} data centres, and only the size of a single one is decided")
             }
-            Why::Moving => f.write_str("data is being moved to new owners: the next change waits for its end"),
-            Why::Down { node, down_for, replaced_after } => {
+            DecisionReason::Moving => {
+                f.write_str("data is being moved to new owners: the next change waits for its end")
+            }
+            DecisionReason::Down { node, down_for, replaced_after } => {
                 write!(
                     f,
                     "{node} is down for {}: it is replaced after {}",
@@ -376,23 +384,27 @@ impl fmt::Display for Why {
                     span::text(*replaced_after)
                 )
             }
-            Why::StartsAgainItself { node, down_for } => {
+            DecisionReason::StartsAgainItself { node, down_for } => {
                 write!(
                     f,
                     "{node} is down for {}: Kubernetes starts it again, nobody takes its place",
                     span::text(*down_for)
                 )
             }
-            Why::MostAreDown { down, members } => {
+            DecisionReason::MostAreDown { down, members } => {
                 write!(f, "{down} of {members} members are down: too few are left to change the ring")
             }
-            Why::Lost { node, down_for } => write!(f, "{node} is down for {}", span::text(*down_for)),
-            Why::TooFew { members, min } => write!(f, "there are {members} nodes, and at least {min} are needed"),
-            Why::TooMany { members, max } => write!(f, "there are {members} nodes, and at most {max} are allowed"),
-            Why::Rests { rested, rest } if *rested < limits::MINUTE => {
+            DecisionReason::Lost { node, down_for } => write!(f, "{node} is down for {}", span::text(*down_for)),
+            DecisionReason::TooFew { members, min } => {
+                write!(f, "there are {members} nodes, and at least {min} are needed")
+            }
+            DecisionReason::TooMany { members, max } => {
+                write!(f, "there are {members} nodes, and at most {max} are allowed")
+            }
+            DecisionReason::Rests { rested, rest } if *rested < limits::MINUTE => {
                 write!(f, "the nodes have just changed: the next change of size comes after {}", span::text(*rest))
             }
-            Why::Rests { rested, rest } => {
+            DecisionReason::Rests { rested, rest } => {
                 write!(
                     f,
                     "the nodes changed {} ago: the next change of size comes after {}",
@@ -400,15 +412,19 @@ impl fmt::Display for Why {
                     span::text(*rest)
                 )
             }
-            Why::NoTargets => f.write_str("no target is set"),
-            Why::TooFewMinutes { minutes, window } => {
+            DecisionReason::NoTargets => f.write_str("no target is set"),
+            DecisionReason::TooFewMinutes { minutes, window } => {
                 write!(f, "{minutes} of the {window} minutes that a decision needs are measured at all nodes")
             }
-            Why::Above { load } => write!(f, "{load}"),
-            Why::AboveAtMost { load, max } => write!(f, "{load}, and there are {max} nodes, the most allowed"),
-            Why::Fits { load } => write!(f, "the size fits: {load}"),
-            Why::Idle { load } => write!(f, "one node fewer is enough: {load}"),
-            Why::IdleAtLeast { load, min } => write!(f, "{load}, and there are {min} nodes, the fewest allowed"),
+            DecisionReason::Above { load } => write!(f, "{load}"),
+            DecisionReason::AboveAtMost { load, max } => {
+                write!(f, "{load}, and there are {max} nodes, the most allowed")
+            }
+            DecisionReason::Fits { load } => write!(f, "the size fits: {load}"),
+            DecisionReason::Idle { load } => write!(f, "one node fewer is enough: {load}"),
+            DecisionReason::IdleAtLeast { load, min } => {
+                write!(f, "{load}, and there are {min} nodes, the fewest allowed")
+            }
         }
     }
 }

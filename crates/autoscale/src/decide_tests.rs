@@ -179,7 +179,7 @@ fn a_cluster_that_is_cut_in_two_replaces_nobody() {
     for member in &mut cluster.ring.members[..2] {
         member.down_for = Some(Duration::from_secs(86_400));
     }
-    assert_eq!(cluster.minute(cpu_of(9.0)).why, Why::MostAreDown { down: 2, members: 4 });
+    assert_eq!(cluster.minute(cpu_of(9.0)).why, DecisionReason::MostAreDown { down: 2, members: 4 });
 }
 
 #[test]
@@ -200,23 +200,23 @@ fn every_reason_is_a_sentence() {
     let (cpu, p99) = (load(LoadKind::Cpu, 0.71, 0.6), load(LoadKind::P99, 31_000.0, 20_000.0));
     let (operations, disk) = (load(LoadKind::Operations, 812.0, 5_000.0), load(LoadKind::Disk, 0.31, 0.7));
     let reasons = [
-        Why::NoRing,
-        Why::SeveralDatacentres { datacentres: 2 },
-        Why::Moving,
-        Why::Down { node: "n2".into(), down_for: minutes(4), replaced_after: minutes(30) },
-        Why::StartsAgainItself { node: "kula-1".into(), down_for: minutes(4) },
-        Why::MostAreDown { down: 2, members: 3 },
-        Why::Lost { node: "n2".into(), down_for: minutes(30) },
-        Why::TooFew { members: 2, min: 3 },
-        Why::TooMany { members: 10, max: 9 },
-        Why::Rests { rested: minutes(12), rest: minutes(30) },
-        Why::NoTargets,
-        Why::TooFewMinutes { minutes: 3, window: 10 },
-        Why::Above { load: cpu },
-        Why::AboveAtMost { load: p99, max: 9 },
-        Why::Fits { load: operations },
-        Why::Idle { load: disk },
-        Why::IdleAtLeast { load: operations, min: 3 },
+        DecisionReason::NoRing,
+        DecisionReason::SeveralDatacentres { datacentres: 2 },
+        DecisionReason::Moving,
+        DecisionReason::Down { node: "n2".into(), down_for: minutes(4), replaced_after: minutes(30) },
+        DecisionReason::StartsAgainItself { node: "kula-1".into(), down_for: minutes(4) },
+        DecisionReason::MostAreDown { down: 2, members: 3 },
+        DecisionReason::Lost { node: "n2".into(), down_for: minutes(30) },
+        DecisionReason::TooFew { members: 2, min: 3 },
+        DecisionReason::TooMany { members: 10, max: 9 },
+        DecisionReason::Rests { rested: minutes(12), rest: minutes(30) },
+        DecisionReason::NoTargets,
+        DecisionReason::TooFewMinutes { minutes: 3, window: 10 },
+        DecisionReason::Above { load: cpu },
+        DecisionReason::AboveAtMost { load: p99, max: 9 },
+        DecisionReason::Fits { load: operations },
+        DecisionReason::Idle { load: disk },
+        DecisionReason::IdleAtLeast { load: operations, min: 3 },
     ];
     insta::assert_snapshot!(reasons.map(|why| why.to_string()).join("\n"));
 }

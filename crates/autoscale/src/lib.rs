@@ -16,5 +16,5 @@ mod simulate;
 
 pub use actor::{AutoscaleActor, EXTENSION};
 pub use config::{AutoscaleConfig, ConfigError, ProvisionerKind, Share, Targets};
-pub use decide::{Change, Decision, Member, Minute, NodeMinutes, RingView, Signals, Why, decide};
+pub use decide::{Change, Decision, DecisionReason, Member, Minute, NodeMinutes, RingView, Signals, decide};
 pub use simulate::{Decided, TraceError, simulate};

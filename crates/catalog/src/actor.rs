@@ -74,7 +74,7 @@ pub struct Spawn {
 /// An event that returns to the machine through the mailbox.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
-struct Happened(Event);
+struct MachineEvent(Event);
 
 /// Makes the actor at path `catalog`, and the handle from which others read the schema. Call it before the actors run:
 /// it registers `Service::Catalog`.
@@ -142,7 +142,7 @@ impl CatalogActor {
     fn commit(&mut self, change: RingChange, ctx: &mut KulaContext<Self>) {
         let me = ctx.actor_ref().clone();
         // Delivery fails only while the node stops.
-        let reply = Reply::new(move |answer| drop(me.tell_forced(Happened(Event::committed(answer)))));
+        let reply = Reply::new(move |answer| drop(me.tell_forced(MachineEvent(Event::committed(answer)))));
         // If the ring actor is gone, the reply is dropped, which reports `RingError::Closed`.
         drop(self.parts.ring_actor.tell_forced(Commit { change, reply }));
     }
@@ -158,7 +158,7 @@ impl CatalogActor {
     fn send(&self, to: NodeId, message: PeerMessage, ctx: &KulaContext<Self>) {
         let me = ctx.actor_ref().clone();
         // Delivery fails only while the node stops.
-        self.parts.peers.send_message(message.encode(to), move |event| drop(me.tell_forced(Happened(event))));
+        self.parts.peers.send_message(message.encode(to), move |event| drop(me.tell_forced(MachineEvent(event))));
     }
 
     fn inbound(&mut self, inbound: Inbound, ctx: &mut KulaContext<Self>) {
@@ -287,10 +287,10 @@ impl Handler<DropType> for CatalogActor {
     }
 }
 
-impl Handler<Happened> for CatalogActor {
+impl Handler<MachineEvent> for CatalogActor {
     type Result = ();
 
-    fn handle(&mut self, Happened(event): Happened, ctx: &mut Self::Context) {
+    fn handle(&mut self, MachineEvent(event): MachineEvent, ctx: &mut Self::Context) {
         self.run(event, ctx);
     }
 }

@@ -4,7 +4,7 @@ use crate::{
     Context,
     machine::{Applied, Call, RingError},
 };
-use kula_clock::NoChance;
+use kula_clock::EntropyError;
 use kula_types::NameError;
 use serde::Deserialize;
 use std::time::Duration;
@@ -44,7 +44,7 @@ pub enum ArgumentError {
     Header { header: &'static str, value: String },
     /// The system gave no randomness for an idempotency key.
     #[error(transparent)]
-    NoChance(#[from] NoChance),
+    EntropyError(#[from] EntropyError),
 }
 
 /// A node's problem (RFC 9457).

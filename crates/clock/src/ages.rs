@@ -43,7 +43,7 @@ pub struct DirectoryAges {
 }
 
 struct Now {
-    standing: Standing,
+    acceptance: Acceptance,
     stored_at: Option<Mono>,
     /// The durable age, which peers may be told.
     own: DirectoryAge,
@@ -52,7 +52,7 @@ struct Now {
 
 /// Whether the members accept this node's directory.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Standing {
+enum Acceptance {
     Unproved,
     Welcome,
     /// A member remembers a higher age of this directory. Final for this process.
@@ -73,7 +73,7 @@ impl DirectoryAges {
         if planted(Mutant::PeerAgesForgotten) {
             peers.clear();
         }
-        let now = Mutex::new(Now { standing: Standing::Unproved, stored_at: None, own, peers });
+        let now = Mutex::new(Now { acceptance: Acceptance::Unproved, stored_at: None, own, peers });
         DirectoryAges { at_open: own, is_loss_accepted, now }
     }
 
@@ -90,14 +90,14 @@ impl DirectoryAges {
     /// Notes that a member accepted this process.
     pub fn welcomed(&self) {
         let mut now = self.now();
-        if now.standing == Standing::Unproved {
-            now.standing = Standing::Welcome;
+        if now.acceptance == Acceptance::Unproved {
+            now.acceptance = Acceptance::Welcome;
         }
     }
 
     /// Notes that a member refused this process because its directory is older than before.
     pub fn refused(&self) {
-        self.now().standing = Standing::Older;
+        self.now().acceptance = Acceptance::Older;
     }
 
     /// Whether the next renewal is due.
@@ -108,13 +108,13 @@ impl DirectoryAges {
     /// The ages that the next renewal stores; call `stored` when they are durable.
     pub fn next(&self) -> StoredAges {
         let now = self.now();
-        let own = match now.standing {
-            Standing::Unproved | Standing::Older => self.at_open,
-            Standing::Welcome if self.is_loss_accepted && now.own == self.at_open => {
+        let own = match now.acceptance {
+            Acceptance::Unproved | Acceptance::Older => self.at_open,
+            Acceptance::Welcome if self.is_loss_accepted && now.own == self.at_open => {
                 let losses_accepted = self.at_open.losses_accepted.saturating_add(1);
                 DirectoryAge { losses_accepted, ..self.at_open.renewed() }
             }
-            Standing::Welcome => now.own.renewed(),
+            Acceptance::Welcome => now.own.renewed(),
         };
         StoredAges { own, peers: now.peers.clone() }
     }

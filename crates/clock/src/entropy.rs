@@ -7,9 +7,9 @@ use std::sync::{Mutex, PoisonError};
 /// A source of random numbers for ids, secrets and jitter.
 pub trait Entropy: Send + Sync + 'static {
     /// Fills all of `bytes`. After an error they must not be used.
-    fn fill(&self, bytes: &mut [u8]) -> Result<(), NoChance>;
+    fn fill(&self, bytes: &mut [u8]) -> Result<(), EntropyError>;
 
-    fn draw(&self) -> Result<u64, NoChance> {
+    fn draw(&self) -> Result<u64, EntropyError> {
         let mut bytes = [0; 8];
         self.fill(&mut bytes)?;
         Ok(u64::from_le_bytes(bytes))
@@ -24,15 +24,15 @@ pub trait Entropy: Send + Sync + 'static {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the operating system gives no random numbers")]
-pub struct NoChance;
+pub struct EntropyError;
 
 /// The operating system's random numbers.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SystemEntropy;
 
 impl Entropy for SystemEntropy {
-    fn fill(&self, bytes: &mut [u8]) -> Result<(), NoChance> {
-        getrandom::fill(bytes).map_err(|_| NoChance)
+    fn fill(&self, bytes: &mut [u8]) -> Result<(), EntropyError> {
+        getrandom::fill(bytes).map_err(|_| EntropyError)
     }
 }
 
@@ -48,7 +48,7 @@ impl SeededEntropy {
 }
 
 impl Entropy for SeededEntropy {
-    fn fill(&self, bytes: &mut [u8]) -> Result<(), NoChance> {
+    fn fill(&self, bytes: &mut [u8]) -> Result<(), EntropyError> {
         let mut random = self.random.lock().unwrap_or_else(PoisonError::into_inner);
         for part in bytes.chunks_mut(8) {
             part.copy_from_slice(&random.next().to_le_bytes()[..part.len()]);

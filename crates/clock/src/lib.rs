@@ -14,7 +14,7 @@ pub mod stopwatch;
 
 pub use ages::{DirectoryAges, PeerAge, StoredAges};
 pub use cluster::ClusterClock;
-pub use entropy::{Entropy, NoChance, SeededEntropy, SystemEntropy};
+pub use entropy::{Entropy, EntropyError, SeededEntropy, SystemEntropy};
 pub use hlc::{Hlc, StampError, limits};
 pub use random::Random;
 pub use seam::{Clock, ManualClock, SystemClock};

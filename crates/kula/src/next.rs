@@ -207,7 +207,7 @@ mod tests {
     use crate::cluster::ClusterError;
     use clap::Parser;
     use kula_operator::codes;
-    use kula_records::{Format, ReadError, TransferError, Unfit};
+    use kula_records::{Format, ReadError, TransferError, Unrepresentable};
     use serde_json::json;
     use std::{io, time::Duration};
 
@@ -305,11 +305,11 @@ mod tests {
             TransferError::GaveUp { records: 1, waited: Duration::ZERO, why: "w".into(), can_resume: true },
             TransferError::Differs { node: "n1".into(), keys: 1, missing: 1, different: 0 },
             TransferError::Unread { nodes: vec!["n1".into()], why: "w".into() },
-            TransferError::Unfit {
+            TransferError::Unrepresentable {
                 key: "k".into(),
                 table: "shop.notes".into(),
                 format: Format::Csv,
-                unfit: Unfit::NotAnObject,
+                unfit: Unrepresentable::NotAnObject,
             },
             TransferError::Siblings { key: "my cart".into(), table: "kv.default".into() },
         ];

@@ -22,7 +22,7 @@ use kula_actor::{
     Supervisor,
 };
 use kula_catalog::{CatalogActor, SchemaHandle};
-use kula_clock::{ClusterClock, DirectoryAges, Entropy, Hlc, NoChance};
+use kula_clock::{ClusterClock, DirectoryAges, Entropy, EntropyError, Hlc};
 use kula_coordinator::{CoordinatorConfig, Coordinators, PeerSender};
 use kula_cql::connection::Bounds;
 use kula_disk::{Disk, atomic::StateError};
@@ -473,7 +473,7 @@ pub fn cql(
     gossip: &Gossip,
     control: &Control,
     parts: CqlParts,
-) -> Result<(), NoChance> {
+) -> Result<(), EntropyError> {
     let CqlParts { me, coordinators, operator, listener, port, bounds, workers } = parts;
     let parts = kula_cql::service::Parts {
         me,

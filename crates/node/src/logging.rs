@@ -16,14 +16,14 @@ const LINES_WAITING_MAX: usize = 8192;
 /// The node's logger. Must live as long as anything logs.
 pub struct Logging {
     pub log: Logger,
-    waiting: LastWords,
+    waiting: LogFlushGuard,
 }
 
 /// Writes the waiting lines when it is dropped, or earlier when a process that is about to end calls `say`.
 #[derive(Clone)]
-pub struct LastWords(Arc<Mutex<Option<slog_async::AsyncGuard>>>);
+pub struct LogFlushGuard(Arc<Mutex<Option<slog_async::AsyncGuard>>>);
 
-impl LastWords {
+impl LogFlushGuard {
     /// Writes all waiting lines. Later ones are lost.
     pub fn say(&self) {
         drop(self.0.lock().unwrap_or_else(PoisonError::into_inner).take());
@@ -31,7 +31,7 @@ impl LastWords {
 }
 
 impl Logging {
-    pub fn last_words(&self) -> LastWords {
+    pub fn last_words(&self) -> LogFlushGuard {
         self.waiting.clone()
     }
 }
@@ -66,7 +66,7 @@ pub fn start(format: LogFormat, level: LogLevel, node: &str) -> Logging {
         // The logger stays set for ever, because threads of the HTTP library may still log after a refused start.
         scope.cancel_reset();
     }
-    Logging { log, waiting: LastWords(Arc::new(Mutex::new(Some(guard)))) }
+    Logging { log, waiting: LogFlushGuard(Arc::new(Mutex::new(Some(guard)))) }
 }
 
 /// The logs of dependencies, which use `log`. Only warnings and errors matter to users of Kula. Messages of the HTTP

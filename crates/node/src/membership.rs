@@ -14,7 +14,7 @@ use kula_clock::{Clock, ClusterClock};
 use kula_fault::{Site, buggify};
 use kula_gossip::{Gossip, GossipEvent};
 use kula_operator::Readiness;
-use kula_replica::TableCommands;
+use kula_replica::SchemaCommands;
 use kula_ring::{Belonging, Changes, Members, RingChanged, RingHandle};
 use kula_storage::{BindCluster, IdentityActor, ShardActor};
 use kula_transport::{LinkState, Peers};
@@ -130,7 +130,7 @@ impl Handler<SchemaChanged> for MembershipActor {
     /// Passes the options of tables to the shards, which also delete the files of dropped tables.
     fn handle(&mut self, SchemaChanged(schema): SchemaChanged, _: &mut Self::Context) {
         let shards = &self.parts.shards;
-        for (shard, commands) in shards.iter().zip(TableCommands::for_shards(&schema, shards.len())) {
+        for (shard, commands) in shards.iter().zip(SchemaCommands::for_shards(&schema, shards.len())) {
             // Forced past the mailbox's bound, because changes of the schema are rare. Fails only if the node is
             // ending.
             drop(shard.tell_forced(commands.set));

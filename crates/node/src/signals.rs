@@ -4,7 +4,7 @@
 //!   log again.
 //! - Later the node stops in order. A second Ctrl-C ends the process at once, which loses no acknowledged write.
 
-use crate::logging::LastWords;
+use crate::logging::LogFlushGuard;
 use actix_rt::Arbiter;
 use slog::Logger;
 use std::{
@@ -47,7 +47,7 @@ impl Stop {
 }
 
 /// Handles signals until the process ends. Needs an actix `System`.
-pub fn watch(log: Logger, last_words: LastWords) -> io::Result<Stop> {
+pub fn watch(log: Logger, last_words: LogFlushGuard) -> io::Result<Stop> {
     let stop = Stop::default();
     let (heard, hears) = mpsc::sync_channel(1);
     let watched = stop.clone();
@@ -65,7 +65,7 @@ pub fn watch(log: Logger, last_words: LastWords) -> io::Result<Stop> {
     Ok(stop)
 }
 
-async fn watching(mut terminate: Signal, mut interrupt: Signal, stop: &Stop, log: &Logger, last_words: &LastWords) {
+async fn watching(mut terminate: Signal, mut interrupt: Signal, stop: &Stop, log: &Logger, last_words: &LogFlushGuard) {
     tokio::select! {
         _ = terminate.recv() => {}
         _ = interrupt.recv() => {}

@@ -13,14 +13,14 @@ pub struct Availability {
     /// already.
     pub spare: u32,
     /// Keyspaces in which some keys lack a quorum, the worst first.
-    pub lacking: Vec<Lacking>,
+    pub lacking: Vec<DegradedKeyspace>,
     /// Whether no key of any keyspace has a quorum.
     pub is_nothing_left: bool,
 }
 
 /// A keyspace in which some keys cannot be read or written at QUORUM.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Lacking {
+pub struct DegradedKeyspace {
     pub keyspace: String,
     /// Percentage of keys without a quorum, from 1 to 100. 100 means all keys.
     pub percent: u32,
@@ -45,7 +45,7 @@ impl Availability {
             spare = Some(spare.map_or(counted.spare, |least: u32| least.min(counted.spare)));
             if counted.lacking > 0 {
                 let percent = share(counted.lacking, ring.partitions);
-                lacking.push(Lacking { keyspace: keyspace.to_string(), percent });
+                lacking.push(DegradedKeyspace { keyspace: keyspace.to_string(), percent });
             }
         }
         lacking.sort_by(|one, other| other.percent.cmp(&one.percent).then_with(|| one.keyspace.cmp(&other.keyspace)));
@@ -107,7 +107,7 @@ mod tests {
         assert_eq!(without(&ring, &[]), Availability { spare: 1, lacking: vec![], is_nothing_left: false });
         assert_eq!(without(&ring, &[2]), Availability { spare: 0, lacking: vec![], is_nothing_left: false });
         let lost = without(&ring, &[2, 3]);
-        assert_eq!(lost.lacking, [Lacking { keyspace: "kv".into(), percent: 100 }]);
+        assert_eq!(lost.lacking, [DegradedKeyspace { keyspace: "kv".into(), percent: 100 }]);
         assert!(lost.is_nothing_left && !lost.is_whole());
     }
 

@@ -3,7 +3,7 @@
 use crate::survey::{Survey, ViewAnswer};
 use kula_placement::{KeyspaceSettings, Partitioner, Ring, RingContextKey, RingFacts, RingNode, Secret, limits};
 use kula_types::{ClusterId, NodeId, Timestamp};
-use kula_wire::verbs::status::{Health, NodeView, Sight, Stage};
+use kula_wire::verbs::status::{Health, NodeView, PeerObservation, Stage};
 use std::collections::BTreeMap;
 
 /// Node n1 is 1.
@@ -65,8 +65,8 @@ pub fn view(number: u128, count: u128) -> NodeView {
     }
 }
 
-pub fn sight(number: u128, health: Health, since_ms: u64) -> Sight {
-    Sight { node: id(number), name: format!("n{number}"), health, since_ms }
+pub fn sight(number: u128, health: Health, since_ms: u64) -> PeerObservation {
+    PeerObservation { node: id(number), name: format!("n{number}"), health, since_ms }
 }
 
 pub fn heard(view: NodeView) -> ViewAnswer {

@@ -6,7 +6,7 @@
 use crate::limits;
 use kula_placement::Ring;
 use kula_types::{NodeId, Timestamp};
-use kula_wire::verbs::status::{Health, NodeView, Sight, Stage};
+use kula_wire::verbs::status::{Health, NodeView, PeerObservation, Stage};
 use std::collections::BTreeMap;
 
 /// All that one node knows about the cluster.
@@ -72,7 +72,7 @@ impl Survey<'_> {
             is_member: true,
         };
         let mut nodes: Vec<ListedNode> = self.ring.nodes.iter().map(member).collect();
-        let is_there = |sight: &&Sight| self.ring.version == 0 || sight.health != Health::Down;
+        let is_there = |sight: &&PeerObservation| self.ring.version == 0 || sight.health != Health::Down;
         let heard_of = self.mine.sees.iter().filter(is_there).map(|sight| (sight.node, &sight.name));
         for (id, name) in heard_of.chain([(self.mine.node, &self.mine.name)]) {
             if nodes.iter().all(|node| node.id != id) {
@@ -159,7 +159,7 @@ impl Survey<'_> {
     }
 }
 
-pub(crate) fn sight_in(view: &NodeView, id: NodeId) -> Option<&Sight> {
+pub(crate) fn sight_in(view: &NodeView, id: NodeId) -> Option<&PeerObservation> {
     view.sees.iter().find(|sight| sight.node == id)
 }
 

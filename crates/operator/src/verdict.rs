@@ -4,7 +4,7 @@
 //! what is wrong, the worst first. The verdict's code explains the worst reason, or the lack of a quorum.
 
 use crate::{
-    availability::{Availability, Lacking},
+    availability::{Availability, DegradedKeyspace},
     codes::{self, Code},
     differences::Difference,
     limits,
@@ -127,7 +127,7 @@ fn headline(survey: &Survey<'_>, availability: &Availability) -> String {
 }
 
 /// `12 % of the keys of kv cannot be read or written at QUORUM`.
-fn lacking(worst: &Lacking, availability: &Availability) -> String {
+fn lacking(worst: &DegradedKeyspace, availability: &Availability) -> String {
     if availability.is_nothing_left {
         return "no key can be read or written at QUORUM".into();
     }

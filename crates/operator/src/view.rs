@@ -10,7 +10,7 @@ use kula_gossip::{Membership, PeerView, State};
 use kula_storage::{ShardStatistics, Statistics};
 use kula_transport::LinkState;
 use kula_types::{Mono, NodeId, span::millis};
-use kula_wire::verbs::status::{self, Health, HintsFor, NodeView, RefusedPeer, Sight, SlowestMailbox};
+use kula_wire::verbs::status::{self, Health, HintsFor, NodeView, PeerObservation, RefusedPeer, SlowestMailbox};
 use std::time::Duration;
 
 /// Most bytes of a text in a view. Longer names, which other nodes chose, are cut.
@@ -99,9 +99,9 @@ impl OperatorParts {
 }
 
 /// How this node sees each other node.
-fn sights(membership: &Membership, now: Mono) -> Vec<Sight> {
+fn sights(membership: &Membership, now: Mono) -> Vec<PeerObservation> {
     let others = membership.nodes.iter().filter(|(id, _)| **id != membership.me);
-    let sight = |(id, view): (&NodeId, &PeerView)| Sight {
+    let sight = |(id, view): (&NodeId, &PeerView)| PeerObservation {
         node: *id,
         name: cut(&view.introduction.name),
         health: health(view),

@@ -74,7 +74,7 @@ impl Quorum {
 
 /// An owner that must fetch a key, and the owner that goes whose data it takes.
 #[derive(Clone, Copy, PartialEq, Eq)]
-struct Heir {
+struct Successor {
     node: NodeId,
     predecessor: Option<NodeId>,
 }
@@ -96,7 +96,7 @@ impl Ring {
 
     /// The nodes that must fetch a key with these owners. One may be named more than once.
     pub fn receivers(&self, sets: &OwnerSets) -> impl Iterator<Item = NodeId> {
-        self.heirs(sets).into_iter().map(|heir| heir.node)
+        self.successors(sets).into_iter().map(|successor| successor.node)
     }
 
     fn arrivals_in(&self, since: impl Fn(Phase) -> Option<u64>) -> Vec<Arrival> {
@@ -107,7 +107,7 @@ impl Ring {
             for range in self.segments(partition) {
                 for (keyspace, settings) in &self.keyspaces {
                     let sets = self.owner_sets(settings, range.through);
-                    arrivals.extend(self.heirs(&sets).into_iter().map(|Heir { node, predecessor }| {
+                    arrivals.extend(self.successors(&sets).into_iter().map(|Successor { node, predecessor }| {
                         let (keyspace, quorum) = (keyspace.clone(), self.quorum(&sets.before, node));
                         Arrival { node, partition, since, keyspace, range, predecessor, quorum }
                     }));
@@ -135,25 +135,25 @@ impl Ring {
     /// Each new owner takes the place of one that goes, of its own data centre if possible. It copies that one, so each
     /// write has as many owners as before, whatever its level was. If more owners go than come, a write may be at those
     /// alone, so all owners of after take what they hold.
-    fn heirs(&self, OwnerSets { before, after }: &OwnerSets) -> Vec<Heir> {
+    fn successors(&self, OwnerSets { before, after }: &OwnerSets) -> Vec<Successor> {
         let mut gone: Vec<NodeId> = before.iter().copied().filter(|node| !after.contains(node)).collect();
         let new = after.iter().copied().filter(|node| !before.contains(node));
-        let mut heirs: Vec<Heir> = new.map(|node| Heir { node, predecessor: None }).collect();
+        let mut successors: Vec<Successor> = new.map(|node| Successor { node, predecessor: None }).collect();
         for is_near in [true, false] {
-            for heir in heirs.iter_mut().filter(|heir| heir.predecessor.is_none()) {
-                let dc = self.node(heir.node).map(|node| node.dc.as_str());
+            for successor in successors.iter_mut().filter(|successor| successor.predecessor.is_none()) {
+                let dc = self.node(successor.node).map(|node| node.dc.as_str());
                 let fits = |old: &NodeId| !is_near || self.dc_before(*old) == dc;
-                heir.predecessor = gone.iter().position(fits).map(|at| gone.remove(at));
+                successor.predecessor = gone.iter().position(fits).map(|at| gone.remove(at));
             }
         }
         for &node in after {
-            heirs.extend(gone.iter().map(|&old| Heir { node, predecessor: Some(old) }));
+            successors.extend(gone.iter().map(|&old| Successor { node, predecessor: Some(old) }));
         }
-        for heir in &mut heirs {
-            heir.predecessor.take_if(|old| self.is_lost(*old));
+        for successor in &mut successors {
+            successor.predecessor.take_if(|old| self.is_lost(*old));
         }
-        heirs.dedup();
-        heirs
+        successors.dedup();
+        successors
     }
 
     fn dc_before(&self, node: NodeId) -> Option<&str> {

@@ -1,6 +1,6 @@
 //! The errors that end an import or an export.
 
-use crate::{Format, ReadError, RequestError, Unfit, shortened};
+use crate::{Format, ReadError, RequestError, Unrepresentable, shortened};
 use kula_client::{ClientError, Problem};
 use kula_types::Consistency;
 use std::{io, time::Duration};
@@ -28,7 +28,7 @@ pub enum TransferError {
     Unread { nodes: Vec<String>, why: String },
     /// No file was written.
     #[error("the key {key:?} cannot be written as {format}: {unfit}")]
-    Unfit { key: String, table: String, format: Format, unfit: Unfit },
+    Unrepresentable { key: String, table: String, format: Format, unfit: Unrepresentable },
     /// No file was written.
     #[error("the key {key:?} has more siblings than a line of a file holds: concurrent writes that nobody has merged")]
     Siblings { key: String, table: String },
@@ -54,11 +54,11 @@ pub enum TransferError {
 
 impl TransferError {
     /// The error of a key whose values cannot be written.
-    pub fn unfit(key: &[u8], table: String, format: Format, unfit: Unfit) -> Self {
+    pub fn unfit(key: &[u8], table: String, format: Format, unfit: Unrepresentable) -> Self {
         let key = shortened(&String::from_utf8_lossy(key));
         match unfit {
-            Unfit::SiblingsTooLarge => TransferError::Siblings { key, table },
-            unfit => TransferError::Unfit { key, table, format, unfit },
+            Unrepresentable::SiblingsTooLarge => TransferError::Siblings { key, table },
+            unfit => TransferError::Unrepresentable { key, table, format, unfit },
         }
     }
 

@@ -5,7 +5,7 @@
 //! and the table is read only once.
 
 use crate::{
-    Digest, Format, Nodes, Observer, Output, Progress, Reader, Stored, Table, TransferError, Unfit, Writer,
+    Digest, Format, Nodes, Observer, Output, Progress, Reader, Stored, Table, TransferError, Unrepresentable, Writer,
     files::nameless,
     limits::FILE_BUFFER_BYTES,
     pages::{Pages, Scan},
@@ -119,7 +119,7 @@ impl Export<'_> {
             for entry in &page {
                 let stored = entry.stored();
                 if entry.more > 0 {
-                    return Err(self.unfit(stored.key, Unfit::SiblingsTooLarge));
+                    return Err(self.unfit(stored.key, Unrepresentable::SiblingsTooLarge));
                 }
                 take(stored)?;
                 bytes += u64::try_from(stored.bytes()).unwrap_or(u64::MAX);
@@ -131,7 +131,7 @@ impl Export<'_> {
         Ok(exported)
     }
 
-    fn unfit(&self, key: &[u8], unfit: Unfit) -> TransferError {
+    fn unfit(&self, key: &[u8], unfit: Unrepresentable) -> TransferError {
         TransferError::unfit(key, self.table.name.to_string(), self.format, unfit)
     }
 }

@@ -32,7 +32,7 @@ mod verify;
 pub use digest::Digest;
 pub use error::TransferError;
 pub use export::{Export, Exported};
-pub use format::{Format, ReadError, Reader, Record, Sibling, Stored, Unfit, Writer, shortened};
+pub use format::{Format, ReadError, Reader, Record, Sibling, Stored, Unrepresentable, Writer, shortened};
 pub use http::{Http, NodeClient, RequestError, Response};
 pub use import::{Import, Imported, Importing, Source, Stop, Totals};
 pub use ledger::Comparison;

@@ -14,9 +14,9 @@ pub mod machine;
 mod messages;
 mod metrics;
 pub mod range;
+mod schema_commands;
 #[cfg(test)]
 mod scripts;
-mod table_commands;
 pub mod verbs;
 
 pub use actor::{ReplicaActor, Replicas, Spawn, spawn};
@@ -24,4 +24,4 @@ pub use error::ReplicaError;
 pub use guest::GuestWrite;
 pub use kula_storage::RangePage;
 pub use messages::{Fence, Op, Origin, Outcome, OutcomeReply, ReplicaBatch, Request, Wanted};
-pub use table_commands::TableCommands;
+pub use schema_commands::SchemaCommands;

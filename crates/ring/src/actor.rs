@@ -109,7 +109,7 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> (ActorRef<RingActor>, RingHan
 /// An event that returns to the machine through the mailbox.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
-struct Happened(Event);
+struct MachineEvent(Event);
 
 impl RingActor {
     fn new(parts: Parts) -> Self {
@@ -174,7 +174,7 @@ impl RingActor {
     fn send(&self, to: NodeId, message: PeerMessage, ctx: &KulaContext<Self>) {
         let me = ctx.actor_ref().clone();
         // Delivery fails only while the node stops.
-        self.parts.peers.send_message(message.encode(to), move |event| drop(me.tell_forced(Happened(event))));
+        self.parts.peers.send_message(message.encode(to), move |event| drop(me.tell_forced(MachineEvent(event))));
     }
 
     fn inbound(&mut self, inbound: Inbound, ctx: &mut KulaContext<Self>) {
@@ -212,10 +212,10 @@ impl Actor for RingActor {
 
 supervised!(RingActor);
 
-impl Handler<Happened> for RingActor {
+impl Handler<MachineEvent> for RingActor {
     type Result = ();
 
-    fn handle(&mut self, Happened(event): Happened, ctx: &mut Self::Context) {
+    fn handle(&mut self, MachineEvent(event): MachineEvent, ctx: &mut Self::Context) {
         self.run(event, ctx);
     }
 }

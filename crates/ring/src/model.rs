@@ -28,7 +28,7 @@ struct Member {
 }
 
 /// A message on its way to a member.
-enum Parcel {
+enum Packet {
     Prepare(NodeId, Prepare),
     Accept(NodeId, Accept),
     Pull(NodeId, u64),
@@ -48,7 +48,7 @@ struct World {
     now: Mono,
     members: Vec<Member>,
     /// Messages by delivery time and a number, with the boot of the receiver if only that process may get it.
-    mail: BTreeMap<(Mono, u64), (usize, Option<u64>, Parcel)>,
+    mail: BTreeMap<(Mono, u64), (usize, Option<u64>, Packet)>,
     numbers: u64,
     faults: bool,
     rings: BTreeMap<u64, Arc<Ring>>,
@@ -106,13 +106,13 @@ impl World {
         self.numbers
     }
 
-    fn post(&mut self, to: usize, boot: Option<u64>, after: Duration, parcel: Parcel) {
+    fn post(&mut self, to: usize, boot: Option<u64>, after: Duration, packet: Packet) {
         let key = (self.now.after(after), self.number());
-        self.mail.insert(key, (to, boot, parcel));
+        self.mail.insert(key, (to, boot, packet));
     }
 
     /// Over the network.
-    fn send(&mut self, to: NodeId, again: impl Fn() -> Parcel) {
+    fn send(&mut self, to: NodeId, again: impl Fn() -> Packet) {
         let to = index(to);
         if self.faults && self.random.percent(15) {
             return;
@@ -133,7 +133,7 @@ impl World {
         // `ballots::load` does the same.
         let acceptor = if acceptor.version == ring.version + 1 { acceptor } else { Acceptor::of(ring.version + 1) };
         member.machine = Some(Machine::new(MachineInit { me, join, drawn: drawn(), ring, acceptor }));
-        self.post(at, Some(boot), Duration::ZERO, Parcel::Tick);
+        self.post(at, Some(boot), Duration::ZERO, Packet::Tick);
     }
 
     fn crash(&mut self, at: usize) {
@@ -155,7 +155,7 @@ impl World {
             match effect {
                 Effect::Reply { reply, .. } => {
                     let (from, asked) = sender.expect("a reply to a question");
-                    self.send(from, || Parcel::PeerReply(id(at), asked, reply.clone()));
+                    self.send(from, || Packet::PeerReply(id(at), asked, reply.clone()));
                 }
                 other => self.obey(at, other),
             }
@@ -222,25 +222,25 @@ impl World {
         let late = limits::REQUEST_TIMEOUT;
         match effect {
             Effect::Send { to, message: PeerMessage::Prepare(prepare) } => {
-                self.send(to, || Parcel::Prepare(from, prepare.clone()));
+                self.send(to, || Packet::Prepare(from, prepare.clone()));
                 let (version, ballot) = (prepare.version, prepare.ballot);
                 let silence = Event::Prepared { from: to, version, ballot, answer: None };
-                self.post(at, Some(boot), late, Parcel::Silence(silence));
+                self.post(at, Some(boot), late, Packet::Silence(silence));
             }
             Effect::Send { to, message: PeerMessage::Accept(accept) } => {
-                self.send(to, || Parcel::Accept(from, accept.clone()));
+                self.send(to, || Packet::Accept(from, accept.clone()));
                 let (version, ballot) = (accept.version, accept.ballot);
                 let silence = Event::Accepted { from: to, version, ballot, answer: None };
-                self.post(at, Some(boot), late, Parcel::Silence(silence));
+                self.post(at, Some(boot), late, Packet::Silence(silence));
             }
             Effect::Send { to, message: PeerMessage::Pull { have } } => {
-                self.send(to, || Parcel::Pull(from, have));
-                self.post(at, Some(boot), late, Parcel::Silence(Event::Pulled { from: to, answer: None }));
+                self.send(to, || Packet::Pull(from, have));
+                self.post(at, Some(boot), late, Packet::Silence(Event::Pulled { from: to, answer: None }));
             }
             Effect::Send { to, message: PeerMessage::Learn(learn) } => {
-                self.send(to, || Parcel::Learn(from, learn.clone()));
+                self.send(to, || Packet::Learn(from, learn.clone()));
             }
-            Effect::Wake { after } => self.post(at, Some(boot), after, Parcel::Woken),
+            Effect::Wake { after } => self.post(at, Some(boot), after, Packet::Woken),
             Effect::Answer { id, answer } => {
                 let name = self.wanted.remove(&id).expect("a commit is answered once");
                 match answer {
@@ -258,35 +258,35 @@ impl World {
         }
     }
 
-    fn deliver(&mut self, at: usize, parcel: Parcel) {
+    fn deliver(&mut self, at: usize, packet: Packet) {
         let ask = RequestId(self.number());
-        match parcel {
-            Parcel::Prepare(from, prepare) => {
+        match packet {
+            Packet::Prepare(from, prepare) => {
                 let asked = Some((prepare.version, prepare.ballot));
                 self.step_for(at, Some((from, asked)), Event::Prepare { id: ask, from, prepare });
             }
-            Parcel::Accept(from, accept) => {
+            Packet::Accept(from, accept) => {
                 let asked = Some((accept.version, accept.ballot));
                 self.step_for(at, Some((from, asked)), Event::Accept { id: ask, from, accept });
             }
-            Parcel::Pull(from, have) => self.step_for(at, Some((from, None)), Event::PullRing { id: ask, from, have }),
-            Parcel::Learn(from, learn) => self.step(at, Event::Learn { from, ring: learn.ring.0 }),
-            Parcel::PeerReply(from, Some((version, ballot)), PeerReply::Prepared(answer)) => {
+            Packet::Pull(from, have) => self.step_for(at, Some((from, None)), Event::PullRing { id: ask, from, have }),
+            Packet::Learn(from, learn) => self.step(at, Event::Learn { from, ring: learn.ring.0 }),
+            Packet::PeerReply(from, Some((version, ballot)), PeerReply::Prepared(answer)) => {
                 self.step(at, Event::Prepared { from, version, ballot, answer: Some(answer) });
             }
-            Parcel::PeerReply(from, Some((version, ballot)), PeerReply::Accepted(answer)) => {
+            Packet::PeerReply(from, Some((version, ballot)), PeerReply::Accepted(answer)) => {
                 self.step(at, Event::Accepted { from, version, ballot, answer: Some(answer) });
             }
-            Parcel::PeerReply(from, _, PeerReply::Pulled(answer)) => {
+            Packet::PeerReply(from, _, PeerReply::Pulled(answer)) => {
                 self.step(at, Event::Pulled { from, answer: Some(answer) })
             }
-            Parcel::PeerReply(_, None, _) => panic!("a vote is on a version"),
-            Parcel::Silence(event) => self.step(at, event),
-            Parcel::Woken => self.step(at, Event::Woken),
-            Parcel::Tick => {
+            Packet::PeerReply(_, None, _) => panic!("a vote is on a version"),
+            Packet::Silence(event) => self.step(at, event),
+            Packet::Woken => self.step(at, Event::Woken),
+            Packet::Tick => {
                 let cluster_view = self.cluster_view(at);
                 let boot = self.members[at].boot;
-                self.post(at, Some(boot), limits::TICK, Parcel::Tick);
+                self.post(at, Some(boot), limits::TICK, Packet::Tick);
                 self.step(at, Event::Tick { cluster_view });
             }
         }
@@ -324,10 +324,10 @@ impl World {
         while let Some(entry) = self.mail.first_entry()
             && entry.key().0 <= end
         {
-            let ((at_time, _), (at, boot, parcel)) = entry.remove_entry();
+            let ((at_time, _), (at, boot, packet)) = entry.remove_entry();
             self.now = at_time.max(self.now);
             if boot.is_none_or(|boot| boot == self.members[at].boot) {
-                self.deliver(at, parcel);
+                self.deliver(at, packet);
             }
         }
         self.now = end;
@@ -376,14 +376,14 @@ impl World {
 
 /// Counts of events over all seeds, which show that the model reaches the situations it was written for.
 #[derive(Default, Debug)]
-struct Met {
+struct Coverage {
     versions: usize,
     crashes: u64,
     unknown: u64,
     refused: usize,
 }
 
-fn run(seed: u64, met: &mut Met) {
+fn run(seed: u64, met: &mut Coverage) {
     let mut world = World::new(seed, 3 + usize::try_from(seed % 3).unwrap());
     world.fault_phase();
     world.heal();
@@ -404,7 +404,7 @@ fn run(seed: u64, met: &mut Met) {
 
 #[test]
 fn no_version_is_decided_twice_nothing_acknowledged_is_lost_and_it_heals() {
-    let mut met = Met::default();
+    let mut met = Coverage::default();
     let seeds = std::env::var("RING_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(60);
     for seed in 0..seeds {
         let ran = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| run(seed, &mut met)));

@@ -25,7 +25,7 @@ use kula_gossip::{FactKey, GossipEvent, RingFact};
 use kula_placement::{KeyspaceSettings, Partitioner, Ring, RingFacts, RingNode, Secret};
 use kula_transport::SeedState;
 use kula_types::{ClusterId, Mono, NodeId};
-use kula_wire::verbs::ring::{Accept, Accepted, Ballot, Learn, Objection, Prepare, Prepared, PulledRing, Vote};
+use kula_wire::verbs::ring::{Accept, Accepted, Ballot, Learn, Prepare, Prepared, PulledRing, Rejection, Vote};
 use std::{collections::BTreeMap, fmt::Write, sync::Arc};
 
 pub(crate) fn node(number: u128) -> RingNode {
@@ -220,11 +220,11 @@ impl Script {
             }
             ["objects", from, ref what @ ..] => {
                 let objection = match what {
-                    ["behind"] => Objection::Behind { have: 0 },
-                    ["stranger"] => Objection::Stranger,
-                    ["full"] => Objection::NotKept,
-                    ["decided", ring] => Objection::Decided { ring: self.ring(ring).into() },
-                    [higher] => Objection::Promised { ballot: ballot("n9", number(&[higher], "higher=").unwrap()) },
+                    ["behind"] => Rejection::Behind { have: 0 },
+                    ["stranger"] => Rejection::Stranger,
+                    ["full"] => Rejection::NotKept,
+                    ["decided", ring] => Rejection::Decided { ring: self.ring(ring).into() },
+                    [higher] => Rejection::Promised { ballot: ballot("n9", number(&[higher], "higher=").unwrap()) },
                     _ => panic!("no such objection: {line}"),
                 };
                 self.prepared(from, Prepared::No(objection))
@@ -304,13 +304,13 @@ fn shown_vote(vote: Option<&Vote>) -> String {
     })
 }
 
-fn objection(objection: &Objection) -> String {
+fn objection(objection: &Rejection) -> String {
     match objection {
-        Objection::Promised { ballot } => format!("no, promised {}", shown_ballot(ballot)),
-        Objection::Decided { ring } => format!("no, decided: {}", shown_bytes(&ring.0)),
-        Objection::Behind { have } => format!("no, have only ring {have}"),
-        Objection::Stranger => "no, a stranger".into(),
-        Objection::NotKept => "no, not kept".into(),
+        Rejection::Promised { ballot } => format!("no, promised {}", shown_ballot(ballot)),
+        Rejection::Decided { ring } => format!("no, decided: {}", shown_bytes(&ring.0)),
+        Rejection::Behind { have } => format!("no, have only ring {have}"),
+        Rejection::Stranger => "no, a stranger".into(),
+        Rejection::NotKept => "no, not kept".into(),
     }
 }
 

@@ -16,7 +16,7 @@ use kula_schema::TableKind;
 use kula_sim::{
     client::{error_text, operation_of, operations_of},
     oracle::{Dated, Expectation, KeyId},
-    plan::{Operation, Wish},
+    plan::{Command, Operation},
     run::{BUCKET, KEYSPACE, REGISTERS, name_of},
     time::{self, Micros},
     world::AnswerQueue,
@@ -40,7 +40,7 @@ struct ObservedAnswer {
 }
 
 /// An operation under way or over.
-struct Going {
+struct OperationState {
     machine: usize,
     client: usize,
     key: Option<KeyId>,
@@ -67,7 +67,7 @@ pub enum Outcome {
 #[derive(Default)]
 pub struct Clients {
     answers: AnswerQueue<ObservedAnswer>,
-    going: BTreeMap<usize, Going>,
+    going: BTreeMap<usize, OperationState>,
     contexts: BTreeMap<(usize, KeyId), String>,
     added: BTreeMap<TableId, Vec<PartitionKey>>,
     scans: BTreeMap<(usize, bool), PartitionKey>,
@@ -98,10 +98,14 @@ impl Clients {
             return cluster.count("operations: nobody there");
         }
         cluster.count("operations");
-        let (name, id, causal) = match operation.wish {
-            Wish::Add { causal } | Wish::Scan { causal, .. } | Wish::CreateTable { causal } => named(cluster, causal),
-            Wish::ReadAdded { back } => named(cluster, back % 2 == 0),
-            Wish::CausalPut { .. } | Wish::CausalDelete { .. } | Wish::CausalGet { .. } => named(cluster, true),
+        let (name, id, causal) = match operation.command {
+            Command::Add { causal } | Command::Scan { causal, .. } | Command::CreateTable { causal } => {
+                named(cluster, causal)
+            }
+            Command::ReadAdded { back } => named(cluster, back % 2 == 0),
+            Command::CausalPut { .. } | Command::CausalDelete { .. } | Command::CausalGet { .. } => {
+                named(cluster, true)
+            }
             _ => named(cluster, false),
         };
         let Some(id) = id else { return };
@@ -113,39 +117,41 @@ impl Clients {
         };
         let lives = |ttl: Option<Micros>| ttl.map(Duration::from_micros);
         let table = (name, id);
-        match operation.wish {
-            Wish::Add { .. } => {
+        match operation.command {
+            Command::Add { .. } => {
                 let key = PartitionKey::copy_from(format!("s{index:06}").as_bytes());
                 self.added.entry(id).or_default().push(key.clone());
                 self.write(cluster, index, &operation, (table, key), Intent::of(value));
             }
-            Wish::ReadAdded { back } => {
+            Command::ReadAdded { back } => {
                 let added = self.added.get(&id).map(Vec::as_slice).unwrap_or_default();
                 let Some(key) = added.len().checked_sub(1 + back).and_then(|at| added.get(at)).cloned() else { return };
                 self.read(cluster, index, &operation, (table, key));
             }
-            Wish::Put { key, timestamp, ttl, .. } => {
+            Command::Put { key, timestamp, ttl, .. } => {
                 let dated = |off: i64| time::stamp(time::WALL_START + i64::try_from(cluster.now()).unwrap_or(0) + off);
                 let intent = Intent { timestamp: timestamp.map(dated), ttl: lives(ttl), ..Intent::of(value) };
                 self.write(cluster, index, &operation, (table, key_of(key)), intent);
             }
-            Wish::Delete { key, .. } => {
+            Command::Delete { key, .. } => {
                 self.write(cluster, index, &operation, (table, key_of(key)), Intent::of(Change::Delete))
             }
-            Wish::CausalPut { key, with_context, ttl, .. } => {
+            Command::CausalPut { key, with_context, ttl, .. } => {
                 let context = self.context(operation.client, id, &key_of(key), with_context);
                 let intent = Intent { context, ttl: lives(ttl), ..Intent::of(value) };
                 self.write(cluster, index, &operation, (table, key_of(key)), intent);
             }
-            Wish::CausalDelete { key, with_context, .. } => {
+            Command::CausalDelete { key, with_context, .. } => {
                 let context = self.context(operation.client, id, &key_of(key), with_context);
                 let intent = Intent { context, ..Intent::of(Change::Delete) };
                 self.write(cluster, index, &operation, (table, key_of(key)), intent);
             }
-            Wish::Get { key } | Wish::CausalGet { key } => self.read(cluster, index, &operation, (table, key_of(key))),
-            Wish::Scan { limit, .. } => self.scan(cluster, index, &operation, table, causal, limit),
-            Wish::CreateTable { causal } => self.create_table(cluster, index, &operation, causal),
-            _ => unreachable!("the plan leaves {:?} to level 1", operation.wish),
+            Command::Get { key } | Command::CausalGet { key } => {
+                self.read(cluster, index, &operation, (table, key_of(key)))
+            }
+            Command::Scan { limit, .. } => self.scan(cluster, index, &operation, table, causal, limit),
+            Command::CreateTable { causal } => self.create_table(cluster, index, &operation, causal),
+            _ => unreachable!("the plan leaves {:?} to level 1", operation.command),
         }
     }
 
@@ -153,7 +159,13 @@ impl Clients {
         self.contexts.get(&(client, (table, key.clone()))).filter(|_| wanted).cloned()
     }
 
-    fn going(&mut self, cluster: &Cluster, index: usize, operation: &Operation, key: Option<KeyId>) -> &mut Going {
+    fn going(
+        &mut self,
+        cluster: &Cluster,
+        index: usize,
+        operation: &Operation,
+        key: Option<KeyId>,
+    ) -> &mut OperationState {
         let machine = operation.machine;
         let life = cluster.machines[machine].life.borrow();
         let settings = life.as_ref().and_then(|life| {
@@ -162,7 +174,7 @@ impl Clients {
         });
         let (rf, read_repair) = settings.unwrap_or((1, ReadRepair::Off));
         let need = operation.level.required(rf).map_or(1, |need| usize::try_from(need).unwrap_or(1));
-        let going = Going {
+        let going = OperationState {
             machine,
             client: operation.client,
             key,
@@ -292,12 +304,12 @@ impl Clients {
         self.going(cluster, index, operation, None);
         let kind = Some(if causal { "causal" } else { "lww" }.to_owned());
         // Few names, so that two nodes make the same one.
-        let wish = CreateTable { name: format!("t{}", index % 7), kind, options: None };
-        cluster.line(|| said(index, operation, "create", &PartitionKey::copy_from(wish.name.as_bytes())));
+        let command = CreateTable { name: format!("t{}", index % 7), kind, options: None };
+        cluster.line(|| said(index, operation, "create", &PartitionKey::copy_from(command.name.as_bytes())));
         let reply = self.reply(cluster, (index, operation.machine), ClientAnswer::Table);
         let timeout = Duration::from_micros(operation.within);
         let request: Request = Box::new(move |handles: Handles| {
-            Box::pin(async move { reply.send(handles.operator.create_table(KEYSPACE, wish, timeout).await) })
+            Box::pin(async move { reply.send(handles.operator.create_table(KEYSPACE, command, timeout).await) })
         });
         cluster.machines[operation.machine].ask(request);
     }
@@ -308,9 +320,9 @@ impl Clients {
         self.asked += 1;
         let Some(table) = cluster.oracle.tables.get(&key.0) else { return index };
         let name = if table.kind == TableKind::Causal { BUCKET } else { REGISTERS };
-        let wish = Wish::Get { key: 0 };
+        let command = Command::Get { key: 0 };
         let operation =
-            Operation { at: 0, client: usize::MAX, machine, wish, level, within: 5 * time::SECOND, bytes: 0 };
+            Operation { at: 0, client: usize::MAX, machine, command, level, within: 5 * time::SECOND, bytes: 0 };
         self.read(cluster, index, &operation, ((name, key.0), key.1.clone()));
         index
     }
@@ -451,7 +463,7 @@ fn judge_order(cluster: &mut Cluster, index: usize, key: &KeyId, dated: Dated, b
     }
 }
 
-impl Going {
+impl OperationState {
     /// The node's time while the request was under way, at the least and at the most. `wall`: when it answered.
     fn walls(&self, cluster: &Cluster, wall: i64) -> (i64, i64) {
         let lasted = i64::try_from(cluster.now() - self.dated.began).unwrap_or(i64::MAX / 4);

@@ -6,7 +6,7 @@ use kula_disk::sim::{Fault as DiskFault, SyncFault};
 use kula_fault::Mutant;
 use kula_placement::ReadRepair;
 use kula_sim::{
-    plan::{Fault, FaultKind, Operation, Plan as Machines, Wish},
+    plan::{Command, Fault, FaultKind, Operation, Plan as Machines},
     process::Host,
     time::{Micros, SECOND},
 };
@@ -87,14 +87,21 @@ impl Plan {
         let mut random = Random::new(seed ^ 0x6163_746f_7273);
         let lasts = plan.lasts.min(LASTS_MAX);
         let nodes = plan.hosts.len();
-        let is_done = |wish: &Wish| {
+        let is_done = |command: &Command| {
             !matches!(
-                wish,
-                Wish::Rows { .. } | Wish::Made { .. } | Wish::DropTable | Wish::Alter { .. } | Wish::Repeat { .. }
+                command,
+                Command::Rows { .. }
+                    | Command::Made { .. }
+                    | Command::DropTable
+                    | Command::Alter { .. }
+                    | Command::Repeat { .. }
             )
         };
-        let operations =
-            plan.operations.into_iter().filter(|operation| operation.at < lasts && is_done(&operation.wish)).collect();
+        let operations = plan
+            .operations
+            .into_iter()
+            .filter(|operation| operation.at < lasts && is_done(&operation.command))
+            .collect();
         // Level 1's are spread over a longer time.
         let squeeze = (plan.lasts / lasts).max(1);
         let mut faults: Vec<Planned> = plan

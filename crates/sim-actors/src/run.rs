@@ -16,7 +16,7 @@ use kula_placement::ReadRepair;
 use kula_sim::{
     oracle::KeyId,
     run::{BUCKET, KEYSPACE, REGISTERS},
-    suite::Ran,
+    suite::SeedResult,
     time::{Micros, SECOND, mono},
 };
 use kula_types::Consistency;
@@ -43,10 +43,10 @@ pub struct Report {
     pub story: Story,
 }
 
-impl From<Report> for Ran {
-    fn from(report: Report) -> Ran {
+impl From<Report> for SeedResult {
+    fn from(report: Report) -> SeedResult {
         let Report { seed, violations, hash, loaded, virtual_time, counts, fired, .. } = report;
-        Ran { seed, violations, history: (hash, virtual_time), loaded, virtual_time, counts, fired }
+        SeedResult { seed, violations, history: (hash, virtual_time), loaded, virtual_time, counts, fired }
     }
 }
 
@@ -238,8 +238,8 @@ impl Stage {
         let Some(machine) = self.cluster.ready().next() else { return };
         let altered = self.ask(machine, |handles| {
             Box::pin(async move {
-                let wish = AlterKeyspace { read_repair: Some("blocking".into()), ..AlterKeyspace::default() };
-                handles.operator.alter_keyspace(KEYSPACE, wish, Duration::from_secs(20)).await
+                let command = AlterKeyspace { read_repair: Some("blocking".into()), ..AlterKeyspace::default() };
+                handles.operator.alter_keyspace(KEYSPACE, command, Duration::from_secs(20)).await
             })
         });
         if !matches!(altered, Some(Ok(_))) && !self.has_outcast() {
@@ -372,8 +372,8 @@ async fn make(handles: &Handles, rf: u32, read_repair: ReadRepair) -> Result<(),
     };
     handles.operator.create_keyspace(keyspace, timeout).await?;
     for (name, kind) in [(REGISTERS, "lww"), (BUCKET, "causal")] {
-        let wish = CreateTable { name: name.into(), kind: Some(kind.into()), options: None };
-        handles.operator.create_table(KEYSPACE, wish, timeout).await?;
+        let command = CreateTable { name: name.into(), kind: Some(kind.into()), options: None };
+        handles.operator.create_table(KEYSPACE, command, timeout).await?;
     }
     Ok(())
 }

@@ -4,10 +4,10 @@ use crate::{
     history::History,
     members,
     oracle::{Dated, Expectation, KeyId, Made},
-    plan::{Operation, Plan, TABLE_NAMES, Wish},
+    plan::{Command, Operation, Plan, TABLE_NAMES},
     process::{Message, Queue},
     refused,
-    rows::{self, Question, RowWish},
+    rows::{self, Question, RowCommand},
     run::{BUCKET, KEYSPACE, REGISTERS, ROWS, name_of},
     time::{self, Micros},
     world::{AnswerQueue, World},
@@ -38,7 +38,7 @@ pub enum ClientAnswer {
 }
 
 /// An operation under way or over.
-struct Going {
+struct OperationState {
     machine: usize,
     client: usize,
     key: Option<KeyId>,
@@ -54,7 +54,7 @@ struct Going {
     read_repair: ReadRepair,
     need: usize,
     /// The request that is tried again if its fate is unknown, and the number of tries left.
-    again: Option<(Again, usize)>,
+    again: Option<(RetryableWrite, usize)>,
     /// Number of mutations that were sent for it before its last try.
     sends_before: u64,
     dated: Dated,
@@ -64,7 +64,7 @@ struct Going {
 
 /// A write that can be repeated.
 #[derive(Clone)]
-struct Again {
+struct RetryableWrite {
     operation: Operation,
     table: &'static str,
     key: PartitionKey,
@@ -76,7 +76,7 @@ struct Again {
 
 pub struct Clients {
     answers: AnswerQueue<ClientAnswer>,
-    going: BTreeMap<usize, Going>,
+    going: BTreeMap<usize, OperationState>,
     /// By client and key: the context of its last read.
     contexts: BTreeMap<(usize, KeyId), String>,
     /// By context: the operations whose values its answer showed.
@@ -92,7 +92,7 @@ pub struct Clients {
     row_seq: u64,
     questions: BTreeMap<usize, Question>,
     /// Writes with an idempotency key that were answered, in order.
-    repeatable: Vec<(usize, Again)>,
+    repeatable: Vec<(usize, RetryableWrite)>,
     pub history: History,
 }
 
@@ -143,23 +143,25 @@ impl Clients {
             return world.trace.count("operations: nobody there");
         }
         world.trace.count("operations");
-        if let Wish::Repeat { back } = operation.wish {
+        if let Command::Repeat { back } = operation.command {
             return self.repeat(world, machine, back);
         }
-        if let Wish::Members(wish) = operation.wish {
-            return members::change_members(world, index, machine, wish);
+        if let Command::Members(command) = operation.command {
+            return members::change_members(world, index, machine, command);
         }
         let Operation { client, level, within, .. } = operation;
-        let (table, causal) = match operation.wish {
-            Wish::Add { causal } => (if causal { BUCKET } else { REGISTERS }, causal),
-            Wish::ReadAdded { back } => (if back % 2 == 0 { BUCKET } else { REGISTERS }, back % 2 == 0),
-            Wish::Put { .. } | Wish::Delete { .. } | Wish::Get { .. } => (REGISTERS, false),
-            Wish::CausalPut { .. } | Wish::CausalDelete { .. } | Wish::CausalGet { .. } => (BUCKET, true),
-            Wish::DropTable | Wish::Alter { .. } | Wish::Made { .. } | Wish::Repeat { .. } | Wish::Members(_) => {
-                (BUCKET, true)
-            }
-            Wish::Rows { .. } | Wish::Table { .. } => (ROWS, false),
-            Wish::Scan { causal, .. } | Wish::CreateTable { causal } => {
+        let (table, causal) = match operation.command {
+            Command::Add { causal } => (if causal { BUCKET } else { REGISTERS }, causal),
+            Command::ReadAdded { back } => (if back % 2 == 0 { BUCKET } else { REGISTERS }, back % 2 == 0),
+            Command::Put { .. } | Command::Delete { .. } | Command::Get { .. } => (REGISTERS, false),
+            Command::CausalPut { .. } | Command::CausalDelete { .. } | Command::CausalGet { .. } => (BUCKET, true),
+            Command::DropTable
+            | Command::Alter { .. }
+            | Command::Made { .. }
+            | Command::Repeat { .. }
+            | Command::Members(_) => (BUCKET, true),
+            Command::Rows { .. } | Command::Table { .. } => (ROWS, false),
+            Command::Scan { causal, .. } | Command::CreateTable { causal } => {
                 (if causal { BUCKET } else { REGISTERS }, causal)
             }
         };
@@ -170,52 +172,52 @@ impl Clients {
         let register = |key: usize| register(causal, key);
         let value = || Bytes::from(format!("op{index:06}:{}", "x".repeat(operation.bytes)));
         let ttl = |ttl: Option<Micros>| ttl.map(Duration::from_micros);
-        match operation.wish.clone() {
-            Wish::Add { .. } => {
+        match operation.command.clone() {
+            Command::Add { .. } => {
                 let key = PartitionKey::copy_from(format!("s{index:06}").as_bytes());
                 self.added.entry(id).or_default().push(key.clone());
                 let put = Change::Put { value: value(), content_type: None };
                 self.write(world, index, &operation, (table, id, key), put, None, None, None);
             }
-            Wish::ReadAdded { back } => {
+            Command::ReadAdded { back } => {
                 let added = self.added.get(&id).map(Vec::as_slice).unwrap_or_default();
                 let Some(key) = added.len().checked_sub(1 + back).and_then(|at| added.get(at)).cloned() else { return };
                 self.read(world, index, (machine, client, level, within), (table, id, key));
             }
-            Wish::Put { key, timestamp, ttl: lives, retries } => {
+            Command::Put { key, timestamp, ttl: lives, retries } => {
                 let (key, change) = (register(key), Change::Put { value: value(), content_type: None });
                 let timestamp =
                     timestamp.map(|off| time::stamp(time::WALL_START + i64::try_from(world.now).unwrap_or(0) + off));
-                let write = Again { operation, table, key, id, change, context: None, ttl: ttl(lives) };
+                let write = RetryableWrite { operation, table, key, id, change, context: None, ttl: ttl(lives) };
                 self.write_or_retry(world, index, write, timestamp, retries);
             }
-            Wish::Delete { key, retries } => {
+            Command::Delete { key, retries } => {
                 let (key, change) = (register(key), Change::Delete);
-                let write = Again { operation, table, key, id, change, context: None, ttl: None };
+                let write = RetryableWrite { operation, table, key, id, change, context: None, ttl: None };
                 self.write_or_retry(world, index, write, None, retries);
             }
-            Wish::Get { key } | Wish::CausalGet { key } => {
+            Command::Get { key } | Command::CausalGet { key } => {
                 self.read(world, index, (machine, client, level, within), (table, id, register(key)));
             }
-            Wish::CausalPut { key, with_context, ttl: lives, retries } => {
+            Command::CausalPut { key, with_context, ttl: lives, retries } => {
                 let key = register(key);
                 let context = self.context(client, id, &key, with_context);
                 let change = Change::Put { value: value(), content_type: None };
-                let write = Again { operation, table, key, id, change, context, ttl: ttl(lives) };
+                let write = RetryableWrite { operation, table, key, id, change, context, ttl: ttl(lives) };
                 self.write_or_retry(world, index, write, None, retries);
             }
-            Wish::CausalDelete { key, with_context, retries } => {
+            Command::CausalDelete { key, with_context, retries } => {
                 let key = register(key);
                 let context = self.context(client, id, &key, with_context);
-                let write = Again { operation, table, key, id, change: Change::Delete, context, ttl: None };
+                let write = RetryableWrite { operation, table, key, id, change: Change::Delete, context, ttl: None };
                 self.write_or_retry(world, index, write, None, retries);
             }
             // Answered above, and by `RowClients`.
-            Wish::Repeat { .. } | Wish::Members(_) | Wish::Table { .. } => {}
-            Wish::Scan { limit, .. } => self.scan(world, index, &operation, (table, id), causal, limit),
-            Wish::CreateTable { causal } => self.create_table(world, index, machine, causal),
-            Wish::Rows { wish, seed } => self.rows(world, index, machine, (id, wish), seed),
-            Wish::Made { name, puts } => {
+            Command::Repeat { .. } | Command::Members(_) | Command::Table { .. } => {}
+            Command::Scan { limit, .. } => self.scan(world, index, &operation, (table, id), causal, limit),
+            Command::CreateTable { causal } => self.create_table(world, index, machine, causal),
+            Command::Rows { command, seed } => self.rows(world, index, machine, (id, command), seed),
+            Command::Made { name, puts } => {
                 let (name, key) = (format!("t{name}"), PartitionKey::copy_from(b"m"));
                 let process = world.machines[machine].process.as_ref();
                 let known = process.and_then(|process| process.schema.resolve(KEYSPACE, &name).ok());
@@ -231,13 +233,13 @@ impl Clients {
                     self.read(world, index, (machine, client, level, within), (&name, id, key));
                 }
             }
-            Wish::DropTable => {
+            Command::DropTable => {
                 let name = name_of(&format!("t{}", index % TABLE_NAMES));
                 self.dropped.push(name.clone());
                 let change = SchemaChange::DropTable { keyspace: name_of(KEYSPACE), name };
                 self.change_schema(world, index, machine, change);
             }
-            Wish::Alter { read_repair } => {
+            Command::Alter { read_repair } => {
                 let read_repair = [ReadRepair::Blocking, ReadRepair::Background, ReadRepair::Off, ReadRepair::All]
                     [usize::from(read_repair)];
                 let settings = KeyspaceSettings {
@@ -272,7 +274,7 @@ impl Clients {
         let rf = process.zip(settings.as_ref()).map_or(1, |(process, settings)| process.ring.rf_effective(settings));
         let need = level.required(rf).map_or(1, |need| usize::try_from(need).unwrap_or(1));
         let read_repair = settings.map_or(ReadRepair::Off, |settings| settings.read_repair);
-        let going = Going {
+        let going = OperationState {
             machine,
             client,
             key,
@@ -335,11 +337,11 @@ impl Clients {
         let reply = Reply::new(move |answer: Result<Result<WriteAnswer, KvError>, Lost>| {
             answers.put(index, ClientAnswer::Write(answer.map_or(Err(None), |answer| answer.map_err(Some))));
         });
-        let idempotency_key = match operation.wish {
-            Wish::Put { retries, .. }
-            | Wish::Delete { retries, .. }
-            | Wish::CausalPut { retries, .. }
-            | Wish::CausalDelete { retries, .. } => retries.then(|| Bytes::from(format!("operation {index}"))),
+        let idempotency_key = match operation.command {
+            Command::Put { retries, .. }
+            | Command::Delete { retries, .. }
+            | Command::CausalPut { retries, .. }
+            | Command::CausalDelete { retries, .. } => retries.then(|| Bytes::from(format!("operation {index}"))),
             _ => None,
         };
         if table == REGISTERS {
@@ -481,20 +483,20 @@ impl Clients {
         &mut self,
         world: &mut World,
         index: usize,
-        write: Again,
+        write: RetryableWrite,
         timestamp: Option<kula_types::Timestamp>,
         retries: bool,
     ) {
         if retries {
             return self.try_again(world, index, write, TRIES);
         }
-        let Again { operation, table, key, id, change, context, ttl } = write;
+        let RetryableWrite { operation, table, key, id, change, context, ttl } = write;
         self.write(world, index, &operation, (table, id, key), change, context, timestamp, ttl);
     }
 
     /// A write with an idempotency key, at the operation's node or, later, at the next one that runs.
-    fn try_again(&mut self, world: &mut World, index: usize, again: Again, left: usize) {
-        let Again { operation, table, key, id, change, context, ttl } = again.clone();
+    fn try_again(&mut self, world: &mut World, index: usize, again: RetryableWrite, left: usize) {
+        let RetryableWrite { operation, table, key, id, change, context, ttl } = again.clone();
         let first_try = self.going.get(&index).map(|going| going.before);
         self.write(world, index, &operation, (table, id, key), change, context, None, ttl);
         if let Some(going) = self.going.get_mut(&index) {
@@ -510,24 +512,31 @@ impl Clients {
         if self.going.get(&index).is_none_or(|going| going.answer.is_some()) {
             world.trace.count("answered writes repeated");
             let operation = Operation { machine, ..again.operation.clone() };
-            self.try_again(world, index, Again { operation, ..again }, 0);
+            self.try_again(world, index, RetryableWrite { operation, ..again }, 0);
         }
     }
 
-    fn rows(&mut self, world: &mut World, index: usize, machine: usize, (id, wish): (TableId, RowWish), seed: u64) {
+    fn rows(
+        &mut self,
+        world: &mut World,
+        index: usize,
+        machine: usize,
+        (id, command): (TableId, RowCommand),
+        seed: u64,
+    ) {
         let mut random = Random::new(seed);
         let answers = self.answers.clone();
         let reply = move |served| answers.put(index, ClientAnswer::Rows(served));
-        let question = match wish {
-            RowWish::Write => {
+        let question = match command {
+            RowCommand::Write => {
                 self.row_seq += 1;
                 if let Some(mutation) = rows::mint(id, index, self.row_seq, &mut random) {
                     rows::write(world, machine, &mutation, index, &mut random);
                 }
                 None
             }
-            RowWish::Read => rows::read(world, machine, id, &mut random, reply),
-            RowWish::Pages => {
+            RowCommand::Read => rows::read(world, machine, id, &mut random, reply),
+            RowCommand::Pages => {
                 let Some(table) = world.oracle.tables.get(&id).cloned() else { return };
                 rows::page(world, machine, &table, &mut random, reply)
             }
@@ -560,7 +569,7 @@ impl Clients {
         world.handing_over = Some(index);
         let (cap, machine_of) = (world.mailbox_max, &world.machines[machine]);
         let coordinator = key.zip(machine_of.process.as_ref()).map_or(0, |(key, process)| process.coordinator_of(key));
-        let depth = machine_of.mailroom.waiting(Queue::Coordinator(coordinator));
+        let depth = machine_of.scheduler.waiting(Queue::Coordinator(coordinator));
         world.step(machine, |process, step| {
             let translator = Translator { ring: &process.ring, schema: &process.schema, now: process.wall() };
             // A request that the translator refuses is answered by now.
@@ -613,7 +622,7 @@ impl Clients {
         let Some(machine) = next.filter(|_| is_unknown && left > 0) else { return false };
         world.trace.count("writes tried again");
         let operation = Operation { machine, ..again.operation.clone() };
-        self.try_again(world, index, Again { operation, ..again }, left - 1);
+        self.try_again(world, index, RetryableWrite { operation, ..again }, left - 1);
         true
     }
 

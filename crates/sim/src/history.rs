@@ -6,7 +6,7 @@
 use crate::{
     client::{ClientAnswer, operation_of},
     oracle::KeyId,
-    plan::Wish,
+    plan::Command,
     time::Micros,
     world::World,
 };
@@ -78,19 +78,21 @@ impl History {
         level: Consistency,
         key: Option<KeyId>,
     ) {
-        let action = match world.plan.operations.get(index).map(|operation| &operation.wish) {
-            Some(Wish::Add { .. } | Wish::Put { .. } | Wish::CausalPut { .. } | Wish::Repeat { .. }) => Action::Put,
-            Some(Wish::Delete { .. } | Wish::CausalDelete { .. }) => Action::Delete,
-            Some(Wish::ReadAdded { .. } | Wish::Get { .. } | Wish::CausalGet { .. }) | None => Action::Get,
-            Some(Wish::Scan { .. }) => Action::List,
+        let action = match world.plan.operations.get(index).map(|operation| &operation.command) {
+            Some(Command::Add { .. } | Command::Put { .. } | Command::CausalPut { .. } | Command::Repeat { .. }) => {
+                Action::Put
+            }
+            Some(Command::Delete { .. } | Command::CausalDelete { .. }) => Action::Delete,
+            Some(Command::ReadAdded { .. } | Command::Get { .. } | Command::CausalGet { .. }) | None => Action::Get,
+            Some(Command::Scan { .. }) => Action::List,
             Some(
-                Wish::CreateTable { .. }
-                | Wish::DropTable
-                | Wish::Alter { .. }
-                | Wish::Rows { .. }
-                | Wish::Table { .. }
-                | Wish::Made { .. }
-                | Wish::Members(_),
+                Command::CreateTable { .. }
+                | Command::DropTable
+                | Command::Alter { .. }
+                | Command::Rows { .. }
+                | Command::Table { .. }
+                | Command::Made { .. }
+                | Command::Members(_),
             ) => return,
         };
         let client = (client != usize::MAX).then_some(client);

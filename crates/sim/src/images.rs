@@ -9,7 +9,7 @@ use crate::{
     disk_faults::DiskFaults,
     plan::{Rot, RotOf},
     time::SECOND,
-    world::{Happening, Past, World},
+    world::{Happening, OlderImage, World},
 };
 use kula_clock::Random;
 use kula_disk::Survivors;
@@ -34,14 +34,17 @@ impl World {
         }
         let image = of.disk.crash(Survivors::Seeded(seed));
         image.reseed(seed);
-        of.past =
-            Some(Past { disk: image, ledger: self.oracle.ledger_of(machine), peer_ages: of.wear.peer_ages.clone() });
+        of.past = Some(OlderImage {
+            disk: image,
+            ledger: self.oracle.ledger_of(machine),
+            peer_ages: of.wear.peer_ages.clone(),
+        });
         true
     }
 
     /// The machine starts again from the image that was taken.
     pub fn roll_back(&mut self, machine: usize) {
-        let Some(Past { disk, ledger, peer_ages }) = self.machines[machine].past.take() else { return };
+        let Some(OlderImage { disk, ledger, peer_ages }) = self.machines[machine].past.take() else { return };
         self.end_process(machine, false);
         let of = &mut self.machines[machine];
         let now = IdentityFile::open_or_create(Arc::new(of.disk.crash(Survivors::All)), None);

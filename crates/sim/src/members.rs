@@ -1,7 +1,7 @@
 //! Operators who change the members of the cluster.
 
 use crate::{
-    plan::{Fault, FaultKind, MemberWish, Operation, Wish},
+    plan::{Command, Fault, FaultKind, MemberCommand, Operation},
     process::Message,
     time::SECOND,
     world::World,
@@ -14,7 +14,7 @@ use kula_types::Consistency;
 use std::sync::Arc;
 
 /// Plans a change of members at this machine, and commits it.
-pub fn change_members(world: &mut World, index: usize, machine: usize, wish: MemberWish) {
+pub fn change_members(world: &mut World, index: usize, machine: usize, command: MemberCommand) {
     let Some(process) = &world.machines[machine].process else { return };
     let ring = Arc::clone(&process.ring);
     let node_of = |machine: usize| world.machines[machine].process.as_ref().map(|process| process.me.clone());
@@ -23,24 +23,26 @@ pub fn change_members(world: &mut World, index: usize, machine: usize, wish: Mem
     let planned = ring.staged.iter().filter(|change| matches!(change, StagedChange::Leave { .. })).count();
     let leaving = planned + ring.transfer.as_ref().map_or(0, |transfer| transfer.leaving.len());
     let may_leave = ring.nodes.len() > 3 + leaving;
-    let staged = match wish {
-        MemberWish::Join { machine } => {
+    let staged = match command {
+        MemberCommand::Join { machine } => {
             node_of(machine).filter(|node| ring.node(node.id).is_none()).map(|node| StagedChange::Join { node })
         }
-        MemberWish::Leave { machine } => member(machine).filter(|_| may_leave).map(|node| StagedChange::Leave { node }),
-        MemberWish::Replace { machine } if world.machines[machine].has_new_disk => {
+        MemberCommand::Leave { machine } => {
+            member(machine).filter(|_| may_leave).map(|node| StagedChange::Leave { node })
+        }
+        MemberCommand::Replace { machine } if world.machines[machine].has_new_disk => {
             let new = node_of(machine).filter(|node| ring.node(node.id).is_none());
             let old = |new: &RingNode| ring.nodes.iter().find(|old| old.name == new.name).map(|old| old.id);
             new.and_then(|new| Some(StagedChange::Replace { old: old(&new)?, new }))
         }
-        MemberWish::Replace { .. } => None,
-        MemberWish::Weight { machine, weight } => member(machine).map(|node| StagedChange::Weight { node, weight }),
-        MemberWish::Partitions => Some(StagedChange::Partitions { partitions: 2 * ring.partitions }),
-        MemberWish::Abort => None,
+        MemberCommand::Replace { .. } => None,
+        MemberCommand::Weight { machine, weight } => member(machine).map(|node| StagedChange::Weight { node, weight }),
+        MemberCommand::Partitions => Some(StagedChange::Partitions { partitions: 2 * ring.partitions }),
+        MemberCommand::Abort => None,
     };
-    world.trace.line(world.now, || format!("op {index}: {wish:?} at n{}", machine + 1));
-    let change = match (wish, staged) {
-        (MemberWish::Abort, _) => RingChange::AbortTransfer,
+    world.trace.line(world.now, || format!("op {index}: {command:?} at n{}", machine + 1));
+    let change = match (command, staged) {
+        (MemberCommand::Abort, _) => RingChange::AbortTransfer,
         (_, Some(staged)) => RingChange::Stage(staged),
         (_, None) => return,
     };
@@ -68,11 +70,11 @@ pub fn replace_lost(faults: &[Fault], operations: &mut Vec<Operation>, random: &
     let Some((lost_at, machine)) = lost.filter(|_| random.percent(80)) else { return };
     for attempt in 1..=4 {
         let at = lost_at + attempt * (5 * SECOND + random.next() % (10 * SECOND));
-        let wish = Wish::Members(MemberWish::Replace { machine });
+        let command = Command::Members(MemberCommand::Replace { machine });
         let (level, within) = (Consistency::Quorum, 5 * SECOND);
         // A machine that did not lose its disk takes the command.
         let asked = usize::from(machine == 0);
-        operations.push(Operation { at, client: 0, machine: asked, wish, level, within, bytes: 0 });
+        operations.push(Operation { at, client: 0, machine: asked, command, level, within, bytes: 0 });
     }
     operations.sort_by_key(|operation| operation.at);
 }

@@ -1,10 +1,10 @@
 //! The nemesis: begins and ends the faults of a plan, and heals all of them in the end.
 
 use crate::{
-    mailroom::Scheduling,
     net::{Later, Moment},
     plan::FaultKind,
     process::Host,
+    scheduler::Scheduling,
     time::{Micros, SECOND, SimClock},
     world::{Happening, Machine, World},
 };

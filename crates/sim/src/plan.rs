@@ -6,10 +6,10 @@
 mod hosts;
 
 use crate::{
-    mailroom::Scheduling,
     process::Host,
-    row_clients::{TableWish, is_hunted_with_rows},
-    rows::RowWish,
+    row_clients::{TableCommand, is_hunted_with_rows},
+    rows::RowCommand,
+    scheduler::Scheduling,
     time::{MILLISECOND, Micros, SECOND},
 };
 use kula_clock::Random;
@@ -19,9 +19,9 @@ use kula_placement::{Mode, ReadRepair};
 use kula_types::Consistency;
 use std::collections::BTreeSet;
 
-/// A client's wish.
+/// The request that a client or an operator makes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Wish {
+pub enum Command {
     /// A put of a key that nobody else writes.
     Add {
         causal: bool,
@@ -72,12 +72,12 @@ pub enum Wish {
     },
     /// Rows and ranges at the replicas' own interface.
     Rows {
-        wish: RowWish,
+        command: RowCommand,
         seed: u64,
     },
     /// Rows, pages and batches through a coordinator.
     Table {
-        wish: TableWish,
+        command: TableCommand,
         seed: u64,
     },
     /// A put or a get of one key in a table of this name, if there is one.
@@ -91,11 +91,11 @@ pub enum Wish {
         read_repair: u8,
     },
     /// A change of the cluster's members, planned and committed at once.
-    Members(MemberWish),
+    Members(MemberCommand),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MemberWish {
+pub enum MemberCommand {
     Join {
         machine: usize,
     },
@@ -120,7 +120,7 @@ pub struct Operation {
     pub at: Micros,
     pub client: usize,
     pub machine: usize,
-    pub wish: Wish,
+    pub command: Command,
     pub level: Consistency,
     pub within: Micros,
     pub bytes: usize,
@@ -470,7 +470,7 @@ impl Plan {
         let mut operations = operations((nodes, clients, lasts), shape, &mut random);
         if mix.images {
             // An acceptor that forgets its vote may help to decide twice: a ring changes only where no disk goes back.
-            operations.retain(|operation| !matches!(operation.wish, Wish::Alter { .. }));
+            operations.retain(|operation| !matches!(operation.command, Command::Alter { .. }));
         }
         let mut faults = faults(nodes, mix, lasts, &mut random);
         // Random numbers of its own, so that the other seeds stay what they are.
@@ -590,22 +590,30 @@ fn change_members(
     let wishes = 2 + random.below(5);
     for number in 0..wishes {
         let at = lasts * (number as u64) / (wishes as u64) + random.next() % (lasts / wishes as u64);
-        let wish = match random.below(8) {
-            _ if number == 0 => MemberWish::Join { machine: nodes },
-            0..3 => MemberWish::Join { machine: nodes + random.below(spares) },
-            3..5 => MemberWish::Leave { machine: random.below(all) },
-            5 => MemberWish::Weight {
+        let command = match random.below(8) {
+            _ if number == 0 => MemberCommand::Join { machine: nodes },
+            0..3 => MemberCommand::Join { machine: nodes + random.below(spares) },
+            3..5 => MemberCommand::Leave { machine: random.below(all) },
+            5 => MemberCommand::Weight {
                 machine: random.below(all),
                 weight: 1 + u32::try_from(random.below(3)).unwrap_or(0),
             },
-            6 => MemberWish::Partitions,
-            _ => MemberWish::Abort,
+            6 => MemberCommand::Partitions,
+            _ => MemberCommand::Abort,
         };
         let machine = random.below(nodes);
         let (level, within) = (Consistency::Quorum, 5 * SECOND);
-        operations.push(Operation { at, client: 0, machine, wish: Wish::Members(wish), level, within, bytes: 0 });
+        operations.push(Operation {
+            at,
+            client: 0,
+            machine,
+            command: Command::Members(command),
+            level,
+            within,
+            bytes: 0,
+        });
     }
-    for operation in operations.iter_mut().filter(|operation| !matches!(operation.wish, Wish::Members(_))) {
+    for operation in operations.iter_mut().filter(|operation| !matches!(operation.command, Command::Members(_))) {
         if random.percent(100 * spares as u64 / all as u64) {
             operation.machine = nodes + random.below(spares);
         }
@@ -644,36 +652,36 @@ fn operations((nodes, clients, lasts): (usize, usize, Micros), shape: Shape, ran
         let ttl = (has_ttl && random.percent(25)).then(|| SECOND + random.next() % ((2 * SECOND) << random.below(9)));
         let key = random.below(keys);
         let with_context = !is_blind && random.percent(75);
-        let wish = match random.below(100) {
-            0..16 => Wish::Add { causal: random.percent(50) },
-            16..24 => Wish::Rows {
-                wish: [RowWish::Write, RowWish::Write, RowWish::Read, RowWish::Pages][random.below(4)],
+        let command = match random.below(100) {
+            0..16 => Command::Add { causal: random.percent(50) },
+            16..24 => Command::Rows {
+                command: [RowCommand::Write, RowCommand::Write, RowCommand::Read, RowCommand::Pages][random.below(4)],
                 seed: random.next(),
             },
-            24..34 => Wish::ReadAdded { back: random.below(60) },
-            34..37 => Wish::Made { name: random.below(TABLE_NAMES), puts: random.percent(60) },
+            24..34 => Command::ReadAdded { back: random.below(60) },
+            34..37 => Command::Made { name: random.below(TABLE_NAMES), puts: random.percent(60) },
             37..44 => {
                 // Some clients' clocks are wrong; none so far ahead that owners refuse it, but for one in eight.
                 let ahead = if random.percent(12) { 90_000_000 } else { 20_000_000 };
                 let timestamp = (has_timestamps && random.percent(50))
                     .then(|| i64::try_from(random.next() % 40_000_000).unwrap_or(0) + ahead - 40_000_000);
-                Wish::Put { key, timestamp, ttl, retries: timestamp.is_none() && random.percent(30) }
+                Command::Put { key, timestamp, ttl, retries: timestamp.is_none() && random.percent(30) }
             }
-            44..48 => Wish::Delete { key, retries: random.percent(30) },
-            48..51 => Wish::Repeat { back: random.below(4) },
-            51..62 => Wish::Get { key },
-            62..76 => Wish::CausalPut { key, with_context, ttl, retries: random.percent(30) },
+            44..48 => Command::Delete { key, retries: random.percent(30) },
+            48..51 => Command::Repeat { back: random.below(4) },
+            51..62 => Command::Get { key },
+            62..76 => Command::CausalPut { key, with_context, ttl, retries: random.percent(30) },
             // A delete without context reads, and covers what it finds.
-            76..80 if is_blind => Wish::CausalGet { key },
-            76..80 => Wish::CausalDelete { key, with_context, retries: random.percent(30) },
-            80..94 => Wish::CausalGet { key },
+            76..80 if is_blind => Command::CausalGet { key },
+            76..80 => Command::CausalDelete { key, with_context, retries: random.percent(30) },
+            80..94 => Command::CausalGet { key },
             94..98 => {
-                Wish::Scan { causal: random.percent(50), limit: 1 + u32::try_from(random.below(40)).unwrap_or(0) }
+                Command::Scan { causal: random.percent(50), limit: 1 + u32::try_from(random.below(40)).unwrap_or(0) }
             }
             _ => match random.below(8) {
-                0 | 1 => Wish::DropTable,
-                2..4 => Wish::Alter { read_repair: random.next().to_le_bytes()[0] % 4 },
-                _ => Wish::CreateTable { causal: random.percent(50) },
+                0 | 1 => Command::DropTable,
+                2..4 => Command::Alter { read_repair: random.next().to_le_bytes()[0] % 4 },
+                _ => Command::CreateTable { causal: random.percent(50) },
             },
         };
         let level = if mixed_levels {
@@ -702,7 +710,7 @@ fn operations((nodes, clients, lasts): (usize, usize, Micros), shape: Shape, ran
             at,
             client: random.below(clients),
             machine: random.below(nodes),
-            wish,
+            command,
             level,
             within,
             bytes,

@@ -25,7 +25,7 @@ pub type Served = Result<Result<Outcome, ReplicaError>, Lost>;
 
 /// One row operation, drawn from a seed when it happens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RowWish {
+pub enum RowCommand {
     Write,
     Read,
     Pages,

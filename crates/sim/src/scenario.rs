@@ -6,9 +6,9 @@
 
 use crate::{
     Plan,
-    mailroom::Scheduling,
-    plan::{Fault, FaultKind, Operation, Wish},
+    plan::{Command, Fault, FaultKind, Operation},
     process::Host,
+    scheduler::Scheduling,
     time::{MILLISECOND, Micros, SECOND},
 };
 use clap::ValueEnum;
@@ -232,20 +232,20 @@ impl Scenario {
             let workload = self.workloads[random.below(self.workloads.len())];
             let key = random.below(self.keys);
             let drawn = random.below(100);
-            let (wish, is_write) = match (workload, drawn) {
-                (Workload::Register, 0..45) => (Wish::Put { key, timestamp: None, ttl: None, retries: false }, true),
-                (Workload::Register, 45..50) => (Wish::Delete { key, retries: false }, true),
-                (Workload::Register, _) => (Wish::Get { key }, false),
-                (Workload::Set, 0..50) => (Wish::Add { causal: false }, true),
+            let (command, is_write) = match (workload, drawn) {
+                (Workload::Register, 0..45) => (Command::Put { key, timestamp: None, ttl: None, retries: false }, true),
+                (Workload::Register, 45..50) => (Command::Delete { key, retries: false }, true),
+                (Workload::Register, _) => (Command::Get { key }, false),
+                (Workload::Set, 0..50) => (Command::Add { causal: false }, true),
                 // Odd: the table that `Add` above writes.
-                (Workload::Set, _) => (Wish::ReadAdded { back: 2 * random.below(20) + 1 }, false),
+                (Workload::Set, _) => (Command::ReadAdded { back: 2 * random.below(20) + 1 }, false),
                 (Workload::Bucket, 0..45) => {
                     let with_context = random.percent(75);
-                    (Wish::CausalPut { key, with_context, ttl: None, retries: false }, true)
+                    (Command::CausalPut { key, with_context, ttl: None, retries: false }, true)
                 }
-                (Workload::Bucket, 45..50) => (Wish::CausalDelete { key, with_context: true, retries: false }, true),
-                (Workload::Bucket, _) => (Wish::CausalGet { key }, false),
-                (Workload::List, _) => (Wish::Scan { causal: drawn < 50, limit: 20 }, false),
+                (Workload::Bucket, 45..50) => (Command::CausalDelete { key, with_context: true, retries: false }, true),
+                (Workload::Bucket, _) => (Command::CausalGet { key }, false),
+                (Workload::List, _) => (Command::Scan { causal: drawn < 50, limit: 20 }, false),
             };
             let levels = if is_write { &self.write } else { &self.read };
             let level = levels.get(random.below(levels.len().max(1))).copied().unwrap_or(Consistency::Quorum);
@@ -253,7 +253,7 @@ impl Scenario {
                 at,
                 client: random.below(self.clients),
                 machine: random.below(self.nodes),
-                wish,
+                command,
                 level,
                 within: self.within,
                 bytes: 20 + random.below(200),
@@ -389,8 +389,8 @@ mod tests {
         let plan = plan.unwrap();
         assert!(!plan.faults.is_empty() && plan.faults.iter().all(|fault| fault.kind.name() == "kill"));
         let is_of_set = |operation: &Operation| {
-            matches!(operation.wish, Wish::Add { causal: false })
-                || matches!(operation.wish, Wish::ReadAdded { back } if back % 2 == 1)
+            matches!(operation.command, Command::Add { causal: false })
+                || matches!(operation.command, Command::ReadAdded { back } if back % 2 == 1)
         };
         assert!(plan.operations.iter().all(is_of_set));
         assert!(Scenario { fault_choices: vec![FaultChoice::None], ..scenario() }.plan().unwrap().faults.is_empty());

@@ -58,7 +58,7 @@ pub struct Suite {
 }
 
 /// The result of one seed, as far as a run of many looks at it.
-pub struct Ran {
+pub struct SeedResult {
     pub seed: u64,
     pub violations: Vec<String>,
     /// Two runs of one seed must agree on it.
@@ -71,11 +71,11 @@ pub struct Ran {
     pub fired: BTreeMap<&'static str, u64>,
 }
 
-impl From<Report> for Ran {
-    fn from(report: Report) -> Ran {
+impl From<Report> for SeedResult {
+    fn from(report: Report) -> SeedResult {
         let Report { seed, violations, hash, events, loaded, virtual_time, trace, fired, .. } = report;
         let counts = trace.counts().clone();
-        Ran {
+        SeedResult {
             seed,
             violations,
             history: (hash, events),
@@ -124,7 +124,7 @@ pub struct Outcome {
 
 impl Suite {
     /// Runs `run` for each seed, on all threads, until it is over or a few have failed.
-    pub fn run(&self, run: impl Fn(u64) -> Ran + Sync) -> Outcome {
+    pub fn run(&self, run: impl Fn(u64) -> SeedResult + Sync) -> Outcome {
         let clock = SystemClock::new();
         let (next, stop, outcome) =
             (AtomicU64::new(self.first), AtomicBool::new(false), Mutex::new(Outcome::default()));
@@ -212,7 +212,7 @@ pub fn hunts(
 }
 
 impl Outcome {
-    fn add(&mut self, ran: Ran, again: Option<Ran>) {
+    fn add(&mut self, ran: SeedResult, again: Option<SeedResult>) {
         self.seeds += 1;
         self.loaded += ran.loaded;
         self.virtual_time += ran.virtual_time;

@@ -5,13 +5,13 @@
 
 use crate::{
     disk_faults::DiskFaults,
-    mailroom::{Mailroom, Scheduling},
     moves::{self, Moves},
     net::{Later, Moment, Net, NetEvent, Piece, ProcessId},
     oracle::{KeyId, Ledger, Oracle},
     plan::Plan,
     process::{Host, Message, Out, Posted, Process, Seen, StartFailure, Step, start},
     refused::{self, Met},
+    scheduler::{MailboxScheduler, Scheduling},
     time::{MILLISECOND, Micros, SECOND, SimClock, WallClock},
     trace::{Trace, brief, described},
 };
@@ -75,7 +75,7 @@ pub struct Machine {
     /// Lost its power: nobody answers, not even its system.
     pub is_off: bool,
     pub faults: DiskFaults,
-    pub wear: Wear,
+    pub wear: DiskHistory,
     /// The machine's disk has little room left.
     pub is_filled: bool,
     /// The next failure of its disk is a power loss.
@@ -90,12 +90,12 @@ pub struct Machine {
     pub is_spare: bool,
     /// The machine's node has left the cluster.
     pub has_left: bool,
-    pub past: Option<Past>,
+    pub past: Option<OlderImage>,
     /// A bit of a file that it needs to start is flipped.
     pub is_flipped: bool,
     mono_base: Micros,
     started: Micros,
-    pub mailroom: Mailroom,
+    pub scheduler: MailboxScheduler,
     pub node: Option<NodeId>,
 }
 
@@ -103,7 +103,7 @@ pub struct Machine {
 pub type PeerAges = Map<NodeId, (u64, DirectoryAge)>;
 
 /// An older image of a machine's disk, and what was durable then.
-pub struct Past {
+pub struct OlderImage {
     pub disk: SimDisk,
     pub ledger: Ledger,
     pub peer_ages: PeerAges,
@@ -111,7 +111,7 @@ pub struct Past {
 
 /// The history of a disk: it goes where the disk goes.
 #[derive(Default)]
-pub struct Wear {
+pub struct DiskHistory {
     /// The disk is an older image of one that was so old, and has not grown as old again.
     pub is_older: Option<DirectoryAge>,
     /// The knowledge of its peers that a process on this disk must have.
@@ -249,7 +249,7 @@ impl World {
             return;
         }
         if is_mail {
-            machine.mailroom.taken(message.queue());
+            machine.scheduler.taken(message.queue());
         }
         if let Some(parked) = &mut machine.parked {
             return parked.push(message);
@@ -340,7 +340,7 @@ impl World {
             return self.schedule(after, Happening::Message { process, message });
         }
         let queue = message.queue();
-        let depth = machine.mailroom.waiting(queue);
+        let depth = machine.scheduler.waiting(queue);
         let message = match (self.mailbox_max, &mut machine.process) {
             (Some(cap), Some(running)) if depth >= cap && running.id == process => {
                 let Some(forced) = running.refuse(message, depth, cap) else {
@@ -350,7 +350,7 @@ impl World {
             }
             _ => message,
         };
-        let at = machine.mailroom.put(queue, self.now, self.scheduling, &mut self.random);
+        let at = machine.scheduler.put(queue, self.now, self.scheduling, &mut self.random);
         self.schedule(at - self.now, Happening::Mail { process, message });
     }
 
@@ -622,7 +622,7 @@ impl World {
         let (now, base) = (self.now, self.random.next() % (3_600 * SECOND));
         let of = &mut self.machines[machine];
         (of.is_off, of.started, of.mono_base) = (false, now, base);
-        of.mailroom.clear();
+        of.scheduler.clear();
         let clock = Arc::new(SimClock::new(base, of.wall.at(now)));
         // Faults from here on are met by the start; a lie that was met before must be known now.
         self.count_all_met(machine);
@@ -842,7 +842,7 @@ impl Machine {
             woke_at: None,
             is_off: false,
             faults: DiskFaults::default(),
-            wear: Wear::default(),
+            wear: DiskHistory::default(),
             is_filled: false,
             crashes_inside: false,
             dies_at_ack: None,
@@ -854,7 +854,7 @@ impl Machine {
             is_flipped: false,
             mono_base: 0,
             started: 0,
-            mailroom: Mailroom::default(),
+            scheduler: MailboxScheduler::default(),
             node: None,
         }
     }

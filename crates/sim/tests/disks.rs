@@ -3,7 +3,7 @@
 use kula_disk::sim::{Fault as DiskFault, SyncFault, Target};
 use kula_sim::{
     Plan, Report,
-    plan::{Fault, FaultKind, Operation, Rot, RotOf, Wish},
+    plan::{Command, Fault, FaultKind, Operation, Rot, RotOf},
     run, run_with_records,
     time::{MILLISECOND, Micros, SECOND},
 };
@@ -20,7 +20,8 @@ fn plans(faults: &[Fault]) -> impl Iterator<Item = Plan> {
     (1..).map(Plan::of).filter(fits).map(|mut plan| {
         plan.lasts = 90 * SECOND;
         // An acceptor whose disk goes back forgets its votes.
-        plan.operations.retain(|operation| operation.at < plan.lasts && !matches!(operation.wish, Wish::Alter { .. }));
+        plan.operations
+            .retain(|operation| operation.at < plan.lasts && !matches!(operation.command, Command::Alter { .. }));
         plan.faults = faults.to_vec();
         plan
     })
@@ -62,8 +63,8 @@ fn a_table_made_while_its_maker_was_alone_goes_with_its_disk_and_no_other_one_do
     let back = fault(10, 50, FaultKind::RollBack { machine: 1 });
     let alone = fault(20, 45, FaultKind::Isolate { machine: 1 });
     let makes = |machine: usize| {
-        let (wish, level, within) = (Wish::CreateTable { causal: false }, Consistency::Quorum, 5 * SECOND);
-        Operation { at: 40 * SECOND, client: 0, machine, wish, level, within, bytes: 10 }
+        let (command, level, within) = (Command::CreateTable { causal: false }, Consistency::Quorum, 5 * SECOND);
+        Operation { at: 40 * SECOND, client: 0, machine, command, level, within, bytes: 10 }
     };
     let plan = Plan { operations: vec![makes(0), makes(1)], ..plan(vec![back, alone]) };
     let report = run(&plan, false);
@@ -81,10 +82,10 @@ fn what_a_disk_loses_in_the_middle_of_the_last_sweep_is_read_again() {
         let lie = FaultKind::DiskError { machine: 1, target: Target::Sync, calls_before, fault: lie };
         let mut plan = plan.clone();
         plan.faults.push(fault(88, 60, lie));
-        plan.operations.retain(|operation| match operation.wish {
+        plan.operations.retain(|operation| match operation.command {
             // The younger ones are swept first.
-            Wish::Add { causal: false } => operation.at < 60 * SECOND,
-            Wish::Add { causal: true } => operation.at > 66 * SECOND,
+            Command::Add { causal: false } => operation.at < 60 * SECOND,
+            Command::Add { causal: true } => operation.at > 66 * SECOND,
             _ => false,
         });
         let report = run(&plan, false);
@@ -103,7 +104,8 @@ fn a_hint_that_a_lying_disk_lost_in_the_step_that_kept_it_is_known_as_lost() {
     let slow = |from: usize| fault(20, 60, FaultKind::Slow { from, to: 1, by: 3 * SECOND / 2 });
     let kept = plans(&[slow(0), slow(2)]).take(SEEDS_MAX).find_map(|mut plan| {
         plan.operations.retain(|operation| {
-            operation.level == Consistency::Quorum && matches!(operation.wish, Wish::Add { .. } | Wish::Put { .. })
+            operation.level == Consistency::Quorum
+                && matches!(operation.command, Command::Add { .. } | Command::Put { .. })
         });
         let (report, told) = run_with_records(&plan, true);
         let line = report.trace.lines().iter().find(|line| line.contains("n3 keeps a hint for n2"))?.clone();

@@ -2,9 +2,9 @@
 
 use kula_sim::{
     Plan,
-    mailroom::Scheduling,
-    plan::{Fault, FaultKind, Operation, Wish},
+    plan::{Command, Fault, FaultKind, Operation},
     run,
+    scheduler::Scheduling,
     shrink::shrink,
     suite::canary,
     time::SECOND,
@@ -61,19 +61,19 @@ fn full_mailboxes_and_starved_rooms_are_answered_and_lose_nothing() {
 #[test]
 fn a_hint_of_a_table_that_was_dropped_drains() {
     let wishes = [
-        Wish::CreateTable { causal: false },
-        Wish::Made { name: 0, puts: true },
-        Wish::Get { key: 0 },
-        Wish::Get { key: 0 },
-        Wish::Get { key: 0 },
-        Wish::Get { key: 0 },
-        Wish::Get { key: 0 },
+        Command::CreateTable { causal: false },
+        Command::Made { name: 0, puts: true },
+        Command::Get { key: 0 },
+        Command::Get { key: 0 },
+        Command::Get { key: 0 },
+        Command::Get { key: 0 },
+        Command::Get { key: 0 },
         // The eighth operation, so that the name is that of the first.
-        Wish::DropTable,
+        Command::DropTable,
     ];
-    let operation = |(at, wish): (u64, Wish)| {
+    let operation = |(at, command): (u64, Command)| {
         let (level, within, bytes) = (Consistency::Quorum, 5 * SECOND, 10);
-        Operation { at: (5 + 5 * at) * SECOND, client: 0, machine: 0, wish, level, within, bytes }
+        Operation { at: (5 + 5 * at) * SECOND, client: 0, machine: 0, command, level, within, bytes }
     };
     let away = Fault { at: 8 * SECOND, lasts: 60 * SECOND, kind: FaultKind::Isolate { machine: 2 } };
     let operations = (0..).zip(wishes).map(operation).collect();

@@ -23,8 +23,8 @@ use crate::{
     ApplyOp, FlushReport, ReadOp, ReadRange, RunCommand, ShardStatistics, SnapshotPart, Steer, StorageError,
     TakeSnapshot, WritesChecked,
     engine::{
-        BlockId, DiskRoom, Done, Flushed, Job, JobError, LossSearch, LossStep, OwnedTokens, PageBudget, PageRead,
-        ReadStep, Scrubbed, Shard, Siblings,
+        BlockId, Done, Flushed, Job, JobError, LossSearch, LossStep, OwnedTokens, PageBudget, PageRead, ReadStep,
+        Scrubbed, Shard, Siblings, SpaceStatus,
         compaction::{Merge, Piece},
         sstable::{FileId, SstableMeta},
     },
@@ -151,7 +151,7 @@ pub struct ShardMachine {
     /// Largest input of an ordinary merge, in bytes. Lowered for a while when a merge finds too little disk space.
     merge_bytes_max: u64,
     /// Free disk space as the commit log last measured it.
-    space: DiskRoom,
+    space: SpaceStatus,
     /// Time of the last flush that scarce disk space caused.
     scarce_flush_at: Option<Mono>,
     /// SSTables that no merge may touch, because of a damaged block or a row that would become too large. Their
@@ -224,7 +224,7 @@ impl ShardMachine {
             linking: None,
             waits_for_expiry: false,
             merge_bytes_max: u64::MAX,
-            space: DiskRoom::default(),
+            space: SpaceStatus::default(),
             scarce_flush_at: None,
             damaged: BTreeMap::new(),
             misread: BTreeSet::new(),
@@ -429,7 +429,13 @@ impl ShardMachine {
     }
 
     /// New measurement of the free disk space, repeated while space is scarce.
-    pub fn disk_has(&mut self, space: DiskRoom, now: Mono, lowest_clock: Option<Timestamp>, effects: &mut Vec<Effect>) {
+    pub fn disk_has(
+        &mut self,
+        space: SpaceStatus,
+        now: Mono,
+        lowest_clock: Option<Timestamp>,
+        effects: &mut Vec<Effect>,
+    ) {
         self.space = space;
         self.shard.flush_at_most(table_bytes_max(space).try_into().unwrap_or(usize::MAX));
         let is_flush_due = self.scarce_flush_at.is_none_or(|last| now.since(last) >= limits::SCARCE_FLUSH_EVERY);

@@ -87,7 +87,7 @@ pub struct StreamingActor {
 /// An event that returns to the machine through the mailbox.
 #[derive(Message)]
 #[rtype(result = "()")]
-struct Happened(Event);
+struct MachineEvent(Event);
 
 /// Creates the actor `streaming`, and the view of the transfer under way. Its thread syncs a small file now and then.
 pub fn spawn(
@@ -304,7 +304,7 @@ fn back<T: Send + 'static>(
 ) -> Reply<T> {
     let handle = ctx.actor_ref().clone();
     // Past the mailbox's bound: there are few requests at a time. Fails only while the node stops.
-    Reply::new(move |answer| drop(handle.tell_forced(Happened(event(answer)))))
+    Reply::new(move |answer| drop(handle.tell_forced(MachineEvent(event(answer)))))
 }
 
 impl Actor for StreamingActor {
@@ -317,10 +317,10 @@ impl Actor for StreamingActor {
 
 supervised!(StreamingActor);
 
-impl Handler<Happened> for StreamingActor {
+impl Handler<MachineEvent> for StreamingActor {
     type Result = ();
 
-    fn handle(&mut self, Happened(event): Happened, ctx: &mut Self::Context) {
+    fn handle(&mut self, MachineEvent(event): MachineEvent, ctx: &mut Self::Context) {
         self.run(event, ctx);
     }
 }

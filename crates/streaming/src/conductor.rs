@@ -22,37 +22,37 @@ pub struct MemberView {
     pub is_down: bool,
 }
 
-/// The nodes that each partition's move concerns, computed once for each ring.
+/// The owners of each partition that moves, computed once for each ring.
 #[derive(Clone, Debug, Default)]
-pub struct Concerns {
+pub struct MovingOwners {
     /// By partition: the owners that must fetch it, and all owners of before and after.
-    partitions: BTreeMap<u32, Concerned>,
+    partitions: BTreeMap<u32, PartitionOwners>,
 }
 
 #[derive(Clone, Debug, Default)]
-struct Concerned {
+struct PartitionOwners {
     new: BTreeSet<NodeId>,
     all: BTreeSet<NodeId>,
 }
 
-impl Concerns {
-    pub fn of(ring: &Ring) -> Concerns {
-        let Some(transfer) = &ring.transfer else { return Concerns::default() };
+impl MovingOwners {
+    pub fn of(ring: &Ring) -> MovingOwners {
+        let Some(transfer) = &ring.transfer else { return MovingOwners::default() };
         let replications = ring.replications();
         let moving = (0u32..).zip(&transfer.phases).filter(|(_, phase)| **phase != Phase::New);
-        let concerned = |partition: u32| {
-            let mut concerned = Concerned::default();
+        let owners = |partition: u32| {
+            let mut owners = PartitionOwners::default();
             for range in ring.segments(partition) {
                 for settings in &replications {
                     let sets = ring.owner_sets(settings, range.through);
-                    concerned.new.extend(ring.receivers(&sets));
-                    concerned.all.extend(sets.before.into_iter().chain(sets.after));
+                    owners.new.extend(ring.receivers(&sets));
+                    owners.all.extend(sets.before.into_iter().chain(sets.after));
                 }
             }
-            concerned.all.retain(|node| !ring.is_lost(*node));
-            concerned
+            owners.all.retain(|node| !ring.is_lost(*node));
+            owners
         };
-        Concerns { partitions: moving.map(|(partition, _)| (partition, concerned(partition))).collect() }
+        MovingOwners { partitions: moving.map(|(partition, _)| (partition, owners(partition))).collect() }
     }
 }
 
@@ -60,7 +60,7 @@ impl Concerns {
 /// changed: members who disagree about a new owner must not move its partitions to and fro.
 pub fn next_change(
     ring: &Ring,
-    concerns: &Concerns,
+    moving_owners: &MovingOwners,
     me: NodeId,
     members: &BTreeMap<NodeId, MemberView>,
     calm: Duration,
@@ -85,12 +85,12 @@ pub fn next_change(
     };
     // A new owner that does not know the ring yet would refuse its writes.
     let knows_begun = |node: &NodeId| progress(node).is_some_and(|told| told.ring_version >= transfer.begun);
-    let step = |(&partition, concerned): (&u32, &Concerned)| {
+    let step = |(&partition, owners): (&u32, &PartitionOwners)| {
         let from = transfer.phases[partition as usize];
-        let is_new_down = concerned.new.iter().any(|node| !is_up(node));
+        let is_new_down = owners.new.iter().any(|node| !is_up(node));
         let is_back = match from {
             Phase::Old if is_new_down || is_paused || !is_calm(partition) => return None,
-            Phase::Old if !concerned.new.iter().all(knows_begun) => return None,
+            Phase::Old if !owners.new.iter().all(knows_begun) => return None,
             Phase::Old => false,
             // Requests that the old owners can serve must not wait for a new owner that is down.
             Phase::Both { .. } if is_new_down => true,
@@ -98,7 +98,7 @@ pub fn next_change(
             Phase::Both { since } => {
                 let knows = |node: &NodeId| progress(node).is_some_and(|told| told.ring_version >= since);
                 let has = |node: &NodeId| progress(node).is_some_and(|told| has_arrived(told, partition, since));
-                let mut is_ready = concerned.all.iter().all(knows) && concerned.new.iter().all(has);
+                let mut is_ready = owners.all.iter().all(knows) && owners.new.iter().all(has);
                 if planted(Mutant::MovedBeforeArrival) {
                     is_ready = true;
                 }
@@ -112,16 +112,16 @@ pub fn next_change(
         Some(PhaseStep { partition, from, is_back })
     };
     let (begin, mut steps): (Vec<PhaseStep>, Vec<PhaseStep>) =
-        concerns.partitions.iter().filter_map(step).partition(|step| step.from == Phase::Old);
+        moving_owners.partitions.iter().filter_map(step).partition(|step| step.from == Phase::Old);
     // Writes to moving partitions go to more owners, so only some move at a time.
     let is_moving = |partition: &&u32| matches!(transfer.phases[**partition as usize], Phase::Both { .. });
-    let moving = concerns.partitions.keys().filter(is_moving).count() - steps.len();
+    let moving = moving_owners.partitions.keys().filter(is_moving).count() - steps.len();
     let moving_max = limits::MOVING_MIN.max(transfer.phases.len() / 16);
     // Partitions that wait for an owner that is down take no room from the others.
-    let waits = |partition: &u32| !concerns.partitions[partition].all.iter().all(is_up);
+    let waits = |partition: &u32| !moving_owners.partitions[partition].all.iter().all(is_up);
     let stays = |partition: &&u32| steps.iter().all(|step| step.partition != **partition);
     let waiting =
-        concerns.partitions.keys().filter(is_moving).filter(|partition| waits(partition)).filter(stays).count();
+        moving_owners.partitions.keys().filter(is_moving).filter(|partition| waits(partition)).filter(stays).count();
     let (held_up, mut begin): (Vec<PhaseStep>, Vec<PhaseStep>) =
         begin.into_iter().partition(|step| waits(&step.partition));
     begin.truncate(moving_max.saturating_sub(moving - waiting));
@@ -179,7 +179,7 @@ mod tests {
 
     impl World {
         fn next(&self, me: u128) -> Option<RingChange> {
-            next_change(&self.ring, &Concerns::of(&self.ring), node(me).id, &self.members, limits::CALM_AFTER)
+            next_change(&self.ring, &MovingOwners::of(&self.ring), node(me).id, &self.members, limits::CALM_AFTER)
         }
 
         fn told(&mut self, number: u128) -> &mut Progress {

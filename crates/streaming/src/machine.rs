@@ -4,7 +4,7 @@
 use crate::{
     arrived::Arrived,
     clean_up::{CleanUp, Flushed},
-    conductor::{self, Concerns, MemberView},
+    conductor::{self, MemberView, MovingOwners},
     intake::{self, Intake, Ticket},
     limits,
     source::{Page, ShardRead},
@@ -137,8 +137,8 @@ pub struct Machine {
     me: NodeId,
     sharding: Sharding,
     intake: Intake,
-    /// The concerns under the ring in force.
-    concerns: Concerns,
+    /// Computed from the ring in force.
+    moving_owners: MovingOwners,
     members: BTreeMap<NodeId, MemberView>,
     /// Time of the last change of the ring.
     changed: Mono,
@@ -159,7 +159,7 @@ impl Machine {
         Machine {
             me,
             sharding,
-            concerns: Concerns::of(&ring),
+            moving_owners: MovingOwners::of(&ring),
             intake: Intake::new(me, ring, arrived),
             members: BTreeMap::new(),
             changed: Mono::default(),
@@ -189,7 +189,7 @@ impl Machine {
                 self.changed = view.now;
                 self.clean_up.take_ring(self.intake.ring(), &ring);
                 self.intake(view, intake::Event::Ring(ring), effects);
-                self.concerns = Concerns::of(self.intake.ring());
+                self.moving_owners = MovingOwners::of(self.intake.ring());
                 let ring = self.intake.ring();
                 self.members.retain(|node, _| ring.node(*node).is_some() && ring.transfer.is_some());
                 self.conduct(view, effects);
@@ -266,7 +266,7 @@ impl Machine {
         let own = self.progress(view);
         self.members.entry(self.me).or_default().progress = Some(own);
         let calm = view.now.since(self.changed);
-        let next = conductor::next_change(self.intake.ring(), &self.concerns, self.me, &self.members, calm);
+        let next = conductor::next_change(self.intake.ring(), &self.moving_owners, self.me, &self.members, calm);
         if let Some(change) = next {
             self.is_committing = true;
             effects.push(Effect::Commit { change });

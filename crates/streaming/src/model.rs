@@ -6,7 +6,7 @@
 
 use crate::{
     arrived::Arrived,
-    conductor::{Concerns, MemberView, next_change},
+    conductor::{MemberView, MovingOwners, next_change},
     fixture::{node, ring},
     intake::{Effect, Event, Intake},
     limits,
@@ -189,7 +189,7 @@ impl Model {
         let view = |node: &Node| MemberView { progress: node.told.clone(), is_down: !node.is_up };
         let members = self.nodes.iter().map(|(id, node)| (*id, view(node))).collect();
         let own = self.nodes[&at].intake.ring();
-        let next = match next_change(own, &Concerns::of(own), at, &members, limits::CALM_AFTER) {
+        let next = match next_change(own, &MovingOwners::of(own), at, &members, limits::CALM_AFTER) {
             Some(RingChange::StepTransfer { steps }) => self.ring.with_steps(&steps).unwrap(),
             Some(RingChange::EndTransfer { begun }) => self.ring.with_end_of(begun).unwrap(),
             Some(change) => panic!("{change:?}"),

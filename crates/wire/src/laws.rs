@@ -10,8 +10,8 @@ use crate::{
             Answer, Apply, ApplyWatched, Fence, Forward, Forwarded, KeepGuest, Origin, RangePage, RangeRow, Read,
             ReadGuests, ReadRange, Refused, Served, SlicePage, VersionKey, Wanted,
         },
-        ring::{Accept, Accepted, Ballot, Learn, Objection, Prepare, Prepared, PullRing, PulledRing, Vote},
-        status::{self, AskView, Health, HintsFor, NodeView, RefusedPeer, Sight, SlowestMailbox},
+        ring::{Accept, Accepted, Ballot, Learn, Prepare, Prepared, PullRing, PulledRing, Rejection, Vote},
+        status::{self, AskView, Health, HintsFor, NodeView, PeerObservation, RefusedPeer, SlowestMailbox},
         streaming::{ArrivedRun, AskProgress, Cursor, Fetch, FetchWithin, Fetched, FetchedRow, Progress},
         tasks::{
             AskSnapshots, AskTasks, NodeSnapshots, NodeTasks, RemoveSnapshot, Removed, SnapshotReport, StartTask,
@@ -373,7 +373,7 @@ fn node_view() -> NodeView {
         slowest: Some(SlowestMailbox { path: "p".into(), p99_us: 12 }),
         stuck: vec!["s".into()],
         cut_off: false,
-        sees: healths.map(|health| Sight { node: other, name: "n2".into(), health, since_ms: 13 }).to_vec(),
+        sees: healths.map(|health| PeerObservation { node: other, name: "n2".into(), health, since_ms: 13 }).to_vec(),
         refused: vec![RefusedPeer { peer: "n3".into(), why: "w".into() }],
     }
 }
@@ -470,11 +470,11 @@ fn the_bytes_of_the_ring_and_the_catalogue() {
     golden(&mut out, "accept", &Accept { cluster, version: 4, ballot, ring: ring.clone() });
     golden(&mut out, "accepted", &Accepted::Yes);
     let objections = [
-        Objection::Promised { ballot },
-        Objection::Decided { ring: ring.clone() },
-        Objection::Behind { have: 5 },
-        Objection::Stranger,
-        Objection::NotKept,
+        Rejection::Promised { ballot },
+        Rejection::Decided { ring: ring.clone() },
+        Rejection::Behind { have: 5 },
+        Rejection::Stranger,
+        Rejection::NotKept,
     ];
     for objection in objections {
         golden(&mut out, "prepared", &Prepared::No(objection.clone()));

@@ -9,9 +9,9 @@ use serde::{
 };
 use std::{fmt, marker::PhantomData};
 
-struct Grown<T>(PhantomData<T>);
+struct ListVisitor<T>(PhantomData<T>);
 
-impl<'de, T: Deserialize<'de>> Visitor<'de> for Grown<T> {
+impl<'de, T: Deserialize<'de>> Visitor<'de> for ListVisitor<T> {
     type Value = Vec<T>;
 
     fn expecting(&self, f: &mut fmt::Formatter) -> fmt::Result {
@@ -32,5 +32,5 @@ impl<'de, T: Deserialize<'de>> Visitor<'de> for Grown<T> {
 /// # Errors
 /// Those of the elements.
 pub fn grown<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> Result<Vec<T>, D::Error> {
-    deserializer.deserialize_seq(Grown(PhantomData))
+    deserializer.deserialize_seq(ListVisitor(PhantomData))
 }

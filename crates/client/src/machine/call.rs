@@ -47,7 +47,7 @@ pub struct Call {
     candidates: Vec<Address>,
     started: usize,
     under_way: Vec<Attempt>,
-    pub(super) further: Option<Further>,
+    pub(super) further: Option<NextAttempt>,
     pub(super) gives_up_at: Mono,
     /// Whether some attempt that has ended may have applied the write.
     pub(super) may_be_applied: bool,
@@ -61,7 +61,7 @@ struct Attempt {
 
 /// A further attempt, with its time and reason.
 #[derive(Clone, Copy, Debug)]
-pub struct Further {
+pub struct NextAttempt {
     pub at: Mono,
     pub reason: Reason,
 }
@@ -86,7 +86,7 @@ impl Reason {
 impl Call {
     pub(super) fn new(kind: Kind, candidates: Vec<Address>, now: Mono, gives_up_at: Mono) -> Self {
         assert!(!candidates.is_empty());
-        let further = Some(Further { at: now, reason: Reason::First });
+        let further = Some(NextAttempt { at: now, reason: Reason::First });
         Call { kind, candidates, started: 0, under_way: Vec::new(), further, gives_up_at, may_be_applied: false }
     }
 
@@ -114,7 +114,7 @@ impl Call {
         self.started += 1;
         self.under_way.push(Attempt { address: address.clone(), started_at: now });
         if !matches!(self.kind, Kind::WriteOnce | Kind::Batch) {
-            self.plan(Further { at: now.after(slow_after), reason: Reason::Slow });
+            self.plan(NextAttempt { at: now.after(slow_after), reason: Reason::Slow });
         }
         address
     }
@@ -136,11 +136,11 @@ impl Call {
     pub(super) fn retry(&mut self, now: Mono, reason: Reason, pause: Duration) {
         let is_harmless = self.kind != Kind::WriteOnce || !self.may_be_applied;
         if self.under_way.is_empty() && is_harmless {
-            self.plan(Further { at: now.after(pause), reason });
+            self.plan(NextAttempt { at: now.after(pause), reason });
         }
     }
 
-    fn plan(&mut self, further: Further) {
+    fn plan(&mut self, further: NextAttempt) {
         let is_possible = self.started < ATTEMPTS_MAX && further.at < self.gives_up_at;
         self.further = is_possible.then_some(further);
     }

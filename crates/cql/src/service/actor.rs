@@ -23,7 +23,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use kula_actor::{ActorRef, ActorThread, ChildSpec, KulaContext, MailboxConfig, OnPanic, Registry, child, supervised};
 use kula_catalog::SchemaChanged;
-use kula_clock::NoChance;
+use kula_clock::EntropyError;
 use kula_gossip::{FactKey, GossipEvent};
 use kula_net::Listener;
 use kula_ring::RingChanged;
@@ -66,7 +66,7 @@ struct Published {
 }
 
 /// Creates the CQL front end. The caller subscribes the actor to changes of ring, schema, membership and links.
-pub fn spawn(spawn: Spawn, registry: &Registry) -> Result<(ActorRef<ClusterActor>, Vec<ChildSpec>), NoChance> {
+pub fn spawn(spawn: Spawn, registry: &Registry) -> Result<(ActorRef<ClusterActor>, Vec<ChildSpec>), EntropyError> {
     let Spawn { parts, listener, port, bounds, threads } = spawn;
     let (thread, log) = (threads[0].clone(), parts.log.clone());
     let shared = Arc::new(Shared::new(parts, registry)?);

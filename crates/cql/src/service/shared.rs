@@ -14,7 +14,7 @@ use crate::{
     system::{ClusterView, NodeAddress},
 };
 use kula_actor::{Registry, Snapshot};
-use kula_clock::{Entropy, NoChance};
+use kula_clock::{Entropy, EntropyError};
 use kula_coordinator::Coordinators;
 use kula_gossip::Gossip;
 use kula_net::Net;
@@ -65,7 +65,7 @@ pub struct Shared {
 }
 
 impl Shared {
-    pub fn new(parts: Parts, registry: &Registry) -> Result<Shared, NoChance> {
+    pub fn new(parts: Parts, registry: &Registry) -> Result<Shared, EntropyError> {
         let (mut process, mut seed) = ([0; 16], [0; 32]);
         parts.entropy.fill(&mut process)?;
         parts.entropy.fill(&mut seed)?;

@@ -77,7 +77,7 @@ enum Asked {
 #[derive(Clone)]
 enum PeerAnswer {
     Ack(Ack),
-    Heard(bool),
+    IndirectAck(bool),
     Alive,
     Nothing,
 }
@@ -351,7 +351,7 @@ impl World {
             (Waiting::Ack { to }, _) => Event::Acked { to, ack: None },
             (Waiting::Probe { id }, answer) => Event::ProbeEnded { id, alive: matches!(answer, PeerAnswer::Alive) },
             (Waiting::IndirectProbe { id, helper }, answer) => {
-                Event::IndirectProbeEnded { id, helper, heard: matches!(answer, PeerAnswer::Heard(true)) }
+                Event::IndirectProbeEnded { id, helper, heard: matches!(answer, PeerAnswer::IndirectAck(true)) }
             }
         };
         let boot = self.nodes.get(&from).map_or(0, |node| node.boot);
@@ -435,7 +435,7 @@ impl World {
                 );
             }
             Effect::Reply { ask, reply: PeerReply::IndirectProbe(heard) } => {
-                self.reply(number, ask, PeerAnswer::Heard(heard));
+                self.reply(number, ask, PeerAnswer::IndirectAck(heard));
             }
             Effect::Membership(membership) => self.show(number, membership),
             Effect::Event(event) => {

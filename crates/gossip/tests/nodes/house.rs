@@ -24,13 +24,13 @@ use tokio::{
     task::{JoinHandle, spawn_local},
 };
 
-pub type Heard = Arc<Mutex<Vec<GossipEvent>>>;
+pub type ReceivedEvents = Arc<Mutex<Vec<GossipEvent>>>;
 
 /// Admits every discovered node, as the wiring in `node` does.
 pub struct Wiring {
     peers: Peers,
     membership: Snapshot<Membership>,
-    heard: Heard,
+    heard: ReceivedEvents,
 }
 
 impl Actor for Wiring {
@@ -58,7 +58,7 @@ impl Handler<GossipEvent> for Wiring {
 
 /// A subscriber that only records events.
 struct Ear {
-    heard: Heard,
+    heard: ReceivedEvents,
 }
 
 impl Actor for Ear {
@@ -77,8 +77,8 @@ impl Handler<GossipEvent> for Ear {
 
 pub struct Node {
     pub gossip: Gossip,
-    pub heard: Heard,
-    late: Heard,
+    pub heard: ReceivedEvents,
+    late: ReceivedEvents,
     ear: ActorRef<Ear>,
     pub registry: Registry,
     stop: Option<oneshot::Sender<()>>,
@@ -138,11 +138,11 @@ impl Node {
         let mut tree = Supervisor::new("node", Strategy::OneForOne, Intensity::default(), Backoff::default(), log);
         specs.into_iter().for_each(|spec| tree.add(spec));
         tree.add(spec);
-        let heard = Heard::default();
+        let heard = ReceivedEvents::default();
         let (handle, wiring) = wiring(&registry, peers, gossip.membership(), Arc::clone(&heard));
         tree.add(wiring);
         gossip.subscribe(Subscriber::from(&handle));
-        let late = Heard::default();
+        let late = ReceivedEvents::default();
         let (ear, spec) = ear(&registry, Arc::clone(&late));
         tree.add(spec);
         let (stop, stopped) = oneshot::channel();
@@ -163,7 +163,7 @@ impl Node {
     }
 
     /// The events that a subscriber receives which subscribes now.
-    pub fn listen(&self) -> Heard {
+    pub fn listen(&self) -> ReceivedEvents {
         self.gossip.subscribe(Subscriber::from(&self.ear));
         Arc::clone(&self.late)
     }
@@ -185,7 +185,7 @@ fn wiring(
     registry: &Registry,
     peers: Peers,
     membership: Snapshot<Membership>,
-    heard: Heard,
+    heard: ReceivedEvents,
 ) -> (ActorRef<Wiring>, kula_actor::ChildSpec) {
     child(registry, "wiring", MailboxConfig::default(), OnPanic::Restart, ActorThread::Local, move || Wiring {
         peers: peers.clone(),
@@ -194,7 +194,7 @@ fn wiring(
     })
 }
 
-fn ear(registry: &Registry, heard: Heard) -> (ActorRef<Ear>, kula_actor::ChildSpec) {
+fn ear(registry: &Registry, heard: ReceivedEvents) -> (ActorRef<Ear>, kula_actor::ChildSpec) {
     let mailbox = MailboxConfig::default();
     child(registry, "ear", mailbox, OnPanic::Restart, ActorThread::Local, move || Ear { heard: Arc::clone(&heard) })
 }

@@ -65,7 +65,7 @@ pub enum Done {
 }
 
 /// A node that is waited for.
-struct Begun<'a> {
+struct StartingNode<'a> {
     member: &'a Member,
     process: Process,
     done: Done,
@@ -192,7 +192,7 @@ impl Cluster {
 
     /// Starts the nodes that do not run. It locks the directory: two commands at once would both start the same node.
     /// `stores` says whether the cluster has its new form from now on.
-    fn begin<'a>(&self, members: &[&'a Member], stores: bool) -> Result<Vec<Begun<'a>>, ClusterError> {
+    fn begin<'a>(&self, members: &[&'a Member], stores: bool) -> Result<Vec<StartingNode<'a>>, ClusterError> {
         let refused = |error| ClusterError::file(format!("lock {}", self.directory.display()))(error);
         let lock = File::options().read(true).open(&self.directory).map_err(refused)?;
         flock(&lock, FlockOperation::LockExclusive).map_err(|error| refused(error.into()))?;
@@ -216,7 +216,7 @@ impl Cluster {
                 }
                 Some(process) => (process, Done::RanAlready),
             };
-            begun.push(Begun { member, process, done, log_from });
+            begun.push(StartingNode { member, process, done, log_from });
         }
         Ok(begun)
     }
@@ -243,13 +243,13 @@ impl Cluster {
         }
     }
 
-    fn wait(&self, begun: &[Begun<'_>], most: Duration) -> Result<(), ClusterError> {
+    fn wait(&self, begun: &[StartingNode<'_>], most: Duration) -> Result<(), ClusterError> {
         let (mut began, mut growth) = (now(), Growth::default());
         let needed: Vec<String> = begun.iter().map(|begun| begun.member.name.clone()).collect();
         let clients: Vec<(&Member, Client)> = self.members.iter().map(|member| (member, client(member))).collect();
         loop {
             let dead = begun.iter().find(|begun| begun.process.state() == State::Dead);
-            if let Some(Begun { member, log_from, .. }) = dead {
+            if let Some(StartingNode { member, log_from, .. }) = dead {
                 return Err(ClusterError::Ended {
                     node: member.name.clone(),
                     last: log::verdict(&lines(member, *log_from)),

@@ -13,7 +13,7 @@ use kula_disk::{Disk, DiskError, OsDisk};
 use kula_kv::{Found as Shown, PresentError, Value, present, row};
 use kula_lattice::idempotency;
 use kula_node::StartError;
-use kula_records::{Format, Sibling, Stored, TransferError, Unfit, Writer, shortened};
+use kula_records::{Format, Sibling, Stored, TransferError, Unrepresentable, Writer, shortened};
 use kula_schema::{Schema, Table, TableKind};
 use kula_storage::{
     StorageError,
@@ -295,12 +295,12 @@ impl<W: Write> Records<'_, W> {
             Shown::One(value) => self.write(key, value, Vec::new()),
             Shown::Siblings { siblings, more } => match newest_first(siblings) {
                 Some((newest, siblings)) if more == 0 => self.write(key, newest, siblings),
-                Some(_) | None => Err(self.unfit(key, Unfit::SiblingsTooLarge)),
+                Some(_) | None => Err(self.unfit(key, Unrepresentable::SiblingsTooLarge)),
             },
         }
     }
 
-    fn unfit(&self, key: &[u8], unfit: Unfit) -> Failure {
+    fn unfit(&self, key: &[u8], unfit: Unrepresentable) -> Failure {
         TransferError::unfit(key, self.name.clone(), Format::Jsonl, unfit).into()
     }
 

@@ -9,7 +9,7 @@ use super::{
     limits::FIELDS_MAX,
     lines::Next,
     record_source::{RecordSource, too_large},
-    value::{self, Field, Unfit, shortened},
+    value::{self, Field, Unrepresentable, shortened},
 };
 use kula_types::{Map, Set};
 use std::io::BufRead;
@@ -221,16 +221,16 @@ pub struct Columns {
 }
 
 impl Columns {
-    pub fn take(&mut self, fields: &[Field<'_>]) -> Result<(), Unfit> {
+    pub fn take(&mut self, fields: &[Field<'_>]) -> Result<(), Unrepresentable> {
         for field in fields {
             if self.places.contains_key(&*field.name) {
                 continue;
             }
             if field.name.is_empty() {
-                return Err(Unfit::Name(String::new()));
+                return Err(Unrepresentable::Name(String::new()));
             }
             if self.names.len() >= FIELDS_MAX {
-                return Err(Unfit::TooManyFields);
+                return Err(Unrepresentable::TooManyFields);
             }
             self.places.insert(field.name.to_string(), self.names.len());
             self.names.push(field.name.to_string());
@@ -245,11 +245,11 @@ impl Columns {
     }
 
     /// Appends one row, or nothing.
-    pub fn write(&self, fields: &[Field<'_>], out: &mut Vec<u8>) -> Result<(), Unfit> {
+    pub fn write(&self, fields: &[Field<'_>], out: &mut Vec<u8>) -> Result<(), Unrepresentable> {
         let mut cells: Vec<Option<&str>> = vec![None; self.names.len()];
         for field in fields {
             // `look_at` has seen every column before.
-            let place = self.places.get(&*field.name).ok_or_else(|| Unfit::Name(shortened(&field.name)))?;
+            let place = self.places.get(&*field.name).ok_or_else(|| Unrepresentable::Name(shortened(&field.name)))?;
             cells[*place] = Some(&field.text);
         }
         write_row(cells.into_iter(), out);

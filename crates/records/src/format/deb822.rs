@@ -9,7 +9,7 @@ use super::{
     limits::{FIELDS_MAX, RECORD_BYTES_MAX},
     lines::Next,
     record_source::{RecordSource, too_large},
-    value::{Field, Unfit, shortened},
+    value::{Field, Unrepresentable, shortened},
 };
 use std::io::BufRead;
 
@@ -94,16 +94,16 @@ fn is_name(name: &str) -> bool {
 }
 
 /// Appends one stanza and the empty line behind it, or nothing.
-pub fn write(fields: &[Field<'_>], out: &mut Vec<u8>) -> Result<(), Unfit> {
+pub fn write(fields: &[Field<'_>], out: &mut Vec<u8>) -> Result<(), Unrepresentable> {
     for (place, Field { name, text, .. }) in fields.iter().enumerate() {
         if !is_name(name) {
-            return Err(Unfit::Name(shortened(name)));
+            return Err(Unrepresentable::Name(shortened(name)));
         }
         if fields[..place].iter().any(|other| other.name.eq_ignore_ascii_case(name)) {
-            return Err(Unfit::Twice(shortened(name)));
+            return Err(Unrepresentable::Twice(shortened(name)));
         }
         if let Some(what) = why_not(text) {
-            return Err(Unfit::Text { field: shortened(name), what });
+            return Err(Unrepresentable::Text { field: shortened(name), what });
         }
     }
     for Field { name, text, .. } in fields {

@@ -13,7 +13,7 @@ use super::{
     limits::{RECORD_BYTES_MAX, TEXT_BYTES_MAX},
     lines::Next,
     record_source::{RecordSource, too_large},
-    value::{self, BASE64, EXPIRES, JSON, KEY, KEY_BASE64URL, SIBLINGS, TEXT, TYPE, Unfit},
+    value::{self, BASE64, EXPIRES, JSON, KEY, KEY_BASE64URL, SIBLINGS, TEXT, TYPE, Unrepresentable},
 };
 use base64::{
     Engine,
@@ -205,7 +205,7 @@ fn behind(text: &str, member: &RawValue) -> usize {
 }
 
 /// Appends one line with the key in a member of its own, or nothing.
-pub fn write(stored: Stored<'_>, out: &mut Vec<u8>) -> Result<(), Unfit> {
+pub fn write(stored: Stored<'_>, out: &mut Vec<u8>) -> Result<(), Unrepresentable> {
     let Stored { key, value, content_type, expires, siblings } = stored;
     let begin = out.len();
     out.push(b'{');
@@ -226,17 +226,17 @@ pub fn write(stored: Stored<'_>, out: &mut Vec<u8>) -> Result<(), Unfit> {
     out.push(b'\n');
     if !siblings.is_empty() && out.len() - begin > RECORD_BYTES_MAX {
         out.truncate(begin);
-        return Err(Unfit::SiblingsTooLarge);
+        return Err(Unrepresentable::SiblingsTooLarge);
     }
     Ok(())
 }
 
 /// Appends the value alone, which holds its key in `field`, or nothing.
-pub fn write_plain(stored: Stored<'_>, field: &str, out: &mut Vec<u8>) -> Result<(), Unfit> {
+pub fn write_plain(stored: Stored<'_>, field: &str, out: &mut Vec<u8>) -> Result<(), Unrepresentable> {
     if stored.content_type != JSON {
-        return Err(Unfit::OtherType(stored.content_type.to_string()));
+        return Err(Unrepresentable::OtherType(stored.content_type.to_string()));
     }
-    let key = std::str::from_utf8(stored.key).map_err(|_| Unfit::KeyNotText)?;
+    let key = std::str::from_utf8(stored.key).map_err(|_| Unrepresentable::KeyNotText)?;
     let mut held = None;
     let walked = line_of(stored.value).map(|text| {
         value::walk(text, |name, member| {
@@ -247,8 +247,8 @@ pub fn write_plain(stored: Stored<'_>, field: &str, out: &mut Vec<u8>) -> Result
     });
     match walked {
         Some(Ok(())) => value::is_key(held.as_deref(), field, key)?,
-        None if stored.value.contains(&b'\n') || stored.value.contains(&b'\r') => return Err(Unfit::Lines),
-        Some(Err(_)) | None => return Err(Unfit::NotAnObject),
+        None if stored.value.contains(&b'\n') || stored.value.contains(&b'\r') => return Err(Unrepresentable::Lines),
+        Some(Err(_)) | None => return Err(Unrepresentable::NotAnObject),
     }
     out.extend_from_slice(stored.value);
     out.push(b'\n');

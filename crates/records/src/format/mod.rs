@@ -16,7 +16,7 @@ mod tests;
 
 pub(crate) use jsonl::date;
 pub(crate) use value::{JSON, Text, no_key_column, text_of, walk};
-pub use value::{Unfit, shortened};
+pub use value::{Unrepresentable, shortened};
 
 use crate::{digest::record_hash, limits};
 use kula_types::Timestamp;
@@ -278,7 +278,7 @@ impl Writer {
         Writer { is_of_rows: true, ..Writer::new(format, None) }
     }
 
-    fn fields<'a>(&self, stored: Stored<'a>) -> Result<Vec<value::Field<'a>>, Unfit> {
+    fn fields<'a>(&self, stored: Stored<'a>) -> Result<Vec<value::Field<'a>>, Unrepresentable> {
         match self.is_of_rows {
             true => value::fields_of(None, stored.value),
             false => value::fields_to_write(stored, self.key.as_deref()),
@@ -286,12 +286,12 @@ impl Writer {
     }
 
     /// Collects the columns of a record, which only a csv needs.
-    pub fn look_at(&mut self, stored: Stored<'_>) -> Result<(), Unfit> {
+    pub fn look_at(&mut self, stored: Stored<'_>) -> Result<(), Unrepresentable> {
         if self.columns.is_none() {
             return Ok(());
         }
         if !stored.siblings.is_empty() {
-            return Err(Unfit::Siblings);
+            return Err(Unrepresentable::Siblings);
         }
         let fields = self.fields(stored)?;
         self.columns.as_mut().map_or(Ok(()), |columns| columns.take(&fields))
@@ -305,7 +305,7 @@ impl Writer {
     }
 
     /// Appends one record to `out`, or nothing if the record is refused.
-    pub fn write(&mut self, stored: Stored<'_>, out: &mut Vec<u8>) -> Result<(), Unfit> {
+    pub fn write(&mut self, stored: Stored<'_>, out: &mut Vec<u8>) -> Result<(), Unrepresentable> {
         if self.format == Format::Jsonl && self.is_of_rows {
             out.extend_from_slice(stored.value);
             out.push(b'\n');
@@ -315,7 +315,7 @@ impl Writer {
             return jsonl::write(stored, out);
         }
         if !stored.siblings.is_empty() {
-            return Err(Unfit::Siblings);
+            return Err(Unrepresentable::Siblings);
         }
         if let (Format::Jsonl, Some(key)) = (self.format, &self.key) {
             jsonl::write_plain(stored, key, out)?;

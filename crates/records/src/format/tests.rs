@@ -39,7 +39,7 @@ fn story(text: &str, format: Format, key: Option<&str>) -> String {
     records.chain(faults.into_iter().map(|fault| format!("refused: {fault}"))).collect::<Vec<_>>().join("\n")
 }
 
-fn write_all(records: &[Record], format: Format, key: Option<&str>) -> Result<Vec<u8>, Unfit> {
+fn write_all(records: &[Record], format: Format, key: Option<&str>) -> Result<Vec<u8>, Unrepresentable> {
     let mut writer = Writer::new(format, key);
     for record in records {
         writer.look_at(record.stored())?;

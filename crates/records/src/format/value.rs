@@ -38,7 +38,7 @@ const NAMES_SHOWN_MAX: usize = 12;
 
 /// Why a value cannot be written in this format.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Unfit {
+pub enum Unrepresentable {
     #[error("its value is no JSON object")]
     NotAnObject,
     #[error("its content type is {0}, not {JSON}")]
@@ -65,10 +65,13 @@ pub enum Unfit {
     SiblingsTooLarge,
 }
 
-impl Unfit {
+impl Unrepresentable {
     /// Whether the value could be written as jsonl.
     pub fn fits_jsonl(&self) -> bool {
-        !matches!(self, Unfit::NoKeyField(_) | Unfit::OtherKey { .. } | Unfit::SiblingsTooLarge)
+        !matches!(
+            self,
+            Unrepresentable::NoKeyField(_) | Unrepresentable::OtherKey { .. } | Unrepresentable::SiblingsTooLarge
+        )
     }
 }
 
@@ -199,11 +202,11 @@ pub struct Field<'a> {
 }
 
 /// The fields of a stored value. `_key` comes first, unless `key` names the field that holds the key.
-pub fn fields_to_write<'a>(stored: Stored<'a>, key: Option<&str>) -> Result<Vec<Field<'a>>, Unfit> {
+pub fn fields_to_write<'a>(stored: Stored<'a>, key: Option<&str>) -> Result<Vec<Field<'a>>, Unrepresentable> {
     if stored.content_type != JSON {
-        return Err(Unfit::OtherType(stored.content_type.to_string()));
+        return Err(Unrepresentable::OtherType(stored.content_type.to_string()));
     }
-    let key_text = std::str::from_utf8(stored.key).map_err(|_| Unfit::KeyNotText)?;
+    let key_text = std::str::from_utf8(stored.key).map_err(|_| Unrepresentable::KeyNotText)?;
     let own = Field { name: Cow::Borrowed(KEY), text: Cow::Borrowed(key_text), turned: false };
     let fields = fields_of(key.is_none().then_some(own), stored.value)?;
     if let Some(key) = key {
@@ -214,8 +217,8 @@ pub fn fields_to_write<'a>(stored: Stored<'a>, key: Option<&str>) -> Result<Vec<
 }
 
 /// The members of a JSON object as fields, behind `first`.
-pub fn fields_of<'a>(first: Option<Field<'a>>, object: &'a [u8]) -> Result<Vec<Field<'a>>, Unfit> {
-    let text = std::str::from_utf8(object).map_err(|_| Unfit::NotAnObject)?;
+pub fn fields_of<'a>(first: Option<Field<'a>>, object: &'a [u8]) -> Result<Vec<Field<'a>>, Unrepresentable> {
+    let text = std::str::from_utf8(object).map_err(|_| Unrepresentable::NotAnObject)?;
     let mut fields = Vec::from_iter(first);
     let mut fits = true;
     let walked = walk(text, |name, value| {
@@ -225,22 +228,24 @@ pub fn fields_of<'a>(first: Option<Field<'a>>, object: &'a [u8]) -> Result<Vec<F
             _ => fits = false,
         }
     });
-    walked.map_err(|_| Unfit::NotAnObject)?;
+    walked.map_err(|_| Unrepresentable::NotAnObject)?;
     if !fits {
-        return Err(Unfit::TooManyFields);
+        return Err(Unrepresentable::TooManyFields);
     }
     let twice = fields.iter().enumerate().find(|(place, field)| fields[..*place].iter().any(|f| f.name == field.name));
     if let Some((_, field)) = twice {
-        return Err(Unfit::Twice(field.name.to_string()));
+        return Err(Unrepresentable::Twice(field.name.to_string()));
     }
     Ok(fields)
 }
 
 /// Checks that the field for the key really holds the key.
-pub fn is_key(held: Option<&str>, field: &str, key: &str) -> Result<(), Unfit> {
+pub fn is_key(held: Option<&str>, field: &str, key: &str) -> Result<(), Unrepresentable> {
     match held {
-        None => Err(Unfit::NoKeyField(field.to_string())),
-        Some(held) if held != key => Err(Unfit::OtherKey { field: field.to_string(), found: shortened(held) }),
+        None => Err(Unrepresentable::NoKeyField(field.to_string())),
+        Some(held) if held != key => {
+            Err(Unrepresentable::OtherKey { field: field.to_string(), found: shortened(held) })
+        }
         Some(_) => Ok(()),
     }
 }

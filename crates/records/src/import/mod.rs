@@ -35,7 +35,7 @@ use kula_types::Consistency;
 use lanes::{Lanes, QueuedRecord, Target, ValueWriter};
 use lifetimes::Lifetimes;
 use source::Input;
-use state::{Earlier, State, Subject};
+use state::{EarlierImport, State, Subject};
 use state_file::StateFile;
 use std::{
     sync::{
@@ -70,7 +70,7 @@ pub struct Import<'a> {
 /// An import whose file is open, at the first record that an earlier import has not stored.
 pub struct Importing<'a> {
     import: Import<'a>,
-    begun: Begun<'a>,
+    begun: StartedImport<'a>,
     window: Arc<Window>,
     state_file: StateFile<'a>,
 }
@@ -110,7 +110,7 @@ struct ReadRecords {
     expired: u64,
 }
 
-struct Begun<'a> {
+struct StartedImport<'a> {
     input: Input<'a>,
     ledger: Ledger,
     /// Number of records before the checkpoint that have expired.
@@ -196,18 +196,18 @@ impl<'a> Import<'a> {
         Ok(Importing { import: self, begun, window, state_file })
     }
 
-    fn begin(&self, subject: &Subject) -> Result<Begun<'a>, TransferError> {
+    fn begin(&self, subject: &Subject) -> Result<StartedImport<'a>, TransferError> {
         let begun_at = self.nodes.time_us()?;
         let earlier = match self.source.state() {
             Some(path) if !self.restart => {
                 state::load(&path, subject).map_err(TransferError::file(format!("read {}", path.display())))?
             }
-            _ => Earlier::Nothing,
+            _ => EarlierImport::Nothing,
         };
         let why = match earlier {
-            Earlier::Nothing => None,
-            Earlier::Other(what) => Some(format!("what an earlier import left is of {what}")),
-            Earlier::State(state) => match self.resume(&state, begun_at)? {
+            EarlierImport::Nothing => None,
+            EarlierImport::Other(what) => Some(format!("what an earlier import left is of {what}")),
+            EarlierImport::State(state) => match self.resume(&state, begun_at)? {
                 Some(begun) => return Ok(begun),
                 None => Some("the file is not the one of which an earlier import has put a part".to_string()),
             },
@@ -218,14 +218,14 @@ impl<'a> Import<'a> {
         self.beginning(begun_at)
     }
 
-    fn beginning(&self, begun_at: i64) -> Result<Begun<'a>, TransferError> {
+    fn beginning(&self, begun_at: i64) -> Result<StartedImport<'a>, TransferError> {
         let input = Input::new(self)?;
         let (ledger, checkpoint, lifetimes) = (Ledger::new(), Checkpoint::default(), Lifetimes::new(begun_at));
-        Ok(Begun { input, ledger, expired: 0, checkpoint, begun_at, lifetimes })
+        Ok(StartedImport { input, ledger, expired: 0, checkpoint, begun_at, lifetimes })
     }
 
     /// Reads the records that an earlier import has stored; None if the file has changed since.
-    fn resume(&self, state: &State, begun_at: i64) -> Result<Option<Begun<'a>>, TransferError> {
+    fn resume(&self, state: &State, begun_at: i64) -> Result<Option<StartedImport<'a>>, TransferError> {
         let mut begun = self.beginning(begun_at.max(state.begun_at))?;
         while begun.checkpoint.digest.records < state.records {
             let Ok(Some(record)) = begun.input.next(false) else { return Ok(None) };
@@ -257,7 +257,7 @@ impl<'a> Import<'a> {
     /// Stores every record that is not stored yet, and enters all records in the ledger.
     fn put_all(
         &self,
-        begun: Begun<'_>,
+        begun: StartedImport<'_>,
         window: &Window,
         state_file: &StateFile<'_>,
     ) -> Result<(ReadRecords, RetryCounts), TransferError> {
@@ -324,11 +324,11 @@ impl<'a> Import<'a> {
     /// Reads the file and gives each record to the lane of its key. Ends early if the import is stopped.
     fn read_all(
         &self,
-        begun: Begun<'_>,
+        begun: StartedImport<'_>,
         window: &Window,
         lanes: Vec<SyncSender<QueuedRecord>>,
     ) -> Result<ReadRecords, TransferError> {
-        let Begun { mut input, mut ledger, mut expired, checkpoint, begun_at: _, lifetimes } = begun;
+        let StartedImport { mut input, mut ledger, mut expired, checkpoint, begun_at: _, lifetimes } = begun;
         let lane_count = u128::try_from(lanes.len()).unwrap_or(1);
         let mut before = checkpoint.offset;
         while let Some(record) = input.next(true)? {

@@ -43,7 +43,7 @@ pub struct State {
 
 /// The state that an earlier import left.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Earlier {
+pub enum EarlierImport {
     Nothing,
     /// The state belongs to another import, which the text describes.
     Other(&'static str),
@@ -100,19 +100,19 @@ pub fn path_of(file: &Path) -> PathBuf {
 }
 
 #[allow(clippy::disallowed_methods, reason = "the import's own file, not the database's")]
-pub fn load(path: &Path, subject: &Subject) -> io::Result<Earlier> {
+pub fn load(path: &Path, subject: &Subject) -> io::Result<EarlierImport> {
     let length = match std::fs::metadata(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Earlier::Nothing),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(EarlierImport::Nothing),
         metadata => metadata?.len(),
     };
     let text = if length > STATE_BYTES_MAX { Vec::new() } else { std::fs::read(path)? };
     Ok(match serde_json::from_slice::<State>(&text) {
         Ok(state) if state.version == VERSION => match state.subject.differs(subject) {
-            Some(what) => Earlier::Other(what),
-            None => Earlier::State(state),
+            Some(what) => EarlierImport::Other(what),
+            None => EarlierImport::State(state),
         },
         // The file was truncated by a crash or has another version. Without it the import only takes longer.
-        Ok(_) | Err(_) => Earlier::Other("an import it does not tell of"),
+        Ok(_) | Err(_) => EarlierImport::Other("an import it does not tell of"),
     })
 }
 
@@ -146,25 +146,25 @@ mod tests {
         let subject = Subject::new("c1", &table, "t1", Format::Deb822, Some("Package"));
         let checkpoint = Checkpoint { offset: 1_000, digest: Digest { records: 7, sum: 9 } };
         let path = std::env::temp_dir().join(format!("kula-state-{}", std::process::id()));
-        assert_eq!(load(&path, &subject).unwrap(), Earlier::Nothing);
+        assert_eq!(load(&path, &subject).unwrap(), EarlierImport::Nothing);
         let state = State::new(&subject, 5, &checkpoint);
         save(&path, &state).unwrap();
-        assert_eq!(load(&path, &subject).unwrap(), Earlier::State(state.clone()));
+        assert_eq!(load(&path, &subject).unwrap(), EarlierImport::State(state.clone()));
         for other in [
             Subject { cluster: "c2".into(), ..subject.clone() },
             Subject { table: "demo.others".into(), ..subject.clone() },
             Subject { table_id: "t2".into(), ..subject.clone() },
             Subject { key: None, ..subject.clone() },
         ] {
-            assert!(matches!(load(&path, &other).unwrap(), Earlier::Other(_)));
+            assert!(matches!(load(&path, &other).unwrap(), EarlierImport::Other(_)));
         }
         assert!(state.is_at(&checkpoint));
         assert!(!state.is_at(&Checkpoint { offset: 999, ..checkpoint }));
         assert!(!state.is_at(&Checkpoint { digest: Digest { records: 7, sum: 8 }, ..checkpoint }));
         std::fs::File::options().write(true).open(&path).unwrap().set_len(10).unwrap();
-        assert!(matches!(load(&path, &subject).unwrap(), Earlier::Other(_)), "cut short");
+        assert!(matches!(load(&path, &subject).unwrap(), EarlierImport::Other(_)), "cut short");
         forget(&path).unwrap();
         forget(&path).unwrap();
-        assert_eq!(load(&path, &subject).unwrap(), Earlier::Nothing);
+        assert_eq!(load(&path, &subject).unwrap(), EarlierImport::Nothing);
     }
 }

@@ -302,10 +302,10 @@ impl Machine {
             Event::PullRing { id, from, have } => self.asked_for_ring(id, from, have, effects),
             Event::Learn { from, ring } => self.received(from, &ring, effects),
             Event::Prepared { from, version, ballot, answer } => {
-                self.prepared(now, roll, (from, version, ballot), answer, effects);
+                self.prepared(now, roll, proposing::AnswerHeader { from, version, ballot }, answer, effects);
             }
             Event::Accepted { from, version, ballot, answer } => {
-                self.accepted(now, roll, (from, version, ballot), answer, effects);
+                self.accepted(now, roll, proposing::AnswerHeader { from, version, ballot }, answer, effects);
             }
             Event::Pulled { from, answer } => self.pulled(from, answer, effects),
             Event::HasRing { node, version } => self.pull_if_newer(node, version, effects),

@@ -10,11 +10,18 @@ use super::{AfterVote, CommitId, Effect, Machine, PeerMessage, Reason, WaitingCh
 use crate::{RingChange, RingError, limits, state};
 use kula_placement::Ring;
 use kula_types::{Mono, NodeId};
-use kula_wire::verbs::ring::{Accept, Accepted, Ballot, Objection, Prepare, Prepared, Vote};
+use kula_wire::verbs::ring::{Accept, Accepted, Ballot, Prepare, Prepared, Rejection, Vote};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
+
+/// The sender of an answer, and the round of Paxos that it answers.
+pub(super) struct AnswerHeader {
+    pub from: NodeId,
+    pub version: u64,
+    pub ballot: Ballot,
+}
 
 /// The origin of a request for a change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -176,7 +183,7 @@ impl Machine {
         &mut self,
         now: Mono,
         roll: f64,
-        (from, version, ballot): (NodeId, u64, Ballot),
+        AnswerHeader { from, version, ballot }: AnswerHeader,
         answer: Option<Prepared>,
         effects: &mut Vec<Effect>,
     ) {
@@ -203,7 +210,7 @@ impl Machine {
         &mut self,
         now: Mono,
         roll: f64,
-        (from, version, ballot): (NodeId, u64, Ballot),
+        AnswerHeader { from, version, ballot }: AnswerHeader,
         answer: Option<Accepted>,
         effects: &mut Vec<Effect>,
     ) {
@@ -232,24 +239,24 @@ impl Machine {
     }
 
     /// Handles a member's refusal. Returns whether to ask that member again.
-    fn objected(&mut self, from: NodeId, objection: Objection, effects: &mut Vec<Effect>) -> bool {
+    fn objected(&mut self, from: NodeId, objection: Rejection, effects: &mut Vec<Effect>) -> bool {
         let Some(Proposal { round, .. }) = &mut self.proposal else { return false };
         round.answered.insert(from);
         match objection {
-            Objection::Promised { ballot } => {
+            Rejection::Promised { ballot } => {
                 round.failed.insert(from);
                 self.round_highest = self.round_highest.max(ballot.round);
             }
-            Objection::Decided { ring } => {
+            Rejection::Decided { ring } => {
                 round.failed.insert(from);
                 self.received(from, &ring.0, effects);
             }
             // The ring reaches the member before the repeated request does, because both use the same connection.
-            Objection::Behind { .. } if round.updated.insert(from) => {
+            Rejection::Behind { .. } if round.updated.insert(from) => {
                 self.send_to(from, effects);
                 return true;
             }
-            Objection::Behind { .. } | Objection::Stranger | Objection::NotKept => {
+            Rejection::Behind { .. } | Rejection::Stranger | Rejection::NotKept => {
                 round.failed.insert(from);
             }
         }

@@ -4,7 +4,7 @@ use super::{AfterVote, Effect, Machine, PeerReply, RequestId};
 use crate::{adopt, state};
 use kula_fault::{Site, buggify};
 use kula_types::{ClusterId, NodeId};
-use kula_wire::verbs::ring::{Accept, Accepted, Ballot, Objection, Prepare, Prepared};
+use kula_wire::verbs::ring::{Accept, Accepted, Ballot, Prepare, Prepared, Rejection};
 
 impl Machine {
     pub(super) fn asked_to_prepare(
@@ -17,7 +17,7 @@ impl Machine {
         let Prepare { cluster, version, ballot } = *prepare;
         let outcome = match self.objection(from, cluster, version, ballot, effects) {
             Some(objection) => Err(objection),
-            None => self.acceptor.prepare(ballot).map_err(|ballot| Objection::Promised { ballot }),
+            None => self.acceptor.prepare(ballot).map_err(|ballot| Rejection::Promised { ballot }),
         };
         let acceptor = match outcome {
             Ok(acceptor) => acceptor,
@@ -39,8 +39,8 @@ impl Machine {
         let Accept { cluster, version, ballot, ring } = accept;
         let outcome = match self.objection(from, cluster, version, ballot, effects) {
             Some(objection) => Err(objection),
-            None if !self.could_be_next(&ring.0) => Err(Objection::Stranger),
-            None => self.acceptor.accept(ballot, ring.0).map_err(|ballot| Objection::Promised { ballot }),
+            None if !self.could_be_next(&ring.0) => Err(Rejection::Stranger),
+            None => self.acceptor.accept(ballot, ring.0).map_err(|ballot| Rejection::Promised { ballot }),
         };
         match outcome {
             Ok(acceptor) if acceptor == self.acceptor => {
@@ -63,22 +63,22 @@ impl Machine {
         version: u64,
         ballot: Ballot,
         effects: &mut Vec<Effect>,
-    ) -> Option<Objection> {
+    ) -> Option<Rejection> {
         let next = self.ring.version + 1;
         if self.fenced || buggify(Site::BallotNotKept) {
-            return Some(Objection::NotKept);
+            return Some(Rejection::NotKept);
         }
         if !self.ring.is_none() && cluster != self.ring.cluster {
-            return Some(Objection::Stranger);
+            return Some(Rejection::Stranger);
         }
         if version > next || self.ring.is_none() {
             self.pull_if_newer(from, Some(version.saturating_sub(1)), effects);
-            return Some(Objection::Behind { have: self.ring.version });
+            return Some(Rejection::Behind { have: self.ring.version });
         }
         if ballot.node != from || self.ring.node(from).is_none() {
-            return Some(Objection::Stranger);
+            return Some(Rejection::Stranger);
         }
-        (version < next).then(|| Objection::Decided { ring: self.ring_bytes().into() })
+        (version < next).then(|| Rejection::Decided { ring: self.ring_bytes().into() })
     }
 
     /// Whether the bytes are a ring that can follow the current one.
@@ -92,8 +92,8 @@ impl Machine {
 /// The answer if the vote could not be stored.
 pub(super) fn not_kept(answer: &PeerReply) -> PeerReply {
     match answer {
-        PeerReply::Prepared(_) => PeerReply::Prepared(Prepared::No(Objection::NotKept)),
-        PeerReply::Accepted(_) => PeerReply::Accepted(Accepted::No(Objection::NotKept)),
+        PeerReply::Prepared(_) => PeerReply::Prepared(Prepared::No(Rejection::NotKept)),
+        PeerReply::Accepted(_) => PeerReply::Accepted(Accepted::No(Rejection::NotKept)),
         PeerReply::Pulled(_) => panic!("a ring is given without storing anything"),
     }
 }

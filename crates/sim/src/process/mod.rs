@@ -34,7 +34,7 @@ use kula_ring::{Belonging, RingChange, RingError};
 use kula_schema::Schema;
 use kula_storage::{
     ApplyOp, IdentityFile, ReadOp, ReadRange, StorageError,
-    engine::{DiskRoom, Done, Job, JobError, Sharding},
+    engine::{Done, Job, JobError, Sharding, SpaceStatus},
     machine::{WaitingRead, Wake, commit_log::CommitLogEvent},
 };
 use kula_transport::{Inbound, LinkEvent};
@@ -77,7 +77,7 @@ pub enum Message {
     },
     SpaceChanged {
         shard: usize,
-        space: DiskRoom,
+        space: SpaceStatus,
     },
     RunJob {
         job: Box<Job>,

@@ -11,7 +11,7 @@ use kula_gossip::{
     machine::{Effect as GossipEffect, Event as GossipEvent, Machine as Gossip},
 };
 use kula_placement::Ring;
-use kula_replica::TableCommands;
+use kula_replica::SchemaCommands;
 use kula_ring::{Changes, ClusterView, CommitId, Members, RingChange, RingError, ToStore};
 use kula_transport::Inbound;
 use std::{collections::BTreeMap, sync::Arc};
@@ -86,7 +86,6 @@ impl Process {
     // Ring.
 
     pub(super) fn ring(&mut self, event: kula_ring::Event, step: &mut Step) {
-        use kula_replica::TableCommands;
         use kula_ring::{Effect, Event};
         let mut effects = Vec::new();
         self.values.ring.step(self.now(), roll(step.random), event, &mut effects);
@@ -220,7 +219,7 @@ impl Process {
     // The wiring.
 
     fn tell_shards(&mut self, step: &mut Step) {
-        let commands = TableCommands::for_shards(&self.schema, self.storage.shards.len());
+        let commands = SchemaCommands::for_shards(&self.schema, self.storage.shards.len());
         for (shard, commands) in commands.into_iter().enumerate() {
             self.shard(shard, step, |machine, lowest, effects| {
                 machine.set_tables(commands.set.settings, lowest, effects);

@@ -48,7 +48,7 @@ impl Cluster for Outbox {
 
 /// A fault at one write of a batch. The nemesis hardly ever strikes within those few milliseconds.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Mishap {
+enum WriteFault {
     /// The write is refused, as by a full mailbox.
     Refused,
     /// The work ends before the write, as if the process died.
@@ -71,7 +71,7 @@ struct Work {
     is_due: bool,
     writes: usize,
     /// By the number of the write, from 0.
-    mishaps: BTreeMap<usize, Mishap>,
+    mishaps: BTreeMap<usize, WriteFault>,
 }
 
 /// A batch that a client has sent.
@@ -132,9 +132,9 @@ impl RowClients {
             PartitionWrite { table: table(world, EVENTS), key: key.clone(), changes: vec![RowChange::new(action)] }
         };
         let parts: Vec<PartitionWrite> = keys.iter().map(part).collect();
-        let mishap = [Some(Mishap::Refused), Some(Mishap::Abandoned), None, None][random.below(4)];
+        let write_fault = [Some(WriteFault::Refused), Some(WriteFault::Abandoned), None, None][random.below(4)];
         // The record, the parts, and the clearing of the record.
-        let mishaps = mishap.map(|mishap| (random.below(parts.len() + 2), mishap)).into_iter().collect();
+        let mishaps = write_fault.map(|write_fault| (random.below(parts.len() + 2), write_fault)).into_iter().collect();
         let slots = self.batches.slots.entry(process.boot).or_insert_with(|| Slots::new(process.boot.into()));
         let (slot, log, outbox) =
             (slots.take(stamp(world.time_at(machine))), table(world, BATCH_LOG), Outbox::default());
@@ -215,8 +215,8 @@ impl RowClients {
         for (write, durability, outcome) in work.outbox.0.take() {
             work.writes += 1;
             match work.mishaps.get(&(work.writes - 1)) {
-                Some(Mishap::Abandoned) => return false,
-                Some(Mishap::Refused) => {
+                Some(WriteFault::Abandoned) => return false,
+                Some(WriteFault::Refused) => {
                     outcome.set(Some(false));
                     work.is_due = true;
                 }

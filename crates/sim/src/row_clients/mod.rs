@@ -13,7 +13,7 @@ mod writes;
 use crate::{
     client::refuse,
     oracle::KeyId,
-    plan::{Operation, Plan, Wish},
+    plan::{Command, Operation, Plan},
     process::{Message, Queue},
     refused,
     run::KEYSPACE,
@@ -27,7 +27,7 @@ use kula_coordinator::{CoordinatorError, RowsAnswer, ScanRowsAnswer, WriteAnswer
 use kula_placement::Mode;
 use kula_schema::Table;
 use kula_types::{Consistency, Mono, PartitionKey};
-pub use plan::{MET, TableWish, definitions, is_hunted_with_rows};
+pub use plan::{MET, TableCommand, definitions, is_hunted_with_rows};
 use reads::Reads;
 use std::{sync::Arc, time::Duration};
 use writes::Writes;
@@ -84,7 +84,7 @@ impl RowClients {
 
     /// Begins an operation of the plan. False if it is for other clients.
     pub fn begin(&mut self, world: &mut World, number: usize) -> bool {
-        let Some(&Operation { wish: Wish::Table { wish, seed }, client, machine, level, within, .. }) =
+        let Some(&Operation { command: Command::Table { command, seed }, client, machine, level, within, .. }) =
             world.plan.operations.get(number)
         else {
             return false;
@@ -95,14 +95,14 @@ impl RowClients {
         }
         world.trace.count("operations");
         let (request, random) = (Request { number, machine, level, within }, &mut Random::new(seed));
-        match wish {
-            TableWish::Write => self.write_some(world, request, client, random),
-            TableWish::WriteFarAhead => self.write_far_ahead(world, request, random),
-            TableWish::Repeat => self.repeat(world, machine, random),
-            TableWish::Page => self.read_some(world, request, client, random),
-            TableWish::Scan => self.scan(world, request, client, random),
-            TableWish::Batch => self.batch(world, request, random),
-            TableWish::Replay => self.search_log(world, machine),
+        match command {
+            TableCommand::Write => self.write_some(world, request, client, random),
+            TableCommand::WriteFarAhead => self.write_far_ahead(world, request, random),
+            TableCommand::Repeat => self.repeat(world, machine, random),
+            TableCommand::Page => self.read_some(world, request, client, random),
+            TableCommand::Scan => self.scan(world, request, client, random),
+            TableCommand::Batch => self.batch(world, request, random),
+            TableCommand::Replay => self.search_log(world, machine),
         }
         true
     }
@@ -160,7 +160,7 @@ impl Request {
         world.handing_over = Some(self.number);
         let (cap, machine) = (world.mailbox_max, &world.machines[self.machine]);
         let index = key.zip(machine.process.as_ref()).map_or(0, |(key, process)| process.coordinator_of(key));
-        let depth = machine.mailroom.waiting(Queue::Coordinator(index));
+        let depth = machine.scheduler.waiting(Queue::Coordinator(index));
         world.step(self.machine, |process, step| {
             let event = event(process.now(), process.now().after(Duration::from_micros(self.within)));
             if cap.is_some_and(|cap| depth >= cap) {

@@ -17,7 +17,7 @@ pub enum At<'a> {
 }
 
 /// A register of a row: a cell, or None for the row's marker.
-type Place<'a> = Option<&'a CellId>;
+type Register<'a> = Option<&'a CellId>;
 
 /// The deletes over a register, by their reach.
 struct Floors {
@@ -42,18 +42,18 @@ impl At<'_> {
     }
 
     /// The values of the row, hidden ones too. The marker of the static row is none.
-    fn values(self, partition: &Partition) -> Vec<(Place<'_>, &Lww)> {
+    fn values(self, partition: &Partition) -> Vec<(Register<'_>, &Lww)> {
         let Some(row) = self.of(partition) else { return Vec::new() };
         let marker = row.marker.iter().filter(|_| matches!(self, At::Row(_))).map(|marker| (None, marker));
         marker.chain(row.cells.iter().filter_map(|(id, cell)| Some((Some(id), cell.lww.as_ref()?)))).collect()
     }
 
-    fn value<'p>(self, partition: &'p Partition, place: Place<'_>) -> Option<&'p Lww> {
+    fn value<'p>(self, partition: &'p Partition, place: Register<'_>) -> Option<&'p Lww> {
         let row = self.of(partition)?;
         place.map_or(row.marker.as_ref(), |id| row.cells.get(id)?.lww.as_ref())
     }
 
-    fn floors(self, partition: &Partition, place: Place<'_>) -> Floors {
+    fn floors(self, partition: &Partition, place: Register<'_>) -> Floors {
         let range = if let At::Row(clustering) = self { partition.ranges.at(clustering) } else { None };
         let row = self.of(partition);
         Floors {
@@ -64,13 +64,13 @@ impl At<'_> {
     }
 
     /// Whether a delete or a later value of `partition` hides the value with this key.
-    fn hides(self, partition: &Partition, place: Place<'_>, key: Key) -> bool {
+    fn hides(self, partition: &Partition, place: Register<'_>, key: Key) -> bool {
         self.floors(partition, place).highest() >= Some(key)
             || self.value(partition, place).is_some_and(|other| other.key > key)
     }
 
     /// The values that the row shows at `now` if it holds all of `parts`. Each may be listed several times.
-    fn shown<'p>(self, parts: &[&'p Partition], now: Timestamp) -> Vec<(Place<'p>, &'p Lww)> {
+    fn shown<'p>(self, parts: &[&'p Partition], now: Timestamp) -> Vec<(Register<'p>, &'p Lww)> {
         let mut values: Vec<_> = parts.iter().flat_map(|part| self.values(part)).collect();
         values.retain(|(place, value)| {
             !has_expired(value, now) && !parts.iter().any(|part| self.hides(part, *place, value.key))
@@ -84,7 +84,7 @@ fn has_expired(value: &Lww, now: Timestamp) -> bool {
 }
 
 /// What is known of a partition that was read.
-pub struct Truth<'a> {
+pub struct KnownState<'a> {
     /// What each owner had said is durable when the read began.
     pub ledgers: &'a [(usize, Partition)],
     /// Owners that took part for certain.
@@ -94,7 +94,7 @@ pub struct Truth<'a> {
     pub now: Timestamp,
 }
 
-impl Truth<'_> {
+impl KnownState<'_> {
     /// Judges one row of an answer, or its absence. Answers the operations whose values it shows.
     ///
     /// There must be `need` owners whose ledgers, together with the whole writes of the values that are shown, hide none of
@@ -124,9 +124,9 @@ impl Truth<'_> {
         Err(format!("no {} owners may have answered so of {at:?}:\n  {}", self.need, whys.join("\n  ")))
     }
 
-    fn explain(&self, at: At<'_>, shown: &[(Place<'_>, &Lww)], least: &[&Partition]) -> Result<(), String> {
+    fn explain(&self, at: At<'_>, shown: &[(Register<'_>, &Lww)], least: &[&Partition]) -> Result<(), String> {
         let is_hidden =
-            |(place, value): &&(Place<'_>, &Lww)| least.iter().any(|part| at.hides(part, *place, value.key));
+            |(place, value): &&(Register<'_>, &Lww)| least.iter().any(|part| at.hides(part, *place, value.key));
         if let Some((place, value)) = shown.iter().find(is_hidden) {
             return Err(format!("{value:?} in {place:?} was replaced or deleted"));
         }
@@ -145,11 +145,11 @@ impl Truth<'_> {
         &self,
         write: &Partition,
         at: At<'_>,
-        (place, key): (Place<'_>, Key),
-        shown: &[(Place<'_>, &Lww)],
+        (place, key): (Register<'_>, Key),
+        shown: &[(Register<'_>, &Lww)],
     ) -> bool {
         let Floors { row, collection, cell } = at.floors(write, place);
-        let column = |place: Place<'_>| place.map(|id| id.column);
+        let column = |place: Register<'_>| place.map(|id| id.column);
         let lowest = shown.iter().map(|(_, value)| value.key).min();
         let elements = shown.iter().filter(|(other, _)| column(*other) == column(place));
         let lowest_element = elements.map(|(_, value)| value.key).min();
@@ -167,7 +167,7 @@ pub fn lost_to(later: &Partition, earlier: &Partition) -> Option<String> {
     let rows = later.rows.keys().chain(earlier.rows.keys()).map(At::Row);
     rows.chain([At::Statics]).find_map(|at| {
         let hidden = at.values(later).into_iter().find(|(place, value)| at.hides(earlier, *place, value.key));
-        let survives = |(place, value): &(Place<'_>, &Lww)| {
+        let survives = |(place, value): &(Register<'_>, &Lww)| {
             at.floors(later, *place).highest().is_some_and(|floor| floor < value.key)
         };
         let hidden = hidden.map(|(place, _)| format!("its value in {place:?} of {at:?} is hidden"));

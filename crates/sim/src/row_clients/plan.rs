@@ -1,19 +1,19 @@
-//! Plans with rows: the cluster, faults and changes of members of a seed, and other wishes of its clients.
+//! Plans with rows: the cluster, faults and changes of members of a seed, and other commands of its clients.
 
 use super::{BATCH_LOG, EVENTS};
 use crate::{
-    mailroom::Scheduling,
-    plan::{Plan, Wish},
+    plan::{Command, Plan},
     run::name_of,
+    scheduler::Scheduling,
 };
 use kula_clock::Random;
 use kula_fault::Mutant;
 use kula_schema::{NewColumn, NewColumns, TableDefinition, TableKind, TableOptions};
 use kula_values::{Order, Type};
 
-/// The wish of a client of rows. Its details are drawn from a seed when it happens.
+/// The command of a client of rows. Its details are drawn from a seed when it happens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TableWish {
+pub enum TableCommand {
     /// Changes of one partition, dated by the cluster, by the client's driver or by the client.
     Write,
     /// The delete of one cell, dated in the year 5000.
@@ -61,12 +61,13 @@ impl Plan {
         let mut plan = Plan::drawn(seed, !is_calm, MORE_SECONDS_MAX);
         let mut random = Random::new(seed ^ 0x726f_7773);
         for operation in &mut plan.operations {
-            if is_calm || !matches!(operation.wish, Wish::Members(_) | Wish::Alter { .. }) {
-                operation.wish = Wish::Table { wish: wish(&mut random), seed: random.next() };
+            if is_calm || !matches!(operation.command, Command::Members(_) | Command::Alter { .. }) {
+                operation.command = Command::Table { command: command(&mut random), seed: random.next() };
             }
         }
         // Members change once the partitions have become wide.
-        for operation in plan.operations.iter_mut().filter(|operation| matches!(operation.wish, Wish::Members(_))) {
+        for operation in plan.operations.iter_mut().filter(|operation| matches!(operation.command, Command::Members(_)))
+        {
             operation.at = (plan.lasts + 2 * operation.at) / 3;
         }
         for storage in plan.hosts.iter_mut().map(|host| &mut host.storage) {
@@ -80,27 +81,27 @@ impl Plan {
     }
 
     pub fn has_rows(&self) -> bool {
-        self.operations.iter().any(|operation| matches!(operation.wish, Wish::Table { .. }))
+        self.operations.iter().any(|operation| matches!(operation.command, Command::Table { .. }))
     }
 
     /// Whether the plan has rows and nothing that makes a request fail: no fault, no unkind moment, no other ring. A page
     /// then has no reason to be short.
     pub fn is_calm(&self) -> bool {
-        let is_of_rows = |operation: &crate::plan::Operation| matches!(operation.wish, Wish::Table { .. });
+        let is_of_rows = |operation: &crate::plan::Operation| matches!(operation.command, Command::Table { .. });
         let is_unhindered = self.faults.is_empty() && self.mailbox_max.is_none() && self.scheduling == Scheduling::Even;
         is_unhindered && self.has_rows() && self.operations.iter().all(is_of_rows)
     }
 }
 
-fn wish(random: &mut Random) -> TableWish {
+fn command(random: &mut Random) -> TableCommand {
     match random.below(100) {
-        0..45 => TableWish::Write,
-        45 => TableWish::WriteFarAhead,
-        46..51 => TableWish::Repeat,
-        51..82 => TableWish::Page,
-        82..94 => TableWish::Scan,
-        94..99 => TableWish::Batch,
-        _ => TableWish::Replay,
+        0..45 => TableCommand::Write,
+        45 => TableCommand::WriteFarAhead,
+        46..51 => TableCommand::Repeat,
+        51..82 => TableCommand::Page,
+        82..94 => TableCommand::Scan,
+        94..99 => TableCommand::Batch,
+        _ => TableCommand::Replay,
     }
 }
 

@@ -5,7 +5,7 @@ use super::{
     Answer, Answered, EVENTS, Request, RowClients,
     changes::Target,
     failed,
-    model::{At, Truth},
+    model::{At, KnownState},
     table,
 };
 use crate::{
@@ -35,7 +35,7 @@ struct ScanSelection {
 }
 
 /// A read under way.
-struct Going<S> {
+struct OperationState<S> {
     request: Request,
     /// None for the checker.
     client: Option<usize>,
@@ -48,8 +48,8 @@ struct Going<S> {
 }
 
 pub(super) struct Reads {
-    pages: BTreeMap<usize, Going<RowSelection>>,
-    scans: BTreeMap<usize, Going<ScanSelection>>,
+    pages: BTreeMap<usize, OperationState<RowSelection>>,
+    scans: BTreeMap<usize, OperationState<ScanSelection>>,
     /// By client: the next page of its read, and of its scan.
     next_pages: BTreeMap<usize, (KeyId, RowSelection)>,
     next_scans: BTreeMap<usize, ScanSelection>,
@@ -77,14 +77,14 @@ impl Reads {
     }
 }
 
-impl<S> Going<S> {
+impl<S> OperationState<S> {
     fn new(world: &World, request: Request, client: Option<usize>, selection: S, keys: Vec<KeyId>) -> Self {
         let expect = |key: KeyId| {
             let owners = world.owners(request.machine, key.0, &key.1);
             world.oracle.expect(world.now, 0, key, &owners)
         };
         let expectations = keys.into_iter().map(expect).collect();
-        Going {
+        OperationState {
             request,
             client,
             selection,
@@ -147,7 +147,9 @@ impl RowClients {
         world.trace.line(world.now, || {
             format!("op {number}: read {:?} at n{}, {consistency:?}: {selection:?}", key.1, machine + 1)
         });
-        self.reads.pages.insert(number, Going::new(world, request, client, selection.clone(), vec![key.clone()]));
+        self.reads
+            .pages
+            .insert(number, OperationState::new(world, request, client, selection.clone(), vec![key.clone()]));
         let reply = self.reply(number, Answer::Page);
         request.hand_over(world, Some(&key.1.clone()), |submitted, deadline| Event::ReadRows {
             read: ReadRows { table, key: key.1, selection, consistency, deadline, reply },
@@ -177,7 +179,12 @@ impl RowClients {
         }
     }
 
-    fn judge_page(&self, world: &mut World, going: &Going<RowSelection>, page: &RowsAnswer) -> Result<(), String> {
+    fn judge_page(
+        &self,
+        world: &mut World,
+        going: &OperationState<RowSelection>,
+        page: &RowsAnswer,
+    ) -> Result<(), String> {
         let RowSelection { slices, is_reverse, from, rows_max, bytes_max, has_statics } = &going.selection;
         let count = page.partition.rows.len();
         if count > *rows_max {
@@ -206,7 +213,7 @@ impl RowClients {
     fn judge_partition<S>(
         &self,
         world: &World,
-        going: &Going<S>,
+        going: &OperationState<S>,
         expectation: &Expectation,
         answer: &Partition,
         covered: &Covered<'_>,
@@ -225,7 +232,7 @@ impl RowClients {
         let owners = world.owners(going.request.machine, *table, key);
         let is_known = !expectation.is_void && expectation.ledgers.iter().map(|(owner, _)| owner).eq(&owners);
         let need = if is_known { going.owners_met.min(owners.len()) } else { 0 };
-        let truth = Truth { ledgers: &expectation.ledgers, need, sent: &state.mutations, now: covered.now };
+        let truth = KnownState { ledgers: &expectation.ledgers, need, sent: &state.mutations, now: covered.now };
         let rows: BTreeSet<&ClusteringKey> = state.sent.rows.keys().chain(answer.rows.keys()).collect();
         let rows = rows.into_iter().filter(|row| (covered.has_row)(row)).map(At::Row);
         for at in rows.chain(covered.has_statics.then_some(At::Statics)) {
@@ -251,7 +258,7 @@ impl RowClients {
             .trace
             .line(world.now, || format!("op {number}: scan at n{}, {consistency:?}: {selection:?}", machine + 1));
         let keys = world.oracle.keys.keys().filter(|(of, _)| *of == table.id).cloned().collect();
-        self.reads.scans.insert(number, Going::new(world, request, Some(client), selection.clone(), keys));
+        self.reads.scans.insert(number, OperationState::new(world, request, Some(client), selection.clone(), keys));
         let reply = self.reply(number, Answer::Scan);
         let ScanSelection { from, through, rows_max, rows_of_partition_max, bytes_max, has_statics } = selection;
         request.hand_over(world, None, |submitted, deadline| Event::ScanRows {
@@ -291,7 +298,12 @@ impl RowClients {
         }
     }
 
-    fn judge_scan(&self, world: &World, going: &Going<ScanSelection>, page: &ScanRowsAnswer) -> Result<(), String> {
+    fn judge_scan(
+        &self,
+        world: &World,
+        going: &OperationState<ScanSelection>,
+        page: &ScanRowsAnswer,
+    ) -> Result<(), String> {
         let selection = &going.selection;
         if !page.entries.is_sorted_by(|one, other| place(&one.key) < place(&other.key)) {
             return Err("it is out of order".into());

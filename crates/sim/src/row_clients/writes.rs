@@ -39,7 +39,7 @@ pub(super) struct Wanted {
 }
 
 /// A write under way.
-struct Going {
+struct OperationState {
     request: Request,
     wanted: Wanted,
     kind: Try,
@@ -72,7 +72,7 @@ struct Acknowledged {
 
 #[derive(Default)]
 pub(super) struct Writes {
-    going: BTreeMap<usize, Going>,
+    going: BTreeMap<usize, OperationState>,
     acknowledged: BTreeMap<KeyId, Vec<Acknowledged>>,
     /// Drivers' requests that two quorums have in common, in the order of their answers.
     repeatable: Vec<(Request, Wanted)>,
@@ -109,7 +109,7 @@ impl Wanted {
     }
 }
 
-impl Going {
+impl OperationState {
     /// Whether owners may ask for a later date for all of it. A driver's time stays where two requests need not meet.
     fn may_be_raised(&self) -> bool {
         !self.wanted.has_own_dates() && (!self.wanted.is_of_driver() || 2 * self.owners_met > self.owners)
@@ -163,7 +163,7 @@ impl RowClients {
         world.trace.line(world.now, || {
             format!("op {number}: write {key:?} at n{}, {consistency:?}, {timestamp:?}: {changes:?}", machine + 1)
         });
-        let going = Going {
+        let going = OperationState {
             request,
             kind,
             need: request.need(world),
@@ -204,7 +204,7 @@ impl RowClients {
         }
     }
 
-    fn acknowledged(&mut self, world: &mut World, going: Going) {
+    fn acknowledged(&mut self, world: &mut World, going: OperationState) {
         let (Request { number, machine, level, .. }, key) = (going.request, going.wanted.key());
         world.trace.count("row writes acknowledged");
         world.trace.line(world.now, || format!("op {number}: ok"));
@@ -231,7 +231,7 @@ impl RowClients {
     }
 
     /// A write takes effect over all that were acknowledged before it began, by an owner that it has in common with them.
-    fn follow(&mut self, world: &mut World, going: Going, delta: Partition) {
+    fn follow(&mut self, world: &mut World, going: OperationState, delta: Partition) {
         let (operation, owners_met) = (going.request.number, going.owners_met);
         let acknowledged = self.writes.acknowledged.entry(going.wanted.key()).or_default();
         let before = acknowledged.iter().take(going.after).filter(|_| going.may_be_raised());
@@ -250,7 +250,7 @@ impl RowClients {
 }
 
 /// What is wrong with the mutations that were sent for a write.
-fn wrong_mutation(world: &World, going: &Going) -> Option<String> {
+fn wrong_mutation(world: &World, going: &OperationState) -> Option<String> {
     let Wanted { write, ttl, .. } = &going.wanted;
     let mut sent = mutations_of(world, &going.wanted.key(), going.request.number);
     if going.kind == Try::FarAhead {

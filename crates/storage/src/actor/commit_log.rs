@@ -4,7 +4,7 @@ use super::ShardActor;
 use super::shard::{FlushForLog, Logged, SpaceChanged};
 use crate::{
     Drain, SyncMode,
-    engine::{CommitLog, DiskRoom},
+    engine::{CommitLog, SpaceStatus},
     machine::commit_log::{CommitLogEffect, CommitLogEvent, CommitLogMachine},
     metrics::LogMetrics,
 };
@@ -96,8 +96,8 @@ impl CommitLogActor {
         }
     }
 
-    fn publish_space(&mut self, space: DiskRoom) {
-        let DiskRoom { free_bytes, reserve_bytes, is_scarce, .. } = space;
+    fn publish_space(&mut self, space: SpaceStatus) {
+        let SpaceStatus { free_bytes, reserve_bytes, is_scarce, .. } = space;
         match (std::mem::replace(&mut self.is_disk_scarce, is_scarce), is_scarce) {
             (false, true) => slog::warn!(self.logger, "values are refused: less than storage.reserve is free";
                 "event" => "disk_scarce", "free_bytes" => free_bytes, "reserve_bytes" => reserve_bytes),

@@ -11,7 +11,7 @@ use super::{
 use crate::{
     Apply, CleanUp, Drain, DropTables, Flush, GetNewest, Read, ReadRange, RunCommand, SetTables, Settle, Statistics,
     SteerCommand, StorageError, TakeSnapshot, WritesChecked,
-    engine::{DiskRoom, Job, LossSearch},
+    engine::{Job, LossSearch, SpaceStatus},
     limits,
     machine::{Effect, ShardMachine, WaitingRead},
     metrics::ShardMetrics,
@@ -79,7 +79,7 @@ pub(super) struct FlushForLog;
 
 /// The free disk space, when it becomes scarce or ceases to be, and repeatedly while it is.
 pub(super) struct SpaceChanged {
-    pub space: DiskRoom,
+    pub space: SpaceStatus,
 }
 
 impl Message for Apply {

@@ -7,7 +7,7 @@
 
 use super::{
     layout,
-    space::{DiskRoom, SpaceRule},
+    space::{SpaceRule, SpaceStatus},
 };
 use crate::{StorageError, config::Reserve, limits};
 use kula_disk::{
@@ -70,7 +70,7 @@ pub struct CommitLog {
     total: u64,
     segment: u64,
     space_rule: SpaceRule,
-    space: DiskRoom,
+    space: SpaceStatus,
     mutation_bytes_max: usize,
     shards: Vec<Held>,
     /// Buffer in which a batch is encoded, kept to save allocations.
@@ -210,7 +210,7 @@ impl CommitLog {
             total: config.total,
             segment,
             space_rule: SpaceRule::new(config.reserve, segment),
-            space: DiskRoom::default(),
+            space: SpaceStatus::default(),
             mutation_bytes_max,
             shards,
             buffer: Vec::new(),
@@ -316,7 +316,7 @@ impl CommitLog {
     }
 
     /// Measures the free disk space. If the disk gives no answer, the last measurement stays.
-    pub fn look_at_disk(&mut self) -> DiskRoom {
+    pub fn look_at_disk(&mut self) -> SpaceStatus {
         if let Ok(Space { free_bytes, total_bytes }) = self.disk.space() {
             // The space of a missing spare segment counts as used, because deletes will need that segment once the disk
             // is full.
@@ -332,14 +332,14 @@ impl CommitLog {
         self.log.keep_spares(if self.space.is_tight { 1 } else { LOG_SPARES_DEFAULT })
     }
 
-    pub fn space(&self) -> DiskRoom {
+    pub fn space(&self) -> SpaceStatus {
         self.space
     }
 
     /// Size of the log at which flushes begin: half of its bound. On a small disk it is lower, so that there is still
     /// room for the SSTables that replace the segments.
     fn flush_at(&self) -> u64 {
-        let DiskRoom { free_bytes, reserve_bytes, .. } = self.space;
+        let SpaceStatus { free_bytes, reserve_bytes, .. } = self.space;
         let within_disk = self.log.bytes().saturating_add(free_bytes.saturating_sub(reserve_bytes)) / 2;
         (self.total / 2).min(within_disk.max(2 * self.segment))
     }

@@ -51,7 +51,7 @@ pub use settings::SettingsByTable;
 pub use shard::{Incoming, Shard, ShardBudget};
 pub use sharding::Sharding;
 pub use siblings::Siblings;
-pub use space::{DiskRoom, SpaceRule};
+pub use space::{SpaceRule, SpaceStatus};
 pub use store::{Engine, ReplayReport, Used};
 pub(crate) use tables::unlisted_error;
 pub use tables::{Outcome, TableFinding};

@@ -22,9 +22,9 @@ use std::{
 pub type Scanned = (DecoratedKey, Partition);
 
 /// What one source has of a partition. None if that is too wide for a page (`ScanOptions::wide_bytes`).
-pub(super) type Offered = (DecoratedKey, Option<Partition>);
+pub(super) type SourceEntry = (DecoratedKey, Option<Partition>);
 
-type Partitions<'a> = Peekable<Box<dyn Iterator<Item = Result<Offered, ScanError>> + 'a>>;
+type Partitions<'a> = Peekable<Box<dyn Iterator<Item = Result<SourceEntry, ScanError>> + 'a>>;
 
 /// An SSTable that could not be read.
 #[derive(Clone, Debug)]
@@ -165,7 +165,7 @@ impl<'a> Scan<'a> {
             });
             match owned.and_then(|owned| owned.of(sstable.meta())).cloned() {
                 Some(owned) => {
-                    let is_kept = move |scanned: &Result<Offered, ScanError>| match scanned {
+                    let is_kept = move |scanned: &Result<SourceEntry, ScanError>| match scanned {
                         Ok((key, _)) => owned.contains(key.token),
                         Err(_) => true,
                     };
@@ -178,7 +178,7 @@ impl<'a> Scan<'a> {
     }
 
     /// Adds a source of whole partitions in order.
-    pub(super) fn add(&mut self, partitions: impl Iterator<Item = Result<Offered, ScanError>> + 'a) {
+    pub(super) fn add(&mut self, partitions: impl Iterator<Item = Result<SourceEntry, ScanError>> + 'a) {
         let partitions = (Box::new(partitions) as Box<dyn Iterator<Item = _>>).peekable();
         self.sources.push(Source { partitions, held: Partition::default(), next_piece: None, met_wide: false });
     }
@@ -267,7 +267,7 @@ impl Source<'_> {
     /// Reads the next piece of the partition, if the source has one.
     fn read(&mut self, key: &DecoratedKey, piece_bytes: usize) -> Result<(), ScanError> {
         self.next_piece = None;
-        let is_here = |next: &Result<Offered, ScanError>| matches!(next, Ok((here, _)) if here == key);
+        let is_here = |next: &Result<SourceEntry, ScanError>| matches!(next, Ok((here, _)) if here == key);
         while let Some(Ok((_, piece))) = self.partitions.next_if(is_here) {
             let Some(piece) = piece else {
                 self.met_wide = true;

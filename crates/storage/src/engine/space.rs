@@ -15,7 +15,7 @@ pub struct SpaceRule {
 
 /// The disk as storage last saw it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct DiskRoom {
+pub struct SpaceStatus {
     pub free_bytes: u64,
     /// Free space that only deletes, flushes and merges may use.
     pub reserve_bytes: u64,
@@ -27,9 +27,9 @@ pub struct DiskRoom {
     pub is_tight: bool,
 }
 
-impl Default for DiskRoom {
+impl Default for SpaceStatus {
     fn default() -> Self {
-        DiskRoom { free_bytes: u64::MAX, reserve_bytes: 0, is_scarce: false, is_exhausted: false, is_tight: false }
+        SpaceStatus { free_bytes: u64::MAX, reserve_bytes: 0, is_scarce: false, is_exhausted: false, is_tight: false }
     }
 }
 
@@ -41,7 +41,7 @@ impl SpaceRule {
 
     /// Space that became scarce is scarce until a quarter more than the reserve is free, so that writers do not see it
     /// change with each segment of the log.
-    pub fn judge(&self, space: Space, was_scarce: bool) -> DiskRoom {
+    pub fn judge(&self, space: Space, was_scarce: bool) -> SpaceStatus {
         let Space { free_bytes, total_bytes } = space;
         let asked = match self.reserve {
             Reserve::Percent(percent) => {
@@ -52,7 +52,7 @@ impl SpaceRule {
         };
         let reserve_bytes = asked.min(total_bytes / limits::RESERVE_SHARE_MAX);
         let enough = if was_scarce { reserve_bytes + reserve_bytes / 4 } else { reserve_bytes };
-        DiskRoom {
+        SpaceStatus {
             free_bytes,
             reserve_bytes,
             is_scarce: free_bytes < enough,
@@ -68,7 +68,7 @@ mod tests {
 
     const GIB: u64 = 1 << 30;
 
-    fn judge(reserve: Reserve, free_bytes: u64, total_bytes: u64, was_scarce: bool) -> DiskRoom {
+    fn judge(reserve: Reserve, free_bytes: u64, total_bytes: u64, was_scarce: bool) -> SpaceStatus {
         SpaceRule::new(reserve, 32 << 20).judge(Space { free_bytes, total_bytes }, was_scarce)
     }
 

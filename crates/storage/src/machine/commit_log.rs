@@ -7,7 +7,7 @@
 
 use crate::{
     StorageError, SyncMode,
-    engine::{CommitLog, DiskRoom, Records},
+    engine::{CommitLog, Records, SpaceStatus},
     limits,
 };
 use bytes::Bytes;
@@ -50,7 +50,7 @@ pub enum CommitLogEffect {
     },
     /// Free disk space, for all shards. Sent when a shard attaches, and repeatedly while space is tight.
     SpaceMeasured {
-        space: DiskRoom,
+        space: SpaceStatus,
     },
     /// Asks the shard to flush, because the log is too long and its oldest segment has records of this shard.
     AskToFlush {

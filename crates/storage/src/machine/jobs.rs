@@ -8,7 +8,7 @@ use super::{
 use crate::{
     TakeSnapshot,
     engine::{
-        DiskRoom, Job,
+        Job, SpaceStatus,
         compaction::{Merge, MergeBounds, Piece},
         sstable::FileId,
     },
@@ -218,6 +218,6 @@ impl ShardMachine {
 }
 
 /// Largest size of one SSTable: small enough to be merged within the reserve when the disk is nearly full.
-pub(super) fn table_bytes_max(space: DiskRoom) -> u64 {
+pub(super) fn table_bytes_max(space: SpaceStatus) -> u64 {
     if space.reserve_bytes == 0 { u64::MAX } else { (space.reserve_bytes / 4).max(limits::TABLE_BYTES_MIN) }
 }

@@ -41,7 +41,7 @@ pub enum Prepared {
     Promised {
         vote: Option<Vote>,
     },
-    No(Objection),
+    No(Rejection),
 }
 
 /// Asks to accept a ring as this version (phase 2).
@@ -58,12 +58,12 @@ pub struct Accept {
 pub enum Accepted {
     /// The vote is durable.
     Yes,
-    No(Objection),
+    No(Rejection),
 }
 
 /// Why a member refuses.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Objection {
+pub enum Rejection {
     /// The member promised this higher ballot.
     Promised { ballot: Ballot },
     /// The version is decided already. `ring` is the member's ring, of that version or a later one.

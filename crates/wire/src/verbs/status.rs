@@ -55,7 +55,7 @@ pub struct NodeView {
     pub cut_off: bool,
     /// The node's view of each other node.
     #[serde(deserialize_with = "crate::list::grown")]
-    pub sees: Vec<Sight>,
+    pub sees: Vec<PeerObservation>,
     /// Peers that refuse this node or are refused by it.
     #[serde(deserialize_with = "crate::list::grown")]
     pub refused: Vec<RefusedPeer>,
@@ -88,7 +88,7 @@ pub struct SlowestMailbox {
 
 /// The state of one node as another sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Sight {
+pub struct PeerObservation {
     pub node: NodeId,
     /// The node's own name, by which nodes outside the ring are identified.
     pub name: String,

@@ -118,7 +118,7 @@ impl Handler<InboundBatch> for __Name__Actor {
         for inbound in frames {
             // An unreadable message comes from a newer version.
             if let Ok(CountIs { greetings }) = inbound.read() {
-                self.step(Event::Heard { from: inbound.from, greetings });
+                self.step(Event::Reported { from: inbound.from, greetings });
             }
         }
     }

@@ -14,7 +14,7 @@ pub enum Event {
     Tick,
 #+peers
     /// Another node sent its count.
-    Heard { from: NodeId, greetings: u64 },
+    Reported { from: NodeId, greetings: u64 },
 #-
 }
 
@@ -67,7 +67,7 @@ impl Machine {
 #-
             }
 #+peers
-            Event::Heard { from, greetings } => {
+            Event::Reported { from, greetings } => {
                 self.others.insert(from, greetings);
             }
 #-
@@ -95,7 +95,7 @@ mod tests {
                 ["tick"] => Event::Tick,
 #+peers
                 ["heard", from, greetings] => {
-                    Event::Heard { from: node(from), greetings: greetings.parse().unwrap() }
+                    Event::Reported { from: node(from), greetings: greetings.parse().unwrap() }
                 }
 #-
                 _ => panic!("no such line: {line}"),

@@ -33,7 +33,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(20);
 const _: () = assert!(NOTICED_MAX.as_secs() < EVENT_MAX.as_secs());
 
 /// A fault of one node.
-type Strike = fn(&Cluster, &Member) -> Result<(), ClusterError>;
+type InjectFault = fn(&Cluster, &Member) -> Result<(), ClusterError>;
 
 /// A cluster under load.
 struct Stage<'a> {
@@ -51,12 +51,12 @@ struct Figure {
     value: fn(&Phase) -> f64,
     measured: &'static str,
     beside: Option<&'static str>,
-    over: Over,
+    over: Aggregation,
 }
 
 /// How a figure is made of the values of its turns.
 #[derive(Clone, Copy)]
-enum Over {
+enum Aggregation {
     Median,
     Longest,
     Sum,
@@ -70,15 +70,15 @@ const FIGURES: [Figure; 13] = [
     ratio("sloppy_get_rate_ratio", "gets a second, sloppy / strict", "≥ 0.95", Phase::per_second, ["sloppy get", "strict get"]),
     ratio("sloppy_put_cpu_ratio", "CPU of a put, sloppy / strict", "-", cpu_us, ["sloppy put", "strict put"]),
     ratio("sloppy_get_cpu_ratio", "CPU of a get, sloppy / strict", "-", cpu_us, ["sloppy get", "strict get"]),
-    plain("killed_unnoticed_failed_percent", "two of five killed: % of writes that fail until it is noticed", "< 0.5", failed_percent, "killed, unnoticed put", Over::Share),
-    plain("killed_unnoticed_count", "two of five killed: all writes until it is noticed", "-", requests, "killed, unnoticed put", Over::Sum),
-    plain("killed_noticed_failed_count", "two of five killed: writes that fail afterwards", "0", failed_count, "killed, noticed put", Over::Sum),
-    plain("killed_noticed_after_s", "two of five killed: seconds until all others have noticed", "-", wall_s, "killed, unnoticed put", Over::Longest),
+    plain("killed_unnoticed_failed_percent", "two of five killed: % of writes that fail until it is noticed", "< 0.5", failed_percent, "killed, unnoticed put", Aggregation::Share),
+    plain("killed_unnoticed_count", "two of five killed: all writes until it is noticed", "-", requests, "killed, unnoticed put", Aggregation::Sum),
+    plain("killed_noticed_failed_count", "two of five killed: writes that fail afterwards", "0", failed_count, "killed, noticed put", Aggregation::Sum),
+    plain("killed_noticed_after_s", "two of five killed: seconds until all others have noticed", "-", wall_s, "killed, unnoticed put", Aggregation::Longest),
     ratio("stopped_unnoticed_put_p99_ratio", "p99 of puts, one of three stopped / healthy, until it is noticed", "≤ 2", p99_us, ["stopped, unnoticed put", "healthy put"]),
     ratio("stopped_noticed_put_p99_ratio", "p99 of puts, one of three stopped / healthy, afterwards", "≤ 2", p99_us, ["stopped, noticed put", "healthy put"]),
     ratio("stopped_unnoticed_get_p99_ratio", "p99 of gets, one of three stopped / healthy, until it is noticed", "≤ 2", p99_us, ["stopped, unnoticed get", "healthy get"]),
     ratio("stopped_noticed_get_p99_ratio", "p99 of gets, one of three stopped / healthy, afterwards", "≤ 2", p99_us, ["stopped, noticed get", "healthy get"]),
-    plain("stopped_noticed_after_s", "one of three stopped: seconds until both others have noticed", "-", wall_s, "stopped, unnoticed put", Over::Longest),
+    plain("stopped_noticed_after_s", "one of three stopped: seconds until both others have noticed", "-", wall_s, "stopped, unnoticed put", Aggregation::Longest),
 ];
 
 pub fn run(wanted: &BenchFaults, global: &Global) -> anyhow::Result<()> {
@@ -171,7 +171,7 @@ impl<'a> Stage<'a> {
         let load = self.load("sloppy", 2, Some(rate))?;
         let mut phases = Vec::new();
         for _ in 0..self.wanted.turns {
-            let kill: Strike = |cluster, member| cluster.kill(member).map(drop);
+            let kill: InjectFault = |cluster, member| cluster.kill(member).map(drop);
             let [unnoticed, noticed] = self.struck(&load, Mix::Put, 2, kill)?;
             phases.extend([named("killed, unnoticed", unnoticed), named("killed, noticed", noticed)]);
             self.heal()?;
@@ -180,7 +180,7 @@ impl<'a> Stage<'a> {
     }
 
     /// Load while the last `gone` nodes are struck: until all others have noticed, and for a span after that.
-    fn struck(&self, load: &Load, mix: Mix, gone: usize, strike: Strike) -> anyhow::Result<[Phase; 2]> {
+    fn struck(&self, load: &Load, mix: Mix, gone: usize, strike: InjectFault) -> anyhow::Result<[Phase; 2]> {
         let cluster = self.own.cluster()?;
         let (others, gone) = cluster.members().split_at(cluster.members().len() - gone);
         std::thread::scope(|scope| {
@@ -238,7 +238,7 @@ const fn ratio(
     value: fn(&Phase) -> f64,
     [measured, beside]: [&'static str; 2],
 ) -> Figure {
-    Figure { key, what, goal, value, measured, beside: Some(beside), over: Over::Median }
+    Figure { key, what, goal, value, measured, beside: Some(beside), over: Aggregation::Median }
 }
 
 const fn plain(
@@ -247,7 +247,7 @@ const fn plain(
     goal: &'static str,
     value: fn(&Phase) -> f64,
     measured: &'static str,
-    over: Over,
+    over: Aggregation,
 ) -> Figure {
     Figure { key, what, goal, value, measured, beside: None, over }
 }
@@ -267,10 +267,10 @@ impl Figure {
     fn of(&self, phases: &[Phase]) -> f64 {
         let turns = self.turns(phases);
         match self.over {
-            Over::Median => median(&turns),
-            Over::Longest => turns.into_iter().fold(0.0, f64::max),
-            Over::Sum => turns.iter().sum(),
-            Over::Share => {
+            Aggregation::Median => median(&turns),
+            Aggregation::Longest => turns.into_iter().fold(0.0, f64::max),
+            Aggregation::Sum => turns.iter().sum(),
+            Aggregation::Share => {
                 let weights = values(phases, self.measured, requests);
                 let sum: f64 = turns.iter().zip(&weights).map(|(turn, weight)| turn * weight).sum();
                 sum / weights.iter().sum::<f64>()

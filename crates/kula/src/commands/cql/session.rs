@@ -4,7 +4,7 @@ use super::{
     failure::CqlFailure,
     page::{self, Printer, escaped},
     script::Statement,
-    setting::{self, Obeyed, Settings, TERMINAL_PAGE_ROWS},
+    setting::{self, CommandEffect, Settings, TERMINAL_PAGE_ROWS},
     terminal::Terminal,
 };
 use crate::{
@@ -71,8 +71,8 @@ impl<'a> Session<'a> {
             return Ok(Flow::Next);
         }
         match self.settings.obey(&statement.text)? {
-            Obeyed::Say(text) => self.say(&text),
-            Obeyed::Exit => return Ok(Flow::Exit),
+            CommandEffect::Say(text) => self.say(&text),
+            CommandEffect::Exit => return Ok(Flow::Exit),
         }
         Ok(Flow::Next)
     }

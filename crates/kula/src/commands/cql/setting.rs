@@ -58,7 +58,7 @@ pub struct Settings {
 
 /// The effect of a command.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Obeyed {
+pub enum CommandEffect {
     Say(String),
     Exit,
 }
@@ -77,7 +77,7 @@ impl Default for Settings {
 
 impl Settings {
     /// Carries out a text for which `is_command` holds. A command without argument shows its setting.
-    pub fn obey(&mut self, text: &str) -> Result<Obeyed, Failure> {
+    pub fn obey(&mut self, text: &str) -> Result<CommandEffect, Failure> {
         let words = tokens(text).filter(|token| token.kind != TokenKind::Comment);
         let mut words = words.map(|token| text[token.start..token.end].to_ascii_uppercase());
         let (command, argument) = (words.next().unwrap_or_default(), words.collect::<Vec<_>>().join(" "));
@@ -86,11 +86,11 @@ impl Settings {
             "EXPAND" => choose(&command, &argument, &LAYOUTS, &mut self.expand)?.to_string(),
             "TRACING" => choose(&command, &argument, &SWITCHES, &mut self.is_traced)?.to_string(),
             "PAGING" => self.page(&argument)?,
-            "EXIT" | "QUIT" => return Ok(Obeyed::Exit),
-            "HELP" => return Ok(Obeyed::Say(HELP.into())),
+            "EXIT" | "QUIT" => return Ok(CommandEffect::Exit),
+            "HELP" => return Ok(CommandEffect::Say(HELP.into())),
             _ => return Err(Failure::Usage("COPY is cqlsh's; kula export and kula import take any table".into())),
         };
-        Ok(Obeyed::Say(format!("{} is {value}", command.to_ascii_lowercase())))
+        Ok(CommandEffect::Say(format!("{} is {value}", command.to_ascii_lowercase())))
     }
 
     fn page(&mut self, argument: &str) -> Result<String, Failure> {
@@ -129,8 +129,8 @@ mod tests {
     fn a_command_changes_its_setting_shows_it_or_changes_nothing() {
         let mut settings = Settings::default();
         let mut obey = |text: &str| match settings.obey(text) {
-            Ok(Obeyed::Say(said)) => said,
-            Ok(Obeyed::Exit) => "exit".into(),
+            Ok(CommandEffect::Say(said)) => said,
+            Ok(CommandEffect::Exit) => "exit".into(),
             Err(failure) => failure.to_string(),
         };
         assert_eq!(obey("consistency"), "consistency is QUORUM");

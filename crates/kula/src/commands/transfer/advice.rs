@@ -21,7 +21,7 @@ fn page(error: &TransferError) -> Option<&'static Code> {
         TransferError::GaveUp { .. } => &codes::IMPORT_GAVE_UP,
         TransferError::Differs { .. } => &codes::READ_BACK_DIFFERS,
         TransferError::Unread { .. } => &codes::READ_BACK_INCOMPLETE,
-        TransferError::Unfit { .. } => &codes::RECORD_UNFIT,
+        TransferError::Unrepresentable { .. } => &codes::RECORD_UNFIT,
         TransferError::Siblings { .. } => &codes::EXPORT_SIBLINGS,
         TransferError::NoColumns { .. } | TransferError::OtherKey { .. } => &codes::RECORDS_UNLIKE_TABLE,
         TransferError::Level(_) => &codes::CONSISTENCY_LEVEL,
@@ -80,11 +80,11 @@ pub fn next(error: &TransferError) -> String {
         TransferError::Unread { .. } => {
             "kula status: whether it is back; then import once more with --verify, which changes nothing".into()
         }
-        TransferError::Unfit { table, unfit, .. } if unfit.fits_jsonl() => {
+        TransferError::Unrepresentable { table, unfit, .. } if unfit.fits_jsonl() => {
             let export = next::command(&["export", "-t", table, "FILE.jsonl"]);
             format!("{export}: takes any table, without --key")
         }
-        TransferError::Unfit { .. } => "leave --key out: the key is written in a field of its own".into(),
+        TransferError::Unrepresentable { .. } => "leave --key out: the key is written in a field of its own".into(),
         TransferError::Siblings { key, table } => {
             let get = next::on_key("get", &[key], table, &[]);
             format!("{get}: shows them, and the command that merges them; or export the newest of each with --newest")
@@ -108,7 +108,7 @@ pub fn verdict(error: &TransferError) -> Verdict {
         | TransferError::Refused { .. }
         | TransferError::Interrupted { .. }
         | TransferError::Differs { .. }
-        | TransferError::Unfit { .. }
+        | TransferError::Unrepresentable { .. }
         | TransferError::Siblings { .. }
         | TransferError::Request(_)
         | TransferError::Client(_)

@@ -17,9 +17,9 @@ pub struct Interrupt {
 }
 
 /// Ends the watch when it is dropped.
-pub struct Over<'a>(&'a Notify);
+pub struct WatchGuard<'a>(&'a Notify);
 
-impl Drop for Over<'_> {
+impl Drop for WatchGuard<'_> {
     fn drop(&mut self) {
         self.0.notify_one();
     }
@@ -32,8 +32,8 @@ impl Interrupt {
     }
 
     /// The watch ends when the returned guard is dropped, whatever becomes of the import.
-    pub fn until_over(&self) -> Over<'_> {
-        Over(&self.over)
+    pub fn until_over(&self) -> WatchGuard<'_> {
+        WatchGuard(&self.over)
     }
 
     /// Watches until the import is over. Where signals cannot be watched they end the process.

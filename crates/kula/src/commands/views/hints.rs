@@ -1,6 +1,6 @@
 //! `kula hints`: the writes that a node keeps for others that missed them.
 
-use super::{Look, list, text};
+use super::{OutputStyle, list, text};
 use crate::{
     cli::Global,
     client::{Client, Failure},
@@ -10,7 +10,7 @@ use crate::{
 use kula_types::span::in_words;
 use serde_json::Value;
 
-pub fn page(hints: &Value, _look: Look) -> String {
+pub fn page(hints: &Value, _look: OutputStyle) -> String {
     let all = list(&hints["hints"]);
     if all.is_empty() {
         return "no hints: this node owes no other node a write".into();
@@ -52,12 +52,15 @@ mod tests {
 
     #[test]
     fn hints_are_listed_by_the_node_they_are_for() {
-        let look = Look { colour: false, width: 80 };
-        assert_eq!(page(&json!({ "hints": [], "total": 0 }), look), "no hints: this node owes no other node a write");
+        let output_style = OutputStyle { colour: false, width: 80 };
+        assert_eq!(
+            page(&json!({ "hints": [], "total": 0 }), output_style),
+            "no hints: this node owes no other node a write"
+        );
         let hints = json!({ "total": 1207, "hints": [
             { "target": "n2", "count": 1200, "bytes": 1_300_000, "oldest_ms": 15_000, "not_kept": 0 },
             { "target": "n3", "count": 7, "bytes": 900, "oldest_ms": 7_260_000, "not_kept": 12, "has_guests": true },
         ]});
-        insta::assert_snapshot!(page(&hints, look));
+        insta::assert_snapshot!(page(&hints, output_style));
     }
 }

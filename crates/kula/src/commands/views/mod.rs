@@ -25,42 +25,42 @@ const CLEAR: &str = "\x1b[H\x1b[2J";
 /// One page: where it comes from, how people read it, and what it says for scripts.
 struct View {
     path: &'static str,
-    page: fn(&Value, Look) -> String,
+    page: fn(&Value, OutputStyle) -> String,
     verdict: fn(&Value) -> Verdict,
 }
 
 /// Form of the output.
 #[derive(Clone, Copy, Debug)]
-struct Look {
+struct OutputStyle {
     colour: bool,
     /// Characters of a line.
     width: usize,
 }
 
 pub fn status(watch: &Watch, global: &Global) -> Result<Verdict, Failure> {
-    look(&View { path: "/v1/status", page: status::page, verdict: status::verdict }, watch, global)
+    output_style(&View { path: "/v1/status", page: status::page, verdict: status::verdict }, watch, global)
 }
 
 pub fn ring(watch: &Watch, global: &Global) -> Result<Verdict, Failure> {
-    look(&View { path: "/v1/ring", page: ring::page, verdict: |_| Verdict::Ok }, watch, global)
+    output_style(&View { path: "/v1/ring", page: ring::page, verdict: |_| Verdict::Ok }, watch, global)
 }
 
 pub fn hints(hints: &Hints, global: &Global) -> Result<Verdict, Failure> {
     if let Some(node) = &hints.healed {
         return hints::healed(node, global);
     }
-    look(&View { path: "/v1/hints", page: hints::page, verdict: |_| Verdict::Ok }, &hints.watch, global)
+    output_style(&View { path: "/v1/hints", page: hints::page, verdict: |_| Verdict::Ok }, &hints.watch, global)
 }
 
-fn look(view: &View, watch: &Watch, global: &Global) -> Result<Verdict, Failure> {
+fn output_style(view: &View, watch: &Watch, global: &Global) -> Result<Verdict, Failure> {
     let client = Client::new(global)?;
     let json = watch.json || global.output == Output::Json;
     let clear = watch.watch && !json && std::io::stdout().is_terminal();
     loop {
         let asked = client.expect("GET", view.path, &[], b"").and_then(|answer| answer.json(&client.at));
         let shown = asked.map(|value| {
-            let look = Look { colour: print::colour_of_stdout(global), width: print::width() };
-            let page = if json { value.to_string() } else { (view.page)(&value, look) };
+            let output_style = OutputStyle { colour: print::colour_of_stdout(global), width: print::width() };
+            let page = if json { value.to_string() } else { (view.page)(&value, output_style) };
             outln!("{}{page}", if clear { CLEAR } else { "" });
             (view.verdict)(&value)
         });

@@ -3,7 +3,7 @@
 //! Each partition is one character: its first owner's mark. The other copies stand on the next nodes clockwise. Below it
 //! each node's share as a bar.
 
-use super::{Look, list, share, text};
+use super::{OutputStyle, list, share, text};
 use crate::print;
 use serde_json::Value;
 
@@ -17,7 +17,7 @@ const BAR: usize = 20;
 /// Characters before the strip.
 const INDENT: usize = 2;
 
-pub fn page(ring: &Value, look: Look) -> String {
+pub fn page(ring: &Value, output_style: OutputStyle) -> String {
     let head = format!(
         "ring {} of cluster {}: {} partitions, {}",
         ring["version"],
@@ -44,13 +44,13 @@ pub fn page(ring: &Value, look: Look) -> String {
         if datacentres.len() > 1 {
             page.push_str(&format!("{}\n", text(&datacentre["name"])));
         }
-        page.push_str(&strip(&owners, look));
+        page.push_str(&strip(&owners, output_style));
     }
     page.push_str("\n\n");
     let mut sorted: Vec<(usize, &Value)> = ranks.into_iter().zip(nodes).collect();
     sorted.sort_by_key(|(rank, _)| *rank);
     let sorted: Vec<&Value> = sorted.into_iter().map(|(_, node)| node).collect();
-    page.push_str(&legend(&sorted, look));
+    page.push_str(&legend(&sorted, output_style));
     page
 }
 
@@ -70,26 +70,26 @@ fn mark(node: usize) -> char {
     MARKS.get(node).map_or(MANY, |&mark| char::from(mark))
 }
 
-fn painted(node: usize, look: Look) -> String {
+fn painted(node: usize, output_style: OutputStyle) -> String {
     let style = format!("30;48;5;{}", PAINTS[node % PAINTS.len()]);
-    print::painted(&mark(node).to_string(), &style, look.colour)
+    print::painted(&mark(node).to_string(), &style, output_style.colour)
 }
 
 /// Partitions in token order, as many a line as fit: a power of two, so that lines are equal parts of the ring.
-fn strip(owners: &[usize], look: Look) -> String {
-    let room = look.width.saturating_sub(INDENT).clamp(8, 64);
+fn strip(owners: &[usize], output_style: OutputStyle) -> String {
+    let room = output_style.width.saturating_sub(INDENT).clamp(8, 64);
     let mut length = owners.len();
     while length > room {
         length = length.div_ceil(2);
     }
     let line = |line: &[usize]| {
-        let marks: String = line.iter().map(|&owner| painted(owner, look)).collect();
+        let marks: String = line.iter().map(|&owner| painted(owner, output_style)).collect();
         format!("{:INDENT$}{marks}", "")
     };
     owners.chunks(length.max(1)).map(line).collect::<Vec<_>>().join("\n")
 }
 
-fn legend(nodes: &[&Value], look: Look) -> String {
+fn legend(nodes: &[&Value], output_style: OutputStyle) -> String {
     let largest = nodes.iter().filter_map(|node| node["owns"].as_f64()).fold(0.0, f64::max);
     let row = |(place, node): (usize, &&Value)| {
         let owns = node["owns"].as_f64().unwrap_or(0.0);
@@ -110,7 +110,8 @@ fn legend(nodes: &[&Value], look: Look) -> String {
     let mut rows: Vec<Vec<String>> = nodes.iter().enumerate().map(row).collect();
     // A narrow terminal loses columns, those first that `kula status` shows as well or better.
     for name in ["RACK", "DC", "SHARE", "ADDRESS", "WEIGHT"] {
-        let is_wide = print::table(&headers, rows.clone()).lines().any(|line| line.chars().count() > look.width);
+        let is_wide =
+            print::table(&headers, rows.clone()).lines().any(|line| line.chars().count() > output_style.width);
         if let Some(column) = headers.iter().position(|header| *header == name).filter(|_| is_wide) {
             headers.remove(column);
             for row in &mut rows {
@@ -124,7 +125,7 @@ fn legend(nodes: &[&Value], look: Look) -> String {
     for (place, line) in lines.enumerate() {
         // The mark is the line's first character, and ASCII; painted after the columns were measured.
         let rest = line.strip_prefix(mark(place)).unwrap_or(line);
-        legend.push_str(&format!("\n{}{rest}", painted(place, look)));
+        legend.push_str(&format!("\n{}{rest}", painted(place, output_style)));
     }
     legend
 }
@@ -166,7 +167,7 @@ mod tests {
 
     #[test]
     fn three_nodes_and_their_partitions_are_drawn() {
-        insta::assert_snapshot!(page(&ring(3, 256), Look { colour: false, width: 100 }));
+        insta::assert_snapshot!(page(&ring(3, 256), OutputStyle { colour: false, width: 100 }));
     }
 
     #[test]
@@ -176,22 +177,22 @@ mod tests {
             "version": 1, "partitions": 8, "nodes": [node("n10"), node("n2")],
             "datacentres": [{ "name": "dc1", "owners": [0, 1, 0, 1, 1, 1, 0, 0] }],
         });
-        let drawn = page(&ring, Look { colour: false, width: 100 });
+        let drawn = page(&ring, OutputStyle { colour: false, width: 100 });
         assert!(drawn.contains("\n  21211122\n"), "{drawn}");
         assert!(drawn.contains("\n1  n2 ") && drawn.contains("\n2  n10"), "{drawn}");
     }
 
     #[test]
     fn a_narrow_terminal_loses_columns_not_nodes() {
-        let drawn = page(&ring(20, 64), Look { colour: false, width: 50 });
+        let drawn = page(&ring(20, 64), OutputStyle { colour: false, width: 50 });
         assert!(drawn.lines().all(|line| line.chars().count() <= 50), "{drawn}");
         insta::assert_snapshot!(drawn);
     }
 
     #[test]
     fn colour_changes_no_character() {
-        let plain = page(&ring(3, 16), Look { colour: false, width: 100 });
-        let coloured = page(&ring(3, 16), Look { colour: true, width: 100 });
+        let plain = page(&ring(3, 16), OutputStyle { colour: false, width: 100 });
+        let coloured = page(&ring(3, 16), OutputStyle { colour: true, width: 100 });
         let mut stripped = String::new();
         let mut rest = coloured.as_str();
         while let Some((before, after)) = rest.split_once('\x1b') {
@@ -206,7 +207,7 @@ mod tests {
     #[test]
     fn a_node_without_a_ring_says_what_to_ask() {
         let none = json!({ "version": 0, "cluster": "kula", "partitions": 256, "partitioner": "murmur3", "nodes": [] });
-        assert!(page(&none, Look { colour: false, width: 80 }).contains("kula status"));
+        assert!(page(&none, OutputStyle { colour: false, width: 80 }).contains("kula status"));
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! `kula status`: one verdict sentence, then the table, then what nodes see differently and what to read next.
 
-use super::{Look, list, share, text};
+use super::{OutputStyle, list, share, text};
 use crate::{exit::Verdict, print};
 use kula_types::span::in_words;
 use serde_json::Value;
@@ -13,14 +13,14 @@ pub fn verdict(status: &Value) -> Verdict {
     }
 }
 
-pub fn page(status: &Value, look: Look) -> String {
+pub fn page(status: &Value, output_style: OutputStyle) -> String {
     let word = text(&status["verdict"]).to_ascii_uppercase();
     let paint = match verdict(status) {
         Verdict::Ok => "32",
         Verdict::Degraded => "33",
         Verdict::Error | Verdict::Usage | Verdict::Unavailable => "31",
     };
-    let mut page = format!("{}  {}", print::painted(&word, paint, look.colour), sentence(status));
+    let mut page = format!("{}  {}", print::painted(&word, paint, output_style.colour), sentence(status));
     let rows = list(&status["nodes"]).iter().map(row).collect();
     let headers = ["NODE", "STATE", "DC", "RACK", "LOAD", "OWNS", "HINTS→", "MAILBOX p99", "TASKS"];
     page.push_str(&format!("\n{}", print::table(&headers, rows)));
@@ -97,7 +97,7 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    const PLAIN: Look = Look { colour: false, width: 80 };
+    const PLAIN: OutputStyle = OutputStyle { colour: false, width: 80 };
 
     fn node(name: &str, state: &str, since_ms: u64, more: &Value) -> Value {
         let mut node = json!({

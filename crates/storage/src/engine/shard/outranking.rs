@@ -10,17 +10,17 @@ use kula_lattice::{Mutation, Partition, Slice, SliceLimit, SlicePage};
 use kula_types::{DecoratedKey, Mono, Timestamp};
 
 /// The rows that may hide a write, and how many of them are read.
-struct Touched<'a> {
+struct AffectedRows<'a> {
     delta: &'a Partition,
     slice: Slice,
     limit: SliceLimit,
 }
 
-impl<'a> Touched<'a> {
+impl<'a> AffectedRows<'a> {
     fn by(delta: &'a Partition) -> Self {
         let slice = delta.touches();
         let some = SliceLimit { rows: limits::OUTRANK_ROWS_MAX, bytes: limits::RANGE_BYTES_MAX, is_reverse: false };
-        Touched { delta, limit: if slice.is_row() { SliceLimit::NONE } else { some }, slice }
+        AffectedRows { delta, limit: if slice.is_row() { SliceLimit::NONE } else { some }, slice }
     }
 
     /// The latest timestamp that may hide the write, by a page of a source whose highest timestamp is `highest`.
@@ -41,7 +41,7 @@ impl Shard {
         let date = delta.date()?;
         let key = DecoratedKey::new(*token, key.clone());
         let is_below = |highest: Option<Timestamp>| highest >= Some(date);
-        let touched = Touched::by(delta);
+        let touched = AffectedRows::by(delta);
         let mut outranking = None;
         let memtables = std::iter::once(&self.active).chain(self.frozen.as_deref());
         let highest = memtables.filter_map(|memtable| memtable.highest_by(*table, &key, began)).max();
@@ -74,7 +74,7 @@ impl Shard {
     /// each of them could have refused that date. A hint cannot be refused.
     pub fn hides_hint(&self, hint: &Mutation) -> bool {
         let Some(date) = hint.delta.date().filter(|_| hint.has_registers_operation()) else { return false };
-        let (key, touched) = (DecoratedKey::new(hint.token, hint.key.clone()), Touched::by(&hint.delta));
+        let (key, touched) = (DecoratedKey::new(hint.token, hint.key.clone()), AffectedRows::by(&hint.delta));
         let (slice, limit) = (&touched.slice, touched.limit);
         let hides = |held: &SlicePage| touched.outranked(held, Some(date)).is_some();
         let later = self.sstables(hint.table).iter().filter(|sstable| sstable.highest_timestamp() >= Some(date));

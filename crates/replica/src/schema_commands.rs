@@ -6,18 +6,18 @@ use kula_types::TableId;
 use std::sync::Arc;
 
 /// The commands for one shard, in the order in which it must get them.
-pub struct TableCommands {
+pub struct SchemaCommands {
     pub set: SetTables,
     /// Deletes the files of dropped tables; None if the schema has no such table.
     pub drop: Option<DropTables>,
 }
 
-impl TableCommands {
+impl SchemaCommands {
     /// The same commands for each of `shards` shards.
-    pub fn for_shards(schema: &Schema, shards: usize) -> Vec<TableCommands> {
+    pub fn for_shards(schema: &Schema, shards: usize) -> Vec<SchemaCommands> {
         let settings = Arc::new(schema.table_settings());
         let dropped: Vec<TableId> = schema.dropped_tables().collect();
-        let commands = |_| TableCommands {
+        let commands = |_| SchemaCommands {
             set: SetTables { settings: Arc::clone(&settings) },
             drop: (!dropped.is_empty()).then(|| DropTables { tables: dropped.clone() }),
         };

@@ -32,11 +32,11 @@ struct Mailbox {
 }
 
 #[derive(Default)]
-pub struct Mailroom {
+pub struct MailboxScheduler {
     boxes: BTreeMap<Queue, Mailbox>,
 }
 
-impl Mailroom {
+impl MailboxScheduler {
     pub fn clear(&mut self) {
         self.boxes.clear();
     }
