@@ -3,17 +3,21 @@
 use actix::prelude::{Actor, Handler, System};
 use bytes::Bytes;
 use kula_actor::{
-    ActorThread, Backoff, ChildSpec, Intensity, KulaContext, MailboxConfig, OnPanic, Pending, Registry, Reply,
-    Snapshot, Strategy, Subscriber, Supervisor, child, supervised,
+    ActorThread, Intensity, KulaContext, MailboxConfig, OnPanic, Pending, Reply, Snapshot, Subscriber, child,
+    supervised,
 };
-use kula_clock::{ClusterClock, SystemClock};
+use kula_clock::{SeededEntropy, SystemClock};
 use kula_disk::SimDisk;
 use kula_gossip::{Gossip, Membership};
 use kula_handoff::{Handoff, HandoffConfig, HandoffError, Kept, StoreHint};
 use kula_net::{Net, OsNet};
+use kula_node::{
+    Threads, World,
+    layers::{self, Base, NetworkParts},
+};
 use kula_placement::{Partitioner, Ring};
 use kula_schema::Schema;
-use kula_transport::{Admission, InboundBatch, LocalNode, Member, Peers, Spawn};
+use kula_transport::{Admission, InboundBatch, LocalNode, Member, Peers};
 use kula_types::{Life, Map, NodeId, Token};
 use kula_wire::{
     Service,
@@ -90,9 +94,9 @@ pub fn mutation(token: Token) -> Bytes {
 }
 
 /// A node that is made and not started.
-pub struct Made {
+pub struct UnstartedNode {
     node: Node,
-    specs: Vec<ChildSpec>,
+    base: Base,
     stopped: oneshot::Receiver<()>,
 }
 
@@ -101,50 +105,51 @@ impl Node {
         Node::make(number, disk, script).await.run()
     }
 
-    pub async fn make(number: u8, disk: SimDisk, script: Script) -> Made {
+    pub async fn make(number: u8, disk: SimDisk, script: Script) -> UnstartedNode {
         let listener = OsNet.listen("127.0.0.1:0").await.unwrap();
         let address = listener.address().unwrap();
         let (cluster_name, name) = ("test".to_owned(), format!("n{number}"));
         let me =
             LocalNode { cluster_name, node: id(number), life: Life(1), boot: 1, name, address, directory_age: None };
-        let (registry, clock, applied) = (Registry::new(), Arc::new(SystemClock::new()), Applied::default());
-        let log = slog::Logger::root(slog::Discard, slog::o!());
-        let parts = Spawn {
-            me: me.clone(),
-            admission: Admission::default(),
-            net: Arc::new(OsNet),
-            listener,
-            clock: Arc::new(ClusterClock::new(clock.clone(), None)),
-            ages: Arc::default(),
-            roll: Arc::new(|| 0.0),
-            threads: vec![ActorThread::Local],
-            log: log.clone(),
-        };
-        let (peers, mut specs) = kula_transport::spawn(parts, &registry);
-        let has = Arc::clone(&applied);
-        let (service, spec) =
-            child(&registry, "replica", MailboxConfig::default(), OnPanic::Restart, ActorThread::Local, move || {
-                ReplicaService { applied: Arc::clone(&has), script, asked: 0 }
-            });
-        peers.register(Service::Replica, Subscriber::from(&service));
-        specs.push(spec);
-        let membership = Membership { me: id(number), cut_off: false, nodes: BTreeMap::new() };
-        let parts = kula_handoff::Spawn {
+        let world = World {
             disk: Arc::new(disk.clone()),
+            net: Arc::new(OsNet),
+            clock: Arc::new(SystemClock::new()),
+            entropy: Arc::new(SeededEntropy::new(u64::from(number))),
+            threads: Threads::shared(),
+        };
+        let mut base = Base::new(world, None, &slog::Logger::root(slog::Discard, slog::o!()));
+        let peers = layers::network(&mut base, NetworkParts::new(me.clone(), listener));
+        let applied = Applied::default();
+        let has = Arc::clone(&applied);
+        let (service, spec) = child(
+            &base.registry,
+            "replica",
+            MailboxConfig::default(),
+            OnPanic::Restart,
+            ActorThread::Local,
+            move || ReplicaService { applied: Arc::clone(&has), script, asked: 0 },
+        );
+        peers.register(Service::Replica, Subscriber::from(&service));
+        base.add([spec]);
+        let membership = Membership { me: id(number), cut_off: false, nodes: BTreeMap::new() };
+        // `layers::handoff` needs the actors of ring and schema. These nodes have no ring, so every hint goes to its target.
+        let parts = kula_handoff::Spawn {
+            disk: base.disk.clone(),
             ring: Snapshot::new(Arc::new(Ring::none("test".into(), Partitioner::Murmur3))),
             schema: Snapshot::new(Arc::new(Schema::first())),
             gossip: Gossip::without_actor(Snapshot::new(Arc::new(membership))),
             peers: peers.clone(),
-            clock,
+            clock: base.clock.clone(),
             config: HandoffConfig { max_bytes: 8 << 20, ..HandoffConfig::default() },
             thread: ActorThread::Local,
-            log,
+            log: base.log_of("handoff"),
         };
-        let (handoff, own) = kula_handoff::spawn(parts, &registry).unwrap();
-        specs.extend(own);
+        let (handoff, own) = kula_handoff::spawn(parts, &base.registry).unwrap();
+        base.add(own);
         let (stop, stopped) = oneshot::channel();
         let tree = spawn_local(async {});
-        Made { node: Node { peers, me, handoff, applied, disk, stop: Some(stop), tree }, specs, stopped }
+        UnstartedNode { node: Node { peers, me, handoff, applied, disk, stop: Some(stop), tree }, base, stopped }
     }
 
     /// An ordered stop; the disk as it is then.
@@ -173,16 +178,14 @@ impl Node {
     }
 }
 
-impl Made {
+impl UnstartedNode {
     pub fn handoff(&self) -> &Handoff {
         &self.node.handoff
     }
 
     pub fn run(self) -> Node {
-        let Made { mut node, specs, stopped } = self;
-        let log = slog::Logger::root(slog::Discard, slog::o!());
-        let mut tree = Supervisor::new("node", Strategy::OneForOne, Intensity::default(), Backoff::default(), log);
-        specs.into_iter().for_each(|spec| tree.add(spec));
+        let UnstartedNode { mut node, base, stopped } = self;
+        let (tree, _) = base.into_tree(Intensity::default());
         node.tree = spawn_local(async move { tree.run(stopped).await.unwrap() });
         node
     }
