@@ -116,7 +116,7 @@ fn disconnect(root: &Path, name: &str) -> anyhow::Result<()> {
     remove_folder(&root.join("crates").join(name))
 }
 
-/// Which parts of the template are wanted.
+/// The optional parts of the template that are wanted.
 #[derive(Clone, Copy)]
 struct Flags {
     peers: bool,

@@ -8,7 +8,7 @@ use std::{
     process::{Command, Stdio},
 };
 
-/// Which binary runs the nodes, and where they listen.
+/// The binary that runs the nodes, and their addresses.
 #[derive(Args)]
 pub struct Nodes {
     /// The binary [default: target/release/kula, which is built first]

@@ -68,7 +68,7 @@ pub struct Run {
     /// Phases, with commas between them, in the order in which they run
     #[arg(long, value_name = "NAME,..", value_delimiter = ',', default_values_t = PHASES)]
     pub phases: Vec<Phase>,
-    /// Where the data lies while it runs; the default is beside the program
+    /// Directory of the data during the run; the default is beside the program
     #[arg(long, value_name = "DIR")]
     pub directory: Option<PathBuf>,
 }

@@ -182,7 +182,7 @@ struct Metered<M: Message> {
     asker: Option<oneshot::Sender<M::Result>>,
     /// Whether an `ActorRef` counted the message in. False if the message came through actix's own address.
     admitted: bool,
-    /// When the message was sent, if it is timed.
+    /// Time at which the message was sent, if it is timed.
     sent: Option<Instant>,
 }
 

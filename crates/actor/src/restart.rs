@@ -4,7 +4,7 @@
 use crate::{config::Intensity, limits};
 use std::{collections::BTreeSet, collections::VecDeque, fmt, sync::Arc, time::Duration};
 
-/// Which other children are restarted with a child that failed.
+/// The other children that are restarted with a child that failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Strategy {
     /// Only the failed child is restarted.

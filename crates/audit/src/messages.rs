@@ -23,7 +23,7 @@ pub struct Entry {
 /// Orders entries by time. No two commands share one: a process of a node numbers its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct EntryId {
-    /// When the command was answered, by the time of the cluster.
+    /// Time of the command's answer, by the time of the cluster.
     pub at: Timestamp,
     pub node: NodeId,
     /// Drawn when the actor starts.

@@ -36,7 +36,7 @@ pub struct ClusterClock {
     /// second entry. With an even number of clocks, the higher median is the own clock limited to the range from the
     /// second to the third entry. With an odd number the third entry is `i64::MIN`.
     bounds: [AtomicI64; 3],
-    /// When this process began.
+    /// Start of this process.
     started: Mono,
     /// Highest timestamp that the last process of this node may have given. Until enough members were heard, `wall`
     /// returns no lower time.

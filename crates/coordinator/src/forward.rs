@@ -96,7 +96,7 @@ impl Awaited {
         number
     }
 
-    /// None if the request has gone another way meanwhile.
+    /// Removes a waiting request; None if it was sent another way meanwhile.
     pub fn take(&mut self, number: u64) -> Option<Addressed> {
         self.requests.remove(&number).map(|forwarding| forwarding.addressed)
     }

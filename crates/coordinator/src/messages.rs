@@ -116,7 +116,7 @@ pub struct ReadRows {
     pub reply: Reply<Result<RowsAnswer, CoordinatorError>>,
 }
 
-/// Which rows of a partition a page has, and how many.
+/// The rows of a partition that a page may have, and their number.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RowSelection {
     /// Ranges of rows in clustering order that have no row in common. They are read one after the other. Without any, only
@@ -124,7 +124,7 @@ pub struct RowSelection {
     pub slices: Vec<Slice>,
     /// Whether the page begins with the last row.
     pub is_reverse: bool,
-    /// Where the page begins: `next` of the page before, or `Excluded` of any row after which to go on. It is the lower
+    /// Start of the page: `next` of the page before, or `Excluded` of any row after which to go on. It is the lower
     /// bound of the rows, or with `is_reverse` the upper one. None for the first page.
     pub from: Option<Bound<ClusteringKey>>,
     /// Most rows of the page, at least 1. Rows that do not exist do not count.
@@ -210,7 +210,7 @@ pub struct ScanRows {
     pub reply: Reply<Result<ScanRowsAnswer, CoordinatorError>>,
 }
 
-/// Where a page of rows begins.
+/// The start of a page of rows.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ScanPosition {
     /// With this token.

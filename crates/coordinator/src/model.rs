@@ -79,7 +79,7 @@ struct World {
     hints_asked: Vec<Hinted>,
     /// Durable, not delivered yet.
     hints_kept: Vec<(usize, Bytes)>,
-    /// Which life a coordinator is in: what was sent to an earlier one comes to nobody.
+    /// By coordinator: its life. Answers to an earlier life are dropped.
     life: Vec<u64>,
     /// The newest ring. Its owners are those of every other.
     version: u64,

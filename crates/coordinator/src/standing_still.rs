@@ -209,7 +209,7 @@ fn mood() -> impl Strategy<Value = Mood> {
 struct Moody {
     coordinator: Coordinator,
     moods: Vec<Mood>,
-    /// When all hear of the newer ring.
+    /// Time at which all nodes learn the newer ring.
     newer_at: Mono,
     replicas: Vec<Double>,
     /// By arrival: what is sent, whether it is served; what of that is lost.

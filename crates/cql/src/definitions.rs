@@ -36,7 +36,7 @@ pub struct Table {
     positions: Map<Arc<str>, usize>,
 }
 
-/// Where the rows of a table come from.
+/// The source of a table's rows.
 #[derive(Clone, Debug)]
 pub enum Source {
     /// Last-writer-wins cells.
@@ -54,7 +54,7 @@ pub struct Column {
     pub place: Place,
 }
 
-/// Where the value of a column is stored.
+/// The place where the value of a column is stored.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Place {
     /// In the partition key, with its position there.

@@ -1,4 +1,4 @@
-//! Which names a disk accepts: none that could leave its root.
+//! The names that a disk accepts. No such name can lead outside the disk's root.
 
 use crate::{DiskError, limits};
 

@@ -23,7 +23,7 @@ pub struct ExpiryActor {
     node: Node,
     machine: Machine,
     within_hour: Gauge,
-    /// When the next count begins.
+    /// Timer for the start of the next count.
     next: Option<SpawnHandle>,
 }
 

@@ -37,7 +37,7 @@ pub struct NextPage {
 /// A whole count.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Count {
-    /// When it ended.
+    /// Time at which the count ended.
     pub at: Option<Timestamp>,
     pub tables: BTreeMap<TableId, Expiring>,
 }

@@ -169,7 +169,7 @@ impl Dispatcher {
         self.end_guests(target)
     }
 
-    /// When to call `wake` next.
+    /// Time of the next call of `wake`.
     pub fn wake_at(&mut self, now: Mono) -> Option<Mono> {
         self.deliveries.values_mut().filter_map(|delivery| delivery.wake_at(now)).min()
     }

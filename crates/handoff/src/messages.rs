@@ -39,7 +39,7 @@ pub struct TargetHints {
     pub count: u64,
     /// Bytes of their records.
     pub bytes: u64,
-    /// When the oldest hint was stored, by this node's wall clock; the time of publication if `count` is 0.
+    /// Date of the oldest hint, by this node's wall clock; the time of publication if `count` is 0.
     pub oldest: Timestamp,
     /// Hints that will never be delivered: refused, given up, or lost by this node's disk. Counted until the target is
     /// healed, also across restarts.

@@ -127,7 +127,7 @@ impl World {
         self.drive(target, Event::Answered { ticket, outcome });
     }
 
-    /// Time passes, and whoever wanted to be woken is.
+    /// Advances the time, and fires the timers that are due.
     pub fn advance(&mut self, span: Duration) {
         let until = self.now.after(span);
         while let Some(at) = self.dispatcher.wake_at(self.now).filter(|at| *at <= until) {

@@ -1,4 +1,4 @@
-//! Which nodes are asked through the proxy that the environment names (`http_proxy`, `ALL_PROXY`): none on this machine,
+//! The nodes that are asked through the proxy that the environment names (`http_proxy`, `ALL_PROXY`): none on this machine,
 //! whatever the environment says, and none that `NO_PROXY` excepts.
 
 use base64::{Engine, engine::general_purpose::STANDARD};

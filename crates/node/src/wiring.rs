@@ -69,7 +69,7 @@ pub struct Assembled {
     pub join: JoinHandle,
     pub schema: SchemaHandle,
     pub clock: Arc<ClusterClock>,
-    /// None if the node does not serve CQL.
+    /// Port for CQL; None if the node does not serve CQL.
     pub cql_port: Option<u16>,
     supervisor: Supervisor,
     threads: Threads,

@@ -93,7 +93,7 @@ pub struct PlanOutcome {
     pub copies_min: usize,
     /// Warnings to read before the commit.
     pub warnings: Vec<String>,
-    /// Those of the warnings that name a disk without room for what it gets. They forbid the commit.
+    /// Warnings about disks that are too small for the data that they get. Any such warning forbids the commit.
     #[serde(skip)]
     small_disks: Vec<String>,
 }

@@ -1,4 +1,4 @@
-//! What the owners after a transfer must fetch, and from whom (`docs/mechanism/streaming.md`).
+//! The data that the owners after a transfer must fetch, and its sources (`docs/mechanism/streaming.md`).
 //!
 //! The rules keep each write that was acknowledged at `quorum` or `local_quorum` at so many owners that a later read at
 //! the same level finds it.
@@ -80,12 +80,12 @@ struct Successor {
 }
 
 impl Ring {
-    /// What owners must fetch in the present phases, by partition.
+    /// The ranges that owners must fetch in the present phases, by partition.
     pub fn arrivals(&self) -> Vec<Arrival> {
         self.arrivals_in(|phase| if let Phase::Both { since } = phase { Some(since) } else { None })
     }
 
-    /// What owners must fetch until the end of the transfer. `Arrival::since` is not known for all of it.
+    /// The ranges that owners must fetch until the end of the transfer. `Arrival::since` is not known for all of them.
     pub fn arrivals_left(&self) -> Vec<Arrival> {
         self.arrivals_in(|phase| match phase {
             Phase::Old => Some(0),

@@ -60,7 +60,7 @@ impl Strategy {
     }
 }
 
-/// Which nodes' acknowledgements count for a quorum.
+/// The nodes whose acknowledgements count for a quorum.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Mode {
@@ -71,7 +71,7 @@ pub enum Mode {
     Sloppy,
 }
 
-/// When a read repairs replicas that differ.
+/// The moment at which a read repairs replicas that differ.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ReadRepair {

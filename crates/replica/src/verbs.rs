@@ -387,7 +387,7 @@ pub(crate) fn basis_sent(basis: Basis) -> Option<verbs::VersionKey> {
     Some(verbs::VersionKey { date, mid })
 }
 
-/// None if the version that the client had read is not a valid one.
+/// The version that the client had read; None if that is not a valid one.
 pub(crate) fn basis_of(read: Option<verbs::VersionKey>) -> Option<Basis> {
     let Some(verbs::VersionKey { date, mid }) = read else { return Some(Basis::Nothing) };
     Key::from_parts(date, mid).ok().map(Basis::Version)

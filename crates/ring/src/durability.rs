@@ -251,7 +251,7 @@ fn weight(acceptor: &Acceptor) -> u64 {
 }
 
 // Promise: P1
-/// A member promises n2, accepts its ring and promises n3. Whatever power loss comes when, it never finds less than
+/// A member promises n2, accepts its ring and promises n3. After a power loss at any point, it never finds less than
 /// what it had told.
 #[test]
 fn a_promise_that_was_told_survives_every_crash() {

@@ -26,7 +26,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct RunRecords {
     pub history: History,
     pub oracle: Oracle,
-    /// When the load began; faults of a plan count from here.
+    /// Start of the load; faults of a plan count from here.
     pub base: Micros,
 }
 
@@ -348,7 +348,7 @@ impl View<'_> {
         }
     }
 
-    /// When the first write that the read lacks was acknowledged.
+    /// Time of the acknowledgement of the first write that the read lacks.
     fn missing_since<'b>(
         &self,
         key: &KeyId,

@@ -41,7 +41,7 @@ pub enum NetEvent {
 /// One direction of a connection.
 #[derive(Default)]
 struct Stream {
-    /// When the last piece arrives: later ones do not overtake it.
+    /// Time at which the last piece arrives: later ones do not overtake it.
     last: Micros,
     /// Sent while the way was cut.
     held: VecDeque<Piece>,
@@ -156,7 +156,7 @@ impl Net {
         process
     }
 
-    /// Which machine a connection is wanted with.
+    /// The machine to which a connection is being made.
     pub fn target(&self, connection: ConnectionId) -> Option<usize> {
         self.connections.get(&connection).map(|of| of.ends[1].machine)
     }
@@ -226,7 +226,7 @@ impl Net {
     pub fn close(&mut self, connection: ConnectionId, process: ProcessId, moment: &mut Moment) {
         let Some(end) = self.end_of(connection, process) else { return };
         if end == 0 && self.connections.get(&connection).is_some_and(|of| !of.stands) {
-            // Given up before it stood: whoever took it hears nothing more.
+            // The caller gave up before the connection stood, so the other end gets no event.
             self.connections.remove(&connection);
             return;
         }

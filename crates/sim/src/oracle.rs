@@ -38,7 +38,7 @@ pub struct KeyState {
     ever: BTreeMap<usize, Partition>,
     /// The content that blocking reads of a quorum have shown: no later one may show less.
     promised: Partition,
-    /// The content of acknowledged writes: owners hold it, whoever they are.
+    /// The content of acknowledged writes: the current owners must hold it.
     acknowledged: Partition,
     /// Everything that coordinators sent for clients' writes, joined, and one by one.
     pub sent: Partition,
@@ -268,7 +268,7 @@ impl Oracle {
         let Some(state) = self.keys.get_mut(key) else { return };
         for operation in values_of(found).into_iter().filter_map(operations) {
             let mut twins = state.mutations.iter().filter(|sent| sent.operation == operation);
-            // Which of several twins it showed is not known.
+            // A read does not tell which of an operation's mutations it showed.
             if let (Some(sent), None) = (twins.next(), twins.next()) {
                 state.promised.join(sent.delta.clone());
             }

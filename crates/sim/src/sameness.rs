@@ -1,4 +1,4 @@
-//! When the oracle takes two states of a partition for the same.
+//! The oracle's equality of two states of a partition.
 
 use bytes::Bytes;
 use kula_lattice::{Body, Partition, Seal};

@@ -23,7 +23,7 @@ pub enum Scheduling {
 
 #[derive(Default)]
 struct Mailbox {
-    /// When the last message is taken: later ones do not overtake it.
+    /// Time at which the last message is taken: later ones do not overtake it.
     last: Micros,
     waiting: usize,
     /// Longest wait of each message besides a hop, and the time when that is drawn anew.

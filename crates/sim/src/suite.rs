@@ -234,7 +234,7 @@ impl Outcome {
         }
     }
 
-    /// Which of these were never met, and at which of the sites that may be asked for nothing was unkind.
+    /// The expected events that no seed met, and the expected sites that never fired.
     pub fn lacks(
         &self,
         wanted: impl Iterator<Item = &'static str>,

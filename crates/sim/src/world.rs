@@ -70,7 +70,7 @@ pub struct Machine {
     pub process: Option<Box<Process>>,
     /// Stopped by a signal: what comes waits here.
     pub parked: Option<Vec<Message>>,
-    /// When it went on after it last stood still.
+    /// Time at which the machine resumed after its last pause.
     pub woke_at: Option<Micros>,
     /// Lost its power: nobody answers, not even its system.
     pub is_off: bool,
@@ -162,11 +162,11 @@ pub struct World {
     queue: BTreeMap<(Micros, u64), Happening>,
     scheduled: u64,
     boots: u64,
-    /// Which operation a coordinator's request serves.
+    /// By request of a coordinator: the operation that it serves.
     requests: Map<(u64, usize, u64), usize>,
     /// The operation that is being handed over now.
     pub handing_over: Option<usize>,
-    /// Which client's write a mutation is.
+    /// By node: the index of its machine.
     pub by_machine: Map<NodeId, usize>,
     pub moves: Moves,
     /// By process: what it heard, and what was known when it started.

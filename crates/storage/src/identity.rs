@@ -154,7 +154,7 @@ impl IdentityFile {
         Ok(atomic::write_atomic(&*self.disk, &format!("{directory}/{FILE}"), FORMAT, &payload)?)
     }
 
-    /// Where the commit log says what it holds.
+    /// Sets the shared value in which the commit log publishes its extent.
     pub fn watch_log(&mut self, log: SharedExtent) {
         self.log = log;
     }

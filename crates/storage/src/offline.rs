@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 /// The files of one SSTable.
 #[derive(Clone, Debug)]
 pub struct SstableFiles {
-    /// Where they are, below the disk's root.
+    /// Directory of the files, below the disk's root.
     pub directory: String,
     pub shard: u16,
     pub file: FileId,

@@ -95,7 +95,7 @@ impl OpenedStorage {
         self.identity.identity()
     }
 
-    /// As `renew_identity`, for whoever drives the engine directly.
+    /// As `renew_identity`, for callers that drive the engine directly.
     pub fn renew(&mut self, clock: &dyn Clock) -> Result<bool, StorageError> {
         renew_identity(&mut self.identity, &self.hlc, &self.ages, clock)
     }

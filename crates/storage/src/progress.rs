@@ -1,4 +1,4 @@
-//! The progress of a long command, shared between the shards that work and whoever shows it.
+//! The progress of a long command, shared between the shards that work and the task that shows it.
 
 use std::sync::{
     Arc, Mutex, MutexGuard, PoisonError,

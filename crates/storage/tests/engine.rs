@@ -541,7 +541,7 @@ fn a_table_damaged_beside_its_data_is_made_anew_and_nothing_is_lost() {
     let (disk, model) = filled(15);
     let small = ["-Summary.db", "-CompressionInfo.db", "-Digest.crc32", "-TOC.txt"];
     for suffix in ["-Statistics.db", "-Index.db", "-Filter.db", "-Data.db"].into_iter().chain(small) {
-        // Where a file of a few hundred bytes has its header, its frame's header, and its body; or it is gone.
+        // The offsets hit the header, the frame's header and the body of a small file. None deletes the file.
         for byte in [Some(3), Some(30), Some(50), Some(70), None] {
             let name = table_files(&disk, "shard-000", suffix).remove(0);
             let length = disk.open(&name, Access::Read).unwrap().len().unwrap();

@@ -1,8 +1,8 @@
 //! Fetches the data of the partitions that this node is about to own. Pure.
 //!
 //! A partition is fetched page by page: a page is asked of a source, its rows are applied like any write, and when all are
-//! durable the next one follows. A partition has arrived once every page of each of its sources is durable here. What a
-//! crash interrupts begins again with the partition's first page; doing so twice is harmless, because apply is a join. A
+//! durable the next one follows. A partition has arrived once every page of each of its sources is durable here. After
+//! a crash an unfinished partition begins again with its first page; doing so twice is harmless, because apply is a join. A
 //! partition whose source is damaged or faulty begins again at other owners.
 
 use crate::{arrived::Arrived, limits, pace::Pace};
@@ -103,7 +103,7 @@ struct Part {
     within: Option<Blob>,
 }
 
-/// Where the next page begins.
+/// Start of the next page.
 struct Next {
     after: Cursor,
     /// The position in the partition `after` at which the last page ended, if that is a wide one.
@@ -408,7 +408,7 @@ fn is_sound(Part { fetch, within, .. }: &Part, answer: &Fetched) -> bool {
     leads_on && rows.iter().all(|row| (fetch.first..=fetch.last).contains(&row.token))
 }
 
-/// What must be read of each source, or a source that is needed and is away or among the `faulty` ones.
+/// The parts to read from each source. The error is a source that is needed and is away or among the `faulty` ones.
 fn parts_of(
     arrivals: &[Arrival],
     reaches: &dyn Fn(NodeId) -> bool,

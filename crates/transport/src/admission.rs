@@ -1,4 +1,4 @@
-//! Which nodes may connect to this one, and how this node introduces itself.
+//! The nodes that may connect to this one, and this node's introduction.
 
 use kula_types::{ClusterId, DirectoryAge, Life, Map, NodeId};
 use kula_wire::verbs::link::Introduction;

@@ -12,7 +12,7 @@ use serde::{Serialize, de::DeserializeOwned};
 /// Why a message cannot be encoded or decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MessageError {
-    /// When encoding: nothing was sent.
+    /// The message is too large to encode, so nothing was sent.
     #[error("the message has {bytes} bytes; a frame carries at most {max}")]
     TooLarge { bytes: usize, max: usize },
     /// The body does not decode as the expected message.

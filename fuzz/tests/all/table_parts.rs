@@ -16,7 +16,7 @@ const FRAME_KIND_BYTES: usize = 4;
 /// Lengths and checksums of five components: the end of the statistics.
 const DIGESTS_BYTES: usize = 5 * 12;
 
-/// Where other bytes go.
+/// The part of a table that other bytes replace.
 #[derive(Clone, Copy)]
 pub enum ReplacedPart {
     /// In a frame's body, stored raw.
@@ -216,7 +216,7 @@ fn frames_of(file: &[u8]) -> Vec<Frame> {
     frames
 }
 
-/// Where each frame begins and ends.
+/// The start and end of each frame.
 fn extents(frames: &[Frame]) -> Vec<(u64, u64)> {
     let mut end = FILE_HEADER_BYTES as u64;
     let extent = |frame: &Frame| {

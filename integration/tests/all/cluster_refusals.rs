@@ -386,7 +386,7 @@ fn write_all(stream: &mut TcpStream, mut bytes: &[u8], look_on: &mut dyn FnMut()
     true
 }
 
-/// The nodes' schemas are joined, not voted on: whoever missed the drop would take writes that vanish with the table.
+/// The nodes' schemas are joined, not voted on: a node that missed the drop would take writes that vanish with the table.
 #[test]
 fn a_node_that_missed_a_drop_takes_no_write_into_the_dropped_table() {
     let Some(_) = binary() else { return };

@@ -37,7 +37,7 @@ fn write_at_once(cluster: &Cluster<'_>, key: &str, values: u8) -> BTreeSet<u8> {
     acknowledged
 }
 
-/// Which of the values an answer stands for: a value is its number over and over, or numbers that were merged.
+/// The values that an answer stands for: a value is its number over and over, or numbers that were merged.
 fn numbers(answer: &Response) -> BTreeSet<u8> {
     if answer.status == 200 {
         return answer.body.iter().copied().collect();

@@ -126,7 +126,7 @@ impl Drop for Namespaces {
     }
 }
 
-/// Where the machine has no namespaces to give, its owner says so with `KULA_TEST_NAMESPACES=no`.
+/// A machine without namespaces must declare that with `KULA_TEST_NAMESPACES=no`.
 pub fn namespaces(home: &Sandbox) -> Option<Namespaces> {
     match Namespaces::new(home, 3) {
         Ok(namespaces) => Some(namespaces),

@@ -9,7 +9,7 @@ struct Rule {
     /// Text that the line must not contain.
     pattern: &'static str,
     why: &'static str,
-    /// Where the rule holds.
+    /// Whether the rule holds for a file.
     holds: fn(&str) -> bool,
 }
 
@@ -67,7 +67,7 @@ fn pure(name: &str) -> bool {
         || pure_crates.iter().any(|krate| name.starts_with(&format!("crates/{krate}/src/")))
 }
 
-/// Where actix has no business: everything but the furniture, the shells, the wiring, the binary and tests.
+/// Whether a file must not use actix: all but the crate `actor`, the shells, the wiring, the binary and tests.
 fn beyond_shells(name: &str) -> bool {
     let shell = name.ends_with("/actor.rs") || name.contains("/actor/") || name.contains("/shell/");
     let allowed = ["crates/actor/", "crates/node/", "crates/kula/", "crates/http/", "xtask/"];

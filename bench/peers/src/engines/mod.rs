@@ -20,7 +20,7 @@ pub const MEMTABLE_BYTES: u64 = 64 << 20;
 #[cfg(any(feature = "fjall", feature = "rocksdb"))]
 pub const BACKGROUND_THREADS: u8 = 2;
 
-/// Where a store lies, and its cache of blocks.
+/// The directory of a store, and its cache of blocks.
 pub struct StoreOptions {
     pub folder: PathBuf,
     pub cache_bytes: u64,

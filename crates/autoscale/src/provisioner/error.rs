@@ -55,7 +55,7 @@ impl ProvisionerError {
         }
     }
 
-    /// What, why and what next, in one line.
+    /// The error, its cause and the next step, in one line.
     pub fn in_full(&self) -> String {
         format!("{self}; next: {}", self.next())
     }

@@ -34,7 +34,7 @@ pub(super) struct Known {
     statuses: BTreeMap<NodeId, SchemaStatus>,
     /// Nodes whose schema is being pulled; true if it must be pulled again, because it changed since the request.
     pulling: BTreeMap<NodeId, bool>,
-    /// When nodes that lack a change are notified again.
+    /// Time at which nodes that lack a change are notified again.
     notify_at: Option<Mono>,
 }
 

@@ -183,7 +183,7 @@ fn a_change_of_the_ring_stops_no_write_and_no_read() {
 fn a_node_that_missed_a_ring_learns_it_from_the_requests_it_gets_and_sends() {
     in_system(async {
         let nodes = Cluster::new(settings()).await.start_all().await;
-        // The others' handles are ahead of their actors: whoever is asked for it has it, and only requests tell.
+        // The others' handles are ahead of their actors: each has the newer ring, and only its refusals show that.
         let mut newer = nodes[0].ring.load().facts().clone();
         newer.version = 2;
         let newer = Arc::new(Ring::new(newer).unwrap());

@@ -1,4 +1,4 @@
-//! What a successful request returns.
+//! The result of a successful request.
 
 use super::ClientError;
 use crate::protocol::{Column, QueryResult, Rows};

@@ -51,7 +51,7 @@ pub fn changes(before: &Catalog, after: &Catalog) -> Vec<SchemaChange> {
     changes
 }
 
-/// None also for a keyspace whose replication has not arrived yet: `system_schema.keyspaces` has no row for it.
+/// The keyspace; None also if its replication has not arrived yet: `system_schema.keyspaces` has no row for it.
 fn shown<'a>(catalog: &'a Catalog, name: &'a str) -> Option<Shown<'a>> {
     let keyspace = catalog.schema.keyspace(name)?;
     Some(Shown {

@@ -39,7 +39,7 @@ pub struct Plan {
 /// The answer to a statement that was carried out.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Outcome {
-    /// None if the answer is void: a condition did not hold, or the statement was a `TRUNCATE`.
+    /// The change that the answer names. A void answer has none: a condition did not hold, or the statement was a `TRUNCATE`.
     pub change: Option<SchemaChange>,
     pub warnings: Vec<String>,
 }

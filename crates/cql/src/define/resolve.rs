@@ -24,7 +24,7 @@ impl From<SchemaCommand> for Resolved {
 const ANY_TIME: Timestamp = Timestamp::MIN;
 
 impl Plan {
-    /// None if a condition of the statement leaves nothing to do.
+    /// The operator's command for this plan; None if a condition of the statement leaves nothing to do.
     pub(super) fn resolve(&self, Catalog { schema, ring }: &Catalog) -> Result<Option<Resolved>, Reason> {
         let keyspace = self.keyspace.clone();
         let has_keyspace = schema.keyspace(keyspace.as_str()).is_some();

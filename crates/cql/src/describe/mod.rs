@@ -211,7 +211,7 @@ fn range_ownership(view: &ClusterView, settings: &KeyspaceSettings) -> Option<Ve
     assemble(&ownership_type(), ranges.into_iter().flat_map(<[Vec<u8>; 2]>::from).map(Some)).ok()
 }
 
-/// None also for a keyspace whose replication has not arrived at this node yet.
+/// The replication of a keyspace; None also if it has not arrived at this node yet.
 fn settings<'a>(view: &ClusterView<'a>, keyspace: &str) -> Option<&'a KeyspaceSettings> {
     view.ring.settings(&view.schema.keyspace(keyspace)?.name)
 }

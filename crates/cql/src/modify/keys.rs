@@ -41,7 +41,7 @@ pub(super) enum Extent {
 struct Gathered {
     partition: Vec<Option<Condition>>,
     clustering: Vec<Option<Condition>>,
-    /// Which clustering columns have a condition other than a bound.
+    /// By clustering column: whether it has a condition other than a bound.
     is_covered: Vec<bool>,
     bounds: [Option<Edge>; 2],
 }

@@ -24,7 +24,7 @@ pub(super) enum Kind {
 #[derive(Clone, Debug)]
 pub(super) struct Aggregate {
     pub kind: Kind,
-    /// None for `count(*)`.
+    /// The aggregated term; None for `count(*)`.
     pub argument: Option<Term>,
     /// Position of the result among the inputs of the selectors.
     pub position: usize,

@@ -1,4 +1,4 @@
-//! What a statement takes from the rows that it reads: values of columns, their dates and their lifetimes.
+//! The inputs that a statement takes from rows: values of columns, their dates and their lifetimes.
 //!
 //! Each is an input of the statement's terms (`Context::inputs`). Columns that a statement does not name are never decoded.
 
@@ -21,7 +21,7 @@ use kula_values::{
 /// The inputs of a statement, each with its position among `Context::inputs`.
 #[derive(Clone, Debug, Default)]
 pub(super) struct RowInputs {
-    /// Those of the partition key and of static columns.
+    /// Inputs from the partition key and from static columns.
     of_partition: Vec<Input>,
     of_row: Vec<Input>,
     /// Position of the input that is a column's value, by the column's position.
@@ -34,11 +34,11 @@ struct Input {
     position: usize,
     /// Position in `Table::columns`.
     column: usize,
-    /// None for the column's value.
+    /// The date or lifetime that is read; None for the column's value.
     stamp: Option<(Stamp, Part)>,
 }
 
-/// What is shown of a cell instead of its value.
+/// A property of a cell that is shown instead of its value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Stamp {
     /// Microseconds since 1970.

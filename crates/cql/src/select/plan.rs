@@ -76,10 +76,10 @@ pub enum SelectError<E> {
     Read(E),
 }
 
-/// What the values of a request make of a plan's conditions on the partition key.
+/// The partitions that a request reads, by its values and the plan's conditions on the partition key.
 enum Partitions {
     Named(Vec<PartitionKey>),
-    /// None if the range is empty.
+    /// A range of tokens; None if it is empty.
     Range(Option<RangeInclusive<Token>>),
 }
 

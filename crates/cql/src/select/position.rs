@@ -1,4 +1,4 @@
-//! Where the next page of a `SELECT` begins. The bytes are docs/format/paging-state.md:
+//! The start of the next page of a `SELECT`. The bytes are docs/format/paging-state.md:
 #![doc = include_str!("../../../../docs/format/paging-state.md")]
 
 use crate::refusal::{Reason, Refusal};

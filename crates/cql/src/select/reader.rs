@@ -1,4 +1,4 @@
-//! What a `SELECT` asks of the cluster.
+//! The reads that a `SELECT` needs from the cluster.
 
 use crate::{definitions, system::SystemRow};
 use kula_coordinator::{ReadAnswer, RowSelection, RowsAnswer, ScanAnswer, ScanPosition, ScanRowsAnswer};

@@ -1,4 +1,4 @@
-//! Which rows a `SELECT` reads, and which conditions are left to be tested on them.
+//! The rows that a `SELECT` reads, and the conditions that are left to be tested on them.
 //!
 //! Conditions choose what is read as far as the order of keys allows: partitions by `=` or `IN` on their whole key, slices
 //! by `=` or `IN` on the first clustering columns and bounds on the next. All others are filters. The rules for
@@ -187,7 +187,7 @@ pub(super) fn is_within(slices: &[Slice], row: &ClusteringKey) -> bool {
     slices[..begun].last().is_some_and(|slice| slice.contains(row))
 }
 
-/// None if the slice begins with the partition.
+/// The key at the lower bound of a slice; None if the slice has no lower bound.
 fn start(slice: &Slice) -> Option<&ClusteringKey> {
     if let Bound::Included(key) | Bound::Excluded(key) = &slice.from { Some(key) } else { None }
 }

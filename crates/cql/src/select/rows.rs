@@ -25,14 +25,14 @@ use std::{
     sync::Arc,
 };
 
-/// What one read has found of a partition.
+/// The part of a partition that one read has found.
 #[derive(Debug)]
 pub(super) struct Piece {
     pub key: PartitionKey,
     pub content: Content,
     /// The time at which values are visible or have expired.
     pub visible_at: Timestamp,
-    /// Where the rows begin that were not read yet. None if the piece reaches the end.
+    /// Start of the rows that were not read yet; None if the piece reaches the end.
     pub rest: Option<Bound<ClusteringKey>>,
 }
 
@@ -44,7 +44,7 @@ pub(super) enum Content {
     Computed(Vec<(ClusteringKey, SystemRow)>),
 }
 
-/// What one scan has found. A piece with a rest is the last one, or has as many rows as one partition was allowed.
+/// The result of one scan. A piece with a rest is the last one, or has as many rows as one partition was allowed.
 #[derive(Debug)]
 pub(super) struct Scanned {
     pub pieces: Vec<Piece>,

@@ -1,4 +1,4 @@
-//! What a `SELECT` shows of each row: its selectors as terms over the inputs of a row.
+//! The output of a `SELECT` for each row: its selectors as terms over the inputs of a row.
 
 use super::{
     aggregate::{Aggregate, Kind},

@@ -1,4 +1,4 @@
-//! What becomes of the rows that pass: they are written to the page, sorted first, or added to aggregates.
+//! The receiver of the rows that pass the filters. Rows are written to the page, sorted first, or added to aggregates.
 
 use super::{aggregate::Accumulator, plan::Plan};
 use crate::{

@@ -36,7 +36,7 @@ pub struct Cluster<'a> {
     /// The time at which the client wants lifetimes to be judged.
     pub now: Option<Timestamp>,
     pub trace: Option<&'a Trace>,
-    /// None unless a page of a `SELECT` is read.
+    /// The memory of the page; None unless a page of a `SELECT` is read.
     pub page_memory: Option<&'a PageMemory<'a>>,
 }
 

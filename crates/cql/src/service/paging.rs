@@ -15,7 +15,7 @@ const MAC_BYTES: usize = 16;
 pub struct Query<'a> {
     pub statement: &'a Statement,
     pub bound: &'a [Datum],
-    /// None for a virtual table. A table that was dropped and created again has another id.
+    /// The table's id; None for a virtual table. A table that was dropped and created again has another id.
     pub table: Option<TableId>,
 }
 

@@ -1,4 +1,4 @@
-//! Which constants may stand for values of which native types.
+//! The constants that each native type accepts.
 
 use crate::syntax::{Constant, ConstantKind};
 use kula_values::{Native, Type};

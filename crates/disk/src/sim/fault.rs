@@ -2,7 +2,7 @@
 
 use crate::Operation;
 
-/// Which calls a fault counts.
+/// The calls that a fault counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Target {
     /// Every call on the disk and its files.

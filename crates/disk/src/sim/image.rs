@@ -9,7 +9,7 @@ pub(super) const PAGE_BYTES: usize = 4096;
 const CHUNK_PAGES: usize = 32;
 const CHUNK_BYTES: usize = PAGE_BYTES * CHUNK_PAGES;
 
-/// Invariant: whoever writes to `bytes` takes `hash` away.
+/// Invariant: a write to `bytes` clears `hash`.
 struct Page {
     bytes: [u8; PAGE_BYTES],
     hash: OnceLock<u64>,
@@ -41,7 +41,7 @@ impl Page {
     }
 }
 
-/// Invariant: whoever writes to `pages` takes `hash` away.
+/// Invariant: a write to `pages` clears `hash`.
 #[derive(Default)]
 struct Chunk {
     pages: [Option<Arc<Page>>; CHUNK_PAGES],

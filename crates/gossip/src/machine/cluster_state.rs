@@ -2,7 +2,7 @@
 //!
 //! Half of each message is for the nodes about which the peer is furthest behind. The other half is filled in
 //! round-robin order, so that no node starves. A node's delta is sent whole or not at all, and the largest one fits
-//! into any message. So whoever knows version V of a node has all its entries up to V.
+//! into any message. So a peer that knows version V of a node has all its entries up to V.
 
 use super::node_state::{Changes, InvalidDelta, NodeState};
 use crate::limits;

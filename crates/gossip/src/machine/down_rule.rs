@@ -28,14 +28,14 @@ pub(crate) struct PeerHealth {
     /// Time of the first missed probe.
     pub suspected_since: Mono,
     pub known_since: Mono,
-    /// When the peer last sent its own list of suspicions.
+    /// Time at which the peer last sent its own list of suspicions.
     pub suspicions_received: Mono,
     latency: Option<Duration>,
     slow: bool,
     pub down: Option<Down>,
     /// No voter of the peer's data centre is heard.
     pub is_cut: bool,
-    /// When `is_cut` last ended.
+    /// Time at which `is_cut` last became false.
     cut_ended: Option<Mono>,
     /// Earliest time at which the peer may be declared down, after it raised its incarnation.
     hold_until: Mono,
@@ -56,7 +56,7 @@ pub(crate) struct Down {
     pub heartbeat: u64,
 }
 
-/// Which nodes may declare a peer down, and how many must agree.
+/// The nodes that may declare a peer down, and the number that must agree.
 #[derive(Clone, Debug)]
 pub(crate) struct DownRule {
     pub me: NodeId,

@@ -230,7 +230,7 @@ impl Machine {
         }
     }
 
-    /// When the next `Tick` is due.
+    /// Time at which the next `Tick` is due.
     pub fn due(&self) -> Mono {
         let again = self.again.values().min().copied();
         let others = [again, self.exchanges.due(), self.probes.due()];

@@ -145,7 +145,7 @@ pub struct BenchCql {
     /// How many nodes; each row has three copies where there are three
     #[arg(long, default_value_t = 1)]
     pub nodes: u32,
-    /// What is measured, with commas between [default: everything]
+    /// Parts to measure, with commas between [default: everything]
     #[arg(long, value_name = "PART,..", value_delimiter = ',')]
     pub only: Vec<CqlPart>,
     /// Puts or gets under way at once

@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand};
 use std::{net::Ipv4Addr, path::PathBuf};
 
-/// Where a development cluster stands unless told otherwise.
+/// Default directory of a development cluster.
 pub const DIRECTORY: &str = "./kula-cluster";
 
 /// Run several nodes on this machine, in the background.

@@ -47,7 +47,7 @@ pub struct Arguments {
     pub command: Command,
 }
 
-/// Where commands look for a node: where `kula node` listens, and n1 of a development cluster.
+/// Default address of a node for commands: that of `kula node`, and of n1 of a development cluster.
 pub const AT: &str = "http://127.0.0.1:7080";
 /// The table of commands on a key that name none: a bucket, there from the start.
 pub const TABLE: &str = "kv.default";

@@ -46,13 +46,13 @@ pub struct Sim {
     /// Consistency of writes
     #[arg(long, value_name = "LEVEL,..", value_delimiter = ',', default_value = "quorum")]
     pub write: Vec<Consistency>,
-    /// Whose copies count for a level: strict (owners' alone) or sloppy (fallbacks' too; needs more nodes than copies)
+    /// Copies that count for a level: strict (owners' alone) or sloppy (fallbacks' too; needs more nodes than copies)
     #[arg(long, value_name = "MODE", default_value = "strict")]
     pub mode: Mode,
     /// Whether a read mends what it finds apart, and waits for it
     #[arg(long, value_name = "HOW", default_value = "blocking")]
     pub read_repair: Repair,
-    /// When the commit log is synced: group (before each acknowledgement), or a span between syncs, as in 100ms
+    /// Syncs of the commit log: group (before each acknowledgement), or a span between syncs, as in 100ms
     #[arg(long, value_name = "WHEN", default_value = "group", value_parser = sync)]
     pub sync: Sync,
     /// The faults to inject, with commas between them
@@ -98,7 +98,7 @@ impl From<Repair> for ReadRepair {
     }
 }
 
-/// When the simulated commit logs are synced.
+/// The sync mode of the simulated commit logs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sync {
     Group,

@@ -1,5 +1,5 @@
-//! When a cluster is up: every node takes requests, each sees the others up and has an answer from each. Asked over HTTP,
-//! as anybody would.
+//! A cluster is up once every node takes requests, each sees the others up and has an answer from each. The check uses
+//! HTTP, like any client.
 //!
 //! The answer is asked for because word of a node goes round before every link to it stands again: the first write after a
 //! start should find all replicas.

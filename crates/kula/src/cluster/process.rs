@@ -185,7 +185,7 @@ fn field(stat: &str, place: usize) -> Option<&str> {
     stat.rsplit_once(')')?.1.split_whitespace().nth(place)
 }
 
-/// When the process began.
+/// Start time of the process, from its `stat` line.
 fn began_of(stat: &str) -> Option<&str> {
     field(stat, 19)
 }

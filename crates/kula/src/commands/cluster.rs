@@ -135,7 +135,7 @@ fn ready(up: &Up) -> String {
     format!("{nodes} ready after {}", print::micros(micros(up.took)))
 }
 
-/// Which settings nodes that ran already have kept.
+/// A note on the settings that nodes kept because they were running already.
 fn kept_settings(outdated: &[Outdated]) -> Option<String> {
     let first = outdated.first()?;
     let is_alike = outdated.iter().all(|one| one.settings == first.settings);

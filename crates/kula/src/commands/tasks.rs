@@ -20,7 +20,7 @@ use std::{
 
 /// How often a followed task is looked at.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// Where there is no terminal, a line is written after so many looks.
+/// Polls between two lines of progress, if the output is no terminal.
 const LOOKS_A_LINE: usize = 20;
 
 /// Starts a task of this kind on every node.

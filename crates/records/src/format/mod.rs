@@ -78,7 +78,7 @@ pub struct Record {
     pub key: Vec<u8>,
     pub value: Vec<u8>,
     pub content_type: Cow<'static, str>,
-    /// When the value expires. Only jsonl can say so.
+    /// Expiry of the value. Only jsonl has a field for it.
     pub expires: Option<Timestamp>,
     /// Older values that were written concurrently with this one and stand beside it, the newest last. Only jsonl can
     /// hold them.

@@ -213,12 +213,12 @@ pub struct Machine {
     founder: Option<NodeId>,
     /// Time of this node's last vote for another node as founder.
     voted_for_other: Option<Mono>,
-    /// When a new node was last seen.
+    /// Time at which a new node was last seen.
     newcomer: Option<Mono>,
     pulling: BTreeSet<NodeId>,
     /// Rings of peers that this node cannot adopt, with their versions.
     not_adopted: BTreeMap<NodeId, (u64, NotAdopted)>,
-    /// When this node may next propose its own name and address.
+    /// Time from which this node may next propose its own name and address.
     next_self_update: Mono,
     view: JoinView,
     /// The disk failed, or the members removed this node: it decides nothing any more and is about to stop.

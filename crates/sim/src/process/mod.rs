@@ -479,7 +479,7 @@ pub struct Process {
     belonging: Belonging,
     timers: BTreeMap<Timer, Micros>,
     timer_numbers: u64,
-    /// When it started, on its own clock.
+    /// Start of the process, on its own clock.
     born: Micros,
     /// The promises about the next ring that the process found when it started.
     pub recalled: kula_ring::Acceptor,
@@ -642,7 +642,7 @@ impl Process {
         self.post.message(Message::HintsLook { target: event.node() });
     }
 
-    /// Gossip's events reach whoever subscribed.
+    /// Passes an event of gossip to its subscribers.
     fn tell_gossip_event(&mut self, event: GossipEvent) {
         let post = &self.post;
         post.messages(Belonging::may_change(&event).then_some(Message::Members));

@@ -47,7 +47,7 @@ struct Kept {
     input: Input,
     /// The node whose place among the connected processes the link holds.
     process: Option<NodeId>,
-    /// Who must be there, as it was known when the link was made.
+    /// The node that was expected at this address when the link was made.
     expected: Option<NodeId>,
     peer: PeerState,
 }
@@ -286,7 +286,7 @@ impl Process {
         link.input = Input::new();
         link.peer.link = LinkState::after(why);
         let (process, name) = (link.process.take(), link.peer.name.clone());
-        // Who judges may judge what a process wrote that is gone; who is refused looks into its log.
+        // The refusal may concern a process that is gone. A refused node checks its own log.
         if let Disconnect::Refused(Refusal::WentBack { node, .. }) = why {
             self.post.seen(Seen::WentBack { node: *node });
         }

@@ -1,7 +1,7 @@
 //! Clients of a table with clustering columns, as CQL's are: changes of rows, pages, scans and logged batches, all through
 //! coordinators (`docs/mechanism/simulation.md`, "Rows").
 //!
-//! Their seeds are a series of their own (`Plan::with_rows`), so that those of keys and values keep their histories.
+//! Seeds with rows are a separate series (`Plan::with_rows`), so that those of keys and values keep their histories.
 
 mod batches;
 mod changes;
@@ -50,7 +50,7 @@ enum Answer {
     Log(usize, Answered<ScanRowsAnswer>),
 }
 
-/// Who is asked, and how.
+/// The node and the options of a request.
 #[derive(Clone, Copy, Debug)]
 struct Request {
     /// The number by which oracle and trace know the request.

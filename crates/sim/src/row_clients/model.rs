@@ -1,4 +1,4 @@
-//! What a row shows, and what a write must bring, as `docs/mechanism/cell.md` says it.
+//! The visible content of a row and the required content of a write, as `docs/mechanism/cell.md` says it.
 //!
 //! The rules are written down a second time here, value by value, and use neither the lattice's view nor its normal form. So
 //! a mistake in those, or in the coordinator's deltas, is not repeated by the judge.
@@ -83,9 +83,9 @@ fn has_expired(value: &Lww, now: Timestamp) -> bool {
     value.body == Body::STUB || value.exp.is_some_and(|ends| ends <= now)
 }
 
-/// What is known of a partition that was read.
+/// The judge's knowledge of a partition that was read.
 pub struct KnownState<'a> {
-    /// What each owner had said is durable when the read began.
+    /// By owner: the state that it had reported as durable when the read began.
     pub ledgers: &'a [(usize, Partition)],
     /// Owners that took part for certain.
     pub need: usize,

@@ -23,7 +23,7 @@ use std::{
     time::Duration,
 };
 
-/// What a client wants of a scan: the fields of `ScanRows` with these names.
+/// A client's selection for a scan: the fields of `ScanRows` with these names.
 #[derive(Clone, Debug)]
 struct ScanSelection {
     from: ScanPosition,
@@ -37,7 +37,7 @@ struct ScanSelection {
 /// A read under way.
 struct OperationState<S> {
     request: Request,
-    /// None for the checker.
+    /// The client that reads; None for the checker.
     client: Option<usize>,
     selection: S,
     owners_met: usize,
@@ -343,7 +343,7 @@ fn is_from(bound: &Bound<ClusteringKey>, row: &ClusteringKey, is_reverse: bool) 
     }
 }
 
-/// Where a scan from `position` begins in a partition. None if it begins after it.
+/// The first row of a partition that a scan from `position` reads; None if the scan begins after the partition.
 fn rows_from(position: &ScanPosition, key: &PartitionKey) -> Option<Bound<ClusteringKey>> {
     match position {
         ScanPosition::From(token) => (place(key).token >= *token).then_some(Bound::Unbounded),

@@ -249,7 +249,7 @@ impl RowClients {
     }
 }
 
-/// What is wrong with the mutations that were sent for a write.
+/// The mistake in the mutations that were sent for a write, if there is one.
 fn wrong_mutation(world: &World, going: &OperationState) -> Option<String> {
     let Wanted { write, ttl, .. } = &going.wanted;
     let mut sent = mutations_of(world, &going.wanted.key(), going.request.number);

@@ -1,4 +1,4 @@
-//! Where shards tell what clients' writes to last-writer-wins tables found at their keys.
+//! The shards' reports of the values that clients' writes to last-writer-wins tables found at their keys.
 
 use crate::messages::WritesChecked;
 use kula_actor::Subscriber;

@@ -58,7 +58,7 @@ pub struct StorageHandles {
 }
 
 impl StorageHandles {
-    /// Which shard owns a token: fixed when the data directory was made.
+    /// The shard that owns a token. The assignment was fixed when the data directory was made.
     pub fn shard_of(&self, token: Token) -> usize {
         usize::from(self.sharding.shard_of(token))
     }

@@ -21,7 +21,7 @@ use std::{
 /// A partition, joined from all sources.
 pub type Scanned = (DecoratedKey, Partition);
 
-/// What one source has of a partition. None if that is too wide for a page (`ScanOptions::wide_bytes`).
+/// One source's part of a partition; None if that is too wide for a page (`ScanOptions::wide_bytes`).
 pub(super) type SourceEntry = (DecoratedKey, Option<Partition>);
 
 type Partitions<'a> = Peekable<Box<dyn Iterator<Item = Result<SourceEntry, ScanError>> + 'a>>;

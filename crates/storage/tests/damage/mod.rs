@@ -281,7 +281,7 @@ fn a_write_below_what_a_lost_block_may_hold_is_refused() {
     assert!(refusal(KEYS + 1).is_none());
 }
 
-/// Which keys were unknown is known to the manifest alone.
+/// Only the manifest lists the keys that were unknown.
 #[test]
 fn a_lost_manifest_says_that_unknown_keys_read_as_absent() {
     let (disk, _) = with_a_lost_block();

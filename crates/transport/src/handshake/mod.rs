@@ -112,7 +112,7 @@ pub fn judge_hello(context: &mut HandshakeContext, body: &[u8]) -> JudgedHello {
     JudgedHello { hello, answer: encode(&judged).unwrap_or_default(), refusal: judged.err() }
 }
 
-/// Where a link leads.
+/// The other end of a link.
 pub struct Destination<'a> {
     pub address: &'a str,
     /// The member for which the link was made.

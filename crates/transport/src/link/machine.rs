@@ -144,7 +144,7 @@ impl<W> Machine<W> {
         }
     }
 
-    /// When the next `Tick` is due.
+    /// Time at which the next `Tick` is due.
     pub fn due(&self) -> Mono {
         match self.state {
             State::Waiting { until } | State::Connecting { until } | State::Handshaking { until } => until,

@@ -152,7 +152,7 @@ pub struct AskNewest {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Newest {
-    /// None if the node has nothing of the table.
+    /// The newest date in the table; None if the node has nothing of the table.
     pub timestamp: Option<Timestamp>,
 }
 

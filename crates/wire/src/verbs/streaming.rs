@@ -45,7 +45,7 @@ pub enum Fetched {
     Page {
         #[serde(deserialize_with = "crate::list::grown")]
         rows: Vec<FetchedRow>,
-        /// Where the next page begins; None at the end of the range.
+        /// Start of the next page; None at the end of the range.
         next: Option<Cursor>,
     },
     /// The receiver has an older ring, or writes of before are still on their way to its log.

@@ -17,7 +17,7 @@ use std::borrow::Cow;
 pub(super) enum Columns {
     /// In a `SELECT`.
     Allowed,
-    /// Where a value stands.
+    /// No column may be named, because only a value can stand here.
     None,
 }
 

@@ -1,6 +1,6 @@
 //! Pages of rows as a table, upright, or as JSON. Pure.
 //!
-//! Values come from whoever could write to the table, so no control character of theirs reaches a terminal.
+//! Any writer of the table chooses the values, so no control character in them may reach a terminal.
 
 use super::setting::Expand;
 use kula_cql::protocol::{Column, Rows};

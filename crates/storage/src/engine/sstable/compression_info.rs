@@ -33,7 +33,7 @@ impl CompressionInfoBuilder {
     }
 }
 
-/// Where a block lies in `Data.db`.
+/// The position of a block in `Data.db`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct BlockPlace {
     pub extent: Extent,

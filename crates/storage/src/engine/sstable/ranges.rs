@@ -69,7 +69,7 @@ pub(super) struct OpenRanges {
     closed: RangeFloors,
     /// The floor at the last position, and where in the segment its range begins.
     open: Option<(Bytes, Key)>,
-    /// Where the open range ends, unless the next piece of the partition goes on with it.
+    /// End of the open range, unless the next piece of the partition goes on with it.
     pub end: Option<Bytes>,
 }
 

@@ -55,7 +55,7 @@ pub struct Sstable {
 pub(super) struct Top {
     pub block: IndexBlock,
     component: Component,
-    /// Where it lies in the component's file.
+    /// Offset in the component's file.
     offset: u64,
 }
 

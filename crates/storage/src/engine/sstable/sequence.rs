@@ -79,7 +79,7 @@ impl<'a> BlockSequence<'a> {
         Ok((open_run(&self.seed, offset, stored)?, extent.end()))
     }
 
-    /// Where the next block begins at `from` or later, if the bytes from `damaged` to there are damaged. None if there is
+    /// Offset of the next block at `from` or later, if the bytes from `damaged` to there are damaged. None if there is
     /// none.
     pub fn find(&mut self, damaged: u64, mut from: u64) -> Result<Option<u64>, SstableError> {
         while let Some(mut at) = self.find_frame(from)? {

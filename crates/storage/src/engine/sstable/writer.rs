@@ -45,7 +45,7 @@ impl WriteOptions {
     }
 }
 
-/// Where a table's files are made.
+/// The location of a table's new files.
 #[derive(Clone, Copy)]
 struct TableFiles<'a> {
     disk: &'a dyn Disk,

@@ -133,7 +133,7 @@ fn a_part_of_a_value_never_passes_for_a_block() {
         let value = [vec![9; filler], forged.clone()].concat();
         table_of(options(200, Compression::None), &model(value))
     };
-    // Where the value begins in its block follows from where the block ends.
+    // The value's offset in its block follows from the end of the block.
     let (disk, meta, _) = table(FRAME_PLAIN_BYTES_MAX);
     let plain_bytes = |frame: &std::ops::Range<u64>| usize::try_from(frame.end - frame.start).unwrap() - 16;
     let block_bytes: usize = frames(&disk, &meta)[..2].iter().map(plain_bytes).sum();
