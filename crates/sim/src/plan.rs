@@ -587,9 +587,9 @@ fn change_members(
     random: &mut Random,
 ) {
     let all = nodes + spares;
-    let wishes = 2 + random.below(5);
-    for number in 0..wishes {
-        let at = lasts * (number as u64) / (wishes as u64) + random.next() % (lasts / wishes as u64);
+    let commands = 2 + random.below(5);
+    for number in 0..commands {
+        let at = lasts * (number as u64) / (commands as u64) + random.next() % (lasts / commands as u64);
         let command = match random.below(8) {
             _ if number == 0 => MemberCommand::Join { machine: nodes },
             0..3 => MemberCommand::Join { machine: nodes + random.below(spares) },

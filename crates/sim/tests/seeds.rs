@@ -60,7 +60,7 @@ fn full_mailboxes_and_starved_rooms_are_answered_and_lose_nothing() {
 /// The hint was owed for ever: its target does not know the table any more, and refused it each time.
 #[test]
 fn a_hint_of_a_table_that_was_dropped_drains() {
-    let wishes = [
+    let commands = [
         Command::CreateTable { causal: false },
         Command::Made { name: 0, puts: true },
         Command::Get { key: 0 },
@@ -76,7 +76,7 @@ fn a_hint_of_a_table_that_was_dropped_drains() {
         Operation { at: (5 + 5 * at) * SECOND, client: 0, machine: 0, command, level, within, bytes }
     };
     let away = Fault { at: 8 * SECOND, lasts: 60 * SECOND, kind: FaultKind::Isolate { machine: 2 } };
-    let operations = (0..).zip(wishes).map(operation).collect();
+    let operations = (0..).zip(commands).map(operation).collect();
     let plan = Plan { lasts: 80 * SECOND, operations, faults: vec![away], ..three() };
     let report = run(&plan, false);
     assert!(report.violations.is_empty(), "{}", report.violations[0]);
