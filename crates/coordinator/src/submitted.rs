@@ -1,37 +1,38 @@
 //! Client requests with their submission times, under the names that the mailbox log shows.
 
 use crate::messages;
+use kula_actor::Message;
 use kula_types::Mono;
 
-#[derive(actix::Message)]
+#[derive(Message)]
 #[rtype(result = "()")]
 pub struct Write {
     pub write: messages::Write,
     pub at: Mono,
 }
 
-#[derive(actix::Message)]
+#[derive(Message)]
 #[rtype(result = "()")]
 pub struct Read {
     pub read: messages::Read,
     pub at: Mono,
 }
 
-#[derive(actix::Message)]
+#[derive(Message)]
 #[rtype(result = "()")]
 pub struct ReadRows {
     pub read: messages::ReadRows,
     pub at: Mono,
 }
 
-#[derive(actix::Message)]
+#[derive(Message)]
 #[rtype(result = "()")]
 pub struct Scan {
     pub scan: messages::Scan,
     pub at: Mono,
 }
 
-#[derive(actix::Message)]
+#[derive(Message)]
 #[rtype(result = "()")]
 pub struct ScanRows {
     pub scan: messages::ScanRows,

@@ -14,11 +14,12 @@ use kula_operator::{CreateTable, OperatorError, views::TableView};
 use kula_placement::ReadRepair;
 use kula_schema::TableKind;
 use kula_sim::{
-    client::{error_text, operation_of, operations_of},
+    client::error_text,
     oracle::{Dated, Expectation, KeyId},
     plan::{Command, Operation},
     run::{BUCKET, KEYSPACE, REGISTERS, name_of},
     time::{self, Micros},
+    value_tags::{operation_of, operations_of},
     world::AnswerQueue,
 };
 use kula_types::{Consistency, Key, Mono, PartitionKey, TableId, Timestamp};

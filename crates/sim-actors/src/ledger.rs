@@ -11,8 +11,8 @@ use kula_kv::present;
 use kula_lattice::{CellId, Mutation, Partition};
 use kula_schema::{Table, TableKind};
 use kula_sim::{
-    client::operations_of,
     oracle::{KeyId, Oracle},
+    value_tags::operations_of,
 };
 use kula_storage::{
     StorageError,

@@ -10,6 +10,7 @@ use crate::{
     rows::{self, Question, RowCommand},
     run::{BUCKET, KEYSPACE, REGISTERS, ROWS, name_of},
     time::{self, Micros},
+    value_tags::{operation_of, operations_of, shown},
     world::{AnswerQueue, World},
 };
 use bytes::Bytes;
@@ -867,34 +868,6 @@ pub(crate) fn refuse(event: Event, depth: usize) {
 /// A key that many write.
 fn register(causal: bool, key: usize) -> PartitionKey {
     PartitionKey::copy_from(format!("{}{key}", if causal { "b" } else { "r" }).as_bytes())
-}
-
-/// Values name their operation.
-pub fn operation_of(value: &Bytes) -> Option<usize> {
-    let text = std::str::from_utf8(value).ok()?;
-    text.strip_prefix("op")?.split(':').next()?.parse().ok()
-}
-
-/// The operations whose values are shown.
-pub fn operations_of(found: &Found) -> Vec<usize> {
-    let values: Vec<&Bytes> = match found {
-        Found::Nothing => Vec::new(),
-        Found::One(value) => vec![&value.value],
-        Found::Siblings { siblings, .. } => siblings.iter().map(|sibling| &sibling.value.value).collect(),
-    };
-    values.into_iter().filter_map(operation_of).collect()
-}
-
-fn shown(found: &Found) -> String {
-    let one = |value: &Bytes| operation_of(value).map_or_else(|| "?".into(), |operation| format!("op {operation}"));
-    match found {
-        Found::Nothing => "nothing".into(),
-        Found::One(value) => one(&value.value),
-        Found::Siblings { siblings, more } => {
-            let all: Vec<String> = siblings.iter().map(|sibling| one(&sibling.value.value)).collect();
-            format!("{} and {more} more", all.join(", "))
-        }
-    }
 }
 
 pub fn error_text(error: Option<&KvError>) -> String {

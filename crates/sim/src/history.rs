@@ -3,13 +3,7 @@
 //! The history decides nothing and the oracle does not read it; `account` counts from it what people want to know of a
 //! run.
 
-use crate::{
-    client::{ClientAnswer, operation_of},
-    oracle::KeyId,
-    plan::Command,
-    time::Micros,
-    world::World,
-};
+use crate::{client::ClientAnswer, oracle::KeyId, plan::Command, time::Micros, value_tags::operation_of, world::World};
 use kula_coordinator::Applied;
 use kula_kv::{Found, KvError};
 use kula_lattice::{Join, Partition};

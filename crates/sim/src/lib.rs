@@ -30,6 +30,7 @@ mod subsets;
 pub mod suite;
 pub mod time;
 pub mod trace;
+pub mod value_tags;
 pub mod world;
 
 pub use plan::Plan;

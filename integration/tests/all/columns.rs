@@ -1,4 +1,4 @@
-//! Tables with columns outside of CQL: import, export, dump and HTTP; and tables of values through both doors.
+//! Tables with columns outside of CQL: import, export, dump and HTTP; and tables of values through both front ends.
 
 use crate::{
     cluster::{Cluster, Sandboxes},

@@ -1,4 +1,4 @@
-//! Overload at the front door: more connections than a node takes, and one client at full speed beside nine polite ones.
+//! Overload at the front end: more connections than a node takes, and one client at full speed beside nine polite ones.
 //!
 //! All of 127.0.0.0/8 is this machine, so each client has an address of its own.
 

@@ -30,7 +30,7 @@ fn without_a_ring_a_node_says_what_it_waits_for() {
     let mut client = Client::to(node.address);
     let ready = client.ask("GET", "/healthz/ready", &[], b"");
     assert_eq!((ready.problem().as_str(), ready.header("Retry-After")), ("503 K0204", Some("1")));
-    // The door is open before the ring has looked around.
+    // The port is open before the node has a ring.
     let mut details = (0..1_000).map(|_| client.ask("GET", "/healthz/ready", &[], b"").json()["detail"].clone());
     let sentence = details.find(|detail| detail.as_str().unwrap().contains("3 nodes")).unwrap();
     assert!(sentence.as_str().unwrap().starts_with("waiting for a ring"), "{sentence}");
