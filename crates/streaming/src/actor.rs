@@ -10,7 +10,7 @@ use crate::{
     limits,
     machine::{Effect, Event, Machine, PageId, View},
     metrics::Metrics,
-    source::ShardRead,
+    source::{ShardRead, Within},
 };
 use actix::prelude::{Actor, AsyncContext, Handler};
 use kula_actor::{
@@ -30,7 +30,7 @@ use kula_transport::{InboundBatch, LinkState, Peers, TransportError};
 use kula_types::{Mono, NodeId, Token};
 use kula_wire::{
     Service, Verb,
-    verbs::streaming::{AskProgress, FetchWithin, Fetched, Progress},
+    verbs::streaming::{AskProgress, FetchFromPart, FetchWithin, Fetched, Progress},
 };
 use slog::Logger;
 use std::{collections::BTreeMap, sync::Arc};
@@ -194,8 +194,11 @@ impl StreamingActor {
     fn carry_out(&mut self, effect: Effect, ctx: &mut KulaContext<Self>) {
         match effect {
             Effect::Fetch { ticket, from, fetch, within: None } => self.fetch(ticket, from, &fetch, ctx),
-            Effect::Fetch { ticket, from, fetch, within: Some(row) } => {
+            Effect::Fetch { ticket, from, fetch, within: Some(Within::Row(row)) } => {
                 self.fetch(ticket, from, &FetchWithin { fetch, from: row }, ctx);
+            }
+            Effect::Fetch { ticket, from, fetch, within: Some(Within::Part(start)) } => {
+                self.fetch(ticket, from, &FetchFromPart { fetch, from: start }, ctx);
             }
             Effect::Apply { ticket, rows } => {
                 self.metrics.fetched(&rows);

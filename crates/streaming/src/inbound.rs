@@ -1,16 +1,26 @@
 //! Requests of peers as events of the machine.
 
-use crate::machine::Event;
+use crate::{machine::Event, source::Within};
 use kula_transport::Inbound;
-use kula_wire::verbs::streaming::{AskProgress, Fetch, FetchWithin};
+use kula_wire::verbs::streaming::{AskProgress, Fetch, FetchFromPart, FetchWithin};
 
 /// The event for a peer's request; None if the request cannot be read.
 pub fn event_of(inbound: Inbound) -> Option<Event> {
-    let within = inbound.read::<FetchWithin>().map(|FetchWithin { fetch, from }| (fetch, Some(from)));
-    if let Ok((fetch, within)) = within.or_else(|_| inbound.read::<Fetch>().map(|fetch| (fetch, None))) {
+    if let Some((fetch, within)) = read_fetch(&inbound) {
         let from = inbound.from;
         return Some(Event::Asked { from, fetch, within, reply: inbound.reply_of::<Fetch>() });
     }
     inbound.read::<AskProgress>().ok()?;
     Some(Event::AskedProgress { reply: inbound.reply_of::<AskProgress>() })
+}
+
+/// The request for a page, if the message is one of the three verbs that ask for one.
+fn read_fetch(inbound: &Inbound) -> Option<(Fetch, Option<Within>)> {
+    if let Ok(FetchWithin { fetch, from }) = inbound.read() {
+        return Some((fetch, Some(Within::Row(from))));
+    }
+    if let Ok(FetchFromPart { fetch, from }) = inbound.read() {
+        return Some((fetch, Some(Within::Part(from))));
+    }
+    Some((inbound.read().ok()?, None))
 }

@@ -5,14 +5,11 @@
 //! a crash an unfinished partition begins again with its first page; doing so twice is harmless, because apply is a join. A
 //! partition whose source is damaged or faulty begins again at other owners.
 
-use crate::{arrived::Arrived, limits, pace::Pace};
+use crate::{arrived::Arrived, limits, pace::Pace, source::Within};
 use kula_fault::{Mutant, planted};
 use kula_placement::{Arrival, Ring};
 use kula_types::{Mono, NodeId};
-use kula_wire::{
-    Blob,
-    verbs::streaming::{Cursor, Fetch, Fetched, FetchedRow},
-};
+use kula_wire::verbs::streaming::{Cursor, Fetch, Fetched, FetchedRow};
 use std::{
     collections::{BTreeMap, VecDeque},
     ops::RangeInclusive,
@@ -50,8 +47,8 @@ pub enum Effect {
         ticket: Ticket,
         from: NodeId,
         fetch: Fetch,
-        /// Set if the verb is `FetchWithin`: its `from`.
-        within: Option<Blob>,
+        /// Set if the page begins within a partition; the variant decides the verb.
+        within: Option<Within>,
     },
     Apply {
         ticket: Ticket,
@@ -100,14 +97,14 @@ struct Part {
     source: NodeId,
     fetch: Fetch,
     /// As in `Next`.
-    within: Option<Blob>,
+    within: Option<Within>,
 }
 
 /// Start of the next page.
 struct Next {
     after: Cursor,
-    /// The position in the partition `after` at which the last page ended, if that is a wide one.
-    within: Option<Blob>,
+    /// The position in the partition `after` at which the last page ended, if it has more.
+    within: Option<Within>,
 }
 
 enum Stage {
@@ -330,7 +327,10 @@ impl Intake {
             }
             Some(Fetched::Page { rows, next }) => (take(rows, next.map(|after| Next { after, within: None })), None),
             Some(Fetched::PageWithin { rows, next: after, from }) => {
-                (take(rows, Some(Next { after, within: Some(from) })), None)
+                (take(rows, Some(Next { after, within: Some(Within::Row(from)) })), None)
+            }
+            Some(Fetched::PageCut { rows, next: after, from }) => {
+                (take(rows, Some(Next { after, within: Some(Within::Part(from)) })), None)
             }
             Some(Fetched::NotYet) => (wait, None),
             Some(Fetched::Damaged) => {
@@ -397,12 +397,13 @@ impl Copying {
 fn is_sound(Part { fetch, within, .. }: &Part, answer: &Fetched) -> bool {
     let (rows, next, from) = match answer {
         Fetched::Page { rows, next } => (rows, next.as_ref(), None),
-        Fetched::PageWithin { rows, next, from } => (rows, Some(next), Some(from)),
+        Fetched::PageWithin { rows, next, from } => (rows, Some(next), Some(Within::Row(from.clone()))),
+        Fetched::PageCut { rows, next, from } => (rows, Some(next), Some(Within::Part(from.clone()))),
         Fetched::NotYet | Fetched::Damaged => return true,
     };
     let position = |cursor: &Cursor| (cursor.table, cursor.shard, cursor.token);
     let leads_on = match (&fetch.after, next) {
-        (Some(after), Some(next)) => (next, from) != (after, within.as_ref()) && position(next) >= position(after),
+        (Some(after), Some(next)) => (next, &from) != (after, within) && position(next) >= position(after),
         (None, _) | (_, None) => true,
     };
     leads_on && rows.iter().all(|row| (fetch.first..=fetch.last).contains(&row.token))

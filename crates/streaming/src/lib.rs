@@ -19,7 +19,7 @@ mod metrics;
 #[cfg(test)]
 mod model;
 mod pace;
-mod parts;
+pub mod parts;
 pub mod source;
 #[cfg(test)]
 mod stories;

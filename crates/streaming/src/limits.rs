@@ -1,5 +1,6 @@
 //! Bounds of streaming, each with its reason.
 
+use kula_types::limits::{KEY_BYTES_MAX, MUTATION_BYTES_MAX, VALUE_BYTES_MAX};
 use std::time::Duration;
 
 /// Partitions that a node fetches at the same time. Small partitions overlap their round trips and syncs; large ones
@@ -23,6 +24,8 @@ pub const SHORTEST_OVER: Duration = Duration::from_secs(20);
 pub const STORE_EVERY: Duration = Duration::from_millis(200);
 /// Size from which a partition is sent in parts. Each part must fit one mutation.
 pub const PART_BYTES: usize = 8 << 20;
+/// Encoded bytes from which on a page takes no further part. With its last part it still fits a frame.
+pub const PAGE_CUT_BYTES: usize = 4 << 20;
 /// Longest time that a page may take.
 pub const FETCH_TIMEOUT: Duration = Duration::from_secs(30);
 /// Wait before a page is asked for again, or applied again.
@@ -42,3 +45,7 @@ pub const MEETS_WITHIN: Duration = Duration::from_millis(500);
 pub const CALM_AFTER: Duration = Duration::from_secs(4);
 /// Interval at which the progress of a transfer is logged.
 pub const LOG_EVERY: Duration = Duration::from_secs(10);
+
+// A part may be a single value, and has the keys of its partition, row and element beside it.
+const _: () = assert!(VALUE_BYTES_MAX <= PART_BYTES);
+const _: () = assert!(PAGE_CUT_BYTES + PART_BYTES + 4 * KEY_BYTES_MAX <= MUTATION_BYTES_MAX);

@@ -7,7 +7,7 @@ use crate::{
     conductor::{self, MemberView, MovingOwners},
     intake::{self, Intake, Ticket},
     limits,
-    source::{Page, ShardRead},
+    source::{Page, ShardRead, Within},
 };
 use kula_actor::Reply;
 use kula_handoff::HintCounts;
@@ -19,10 +19,7 @@ use kula_storage::{
     engine::{OwnedTokens, Sharding},
 };
 use kula_types::{Mono, NodeId};
-use kula_wire::{
-    Blob,
-    verbs::streaming::{Fetch, Fetched, FetchedRow, Progress},
-};
+use kula_wire::verbs::streaming::{Fetch, Fetched, FetchedRow, Progress};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// Identifies a page that is gathered for another node.
@@ -54,8 +51,8 @@ pub enum Event {
     Asked {
         from: NodeId,
         fetch: Fetch,
-        /// Set if the verb is `FetchWithin`: its `from`.
-        within: Option<Blob>,
+        /// Set if the page begins within a partition.
+        within: Option<Within>,
         reply: Reply<Fetched>,
     },
     /// Another node asks for this node's progress.
@@ -90,8 +87,8 @@ pub enum Effect {
         ticket: Ticket,
         from: NodeId,
         fetch: Fetch,
-        /// Set if the verb is `FetchWithin`: its `from`.
-        within: Option<Blob>,
+        /// Set if the page begins within a partition.
+        within: Option<Within>,
     },
     Apply {
         ticket: Ticket,
@@ -287,7 +284,7 @@ impl Machine {
         &mut self,
         view: View<'_>,
         fetch: &Fetch,
-        within: Option<Blob>,
+        within: Option<Within>,
         reply: Reply<Fetched>,
         effects: &mut Vec<Effect>,
     ) {

@@ -12,7 +12,10 @@ use crate::{
         },
         ring::{Accept, Accepted, Ballot, Learn, Prepare, Prepared, PullRing, PulledRing, Rejection, Vote},
         status::{self, AskView, Health, HintsFor, NodeView, PeerObservation, RefusedPeer, SlowestMailbox},
-        streaming::{ArrivedRun, AskProgress, Cursor, Fetch, FetchWithin, Fetched, FetchedRow, Progress},
+        streaming::{
+            ArrivedRun, AskProgress, CellStart, Cursor, Fetch, FetchFromPart, FetchWithin, Fetched, FetchedRow,
+            PartStart, Progress,
+        },
         tasks::{
             AskSnapshots, AskTasks, NodeSnapshots, NodeTasks, RemoveSnapshot, Removed, SnapshotReport, StartTask,
             Steer, SteerTask, Steered, TASKS_MAX, TaskId, TaskKind, TaskOrder, TaskReport, TaskState, TooManyTasks,
@@ -134,6 +137,7 @@ proptest! {
         drop(decode::<Removed>(&body));
         drop(decode::<Fetch>(&body));
         drop(decode::<FetchWithin>(&body));
+        drop(decode::<FetchFromPart>(&body));
         drop(decode::<Fetched>(&body));
         drop(decode::<Progress>(&body));
     }
@@ -515,6 +519,11 @@ fn the_bytes_of_wide_partitions() {
     let fetch = Fetch { since: 3, keyspace: "kv".into(), first: Token(-9), last: Token(9), after: Some(next.clone()) };
     let page = RangePage { rows: Vec::new(), resume: Some((Token(8), blob(b"k"))) };
     let mut out = String::new();
+    let sibling = kula_types::Dot::new(kula_types::Actor(7), 0, 4).ok();
+    let cell = Some(CellStart { column: kula_types::ColumnId(6), path: blob(b"e"), sibling });
+    let from = Box::new(PartStart { row: Some(blob(b"row")), cell });
+    golden(&mut out, "fetch_from_part", &FetchFromPart { fetch: fetch.clone(), from: from.clone() });
+    golden(&mut out, "fetched", &Fetched::PageCut { rows: Vec::new(), next: next.clone(), from });
     golden(&mut out, "fetch_within", &FetchWithin { fetch, from: blob(b"row") });
     golden(&mut out, "fetched", &Fetched::PageWithin { rows: Vec::new(), next, from: blob(b"row") });
     golden::<Answer>(&mut out, "served", &Ok(Served::RangeUntilWide(page)));

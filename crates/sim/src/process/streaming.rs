@@ -13,13 +13,13 @@ use kula_streaming::{
     intake::{self, Ticket},
     limits,
     machine::{Effect, Event, Machine, View},
-    source::ShardRead,
+    source::{ShardRead, Within},
 };
 use kula_transport::{Inbound, LinkState, Outbound, TransportError};
 use kula_types::{Actor, NodeId};
 use kula_wire::{
     Verb, decode, encode,
-    verbs::streaming::{AskProgress, FetchWithin},
+    verbs::streaming::{AskProgress, FetchFromPart, FetchWithin},
 };
 use std::{sync::Arc, time::Duration};
 
@@ -80,7 +80,10 @@ impl Process {
             Effect::Fetch { ticket, from, fetch, within } => {
                 let answered = move |answer| post.message(Event::Intake(intake::Event::Fetched { ticket, answer }));
                 match within {
-                    Some(row) => {
+                    Some(Within::Part(start)) => {
+                        self.ask(from, &FetchFromPart { fetch, from: start }, limits::FETCH_TIMEOUT, step, answered)
+                    }
+                    Some(Within::Row(row)) => {
                         self.ask(from, &FetchWithin { fetch, from: row }, limits::FETCH_TIMEOUT, step, answered)
                     }
                     None => self.ask(from, &fetch, limits::FETCH_TIMEOUT, step, answered),

@@ -5,7 +5,7 @@ use crate::{
     blob::Blob,
     verb::{Lane, Verb},
 };
-use kula_types::{NodeId, TableId, Token};
+use kula_types::{ColumnId, Dot, NodeId, TableId, Token};
 use serde::{Deserialize, Serialize};
 
 /// Asks for a page of a keyspace's partitions that the sender is about to own.
@@ -28,6 +28,32 @@ pub struct FetchWithin {
     pub fetch: Fetch,
     /// The clustering position at which the page begins.
     pub from: Blob,
+}
+
+/// As `FetchWithin`, after a page that was cut because it would not fit a frame. The cut may lie within a row.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FetchFromPart {
+    pub fetch: Fetch,
+    pub from: Box<PartStart>,
+}
+
+/// A position in a partition. The default is its beginning.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PartStart {
+    /// The clustering position; None for the static row, which comes before all others.
+    pub row: Option<Blob>,
+    /// None for the beginning of the row.
+    pub cell: Option<CellStart>,
+}
+
+/// A position in a row.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CellStart {
+    pub column: ColumnId,
+    /// The element of a collection; empty for other columns.
+    pub path: Blob,
+    /// None for the cell's register, which comes before its siblings.
+    pub sibling: Option<Dot>,
 }
 
 /// A position in a range: tables are read one after another, and their shards too.
@@ -59,6 +85,14 @@ pub enum Fetched {
         next: Cursor,
         /// The first clustering position of that partition that is still to be fetched.
         from: Blob,
+    },
+    /// A page that was cut within the partition that `next` names. `FetchFromPart` gets the next one.
+    PageCut {
+        #[serde(deserialize_with = "crate::list::grown")]
+        rows: Vec<FetchedRow>,
+        next: Cursor,
+        /// The first position of that partition that is still to be fetched.
+        from: Box<PartStart>,
     },
 }
 
@@ -118,6 +152,13 @@ impl Verb for AskProgress {
 impl Verb for FetchWithin {
     const CODE: u16 = 0x0803;
     const NAME: &'static str = "fetch_within";
+    const LANE: Lane = Lane::Bulk;
+    type Answer = Fetched;
+}
+
+impl Verb for FetchFromPart {
+    const CODE: u16 = 0x0804;
+    const NAME: &'static str = "fetch_from_part";
     const LANE: Lane = Lane::Bulk;
     type Answer = Fetched;
 }
