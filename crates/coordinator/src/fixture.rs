@@ -102,6 +102,16 @@ pub(crate) fn ring_of(version: u64, nodes: usize, settings: KeyspaceSettings) ->
     .unwrap()
 }
 
+/// n1 to n3 stand in dc1, n4 to n6 in dc2. Each of them owns every key.
+pub(crate) fn two_datacentres() -> Ring {
+    let mut facts = ring(1, 6, 3, ReadRepair::Blocking).facts().clone();
+    facts.nodes[3..].iter_mut().for_each(|node| node.dc = "dc2".into());
+    let owners = |first: u16| (0..8).map(|at| first + at % 3).collect();
+    facts.datacentres[0].owners = owners(0);
+    facts.datacentres.push(Datacentre { name: "dc2".into(), owners: owners(3) });
+    Ring::new(facts).unwrap()
+}
+
 /// The built-in bucket `kv.default`, a bucket `kv.collapsing` with `lww_collapse`, and an LWW table `kv.lww`.
 pub(crate) fn schema() -> Schema {
     let mut schema = Schema::first();

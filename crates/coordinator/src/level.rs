@@ -77,13 +77,19 @@ impl Level {
         }
     }
 
-    /// Number of owners any choice of which meets the level.
+    /// Number of owners any choice of which meets the level, out of so many that count.
     pub fn need_of_any(&self, owners: u32) -> u32 {
         let spare = |demand: &Demand| count(demand.owners.len()).saturating_sub(demand.need);
         match self.sets.iter().flatten().map(spare).min() {
             None => self.need,
-            Some(spare) => owners.saturating_sub(spare),
+            // A data centre without a copy has no owner that counts, and still needs one.
+            Some(spare) => owners.saturating_sub(spare).max(self.need),
         }
+    }
+
+    /// Whether the answer of an owner helps to meet the level. At local levels that of another data centre does not.
+    pub fn counts(&self, node: NodeId) -> bool {
+        self.sets.is_empty() || self.sets.iter().flatten().any(|demand| demand.owners.contains(&node))
     }
 
     /// Whether any two requests at this level share an owner.
@@ -146,7 +152,7 @@ fn demands(rule: LevelRule<'_>, owners: &[NodeId]) -> Result<Vec<Demand>, Coordi
 mod tests {
     use super::*;
     use crate::fixture;
-    use kula_placement::{Datacentre, OwnerSets, ReadRepair};
+    use kula_placement::{OwnerSets, ReadRepair};
 
     fn nodes(numbers: &[usize]) -> Vec<NodeId> {
         numbers.iter().map(|number| fixture::node(*number)).collect()
@@ -165,13 +171,7 @@ mod tests {
 
     #[test]
     fn local_levels_count_the_coordinators_data_centre_and_each_quorum_all() {
-        let mut facts = fixture::ring(1, 6, 3, ReadRepair::Blocking).facts().clone();
-        // The last three nodes stand in another data centre.
-        facts.nodes[3..].iter_mut().for_each(|node| node.dc = "dc2".into());
-        let owners = |nodes: std::ops::Range<u16>| (0..8).map(|at| nodes.start + at % 3).collect();
-        facts.datacentres[0].owners = owners(0..3);
-        facts.datacentres.push(Datacentre { name: "dc2".into(), owners: owners(3..6) });
-        let ring = Ring::new(facts).unwrap();
+        let ring = fixture::two_datacentres();
         let list = PreferenceList { owners: nodes(&[1, 2, 3, 4, 5, 6]), fallbacks: Vec::new(), sets: None };
         let is_met = |level: Consistency, served: &[usize]| {
             let level = level_of(&ring, level, &list);

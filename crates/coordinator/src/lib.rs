@@ -14,6 +14,8 @@ mod fixture;
 mod forward;
 mod level;
 pub mod limits;
+#[cfg(test)]
+mod local_levels;
 pub mod machine;
 mod messages;
 mod metrics;

@@ -248,6 +248,12 @@ impl Plan {
         self.level.is_in_all_sets(owner.stands_for.unwrap_or(owner.node))
     }
 
+    /// Whether the answer of a node helps a request that waits for `wanted` answers. Owners that the level does not count help
+    /// only a request that wants more than the level.
+    pub fn helps(&self, owner: &Owner, wanted: u32) -> bool {
+        wanted > self.level.need || self.level.counts(owner.stands_for.unwrap_or(owner.node))
+    }
+
     /// Owners for which this holds, or for a fallback in their place. An owner and its fallback count once, because reads ask
     /// one of the two.
     pub fn places(&self, of: impl Fn(&Owner) -> bool) -> u32 {

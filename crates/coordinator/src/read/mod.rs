@@ -405,13 +405,14 @@ impl Reading {
         turn.send(&mut self.plan, owner, self.times.deadline, Op::Read { of_guests, table, key, slice, wanted, now });
     }
 
-    /// The next node in order that can be asked.
+    /// The next node in order that can be asked, and whose answer would help.
     fn spare(&self) -> Option<usize> {
         // A fallback takes no repair.
         let may_serve = |owner: &Owner| self.stage != Stage::Repairing || owner.stands_for.is_none();
+        let asks_all = self.purpose.all_until().is_some();
         self.order.iter().copied().find(|owner| {
             let owner = &self.plan.owners[*owner];
-            owner.is_free() && may_serve(owner)
+            owner.is_free() && may_serve(owner) && (asks_all || self.plan.helps(owner, self.enough))
         })
     }
 

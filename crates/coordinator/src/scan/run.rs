@@ -52,12 +52,13 @@ pub(super) fn owner_range(
     Ok(OwnerRange { through, owners, need })
 }
 
-/// The owners of a token, and how many of them must be read, whichever they are.
+/// The owners of a token that count for the level, and how many of them must be read, whichever they are.
 fn owners(rule: LevelRule<'_>, token: Token) -> Result<(Vec<NodeId>, u32), CoordinatorError> {
     let list = rule.ring.preference_list(rule.settings, token);
-    let owners = u32::try_from(list.owners.len()).unwrap_or(u32::MAX);
-    let need = Level::new(rule, &list)?.need_of_any(owners);
-    Ok((list.owners, need))
+    let level = Level::new(rule, &list)?;
+    let owners: Vec<NodeId> = list.owners.into_iter().filter(|owner| level.counts(*owner)).collect();
+    let need = level.need_of_any(u32::try_from(owners.len()).unwrap_or(u32::MAX));
+    Ok((owners, need))
 }
 
 /// The last token that lies in the same partition as `from` in every data centre.
