@@ -5,7 +5,7 @@
 
 use crate::{
     machine::{Effect, Event, Machine, ReplicaAnswer, Tag, View},
-    messages::{Change, Read, Scan, Write},
+    messages::{Change, Read, Scan, ScanPosition, ScanRows, Write},
     row_change::{CellChange, RowAction, RowChange},
     siblings::{ShownSibling, context_of_register, shown_siblings},
 };
@@ -256,6 +256,8 @@ pub(crate) struct Double {
     pub refuses: Option<ReplicaError>,
     /// Most partitions of a page, if a test sets it.
     pub page_max: Option<usize>,
+    /// Keys of partitions at which a page ends without them, because they are wide.
+    pub wide: BTreeSet<PartitionKey>,
     /// Bytes of values that fit one answer, if a test sets it.
     pub bodies_max: Option<usize>,
 }
@@ -341,6 +343,10 @@ impl Double {
         for (_, partition) in &mut rows {
             partition.outline(self.bodies_max.unwrap_or(BODIES_BYTES_MAX));
         }
+        if let Some(at) = rows.iter().position(|(key, _)| self.wide.contains(&key.key)) {
+            let resume = rows.drain(at..).next().map(|(key, _)| key);
+            return RangePage { rows, resume, rest: Some(ClusteringKey::default()) };
+        }
         let resume = rows.last().filter(|_| is_cut).map(|(key, _)| key.clone());
         RangePage { rows, resume, rest: None }
     }
@@ -412,6 +418,23 @@ impl Coordinator {
     pub fn scan(&mut self, mut scan: Scan) -> (u64, Vec<Effect>) {
         scan.deadline = self.deadline(scan.deadline);
         self.begin(|now| Event::Scan { scan, submitted: now })
+    }
+
+    /// The first page of a table's rows.
+    pub fn scan_rows(&mut self, table: Arc<Table>) -> (u64, Vec<Effect>) {
+        let scan = ScanRows {
+            table,
+            from: ScanPosition::From(Token::MIN),
+            through: Token::MAX,
+            rows_max: 100,
+            rows_of_partition_max: 100,
+            bytes_max: 1 << 20,
+            has_statics: false,
+            consistency: Consistency::Quorum,
+            deadline: self.now.after(DEADLINE),
+            reply: Reply::ignored(),
+        };
+        self.begin(|now| Event::ScanRows { scan, submitted: now })
     }
 
     pub fn advance(&mut self, span: Duration) {

@@ -6,9 +6,12 @@
 //! knows nX N                      which ring a replica knows
 //! hold nX.. KEY=VALUE@TIME..      what replicas hold; KEY-@TIME: a delete
 //! short nX N                      its pages have at most N partitions
+//! wide KEY..                      pages of all replicas end at these partitions
 //! down nX | up nX | suspect nX    no way to it; a way again; gossip suspects it
 //! list [limit=N] [after=KEY] [c=LEVEL] [truncated=TIME]
+//! list-rows                       a scan of rows
 //! serve nX..                      the oldest waiting question is served and answered
+//! overtake nX                     the same for the newest one
 //! lose nX | swallow nX            it is lost; no answer ever comes
 //! refuse nX overloaded|damaged|dropped
 //! wait MS                         time passes; the machine wakes if it asked to
@@ -17,7 +20,7 @@
 use crate::{
     error::CoordinatorError,
     fixture::{
-        Coordinator, Double, Sent, answered, by_name, delete, list, node, option, put, refusal, ring, shown, table,
+        Coordinator, Double, Sent, answered, by_name, delete, key, list, node, option, put, refusal, ring, shown, table,
     },
     machine::{Effect, Event, ReplicaAnswer},
     messages::ClientDate,
@@ -70,6 +73,9 @@ impl Script {
                     self.hold(&names, write);
                 }
             }
+            ["wide", keys @ ..] => {
+                self.replicas.values_mut().for_each(|replica| replica.wide.extend(keys.iter().map(|text| key(text))));
+            }
             ["down", replica] => drop(self.coordinator.unreachable.insert(by_name(replica))),
             ["up", replica] => drop(self.coordinator.unreachable.remove(&by_name(replica))),
             ["suspect", replica] => {
@@ -86,12 +92,20 @@ impl Script {
                 let (_, effects) = self.coordinator.scan(scan);
                 self.effects(effects);
             }
+            ["list-rows"] => {
+                let (_, effects) = self.coordinator.scan_rows(table("lww"));
+                self.effects(effects);
+            }
             ["serve", replicas @ ..] => {
                 for replica in replicas {
                     let sent = self.next(replica);
-                    let answer = answered(self.replica(replica).serve(sent.fence, &sent.op));
-                    self.replied(&sent, answer);
+                    self.serve(replica, &sent);
                 }
+            }
+            ["overtake", replica] => {
+                let newest = self.waiting.iter().rposition(|sent| sent.to == by_name(replica)).unwrap();
+                let sent = self.waiting.remove(newest);
+                self.serve(replica, &sent);
             }
             ["lose", replica] => {
                 let sent = self.next(replica);
@@ -140,6 +154,11 @@ impl Script {
         self.waiting.remove(at.unwrap_or_else(|| panic!("nothing waits at {replica}\n{}", self.out)))
     }
 
+    fn serve(&mut self, replica: &str, sent: &Sent) {
+        let answer = answered(self.replica(replica).serve(sent.fence, &sent.op));
+        self.replied(sent, answer);
+    }
+
     fn replied(&mut self, sent: &Sent, answer: ReplicaAnswer) {
         let effects = self.coordinator.step(Event::Replied { tag: sent.tag, answer });
         self.effects(effects);
@@ -163,13 +182,11 @@ impl Script {
                     line
                 }
                 Effect::AnswerScan { answer: Ok(page), .. } => {
-                    let show = |entry: &crate::ScanEntry| {
-                        let shown = shown(&entry.partition, &table("lww"), page.visible_at, false);
-                        format!("{}={}", text(&entry.key), shown.texts().join(","))
-                    };
-                    let entries: Vec<String> = page.entries.iter().map(show).collect();
                     let next = page.next.as_ref().map_or("end".into(), |key| format!("more behind {}", text(key)));
-                    format!("= {} | {next}", entries.join(" "))
+                    format!("= {} | {next}", show_entries(&page.entries, page.visible_at))
+                }
+                Effect::AnswerScanRows { answer: Ok(page), .. } => {
+                    format!("= {} | next {:?}", show_entries(&page.entries, page.visible_at), page.next)
                 }
                 Effect::AnswerScan { answer: Err(error), .. } => format!("= {}", show_error(&error)),
                 Effect::PullRing { from } => format!("pull the ring from {}", self.name_of(from)),
@@ -189,6 +206,14 @@ impl Script {
 
 fn text(key: &PartitionKey) -> String {
     String::from_utf8_lossy(key.as_bytes()).into_owned()
+}
+
+fn show_entries(entries: &[crate::ScanEntry], visible_at: Timestamp) -> String {
+    let show = |entry: &crate::ScanEntry| {
+        let shown = shown(&entry.partition, &table("lww"), visible_at, false);
+        format!("{}={}", text(&entry.key), shown.texts().join(","))
+    };
+    entries.iter().map(show).collect::<Vec<_>>().join(" ")
 }
 
 fn show_place(DecoratedKey { token, key }: &DecoratedKey) -> String {
@@ -227,6 +252,7 @@ scripts!(
     scan_repairs,
     scan_failures,
     scan_hedges,
+    scan_late_answer,
     scan_other_ring,
     scan_runs,
     scan_truncated
