@@ -49,7 +49,7 @@ pub enum ClientDate {
     /// The time that a driver sends with a request, and again with each retry. It also identifies the write: the same
     /// changes with the same date are one write, however often they are sent within `REQUEST_KEPT`. The date is raised
     /// if the write would otherwise lose to one that was acknowledged before it began. At levels where two requests need
-    /// not share an owner it is like `Fixed`.
+    /// not share an owner it is like `Fixed`, unless a truncate would hide the write.
     OfRequest(Timestamp),
 }
 

@@ -212,10 +212,11 @@ impl Machine {
             idempotency::TABLE if origin == Origin::Stream => self.check_shard(mutation.token)?,
             table => self.check_place(view.schema, table, mutation.token)?,
         }
-        // A write after a truncate gets a later date, as after any other delete (ADR 0013).
+        // A write after a truncate gets a later date, as after any other delete (ADR 0013). A batch that is only
+        // partly hidden has older dates of its client, and goes on to storage's check of the rest.
         if origin.began().is_some()
             && let Some(date) = table_floor(view.schema, mutation.table).map(Key::ts)
-            && mutation.delta.date().is_some_and(|own| own <= date)
+            && mutation.delta.highest_timestamp().is_some_and(|own| own <= date)
         {
             return Err(ReplicaError::Outranked { date });
         }

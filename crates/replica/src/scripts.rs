@@ -246,12 +246,15 @@ fn a_guest_lies_in_a_table_of_its_owners_epoch_until_the_epoch_ends() {
 
 /// The effects of one request after `kv.lww` was truncated, and the request's answer.
 fn after_truncate(truncated: Timestamp, words: Vec<&str>) -> (Effects, impl Future<Output = Option<Outcome>> + use<>) {
+    op_after_truncate(truncated, Line { words }.op(&ring(), &schema()))
+}
+
+fn op_after_truncate(truncated: Timestamp, op: Op) -> (Effects, impl Future<Output = Option<Outcome>> + use<>) {
     let (ring, mut schema) = (ring(), schema());
     let (names, change) =
         (["kv", "lww"].map(|name| name.parse().unwrap()), kula_schema::TableChange::Truncate { newest: None });
     schema.0.join(schema.0.alter_table(&names[0], &names[1], &change, truncated).unwrap().0);
     let (reply, answer) = Reply::pair();
-    let op = Line { words }.op(&ring, &schema);
     let requests = vec![Request { from: None, fence: Fence::of(3), deadline: Mono::from_millis(1), op, reply }];
     let view = View { now: Mono::default(), ring: &ring, schema: &schema.0, guests: &GuestEpochs::new() };
     let mut effects = Effects::default();
@@ -265,6 +268,17 @@ fn a_new_write_must_be_dated_above_a_truncate_and_a_hint_keeps_its_date() {
     assert!(matches!(effects.refused[..], [(_, ReplicaError::Outranked { date })] if date == at(0)));
     assert_eq!(after_truncate(at(-1), vec!["write", "lww", "k", "began=0"]).0.apply.len(), 1);
     assert_eq!(after_truncate(at(0), vec!["write", "lww", "k", "from=hint"]).0.apply.len(), 1);
+}
+
+/// After a refusal for the old date alone, the coordinator would send the batch again without any check of its order.
+#[test]
+fn a_batch_with_a_date_on_each_side_of_a_truncate_is_checked_by_storage() {
+    let line = Line { words: vec!["write", "lww", "k", "began=0"] };
+    let Op::Apply { mutation, origin } = line.op(&ring(), &schema()) else { unreachable!() };
+    let mut batch = Mutation::decode(&mutation).unwrap();
+    batch.delta.floor = Some(kula_types::Key::delete_at(at(-5)));
+    let (effects, _) = op_after_truncate(at(-1), Op::Apply { mutation: batch.encode(), origin });
+    assert!(matches!(&effects.apply[..], [apply] if apply.began.is_some()));
 }
 
 #[test]

@@ -27,10 +27,10 @@ pub(super) struct Intent {
     pub redating: Redating,
 }
 
-/// Bounds for the new date of a write with an Idempotency-Key that was sent before.
+/// Bounds for the date of a write: from a truncate, or from an earlier send of a write with an Idempotency-Key.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Redating {
-    /// The new date must be above this one.
+    /// The date must be above this one.
     pub above: Option<Timestamp>,
     /// How often owners have asked for a later date.
     pub times: u32,

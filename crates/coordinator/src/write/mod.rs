@@ -11,6 +11,7 @@ mod once;
 mod rows;
 mod verdict;
 
+pub use date::above_truncates;
 pub use rows::check_rows;
 
 use crate::{
@@ -128,8 +129,11 @@ impl Writing {
             Ok(plan) => plan,
             Err(error) => return client.refuse(turn, error),
         };
+        let truncated = plan.table.truncated;
         let (given, requested) = match timestamp {
             Some(ClientDate::OfRequest(given)) if plan.meets_itself() => (None, Some(given)),
+            // With its driver's time the write would be lost for certain, so the cluster dates it.
+            Some(ClientDate::OfRequest(given)) if truncated >= Some(given) => (None, None),
             // Owners that a retry asks may all lack the first try, so no date could be raised for certain.
             Some(ClientDate::Fixed(given) | ClientDate::OfRequest(given)) => (Some(given), None),
             None => (None, None),
@@ -155,15 +159,15 @@ impl Writing {
             return client.refuse(turn, CoordinatorError::IdempotencyKeyNotKept { need, rf });
         }
         let is_unread_delete = change == Change::DeleteSiblings && context.is_none();
-        let redating = Redating::default();
+        let redating = Redating { above: truncated.filter(|_| given.is_none()), ..Redating::default() };
         let intent = Intent { change, context, timestamp: given, ttl, op_id, proposed: requested, redating };
         if is_unread_delete {
             let then = Box::new(move |turn: &mut Turn<'_, '_>, read| client.delete(turn, read, intent));
             return Reading::ask(turn, plan, times, Purpose::Context(then));
         }
         // The date of a request is that of its first try too: a retry is harmless unless something later is there, and
-        // only then an earlier try is searched for.
-        if requested.is_some() {
+        // only then an earlier try is searched for. A truncate is something later.
+        if requested > truncated {
             Writing::start(turn, client, plan, intent)
         } else {
             client.write_once(turn, plan, intent)

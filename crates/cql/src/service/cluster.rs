@@ -55,8 +55,7 @@ impl<'a> Cluster<'a> {
 
     pub async fn write_at(&self, write: PartitionWrite, consistency: Consistency) -> Result<(), Failure> {
         let PartitionWrite { table, key, changes } = write;
-        let (change, timestamp) =
-            (Change::Rows(changes), self.date_for(&table, consistency).map(ClientDate::OfRequest));
+        let (change, timestamp) = (Change::Rows(changes), self.date.map(ClientDate::OfRequest));
         let traced = self.trace.map(|trace| (trace, table.clone()));
         let send = |deadline, reply| {
             let write = Write {
@@ -78,16 +77,6 @@ impl<'a> Cluster<'a> {
             trace.note("write", &table, answer.as_ref().map(|answer| (answer.timing, &answer.replicas[..])));
         }
         answer.map(drop)
-    }
-
-    /// The driver's time, unless a truncate would hide a write of that date. Below a quorum coordinators do not raise a
-    /// driver's time, so the cluster dates such a write.
-    fn date_for(&self, table: &Table, level: Consistency) -> Option<Timestamp> {
-        let is_raised = matches!(
-            level,
-            Consistency::Quorum | Consistency::LocalQuorum | Consistency::EachQuorum | Consistency::All
-        );
-        self.date.filter(|date| is_raised || table.truncated < Some(*date))
     }
 
     /// Sends one request once the connection has a turn. The deadline counts from then.

@@ -152,8 +152,8 @@ async fn logged(cluster: Cluster<'_>, mut writes: Vec<PartitionWrite>) -> Result
     let slot = slots().take(cluster.coordinators().clock().wall());
     // With the driver's date, a batch keeps its place among the client's other writes, and a retry changes nothing. No
     // coordinator raises the date, so it must lie above every truncate already.
-    let floors = writes.iter().filter_map(|write| write.table.truncated.map(Timestamp::next));
-    let date = floors.fold(cluster.date.unwrap_or(slot.date()), Timestamp::max);
+    let tables = writes.iter().map(|write| &*write.table);
+    let date = kula_coordinator::above_truncates(cluster.date.unwrap_or(slot.date()), tables);
     for change in writes.iter_mut().flat_map(|write| &mut write.changes) {
         change.timestamp.get_or_insert(date);
     }
