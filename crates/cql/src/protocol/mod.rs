@@ -30,6 +30,7 @@ mod writer;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use column_type::put_type;
 pub use compression::Compression;
 pub use consistency::Consistency;
 pub use decoder::{Decoded, EnvelopeDecoder, FramingError};

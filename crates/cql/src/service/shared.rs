@@ -133,15 +133,14 @@ impl Shared {
         prepared
     }
 
-    /// The statement with a plan for the schema in force. None if this node does not hold it; an error if it no longer
-    /// fits the schema.
+    /// The statement with a plan for the schema in force. None if this node does not hold it, or if its markers have other
+    /// types now; an error if it no longer fits the schema.
     pub fn prepared(&self, id: &StatementId) -> Result<Option<Arc<PreparedStatement>>, ErrorMessage> {
         let known = self.prepared.read().unwrap_or_else(PoisonError::into_inner).get(id);
         let names = self.names();
         match known {
             Some(known) if known.statement.generation < names.generation => {
-                let Statement { text, keyspace, .. } = &known.statement;
-                Ok(Some(self.prepare(Statement::new(text.clone(), keyspace.as_ref(), &names)?)))
+                Ok(known.statement.planned_again(&names)?.map(|statement| self.prepare(statement)))
             }
             known => Ok(known),
         }

@@ -5,18 +5,19 @@ use crate::{
     define, describe,
     markers::Markers,
     modify,
-    protocol::{Column, ErrorMessage, Prepared, RowsMetadata, Version},
+    protocol::{Column, ErrorMessage, Prepared, RowsMetadata, Version, put_type},
     refusal::{Reason, Refusal},
     scope::Scope,
     select,
     syntax::{self, Parsed},
 };
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use bytestring::ByteString;
 use std::sync::{Arc, LazyLock};
 
 /// Identifies a prepared statement on all nodes, for ever: a hash of its text, and of the keyspace in use if the meaning
-/// of the text depends on it. Drivers give a statement up if its id changes.
+/// of the text depends on it. Drivers give a statement up if its id changes. The types of the markers are hashed too: once a
+/// column has returned with another type, a driver must give up the statement for which it encodes values of the old one.
 pub type StatementId = [u8; 16];
 
 pub struct Statement {
@@ -51,10 +52,19 @@ impl Statement {
         Ok(Statement { text, keyspace, plan, generation: names.generation })
     }
 
+    /// The statement with a plan for a later schema. None if its markers have other types there.
+    pub fn planned_again(&self, names: &Names) -> Result<Option<Statement>, ErrorMessage> {
+        let statement = Statement::new(self.text.clone(), self.keyspace.as_ref(), names)?;
+        Ok(Some(statement).filter(|statement| statement.id() == self.id()))
+    }
+
     pub fn id(&self) -> StatementId {
         let keyspace = self.keyspace.as_deref().unwrap_or_default();
         let mut hasher = blake3::Hasher::new();
         hasher.update(&(keyspace.len() as u64).to_le_bytes()).update(keyspace.as_bytes()).update(self.text.as_bytes());
+        let mut types = BytesMut::new();
+        self.markers().iter().for_each(|marker| put_type(&mut types, &marker.ty, Version::V5));
+        hasher.update(&types);
         let mut id = StatementId::default();
         hasher.finalize_xof().fill(&mut id);
         id
@@ -143,6 +153,7 @@ fn depends_on_keyspace(statement: &syntax::Statement) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::define::tests::{Model, SHOP};
     use kula_schema::Schema;
 
     fn id(text: &'static str, keyspace: Option<&str>) -> StatementId {
@@ -162,5 +173,22 @@ mod tests {
     fn an_id_never_changes() {
         let id = id("SELECT * FROM local", Some("system"));
         assert_eq!(u128::from_be_bytes(id), 0x9d43_5790_229a_e34b_5cfb_d88d_471d_2cf8);
+        let with_markers = self::id("SELECT * FROM system.local WHERE key = ? LIMIT ?", None);
+        assert_eq!(u128::from_be_bytes(with_markers), 0x19e3_0e81_afb3_718b_3c94_d3e9_55db_2136);
+    }
+
+    /// An int and a float have the same length, so only the id keeps the bytes of one from being read as the other.
+    #[test]
+    fn a_statement_is_given_up_once_a_column_of_its_markers_has_returned_with_another_type() {
+        let with_v_as = |ty: &str| {
+            let (add, create) = (format!("ALTER TABLE t ADD v {ty}"), "CREATE TABLE t (k int PRIMARY KEY, v int)");
+            Model::after(&[SHOP, create, "ALTER TABLE t DROP v", "ALTER TABLE t ADD w text", &add]).cluster.schema
+        };
+        let first = Model::after(&[SHOP, "CREATE TABLE t (k int PRIMARY KEY, v int)"]).cluster.schema;
+        let names = |schema| Names::new(Arc::new(schema), 1);
+        let text = ByteString::from_static("INSERT INTO shop.t (k, v) VALUES (?, ?)");
+        let statement = Statement::new(text, None, &names(first)).unwrap();
+        assert!(statement.planned_again(&names(with_v_as("int"))).unwrap().is_some());
+        assert!(statement.planned_again(&names(with_v_as("float"))).unwrap().is_none());
     }
 }
