@@ -208,6 +208,7 @@ mod tests {
         );
         assert_eq!(read("tuple<int, text, boolean>", "(1, null)"), Ok("(1, null, null)".into()));
         assert_eq!(read("text", "$$it's$$"), Ok("'it''s'".into()));
+        assert_eq!(read("list<blob>", "[0x]"), Ok("[0x]".into()));
         assert_eq!(read("blob", "0xCAFE"), Ok("0xcafe".into()));
         assert_eq!(read("vector<float, 2>", "[1, -2.5]"), Ok("[1.0, -2.5]".into()));
         assert_eq!(read("inet", "'::1'"), Ok("'::1'".into()));

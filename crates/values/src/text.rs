@@ -34,7 +34,7 @@ pub fn to_literal(ty: &Type, value: &[u8]) -> Result<String, ValueError> {
 fn write_literal(ty: &Type, value: &[u8], out: &mut String) -> Result<(), ValueError> {
     if let Type::Native(native) = ty {
         let text = native_text(*native, value);
-        match has_quotes(*native) || value.is_empty() {
+        match has_quotes(*native) || text.is_empty() {
             true => out.extend(["'", &text.replace('\'', "''"), "'"]),
             false => out.push_str(&text),
         }
