@@ -8,6 +8,9 @@ pub const PARTITIONS_MAX: u32 = 1 << 16;
 /// Most nodes in a ring, in all data centres together. An owner is a 16-bit index, and some code searches the whole
 /// list.
 pub const NODES_MAX: usize = 1_024;
+/// Most members that a plan may lead to, with those that still leave: gossip knows no more nodes, and a member that it does not
+/// know gets no request.
+pub const MEMBERS_MAX: usize = 256;
 /// Most data centres that a ring ever had. Their ordinals shift tokens and are never reused. With 2^64 / Q data centres
 /// two would publish the same token.
 pub const DATACENTRES_MAX: usize = 64;

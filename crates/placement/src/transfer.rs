@@ -7,6 +7,7 @@
 
 use crate::{
     Datacentre, KeyspaceSettings, PartitionsError, Replication, Ring, RingFacts, RingNode, RingValueError, TokenRange,
+    limits::MEMBERS_MAX,
 };
 use kula_types::{Name, NodeId, Token};
 use serde::{Deserialize, Serialize};
@@ -112,6 +113,10 @@ pub enum TransferError {
     UnknownKeyspace { keyspace: Name },
     #[error("no node would be left that owns data")]
     NobodyLeft,
+    #[error(
+        "a cluster has at most {max} nodes, and would have {nodes} while the data moves; let others leave first, or give members more weight"
+    )]
+    TooManyNodes { nodes: usize, max: usize },
     #[error("a ring of {have} partitions can get more, and not {wanted}")]
     FewerPartitions { have: u32, wanted: u32 },
     #[error("{partitions} partitions have too few owners left whose data is not lost")]
@@ -281,6 +286,12 @@ impl Ring {
         }
         if nodes.iter().all(|node| node.weight == 0) {
             return Err(TransferError::NobodyLeft);
+        }
+        // Members that leave still run beside those that join; lost ones do not.
+        let joining = nodes.iter().filter(|node| self.node(node.id).is_none()).count();
+        let running = (self.nodes.len() + joining).saturating_sub(lost.len());
+        if joining > 0 && running > MEMBERS_MAX {
+            return Err(TransferError::TooManyNodes { nodes: running, max: MEMBERS_MAX });
         }
         Ok(Planned { base: self.with_partitions(wanted)?, nodes, keyspaces, lost })
     }

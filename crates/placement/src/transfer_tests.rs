@@ -302,3 +302,17 @@ fn an_abort_moves_back_what_has_moved() {
         "the old ones have all writes"
     );
 }
+
+#[test]
+fn a_plan_with_more_nodes_than_gossip_knows_is_refused() {
+    // Nodes without weight keep the placement cheap.
+    let idle = |number: u128| RingNode { weight: 0, address: format!("127.0.1.1:{number}"), ..node(number, 0) };
+    let mut facts = ring(3, 16, 3).facts().clone();
+    facts.nodes.extend((4..=255).map(idle));
+    let full = staged(&Ring::new(facts).unwrap(), [StagedChange::Join { node: idle(256) }]);
+    let one_more = StagedChange::Join { node: idle(257) };
+    let refusal = Some(TransferError::TooManyNodes { nodes: 257, max: 256 });
+    assert_eq!(full.with_staged(one_more.clone()).err(), refusal);
+    assert_eq!(staged(&full, [StagedChange::Leave { node: id(4) }]).with_staged(one_more).err(), refusal);
+    assert!(full.with_staged(StagedChange::Replace { old: id(4), new: idle(257) }).is_ok());
+}

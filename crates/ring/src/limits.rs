@@ -40,3 +40,4 @@ pub const NAMES_SHOWN_MAX: usize = 16;
 
 const _: () = assert!(BACKOFF_FIRST.as_millis() < BACKOFF_MAX.as_millis());
 const _: () = assert!(2 * REQUEST_TIMEOUT.as_millis() < COMMIT_TIMEOUT.as_millis());
+const _: () = assert!(kula_placement::limits::MEMBERS_MAX <= kula_gossip::limits::NODES_MAX);

@@ -226,8 +226,8 @@ impl Config {
         if !(1..=64).contains(&self.coordinators()) {
             return out("actors.coordinator.instances", &self.coordinators(), "1 to 64");
         }
-        if !(1..=1000).contains(&self.join.expect) {
-            return out("join.expect", &self.join.expect, "1 to 1000");
+        if !(1..=kula_placement::limits::MEMBERS_MAX).contains(&(self.join.expect as usize)) {
+            return out("join.expect", &self.join.expect, "1 to 256");
         }
         if let Some(seed) = self.join.seeds.iter().find(|seed| !is_seed(seed)) {
             return out("join.seeds", seed, "a list of host:port");
@@ -411,5 +411,10 @@ mod tests {
                 None => found.push(name),
             }
         }
+    }
+
+    #[test]
+    fn a_first_ring_of_more_nodes_than_gossip_knows_is_refused() {
+        assert!(refused("[join]\nexpect = 257", &[], &[]).contains("1 to 256"));
     }
 }
