@@ -247,7 +247,7 @@ fn over_a_network_that_loses_what_is_answered_is_everywhere() {
             let node = 1 + u8::try_from(world.random.below(MEMBERS.into())).unwrap();
             let table = format!("t{}", world.random.below(6));
             let change = match world.random.below(3) {
-                0 => Change::DropTable { keyspace: name("kv"), name: name(&table) },
+                0 => Change::DropTable { keyspace: name("kv"), name: name(&table).into() },
                 _ => create_table("kv", &table, TableKind::Causal),
             };
             world.ask(id, node, i64::try_from(id).unwrap(), change);

@@ -3,7 +3,7 @@
 use kula_disk::{DiskError, Operation, atomic::StateError};
 use kula_placement::SettingsError;
 use kula_ring::RingError;
-use kula_schema::{ChangeError, Table, form::SchemaFormError};
+use kula_schema::{ChangeError, ShownName, Table, form::SchemaFormError};
 use kula_types::{ClusterId, Name};
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ pub enum CatalogError {
     #[error("there is no keyspace {keyspace}")]
     UnknownKeyspace { keyspace: Name },
     #[error("keyspace {keyspace} has no table {table}")]
-    UnknownTable { keyspace: Name, table: Name },
+    UnknownTable { keyspace: Name, table: ShownName },
     /// Nothing has changed: the keyspace exists with the same settings. A repeated request may treat this as success.
     #[error("keyspace {keyspace} exists already, with these settings")]
     KeyspaceExists { keyspace: Name },

@@ -5,7 +5,7 @@
 use crate::CatalogError;
 use kula_actor::{Message, Reply, Snapshot, Subscriber};
 use kula_placement::KeyspaceSettings;
-use kula_schema::{Keyspace, Schema, Table, TableChange, TableDefinition};
+use kula_schema::{Keyspace, Schema, ShownName, Table, TableChange, TableDefinition};
 use kula_types::{Name, NodeId};
 use kula_values::{Field, Identifier, UserType};
 use std::sync::Arc;
@@ -61,7 +61,7 @@ pub struct AlterTable {
 #[rtype(result = "()")]
 pub struct DropTable {
     pub keyspace: Name,
-    pub name: Name,
+    pub name: ShownName,
     pub reply: Reply<Result<(), CatalogError>>,
 }
 

@@ -81,7 +81,7 @@ fn change(words: &[&str]) -> Change {
         }
         ["drop-table", word] => {
             let (keyspace, name) = table(word);
-            Change::DropTable { keyspace, name }
+            Change::DropTable { keyspace, name: name.into() }
         }
         ["add-column", word, column, ty] => {
             let (keyspace, name) = table(word);

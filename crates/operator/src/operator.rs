@@ -451,7 +451,7 @@ impl Operator {
         timeout: Duration,
     ) -> Result<TableView, OperatorError> {
         let options = command.checked()?;
-        let (keyspace, name) = self.table_name(keyspace, table)?;
+        let (keyspace, name) = self.table_name::<Name>(keyspace, table)?;
         let command = |catalog: &Catalog, reply| {
             let change = TableChange::Options(options.clone());
             catalog.tell(kula_catalog::AlterTable { keyspace: keyspace.clone(), name: name.clone(), change, reply })
@@ -466,7 +466,7 @@ impl Operator {
 
     /// Drops a table. Answers as `create_table`.
     pub async fn drop_table(&self, keyspace: &str, table: &str, timeout: Duration) -> Result<(), OperatorError> {
-        let (keyspace, name) = self.table_name(keyspace, table)?;
+        let (keyspace, name) = self.table_name::<kula_schema::ShownName>(keyspace, table)?;
         let command = |catalog: &Catalog, reply| {
             catalog.tell(DropTable { keyspace: keyspace.clone(), name: name.clone(), reply })
         };
@@ -478,7 +478,7 @@ impl Operator {
         keyspace.parse().map_err(|_| OperatorError::UnknownKeyspace { keyspace: keyspace.into() })
     }
 
-    fn table_name(&self, keyspace: &str, table: &str) -> Result<(Name, Name), OperatorError> {
+    fn table_name<T: std::str::FromStr>(&self, keyspace: &str, table: &str) -> Result<(Name, T), OperatorError> {
         let unknown = |_| OperatorError::UnknownTable { keyspace: keyspace.into(), table: table.into() };
         Ok((self.keyspace_name(keyspace)?, table.parse().map_err(unknown)?))
     }
@@ -588,6 +588,8 @@ fn keyspace_view(shown: &str, ring: &Ring, schema: &Schema) -> Option<KeyspaceVi
         name: shown.to_string(),
         rf: replication_json(&settings.replication()),
         rf_planned: planned_replication(ring, name).map(replication_json),
+        strategy: settings.strategy.class(),
+        strategy_planned: planned_replication(ring, name).map(|planned| planned.strategy.class()),
         rf_effective: ring.rf_effective(&settings),
         mode: settings.mode.to_string(),
         read_repair: settings.read_repair.to_string(),

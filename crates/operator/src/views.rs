@@ -144,6 +144,10 @@ pub struct KeyspaceView {
     /// The same after the change that is planned or under way, if one is.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rf_planned: Option<serde_json::Value>,
+    /// The class of the replication as CQL names it, now and after that change.
+    pub strategy: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub strategy_planned: Option<&'static str>,
     /// The actual number of copies, which is at most the number of nodes.
     pub rf_effective: u32,
     pub mode: String,

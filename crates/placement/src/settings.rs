@@ -55,6 +55,14 @@ pub enum Strategy {
 }
 
 impl Strategy {
+    /// The name of Cassandra's class, without its package.
+    pub const fn class(self) -> &'static str {
+        match self {
+            Strategy::NetworkTopology => "NetworkTopologyStrategy",
+            Strategy::Simple => "SimpleStrategy",
+        }
+    }
+
     fn is_default(&self) -> bool {
         *self == Strategy::default()
     }

@@ -38,7 +38,7 @@ impl Schema {
         now: Timestamp,
     ) -> Result<(Schema, Arc<Table>), ChangeError> {
         let home = self.existing(keyspace)?;
-        let mut table = Table::clone(&*self.existing_table(keyspace, name)?);
+        let mut table = Table::clone(&*self.existing_table(keyspace, &name.clone().into())?);
         match change {
             TableChange::Options(options) => table.options = table.options.changed(options, now),
             TableChange::AddColumns(columns) => {

@@ -2,7 +2,7 @@
 //! arguments.
 
 use crate::{
-    ColumnError, TableDefinition, limits,
+    ColumnError, ShownName, TableDefinition, limits,
     options::TableOptions,
     schema::{DroppedTable, Keyspace, KeyspaceFact, KeyspaceId, Schema, TableFact},
     table::{Table, TableKind, built_in},
@@ -17,7 +17,7 @@ pub enum ChangeError {
     #[error("there is no keyspace {keyspace}")]
     UnknownKeyspace { keyspace: Name },
     #[error("keyspace {keyspace} has no table {table}")]
-    UnknownTable { keyspace: Name, table: Name },
+    UnknownTable { keyspace: Name, table: ShownName },
     #[error("keyspace {keyspace} exists already")]
     KeyspaceExists { keyspace: Name },
     #[error("table {}.{} exists already, defined alike", existing.keyspace, existing.name)]
@@ -98,7 +98,7 @@ impl Schema {
     }
 
     /// The delta that drops a table.
-    pub fn drop_table(&self, keyspace: &Name, name: &Name) -> Result<Schema, ChangeError> {
+    pub fn drop_table(&self, keyspace: &Name, name: &ShownName) -> Result<Schema, ChangeError> {
         let table = self.existing_table(keyspace, name)?;
         let dropped =
             DroppedTable { keyspace: table.keyspace_id(), name: table.name.clone(), generation: table.generation };
@@ -114,7 +114,7 @@ impl Schema {
         self.keyspace(name.as_str()).ok_or_else(|| ChangeError::UnknownKeyspace { keyspace: name.clone() })
     }
 
-    pub(crate) fn existing_table(&self, keyspace: &Name, name: &Name) -> Result<Arc<Table>, ChangeError> {
+    pub(crate) fn existing_table(&self, keyspace: &Name, name: &ShownName) -> Result<Arc<Table>, ChangeError> {
         self.existing(keyspace)?;
         let unknown = |_| ChangeError::UnknownTable { keyspace: keyspace.clone(), table: name.clone() };
         self.resolve(keyspace.as_str(), name.as_str()).map_err(unknown)

@@ -200,7 +200,7 @@ proptest! {
                 }
                 Step::DropTable(node, keyspace, table) => {
                     let found = nodes[node].resolve(&keyspace, &table).map(|table| (node, table.id));
-                    let delta = nodes[node].drop_table(&name(&keyspace), &name(&table));
+                    let delta = nodes[node].drop_table(&name(&keyspace), &name(&table).into());
                     prop_assert_eq!(found.is_ok(), delta.is_ok());
                     dropped.extend(found);
                     delta.map(|delta| (node, delta))
@@ -265,8 +265,11 @@ fn of_two_tables_of_one_name_the_later_has_it_and_the_other_keeps_its_data_as_a_
     assert_eq!(both.resolve("kv", "t").unwrap(), late);
     assert_eq!(both.resolve("kv", &twin).unwrap(), early);
     assert_eq!(both.twins().collect::<Vec<_>>(), [("kv", twin.as_str())]);
+    let without_twin = joined(both.clone(), &both.drop_table(&name("kv"), &twin.parse().unwrap()).unwrap());
+    assert_eq!((without_twin.resolve("kv", "t").unwrap(), without_twin.twins().count()), (late, 0));
+    assert!(without_twin.is_dropped(early.id) && "t@../1".parse::<crate::ShownName>().is_err());
     // Once the table with the name is dropped, the other one gets the name back.
-    let after = joined(both.clone(), &both.drop_table(&name("kv"), &name("t")).unwrap());
+    let after = joined(both.clone(), &both.drop_table(&name("kv"), &name("t").into()).unwrap());
     assert_eq!((after.resolve("kv", "t").unwrap(), after.twins().count()), (early, 0));
 }
 
@@ -285,7 +288,7 @@ fn a_table_made_anew_after_a_drop_is_another_table() {
     let mut schema = Schema::first();
     let (delta, old) = schema.create_table(&name("kv"), &definition("t", TableKind::Lww), at(1)).unwrap();
     schema.join(delta);
-    schema.join(schema.drop_table(&name("kv"), &name("t")).unwrap());
+    schema.join(schema.drop_table(&name("kv"), &name("t").into()).unwrap());
     let unknown = ResolveError::UnknownTable { keyspace: "kv".into(), table: "t".into() };
     assert_eq!(schema.resolve("kv", "t"), Err(unknown));
     let (delta, new) = schema.create_table(&name("kv"), &definition("t", TableKind::Lww), at(2)).unwrap();
@@ -308,7 +311,7 @@ fn what_exists_is_refused_alike_or_different() {
     let other = schema.create_table(&name("kv"), &definition("default", TableKind::Lww), at(9));
     assert!(matches!(other, Err(ChangeError::TableDiffers { .. })));
     assert!(matches!(schema.create_keyspace(&name("kv"), at(9)), Err(ChangeError::KeyspaceExists { .. })));
-    assert!(matches!(schema.drop_table(&name("kv"), &name("x")), Err(ChangeError::UnknownTable { .. })));
+    assert!(matches!(schema.drop_table(&name("kv"), &name("x").into()), Err(ChangeError::UnknownTable { .. })));
     assert!(matches!(schema.drop_keyspace(&name("x")), Err(ChangeError::UnknownKeyspace { .. })));
 }
 
@@ -340,7 +343,7 @@ fn the_later_change_of_a_name_wins_whatever_the_clocks_showed() {
     let mut schema = Schema::first();
     let (ahead, _) = schema.create_table(&name("kv"), &definition("t", TableKind::Lww), at(i64::MAX)).unwrap();
     schema.join(ahead.clone());
-    schema.join(schema.drop_table(&name("kv"), &name("t")).unwrap());
+    schema.join(schema.drop_table(&name("kv"), &name("t").into()).unwrap());
     let (behind, made) = schema.create_table(&name("kv"), &definition("t", TableKind::Causal), at(1)).unwrap();
     schema.join(behind);
     // A node that missed the drop sends the first definition again.

@@ -17,6 +17,7 @@ mod laws;
 pub mod limits;
 mod options;
 mod schema;
+mod shown_name;
 mod table;
 mod user_types;
 
@@ -26,4 +27,5 @@ pub use cql_options::{CQL_OPTIONS, CqlOption};
 pub use definition::{ColumnError, NewColumn, NewColumns, TableDefinition};
 pub use options::{OptionError, OptionRegisters, TIME_TO_LIVE_SECONDS_MAX, TableOptions};
 pub use schema::{Keyspace, KeyspaceId, ResolveError, Schema, SchemaDigest};
+pub use shown_name::ShownName;
 pub use table::{Column, ColumnKind, KeyColumn, ROW_MARKER, Table, TableKind, TableKindError};

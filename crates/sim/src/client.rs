@@ -237,7 +237,7 @@ impl Clients {
             Command::DropTable => {
                 let name = name_of(&format!("t{}", index % TABLE_NAMES));
                 self.dropped.push(name.clone());
-                let change = SchemaChange::DropTable { keyspace: name_of(KEYSPACE), name };
+                let change = SchemaChange::DropTable { keyspace: name_of(KEYSPACE), name: name.into() };
                 self.change_schema(world, index, machine, change);
             }
             Command::Alter { read_repair } => {

@@ -88,7 +88,7 @@ fn schemas() -> Vec<Bytes> {
         let (delta, _) = long.create_table(&named("shop"), &definition, at(9)).unwrap();
         long = joined(&long, delta);
     }
-    let dropped = joined(&shop, shop.drop_table(&named("shop"), &named("gone")).unwrap());
+    let dropped = joined(&shop, shop.drop_table(&named("shop"), &named("gone").into()).unwrap());
     let empty = joined(&dropped, dropped.drop_keyspace(&named("shop")).unwrap());
     // With a table of columns of its own, a user type, and what was dropped of them.
     let columns = include_bytes!("../../../crates/schema/testdata/columns_schema.json").trim_ascii_end();

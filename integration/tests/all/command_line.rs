@@ -68,7 +68,8 @@ fn views_and_administration_work() {
     assert_eq!(code(&unknown), Some(1), "no node stands there");
     let sloppy = node.kula(&["keyspace", "create", "loose", "--mode", "sloppy"]);
     assert_eq!(code(&sloppy), Some(0));
-    assert!(text(&node.kula(&["keyspace", "show", "loose"]).stdout).contains("sloppy"));
+    let loose = text(&node.kula(&["keyspace", "show", "loose"]).stdout);
+    assert!(loose.contains("sloppy") && loose.contains("strategy: NetworkTopologyStrategy"), "{loose}");
     assert_eq!(code(&node.kula(&["put", "k", "v", "-t", "shop.carts"])), Some(0));
 }
 

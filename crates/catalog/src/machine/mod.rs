@@ -16,7 +16,7 @@ use kula_gossip::FactKey;
 use kula_lattice::Join;
 use kula_placement::{KeyspaceSettings, Ring};
 use kula_ring::{RingChange, RingError};
-use kula_schema::{ChangeError, Keyspace, Schema, SchemaDigest, Table, TableChange, TableDefinition, form};
+use kula_schema::{ChangeError, Keyspace, Schema, SchemaDigest, ShownName, Table, TableChange, TableDefinition, form};
 use kula_types::{Mono, Name, NodeId, Timestamp};
 use kula_values::{Field, Identifier, UserType};
 use kula_wire::verbs::catalog::SchemaStatus;
@@ -34,7 +34,7 @@ pub enum Change {
     DropKeyspace { name: Name },
     CreateTable { keyspace: Name, definition: TableDefinition },
     AlterTable { keyspace: Name, name: Name, change: TableChange },
-    DropTable { keyspace: Name, name: Name },
+    DropTable { keyspace: Name, name: ShownName },
     CreateType { keyspace: Name, name: Identifier, fields: Vec<Field> },
     DropType { keyspace: Name, name: Identifier },
 }

@@ -21,7 +21,7 @@ pub(crate) use replication::shown_replication;
 pub(crate) use storage_options::{map_entries, shown_option};
 
 use crate::{protocol::SchemaChange, refusal::Reason};
-use kula_schema::{ColumnKind, TableOptions};
+use kula_schema::{ColumnKind, ShownName, TableOptions};
 use kula_types::Name;
 use kula_values::{Identifier, Order};
 use replication::KeyspaceOptions;
@@ -51,7 +51,7 @@ enum Action {
     DropKeyspace,
     CreateTable(Name, NewTable),
     AlterTable(Name, Alteration),
-    DropTable(Name),
+    DropTable(ShownName),
     Truncate(Name),
     CreateType(Identifier, Vec<Declared>),
     DropType(Identifier),

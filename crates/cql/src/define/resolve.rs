@@ -55,7 +55,7 @@ impl Plan {
                 TableKind::Causal => Err(impossible(format!("{name} is a bucket, which CQL only reads"))),
             }),
             Action::DropTable(name) if schema.resolve(keyspace.as_str(), name.as_str()).is_err() => {
-                self.unless_conditional(self.no_table(schema, name))
+                self.unless_conditional(self.no_table(schema, name.as_str()))
             }
             Action::DropTable(name) => Ok(Some(SchemaCommand::DropTable { keyspace, name: name.clone() }.into())),
             Action::CreateType(name, fields) => self.create_type(schema, name, fields),
@@ -71,8 +71,8 @@ impl Plan {
         Reason::Exists { keyspace: self.keyspace.to_string(), table: table.into() }
     }
 
-    fn no_table(&self, schema: &Schema, name: &Name) -> Reason {
-        Reason::unknown("table", name.as_str(), schema.tables_of(self.keyspace.as_str()).map(|(name, _)| name))
+    fn no_table(&self, schema: &Schema, name: &str) -> Reason {
+        Reason::unknown("table", name, schema.tables_of(self.keyspace.as_str()).map(|(name, _)| name))
     }
 
     fn column(&self, schema: &Schema, Declared { name, ty }: &Declared) -> Result<NewColumn, Reason> {
@@ -115,7 +115,7 @@ impl Plan {
         change: impl FnOnce(&Table) -> Result<Option<TableChange>, Reason>,
     ) -> Result<Option<Resolved>, Reason> {
         let Ok(table) = schema.resolve(self.keyspace.as_str(), name.as_str()) else {
-            return self.unless_conditional(self.no_table(schema, name));
+            return self.unless_conditional(self.no_table(schema, name.as_str()));
         };
         let Some(change) = change(&table)? else { return Ok(None) };
         schema.alter_table(&self.keyspace, name, &change, ANY_TIME).map_err(impossible)?;

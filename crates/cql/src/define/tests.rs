@@ -140,6 +140,16 @@ fn a_creation_that_lost_a_race_is_answered_as_if_it_had_come_later() {
 }
 
 #[test]
+fn a_table_that_lost_its_name_is_dropped_by_its_id() {
+    let mut model = Model::after(&[SHOP, "CREATE TABLE t (k text PRIMARY KEY)"]);
+    model.cluster.schema.join(Model::after(&[SHOP, "CREATE TABLE t (k int PRIMARY KEY)"]).cluster.schema);
+    let winner = model.cluster.schema.resolve("shop", "t").unwrap();
+    let twin = model.cluster.schema.twins().next().unwrap().1.to_owned();
+    model.run(&planned(&format!("DROP TABLE \"{twin}\"")).unwrap()).unwrap();
+    assert_eq!(model.cluster.schema.tables_of("shop").collect::<Vec<_>>(), [("t", &winner)]);
+}
+
+#[test]
 fn an_unknown_outcome_is_a_timeout_and_a_change_that_some_node_lacks_is_made() {
     let catalog = Model::after(&[SHOP]).catalog();
     let answer = |text, error| planned(text).unwrap().outcome(Err(error), Vec::new(), &catalog);

@@ -37,6 +37,7 @@ fn keyspaces_and_tables_are_made_once_and_checked() {
         (&json["name"], &json["rf"], &json["rf_effective"], &json["read_repair"]),
         (&json!("shop"), &json!(3), &json!(1), &json!("off"))
     );
+    assert_eq!(json["strategy"], "NetworkTopologyStrategy");
     assert_eq!(post("/v1/keyspaces", r#"{"name":"shop","read_repair":"off"}"#).problem(), "409 K0403");
     assert_eq!(post("/v1/keyspaces", r#"{"name":"shop"}"#).problem(), "409 K0406");
     for (body, code) in [

@@ -6,8 +6,10 @@ use crate::{
     exit::Verdict,
     print,
 };
+use kula_schema::ShownName;
+use kula_types::{Name, NameError};
 use serde_json::{Value, json};
-use std::io::IsTerminal;
+use std::{io::IsTerminal, str::FromStr};
 
 pub fn keyspace(command: &Keyspace, global: &Global) -> Result<Verdict, Failure> {
     let client = Client::new(global)?;
@@ -44,7 +46,8 @@ pub fn keyspace(command: &Keyspace, global: &Global) -> Result<Verdict, Failure>
             let keyspace = client.expect("GET", &keyspace_path(name)?, &[], b"")?.json(&client.at)?;
             shown(global, &keyspace, || {
                 let tables = print::table(&["TABLE", "KIND", "OPTIONS", "ID"], tables_of(&keyspace));
-                format!("{}\n\n{tables}", keyspace_table(std::slice::from_ref(&keyspace)))
+                let settings = keyspace_table(std::slice::from_ref(&keyspace));
+                format!("{settings}\n\nstrategy: {}\n\n{tables}", strategy(&keyspace))
             });
         }
     }
@@ -99,12 +102,12 @@ fn confirm(global: &Global, what: &str) -> Result<(), Failure> {
 }
 
 fn keyspace_path(name: &str) -> Result<String, Failure> {
-    checked(name)?;
+    checked::<Name>(name)?;
     Ok(format!("/v1/keyspaces/{name}"))
 }
 
 fn table_path(name: &str) -> Result<String, Failure> {
-    let (keyspace, table) = split(name)?;
+    let (keyspace, table) = split_as::<ShownName>(name)?;
     Ok(format!("/v1/keyspaces/{keyspace}/tables/{table}"))
 }
 
@@ -121,16 +124,20 @@ fn words(options: &Value) -> String {
 
 /// `keyspace.table` in its two names.
 pub fn split(name: &str) -> Result<(&str, &str), Failure> {
+    split_as::<Name>(name)
+}
+
+/// As `split`, for a table whose name must be a `T`.
+fn split_as<T: FromStr<Err = NameError>>(name: &str) -> Result<(&str, &str), Failure> {
     let refuse = || Failure::Usage(format!("a table is named KEYSPACE.TABLE, as in kv.default, not {name:?}"));
     let (keyspace, table) = name.split_once('.').ok_or_else(refuse)?;
-    checked(keyspace)?;
-    checked(table)?;
+    checked::<Name>(keyspace)?;
+    checked::<T>(table)?;
     Ok((keyspace, table))
 }
 
-fn checked(name: &str) -> Result<(), Failure> {
-    let parsed = name.parse::<kula_types::Name>();
-    parsed.map(drop).map_err(|error| Failure::Usage(format!("{name:?}: {error}")))
+fn checked<T: FromStr<Err = NameError>>(name: &str) -> Result<(), Failure> {
+    name.parse::<T>().map(drop).map_err(|error| Failure::Usage(format!("{name:?}: {error}")))
 }
 
 fn keyspaces(client: &Client) -> Result<Value, Failure> {
@@ -159,6 +166,15 @@ fn settings(keyspace: &Value) -> Vec<String> {
     };
     let shown = ["mode", "read_repair", "hinted_handoff", "anti_entropy"].into_iter().map(text);
     [text("name"), copies].into_iter().chain(shown).chain([tables.to_string()]).collect()
+}
+
+/// The class of the replication, and the planned one if that is another.
+fn strategy(keyspace: &Value) -> String {
+    let present = keyspace["strategy"].as_str().unwrap_or("unknown");
+    match keyspace["strategy_planned"].as_str() {
+        Some(planned) if planned != present => format!("{present}, planned {planned}"),
+        Some(_) | None => present.into(),
+    }
 }
 
 /// Copies as `--rf` takes them: `3` or `dc1=3,dc2=2`.
