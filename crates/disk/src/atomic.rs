@@ -136,6 +136,17 @@ pub fn read_beside(disk: &dyn Disk, name: &str, format: Format) -> Result<Option
 /// Reads the payload, or None if there is no such file. One undamaged copy is enough. A temporary file that a crash
 /// left is ignored.
 pub fn read_atomic(disk: &dyn Disk, name: &str, format: Format) -> Result<Option<Vec<u8>>, StateError> {
+    Ok(read_since(disk, name, format, format.version)?.map(|read| read.payload))
+}
+
+/// The payload of a state file, and the version in which it was written.
+pub struct Versioned {
+    pub version: u32,
+    pub payload: Vec<u8>,
+}
+
+/// As `read_atomic`, for a file of any version from `oldest` to that of `format`.
+pub fn read_since(disk: &dyn Disk, name: &str, format: Format, oldest: u32) -> Result<Option<Versioned>, StateError> {
     let Some(file) = open(disk, name)? else { return Ok(None) };
     // A killed process may have renamed the file without syncing the directory. A value that is used must survive a
     // later power loss.
@@ -144,9 +155,9 @@ pub fn read_atomic(disk: &dyn Disk, name: &str, format: Format) -> Result<Option
     let mut copy = read_copies(&*file, name)?.copy;
     match version_of(&copy, format) {
         None => Err(StateError::Damaged { name: name.to_owned(), part: "magic" }),
-        Some(version) if version == format.version => {
+        Some(version) if (oldest..=format.version).contains(&version) => {
             copy.drain(..HEADER_BYTES);
-            Ok(Some(copy))
+            Ok(Some(Versioned { version, payload: copy }))
         }
         Some(found) if found > format.version => {
             Err(StateError::Newer { name: name.to_owned(), found, known: format.version })

@@ -15,7 +15,7 @@ use crate::{
 };
 use kula_disk::{
     Disk, DiskError,
-    atomic::{self, Format, StateError},
+    atomic::{self, Format, StateError, Versioned},
     log::Position,
 };
 
@@ -84,12 +84,8 @@ impl Manifest {
     pub fn read(disk: &dyn Disk, shard: u16) -> Result<Option<Self>, StorageError> {
         let damaged = |what: String| StorageError::ManifestDamaged { shard, what: what.into() };
         let name = layout::manifest(shard);
-        let (format, read) = match atomic::read_atomic(disk, &name, FORMAT) {
-            Err(StateError::Older { found: 1, .. }) => (FORMAT_1, atomic::read_atomic(disk, &name, FORMAT_1)),
-            read => (FORMAT, read),
-        };
-        let payload = match read {
-            Ok(payload) => payload,
+        let read = match atomic::read_since(disk, &name, FORMAT, FORMAT_1.version) {
+            Ok(read) => read,
             Err(StateError::Disk(error)) => return Err(error.into()),
             Err(error @ StateError::Newer { .. }) => {
                 return Err(StorageError::Newer { what: error.to_string().into() });
@@ -98,7 +94,8 @@ impl Manifest {
                 return Err(damaged(error.to_string()));
             }
         };
-        let Some(payload) = payload else { return Ok(None) };
+        let Some(Versioned { version, payload }) = read else { return Ok(None) };
+        let format = Format { version, ..FORMAT };
         let manifest = Manifest::decode(&payload, shard, format).map_err(|invalid| damaged(invalid.to_string()))?;
         Ok(Some(manifest))
     }
