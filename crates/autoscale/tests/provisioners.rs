@@ -173,6 +173,10 @@ fn a_process_is_started_beside_this_one_and_stopped_by_its_directory() {
         let pid = fs::read_to_string(directory.0.join("n4/pid")).unwrap();
         start(&process, "n4").await.unwrap();
         assert_eq!(fs::read_to_string(directory.0.join("n4/pid")).unwrap(), pid, "it runs already");
+        // On a busy machine the script would be stopped before its first line.
+        for _ in (0..1_000).take_while(|_| directory.asked().is_empty()) {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
         stop(&process, "n4").await.unwrap();
         stop(&process, "n4").await.unwrap();
         start(&process, "n4").await.unwrap();
