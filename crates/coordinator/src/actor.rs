@@ -317,6 +317,7 @@ impl CoordinatorActor {
             | Effect::SiblingsGivenUp { .. }
             | Effect::Hedged
             | Effect::CrowdedOut
+            | Effect::OwnerBehind { .. }
             | Effect::Repaired
             | Effect::Late => {}
         }

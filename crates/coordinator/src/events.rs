@@ -15,7 +15,7 @@ use kula_placement::Ring;
 use kula_replica::{Fence, Op, Outcome, ReplicaError};
 use kula_schema::{Schema, Table};
 use kula_types::{Mono, NodeId, PartitionKey, Timestamp, Token};
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 /// The surroundings of one step. The machine itself reads no clock.
 #[derive(Clone, Copy)]
@@ -204,6 +204,11 @@ pub enum Effect {
     Hedged,
     /// An answered write ended early to make room. Owners that have not acknowledged it get hints.
     CrowdedOut,
+    /// A client's read found an owner that lacks a write of this age: the newest one that it lacks.
+    OwnerBehind {
+        table: Arc<Table>,
+        age: Duration,
+    },
     /// A replica acknowledged a read repair.
     Repaired,
     /// An answer came that no request waits for.

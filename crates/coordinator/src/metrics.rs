@@ -7,6 +7,7 @@ use crate::{
     messages::Timing,
 };
 use kula_actor::{Counter, Gauge, Histogram, Registry};
+use kula_schema::Table;
 use kula_types::NodeId;
 use std::time::Duration;
 
@@ -27,6 +28,8 @@ pub(crate) struct Metrics {
     redated: Counter,
     repeated: Counter,
     hedges: Counter,
+    /// Has the histograms of staleness, which are made for a table when it first needs one.
+    registry: Registry,
     /// Open requests of this coordinator.
     in_flight: Gauge,
     stragglers: Gauge,
@@ -69,6 +72,7 @@ impl Metrics {
         };
         Metrics {
             operations,
+            registry: registry.clone(),
             remote_sends: registry.counter("kula_remote_sends", "Requests sent to other nodes' replicas", &[]),
             hints_asked: hints("asked"),
             hints_kept: hints("kept"),
@@ -76,7 +80,7 @@ impl Metrics {
             hints_refused: hints("refused"),
             crowded_out: registry.counter(
                 "kula_stragglers_crowded_out",
-                "ReplicaAnswer writes that became hints early, because too many waited for some owner",
+                "Answered writes that became hints early, because too many waited for some owner",
                 &[],
             ),
             other_rings: registry.counter("kula_other_rings", "Answers of owners that know another ring", &[]),
@@ -106,7 +110,7 @@ impl Metrics {
             ),
             stragglers: registry.gauge(
                 "kula_stragglers",
-                "ReplicaAnswer writes that some owner has not acknowledged yet",
+                "Answered writes that some owner has not acknowledged yet",
                 &[("actor", coordinator)],
             ),
         }
@@ -130,6 +134,7 @@ impl Metrics {
             }
             Effect::ManySiblings { .. } => drop(self.many_siblings.inc()),
             Effect::SiblingsGivenUp { siblings } => drop(self.siblings_lost.inc_by(*siblings)),
+            Effect::OwnerBehind { table, age } => self.owner_behind(table, *age),
             Effect::Repaired => drop(self.repaired.inc()),
             Effect::Late => drop(self.late.inc()),
             Effect::Send { to, .. } if *to != me => drop(self.remote_sends.inc()),
@@ -144,6 +149,14 @@ impl Metrics {
             Effect::Repeated => drop(self.repeated.inc()),
             Effect::Hedged => drop(self.hedges.inc()),
         }
+    }
+
+    fn owner_behind(&self, table: &Table, age: Duration) {
+        let help = "Reads that found an owner behind, by the age of the newest write that it lacked";
+        let name = format!("{}.{}", table.keyspace, table.name);
+        // From a millisecond to some six days.
+        let edges: Vec<f64> = (0..30).map(|doublings| 1e-3 * f64::from(1 << doublings)).collect();
+        self.registry.histogram("kula_staleness_seconds", help, &[("table", &name)], &edges).observe(age.as_secs_f64());
     }
 
     /// Counts a request that was refused before anything was sent.

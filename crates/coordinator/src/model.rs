@@ -276,6 +276,7 @@ impl World {
                 | Effect::SiblingsGivenUp { .. }
                 | Effect::Hedged
                 | Effect::CrowdedOut
+                | Effect::OwnerBehind { .. }
                 | Effect::Repaired
                 | Effect::Late => {}
             }

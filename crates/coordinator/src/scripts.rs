@@ -272,6 +272,7 @@ impl Script {
                 Effect::OtherRing => continue,
                 Effect::Hedged => "hedge".into(),
                 Effect::CrowdedOut => "crowded out".into(),
+                Effect::OwnerBehind { age, .. } => format!("an owner is behind by {age:?}"),
                 Effect::Repaired => "repaired".into(),
                 Effect::Late => "late".into(),
             };

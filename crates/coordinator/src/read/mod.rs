@@ -327,6 +327,11 @@ impl Reading {
         self.recorded_by = self.plan.held_by(&recorded);
         held.iter().for_each(|(_, partition)| self.joined.join(partition.clone()));
         self.joined = std::mem::take(&mut self.joined).normal(None, Seal::NONE);
+        if matches!(self.purpose, Purpose::Answer { .. } | Purpose::Rows { .. }) {
+            let owners = held.iter().filter(|(owner, _)| self.plan.owners[*owner].stands_for.is_none());
+            let age = owners.filter_map(|(_, theirs)| repair::behind_by(&self.joined, theirs, turn.view.wall)).max();
+            turn.effects.extend(age.map(|age| Effect::OwnerBehind { table: self.plan.table.clone(), age }));
+        }
         // A repair needs no more owners than the level asks for.
         self.enough = self.plan.need;
         // Enough nodes sent data, so later answers are ignored.

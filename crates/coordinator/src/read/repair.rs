@@ -8,7 +8,8 @@ use bytes::Bytes;
 use kula_fault::{Mutant, planted};
 use kula_lattice::{Dots, Join, Mutation, Partition, Row, Seal, SortedMap};
 use kula_replica::limits::BODIES_BYTES_MAX;
-use kula_types::Dot;
+use kula_types::{Dot, Timestamp};
+use std::time::Duration;
 
 /// The part of `joined` that a replica with the state `theirs` lacks, limited to bodies that are here and fit one
 /// mutation. None if nothing is lacking. Both states are in normal form.
@@ -33,6 +34,15 @@ pub(super) fn lacking(joined: &Partition, theirs: &Partition) -> Option<Partitio
         rows,
     };
     (!delta.is_empty() && is_news(&delta, theirs)).then_some(delta)
+}
+
+/// The age of the newest write that a replica with the state `theirs` lacks; None if it lacks none.
+pub(super) fn behind_by(joined: &Partition, theirs: &Partition, now: Timestamp) -> Option<Duration> {
+    if joined == theirs {
+        return None;
+    }
+    let newest = lacking(joined, theirs)?.highest_timestamp()?;
+    Some(Duration::from_micros(u64::try_from(now.micros().saturating_sub(newest.micros())).unwrap_or(0)))
 }
 
 /// Keeps in a row only siblings that the replica lacks and whose bodies are here, up to the size of one mutation. The

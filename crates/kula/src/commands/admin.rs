@@ -82,7 +82,11 @@ pub fn table(command: &Table, global: &Global) -> Result<Verdict, Failure> {
             shown(global, &all, || print::table(&["TABLE", "KIND", "OPTIONS", "ID"], rows));
         }
         Table::Show { name } => {
-            let found = client.expect("GET", &table_path(name)?, &[], b"")?.json(&client.at)?;
+            let mut found = client.expect("GET", &table_path(name)?, &[], b"")?.json(&client.at)?;
+            let metrics = client.expect("GET", "/metrics", &[], b"")?;
+            if let Some(staleness) = super::staleness::of(&String::from_utf8_lossy(&metrics.body), name) {
+                found["staleness"] = staleness;
+            }
             outln!("{}", serde_json::to_string_pretty(&found).unwrap_or_default());
         }
     }

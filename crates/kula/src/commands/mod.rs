@@ -12,6 +12,7 @@ mod node;
 mod plan;
 mod sim;
 mod sstable;
+mod staleness;
 mod tasks;
 pub mod transfer;
 mod views;

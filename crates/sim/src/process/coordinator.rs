@@ -73,6 +73,7 @@ impl Process {
             | Effect::Repeated
             | Effect::SiblingsGivenUp { .. }
             | Effect::CrowdedOut
+            | Effect::OwnerBehind { .. }
             | Effect::Repaired
             | Effect::Late => {}
         }
