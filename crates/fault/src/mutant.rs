@@ -118,6 +118,13 @@ list! {
         FirstAttemptBelieved,
         /// A new owner gets only the first part of a wide partition.
         WideStreamedInPart,
+        // repair
+        /// A write leaves the leaf of its hash tree as it was.
+        LeafNotMarked,
+        /// A range that may lack acknowledged writes is read as if it were whole.
+        IncompleteServed,
+        /// A comparison fetches what this node lacks, and never sends what the other one lacks.
+        RepairOneWay,
         // handoff
         /// A hint is acknowledged but not stored.
         HintForgotten,

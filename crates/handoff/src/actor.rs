@@ -309,17 +309,18 @@ impl HandoffActor {
             self.guests.store(Arc::new(self.service.dispatcher.guests().clone()));
         }
         let mut targets: BTreeMap<NodeId, TargetHints> = BTreeMap::new();
+        let has_guests = |target| self.guests.peek().get(&target).is_some_and(|epochs| epochs.current.is_some());
         for (target, owed) in self.service.dispatcher.owed() {
             if owed.count > 0 {
-                let oldest = owed.oldest.unwrap_or(now);
-                let has_guests = self.guests.peek().get(&target).is_some_and(|epochs| epochs.current.is_some());
+                let (oldest, has_guests) = (owed.oldest.unwrap_or(now), has_guests(target));
                 let hints =
                     TargetHints { target, count: owed.count, bytes: owed.bytes, oldest, not_kept: 0, has_guests };
                 targets.insert(target, hints);
             }
         }
         for (target, not_kept) in self.service.dispatcher.not_kept() {
-            let none = TargetHints { target, count: 0, bytes: 0, oldest: now, not_kept, has_guests: false };
+            let none =
+                TargetHints { target, count: 0, bytes: 0, oldest: now, not_kept, has_guests: has_guests(target) };
             targets.entry(target).or_insert(none).not_kept = not_kept;
         }
         let counts = HintCounts { targets: targets.into_values().collect() };

@@ -6,7 +6,7 @@
 //! length prefix, so different normal forms give different streams. Only the hash leaves the process, and only nodes of
 //! the same protocol version compare hashes, so a new version may change the layout.
 
-use crate::{Cell, CellId, Dots, Lww, Partition, RangeFloors, Row, Seal};
+use crate::{Cell, CellId, Dots, Lww, Partition, RangeFloors, Row, Seal, Slice};
 use kula_fault::{Mutant, planted};
 use kula_types::{ClusteringKey, ColumnId, Key, Timestamp};
 use std::fmt;
@@ -65,6 +65,87 @@ impl Partition {
             walk.row(row, self.floor_over(clustering, over_all));
         }
         Digest(walk.hash.digest128())
+    }
+}
+
+/// Digest of one row, or of one step of the range floors.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct RowDigest {
+    pub position: ClusteringKey,
+    pub digest: Digest,
+    /// Size of the row in memory.
+    pub bytes: usize,
+}
+
+/// Digests a partition row by row, so that a wide one can be read in parts. The digests do not depend on where the parts
+/// end. Together with `Partition::head_digest` they are equal if and only if the normal forms are.
+#[derive(Clone, Debug)]
+pub struct RowDigests {
+    table_floor: Option<Key>,
+    /// The range floor at the end of the last part.
+    range_floor: Option<Key>,
+}
+
+impl RowDigests {
+    pub fn new(table_floor: Option<Key>) -> RowDigests {
+        RowDigests { table_floor, range_floor: None }
+    }
+
+    /// The digests within `slice`, in the order of their positions. `part` has everything of the slice, which begins where
+    /// the last one ended.
+    pub fn next(&mut self, part: &Partition, slice: &Slice) -> Vec<RowDigest> {
+        let over_all = part.floor_over_all(self.table_floor);
+        let mut digests = self.steps(&part.ranges, slice, over_all);
+        let has_steps = !digests.is_empty();
+        for (clustering, row) in part.rows.iter().filter(|(clustering, _)| slice.contains(clustering)) {
+            let mut walk = Walk { hash: Xxh3::new(), position: Position::Row(clustering) };
+            let enclosing = part.floor_over(clustering, over_all);
+            walk.row(row, enclosing);
+            if matches!(walk.position, Position::Nowhere) {
+                // A range delete that one replica lacks thus shows in each row below it, and not only at its ends.
+                walk.optional_key(enclosing.filter(|floor| Some(*floor) > over_all));
+                let (digest, bytes) = (Digest(walk.hash.digest128()), clustering.0.len() + row.heap_bytes());
+                digests.push(RowDigest { position: clustering.clone(), digest, bytes });
+            }
+        }
+        if has_steps {
+            digests.sort_by(|one, other| one.position.cmp(&other.position));
+        }
+        digests
+    }
+
+    fn steps(&mut self, ranges: &RangeFloors, slice: &Slice, over_all: Option<Key>) -> Vec<RowDigest> {
+        let start = slice.start();
+        let first = (start.clone(), ranges.at(&start));
+        let later = ranges.iter().map(|(position, floor)| (ClusteringKey(position.clone()), floor));
+        let steps = std::iter::once(first).chain(later.filter(|(position, _)| *position > start));
+        let mut digests = Vec::new();
+        for (position, floor) in steps.filter(|(position, _)| slice.contains(position)) {
+            let floor = floor.filter(|floor| Some(*floor) > over_all);
+            if floor != self.range_floor {
+                let mut walk = Walk { hash: Xxh3::new(), position: Position::Nowhere };
+                walk.tag(Tag::RangeStart);
+                walk.bytes(&position.0);
+                walk.optional_key(self.range_floor);
+                walk.optional_key(floor);
+                let bytes = size_of::<RowDigest>() + position.0.len();
+                digests.push(RowDigest { position, digest: Digest(walk.hash.digest128()), bytes });
+                self.range_floor = floor;
+            }
+        }
+        digests
+    }
+}
+
+impl Partition {
+    /// Digest of the partition's floor and its static row. None if the normal form has neither.
+    pub fn head_digest(&self, table_floor: Option<Key>) -> Option<Digest> {
+        if self.floor.is_none() && self.statics.is_none() {
+            return None;
+        }
+        let head = Partition { floor: self.floor, statics: self.statics.clone(), ..Partition::default() };
+        let head = head.normal(table_floor, Seal::NONE);
+        (!head.is_empty()).then(|| head.digest(table_floor, Seal::NONE))
     }
 }
 
@@ -196,6 +277,11 @@ impl Walk<'_> {
                 self.number(seq);
             }
         }
+    }
+
+    fn optional_key(&mut self, key: Option<Key>) {
+        self.hash.update(&[u8::from(key.is_some())]);
+        key.into_iter().for_each(|key| self.key(key));
     }
 
     fn expiry(&mut self, exp: Option<Timestamp>) {

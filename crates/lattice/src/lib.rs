@@ -34,7 +34,7 @@ pub use cell::{Cell, CellId, NewSibling};
 pub use codec::DecodeError;
 pub use compact::Seal;
 pub use context::{Context, ContextError, ContextKey};
-pub use digest::Digest;
+pub use digest::{Digest, RowDigest, RowDigests};
 pub use dots::{Dots, Live, OpId};
 pub use extent::Extent;
 pub use join::Join;

@@ -7,6 +7,7 @@
 //! cql            the front end for drivers
 //! operation      what operators see and command
 //! coordination   coordinators
+//! repair         anti-entropy
 //! streaming      data on its way to new owners
 //! handoff        hints
 //! data           storage and replicas, a thread each shard
@@ -31,10 +32,11 @@ use kula_handoff::{Handoff, HandoffConfig, HandoffError};
 use kula_net::{Listener, Net};
 use kula_operator::{Operator, OperatorParts, Readiness};
 use kula_placement::{Ring, RingNode};
+use kula_repair::{Repair, RepairConfig};
 use kula_replica::Replicas;
 use kula_ring::{Drawn, Join, JoinHandle, RingActor, RingHandle};
 use kula_schema::Schema;
-use kula_storage::{OpenedStorage, StorageHandles, StorageThreads};
+use kula_storage::{OpenedStorage, StorageHandles, StorageThreads, engine::Incomplete};
 use kula_streaming::TransferHandle;
 use kula_transport::{Admission, LocalNode, Peers};
 use kula_types::{Life, NodeId, Timestamp};
@@ -114,6 +116,15 @@ pub struct Data {
     pub replicas: Replicas,
 }
 
+pub struct RepairParts {
+    pub handoff: Handoff,
+    pub config: RepairConfig,
+    /// The ranges that count for no read at the start.
+    pub incomplete: Arc<Incomplete>,
+    /// As in `kula_repair::incomplete::at_start`.
+    pub accepts_alone: bool,
+}
+
 pub struct CoordinationParts {
     pub me: NodeId,
     pub hlc: Arc<Hlc>,
@@ -136,6 +147,7 @@ pub struct OperationParts {
     pub handoff: Handoff,
     pub readiness: Readiness,
     pub transfer: TransferHandle,
+    pub repair: Repair,
     /// `join.auto_commit`.
     pub auto_commit: bool,
     /// The configuration as `/v1/config` shows it.
@@ -411,6 +423,30 @@ pub fn streaming(
     Ok(view)
 }
 
+/// Creates anti-entropy, which compares this node's data with that of the other owners.
+pub fn repair(base: &mut Base, peers: &Peers, control: &Control, data: &Data, parts: RepairParts) -> Repair {
+    let RepairParts { handoff, config, incomplete, accepts_alone } = parts;
+    let spawn = kula_repair::Spawn {
+        config,
+        incomplete,
+        accepts_alone,
+        disk: base.disk.clone(),
+        clock: base.clock.clone(),
+        entropy: base.entropy.clone(),
+        ring: control.ring.clone(),
+        schema: control.schema.clone(),
+        peers: peers.clone(),
+        storage: data.storage.clone(),
+        replicas: data.replicas.clone(),
+        handoff,
+        registry: base.registry.clone(),
+        log: base.log_of("repair"),
+    };
+    let (repair, child) = kula_repair::spawn(spawn, base.threads.start_in_background(), &base.registry);
+    base.add([child]);
+    repair
+}
+
 /// Creates the coordinators of clients' requests.
 pub fn coordination(base: &mut Base, control: &Control, data: &Data, parts: CoordinationParts) -> Coordinators {
     let CoordinationParts { me, hlc, gossip, handoff, peers, coordinators, mailbox, config } = parts;
@@ -438,7 +474,8 @@ pub fn coordination(base: &mut Base, control: &Control, data: &Data, parts: Coor
 
 /// Creates the operator, with its view of the node and its commands.
 pub fn operation(base: &mut Base, control: &Control, data: &Data, parts: OperationParts) -> Operator {
-    let OperationParts { me, name, hlc, gossip, peers, handoff, readiness, transfer, auto_commit, config } = parts;
+    let OperationParts { me, name, hlc, gossip, peers, handoff, readiness, transfer, repair, auto_commit, config } =
+        parts;
     let (operator, children) = Operator::new(OperatorParts {
         me,
         name,
@@ -446,6 +483,7 @@ pub fn operation(base: &mut Base, control: &Control, data: &Data, parts: Operati
         ring: control.ring.clone(),
         ring_actor: control.ring_actor.clone(),
         transfer,
+        repair,
         join: control.join.clone(),
         schema: control.schema.clone(),
         catalog: control.catalog.clone(),

@@ -10,6 +10,7 @@
 //!       ├─ replica/0..n                   beside its shard
 //!       ├─ handoff                        a thread: it syncs hints
 //!       ├─ streaming                      beside ring and catalog: data on its way to new owners
+//!       ├─ repair                         a thread of low priority: it hashes data
 //!       ├─ operator · tasks               other nodes' questions for the status; operators' long jobs
 //!       ├─ added/…                        actors of `extensions`, on one thread; a panic never ends the node
 //!       ├─ coordinator/0..n               a thread each; restarts, the others fence
@@ -20,7 +21,9 @@ use crate::{
     StartError, Threads, World, advertise,
     config::{Config, Loaded, effective},
     extensions,
-    layers::{self, Base, ControlParts, CoordinationParts, CqlParts, GossipParts, NetworkParts, OperationParts},
+    layers::{
+        self, Base, ControlParts, CoordinationParts, CqlParts, GossipParts, NetworkParts, OperationParts, RepairParts,
+    },
     membership,
     port::{OpenPort, Port},
 };
@@ -38,7 +41,7 @@ use kula_operator::{Operator, Readiness};
 use kula_placement::{Ring, RingNode};
 use kula_ring::{Drawn, Join, JoinHandle, OpenOptions, RingError, RingHandle};
 use kula_schema::Schema;
-use kula_storage::{Identity, OpenedStorage};
+use kula_storage::{Identity, OpenedStorage, StorageError, engine::Incomplete};
 use kula_transport::LocalNode;
 use kula_types::{DirectoryAge, NodeId};
 use serde_json::json;
@@ -93,6 +96,8 @@ pub async fn assemble(
     let drawn = kula_ring::draw(&*base.entropy)?;
     let (ring, schema) =
         found_cluster(config, me.clone(), drawn.clone(), &*base.disk, &mut storage, options.accept_loss)?;
+    let accepts_alone = options.accept_loss && (ring.nodes.len() == 1 || storage.identity().cluster.is_none());
+    let incomplete = open_incomplete(&*base.disk, accepts_alone, &mut storage)?;
     base.clock.set_members(ring.nodes.iter().map(|node| node.id).filter(|node| *node != identity.node));
     mend_state_files(&*base.disk, &storage, log);
     let observed = ObserverConfig { mailbox_every: config.log.mailbox_every };
@@ -119,6 +124,8 @@ pub async fn assemble(
     let data = layers::data(&mut base, &peers, &control, handoff.clone(), storage);
     let transfer = layers::streaming(&mut base, &peers, &gossip, &control, &data, handoff.clone())
         .map_err(RingError::Unreadable)?;
+    let parts = RepairParts { handoff: handoff.clone(), config: config.repair, incomplete, accepts_alone };
+    let repair = layers::repair(&mut base, &peers, &control, &data, parts);
     let parts = CoordinationParts {
         me: identity.node,
         hlc: hlc.clone(),
@@ -162,6 +169,7 @@ pub async fn assemble(
         handoff,
         readiness: readiness.clone(),
         transfer,
+        repair,
         auto_commit: config.join.auto_commit,
         config: shown_config(loaded),
     };
@@ -207,8 +215,23 @@ fn open_storage(config: &Config, options: &StartOptions, world: &World) -> Resul
         // Other members would refuse a node that begins a new life. A sole member has nobody who could refuse it.
         let sole = kula_ring::sole_member(&**disk);
         kula_storage::remake_identity(&**disk, sole, clock.wall().saturating_add(kula_clock::limits::LEASE))?;
+        if kula_storage::has_identity(&**disk)? {
+            kula_storage::check_unlocked(&**disk)?;
+            kula_repair::incomplete::before_accepting_loss(&**disk).map_err(StorageError::from)?;
+        }
     }
     Ok(kula_storage::open(disk.clone(), &config.storage, &**clock, loss)?)
+}
+
+/// Loads the ranges that count for no read, and tells the shards.
+fn open_incomplete(
+    disk: &dyn Disk,
+    accepts_alone: bool,
+    storage: &mut OpenedStorage,
+) -> Result<Arc<Incomplete>, StartError> {
+    let incomplete = Arc::new(kula_repair::incomplete::at_start(disk, accepts_alone).map_err(RingError::Unreadable)?);
+    storage.engine.set_incomplete(&incomplete);
+    Ok(incomplete)
 }
 
 /// The effective configuration with the origin of each value, as `/v1/config` shows it.

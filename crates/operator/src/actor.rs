@@ -13,7 +13,7 @@ use kula_transport::{Inbound, InboundBatch};
 use kula_wire::{
     Service,
     verbs::{
-        status::{AskNewest, AskView, Newest, NodeView},
+        status::{AskIncomplete, AskNewest, AskView, IncompleteRanges, Newest, NodeView},
         tasks::{AskSnapshots, AskTasks, RemoveSnapshot, StartTask, SteerTask},
     },
 };
@@ -67,6 +67,9 @@ impl OperatorActor {
                 }
             };
             ctx.spawn(answered.into_actor(self));
+        } else if inbound.read::<AskIncomplete>().is_ok() {
+            let ranges = self.operator.parts().repair.incomplete.load();
+            inbound.reply_of::<AskIncomplete>().send(IncompleteRanges::clone(&ranges));
         } else if inbound.read::<AskView>().is_ok() && self.askers.len() < limits::ASKERS_MAX {
             self.askers.push(inbound.reply_of::<AskView>());
         }

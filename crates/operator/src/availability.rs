@@ -35,6 +35,11 @@ struct Counted {
 impl Availability {
     /// The availability of all keyspaces in the ring.
     pub fn of(ring: &Ring, serves: impl Fn(NodeId) -> bool) -> Availability {
+        Availability::by_partition(ring, |node, _| serves(node))
+    }
+
+    /// The same, where a node may serve some ring partitions and not others.
+    pub fn by_partition(ring: &Ring, serves: impl Fn(NodeId, u32) -> bool) -> Availability {
         let mut by_replication: BTreeMap<Replication, Counted> = BTreeMap::new();
         let mut lacking = Vec::new();
         let mut spare = None;
@@ -60,7 +65,7 @@ impl Availability {
     }
 }
 
-fn count(ring: &Ring, settings: &KeyspaceSettings, serves: &impl Fn(NodeId) -> bool) -> Counted {
+fn count(ring: &Ring, settings: &KeyspaceSettings, serves: &impl Fn(NodeId, u32) -> bool) -> Counted {
     let mut counted = Counted { lacking: 0, spare: u32::MAX };
     for partition in 0..ring.partitions {
         // The first token of a partition has the same partition number in every data centre; the last one need not.
@@ -69,7 +74,7 @@ fn count(ring: &Ring, settings: &KeyspaceSettings, serves: &impl Fn(NodeId) -> b
         // While a partition moves, the level is met among its owners of before and among those of after.
         let sets = list.sets.map_or_else(|| vec![list.owners], |sets| vec![sets.before, sets.after]);
         let spare = sets.iter().map(|owners| {
-            let alive = whole(owners.iter().filter(|&&owner| serves(owner)).count());
+            let alive = whole(owners.iter().filter(|&&owner| serves(owner, partition)).count());
             // If no node of any data centre has weight, there are no owners, and no request can be served.
             alive.checked_sub(Consistency::Quorum.required(whole(owners.len())).unwrap_or(1))
         });

@@ -88,5 +88,6 @@ pub fn survey(ring: &Ring) -> Survey<'_> {
         places: BTreeMap::new(),
         twins: Vec::new(),
         tasks: BTreeMap::new(),
+        incomplete: BTreeMap::new(),
     }
 }

@@ -13,7 +13,7 @@ use crate::{
         RingView, Status, TableView,
     },
 };
-use futures::future::{join, join_all};
+use futures::future::{join, join_all, join3};
 use kula_actor::{ActorRef, ActorThread, ChildSpec, MailboxError, Registry, Reply, Subscriber};
 use kula_catalog::{CatalogActor, CatalogError, DropKeyspace, DropTable, SchemaHandle};
 use kula_clock::{Clock, ClusterClock, Hlc};
@@ -23,6 +23,7 @@ use kula_handoff::Handoff;
 use kula_kv::{Found, Target, present_key, row};
 use kula_lattice::{Join, Partition, Seal, Slice};
 use kula_placement::{Datacentre, KeyspaceSettings, Replication, Ring, StagedChange};
+use kula_repair::Repair;
 use kula_replica::{Fence, Op, Outcome, Replicas, Request, Wanted};
 use kula_ring::{JoinHandle, RingActor, RingHandle};
 use kula_schema::{ColumnKind, KeyColumn, Schema, Table, TableChange, TableKind};
@@ -32,7 +33,7 @@ use kula_transport::{Peers, TransportError};
 use kula_types::{Mono, Name, NodeId, PartitionKey, Token, span::millis};
 use kula_values::Order;
 use kula_wire::verbs::{
-    status::{AskView, Health, NodeView},
+    status::{AskIncomplete, AskView, Health, IncompleteRanges, NodeView},
     tasks::{AskTasks, NodeTasks},
 };
 use serde_json::Value;
@@ -54,6 +55,7 @@ pub struct OperatorParts {
     pub ring_actor: ActorRef<RingActor>,
     /// How far the transfer under way is.
     pub transfer: TransferHandle,
+    pub repair: Repair,
     /// Says what the node waits for while it has no ring.
     pub join: JoinHandle,
     pub schema: SchemaHandle,
@@ -98,8 +100,12 @@ impl Operator {
     /// Creates the handle and its actors. Must be called before the supervisor tree runs.
     pub fn new(parts: OperatorParts) -> (Self, [ChildSpec; 2]) {
         let started = parts.clock.mono();
-        let of_tasks =
-            TasksParts { storage: parts.storage.clone(), disk: parts.disk.clone(), clock: parts.clock.clone() };
+        let of_tasks = TasksParts {
+            storage: parts.storage.clone(),
+            repair: parts.repair.actor.clone(),
+            disk: parts.disk.clone(),
+            clock: parts.clock.clone(),
+        };
         let (tasks, tasks_child) = tasks::spawn(&parts.registry, of_tasks, parts.thread.clone());
         let operator = Operator { parts: Arc::new(parts), tasks, subscribers: Arc::default(), started };
         let child = operator.child();
@@ -142,7 +148,7 @@ impl Operator {
         let ring = parts.ring.load();
         let membership = parts.gossip.membership().load();
         let views = join(parts.view(limits::PART_TIMEOUT), self.ask_all(&ring, &membership));
-        let ((mine, others), tasks) = join(views, self.unfinished_tasks()).await;
+        let ((mine, others), tasks, incomplete) = join3(views, self.unfinished_tasks(), self.incomplete_ranges()).await;
         let schema = parts.schema.load();
         let twins = schema.twins().map(|(keyspace, table)| {
             format!("table {keyspace}.{table} lost its name to one made later; it keeps its data under this name")
@@ -159,6 +165,7 @@ impl Operator {
             places: membership.nodes.iter().map(place).collect(),
             twins: twins.collect(),
             tasks,
+            incomplete,
         };
         survey.status()
     }
@@ -170,6 +177,17 @@ impl Operator {
         let others = others.into_iter().filter_map(|(node, told)| Some((node, told.ok()?)));
         let words = |told: NodeTasks| told.tasks.iter().filter_map(tasks::short).collect();
         others.chain([(self.parts.me, own)]).map(|(node, told)| (node, words(told))).collect()
+    }
+
+    /// The nodes that have incomplete ranges, of those that answer within the time of a status.
+    async fn incomplete_ranges(&self) -> BTreeMap<NodeId, IncompleteRanges> {
+        let others = self.ask_members(&AskIncomplete, limits::VIEW_TIMEOUT).await;
+        let others = others.into_iter().filter_map(|(node, told)| Some((node, told.ok()?)));
+        let own = IncompleteRanges::clone(&self.parts.repair.incomplete.load());
+        others
+            .chain([(self.parts.me, own)])
+            .filter(|(_, told)| told.is_sound() && !told.partitions.is_empty())
+            .collect()
     }
 
     /// Whether this node takes requests now.

@@ -6,7 +6,7 @@
 use crate::limits;
 use kula_placement::Ring;
 use kula_types::{NodeId, Timestamp};
-use kula_wire::verbs::status::{Health, NodeView, PeerObservation, Stage};
+use kula_wire::verbs::status::{Health, IncompleteRanges, NodeView, PeerObservation, Stage};
 use std::collections::BTreeMap;
 
 /// All that one node knows about the cluster.
@@ -32,6 +32,8 @@ pub struct Survey<'a> {
     pub twins: Vec<String>,
     /// By node: short descriptions of running and waiting long tasks.
     pub tasks: BTreeMap<NodeId, Vec<String>>,
+    /// The nodes that have incomplete ranges.
+    pub incomplete: BTreeMap<NodeId, IncompleteRanges>,
 }
 
 /// The answer of another node to the request for its view.

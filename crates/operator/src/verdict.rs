@@ -110,9 +110,15 @@ fn headline(survey: &Survey<'_>, availability: &Availability) -> String {
     }
     // A damaged block may have held any key of its node, so the node does not count as complete.
     let is_whole = |node| survey.serves(node) && survey.view_of(node).is_none_or(|view| view.damaged_sstables == 0);
-    let readable = Availability::of(survey.ring, is_whole);
-    if !readable.is_whole() {
+    if !Availability::of(survey.ring, is_whole).is_whole() {
         return "some keys may not be readable at QUORUM, because blocks on disk are damaged".into();
+    }
+    let is_incomplete = |node, partition| {
+        survey.incomplete.get(&node).is_some_and(|ranges| ranges.partitions.binary_search(&partition).is_ok())
+    };
+    let readable = Availability::by_partition(survey.ring, |node, at| is_whole(node) && !is_incomplete(node, at));
+    if !readable.is_whole() {
+        return "some keys may not be readable at QUORUM, because ranges are incomplete".into();
     }
     let has_room = |node| survey.serves(node) && survey.view_of(node).is_none_or(|view| !is_nearly_full(view));
     let with_room = Availability::of(survey.ring, has_room);
@@ -236,7 +242,11 @@ fn own(survey: &Survey<'_>, view: &NodeView) -> Vec<Reason> {
     if let Some(free) = view.free_bytes.filter(|_| is_nearly_full(view)) {
         reasons.push((&codes::DISK_FULL, format!("{name}'s disk has {} MiB left", free >> 20)));
     }
-    if view.damaged_sstables > 0 {
+    if let Some(ranges) = survey.incomplete.get(&view.node) {
+        let (count, cause) = (ranges.partitions.len(), &ranges.cause);
+        let noun = if count == 1 { "range is" } else { "ranges are" };
+        reasons.push((&codes::RANGE_UNKNOWN, format!("{count} {noun} incomplete at {name} ({cause})")));
+    } else if view.damaged_sstables > 0 {
         let tables = if view.damaged_sstables == 1 { "SSTable has" } else { "SSTables have" };
         let what = format!("{} {tables} damaged blocks at {name}: `kula scrub` names them", view.damaged_sstables);
         reasons.push((&codes::RANGE_UNKNOWN, what));

@@ -18,6 +18,7 @@ pub mod plan;
 pub mod process;
 mod recalled;
 pub mod refused;
+mod repairs;
 pub mod row_clients;
 pub mod rows;
 pub mod run;

@@ -30,6 +30,13 @@ struct Owed {
     sources: Vec<usize>,
 }
 
+impl Moves {
+    /// Expects nothing more of these keys: a disk has lost some of their data.
+    pub fn forget(&mut self, keys: &[KeyId]) {
+        self.owed.retain(|(key, _), _| !keys.contains(key));
+    }
+}
+
 /// A node has this ring, which may be new.
 pub fn ring_changed(world: &mut World, ring: &Arc<Ring>) {
     if world.moves.ring.as_ref().is_some_and(|known| known.version >= ring.version) {

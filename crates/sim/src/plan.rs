@@ -488,7 +488,7 @@ impl Plan {
         if may_members_change {
             crate::members::replace_lost(&faults, &mut operations, &mut members);
         }
-        Plan {
+        let mut plan = Plan {
             seed,
             read_repair,
             // Only with more nodes than copies has a key fallbacks.
@@ -504,13 +504,16 @@ impl Plan {
             spares,
             is_canary: false,
             mutant: None,
-        }
+        };
+        plan.set_repair(seed % 2 == 1);
+        plan
     }
 
     /// The plan of a seed with a planted mistake, and with more of the faults without which the mistake rarely shows.
     pub fn with_mutant(seed: u64, mutant: Mutant) -> Plan {
         let plan = if is_hunted_with_rows(mutant) { Plan::with_rows(seed) } else { Plan::of(seed) };
         let mut plan = Plan { mutant: Some(mutant), ..plan };
+        plan.set_repair(crate::repairs::is_hunted_with_repair(mutant));
         let (mut random, machine) = (Random::new(seed), plan.hosts.len() - 1);
         for part in 1..MUTANT_FAULTS {
             let kind = match mutant {

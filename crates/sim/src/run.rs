@@ -1,6 +1,7 @@
 //! One seed, one history: the cluster forms, clients work while the nemesis does, everything heals, and then the
 //! replicas must come to the same state within bounds. The oracle's findings are the verdict.
 
+mod repair;
 mod rows;
 
 use crate::{
@@ -130,7 +131,9 @@ impl Simulation {
         // Operations under way come to their end.
         self.until(self.world.now + 35 * SECOND);
         self.world.heal();
+        self.make_whole();
         if !self.is_violated() && self.drain() {
+            self.await_equal_owners();
             self.empty_batch_log();
             self.sweep();
             self.compare();
@@ -348,6 +351,7 @@ impl Simulation {
         }
         for _ in 0..SWEEPS {
             let losses = self.world.losses;
+            self.make_whole();
             self.read_all_keys(machine);
             // Background repairs of clients' own reads come to their end too.
             self.until(self.world.now + SECOND);

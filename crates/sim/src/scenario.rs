@@ -207,6 +207,7 @@ impl Scenario {
         let nodes = self.nodes;
         (0..nodes)
             .map(|index| Host {
+                repair: None,
                 name: format!("n{}", index + 1),
                 address: address(index),
                 rack: format!("r{}", index % 3),

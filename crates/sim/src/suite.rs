@@ -14,7 +14,10 @@ use std::{
 };
 
 /// The events that a run of many seeds must have met besides every kind of fault.
-const SOMETIMES: [&str; 27] = [
+const SOMETIMES: [&str; 30] = [
+    "differences mended",
+    "ranges made whole",
+    "starts with incomplete ranges",
     "connections reset",
     "damaged logs refused",
     "damaged start files mended",

@@ -547,6 +547,7 @@ impl World {
             Seen::WentBack { node } => self.went_back(process.machine, node),
             Seen::Left { has_left } => self.left(process.machine, has_left),
             Seen::Streamed { rows } => self.trace.add("rows streamed", rows),
+            Seen::Repair(note) => crate::repairs::noted(self, process.machine, note),
             Seen::Merged { tables } => {
                 self.trace.count("merges");
                 self.trace.mix(tables as u64);
@@ -659,6 +660,7 @@ impl World {
                 if !of.is_outcast {
                     self.by_machine.insert(node, machine);
                     self.oracle.recalled(machine, process.ring.version, &process.recalled);
+                    crate::repairs::started(self, machine, &process, loss);
                     self.oracle.recovered(machine, false, |key| found(&process, key));
                     let of = &self.machines[machine];
                     let is_disk_at_fault = were_faults || of.wear.lied || of.wear.is_rotten;

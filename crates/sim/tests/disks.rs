@@ -82,6 +82,8 @@ fn what_a_disk_loses_in_the_middle_of_the_last_sweep_is_read_again() {
         let lie = FaultKind::DiskError { machine: 1, target: Target::Sync, calls_before, fault: lie };
         let mut plan = plan.clone();
         plan.faults.push(fault(88, 60, lie));
+        // The repairs of anti-entropy would be synced before those of the sweep.
+        plan.hosts.iter_mut().for_each(|host| host.repair = None);
         plan.operations.retain(|operation| match operation.command {
             // The younger ones are swept first.
             Command::Add { causal: false } => operation.at < 60 * SECOND,

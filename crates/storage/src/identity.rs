@@ -69,6 +69,11 @@ pub fn check_unlocked(disk: &dyn Disk) -> Result<(), StorageError> {
     Ok(())
 }
 
+/// Whether a node has ever run in this directory.
+pub fn has_identity(disk: &dyn Disk) -> Result<bool, StorageError> {
+    Ok(disk.exists(FILE)?)
+}
+
 /// Restores a damaged or missing identity file of a directory with data, after an operator accepted the loss. Uses the
 /// previous version of the file. If that is missing too, only a node that is the `sole` member of its ring gets a new
 /// identity. `lease` is at or above all timestamps that were given. Does nothing if the file is intact.

@@ -24,12 +24,13 @@ pub use actor::{
 pub use config::{ConfigError, Reserve, StorageConfig, SyncMode};
 pub use engine::KeyFinding;
 pub use error::StorageError;
-pub use identity::{Identity, IdentityFile, check_unlocked, remake_identity};
+pub use identity::{Identity, IdentityFile, check_unlocked, has_identity, remake_identity};
 pub use kula_types::Compression;
 pub use messages::{
     Apply, ApplyOp, BindCluster, CleanUp, Command, CommandEnd, Drain, DropTables, ExtendLease, Flush, FlushReport,
-    GetIdentity, GetNewest, RangePage, Read, ReadOp, ReadRange, RunCommand, ScrubReport, SealSnapshot, SetTables,
-    Settle, ShardStatistics, SnapshotPart, Statistics, Steer, SteerCommand, TakeSnapshot, WritesChecked,
+    GetIdentity, GetNewest, Inspect, Inspected, RangePage, Read, ReadOp, ReadRange, RepairRequest, RunCommand,
+    ScrubReport, SealSnapshot, SetTables, Settle, ShardStatistics, SnapshotPart, Statistics, Steer, SteerCommand,
+    TakeSnapshot, WritesChecked,
 };
 pub use open::{OpenedStorage, open, renew_identity};
 pub use progress::{Progress, ProgressReport};

@@ -157,3 +157,20 @@ const _: () = assert!(MEMTABLE_HEAP_MIN < MEMTABLE_HEAP_DEFAULT);
 const _: () = assert!(COMMITLOG_SEGMENTS_MIN * COMMITLOG_SEGMENT_DEFAULT < COMMITLOG_TOTAL_DEFAULT);
 const _: () = assert!((1 << SHARD_BITS) >= SHARDS_MAX as usize);
 const _: () = assert!(LEASE_CHECK.as_millis() * 2 < kula_clock::limits::LEASE_RENEW_BELOW.as_millis());
+
+/// Most leaves of the hash trees of all shards together. A leaf takes up to 80 bytes of memory, so that is 60 MiB.
+pub const TREE_LEAVES_MAX: usize = 3 << 18;
+/// Size of the data under one leaf, as it is in memory. A write costs a read of that much at the next comparison.
+pub const TREE_LEAF_BYTES_MIN: usize = 64 << 10;
+/// Size up to which leaves grow on a node with so much data that it has `TREE_LEAVES_MAX`.
+pub const TREE_LEAF_BYTES_MAX: usize = 64 << 20;
+/// Most leaves that one request adds up. Keeps the shard's thread busy for some 50 µs.
+pub const TREE_STEP_LEAVES_MAX: usize = 4_096;
+/// Most reads of marked ranges at a time in a shard: more than repair makes. A further one takes the place of the oldest.
+pub const TREE_CLAIMS_MAX: usize = 16;
+/// Most tokens that may be written in a range while it is read. Past it the leaves of that read are not kept.
+pub const TREE_CLAIM_WRITES_MAX: usize = 4_096;
+/// Hash trees are stored only if they take at most this part (1/100) of the shard's SSTables.
+pub const TREE_FILE_SHARE: u64 = 100;
+/// Every block is read once in this time, so that damage is found while other owners still have the data.
+pub const SCRUB_EVERY: Duration = Duration::from_secs(14 * 24 * 60 * 60);

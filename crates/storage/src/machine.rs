@@ -12,6 +12,7 @@ mod command;
 pub mod commit_log;
 mod jobs;
 mod loss_budget;
+mod repair;
 #[cfg(test)]
 mod scripts;
 #[cfg(test)]
@@ -23,10 +24,10 @@ use crate::{
     ApplyOp, FlushReport, ReadOp, ReadRange, RunCommand, ShardStatistics, SnapshotPart, Steer, StorageError,
     TakeSnapshot, WritesChecked,
     engine::{
-        BlockId, Done, Flushed, Job, JobError, LossSearch, LossStep, OwnedTokens, PageBudget, PageRead, ReadStep,
-        Scrubbed, Shard, Siblings, SpaceStatus,
+        BlockId, Done, Flushed, IncompleteReads, Job, JobError, LossSearch, LossStep, OwnedTokens, PageBudget,
+        PageRead, ReadStep, Scrubbed, Shard, Siblings, SpaceStatus,
         compaction::{Merge, Piece},
-        sstable::{FileId, SstableMeta},
+        sstable::FileId,
     },
     limits,
 };
@@ -40,6 +41,7 @@ use kula_fault::{Mutant, planted};
 use kula_lattice::{Basis, Mutation};
 use kula_types::{Mono, Overload, TableId, TableSettings, Timestamp};
 use loss_budget::LossBudget;
+use repair::Scrubber;
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     sync::Arc,
@@ -159,6 +161,7 @@ pub struct ShardMachine {
     damaged: BTreeMap<FileId, StorageError>,
     /// SSTables in which a read met a damaged block.
     misread: BTreeSet<FileId>,
+    scrubber: Scrubber,
     /// Acknowledgements that are delayed to slow writers down, oldest first. Each `Wake::HeldBack` sends one entry.
     held_back: VecDeque<Vec<Reply<Result<(), StorageError>>>>,
     /// Tables that were dropped from the schema and whose files must be deleted.
@@ -228,6 +231,7 @@ impl ShardMachine {
             scarce_flush_at: None,
             damaged: BTreeMap::new(),
             misread: BTreeSet::new(),
+            scrubber: Scrubber::default(),
             held_back: VecDeque::new(),
             dropped: BTreeSet::new(),
             is_stopping: false,
@@ -464,12 +468,16 @@ impl ShardMachine {
     /// Prepares the read of a page of partitions for a thread that may wait for the device. None if the read already
     /// failed, and its error was sent.
     pub fn read_range(&self, read: ReadRange) -> Option<WaitingRead> {
+        self.begin_read_range(read, IncompleteReads::Refused)
+    }
+
+    fn begin_read_range(&self, read: ReadRange, incomplete: IncompleteReads) -> Option<WaitingRead> {
         let ReadRange { table, after, within, through, partitions_max, bytes_max, reply } = read;
         let waiting = match within {
-            Some(from) => self.shard.begin_read_part(table, after, from).map(PageRead::Part),
+            Some(from) => self.shard.begin_read_part(table, after, from, incomplete).map(PageRead::Part),
             None => {
                 let budget = PageBudget::of(partitions_max, bytes_max);
-                self.shard.begin_read_range(table, after, through, budget).map(PageRead::Whole)
+                self.shard.begin_read_range(table, after, through, budget, incomplete).map(PageRead::Whole)
             }
         };
         match waiting {
@@ -550,7 +558,10 @@ impl ShardMachine {
         lowest_clock: Option<Timestamp>,
         effects: &mut Vec<Effect>,
     ) {
-        self.dropped.extend(tables);
+        for table in tables {
+            self.dropped.insert(table);
+            self.shard.drop_tree(table);
+        }
         self.next_job(lowest_clock, effects);
     }
 
@@ -571,6 +582,9 @@ impl ShardMachine {
         effects: &mut Vec<Effect>,
     ) {
         match outcome {
+            outcome if self.scrubber.is_running && matches!(job, Job::Scrub(_)) => {
+                self.verified(&job, outcome, effects)
+            }
             Ok(Done::Flushed(flushed)) => {
                 self.flushed(flushed, effects);
                 effects.push(Effect::Free { flushed: job });
@@ -753,12 +767,7 @@ impl ShardMachine {
     pub fn statistics(&self) -> ShardStatistics {
         let pending_bytes = u64::try_from(self.pending_bytes).unwrap_or(u64::MAX);
         let statistics = self.shard.statistics();
-        let is_damaged = |meta: &&SstableMeta| {
-            self.misread.contains(&meta.file)
-                || matches!(self.damaged.get(&meta.file), Some(StorageError::Damaged { .. }))
-                || self.known_damage.iter().any(|block| block.file == meta.file)
-        };
-        let live = self.shard.live().iter().filter(is_damaged).count();
+        let live = self.shard.live().iter().filter(|meta| self.is_damaged(meta.file)).count();
         ShardStatistics { pending_bytes, damaged_sstables: statistics.damaged_sstables + live, ..statistics }
     }
 

@@ -2,14 +2,20 @@
 
 use crate::{
     Identity, Progress, SnapshotId, StorageError,
-    engine::{DamagedBlock, Incoming, KeyFinding, OwnedTokens},
+    engine::{
+        BlockId, ClaimId, DamagedBlock, DamagedRange, Incoming, Incomplete, IncompleteReads, KeyFinding, Leaf,
+        OwnedTokens, TreeRead, TreeStep,
+    },
     snapshot::SnapshotAbout,
 };
 use bytes::Bytes;
 use kula_actor::{MailboxError, Reply};
 use kula_lattice::{Basis, Mutation, Partition, Slice, SliceLimit, SlicePage};
-use kula_types::{ClusterId, ClusteringKey, DecoratedKey, Mono, TableId, TableSettings, Token};
-use std::{collections::BTreeMap, sync::Arc};
+use kula_types::{ClusterId, ClusteringKey, DecoratedKey, Mono, TableId, TableSettings, Timestamp, Token};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 /// Joins mutations, all of which must belong to this shard. Each is answered when it is as durable as the log's mode
 /// promises.
@@ -157,6 +163,58 @@ impl RangePage {
     }
 }
 
+/// The requests of anti-entropy to a shard (`docs/mechanism/repair.md`).
+#[derive(Debug, kula_actor::Message)]
+#[rtype(result = "()")]
+pub enum RepairRequest {
+    Read {
+        read: ReadRange,
+        incomplete: IncompleteReads,
+    },
+    /// Says what the table's hash tree knows about the beginning of a range.
+    ReadTree {
+        read: TreeRead,
+        reply: Reply<TreeStep>,
+    },
+    /// Adds the leaves of a claimed range, except those that were written to since the claim.
+    KeepLeaves {
+        claim: ClaimId,
+        leaves: Vec<Leaf>,
+    },
+    /// Replaces the ranges that count for no read.
+    SetIncomplete(Arc<Incomplete>),
+    Inspect {
+        inspect: Inspect,
+        reply: Reply<Inspected>,
+    },
+    /// Removes damaged ranges from the manifest, because their data is in other SSTables again.
+    Restored {
+        blocks: Vec<BlockId>,
+    },
+    Flush(Flush),
+}
+
+/// Asks a shard for its damage, and lets it verify the SSTables that are due.
+#[derive(Clone, Debug)]
+pub struct Inspect {
+    /// The tables that have other owners. Their damaged blocks are isolated, so that repair can restore them.
+    pub replicated: Arc<BTreeSet<TableId>>,
+    /// The cluster's time, by which SSTables become due (`limits::SCRUB_EVERY`).
+    pub now: Timestamp,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Inspected {
+    pub damaged: Vec<DamagedRange>,
+    /// The tables with damaged ranges, or with SSTables in which damage is known.
+    pub damaged_tables: BTreeSet<TableId>,
+    /// Whether further damaged blocks are known and will be isolated, or `damaged` is about to change.
+    pub is_changing: bool,
+    /// Bytes in memtables and SSTables.
+    pub data_bytes: u64,
+    pub tree_leaves: usize,
+}
+
 /// Flushes the memtable. Answered when all earlier writes are in tables.
 #[derive(Debug)]
 pub struct Flush {
@@ -274,7 +332,7 @@ pub struct FlushReport {
 #[derive(Debug)]
 pub struct GetNewest {
     pub table: TableId,
-    pub reply: Reply<Option<kula_types::Timestamp>>,
+    pub reply: Reply<Option<Timestamp>>,
 }
 
 /// Sizes of a shard.

@@ -104,7 +104,12 @@ impl Stored {
     fn comes_in_parts(&self) {
         let (mut rest, mut rows) = (Some(ClusteringKey::default()), 0..self.rows);
         while let Some(from) = rest {
-            let part = self.shard().begin_read_part(TABLE, key(), from).unwrap().run().unwrap();
+            let part = self
+                .shard()
+                .begin_read_part(TABLE, key(), from, kula_storage::engine::IncompleteReads::Refused)
+                .unwrap()
+                .run()
+                .unwrap();
             for (_, partition) in &part.rows {
                 assert!(partition.heap_bytes() < 16 * WIDE_BYTES, "{} bytes", partition.heap_bytes());
                 assert!(partition.rows.keys().all(|found| Some(found) == rows.next().map(position).as_ref()));

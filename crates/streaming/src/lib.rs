@@ -27,3 +27,4 @@ mod stories;
 pub use actor::{Spawn, StreamingActor, TransferHandle, TransferStart, TransferView, spawn};
 pub use apply::{MutationIds, own_request, requests};
 pub use inbound::event_of;
+pub use pace::Pace;

@@ -21,6 +21,12 @@ pub struct Pace {
     interval_ends: Mono,
 }
 
+impl Default for Pace {
+    fn default() -> Pace {
+        Pace::new()
+    }
+}
+
 impl Pace {
     pub fn new() -> Pace {
         Pace {

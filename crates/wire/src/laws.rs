@@ -464,6 +464,43 @@ fn the_bytes_of_tasks() {
 }
 
 #[test]
+fn the_bytes_of_repair() {
+    use crate::verbs::repair::*;
+    let blob = |bytes: &'static [u8]| Blob(Bytes::from_static(bytes));
+    let scope = Scope { ring_version: 1, table: TableId([2; 16]), truncated: Some(CLOCK) };
+    let (mut out, after) = (String::new(), Position { token: Token(3), key: blob(b"k") });
+    let ranges = vec![Tokens { first: Token(3), last: Token(4) }];
+    golden(&mut out, "hash_ranges", &HashRanges { scope, ranges, are_roots: true });
+    let hashes = vec![RangeHash { through: Some(Token(3)), hash: Some(5), keys: 6 }];
+    golden::<<HashRanges as Verb>::Answer>(&mut out, "range_hashes", &Ok(RangeHashes { hashes }));
+    golden(&mut out, "list_keys", &ListKeys { scope, ranges: vec![KeyRange { after: after.clone(), last: Token(4) }] });
+    let list = KeyList { keys: vec![KeyHash { key: blob(b"k"), hash: Some(5) }], through: Some(after) };
+    golden(&mut out, "key_lists", &KeyLists { lists: vec![list] });
+    let rows = RowRange { key: blob(b"k"), from: blob(b"a"), to: Some(blob(b"z")) };
+    golden(&mut out, "hash_rows", &HashRows { scope, rows: rows.clone(), chunk_bytes: 7 });
+    golden(&mut out, "chunk_hashes", &ChunkHashes { chunks: vec![ChunkHash { to: Some(blob(b"m")), hash: 5 }] });
+    golden(&mut out, "fetch_rows", &FetchRows { scope, ranges: vec![rows], skip_parts: 8 });
+    let range =
+        FetchedRange { parts: vec![blob(b"p")], split: Some(Split { parts: 9, hash: 5 }), rest: Some(blob(b"m")) };
+    golden(&mut out, "fetched_ranges", &FetchedRanges { ranges: vec![range] });
+    golden(&mut out, "push_rows", &Push { scope, mutations: vec![blob(b"mu")] });
+    for refused in [Refused::OtherScope, Refused::Busy, Refused::Unknown, Refused::Storage, Refused::Invalid] {
+        golden::<<Push as Verb>::Answer>(&mut out, "refused", &Err(refused));
+    }
+    golden(&mut out, "versions", &Versions { ring_version: 1, schema: 5 });
+    golden(&mut out, "catch_up", &CatchUp { missed_ms_ago: 10 });
+    golden(&mut out, "incomplete", &status::IncompleteRanges { partitions: vec![11], cause: "c".into() });
+    golden(
+        &mut out,
+        "start",
+        &StartTask { id: TaskId(1), order: TaskOrder::Repair { table: None }, target: "t".into() },
+    );
+    insta::with_settings!({ snapshot_path => "../testdata", prepend_module_to_snapshot => false, omit_expression => true }, {
+        insta::assert_snapshot!("protocol_1_repair", out);
+    });
+}
+
+#[test]
 fn the_bytes_of_the_ring_and_the_catalogue() {
     let (node, cluster) = (NodeId(uuid::Uuid::from_bytes([1; 16])), ClusterId(uuid::Uuid::from_bytes([2; 16])));
     let (ballot, ring) = (Ballot { round: 3, node }, Blob(Bytes::from_static(b"ring")));

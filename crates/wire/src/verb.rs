@@ -43,6 +43,7 @@ pub enum Service {
     Handoff,
     Status,
     Streaming,
+    Repair,
     /// An actor that was added to the nodes of a cluster, by the number that its crate chose: `ADDED_MIN` or above.
     Added(u8),
 }
@@ -136,6 +137,7 @@ impl Service {
             6 => Some(Service::Handoff),
             7 => Some(Service::Status),
             8 => Some(Service::Streaming),
+            9 => Some(Service::Repair),
             number @ 0x80..=0xff => Some(Service::Added(number)),
             _ => None,
         }
@@ -151,6 +153,7 @@ impl Service {
             Service::Handoff => "handoff",
             Service::Status => "status",
             Service::Streaming => "streaming",
+            Service::Repair => "repair",
             Service::Added(_) => "added",
         }
     }

@@ -7,7 +7,7 @@ use bytes::{Bytes, BytesMut};
 use kula_types::{NodeId, Timestamp};
 use kula_wire::{
     Frame, FrameDecoder, Kind, Lane, decode, encode, limits,
-    verbs::{catalog, gossip, link, replica, ring, status},
+    verbs::{catalog, gossip, link, repair, replica, ring, status},
 };
 use serde::{Serialize, de::DeserializeOwned};
 use std::fmt::Debug;
@@ -19,11 +19,12 @@ const FRAME_FACTOR: usize = 2;
 const BODY_FACTOR: usize = 64;
 
 /// The released bytes of protocol version 1, each with the name of its verb.
-const GOLDEN: [&str; 4] = [
+const GOLDEN: [&str; 5] = [
     include_str!("../../../crates/wire/testdata/protocol_1.snap"),
     include_str!("../../../crates/wire/testdata/protocol_1_gossip.snap"),
     include_str!("../../../crates/wire/testdata/protocol_1_ring_catalog.snap"),
     include_str!("../../../crates/wire/testdata/protocol_1_status.snap"),
+    include_str!("../../../crates/wire/testdata/protocol_1_repair.snap"),
 ];
 
 fn bodies() -> Vec<Bytes> {
@@ -78,6 +79,22 @@ fn of_values(input: &Input, meter: &Meter) -> bool {
 
 fn of_replicas(input: &Input, meter: &Meter) -> bool {
     any_of!(input, meter, replica::Apply, replica::Read, replica::ReadRange, replica::Answer)
+}
+
+fn of_repair(input: &Input, meter: &Meter) -> bool {
+    any_of!(
+        input,
+        meter,
+        repair::HashRanges,
+        repair::RangeHashes,
+        repair::ListKeys,
+        repair::KeyLists,
+        repair::HashRows,
+        repair::ChunkHashes,
+        repair::FetchRows,
+        repair::FetchedRanges,
+        repair::Push,
+    )
 }
 
 fn frames() -> Vec<Bytes> {
@@ -155,4 +172,5 @@ target!(a_body_of_links_of_any_bytes, 1, bodies(), of_links);
 target!(a_body_of_gossip_of_any_bytes, 1, bodies(), of_gossip);
 target!(a_body_of_ring_catalog_and_status_of_any_bytes, 1, bodies(), of_values);
 target!(a_body_of_replicas_of_any_bytes, 1, bodies(), of_replicas);
+target!(a_body_of_repair_of_any_bytes, 1, bodies(), of_repair);
 target!(a_hint_of_any_bytes, 1, hints(), hint);

@@ -159,6 +159,26 @@ impl<'a> Cluster<'a> {
         }
     }
 
+    /// For tests in which an owner must stay behind.
+    pub fn turn_anti_entropy_off(&self, keyspace: &str) {
+        let altered = self.node(1).kula(&["keyspace", "alter", keyspace, "--anti-entropy", "off"]);
+        assert!(altered.status.success(), "{}", String::from_utf8_lossy(&altered.stderr));
+    }
+
+    /// The first sentence of a node's status.
+    pub fn sentence(&self, number: usize) -> String {
+        self.node(number).get("/v1/status").json()["sentence"].as_str().unwrap_or_default().to_owned()
+    }
+
+    /// Waits until no range is incomplete or damaged on any node.
+    pub fn wait_complete(&self) {
+        wait_for("all ranges to be whole", Duration::from_secs(60), || {
+            (1..=self.size())
+                .map(|number| self.sentence(number))
+                .all(|said| !said.contains("incomplete") && !said.contains("damaged"))
+        });
+    }
+
     /// Whether node `asks` sees node `number` in this state.
     pub fn sees(&self, asks: usize, number: usize, state: &str) -> bool {
         let (name, states) = (name(number), states_of(self.node(asks)));

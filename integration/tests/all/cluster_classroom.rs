@@ -18,7 +18,7 @@ fn a_node_gets_what_it_missed_by_hints_alone_and_by_reads_alone() {
     let mut cluster = Cluster::start(&sandboxes);
     let keyspaces = [
         r#"{"name":"by_hints","rf":4,"read_repair":"off"}"#,
-        r#"{"name":"by_reads","rf":4,"read_repair":"all","hinted_handoff":false}"#,
+        r#"{"name":"by_reads","rf":4,"read_repair":"all","hinted_handoff":false,"anti_entropy":false}"#,
     ];
     for (settings, keyspace) in keyspaces.into_iter().zip(["by_hints", "by_reads"]) {
         let created = cluster.node(1).ask("POST", "/v1/keyspaces", &[], settings.as_bytes());

@@ -136,7 +136,12 @@ fn a_read_repairs_a_replica_that_missed_writes_for_which_nobody_kept_a_hint() {
     let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cluster_read_repair", 3);
     let mut cluster = Cluster::start(&sandboxes);
-    let made = cluster.node(1).ask("POST", "/v1/keyspaces", &[], b"{\"name\":\"bare\",\"hinted_handoff\":false}");
+    let made = cluster.node(1).ask(
+        "POST",
+        "/v1/keyspaces",
+        &[],
+        b"{\"name\":\"bare\",\"hinted_handoff\":false,\"anti_entropy\":false}",
+    );
     assert_eq!(made.status, 201, "{}", made.text());
     cluster.node(1).make_table("bare", "t", "causal");
     let keys = || (0..50).map(|number| format!("bare/t/k{number}"));

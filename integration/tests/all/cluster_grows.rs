@@ -128,7 +128,12 @@ fn one_node_becomes_three_and_alone_again_has_the_writes_that_it_missed() {
     let sandboxes = Sandboxes::new("cluster_from_one", 1);
     let mut cluster = Cluster::start(&sandboxes);
     // Without hints only a transfer can bring a node what it missed.
-    let created = cluster.node(1).ask("POST", "/v1/keyspaces", &[], br#"{"name":"t","hinted_handoff":false}"#);
+    let created = cluster.node(1).ask(
+        "POST",
+        "/v1/keyspaces",
+        &[],
+        br#"{"name":"t","hinted_handoff":false,"anti_entropy":false}"#,
+    );
     assert_eq!(created.status, 201, "{}", created.text());
     cluster.node(1).make_table("t", "lww", "lww");
     let write = |client: &Client, tag: &str| -> BTreeMap<String, String> {

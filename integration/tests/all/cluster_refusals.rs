@@ -237,7 +237,12 @@ fn a_cluster_restored_from_copies_of_different_moments_starts_once_its_loss_is_a
     (1..=3).for_each(|number| cluster.spawn_with(number, &["--accept-loss"]));
     (1..=3).for_each(|number| cluster.wait_ready(number));
     cluster.wait_whole();
-    // An accepted loss needs no second acceptance.
+    // No owner is whole, so none can tell the others what they lack.
+    assert_eq!(cluster.node(2).get("/kv/kv/default/k").problem(), (503, "K0701".into()));
+    wait_for("the status to name the next step", SOON, || cluster.sentence(1).contains("kula scrub --accept-loss"));
+    assert!(cluster.node(1).kula(&["scrub", "--accept-loss"]).status.success());
+    cluster.wait_complete();
+    // Later starts need no acceptance.
     std::thread::sleep(Duration::from_secs(3));
     cluster.kill_all();
     (1..=3).for_each(|number| cluster.spawn(number));

@@ -35,6 +35,7 @@ fn a_session_at_one_sees_its_own_writes_at_a_node_that_missed_them() {
     let sandboxes = Sandboxes::new("cluster_sessions", 3);
     let mut cluster = Cluster::start(&sandboxes);
     cluster.node(1).make_table("t", "lww", "lww");
+    ["kv", "t"].into_iter().for_each(|keyspace| cluster.turn_anti_entropy_off(keyspace));
     let paths = TABLES.map(|table| ["replaced", "deleted", "later"].map(|key| format!("{table}/{key}")));
     // A value is the level at which it was written.
     let before = paths.clone().map(|keys| keys.map(|path| written(&ask(&cluster, 1, "PUT", &path, ("all", "")))));

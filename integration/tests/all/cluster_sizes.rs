@@ -115,6 +115,7 @@ fn that_a_node_lacks_writes_is_remembered_until_it_is_healed() {
     let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cluster_lacking", 3);
     let mut cluster = Cluster::start_with(&sandboxes, &["--set", "hints.max_bytes=0"]);
+    cluster.turn_anti_entropy_off("kv");
     let status =
         |cluster: &Cluster<'_>| cluster.node(1).get("/v1/status").json()["sentence"].as_str().unwrap().to_owned();
     cluster.kill(2);

@@ -184,7 +184,8 @@ fn a_flipped_bit_in_any_file_of_a_member_loses_nothing() {
         assert_eq!(misread(cluster.node(3), &values), [], "{kind} at {}", flip.offset);
         println!("{kind} at {}: {outcome}", flip.offset);
         assert!(cluster.stop(3).success());
-        if kind == DATA {
+        // If a read has met the damaged block, the file is replaced by now.
+        if kind == DATA && flip.file.exists() {
             flip.turn();
         }
     }

@@ -17,6 +17,7 @@ mod cluster_forming;
 mod cluster_grows;
 mod cluster_lost;
 mod cluster_refusals;
+mod cluster_repair;
 mod cluster_sessions;
 mod cluster_sizes;
 mod cluster_sloppy;

@@ -24,6 +24,7 @@ pub const CRATES: &[&str] = &[
     "handoff",
     "replica",
     "streaming",
+    "repair",
     "coordinator",
     "kv",
     "operator",

@@ -172,6 +172,13 @@ async fn wire(disk: Arc<dyn Disk>, wiring: Wiring) -> Wired {
         config: CoordinatorConfig::default(),
     };
     let coordinators = layers::coordination(&mut base, &control, &data, parts);
+    let parts = layers::RepairParts {
+        handoff: Handoff::none(),
+        config: Default::default(),
+        incomplete: Arc::default(),
+        accepts_alone: false,
+    };
+    let repair = layers::repair(&mut base, &peers, &control, &data, parts);
     let parts = OperationParts {
         me: identity.node,
         name: "n1".into(),
@@ -181,6 +188,7 @@ async fn wire(disk: Arc<dyn Disk>, wiring: Wiring) -> Wired {
         handoff: Handoff::none(),
         readiness,
         transfer: Snapshot::new(Arc::default()),
+        repair,
         config: serde_json::json!({ "cluster": { "value": "test", "origin": "default" } }),
         auto_commit: false,
     };

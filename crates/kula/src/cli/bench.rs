@@ -29,6 +29,8 @@ pub enum BenchKind {
     Process(BenchProcess),
     /// How long it takes to find the owners of a key, in a ring of 64 nodes and 4,096 partitions
     Owners(BenchOwners),
+    /// Anti-entropy on a cluster of its own: what a comparison sends, how long it takes, and what requests notice of it
+    Repair(BenchRepair),
     /// How fast the commit log is replayed
     Replay(BenchReplay),
     /// How long a start takes, and what an idle node weighs
@@ -197,6 +199,19 @@ impl BenchCql {
     pub fn has(&self, part: CqlPart) -> bool {
         self.only.is_empty() || self.only.contains(&part)
     }
+}
+
+#[derive(Args, Debug)]
+pub struct BenchRepair {
+    /// How many keys of a kilobyte each of three nodes has
+    #[arg(long, default_value_t = 1_000_000)]
+    pub keys: u64,
+    /// How long requests are measured before the repair
+    #[arg(long, value_name = "SPAN", default_value = "5s", value_parser = humantime::parse_duration)]
+    pub span: Duration,
+    /// Requests a second beside the repair, sent on schedule
+    #[arg(long, value_name = "PER_SECOND", default_value_t = 1_000.0)]
+    pub rate: f64,
 }
 
 #[derive(Args, Debug)]

@@ -14,7 +14,7 @@ mod versions;
 pub use autoscale::Autoscale;
 pub use bench::{
     Bench, BenchClient, BenchCluster, BenchCql, BenchFaults, BenchGrow, BenchHttp, BenchKind, BenchOverload,
-    BenchOwners, BenchProcess, BenchReplay, BenchStart, CqlPart,
+    BenchOwners, BenchProcess, BenchRepair, BenchReplay, BenchStart, CqlPart,
 };
 pub use cluster::{Cluster, ClusterCommand, DIRECTORY};
 pub use cql::Cql;
@@ -122,6 +122,8 @@ pub enum Command {
     Flush(OnTable),
     Snapshot(Snapshot),
     Scrub(Scrub),
+    /// Compare all owners of each key now, and send each what it lacks
+    Repair(OnTable),
     /// Let nodes join, leave, be replaced, or own more or less
     #[command(subcommand)]
     Plan(Plan),

@@ -51,6 +51,7 @@ pub fn run(arguments: &Arguments) -> Result<Verdict, Failure> {
         Command::Flush(on) => tasks::start("flush", on, global),
         Command::Snapshot(snapshot) => tasks::snapshot(snapshot, global),
         Command::Scrub(scrub) => tasks::scrub(scrub, global),
+        Command::Repair(on) => tasks::start("repair", on, global),
         Command::Plan(plan) => plan::run(plan, global),
         Command::Autoscale(autoscale) => autoscale::run(autoscale, global),
         Command::Task(task) => tasks::run(task, global),

@@ -1,4 +1,4 @@
-//! Long jobs on every node: `kula compact`, `kula flush`, `kula snapshot`, `kula scrub`, `kula task`.
+//! Long jobs on every node: `kula compact`, `kula flush`, `kula snapshot`, `kula scrub`, `kula repair`, `kula task`.
 //!
 //! A command prints the task's id and, on a terminal, follows it until it is over. The task belongs to the nodes: Ctrl-C
 //! ends only the watching.
@@ -35,9 +35,9 @@ pub fn scrub(Scrub { on, accept_loss }: &Scrub, global: &Global) -> Result<Verdi
     // A scrub that failed may have given up nothing.
     if *accept_loss && begun != Verdict::Error {
         errln!(
-            "note: what these blocks held is absent on their nodes now, and a read at QUORUM may miss what one replica has"
+            "note: writes that only the ranges given up had are lost, and a read at QUORUM may miss what one replica has"
         );
-        errln!("  next: kula export -t KEYSPACE.TABLE -c all --newest - > /dev/null: brings it back, for each table");
+        errln!("  next: kula repair: brings each owner what the others have");
     }
     Ok(begun)
 }

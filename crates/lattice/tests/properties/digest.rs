@@ -1,7 +1,10 @@
 //! Property 4: digest(compact(x)) = digest(x); digests equal ⇔ normal forms equal.
 
 use bytes::Bytes;
-use kula_lattice::{Body, Cell, CellId, Context, Join, NewSibling, Partition, RangeFloors, Row, Seal, SortedMap};
+use kula_lattice::{
+    Body, Cell, CellId, Context, Digest, Join, NewSibling, Partition, RangeFloors, Row, RowDigests, Seal, Slice,
+    SortedMap,
+};
 use kula_testkit::{
     lattice::{history, partition, table_floor, timestamp},
     property,
@@ -50,6 +53,46 @@ fn digests_agree_with_facts(
     let equal = left.digest(table_floor, Seal::NONE) == right.digest(table_floor, Seal::NONE);
     prop_assert_eq!(equal, facts(left.clone(), table_floor) == facts(right.clone(), table_floor));
     Ok(())
+}
+
+/// The digests of a partition that is read in parts which begin at these positions.
+fn digests_in_parts(
+    state: &Partition,
+    table_floor: Option<Key>,
+    mut cuts: Vec<ClusteringKey>,
+) -> Vec<(ClusteringKey, Digest)> {
+    cuts.push(ClusteringKey::default());
+    cuts.sort();
+    cuts.dedup();
+    let mut rows = RowDigests::new(table_floor);
+    let mut digests: Vec<_> =
+        state.head_digest(table_floor).map(|head| (ClusteringKey::default(), head)).into_iter().collect();
+    for (at, from) in cuts.iter().enumerate() {
+        let to = cuts.get(at + 1).cloned().map_or(Bound::Unbounded, Bound::Excluded);
+        let slice = Slice { from: Bound::Included(from.clone()), to };
+        digests
+            .extend(rows.next(&state.clone().clip(&slice), &slice).into_iter().map(|row| (row.position, row.digest)));
+    }
+    digests
+}
+
+proptest! {
+    #![proptest_config(property())]
+
+    #[test]
+    fn row_digests_are_equal_if_and_only_if_digests_are_wherever_parts_end(
+        one in partition(),
+        more in partition(),
+        floor in table_floor(),
+        cuts in proptest::collection::vec(kula_testkit::lattice::clustering(), 0..4),
+    ) {
+        let whole = digests_in_parts(&one, floor, Vec::new());
+        prop_assert_eq!(&digests_in_parts(&one.clone().normal(floor, Seal::NONE), floor, cuts.clone()), &whole);
+        let mut other = one.clone();
+        other.join(more);
+        let is_equal = other.digest(floor, Seal::NONE) == one.digest(floor, Seal::NONE);
+        prop_assert_eq!(digests_in_parts(&other, floor, cuts) == whole, is_equal);
+    }
 }
 
 proptest! {

@@ -104,7 +104,7 @@ mod tests {
             ("KULA_CLUTSER", "prod"),
             ("KULA_NODE", "n1"),
             ("KULA_NODES", "3"),
-            ("KULA_REPAIR_INTERVAL", "10m"),
+            ("KULA_SECURITY_MODE", "on"),
             ("KULA_JOIN_AUTO_COMMIT", "true"),
             ("KULA_AT", "http://127.0.0.1:7080"),
             ("KULA_BINARY", "/bin/kula"),

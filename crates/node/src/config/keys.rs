@@ -95,6 +95,8 @@ pub const KEYS: &[Key] = &[
     number("gossip.down_sources", "2", "How many nodes must have lost a node before it counts as down: 1 to 5."),
     number("hints.max_bytes", "1073741824", "Bytes of hints kept for one node; past it they are counted, not kept."),
     number("hints.rate", "16777216", "Bytes of hints a second delivered to one node."),
+    text("repair.interval", "10m", "How often each pair of owners compares all that it shares: 1s to 720h."),
+    number("repair.budget", "33554432", "Bytes a second that comparisons read on this node, at least 1 MiB."),
     number(
         "storage.shards",
         "",
@@ -183,7 +185,7 @@ pub const KEYS: &[Key] = &[
 ];
 
 /// Sections of later versions. They are refused as "not there yet", never ignored.
-pub const LATER: &[&str] = &["repair"];
+pub const LATER: &[&str] = &["security"];
 
 /// The known key most similar to `wrong`, if any is similar enough.
 pub fn nearest(wrong: &str) -> Option<&'static str> {

@@ -13,6 +13,7 @@ use kula_coordinator::CoordinatorConfig;
 use kula_gossip::GossipConfig;
 use kula_handoff::HandoffConfig;
 use kula_placement::Partitioner;
+use kula_repair::RepairConfig;
 use kula_storage::StorageConfig;
 use serde::{Deserialize, Serialize};
 use std::{net::IpAddr, path::PathBuf, time::Duration};
@@ -28,6 +29,7 @@ pub struct Config {
     pub join: JoinSection,
     pub gossip: GossipConfig,
     pub hints: HandoffConfig,
+    pub repair: RepairConfig,
     pub storage: StorageConfig,
     pub coordinator: CoordinatorConfig,
     pub actors: ActorsSection,
@@ -150,6 +152,7 @@ impl Default for Config {
             join: JoinSection::default(),
             gossip: GossipConfig::default(),
             hints: HandoffConfig::default(),
+            repair: RepairConfig::default(),
             storage: StorageConfig::default(),
             coordinator: CoordinatorConfig::default(),
             actors: ActorsSection::default(),
@@ -235,6 +238,7 @@ impl Config {
         let of_section = |why: String| ConfigError::Value { at: "the configuration".into(), shown: String::new(), why };
         self.gossip.check().map_err(|error| of_section(error.to_string()))?;
         self.hints.check().map_err(|error| of_section(error.to_string()))?;
+        self.repair.check().map_err(|error| of_section(error.to_string()))?;
         self.coordinator.check().map_err(|error| of_section(error.to_string()))?;
         self.autoscale.check().map_err(|error| of_section(error.to_string()))?;
         self.storage.check().map_err(|error| of_section(error.to_string()))
@@ -337,7 +341,7 @@ mod tests {
             refused("", &[("KULA_STORAGE_SHARD", "2")], &[]),
             refused("", &[], &[("node.nmae", "x")]),
             refused("", &[], &[("listen.http", "x")]),
-            refused("[repair]\ninterval = 1", &[], &[]),
+            refused("[security]\nmode = 1", &[], &[]),
             refused("[gossip]\ninterval = 1", &[], &[]),
             refused("[gossip]\ninterval = \"1ms\"", &[], &[]),
             refused("[hints]\nrate = 1", &[], &[]),

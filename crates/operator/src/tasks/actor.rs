@@ -3,6 +3,7 @@
 
 use super::{
     machine::{Effect, Outcome, TaskMachine},
+    repair,
     snapshots::{self, NewSnapshot},
 };
 use crate::limits;
@@ -14,6 +15,7 @@ use kula_actor::{
 };
 use kula_clock::{Clock, ClusterClock};
 use kula_disk::Disk;
+use kula_repair::{RepairActor, SteerRepair};
 use kula_storage::{
     Command, CommandEnd, Flush, Progress, RunCommand, ScrubReport, SteerCommand, StorageError, StorageHandles,
 };
@@ -75,6 +77,7 @@ pub struct RemoveOne {
 #[derive(Clone)]
 pub struct TasksParts {
     pub storage: StorageHandles,
+    pub repair: ActorRef<RepairActor>,
     pub disk: Arc<dyn Disk>,
     pub clock: Arc<ClusterClock>,
 }
@@ -112,7 +115,7 @@ impl TasksActor {
                 Effect::Begin { id, order, target } => self.begin(id, order, target, ctx),
                 Effect::Steer(steer) => {
                     self.steered = Some(steer);
-                    self.steer_shards(steer);
+                    self.steer_running(steer);
                 }
             }
         }
@@ -123,25 +126,25 @@ impl TasksActor {
         answer
     }
 
-    /// Begins a task with a flush, so that the task covers every write acknowledged before the command.
     fn begin(&mut self, id: TaskId, order: TaskOrder, target: String, ctx: &mut KulaContext<Self>) {
         let progress = Progress::default();
         self.progress.insert(id, progress.clone());
-        if matches!(order.kind(), TaskKind::Compact | TaskKind::Scrub) {
+        if matches!(order.kind(), TaskKind::Compact | TaskKind::Scrub | TaskKind::Repair) {
             self.steered = None;
         }
-        let flushed = flush(self.parts.storage.clone(), progress).into_actor(self);
-        ctx.spawn(flushed.map(move |flushed, actor, ctx| match (flushed, order) {
+        let prepared = prepare(self.parts.clone(), order.clone(), progress).into_actor(self);
+        ctx.spawn(prepared.map(move |prepared, actor, ctx| match (prepared, order) {
             (Err(cause), _) => actor.ended(id, Outcome::Failed { cause }, ctx),
-            (Ok(()), TaskOrder::Flush) => actor.ended(id, Outcome::Done { note: None }, ctx),
-            (Ok(()), TaskOrder::Compact { table }) => actor.run_command(id, Command::Compact, table, ctx),
-            (Ok(()), TaskOrder::Scrub { table, accept_loss }) => {
-                actor.run_command(id, Command::Scrub { accept_loss }, table, ctx);
+            (Ok(note), TaskOrder::Flush) => actor.ended(id, Outcome::Done { note }, ctx),
+            (Ok(note), TaskOrder::Compact { table }) => actor.run_command(id, Command::Compact, table, note, ctx),
+            (Ok(note), TaskOrder::Scrub { table, accept_loss }) => {
+                actor.run_command(id, Command::Scrub { accept_loss }, table, note, ctx);
             }
-            (Ok(()), TaskOrder::Snapshot { table }) => {
+            (Ok(_), TaskOrder::Snapshot { table }) => {
                 let made = actor.parts.clock.wall();
                 actor.make_snapshot(NewSnapshot { id, table, target, made }, ctx);
             }
+            (Ok(_), TaskOrder::Repair { table }) => actor.run_repair(id, table, ctx),
         }));
         if !self.is_measuring {
             self.is_measuring = true;
@@ -162,8 +165,22 @@ impl TasksActor {
         }));
     }
 
-    /// Has all shards run a command, and ends the task after the last of them.
-    fn run_command(&mut self, id: TaskId, command: Command, table: Option<TableId>, ctx: &mut KulaContext<Self>) {
+    fn run_repair(&mut self, id: TaskId, table: Option<TableId>, ctx: &mut KulaContext<Self>) {
+        let progress = self.progress.entry(id).or_default().clone();
+        let end = repair::run(&self.parts.repair, table, progress).into_actor(self);
+        self.steered.into_iter().for_each(|steer| self.steer_running(steer));
+        ctx.spawn(end.map(move |outcome, actor, ctx| actor.ended(id, outcome, ctx)));
+    }
+
+    /// Has all shards run a command, and ends the task after the last of them. `note` is from `prepare`.
+    fn run_command(
+        &mut self,
+        id: TaskId,
+        command: Command,
+        table: Option<TableId>,
+        note: Option<String>,
+        ctx: &mut KulaContext<Self>,
+    ) {
         let progress = Progress::default();
         self.progress.insert(id, progress.clone());
         let ends = self.parts.storage.shards.iter().map(|shard| {
@@ -172,13 +189,19 @@ impl TasksActor {
             drop(shard.tell_forced(RunCommand { command, table, progress: progress.clone(), reply }));
             end
         });
-        let ends = join_all(ends.collect::<Vec<_>>()).into_actor(self);
+        let (ends, repair) = (join_all(ends.collect::<Vec<_>>()), self.parts.repair.clone());
+        let end = async move {
+            match scrubbed(ends.await) {
+                Ok(report) => judged(&report, repair::restore(&repair, table, &report).await, note),
+                Err(outcome) => outcome,
+            }
+        };
         // The task may have been paused or cancelled before the shards knew of it.
-        self.steered.into_iter().for_each(|steer| self.steer_shards(steer));
-        ctx.spawn(ends.map(move |ends, actor, ctx| actor.ended(id, outcome(ends), ctx)));
+        self.steered.into_iter().for_each(|steer| self.steer_running(steer));
+        ctx.spawn(end.into_actor(self).map(move |outcome, actor, ctx| actor.ended(id, outcome, ctx)));
     }
 
-    fn steer_shards(&self, steer: Steer) {
+    fn steer_running(&self, steer: Steer) {
         let steer = match steer {
             Steer::Pause => kula_storage::Steer::Pause,
             Steer::Resume => kula_storage::Steer::Resume,
@@ -187,6 +210,7 @@ impl TasksActor {
         for shard in &self.parts.storage.shards {
             drop(shard.tell_forced(SteerCommand { steer }));
         }
+        drop(self.parts.repair.tell_forced(SteerRepair { steer }));
     }
 
     fn ended(&mut self, id: TaskId, outcome: Outcome, ctx: &mut KulaContext<Self>) {
@@ -229,7 +253,25 @@ async fn flush(storage: StorageHandles, progress: Progress) -> Result<(), String
     join_all(flushed).await.into_iter().collect()
 }
 
-fn outcome(ends: Vec<Result<Result<CommandEnd, StorageError>, Lost>>) -> Outcome {
+/// Does what must precede a task, and returns a note for its end. A flush lets the task cover every write that was
+/// acknowledged before the command.
+async fn prepare(parts: TasksParts, order: TaskOrder, progress: Progress) -> Result<Option<String>, String> {
+    match order {
+        // A comparison reads the memtables too.
+        TaskOrder::Repair { .. } => Ok(None),
+        TaskOrder::Scrub { table, accept_loss: true } => {
+            let given_up = repair::accept_loss(&parts.repair, table).await?;
+            flush(parts.storage, progress).await?;
+            Ok((given_up > 0).then(|| format!("{} given up", counted(given_up, "incomplete range"))))
+        }
+        TaskOrder::Scrub { .. } | TaskOrder::Compact { .. } | TaskOrder::Flush | TaskOrder::Snapshot { .. } => {
+            flush(parts.storage, progress).await.map(|()| None)
+        }
+    }
+}
+
+/// The findings of all shards together, or the outcome of a command that did not come to its end.
+fn scrubbed(ends: Vec<Result<Result<CommandEnd, StorageError>, Lost>>) -> Result<ScrubReport, Outcome> {
     let (mut is_cancelled, mut scrubbed) = (false, ScrubReport::default());
     for end in ends {
         match end {
@@ -240,32 +282,38 @@ fn outcome(ends: Vec<Result<Result<CommandEnd, StorageError>, Lost>>) -> Outcome
                 scrubbed.damaged.extend(damaged);
             }
             Ok(Ok(CommandEnd::Cancelled)) => is_cancelled = true,
-            Ok(Err(error)) => return Outcome::Failed { cause: error.to_string() },
-            Err(lost) => return Outcome::Failed { cause: lost.to_string() },
+            Ok(Err(error)) => return Err(Outcome::Failed { cause: error.to_string() }),
+            Err(lost) => return Err(Outcome::Failed { cause: lost.to_string() }),
         }
     }
-    if is_cancelled { Outcome::Cancelled } else { judged(&scrubbed) }
+    if is_cancelled { Err(Outcome::Cancelled) } else { Ok(scrubbed) }
 }
 
 /// The outcome of a scrub, which has failed if damage remains. Only blocks that a scrub has named can be given up, so
 /// the first one after a start never does, and the cause names the next step.
-fn judged(ScrubReport { written_anew, given_up, damaged }: &ScrubReport) -> Outcome {
-    if let Some(first) = damaged.first() {
-        let blocks = counted(damaged.len(), "damaged block");
+fn judged(
+    ScrubReport { written_anew, given_up, damaged }: &ScrubReport,
+    is_restored: bool,
+    note: Option<String>,
+) -> Outcome {
+    let blocks = counted(damaged.len(), "damaged block");
+    if let Some(first) = damaged.first().filter(|_| !is_restored) {
         let can_give_up = damaged.iter().any(|block| block.id.is_some());
         let next =
             if can_give_up { "; now that a scrub named them, `kula scrub --accept-loss` gives them up" } else { "" };
         let cause = format!("{blocks}, whose keys are unknown on this node; its log names all; {first}{next}");
         return Outcome::Failed { cause };
     }
-    let note = match (written_anew, given_up) {
+    let restored = (!damaged.is_empty()).then(|| format!("{blocks} restored from other owners"));
+    let rewritten = match (written_anew, given_up) {
         (0, _) => None,
         (tables, 0) => Some(format!("{} written anew, nothing is lost", counted(*tables, "SSTable"))),
         (tables, blocks) => {
             Some(format!("{} written anew without {}", counted(*tables, "SSTable"), counted(*blocks, "damaged block")))
         }
     };
-    Outcome::Done { note }
+    let notes: Vec<String> = [restored, rewritten, note].into_iter().flatten().collect();
+    Outcome::Done { note: (!notes.is_empty()).then(|| notes.join("; ")) }
 }
 
 fn counted(count: usize, what: &str) -> String {

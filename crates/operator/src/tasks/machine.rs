@@ -164,7 +164,7 @@ impl TaskMachine {
 impl Task {
     fn is_long(&self) -> bool {
         match self.order {
-            TaskOrder::Compact { .. } | TaskOrder::Scrub { .. } => true,
+            TaskOrder::Compact { .. } | TaskOrder::Scrub { .. } | TaskOrder::Repair { .. } => true,
             TaskOrder::Flush | TaskOrder::Snapshot { .. } => false,
         }
     }

@@ -3,6 +3,7 @@
 
 mod actor;
 mod machine;
+mod repair;
 mod snapshots;
 mod views;
 

@@ -94,7 +94,8 @@ impl Operator {
             "flush" => TaskOrder::Flush,
             "snapshot" => TaskOrder::Snapshot { table },
             "scrub" => TaskOrder::Scrub { table, accept_loss },
-            "repair" | "backup" | "bootstrap" => return Err(OperatorError::TaskNotThereYet { kind }),
+            "repair" => TaskOrder::Repair { table },
+            "backup" | "bootstrap" => return Err(OperatorError::TaskNotThereYet { kind }),
             _ => return Err(OperatorError::Setting { name: "task", accepts: accepted_kinds() }),
         };
         let salt = self.parts().disk.salt().map_err(|error| OperatorError::Internal { what: error.to_string() })?;

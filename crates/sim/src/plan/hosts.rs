@@ -76,6 +76,7 @@ pub(super) fn hosts(nodes: usize, shape: Shape, random: &mut Random) -> Vec<Host
             coordinators,
             sizes,
             window,
+            repair: None,
         })
         .collect()
 }

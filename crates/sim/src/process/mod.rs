@@ -8,6 +8,7 @@ mod coordinator;
 mod handoff;
 mod mailboxes;
 mod peers;
+mod repair;
 mod replica;
 mod start;
 mod storage;
@@ -164,6 +165,22 @@ pub enum Message {
         ticket: step::Ticket,
         hint: kula_handoff::record::Hint,
     },
+    // Anti-entropy.
+    Repair {
+        event: Box<kula_repair::machine::Event>,
+    },
+    RepairTick,
+    RepairWoken {
+        reply: Reply<()>,
+    },
+    ForRepair {
+        shard: usize,
+        request: Box<kula_storage::RepairRequest>,
+    },
+    /// A read has met damage.
+    Misread {
+        error: StorageError,
+    },
     // Transport.
     Inbound {
         service: Service,
@@ -219,6 +236,7 @@ pub enum Queue {
     Values,
     Handoff,
     Streaming,
+    Repair,
     Transport,
     Members,
     /// Peers' requests to replicas.
@@ -234,6 +252,7 @@ impl Message {
             | Message::Logged { shard, .. }
             | Message::FlushForLog { shard }
             | Message::Settle { shard, .. }
+            | Message::ForRepair { shard, .. }
             | Message::ShardWoken { shard, .. }
             | Message::SpaceChanged { shard, .. } => Queue::Shard(*shard),
             Message::JobEnded { job, .. } => Queue::Shard(usize::from(job.shard())),
@@ -246,6 +265,11 @@ impl Message {
             Message::Streaming { .. }
             | Message::Timer(Timer::Streaming)
             | Message::Inbound { service: Service::Streaming, .. } => Queue::Streaming,
+            Message::Repair { .. }
+            | Message::RepairTick
+            | Message::RepairWoken { .. }
+            | Message::Misread { .. }
+            | Message::Inbound { service: Service::Repair, .. } => Queue::Repair,
             Message::Coordinator { index, .. } | Message::Timer(Timer::Coordinator(index)) => {
                 Queue::Coordinator(*index)
             }
@@ -405,6 +429,7 @@ pub enum Seen {
     Streamed {
         rows: u64,
     },
+    Repair(kula_repair::machine::Note),
     /// So many tables were replaced by what they were merged to.
     Merged {
         tables: usize,
@@ -475,6 +500,8 @@ pub struct Process {
     values: values::Values,
     pub handoff: handoff::HandoffHost,
     streaming: streaming::StreamingHost,
+    /// None in a seed without anti-entropy.
+    pub repair: Option<kula_repair::machine::Machine>,
     pub peers: peers::Peers,
     belonging: Belonging,
     timers: BTreeMap<Timer, Micros>,
@@ -555,6 +582,11 @@ impl Process {
             Message::Accepted { connection } => self.accepted(connection, step),
             Message::Connected { attempt, accepted, connection } => self.connected(attempt, accepted, connection, step),
             Message::Arrived { connection, piece } => self.arrived(connection, piece, step),
+            Message::Repair { event } => self.repair(*event, step),
+            Message::RepairTick => self.repair_tick(step),
+            Message::RepairWoken { reply } => reply.send(()),
+            Message::ForRepair { shard, request } => self.for_repair(shard, *request, step),
+            Message::Misread { error } => self.storage.shards.iter_mut().for_each(|shard| shard.met(&error)),
             Message::Members => self.look_at_members(step),
             Message::Timer(timer) => self.timer(timer, step),
         }
@@ -566,6 +598,7 @@ impl Process {
         self.start_storage(step);
         self.start_handoff(step);
         self.streaming(kula_streaming::machine::Event::Tick, step);
+        self.repair_tick(step);
         self.look_at_members(step);
         self.gossip(kula_gossip::machine::Event::Tick, step);
     }
@@ -577,6 +610,7 @@ impl Process {
             Service::Catalog => self.catalog_heard(inbound, step),
             Service::Replica => self.replica_heard(inbound, step),
             Service::Streaming => self.streaming_heard(inbound, step),
+            Service::Repair => self.repair(kula_repair::machine::Event::Inbound(inbound), step),
             Service::Link | Service::Handoff | Service::Status | Service::Added(_) => drop(inbound),
         }
     }

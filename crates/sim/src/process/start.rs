@@ -14,11 +14,12 @@ use crate::{
 };
 use kula_catalog::CatalogError;
 use kula_clock::{Clock, ClusterClock, Entropy, Random, SeededEntropy};
-use kula_disk::{SimDisk, log::Loss};
+use kula_disk::{SimDisk, atomic::StateError, log::Loss};
 use kula_fault::{Mutant, planted};
 use kula_gossip::{About, GossipConfig, Membership, machine};
 use kula_handoff::{HandoffConfig, HandoffError, Sizes, dispatcher::Dispatcher, machine::Window, store::HintStore};
 use kula_placement::{Partitioner, RingNode, Secret};
+use kula_repair::{RepairConfig, incomplete};
 use kula_ring::{Belonging, Drawn, Join, MachineInit, OpenOptions, RingError};
 use kula_storage::{StorageConfig, StorageError};
 use kula_transport::{LocalNode, link::machine::backoff};
@@ -37,6 +38,8 @@ pub struct Host {
     pub coordinators: usize,
     pub sizes: Sizes,
     pub window: Window,
+    /// None: no anti-entropy, so that it hides no mistake of the other mechanisms.
+    pub repair: Option<RepairConfig>,
 }
 
 /// Why a process did not start.
@@ -59,6 +62,9 @@ pub fn start(
     loss: Loss,
 ) -> Result<Process, StartFailure> {
     let shared: Arc<dyn kula_disk::Disk> = Arc::new(disk.clone());
+    if loss == Loss::Accept && host.repair.is_some() {
+        incomplete::before_accepting_loss(disk).map_err(|error| StartFailure::Ring(StateError::from(error).into()))?;
+    }
     let mut opened =
         kula_storage::open(Arc::clone(&shared), &host.storage, &**clock, loss).map_err(StartFailure::Storage)?;
     let identity = opened.identity();
@@ -108,6 +114,18 @@ pub fn start(
     let peers = Peers::new(myself, Arc::clone(&opened.ages), backoff(move || entropy.roll()));
     let (replay_sharding, hlc) = (opened.engine.sharding, Arc::clone(&opened.hlc));
     opened.engine.set_tables(&Arc::new(schema.table_settings()));
+    let post = Post::default();
+    let repair = host.repair.map(|config| {
+        let accepts_alone = loss == Loss::Accept && (ring.nodes.len() == 1 || opened.identity().cluster.is_none());
+        let incomplete = Arc::new(incomplete::at_start(disk, accepts_alone)?);
+        opened.engine.set_incomplete(&incomplete);
+        let (me, actor, post) = (identity.node, Actor::of(identity.node, !id.boot), post.clone());
+        let (sharding, ring, schema) = (replay_sharding, ring.clone(), schema.clone());
+        let init =
+            kula_repair::machine::Init { me, sharding, config, ring, schema, incomplete, accepts_alone, actor, now };
+        Ok(kula_repair::machine::Machine::new(init, move || post.message(kula_repair::machine::Event::Woken)))
+    });
+    let repair = repair.transpose().map_err(|error: StateError| StartFailure::Ring(error.into()))?;
     let (identity_file, sync, engine, _) = opened.into_parts();
     let shard_count = engine.shards.len();
     let time = Arc::new(ClusterClock::new(Arc::clone(clock) as Arc<dyn Clock>, Some(hlc.last())));
@@ -122,7 +140,8 @@ pub fn start(
         ring: Arc::clone(&ring),
         schema: Arc::clone(&schema),
         membership: Membership::alone(introduction.clone(), about.clone()),
-        post: Post::default(),
+        post,
+        repair,
         identity: identity_file,
         storage: Storage::new(disk.clone(), engine.shards, engine.commit_log, sync, now),
         replicas: (0..shard_count)

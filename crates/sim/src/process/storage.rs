@@ -127,7 +127,10 @@ impl Process {
     pub(super) fn run_read(&mut self, read: Box<WaitingRead>, step: &mut Step) {
         match self.storage.stall(self.now()) {
             Some(wait) => step.later.push((wait, Message::RunRead { read })),
-            None => drop(read.run()),
+            None => {
+                let error = read.run().err().filter(|_| self.repair.is_some());
+                step.later.extend(error.map(|error| (0, Message::Misread { error })));
+            }
         }
     }
 

@@ -61,7 +61,7 @@ impl Process {
         }
     }
 
-    fn hint_counts(&self) -> HintCounts {
+    pub(super) fn hint_counts(&self) -> HintCounts {
         let now = self.wall();
         let targets = self.handoff.service.dispatcher.owed().map(|(target, owed)| TargetHints {
             target,

@@ -125,7 +125,7 @@ pub fn spawn(
     let (identity, commit_log) = (identity_actor, log_actor.clone());
     let mut handles = StorageHandles { shards: Vec::new(), identity, commit_log, losses: losses.clone(), sharding };
     let (log, flush, compaction) = (log_actor.clone(), flush_actor, compaction_actor);
-    let actors = Actors { log, flush, compaction, readers, losses, is_stopping };
+    let actors = Actors { log, flush, compaction, readers, losses, disk, is_stopping };
     let mut children = vec![identity_child, drained(log_child, log_actor), flush_child, compaction_child];
     children.extend(reader_children);
     for (shard, thread) in shards.into_iter().zip(threads.shards) {

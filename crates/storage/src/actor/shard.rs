@@ -9,8 +9,8 @@ use super::{
     worker::{Free, JobEnded, ReadEnded, RunJob, RunRead},
 };
 use crate::{
-    Apply, CleanUp, Drain, DropTables, Flush, GetNewest, Read, ReadRange, RunCommand, SetTables, Settle, Statistics,
-    SteerCommand, StorageError, TakeSnapshot, WritesChecked,
+    Apply, CleanUp, Drain, DropTables, Flush, GetNewest, Read, ReadRange, RepairRequest, RunCommand, SetTables, Settle,
+    Statistics, SteerCommand, StorageError, TakeSnapshot, WritesChecked,
     engine::{Job, LossSearch, SpaceStatus},
     limits,
     machine::{Effect, ShardMachine, WaitingRead},
@@ -20,7 +20,7 @@ use actix::{Actor, AsyncContext, Handler, Message};
 use bytes::Bytes;
 use kula_actor::{ActorRef, KulaContext, Lost, Reply};
 use kula_clock::Clock;
-use kula_disk::log::Position;
+use kula_disk::{Disk, log::Position};
 use kula_lattice::SlicePage;
 use slog::Logger;
 use std::{
@@ -55,6 +55,8 @@ pub(super) struct Actors {
     /// Run reads that wait for the device.
     pub readers: Vec<Reader>,
     pub losses: Losses,
+    /// Takes the hash trees when the node stops.
+    pub disk: Arc<dyn Disk>,
     /// Makes the running merge stop.
     pub is_stopping: Arc<AtomicBool>,
 }
@@ -271,7 +273,11 @@ impl ShardActor {
     }
 
     fn answer_drain(&mut self) {
-        if self.machine.is_drained() {
+        if self.machine.is_drained() && self.draining.as_ref().is_some_and(|replies| !replies.is_empty()) {
+            if let Err(error) = self.machine.store_trees(&*self.actors.disk) {
+                slog::warn!(self.logger, "the hash trees are not stored, so the next start reads all data again: {error}";
+                    "event" => "trees_not_stored");
+            }
             for reply in self.draining.iter_mut().flat_map(mem::take) {
                 reply.send(());
             }
@@ -345,6 +351,17 @@ impl Handler<ReadRange> for ShardActor {
 
     fn handle(&mut self, read: ReadRange, ctx: &mut Self::Context) {
         if let Some(read) = self.machine.read_range(read) {
+            self.read_elsewhere(read, ctx);
+        }
+    }
+}
+
+impl Handler<RepairRequest> for ShardActor {
+    type Result = ();
+
+    fn handle(&mut self, request: RepairRequest, ctx: &mut Self::Context) {
+        let lowest_clock = self.clock.lowest();
+        if let Some(read) = self.step(ctx, |machine, effects| machine.repair(request, lowest_clock, effects)) {
             self.read_elsewhere(read, ctx);
         }
     }

@@ -2,7 +2,8 @@
 //!
 //! As long as an SSTable contains its damaged block, each read of the block reports the damage. If its index or
 //! statistics are damaged too, the SSTable is unreadable and must be rebuilt from its readable blocks. The new SSTable
-//! shows no trace of the others, so the manifest remembers their token ranges until an operator gives them up.
+//! shows no trace of the others, so the manifest remembers their token ranges until other owners have sent
+//! their data, or an operator gives them up.
 
 use super::{
     scrub::BlockId,
@@ -23,6 +24,17 @@ pub struct DamagedRange {
     pub tokens: TokenSpan,
     /// Highest timestamp in the old file, which is an upper bound for the block. None if it could not be read.
     pub highest: Option<Timestamp>,
+}
+
+/// A change of a manifest's damaged ranges.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DamageChange {
+    /// An SSTable is replaced by one without this block, and its files are set aside.
+    Isolated(DamagedRange),
+    /// Other owners have sent the block's data.
+    Restored(BlockId),
+    /// An operator has accepted the block's loss, or its table is dropped.
+    GivenUp(BlockId),
 }
 
 /// Stands for an unknown timestamp. It is not a valid one.

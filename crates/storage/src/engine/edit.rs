@@ -4,13 +4,16 @@
 
 use super::{
     compaction::{PartlyMerged, Piece},
+    damaged_range::DamageChange,
     flush::FlushError,
     layout,
     manifest::Manifest,
     sstable::{self, FileId, Sstable, SstableMeta},
+    tables,
 };
 use kula_disk::Disk;
 use kula_types::Token;
+use std::collections::BTreeSet;
 
 /// Makes a piece live. After an error the job can be repeated.
 pub struct EditJob {
@@ -19,6 +22,11 @@ pub struct EditJob {
     added: Option<SstableMeta>,
     removed: Vec<FileId>,
     partly_merged: Vec<SstableMeta>,
+    /// Removed SSTables that may have the only copy of a damaged block.
+    set_aside: BTreeSet<FileId>,
+    /// SSTables that were set aside, and whose damaged blocks are all restored.
+    restored: BTreeSet<FileId>,
+    has_given_up: bool,
 }
 
 /// The result of an edit, which is durable.
@@ -29,6 +37,8 @@ pub struct Edited {
     pub removed: Vec<FileId>,
     /// New manifest entries of the SSTables whose beginning a merge has used up.
     pub partly_merged: Vec<SstableMeta>,
+    /// Whether damaged blocks were given up, so that the new SSTable lacks data of the removed ones.
+    pub has_given_up: bool,
 }
 
 impl EditJob {
@@ -45,8 +55,26 @@ impl EditJob {
             }
         }
         manifest.tables.extend(piece.added);
-        manifest.damaged.retain(|range| !piece.given_up.contains(&range.block));
-        EditJob { manifest, added: piece.added, removed: piece.used_up.clone(), partly_merged }
+        let (mut set_aside, mut restored, mut has_given_up) = (BTreeSet::new(), BTreeSet::new(), false);
+        for change in &piece.damage {
+            match change {
+                DamageChange::Isolated(range) => {
+                    manifest.damaged.push(*range);
+                    set_aside.insert(range.block.file);
+                }
+                DamageChange::Restored(block) => {
+                    manifest.damaged.retain(|range| range.block != *block);
+                    restored.insert(block.file);
+                }
+                DamageChange::GivenUp(block) => {
+                    manifest.damaged.retain(|range| range.block != *block);
+                    has_given_up = true;
+                }
+            }
+        }
+        restored.retain(|file| manifest.damaged.iter().all(|range| range.block.file != *file));
+        let (added, removed) = (piece.added, piece.used_up.clone());
+        EditJob { manifest, added, removed, partly_merged, set_aside, restored, has_given_up }
     }
 
     pub fn shard(&self) -> u16 {
@@ -61,11 +89,24 @@ impl EditJob {
         self.manifest.write(disk)?;
         self.remove(disk, &directory);
         let (manifest, removed) = (self.manifest.clone(), self.removed.clone());
-        Ok(Edited { manifest, added, removed, partly_merged: self.partly_merged.clone() })
+        Ok(Edited {
+            manifest,
+            added,
+            removed,
+            partly_merged: self.partly_merged.clone(),
+            has_given_up: self.has_given_up,
+        })
     }
 
     /// Deletes the replaced files. Readers that have a file open can go on. The next start deletes files that remain.
     fn remove(&self, disk: &dyn Disk, directory: &str) {
-        self.removed.iter().for_each(|file| drop(sstable::remove(disk, directory, *file)));
+        for file in &self.removed {
+            if self.set_aside.contains(file) {
+                drop(tables::set_aside(disk, directory, *file));
+            } else {
+                drop(sstable::remove(disk, directory, *file));
+            }
+        }
+        self.restored.iter().for_each(|file| tables::remove_set_aside(disk, directory, *file));
     }
 }

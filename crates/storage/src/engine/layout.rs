@@ -31,6 +31,11 @@ pub fn manifest_in(directory: &str, shard: u16) -> String {
     format!("{}/{MANIFEST}", shard_dir_in(directory, shard))
 }
 
+/// The file in which a shard keeps its hash trees from an ordered stop to the next start.
+pub fn hash_trees(shard: u16) -> String {
+    format!("{}/hash-trees", shard_dir(shard))
+}
+
 pub fn shard_dir_in(directory: &str, shard: u16) -> String {
     match directory {
         "" => shard_dir(shard),

@@ -129,6 +129,11 @@ impl Memtable {
         self.tables.keys().copied()
     }
 
+    /// The token of each partition, with its table.
+    pub fn tokens(&self) -> impl Iterator<Item = (TableId, kula_types::Token)> {
+        self.tables.iter().flat_map(|(table, partitions)| partitions.keys().map(|key| (*table, key.token)))
+    }
+
     pub fn is_empty(&self) -> bool {
         self.until.is_none()
     }

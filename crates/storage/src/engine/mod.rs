@@ -11,6 +11,8 @@ pub mod compaction;
 mod damaged_range;
 mod edit;
 mod flush;
+mod hash_tree;
+mod incomplete;
 mod job;
 pub(crate) mod layout;
 mod link;
@@ -34,9 +36,11 @@ mod tables;
 pub use commit_log::{
     CommitLog, CommitLogConfig, LogExtent, RecordError, Records, SharedExtent, Unflushed, parse_record,
 };
-pub use damaged_range::DamagedRange;
+pub use damaged_range::{DamageChange, DamagedRange};
 pub use edit::{EditJob, Edited};
 pub use flush::{FlushError, FlushJob, Flushed};
+pub use hash_tree::{ClaimId, Leaf, RangeHash, TreeRead, TreeStep};
+pub use incomplete::{Incomplete, IncompleteReads};
 pub use job::{Done, Job, JobError};
 pub use link::LinkJob;
 pub use loss::{KeyFinding, LossSearch, LossStep};

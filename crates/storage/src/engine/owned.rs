@@ -32,7 +32,51 @@ impl FromIterator<TokenSpan> for TokenSet {
     }
 }
 
+impl From<TokenSpan> for TokenSet {
+    fn from(span: TokenSpan) -> Self {
+        [span].into_iter().collect()
+    }
+}
+
 impl TokenSet {
+    /// The spans in ascending order. No two of them touch.
+    pub fn spans(&self) -> &[TokenSpan] {
+        &self.spans
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.spans.is_empty()
+    }
+
+    #[must_use]
+    pub fn union(&self, other: &TokenSet) -> TokenSet {
+        self.spans.iter().chain(&other.spans).copied().collect()
+    }
+
+    #[must_use]
+    pub fn intersection(&self, other: &TokenSet) -> TokenSet {
+        self.spans.iter().flat_map(|span| other.within(*span)).collect()
+    }
+
+    #[must_use]
+    pub fn without(&self, other: &TokenSet) -> TokenSet {
+        let (mut rest, mut first) = (Vec::new(), Some(Token::MIN));
+        for span in &other.spans {
+            let last = span.first.0.checked_sub(1).map(Token);
+            rest.extend(first.zip(last).map(|(first, last)| TokenSpan { first, last }));
+            first = span.last.0.checked_add(1).map(Token);
+        }
+        rest.extend(first.map(|first| TokenSpan { first, last: Token::MAX }));
+        self.intersection(&rest.into_iter().collect())
+    }
+
+    /// The parts of the set that lie within these tokens, in ascending order.
+    pub fn within(&self, tokens: TokenSpan) -> impl Iterator<Item = TokenSpan> {
+        let from = self.spans.partition_point(|span| span.last < tokens.first);
+        let overlapping = self.spans[from..].iter().take_while(move |span| span.first <= tokens.last);
+        overlapping.map(move |span| TokenSpan { first: span.first.max(tokens.first), last: span.last.min(tokens.last) })
+    }
+
     pub fn contains(&self, token: Token) -> bool {
         self.overlaps(TokenSpan { first: token, last: token })
     }
@@ -84,6 +128,17 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn sets_are_combined_token_by_token(one in vec(span(), 0..6), other in vec(span(), 0..6)) {
+            let (one, other): (TokenSet, TokenSet) = (one.into_iter().collect(), other.into_iter().collect());
+            for token in (-21..21).chain([i64::MIN, i64::MAX]).map(Token) {
+                let (in_one, in_other) = (one.contains(token), other.contains(token));
+                prop_assert_eq!(one.union(&other).contains(token), in_one || in_other);
+                prop_assert_eq!(one.intersection(&other).contains(token), in_one && in_other);
+                prop_assert_eq!(one.without(&other).contains(token), in_one && !in_other);
+            }
+        }
+
         #[test]
         fn a_set_is_the_union_of_its_spans(spans in vec(span(), 0..8), asked in span()) {
             let set: TokenSet = spans.iter().copied().collect();

@@ -1,11 +1,12 @@
 //! Reads every byte of an SSTable, and rewrites the SSTable if that repairs it.
 //!
 //! All other files can be rebuilt from the data. A damaged block of the data may have held the only copy of something,
-//! so its SSTable stays as it is until an operator accepts the loss.
+//! so its SSTable stays as it is until an operator accepts the loss. Where other owners can send the block's data, the
+//! block is *isolated* instead: the SSTable is rewritten without it, and the manifest remembers its tokens.
 
 use super::{
     compaction::{MergeError, Piece},
-    damaged_range::DamagedRange,
+    damaged_range::{DamageChange, DamagedRange},
     flush::draw_file_id,
     layout,
     sstable::{
@@ -50,6 +51,8 @@ pub struct ScrubJob {
     pub compression: Compression,
     /// Damaged blocks whose loss the operator accepted.
     pub given_up: BTreeSet<BlockId>,
+    /// Whether damaged blocks become damaged ranges of the manifest.
+    pub isolates: bool,
 }
 
 /// Result of scrubbing one SSTable.
@@ -90,11 +93,18 @@ impl ScrubJob {
         let rebuild = Rebuild { disk, prefix: directory, file, generation: self.generation, options };
         let Rebuilt { table: added, damage, .. } = rebuild.run(&self.meta)?;
         let lost: Vec<DamagedBlock> = damage.iter().map(DamagedBlock::of).collect();
-        if !lost.iter().all(|block| block.id.is_some_and(|id| self.given_up.contains(&id))) {
+        if !lost.iter().all(|block| block.id.is_some_and(|id| self.isolates || self.given_up.contains(&id))) {
             return Ok(Scrubbed::Damaged { blocks: lost });
         }
         disk.sync_dir(directory)?;
-        let piece = Piece { added, used_up: vec![self.meta.file], ..Piece::of_nothing(self.shard) };
+        let mut piece = Piece { added, used_up: vec![self.meta.file], ..Piece::of_nothing(self.shard) };
+        if self.isolates {
+            let highest = Sstable::highest_timestamp_of(disk, directory, &self.meta);
+            let ranges = damage.iter().filter_map(|error| DamagedRange::of(self.meta.table, highest, error));
+            piece.damage.extend(ranges.map(DamageChange::Isolated));
+        } else {
+            piece.damage.extend(lost.iter().filter_map(|block| block.id).map(DamageChange::GivenUp));
+        }
         Ok(Scrubbed::Anew { piece, lost })
     }
 }

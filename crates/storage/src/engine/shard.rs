@@ -6,12 +6,15 @@
 //! log rebuilds the same shard.
 
 mod outranking;
+mod repair;
 
 use super::{
     compaction::{self, Candidate, Merge, MergeBounds, MergeSpace, MergeSpaceShare, Piece, Plan, RunStep},
-    damaged_range::DamagedRange,
+    damaged_range::{DamageChange, DamagedRange},
     edit::{EditJob, Edited},
     flush::{FlushJob, Flushed},
+    hash_tree::HashTrees,
+    incomplete::{Incomplete, IncompleteReads},
     layout,
     link::LinkJob,
     loss::{self, LossSearch, LossStep},
@@ -84,6 +87,8 @@ pub struct Shard {
     flush_at_most: usize,
     manifest: Manifest,
     owned: OwnedTokens,
+    trees: HashTrees,
+    incomplete: Arc<Incomplete>,
     /// A job other than a flush holds the manifest (an edit, or hard links for a snapshot), so no flush may begin.
     is_editing: bool,
 }
@@ -129,6 +134,8 @@ impl Shard {
             flush_at_most: usize::MAX,
             manifest,
             owned: OwnedTokens::default(),
+            trees: HashTrees::default(),
+            incomplete: Arc::default(),
             is_editing: false,
         };
         for sstable in tables {
@@ -143,6 +150,7 @@ impl Shard {
     /// of, and `now` the time when the write became durable.
     pub fn join(&mut self, until: Position, mutation: Mutation, encoded_bytes: usize, now: Mono) {
         assert!(until >= self.manifest.flushed, "a record that is in tables is not joined again");
+        self.trees.mark(mutation.table, mutation.token);
         if let Some(records) = mutation.records() {
             // The bodies have buffers of their own.
             self.active.join(until, records, 0, now);
@@ -179,9 +187,20 @@ impl Shard {
         slice: &Slice,
         limit: SliceLimit,
     ) -> Result<ReadStep, StorageError> {
-        if let Some(range) = self.damaged_at(table, key.token).next() {
-            return Err(range.error(self.index));
+        if let Some(unknown) = self.first_unknown(table, TokenSpan { first: key.token, last: key.token }) {
+            return Err(unknown.error);
         }
+        self.begin_read_of_stored(table, key, slice, limit)
+    }
+
+    /// Like `begin_read`, also where the shard is incomplete.
+    fn begin_read_of_stored(
+        &self,
+        table: TableId,
+        key: &DecoratedKey,
+        slice: &Slice,
+        limit: SliceLimit,
+    ) -> Result<ReadStep, StorageError> {
         let mut found = self.in_memory(table, key, slice, limit);
         let sstables = join_sstables(&mut found, self.sstables(table), key, limit, false)
             .map_err(|error| StorageError::of_sstable(self.index, table, error))?;
@@ -198,13 +217,6 @@ impl Shard {
         self.manifest.damaged.iter().filter(move |range| range.table == table && range.tokens.contains(token))
     }
 
-    /// The lowest damaged range that overlaps the tokens `from..=through`.
-    fn first_damaged(&self, table: TableId, from: Token, through: Token) -> Option<&DamagedRange> {
-        let tokens = TokenSpan { first: from, last: through };
-        let overlaps = |range: &&DamagedRange| range.table == table && range.tokens.overlaps(tokens);
-        self.manifest.damaged.iter().filter(overlaps).min_by_key(|range| range.tokens.first)
-    }
-
     /// Reads a page of whole partitions: those after the key `after`, up to the token `through` or to a wide partition.
     pub fn read_range(
         &self,
@@ -213,7 +225,7 @@ impl Shard {
         through: Token,
         budget: PageBudget,
     ) -> Result<RangePage, StorageError> {
-        self.begin_read_range(table, after, through, budget)?.run()
+        self.begin_read_range(table, after, through, budget, IncompleteReads::Refused)?.run()
     }
 
     /// The part of `read_range` that needs no disk: the memtables are read, and the SSTables are left to
@@ -224,10 +236,12 @@ impl Shard {
         after: DecoratedKey,
         through: Token,
         budget: PageBudget,
+        incomplete: IncompleteReads,
     ) -> Result<RangeRead, StorageError> {
-        let (through, damage) = match self.first_damaged(table, after.token, through) {
-            Some(range) if range.tokens.first <= after.token => return Err(range.error(self.index)),
-            Some(range) => (Token(range.tokens.first.0 - 1), Some(range.error(self.index))),
+        let unknown = self.first_unknown(table, TokenSpan { first: after.token, last: through });
+        let (through, damage) = match unknown.filter(|_| incomplete == IncompleteReads::Refused) {
+            Some(unknown) if unknown.tokens.first <= after.token => return Err(unknown.error),
+            Some(unknown) => (Token(unknown.tokens.first.0 - 1), Some(unknown.error)),
             None => (through, None),
         };
         let from = Bound::Excluded(after.clone());
@@ -249,10 +263,14 @@ impl Shard {
         table: TableId,
         key: DecoratedKey,
         from: ClusteringKey,
+        incomplete: IncompleteReads,
     ) -> Result<PartRead, StorageError> {
         let slice = Slice { from: Bound::Included(from), to: Bound::Unbounded };
         let limit = SliceLimit { rows: limits::SLICE_ROWS_MAX, bytes: self.wide_bytes(), is_reverse: false };
-        let step = self.begin_read(table, &key, &slice, limit)?;
+        let step = match incomplete {
+            IncompleteReads::Refused => self.begin_read(table, &key, &slice, limit)?,
+            IncompleteReads::Served => self.begin_read_of_stored(table, &key, &slice, limit)?,
+        };
         Ok(PartRead { key, slice, step })
     }
 
@@ -570,7 +588,7 @@ impl Shard {
     pub fn scrub(&self, file: FileId, given_up: BTreeSet<BlockId>) -> Option<ScrubJob> {
         let meta = *self.manifest.tables.iter().find(|meta| meta.file == file)?;
         let (generation, compression) = (self.next_generation(), self.settings.compression(meta.table));
-        Some(ScrubJob { shard: self.index, meta, generation, compression, given_up })
+        Some(ScrubJob { shard: self.index, meta, generation, compression, given_up, isolates: false })
     }
 
     pub fn live(&self) -> &[SstableMeta] {
@@ -608,14 +626,14 @@ impl Shard {
         let truncated = truncated.map(|sstable| sstable.meta()).filter(|meta| !dropped.contains(&meta.table));
         let used_up: Vec<FileId> = gone.chain(truncated).map(|meta| meta.file).collect();
         let ranges = self.manifest.damaged.iter().filter(|range| dropped.contains(&range.table));
-        let given_up: Vec<BlockId> = ranges.map(|range| range.block).collect();
-        let has_any = !used_up.is_empty() || !given_up.is_empty();
-        has_any.then_some(Piece { used_up, given_up, ..Piece::of_nothing(self.index) })
+        let damage: Vec<DamageChange> = ranges.map(|range| DamageChange::GivenUp(range.block)).collect();
+        let has_any = !used_up.is_empty() || !damage.is_empty();
+        has_any.then_some(Piece { used_up, damage, ..Piece::of_nothing(self.index) })
     }
 
     /// Manifest change that forgets damaged ranges, because an operator accepted their loss.
     pub fn piece_giving_up(&self, given_up: Vec<BlockId>) -> Piece {
-        Piece { given_up, ..Piece::of_nothing(self.index) }
+        Piece { damage: given_up.into_iter().map(DamageChange::GivenUp).collect(), ..Piece::of_nothing(self.index) }
     }
 
     /// Token ranges whose data was lost with a damaged block.
@@ -663,10 +681,11 @@ impl Shard {
 
     /// Adopts the manifest and the SSTables that the last `edit` made durable.
     pub fn install_edit(&mut self, edited: Edited) {
-        let Edited { manifest, added, removed, partly_merged } = edited;
+        let Edited { manifest, added, removed, partly_merged, has_given_up } = edited;
         assert!(self.is_editing, "an edit was begun");
         assert_eq!(manifest.generation, self.manifest.generation + 1, "nobody else changes the manifest");
         self.is_editing = false;
+        self.mark_dropped(&manifest, has_given_up);
         self.manifest = manifest;
         for sstables in self.tables.values_mut() {
             sstables.retain(|sstable| !removed.contains(&sstable.meta().file));

@@ -8,6 +8,7 @@ use super::{
     compaction::{Merge, MergeBounds, MergeError},
     edit::EditJob,
     flush::{FlushError, FlushJob, Flushed},
+    incomplete::Incomplete,
     layout,
     pool::MemtablePool,
     shard::{Shard, ShardBudget, Shared},
@@ -15,7 +16,7 @@ use super::{
     sstable::{self, BlockCache},
     tables::{ShardStart, TableFinding},
 };
-use crate::{FlushReport, StorageConfig, StorageError};
+use crate::{FlushReport, StorageConfig, StorageError, limits};
 use bytes::Bytes;
 use kula_disk::{
     Disk,
@@ -93,7 +94,8 @@ impl Engine {
         for shard in 0..sharding.shards() {
             let start = ShardStart { disk: &*disk, shard, compression: config.compression, loss, has_log: !is_new };
             let shared = Shared { cache: &cache, pool: &pool, merge_space: &merge_space };
-            let (shard, mut findings) = Shard::open(start, budget, shared, is_new)?;
+            let (mut shard, mut findings) = Shard::open(start, budget, shared, is_new)?;
+            shard.open_trees(&*disk, limits::TREE_LEAVES_MAX / usize::from(sharding.shards()));
             shards.push(shard);
             tables.append(&mut findings);
         }
@@ -290,6 +292,11 @@ impl Engine {
     /// them.
     pub fn set_tables(&mut self, settings: &Arc<BTreeMap<TableId, TableSettings>>) {
         self.shards.iter_mut().for_each(|shard| shard.set_tables(settings.clone()));
+    }
+
+    /// Sets the ranges that count for no read. Must be called before the shards run.
+    pub fn set_incomplete(&mut self, incomplete: &Arc<Incomplete>) {
+        self.shards.iter_mut().for_each(|shard| shard.set_incomplete(incomplete.clone()));
     }
 
     /// Runs all merges of a shard that are due, unless a flush is running. `level_bytes` is the size of the lowest

@@ -169,16 +169,26 @@ impl ShardStart<'_> {
         sstable::remove(self.disk, &layout::shard_dir(self.shard), file)
     }
 
-    /// Renames the files of an SSTable, so that no later start deletes them as the remains of a flush.
     fn set_aside(self, file: FileId) -> Result<(), DiskError> {
-        let directory = layout::shard_dir(self.shard);
-        for name in self.disk.list(&directory)? {
-            if Component::parse_file_name(&name).is_some_and(|(of, _)| of == file) {
-                let name = format!("{directory}/{name}");
-                self.disk.rename(&name, &format!("{name}.unreadable"))?;
-            }
+        set_aside(self.disk, &layout::shard_dir(self.shard), file)
+    }
+}
+
+/// Renames the files of an SSTable, so that no later start deletes them as the remains of a flush.
+pub(super) fn set_aside(disk: &dyn Disk, directory: &str, file: FileId) -> Result<(), DiskError> {
+    for name in disk.list(directory)? {
+        if Component::parse_file_name(&name).is_some_and(|(of, _)| of == file) {
+            let name = format!("{directory}/{name}");
+            disk.rename(&name, &format!("{name}.unreadable"))?;
         }
-        self.disk.sync_dir(&directory)
+    }
+    disk.sync_dir(directory)
+}
+
+/// Deletes the files that `set_aside` renamed. A file that remains only takes space.
+pub(super) fn remove_set_aside(disk: &dyn Disk, directory: &str, file: FileId) {
+    for component in Component::ALL {
+        drop(disk.unlink(&format!("{}.unreadable", component.file_name(directory, file))));
     }
 }
 

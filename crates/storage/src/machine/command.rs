@@ -46,6 +46,7 @@ enum Work {
         is_run: bool,
     },
     Scrub {
+        table: Option<TableId>,
         /// Damaged blocks whose loss the operator accepted.
         given_up: BTreeSet<BlockId>,
         /// The blocks of `given_up` whose file is gone: only the manifest still lists their token ranges.
@@ -109,6 +110,10 @@ impl RunningCommand {
             Steer::Resume => self.is_paused = false,
             Steer::Cancel => self.is_cancelled = true,
         }
+    }
+
+    pub fn is_scrubbing(&self) -> bool {
+        matches!(self.work, Work::Scrub { .. }) && !self.is_paused
     }
 
     pub fn is_working(&self) -> bool {
@@ -269,7 +274,7 @@ impl RunningCommand {
     }
 
     /// Answers the command. Returns the damaged blocks that a completed scrub found.
-    pub fn end(self) -> Option<BTreeSet<BlockId>> {
+    pub fn end(self, shard: &Shard) -> Option<BTreeSet<BlockId>> {
         self.progress.wait_for(None);
         if self.is_cancelled {
             self.reply.send(Ok(CommandEnd::Cancelled));
@@ -286,7 +291,15 @@ impl RunningCommand {
                 self.reply.send(Ok(CommandEnd::Done));
                 None
             }
-            Work::Scrub { report, .. } => {
+            Work::Scrub { table, mut report, .. } => {
+                // An SSTable whose blocks were being isolated when the command came is gone by now.
+                for range in
+                    shard.damaged_ranges().iter().filter(|range| table.is_none_or(|table| range.table == table))
+                {
+                    if report.damaged.iter().all(|block| block.id != Some(range.block)) {
+                        report.damaged.push(range.into());
+                    }
+                }
                 let damaged = report.damaged.iter().filter_map(|block| block.id).collect();
                 self.reply.send(Ok(CommandEnd::Scrubbed(report)));
                 Some(damaged)
@@ -302,7 +315,7 @@ fn scrub(shard: &Shard, table: Option<TableId>, given_up: BTreeSet<BlockId>) -> 
     let (ranges, left): (Vec<&DamagedRange>, Vec<_>) = of_table.partition(|range| given_up.contains(&range.block));
     let damaged = left.into_iter().map(DamagedBlock::from).collect();
     let ranges = ranges.into_iter().map(|range| range.block).collect();
-    Work::Scrub { given_up, ranges, report: ScrubReport { damaged, ..ScrubReport::default() } }
+    Work::Scrub { table, given_up, ranges, report: ScrubReport { damaged, ..ScrubReport::default() } }
 }
 
 fn bytes_of(files: &BTreeSet<FileId>, shard: &Shard) -> u64 {

@@ -27,7 +27,7 @@ impl ShardMachine {
             self.begin_flush(effects);
         }
         if let Some(command) = self.command.take_if(|command| command.is_over(&self.shard))
-            && let Some(damaged) = command.end()
+            && let Some(damaged) = command.end(&self.shard)
         {
             self.known_damage = damaged;
         }
@@ -41,7 +41,7 @@ impl ShardMachine {
             }
             return;
         }
-        match self.next_step(lowest_clock, effects) {
+        match self.next_repair_step().or_else(|| self.next_step(lowest_clock, effects)) {
             Some(Step::Merge(merge)) => self.write_piece(merge.in_pieces_of(self.piece_bytes()), lowest_clock, effects),
             Some(Step::Scrub(job)) => {
                 self.merge = MergeState::Writing;

@@ -63,7 +63,9 @@ pub fn walk(
         if let Some(key) = resume.clone().filter(|_| page.rest.is_some()) {
             let mut whole = Partition::default();
             while let Some(from) = page.rest.take() {
-                let part = shard.begin_read_part(table, key.clone(), from)?.run()?;
+                let part = shard
+                    .begin_read_part(table, key.clone(), from, kula_storage::engine::IncompleteReads::Refused)?
+                    .run()?;
                 part.rows.into_iter().for_each(|(_, partition)| whole.join(partition));
                 page.rest = part.rest;
             }

@@ -3,6 +3,7 @@
 pub mod catalog;
 pub mod gossip;
 pub mod link;
+pub mod repair;
 pub mod replica;
 pub mod ring;
 pub mod status;

@@ -156,6 +156,33 @@ pub struct Newest {
     pub timestamp: Option<Timestamp>,
 }
 
+/// Asks for the ranges that count for no read at the receiver.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AskIncomplete;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IncompleteRanges {
+    /// The ring partitions in which some table is incomplete, ascending.
+    #[serde(deserialize_with = "crate::list::grown")]
+    pub partitions: Vec<u32>,
+    /// Why they are incomplete and what they wait for, as text for operators.
+    pub cause: String,
+}
+
+impl IncompleteRanges {
+    /// Whether the list and the text are within their bounds. Other answers are ignored.
+    pub fn is_sound(&self) -> bool {
+        self.partitions.len() <= 1 << 16 && self.partitions.is_sorted() && self.cause.len() <= 2 * TEXT_BYTES_MAX
+    }
+}
+
+impl Verb for AskIncomplete {
+    const CODE: u16 = 0x0708;
+    const NAME: &'static str = "ask_incomplete";
+    const LANE: Lane = Lane::Request;
+    type Answer = IncompleteRanges;
+}
+
 impl Verb for AskNewest {
     const CODE: u16 = 0x0707;
     const NAME: &'static str = "ask_newest";

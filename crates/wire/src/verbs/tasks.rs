@@ -24,6 +24,7 @@ pub enum TaskKind {
     Flush,
     Snapshot,
     Scrub,
+    Repair,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -58,6 +59,8 @@ pub enum TaskOrder {
     /// Reads every byte of a table, or of all of them, and mends what can be mended. `accept_loss` gives up the damaged
     /// blocks that the last scrub named.
     Scrub { table: Option<TableId>, accept_loss: bool },
+    /// Compares a table, or all of them, with the other owners, and exchanges what differs.
+    Repair { table: Option<TableId> },
 }
 
 /// The receiver did not start the task: as many tasks as it keeps are not over yet.
@@ -190,12 +193,14 @@ impl TaskOrder {
             TaskOrder::Flush => TaskKind::Flush,
             TaskOrder::Snapshot { .. } => TaskKind::Snapshot,
             TaskOrder::Scrub { .. } => TaskKind::Scrub,
+            TaskOrder::Repair { .. } => TaskKind::Repair,
         }
     }
 }
 
 impl TaskKind {
-    pub const ALL: [TaskKind; 4] = [TaskKind::Compact, TaskKind::Flush, TaskKind::Snapshot, TaskKind::Scrub];
+    pub const ALL: [TaskKind; 5] =
+        [TaskKind::Compact, TaskKind::Flush, TaskKind::Snapshot, TaskKind::Scrub, TaskKind::Repair];
 
     pub const fn name(self) -> &'static str {
         match self {
@@ -203,6 +208,7 @@ impl TaskKind {
             TaskKind::Flush => "flush",
             TaskKind::Snapshot => "snapshot",
             TaskKind::Scrub => "scrub",
+            TaskKind::Repair => "repair",
         }
     }
 }

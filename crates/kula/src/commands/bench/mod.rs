@@ -15,6 +15,7 @@ mod overload;
 mod own_node;
 mod owners;
 mod process;
+mod repair;
 mod replay;
 mod report;
 mod start;
@@ -37,6 +38,7 @@ pub fn run(bench: &Bench, global: &Global) -> Result<Verdict, Failure> {
         BenchKind::Overload(wanted) => overload::run(wanted, global),
         BenchKind::Owners(wanted) => owners::run(wanted),
         BenchKind::Process(wanted) => process::run(wanted),
+        BenchKind::Repair(wanted) => repair::run(wanted, global),
         BenchKind::Replay(wanted) => replay::run(wanted),
         BenchKind::Start(wanted) => start::run(wanted),
     }

@@ -12,7 +12,7 @@ use super::{
 use crate::{
     StorageError,
     engine::{
-        BlockId,
+        DamageChange,
         flush::draw_file_id,
         layout,
         owned::OwnedTokens,
@@ -84,8 +84,8 @@ pub struct Piece {
     pub used_up: Vec<FileId>,
     /// The other inputs are merged up to this token.
     pub partly_merged: Option<PartlyMerged>,
-    /// Damaged ranges to remove from the manifest, because an operator accepted their loss.
-    pub given_up: Vec<BlockId>,
+    /// Changes of the manifest's damaged ranges.
+    pub damage: Vec<DamageChange>,
     /// Whether this is the last piece of the merge.
     pub is_last: bool,
 }
@@ -93,7 +93,7 @@ pub struct Piece {
 impl Piece {
     /// The last piece of a change that adds and removes no SSTable.
     pub fn of_nothing(shard: u16) -> Piece {
-        Piece { shard, added: None, used_up: Vec::new(), partly_merged: None, given_up: Vec::new(), is_last: true }
+        Piece { shard, added: None, used_up: Vec::new(), partly_merged: None, damage: Vec::new(), is_last: true }
     }
 
     /// Whether the manifest can stay as it is.
@@ -250,7 +250,7 @@ impl Merge {
             let begun = self.inputs.iter().filter(|input| input.meta.first <= through);
             PartlyMerged { files: begun.map(|input| input.meta.file).collect(), through }
         });
-        Ok(Piece { shard: self.shard, added, used_up, partly_merged, given_up: Vec::new(), is_last: end.is_none() })
+        Ok(Piece { added, used_up, partly_merged, is_last: end.is_none(), ..Piece::of_nothing(self.shard) })
     }
 
     /// Whether enough of the SSTable was given up that a rewrite pays. Some of its keys are looked at, because the tokens

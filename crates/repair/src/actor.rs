@@ -1,0 +1,243 @@
+//! The shell of anti-entropy: a timer, peers and operators → machine → peers, shards and replicas.
+
+use crate::{
+    Heal, RepairConfig, RunRepair, SteerRepair, Trouble, incomplete, limits,
+    machine::{Effect, Event, Init, Machine, Note, View},
+    metrics::Metrics,
+};
+use actix::prelude::{Actor, AsyncContext, Handler};
+use kula_actor::{
+    ActorRef, ActorThread, ChildSpec, KulaContext, MailboxConfig, Message, OnPanic, Registry, Reply, Snapshot,
+    Subscriber, child, supervised,
+};
+use kula_catalog::SchemaHandle;
+use kula_clock::{Clock, Entropy};
+use kula_disk::Disk;
+use kula_handoff::{Handoff, HintCounts};
+use kula_replica::Replicas;
+use kula_ring::RingHandle;
+use kula_storage::{StorageHandles, engine::Incomplete};
+use kula_transport::{InboundBatch, LinkState, Peers};
+use kula_types::NodeId;
+use kula_wire::{Lane, Service, verbs::status::IncompleteRanges};
+use slog::Logger;
+use std::{collections::BTreeMap, sync::Arc};
+
+/// The parts of a node that anti-entropy needs.
+#[derive(Clone)]
+pub struct Spawn {
+    pub config: RepairConfig,
+    /// The ranges that the shards were told at the start.
+    pub incomplete: Arc<Incomplete>,
+    /// As in `incomplete::at_start`.
+    pub accepts_alone: bool,
+    pub disk: Arc<dyn Disk>,
+    pub clock: Arc<dyn Clock>,
+    pub entropy: Arc<dyn Entropy>,
+    pub ring: RingHandle,
+    pub schema: SchemaHandle,
+    pub peers: Peers,
+    pub storage: StorageHandles,
+    pub replicas: Replicas,
+    pub handoff: Handoff,
+    pub registry: Registry,
+    pub log: Logger,
+}
+
+/// The handle of anti-entropy, for operators.
+#[derive(Clone)]
+pub struct Repair {
+    pub actor: ActorRef<RepairActor>,
+    pub incomplete: Snapshot<IncompleteRanges>,
+}
+
+pub struct RepairActor {
+    parts: Spawn,
+    /// Made at the first step, because it needs the actor's own address.
+    machine: Option<Machine>,
+    /// The latest state, with which the machine begins again after a panic.
+    incomplete: Snapshot<Incomplete>,
+    published: Snapshot<IncompleteRanges>,
+    hints: Snapshot<HintCounts>,
+    /// By peer: the trouble that was logged last, so that each is logged once.
+    troubles: BTreeMap<NodeId, Trouble>,
+    metrics: Metrics,
+}
+
+#[derive(Message)]
+#[rtype(result = "()")]
+struct Woken;
+
+/// Creates the actor `repair`. It needs a thread of its own, because it hashes data and syncs a small file.
+pub fn spawn(parts: Spawn, thread: ActorThread, registry: &Registry) -> (Repair, ChildSpec) {
+    let (incomplete, published) = (Snapshot::new(parts.incomplete.clone()), Snapshot::new(Arc::default()));
+    let (peers, shown) = (parts.peers.clone(), published.clone());
+    let mailbox = MailboxConfig { cap: limits::MAILBOX };
+    let (actor, child) = child(registry, "repair", mailbox, OnPanic::Restart, thread, move || RepairActor {
+        machine: None,
+        incomplete: incomplete.clone(),
+        published: published.clone(),
+        hints: parts.handoff.counts(),
+        troubles: BTreeMap::new(),
+        metrics: Metrics::new(&parts.registry),
+        parts: parts.clone(),
+    });
+    peers.register(Service::Repair, Subscriber::from(&actor));
+    (Repair { actor, incomplete: shown }, child)
+}
+
+impl RepairActor {
+    fn run(&mut self, event: Event, ctx: &mut KulaContext<Self>) {
+        let parts = &self.parts;
+        let (now, ring, schema, hints) =
+            (parts.clock.mono(), parts.ring.load(), parts.schema.load(), self.hints.load());
+        let machine = self.machine.get_or_insert_with(|| {
+            let (me, handle) = (parts.peers.me().node, ctx.actor_ref().clone());
+            let init = Init {
+                me,
+                sharding: parts.storage.sharding(),
+                config: parts.config,
+                ring: ring.clone(),
+                schema: schema.clone(),
+                incomplete: self.incomplete.load(),
+                accepts_alone: parts.accepts_alone,
+                // The ids of these mutations are in no chain, so without entropy a repetition would show in logs only.
+                actor: kula_types::Actor::of(me, parts.entropy.draw().unwrap_or_default()),
+                now,
+            };
+            // Past the mailbox's bound: the machine wakes once until it is polled again. Fails only while the node stops.
+            Machine::new(init, move || drop(handle.tell_forced(Woken)))
+        });
+        let linked_since = |node| match parts.peers.link_state(node)? {
+            LinkState::Up { since } => Some(since),
+            LinkState::Connecting | LinkState::Refused(_) | LinkState::Down { .. } => None,
+        };
+        let wall = parts.clock.wall();
+        let view = View { now, wall, ring: &ring, schema: &schema, hints: &hints, linked_since: &linked_since };
+        let mut effects = Vec::new();
+        machine.step(view, event, &mut effects);
+        effects.into_iter().for_each(|effect| self.carry_out(effect, ctx));
+    }
+
+    fn carry_out(&mut self, effect: Effect, ctx: &mut KulaContext<Self>) {
+        let parts = &self.parts;
+        match effect {
+            Effect::Ask { to, verb, body, deadline, reply } => {
+                parts.peers.request(to, Lane::Bulk, verb, body, deadline, reply);
+            }
+            // Fails only while the node stops.
+            Effect::Shard { shard, request } => drop(parts.storage.shards[usize::from(shard)].tell_forced(request)),
+            Effect::Apply { shard, requests } => parts.replicas.send_or_refuse(usize::from(shard), requests),
+            Effect::Wake { after, reply } => drop(ctx.run_later(after, |_, _| reply.send(()))),
+            Effect::Store(state) => {
+                if let Err(error) = incomplete::store(&*parts.disk, &state) {
+                    slog::warn!(parts.log, "the next start compares the incomplete ranges again: {error}";
+                        "event" => "incomplete_not_stored");
+                }
+                self.incomplete.store(state);
+            }
+            Effect::Publish(ranges) => self.publish(ranges),
+            Effect::CaughtUp { target } => {
+                slog::info!(parts.log, "a node has the writes for which no hints were kept"; "event" => "caught_up",
+                    "peer" => parts.ring.peek().name_of(target));
+                parts.handoff.healed(target, Reply::ignored());
+            }
+            Effect::Note(note) => self.note(note),
+        }
+    }
+
+    fn publish(&self, ranges: IncompleteRanges) {
+        let (log, count) = (&self.parts.log, ranges.partitions.len());
+        if count == 0 {
+            slog::info!(log, "all ranges are whole"; "event" => "whole");
+        } else if ranges.cause != self.published.peek().cause {
+            slog::warn!(log, "ranges count for no read here: {}", ranges.cause; "event" => "incomplete", "ranges" => count);
+        }
+        self.metrics.incomplete.set(i64::try_from(count).unwrap_or(i64::MAX));
+        self.published.store(Arc::new(ranges));
+    }
+
+    fn note(&mut self, note: Note) {
+        let log = &self.parts.log;
+        match note {
+            Note::Compared { peer, totals, trouble } => {
+                let name = self.parts.ring.peek().name_of(peer);
+                self.metrics.count(totals);
+                if totals.differences > 0 {
+                    slog::info!(log, "replicas differed: {totals}"; "event" => "anti_entropy_repaired", "peer" => &name);
+                }
+                let Some(trouble) = trouble else {
+                    self.metrics.passes.inc();
+                    self.troubles.remove(&peer);
+                    return;
+                };
+                self.metrics.unfinished.inc();
+                if self.troubles.insert(peer, trouble) != Some(trouble) {
+                    slog::info!(log, "not everything is compared with {name}: {trouble}"; "event" => "anti_entropy_unfinished");
+                }
+            }
+            Note::Pulled { totals } => self.metrics.count(totals),
+            Note::Whole { table, tokens, is_given_up: true } => {
+                slog::warn!(log, "incomplete ranges are served as they are"; "event" => "loss_accepted", "table" => %table,
+                    "spans" => tokens.spans().len());
+            }
+            Note::Whole { .. } => {}
+            Note::Trees { leaves } => drop(self.metrics.leaves.set(i64::try_from(leaves).unwrap_or(i64::MAX))),
+        }
+    }
+
+    fn tick(&mut self, ctx: &mut KulaContext<Self>) {
+        self.run(Event::Tick, ctx);
+        ctx.run_later(limits::TICK, Self::tick);
+    }
+}
+
+impl Actor for RepairActor {
+    type Context = KulaContext<Self>;
+
+    fn started(&mut self, ctx: &mut Self::Context) {
+        self.tick(ctx);
+    }
+}
+
+supervised!(RepairActor);
+
+impl Handler<Woken> for RepairActor {
+    type Result = ();
+
+    fn handle(&mut self, Woken: Woken, ctx: &mut Self::Context) {
+        self.run(Event::Woken, ctx);
+    }
+}
+
+impl Handler<InboundBatch> for RepairActor {
+    type Result = ();
+
+    fn handle(&mut self, InboundBatch { frames }: InboundBatch, ctx: &mut Self::Context) {
+        frames.into_iter().for_each(|inbound| self.run(Event::Inbound(inbound), ctx));
+    }
+}
+
+impl Handler<RunRepair> for RepairActor {
+    type Result = ();
+
+    fn handle(&mut self, run: RunRepair, ctx: &mut Self::Context) {
+        self.run(Event::Run(run), ctx);
+    }
+}
+
+impl Handler<SteerRepair> for RepairActor {
+    type Result = ();
+
+    fn handle(&mut self, SteerRepair { steer }: SteerRepair, ctx: &mut Self::Context) {
+        self.run(Event::Steer(steer), ctx);
+    }
+}
+
+impl Handler<Heal> for RepairActor {
+    type Result = ();
+
+    fn handle(&mut self, heal: Heal, ctx: &mut Self::Context) {
+        self.run(Event::Heal(heal), ctx);
+    }
+}

@@ -1,0 +1,41 @@
+//! The `[repair]` section of the configuration. Every key has a default; an unknown key is an error.
+
+use crate::limits;
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct RepairConfig {
+    /// Time from the beginning of one comparison with a peer to that of the next: a second to 30 days.
+    #[serde(with = "kula_types::span")]
+    pub interval: Duration,
+    /// Bytes a second that all comparisons together read on this node, as they are in memory. At least 1 MiB.
+    pub budget: u64,
+}
+
+impl Default for RepairConfig {
+    fn default() -> Self {
+        RepairConfig { interval: limits::INTERVAL_DEFAULT, budget: limits::BUDGET_DEFAULT }
+    }
+}
+
+/// A value is outside its range. Nothing was opened.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ConfigError {
+    #[error("repair.interval is 1s to 720h, not {}", kula_types::span::text(*interval))]
+    Interval { interval: Duration },
+    #[error("repair.budget is at least {min} bytes a second, not {budget}", min = limits::BUDGET_MIN)]
+    Budget { budget: u64 },
+}
+
+impl RepairConfig {
+    /// Whether every value lies in its range.
+    pub fn check(&self) -> Result<(), ConfigError> {
+        let RepairConfig { interval, budget } = *self;
+        if !(Duration::from_secs(1)..=Duration::from_secs(720 * 3_600)).contains(&interval) {
+            return Err(ConfigError::Interval { interval });
+        }
+        if budget < limits::BUDGET_MIN { Err(ConfigError::Budget { budget }) } else { Ok(()) }
+    }
+}

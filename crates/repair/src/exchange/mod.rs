@@ -1,0 +1,229 @@
+//! The comparison of one table with one peer, led by this node.
+//!
+//! An exchange narrows differences down in four stages, each with a queue: hashes of token ranges (`ranges.rs`), lists of keys
+//! (there too), hashes of chunks of a wide partition, and at last the rows themselves (`rows.rs`). The later stages go
+//! first, so the queues stay short. A step is one request. It changes the queues only after it has succeeded, so an
+//! exchange that breaks off goes on where it was.
+
+mod ranges;
+mod rows;
+
+use crate::{
+    Totals, Trouble, leaves, limits,
+    local::{Keys, Local, Rows},
+    node::{Node, Received},
+};
+use kula_storage::engine::{IncompleteReads, TokenSet, sstable::TokenSpan};
+use kula_types::{NodeId, Token};
+use kula_wire::{
+    Verb,
+    verbs::repair::{Refused, Scope},
+};
+use std::collections::VecDeque;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Direction {
+    /// Each node gets what it lacks.
+    Both,
+    /// Only this node does, because it is incomplete in these ranges and so nobody's source.
+    Pull,
+}
+
+pub struct Exchange<'a> {
+    local: Local<'a>,
+    peer: NodeId,
+    direction: Direction,
+    roots: VecDeque<TokenSpan>,
+    children: VecDeque<TokenSpan>,
+    listings: VecDeque<Keys>,
+    chunks: VecDeque<Chunked>,
+    transfers: VecDeque<Rows>,
+    /// Ranges in the next request. Falls to one after a failure, which finds the range that causes it.
+    batch: usize,
+    /// Steps that failed in a row, and that had to wait in a row.
+    failures: u32,
+    waits: u32,
+    /// Whether no step has succeeded since a range was skipped for its failures.
+    has_just_skipped: bool,
+    /// Steps that the peer may still cause (`limits::IDLE_STEPS_MAX`).
+    credit: u64,
+    /// Tokens that could not be compared, and the first reason.
+    pub skipped: TokenSet,
+    pub trouble: Option<Trouble>,
+    pub totals: Totals,
+}
+
+/// Rows that are compared in chunks of this size.
+struct Chunked {
+    rows: Rows,
+    chunk_bytes: u32,
+}
+
+#[derive(Clone, Copy)]
+enum Stage {
+    Roots,
+    Children,
+    Listings,
+    Chunks,
+    Transfers,
+}
+
+impl<'a> Exchange<'a> {
+    pub fn new(node: &'a Node, peer: NodeId, scope: Scope, direction: Direction, tokens: &TokenSet) -> Exchange<'a> {
+        let incomplete = match direction {
+            Direction::Both => IncompleteReads::Refused,
+            Direction::Pull => IncompleteReads::Served,
+        };
+        Exchange {
+            local: Local { node, scope, incomplete },
+            peer,
+            direction,
+            roots: tokens.spans().iter().copied().collect(),
+            children: VecDeque::new(),
+            listings: VecDeque::new(),
+            chunks: VecDeque::new(),
+            transfers: VecDeque::new(),
+            batch: limits::RANGES_MAX,
+            failures: 0,
+            waits: 0,
+            has_just_skipped: false,
+            credit: limits::IDLE_STEPS_MAX,
+            skipped: TokenSet::default(),
+            trouble: None,
+            totals: Totals::default(),
+        }
+    }
+
+    pub fn is_done(&self) -> bool {
+        self.stage().is_none()
+    }
+
+    /// The tokens that are neither compared nor skipped yet.
+    pub fn left(&self) -> TokenSet {
+        let listings = self.listings.iter().map(|keys| TokenSpan { first: keys.after.token, last: keys.last });
+        let rows = self.chunks.iter().map(|chunked| &chunked.rows).chain(&self.transfers);
+        let ranges = self.roots.iter().chain(&self.children).copied();
+        ranges.chain(listings).chain(rows.map(|rows| single(rows.key.token))).collect()
+    }
+
+    /// Makes one request and acts on its answer. A failed step is repeated by the next call, and its range is skipped if
+    /// that does not help.
+    ///
+    /// # Errors
+    /// The exchange cannot go on now: the peer is away or misbehaves, or the ring or the table has changed.
+    pub async fn step(&mut self) -> Result<(), Trouble> {
+        let Some(stage) = self.stage() else { return Ok(()) };
+        let node = self.local.node;
+        if !node.has_scope(self.local.scope) {
+            return Err(Trouble::OtherScope);
+        }
+        self.credit = self.credit.checked_sub(1).ok_or(Trouble::Endless)?;
+        let stepped = match stage {
+            Stage::Roots => self.compare_ranges(true).await,
+            Stage::Children => self.compare_ranges(false).await,
+            Stage::Listings => self.compare_keys().await,
+            Stage::Chunks => self.compare_chunks().await,
+            Stage::Transfers => self.transfer().await,
+        };
+        match stepped {
+            Ok(()) => {
+                self.batch = (2 * self.batch).min(limits::RANGES_MAX);
+                (self.failures, self.waits, self.has_just_skipped) = (0, 0, false);
+            }
+            Err(trouble @ (Trouble::Busy | Trouble::OtherScope)) => {
+                (self.waits, self.credit) = (self.waits + 1, self.credit + 1);
+                if self.waits > limits::WAITS_MAX {
+                    return Err(trouble);
+                }
+                node.sleep(limits::RETRY).await;
+            }
+            Err(Trouble::Unknown) if self.batch == 1 => self.divide_or_skip_first(stage),
+            Err(trouble @ (Trouble::Silent | Trouble::Storage | Trouble::Unknown)) => {
+                (self.batch, self.failures) = (1, self.failures + 1);
+                node.sleep(limits::RETRY * (1 << self.failures)).await;
+                if self.failures >= limits::FAILURES_MAX {
+                    // If a second range in a row fails, the cause is not in the ranges.
+                    if std::mem::replace(&mut self.has_just_skipped, true) {
+                        return Err(trouble);
+                    }
+                    self.skip_first(stage, trouble);
+                }
+            }
+            Err(trouble @ (Trouble::Unreachable | Trouble::Invalid | Trouble::Endless | Trouble::Cancelled)) => {
+                return Err(trouble);
+            }
+        }
+        Ok(())
+    }
+
+    /// The stage of the next step: the latest one that has work, unless an earlier one can fill its request first.
+    fn stage(&self) -> Option<Stage> {
+        let is_due = |waiting: usize, can_grow: bool| waiting >= limits::RANGES_MAX || (waiting > 0 && !can_grow);
+        let (has_children, has_chunks) = (!self.children.is_empty(), !self.chunks.is_empty());
+        let stages = [
+            (Stage::Transfers, is_due(self.transfers.len(), has_chunks)),
+            (Stage::Chunks, has_chunks),
+            (Stage::Listings, is_due(self.listings.len(), has_children)),
+            (Stage::Children, has_children),
+            (Stage::Roots, !self.roots.is_empty()),
+        ];
+        stages.into_iter().find(|(_, is_due)| *is_due).map(|(stage, _)| stage)
+    }
+
+    /// Narrows down the part of a range that this node cannot read.
+    fn divide_or_skip_first(&mut self, stage: Stage) {
+        let is_wide = |tokens: &mut TokenSpan| !leaves::is_narrow(*tokens);
+        let wide = match stage {
+            Stage::Roots => self.roots.pop_front_if(is_wide),
+            Stage::Children => self.children.pop_front_if(is_wide),
+            Stage::Listings | Stage::Chunks | Stage::Transfers => None,
+        };
+        match wide {
+            Some(tokens) => replace_front(&mut self.children, 0, leaves::children(tokens, limits::HALVINGS)),
+            None => self.skip_first(stage, Trouble::Unknown),
+        }
+    }
+
+    fn skip_first(&mut self, stage: Stage, trouble: Trouble) {
+        let tokens = match stage {
+            Stage::Roots => self.roots.pop_front(),
+            Stage::Children => self.children.pop_front(),
+            Stage::Listings => self.listings.pop_front().map(|it| TokenSpan { first: it.after.token, last: it.last }),
+            Stage::Chunks => self.chunks.pop_front().map(|chunked| single(chunked.rows.key.token)),
+            Stage::Transfers => self.transfers.pop_front().map(|rows| single(rows.key.token)),
+        };
+        self.failures = 0;
+        tokens.into_iter().for_each(|tokens| self.skip(tokens, trouble));
+    }
+
+    fn skip(&mut self, tokens: TokenSpan, trouble: Trouble) {
+        self.skipped = self.skipped.union(&tokens.into());
+        self.trouble.get_or_insert(trouble);
+    }
+
+    /// Allows further steps, because this node's own data has shown that there is something to compare.
+    fn earn(&mut self, steps: u64) {
+        self.credit = self.credit.saturating_add(steps);
+    }
+
+    async fn ask<T, V: Verb<Answer = Result<T, Refused>>>(&mut self, verb: &V) -> Result<T, Trouble> {
+        let Received { answer, traffic_bytes } = self.local.node.ask(self.peer, verb).await?;
+        self.totals.traffic_bytes += traffic_bytes;
+        Ok(answer?)
+    }
+}
+
+const fn single(token: Token) -> TokenSpan {
+    TokenSpan { first: token, last: token }
+}
+
+/// Replaces the first `done` entries of a queue by `next`.
+fn replace_front<T>(queue: &mut VecDeque<T>, done: usize, next: Vec<T>) {
+    queue.drain(..done);
+    next.into_iter().rev().for_each(|entry| queue.push_front(entry));
+}
+
+/// Refuses an answer that is empty or longer than its request.
+fn check_count(answered: usize, asked: usize) -> Result<(), Trouble> {
+    if (1..=asked).contains(&answered) { Ok(()) } else { Err(Trouble::Invalid) }
+}

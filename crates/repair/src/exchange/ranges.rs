@@ -1,0 +1,134 @@
+//! The first stages of an exchange: from the hashes of token ranges down to the keys that differ.
+
+use super::{Chunked, Direction, Exchange, check_count, replace_front};
+use crate::{
+    Trouble, leaves, limits,
+    local::{Budget, Keys, Listing, Rows},
+    serve::{decorated, key_at, position_of},
+};
+use kula_storage::engine::sstable::TokenSpan;
+use kula_types::{DecoratedKey, Token};
+use kula_wire::verbs::repair::{HashRanges, KeyList, KeyRange, ListKeys, Tokens};
+use std::collections::BTreeMap;
+
+/// A partition as one node has listed it.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Listed {
+    #[default]
+    Absent,
+    Hash(u128),
+    Wide,
+}
+
+#[derive(Default)]
+struct Sides {
+    mine: Listed,
+    theirs: Listed,
+}
+
+impl From<Option<u128>> for Listed {
+    fn from(hash: Option<u128>) -> Listed {
+        hash.map_or(Listed::Wide, Listed::Hash)
+    }
+}
+
+impl Exchange<'_> {
+    /// Compares the hashes of the first roots or children. A range that differs is divided, or listed if it has few keys.
+    pub(super) async fn compare_ranges(&mut self, are_roots: bool) -> Result<(), Trouble> {
+        let queue = if are_roots { &self.roots } else { &self.children };
+        let asked: Vec<TokenSpan> = queue.iter().take(self.batch).copied().collect();
+        let ranges = asked.iter().map(|&TokenSpan { first, last }| Tokens { first, last }).collect();
+        let hashes = self.ask(&HashRanges { scope: self.local.scope, ranges, are_roots }).await?.hashes;
+        check_count(hashes.len(), asked.len())?;
+        let (mut rests, mut children, mut listings, mut unknown) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        let mut keys = 0;
+        for (range, theirs) in asked.iter().zip(&hashes) {
+            if theirs.through.is_some_and(|through| through < range.first || through >= range.last) {
+                return Err(Trouble::Invalid);
+            }
+            rests.extend(theirs.through.map(|through| TokenSpan { first: Token(through.0 + 1), ..*range }));
+            let tokens = TokenSpan { last: theirs.through.unwrap_or(range.last), ..*range };
+            let Some(hash) = theirs.hash else {
+                unknown.push(tokens);
+                continue;
+            };
+            let mine = self.local.hash_all(tokens, are_roots).await?;
+            keys += mine.keys;
+            if mine.hash == hash {
+                continue;
+            }
+            if mine.keys.min(theirs.keys) <= limits::LISTED_KEYS || tokens.first == tokens.last {
+                listings.push(Keys { after: DecoratedKey::before(tokens.first), last: tokens.last });
+            } else {
+                children.extend(leaves::children(tokens, limits::HALVINGS));
+            }
+        }
+        replace_front(if are_roots { &mut self.roots } else { &mut self.children }, hashes.len(), rests);
+        replace_front(&mut self.children, 0, children);
+        self.listings.extend(listings);
+        unknown.into_iter().for_each(|tokens| self.skip(tokens, Trouble::Unknown));
+        self.totals.keys += if are_roots { keys } else { 0 };
+        self.earn(keys);
+        Ok(())
+    }
+
+    /// Compares the keys of the first listings, as far as both nodes have listed them.
+    pub(super) async fn compare_keys(&mut self) -> Result<(), Trouble> {
+        let asked: Vec<Keys> = self.listings.iter().take(self.batch).cloned().collect();
+        let range = |keys: &Keys| KeyRange { after: position_of(keys.after.clone()), last: keys.last };
+        let lists =
+            self.ask(&ListKeys { scope: self.local.scope, ranges: asked.iter().map(range).collect() }).await?.lists;
+        check_count(lists.len(), asked.len())?;
+        let (mut done, mut rests, mut sides) = (0, Vec::new(), BTreeMap::<DecoratedKey, Sides>::new());
+        let mut budget = Budget::of_an_answer();
+        for (keys, list) in asked.into_iter().zip(lists) {
+            let theirs = self.checked(list, &keys)?;
+            let last = theirs.through.as_ref().map_or(keys.last, |through| through.token);
+            let mine = self.local.list(&Keys { last, ..keys.clone() }, &mut budget).await?;
+            let through = mine.through.into_iter().chain(theirs.through).min();
+            let is_covered = |(key, _): &(DecoratedKey, _)| through.as_ref().is_none_or(|through| key <= through);
+            for (key, hash) in mine.keys.into_iter().filter(is_covered) {
+                sides.entry(key).or_default().mine = hash.into();
+            }
+            for (key, hash) in theirs.keys.into_iter().filter(is_covered) {
+                sides.entry(key).or_default().theirs = hash.into();
+            }
+            rests.extend(through.map(|after| Keys { after, last: keys.last }));
+            done += 1;
+            if budget.is_used_up() {
+                break;
+            }
+        }
+        replace_front(&mut self.listings, done, rests);
+        sides.into_iter().for_each(|(key, sides)| self.queue_rows(key, &sides));
+        // A difference counts only if the rows still differ when they are read. Writes under way arrive meanwhile.
+        if (1..=limits::FEW_DIFFERENCES).contains(&self.transfers.len()) {
+            self.local.node.sleep(limits::SECOND_LOOK_AFTER).await;
+        }
+        Ok(())
+    }
+
+    fn queue_rows(&mut self, key: DecoratedKey, sides: &Sides) {
+        self.earn(2 * u64::from(sides.mine != Listed::Absent));
+        let rows = Rows::all_of(key);
+        match (sides.mine, sides.theirs) {
+            (_, Listed::Absent) if self.direction == Direction::Pull => {}
+            (Listed::Absent, _) | (_, Listed::Absent) => self.transfers.push_back(rows),
+            (Listed::Wide, _) | (_, Listed::Wide) => {
+                self.chunks.push_back(Chunked { rows, chunk_bytes: limits::CHUNK_BYTES_LARGE });
+            }
+            (Listed::Hash(mine), Listed::Hash(theirs)) if mine != theirs => self.transfers.push_back(rows),
+            (Listed::Hash(_), Listed::Hash(_)) => {}
+        }
+    }
+
+    /// The peer's list, if all of it lies within the range that was asked for.
+    fn checked(&self, KeyList { keys, through }: KeyList, asked: &Keys) -> Result<Listing, Trouble> {
+        let keys: Vec<_> =
+            keys.into_iter().map(|listed| (decorated(self.local.node, listed.key), listed.hash)).collect();
+        let through = through.map(key_at);
+        let is_within = |key: &DecoratedKey| *key > asked.after && key.token <= asked.last;
+        let is_sound = keys.iter().all(|(key, _)| !key.key.as_bytes().is_empty() && is_within(key));
+        if is_sound && through.iter().all(is_within) { Ok(Listing { keys, through }) } else { Err(Trouble::Invalid) }
+    }
+}

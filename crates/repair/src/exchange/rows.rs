@@ -1,0 +1,189 @@
+//! The last stages of an exchange: the chunks of a wide partition that differ, and the rows themselves.
+//!
+//! A repair has whole rows with the floors above them, so that no reader sees a row that mixes two writes (promise P5).
+
+use super::{Chunked, Direction, Exchange, check_count, replace_front};
+use crate::{
+    Trouble, limits,
+    local::{Part, Rows},
+};
+use bytes::Bytes;
+use kula_fault::{Mutant, planted};
+use kula_lattice::{
+    Join, Partition, RowDigest, Seal,
+    codec::{Input, decode_partition},
+};
+use kula_types::{ClusteringKey, Key};
+use kula_wire::{
+    Blob,
+    verbs::repair::{ChunkHash, FetchRows, FetchedRange, HashRows, Push, RowRange},
+};
+use std::ops::ControlFlow;
+
+impl Exchange<'_> {
+    /// Compares the first chunks of a wide partition. Large chunks that differ are compared in small ones.
+    pub(super) async fn compare_chunks(&mut self) -> Result<(), Trouble> {
+        let Some(Chunked { rows, chunk_bytes }) = self.chunks.front() else { return Ok(()) };
+        let (rows, chunk_bytes) = (rows.clone(), *chunk_bytes);
+        let theirs = self.ask(&HashRows { scope: self.local.scope, rows: range_of(&rows), chunk_bytes }).await?.chunks;
+        let ends = ends_of(&theirs, &rows)?;
+        let rest = ends.last().cloned().flatten();
+        let (mut mine, mut at, mut read_rows) = (vec![0_u128; ends.len()], 0, 0);
+        let add = |row: RowDigest| {
+            at += ends[at..].iter().take_while(|end| end.as_ref().is_some_and(|end| *end <= row.position)).count();
+            mine[at] = mine[at].wrapping_add(row.digest.0);
+            read_rows += 1;
+            ControlFlow::Continue(())
+        };
+        self.local.walk_rows(Rows { to: rest.clone().or(rows.to.clone()), ..rows.clone() }, add).await?;
+
+        let (mut differing, mut from) = (Vec::<Rows>::new(), rows.from.clone());
+        for ((end, theirs), mine) in ends.into_iter().zip(&theirs).zip(mine) {
+            let chunk = Rows { key: rows.key.clone(), from: from.clone(), to: end.clone().or(rows.to.clone()) };
+            match differing.last_mut() {
+                _ if theirs.hash == mine => {}
+                Some(before) if before.to.as_ref() == Some(&from) => before.to = chunk.to,
+                Some(_) | None => differing.push(chunk),
+            }
+            from = end.unwrap_or_default();
+        }
+        let mut next = Vec::new();
+        if chunk_bytes > limits::CHUNK_BYTES_SMALL {
+            next.extend(differing.into_iter().map(|rows| Chunked { rows, chunk_bytes: limits::CHUNK_BYTES_SMALL }));
+        } else {
+            self.transfers.extend(differing);
+        }
+        next.extend(rest.map(|from| Chunked { rows: Rows { from, ..rows }, chunk_bytes }));
+        replace_front(&mut self.chunks, 1, next);
+        self.earn(read_rows);
+        Ok(())
+    }
+
+    /// Fetches the first ranges of rows, reads them here, and gives each node what it lacks of their join.
+    pub(super) async fn transfer(&mut self) -> Result<(), Trouble> {
+        let (node, scope) = (self.local.node, self.local.scope);
+        let floor = scope.truncated.map(Key::delete_at);
+        let asked: Vec<Rows> = self.transfers.iter().take(self.batch).cloned().collect();
+        let fetched =
+            self.ask(&FetchRows { scope, ranges: asked.iter().map(range_of).collect(), skip_parts: 0 }).await?;
+        check_count(fetched.ranges.len(), asked.len())?;
+        let (mut for_me, mut for_them, mut rests) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut done, mut differences) = (0, 0);
+        for (rows, range) in asked.into_iter().zip(fetched.ranges) {
+            let theirs = self.assemble(&rows, range).await?;
+            let mine = self.local.part(&Rows { to: theirs.rest.clone().or(rows.to.clone()), ..rows.clone() }).await?;
+            let rest = mine.rest.or(theirs.rest);
+            let (mine, theirs) = (mine.partition, theirs.partition.clip(&rows.slice_before(rest.as_ref())));
+            let theirs = theirs.normal(floor, Seal::NONE);
+            let mut joined = mine.clone();
+            joined.join(theirs.clone());
+            let joined = joined.normal(floor, Seal::NONE);
+            let i_lack = lacking(&joined, &mine);
+            let mut they_lack = lacking(&joined, &theirs).filter(|_| self.direction == Direction::Both);
+            if planted(Mutant::RepairOneWay) {
+                they_lack = None;
+            }
+            differences += u64::from(i_lack.is_some() || they_lack.is_some());
+            self.earn(2 * u64::from(!joined.is_empty()));
+            for_me.extend(i_lack.into_iter().flat_map(|delta| node.mutations(scope.table, &rows.key, delta)));
+            for_them.extend(they_lack.into_iter().flat_map(|delta| node.mutations(scope.table, &rows.key, delta)));
+            rests.extend(rest.map(|from| Rows { from, ..rows }));
+            done += 1;
+            if bytes_of(&for_them) >= limits::ROWS_BYTES as u64 {
+                break;
+            }
+        }
+        self.store(for_me, for_them).await?;
+        replace_front(&mut self.transfers, done, rests);
+        self.totals.differences += differences;
+        Ok(())
+    }
+
+    async fn store(&mut self, for_me: Vec<Bytes>, for_them: Vec<Bytes>) -> Result<(), Trouble> {
+        let (node, scope) = (self.local.node, self.local.scope);
+        for batch in batches(for_me, self.batch) {
+            let bytes = bytes_of(&batch);
+            node.paced(node.me, node.apply(scope.ring_version, batch)).await?;
+            self.totals.fetched_bytes += bytes;
+        }
+        for batch in batches(for_them, self.batch) {
+            let (bytes, push) = (bytes_of(&batch), Push { scope, mutations: batch.into_iter().map(Blob).collect() });
+            node.paced(self.peer, self.ask(&push)).await?;
+            self.totals.pushed_bytes += bytes;
+        }
+        Ok(())
+    }
+
+    /// Joins the parts of a fetched range, and asks for those that did not fit the answer.
+    async fn assemble(&mut self, rows: &Rows, mut range: FetchedRange) -> Result<Part, Trouble> {
+        let (split, rest) = (range.split, range.rest.take().map(|rest| ClusteringKey(rest.0)));
+        if rest.as_ref().is_some_and(|rest| !rows.is_inside(rest)) {
+            return Err(Trouble::Invalid);
+        }
+        let (mut partition, mut parts, mut bytes) = (Partition::default(), 0, 0);
+        loop {
+            for Blob(part) in &range.parts {
+                partition.join(decode_partition(&mut Input::new(part)).map_err(|_| Trouble::Invalid)?);
+                // Small parts count as large ones, which bounds the number of requests too.
+                (parts, bytes) = (parts + 1, bytes + part.len().max(limits::ROWS_BYTES));
+            }
+            if split.is_none_or(|split| parts >= split.parts) {
+                return Ok(Part { partition, rest });
+            }
+            if range.parts.is_empty() || bytes > limits::SPLIT_BYTES_MAX {
+                return Err(Trouble::Invalid);
+            }
+            let request = FetchRows { scope: self.local.scope, ranges: vec![range_of(rows)], skip_parts: parts };
+            range = self.ask(&request).await?.ranges.pop().ok_or(Trouble::Invalid)?;
+            if range.split != split {
+                // The rows were written to meanwhile, so the step begins again.
+                return Err(Trouble::Storage);
+            }
+        }
+    }
+}
+
+/// The part of `joined` that a replica with the state `held` lacks; None if it lacks nothing. Both are in normal form.
+fn lacking(joined: &Partition, held: &Partition) -> Option<Partition> {
+    if joined.digest(None, Seal::NONE) == held.digest(None, Seal::NONE) {
+        return None;
+    }
+    let mut delta = joined.clone();
+    delta.rows.retain(|clustering, row| held.rows.get(clustering) != Some(&*row));
+    delta.statics.take_if(|_| joined.statics == held.statics);
+    if joined.ranges == held.ranges {
+        delta.ranges = kula_lattice::RangeFloors::new();
+    }
+    Some(delta)
+}
+
+/// The ends of the peer's chunks, if they ascend within the rows that were asked for. Only the last one may be None.
+fn ends_of(chunks: &[ChunkHash], rows: &Rows) -> Result<Vec<Option<ClusteringKey>>, Trouble> {
+    let ends: Vec<_> = chunks.iter().map(|chunk| chunk.to.clone().map(|to| ClusteringKey(to.0))).collect();
+    let ascend = ends.is_sorted_by(|one, next| one.is_some() && (next.is_none() || one < next));
+    let is_sound = ascend && !ends.is_empty() && ends.iter().flatten().all(|end| rows.is_inside(end));
+    if is_sound { Ok(ends) } else { Err(Trouble::Invalid) }
+}
+
+fn range_of(Rows { key, from, to }: &Rows) -> RowRange {
+    RowRange { key: Blob(key.key.0.clone()), from: Blob(from.0.clone()), to: to.clone().map(|to| Blob(to.0)) }
+}
+
+fn bytes_of(mutations: &[Bytes]) -> u64 {
+    mutations.iter().map(|mutation| mutation.len() as u64).sum()
+}
+
+/// Groups mutations into batches of at most `count_max` and `limits::ROWS_BYTES`, or of a single larger one.
+fn batches(mutations: Vec<Bytes>, count_max: usize) -> Vec<Vec<Bytes>> {
+    let mut batches: Vec<Vec<Bytes>> = Vec::new();
+    for mutation in mutations {
+        let has_room = |batch: &Vec<Bytes>| {
+            batch.len() < count_max && bytes_of(batch) + mutation.len() as u64 <= limits::ROWS_BYTES as u64
+        };
+        match batches.last_mut().filter(|batch| has_room(batch)) {
+            Some(batch) => batch.push(mutation),
+            None => batches.push(vec![mutation]),
+        }
+    }
+    batches
+}

@@ -1,0 +1,322 @@
+//! Makes damaged and incomplete ranges whole again.
+//!
+//! A write that a majority of N owners acknowledged is on one of any N − W + 1 of them. So a range is whole once this node has
+//! everything that so many other owners have, each of them whole there.
+
+use crate::{
+    HealError, Healed, Trouble,
+    exchange::{Direction, Exchange},
+    limits,
+    machine::{Effect, Note},
+    node::Node,
+    owners::{self, meets_every_majority},
+};
+use futures::future::join_all;
+use kula_placement::Ring;
+use kula_schema::Table;
+use kula_storage::{
+    Flush, Inspect, RepairRequest, Steer,
+    engine::{DamagedRange, Incomplete, TokenSet},
+};
+use kula_types::{NodeId, TableId};
+use kula_wire::verbs::{
+    repair::{AskVersions, Scope, Versions},
+    status::IncompleteRanges,
+};
+use std::{
+    cell::Cell,
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+/// Why ranges are still not whole after an attempt.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Obstacle {
+    /// These nodes are needed, and cannot be reached or have another ring or schema.
+    Away(Vec<NodeId>),
+    /// Too few other owners exist, or they are incomplete or damaged themselves.
+    TooFewOwners,
+    Failed(Trouble),
+}
+
+/// The damage of all shards.
+#[derive(Default)]
+pub struct Damage {
+    /// The tables with damaged blocks, isolated or not.
+    tables: BTreeSet<TableId>,
+    is_changing: bool,
+}
+
+/// Asks the shards for their damage.
+pub async fn inspect(node: &Node) -> Damage {
+    let ring = node.ring();
+    let replicated = node.schema().tables().filter(|it| owners::is_replicated(&ring, it)).map(|it| it.id).collect();
+    let inspect = Inspect { replicated: Arc::new(replicated), now: node.wall.get() };
+    let ask = |shard| node.ask_shard(shard, |reply| RepairRequest::Inspect { inspect: inspect.clone(), reply });
+    let (mut damage, mut data_bytes, mut leaves) = (Damage::default(), 0, 0);
+    for (shard, inspected) in join_all((0..node.sharding.shards()).map(ask)).await.into_iter().enumerate() {
+        let Ok(mut inspected) = inspected else { continue };
+        damage.is_changing |= inspected.is_changing;
+        damage.tables.append(&mut inspected.damaged_tables);
+        (data_bytes, leaves) = (data_bytes + inspected.data_bytes, leaves + inspected.tree_leaves);
+        // Without other owners only an operator can end the damage.
+        inspected.damaged.retain(|range| inspect.replicated.contains(&range.table));
+        node.damaged.borrow_mut()[shard] = inspected.damaged;
+    }
+    node.data_bytes.set(data_bytes);
+    node.note(Note::Trees { leaves });
+    damage
+}
+
+/// Waits until the shards have isolated and restored what they can.
+async fn await_shards(node: &Node) -> Damage {
+    let until = node.now.get().after(limits::SHARD_WAIT_MAX);
+    loop {
+        let damage = inspect(node).await;
+        if !damage.is_changing || node.now.get() >= until {
+            return damage;
+        }
+        node.sleep(limits::RETRY).await;
+    }
+}
+
+pub fn is_needed(node: &Node) -> bool {
+    !node.incomplete().is_empty() || node.damaged.borrow().iter().any(|ranges| !ranges.is_empty())
+}
+
+/// An operator's attempt. A loss is accepted only after every owner within reach has sent what it has.
+pub async fn on_command(
+    node: &Node,
+    only: Option<TableId>,
+    accepts_loss: bool,
+    steer: &Cell<Steer>,
+) -> Result<Healed, HealError> {
+    await_shards(node).await;
+    if accepts_loss && *node.incomplete() == Incomplete::Everything && confirm_versions(node).await.is_err() {
+        if only.is_some() {
+            return Err(HealError::OwnersUnknown);
+        }
+        narrow(node);
+    }
+    let attempted = attempt(node, only, accepts_loss).await;
+    let mut given_up = BTreeSet::new();
+    if let (true, Incomplete::Tables(tables)) = (accepts_loss, &*node.incomplete()) {
+        if let Err(Obstacle::Failed(trouble)) = attempted {
+            return Err(HealError::Comparison(trouble));
+        }
+        if steer.get() == Steer::Cancel {
+            return Err(HealError::Comparison(Trouble::Cancelled));
+        }
+        for (table, tokens) in tables.iter().filter(|(table, _)| only.is_none_or(|only| only == **table)) {
+            given_up.extend(owners::partitions(&node.ring(), tokens));
+            set_whole(node, *table, tokens, true);
+        }
+    }
+    let has_damage = await_shards(node).await.tables.iter().any(|table| only.is_none_or(|only| only == *table));
+    Ok(Healed { given_up: given_up.len(), has_damage })
+}
+
+/// The outcome of two parts of an attempt. A failure comes first, because it must keep a loss from being accepted.
+fn both(one: Result<(), Obstacle>, other: Result<(), Obstacle>) -> Result<(), Obstacle> {
+    if matches!(other, Err(Obstacle::Failed(_))) { other } else { one.and(other) }
+}
+
+/// Compares every range that is not whole with the other owners. With `is_last` even too few of them are asked, because the
+/// ranges are about to be given up.
+pub async fn attempt(node: &Node, only: Option<TableId>, is_last: bool) -> Result<(), Obstacle> {
+    if *node.incomplete() == Incomplete::Everything {
+        confirm_versions(node).await?;
+    }
+    let mut tables: BTreeSet<TableId> = node.damaged.borrow().iter().flatten().map(|range| range.table).collect();
+    if let Incomplete::Tables(incomplete) = &*node.incomplete() {
+        tables.extend(incomplete.keys());
+    }
+    let mut outcome = Ok(());
+    for id in tables.into_iter().filter(|table| only.is_none_or(|only| only == *table)) {
+        match node.schema().table(id).cloned() {
+            Some(table) => outcome = both(outcome, heal_table(node, &table, is_last).await),
+            None => set_whole(node, id, &node.incomplete().of(id), false),
+        }
+    }
+    outcome
+}
+
+/// Replaces "everything" by the ranges that this node owns, once it is sure to have the newest ring and schema: a directory
+/// that went back may not know what it owns.
+async fn confirm_versions(node: &Node) -> Result<(), Obstacle> {
+    let ring = node.ring();
+    let mine = Versions { ring_version: ring.version, schema: node.schema().digest().0 };
+    let voters = ring.voters();
+    let others: Vec<NodeId> = voters.iter().copied().filter(|voter| *voter != node.me).collect();
+    let answers = join_all(others.iter().map(|voter| node.ask(*voter, &AskVersions))).await;
+    let differs = others.iter().zip(answers).filter(|(_, answer)| !answer.as_ref().is_ok_and(|it| it.answer == mine));
+    let away: Vec<NodeId> = differs.map(|(voter, _)| *voter).collect();
+    let is_unchanged = node.ring().version == ring.version && node.schema().digest().0 == mine.schema;
+    let need = meets_every_majority(voters.len()).min(others.len());
+    if ring.is_none() || !is_unchanged || others.len() - away.len() < need {
+        return Err(Obstacle::Away(away));
+    }
+    narrow(node);
+    Ok(())
+}
+
+fn narrow(node: &Node) {
+    if *node.incomplete() == Incomplete::Everything {
+        let (ring, schema) = (node.ring(), node.schema());
+        let owned = schema.tables().map(|table| (table.id, owners::owned(&ring, table, node.me)));
+        publish(node, Incomplete::Tables(owned.filter(|(_, tokens)| !tokens.is_empty()).collect()));
+    }
+}
+
+async fn heal_table(node: &Node, table: &Table, is_last: bool) -> Result<(), Obstacle> {
+    let (ring, scope, wanted) = (node.ring(), node.scope(table), node.unknown(table.id));
+    // Blocks that are isolated later may have held rows that the comparisons below have counted as present.
+    let damaged = node.damaged.borrow().clone();
+    // A range that this node owns again later is streamed to it anew.
+    let mut whole = wanted.without(&owners::owned(&ring, table, node.me));
+    set_whole(node, table.id, &whole, false);
+    let mut outcome = Ok(());
+    for (owners, tokens) in owners::by_owners(&ring, table, node.me) {
+        let tokens = tokens.intersection(&wanted);
+        if !tokens.is_empty() {
+            let (pulled, obstacle) = pull_from_owners(node, &ring, scope, &owners, &tokens, is_last).await;
+            set_whole(node, table.id, &pulled, false);
+            whole = whole.union(&pulled);
+            outcome = both(outcome, obstacle.map_or(Ok(()), Err));
+        }
+    }
+    for (shard, ranges) in (0..).zip(damaged) {
+        let is_restored = |range: &DamagedRange| range.table == table.id && whole.covers(range.tokens);
+        let restored: Vec<DamagedRange> = ranges.into_iter().filter(is_restored).collect();
+        if !restored.is_empty() {
+            let tokens = restored.iter().map(|range| range.tokens).collect();
+            node.note(Note::Whole { table: table.id, tokens, is_given_up: false });
+            node.damaged.borrow_mut()[usize::from(shard)].retain(|range| !restored.contains(range));
+            let blocks = restored.iter().map(|range| range.block).collect();
+            node.effect(Effect::Shard { shard, request: RepairRequest::Restored { blocks } });
+        }
+    }
+    outcome
+}
+
+/// Pulls these tokens from the other owners. Returns the tokens that enough of them have sent, and why others are missing.
+async fn pull_from_owners(
+    node: &Node,
+    ring: &Ring,
+    scope: Scope,
+    owners: &[NodeId],
+    tokens: &TokenSet,
+    is_last: bool,
+) -> (TokenSet, Option<Obstacle>) {
+    let dc_of = |owner: NodeId| ring.node(owner).map(|node| &node.dc);
+    let is_near = |owner: NodeId| dc_of(owner) == dc_of(node.me);
+    let (mut others, away): (Vec<NodeId>, Vec<NodeId>) =
+        owners.iter().filter(|owner| **owner != node.me && !ring.is_lost(**owner)).partition(|it| node.reaches(**it));
+    others.sort_by_key(|owner| !is_near(*owner));
+    let need = meets_every_majority(owners.len());
+    // A write at LOCAL_QUORUM may be on no owner of another data centre.
+    let near = owners.iter().filter(|owner| is_near(**owner));
+    let near_need = meets_every_majority(near.clone().count()).min(near.filter(|owner| **owner != node.me).count());
+    let obstacle = if away.is_empty() { Obstacle::TooFewOwners } else { Obstacle::Away(away) };
+    if others.len() < need && !is_last {
+        return (TokenSet::default(), Some(obstacle));
+    }
+    let (mut all, mut nearby) = (Coverage::new(tokens, need), Coverage::new(tokens, near_need));
+    let (mut whole, mut failure) = (TokenSet::default(), None);
+    for peer in others {
+        let asked = tokens.without(&whole);
+        let mut exchange = Exchange::new(node, peer, scope, Direction::Pull, &asked);
+        let mut trouble = None;
+        while !exchange.is_done() && trouble.is_none() {
+            trouble = exchange.step().await.err();
+        }
+        let pulled = asked.without(&exchange.left()).without(&exchange.skipped);
+        all.add(&pulled);
+        if is_near(peer) {
+            nearby.add(&pulled);
+        }
+        whole = all.enough().intersection(nearby.enough());
+        failure = failure.or(trouble).or(exchange.trouble.filter(|trouble| *trouble != Trouble::Unknown));
+
+        node.note(Note::Pulled { totals: exchange.totals });
+    }
+    // A log that is synced by periods has acknowledged the rows before they are durable, those of an earlier attempt too.
+    if (is_last || !whole.is_empty()) && !flush(node).await {
+        return (TokenSet::default(), Some(Obstacle::Failed(Trouble::Storage)));
+    }
+    let obstacle = (whole != *tokens).then(|| failure.map_or(obstacle, Obstacle::Failed));
+    (whole, obstacle)
+}
+
+async fn flush(node: &Node) -> bool {
+    let flush = |shard| node.ask_shard(shard, |reply| RepairRequest::Flush(Flush { reply }));
+    join_all((0..node.sharding.shards()).map(flush)).await.iter().all(|flushed| matches!(flushed, Ok(Ok(_))))
+}
+
+/// Counts for each token how many owners have sent it.
+struct Coverage {
+    /// At index k: the tokens that at least k owners have sent.
+    at_least: Vec<TokenSet>,
+}
+
+impl Coverage {
+    fn new(tokens: &TokenSet, need: usize) -> Coverage {
+        let mut at_least = vec![TokenSet::default(); need + 1];
+        at_least[0] = tokens.clone();
+        Coverage { at_least }
+    }
+
+    fn add(&mut self, sent: &TokenSet) {
+        for count in (1..self.at_least.len()).rev() {
+            self.at_least[count] = self.at_least[count].union(&self.at_least[count - 1].intersection(sent));
+        }
+    }
+
+    fn enough(&self) -> &TokenSet {
+        &self.at_least[self.at_least.len() - 1]
+    }
+}
+
+fn set_whole(node: &Node, table: TableId, tokens: &TokenSet, is_given_up: bool) {
+    let Incomplete::Tables(tables) = &*node.incomplete() else { return };
+    let Some(before) = tables.get(&table).filter(|before| !before.intersection(tokens).is_empty()) else { return };
+    node.note(Note::Whole { table, tokens: before.intersection(tokens), is_given_up });
+    let mut tables: BTreeMap<TableId, TokenSet> = tables.clone();
+    tables.insert(table, before.without(tokens));
+    tables.retain(|_, tokens| !tokens.is_empty());
+    publish(node, Incomplete::Tables(tables));
+}
+
+/// Nobody waits for the file: if it is not stored, the next process only compares the ranges again.
+pub fn publish(node: &Node, incomplete: Incomplete) {
+    let incomplete = Arc::new(incomplete);
+    node.incomplete.replace(incomplete.clone());
+    node.effect(Effect::Store(incomplete.clone()));
+    for shard in 0..node.sharding.shards() {
+        node.effect(Effect::Shard { shard, request: RepairRequest::SetIncomplete(incomplete.clone()) });
+    }
+}
+
+/// The ranges that are not whole, for operators.
+pub fn report(node: &Node, obstacle: Option<&Obstacle>) -> IncompleteRanges {
+    if !is_needed(node) {
+        return IncompleteRanges::default();
+    }
+    let (ring, schema) = (node.ring(), node.schema());
+    let unknown: TokenSet = schema.tables().flat_map(|table| node.unknown(table.id).spans().to_vec()).collect();
+    let mut partitions: Vec<u32> = owners::partitions(&ring, &unknown).collect();
+    partitions.dedup();
+    let cause = if node.incomplete().is_empty() { "blocks were damaged" } else { "a loss was accepted" };
+    let next = match obstacle {
+        Some(Obstacle::Away(away)) if !away.is_empty() => {
+            let names: Vec<String> = away.iter().take(3).map(|node| ring.name_of(*node)).collect();
+            format!("they wait for {}", names.join(", "))
+        }
+        Some(Obstacle::TooFewOwners) => "too few whole owners are left: `kula scrub --accept-loss`".into(),
+        Some(Obstacle::Failed(trouble)) => format!("a comparison with an owner failed: {trouble}"),
+        Some(Obstacle::Away(_)) | None => "other owners are sending them".into(),
+    };
+    let mut cause = format!("{cause}; {next}");
+    cause.truncate(cause.floor_char_boundary(2 * kula_wire::limits::TEXT_BYTES_MAX));
+    IncompleteRanges { partitions, cause }
+}

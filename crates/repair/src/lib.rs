@@ -1,0 +1,27 @@
+//! Anti-entropy: owners compare their data by hash trees and send each other what differs (Dynamo §4.7).
+//!
+//! Each pair of owners compares all that it shares in the background. The same comparison makes a range whole again that
+//! is *incomplete* on this node, after damage or an accepted loss. See `docs/mechanism/repair.md`.
+
+mod actor;
+mod config;
+mod exchange;
+mod heal;
+pub mod incomplete;
+mod leaves;
+pub mod limits;
+mod local;
+pub mod machine;
+mod messages;
+mod metrics;
+mod node;
+mod owners;
+mod pass;
+mod schedule;
+mod serve;
+#[cfg(test)]
+mod tests;
+
+pub use actor::{Repair, RepairActor, Spawn, spawn};
+pub use config::{ConfigError, RepairConfig};
+pub use messages::{Heal, HealError, Healed, RepairEnd, RunRepair, SteerRepair, Totals, Trouble};

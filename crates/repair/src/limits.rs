@@ -1,0 +1,69 @@
+//! Bounds of anti-entropy, each with its reason.
+
+use std::time::Duration;
+
+/// Default of `repair.interval`.
+pub const INTERVAL_DEFAULT: Duration = Duration::from_secs(600);
+/// Default of `repair.budget`, in bytes a second: some tenth of a core for values of a kilobyte.
+pub const BUDGET_DEFAULT: u64 = 32 << 20;
+/// Lowest `repair.budget`. At this rate `SERVED_MAX` answers still arrive within `ASK_TIMEOUT`.
+pub const BUDGET_MIN: u64 = 1 << 20;
+/// Interval at which links, damage and due comparisons are looked at.
+pub const TICK: Duration = Duration::from_secs(1);
+/// Time from a start or a change of links until the comparison that it causes. Hints are delivered meanwhile, which is cheaper.
+pub const SOON: Duration = Duration::from_secs(10);
+/// Shortest time between the beginnings of two comparisons with one peer, however often links change.
+pub const GAP_MIN: Duration = Duration::from_secs(30);
+/// Time from a start until incomplete ranges are compared: the default deadline of a write. A write that the last process
+/// acknowledged has reached its other owners by then, or has failed.
+pub const HEAL_AFTER: Duration = Duration::from_secs(5);
+/// Wait before incomplete ranges are compared again, while too few owners can help.
+pub const HEAL_RETRY: Duration = Duration::from_secs(5);
+/// Longest time that a scrub waits for a shard to isolate its damaged blocks, or to note that they are restored.
+pub const SHARD_WAIT_MAX: Duration = Duration::from_secs(120);
+/// Comparisons that run in the background at a time. With two, a slow peer does not hold up all others.
+pub const PASSES_MAX: usize = 2;
+/// Requests of peers that are served at a time. Further ones are answered `Busy`.
+pub const SERVED_MAX: usize = 8;
+/// Longest time that a peer may take for an answer.
+pub const ASK_TIMEOUT: Duration = Duration::from_secs(60);
+/// Wait before a failed step is repeated. Doubles with each failure in a row.
+pub const RETRY: Duration = Duration::from_millis(100);
+/// Failures in a row after which a range is left out of a comparison, so that it does not hold up the ranges after it.
+pub const FAILURES_MAX: u32 = 5;
+/// Times in a row that a peer may be busy, or have another ring or schema, before the comparison is put off.
+pub const WAITS_MAX: u32 = 50;
+/// Requests that a peer can cause beyond what this node's own data explains. Ends a comparison with a tree that has no end.
+pub const IDLE_STEPS_MAX: u64 = 1_000;
+/// Ranges in one request.
+pub const RANGES_MAX: usize = 64;
+/// Times that a range is halved when its hashes differ: it has up to four children. More would waste bytes, fewer round trips.
+pub const HALVINGS: u32 = 2;
+/// Number of partitions up to which a range is listed and not divided further.
+pub const LISTED_KEYS: u64 = 4;
+/// Bytes that are read for one answer with hashes, as they are in memory. A wide partition is always read to its end.
+pub const READ_BYTES_MAX: usize = 4 << 20;
+/// Partitions and bytes of one read of a shard, which holds up a client's read for about a millisecond.
+pub const PAGE_PARTITIONS: usize = 256;
+pub const PAGE_BYTES: usize = 256 << 10;
+/// Keys, and bytes of them, after which a listing ends.
+pub const LIST_KEYS_MAX: usize = 512;
+pub const LIST_BYTES_MAX: usize = 256 << 10;
+/// Sizes of the chunks of a wide partition: large ones find the region that differs, small ones its rows.
+pub const CHUNK_BYTES_LARGE: u32 = 256 << 10;
+pub const CHUNK_BYTES_SMALL: u32 = 4 << 10;
+/// Bytes of rows in one answer or one push, beside the last part. Some milliseconds of work for a shard.
+pub const ROWS_BYTES: usize = 128 << 10;
+/// Size from which rows become several mutations.
+pub const PART_BYTES: usize = 1 << 20;
+/// Bytes of such parts in one answer: half a frame. Each answer reads the whole row again.
+pub const SPLIT_ANSWER_BYTES: usize = 8 << 20;
+/// Most bytes of a single row that is fetched in parts.
+pub const SPLIT_BYTES_MAX: usize = 512 << 20;
+/// Number of differences up to which a listing may show nothing but writes under way, and the time that those get to arrive.
+pub const FEW_DIFFERENCES: usize = 16;
+pub const SECOND_LOOK_AFTER: Duration = Duration::from_millis(20);
+/// Time for which reads may use budget that was left unused before.
+pub const BURST: Duration = Duration::from_millis(20);
+/// Messages in the actor's mailbox: peers' requests and operators' commands.
+pub const MAILBOX: usize = 256;

@@ -1,0 +1,341 @@
+//! Reads and hashes this node's data. Both sides of a comparison use these functions, so equal data gives equal answers.
+
+use crate::{
+    leaves::{self, Cutter},
+    limits,
+    machine::Effect,
+    node::Node,
+};
+use kula_lattice::{Partition, RowDigest, RowDigests, Seal, Slice};
+use kula_storage::{
+    RangePage, ReadRange, RepairRequest, StorageError,
+    engine::{ClaimId, IncompleteReads, RangeHash, TreeRead, TreeStep, sstable::TokenSpan},
+};
+use kula_types::{ClusteringKey, DecoratedKey, Key, Token};
+use kula_wire::verbs::repair::{Refused, Scope};
+use std::ops::{Bound, ControlFlow};
+use xxhash_rust::xxh3::xxh3_128;
+
+/// One table of this node.
+#[derive(Clone, Copy)]
+pub struct Local<'a> {
+    pub node: &'a Node,
+    pub scope: Scope,
+    pub incomplete: IncompleteReads,
+}
+
+/// The beginning of a range of tokens.
+#[derive(Clone, Copy, Debug)]
+pub struct Prefix {
+    pub last: Token,
+    /// None if the tokens are damaged or incomplete.
+    pub sum: Option<RangeHash>,
+}
+
+/// The partitions after a position, through the token `last`.
+#[derive(Clone, Debug)]
+pub struct Keys {
+    pub after: DecoratedKey,
+    pub last: Token,
+}
+
+/// The beginning of `Keys`.
+#[derive(Debug, Default)]
+pub struct Listing {
+    /// Ascending, each with its hash; None for a wide partition.
+    pub keys: Vec<(DecoratedKey, Option<u128>)>,
+    /// The last position that is covered, if more may follow.
+    pub through: Option<DecoratedKey>,
+}
+
+/// The rows of a partition from a position up to but not including another.
+#[derive(Clone, Debug)]
+pub struct Rows {
+    pub key: DecoratedKey,
+    pub from: ClusteringKey,
+    pub to: Option<ClusteringKey>,
+}
+
+/// The beginning of `Rows`, in normal form, with the partition's floor and its static row.
+pub struct Part {
+    pub partition: Partition,
+    /// Start of the other rows; None if there are none.
+    pub rest: Option<ClusteringKey>,
+}
+
+/// Bytes that may still be read for an answer.
+pub struct Budget(pub usize);
+
+impl Budget {
+    pub const fn of_an_answer() -> Budget {
+        Budget(limits::READ_BYTES_MAX)
+    }
+
+    pub const fn is_used_up(&self) -> bool {
+        self.0 == 0
+    }
+
+    pub const fn spend(&mut self, bytes: usize) {
+        self.0 = self.0.saturating_sub(bytes);
+    }
+}
+
+impl Rows {
+    pub fn all_of(key: DecoratedKey) -> Rows {
+        Rows { key, from: ClusteringKey::default(), to: None }
+    }
+
+    /// The slice of these rows before `rest`, or all of them.
+    pub fn slice_before(&self, rest: Option<&ClusteringKey>) -> Slice {
+        let to = rest.or(self.to.as_ref()).cloned();
+        Slice { from: Bound::Included(self.from.clone()), to: to.map_or(Bound::Unbounded, Bound::Excluded) }
+    }
+
+    /// Whether the position divides the rows into two ranges.
+    pub fn is_inside(&self, position: &ClusteringKey) -> bool {
+        *position > self.from && self.to.as_ref().is_none_or(|to| position < to)
+    }
+}
+
+impl Local<'_> {
+    fn floor(&self) -> Option<Key> {
+        self.scope.truncated.map(Key::delete_at)
+    }
+
+    /// The hash of as many of the first tokens as the budget allows, and of one at least.
+    pub async fn hash_prefix(&self, tokens: TokenSpan, keeps: bool, budget: &mut Budget) -> Result<Prefix, Refused> {
+        let (mut last, mut of_shards) = (tokens.last, Vec::new());
+        let shards = self.node.sharding.shards_of(tokens.first, tokens.last);
+        // Each shard gets the same share, or the first would read far beyond the point at which the last one stops.
+        let share = budget.0 / shards.len();
+        for shard in shards {
+            let mut own = Budget(share);
+            let prefix = self.hash_in_shard(shard, TokenSpan { last, ..tokens }, keeps, &mut own).await?;
+            budget.spend(share - own.0);
+            let Some(sum) = prefix.sum else { return Ok(prefix) };
+            last = prefix.last;
+            of_shards.push((shard, last, sum));
+        }
+        let mut whole = RangeHash::default();
+        for (shard, reached, sum) in of_shards {
+            whole += if reached == last {
+                sum
+            } else {
+                self.hash_all_in(shard, TokenSpan { last, ..tokens }, keeps).await?
+            };
+        }
+        Ok(Prefix { last, sum: Some(whole) })
+    }
+
+    /// The hash of all these tokens.
+    pub async fn hash_all(&self, tokens: TokenSpan, keeps: bool) -> Result<RangeHash, Refused> {
+        let mut whole = RangeHash::default();
+        for shard in self.node.sharding.shards_of(tokens.first, tokens.last) {
+            whole += self.hash_all_in(shard, tokens, keeps).await?;
+        }
+        Ok(whole)
+    }
+
+    async fn hash_all_in(&self, shard: u16, mut tokens: TokenSpan, keeps: bool) -> Result<RangeHash, Refused> {
+        let mut whole = RangeHash::default();
+        loop {
+            let Prefix { last, sum } = self.hash_in_shard(shard, tokens, keeps, &mut Budget::of_an_answer()).await?;
+            whole += sum.ok_or(Refused::Unknown)?;
+            if last == tokens.last {
+                return Ok(whole);
+            }
+            tokens.first = Token(last.0 + 1);
+        }
+    }
+
+    /// Adds up the shard's leaves, and reads the marked ranges between them.
+    async fn hash_in_shard(
+        &self,
+        shard: u16,
+        mut tokens: TokenSpan,
+        keeps: bool,
+        budget: &mut Budget,
+    ) -> Result<Prefix, Refused> {
+        let Scope { table, truncated, .. } = self.scope;
+        let (mut whole, mut reached) = (RangeHash::default(), None);
+        loop {
+            let read = TreeRead { table, truncated, tokens, keeps, incomplete: self.incomplete };
+            let next = match self.node.ask_shard(shard, |reply| RepairRequest::ReadTree { read, reply }).await? {
+                TreeStep::Known { last, sum } => Prefix { last, sum: Some(sum) },
+                TreeStep::Unknown { last } => Prefix { last, sum: None },
+                TreeStep::Marked { last, claim, leaf_bytes } => {
+                    self.read_up_to_damage(shard, TokenSpan { last, ..tokens }, leaf_bytes, claim, budget).await?
+                }
+            };
+            let Some(sum) = next.sum else { return Ok(reached.map_or(next, |last| Prefix { last, sum: Some(whole) })) };
+            whole += sum;
+            if next.last == tokens.last || budget.is_used_up() {
+                return Ok(Prefix { last: next.last, sum: Some(whole) });
+            }
+            (reached, tokens.first) = (Some(next.last), Token(next.last.0 + 1));
+        }
+    }
+
+    /// Reads a marked range. A damaged block that storage has not isolated makes only a narrow range around it unknown.
+    async fn read_up_to_damage(
+        &self,
+        shard: u16,
+        mut tokens: TokenSpan,
+        leaf_bytes: usize,
+        claim: Option<ClaimId>,
+        budget: &mut Budget,
+    ) -> Result<Prefix, Refused> {
+        loop {
+            match self.read_marked(shard, tokens, Cutter::new(tokens.first, leaf_bytes), claim, budget).await {
+                Err(Refused::Unknown) if leaves::is_narrow(tokens) => {
+                    return Ok(Prefix { last: tokens.last, sum: None });
+                }
+                Err(Refused::Unknown) => tokens = leaves::children(tokens, 1)[0],
+                read => return read,
+            }
+        }
+    }
+
+    async fn read_marked(
+        &self,
+        shard: u16,
+        tokens: TokenSpan,
+        mut cutter: Cutter,
+        claim: Option<ClaimId>,
+        budget: &mut Budget,
+    ) -> Result<Prefix, Refused> {
+        let (mut after, mut read, mut last) = (Some(DecoratedKey::before(tokens.first)), None, tokens.last);
+        'pages: while let Some(position) = after.take() {
+            let RangePage { rows, resume, rest } = self.page(shard, position, None, tokens.last).await?;
+            let wide = resume.clone().filter(|_| rest.is_some()).map(|key| (key, None));
+            for (key, partition) in rows.into_iter().map(|(key, partition)| (key, Some(partition))).chain(wide) {
+                if let Some(read) = read.filter(|read| budget.is_used_up() && *read < key.token) {
+                    last = Cutter::end_between(read, key.token);
+                    break 'pages;
+                }
+                let hashed = match partition {
+                    Some(partition) => self.hash_whole(&partition),
+                    None => self.hash_wide(key.clone()).await?,
+                };
+                budget.spend(hashed.bytes);
+                hashed.of(&key).into_iter().for_each(|hash| cutter.add(key.token, hash, hashed.bytes));
+                read = Some(key.token);
+            }
+            after = resume;
+        }
+        let (leaves, mut sum) = (cutter.finish(last), RangeHash::default());
+        leaves.iter().for_each(|leaf| sum += leaf.sum);
+        if let Some(claim) = claim {
+            self.node.effect(Effect::Shard { shard, request: RepairRequest::KeepLeaves { claim, leaves } });
+        }
+        Ok(Prefix { last, sum: Some(sum) })
+    }
+
+    fn hash_whole(&self, partition: &Partition) -> PartitionHash {
+        let mut hashed = PartitionHash { sum: None, bytes: size_of::<Partition>() + partition.heap_bytes() };
+        let rows = RowDigests::new(self.floor()).next(partition, &Slice::all());
+        let digests = partition.head_digest(self.floor()).into_iter().chain(rows.iter().map(|row| row.digest));
+        digests.for_each(|digest| hashed.add(digest.0));
+        hashed
+    }
+
+    async fn hash_wide(&self, key: DecoratedKey) -> Result<PartitionHash, Refused> {
+        let mut hashed = PartitionHash { sum: None, bytes: size_of::<Partition>() };
+        let add = |row: RowDigest| {
+            hashed.add(row.digest.0);
+            hashed.bytes += row.bytes;
+            ControlFlow::Continue(())
+        };
+        self.walk_rows(Rows::all_of(key), add).await?;
+        Ok(hashed)
+    }
+
+    /// Passes the digests of the rows to `visit` in order, until it breaks. The floor and the static row come first, at the
+    /// empty position.
+    pub async fn walk_rows(
+        &self,
+        mut rows: Rows,
+        mut visit: impl FnMut(RowDigest) -> ControlFlow<()>,
+    ) -> Result<(), Refused> {
+        let mut digests = RowDigests::new(self.floor());
+        loop {
+            let Part { partition, rest } = self.part(&rows).await?;
+            let head = partition.head_digest(self.floor()).filter(|_| rows.from.as_bytes().is_empty());
+            let head = head.map(|digest| RowDigest { position: ClusteringKey::default(), digest, bytes: 0 });
+            let mut all = head.into_iter().chain(digests.next(&partition, &rows.slice_before(rest.as_ref())));
+            let goes_on = all.try_for_each(&mut visit).is_continue();
+            let Some(rest) = rest.filter(|_| goes_on) else { return Ok(()) };
+            rows.from = rest;
+        }
+    }
+
+    /// The keys and hashes of the first partitions: a page of each shard at most.
+    pub async fn list(&self, keys: &Keys, budget: &mut Budget) -> Result<Listing, Refused> {
+        let mut shards = self.node.sharding.shards_of(keys.after.token, keys.last);
+        // The first partitions are most likely in this shard, so its page narrows the range for the others.
+        shards.sort_by_key(|shard| *shard != self.node.sharding.shard_of(keys.after.token));
+        let mut listing = Listing::default();
+        for shard in shards {
+            let last = listing.through.as_ref().map_or(keys.last, |through| through.token);
+            let RangePage { rows, resume, rest } = self.page(shard, keys.after.clone(), None, last).await?;
+            for (key, partition) in rows {
+                let hashed = self.hash_whole(&partition);
+                budget.spend(hashed.bytes);
+                listing.keys.extend(hashed.of(&key).map(|hash| (key, Some(hash))));
+            }
+            listing.keys.extend(resume.clone().filter(|_| rest.is_some()).map(|wide| (wide, None)));
+            listing.through = listing.through.take().into_iter().chain(resume).min();
+        }
+        listing.keys.retain(|(key, _)| listing.through.as_ref().is_none_or(|through| key <= through));
+        listing.keys.sort_unstable();
+        Ok(listing)
+    }
+
+    pub async fn part(&self, rows: &Rows) -> Result<Part, Refused> {
+        let (key, from) = (rows.key.clone(), Some(rows.from.clone()));
+        let mut page = self.page(self.node.sharding.shard_of(key.token), key, from, rows.key.token).await?;
+        let rest = page.rest.filter(|rest| rows.is_inside(rest));
+        let partition = page.rows.pop().map(|(_, partition)| partition).unwrap_or_default();
+        Ok(Part { partition: partition.clip(&rows.slice_before(rest.as_ref())).normal(self.floor(), Seal::NONE), rest })
+    }
+
+    async fn page(
+        &self,
+        shard: u16,
+        after: DecoratedKey,
+        within: Option<ClusteringKey>,
+        through: Token,
+    ) -> Result<RangePage, Refused> {
+        let (table, partitions_max, bytes_max) = (self.scope.table, limits::PAGE_PARTITIONS, limits::PAGE_BYTES);
+        let request = |reply| RepairRequest::Read {
+            read: ReadRange { table, after, within, through, partitions_max, bytes_max, reply },
+            incomplete: self.incomplete,
+        };
+        let page = self.node.ask_shard(shard, request).await?.map_err(|error| match error {
+            StorageError::Damaged { .. } => Refused::Unknown,
+            _ => Refused::Storage,
+        })?;
+        let bytes = page.rows.iter().map(|(_, partition)| size_of::<Partition>() + partition.heap_bytes());
+        self.node.spend(bytes.sum()).await;
+        Ok(page)
+    }
+}
+
+/// The digests of a partition, added up.
+struct PartitionHash {
+    /// None if the normal form is empty.
+    sum: Option<u128>,
+    /// Size of the partition in memory.
+    bytes: usize,
+}
+
+impl PartitionHash {
+    fn add(&mut self, digest: u128) {
+        self.sum = Some(self.sum.unwrap_or(0).wrapping_add(digest));
+    }
+
+    /// The hash with the key, so that equal rows under different keys do not cancel out.
+    fn of(&self, key: &DecoratedKey) -> Option<u128> {
+        Some(xxh3_128(&[&self.sum?.to_le_bytes(), key.key.as_bytes()].concat()))
+    }
+}

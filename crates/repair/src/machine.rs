@@ -1,0 +1,432 @@
+//! Starts the tasks of anti-entropy and polls them. Pure: time, ring and links are arguments, and effects are returned.
+//!
+//! A task is an `async` function that awaits nothing but replies to effects. When such a reply arrives, on any thread, the
+//! machine calls `wake`, and its owner answers with `Event::Woken`.
+
+use crate::{
+    Heal, RunRepair, Totals, Trouble,
+    heal::{self, Obstacle},
+    limits,
+    node::Node,
+    pass::{self, Pass},
+    schedule::{Schedule, Turn},
+    serve,
+};
+use bytes::Bytes;
+use futures::{
+    FutureExt, StreamExt,
+    future::LocalBoxFuture,
+    stream::FuturesUnordered,
+    task::{ArcWake, waker},
+};
+use kula_actor::Reply;
+use kula_handoff::HintCounts;
+use kula_placement::Ring;
+use kula_replica::Request;
+use kula_schema::Schema;
+use kula_storage::{
+    RepairRequest, Steer,
+    engine::{Incomplete, TokenSet},
+};
+use kula_transport::{Inbound, TransportError};
+use kula_types::{Mono, NodeId, TableId, Timestamp, span::millis};
+use kula_wire::{
+    Verb,
+    verbs::{
+        repair::{AskVersions, CatchUp, FetchRows, HashRanges, HashRows, ListKeys, Push, Refused, Versions},
+        status::IncompleteRanges,
+    },
+};
+use std::{
+    cell::Cell,
+    collections::BTreeMap,
+    rc::Rc,
+    sync::Arc,
+    task::{Context, Poll, Waker},
+    time::Duration,
+};
+
+pub use crate::node::Init;
+
+/// Inputs of a step: the machine itself reads no clock and no shared state.
+#[derive(Clone, Copy)]
+pub struct View<'a> {
+    pub now: Mono,
+    pub wall: Timestamp,
+    pub ring: &'a Arc<Ring>,
+    pub schema: &'a Arc<Schema>,
+    /// Hints that this node keeps, and could not keep.
+    pub hints: &'a HintCounts,
+    /// The time since which the link to a node is up; None if it is not.
+    pub linked_since: &'a dyn Fn(NodeId) -> Option<Mono>,
+}
+
+pub enum Event {
+    /// Comes every `limits::TICK`.
+    Tick,
+    /// The answer to a call of `wake`.
+    Woken,
+    Inbound(Inbound),
+    Run(RunRepair),
+    Steer(Steer),
+    Heal(Heal),
+}
+
+#[derive(Debug)]
+pub enum Effect {
+    /// Send a request to a peer, on the bulk lane.
+    Ask {
+        to: NodeId,
+        verb: u16,
+        body: Bytes,
+        deadline: Mono,
+        reply: Reply<Result<Bytes, TransportError>>,
+    },
+    /// Send a request to a shard of storage, past the bound of its mailbox: each task has one under way at most.
+    Shard {
+        shard: u16,
+        request: RepairRequest,
+    },
+    /// Send writes to the replica of a shard.
+    Apply {
+        shard: u16,
+        requests: Vec<Request>,
+    },
+    /// Answer after this time.
+    Wake {
+        after: Duration,
+        reply: Reply<()>,
+    },
+    /// Write `incomplete.state`.
+    Store(Arc<Incomplete>),
+    /// Show these ranges to operators.
+    Publish(IncompleteRanges),
+    /// Tell hand-off that a node has the writes for which no hints were kept.
+    CaughtUp {
+        target: NodeId,
+    },
+    Note(Note),
+}
+
+/// A fact for the log and the metrics.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Note {
+    /// A pass has ended or was put off. `trouble` says why something is not compared.
+    Compared {
+        peer: NodeId,
+        totals: Totals,
+        trouble: Option<Trouble>,
+    },
+    /// Ranges that are not whole were compared with one owner.
+    Pulled {
+        totals: Totals,
+    },
+    /// These ranges count for reads again.
+    Whole {
+        table: TableId,
+        tokens: TokenSet,
+        is_given_up: bool,
+    },
+    Trees {
+        leaves: usize,
+    },
+}
+
+/// The result of a task.
+enum Ended {
+    Served,
+    Inspected,
+    Pass {
+        pass: Pass,
+        outcome: Result<(), Trouble>,
+    },
+    Attempted(Result<(), Obstacle>),
+    CaughtUp {
+        began: Mono,
+        is_complete: bool,
+    },
+    /// A node has said whether it has the writes of `not_kept` hints.
+    AskedToCatchUp {
+        target: NodeId,
+        not_kept: u64,
+        has_all: bool,
+    },
+    Commanded,
+}
+
+/// A kind of task of which one runs at a time.
+#[derive(Clone, Copy, Default)]
+struct Duty {
+    is_running: bool,
+    not_before: Mono,
+}
+
+/// Hints for one node that could not be kept.
+struct Missed {
+    not_kept: u64,
+    /// Time at which that number was first seen.
+    since: Mono,
+    asking: Duty,
+}
+
+pub struct Machine {
+    node: Rc<Node>,
+    tasks: FuturesUnordered<LocalBoxFuture<'static, Ended>>,
+    waker: Waker,
+    schedule: Schedule,
+    /// Requests of peers that are being served.
+    serving: usize,
+    inspecting: Duty,
+    healing: Duty,
+    /// The reason why the last attempt left ranges incomplete.
+    obstacle: Option<Obstacle>,
+    published: IncompleteRanges,
+    catching_up: Duty,
+    /// Beginning of the last comparison with all peers that left nothing out.
+    caught_up_since: Option<Mono>,
+    missed: BTreeMap<NodeId, Missed>,
+    /// Set while this node has accepted a loss as a sole member, and still takes itself for one.
+    accepts_alone: bool,
+    /// The operator's last word on the running task.
+    steer: Rc<Cell<Steer>>,
+}
+
+struct Wake<F>(F);
+
+impl<F: Fn() + Send + Sync> ArcWake for Wake<F> {
+    fn wake_by_ref(wake: &Arc<Self>) {
+        wake.0();
+    }
+}
+
+impl Duty {
+    /// Whether the task may begin now. If so, it counts as running.
+    fn begin(&mut self, now: Mono) -> bool {
+        let may_begin = !self.is_running && now >= self.not_before;
+        self.is_running |= may_begin;
+        may_begin
+    }
+
+    fn end(&mut self, not_before: Mono) {
+        *self = Duty { is_running: false, not_before };
+    }
+}
+
+impl Machine {
+    /// `wake` must be quick, and lead to an `Event::Woken`.
+    pub fn new(init: Init, wake: impl Fn() + Send + Sync + 'static) -> Machine {
+        Machine {
+            tasks: FuturesUnordered::new(),
+            waker: waker(Arc::new(Wake(wake))),
+            schedule: Schedule::new(init.config.interval),
+            serving: 0,
+            inspecting: Duty::default(),
+            healing: Duty { is_running: false, not_before: init.now.after(limits::HEAL_AFTER) },
+            obstacle: None,
+            published: IncompleteRanges::default(),
+            catching_up: Duty::default(),
+            caught_up_since: None,
+            missed: BTreeMap::new(),
+            accepts_alone: init.accepts_alone && init.ring.nodes.len() == 1,
+            steer: Rc::new(Cell::new(Steer::Resume)),
+            node: Rc::new(Node::new(init)),
+        }
+    }
+
+    /// The ranges that count for no read here, as of the last step.
+    pub fn incomplete(&self) -> &IncompleteRanges {
+        &self.published
+    }
+
+    pub fn step(&mut self, view: View<'_>, event: Event, effects: &mut Vec<Effect>) {
+        self.node.now.set(view.now);
+        self.node.wall.set(view.wall);
+        self.node.ring.replace(view.ring.clone());
+        self.node.schema.replace(view.schema.clone());
+        // A copy from before the cluster grew learns of a ring that others have decided.
+        if view.ring.nodes.len() > 1 && std::mem::take(&mut self.accepts_alone) && view.ring.voters() != [self.node.me]
+        {
+            heal::publish(&self.node, Incomplete::Everything);
+        }
+        match event {
+            Event::Tick => self.tick(view),
+            Event::Woken => {}
+            Event::Inbound(inbound) => self.serve(inbound),
+            Event::Run(RunRepair { table, progress, reply }) => {
+                let steer = self.steer.clone();
+                steer.set(Steer::Resume);
+                self.spawn(async move |node| {
+                    reply.send(pass::repair(node, table, &steer, &progress).await);
+                    Ended::Commanded
+                });
+            }
+            Event::Steer(steer) => self.steer.set(steer),
+            Event::Heal(Heal { table, accepts_loss, reply }) => {
+                let steer = self.steer.clone();
+                steer.set(Steer::Resume);
+                self.spawn(async move |node| {
+                    reply.send(heal::on_command(node, table, accepts_loss, &steer).await);
+                    Ended::Commanded
+                });
+            }
+        }
+        while let Poll::Ready(Some(ended)) = self.tasks.poll_next_unpin(&mut Context::from_waker(&self.waker)) {
+            self.ended(view, ended);
+        }
+        effects.append(&mut self.node.effects.borrow_mut());
+    }
+
+    fn spawn(&self, task: impl AsyncFnOnce(&Node) -> Ended + 'static) {
+        let node = self.node.clone();
+        self.tasks.push(async move { task(&node).await }.boxed_local());
+    }
+
+    fn tick(&mut self, view: View<'_>) {
+        let (now, peers) = (view.now, self.node.peers());
+        self.schedule.set_peers(now, &peers.iter().copied().filter(|peer| self.node.me < *peer).collect::<Vec<_>>());
+        let links: BTreeMap<_, _> =
+            peers.iter().filter_map(|peer| Some((*peer, (view.linked_since)(*peer)?))).collect();
+        let before = self.node.links.replace(links.clone());
+        if before != links {
+            self.schedule.hurry(now);
+            links.keys().filter(|peer| !before.contains_key(peer)).for_each(|it| self.schedule.link_came_up(now, *it));
+            self.catching_up.not_before = self.catching_up.not_before.min(now.after(self.schedule.soon()));
+        }
+        if self.inspecting.begin(now) {
+            self.spawn(async |node| {
+                heal::inspect(node).await;
+                Ended::Inspected
+            });
+        }
+        self.begin_passes(now);
+        self.ask_to_catch_up(view);
+    }
+
+    fn begin_passes(&mut self, now: Mono) {
+        while let Some(Turn { peer, pass }) = self.schedule.next(now, |peer| self.node.reaches(peer)) {
+            let mut pass = pass.unwrap_or_else(|| Pass::new(peer, pass::background_tables(&self.node)));
+            self.spawn(async move |node| {
+                let outcome = pass.run(node, None).await;
+                Ended::Pass { pass, outcome }
+            });
+        }
+    }
+
+    /// Tells the nodes for which hints could not be kept to compare, and asks them whether they have.
+    fn ask_to_catch_up(&mut self, view: View<'_>) {
+        let lacking = || view.hints.targets.iter().filter(|hints| hints.not_kept > 0);
+        self.missed
+            .retain(|target, it| lacking().any(|hints| (hints.target, hints.not_kept) == (*target, it.not_kept)));
+        for hints in lacking() {
+            let (target, not_kept, now) = (hints.target, hints.not_kept, view.now);
+            let asking = Duty { is_running: false, not_before: now.after(self.schedule.soon()) };
+            let missed = self.missed.entry(target).or_insert(Missed { not_kept, since: now, asking });
+            if hints.count == 0 && self.node.reaches(target) && missed.asking.begin(now) {
+                let request = CatchUp { missed_ms_ago: millis(now.since(missed.since)) };
+                self.spawn(async move |node| {
+                    let has_all = node.ask(target, &request).await.is_ok_and(|received| received.answer);
+                    Ended::AskedToCatchUp { target, not_kept, has_all }
+                });
+            }
+        }
+    }
+
+    fn ended(&mut self, view: View<'_>, ended: Ended) {
+        let now = view.now;
+        match ended {
+            Ended::Served => self.serving -= 1,
+            Ended::Inspected => {
+                self.inspecting.end(now);
+                if heal::is_needed(&self.node) && self.healing.begin(now) {
+                    self.spawn(async |node| Ended::Attempted(heal::attempt(node, None, false).await));
+                }
+                self.publish();
+            }
+            Ended::Pass { pass, outcome } => {
+                self.schedule.ended(now, pass, outcome);
+                self.begin_passes(now);
+            }
+            Ended::Attempted(outcome) => {
+                self.obstacle = outcome.err();
+                self.healing.end(if self.obstacle.is_some() { now.after(limits::HEAL_RETRY) } else { now });
+                self.publish();
+            }
+            Ended::CaughtUp { began, is_complete } => {
+                self.caught_up_since = if is_complete { Some(began) } else { self.caught_up_since };
+                self.catching_up.end(began.after(self.schedule.gap()));
+            }
+            Ended::AskedToCatchUp { target, not_kept, has_all } => {
+                self.missed.entry(target).and_modify(|missed| missed.asking.end(now.after(limits::TICK)));
+                // Guests are no part of any comparison, and may be the last copies of their writes.
+                let mut hints = view.hints.targets.iter().filter(|hints| hints.target == target);
+                if has_all && hints.any(|hints| hints.not_kept == not_kept && !hints.has_guests) {
+                    self.node.effect(Effect::CaughtUp { target });
+                }
+            }
+            Ended::Commanded => self.publish(),
+        }
+    }
+
+    fn publish(&mut self) {
+        self.obstacle.take_if(|_| !heal::is_needed(&self.node));
+        let report = heal::report(&self.node, self.obstacle.as_ref());
+        if report != self.published {
+            // Comparisons have left these ranges out, and other owners may lack writes that only this node took.
+            if report.partitions.is_empty() {
+                self.schedule.hurry(self.node.now.get());
+            }
+            self.published = report.clone();
+            self.node.effect(Effect::Publish(report));
+        }
+    }
+
+    /// A request that cannot be decoded is dropped, so the peer gets no answer.
+    fn serve(&mut self, inbound: Inbound) {
+        match inbound.verb {
+            HashRanges::CODE => self.answer(inbound, serve::hash_ranges),
+            ListKeys::CODE => self.answer(inbound, serve::list_keys),
+            HashRows::CODE => self.answer(inbound, serve::hash_rows),
+            FetchRows::CODE => self.answer(inbound, serve::fetch_rows),
+            Push::CODE => self.answer(inbound, serve::push),
+            AskVersions::CODE => {
+                let versions =
+                    Versions { ring_version: self.node.ring().version, schema: self.node.schema().digest().0 };
+                inbound.reply_of::<AskVersions>().send(versions);
+            }
+            _ => {
+                if let Ok(CatchUp { missed_ms_ago }) = inbound.read() {
+                    inbound.reply_of::<CatchUp>().send(self.catch_up(Duration::from_millis(missed_ms_ago)));
+                }
+            }
+        }
+    }
+
+    fn answer<T: Send + 'static, V: Verb<Answer = Result<T, Refused>> + 'static>(
+        &mut self,
+        inbound: Inbound,
+        serve: impl AsyncFnOnce(&Node, V) -> V::Answer + 'static,
+    ) {
+        let Ok(request) = inbound.read::<V>() else { return };
+        let reply = inbound.reply_of::<V>();
+        if self.serving >= limits::SERVED_MAX {
+            return reply.send(Err(Refused::Busy));
+        }
+        self.serving += 1;
+        self.spawn(async move |node| {
+            reply.send(serve(node, request).await);
+            Ended::Served
+        });
+    }
+
+    /// Whether this node has compared every table with all peers since it missed writes. Begins to, if it has not.
+    fn catch_up(&mut self, missed_ago: Duration) -> bool {
+        let began = self.node.now.get();
+        if self.caught_up_since.is_some_and(|since| began.since(since) < missed_ago) {
+            return pass::background_tables(&self.node).len() == self.node.schema().tables().count();
+        }
+        if self.catching_up.begin(began) {
+            self.spawn(async move |node| Ended::CaughtUp { began, is_complete: pass::catch_up(node).await });
+        }
+        false
+    }
+}

@@ -1,0 +1,230 @@
+//! This node, as the tasks of the machine see it. Everything that a task awaits is the reply to an effect.
+
+use crate::{
+    RepairConfig, Trouble, limits,
+    machine::{Effect, Note},
+};
+use bytes::Bytes;
+use futures::future::join_all;
+use kula_actor::Reply;
+use kula_lattice::{Mutation, Partition};
+use kula_placement::Ring;
+use kula_replica::{Fence, Op, Origin, Outcome, Request};
+use kula_schema::{Schema, Table};
+use kula_storage::{
+    RepairRequest,
+    engine::{DamagedRange, Incomplete, Sharding, TokenSet},
+};
+use kula_streaming::Pace;
+use kula_transport::TransportError;
+use kula_types::{Actor, DecoratedKey, Dot, Mono, NodeId, TableId, Timestamp};
+use kula_wire::{
+    Verb, decode, encode,
+    verbs::repair::{Refused, Scope},
+};
+use std::{
+    cell::{Cell, RefCell},
+    collections::BTreeMap,
+    sync::Arc,
+    time::Duration,
+};
+
+pub struct Node {
+    pub me: NodeId,
+    pub sharding: Sharding,
+    pub config: RepairConfig,
+    /// The inputs of the current step.
+    pub now: Cell<Mono>,
+    pub wall: Cell<Timestamp>,
+    pub ring: RefCell<Arc<Ring>>,
+    pub schema: RefCell<Arc<Schema>>,
+    /// The members to which a link was up at the last tick, each with the time since when.
+    pub links: RefCell<BTreeMap<NodeId, Mono>>,
+    pub incomplete: RefCell<Arc<Incomplete>>,
+    /// By shard: its damaged ranges when it was last asked.
+    pub damaged: RefCell<Vec<Vec<DamagedRange>>>,
+    /// Bytes in memtables and SSTables at that time.
+    pub data_bytes: Cell<u64>,
+    pub effects: RefCell<Vec<Effect>>,
+    /// Time until which the budget for reads is used up.
+    spent_until: Cell<Mono>,
+    /// By node that stores rows, this one included: how fast it takes them.
+    paces: RefCell<BTreeMap<NodeId, Pace>>,
+    /// Source of the ids of mutations, and the number of the last one.
+    actor: Actor,
+    minted: Cell<u64>,
+}
+
+/// The facts with which a machine begins.
+pub struct Init {
+    pub me: NodeId,
+    pub sharding: Sharding,
+    pub config: RepairConfig,
+    pub ring: Arc<Ring>,
+    pub schema: Arc<Schema>,
+    pub incomplete: Arc<Incomplete>,
+    /// As in `incomplete::at_start`.
+    pub accepts_alone: bool,
+    pub actor: Actor,
+    pub now: Mono,
+}
+
+/// An answer, with the bytes of the request and of the answer together.
+pub struct Received<T> {
+    pub answer: T,
+    pub traffic_bytes: u64,
+}
+
+impl Node {
+    pub fn new(Init { me, sharding, config, ring, schema, incomplete, accepts_alone: _, actor, now }: Init) -> Node {
+        Node {
+            me,
+            sharding,
+            config,
+            now: Cell::new(now),
+            wall: Cell::new(Timestamp::MIN),
+            ring: RefCell::new(ring),
+            schema: RefCell::new(schema),
+            links: RefCell::default(),
+            incomplete: RefCell::new(incomplete),
+            damaged: RefCell::new(vec![Vec::new(); usize::from(sharding.shards())]),
+            data_bytes: Cell::new(0),
+            effects: RefCell::default(),
+            spent_until: Cell::new(now),
+            paces: RefCell::default(),
+            actor,
+            minted: Cell::new(0),
+        }
+    }
+
+    pub fn ring(&self) -> Arc<Ring> {
+        self.ring.borrow().clone()
+    }
+
+    pub fn schema(&self) -> Arc<Schema> {
+        self.schema.borrow().clone()
+    }
+
+    pub fn incomplete(&self) -> Arc<Incomplete> {
+        self.incomplete.borrow().clone()
+    }
+
+    pub fn reaches(&self, peer: NodeId) -> bool {
+        self.links.borrow().contains_key(&peer)
+    }
+
+    /// The other members whose data is not lost.
+    pub fn peers(&self) -> Vec<NodeId> {
+        let ring = self.ring();
+        ring.nodes.iter().map(|node| node.id).filter(|node| *node != self.me && !ring.is_lost(*node)).collect()
+    }
+
+    pub fn scope(&self, table: &Table) -> Scope {
+        Scope { ring_version: self.ring.borrow().version, table: table.id, truncated: table.truncated }
+    }
+
+    /// Whether the ring and the table are still, or already, as the scope says.
+    pub fn has_scope(&self, scope: Scope) -> bool {
+        self.schema().table(scope.table).is_some_and(|table| self.scope(table) == scope)
+    }
+
+    /// The tokens of a table that are incomplete or damaged here.
+    pub fn unknown(&self, table: TableId) -> TokenSet {
+        let damaged = self.damaged.borrow();
+        let damaged = damaged.iter().flatten().filter(|range| range.table == table).map(|range| range.tokens);
+        self.incomplete().of(table).union(&damaged.collect())
+    }
+
+    pub fn effect(&self, effect: Effect) {
+        self.effects.borrow_mut().push(effect);
+    }
+
+    pub fn note(&self, note: Note) {
+        self.effect(Effect::Note(note));
+    }
+
+    pub async fn sleep(&self, after: Duration) {
+        if !after.is_zero() {
+            let (reply, woken) = Reply::pair();
+            self.effect(Effect::Wake { after, reply });
+            // The reply is lost only while the node stops.
+            woken.await.unwrap_or_default();
+        }
+    }
+
+    /// Counts bytes that were read, and waits as long as `repair.budget` demands.
+    pub async fn spend(&self, bytes: usize) {
+        let now = self.now.get();
+        let cost = Duration::from_micros((bytes as u64).saturating_mul(1_000_000) / self.config.budget.max(1));
+        let until = self.spent_until.get().max(now).after(cost);
+        self.spent_until.set(until);
+        if until.since(now) > limits::BURST {
+            self.sleep(until.since(now) - limits::BURST / 2).await;
+        }
+    }
+
+    pub async fn ask<V: Verb>(&self, to: NodeId, verb: &V) -> Result<Received<V::Answer>, Trouble> {
+        let body = encode(verb).map_err(|_| Trouble::Invalid)?;
+        let (sent_bytes, deadline) = (body.len(), self.now.get().after(limits::ASK_TIMEOUT));
+        let (reply, answer) = Reply::pair();
+        self.effect(Effect::Ask { to, verb: V::CODE, body, deadline, reply });
+        match answer.await {
+            Ok(Ok(body)) => {
+                let answer = decode(&body).map_err(|_| Trouble::Invalid)?;
+                Ok(Received { answer, traffic_bytes: (sent_bytes + body.len()) as u64 })
+            }
+            Ok(Err(TransportError::NotConnected)) => Err(Trouble::Unreachable),
+            Ok(Err(_)) | Err(_) => Err(Trouble::Silent),
+        }
+    }
+
+    pub async fn ask_shard<T: Send + 'static>(
+        &self,
+        shard: u16,
+        request: impl FnOnce(Reply<T>) -> RepairRequest,
+    ) -> Result<T, Refused> {
+        let (reply, answer) = Reply::pair();
+        self.effect(Effect::Shard { shard, request: request(reply) });
+        answer.await.map_err(|_| Refused::Storage)
+    }
+
+    /// Encodes rows as mutations. Each gets a new id; the values in it keep their own keys and dots.
+    pub fn mutations(&self, table: TableId, key: &DecoratedKey, rows: Partition) -> Vec<Bytes> {
+        let mutation = |delta| {
+            self.minted.set(self.minted.get() % Dot::SEQ_MAX + 1);
+            let mid = Dot::new(self.actor, 0, self.minted.get()).unwrap_or_else(|error| unreachable!("{error}"));
+            Mutation { table, token: key.token, key: key.key.clone(), mid, previous: mid.seq() - 1, delta }.encode()
+        };
+        kula_streaming::parts::parts(rows, limits::PART_BYTES).into_iter().map(mutation).collect()
+    }
+
+    /// Stores mutations through this node's replicas, and waits until all are durable.
+    pub async fn apply(&self, ring_version: u64, mutations: Vec<Bytes>) -> Result<(), Refused> {
+        let (fence, deadline) = (Fence::of(ring_version), self.now.get().after(limits::ASK_TIMEOUT));
+        let (mut answers, mut batches) = (Vec::new(), BTreeMap::<u16, Vec<Request>>::new());
+        for mutation in mutations {
+            let shard = self.sharding.shard_of(Mutation::token_of(&mutation).ok_or(Refused::Invalid)?);
+            let (reply, answer) = Reply::pair();
+            let op = Op::Apply { mutation, origin: Origin::Stream };
+            batches.entry(shard).or_default().push(Request { from: None, fence, deadline, op, reply });
+            answers.push(answer);
+        }
+        batches.into_iter().for_each(|(shard, requests)| self.effect(Effect::Apply { shard, requests }));
+        let is_durable = join_all(answers).await.iter().all(|answer| matches!(answer, Ok(Ok(Outcome::Applied))));
+        if is_durable { Ok(()) } else { Err(Refused::Storage) }
+    }
+
+    /// Lets a node store rows when its pace allows it, so that its clients notice little of them.
+    pub async fn paced<T>(&self, node: NodeId, store: impl Future<Output = T>) -> T {
+        let now = self.now.get();
+        let begins = self.paces.borrow_mut().entry(node).or_default().begins(now, 0, 0).unwrap_or(now);
+        self.sleep(begins.since(now)).await;
+        let began = self.now.get();
+        let stored = store.await;
+        let (now, ring) = (self.now.get(), self.ring());
+        let mut paces = self.paces.borrow_mut();
+        paces.entry(node).or_default().ended(now, now.since(began));
+        paces.retain(|node, _| ring.node(*node).is_some());
+        stored
+    }
+}

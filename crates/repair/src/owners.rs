@@ -1,0 +1,51 @@
+//! Which tokens of a table this node shares with whom. Pure.
+
+use kula_placement::Ring;
+use kula_schema::Table;
+use kula_storage::engine::{TokenSet, sstable::TokenSpan};
+use kula_types::{NodeId, Token};
+use std::collections::BTreeMap;
+
+/// The tokens of a table whose writes this node gets, by the nodes that have all their data: sorted, and with this node
+/// unless the data is still on its way here.
+pub fn by_owners(ring: &Ring, table: &Table, me: NodeId) -> BTreeMap<Vec<NodeId>, TokenSet> {
+    let Some(settings) = ring.settings(&table.keyspace) else { return BTreeMap::new() };
+    let mut spans: BTreeMap<Vec<NodeId>, Vec<TokenSpan>> = BTreeMap::new();
+    for segment in (0..ring.partitions).flat_map(|partition| ring.segments(partition)) {
+        let tokens = TokenSpan { first: Token(segment.after.0.wrapping_add(1)), last: segment.through };
+        let list = ring.owners(settings, tokens.last);
+        if list.owners.contains(&me) {
+            let mut owners = list.sets.map_or(list.owners, |sets| sets.before);
+            owners.sort_unstable();
+            spans.entry(owners).or_default().push(tokens);
+        }
+    }
+    spans.into_iter().map(|(owners, spans)| (owners, spans.into_iter().collect())).collect()
+}
+
+/// The tokens of a table of which both nodes should have all data.
+pub fn shared(ring: &Ring, table: &Table, me: NodeId, peer: NodeId) -> TokenSet {
+    let mut groups = by_owners(ring, table, me);
+    groups.retain(|owners, _| owners.contains(&me) && owners.contains(&peer));
+    groups.values().flat_map(TokenSet::spans).copied().collect()
+}
+
+/// The tokens of a table whose writes this node gets.
+pub fn owned(ring: &Ring, table: &Table, me: NodeId) -> TokenSet {
+    by_owners(ring, table, me).values().flat_map(TokenSet::spans).copied().collect()
+}
+
+/// Whether the table's keys have more than one owner.
+pub fn is_replicated(ring: &Ring, table: &Table) -> bool {
+    ring.settings(&table.keyspace).is_some_and(|settings| ring.rf_effective(settings) > 1)
+}
+
+/// N − W + 1 with a majority as W: so many of `nodes` include one of each majority.
+pub const fn meets_every_majority(nodes: usize) -> usize {
+    nodes - nodes / 2
+}
+
+/// The ring partitions that have some of these tokens, ascending and perhaps repeated.
+pub fn partitions(ring: &Ring, tokens: &TokenSet) -> impl Iterator<Item = u32> {
+    tokens.spans().iter().flat_map(|span| ring.partition(span.first)..=ring.partition(span.last))
+}

@@ -1,0 +1,120 @@
+//! When this node compares with whom. Pure.
+//!
+//! Of two owners the one with the lower id leads, once in `repair.interval`. When any link of a node changes, it compares
+//! soon with all its peers: the node at the other end may have missed writes, or died as the coordinator of some.
+
+use crate::{Trouble, limits, pass::Pass};
+use kula_types::{Mono, NodeId};
+use std::{collections::BTreeMap, time::Duration};
+
+pub struct Schedule {
+    interval: Duration,
+    pairs: BTreeMap<NodeId, Pair>,
+}
+
+struct Pair {
+    due: Mono,
+    /// Beginning of the last pass.
+    began: Option<Mono>,
+    is_running: bool,
+    /// A pass that was put off, and the time at which it goes on.
+    put_off: Option<(Pass, Mono)>,
+}
+
+/// A peer whose turn has come.
+pub struct Turn {
+    pub peer: NodeId,
+    /// The pass to go on with; None for a new one.
+    pub pass: Option<Pass>,
+}
+
+impl Schedule {
+    pub fn new(interval: Duration) -> Schedule {
+        Schedule { interval, pairs: BTreeMap::new() }
+    }
+
+    pub fn soon(&self) -> Duration {
+        limits::SOON.min(self.interval)
+    }
+
+    pub fn gap(&self) -> Duration {
+        limits::GAP_MIN.min(self.interval)
+    }
+
+    /// Sets the peers for which this node leads.
+    pub fn set_peers(&mut self, now: Mono, peers: &[NodeId]) {
+        let due = now.after(self.soon());
+        self.pairs.retain(|peer, _| peers.contains(peer));
+        for peer in peers {
+            self.pairs.entry(*peer).or_insert(Pair { due, began: None, is_running: false, put_off: None });
+        }
+    }
+
+    /// Makes all pairs due soon.
+    pub fn hurry(&mut self, now: Mono) {
+        let (soon, gap) = (now.after(self.soon()), self.gap());
+        for pair in self.pairs.values_mut() {
+            pair.due = pair.due.min(pair.began.map_or(soon, |began| began.after(gap).max(soon)));
+        }
+    }
+
+    /// The peer that has waited longest, if another pass may run.
+    pub fn next(&mut self, now: Mono, reaches: impl Fn(NodeId) -> bool) -> Option<Turn> {
+        if self.pairs.values().filter(|pair| pair.is_running).count() >= limits::PASSES_MAX {
+            return None;
+        }
+        let at = |pair: &Pair| pair.put_off.as_ref().map_or(pair.due, |(_, resumes)| *resumes);
+        let ready = self.pairs.iter_mut().filter(|(peer, pair)| !pair.is_running && at(pair) <= now && reaches(**peer));
+        let (peer, pair) = ready.min_by_key(|(_, pair)| at(pair))?;
+        pair.is_running = true;
+        let pass = pair.put_off.take().map(|(pass, _)| pass);
+        if pass.is_none() {
+            (pair.began, pair.due) = (Some(now), now.after(self.interval));
+        }
+        Some(Turn { peer: *peer, pass })
+    }
+
+    /// Keeps a pair from being compared before its peer's hints had time to arrive.
+    pub fn link_came_up(&mut self, now: Mono, peer: NodeId) {
+        let soon = now.after(self.soon());
+        if let Some(pair) = self.pairs.get_mut(&peer) {
+            pair.due = pair.due.max(soon);
+            pair.put_off.iter_mut().for_each(|(_, resumes)| *resumes = soon);
+        }
+    }
+
+    pub fn ended(&mut self, now: Mono, pass: Pass, outcome: Result<(), Trouble>) {
+        let (soon, gap) = (now.after(self.soon()), self.gap());
+        let Some(pair) = self.pairs.get_mut(&pass.peer) else { return };
+        pair.is_running = false;
+        match outcome {
+            Ok(()) if pass.skipped.is_some() => pair.due = pair.due.min(now.after(gap)),
+            // A peer that misbehaves gets no turn before its time.
+            Ok(()) | Err(Trouble::Invalid | Trouble::Endless) => {}
+            Err(_) => pair.put_off = Some((pass, soon)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pair_is_compared_once_in_the_interval_and_soon_after_a_change_but_not_more_often_than_the_gap() {
+        let (at, peer) = (|seconds: u64| Mono::from_millis(seconds * 1_000), NodeId(uuid::Uuid::from_u128(2)));
+        let mut schedule = Schedule::new(Duration::from_secs(600));
+        schedule.set_peers(at(0), &[peer]);
+        let mut began = Vec::new();
+        for second in 0..1_000 {
+            if [100, 111, 112].contains(&second) {
+                schedule.hurry(at(second));
+            }
+            if schedule.next(at(second), |_| true).is_some() {
+                began.push(second);
+                schedule.ended(at(second), Pass::new(peer, Vec::new()), Ok(()));
+            }
+        }
+        assert_eq!(began, [10, 110, 140, 740]);
+    }
+}

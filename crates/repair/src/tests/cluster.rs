@@ -1,0 +1,353 @@
+//! Machines over real shards on simulated disks, with a network and a clock of their own. Only the commit log is left out.
+
+use crate::{
+    Heal, Healed, RepairConfig, RepairEnd, RunRepair, Totals,
+    machine::{Effect, Event, Init, Machine, Note, View},
+};
+use bytes::Bytes;
+use futures::FutureExt;
+use kula_actor::Reply;
+use kula_clock::ManualClock;
+use kula_disk::{
+    SimDisk,
+    log::{Loss, Position},
+};
+use kula_handoff::HintCounts;
+use kula_lattice::{Cell, CellId, Mutation, Partition, Seal, Slice};
+use kula_placement::{KeyspaceSettings, Partitioner, Ring, RingContextKey, RingNode, Secret};
+use kula_replica::{Op, Outcome};
+use kula_schema::Schema;
+use kula_storage::{
+    ApplyOp, Progress, RepairRequest, StorageConfig, StorageError,
+    engine::{Incomplete, Sharding},
+    machine::{self as storage, MergeConfig, ShardMachine},
+};
+use kula_transport::{Inbound, TransportError};
+use kula_types::{
+    Actor, ClusterId, ClusteringKey, ColumnId, DecoratedKey, Dot, Key, Mono, NodeId, PartitionKey, TableId, Timestamp,
+};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    ops::ControlFlow,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+use uuid::Uuid;
+
+/// Answers in a node's place, if it returns bytes.
+pub type Lie = Box<dyn FnMut(u16, &Bytes) -> Option<Bytes>>;
+
+pub struct Member {
+    pub disk: SimDisk,
+    pub shards: Vec<ShardMachine>,
+    sharding: Sharding,
+    pub machine: Machine,
+    is_woken: Arc<AtomicBool>,
+    pub is_up: bool,
+    pub lie: Option<Lie>,
+    pub hints: HintCounts,
+    pub notes: Vec<Note>,
+    pub caught_up: Vec<NodeId>,
+    /// Partitions that its shards have read for repair.
+    pub read_keys: usize,
+    logged: u32,
+}
+
+pub struct Cluster {
+    pub members: Vec<Member>,
+    pub ring: Arc<Ring>,
+    schema: Arc<Schema>,
+    pub table: TableId,
+    now: Mono,
+    next_tick: Mono,
+    effects: VecDeque<(usize, Effect)>,
+    timers: BTreeMap<(Mono, usize), Reply<()>>,
+    written: u64,
+}
+
+pub fn id(member: usize) -> NodeId {
+    NodeId(Uuid::from_u128(member as u128 + 1))
+}
+
+pub fn at(micros: i64) -> Timestamp {
+    Timestamp::from_micros(micros).unwrap()
+}
+
+pub fn position(number: u32) -> ClusteringKey {
+    ClusteringKey::copy_from(&number.to_be_bytes())
+}
+
+/// A row with one value of so many bytes.
+pub fn put(row: ClusteringKey, micros: i64, bytes: usize) -> Partition {
+    let key = Key::of(at(micros), Dot::new(Actor(1), 0, 1).unwrap());
+    Partition::of_cell(row, CellId::simple(ColumnId(7)), Cell::put(key, None, vec![b'v'; bytes].into()))
+}
+
+fn ring(members: usize, rf: u32) -> Ring {
+    let node = |member: usize| {
+        let (name, address) = (format!("n{}", member + 1), format!("127.0.0.{}:7000", member + 1));
+        RingNode { id: id(member), name, address, dc: "dc1".into(), rack: "r1".into(), weight: 1 }
+    };
+    let key = RingContextKey { id: 1, secret: Secret::new([0xab; 32]), retired: None };
+    let nodes = (0..members).map(node).collect();
+    let ring = Ring::first(ClusterId(Uuid::from_u128(99)), "test".into(), Partitioner::Murmur3, 16, nodes, key);
+    let mut facts = ring.unwrap().facts().clone();
+    facts.keyspaces.insert("kv".parse().unwrap(), KeyspaceSettings { rf, ..KeyspaceSettings::default() });
+    Ring::new(facts).unwrap()
+}
+
+impl Cluster {
+    /// The members have one, two and three shards in turn, so no two cut their leaves alike.
+    pub fn new(members: usize, rf: u32) -> Cluster {
+        let schema = Arc::new(Schema::first());
+        let mut cluster = Cluster {
+            members: Vec::new(),
+            ring: Arc::new(ring(members, rf)),
+            table: schema.resolve("kv", "default").unwrap().id,
+            schema,
+            now: Mono::default(),
+            next_tick: Mono::default(),
+            effects: VecDeque::new(),
+            timers: BTreeMap::new(),
+            written: 0,
+        };
+        for member in 0..members {
+            let started = cluster.start(member, SimDisk::new(member as u64), Incomplete::default());
+            cluster.members.push(started);
+        }
+        cluster
+    }
+
+    fn start(&self, member: usize, disk: SimDisk, incomplete: Incomplete) -> Member {
+        let shards = Some(1 + u16::try_from(member % 3).unwrap());
+        let config = StorageConfig { shards, commitlog_segment: 1 << 20, ..StorageConfig::default() };
+        let opened = kula_storage::open(Arc::new(disk.clone()), &config, &ManualClock::at(at(1)), Loss::Refuse);
+        let (incomplete, mut engine) = (Arc::new(incomplete), opened.unwrap().engine);
+        engine.set_incomplete(&incomplete);
+        let logged = engine.shards.iter().map(|shard| shard.flushed().offset).max().unwrap_or(0);
+        let machine = |shard| {
+            let merges = MergeConfig::of(&shard);
+            ShardMachine::new(shard, "shard".into(), usize::MAX, merges)
+        };
+        let (ring, schema, is_woken) = (self.ring.clone(), self.schema.clone(), Arc::new(AtomicBool::new(false)));
+        let (sharding, config, actor) = (engine.sharding, RepairConfig::default(), Actor(member as u64 + 9));
+        let init = Init {
+            me: id(member),
+            sharding,
+            config,
+            ring,
+            schema,
+            incomplete,
+            accepts_alone: false,
+            actor,
+            now: self.now,
+        };
+        let flag = is_woken.clone();
+        Member {
+            disk,
+            shards: engine.shards.into_iter().map(machine).collect(),
+            sharding,
+            machine: Machine::new(init, move || flag.store(true, Ordering::Relaxed)),
+            is_woken,
+            is_up: true,
+            lie: None,
+            hints: HintCounts::default(),
+            notes: Vec::new(),
+            caught_up: Vec::new(),
+            read_keys: 0,
+            logged,
+        }
+    }
+
+    /// Stops a member in order and starts it again. Its memtables are lost, because there is no log.
+    pub fn restart(&mut self, member: usize, incomplete: Incomplete) {
+        let Member { disk, mut shards, .. } = self.members.remove(member);
+        shards.iter_mut().for_each(|shard| shard.store_trees(&disk).unwrap());
+        drop(shards);
+        let started = self.start(member, disk, incomplete);
+        self.members.insert(member, started);
+    }
+
+    pub fn key(&self, name: impl ToString) -> DecoratedKey {
+        let key = PartitionKey::copy_from(name.to_string().as_bytes());
+        DecoratedKey::new(self.ring.token(&key), key)
+    }
+
+    pub fn mutation(&mut self, name: impl ToString, delta: Partition) -> Mutation {
+        self.written += 1;
+        let (DecoratedKey { token, key }, mid) = (self.key(name), Dot::new(Actor(1), 0, self.written).unwrap());
+        Mutation { table: self.table, token, key, mid, previous: self.written - 1, delta }
+    }
+
+    pub fn write(&mut self, members: &[usize], name: impl ToString, delta: Partition) {
+        let encoded = self.mutation(name, delta).encode();
+        members.iter().for_each(|member| self.members[*member].apply(encoded.clone()));
+    }
+
+    /// The normal form of a partition at a member.
+    pub fn read(&self, member: usize, name: impl ToString) -> Result<Partition, StorageError> {
+        let (member, key) = (&self.members[member], self.key(name));
+        let shard = member.shards[usize::from(member.sharding.shard_of(key.token))].shard();
+        Ok(shard.read(self.table, &key, &Slice::all())?.normal(None, Seal::NONE))
+    }
+
+    /// `kula repair`, as one member leads it.
+    pub fn repair(&mut self, member: usize) -> RepairEnd {
+        self.command(member, |reply| Event::Run(RunRepair { table: None, progress: Progress::default(), reply }))
+    }
+
+    pub fn heal(&mut self, member: usize, accepts_loss: bool) -> Healed {
+        self.command(member, |reply| Event::Heal(Heal { table: None, accepts_loss, reply })).unwrap()
+    }
+
+    pub fn command<T: Send + 'static>(&mut self, member: usize, event: impl FnOnce(Reply<T>) -> Event) -> T {
+        let (reply, mut end) = Reply::pair();
+        self.step(member, Event::Tick);
+        self.step(member, event(reply));
+        for _ in 0..1_000_000 {
+            self.settle();
+            if let Some(end) = (&mut end).now_or_never() {
+                return end.unwrap();
+            }
+            let ((due, _), timer) = self.timers.pop_first().expect("a task waits for nothing");
+            self.now = self.now.max(due);
+            timer.send(());
+        }
+        panic!("a command does not end");
+    }
+
+    /// Lets time pass, with the ticks that start comparisons in the background.
+    pub fn run_for(&mut self, span: Duration) {
+        let end = self.now.after(span);
+        while self.now < end {
+            if self.now >= self.next_tick {
+                self.next_tick = self.now.after(crate::limits::TICK);
+                (0..self.members.len()).for_each(|member| self.step(member, Event::Tick));
+            }
+            self.settle();
+            let next = self.timers.first_key_value().map_or(self.next_tick, |((due, _), _)| self.next_tick.min(*due));
+            self.now = self.now.max(next);
+            let now = self.now;
+            self.timers.extract_if(.., |(due, _), _| *due <= now).for_each(|(_, timer)| timer.send(()));
+        }
+    }
+
+    /// The work of all comparisons that a member has led.
+    pub fn totals(&self, member: usize) -> Totals {
+        let mut sum = Totals::default();
+        for note in &self.members[member].notes {
+            if let Note::Compared { totals, .. } | Note::Pulled { totals } = note {
+                sum += *totals;
+            }
+        }
+        sum
+    }
+
+    fn step(&mut self, member: usize, event: Event) {
+        let up: Vec<NodeId> = (0..self.members.len()).filter(|it| self.members[*it].is_up).map(id).collect();
+        let Member { machine, hints, .. } = &mut self.members[member];
+        let linked_since = |node| (up.contains(&node) && up.contains(&id(member))).then_some(Mono::default());
+        let (now, ring, schema) = (self.now, &self.ring, &self.schema);
+        let mut effects = Vec::new();
+        machine.step(View { now, wall: at(1), ring, schema, hints, linked_since: &linked_since }, event, &mut effects);
+        self.effects.extend(effects.into_iter().map(|effect| (member, effect)));
+    }
+
+    /// Carries out effects until every task waits for a timer.
+    fn settle(&mut self) {
+        loop {
+            while let Some((member, effect)) = self.effects.pop_front() {
+                self.carry_out(member, effect);
+            }
+            let woken = self.members.iter().position(|member| member.is_woken.swap(false, Ordering::Relaxed));
+            let Some(member) = woken else { return };
+            self.step(member, Event::Woken);
+        }
+    }
+
+    fn carry_out(&mut self, member: usize, effect: Effect) {
+        match effect {
+            Effect::Ask { to, verb, body, deadline, reply } => {
+                let to = (0..self.members.len()).find(|it| id(*it) == to).unwrap();
+                if !self.members[to].is_up || !self.members[member].is_up {
+                    return reply.send(Err(TransportError::NotConnected));
+                }
+                if let Some(answer) = self.members[to].lie.as_mut().and_then(|lie| lie(verb, &body)) {
+                    return reply.send(Ok(answer));
+                }
+                let reply =
+                    Reply::new(move |answer: Result<Bytes, _>| reply.send(answer.map_err(|_| TransportError::Lost)));
+                self.step(to, Event::Inbound(Inbound { from: id(member), verb, body, deadline, trace: 0, reply }));
+            }
+            Effect::Shard { shard, request } => self.members[member].serve(usize::from(shard), request),
+            Effect::Apply { requests, .. } => {
+                for request in requests {
+                    let Op::Apply { mutation, .. } = request.op else { panic!("repair only writes") };
+                    self.members[member].apply(mutation);
+                    request.reply.send(Ok(Outcome::Applied));
+                }
+            }
+            Effect::Wake { after, reply } => {
+                self.written += 1;
+                self.timers.insert((self.now.after(after), usize::try_from(self.written).unwrap()), reply);
+            }
+            Effect::CaughtUp { target } => self.members[member].caught_up.push(target),
+            Effect::Note(note) => self.members[member].notes.push(note),
+            Effect::Store(_) | Effect::Publish(_) => {}
+        }
+    }
+}
+
+impl Member {
+    fn apply(&mut self, encoded: Bytes) {
+        let mutation = Mutation::decode(&encoded).unwrap();
+        let shard = usize::from(self.sharding.shard_of(mutation.token));
+        let (reply, applied) = Reply::pair();
+        let op = ApplyOp::new(mutation, encoded, reply);
+        self.in_shard(shard, |machine, effects| assert_eq!(machine.apply(vec![op], effects), 0));
+        assert!(matches!(applied.now_or_never(), Some(Ok(Ok(())))));
+    }
+
+    pub fn flush(&mut self) {
+        for shard in 0..self.shards.len() {
+            self.in_shard(shard, |machine, effects| machine.flush(Reply::ignored(), effects));
+        }
+    }
+
+    fn serve(&mut self, shard: usize, request: RepairRequest) {
+        let read = self.in_shard(shard, |machine, effects| machine.repair(request, None, effects));
+        match read.map(storage::WaitingRead::run) {
+            Some(Ok(keys)) => self.read_keys += keys.unwrap_or(0),
+            Some(Err(error)) => self.shards[shard].met(&error),
+            None => {}
+        }
+    }
+
+    /// Runs an event of a shard, and all jobs that follow from it.
+    fn in_shard<T>(
+        &mut self,
+        shard: usize,
+        event: impl FnOnce(&mut ShardMachine, &mut Vec<storage::Effect>) -> T,
+    ) -> T {
+        let (machine, mut effects) = (&mut self.shards[shard], Vec::new());
+        let answer = event(machine, &mut effects);
+        while let Some(effect) = effects.pop() {
+            match effect {
+                storage::Effect::Append { .. } => {
+                    self.logged += 1;
+                    machine.logged(1, &Ok(Position { segment: 0, offset: self.logged }), Mono::default(), &mut effects);
+                }
+                storage::Effect::Run { mut job, .. } => {
+                    let outcome = job.run(&self.disk, &mut |_| ControlFlow::Continue(()));
+                    machine.ended(job, outcome, None, &mut effects);
+                }
+                storage::Effect::Fence { why } => panic!("{why}"),
+                _ => {}
+            }
+        }
+        answer
+    }
+}

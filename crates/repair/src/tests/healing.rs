@@ -1,0 +1,133 @@
+//! Ranges that are incomplete or damaged: when they count again, and when they must not.
+
+use super::{cluster::Cluster, fill, value};
+use crate::{Heal, HealError, Healed, Trouble, machine::Event};
+use kula_storage::{StorageError, engine::Incomplete};
+use kula_wire::{
+    Verb, encode,
+    verbs::repair::{HashRanges, Refused},
+};
+use std::time::Duration;
+
+const WHILE: Duration = Duration::from_secs(20);
+
+fn is_unknown(cluster: &Cluster, member: usize, key: u32) -> bool {
+    matches!(cluster.read(member, key), Err(StorageError::Damaged { .. }))
+}
+
+/// Flips a bit at this share of the first SSTable of a member.
+fn damage(cluster: &mut Cluster, member: usize, percent: u64) {
+    cluster.members[member].flush();
+    let disk = cluster.members[member].disk.clone();
+    let (name, bytes) = disk.files().into_iter().find(|(name, _)| name.ends_with("-Data.db")).unwrap();
+    disk.flip_bit(&name, bytes * percent / 100, 0).unwrap();
+}
+
+// Promise: P13
+#[test]
+fn an_incomplete_node_counts_again_only_with_the_data_of_two_owners() {
+    let mut cluster = Cluster::new(3, 3);
+    // Each write had a quorum with the node that loses it.
+    cluster.write(&[0, 1], 1, value(1));
+    cluster.write(&[0, 2], 2, value(1));
+    cluster.restart(0, Incomplete::Everything);
+    cluster.members[2].is_up = false;
+    cluster.run_for(WHILE);
+    assert!(is_unknown(&cluster, 0, 1) && is_unknown(&cluster, 0, 99));
+    assert_eq!(cluster.members[0].machine.incomplete().cause, "a loss was accepted; they wait for n3");
+    cluster.members[2].is_up = true;
+    cluster.run_for(Duration::from_secs(7));
+    assert_eq!([1, 2].map(|key| cluster.read(0, key).unwrap()), [value(1), value(1)]);
+    assert!(cluster.members[0].machine.incomplete().partitions.is_empty());
+}
+
+#[test]
+fn an_incomplete_node_is_nobodys_source_and_one_whole_owner_is_not_enough() {
+    let mut cluster = Cluster::new(3, 3);
+    cluster.write(&[0], 1, value(1));
+    cluster.members[0].flush();
+    cluster.write(&[2], 2, value(1));
+    (0..2).for_each(|member| cluster.restart(member, Incomplete::Everything));
+    cluster.run_for(WHILE);
+    assert!(is_unknown(&cluster, 0, 2) && is_unknown(&cluster, 1, 2));
+    assert!(cluster.read(2, 1).unwrap().is_empty());
+    let ranges = cluster.members[0].machine.incomplete();
+    assert!(ranges.partitions.len() == 16 && ranges.cause.ends_with("`kula scrub --accept-loss`"), "{ranges:?}");
+
+    assert_eq!(cluster.heal(0, true), Healed { given_up: 16, has_damage: false });
+    assert_eq!(cluster.read(0, 2).unwrap(), value(1));
+    // Now two owners are whole.
+    cluster.run_for(WHILE + WHILE);
+    assert!((0..3).all(|member| [1, 2].iter().all(|key| cluster.read(member, key).unwrap() == value(1))));
+}
+
+#[test]
+fn with_one_copy_there_is_nobody_to_ask() {
+    let mut cluster = Cluster::new(2, 1);
+    cluster.restart(0, Incomplete::Everything);
+    cluster.run_for(WHILE);
+    assert_eq!(cluster.members[0].machine.incomplete().partitions.len(), 8);
+    assert_eq!(cluster.heal(0, false).given_up, 0);
+    assert_eq!(cluster.heal(0, true).given_up, 8);
+    assert!((0..20).all(|key| !is_unknown(&cluster, 0, key)));
+}
+
+// Promise: P10
+#[test]
+fn damaged_blocks_on_two_nodes_come_back_and_leave_no_files_behind() {
+    let mut cluster = Cluster::new(3, 3);
+    fill(&mut cluster, &[0, 1, 2], 2_000);
+    damage(&mut cluster, 0, 20);
+    damage(&mut cluster, 1, 80);
+    assert!((0..2).all(|member| (0..2_000).any(|key| is_unknown(&cluster, member, key))));
+    cluster.run_for(Duration::from_secs(60));
+    for member in 0..2 {
+        assert!((0..2_000).all(|key| cluster.read(member, key).unwrap() == value(1)));
+        assert!(cluster.members[member].shards.iter().all(|shard| shard.statistics().damaged_sstables == 0));
+        assert!(cluster.members[member].disk.files().iter().all(|(name, _)| !name.ends_with(".unreadable")));
+        let fetched_bytes = cluster.totals(member).fetched_bytes;
+        assert!((1..200_000).contains(&fetched_bytes), "{fetched_bytes}");
+    }
+}
+
+#[test]
+fn a_damaged_block_stays_unknown_and_its_file_is_kept_while_an_owner_is_away() {
+    let mut cluster = Cluster::new(3, 3);
+    fill(&mut cluster, &[0, 1, 2], 500);
+    damage(&mut cluster, 0, 50);
+    cluster.members[2].is_up = false;
+    cluster.run_for(WHILE);
+    let unknown = (0..500).filter(|key| is_unknown(&cluster, 0, *key)).count();
+    assert!((1..100).contains(&unknown), "{unknown}");
+    assert!((0..500).all(|key| cluster.read(0, key).ok().is_none_or(|found| found == value(1))));
+    assert!(cluster.heal(0, false).has_damage);
+    assert!(cluster.members[0].disk.files().iter().any(|(name, _)| name.ends_with("-Data.db.unreadable")));
+    cluster.members[2].is_up = true;
+    assert!(!cluster.heal(0, false).has_damage);
+}
+
+#[test]
+fn no_loss_is_accepted_while_an_owner_that_may_have_the_data_is_only_busy() {
+    let mut cluster = Cluster::new(3, 3);
+    cluster.write(&[1], 1, value(1));
+    cluster.restart(0, Incomplete::Everything);
+    let busy = |verb, _: &_| (verb == HashRanges::CODE).then(|| encode(&Err::<(), _>(Refused::Busy)).unwrap());
+    cluster.members[1].lie = Some(Box::new(busy));
+    let refused = cluster.command(0, |reply| Event::Heal(Heal { table: None, accepts_loss: true, reply }));
+    assert_eq!(refused, Err(HealError::Comparison(Trouble::Busy)));
+    assert!(is_unknown(&cluster, 0, 1));
+}
+
+#[test]
+fn a_block_that_is_not_isolated_holds_up_no_other_keys() {
+    for damaged in [0, 1] {
+        let mut cluster = Cluster::new(2, 2);
+        fill(&mut cluster, &[0, 1], 1_000);
+        damage(&mut cluster, damaged, 10);
+        (0..1_000).for_each(|key| cluster.write(&[1 - damaged], key, value(2)));
+        // Only a tick lets a shard isolate a block, and none comes during a command.
+        assert_eq!(cluster.repair(0).unfinished, [("n2".to_string(), Trouble::Unknown)]);
+        let repaired = (0..1_000).filter(|key| cluster.read(damaged, key).is_ok_and(|found| found == value(2))).count();
+        assert!(repaired > 900, "{repaired}");
+    }
+}

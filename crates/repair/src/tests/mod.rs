@@ -1,0 +1,200 @@
+//! Whole machines against each other: what they find, what they send, and what a peer that lies can do.
+
+mod cluster;
+mod healing;
+mod lies;
+
+use crate::Trouble;
+use cluster::{Cluster, at, id, position, put};
+use kula_handoff::TargetHints;
+use kula_lattice::{Cell, CellId, Join, Partition, RangeFloors, Row, Seal};
+use kula_storage::engine::Incomplete;
+use kula_testkit::lattice::history;
+use kula_types::{Actor, ClusteringKey, ColumnId, Dot, Key};
+use proptest::{collection::vec, prelude::*};
+use std::{ops::Bound, time::Duration};
+
+fn value(micros: i64) -> Partition {
+    put(ClusteringKey::default(), micros, 1_000)
+}
+
+/// So many keys of a kilobyte on all these members.
+fn fill(cluster: &mut Cluster, members: &[usize], keys: u32) {
+    (0..keys).for_each(|key| cluster.write(members, key, value(1)));
+}
+
+fn wide(rows: impl Iterator<Item = u32>) -> Partition {
+    let mut partition = Partition::default();
+    let row = |number| put(position(number), 5, 20).rows;
+    rows.flat_map(row).for_each(|(position, row)| drop(partition.rows.insert(position, row)));
+    partition
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 48, ..kula_testkit::property() })]
+
+    /// Each write reaches one owner or both, which may flush after it. Further rows may make the first partition wide.
+    // Promise: P8
+    #[test]
+    fn one_comparison_gives_both_owners_the_join_and_the_next_finds_nothing(
+        histories in vec(history(12), 1..6),
+        fates in vec((0usize..4, any::<bool>()), 72),
+        further_rows in prop_oneof![2 => Just(0u32), 1 => Just(1_500)],
+    ) {
+        let (mut cluster, mut fates) = (Cluster::new(2, 2), fates.into_iter().cycle());
+        let mut further = Some(wide((0..further_rows).map(|row| row * 2_800_000))).filter(|rows| !rows.is_empty());
+        further.iter().for_each(|rows| cluster.write(&[0, 1], 0, rows.clone()));
+        for (key, history) in histories.iter().enumerate() {
+            for (delta, (fate, flushes)) in history.deltas().zip(&mut fates) {
+                let members: &[usize] = [&[0][..], &[1], &[0, 1], &[0, 1]][fate];
+                cluster.write(members, key, delta.clone());
+                if flushes {
+                    cluster.members[members[0]].flush();
+                }
+            }
+        }
+        let digest = |cluster: &Cluster, member, key| cluster.read(member, key).unwrap().digest(None, Seal::NONE);
+        let differ = (0..histories.len()).any(|key| digest(&cluster, 0, key) != digest(&cluster, 1, key));
+        let first = cluster.repair(0);
+        prop_assert_eq!((first.totals.differences > 0, first.unfinished.len()), (differ, 0));
+        for (key, history) in histories.iter().enumerate() {
+            let mut whole = history.whole();
+            whole.join(further.take().unwrap_or_default());
+            let whole = whole.digest(None, Seal::NONE);
+            prop_assert_eq!((digest(&cluster, 0, key), digest(&cluster, 1, key)), (whole, whole));
+        }
+        // Equal normal forms have equal trees: one request and its answer.
+        prop_assert!(cluster.repair(0).totals.traffic_bytes <= 64);
+    }
+}
+
+#[test]
+fn a_thousandth_that_differs_costs_less_than_three_times_its_bytes() {
+    let mut cluster = Cluster::new(2, 2);
+    fill(&mut cluster, &[0, 1], 10_000);
+    // The costly case: the leader fetches the old value, and sends the new one.
+    (0..10).for_each(|key| cluster.write(&[0], key * 1_000, value(2)));
+    let totals = cluster.repair(0).totals;
+    assert_eq!((totals.keys, totals.differences, totals.fetched_bytes), (10_000, 10, 0));
+    assert!(totals.traffic_bytes <= 3 * totals.pushed_bytes, "{totals}");
+    assert_eq!(cluster.read(1, 3_000).unwrap(), value(2));
+}
+
+#[test]
+fn only_marked_leaves_are_read_again_also_after_a_restart() {
+    let mut cluster = Cluster::new(2, 2);
+    // Values that do not compress, because trees are stored only beside enough data.
+    for key in 0..3_000_u64 {
+        let noise = (0..125).flat_map(|at| xxhash_rust::xxh3::xxh3_64(&(key << 8 | at).to_le_bytes()).to_le_bytes());
+        let cell = Cell::put(Key::of(at(1), Dot::new(Actor(1), 0, 2).unwrap()), None, noise.collect());
+        cluster.write(&[0, 1], key, Partition::of_cell(ClusteringKey::default(), CellId::simple(ColumnId(7)), cell));
+    }
+    cluster.members.iter_mut().for_each(cluster::Member::flush);
+    cluster.repair(0);
+    assert!(cluster.members[1].read_keys >= 3_000);
+    cluster.restart(1, Incomplete::default());
+    cluster.repair(0);
+    assert_eq!(cluster.members[1].read_keys, 0);
+    cluster.write(&[0, 1], 17, value(2));
+    assert_eq!(cluster.repair(0).totals.differences, 0);
+    assert!((1..100).contains(&cluster.members[1].read_keys), "{}", cluster.members[1].read_keys);
+    // The write was only in memory, so its leaf must not come back.
+    cluster.restart(1, Incomplete::default());
+    assert_eq!(cluster.repair(0).totals.differences, 1);
+}
+
+#[test]
+fn one_row_of_a_wide_partition_is_found_and_sent_alone() {
+    let mut cluster = Cluster::new(2, 2);
+    (0..20).for_each(|part| cluster.write(&[0, 1], "wide", wide(part * 1_000..(part + 1) * 1_000)));
+    cluster.members[0].flush();
+    cluster.write(&[1], "wide", put(position(12_345), 6, 20));
+    let totals = cluster.repair(0).totals;
+    assert_eq!((totals.differences, totals.pushed_bytes), (1, 0));
+    assert!(totals.fetched_bytes < 200 && totals.traffic_bytes < 10_000, "{totals}");
+    assert_eq!(cluster.read(0, "wide").unwrap(), cluster.read(1, "wide").unwrap());
+}
+
+#[test]
+fn a_range_delete_under_newer_rows_arrives_whole_in_one_comparison() {
+    for deleted_at in [0, 1] {
+        let mut cluster = Cluster::new(2, 2);
+        cluster.write(&[0, 1], "wide", wide(0..5_000));
+        let (from, to) = (Bound::Included(position(10)), Bound::Excluded(position(4_990)));
+        let ranges = RangeFloors::one(from, to, Key::delete_at(at(2)));
+        cluster.write(&[deleted_at], "wide", Partition { ranges, ..Partition::default() });
+        cluster.repair(0);
+        assert_eq!(cluster.read(0, "wide").unwrap(), cluster.read(1, "wide").unwrap());
+        assert!(cluster.repair(0).totals.traffic_bytes <= 64);
+    }
+}
+
+/// R19: an owner that has missed a delete must not bring the value back.
+#[test]
+fn a_delete_wins_against_the_owner_that_missed_it() {
+    let mut cluster = Cluster::new(3, 3);
+    cluster.write(&[0, 1, 2], "key", value(1));
+    let deleted = Partition { floor: Some(Key::delete_at(at(2))), ..Partition::default() };
+    cluster.write(&[1, 2], "key", deleted.clone());
+    cluster.members.iter_mut().for_each(cluster::Member::flush);
+    cluster.run_for(Duration::from_secs(15));
+    assert!((0..3).all(|member| cluster.read(member, "key").unwrap() == deleted));
+}
+
+#[test]
+fn a_row_that_is_larger_than_one_answer_is_fetched_in_parts() {
+    let mut cluster = Cluster::new(2, 2);
+    let mut whole = Partition::default();
+    for seq in 1..=14 {
+        let dot = Dot::new(Actor(seq), 0, 1).unwrap();
+        let sibling = kula_lattice::NewSibling { hlc: at(1), exp: None, op_id: None, body: vec![1; 700_000].into() };
+        let cell = Cell::causal_put(&kula_lattice::Context::default(), dot, 0, sibling);
+        let delta = Partition::of_row(ClusteringKey::default(), Row::of_cell(CellId::simple(ColumnId(7)), cell));
+        whole.join(delta.clone());
+        cluster.write(&[1], "big", delta);
+    }
+    cluster.repair(0);
+    assert!(cluster.read(0, "big").unwrap() == whole);
+}
+
+// Promise: P8
+#[test]
+fn five_nodes_agree_by_themselves_and_get_nothing_that_they_do_not_own() {
+    let mut cluster = Cluster::new(5, 3);
+    let settings = cluster.ring.keyspaces.values().next().unwrap().clone();
+    let owners = |cluster: &Cluster, key: usize| {
+        let owners = cluster.ring.owners(&settings, cluster.key(key).token).owners;
+        (0..5).filter(|member| owners.contains(&id(*member))).collect::<Vec<_>>()
+    };
+    (0..300).for_each(|key| cluster.write(&[owners(&cluster, key)[key % 3]], key, value(1)));
+    cluster.run_for(Duration::from_secs(30));
+    for key in 0..300 {
+        let holders: Vec<usize> = (0..5).filter(|member| !cluster.read(*member, key).unwrap().is_empty()).collect();
+        assert_eq!(holders, owners(&cluster, key));
+    }
+}
+
+#[test]
+fn a_peer_that_is_away_is_named_and_compared_soon_after_its_return() {
+    let mut cluster = Cluster::new(2, 2);
+    cluster.run_for(Duration::from_secs(60));
+    cluster.members[1].is_up = false;
+    fill(&mut cluster, &[0], 10);
+    assert_eq!(cluster.repair(0).unfinished, [("n2".to_string(), Trouble::Unreachable)]);
+    cluster.members[1].is_up = true;
+    cluster.run_for(Duration::from_secs(12));
+    assert_eq!(cluster.read(1, 9).unwrap(), value(1));
+}
+
+#[test]
+fn hints_that_were_not_kept_cost_a_comparison() {
+    let mut cluster = Cluster::new(3, 3);
+    cluster.run_for(Duration::from_secs(60));
+    fill(&mut cluster, &[0, 1], 10);
+    let hints = TargetHints { target: id(2), count: 0, bytes: 0, oldest: at(1), not_kept: 10, has_guests: false };
+    cluster.members[1].hints.targets.push(hints);
+    cluster.run_for(Duration::from_secs(9));
+    assert!(cluster.members[1].caught_up.is_empty());
+    cluster.run_for(Duration::from_secs(6));
+    assert_eq!((cluster.members[1].caught_up.first(), cluster.read(2, 9).unwrap()), (Some(&id(2)), value(1)));
+}

@@ -1,0 +1,67 @@
+//! The actor of anti-entropy (`repair/src/actor.rs`).
+
+use super::{Message, Out, Process, Seen, Step};
+use kula_repair::{
+    incomplete, limits,
+    machine::{Effect, Event, View},
+};
+use kula_replica::ReplicaBatch;
+use kula_storage::RepairRequest;
+use kula_transport::{LinkState, Outbound};
+use kula_types::span::micros;
+use kula_wire::Lane;
+
+impl From<Event> for Message {
+    fn from(event: Event) -> Self {
+        Message::Repair { event: Box::new(event) }
+    }
+}
+
+impl Process {
+    pub(super) fn repair_tick(&mut self, step: &mut Step) {
+        if self.repair.is_some() {
+            self.repair(Event::Tick, step);
+            step.later.push((micros(limits::TICK), Message::RepairTick));
+        }
+    }
+
+    pub(super) fn repair(&mut self, event: Event, step: &mut Step) {
+        let (now, wall, hints, peers) = (self.now(), self.wall(), self.hint_counts(), &self.peers);
+        let Some(machine) = &mut self.repair else { return };
+        let linked_since = |node| match peers.link_state(node)? {
+            LinkState::Up { since } => Some(since),
+            LinkState::Connecting | LinkState::Refused(_) | LinkState::Down { .. } => None,
+        };
+        let view =
+            View { now, wall, ring: &self.ring, schema: &self.schema, hints: &hints, linked_since: &linked_since };
+        let mut effects = Vec::new();
+        machine.step(view, event, &mut effects);
+        effects.into_iter().for_each(|effect| self.repair_effect(effect, step));
+    }
+
+    fn repair_effect(&mut self, effect: Effect, step: &mut Step) {
+        match effect {
+            Effect::Ask { to, verb, body, deadline, reply } => {
+                let (deadline, reply) = (Some(deadline), Some(reply));
+                self.send(to, Outbound { lane: Lane::Bulk, verb, body, deadline, trace: 0, reply }, step);
+            }
+            Effect::Shard { shard, request } => {
+                step.later.push((0, Message::ForRepair { shard: usize::from(shard), request: Box::new(request) }));
+            }
+            Effect::Apply { shard, requests } => {
+                step.later.push((0, Message::Replica { shard: usize::from(shard), batch: ReplicaBatch { requests } }));
+            }
+            Effect::Wake { after, reply } => step.later.push((micros(after), Message::RepairWoken { reply })),
+            Effect::Store(state) => drop(incomplete::store(&self.storage.disk, &state)),
+            Effect::Note(note) => step.outs.push(Out::Seen(Seen::Repair(note))),
+            // The run asks the machine for its ranges, and simulated hand-off counts no hints as not kept.
+            Effect::Publish(_) | Effect::CaughtUp { .. } => {}
+        }
+    }
+
+    pub(super) fn for_repair(&mut self, shard: usize, request: RepairRequest, step: &mut Step) {
+        let mut read = None;
+        self.shard(shard, step, |machine, lowest, effects| read = machine.repair(request, lowest, effects));
+        step.later.extend(read.map(|read| (0, Message::RunRead { read: Box::new(read) })));
+    }
+}

@@ -1,0 +1,69 @@
+//! Anti-entropy in a simulated cluster: which seeds have it, and what the oracle concludes from its events.
+
+use crate::{oracle::KeyId, plan::Plan, process::Process, world::World};
+use kula_disk::log::Loss;
+use kula_fault::Mutant;
+use kula_repair::{RepairConfig, Trouble, machine::Note};
+use std::time::Duration;
+
+impl Plan {
+    /// Turns anti-entropy on, with an interval of a few seconds. Without it the other mechanisms must suffice, and it hides
+    /// none of their mistakes.
+    pub(crate) fn set_repair(&mut self, is_on: bool) {
+        let config =
+            RepairConfig { interval: Duration::from_secs(3 + self.seed / 2 % 8 * 3), ..RepairConfig::default() };
+        self.hosts.iter_mut().for_each(|host| host.repair = is_on.then_some(config));
+    }
+
+    pub fn has_repair(&self) -> bool {
+        self.hosts.iter().any(|host| host.repair.is_some())
+    }
+}
+
+pub fn is_hunted_with_repair(mutant: Mutant) -> bool {
+    matches!(mutant, Mutant::LeafNotMarked | Mutant::IncompleteServed | Mutant::RepairOneWay)
+}
+
+/// A member that has accepted a loss must refuse every read.
+pub fn started(world: &mut World, machine: usize, process: &Process, loss: Loss) {
+    if loss == Loss::Accept && process.repair.is_some() && process.ring.nodes.len() > 1 {
+        world.trace.count("starts with incomplete ranges");
+        if kula_fault::inside(|| world.oracle.keys.keys().any(|(table, key)| process.holds(*table, key).is_ok())) {
+            world.oracle.violated(format!("n{} has accepted a loss, and answers reads at once", machine + 1));
+        }
+    }
+}
+
+pub fn noted(world: &mut World, machine: usize, note: Note) {
+    let name = machine + 1;
+    match note {
+        Note::Compared { peer, totals, trouble } => {
+            let peer = world.by_machine.get(&peer).map_or(0, |machine| machine + 1);
+            world.trace.count("comparisons");
+            if totals.differences > 0 || trouble.is_some() {
+                world.trace.add("differences mended", totals.differences);
+                world.trace.line(world.now, || format!("n{name} compared with n{peer}: {totals}; {trouble:?}"));
+            }
+            if let Some(trouble @ (Trouble::Invalid | Trouble::Endless)) = trouble {
+                world.oracle.violated(format!("n{name} gives n{peer} up, which does not lie: {trouble}"));
+            }
+        }
+        Note::Whole { table, tokens, is_given_up } => {
+            world.trace.count(if is_given_up { "ranges given up" } else { "ranges made whole" });
+            world.trace.line(world.now, || format!("n{name} is whole in {} spans of {table}", tokens.spans().len()));
+            let Some(process) =
+                world.machines[machine].process.as_ref().filter(|_| world.machines[machine].wear.is_rotten)
+            else {
+                return;
+            };
+            // A write that only a damaged block had is gone.
+            let is_within = |key: &&KeyId| key.0 == table && tokens.contains(process.ring.token(&key.1));
+            let keys: Vec<KeyId> = world.oracle.keys.keys().filter(is_within).cloned().collect();
+            keys.iter().for_each(|key| world.oracle.damaged(machine, key));
+            world.moves.forget(&keys);
+            world.oracle.hints_unproved(machine);
+            world.losses += 1;
+        }
+        Note::Pulled { .. } | Note::Trees { .. } => {}
+    }
+}

@@ -1,0 +1,81 @@
+//! The end of a run with anti-entropy: ranges become whole and owners equal, though nobody reads.
+
+use super::Simulation;
+use crate::{
+    oracle::{KeyId, holds_the_same},
+    process::Process,
+    time::{Micros, SECOND},
+    world::World,
+};
+use kula_actor::Reply;
+use kula_repair::{Heal, machine::Event};
+
+/// Longest time from the last fault until all ranges are whole, and from then until all owners are equal (promise P8).
+const WITHIN: Micros = 60 * SECOND;
+
+impl Simulation {
+    /// Waits until no range is incomplete. Where too few whole owners are left, the operator accepts the loss.
+    pub(super) fn make_whole(&mut self) {
+        if !self.world.plan.has_repair() || self.within(|world| not_whole(world).is_empty()) {
+            return;
+        }
+        let (world, machines) = (&self.world, not_whole(&self.world));
+        let is_sound = |(index, machine): (usize, &crate::world::Machine)| {
+            machines.contains(&index) || !(machine.is_outcast || machine.wear.is_rotten)
+        };
+        if machines.len() == 1 && world.plan.rf > 1 && world.machines.iter().enumerate().all(is_sound) {
+            let process = world.machines[machines[0]].process.as_ref();
+            let ranges =
+                process.and_then(|process| process.repair.as_ref()).map(|repair| repair.incomplete().cause.clone());
+            let what = format!("n{} is not whole though all other owners are: {ranges:?}", machines[0] + 1);
+            return self.world.oracle.violated(what);
+        }
+        for machine in machines {
+            let heal = Event::Heal(Heal { table: None, accepts_loss: true, reply: Reply::ignored() });
+            self.world.step(machine, |process, step| process.handle(heal.into(), step));
+        }
+        // Damaged blocks stay unknown, because only a scrub gives them up.
+        self.within(|world| not_whole(world).iter().all(|machine| world.machines[*machine].wear.is_rotten));
+        self.until(self.world.now + 2 * SECOND);
+    }
+
+    pub(super) fn await_equal_owners(&mut self) {
+        if self.world.plan.has_repair() && !self.is_violated() {
+            let keys = self.keys_in_the_end();
+            if !self.within(|world| !keys.iter().any(|key| differs(world, key))) && !self.is_violated() {
+                let key = keys.iter().find(|key| differs(&self.world, key));
+                self.world.oracle.violated(format!("owners stay different though nothing is wrong: {key:?}"));
+            }
+        }
+    }
+
+    /// As `until_so`, for a condition that is costly to look at.
+    fn within(&mut self, is_so: impl Fn(&World) -> bool) -> bool {
+        let end = self.world.now + WITHIN;
+        while !is_so(&self.world) {
+            if self.world.now >= end || self.is_violated() {
+                return self.is_violated();
+            }
+            self.until(self.world.now + 2 * SECOND);
+        }
+        true
+    }
+}
+
+fn not_whole(world: &World) -> Vec<usize> {
+    let has_ranges =
+        |process: &Process| process.repair.as_ref().is_some_and(|it| !it.incomplete().partitions.is_empty());
+    let members = world.running().filter(|(machine, _)| !world.machines[*machine].is_outcast);
+    members.filter(|(_, process)| has_ranges(process)).map(|(machine, _)| machine).collect()
+}
+
+/// Whether two owners that can read the key hold different states.
+fn differs(world: &World, key: &KeyId) -> bool {
+    let Some((first, _)) = world.running().find(|(machine, _)| !world.machines[*machine].is_outcast) else {
+        return false;
+    };
+    let owners = world.owners(first, key.0, &key.1).into_iter().map(|owner| &world.machines[owner]);
+    let running = owners.filter(|owner| !owner.is_outcast).filter_map(|owner| owner.process.as_ref());
+    let held: Vec<_> = running.filter_map(|process| process.holds(key.0, &key.1).ok()).collect();
+    held.windows(2).any(|two| !holds_the_same(&two[0], &two[1]))
+}

@@ -1,0 +1,379 @@
+//! The hash trees of a shard, by which owners compare their data (Dynamo §4.7).
+//!
+//! The hash of a range of tokens is the sum of the hashes of its partitions. So only the leaves are kept: every inner node is
+//! a sum of leaves, two nodes need not cut their leaves alike, and no change of the ring changes a leaf. A write *marks* its
+//! leaf by removing it. Repair reads the marked ranges and hands in their leaves, under a *claim* that notices the writes
+//! of that time.
+//!
+#![doc = include_str!("../../../../docs/format/hash-trees.md")]
+
+use super::{incomplete::IncompleteReads, sstable::TokenSpan};
+use crate::{
+    cursor::{Cursor, Truncated},
+    limits,
+};
+use kula_fault::{Mutant, planted};
+use kula_types::{TableId, Timestamp, Token};
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    ops::AddAssign,
+};
+
+const MAGIC: [u8; 8] = *b"KulaTree";
+/// Also changes with the way in which partitions are hashed.
+const VERSION: u32 = 1;
+const LEAF_BYTES: usize = 40;
+/// Stands for a table that was never truncated. It is no valid timestamp.
+const NEVER: i64 = i64::MIN;
+
+/// The hash of the partitions in a range of tokens.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RangeHash {
+    /// Sum of the partitions' hashes, modulo 2^128.
+    pub hash: u128,
+    /// Number of partitions whose normal form is not empty.
+    pub keys: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Leaf {
+    pub tokens: TokenSpan,
+    pub sum: RangeHash,
+}
+
+/// Identifies a range that is being read for its leaves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ClaimId(u64);
+
+/// A question to a table's hash tree.
+#[derive(Clone, Copy, Debug)]
+pub struct TreeRead {
+    pub table: TableId,
+    /// The table's latest truncate, under which the hashes are made. Leaves of another one are dropped.
+    pub truncated: Option<Timestamp>,
+    pub tokens: TokenSpan,
+    /// Whether the asker hands in the leaves of a marked range. Leaves that reach over an end of `tokens` are then dropped,
+    /// so that the same question finds whole leaves the next time.
+    pub keeps: bool,
+    pub incomplete: IncompleteReads,
+}
+
+/// The state of the tokens from the first one that was asked for through `last`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TreeStep {
+    Known {
+        last: Token,
+        sum: RangeHash,
+    },
+    /// The range must be read. Its leaves should have about `leaf_bytes` of data each.
+    Marked {
+        last: Token,
+        claim: Option<ClaimId>,
+        leaf_bytes: usize,
+    },
+    /// The range is incomplete or damaged.
+    Unknown {
+        last: Token,
+    },
+}
+
+#[derive(Debug)]
+pub(super) struct HashTrees {
+    trees: BTreeMap<TableId, Tree>,
+    /// Oldest first.
+    claims: VecDeque<Claim>,
+    claims_made: u64,
+    leaves_max: usize,
+    leaf_bytes: usize,
+}
+
+#[derive(Debug, Default)]
+struct Tree {
+    truncated: Option<Timestamp>,
+    /// By first token. Invariant: no two leaves overlap.
+    leaves: BTreeMap<Token, LeafRest>,
+}
+
+/// A leaf without its first token.
+#[derive(Clone, Copy, Debug)]
+struct LeafRest {
+    last: Token,
+    keys: u64,
+    hash: u128,
+}
+
+#[derive(Debug)]
+struct Claim {
+    id: ClaimId,
+    table: TableId,
+    tokens: TokenSpan,
+    written: BTreeSet<Token>,
+}
+
+impl AddAssign for RangeHash {
+    fn add_assign(&mut self, other: RangeHash) {
+        self.hash = self.hash.wrapping_add(other.hash);
+        self.keys = self.keys.saturating_add(other.keys);
+    }
+}
+
+impl Default for HashTrees {
+    fn default() -> Self {
+        HashTrees::new(limits::TREE_LEAVES_MAX)
+    }
+}
+
+impl HashTrees {
+    pub fn new(leaves_max: usize) -> Self {
+        let leaf_bytes = limits::TREE_LEAF_BYTES_MIN;
+        HashTrees { trees: BTreeMap::new(), claims: VecDeque::new(), claims_made: 0, leaves_max, leaf_bytes }
+    }
+
+    pub fn leaves(&self) -> usize {
+        self.trees.values().map(|tree| tree.leaves.len()).sum()
+    }
+
+    /// Marks the leaf of a token that was written.
+    pub fn mark(&mut self, table: TableId, token: Token) {
+        if planted(Mutant::LeafNotMarked) {
+            return;
+        }
+        let Some(tree) = self.trees.get_mut(&table) else { return };
+        if let Some(leaf) = tree.leaf_at(token) {
+            tree.leaves.remove(&leaf.first);
+        }
+        self.claims.retain_mut(|claim| {
+            if claim.table == table && claim.tokens.contains(token) {
+                claim.written.insert(token);
+            }
+            claim.written.len() <= limits::TREE_CLAIM_WRITES_MAX
+        });
+    }
+
+    /// Marks the leaves from which data may have vanished without a write.
+    pub fn mark_where(&mut self, table: TableId, is_changed: impl Fn(TokenSpan) -> bool) {
+        let Some(tree) = self.trees.get_mut(&table) else { return };
+        tree.leaves.retain(|first, leaf| !is_changed(TokenSpan { first: *first, last: leaf.last }));
+        self.claims.retain(|claim| claim.table != table || !is_changed(claim.tokens));
+    }
+
+    pub fn remove(&mut self, table: TableId) {
+        self.trees.remove(&table);
+        self.claims.retain(|claim| claim.table != table);
+    }
+
+    pub fn step(&mut self, read: TreeRead) -> TreeStep {
+        let TreeRead { table, truncated, tokens, keeps, incomplete: _ } = read;
+        if self.trees.get(&table).is_some_and(|tree| tree.truncated != truncated) {
+            self.remove(table);
+        }
+        let tree = self.trees.entry(table).or_insert_with(|| Tree { truncated, leaves: BTreeMap::new() });
+        for end in [tokens.first, tokens.last] {
+            let reaches_over = |leaf: &TokenSpan| leaf.first < tokens.first || leaf.last > tokens.last;
+            if let Some(leaf) = tree.leaf_at(end).filter(|leaf| keeps && reaches_over(leaf)) {
+                tree.leaves.remove(&leaf.first);
+            }
+        }
+        if let Some(known) = tree.known(tokens) {
+            return known;
+        }
+        let next = tree.leaves.range(tokens.first..=tokens.last).map(|(first, _)| *first).find(|at| *at > tokens.first);
+        let last = next.map_or(tokens.last, |next| Token(next.0 - 1));
+        let claim = keeps.then(|| self.claim(table, TokenSpan { first: tokens.first, last }));
+        TreeStep::Marked { last, claim, leaf_bytes: self.leaf_bytes }
+    }
+
+    fn claim(&mut self, table: TableId, tokens: TokenSpan) -> ClaimId {
+        if self.claims.len() >= limits::TREE_CLAIMS_MAX {
+            self.claims.pop_front();
+        }
+        self.claims_made += 1;
+        let id = ClaimId(self.claims_made);
+        self.claims.push_back(Claim { id, table, tokens, written: BTreeSet::new() });
+        id
+    }
+
+    /// Ends a claim, and keeps those of its leaves that nobody has written to since.
+    pub fn keep(&mut self, claim: ClaimId, leaves: &[Leaf]) {
+        let Some(claim) = self.claims.iter().position(|known| known.id == claim).and_then(|at| self.claims.remove(at))
+        else {
+            return;
+        };
+        if self.leaves() + leaves.len() > self.leaves_max {
+            return self.make_room();
+        }
+        let Some(tree) = self.trees.get_mut(&claim.table) else { return };
+        for Leaf { tokens, sum } in leaves {
+            let is_written = claim.written.range(tokens.first..=tokens.last).next().is_some();
+            // Another reader may have handed in the same range.
+            let is_taken = tree.leaves.range(..=tokens.last).next_back().is_some_and(|(_, it)| it.last >= tokens.first);
+            if !is_written && !is_taken && claim.tokens.contains(tokens.first) && claim.tokens.contains(tokens.last) {
+                tree.leaves.insert(tokens.first, LeafRest { last: tokens.last, keys: sum.keys, hash: sum.hash });
+            }
+        }
+    }
+
+    /// Drops the largest tree, which comes back with half as many leaves. Happens once each time the data doubles.
+    fn make_room(&mut self) {
+        if self.leaf_bytes < limits::TREE_LEAF_BYTES_MAX
+            && let Some(largest) = self.trees.values_mut().max_by_key(|tree| tree.leaves.len())
+        {
+            largest.leaves.clear();
+            self.leaf_bytes *= 2;
+        }
+    }
+
+    /// `manifest` is the fingerprint of the SSTables that the leaves describe.
+    pub fn encode(&self, manifest: u128) -> Vec<u8> {
+        let mut bytes = Vec::with_capacity(64 + self.leaves() * LEAF_BYTES);
+        bytes.extend(MAGIC);
+        bytes.extend(VERSION.to_le_bytes());
+        bytes.extend(manifest.to_le_bytes());
+        bytes.extend((self.leaf_bytes as u64).to_le_bytes());
+        for (table, tree) in &self.trees {
+            bytes.extend(table.0);
+            bytes.extend(tree.truncated.map_or(NEVER, Timestamp::micros).to_le_bytes());
+            bytes.extend((tree.leaves.len() as u64).to_le_bytes());
+            for (first, LeafRest { last, keys, hash }) in &tree.leaves {
+                bytes.extend(first.0.to_le_bytes());
+                bytes.extend(last.0.to_le_bytes());
+                bytes.extend(keys.to_le_bytes());
+                bytes.extend(hash.to_le_bytes());
+            }
+        }
+        bytes.extend(crc32c::crc32c(&bytes).to_le_bytes());
+        bytes
+    }
+
+    /// The trees in the bytes of `encode`. None if the bytes are damaged, or describe other SSTables.
+    pub fn decode(bytes: &[u8], manifest: u128, leaves_max: usize) -> Option<HashTrees> {
+        let (payload, checksum) = bytes.split_last_chunk()?;
+        let head = [&MAGIC[..], &VERSION.to_le_bytes(), &manifest.to_le_bytes()].concat();
+        let rest = payload.strip_prefix(&head[..]).filter(|_| crc32c::crc32c(payload).to_le_bytes() == *checksum)?;
+        let mut fields = Cursor::new(rest);
+        let leaf_bytes = usize::try_from(fields.u64().ok()?).ok()?;
+        let leaf_bytes = leaf_bytes.clamp(limits::TREE_LEAF_BYTES_MIN, limits::TREE_LEAF_BYTES_MAX);
+        let mut trees = HashTrees { leaf_bytes, ..HashTrees::new(leaves_max) };
+        while !fields.is_at_end() {
+            let table = TableId(fields.array().ok()?);
+            trees.trees.insert(table, Tree::read(&mut fields).ok()??);
+        }
+        (trees.leaves() <= leaves_max).then_some(trees)
+    }
+}
+
+impl Tree {
+    fn leaf_at(&self, token: Token) -> Option<TokenSpan> {
+        let (first, leaf) = self.leaves.range(..=token).next_back()?;
+        (leaf.last >= token).then_some(TokenSpan { first: *first, last: leaf.last })
+    }
+
+    /// The sum of the leaves that follow each other from the first of these tokens on; None if no leaf begins there.
+    fn known(&self, tokens: TokenSpan) -> Option<TreeStep> {
+        let (mut sum, mut last) = (RangeHash::default(), None::<Token>);
+        for (first, leaf) in self.leaves.range(tokens.first..=tokens.last).take(limits::TREE_STEP_LEAVES_MAX) {
+            if *first != last.map_or(tokens.first, |last| Token(last.0 + 1)) || leaf.last > tokens.last {
+                break;
+            }
+            sum += RangeHash { hash: leaf.hash, keys: leaf.keys };
+            last = Some(leaf.last);
+        }
+        Some(TreeStep::Known { last: last?, sum })
+    }
+
+    /// None if the leaves are out of order.
+    fn read(fields: &mut Cursor<'_>) -> Result<Option<Tree>, Truncated> {
+        let mut tree = Tree { truncated: Timestamp::from_micros(fields.i64()?).ok(), leaves: BTreeMap::new() };
+        for _ in 0..fields.u64()? {
+            let (first, last) = (Token(fields.i64()?), Token(fields.i64()?));
+            if first > last || tree.leaves.last_key_value().is_some_and(|(_, before)| before.last >= first) {
+                return Ok(None);
+            }
+            let (keys, hash) = (fields.u64()?, u128::from_le_bytes(fields.array()?));
+            tree.leaves.insert(first, LeafRest { last, keys, hash });
+        }
+        Ok(Some(tree))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TABLE: TableId = TableId([1; 16]);
+
+    fn span(first: i64, last: i64) -> TokenSpan {
+        TokenSpan { first: Token(first), last: Token(last) }
+    }
+
+    fn read(tokens: TokenSpan, keeps: bool) -> TreeRead {
+        TreeRead { table: TABLE, truncated: None, tokens, keeps, incomplete: IncompleteReads::Refused }
+    }
+
+    /// Claims the tokens 0 to 39, lets `meanwhile` happen, and hands in four leaves of one key each.
+    fn fill(trees: &mut HashTrees, meanwhile: impl FnOnce(&mut HashTrees)) {
+        let TreeStep::Marked { claim: Some(claim), .. } = trees.step(read(span(0, 39), true)) else { panic!() };
+        meanwhile(trees);
+        let leaf = |at: i64| Leaf { tokens: span(at * 10, at * 10 + 9), sum: RangeHash { hash: u128::MAX, keys: 1 } };
+        trees.keep(claim, &[0, 1, 2, 3].map(leaf));
+    }
+
+    fn known(last: i64, keys: u64) -> TreeStep {
+        TreeStep::Known { last: Token(last), sum: RangeHash { hash: 0_u128.wrapping_sub(keys.into()), keys } }
+    }
+
+    fn marked(last: i64) -> TreeStep {
+        TreeStep::Marked { last: Token(last), claim: None, leaf_bytes: limits::TREE_LEAF_BYTES_MIN }
+    }
+
+    #[test]
+    fn a_write_marks_its_leaf_and_no_other_also_while_the_leaf_is_read() {
+        let mut trees = HashTrees::default();
+        fill(&mut trees, |trees| trees.mark(TABLE, Token(25)));
+        assert_eq!(trees.step(read(span(0, 39), false)), known(19, 2));
+        assert_eq!(trees.step(read(span(20, 39), false)), marked(29));
+        trees.mark(TABLE, Token(0));
+        assert_eq!(trees.step(read(span(0, 39), false)), marked(9));
+        assert_eq!(trees.step(read(span(30, 39), false)), known(39, 1));
+    }
+
+    #[test]
+    fn a_question_within_a_leaf_is_read_and_only_one_that_keeps_drops_the_leaf() {
+        let mut trees = HashTrees::default();
+        fill(&mut trees, |_| ());
+        assert_eq!(trees.step(read(span(10, 14), false)), marked(14));
+        assert_eq!(trees.step(read(span(15, 39), false)), marked(19));
+        assert_eq!(trees.leaves(), 4);
+        trees.step(read(span(15, 39), true));
+        assert_eq!(trees.leaves(), 3);
+    }
+
+    #[test]
+    fn a_truncate_drops_the_tree_and_its_claims() {
+        let mut trees = HashTrees::default();
+        let truncated = TreeRead { truncated: Some(Timestamp::MAX), ..read(span(0, 39), false) };
+        fill(&mut trees, |trees| assert_eq!(trees.step(truncated), marked(39)));
+        assert_eq!(trees.leaves(), 0);
+    }
+
+    #[test]
+    fn leaves_grow_instead_of_their_number() {
+        let mut trees = HashTrees::new(3);
+        fill(&mut trees, |_| ());
+        assert_eq!((trees.leaves(), trees.leaf_bytes), (0, 2 * limits::TREE_LEAF_BYTES_MIN));
+    }
+
+    #[test]
+    fn stored_trees_come_back_only_whole_and_for_the_same_sstables() {
+        let mut trees = HashTrees::default();
+        fill(&mut trees, |_| ());
+        let bytes = trees.encode(7);
+        assert_eq!(HashTrees::decode(&bytes, 7, 4).unwrap().step(read(span(0, 39), false)), known(39, 4));
+        assert!(HashTrees::decode(&bytes, 8, 4).is_none() && HashTrees::decode(&bytes, 7, 3).is_none());
+        for at in 0..bytes.len() {
+            let mut damaged = bytes.clone();
+            damaged[at] ^= 1;
+            assert!(HashTrees::decode(&damaged, 7, 4).is_none() && HashTrees::decode(&bytes[..at], 7, 4).is_none());
+        }
+    }
+}
