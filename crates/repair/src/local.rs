@@ -28,7 +28,7 @@ pub struct Local<'a> {
 #[derive(Clone, Copy, Debug)]
 pub struct Prefix {
     pub last: Token,
-    /// None if the tokens are damaged or incomplete.
+    /// The hash; None if the tokens are damaged or incomplete.
     pub sum: Option<RangeHash>,
 }
 
@@ -323,7 +323,7 @@ impl Local<'_> {
 
 /// The digests of a partition, added up.
 struct PartitionHash {
-    /// None if the normal form is empty.
+    /// The sum; None if the normal form is empty.
     sum: Option<u128>,
     /// Size of the partition in memory.
     bytes: usize,

@@ -500,7 +500,7 @@ pub struct Process {
     values: values::Values,
     pub handoff: handoff::HandoffHost,
     streaming: streaming::StreamingHost,
-    /// None in a seed without anti-entropy.
+    /// The machine; None in a seed without anti-entropy.
     pub repair: Option<kula_repair::machine::Machine>,
     pub peers: peers::Peers,
     belonging: Belonging,

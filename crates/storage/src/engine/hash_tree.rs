@@ -281,7 +281,7 @@ impl Tree {
         Some(TreeStep::Known { last: last?, sum })
     }
 
-    /// None if the leaves are out of order.
+    /// Reads a tree; None if its leaves are out of order.
     fn read(fields: &mut Cursor<'_>) -> Result<Option<Tree>, Truncated> {
         let mut tree = Tree { truncated: Timestamp::from_micros(fields.i64()?).ok(), leaves: BTreeMap::new() };
         for _ in 0..fields.u64()? {

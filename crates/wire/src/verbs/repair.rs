@@ -62,7 +62,7 @@ pub struct RangeHashes {
 pub struct RangeHash {
     /// The last token that the hash covers, if that is not the last one of the range.
     pub through: Option<Token>,
-    /// None if these tokens are damaged or incomplete at the receiver.
+    /// The range's hash; None if its tokens are damaged or incomplete at the receiver.
     pub hash: Option<u128>,
     /// Number of partitions.
     pub keys: u64,
@@ -109,7 +109,7 @@ pub struct KeyList {
 pub struct KeyHash {
     /// The partition key.
     pub key: Blob,
-    /// None for a wide partition, which is compared by `HashRows`.
+    /// The partition's hash; None for a wide partition, which is compared by `HashRows`.
     pub hash: Option<u128>,
 }
 

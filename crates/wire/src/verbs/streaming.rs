@@ -42,7 +42,7 @@ pub struct FetchFromPart {
 pub struct PartStart {
     /// The clustering position; None for the static row, which comes before all others.
     pub row: Option<Blob>,
-    /// None for the beginning of the row.
+    /// The position in the row; None for its beginning.
     pub cell: Option<CellStart>,
 }
 
@@ -52,7 +52,7 @@ pub struct CellStart {
     pub column: ColumnId,
     /// The element of a collection; empty for other columns.
     pub path: Blob,
-    /// None for the cell's register, which comes before its siblings.
+    /// The sibling; None for the cell's register, which comes before its siblings.
     pub sibling: Option<Dot>,
 }
 
