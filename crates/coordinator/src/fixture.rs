@@ -12,7 +12,7 @@ use crate::{
 use bytes::Bytes;
 use kula_actor::Reply;
 use kula_clock::Hlc;
-use kula_lattice::{CellId, Context, Join, Lww, Mutation, Partition, Seal, SliceLimit, SlicePage, idempotency};
+use kula_lattice::{CellId, Context, Join, Lww, Mutation, Partition, SliceLimit, SlicePage, idempotency};
 use kula_placement::{
     Datacentre, KeyspaceSettings, Partitioner, ReadRepair, Ring, RingContextKey, RingFacts, RingNode, Secret,
 };
@@ -309,7 +309,7 @@ impl Double {
                         page.trim(SliceLimit { rows, ..*limit });
                         Outcome::Page(page)
                     }
-                    Wanted::Digest => Outcome::Digest { digest: partition.digest(None, Seal::NONE), seal: Seal::NONE },
+                    Wanted::Digest => Outcome::Digest { digest: partition.digest(None) },
                 })
             }
         }

@@ -14,7 +14,7 @@ use crate::{
 };
 use bytes::Bytes;
 use kula_actor::Reply;
-use kula_lattice::{Context, Join, Mutation, Partition, Seal};
+use kula_lattice::{Context, Join, Mutation, Partition};
 use kula_placement::ReadRepair;
 use kula_replica::{Fence, Op, Origin, ReplicaError};
 use kula_types::{Consistency, Dot, Mono, Overload};
@@ -379,7 +379,7 @@ impl World {
             replica.partitions.get(&key).is_some_and(|held| {
                 let mut joined = held.clone();
                 joined.join(mutation.delta.clone());
-                joined.normal(None, Seal::NONE) == held.clone().normal(None, Seal::NONE)
+                joined.normal(None) == held.clone().normal(None)
             })
         };
         let lived_on = |done: &&Done| done.succeeded.is_some() && self.life[done.life.0] == done.life.1;

@@ -10,7 +10,7 @@ use crate::{
 use bytes::Bytes;
 use kula_actor::{Lost, Reply};
 use kula_coordinator::{self as coordinator, CellChange, ClientDate, CoordinatorError, RowAction, RowChange};
-use kula_lattice::{CellId, Context, ContextKey, OpId, Seal};
+use kula_lattice::{CellId, Context, ContextKey, OpId};
 use kula_placement::Ring;
 use kula_schema::{ResolveError, Schema, Table, TableKind};
 use kula_types::{
@@ -94,7 +94,7 @@ impl Translator<'_> {
                     return format!("{:032x}-r", xxh3_128(&row.value));
                 }
                 // The digest alone is not enough: as values expire, the same state shows less.
-                let digest = partition.digest(None, Seal::NONE);
+                let digest = partition.digest(None);
                 let form = if resolve_lww { "n" } else { "s" };
                 format!("{:032x}-{}{form}", digest.0, presented.values)
             });

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use kula_clock::{Clock, SystemClock};
-use kula_lattice::{Cell, CellId, Context, ContextKey, Join, Mutation, NewSibling, Partition, Row, Seal};
+use kula_lattice::{Cell, CellId, Context, ContextKey, Join, Mutation, NewSibling, Partition, Row};
 use kula_types::{Actor, ClusteringKey, ColumnId, Dot, Key, PartitionKey, TableId, Timestamp, Token};
 use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
 use std::{alloc::System, hint::black_box};
@@ -71,7 +71,7 @@ fn codec(name: &str, delta: fn(u64) -> Partition) {
     measure("  decode", |_| Mutation::decode(&bytes));
     measure("  encode + decode", |_| Mutation::decode(&one.encode()));
     measure("  view", |_| one.delta.view(Timestamp::MIN, None));
-    measure("  digest", |_| one.delta.digest(None, Seal::NONE));
+    measure("  digest", |_| one.delta.digest(None));
     let mut state = Partition::default();
     measure("  make a delta, join it over the last", |seq| state.join(delta(seq + 10)));
 }

@@ -3,22 +3,11 @@
 //! Compaction drops registers and siblings at or below the floor that covers them (the siblings' dots stay in `seen`),
 //! floors at or below an enclosing floor, and the bodies of values that expired ten minutes ago on the slowest replica
 //! clock. This is safe because floors only rise, so the same parts would be dropped after any later join. **Compaction
-//! never creates a floor.** Other floors, stubs and dead dots may be dropped only under a seal, and seals are not built
-//! yet.
+//! never creates a floor.** Other floors, stubs and dead dots may be dropped only under a seal (`seal.rs`).
 
 use crate::{Body, Cell, Lww, Partition, RangeFloors, Row, limits::STUB_AFTER};
 use kula_fault::{Mutant, planted};
 use kula_types::{Key, Timestamp};
-
-/// The number of the last seal of a ring partition. Replies have it beside the digest. If two replies differ in it, the
-/// reader repeats the request with the higher one.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
-pub struct Seal(pub u64);
-
-impl Seal {
-    /// There is no seal yet.
-    pub const NONE: Seal = Seal(0);
-}
 
 impl Partition {
     /// Drops what may be dropped at any time.
@@ -44,11 +33,9 @@ impl Partition {
         });
     }
 
-    /// The normal form under `seal`. States that differ only in droppable parts have the same normal form.
-    ///
-    /// Seals are not built yet, so `seal` has no effect.
+    /// The normal form. States that differ only in parts that may be dropped at any time have the same one.
     #[must_use]
-    pub fn normal(mut self, table_floor: Option<Key>, _seal: Seal) -> Partition {
+    pub fn normal(mut self, table_floor: Option<Key>) -> Partition {
         self.compact(None, table_floor);
         if planted(Mutant::EarlyPurgeInNormal) {
             self.floor = None;
@@ -113,7 +100,7 @@ impl Lww {
 }
 
 /// Whether the value expired ten minutes before `lowest_clock`. If the sum overflows, it never expires.
-fn is_stub_time(exp: Option<Timestamp>, lowest_clock: Option<Timestamp>) -> bool {
+pub(crate) fn is_stub_time(exp: Option<Timestamp>, lowest_clock: Option<Timestamp>) -> bool {
     match (exp, lowest_clock) {
         (Some(exp), Some(lowest)) => {
             let after = i128::from(exp.micros()) + i128::try_from(STUB_AFTER.as_micros()).unwrap_or(i128::MAX / 2);

@@ -6,7 +6,7 @@
 //! length prefix, so different normal forms give different streams. Only the hash leaves the process, and only nodes of
 //! the same protocol version compare hashes, so a new version may change the layout.
 
-use crate::{Cell, CellId, Dots, Lww, Partition, RangeFloors, Row, Seal, Slice};
+use crate::{Cell, CellId, Dots, Lww, Partition, RangeFloors, Row, Slice};
 use kula_fault::{Mutant, planted};
 use kula_types::{ClusteringKey, ColumnId, Key, Timestamp};
 use std::fmt;
@@ -47,8 +47,8 @@ enum Tag {
 }
 
 impl Partition {
-    /// The digest of `normal(table_floor, seal)`. Seals do not exist yet, so `seal` has no effect.
-    pub fn digest(&self, table_floor: Option<Key>, _seal: Seal) -> Digest {
+    /// The digest of `normal(table_floor)`.
+    pub fn digest(&self, table_floor: Option<Key>) -> Digest {
         let mut walk = Walk { hash: Xxh3::new(), position: Position::Nowhere };
         if self.floor > table_floor {
             walk.floor(Tag::PartitionFloor, self.floor);
@@ -144,8 +144,8 @@ impl Partition {
             return None;
         }
         let head = Partition { floor: self.floor, statics: self.statics.clone(), ..Partition::default() };
-        let head = head.normal(table_floor, Seal::NONE);
-        (!head.is_empty()).then(|| head.digest(table_floor, Seal::NONE))
+        let head = head.normal(table_floor);
+        (!head.is_empty()).then(|| head.digest(table_floor))
     }
 }
 

@@ -25,6 +25,7 @@ mod partition;
 mod ranges;
 mod register;
 mod row;
+mod seal;
 mod seen;
 mod slice;
 mod sorted_map;
@@ -32,7 +33,6 @@ mod view;
 
 pub use cell::{Cell, CellId, NewSibling};
 pub use codec::DecodeError;
-pub use compact::Seal;
 pub use context::{Context, ContextError, ContextKey};
 pub use digest::{Digest, RowDigest, RowDigests};
 pub use dots::{Dots, Live, OpId};

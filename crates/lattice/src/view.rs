@@ -9,7 +9,7 @@
 //!
 //! The coordinator decides how a register value beside siblings is presented and how many siblings an answer shows.
 
-use crate::{Body, Cell, CellId, Context, Dots, Lww, OpId, Partition, Row, Seal, limits::GROUP_BY_SCAN_MAX};
+use crate::{Body, Cell, CellId, Context, Dots, Lww, OpId, Partition, Row, limits::GROUP_BY_SCAN_MAX};
 use kula_fault::{Mutant, planted};
 use kula_types::{ClusteringKey, Dot, Key, Map, Timestamp};
 
@@ -71,7 +71,7 @@ impl Partition {
     /// hides. The floors over several rows have done their work and are left out too.
     #[must_use]
     pub fn visible(self, now: Timestamp) -> Partition {
-        let Partition { floor: _, statics, ranges: _, mut rows } = self.normal(None, Seal::NONE);
+        let Partition { floor: _, statics, ranges: _, mut rows } = self.normal(None);
         rows.retain(|_, row| row.exists(now));
         // The marker of the static row says nothing to a reader.
         let statics = statics.map(|row| Box::new(Row { marker: None, ..*row })).filter(|row| row.exists(now));

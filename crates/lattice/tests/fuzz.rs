@@ -5,7 +5,7 @@
 mod tests {
     use bytes::Bytes;
     use kula_lattice::{
-        Context, ContextKey, Join, Mutation, Partition, Seal,
+        Context, ContextKey, Join, Mutation, Partition,
         codec::{self, Input},
     };
     use kula_types::{PartitionKey, TableId, Timestamp};
@@ -14,12 +14,12 @@ mod tests {
 
     /// A partition that decodes must be fit for every operation on data.
     fn use_it(partition: Partition) {
-        let digest = partition.digest(None, Seal::NONE);
+        let digest = partition.digest(None);
         let mut compacted = partition.clone();
         compacted.compact(Some(Timestamp::MAX), None);
-        assert_eq!(compacted.digest(None, Seal::NONE), digest);
+        assert_eq!(compacted.digest(None), digest);
         compacted.join(partition.clone());
-        assert_eq!(compacted.digest(None, Seal::NONE), digest);
+        assert_eq!(compacted.digest(None), digest);
         std::hint::black_box(partition.view(Timestamp::MIN, None));
     }
 

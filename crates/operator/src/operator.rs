@@ -21,7 +21,7 @@ use kula_disk::Disk;
 use kula_gossip::{Gossip, Membership, PeerView};
 use kula_handoff::Handoff;
 use kula_kv::{Found, Target, present_key, row};
-use kula_lattice::{Join, Partition, Seal, Slice};
+use kula_lattice::{Join, Partition, Slice};
 use kula_placement::{Datacentre, KeyspaceSettings, Replication, Ring, StagedChange};
 use kula_repair::Repair;
 use kula_replica::{Fence, Op, Outcome, Replicas, Request, Wanted};
@@ -562,7 +562,7 @@ impl Operator {
         };
         Ok(ReplicaCell {
             context: shown.seal(&ring, table.id, &key),
-            digest: format!("{:032x}", partition.digest(None, Seal::NONE).0),
+            digest: format!("{:032x}", partition.digest(None).0),
             found: shown.found,
         })
     }

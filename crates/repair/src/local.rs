@@ -6,7 +6,7 @@ use crate::{
     machine::Effect,
     node::Node,
 };
-use kula_lattice::{Partition, RowDigest, RowDigests, Seal, Slice};
+use kula_lattice::{Partition, RowDigest, RowDigests, Slice};
 use kula_storage::{
     RangePage, ReadRange, RepairRequest, StorageError,
     engine::{ClaimId, IncompleteReads, RangeHash, TreeRead, TreeStep, sstable::TokenSpan},
@@ -296,7 +296,7 @@ impl Local<'_> {
         let mut page = self.page(self.node.sharding.shard_of(key.token), key, from, rows.key.token).await?;
         let rest = page.rest.filter(|rest| rows.is_inside(rest));
         let partition = page.rows.pop().map(|(_, partition)| partition).unwrap_or_default();
-        Ok(Part { partition: partition.clip(&rows.slice_before(rest.as_ref())).normal(self.floor(), Seal::NONE), rest })
+        Ok(Part { partition: partition.clip(&rows.slice_before(rest.as_ref())).normal(self.floor()), rest })
     }
 
     async fn page(

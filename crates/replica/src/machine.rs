@@ -16,7 +16,7 @@ use bytes::Bytes;
 use kula_actor::Reply;
 use kula_fault::{Mutant, Site, buggify, planted};
 use kula_handoff::GuestEpochs;
-use kula_lattice::{Mutation, Seal, SliceLimit, SlicePage, idempotency};
+use kula_lattice::{Mutation, SliceLimit, SlicePage, idempotency};
 use kula_placement::Ring;
 use kula_schema::Schema;
 use kula_storage::{ApplyOp, ReadOp, StorageError};
@@ -323,8 +323,7 @@ fn read(wanted: Wanted, table_floor: Option<Key>, reply: OutcomeReply) -> Reply<
                 Outcome::Page(SlicePage { partition, covers })
             }
             Wanted::Part(named) => Outcome::Data(partition.part(&named, bodies_bytes_max())),
-            // No seal exists yet, so the digest covers everything.
-            Wanted::Digest => Outcome::Digest { digest: partition.digest(None, Seal::NONE), seal: Seal::NONE },
+            Wanted::Digest => Outcome::Digest { digest: partition.digest(None) },
         };
         if let Ok(mut read) = read {
             if let Ok(page) = &mut read {

@@ -3,7 +3,7 @@
 use crate::ReplicaError;
 use bytes::Bytes;
 use kula_actor::{MailboxError, Reply};
-use kula_lattice::{Basis, Digest, Partition, Seal, Slice, SliceLimit, SlicePage};
+use kula_lattice::{Basis, Digest, Partition, Slice, SliceLimit, SlicePage};
 use kula_storage::RangePage;
 use kula_types::{DecoratedKey, Dot, Mono, NodeId, PartitionKey, TableId, Timestamp, Token};
 
@@ -151,10 +151,9 @@ pub enum Outcome {
     Data(Partition),
     /// Rows at one end of the slice. The replica may have more.
     Page(SlicePage),
-    /// Digest of the normal form under `seal`. Only digests under the same seal are comparable.
+    /// Digest of the normal form.
     Digest {
         digest: Digest,
-        seal: Seal,
     },
     Range(RangePage),
 }

@@ -7,7 +7,7 @@ use crate::{Fence, Op, Origin, Outcome, OutcomeReply, RangePage, ReplicaError, R
 use bytes::Bytes;
 use kula_actor::{Lost, Reply};
 use kula_lattice::{
-    Basis, Digest, Partition, Seal, Slice, SliceLimit, SlicePage,
+    Basis, Digest, Partition, Slice, SliceLimit, SlicePage,
     codec::{Input, decode_partition, encode_partition},
 };
 use kula_transport::{BodyReply, Inbound, Outbound, TransportError};
@@ -241,7 +241,7 @@ pub(crate) fn answer_of(served: Result<Outcome, ReplicaError>) -> verbs::Answer 
             let (from, to) = (bound(&covers.from), bound(&covers.to));
             Ok(Served::Page(verbs::SlicePage { partition: blob_of(&partition), from, to }))
         }
-        Ok(Outcome::Digest { digest, seal }) => Ok(Served::Digest { digest: digest.0, seal: seal.0 }),
+        Ok(Outcome::Digest { digest }) => Ok(Served::Digest { digest: digest.0, seal: 0 }),
         Ok(Outcome::Range(RangePage { rows, resume, rest })) => {
             let row = |(DecoratedKey { token, key }, partition): (DecoratedKey, Partition)| verbs::RangeRow {
                 token,
@@ -303,7 +303,7 @@ pub(crate) fn outcome_of(peer: &str, answer: verbs::Answer) -> Option<Result<Out
         Ok(Served::Page(verbs::SlicePage { partition, from, to })) => {
             Ok(Outcome::Page(SlicePage { partition: partition_of(&partition.0)?, covers: slice_of(from, to) }))
         }
-        Ok(Served::Digest { digest, seal }) => Ok(Outcome::Digest { digest: Digest(digest), seal: Seal(seal) }),
+        Ok(Served::Digest { digest, seal: _ }) => Ok(Outcome::Digest { digest: Digest(digest) }),
         Ok(Served::Range(page)) => Ok(Outcome::Range(range_of(page, None)?)),
         Ok(Served::RangeUntilWide(page)) => Ok(Outcome::Range(range_of(page, Some(ClusteringKey::default()))?)),
         Err(refused) => Err(error_of(peer, refused)),
@@ -491,7 +491,7 @@ mod tests {
             Ok(Outcome::Applied),
             Ok(Outcome::Data(partition())),
             Ok(Outcome::Page(SlicePage { partition: partition(), covers: Slice::row(ClusteringKey::copy_from(b"a")) })),
-            Ok(Outcome::Digest { digest: Digest(11), seal: Seal(12) }),
+            Ok(Outcome::Digest { digest: Digest(11) }),
             Ok(Outcome::Range(RangePage {
                 rest: Some(ClusteringKey::default()),
                 rows: vec![(DecoratedKey::new(Token(-5), PartitionKey::copy_from(b"key")), partition())],

@@ -7,7 +7,7 @@ use crate::{
     schema::{Keyspace, TableFact},
     table::DroppedColumn,
 };
-use kula_types::{Name, Timestamp};
+use kula_types::{Name, Seal, TableId, Timestamp};
 use kula_values::Identifier;
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -53,6 +53,16 @@ impl Schema {
         let table = Arc::new(table);
         let fact = BTreeMap::from([(table.id, TableFact::Alive(table.clone()))]);
         Ok((Schema::from_facts(BTreeMap::new(), fact), table))
+    }
+
+    /// The delta that joins seals into their tables. Tables that were dropped meanwhile are left out.
+    pub fn advance_seals(&self, seals: &[(TableId, Seal)]) -> Schema {
+        let advanced = |(id, seal): &(TableId, Seal)| {
+            let mut table = Table::clone(self.table(*id)?);
+            table.seal.join(*seal);
+            Some((*id, TableFact::Alive(Arc::new(table))))
+        };
+        Schema::from_facts(BTreeMap::new(), seals.iter().filter_map(advanced).collect())
     }
 }
 

@@ -201,6 +201,7 @@ impl TableDefinition {
             shape: Some(columns.shape()),
             options: OptionRegisters::default().changed(options, created),
             truncated: None,
+            seal: kula_types::Seal::default(),
         };
         table.id = table.expected_id();
         let column =

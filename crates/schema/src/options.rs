@@ -168,6 +168,7 @@ impl OptionRegisters {
             compression: self.compression.as_ref().map_or_else(TableCompression::default, |latest| latest.value),
             lww_collapse: self.lww_collapse.as_ref().map_or_else(LwwCollapse::default, |latest| latest.value),
             truncated: None,
+            sealed: None,
         }
     }
 

@@ -10,7 +10,7 @@ use crate::{
     options::{OptionRegisters, TableOptions},
     schema::KeyspaceId,
 };
-use kula_types::{ColumnId, Key, Name, TableId, TableSettings, Timestamp};
+use kula_types::{ColumnId, Key, Name, Seal, TableId, TableSettings, Timestamp};
 use kula_values::{Identifier, Order, Type};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt, str::FromStr};
@@ -92,6 +92,8 @@ pub struct Table {
     pub options: OptionRegisters,
     /// Time of the latest truncate: everything dated no later is deleted.
     pub truncated: Option<Timestamp>,
+    /// How far the table's tombstones may be dropped.
+    pub seal: Seal,
 }
 
 /// The key column of a simple table.
@@ -129,7 +131,7 @@ impl Table {
 
     /// The settings for merging and storing the table's files.
     pub fn settings(&self) -> TableSettings {
-        TableSettings { truncated: self.truncated, ..self.options.settings() }
+        TableSettings { truncated: self.truncated, sealed: self.seal.sealed, ..self.options.settings() }
     }
 
     /// The tombstone of the latest truncate, for the functions of `kula_lattice` that take a table's floor.
@@ -195,6 +197,7 @@ impl Table {
             shape: None,
             options: OptionRegisters::default().changed(options, created),
             truncated: None,
+            seal: Seal::default(),
         };
         table.id = table.expected_id();
         let column = |name, ty| Column::new(table.id, built_in(name), 0, ColumnKind::Regular, ty);
@@ -223,10 +226,14 @@ impl Table {
             }
         });
         let hash = self.dropped_columns.keys().fold(hash, |hash, id| hash.text("dropped").number(id.0));
-        match self.truncated {
+        let hash = match self.truncated {
             None => hash,
             Some(at) => hash.text("truncated").number(at.micros().cast_unsigned()),
-        }
+        };
+        let horizons = [self.seal.opened, self.seal.fenced, self.seal.sealed].into_iter().flatten();
+        horizons.fold(hash, |hash, horizon| {
+            hash.text("horizon").number(u64::from(horizon.epoch)).number(horizon.date.micros().cast_unsigned())
+        })
     }
 
     /// Whether a simple table needs this column.
@@ -235,7 +242,7 @@ impl Table {
     }
 
     /// Joins another definition of the same table. The two can differ only in fields that the id does not cover: time
-    /// of creation, names of key columns, other columns, options and the latest truncate.
+    /// of creation, names of key columns, other columns, options, the latest truncate and the seal.
     pub(crate) fn join(&mut self, theirs: &Table) {
         self.created = self.created.max(theirs.created);
         let theirs_of_key = theirs.partition_key.iter().chain(&theirs.clustering);
@@ -246,6 +253,7 @@ impl Table {
         }
         self.options.join(&theirs.options);
         self.truncated = self.truncated.max(theirs.truncated);
+        self.seal.join(theirs.seal);
         self.dropped_columns.extend(theirs.dropped_columns.iter().map(|(id, dropped)| (*id, dropped.clone())));
         let mut columns: BTreeMap<_, Column> = self.columns.drain(..).map(|column| (column.id, column)).collect();
         for column in &theirs.columns {

@@ -11,7 +11,7 @@ use crate::{recalled::covers, subsets::subsets, time::Micros};
 use bytes::Bytes;
 use kula_fault::inside;
 use kula_kv::{Found, ScanAnswer, present};
-use kula_lattice::{CellId, Join, Live, Mutation, Partition, Seal, Seen, idempotency};
+use kula_lattice::{CellId, Join, Live, Mutation, Partition, Seen, idempotency};
 use kula_placement::Partitioner;
 use kula_ring::Acceptor;
 use kula_schema::{Table, TableKind};
@@ -704,7 +704,7 @@ impl Oracle {
         if let Some(((first, one), rest)) = held.split_first().map(|(first, rest)| ((first.0, &first.1), rest)) {
             for (machine, other) in rest {
                 // As the replicas themselves digest what they hold.
-                let digest = |partition: &Partition| inside(|| partition.digest(None, Seal::NONE));
+                let digest = |partition: &Partition| inside(|| partition.digest(None));
                 if !holds_the_same(one, other) || digest(one) != digest(other) {
                     violations.push(format!(
                         "in the end n{} and n{} differ on {}:\n  {:?}\n  {:?}",

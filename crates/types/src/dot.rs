@@ -11,8 +11,8 @@ pub struct Actor(pub u64);
 
 /// A mutation's id (*Mid*), minted once by its first coordinator; forwards, retries and hints reuse it.
 ///
-/// `seq` runs on across epochs and alone identifies a dot of its actor; `epoch` is the seal epoch of the key's ring
-/// partition as the minter knew it (0 until seals exist). Ordered by (actor, seq, epoch).
+/// `seq` runs on across epochs and alone identifies a dot of its actor; `epoch` is the epoch of the table's seal
+/// as the minter knew it (`Seal::epoch`). Ordered by (actor, seq, epoch).
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Dot {
     actor: Actor,

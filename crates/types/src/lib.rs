@@ -12,6 +12,7 @@ pub mod limits;
 mod map;
 mod name;
 mod overload;
+mod seal;
 pub mod span;
 mod table_settings;
 mod time;
@@ -26,6 +27,7 @@ pub use key::{ClusteringKey, PartitionKey};
 pub use map::{Map, Set};
 pub use name::{Name, NameError};
 pub use overload::{Load, Overload};
+pub use seal::{Horizon, Seal, SealVersion};
 pub use table_settings::{
     Compression, CompressionError, LwwCollapse, LwwCollapseError, Scaling, ScalingError, TableCompression,
     TableSettings, Window, WindowError,

@@ -1,7 +1,7 @@
 //! How the files of a table are merged and stored, and what becomes of siblings past the cap. The schema's nodes agree on
 //! it; storage obeys it, and of the last the coordinator.
 
-use crate::Timestamp;
+use crate::{Horizon, Timestamp};
 use serde::{Deserialize, Serialize, de::IntoDeserializer};
 use std::{fmt, ops::RangeInclusive, str::FromStr, time::Duration};
 
@@ -13,6 +13,8 @@ pub struct TableSettings {
     pub lww_collapse: LwwCollapse,
     /// Time of the latest truncate. Storage may drop everything that is dated no later.
     pub truncated: Option<Timestamp>,
+    /// Horizon of the latest seal. Storage may drop the tombstones below it.
+    pub sealed: Option<Horizon>,
 }
 
 /// Whether merges favour writes or reads, as in Cassandra's UnifiedCompactionStrategy.

@@ -9,7 +9,7 @@ use crate::{
 };
 use bytes::Bytes;
 use kula_lattice::{
-    Cell, CellId, DecodeError, Join, Mutation, Partition, Row, Seal,
+    Cell, CellId, DecodeError, Join, Mutation, Partition, Row,
     codec::{self, Input as Reader},
 };
 use kula_testkit::lattice;
@@ -64,14 +64,14 @@ fn row_is_sound(row: &Row) {
 /// A partition that decodes must be fit for every operation on data.
 fn is_sound(partition: Partition) {
     live_is_seen(&partition);
-    let digest = partition.digest(None, Seal::NONE);
+    let digest = partition.digest(None);
     let mut compacted = partition.clone();
     compacted.compact(Some(Timestamp::MAX), None);
     live_is_seen(&compacted);
-    assert_eq!(compacted.digest(None, Seal::NONE), digest);
+    assert_eq!(compacted.digest(None), digest);
     compacted.join(partition.clone());
     live_is_seen(&compacted);
-    assert_eq!(compacted.digest(None, Seal::NONE), digest);
+    assert_eq!(compacted.digest(None), digest);
     std::hint::black_box(partition.view(Timestamp::MIN, None));
 }
 

@@ -15,7 +15,7 @@ use kula_disk::{
     SimDisk, Survivors,
     log::{LogConfig, Loss, SegmentLog},
 };
-use kula_lattice::{Mutation, Seal, Slice};
+use kula_lattice::{Mutation, Slice};
 use kula_storage::{Compression, OpenedStorage, StorageConfig, StorageError, SyncMode, open};
 use kula_testkit::lattice;
 use kula_types::{DecoratedKey, Timestamp};
@@ -81,15 +81,15 @@ fn record(input: &Input, meter: &Meter) -> bool {
         let Mutation { table, token, key, .. } = &mutation;
         storage.engine.read(*table, &DecoratedKey::new(*token, key.clone()), &Slice::all()).unwrap()
     };
-    let expected = mutation.delta.clone().pruned().digest(None, Seal::NONE);
-    assert_eq!(read(&storage).digest(None, Seal::NONE), expected);
+    let expected = mutation.delta.clone().pruned().digest(None);
+    assert_eq!(read(&storage).digest(None), expected);
     for shard in 0..storage.engine.sharding.shards() {
         storage.engine.flush(shard).unwrap();
     }
     drop(storage);
     let found = read(&start(&disk).unwrap());
     live_is_seen(&found);
-    assert_eq!(found.digest(None, Seal::NONE), expected);
+    assert_eq!(found.digest(None), expected);
     true
 }
 

@@ -267,6 +267,7 @@ fn every_command_ends_quietly_when_its_reader_has_enough() {
         &["flush"],
         &["compact"],
         &["scrub", "shop.carts"],
+        &["repair", "shop.carts"],
         &["snapshot", "shop.carts"],
         &["snapshot", "list"],
         &["task", "list"],

@@ -89,9 +89,9 @@ fn what_is_not_there_yet_is_refused_by_name() {
         assert_says(&String::from_utf8_lossy(&output.stderr), &["K0501", "not there yet"]);
     }
     let sandbox = Sandbox::new("not_there_yet");
-    let (code, said) = refused(sandbox.command(&["--set", "repair.interval=1"]));
+    let (code, said) = refused(sandbox.command(&["--set", "security.tls=on"]));
     assert_eq!(code, Some(2), "{said}");
-    assert_says(&said, &["not there yet", "repair"]);
+    assert_says(&said, &["not there yet", "security"]);
 }
 
 #[test]

@@ -21,7 +21,7 @@ use crate::{
 };
 use kula_actor::Reply;
 use kula_fault::{Mutant, Site, buggify, planted};
-use kula_lattice::{Digest, Join, Partition, Seal, Slice, SliceLimit, idempotency};
+use kula_lattice::{Digest, Join, Partition, Slice, SliceLimit, idempotency};
 use kula_placement::ReadRepair;
 use kula_replica::{Op, Origin, Outcome, ReplicaError, Wanted};
 use kula_schema::TableKind;
@@ -45,7 +45,7 @@ enum Stage {
 /// The answer of an owner: its state, or the digest of it.
 enum Held {
     Data(Partition),
-    Digest(Digest, Seal),
+    Digest(Digest),
 }
 
 pub(crate) struct Reading {
@@ -167,7 +167,7 @@ impl Reading {
             self.bytes += partition.heap_bytes();
         }
         self.plan.owners[owner].digest = Some(match &held {
-            Held::Data(partition) => partition.digest(None, Seal::NONE),
+            Held::Data(partition) => partition.digest(None),
             Held::Digest(digest, _) => *digest,
         });
         self.held[owner] = Some(held);
@@ -296,7 +296,7 @@ impl Reading {
         }
     }
 
-    /// Whether all owners that answered hold the same state. Each digest is compared under the seal it came with.
+    /// Whether all owners that answered hold the same state.
     fn agree(&self, data_owner: usize) -> bool {
         let Some(Held::Data(partition)) = &self.held[data_owner] else { return false };
         if planted(Mutant::DigestsNotCompared) {
@@ -308,8 +308,7 @@ impl Reading {
         let own = self.plan.owners[data_owner].digest;
         self.held.iter().zip(&self.plan.owners).all(|(held, owner)| match held {
             None => true,
-            Some(Held::Data(_) | Held::Digest(_, Seal::NONE)) => owner.digest == own,
-            Some(Held::Digest(digest, seal)) => *digest == partition.digest(None, *seal),
+            Some(Held::Data(_) | Held::Digest(_)) => owner.digest == own,
         })
     }
 
@@ -318,7 +317,7 @@ impl Reading {
         let covers = &self.covers;
         let held: Vec<(usize, Partition)> = (self.held.iter_mut().enumerate())
             .filter_map(|(owner, held)| match held.take() {
-                Some(Held::Data(partition)) => Some((owner, partition.clip(covers).normal(None, Seal::NONE))),
+                Some(Held::Data(partition)) => Some((owner, partition.clip(covers).normal(None))),
                 Some(Held::Digest(..)) | None => None,
             })
             .collect();
@@ -326,7 +325,7 @@ impl Reading {
         let recorded: Vec<usize> = recorded.collect();
         self.recorded_by = self.plan.held_by(&recorded);
         held.iter().for_each(|(_, partition)| self.joined.join(partition.clone()));
-        self.joined = std::mem::take(&mut self.joined).normal(None, Seal::NONE);
+        self.joined = std::mem::take(&mut self.joined).normal(None);
         if matches!(self.purpose, Purpose::Answer { .. } | Purpose::Rows { .. }) {
             let owners = held.iter().filter(|(owner, _)| self.plan.owners[*owner].stands_for.is_none());
             let age = owners.filter_map(|(_, theirs)| repair::behind_by(&self.joined, theirs, turn.view.wall)).max();
@@ -755,8 +754,8 @@ impl Request for Reading {
                 self.covers = self.covers.common(&page.covers);
                 (ReplicaOutcome::Data, Some(Held::Data(page.partition)))
             }
-            (Stage::Asking, ReplicaAnswer::Served(Outcome::Digest { digest, seal })) => {
-                (ReplicaOutcome::Digest, Some(Held::Digest(digest, seal)))
+            (Stage::Asking, ReplicaAnswer::Served(Outcome::Digest { digest })) => {
+                (ReplicaOutcome::Digest, Some(Held::Digest(digest)))
             }
             (Stage::Repairing, ReplicaAnswer::Served(Outcome::Applied)) => (ReplicaOutcome::Applied, None),
             (_, ReplicaAnswer::Refused(error)) => (ReplicaOutcome::Refused(error), None),

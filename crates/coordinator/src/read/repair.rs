@@ -6,7 +6,7 @@
 use crate::{mint::Minter, plan::Plan};
 use bytes::Bytes;
 use kula_fault::{Mutant, planted};
-use kula_lattice::{Dots, Join, Mutation, Partition, Row, Seal, SortedMap};
+use kula_lattice::{Dots, Join, Mutation, Partition, Row, SortedMap};
 use kula_replica::limits::BODIES_BYTES_MAX;
 use kula_types::{Dot, Timestamp};
 use std::time::Duration;
@@ -72,7 +72,7 @@ fn take_siblings(row: &mut Row, theirs: Option<&Row>) {
 fn is_news(delta: &Partition, theirs: &Partition) -> bool {
     let mut joined = theirs.clone();
     joined.join(delta.clone());
-    joined.digest(None, Seal::NONE) != theirs.digest(None, Seal::NONE)
+    joined.digest(None) != theirs.digest(None)
 }
 
 fn dots_of(partition: &Partition) -> impl Iterator<Item = &Dots> {

@@ -9,7 +9,7 @@ use crate::{
     level::{Level, LevelRule},
 };
 use kula_fault::{Mutant, planted};
-use kula_lattice::{Digest, Join, Partition, Seal};
+use kula_lattice::{Digest, Join, Partition};
 use kula_placement::Ring;
 use kula_replica::{RangePage, ReplicaError};
 use kula_types::{DecoratedKey, Mono, NodeId, Token};
@@ -265,7 +265,7 @@ impl Part {
 fn differing(pages: &[RangePage]) -> BTreeSet<DecoratedKey> {
     let mut digests: BTreeMap<DecoratedKey, Vec<Digest>> = BTreeMap::new();
     for (key, partition) in pages.iter().flat_map(|page| &page.rows) {
-        digests.entry(key.clone()).or_default().push(partition.digest(None, Seal::NONE));
+        digests.entry(key.clone()).or_default().push(partition.digest(None));
     }
     let is_same = |of: &Vec<Digest>| of.len() == pages.len() && of.iter().all(|digest| *digest == of[0]);
     digests.into_iter().filter(|(_, of)| !is_same(of)).map(|(key, _)| key).collect()

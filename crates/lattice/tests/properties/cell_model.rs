@@ -5,7 +5,7 @@
 //! it: it must fail, in exactly the model's figures, or this test could not see a mistake.
 
 use bytes::Bytes;
-use kula_lattice::{Cell, CellId, Digest, Join, Partition, Row, Seal, SortedMap, limits::STUB_AFTER};
+use kula_lattice::{Cell, CellId, Digest, Join, Partition, Row, SortedMap, limits::STUB_AFTER};
 use kula_types::{Actor, ClusteringKey, ColumnId, Dot, Key, Timestamp};
 use std::collections::BTreeMap;
 
@@ -251,7 +251,7 @@ impl Rule for Kula {
     }
 
     fn digest(state: &Partition) -> Digest {
-        state.digest(None, Seal::NONE)
+        state.digest(None)
     }
 }
 

@@ -1,7 +1,7 @@
 //! Property 2: any interleaving of deliver, duplicate, compact(now), flush gives one view for all now' ≥ now, and one
 //! digest.
 
-use kula_lattice::{Cell, Dots, Join, Live, Lww, Partition, Seal, limits::STUB_AFTER};
+use kula_lattice::{Cell, Dots, Join, Live, Lww, Partition, limits::STUB_AFTER};
 use kula_testkit::{
     Random,
     lattice::{History, history, live, lww, partition, table_floor, timestamp},
@@ -122,7 +122,7 @@ proptest! {
             }
             let state = store.read();
             prop_assert_eq!(state.view(now.max(late), table_floor), reference.view(now.max(late), table_floor));
-            prop_assert_eq!(state.digest(table_floor, Seal::NONE), reference.digest(table_floor, Seal::NONE));
+            prop_assert_eq!(state.digest(table_floor), reference.digest(table_floor));
         }
     }
 
@@ -142,7 +142,7 @@ proptest! {
         compacted.compact(Some(late), table_floor);
         compacted.join(right);
         prop_assert_eq!(compacted.view(now.max(late), table_floor), met_before.view(now.max(late), table_floor));
-        prop_assert_eq!(compacted.digest(table_floor, Seal::NONE), met_before.digest(table_floor, Seal::NONE));
+        prop_assert_eq!(compacted.digest(table_floor), met_before.digest(table_floor));
     }
 
     /// The same where it bites: one cell whose register and whose sibling each bear two bodies and expiries.

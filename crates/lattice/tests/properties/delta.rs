@@ -1,6 +1,6 @@
 //! Property 7: delta join = full-state join; clipped slices join to the whole.
 
-use kula_lattice::{Join, Partition, Seal, Slice};
+use kula_lattice::{Join, Partition, Slice};
 use kula_testkit::{
     Random,
     lattice::{clustering, history, partition, slice, timestamp},
@@ -74,7 +74,7 @@ proptest! {
         let joined_then_clipped = joined_then_clipped.clip(&slice);
         let mut clipped_then_joined = left.clip(&slice);
         clipped_then_joined.join(right.clip(&slice));
-        prop_assert_eq!(clipped_then_joined.digest(None, Seal::NONE), joined_then_clipped.digest(None, Seal::NONE));
+        prop_assert_eq!(clipped_then_joined.digest(None), joined_then_clipped.digest(None));
         prop_assert_eq!(clipped_then_joined, joined_then_clipped);
     }
 }

@@ -2,8 +2,7 @@
 
 use bytes::Bytes;
 use kula_lattice::{
-    Body, Cell, CellId, Context, Digest, Join, NewSibling, Partition, RangeFloors, Row, RowDigests, Seal, Slice,
-    SortedMap,
+    Body, Cell, CellId, Context, Digest, Join, NewSibling, Partition, RangeFloors, Row, RowDigests, Slice, SortedMap,
 };
 use kula_testkit::{
     lattice::{history, partition, table_floor, timestamp},
@@ -15,7 +14,7 @@ use std::ops::Bound;
 
 /// The facts in a digest: the normal form without bodies and without what follows from a dot.
 fn facts(partition: Partition, table_floor: Option<Key>) -> Partition {
-    let mut normal = partition.normal(table_floor, Seal::NONE);
+    let mut normal = partition.normal(table_floor);
     if let Some(statics) = &mut normal.statics {
         bare_row(statics);
     }
@@ -50,7 +49,7 @@ fn digests_agree_with_facts(
     right: &Partition,
     table_floor: Option<Key>,
 ) -> Result<(), TestCaseError> {
-    let equal = left.digest(table_floor, Seal::NONE) == right.digest(table_floor, Seal::NONE);
+    let equal = left.digest(table_floor) == right.digest(table_floor);
     prop_assert_eq!(equal, facts(left.clone(), table_floor) == facts(right.clone(), table_floor));
     Ok(())
 }
@@ -87,10 +86,10 @@ proptest! {
         cuts in proptest::collection::vec(kula_testkit::lattice::clustering(), 0..4),
     ) {
         let whole = digests_in_parts(&one, floor, Vec::new());
-        prop_assert_eq!(&digests_in_parts(&one.clone().normal(floor, Seal::NONE), floor, cuts.clone()), &whole);
+        prop_assert_eq!(&digests_in_parts(&one.clone().normal(floor), floor, cuts.clone()), &whole);
         let mut other = one.clone();
         other.join(more);
-        let is_equal = other.digest(floor, Seal::NONE) == one.digest(floor, Seal::NONE);
+        let is_equal = other.digest(floor) == one.digest(floor);
         prop_assert_eq!(digests_in_parts(&other, floor, cuts) == whole, is_equal);
     }
 }
@@ -103,13 +102,13 @@ proptest! {
     fn a_digest_is_that_of_the_normal_form(
         partition in partition(), table_floor in table_floor(), clock in timestamp(),
     ) {
-        let digest = partition.digest(table_floor, Seal::NONE);
+        let digest = partition.digest(table_floor);
         let mut compacted = partition.clone();
         compacted.compact(Some(clock), table_floor);
-        prop_assert_eq!(compacted.digest(table_floor, Seal::NONE), digest);
-        let normal = partition.clone().normal(table_floor, Seal::NONE);
-        prop_assert_eq!(normal.digest(table_floor, Seal::NONE), digest);
-        prop_assert_eq!(normal.clone().normal(table_floor, Seal::NONE), normal);
+        prop_assert_eq!(compacted.digest(table_floor), digest);
+        let normal = partition.clone().normal(table_floor);
+        prop_assert_eq!(normal.digest(table_floor), digest);
+        prop_assert_eq!(normal.clone().normal(table_floor), normal);
     }
 
     // Promise: P3, R27
@@ -149,7 +148,7 @@ proptest! {
                 }
             }
         }
-        prop_assert_eq!(rewritten.digest(table_floor, Seal::NONE), partition.digest(table_floor, Seal::NONE));
+        prop_assert_eq!(rewritten.digest(table_floor), partition.digest(table_floor));
     }
 }
 
@@ -222,7 +221,7 @@ fn near_misses() -> Vec<Partition> {
 
 #[test]
 fn every_single_fact_counts() {
-    let digests: Vec<_> = near_misses().iter().map(|partition| partition.digest(None, Seal::NONE)).collect();
+    let digests: Vec<_> = near_misses().iter().map(|partition| partition.digest(None)).collect();
     let distinct: std::collections::BTreeSet<_> = digests.iter().collect();
     assert_eq!(distinct.len(), digests.len());
 }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use kula_lattice::{
-    CellId, Dots, Join, Partition, Seal,
+    CellId, Dots, Join, Partition,
     codec::{Input, decode_partition, encode_partition},
 };
 use kula_testkit::{
@@ -63,7 +63,7 @@ proptest! {
         let whole = history.whole();
         let mut outline = whole.clone();
         outline.outline(0);
-        prop_assert_eq!(outline.digest(None, Seal::NONE), whole.digest(None, Seal::NONE));
+        prop_assert_eq!(outline.digest(None), whole.digest(None));
         for (at, id, _) in dots_of(&whole) {
             let Some(at) = at else { continue };
             let (whole, outline) = (whole.view_cell(&at, &id, now, None), outline.view_cell(&at, &id, now, None));

@@ -10,7 +10,7 @@ use crate::{
 use bytes::Bytes;
 use kula_fault::{Mutant, planted};
 use kula_lattice::{
-    Join, Partition, RowDigest, Seal,
+    Join, Partition, RowDigest,
     codec::{Input, decode_partition},
 };
 use kula_types::{ClusteringKey, Key};
@@ -74,10 +74,10 @@ impl Exchange<'_> {
             let mine = self.local.part(&Rows { to: theirs.rest.clone().or(rows.to.clone()), ..rows.clone() }).await?;
             let rest = mine.rest.or(theirs.rest);
             let (mine, theirs) = (mine.partition, theirs.partition.clip(&rows.slice_before(rest.as_ref())));
-            let theirs = theirs.normal(floor, Seal::NONE);
+            let theirs = theirs.normal(floor);
             let mut joined = mine.clone();
             joined.join(theirs.clone());
-            let joined = joined.normal(floor, Seal::NONE);
+            let joined = joined.normal(floor);
             let i_lack = lacking(&joined, &mine);
             let mut they_lack = lacking(&joined, &theirs).filter(|_| self.direction == Direction::Both);
             if planted(Mutant::RepairOneWay) {
@@ -145,7 +145,7 @@ impl Exchange<'_> {
 
 /// The part of `joined` that a replica with the state `held` lacks; None if it lacks nothing. Both are in normal form.
 fn lacking(joined: &Partition, held: &Partition) -> Option<Partition> {
-    if joined.digest(None, Seal::NONE) == held.digest(None, Seal::NONE) {
+    if joined.digest(None) == held.digest(None) {
         return None;
     }
     let mut delta = joined.clone();

@@ -13,7 +13,7 @@ use kula_disk::{
     log::{Loss, Position},
 };
 use kula_handoff::HintCounts;
-use kula_lattice::{Cell, CellId, Mutation, Partition, Seal, Slice};
+use kula_lattice::{Cell, CellId, Mutation, Partition, Slice};
 use kula_placement::{KeyspaceSettings, Partitioner, Ring, RingContextKey, RingNode, Secret};
 use kula_replica::{Op, Outcome};
 use kula_schema::Schema;
@@ -191,7 +191,7 @@ impl Cluster {
     pub fn read(&self, member: usize, name: impl ToString) -> Result<Partition, StorageError> {
         let (member, key) = (&self.members[member], self.key(name));
         let shard = member.shards[usize::from(member.sharding.shard_of(key.token))].shard();
-        Ok(shard.read(self.table, &key, &Slice::all())?.normal(None, Seal::NONE))
+        Ok(shard.read(self.table, &key, &Slice::all())?.normal(None))
     }
 
     /// `kula repair`, as one member leads it.

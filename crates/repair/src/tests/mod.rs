@@ -7,7 +7,7 @@ mod lies;
 use crate::Trouble;
 use cluster::{Cluster, at, id, position, put};
 use kula_handoff::TargetHints;
-use kula_lattice::{Cell, CellId, Join, Partition, RangeFloors, Row, Seal};
+use kula_lattice::{Cell, CellId, Join, Partition, RangeFloors, Row};
 use kula_storage::engine::Incomplete;
 use kula_testkit::lattice::history;
 use kula_types::{Actor, ClusteringKey, ColumnId, Dot, Key};
@@ -53,14 +53,14 @@ proptest! {
                 }
             }
         }
-        let digest = |cluster: &Cluster, member, key| cluster.read(member, key).unwrap().digest(None, Seal::NONE);
+        let digest = |cluster: &Cluster, member, key| cluster.read(member, key).unwrap().digest(None);
         let differ = (0..histories.len()).any(|key| digest(&cluster, 0, key) != digest(&cluster, 1, key));
         let first = cluster.repair(0);
         prop_assert_eq!((first.totals.differences > 0, first.unfinished.len()), (differ, 0));
         for (key, history) in histories.iter().enumerate() {
             let mut whole = history.whole();
             whole.join(further.take().unwrap_or_default());
-            let whole = whole.digest(None, Seal::NONE);
+            let whole = whole.digest(None);
             prop_assert_eq!((digest(&cluster, 0, key), digest(&cluster, 1, key)), (whole, whole));
         }
         // Equal normal forms have equal trees: one request and its answer.

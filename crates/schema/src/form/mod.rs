@@ -15,7 +15,7 @@ use crate::{
     table::{Column, ColumnKind, DroppedColumn, KeyColumn, Table, TableKind, built_in},
     user_types::{DroppedType, TypeDefinition, TypeFact},
 };
-use kula_types::{ColumnId, Name, TableId, Timestamp};
+use kula_types::{ColumnId, Name, Seal, TableId, Timestamp};
 use kula_values::{Identifier, Order, Type, TypeError, UserType};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, sync::Arc};
@@ -84,6 +84,8 @@ struct TableForm {
     options: OptionRegisters,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     truncated: Option<i64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    seal: Option<Seal>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -304,6 +306,7 @@ fn table_form(table: &Table) -> TableForm {
         shape: table.shape.map(|shape| Hex(shape.0.to_be_bytes())),
         options: table.options.clone(),
         truncated: table.truncated.map(Timestamp::micros),
+        seal: table.seal.opened.map(|_| table.seal),
     }
 }
 
@@ -351,7 +354,9 @@ fn table_of(form: TableForm) -> Result<Table, SchemaFormError> {
         shape: form.shape.map(|shape| Shape(u128::from_be_bytes(shape.0))),
         options: form.options,
         truncated: form.truncated.map(timestamp).transpose()?,
+        seal: form.seal.unwrap_or_default(),
     };
+    check("the phases of a seal are out of order", table.seal.is_valid())?;
     check("a table has not the id of its definition", table.expected_id() == id)?;
     Ok(table)
 }

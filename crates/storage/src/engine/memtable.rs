@@ -285,7 +285,7 @@ fn detach(delta: &mut Partition, encoded_bytes: usize) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kula_lattice::{Cell, Seal};
+    use kula_lattice::Cell;
     use kula_testkit::lattice;
     use kula_types::{Actor, ColumnId, Dot, Timestamp, Token};
     use proptest::prelude::*;
@@ -334,7 +334,7 @@ mod tests {
                 join(&mut memtable, sequence, delta);
             }
             let found = read(&memtable, &key(b"k"), &slice).unwrap_or_default();
-            let digest = |partition: Partition| partition.pruned().digest(None, Seal::NONE);
+            let digest = |partition: Partition| partition.pruned().digest(None);
             prop_assert_eq!(digest(found), digest(whole.clip(&slice)));
             prop_assert!(read(&memtable, &key(b"other"), &slice).is_none());
         }

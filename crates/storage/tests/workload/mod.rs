@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use kula_clock::ManualClock;
 use kula_disk::{Disk, log::Loss};
-use kula_lattice::{Digest, Mutation, Partition, Seal};
+use kula_lattice::{Digest, Mutation, Partition};
 use kula_storage::{Compression, OpenedStorage, StorageConfig, StorageError, SyncMode, open};
 use kula_testkit::{Random, lattice};
 use kula_types::{Actor, DecoratedKey, Dot, PartitionKey, TableId, Timestamp, Token};
@@ -66,7 +66,7 @@ pub fn partition_id(table: u8, key: u8) -> PartitionId {
 
 /// A digest of the visible state: equal for equal normal forms.
 pub fn digest(partition: Partition) -> Digest {
-    partition.pruned().digest(None, Seal::NONE)
+    partition.pruned().digest(None)
 }
 
 /// Batches of minted writes, the same for the same seed.

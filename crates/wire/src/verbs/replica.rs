@@ -154,9 +154,9 @@ pub enum Served {
     Applied,
     /// Encoded by `lattice::codec::encode_partition`: an outline or a part.
     Data(Blob),
-    /// Only digests under the same seal can be compared.
     Digest {
         digest: u128,
+        /// Always 0. The field keeps the bytes of the first release.
         seal: u64,
     },
     Range(RangePage),

@@ -1,0 +1,144 @@
+//! What lies below a horizon, and what a seal lets go (`docs/mechanism/seal.md`).
+//!
+//! Dots carry no date and do not say which write replaced them. So the history of a cell is judged as a whole: it is
+//! below the horizon once all its dots are. Until then a write that has not reached all owners may have replaced any of them.
+
+use crate::{Body, Cell, Dots, Lww, Partition, Row, Seen, compact::is_stub_time};
+use kula_types::{Actor, Dot, Horizon, Key, Timestamp};
+
+fn is_below(key: Key, horizon: Horizon) -> bool {
+    key.ts() <= horizon.date
+}
+
+/// Whether no reader is shown the value any more, even with a clock that lags.
+fn has_expired(exp: Option<Timestamp>, horizon: Horizon) -> bool {
+    is_stub_time(exp, Some(horizon.date))
+}
+
+impl Partition {
+    /// Whether some part could be hidden by a tombstone below `horizon`, or is one.
+    pub fn reaches_below(&self, horizon: Horizon) -> bool {
+        let mut floors = self.floor.into_iter().chain(self.ranges.iter().filter_map(|(_, floor)| floor));
+        let mut rows = self.statics.as_deref().into_iter().chain(self.rows.values());
+        floors.any(|floor| is_below(floor, horizon)) || rows.any(|row| row.reaches_below(horizon))
+    }
+
+    /// Drops the floors, expired values and dead dots below `sealed`, with all that they hide.
+    ///
+    /// `self` must be the join of everything that this node holds of these rows from before the seal: a value that is left
+    /// elsewhere would show again.
+    pub fn purge(&mut self, table_floor: Option<Key>, sealed: Horizon) {
+        self.compact(None, table_floor);
+        self.floor.take_if(|floor| is_below(*floor, sealed));
+        self.ranges = std::mem::take(&mut self.ranges).above(Some(Key::delete_at(sealed.date)));
+        self.statics.iter_mut().for_each(|row| row.purge(sealed));
+        self.rows.iter_mut().for_each(|(_, row)| row.purge(sealed));
+        self.prune();
+    }
+
+    /// The delta that deletes the values below `sealed` which `self` has and `whole` lacks.
+    ///
+    /// All whole owners hold the same below a seal. So such a value was deleted, and its tombstone is purged there and lost
+    /// here. The delta is below the seal itself, so it is purged together with these values.
+    pub fn tombstones_for_stale(&self, whole: &Partition, sealed: Horizon) -> Partition {
+        let none = Row::default();
+        let statics = self.statics.as_deref();
+        let statics = statics.map(|row| row.tombstones_for_stale(whole.statics.as_deref().unwrap_or(&none), sealed));
+        let mut delta = Partition { statics: statics.map(Box::new), ..Partition::default() };
+        for (clustering, row) in self.rows.iter() {
+            let tombstones = row.tombstones_for_stale(whole.rows.get(clustering).unwrap_or(&none), sealed);
+            delta.rows.insert(clustering.clone(), tombstones);
+        }
+        delta.pruned()
+    }
+}
+
+impl Row {
+    fn reaches_below(&self, horizon: Horizon) -> bool {
+        let marker = self.marker.as_ref().map(|marker| marker.key);
+        let mut keys = self.floor.into_iter().chain(marker).chain(self.collections.values().copied());
+        keys.any(|key| is_below(key, horizon)) || self.cells.values().any(|cell| cell.reaches_below(horizon))
+    }
+
+    /// `Partition::purge` for a row that `Row::compact` has freed of all that floors hide.
+    pub fn purge(&mut self, sealed: Horizon) {
+        self.floor.take_if(|floor| is_below(*floor, sealed));
+        self.marker.take_if(|marker| marker.is_purged(sealed));
+        self.collections.retain(|_, floor| !is_below(*floor, sealed));
+        self.cells.retain(|_, cell| {
+            cell.purge(sealed);
+            !cell.is_bottom()
+        });
+    }
+
+    fn tombstones_for_stale(&self, whole: &Row, sealed: Horizon) -> Row {
+        let marker = stale_key(self.marker.as_ref(), whole.marker.as_ref(), sealed);
+        let mut delta = Row { marker: marker.and_then(Lww::expired_above), ..Row::default() };
+        let none = Cell::default();
+        for (id, cell) in self.cells.iter() {
+            delta.cells.insert(id.clone(), cell.tombstones_for_stale(whole.cells.get(id).unwrap_or(&none), sealed));
+        }
+        delta
+    }
+}
+
+impl Cell {
+    /// Whether a causal write at or above the horizon has touched the cell. Such a write sets a floor with the old date of
+    /// the plain value that it replaces, and names old dots.
+    fn has_later_dots(&self, horizon: Horizon) -> bool {
+        self.dots.as_ref().is_some_and(|dots| dots.seen.iter().any(|run| run.epoch >= horizon.epoch))
+    }
+
+    fn reaches_below(&self, horizon: Horizon) -> bool {
+        let has_old_value = self.lww.as_ref().is_some_and(|lww| is_below(lww.key, horizon));
+        let mut siblings = self.dots.iter().flat_map(|dots| dots.live.iter());
+        if has_old_value || siblings.any(|(dot, live)| dot.epoch() < horizon.epoch || live.hlc <= horizon.date) {
+            return true;
+        }
+        let has_dots = self.dots.as_ref().is_some_and(|dots| !dots.is_empty());
+        !self.has_later_dots(horizon) && (has_dots || self.floor.is_some_and(|floor| is_below(floor, horizon)))
+    }
+
+    fn purge(&mut self, sealed: Horizon) {
+        self.lww.take_if(|lww| lww.is_purged(sealed));
+        if self.has_later_dots(sealed) {
+            return;
+        }
+        self.floor.take_if(|floor| is_below(*floor, sealed));
+        if let Some(dots) = &mut self.dots {
+            dots.live.retain(|_, live| !has_expired(live.exp, sealed));
+            dots.seen = Seen::new();
+            dots.live.iter().for_each(|(dot, live)| dots.seen.insert(*dot, live.prev));
+        }
+        self.dots.take_if(|dots| dots.is_empty());
+    }
+
+    fn tombstones_for_stale(&self, whole: &Cell, sealed: Horizon) -> Cell {
+        let is_kept = |dot: &Dot| whole.dots.as_ref().is_some_and(|dots| dots.live.contains(dot));
+        let mut dead = Dots::default();
+        for (dot, live) in self.dots.iter().flat_map(|dots| dots.live.iter()) {
+            if dot.epoch() < sealed.epoch && !is_kept(dot) {
+                dead.seen.insert(*dot, live.prev);
+            }
+        }
+        Cell { floor: stale_key(self.lww.as_ref(), whole.lww.as_ref(), sealed), dots: Some(Box::new(dead)), lww: None }
+    }
+}
+
+impl Lww {
+    fn is_purged(&self, sealed: Horizon) -> bool {
+        is_below(self.key, sealed) && has_expired(self.exp, sealed)
+    }
+
+    /// An expired value that wins against the value with `key`, at the same date. A row's marker has no floor of its own, and
+    /// the row's floor would hide older cells too.
+    fn expired_above(key: Key) -> Option<Lww> {
+        let highest = Dot::new(Actor(u64::MAX), 0, Dot::SEQ_MAX).ok()?;
+        Some(Lww { key: Key::of(key.ts(), highest), exp: Some(Timestamp::MIN), body: Body::STUB })
+    }
+}
+
+/// The key of `own`, if it is below the seal and a join with `whole` would not replace it.
+fn stale_key(own: Option<&Lww>, whole: Option<&Lww>, sealed: Horizon) -> Option<Key> {
+    own.map(|own| own.key).filter(|key| is_below(*key, sealed) && Some(*key) > whole.map(|whole| whole.key))
+}

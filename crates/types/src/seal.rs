@@ -1,0 +1,87 @@
+//! How far the deletes of a table may be forgotten (`docs/mechanism/seal.md`).
+
+use crate::{Dot, Timestamp};
+use serde::{Deserialize, Serialize};
+
+/// The line that one round draws through a table's history. Data is *below* the line if it is dated at or before `date`;
+/// a dot, which has no date, if its epoch is less than `epoch`. Later rounds have higher horizons.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Horizon {
+    /// Number of the round, 1 to `Dot::EPOCH_MAX`.
+    pub epoch: u32,
+    pub date: Timestamp,
+}
+
+/// The latest round that reached each phase. Invariant: `sealed` ≤ `fenced` ≤ `opened`, and none of them ever falls.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Seal {
+    /// Coordinators begin no write below this horizon.
+    pub opened: Option<Horizon>,
+    /// Replicas take no client's write below this horizon.
+    pub fenced: Option<Horizon>,
+    /// All owners hold the same below this horizon, so tombstones there may be dropped.
+    pub sealed: Option<Horizon>,
+}
+
+/// How much a node knew of a table's seal when it began to read some state. The number rises with each fence and each seal.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
+pub struct SealVersion(pub u32);
+
+impl Seal {
+    /// The epoch of new dots; 0 before the first round.
+    pub fn epoch(&self) -> u32 {
+        self.opened.map_or(0, |opened| opened.epoch)
+    }
+
+    pub fn version(&self) -> SealVersion {
+        let epoch = |horizon: Option<Horizon>| horizon.map_or(0, |horizon| horizon.epoch);
+        SealVersion(epoch(self.fenced) + epoch(self.sealed))
+    }
+
+    /// The horizon of the next round, dated no earlier than the last. None once the epochs are used up.
+    pub fn next_horizon(&self, date: Timestamp) -> Option<Horizon> {
+        let date = self.opened.map_or(date, |opened| date.max(opened.date));
+        (self.epoch() < Dot::EPOCH_MAX).then(|| Horizon { epoch: self.epoch() + 1, date })
+    }
+
+    pub fn join(&mut self, other: Seal) {
+        self.sealed = self.sealed.max(other.sealed);
+        self.fenced = self.fenced.max(other.fenced).max(self.sealed);
+        self.opened = self.opened.max(other.opened).max(self.fenced);
+    }
+
+    /// Whether the invariant holds, for a seal that was read from a disk or a peer.
+    pub fn is_valid(&self) -> bool {
+        self.sealed <= self.fenced && self.fenced <= self.opened && self.epoch() <= Dot::EPOCH_MAX
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(micros: i64) -> Timestamp {
+        Timestamp::from_micros(micros).unwrap()
+    }
+
+    #[test]
+    fn a_later_phase_implies_the_earlier_ones_and_raises_the_version() {
+        let mut seal = Seal::default();
+        let first = seal.next_horizon(at(10));
+        seal.join(Seal { opened: first, ..Seal::default() });
+        assert_eq!((seal.epoch(), seal.version()), (1, SealVersion(0)));
+        seal.join(Seal { sealed: first, ..Seal::default() });
+        assert_eq!(seal, Seal { opened: first, fenced: first, sealed: first });
+        assert_eq!(seal.version(), SealVersion(2));
+    }
+
+    #[test]
+    fn a_clock_that_went_back_does_not_lower_the_horizon() {
+        let seal = Seal { opened: Some(Horizon { epoch: 4, date: at(10) }), ..Seal::default() };
+        assert_eq!(seal.next_horizon(at(7)), Some(Horizon { epoch: 5, date: at(10) }));
+        let last = Seal { opened: Some(Horizon { epoch: Dot::EPOCH_MAX, date: at(10) }), ..Seal::default() };
+        assert_eq!(last.next_horizon(at(11)), None);
+    }
+}
