@@ -220,7 +220,7 @@ impl fmt::Display for LwwCollapse {
 impl TableSettings {
     /// Every setting with its value, in the words that users give.
     pub fn words(&self) -> [(&'static str, String); 4] {
-        let TableSettings { scaling, window, compression, lww_collapse, truncated: _ } = self;
+        let TableSettings { scaling, window, compression, lww_collapse, truncated: _, sealed: _ } = self;
         [
             ("scaling", scaling.to_string()),
             ("window", window.to_string()),
@@ -232,7 +232,7 @@ impl TableSettings {
 
 impl fmt::Display for TableSettings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let TableSettings { scaling, window, compression, lww_collapse, truncated: _ } = self;
+        let TableSettings { scaling, window, compression, lww_collapse, truncated: _, sealed: _ } = self;
         write!(f, "scaling={scaling} window={window} compression={compression} lww_collapse={lww_collapse}")
     }
 }

@@ -168,7 +168,7 @@ impl Reading {
         }
         self.plan.owners[owner].digest = Some(match &held {
             Held::Data(partition) => partition.digest(None),
-            Held::Digest(digest, _) => *digest,
+            Held::Digest(digest) => *digest,
         });
         self.held[owner] = Some(held);
     }
@@ -298,7 +298,7 @@ impl Reading {
 
     /// Whether all owners that answered hold the same state.
     fn agree(&self, data_owner: usize) -> bool {
-        let Some(Held::Data(partition)) = &self.held[data_owner] else { return false };
+        let Some(Held::Data(_)) = &self.held[data_owner] else { return false };
         if planted(Mutant::DigestsNotCompared) {
             return true;
         }
