@@ -4,9 +4,9 @@
 //! the node.
 
 use crate::{
-    AlterKeyspace, AlterTable, CatalogError, Change, Changed, CreateKeyspace, CreateTable, CreateType, DropKeyspace,
-    DropTable, DropType, Effect, Event, Get, Machine, OperationId, Peer, PeerMessage, Pull, SchemaChanged,
-    SchemaHandle, StepContext, Subscribe, limits, machine::Live, peer_messages::Unanswered,
+    AdvanceSeals, AlterKeyspace, AlterTable, CatalogError, Change, Changed, CreateKeyspace, CreateTable, CreateType,
+    DropKeyspace, DropTable, DropType, Effect, Event, Get, Machine, OperationId, Peer, PeerMessage, Pull,
+    SchemaChanged, SchemaHandle, StepContext, Subscribe, limits, machine::Live, peer_messages::Unanswered,
 };
 use actix::prelude::{Actor, AsyncContext, Handler};
 use kula_actor::{
@@ -52,7 +52,7 @@ enum SchemaReply {
     Keyspace(Reply<Result<Keyspace, CatalogError>>),
     Table(Reply<Result<Arc<Table>, CatalogError>>),
     Type(Reply<Result<Arc<UserType>, CatalogError>>),
-    Dropped(Reply<Result<(), CatalogError>>),
+    Done(Reply<Result<(), CatalogError>>),
 }
 
 /// The parts of a node that the catalogue actor needs.
@@ -200,11 +200,11 @@ impl SchemaReply {
             (SchemaReply::Keyspace(reply), Ok(Changed::Keyspace(keyspace))) => reply.send(Ok(keyspace)),
             (SchemaReply::Table(reply), Ok(Changed::Table(table))) => reply.send(Ok(table)),
             (SchemaReply::Type(reply), Ok(Changed::Type(ty))) => reply.send(Ok(ty)),
-            (SchemaReply::Dropped(reply), Ok(Changed::Dropped)) => reply.send(Ok(())),
+            (SchemaReply::Done(reply), Ok(Changed::Dropped | Changed::Seals)) => reply.send(Ok(())),
             (SchemaReply::Keyspace(reply), Err(error)) => reply.send(Err(error)),
             (SchemaReply::Table(reply), Err(error)) => reply.send(Err(error)),
             (SchemaReply::Type(reply), Err(error)) => reply.send(Err(error)),
-            (SchemaReply::Dropped(reply), Err(error)) => reply.send(Err(error)),
+            (SchemaReply::Done(reply), Err(error)) => reply.send(Err(error)),
             (_, Ok(changed)) => panic!("an answer of another shape: {changed:?}"),
         }
     }
@@ -242,7 +242,7 @@ impl Handler<DropKeyspace> for CatalogActor {
     type Result = ();
 
     fn handle(&mut self, DropKeyspace { name, reply }: DropKeyspace, ctx: &mut Self::Context) {
-        self.ask(Change::DropKeyspace { name }, SchemaReply::Dropped(reply), ctx);
+        self.ask(Change::DropKeyspace { name }, SchemaReply::Done(reply), ctx);
     }
 }
 
@@ -267,7 +267,7 @@ impl Handler<DropTable> for CatalogActor {
     type Result = ();
 
     fn handle(&mut self, DropTable { keyspace, name, reply }: DropTable, ctx: &mut Self::Context) {
-        self.ask(Change::DropTable { keyspace, name }, SchemaReply::Dropped(reply), ctx);
+        self.ask(Change::DropTable { keyspace, name }, SchemaReply::Done(reply), ctx);
     }
 }
 
@@ -283,7 +283,15 @@ impl Handler<DropType> for CatalogActor {
     type Result = ();
 
     fn handle(&mut self, DropType { keyspace, name, reply }: DropType, ctx: &mut Self::Context) {
-        self.ask(Change::DropType { keyspace, name }, SchemaReply::Dropped(reply), ctx);
+        self.ask(Change::DropType { keyspace, name }, SchemaReply::Done(reply), ctx);
+    }
+}
+
+impl Handler<AdvanceSeals> for CatalogActor {
+    type Result = ();
+
+    fn handle(&mut self, AdvanceSeals { tables, seal, reply }: AdvanceSeals, ctx: &mut Self::Context) {
+        self.ask(Change::AdvanceSeals { tables, seal }, SchemaReply::Done(reply), ctx);
     }
 }
 

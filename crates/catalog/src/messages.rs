@@ -6,7 +6,7 @@ use crate::CatalogError;
 use kula_actor::{Message, Reply, Snapshot, Subscriber};
 use kula_placement::KeyspaceSettings;
 use kula_schema::{Keyspace, Schema, ShownName, Table, TableChange, TableDefinition};
-use kula_types::{Name, NodeId};
+use kula_types::{Name, NodeId, Seal, TableId};
 use kula_values::{Field, Identifier, UserType};
 use std::sync::Arc;
 
@@ -81,6 +81,15 @@ pub struct CreateType {
 pub struct DropType {
     pub keyspace: Name,
     pub name: Identifier,
+    pub reply: Reply<Result<(), CatalogError>>,
+}
+
+/// Joins `seal` into the seal of each table (`docs/mechanism/seal.md`).
+#[derive(Debug, Message)]
+#[rtype(result = "()")]
+pub struct AdvanceSeals {
+    pub tables: Vec<TableId>,
+    pub seal: Seal,
     pub reply: Reply<Result<(), CatalogError>>,
 }
 

@@ -164,6 +164,7 @@ fn effect_line(effect: &Effect) -> String {
                 format!("answer {}: table {} generation {}{options}{emptied}", id.0, table.name, table.generation)
             }
             Ok(Changed::Type(ty)) => format!("answer {}: type {} of {} fields", id.0, ty.name, ty.fields.len()),
+            Ok(Changed::Seals) => format!("answer {}: seals", id.0),
             Ok(Changed::Dropped) => format!("answer {}: dropped", id.0),
             Err(error) => format!("answer {}: error: {error}", id.0),
         },

@@ -19,7 +19,7 @@ use crate::{
 };
 use actix::prelude::{Actor, AsyncContext, Handler, SpawnHandle};
 use kula_actor::{
-    ActorRef, ActorThread, ChildSpec, KulaContext, Lost, MailboxConfig, MailboxError, OnPanic, Registry, Reply,
+    ActorRef, ActorThread, ChildSpec, FanIn, KulaContext, Lost, MailboxConfig, MailboxError, OnPanic, Registry, Reply,
     Subscriber, child, supervised,
 };
 use kula_catalog::SchemaHandle;
@@ -121,6 +121,11 @@ struct AnswersArrived;
 #[rtype(result = "()")]
 struct Suspected(NodeId);
 
+/// As `Event::Barrier`.
+#[derive(actix::Message)]
+#[rtype(result = "()")]
+struct Barrier(Reply<()>);
+
 /// Announces that the node is stopping: answered writes that some owner lacks become hints.
 #[derive(actix::Message)]
 #[rtype(result = "()")]
@@ -200,6 +205,16 @@ impl Coordinators {
     /// Counts a request that a front end refused before any coordinator saw it.
     pub fn count_refused(&self, operation: Operation) {
         self.metrics.count_refused(operation);
+    }
+
+    /// Answers `true` once all requests that were submitted before have ended, with their hints and repairs; `false` if a
+    /// coordinator has restarted, or if this is called again meanwhile.
+    pub fn drain(&self, reply: Reply<bool>) {
+        let all = FanIn::new(reply);
+        for handle in &*self.handles {
+            // Past the mailbox's bound, because a round of the seal asks for it twice.
+            drop(handle.tell_forced(Barrier(all.reply(|()| true))));
+        }
     }
 
     /// Hands a write to the coordinator of its key. The write's reply carries the answer or the refusal.
@@ -299,6 +314,7 @@ impl CoordinatorActor {
             }
             // If the ring actor is busy, the next request that meets the newer ring asks again.
             Effect::PullRing { from } => drop(self.parts.ring_actor.tell(kula_ring::Pull { from })),
+            Effect::BarrierPassed { reply } => reply.send(()),
             Effect::AnswerWrite { reply, answer, .. } => reply.send(answer),
             Effect::AnswerRead { reply, answer, .. } => reply.send(answer),
             Effect::AnswerRows { reply, answer, .. } => reply.send(answer),
@@ -498,6 +514,14 @@ impl Handler<Suspected> for CoordinatorActor {
 
     fn handle(&mut self, Suspected(node): Suspected, ctx: &mut Self::Context) {
         self.step(Event::Suspected { node }, ctx);
+    }
+}
+
+impl Handler<Barrier> for CoordinatorActor {
+    type Result = ();
+
+    fn handle(&mut self, Barrier(reply): Barrier, ctx: &mut Self::Context) {
+        self.step(Event::Barrier { reply }, ctx);
     }
 }
 

@@ -2,7 +2,7 @@
 
 use crate::report::ReplicaReport;
 use kula_lattice::Context;
-use kula_types::{Overload, UnitError};
+use kula_types::{Overload, Timestamp, UnitError};
 use std::time::Duration;
 
 /// Whether a write that failed may nevertheless be stored somewhere.
@@ -31,6 +31,8 @@ pub enum CoordinatorError {
     TimestampNotAllowed,
     #[error(transparent)]
     TimestampUnit(#[from] UnitError),
+    #[error("the write's own timestamp is no later than {}, up to which tombstones may be dropped", date.to_rfc3339())]
+    BelowSeal { date: Timestamp },
     #[error("{n} replicas were asked for, the keyspace has {rf}")]
     LevelNotAllowed { n: u32, rf: u32 },
     /// Owners that a retry asks may all lack the first try.
@@ -113,6 +115,7 @@ impl CoordinatorError {
             | CoordinatorError::TimestampNotAllowed
             | CoordinatorError::TimestampUnit(_)
             | CoordinatorError::ClockAhead { .. }
+            | CoordinatorError::BelowSeal { .. }
             | CoordinatorError::LevelNotAllowed { .. }
             | CoordinatorError::IdempotencyKeyNotKept { .. }
             | CoordinatorError::ReadAtAny

@@ -119,6 +119,10 @@ pub enum Event {
     Suspected {
         node: NodeId,
     },
+    /// Answer by `Effect::BarrierPassed` once all requests that are open now have ended.
+    Barrier {
+        reply: Reply<()>,
+    },
     /// The coordinator is about to stop. Writes that some owner still lacks become hints.
     Draining,
     /// The time of `Machine::wake_at` has come.
@@ -136,6 +140,9 @@ pub enum Operation {
 
 #[derive(Debug)]
 pub enum Effect {
+    BarrierPassed {
+        reply: Reply<()>,
+    },
     Send {
         to: NodeId,
         token: Token,

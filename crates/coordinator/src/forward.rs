@@ -159,7 +159,7 @@ mod tests {
             ("dc2", addressed(3, 1, &other, CLIENT)),
             ("dc2", addressed(2, 0, &one, CLIENT)),
             ("dc2", addressed(2, 1, &other, CLIENT)),
-            ("dc2", addressed(4, 0, &one, Origin::Repair)),
+            ("dc2", addressed(4, 0, &one, Origin::Repair(kula_types::SealVersion(0)))),
             ("dc3", addressed(5, 0, &one, CLIENT)),
         ]);
         assert_eq!(owners(&direct), [node(4), node(5)]);

@@ -41,6 +41,8 @@ mod submitted;
 mod turn;
 #[cfg(test)]
 mod two_tries;
+#[cfg(test)]
+mod under_a_seal;
 mod write;
 
 pub use actor::{CoordinatorActor, Coordinators, Spawn, spawn};

@@ -19,6 +19,7 @@ use crate::{
     turn::{Pending, Turn},
     write::Writing,
 };
+use kula_actor::Reply;
 use kula_clock::Hlc;
 use kula_fault::{Site, buggify};
 use kula_types::{Actor, Load, Map, Mono, NodeId, Overload, Token};
@@ -40,10 +41,17 @@ pub struct Machine {
     stragglers_bytes: usize,
     /// Number of open scans.
     scans: usize,
+    barrier: Option<Barrier>,
     bounds: Bounds,
     speeds: Speeds,
     sibling_log_at: Mono,
     pull_ring_at: Mono,
+}
+
+/// A wait for the requests that were open at some moment. A new one replaces it, and its reply is lost.
+struct Barrier {
+    requests: Vec<u64>,
+    reply: Reply<()>,
 }
 
 /// Bounds of one coordinator: `limits`, or less in tests.
@@ -91,6 +99,7 @@ impl Machine {
             stragglers: BTreeSet::new(),
             stragglers_bytes: 0,
             scans: 0,
+            barrier: None,
             bounds: Bounds::default(),
             speeds: Speeds::new(RetryBudget::default()),
             sibling_log_at: Mono::default(),
@@ -154,6 +163,9 @@ impl Machine {
                 }
             }
             Event::Suspected { node } => self.suspected(view, node, effects),
+            Event::Barrier { reply } => {
+                self.barrier = Some(Barrier { requests: self.requests.keys().copied().collect(), reply });
+            }
             Event::Draining => {
                 while let Some(oldest) = self.stragglers.first().copied() {
                     self.crowd_out(view, oldest, effects);
@@ -166,6 +178,14 @@ impl Machine {
             effects.push(Effect::CrowdedOut);
             self.crowd_out(view, oldest, effects);
         }
+        self.look_at_barrier(effects);
+    }
+
+    fn look_at_barrier(&mut self, effects: &mut Vec<Effect>) {
+        let Some(barrier) = &mut self.barrier else { return };
+        while barrier.requests.pop_if(|request| !self.requests.contains_key(request)).is_some() {}
+        let passed = self.barrier.take_if(|barrier| barrier.requests.is_empty());
+        effects.extend(passed.map(|Barrier { reply, .. }| Effect::BarrierPassed { reply }));
     }
 
     /// Ends an answered request early to make room. Owners that have not acknowledged its write get hints; a repair is

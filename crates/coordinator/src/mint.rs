@@ -30,6 +30,14 @@ pub(crate) struct Minted {
     pub key_previous: u64,
 }
 
+impl Minted {
+    /// The same id in an epoch of its table's seal.
+    pub fn in_epoch(self, epoch: u32) -> Minted {
+        let mid = Dot::new(self.mid.actor(), epoch, self.mid.seq());
+        Minted { mid: mid.unwrap_or_else(|error| unreachable!("a schema's epochs are valid: {error}")), ..self }
+    }
+}
+
 impl Minter {
     pub fn new(actor: Actor) -> Self {
         Minter { actor, last: 0, partitions: Vec::new(), keys: Vec::new() }

@@ -278,6 +278,7 @@ impl World {
                 | Effect::CrowdedOut
                 | Effect::OwnerBehind { .. }
                 | Effect::Repaired
+                | Effect::BarrierPassed { .. }
                 | Effect::Late => {}
             }
         }

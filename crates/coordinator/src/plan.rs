@@ -360,7 +360,7 @@ impl Plan {
 /// Whether the cause of a refusal ends as soon as both nodes know the same ring and schema.
 pub(crate) fn passes(view: &View<'_>, error: &ReplicaError) -> bool {
     match error {
-        ReplicaError::StaleRing { .. } | ReplicaError::Behind => true,
+        ReplicaError::StaleRing { .. } | ReplicaError::Behind | ReplicaError::StaleSeal => true,
         // A table that this node does not know either was dropped, so asking again is useless.
         ReplicaError::UnknownTable { table } => view.schema.table(*table).is_some(),
         _ => false,

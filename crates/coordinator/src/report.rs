@@ -61,6 +61,7 @@ impl ReplicaOutcome {
                 ReplicaError::Overloaded { .. } => "refused: overloaded",
                 ReplicaError::Expired => "refused: deadline passed",
                 ReplicaError::Outranked { .. } => "refused: it holds a later write",
+                ReplicaError::StaleSeal => "refused: below its seal",
                 ReplicaError::TriedBefore => "refused: it has another try of the request",
                 ReplicaError::DiskFull { .. } => "refused: disk full",
                 ReplicaError::SiblingCap { .. } => "refused: too many siblings",

@@ -274,6 +274,7 @@ impl Script {
                 Effect::CrowdedOut => "crowded out".into(),
                 Effect::OwnerBehind { age, .. } => format!("an owner is behind by {age:?}"),
                 Effect::Repaired => "repaired".into(),
+                Effect::BarrierPassed { .. } => "barrier passed".into(),
                 Effect::Late => "late".into(),
             };
             writeln!(self.out, "  {line}").unwrap();
@@ -335,8 +336,8 @@ pub(crate) fn show_op(op: &Op) -> String {
             let origin = match origin {
                 Origin::Client { began: Some(_), .. } => "apply fresh",
                 Origin::Client { began: None, .. } => "apply",
-                Origin::Repair => "repair",
-                Origin::Hint | Origin::Stream => "apply from elsewhere",
+                Origin::Repair(_) => "repair",
+                Origin::Hint | Origin::Comparison(_) | Origin::Stream => "apply from elsewhere",
             };
             format!("{origin} {:?} after {}: {}", mutation.mid, mutation.previous, show_partition(&mutation.delta))
         }

@@ -69,6 +69,7 @@ impl Shortfall<'_> {
             | ReplicaError::StaleRing { .. }
             | ReplicaError::Behind
             | ReplicaError::Outranked { .. }
+            | ReplicaError::StaleSeal
             | ReplicaError::TriedBefore
             | ReplicaError::Expired
             | ReplicaError::Damaged
@@ -106,6 +107,7 @@ fn rank(refusal: &ReplicaError) -> u8 {
         | ReplicaError::StaleRing { .. }
         | ReplicaError::Behind
         | ReplicaError::Outranked { .. }
+        | ReplicaError::StaleSeal
         | ReplicaError::TriedBefore
         | ReplicaError::Expired
         | ReplicaError::Damaged

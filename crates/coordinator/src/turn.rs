@@ -10,7 +10,7 @@ use crate::{
 use bytes::Bytes;
 use kula_clock::Hlc;
 use kula_replica::{Op, ReplicaError};
-use kula_types::{Mono, NodeId, Token, limits::SIBLINGS_WARN};
+use kula_types::{Mono, NodeId, Seal, Token, limits::SIBLINGS_WARN};
 use std::sync::Arc;
 
 /// An open request: a write, a read or a scan. Each step consumes the request and returns the one that continues, which
@@ -97,6 +97,11 @@ impl Turn<'_, '_> {
         let roll = self.request.wrapping_add(u64::from(tries)).wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 54;
         let spread = wait / 2_048 * u32::try_from(roll).unwrap_or(0);
         self.view.now.after(wait + spread).min(deadline)
+    }
+
+    /// The table's seal as this node knows it now. A request's own copy of the table may be older.
+    pub fn seal(&self, plan: &Plan) -> Seal {
+        self.view.schema.table(plan.table.id).map_or(plan.table.seal, |table| table.seal)
     }
 
     /// Hands a hint over.

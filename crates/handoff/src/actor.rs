@@ -12,7 +12,7 @@ use crate::{
     handle::{Handoff, Queue},
     limits,
     machine::Window,
-    messages::{Drain, Healed, HintCounts, ServeOwn, StoreBatch, TargetHints},
+    messages::{Drain, FindOwed, Healed, HintCounts, ServeOwn, StoreBatch, TargetHints},
     metrics::Metrics,
     outcome,
     record::Hint,
@@ -406,6 +406,17 @@ impl Handler<Drain> for HandoffActor {
         self.count_shed(ctx);
         self.attempt(ctx, |service, _, _| service.dispatcher.seal());
         reply.send(());
+    }
+}
+
+impl Handler<FindOwed> for HandoffActor {
+    type Result = ();
+
+    fn handle(&mut self, FindOwed { reply }: FindOwed, ctx: &mut Self::Context) {
+        self.settle(ctx);
+        // Replicas stop showing the guests of an ended epoch only once it is published.
+        self.publish();
+        reply.send(self.service.first_owed());
     }
 }
 

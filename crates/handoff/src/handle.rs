@@ -5,7 +5,7 @@ use crate::{
     error::HandoffError,
     guests::GuestEpochs,
     limits,
-    messages::{Healed, HintCounts, ServeOwn, StoreBatch, StoreHint},
+    messages::{FindOwed, Healed, HintCounts, ServeOwn, StoreBatch, StoreHint},
     route::OwnHint,
 };
 use kula_actor::{ActorRef, Reply, Snapshot, Subscriber};
@@ -83,6 +83,15 @@ impl Handoff {
         if let Some((handle, _)) = &self.actor {
             // A refusal drops the reply.
             drop(handle.try_tell(Healed { target, reply }));
+        }
+    }
+
+    /// Answers a node for which hints or guests are kept, those stored just before included; None if there is none.
+    pub fn find_owed(&self, reply: Reply<Option<NodeId>>) {
+        match &self.actor {
+            // A refusal drops the reply.
+            Some((handle, _)) => drop(handle.try_tell(FindOwed { reply })),
+            None => reply.send(None),
         }
     }
 

@@ -74,6 +74,13 @@ pub(crate) struct Healed {
     pub reply: Reply<()>,
 }
 
+/// Syncs the hints that wait, then answers as `HintService::first_owed`.
+#[derive(Debug, Message)]
+#[rtype(result = "()")]
+pub(crate) struct FindOwed {
+    pub reply: Reply<Option<NodeId>>,
+}
+
 /// Names who takes the writes that this node itself lacks.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]

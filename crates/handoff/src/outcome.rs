@@ -33,6 +33,7 @@ fn of_refusal(refused: &Refused) -> Outcome {
         Refused::Damaged => Outcome::NotThis("the range is damaged there"),
         // These refusals depend on conditions that no hint carries.
         Refused::Outranked { .. } => Outcome::NotThis("it holds a later write"),
+        Refused::StaleSeal => Outcome::NotThis("it lies below the seal"),
         Refused::TriedBefore => Outcome::NotThis("it has another try of the request"),
         Refused::SiblingCap { .. } => Outcome::NotThis("too many siblings"),
         Refused::TooLarge { .. } => Outcome::Never("too large for its log"),

@@ -164,6 +164,13 @@ impl HintService {
         Ok(())
     }
 
+    /// A node that has not acknowledged all its hints, or whose guests are still shown.
+    pub fn first_owed(&mut self) -> Option<NodeId> {
+        let owed = self.dispatcher.owed().find(|(_, owed)| owed.count > 0).map(|(target, _)| target);
+        let hosted = self.dispatcher.guests().iter().find(|(_, epochs)| epochs.current.is_some());
+        owed.or(hosted.map(|(owner, _)| *owner))
+    }
+
     /// Ends delivery and stores the delivered positions.
     pub fn stop(&mut self, view: View<'_>, orders: &mut Vec<Order>) -> Result<(), LogFailure> {
         self.is_stopping = true;

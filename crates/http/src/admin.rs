@@ -169,6 +169,12 @@ pub async fn replica(front: &Front, key: Keyed, head: &Head<'_>) -> Result<HttpR
     }
 }
 
+pub async fn tombstone(front: &Front, key: Keyed, head: &Head<'_>) -> Result<HttpResponse, Problem> {
+    front.open()?;
+    let deadline = front.clock().mono().after(front.read_timeout(head));
+    Ok(answer::json(&front.operator.tombstone(key.target, deadline).await?))
+}
+
 /// A question or a command for an actor that was added to the node.
 pub async fn added(front: &Front, actor: &str, request: Request<'_>) -> Result<HttpResponse, Problem> {
     let Request { method, query, head, .. } = request;

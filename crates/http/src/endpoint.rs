@@ -172,6 +172,7 @@ async fn dispatch(front: &Front, route: Route<'_>, request: Request<'_>) -> Resu
         Route::Dashboard => Err(Refusal::NotThereYet { what: "the dashboard" }.into()),
         Route::Replica { table, key } => admin::replica(front, data::Keyed::parse(&table, key, query)?, head).await,
         Route::History { table, key } => history::get(front, data::Keyed::parse(&table, key, query)?, head).await,
+        Route::Tombstone { table, key } => admin::tombstone(front, data::Keyed::parse(&table, key, query)?, head).await,
         Route::Keyspaces if *method == Method::POST => admin::create_keyspace(front, request).await,
         Route::Tables { keyspace } => admin::create_table(front, &keyspace, request).await,
         Route::Keyspace { keyspace } => match *method {

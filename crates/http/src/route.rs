@@ -39,6 +39,10 @@ pub enum Route<'a> {
         table: TableName<'a>,
         key: &'a str,
     },
+    Tombstone {
+        table: TableName<'a>,
+        key: &'a str,
+    },
     Status,
     Ring,
     Actors,
@@ -104,6 +108,7 @@ impl Route<'_> {
             Route::Scan { .. }
             | Route::Replica { .. }
             | Route::History { .. }
+            | Route::Tombstone { .. }
             | Route::Status
             | Route::Ring
             | Route::Actors
@@ -146,6 +151,10 @@ fn path_of(path: &str) -> Option<Route<'_>> {
     if let Some(rest) = path.strip_prefix("/v1/history/") {
         let (table, key) = table_and_key(rest)?;
         return Some(Route::History { table, key });
+    }
+    if let Some(rest) = path.strip_prefix("/v1/tombstone/") {
+        let (table, key) = table_and_key(rest)?;
+        return Some(Route::Tombstone { table, key });
     }
     if let Some(rest) = path.strip_prefix("/v1/hints/") {
         let target = rest.strip_suffix("/not_kept").filter(|target| !target.is_empty() && !target.contains('/'))?;

@@ -167,6 +167,9 @@ impl From<CoordinatorError> for Problem {
                     .fact("siblings", siblings)
                     .fact("sibling_bytes", bytes)
             }
+            CoordinatorError::BelowSeal { date } => {
+                about("send a later Kula-Timestamp, or none").fact("horizon", date.micros())
+            }
             CoordinatorError::ClockAhead { by, .. } => {
                 about("send microseconds since 1970, or no Kula-Timestamp; then compare the nodes' clocks")
                     .fact("ahead_ms", millis(by))

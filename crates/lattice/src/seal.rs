@@ -3,7 +3,7 @@
 //! Dots carry no date and do not say which write replaced them. So the history of a cell is judged as a whole: it is
 //! below the horizon once all its dots are. Until then a write that has not reached all owners may have replaced any of them.
 
-use crate::{Body, Cell, Dots, Lww, Partition, Row, Seen, compact::is_stub_time};
+use crate::{Body, Cell, Context, Dots, Lww, Partition, Row, Seen, compact::is_stub_time};
 use kula_types::{Actor, Dot, Horizon, Key, Timestamp};
 
 fn is_below(key: Key, horizon: Horizon) -> bool {
@@ -50,6 +50,16 @@ impl Partition {
             delta.rows.insert(clustering.clone(), tombstones);
         }
         delta.pruned()
+    }
+}
+
+impl Context {
+    /// The context without the versions below `sealed`. Every owner has these or what replaced them, but may have forgotten them.
+    #[must_use]
+    pub fn above(&self, sealed: Option<Horizon>) -> Context {
+        let Some(sealed) = sealed else { return self.clone() };
+        let dots = self.dots.iter().copied().filter(|(dot, _)| dot.epoch() >= sealed.epoch).collect();
+        Context { dots, lww: self.lww.filter(|key| !is_below(*key, sealed)) }
     }
 }
 

@@ -117,6 +117,7 @@ pub struct Data {
 }
 
 pub struct RepairParts {
+    pub coordinators: Coordinators,
     pub handoff: Handoff,
     pub config: RepairConfig,
     /// The ranges that count for no read at the start.
@@ -425,7 +426,7 @@ pub fn streaming(
 
 /// Creates anti-entropy, which compares this node's data with that of the other owners.
 pub fn repair(base: &mut Base, peers: &Peers, control: &Control, data: &Data, parts: RepairParts) -> Repair {
-    let RepairParts { handoff, config, incomplete, accepts_alone } = parts;
+    let RepairParts { coordinators, handoff, config, incomplete, accepts_alone } = parts;
     let spawn = kula_repair::Spawn {
         config,
         incomplete,
@@ -439,6 +440,8 @@ pub fn repair(base: &mut Base, peers: &Peers, control: &Control, data: &Data, pa
         storage: data.storage.clone(),
         replicas: data.replicas.clone(),
         handoff,
+        catalog: control.catalog.clone(),
+        drain_requests: Arc::new(move |reply| coordinators.drain(reply)),
         registry: base.registry.clone(),
         log: base.log_of("repair"),
     };

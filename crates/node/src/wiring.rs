@@ -124,8 +124,6 @@ pub async fn assemble(
     let data = layers::data(&mut base, &peers, &control, handoff.clone(), storage);
     let transfer = layers::streaming(&mut base, &peers, &gossip, &control, &data, handoff.clone())
         .map_err(RingError::Unreadable)?;
-    let parts = RepairParts { handoff: handoff.clone(), config: config.repair, incomplete, accepts_alone };
-    let repair = layers::repair(&mut base, &peers, &control, &data, parts);
     let parts = CoordinationParts {
         me: identity.node,
         hlc: hlc.clone(),
@@ -137,6 +135,14 @@ pub async fn assemble(
         config: config.coordinator,
     };
     let coordinators = layers::coordination(&mut base, &control, &data, parts);
+    let parts = RepairParts {
+        coordinators: coordinators.clone(),
+        handoff: handoff.clone(),
+        config: config.repair,
+        incomplete,
+        accepts_alone,
+    };
+    let repair = layers::repair(&mut base, &peers, &control, &data, parts);
     let keys = KeyValues::new(coordinators.clone());
 
     let readiness = Readiness::starting();

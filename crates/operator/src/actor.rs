@@ -13,6 +13,7 @@ use kula_transport::{Inbound, InboundBatch};
 use kula_wire::{
     Service,
     verbs::{
+        seal::{AskRounds, Rounds},
         status::{AskIncomplete, AskNewest, AskView, IncompleteRanges, Newest, NodeView},
         tasks::{AskSnapshots, AskTasks, RemoveSnapshot, StartTask, SteerTask},
     },
@@ -70,6 +71,8 @@ impl OperatorActor {
         } else if inbound.read::<AskIncomplete>().is_ok() {
             let ranges = self.operator.parts().repair.incomplete.load();
             inbound.reply_of::<AskIncomplete>().send(IncompleteRanges::clone(&ranges));
+        } else if inbound.read::<AskRounds>().is_ok() {
+            inbound.reply_of::<AskRounds>().send(Rounds::clone(&self.operator.parts().repair.rounds.load()));
         } else if inbound.read::<AskView>().is_ok() && self.askers.len() < limits::ASKERS_MAX {
             self.askers.push(inbound.reply_of::<AskView>());
         }

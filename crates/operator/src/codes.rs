@@ -65,6 +65,7 @@ codes! {
     FOREIGN_PAGE = "K0124", Some(403), "foreign-page", "A web page of another origin asks";
     FOREIGN_HOST = "K0125", Some(403), "foreign-host", "The request is for another host";
     CONTENT_TYPE = "K0126", Some(415), "content-type", "The body is not said to be JSON";
+    BELOW_SEAL = "K0127", Some(400), "below-seal", "The timestamp lies below the table's seal";
     // Health.
     NOT_READY = "K0201", Some(503), "not-ready", "The node is not ready";
     ACTOR_STUCK = "K0202", None, "actor-stuck", "A part of the node does not answer";
@@ -199,6 +200,7 @@ pub const fn of_coordinator(error: &CoordinatorError) -> &'static Code {
         CoordinatorError::Stopping => &SHUTTING_DOWN,
         CoordinatorError::Overloaded { .. } => &OVERLOADED,
         CoordinatorError::SiblingCap { .. } => &TOO_MANY_SIBLINGS,
+        CoordinatorError::BelowSeal { .. } => &BELOW_SEAL,
         CoordinatorError::ClockAhead { .. } => &CLOCK_AHEAD,
         CoordinatorError::DiskFull { .. } => &DISK_FULL,
         CoordinatorError::Damaged { .. } => &RANGE_UNKNOWN,

@@ -272,6 +272,7 @@ impl From<ReplicaError> for OperatorError {
                 OperatorError::Lost
             }
             ReplicaError::Outranked { .. }
+            | ReplicaError::StaleSeal
             | ReplicaError::TriedBefore
             | ReplicaError::SiblingCap { .. }
             | ReplicaError::TooLarge { .. }

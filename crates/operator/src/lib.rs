@@ -24,6 +24,7 @@ mod status;
 mod stories;
 mod survey;
 mod tasks;
+mod tombstone;
 mod verdict;
 mod view;
 pub mod views;
@@ -38,6 +39,7 @@ pub use plan::{CommitPlan, PlanChange, PlanView, RecoverRing};
 pub use readiness::{Readiness, Stage};
 pub use schema_changes::Catalog;
 pub use tasks::{MissingNode, SnapshotView, Snapshots, StartTask, StartedTask, TaskView, Tasks};
+pub use tombstone::TombstoneView;
 pub use verdict::Level;
 
 /// A change for `Operator::change_schema`.

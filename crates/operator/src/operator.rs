@@ -568,7 +568,13 @@ impl Operator {
     }
 
     /// Reads from this node's own replica.
-    async fn read_own(&self, token: Token, fence: Fence, op: Op, deadline: Mono) -> Result<Partition, OperatorError> {
+    pub(crate) async fn read_own(
+        &self,
+        token: Token,
+        fence: Fence,
+        op: Op,
+        deadline: Mono,
+    ) -> Result<Partition, OperatorError> {
         let parts = &self.parts;
         let (reply, answer) = Reply::pair();
         let request = Request { from: None, fence, deadline, op, reply };
@@ -585,7 +591,7 @@ impl Operator {
     }
 
     /// Refuses a key that this node does not own.
-    fn check_owner(&self, ring: &Ring, table: &Table, key: &PartitionKey) -> Result<(), OperatorError> {
+    pub(crate) fn check_owner(&self, ring: &Ring, table: &Table, key: &PartitionKey) -> Result<(), OperatorError> {
         if let Some(sentence) = self.waits_for() {
             return Err(OperatorError::WaitingForRing { sentence });
         }

@@ -63,6 +63,9 @@ impl Operator {
                 self.ask_catalog(|catalog, reply| catalog.tell(CreateType { keyspace, name, fields, reply }), timeout)
                     .await
             }
+            Change::AdvanceSeals { .. } => {
+                Err(OperatorError::Internal { what: "only a round may advance a seal".into() })
+            }
             Change::DropType { keyspace, name } => {
                 self.ask_catalog(|catalog, reply| catalog.tell(DropType { keyspace, name, reply }), timeout).await
             }

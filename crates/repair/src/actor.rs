@@ -10,7 +10,7 @@ use kula_actor::{
     ActorRef, ActorThread, ChildSpec, KulaContext, MailboxConfig, Message, OnPanic, Registry, Reply, Snapshot,
     Subscriber, child, supervised,
 };
-use kula_catalog::SchemaHandle;
+use kula_catalog::{CatalogActor, SchemaHandle};
 use kula_clock::{Clock, Entropy};
 use kula_disk::Disk;
 use kula_handoff::{Handoff, HintCounts};
@@ -18,8 +18,11 @@ use kula_replica::Replicas;
 use kula_ring::RingHandle;
 use kula_storage::{StorageHandles, engine::Incomplete};
 use kula_transport::{InboundBatch, LinkState, Peers};
-use kula_types::NodeId;
-use kula_wire::{Lane, Service, verbs::status::IncompleteRanges};
+use kula_types::{NodeId, span::millis};
+use kula_wire::{
+    Lane, Service,
+    verbs::{seal::Rounds, status::IncompleteRanges},
+};
 use slog::Logger;
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -40,6 +43,9 @@ pub struct Spawn {
     pub storage: StorageHandles,
     pub replicas: Replicas,
     pub handoff: Handoff,
+    pub catalog: ActorRef<CatalogActor>,
+    /// Carries out `Effect::DrainRequests`. Coordinators are a layer above this crate.
+    pub drain_requests: Arc<dyn Fn(Reply<bool>) + Send + Sync>,
     pub registry: Registry,
     pub log: Logger,
 }
@@ -49,6 +55,7 @@ pub struct Spawn {
 pub struct Repair {
     pub actor: ActorRef<RepairActor>,
     pub incomplete: Snapshot<IncompleteRanges>,
+    pub rounds: Snapshot<Rounds>,
 }
 
 pub struct RepairActor {
@@ -61,6 +68,7 @@ pub struct RepairActor {
     hints: Snapshot<HintCounts>,
     /// By peer: the trouble that was logged last, so that each is logged once.
     troubles: BTreeMap<NodeId, Trouble>,
+    rounds: Snapshot<Rounds>,
     metrics: Metrics,
 }
 
@@ -72,6 +80,8 @@ struct Woken;
 pub fn spawn(parts: Spawn, thread: ActorThread, registry: &Registry) -> (Repair, ChildSpec) {
     let (incomplete, published) = (Snapshot::new(parts.incomplete.clone()), Snapshot::new(Arc::default()));
     let (peers, shown) = (parts.peers.clone(), published.clone());
+    let rounds = Snapshot::new(Arc::new(Rounds { interval_ms: parts.config.seal_interval.map(millis), blocked: None }));
+    let shown_rounds = rounds.clone();
     let mailbox = MailboxConfig { cap: limits::MAILBOX };
     let (actor, child) = child(registry, "repair", mailbox, OnPanic::Restart, thread, move || RepairActor {
         machine: None,
@@ -79,11 +89,12 @@ pub fn spawn(parts: Spawn, thread: ActorThread, registry: &Registry) -> (Repair,
         published: published.clone(),
         hints: parts.handoff.counts(),
         troubles: BTreeMap::new(),
+        rounds: rounds.clone(),
         metrics: Metrics::new(&parts.registry),
         parts: parts.clone(),
     });
     peers.register(Service::Repair, Subscriber::from(&actor));
-    (Repair { actor, incomplete: shown }, child)
+    (Repair { actor, incomplete: shown, rounds: shown_rounds }, child)
 }
 
 impl RepairActor {
@@ -101,8 +112,8 @@ impl RepairActor {
                 schema: schema.clone(),
                 incomplete: self.incomplete.load(),
                 accepts_alone: parts.accepts_alone,
-                // The ids of these mutations are in no chain, so without entropy a repetition would show in logs only.
-                actor: kula_types::Actor::of(me, parts.entropy.draw().unwrap_or_default()),
+                // Rounds of the seal tell two processes apart by it, so without entropy the supervisor starts the actor again.
+                actor: kula_types::Actor::of(me, parts.entropy.draw().unwrap_or_else(|error| panic!("{error}"))),
                 now,
             };
             // Past the mailbox's bound: the machine wakes once until it is polled again. Fails only while the node stops.
@@ -142,6 +153,11 @@ impl RepairActor {
                     "peer" => parts.ring.peek().name_of(target));
                 parts.handoff.healed(target, Reply::ignored());
             }
+            Effect::DrainRequests { reply } => (parts.drain_requests)(reply),
+            Effect::SettleReplicas { reply } => parts.replicas.settle(reply),
+            Effect::FindOwed { reply } => parts.handoff.find_owed(reply),
+            // A refusal drops the reply, which ends the round.
+            Effect::AdvanceSeals(advance) => drop(parts.catalog.tell(advance)),
             Effect::Note(note) => self.note(note),
         }
     }
@@ -182,6 +198,19 @@ impl RepairActor {
                     "spans" => tokens.spans().len());
             }
             Note::Whole { .. } => {}
+            Note::Sealed { horizon } => {
+                slog::info!(log, "tombstones up to {} may be dropped", horizon.date.to_rfc3339(); "event" => "sealed",
+                    "epoch" => horizon.epoch);
+                self.metrics.rounds.inc();
+                self.rounds.store(Arc::new(Rounds { blocked: None, ..*self.rounds.load() }));
+            }
+            Note::SealBlocked(blocked) => {
+                if self.rounds.load().blocked != Some(blocked) {
+                    self.rounds.store(Arc::new(Rounds { blocked: Some(blocked), ..*self.rounds.load() }));
+                    let why = crate::describe(blocked, &self.parts.ring.peek());
+                    slog::info!(log, "the seal waits: {why}"; "event" => "seal_waits");
+                }
+            }
             Note::Trees { leaves } => drop(self.metrics.leaves.set(i64::try_from(leaves).unwrap_or(i64::MAX))),
         }
     }

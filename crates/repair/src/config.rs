@@ -12,11 +12,15 @@ pub struct RepairConfig {
     pub interval: Duration,
     /// Bytes a second that all comparisons together read on this node, as they are in memory. At least 1 MiB.
     pub budget: u64,
+    /// Time from one round of the seal to the next, and the age of its horizon: a second to 30 days. None: this node leads no
+    /// rounds.
+    #[serde(with = "kula_types::span::or_off")]
+    pub seal_interval: Option<Duration>,
 }
 
 impl Default for RepairConfig {
     fn default() -> Self {
-        RepairConfig { interval: limits::INTERVAL_DEFAULT, budget: limits::BUDGET_DEFAULT }
+        RepairConfig { interval: limits::INTERVAL_DEFAULT, budget: limits::BUDGET_DEFAULT, seal_interval: None }
     }
 }
 
@@ -25,6 +29,8 @@ impl Default for RepairConfig {
 pub enum ConfigError {
     #[error("repair.interval is 1s to 720h, not {}", kula_types::span::text(*interval))]
     Interval { interval: Duration },
+    #[error("repair.seal_interval is off, or 1s to 720h, not {}", kula_types::span::text(*interval))]
+    SealInterval { interval: Duration },
     #[error("repair.budget is at least {min} bytes a second, not {budget}", min = limits::BUDGET_MIN)]
     Budget { budget: u64 },
 }
@@ -32,9 +38,13 @@ pub enum ConfigError {
 impl RepairConfig {
     /// Whether every value lies in its range.
     pub fn check(&self) -> Result<(), ConfigError> {
-        let RepairConfig { interval, budget } = *self;
-        if !(Duration::from_secs(1)..=Duration::from_secs(720 * 3_600)).contains(&interval) {
+        let RepairConfig { interval, budget, seal_interval } = *self;
+        let intervals = Duration::from_secs(1)..=Duration::from_secs(720 * 3_600);
+        if !intervals.contains(&interval) {
             return Err(ConfigError::Interval { interval });
+        }
+        if let Some(interval) = seal_interval.filter(|interval| !intervals.contains(interval)) {
+            return Err(ConfigError::SealInterval { interval });
         }
         if budget < limits::BUDGET_MIN { Err(ConfigError::Budget { budget }) } else { Ok(()) }
     }

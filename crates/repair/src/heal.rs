@@ -18,7 +18,7 @@ use kula_storage::{
     Flush, Inspect, RepairRequest, Steer,
     engine::{DamagedRange, Incomplete, TokenSet},
 };
-use kula_types::{NodeId, TableId};
+use kula_types::{NodeId, Seal, TableId};
 use kula_wire::verbs::{
     repair::{AskVersions, Scope, Versions},
     status::IncompleteRanges,
@@ -47,6 +47,12 @@ pub struct Damage {
     is_changing: bool,
 }
 
+impl Damage {
+    pub fn is_any(&self) -> bool {
+        !self.tables.is_empty()
+    }
+}
+
 /// Asks the shards for their damage.
 pub async fn inspect(node: &Node) -> Damage {
     let ring = node.ring();
@@ -62,6 +68,9 @@ pub async fn inspect(node: &Node) -> Damage {
         // Without other owners only an operator can end the damage.
         inspected.damaged.retain(|range| inspect.replicated.contains(&range.table));
         node.damaged.borrow_mut()[shard] = inspected.damaged;
+    }
+    if damage.is_any() {
+        node.count_loss();
     }
     node.data_bytes.set(data_bytes);
     node.note(Note::Trees { leaves });
@@ -107,13 +116,26 @@ pub async fn on_command(
         if steer.get() == Steer::Cancel {
             return Err(HealError::Comparison(Trouble::Cancelled));
         }
-        for (table, tokens) in tables.iter().filter(|(table, _)| only.is_none_or(|only| only == **table)) {
+        let tables = || tables.iter().filter(|(table, _)| only.is_none_or(|only| only == **table));
+        void_seals(node, tables().map(|(table, _)| *table).collect()).await?;
+        for (table, tokens) in tables() {
             given_up.extend(owners::partitions(&node.ring(), tokens));
             set_whole(node, *table, tokens, true);
         }
     }
     let has_damage = await_shards(node).await.tables.iter().any(|table| only.is_none_or(|only| only == *table));
     Ok(Healed { given_up: given_up.len(), has_damage })
+}
+
+/// Notes in the tables' seals that this node may lack sealed values. Otherwise an owner that heals from it would take its own
+/// copies of them for deleted.
+async fn void_seals(node: &Node, tables: Vec<TableId>) -> Result<(), HealError> {
+    let has_rounds = node.config.seal_interval.is_some() || node.schema().tables().any(|it| it.seal.opened.is_some());
+    let seal = Seal { given_up: Some(node.wall.get()), ..Seal::default() };
+    if has_rounds && !tables.is_empty() && !node.advance_seals(&tables, seal).await {
+        return Err(HealError::Comparison(Trouble::Storage));
+    }
+    Ok(())
 }
 
 /// The outcome of two parts of an attempt. A failure comes first, because it must keep a loss from being accepted.
@@ -248,7 +270,7 @@ async fn pull_from_owners(
     (whole, obstacle)
 }
 
-async fn flush(node: &Node) -> bool {
+pub async fn flush(node: &Node) -> bool {
     let flush = |shard| node.ask_shard(shard, |reply| RepairRequest::Flush(Flush { reply }));
     join_all((0..node.sharding.shards()).map(flush)).await.iter().all(|flushed| matches!(flushed, Ok(Ok(_))))
 }
@@ -290,6 +312,7 @@ fn set_whole(node: &Node, table: TableId, tokens: &TokenSet, is_given_up: bool) 
 /// Nobody waits for the file: if it is not stored, the next process only compares the ranges again.
 pub fn publish(node: &Node, incomplete: Incomplete) {
     let incomplete = Arc::new(incomplete);
+    node.count_loss();
     node.incomplete.replace(incomplete.clone());
     node.effect(Effect::Store(incomplete.clone()));
     for shard in 0..node.sharding.shards() {

@@ -18,6 +18,7 @@ mod node;
 mod owners;
 mod pass;
 mod schedule;
+mod seal;
 mod serve;
 #[cfg(test)]
 mod tests;
@@ -25,3 +26,4 @@ mod tests;
 pub use actor::{Repair, RepairActor, Spawn, spawn};
 pub use config::{ConfigError, RepairConfig};
 pub use messages::{Heal, HealError, Healed, RepairEnd, RunRepair, SteerRepair, Totals, Trouble};
+pub use seal::{describe, is_in_rounds, leader};

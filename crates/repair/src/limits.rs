@@ -65,5 +65,9 @@ pub const FEW_DIFFERENCES: usize = 16;
 pub const SECOND_LOOK_AFTER: Duration = Duration::from_millis(20);
 /// Time for which reads may use budget that was left unused before.
 pub const BURST: Duration = Duration::from_millis(20);
+/// Longest time that a member waits within one step of a round. Well below `ASK_TIMEOUT`, so that it can say what it waits for.
+pub const SEAL_STEP_MAX: Duration = Duration::from_secs(30);
+/// Longest wait before a member that was not ready is asked for a step again.
+pub const SEAL_POLL_MAX: Duration = Duration::from_secs(2);
 /// Messages in the actor's mailbox: peers' requests and operators' commands.
 pub const MAILBOX: usize = 256;

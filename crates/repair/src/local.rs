@@ -11,9 +11,12 @@ use kula_storage::{
     RangePage, ReadRange, RepairRequest, StorageError,
     engine::{ClaimId, IncompleteReads, RangeHash, TreeRead, TreeStep, sstable::TokenSpan},
 };
-use kula_types::{ClusteringKey, DecoratedKey, Key, Token};
+use kula_types::{ClusteringKey, DecoratedKey, Key, Timestamp, Token};
 use kula_wire::verbs::repair::{Refused, Scope};
-use std::ops::{Bound, ControlFlow};
+use std::{
+    collections::BTreeMap,
+    ops::{Bound, ControlFlow},
+};
 use xxhash_rust::xxh3::xxh3_128;
 
 /// One table of this node.
@@ -289,6 +292,25 @@ impl Local<'_> {
         listing.keys.retain(|(key, _)| listing.through.as_ref().is_none_or(|through| key <= through));
         listing.keys.sort_unstable();
         Ok(listing)
+    }
+
+    /// The partitions that have a value, each with its latest date. For small tables with one row a key.
+    pub async fn value_dates(&self) -> Result<BTreeMap<DecoratedKey, Option<Timestamp>>, Refused> {
+        let mut dates = BTreeMap::new();
+        for shard in 0..self.node.sharding.shards() {
+            let mut after = Some(DecoratedKey::before(Token::MIN));
+            while let Some(position) = after {
+                let RangePage { rows, resume, rest } = self.page(shard, position, None, Token::MAX).await?;
+                let mut rows: Vec<_> = rows.into_iter().map(|(key, partition)| (key, partition.normal(None))).collect();
+                if let Some(wide) = resume.clone().filter(|_| rest.is_some()) {
+                    rows.push((wide.clone(), self.part(&Rows::all_of(wide)).await?.partition));
+                }
+                rows.retain(|(_, partition)| partition.has_values());
+                dates.extend(rows.into_iter().map(|(key, partition)| (key, partition.highest_timestamp())));
+                after = resume;
+            }
+        }
+        Ok(dates)
     }
 
     pub async fn part(&self, rows: &Rows) -> Result<Part, Refused> {

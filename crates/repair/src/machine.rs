@@ -10,6 +10,7 @@ use crate::{
     node::Node,
     pass::{self, Pass},
     schedule::{Schedule, Turn},
+    seal::{self, Comparison},
     serve,
 };
 use bytes::Bytes;
@@ -20,6 +21,7 @@ use futures::{
     task::{ArcWake, waker},
 };
 use kula_actor::Reply;
+use kula_catalog::AdvanceSeals;
 use kula_handoff::HintCounts;
 use kula_placement::Ring;
 use kula_replica::Request;
@@ -29,11 +31,12 @@ use kula_storage::{
     engine::{Incomplete, TokenSet},
 };
 use kula_transport::{Inbound, TransportError};
-use kula_types::{Mono, NodeId, TableId, Timestamp, span::millis};
+use kula_types::{Horizon, Mono, NodeId, TableId, Timestamp, span::millis};
 use kula_wire::{
     Verb,
     verbs::{
         repair::{AskVersions, CatchUp, FetchRows, HashRanges, HashRows, ListKeys, Push, Refused, Versions},
+        seal::{Blocked, Blocker, DoStep},
         status::IncompleteRanges,
     },
 };
@@ -105,6 +108,20 @@ pub enum Effect {
     CaughtUp {
         target: NodeId,
     },
+    /// Answer `true` once the requests that this node's coordinators have now are over.
+    DrainRequests {
+        reply: Reply<bool>,
+    },
+    /// As `Replicas::settle`.
+    SettleReplicas {
+        reply: Reply<bool>,
+    },
+    /// As `Handoff::find_owed`.
+    FindOwed {
+        reply: Reply<Option<NodeId>>,
+    },
+    /// Send this to the catalogue.
+    AdvanceSeals(AdvanceSeals),
     Note(Note),
 }
 
@@ -130,6 +147,12 @@ pub enum Note {
     Trees {
         leaves: usize,
     },
+    /// A round that this node led is complete.
+    Sealed {
+        horizon: Horizon,
+    },
+    /// A round that this node leads waits, or was given up.
+    SealBlocked(Blocked),
 }
 
 /// The result of a task.
@@ -152,6 +175,8 @@ enum Ended {
         has_all: bool,
     },
     Commanded,
+    Round,
+    ComparedForRound,
 }
 
 /// A kind of task of which one runs at a time.
@@ -182,6 +207,7 @@ pub struct Machine {
     obstacle: Option<Obstacle>,
     published: IncompleteRanges,
     catching_up: Duty,
+    sealing: Duty,
     /// Beginning of the last comparison with all peers that left nothing out.
     caught_up_since: Option<Mono>,
     missed: BTreeMap<NodeId, Missed>,
@@ -225,6 +251,7 @@ impl Machine {
             obstacle: None,
             published: IncompleteRanges::default(),
             catching_up: Duty::default(),
+            sealing: Duty::default(),
             caught_up_since: None,
             missed: BTreeMap::new(),
             accepts_alone: init.accepts_alone && init.ring.nodes.len() == 1,
@@ -270,10 +297,22 @@ impl Machine {
                 });
             }
         }
+        self.poll(view);
+        let wanted = self.node.comparison.borrow_mut().begin();
+        if let Some(round) = wanted {
+            self.spawn(async |node| {
+                Comparison::run(node, round).await;
+                Ended::ComparedForRound
+            });
+            self.poll(view);
+        }
+        effects.append(&mut self.node.effects.borrow_mut());
+    }
+
+    fn poll(&mut self, view: View<'_>) {
         while let Poll::Ready(Some(ended)) = self.tasks.poll_next_unpin(&mut Context::from_waker(&self.waker)) {
             self.ended(view, ended);
         }
-        effects.append(&mut self.node.effects.borrow_mut());
     }
 
     fn spawn(&self, task: impl AsyncFnOnce(&Node) -> Ended + 'static) {
@@ -300,6 +339,19 @@ impl Machine {
         }
         self.begin_passes(now);
         self.ask_to_catch_up(view);
+        self.begin_round(now);
+    }
+
+    fn begin_round(&mut self, now: Mono) {
+        let Some(interval) = self.node.config.seal_interval else { return };
+        if seal::is_due(&self.node, interval) && self.sealing.begin(now) {
+            self.spawn(async move |node| {
+                if let Err(blocked) = seal::lead(node, interval).await {
+                    node.note(Note::SealBlocked(blocked));
+                }
+                Ended::Round
+            });
+        }
     }
 
     fn begin_passes(&mut self, now: Mono) {
@@ -364,6 +416,11 @@ impl Machine {
                 }
             }
             Ended::Commanded => self.publish(),
+            Ended::Round => {
+                let interval = self.node.config.seal_interval.unwrap_or_default();
+                self.sealing.end(now.after(limits::GAP_MIN.min(interval / 2)));
+            }
+            Ended::ComparedForRound => {}
         }
     }
 
@@ -383,11 +440,12 @@ impl Machine {
     /// A request that cannot be decoded is dropped, so the peer gets no answer.
     fn serve(&mut self, inbound: Inbound) {
         match inbound.verb {
-            HashRanges::CODE => self.answer(inbound, serve::hash_ranges),
-            ListKeys::CODE => self.answer(inbound, serve::list_keys),
-            HashRows::CODE => self.answer(inbound, serve::hash_rows),
-            FetchRows::CODE => self.answer(inbound, serve::fetch_rows),
-            Push::CODE => self.answer(inbound, serve::push),
+            HashRanges::CODE => self.answer(inbound, Refused::Busy, serve::hash_ranges),
+            ListKeys::CODE => self.answer(inbound, Refused::Busy, serve::list_keys),
+            HashRows::CODE => self.answer(inbound, Refused::Busy, serve::hash_rows),
+            FetchRows::CODE => self.answer(inbound, Refused::Busy, serve::fetch_rows),
+            Push::CODE => self.answer(inbound, Refused::Busy, serve::push),
+            DoStep::CODE => self.answer(inbound, Blocker::Busy, seal::do_step),
             AskVersions::CODE => {
                 let versions =
                     Versions { ring_version: self.node.ring().version, schema: self.node.schema().digest().0 };
@@ -401,15 +459,16 @@ impl Machine {
         }
     }
 
-    fn answer<T: Send + 'static, V: Verb<Answer = Result<T, Refused>> + 'static>(
+    fn answer<T: Send + 'static, E: Send + 'static, V: Verb<Answer = Result<T, E>> + 'static>(
         &mut self,
         inbound: Inbound,
+        busy: E,
         serve: impl AsyncFnOnce(&Node, V) -> V::Answer + 'static,
     ) {
         let Ok(request) = inbound.read::<V>() else { return };
         let reply = inbound.reply_of::<V>();
         if self.serving >= limits::SERVED_MAX {
-            return reply.send(Err(Refused::Busy));
+            return reply.send(Err(busy));
         }
         self.serving += 1;
         self.spawn(async move |node| {

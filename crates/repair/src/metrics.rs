@@ -6,6 +6,7 @@ use kula_actor::{Counter, Gauge, Registry};
 pub(crate) struct Metrics {
     pub passes: Counter,
     pub unfinished: Counter,
+    pub rounds: Counter,
     pub incomplete: Gauge,
     pub leaves: Gauge,
     keys: Counter,
@@ -28,6 +29,11 @@ impl Metrics {
         Metrics {
             passes: passes("complete"),
             unfinished: passes("unfinished"),
+            rounds: registry.counter(
+                "kula_repair_seal_rounds",
+                "Rounds of the seal that this node led to their end.",
+                &[],
+            ),
             incomplete: registry.gauge(
                 "kula_repair_incomplete_ranges",
                 "Ring partitions that count for no read here.",

@@ -3,10 +3,12 @@
 use crate::{
     RepairConfig, Trouble, limits,
     machine::{Effect, Note},
+    seal::Comparison,
 };
 use bytes::Bytes;
 use futures::future::join_all;
 use kula_actor::Reply;
+use kula_catalog::{AdvanceSeals, CatalogError};
 use kula_lattice::{Mutation, Partition};
 use kula_placement::Ring;
 use kula_replica::{Fence, Op, Origin, Outcome, Request};
@@ -17,10 +19,13 @@ use kula_storage::{
 };
 use kula_streaming::Pace;
 use kula_transport::TransportError;
-use kula_types::{Actor, DecoratedKey, Dot, Mono, NodeId, TableId, Timestamp};
+use kula_types::{Actor, DecoratedKey, Dot, Mono, NodeId, Seal, TableId, Timestamp};
 use kula_wire::{
     Verb, decode, encode,
-    verbs::repair::{Refused, Scope},
+    verbs::{
+        repair::{Refused, Scope},
+        seal::Incarnation,
+    },
 };
 use std::{
     cell::{Cell, RefCell},
@@ -45,6 +50,8 @@ pub struct Node {
     pub damaged: RefCell<Vec<Vec<DamagedRange>>>,
     /// Bytes in memtables and SSTables at that time.
     pub data_bytes: Cell<u64>,
+    pub incarnation: Cell<Incarnation>,
+    pub comparison: RefCell<Comparison>,
     pub effects: RefCell<Vec<Effect>>,
     /// Time until which the budget for reads is used up.
     spent_until: Cell<Mono>,
@@ -89,6 +96,8 @@ impl Node {
             incomplete: RefCell::new(incomplete),
             damaged: RefCell::new(vec![Vec::new(); usize::from(sharding.shards())]),
             data_bytes: Cell::new(0),
+            incarnation: Cell::new(Incarnation { process: actor.0, losses: 0 }),
+            comparison: RefCell::default(),
             effects: RefCell::default(),
             spent_until: Cell::new(now),
             paces: RefCell::default(),
@@ -120,7 +129,12 @@ impl Node {
     }
 
     pub fn scope(&self, table: &Table) -> Scope {
-        Scope { ring_version: self.ring.borrow().version, table: table.id, truncated: table.truncated }
+        Scope {
+            ring_version: self.ring.borrow().version,
+            table: table.id,
+            truncated: table.truncated,
+            seal: table.seal,
+        }
     }
 
     /// Whether the ring and the table are still, or already, as the scope says.
@@ -199,19 +213,31 @@ impl Node {
     }
 
     /// Stores mutations through this node's replicas, and waits until all are durable.
-    pub async fn apply(&self, ring_version: u64, mutations: Vec<Bytes>) -> Result<(), Refused> {
-        let (fence, deadline) = (Fence::of(ring_version), self.now.get().after(limits::ASK_TIMEOUT));
+    pub async fn apply(&self, scope: Scope, mutations: Vec<Bytes>) -> Result<(), Refused> {
+        let (fence, deadline) = (Fence::of(scope.ring_version), self.now.get().after(limits::ASK_TIMEOUT));
         let (mut answers, mut batches) = (Vec::new(), BTreeMap::<u16, Vec<Request>>::new());
         for mutation in mutations {
             let shard = self.sharding.shard_of(Mutation::token_of(&mutation).ok_or(Refused::Invalid)?);
             let (reply, answer) = Reply::pair();
-            let op = Op::Apply { mutation, origin: Origin::Stream };
+            let op = Op::Apply { mutation, origin: Origin::Comparison(scope.seal.version()) };
             batches.entry(shard).or_default().push(Request { from: None, fence, deadline, op, reply });
             answers.push(answer);
         }
         batches.into_iter().for_each(|(shard, requests)| self.effect(Effect::Apply { shard, requests }));
         let is_durable = join_all(answers).await.iter().all(|answer| matches!(answer, Ok(Ok(Outcome::Applied))));
         if is_durable { Ok(()) } else { Err(Refused::Storage) }
+    }
+
+    /// Ends the running round of the seal, which may have counted on data that is gone now.
+    pub fn count_loss(&self) {
+        self.incarnation.update(|incarnation| Incarnation { losses: incarnation.losses + 1, ..incarnation });
+    }
+
+    /// Joins `seal` into the seals of these tables. Returns whether this node has stored that; others may lack it still.
+    pub async fn advance_seals(&self, tables: &[TableId], seal: Seal) -> bool {
+        let (reply, answer) = Reply::pair();
+        self.effect(Effect::AdvanceSeals(AdvanceSeals { tables: tables.to_vec(), seal, reply }));
+        matches!(answer.await, Ok(Ok(()) | Err(CatalogError::NotEverywhere { .. })))
     }
 
     /// Lets a node store rows when its pace allows it, so that its clients notice little of them.

@@ -164,7 +164,7 @@ pub async fn push(node: &Node, Push { scope, mutations }: Push) -> Result<(), Re
         if mutations.len() > limits::RANGES_MAX || !mutations.iter().all(is_ours) {
             return Err(Refused::Invalid);
         }
-        node.apply(scope.ring_version, mutations.into_iter().map(|blob| blob.0).collect::<Vec<Bytes>>()).await
+        node.apply(scope, mutations.into_iter().map(|blob| blob.0).collect::<Vec<Bytes>>()).await
     })
     .await
 }

@@ -14,6 +14,9 @@ pub enum ReplicaError {
     /// The sender's ring is newer than this node's, which is fetching it. A later attempt may succeed.
     #[error("this replica has not heard of the ring the request was planned with")]
     Behind,
+    /// The mutation reaches below the table's fence, which its sender did not know. State must be read again.
+    #[error("the mutation reaches below a seal that its sender did not know")]
+    StaleSeal,
     #[error("table {table} is not known here")]
     UnknownTable { table: TableId },
     #[error(transparent)]

@@ -17,6 +17,7 @@ pub mod range;
 mod schema_commands;
 #[cfg(test)]
 mod scripts;
+mod seal;
 pub mod verbs;
 
 pub use actor::{ReplicaActor, Replicas, Spawn, spawn};

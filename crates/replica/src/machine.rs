@@ -11,6 +11,7 @@ use crate::{
     limits,
     messages::{Fence, Op, Origin, Outcome, OutcomeReply, ReplicaBatch, Request, Wanted},
     range::{Range, RangeOp},
+    seal,
 };
 use bytes::Bytes;
 use kula_actor::Reply;
@@ -43,7 +44,7 @@ pub struct Effects {
     pub read: Vec<ReadOp>,
     pub ranges: Vec<RangeOp>,
     pub refused: Vec<(OutcomeReply, ReplicaError)>,
-    /// Hints for tables that were dropped from the schema. There is nothing to apply, so they are answered as applied.
+    /// Hints for dropped tables, or below a fence. There is nothing to apply, so they are answered as applied.
     pub settled: Vec<OutcomeReply>,
     /// A peer that planned with a newer ring than this node has. The ring is fetched from it.
     pub pull_ring: Option<NodeId>,
@@ -128,11 +129,17 @@ impl Machine {
     ) -> Result<(), (OutcomeReply, ReplicaError)> {
         match op {
             Op::Apply { mutation, origin } => match self.check_apply(view, &mutation, origin) {
+                // Another owner has the write, and the round's comparison brings it unless it was deleted.
+                Ok(decoded) if origin == Origin::Hint && seal::is_below_fence(view.schema, &decoded) => {
+                    effects.settled.push(reply);
+                    Ok(())
+                }
+                Ok(decoded) if seal::is_stale(view.schema, &decoded, origin) => Err((reply, ReplicaError::StaleSeal)),
                 Ok(decoded) => {
                     let sibling_cap = matches!(origin, Origin::Client { .. });
                     let (began, basis) = (origin.began(), origin.basis());
                     let (encoded, reply) = (mutation, applied(reply));
-                    let (is_repair, is_hint) = (origin == Origin::Repair, origin == Origin::Hint);
+                    let (is_repair, is_hint) = (matches!(origin, Origin::Repair(_)), origin == Origin::Hint);
                     let mutation = decoded;
                     effects.apply.push(ApplyOp {
                         mutation,
@@ -147,7 +154,8 @@ impl Machine {
                     Ok(())
                 }
                 Err(ReplicaError::UnknownTable { table })
-                    if matches!(origin, Origin::Hint | Origin::Stream) && view.schema.is_dropped(table) =>
+                    if matches!(origin, Origin::Hint | Origin::Comparison(_) | Origin::Stream)
+                        && view.schema.is_dropped(table) =>
                 {
                     effects.settled.push(reply);
                     Ok(())
@@ -155,6 +163,7 @@ impl Machine {
                 Err(refusal) => Err((reply, refusal)),
             },
             Op::KeepGuest { owner, mutation: encoded } => match self.check_apply(view, &encoded, Origin::Hint) {
+                Ok(mutation) if seal::is_late_guest(view.schema, &mutation) => Err((reply, ReplicaError::StaleSeal)),
                 Ok(mutation) => {
                     effects.guests.push(GuestWrite { owner, mutation, encoded, reply });
                     Ok(())
@@ -176,6 +185,7 @@ impl Machine {
                         let (key, limit) = (DecoratedKey::new(token, key), limit_of(&wanted));
                         let reply = read(wanted, table_floor(view.schema, table), reply);
                         if of_guests {
+                            let reply = seal::without_delivered_guests(view.schema, table, reply);
                             let tables = guest_tables(view, table, token);
                             let read =
                                 |(table, reply)| ReadOp { table, key: key.clone(), slice: slice.clone(), limit, reply };

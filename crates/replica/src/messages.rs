@@ -5,7 +5,7 @@ use bytes::Bytes;
 use kula_actor::{MailboxError, Reply};
 use kula_lattice::{Basis, Digest, Partition, Slice, SliceLimit, SlicePage};
 use kula_storage::RangePage;
-use kula_types::{DecoratedKey, Dot, Mono, NodeId, PartitionKey, TableId, Timestamp, Token};
+use kula_types::{DecoratedKey, Dot, Mono, NodeId, PartitionKey, SealVersion, TableId, Timestamp, Token};
 
 /// The rings under which a request goes to the right nodes: that with which the sender planned, and those before it in which the
 /// key had the same owners (`docs/mechanism/ring.md`).
@@ -108,7 +108,10 @@ pub enum Origin {
         basis: Option<Basis>,
     },
     Hint,
-    Repair,
+    /// Read repair. The version is that of the table's seal before the sender began to read.
+    Repair(SealVersion),
+    /// Anti-entropy, with the same version.
+    Comparison(SealVersion),
     Stream,
 }
 
@@ -116,14 +119,14 @@ impl Origin {
     pub const fn basis(self) -> Option<Basis> {
         match self {
             Origin::Client { basis, .. } => basis,
-            Origin::Hint | Origin::Repair | Origin::Stream => None,
+            Origin::Hint | Origin::Repair(_) | Origin::Comparison(_) | Origin::Stream => None,
         }
     }
 
     pub const fn began(self) -> Option<Mono> {
         match self {
             Origin::Client { began, .. } => began,
-            Origin::Hint | Origin::Repair | Origin::Stream => None,
+            Origin::Hint | Origin::Repair(_) | Origin::Comparison(_) | Origin::Stream => None,
         }
     }
 }

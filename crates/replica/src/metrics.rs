@@ -69,6 +69,7 @@ fn reason(refusal: &ReplicaError) -> usize {
         ReplicaError::DiskFull { .. }
         | ReplicaError::TooLarge { .. }
         | ReplicaError::Outranked { .. }
+        | ReplicaError::StaleSeal
         | ReplicaError::TriedBefore
         | ReplicaError::SiblingCap { .. }
         | ReplicaError::Damaged

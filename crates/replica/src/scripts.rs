@@ -106,7 +106,7 @@ impl<'a> Line<'a> {
         let origin = match self.option("from").unwrap_or("client") {
             "client" => Origin::Client { began, basis: None },
             "hint" => Origin::Hint,
-            "repair" => Origin::Repair,
+            "repair" => Origin::Repair(kula_types::SealVersion(0)),
             "stream" => Origin::Stream,
             other => panic!("no such origin: {other}"),
         };
@@ -302,4 +302,46 @@ fn a_read_hides_what_storage_still_has_from_before_a_truncate() {
         _ => panic!("a digest was asked for"),
     });
     assert_eq!(digests[0], digests[1]);
+}
+
+/// The effects of one request while the seal of `kv.lww` is in this phase, at the date of the scripts' writes.
+fn under(seal: kula_types::Seal, op: Op) -> Effects {
+    let (ring, mut schema) = (ring(), schema());
+    schema.0.join(schema.0.advance_seals(&[schema.0.resolve("kv", "lww").unwrap().id], seal));
+    let reply = Reply::ignored();
+    let requests = vec![Request { from: None, fence: Fence::of(3), deadline: Mono::from_millis(1), op, reply }];
+    let view = View { now: Mono::default(), ring: &ring, schema: &schema.0, guests: &GuestEpochs::new() };
+    let mut effects = Effects::default();
+    Machine::new("replica/0".into(), 0, Arc::new(|_| 0)).step(view, ReplicaBatch { requests }, &mut effects);
+    effects
+}
+
+// Promise: P7
+#[test]
+fn below_a_fence_only_state_that_was_read_under_it_is_applied() {
+    use kula_types::{Horizon, Seal, SealVersion};
+    let Op::Apply { mutation, origin: client } = Line { words: vec!["write", "lww", "k"] }.op(&ring(), &schema())
+    else {
+        unreachable!()
+    };
+    let fate = |seal, op| {
+        let effects = under(seal, op);
+        match &effects.refused[..] {
+            [(_, ReplicaError::StaleSeal)] => "refused",
+            [] if effects.settled.is_empty() => "stored",
+            [] => "dropped",
+            other => panic!("{other:?}"),
+        }
+    };
+    let fates = |seal| {
+        let origins = [client, Origin::Hint, Origin::Repair(SealVersion(0)), Origin::Comparison(SealVersion(1))];
+        let mut ops = Vec::from(origins.map(|origin| Op::Apply { mutation: mutation.clone(), origin }));
+        ops.push(Op::KeepGuest { owner: ring().nodes[0].id, mutation: mutation.clone() });
+        ops.into_iter().map(|op| fate(seal, op)).collect::<Vec<_>>().join(" ")
+    };
+    let horizon = |micros| Some(Horizon { epoch: 1, date: at(micros) });
+    assert_eq!(fates(Seal { opened: horizon(0), ..Seal::default() }), "stored stored stored stored refused");
+    assert_eq!(fates(Seal { fenced: horizon(0), ..Seal::default() }), "refused dropped refused stored refused");
+    assert_eq!(fates(Seal { sealed: horizon(0), ..Seal::default() }), "refused dropped refused refused refused");
+    assert_eq!(fates(Seal { sealed: horizon(-1), ..Seal::default() }), "stored stored stored stored stored");
 }

@@ -11,7 +11,7 @@ use kula_lattice::{
     codec::{Input, decode_partition, encode_partition},
 };
 use kula_transport::{BodyReply, Inbound, Outbound, TransportError};
-use kula_types::{ClusteringKey, DecoratedKey, Key, Mono, Overload, PartitionKey, Token, span::micros};
+use kula_types::{ClusteringKey, DecoratedKey, Key, Mono, Overload, PartitionKey, SealVersion, Token, span::micros};
 use kula_wire::{
     Blob, Lane, MessageError, Verb, decode, encode,
     verbs::replica::{self as verbs, Refused, Served},
@@ -266,6 +266,7 @@ fn refused_of(error: ReplicaError) -> Refused {
     match error {
         ReplicaError::StaleRing { have } => Refused::StaleRing { have },
         ReplicaError::Behind => Refused::Behind,
+        ReplicaError::StaleSeal => Refused::StaleSeal,
         ReplicaError::UnknownTable { table } => Refused::UnknownTable { table },
         ReplicaError::Overloaded(overload) => {
             let (depth, cap) = overload.counts();
@@ -321,6 +322,7 @@ fn error_of(peer: &str, refused: Refused) -> ReplicaError {
     match refused {
         Refused::StaleRing { have } => ReplicaError::StaleRing { have },
         Refused::Behind => ReplicaError::Behind,
+        Refused::StaleSeal => ReplicaError::StaleSeal,
         Refused::UnknownTable { table } => ReplicaError::UnknownTable { table },
         Refused::Overloaded { path, depth, cap } => {
             ReplicaError::Overloaded(Overload::at_peer(peer, &path, depth, cap))
@@ -376,7 +378,9 @@ pub(crate) fn origin_sent(origin: Origin, now: Mono) -> verbs::Origin {
             verbs::Origin::Client { contextless: false, age_us: began.map(age) }
         }
         Origin::Hint => verbs::Origin::Hint,
-        Origin::Repair => verbs::Origin::Repair,
+        Origin::Repair(SealVersion(0)) => verbs::Origin::Repair,
+        Origin::Repair(version) => verbs::Origin::RepairUnder(version),
+        Origin::Comparison(version) => verbs::Origin::Comparison(version),
         Origin::Stream => verbs::Origin::Stream,
     }
 }
@@ -402,7 +406,9 @@ pub(crate) fn origin_of(origin: verbs::Origin, basis: Option<Basis>, now: Mono) 
             Origin::Client { began: age_us.map(began), basis }
         }
         verbs::Origin::Hint => Origin::Hint,
-        verbs::Origin::Repair => Origin::Repair,
+        verbs::Origin::Repair => Origin::Repair(SealVersion(0)),
+        verbs::Origin::RepairUnder(version) => Origin::Repair(version),
+        verbs::Origin::Comparison(version) => Origin::Comparison(version),
         verbs::Origin::Stream => Origin::Stream,
     }
 }
@@ -451,7 +457,9 @@ mod tests {
             apply(Origin::Client { began: None, basis: Some(Basis::Nothing) }),
             apply(Origin::Client { began: None, basis: Some(Basis::Version(Key::delete_at(at(5)))) }),
             apply(Origin::Hint),
-            apply(Origin::Repair),
+            apply(Origin::Repair(SealVersion(0))),
+            apply(Origin::Repair(SealVersion(3))),
+            apply(Origin::Comparison(SealVersion(4))),
             apply(Origin::Stream),
             read(Slice::all(), Wanted::Data),
             read(slice.clone(), Wanted::Page(SliceLimit { rows: 5, bytes: 6, is_reverse: true })),

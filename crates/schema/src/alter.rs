@@ -55,14 +55,14 @@ impl Schema {
         Ok((Schema::from_facts(BTreeMap::new(), fact), table))
     }
 
-    /// The delta that joins seals into their tables. Tables that were dropped meanwhile are left out.
-    pub fn advance_seals(&self, seals: &[(TableId, Seal)]) -> Schema {
-        let advanced = |(id, seal): &(TableId, Seal)| {
+    /// The delta that joins `seal` into that of each table. Tables that were dropped meanwhile are left out.
+    pub fn advance_seals(&self, tables: &[TableId], seal: Seal) -> Schema {
+        let advanced = |id: &TableId| {
             let mut table = Table::clone(self.table(*id)?);
-            table.seal.join(*seal);
+            table.seal.join(seal);
             Some((*id, TableFact::Alive(Arc::new(table))))
         };
-        Schema::from_facts(BTreeMap::new(), seals.iter().filter_map(advanced).collect())
+        Schema::from_facts(BTreeMap::new(), tables.iter().filter_map(advanced).collect())
     }
 }
 

@@ -26,6 +26,6 @@ pub use change::ChangeError;
 pub use cql_options::{CQL_OPTIONS, CqlOption};
 pub use definition::{ColumnError, NewColumn, NewColumns, TableDefinition};
 pub use options::{OptionError, OptionRegisters, TIME_TO_LIVE_SECONDS_MAX, TableOptions};
-pub use schema::{Keyspace, KeyspaceId, ResolveError, Schema, SchemaDigest};
+pub use schema::{BATCH_LOG_KEYSPACE, BATCH_LOG_TABLE, Keyspace, KeyspaceId, ResolveError, Schema, SchemaDigest};
 pub use shown_name::ShownName;
 pub use table::{Column, ColumnKind, KeyColumn, ROW_MARKER, Table, TableKind, TableKindError};

@@ -15,6 +15,9 @@ use kula_types::{Name, TableId, TableSettings, Timestamp};
 use kula_values::UserType;
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
+pub const BATCH_LOG_KEYSPACE: &str = "system_distributed";
+pub const BATCH_LOG_TABLE: &str = "batches";
+
 /// Id of a keyspace: a 128-bit hash of its name and generation. Never reused.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct KeyspaceId(pub [u8; 16]);
@@ -165,6 +168,11 @@ impl Schema {
             Some(table) => Ok(table.clone()),
             None => Err(ResolveError::UnknownTable { keyspace: keyspace.into(), table: table.into() }),
         }
+    }
+
+    /// The table of logged batches (`docs/mechanism/batch.md`), which the first such batch creates.
+    pub fn batch_log(&self) -> Option<Arc<Table>> {
+        self.resolve(BATCH_LOG_KEYSPACE, BATCH_LOG_TABLE).ok()
     }
 
     /// The table with this id, if it is known and not dropped.

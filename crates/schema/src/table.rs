@@ -230,6 +230,10 @@ impl Table {
             None => hash,
             Some(at) => hash.text("truncated").number(at.micros().cast_unsigned()),
         };
+        let hash = match self.seal.given_up {
+            None => hash,
+            Some(at) => hash.text("given up").number(at.micros().cast_unsigned()),
+        };
         let horizons = [self.seal.opened, self.seal.fenced, self.seal.sealed].into_iter().flatten();
         horizons.fold(hash, |hash, horizon| {
             hash.text("horizon").number(u64::from(horizon.epoch)).number(horizon.date.micros().cast_unsigned())

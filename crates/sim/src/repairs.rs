@@ -64,6 +64,6 @@ pub fn noted(world: &mut World, machine: usize, note: Note) {
             world.oracle.hints_unproved(machine);
             world.losses += 1;
         }
-        Note::Pulled { .. } | Note::Trees { .. } => {}
+        Note::Pulled { .. } | Note::Trees { .. } | Note::Sealed { .. } | Note::SealBlocked(_) => {}
     }
 }

@@ -17,12 +17,14 @@ pub struct Horizon {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Seal {
-    /// Coordinators begin no write below this horizon.
+    /// Coordinators date their writes above this horizon.
     pub opened: Option<Horizon>,
-    /// Replicas take no client's write below this horizon.
+    /// Replicas take no client's write and no hint below this horizon.
     pub fenced: Option<Horizon>,
     /// All owners hold the same below this horizon, so tombstones there may be dropped.
     pub sealed: Option<Horizon>,
+    /// Time at which an operator last accepted a loss. Owners may differ below a seal whose round began before.
+    pub given_up: Option<Timestamp>,
 }
 
 /// How much a node knew of a table's seal when it began to read some state. The number rises with each fence and each seal.
@@ -46,7 +48,13 @@ impl Seal {
         (self.epoch() < Dot::EPOCH_MAX).then(|| Horizon { epoch: self.epoch() + 1, date })
     }
 
+    /// The horizon below which all whole owners are known to hold the same.
+    pub fn agreed(&self) -> Option<Horizon> {
+        self.sealed.filter(|sealed| Some(sealed.date) > self.given_up)
+    }
+
     pub fn join(&mut self, other: Seal) {
+        self.given_up = self.given_up.max(other.given_up);
         self.sealed = self.sealed.max(other.sealed);
         self.fenced = self.fenced.max(other.fenced).max(self.sealed);
         self.opened = self.opened.max(other.opened).max(self.fenced);
@@ -73,7 +81,7 @@ mod tests {
         seal.join(Seal { opened: first, ..Seal::default() });
         assert_eq!((seal.epoch(), seal.version()), (1, SealVersion(0)));
         seal.join(Seal { sealed: first, ..Seal::default() });
-        assert_eq!(seal, Seal { opened: first, fenced: first, sealed: first });
+        assert_eq!(seal, Seal { opened: first, fenced: first, sealed: first, given_up: None });
         assert_eq!(seal.version(), SealVersion(2));
     }
 

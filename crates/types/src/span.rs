@@ -44,6 +44,24 @@ pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Duration, D::Er
         .map_err(|error| D::Error::custom(format!("{text:?} is not a span of time like \"10s\": {error}")))
 }
 
+/// A span that may be "off": `#[serde(with = "kula_types::span::or_off")]`.
+pub mod or_off {
+    use serde::{Deserialize, Deserializer, Serializer, de::IntoDeserializer};
+    use std::time::Duration;
+
+    pub fn serialize<S: Serializer>(span: &Option<Duration>, to: S) -> Result<S::Ok, S::Error> {
+        match span {
+            Some(span) => super::serialize(span, to),
+            None => to.serialize_str("off"),
+        }
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Duration>, D::Error> {
+        let text = String::deserialize(from)?;
+        if text == "off" { Ok(None) } else { super::deserialize(text.into_deserializer()).map(Some) }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -76,6 +76,12 @@ impl Timestamp {
         let micros = i64::try_from(span.as_micros()).unwrap_or(i64::MAX);
         Timestamp(self.0.saturating_add(micros))
     }
+
+    #[must_use]
+    pub fn saturating_sub(self, span: Duration) -> Self {
+        let micros = i64::try_from(span.as_micros()).unwrap_or(i64::MAX);
+        Timestamp(self.0.saturating_sub(micros)).max(Timestamp::MIN)
+    }
 }
 
 impl TryFrom<i64> for Timestamp {

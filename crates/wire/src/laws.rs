@@ -465,9 +465,12 @@ fn the_bytes_of_tasks() {
 
 #[test]
 fn the_bytes_of_repair() {
-    use crate::verbs::repair::*;
+    use crate::verbs::{repair::*, replica, seal::*};
+    use kula_types::{Horizon, Seal, SealVersion};
     let blob = |bytes: &'static [u8]| Blob(Bytes::from_static(bytes));
-    let scope = Scope { ring_version: 1, table: TableId([2; 16]), truncated: Some(CLOCK) };
+    let horizon = Horizon { epoch: 12, date: CLOCK };
+    let seal = Seal { opened: Some(horizon), fenced: Some(horizon), sealed: None, given_up: Some(CLOCK) };
+    let scope = Scope { ring_version: 1, table: TableId([2; 16]), truncated: Some(CLOCK), seal };
     let (mut out, after) = (String::new(), Position { token: Token(3), key: blob(b"k") });
     let ranges = vec![Tokens { first: Token(3), last: Token(4) }];
     golden(&mut out, "hash_ranges", &HashRanges { scope, ranges, are_roots: true });
@@ -489,6 +492,17 @@ fn the_bytes_of_repair() {
     }
     golden(&mut out, "versions", &Versions { ring_version: 1, schema: 5 });
     golden(&mut out, "catch_up", &CatchUp { missed_ms_ago: 10 });
+    let round = Round { ring_version: 1, horizon, tables: vec![TableId([2; 16])] };
+    golden(&mut out, "seal_step", &DoStep { round, step: Step::Confirm });
+    for answer in [Ok(Incarnation { process: 13, losses: 14 }), Err(Blocker::Busy)] {
+        golden::<<DoStep as Verb>::Answer>(&mut out, "seal_step_done", &answer);
+    }
+    for origin in [replica::Origin::RepairUnder(SealVersion(15)), replica::Origin::Comparison(SealVersion(15))] {
+        golden(&mut out, "origin", &origin);
+    }
+    golden(&mut out, "refused", &replica::Refused::StaleSeal);
+    let blocked = Some(Blocked { member: kula_types::NodeId(uuid::Uuid::from_u128(16)), by: Blocker::Batches });
+    golden(&mut out, "rounds", &Rounds { interval_ms: Some(17), blocked });
     golden(&mut out, "incomplete", &status::IncompleteRanges { partitions: vec![11], cause: "c".into() });
     golden(
         &mut out,

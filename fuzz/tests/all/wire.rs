@@ -94,6 +94,7 @@ fn of_repair(input: &Input, meter: &Meter) -> bool {
         repair::FetchRows,
         repair::FetchedRanges,
         repair::Push,
+        kula_wire::verbs::seal::DoStep,
     )
 }
 

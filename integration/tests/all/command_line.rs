@@ -275,6 +275,7 @@ fn every_command_ends_quietly_when_its_reader_has_enough() {
         &["autoscale", "status"],
         &["sstable", "verify", "nothing-here"],
         &["explain", "list"],
+        &["explain", "tombstone", "k"],
         &["explain", "K0301"],
         &["explain", "K9999"],
         &["completions", "bash"],

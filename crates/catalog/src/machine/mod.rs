@@ -17,7 +17,7 @@ use kula_lattice::Join;
 use kula_placement::{KeyspaceSettings, Ring};
 use kula_ring::{RingChange, RingError};
 use kula_schema::{ChangeError, Keyspace, Schema, SchemaDigest, ShownName, Table, TableChange, TableDefinition, form};
-use kula_types::{Mono, Name, NodeId, Timestamp};
+use kula_types::{Mono, Name, NodeId, Seal, TableId, Timestamp};
 use kula_values::{Field, Identifier, UserType};
 use kula_wire::verbs::catalog::SchemaStatus;
 use std::{
@@ -37,6 +37,7 @@ pub enum Change {
     DropTable { keyspace: Name, name: ShownName },
     CreateType { keyspace: Name, name: Identifier, fields: Vec<Field> },
     DropType { keyspace: Name, name: Identifier },
+    AdvanceSeals { tables: Vec<TableId>, seal: Seal },
 }
 
 /// The result of an operation.
@@ -46,6 +47,7 @@ pub enum Changed {
     Table(Arc<Table>),
     Type(Arc<UserType>),
     Dropped,
+    Seals,
 }
 
 /// Identifies an operation between the machine and the actor.
@@ -349,6 +351,9 @@ impl Machine {
                 let (delta, ty) = self.schema.create_type(&keyspace, &name, fields, now)?;
                 check_size(&self.joined(delta.clone()), limits::CREATED_BYTES_MAX)?;
                 Ok((vec![Action::Store(delta)], Changed::Type(ty)))
+            }
+            Change::AdvanceSeals { tables, seal } => {
+                Ok((vec![Action::Store(self.schema.advance_seals(&tables, seal))], Changed::Seals))
             }
             Change::DropType { keyspace, name } => {
                 Ok((vec![Action::Store(self.schema.drop_type(&keyspace, &name)?)], Changed::Dropped))

@@ -25,7 +25,7 @@ use kula_lattice::{Digest, Join, Partition, Slice, SliceLimit, idempotency};
 use kula_placement::ReadRepair;
 use kula_replica::{Op, Origin, Outcome, ReplicaError, Wanted};
 use kula_schema::TableKind;
-use kula_types::{Dot, Mono, NodeId, Timestamp};
+use kula_types::{Dot, Mono, NodeId, Seal, Timestamp};
 pub(crate) use purpose::{EntryRead, Found, Purpose, RowsOptions, RowsPage};
 use std::time::Duration;
 
@@ -58,6 +58,8 @@ pub(crate) struct Reading {
     enough: u32,
     /// The time at which values are visible or have expired, the same for every replica and for the answer.
     visible_at: Timestamp,
+    /// The table's seal from before any owner was asked.
+    seal: Seal,
     /// The slice of which every owner that sent data has sent everything.
     covers: Slice,
     /// By owner: its answer.
@@ -130,6 +132,7 @@ impl Reading {
             stage: if plan.has_fallbacks() || asks_all || is_paged { Stage::Widened } else { Stage::Asking },
             enough: plan.need,
             visible_at,
+            seal: turn.seal(&plan),
             held: plan.owners.iter().map(|_| None).collect(),
             bytes,
             wanted: vec![Wanted::Digest; plan.owners.len()],
@@ -184,7 +187,7 @@ impl Reading {
         }
         match (self.stage, self.data_owner()) {
             (Stage::Asking, Some(data_owner)) if self.agree(data_owner) => {
-                if !self.is_all_known_here() {
+                if !self.is_all_known_here(turn) {
                     return self.ask_beyond(turn);
                 }
                 let Some(Held::Data(partition)) = self.held[data_owner].take() else {
@@ -208,7 +211,7 @@ impl Reading {
                 }
                 Some(self)
             }
-            (Stage::Widened, _) if !self.is_all_known_here() => self.ask_beyond(turn),
+            (Stage::Widened, _) if !self.is_all_known_here(turn) => self.ask_beyond(turn),
             (Stage::Widened, _) => self.reconcile(turn),
             (Stage::Repairing | Stage::Fetching, _) => self.complete(turn),
         }
@@ -236,7 +239,7 @@ impl Reading {
     }
 
     /// Whether the owners' states together have everything that the reader knows.
-    fn is_all_known_here(&self) -> bool {
+    fn is_all_known_here(&self, turn: &Turn<'_, '_>) -> bool {
         let Purpose::Answer { known: Some(known), .. } = &self.purpose else { return true };
         let mut joined = Partition::default();
         for held in self.held.iter().flatten() {
@@ -244,7 +247,7 @@ impl Reading {
                 joined.join(partition.clone());
             }
         }
-        covers(&joined, &self.plan.table, known)
+        covers(&joined, &self.plan.table, &known.above(turn.seal(&self.plan).sealed))
     }
 
     /// Asks one owner more than so far, because the reader knows something that those who answered lack.
@@ -393,7 +396,12 @@ impl Reading {
 
     fn repair(&mut self, turn: &mut Turn<'_, '_>, owner: usize, delta: Partition) {
         let mutation = repair::mutation(turn.minter, &self.plan, delta);
-        turn.send(&mut self.plan, owner, self.times.deadline, Op::Apply { mutation, origin: Origin::Repair });
+        turn.send(
+            &mut self.plan,
+            owner,
+            self.times.deadline,
+            Op::Apply { mutation, origin: Origin::Repair(self.seal.version()) },
+        );
     }
 
     fn request(&mut self, turn: &mut Turn<'_, '_>, owner: usize, wanted: Wanted) {
@@ -476,7 +484,7 @@ impl Reading {
             return None;
         }
         let may_catch_up = self.plan.may_catch_up(turn.view);
-        if may_catch_up && self.plan.ring_version < turn.view.ring.version {
+        if may_catch_up && self.is_outdated(turn) {
             return self.again(turn);
         }
         if may_catch_up {
@@ -503,10 +511,10 @@ impl Reading {
         self.fail(turn, error)
     }
 
-    /// Asks again after an owner refused because it and this node knew different rings or schemas. Under a newer ring
+    /// Asks again after an owner refused because it and this node knew different rings or schemas. Under a newer ring or seal
     /// the read begins anew; else only that owner is asked again, and the other answers stay valid.
     fn retry(mut self: Box<Self>, turn: &mut Turn<'_, '_>) -> Option<Pending> {
-        if self.plan.ring_version < turn.view.ring.version || self.stage == Stage::Fetching {
+        if self.is_outdated(turn) || self.stage == Stage::Fetching {
             return self.again(turn);
         }
         self.retry_at = None;
@@ -521,6 +529,10 @@ impl Reading {
         }
         self.arm_hedge(turn);
         Some(self)
+    }
+
+    fn is_outdated(&self, turn: &Turn<'_, '_>) -> bool {
+        self.plan.ring_version < turn.view.ring.version || self.seal.version() < turn.seal(&self.plan).version()
     }
 
     /// Number of answers of this stage that are here or may still come.

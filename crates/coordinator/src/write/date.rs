@@ -4,7 +4,7 @@ use crate::error::CoordinatorError;
 use kula_clock::limits::CLIENT_AHEAD_MAX;
 use kula_fault::{Mutant, planted};
 use kula_schema::Table;
-use kula_types::Timestamp;
+use kula_types::{Seal, Timestamp};
 use std::time::Duration;
 
 /// Refuses a client's date too far in the future, because it would win over all other writes until then. `now` is the
@@ -20,10 +20,16 @@ pub(super) fn check_date(given: Timestamp, now: Timestamp) -> Result<Timestamp, 
     Ok(given)
 }
 
-/// The earliest date from `date` on that no truncate of these tables hides. For changes that must have their final date before
+/// The earliest date from `date` on that is above the truncates and the seals of these tables. For changes that must have their final date before
 /// they are sent, as those of a logged batch do.
 pub fn above_truncates<'a>(date: Timestamp, tables: impl IntoIterator<Item = &'a Table>) -> Timestamp {
-    tables.into_iter().filter_map(|table| table.truncated.map(Timestamp::next)).fold(date, Timestamp::max)
+    let too_old = tables.into_iter().filter_map(|table| too_old(table.truncated, table.seal));
+    too_old.map(Timestamp::next).fold(date, Timestamp::max)
+}
+
+/// The latest date with which a write would be hidden by a truncate, or refused by a round.
+pub(super) fn too_old(truncated: Option<Timestamp>, seal: Seal) -> Option<Timestamp> {
+    truncated.max(seal.opened.map(|opened| opened.date))
 }
 
 #[cfg(test)]

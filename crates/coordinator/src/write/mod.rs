@@ -7,6 +7,7 @@
 
 mod date;
 mod delta;
+mod fenced;
 mod once;
 mod rows;
 mod verdict;
@@ -28,6 +29,7 @@ use crate::{
 };
 use bytes::Bytes;
 use delta::{Intent, Redating};
+use fenced::BelowFence;
 use kula_actor::Reply;
 use kula_fault::{Mutant, planted};
 use kula_lattice::{Basis, Context, Mutation};
@@ -68,9 +70,12 @@ enum State {
 enum Dating {
     /// The date never changes: the client gave it, or the write makes a sibling, whose date decides nothing.
     Fixed,
+    /// As `Fixed`, for a write that repeats an earlier try, which so many nodes have recorded.
+    Repeated { recorded_by: u32 },
     /// The write makes a sibling, and has an Idempotency-Key. An owner that has another try of the request asks this node
     /// to search for it again.
     NewSibling,
+
     /// The clock gave the date, or the driver's request. An owner that holds a later one may ask for a new date, which has
     /// happened `redated` times.
     Clock { date: Timestamp, redated: u32 },
@@ -129,11 +134,11 @@ impl Writing {
             Ok(plan) => plan,
             Err(error) => return client.refuse(turn, error),
         };
-        let truncated = plan.table.truncated;
+        let too_old = date::too_old(plan.table.truncated, turn.seal(&plan));
         let (given, requested) = match timestamp {
             Some(ClientDate::OfRequest(given)) if plan.meets_itself() => (None, Some(given)),
             // With its driver's time the write would be lost for certain, so the cluster dates it.
-            Some(ClientDate::OfRequest(given)) if truncated >= Some(given) => (None, None),
+            Some(ClientDate::OfRequest(given)) if too_old >= Some(given) => (None, None),
             // Owners that a retry asks may all lack the first try, so no date could be raised for certain.
             Some(ClientDate::Fixed(given) | ClientDate::OfRequest(given)) => (Some(given), None),
             None => (None, None),
@@ -159,7 +164,7 @@ impl Writing {
             return client.refuse(turn, CoordinatorError::IdempotencyKeyNotKept { need, rf });
         }
         let is_unread_delete = change == Change::DeleteSiblings && context.is_none();
-        let redating = Redating { above: truncated.filter(|_| given.is_none()), ..Redating::default() };
+        let redating = Redating { above: too_old.filter(|_| given.is_none()), ..Redating::default() };
         let intent = Intent { change, context, timestamp: given, ttl, op_id, proposed: requested, redating };
         if is_unread_delete {
             let then = Box::new(move |turn: &mut Turn<'_, '_>, read| client.delete(turn, read, intent));
@@ -167,7 +172,7 @@ impl Writing {
         }
         // The date of a request is that of its first try too: a retry is harmless unless something later is there, and
         // only then an earlier try is searched for. A truncate is something later.
-        if requested > truncated {
+        if requested > too_old {
             Writing::start(turn, client, plan, intent)
         } else {
             client.write_once(turn, plan, intent)
@@ -186,7 +191,9 @@ impl Writing {
         // A write to an LWW table with a context gets a later date than what the context shows, whatever the clocks say.
         let seen =
             intent.context.as_ref().and_then(|context| context.lww).filter(|_| plan.table.kind == TableKind::Lww);
-        let above = intent.redating.above.max(seen.map(Key::ts));
+        let seal = turn.seal(&plan);
+        let opened = seal.opened.map(|opened| opened.date).filter(|_| intent.timestamp.is_none());
+        let above = intent.redating.above.max(seen.map(Key::ts)).max(opened);
         let stamp = match dated {
             Ok(stamp) => above.map_or(stamp, |above| stamp.max(above.next())),
             Err(error) => return client.refuse(turn, error),
@@ -196,6 +203,8 @@ impl Writing {
         // A lifetime counts from the cluster's time.
         let expires = intent.ttl.map(|ttl| turn.view.wall.saturating_add(ttl));
         let is_causal = plan.table.kind == TableKind::Causal;
+        // A seal judges all other parts by their dates.
+        let minted = if is_causal { minted.in_epoch(seal.epoch()) } else { minted };
         let dating = match plan.table.kind {
             // Owners may have an earlier mutation of this very write, and would take that for another try.
             TableKind::Causal if intent.op_id.is_some() && intent.redating.sent.is_empty() => Dating::NewSibling,
@@ -236,6 +245,10 @@ impl Writing {
             return None;
         }
         let (times, own) = (client.times, delta::own_context(&plan.table, &mutation.delta, mutation.mid));
+        if let Some(fenced) = turn.seal(&plan).fenced.filter(|fenced| mutation.delta.reaches_below(*fenced)) {
+            client.end_below_fence(turn, &plan, BelowFence { mutation, dating, fenced }, own);
+            return None;
+        }
         plan.doubtful |= client.was_sent;
         let mut writing = Box::new(Writing {
             state: State::Waiting(client),
@@ -268,7 +281,11 @@ impl Writing {
             return turn.send(&mut self.plan, owner, self.times.deadline, op);
         }
         // After the answer the date is final: a later one would win over writes that began since.
-        self.send_to_owner(turn, owner, !matches!(self.dating, Dating::Fixed) && !self.is_answered());
+        self.send_to_owner(
+            turn,
+            owner,
+            matches!(self.dating, Dating::NewSibling | Dating::Clock { .. }) && !self.is_answered(),
+        );
     }
 
     /// `may_be_refused`: whether the owner may ask for a later date.

@@ -101,7 +101,7 @@ impl Client {
                 };
             };
             match judge(&recorded, &found, &plan, &intent, scope) {
-                Step::Repeat => Writing::repeat(turn, self, plan, intent, recorded),
+                Step::Repeat => Writing::repeat(turn, self, plan, (intent, recorded), found.recorded_by),
                 Step::AskAll => self.search(turn, plan, intent, id, Scope::All),
                 Step::RepeatUnlessAhead => self.repeat_unless_ahead(turn, plan, (intent, recorded), found.recorded_by),
                 Step::WriteAnew => {
@@ -139,7 +139,7 @@ impl Client {
                 let (need, replicas) = (plan.need, found.plan.reports(turn.view));
                 return self.refuse(turn, CoordinatorError::Timeout { need, acked: recorded_by, replicas });
             }
-            Writing::repeat(turn, self, plan, intent, recorded)
+            Writing::repeat(turn, self, plan, (intent, recorded), recorded_by)
         };
         let then = Box::new(then);
         let purpose = match page {
@@ -176,8 +176,8 @@ impl Writing {
         turn: &mut Turn<'_, '_>,
         client: Client,
         plan: Plan,
-        mut intent: Intent,
-        recorded: Recorded,
+        (mut intent, recorded): (Intent, Recorded),
+        recorded_by: u32,
     ) -> Option<Pending> {
         turn.effects.push(Effect::Repeated);
         let Recorded { date: stamp, mid, tries: _, write } = recorded;
@@ -189,6 +189,7 @@ impl Writing {
                 intent.context.get_or_insert_default().dots.extend(replaced);
             }
         }
+        let dating = Dating::Repeated { recorded_by };
         match write {
             RecordedWrite::Delete(mutation) => {
                 // A fallback recorded it for its own table of guests. Any mutation other than a delete of this key came
@@ -196,13 +197,12 @@ impl Writing {
                 let decoded = Mutation::decode(&mutation).ok().filter(|delete| delete.key == plan.key);
                 let Some(delete) = decoded else { return Writing::start(turn, client, plan, intent) };
                 let delete = Mutation { table: plan.table.id, token: plan.token, ..delete };
-                Writing::send_mutation(turn, client, plan, &delete, Dating::Fixed, None)
-                    .map(|writing| writing as Pending)
+                Writing::send_mutation(turn, client, plan, &delete, dating, None).map(|writing| writing as Pending)
             }
             RecordedWrite::Put { prev, exp: expires } => {
                 // The id before it in the ring partition is not known any more, so the highest possible one is used.
                 let minted = Minted { mid, previous: mid.seq() - 1, key_previous: prev };
-                let draft = Draft { intent, stamp, expires, minted, dating: Dating::Fixed, basis: None };
+                let draft = Draft { intent, stamp, expires, minted, dating, basis: None };
                 Writing::send_new(turn, client, plan, draft).map(|writing| writing as Pending)
             }
         }

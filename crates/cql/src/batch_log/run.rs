@@ -12,7 +12,7 @@ use kula_fault::{Mutant, planted};
 use kula_lattice::{CellId, Partition};
 use kula_schema::Table;
 use kula_types::{
-    ClusteringKey, PartitionKey, TableId, Timestamp,
+    ClusteringKey, Horizon, PartitionKey, Seal, TableId, Timestamp,
     limits::{DEADLINE_MS_MAX, VALUE_BYTES_MAX},
 };
 use std::{future::Future, sync::Arc, time::Duration};
@@ -103,11 +103,23 @@ pub async fn carry_out_again<C: Cluster>(
         Some(PartitionWrite { table: table(id)?, key, changes })
     };
     let mut writes: Vec<PartitionWrite> = record.writes.into_iter().filter_map(write).collect();
+    // The round would have waited for a record at a quorum. So this one never got there, and none of its changes was sent.
+    if horizon_over(&writes, |seal| seal.fenced).is_some() {
+        writes.clear();
+    }
     if planted(Mutant::BatchReplayedInPart) {
         writes.truncate(1);
     }
     write_all(cluster, writes, Durability::Quorum).await.map_err(BatchError::Late)?;
     cluster.write(clear(log, key, record.date), Durability::Quorum).await.map_err(BatchError::Late)
+}
+
+/// The date of a horizon of the tables' seals that some change is not above.
+pub fn horizon_over(writes: &[PartitionWrite], phase: impl Fn(&Seal) -> Option<Horizon>) -> Option<Timestamp> {
+    writes.iter().find_map(|write| {
+        let date = phase(&write.table.seal)?.date;
+        write.changes.iter().filter_map(|change| change.timestamp).any(|own| own <= date).then_some(date)
+    })
 }
 
 /// The record in a partition of the log; none if the slot is free.

@@ -244,3 +244,19 @@ fn a_record_that_was_found_long_ago_does_not_take_the_next_one_with_it() {
     memory.finish(&memory.log(), 300);
     assert_eq!(memory.marks(), [[1, 2]; 3]);
 }
+
+#[test]
+fn a_record_that_shows_up_below_a_fence_is_cleared_and_none_of_it_happens() {
+    let (memory, log) = (Memory::default(), log());
+    memory.fates.replace(vec![WriteOutcome::Unheard]);
+    let failed = carry_out(&memory, &log, Slots::new(0).take(at(0)), writes(1)).now_or_never().unwrap();
+    assert_eq!(failed, Err(BatchError::Log(())));
+    let mut fenced = Table::clone(&writes(1)[0].table);
+    fenced.seal.fenced = Some(kula_types::Horizon { epoch: 1, date: at(100) });
+    let (key, partition) = memory.log().pop().unwrap();
+    let record = record_in(&log, &partition, at(200)).unwrap().unwrap();
+    let table = |_| Some(Arc::new(fenced.clone()));
+    carry_out_again(&memory, &log, (&key, record), table, at(200)).now_or_never().unwrap().unwrap();
+    assert_eq!(memory.marks(), [[0usize; 0]; 3]);
+    assert!(record_in(&log, &memory.log()[0].1, at(200)).is_none());
+}

@@ -110,6 +110,7 @@ impl Failure {
             | E::TimestampNotAllowed
             | E::TimestampUnit(_)
             | E::ClockAhead { .. }
+            | E::BelowSeal { .. }
             | E::IdempotencyKeyNotKept { .. }
             | E::ReadAtAny => ErrorKind::Invalid,
             E::SiblingCap { .. } | E::Damaged { .. } | E::ContextNotMet { .. } | E::Timeout { .. } => ErrorKind::Server,

@@ -9,21 +9,16 @@ use crate::{
 use kula_catalog::{CreateKeyspace, CreateTable};
 use kula_operator::{OperatorError, codes};
 use kula_placement::KeyspaceSettings;
-use kula_schema::{NewColumn, NewColumns, Schema, Table, TableDefinition, TableKind, TableOptions};
+use kula_schema::{
+    BATCH_LOG_KEYSPACE, BATCH_LOG_TABLE, NewColumn, NewColumns, Table, TableDefinition, TableKind, TableOptions,
+};
 use kula_types::Name;
 use kula_values::Order;
 use std::{fmt::Display, str::FromStr, sync::Arc};
 
-const DISTRIBUTED: &str = "system_distributed";
-const BATCHES: &str = "batches";
-
-pub fn existing_batch_log(schema: &Schema) -> Option<Arc<Table>> {
-    schema.resolve(DISTRIBUTED, BATCHES).ok()
-}
-
 pub async fn batch_log(shared: &Shared) -> Result<Arc<Table>, ErrorMessage> {
-    table(shared, DISTRIBUTED, BATCHES, || {
-        TableDefinition::simple(name(BATCHES), TableKind::Lww, TableOptions::default())
+    table(shared, BATCH_LOG_KEYSPACE, BATCH_LOG_TABLE, || {
+        TableDefinition::simple(name(BATCH_LOG_TABLE), TableKind::Lww, TableOptions::default())
     })
     .await
 }

@@ -151,11 +151,21 @@ async fn logged(cluster: Cluster<'_>, mut writes: Vec<PartitionWrite>) -> Result
     let slots = || shared.slots.lock().unwrap_or_else(PoisonError::into_inner);
     let slot = slots().take(cluster.coordinators().clock().wall());
     // With the driver's date, a batch keeps its place among the client's other writes, and a retry changes nothing. No
-    // coordinator raises the date, so it must lie above every truncate already.
+    // coordinator raises the date, so it must lie above every truncate and seal already.
+    let schema = cluster.coordinators().schema().load();
+    for write in &mut writes {
+        write.table = schema.table(write.table.id).unwrap_or(&write.table).clone();
+    }
     let tables = writes.iter().map(|write| &*write.table);
     let date = kula_coordinator::above_truncates(cluster.date.unwrap_or(slot.date()), tables);
     for change in writes.iter_mut().flat_map(|write| &mut write.changes) {
         change.timestamp.get_or_insert(date);
+    }
+    // A round waits only for the batches that began before it was opened.
+    if let Some(date) = batch_log::horizon_over(&writes, |seal| seal.opened) {
+        slots().give_back(slot);
+        let refused = Failure::Coordinator(CoordinatorError::BelowSeal { date });
+        return Err(refused.of_write(cluster.consistency, WriteKind::Batch));
     }
     match batch_log::carry_out(&cluster, &log, slot, writes).await {
         Ok(free) => {
@@ -171,7 +181,7 @@ async fn logged(cluster: Cluster<'_>, mut writes: Vec<PartitionWrite>) -> Result
 /// Carries out the old batches in the log. A search that fails is repeated by the next one.
 pub async fn finish_logged_batches(cluster: Cluster<'_>) -> Result<(), ErrorMessage> {
     const RECORDS_PER_PAGE: usize = 100;
-    let Some(log) = stored::existing_batch_log(&cluster.coordinators().schema().load()) else { return Ok(()) };
+    let Some(log) = cluster.coordinators().schema().load().batch_log() else { return Ok(()) };
     let mut next = Some(ScanPosition::From(Token::MIN));
     while let Some(from) = next {
         let scan = RowScan {

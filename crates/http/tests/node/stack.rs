@@ -173,6 +173,7 @@ async fn wire(disk: Arc<dyn Disk>, wiring: Wiring) -> Wired {
     };
     let coordinators = layers::coordination(&mut base, &control, &data, parts);
     let parts = layers::RepairParts {
+        coordinators: coordinators.clone(),
         handoff: Handoff::none(),
         config: Default::default(),
         incomplete: Arc::default(),

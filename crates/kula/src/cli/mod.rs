@@ -139,11 +139,17 @@ pub enum Command {
     /// Check, show and explain the configuration
     #[command(subcommand)]
     Config(Config),
-    /// Explain an error code
+    /// Explain an error code, or why a tombstone is kept
     Explain {
-        /// A code as errors print it, or `list`
+        /// A code as errors print it, `list`, or `tombstone`
         #[arg(value_name = "CODE")]
         code: String,
+        /// After `tombstone`: the key
+        #[arg(required_if_eq("code", "tombstone"))]
+        key: Option<String>,
+        /// Keyspace and table of that key
+        #[arg(short, long, value_name = "KEYSPACE.TABLE", default_value = TABLE)]
+        table: String,
     },
     /// Measure a node: throughput, latency free of coordinated omission, CPU per operation, memory
     Bench(Bench),

@@ -57,7 +57,9 @@ pub fn run(arguments: &Arguments) -> Result<Verdict, Failure> {
         Command::Task(task) => tasks::run(task, global),
         Command::Sstable(sstable) => sstable::run(sstable, global),
         Command::Config(config) => config::run(config, global),
-        Command::Explain { code } => explain::run(code),
+        Command::Explain { code, key: None, .. } => explain::run(code),
+        Command::Explain { code, key: Some(key), table } if code == "tombstone" => kv::tombstone(table, key, global),
+        Command::Explain { .. } => Err(Failure::Usage("only `kula explain tombstone` takes a key".into())),
         Command::Bench(bench) => bench::run(bench, global),
         Command::Sim(sim) => sim::run(sim, global),
         Command::Completions { shell } => {

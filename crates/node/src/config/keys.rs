@@ -97,6 +97,11 @@ pub const KEYS: &[Key] = &[
     number("hints.rate", "16777216", "Bytes of hints a second delivered to one node."),
     text("repair.interval", "10m", "How often each pair of owners compares all that it shares: 1s to 720h."),
     number("repair.budget", "33554432", "Bytes a second that comparisons read on this node, at least 1 MiB."),
+    text(
+        "repair.seal_interval",
+        "off",
+        "How often a round lets old tombstones go; clients' own timestamps must be younger. off, or 1s to 720h.",
+    ),
     number(
         "storage.shards",
         "",

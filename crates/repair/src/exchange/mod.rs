@@ -14,7 +14,7 @@ use crate::{
     node::{Node, Received},
 };
 use kula_storage::engine::{IncompleteReads, TokenSet, sstable::TokenSpan};
-use kula_types::{NodeId, Token};
+use kula_types::{Horizon, NodeId, Token};
 use kula_wire::{
     Verb,
     verbs::repair::{Refused, Scope},
@@ -199,6 +199,11 @@ impl<'a> Exchange<'a> {
     fn skip(&mut self, tokens: TokenSpan, trouble: Trouble) {
         self.skipped = self.skipped.union(&tokens.into());
         self.trouble.get_or_insert(trouble);
+    }
+
+    /// The horizon below which a value that the peer lacks was deleted. Only an incomplete node can have such a value.
+    fn stale_below(&self) -> Option<Horizon> {
+        self.local.scope.seal.agreed().filter(|_| self.direction == Direction::Pull)
     }
 
     /// Allows further steps, because this node's own data has shown that there is something to compare.

@@ -112,7 +112,7 @@ impl Exchange<'_> {
         self.earn(2 * u64::from(sides.mine != Listed::Absent));
         let rows = Rows::all_of(key);
         match (sides.mine, sides.theirs) {
-            (_, Listed::Absent) if self.direction == Direction::Pull => {}
+            (_, Listed::Absent) if self.direction == Direction::Pull && self.stale_below().is_none() => {}
             (Listed::Absent, _) | (_, Listed::Absent) => self.transfers.push_back(rows),
             (Listed::Wide, _) | (_, Listed::Wide) => {
                 self.chunks.push_back(Chunked { rows, chunk_bytes: limits::CHUNK_BYTES_LARGE });

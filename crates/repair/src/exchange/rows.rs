@@ -77,6 +77,7 @@ impl Exchange<'_> {
             let theirs = theirs.normal(floor);
             let mut joined = mine.clone();
             joined.join(theirs.clone());
+            joined.join(self.purged_tombstones(&mine, &theirs));
             let joined = joined.normal(floor);
             let i_lack = lacking(&joined, &mine);
             let mut they_lack = lacking(&joined, &theirs).filter(|_| self.direction == Direction::Both);
@@ -99,11 +100,16 @@ impl Exchange<'_> {
         Ok(())
     }
 
+    /// The tombstones that this node has lost and the peer has purged.
+    fn purged_tombstones(&self, mine: &Partition, theirs: &Partition) -> Partition {
+        self.stale_below().map_or_else(Partition::default, |sealed| mine.tombstones_for_stale(theirs, sealed))
+    }
+
     async fn store(&mut self, for_me: Vec<Bytes>, for_them: Vec<Bytes>) -> Result<(), Trouble> {
         let (node, scope) = (self.local.node, self.local.scope);
         for batch in batches(for_me, self.batch) {
             let bytes = bytes_of(&batch);
-            node.paced(node.me, node.apply(scope.ring_version, batch)).await?;
+            node.paced(node.me, node.apply(scope, batch)).await?;
             self.totals.fetched_bytes += bytes;
         }
         for batch in batches(for_them, self.batch) {

@@ -9,11 +9,11 @@ use futures::FutureExt;
 use kula_actor::Reply;
 use kula_clock::ManualClock;
 use kula_disk::{
-    SimDisk,
+    Disk, SimDisk,
     log::{Loss, Position},
 };
 use kula_handoff::HintCounts;
-use kula_lattice::{Cell, CellId, Mutation, Partition, Slice};
+use kula_lattice::{Cell, CellId, Join, Mutation, Partition, Slice};
 use kula_placement::{KeyspaceSettings, Partitioner, Ring, RingContextKey, RingNode, Secret};
 use kula_replica::{Op, Outcome};
 use kula_schema::Schema;
@@ -51,6 +51,8 @@ pub struct Member {
     pub hints: HintCounts,
     pub notes: Vec<Note>,
     pub caught_up: Vec<NodeId>,
+    /// A node for which its hand-off keeps hints.
+    pub owed: Option<NodeId>,
     /// Partitions that its shards have read for repair.
     pub read_keys: usize,
     logged: u32,
@@ -59,7 +61,8 @@ pub struct Member {
 pub struct Cluster {
     pub members: Vec<Member>,
     pub ring: Arc<Ring>,
-    schema: Arc<Schema>,
+    pub schema: Arc<Schema>,
+    config: RepairConfig,
     pub table: TableId,
     now: Mono,
     next_tick: Mono,
@@ -102,8 +105,13 @@ fn ring(members: usize, rf: u32) -> Ring {
 impl Cluster {
     /// The members have one, two and three shards in turn, so no two cut their leaves alike.
     pub fn new(members: usize, rf: u32) -> Cluster {
+        Cluster::with_config(members, rf, RepairConfig::default())
+    }
+
+    pub fn with_config(members: usize, rf: u32, config: RepairConfig) -> Cluster {
         let schema = Arc::new(Schema::first());
         let mut cluster = Cluster {
+            config,
             members: Vec::new(),
             ring: Arc::new(ring(members, rf)),
             table: schema.resolve("kv", "default").unwrap().id,
@@ -133,7 +141,7 @@ impl Cluster {
             ShardMachine::new(shard, "shard".into(), usize::MAX, merges)
         };
         let (ring, schema, is_woken) = (self.ring.clone(), self.schema.clone(), Arc::new(AtomicBool::new(false)));
-        let (sharding, config, actor) = (engine.sharding, RepairConfig::default(), Actor(member as u64 + 9));
+        let (sharding, config, actor) = (engine.sharding, self.config, Actor(disk.salt().unwrap()));
         let init = Init {
             me: id(member),
             sharding,
@@ -157,6 +165,7 @@ impl Cluster {
             hints: HintCounts::default(),
             notes: Vec::new(),
             caught_up: Vec::new(),
+            owed: None,
             read_keys: 0,
             logged,
         }
@@ -252,7 +261,8 @@ impl Cluster {
         let linked_since = |node| (up.contains(&node) && up.contains(&id(member))).then_some(Mono::default());
         let (now, ring, schema) = (self.now, &self.ring, &self.schema);
         let mut effects = Vec::new();
-        machine.step(View { now, wall: at(1), ring, schema, hints, linked_since: &linked_since }, event, &mut effects);
+        let wall = at(1).saturating_add(now.0);
+        machine.step(View { now, wall, ring, schema, hints, linked_since: &linked_since }, event, &mut effects);
         self.effects.extend(effects.into_iter().map(|effect| (member, effect)));
     }
 
@@ -295,6 +305,13 @@ impl Cluster {
                 self.timers.insert((self.now.after(after), usize::try_from(self.written).unwrap()), reply);
             }
             Effect::CaughtUp { target } => self.members[member].caught_up.push(target),
+            Effect::DrainRequests { reply } | Effect::SettleReplicas { reply } => reply.send(true),
+            Effect::FindOwed { reply } => reply.send(self.members[member].owed),
+            Effect::AdvanceSeals(advance) => {
+                let delta = self.schema.advance_seals(&advance.tables, advance.seal);
+                Arc::make_mut(&mut self.schema).join(delta);
+                advance.reply.send(Ok(()));
+            }
             Effect::Note(note) => self.members[member].notes.push(note),
             Effect::Store(_) | Effect::Publish(_) => {}
         }

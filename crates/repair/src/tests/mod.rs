@@ -3,6 +3,7 @@
 mod cluster;
 mod healing;
 mod lies;
+mod rounds;
 
 use crate::Trouble;
 use cluster::{Cluster, at, id, position, put};

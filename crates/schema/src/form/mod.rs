@@ -306,7 +306,7 @@ fn table_form(table: &Table) -> TableForm {
         shape: table.shape.map(|shape| Hex(shape.0.to_be_bytes())),
         options: table.options.clone(),
         truncated: table.truncated.map(Timestamp::micros),
-        seal: table.seal.opened.map(|_| table.seal),
+        seal: Some(table.seal).filter(|seal| *seal != Seal::default()),
     }
 }
 

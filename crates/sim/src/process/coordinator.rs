@@ -60,6 +60,7 @@ impl Process {
                 ));
             }
             Effect::PullRing { from } => step.later.push((0, Message::RingPull { from })),
+            Effect::BarrierPassed { reply } => reply.send(()),
             Effect::AnswerWrite { reply, answer, .. } => reply.send(answer),
             Effect::AnswerRead { reply, answer, .. } => reply.send(answer),
             Effect::AnswerRows { reply, answer, .. } => reply.send(answer),
@@ -104,7 +105,7 @@ fn seen(coordinator: usize, tag: Tag, op: &Op) -> Seen {
         Op::Apply { mutation, origin: Origin::Client { .. } } | Op::KeepGuest { mutation, .. } => {
             Seen::Sent { coordinator, request, mutation: Some(mutation.clone()) }
         }
-        Op::Apply { mutation, origin: Origin::Hint | Origin::Repair | Origin::Stream } => {
+        Op::Apply { mutation, origin: Origin::Hint | Origin::Repair(_) | Origin::Comparison(_) | Origin::Stream } => {
             Seen::Repaired { mutation: mutation.clone() }
         }
         Op::Read { .. } | Op::ReadRange { .. } => Seen::Sent { coordinator, request, mutation: None },

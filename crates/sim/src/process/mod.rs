@@ -148,6 +148,9 @@ pub enum Message {
         target: NodeId,
     },
     HintsTick,
+    FindOwed {
+        reply: Reply<Option<NodeId>>,
+    },
     // Streaming.
     Streaming {
         event: Box<kula_streaming::machine::Event>,
@@ -288,6 +291,7 @@ impl Message {
             | Message::HintAnswered { .. }
             | Message::HintsLook { .. }
             | Message::HintsTick
+            | Message::FindOwed { .. }
             | Message::DeliverHint { .. }
             | Message::Timer(Timer::Handoff) => Queue::Handoff,
             Message::Inbound { service: Service::Gossip, .. } => Queue::Gossip,
@@ -572,6 +576,7 @@ impl Process {
             Message::StoreHints { hints } => self.store_hints(hints, step),
             Message::HintAnswered { target, ticket, outcome } => self.hint_answered(target, ticket, outcome, step),
             Message::HintsLook { target } => self.hints_look(target, step),
+            Message::FindOwed { reply } => reply.send(self.handoff.service.first_owed()),
             Message::HintsTick => self.hints_tick(step),
             Message::Streaming { event } => self.streaming(*event, step),
             Message::SettleReplica { shard, reply } => step.later.push((0, Message::Settle { shard, reply })),

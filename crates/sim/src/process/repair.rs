@@ -1,6 +1,8 @@
 //! The actor of anti-entropy (`repair/src/actor.rs`).
 
 use super::{Message, Out, Process, Seen, Step};
+use kula_actor::{FanIn, Lost, Reply};
+use kula_catalog::{AdvanceSeals, CatalogError, Change, Changed};
 use kula_repair::{
     incomplete, limits,
     machine::{Effect, Event, View},
@@ -53,6 +55,28 @@ impl Process {
             }
             Effect::Wake { after, reply } => step.later.push((micros(after), Message::RepairWoken { reply })),
             Effect::Store(state) => drop(incomplete::store(&self.storage.disk, &state)),
+            Effect::DrainRequests { reply } => {
+                let all = FanIn::new(reply);
+                for index in 0..self.coordinators.len() {
+                    let event = Box::new(kula_coordinator::machine::Event::Barrier { reply: all.reply(|()| true) });
+                    step.later.push((0, Message::Coordinator { index, event }));
+                }
+            }
+            Effect::SettleReplicas { reply } => {
+                let all = FanIn::new(reply);
+                for shard in 0..self.replicas.len() {
+                    step.later.push((0, Message::SettleReplica { shard, reply: all.reply(|()| true) }));
+                }
+            }
+            Effect::FindOwed { reply } => step.later.push((0, Message::FindOwed { reply })),
+            Effect::AdvanceSeals(AdvanceSeals { tables, seal, reply }) => {
+                let reply = Reply::new(move |answer: Result<Result<Changed, CatalogError>, Lost>| {
+                    if let Ok(answer) = answer {
+                        reply.send(answer.map(drop));
+                    }
+                });
+                step.later.push((0, Message::CatalogAsk { change: Change::AdvanceSeals { tables, seal }, reply }));
+            }
             Effect::Note(note) => step.outs.push(Out::Seen(Seen::Repair(note))),
             // The run asks the machine for its ranges, and simulated hand-off counts no hints as not kept.
             Effect::Publish(_) | Effect::CaughtUp { .. } => {}

@@ -6,6 +6,7 @@ pub mod link;
 pub mod repair;
 pub mod replica;
 pub mod ring;
+pub mod seal;
 pub mod status;
 pub mod streaming;
 pub mod tasks;

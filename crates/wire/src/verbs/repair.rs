@@ -7,7 +7,7 @@ use crate::{
     blob::Blob,
     verb::{Lane, Verb},
 };
-use kula_types::{TableId, Timestamp, Token};
+use kula_types::{Seal, TableId, Timestamp, Token};
 use serde::{Deserialize, Serialize};
 
 /// The facts on which two nodes must agree before their data can be compared.
@@ -17,6 +17,7 @@ pub struct Scope {
     pub table: TableId,
     /// Time of the table's latest truncate.
     pub truncated: Option<Timestamp>,
+    pub seal: Seal,
 }
 
 /// Why a request was not served. Nothing has changed, except perhaps after a `Push`.

@@ -5,7 +5,7 @@ use crate::{
     blob::Blob,
     verb::{Lane, Verb},
 };
-use kula_types::{Actor, Dot, NodeId, TableId, Timestamp, Token};
+use kula_types::{Actor, Dot, NodeId, SealVersion, TableId, Timestamp, Token};
 use serde::{Deserialize, Serialize};
 use std::ops::Bound;
 
@@ -40,8 +40,12 @@ pub enum Origin {
         age_us: Option<u64>,
     },
     Hint,
+    /// Read repair of a table without a fence.
     Repair,
     Stream,
+    /// Read repair, with the version of the table's seal from before the read.
+    RepairUnder(SealVersion),
+    Comparison(SealVersion),
 }
 
 /// `Apply` to the one owner that looks for lost writes. A node of an earlier version does not know this verb, so its
@@ -210,6 +214,7 @@ pub enum Refused {
     Closed,
     Fenced,
     TriedBefore,
+    StaleSeal,
 }
 
 pub type Answer = Result<Served, Refused>;

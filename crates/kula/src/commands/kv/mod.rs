@@ -5,6 +5,7 @@ mod lost;
 mod resolve;
 mod shown;
 mod summary;
+mod tombstone;
 
 use crate::{
     cli::{Del, Get, Global, Keyed, Output, Put},
@@ -21,6 +22,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 pub use resolve::resolve;
 use std::io::{IsTerminal, Read};
 use summary::{context, explained, summary};
+pub use tombstone::tombstone;
 
 /// Escapes all characters of a key in a path except the unreserved ones (RFC 3986).
 const PLAIN: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');

@@ -1,0 +1,159 @@
+//! Writes and reads of a table that has a seal (`docs/mechanism/seal.md`, rules 1 and 4).
+
+use crate::{
+    ClientDate, CoordinatorError, Read, Write,
+    fixture::{Coordinator, Double, WALL_START, answered, get, node, put, ring},
+    machine::{Effect, Event},
+};
+use kula_actor::Reply;
+use kula_lattice::{Join, Mutation, OpId};
+use kula_placement::ReadRepair;
+use kula_replica::{Op, Origin, ReplicaError};
+use kula_types::{Horizon, Seal, SealVersion, Timestamp};
+use std::{collections::VecDeque, time::Duration};
+
+/// Ahead of the coordinator's clock, which lags.
+const DATE: i64 = WALL_START + 500;
+
+struct Cluster {
+    coordinator: Coordinator,
+    owners: [Double; 3],
+    /// The mutations that reached an owner.
+    applied: Vec<(Mutation, Origin)>,
+    /// Owners refuse repairs with a lower version.
+    owners_know: SealVersion,
+}
+
+fn at(micros: i64) -> Timestamp {
+    Timestamp::from_micros(micros).unwrap()
+}
+
+fn horizon() -> Option<Horizon> {
+    Some(Horizon { epoch: 7, date: at(DATE) })
+}
+
+impl Cluster {
+    fn new() -> Cluster {
+        let coordinator = Coordinator::new(1, 1, 0, ring(1, 3, 3, ReadRepair::Blocking));
+        Cluster { coordinator, owners: Default::default(), applied: Vec::new(), owners_know: SealVersion(0) }
+    }
+
+    fn advance(&mut self, seal: Seal) {
+        let schema = &mut self.coordinator.schema;
+        let tables: Vec<_> = schema.tables().map(|table| table.id).collect();
+        schema.join(schema.advance_seals(&tables, seal));
+    }
+
+    /// Serves all sends, and returns the other effects.
+    fn serve(&mut self, effects: Vec<Effect>) -> Vec<Effect> {
+        let (mut effects, mut others) = (VecDeque::from(effects), Vec::new());
+        while let Some(effect) = effects.pop_front() {
+            let Effect::Send { to, tag, fence, op, .. } = effect else {
+                others.push(effect);
+                continue;
+            };
+            let owner = (0..3).find(|index| node(index + 1) == to).unwrap();
+            let served = match &op {
+                Op::Apply { origin: Origin::Repair(known), .. } if *known < self.owners_know => {
+                    Err(ReplicaError::StaleSeal)
+                }
+                Op::Apply { mutation, origin } => {
+                    self.applied.push((Mutation::decode(mutation).unwrap(), *origin));
+                    self.owners[owner].serve(fence, &op)
+                }
+                _ => self.owners[owner].serve(fence, &op),
+            };
+            effects.extend(self.coordinator.step(Event::Replied { tag, answer: answered(served) }));
+        }
+        others
+    }
+
+    fn write(&mut self, write: Write) -> Result<crate::WriteAnswer, CoordinatorError> {
+        self.applied.clear();
+        let (_, effects) = self.coordinator.write(write);
+        let answer = |effect| if let Effect::AnswerWrite { answer, .. } = effect { Some(answer) } else { None };
+        self.serve(effects).into_iter().find_map(answer).unwrap()
+    }
+
+    fn read(&mut self, read: Read) -> Vec<Effect> {
+        self.applied.clear();
+        let (_, effects) = self.coordinator.read(read);
+        self.serve(effects)
+    }
+}
+
+fn is_answered(effects: &[Effect]) -> bool {
+    effects.iter().any(|effect| matches!(effect, Effect::AnswerRead { answer: Ok(_), .. }))
+}
+
+#[test]
+fn no_new_write_reaches_below_an_opened_round_even_with_a_clock_that_lags() {
+    let mut cluster = Cluster::new();
+    cluster.advance(Seal { opened: horizon(), ..Seal::default() });
+    let of_driver = Write { timestamp: Some(ClientDate::OfRequest(at(WALL_START))), ..put("lww", "b", "v") };
+    for write in [put("default", "a", "v"), put("lww", "a", "v"), of_driver] {
+        cluster.write(write).unwrap();
+        assert!(!cluster.applied[0].0.delta.reaches_below(horizon().unwrap()), "{:?}", cluster.applied[0]);
+    }
+}
+
+#[test]
+fn a_clients_own_date_is_refused_from_the_fence_on_and_nothing_is_sent() {
+    let mut cluster = Cluster::new();
+    let dated = |micros| Write { timestamp: Some(ClientDate::Fixed(at(micros))), ..put("lww", "k", "v") };
+    cluster.advance(Seal { opened: horizon(), ..Seal::default() });
+    assert!(cluster.write(dated(DATE)).is_ok(), "logged batches from before the round must still end");
+    cluster.advance(Seal { fenced: horizon(), ..Seal::default() });
+    assert!(matches!(cluster.write(dated(DATE)), Err(CoordinatorError::BelowSeal { date }) if date == at(DATE)));
+    assert!(cluster.applied.is_empty());
+    assert!(cluster.write(dated(DATE + 1)).is_ok());
+}
+
+#[test]
+fn a_retry_from_before_the_fence_is_never_sent_and_done_once_enough_owners_have_the_first_try() {
+    let mut cluster = Cluster::new();
+    let request = || Write { op_id: Some(OpId([1; 16])), ..put("default", "k", "v") };
+    cluster.write(request()).unwrap();
+    cluster.advance(Seal { fenced: horizon(), ..Seal::default() });
+    assert!(cluster.write(request()).is_ok() && cluster.applied.is_empty());
+    cluster.owners[1..].iter_mut().for_each(|owner| owner.partitions.clear());
+    assert!(matches!(cluster.write(request()), Err(CoordinatorError::Timeout { acked: 1, .. })));
+    cluster.advance(Seal { sealed: horizon(), ..Seal::default() });
+    assert!(cluster.write(request()).is_ok() && cluster.applied.is_empty());
+}
+
+#[test]
+fn a_read_whose_repair_is_refused_reads_again_under_the_new_seal() {
+    let mut cluster = Cluster::new();
+    cluster.write(put("lww", "k", "v")).unwrap();
+    cluster.owners[0].partitions.clear();
+    cluster.owners_know = SealVersion(14);
+    assert!(!is_answered(&cluster.read(get("lww", "k"))));
+    // The value was deleted meanwhile, and its tombstone is purged.
+    cluster.owners.iter_mut().for_each(|owner| owner.partitions.clear());
+    cluster.advance(Seal { sealed: horizon(), ..Seal::default() });
+    cluster.coordinator.advance(Duration::from_secs(1));
+    let effects = cluster.coordinator.wake();
+    assert!(is_answered(&cluster.serve(effects)));
+    assert!(cluster.applied.is_empty(), "{:?}", cluster.applied);
+}
+
+#[test]
+fn a_context_whose_versions_are_purged_is_met() {
+    let mut cluster = Cluster::new();
+    let context = cluster.write(put("default", "k", "v")).unwrap().context;
+    cluster.owners.iter_mut().for_each(|owner| owner.partitions.clear());
+    assert!(!is_answered(&cluster.read(Read { context: context.clone(), ..get("default", "k") })));
+    cluster.advance(Seal { sealed: horizon(), ..Seal::default() });
+    assert!(is_answered(&cluster.read(Read { context, ..get("default", "k") })));
+}
+
+#[test]
+fn a_barrier_waits_for_the_requests_from_before_it_and_for_no_later_one() {
+    let mut cluster = Cluster::new();
+    let has_passed = |effects: &[Effect]| effects.iter().any(|effect| matches!(effect, Effect::BarrierPassed { .. }));
+    let (_, before) = cluster.coordinator.write(put("lww", "a", "v"));
+    assert!(!has_passed(&cluster.coordinator.step(Event::Barrier { reply: Reply::ignored() })));
+    cluster.coordinator.write(put("lww", "b", "v"));
+    assert!(has_passed(&cluster.serve(before)));
+}

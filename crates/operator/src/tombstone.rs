@@ -1,0 +1,104 @@
+//! Why a key's tombstones are still kept (`docs/mechanism/seal.md`).
+
+use crate::{Operator, OperatorError, limits};
+use kula_clock::Clock;
+use kula_kv::{Target, row};
+use kula_lattice::{Partition, Slice};
+use kula_placement::Ring;
+use kula_replica::{Fence, Op, Wanted};
+use kula_schema::Table;
+use kula_types::{Horizon, Mono, Timestamp};
+use kula_wire::verbs::seal::{AskRounds, Rounds};
+use serde::Serialize;
+use std::time::Duration;
+
+/// The answer of `GET /v1/tombstone/{keyspace}/{table}/{key}`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct TombstoneView {
+    /// Whether this node has a tombstone, an expired value or a dead dot of the key that no seal covers.
+    pub is_kept: bool,
+    /// Date of the table's seal in RFC 3339; None before the first round.
+    pub sealed_until: Option<String>,
+    /// The first thing in the way, as a sentence.
+    pub why: String,
+}
+
+impl Operator {
+    /// Says what keeps this node from dropping the tombstones of a key that it owns.
+    pub async fn tombstone(&self, target: Target, deadline: Mono) -> Result<TombstoneView, OperatorError> {
+        let parts = self.parts();
+        let (ring, schema, now) = (parts.ring.load(), parts.schema.load(), parts.clock.wall());
+        let table = schema.resolve(&target.keyspace, &target.table)?;
+        let key = row::stored_key(&table, target.key).map_err(|error| OperatorError::Key(Box::new(error)))?;
+        self.check_owner(&ring, &table, &key)?;
+        let token = ring.token(&key);
+        let read = Op::Read { of_guests: false, table: table.id, key, slice: Slice::all(), wanted: Wanted::Data, now };
+        let is_kept = has_tombstone(self.read_own(token, Fence::of(ring.version), read, deadline).await?, &table, now);
+        let why = if !is_kept {
+            "no tombstone is kept: there is none, or it is sealed and goes with the next merge (`kula compact`)".into()
+        } else if !kula_repair::is_in_rounds(&ring, &schema, &table) {
+            "the table is in no round: anti_entropy is off in its keyspace, or it is the batch log".into()
+        } else {
+            self.rounds_in_words(&ring, &table).await
+        };
+        Ok(TombstoneView { is_kept, sealed_until: table.seal.sealed.map(|sealed| sealed.date.to_rfc3339()), why })
+    }
+
+    async fn rounds_in_words(&self, ring: &Ring, table: &Table) -> String {
+        let parts = self.parts();
+        let leader = kula_repair::leader(ring).unwrap_or(parts.me);
+        let rounds = if leader == parts.me {
+            Some(Rounds::clone(&parts.repair.rounds.load()))
+        } else {
+            let deadline = parts.clock.mono().after(limits::VIEW_TIMEOUT);
+            self.peers().ask_all([leader], &AskRounds, deadline).await.remove(&leader).and_then(Result::ok)
+        };
+        in_words(rounds, ring, &ring.name_of(leader), table.seal.sealed)
+    }
+}
+
+/// Whether a seal of everything up to `now` would drop something.
+fn has_tombstone(partition: Partition, table: &Table, now: Timestamp) -> bool {
+    let normal = partition.normal(table.floor());
+    let mut purged = normal.clone();
+    purged.purge(table.floor(), Horizon { epoch: u32::MAX, date: now });
+    purged != normal
+}
+
+/// `rounds` is None if the leader did not answer.
+fn in_words(rounds: Option<Rounds>, ring: &Ring, leader: &str, sealed: Option<Horizon>) -> String {
+    let Some(Rounds { interval_ms, blocked }) = rounds else {
+        return format!("{leader} leads the rounds and cannot be reached; start it, or replace it");
+    };
+    let Some(interval) = interval_ms.map(Duration::from_millis) else {
+        return format!("rounds are off: set repair.seal_interval on all nodes ({leader} leads them)");
+    };
+    if let Some(blocked) = blocked {
+        return format!("the round waits: {}", kula_repair::describe(blocked, ring));
+    }
+    let next = sealed.map_or("is under way".into(), |sealed| {
+        format!("begins at {}", sealed.date.saturating_add(2 * interval).to_rfc3339())
+    });
+    let age = kula_types::span::text(interval);
+    format!("a round seals what is older than {age}, and siblings that were written before it; the next one {next}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use kula_lattice::{Cell, CellId};
+    use kula_schema::Schema;
+    use kula_types::{Actor, ClusteringKey, ColumnId, Dot, Key};
+
+    #[test]
+    fn a_delete_is_a_tombstone_and_a_value_or_a_truncate_is_none() {
+        let at = |micros| Timestamp::from_micros(micros).unwrap();
+        let mut table = Table::clone(&Schema::first().resolve("kv", "default").unwrap());
+        let of = |cell| Partition::of_cell(ClusteringKey::default(), CellId::simple(ColumnId(7)), cell);
+        let value = Cell::put(Key::of(at(5), Dot::new(Actor(1), 0, 1).unwrap()), None, "v".into());
+        assert!(has_tombstone(of(Cell::delete(at(5))), &table, at(9)));
+        assert!(!has_tombstone(of(value), &table, at(9)));
+        table.truncated = Some(at(5));
+        assert!(!has_tombstone(Partition { floor: table.floor(), ..Partition::default() }, &table, at(9)));
+    }
+}

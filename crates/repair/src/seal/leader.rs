@@ -1,0 +1,116 @@
+//! The leader's part of a round. A leader that dies leaves nothing to undo: the next round has a higher horizon.
+
+use super::{do_step, is_in_rounds, leader};
+use crate::{limits, machine::Note, node::Node};
+use futures::future::join_all;
+use kula_types::{NodeId, Seal, TableId, Timestamp};
+use kula_wire::verbs::seal::{Blocked, Blocker, DoStep, Incarnation, Round, Step};
+use std::time::Duration;
+
+/// Whether this node leads, and the last sealed round began an interval ago. The dates in the schema decide, so restarts of
+/// the leader do not put rounds off.
+pub fn is_due(node: &Node, interval: Duration) -> bool {
+    let leads = leader(&node.ring()) == Some(node.me);
+    let last = node.schema().tables().filter_map(|table| table.seal.sealed).max();
+    leads && last.is_none_or(|last| last.date.saturating_add(2 * interval) <= node.wall.get())
+}
+
+/// Runs one round, whose horizon lies `interval` in the past.
+pub async fn lead(node: &Node, interval: Duration) -> Result<(), Blocked> {
+    let Some(round) = next_round(node, node.wall.get().saturating_sub(interval)) else { return Ok(()) };
+    let (horizon, members) = (Some(round.horizon), node.ring().nodes.iter().map(|member| member.id).collect());
+    let mut leader = Leader { node, round, members, incarnations: Vec::new() };
+
+    leader.on_all(Step::Check).await?;
+    leader.publish(Seal { opened: horizon, ..Seal::default() }).await?;
+    leader.on_all(Step::DrainRequests).await?;
+    leader.on_all(Step::DrainBatches).await?;
+    leader.on_all(Step::DrainHints).await?;
+    leader.publish(Seal { fenced: horizon, ..Seal::default() }).await?;
+    leader.on_all(Step::Settle).await?;
+    leader.on_all(Step::Compare).await?;
+    leader.on_all(Step::Confirm).await?;
+    leader.publish(Seal { sealed: horizon, ..Seal::default() }).await?;
+    node.note(Note::Sealed { horizon: leader.round.horizon });
+    Ok(())
+}
+
+fn next_round(node: &Node, date: Timestamp) -> Option<Round> {
+    let (ring, schema) = (node.ring(), node.schema());
+    let tables: Vec<TableId> = schema.tables().filter(|it| is_in_rounds(&ring, &schema, it)).map(|it| it.id).collect();
+    let mut highest = Seal::default();
+    schema.tables().for_each(|table| highest.join(table.seal));
+    let horizon = highest.next_horizon(date).filter(|_| !tables.is_empty())?;
+    Some(Round { ring_version: ring.version, horizon, tables })
+}
+
+struct Leader<'a> {
+    node: &'a Node,
+    round: Round,
+    members: Vec<NodeId>,
+    /// By member: its answer to the first step.
+    incarnations: Vec<Incarnation>,
+}
+
+impl Leader<'_> {
+    async fn publish(&self, seal: Seal) -> Result<(), Blocked> {
+        let is_stored = self.node.advance_seals(&self.round.tables, seal).await;
+        if is_stored { Ok(()) } else { Err(Blocked { member: self.node.me, by: Blocker::Busy }) }
+    }
+
+    /// Has every member do a step. Members that are only not ready yet are asked again, for as long as it takes.
+    async fn on_all(&mut self, step: Step) -> Result<(), Blocked> {
+        let (mut left, mut wait) = ((0..self.members.len()).collect::<Vec<usize>>(), limits::RETRY);
+        loop {
+            let answers = join_all(left.iter().map(|index| self.ask(self.members[*index], step))).await;
+            let mut first_blocked = None;
+            for (index, answer) in std::mem::take(&mut left).into_iter().zip(answers) {
+                let member = self.members[index];
+                match answer {
+                    Ok(incarnation) if step == Step::Check => self.incarnations.push(incarnation),
+                    Ok(incarnation) if incarnation == self.incarnations[index] => {}
+                    Ok(_) => return Err(Blocked { member, by: Blocker::OtherIncarnation }),
+                    Err(by) if step == Step::Check || !passes(by) => return Err(Blocked { member, by }),
+                    Err(by) => {
+                        first_blocked.get_or_insert(Blocked { member, by });
+                        left.push(index);
+                    }
+                }
+            }
+            let Some(blocked) = first_blocked else { return Ok(()) };
+            if wait >= limits::SEAL_POLL_MAX {
+                self.node.note(Note::SealBlocked(blocked));
+            }
+            self.node.sleep(wait).await;
+            wait = (2 * wait).min(limits::SEAL_POLL_MAX);
+        }
+    }
+
+    async fn ask(&self, member: NodeId, step: Step) -> Result<Incarnation, Blocker> {
+        let request = DoStep { round: self.round.clone(), step };
+        if member == self.node.me {
+            return do_step(self.node, request).await;
+        }
+        self.node.ask(member, &request).await.map_or(Err(Blocker::Unreachable), |received| received.answer)
+    }
+}
+
+/// Whether the round can go on once the cause has passed.
+fn passes(blocker: Blocker) -> bool {
+    match blocker {
+        Blocker::SchemaBehind
+        | Blocker::Requests
+        | Blocker::Batches
+        | Blocker::Hints { .. }
+        | Blocker::Comparing
+        | Blocker::ComparisonFailed { .. }
+        | Blocker::Busy => true,
+        Blocker::Unreachable
+        | Blocker::OtherRing
+        | Blocker::OtherRound
+        | Blocker::DateAhead
+        | Blocker::Incomplete
+        | Blocker::ForeignData
+        | Blocker::OtherIncarnation => false,
+    }
+}

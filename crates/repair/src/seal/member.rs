@@ -1,0 +1,202 @@
+//! A member's part of a round. Every step ends soon, with a `Blocker` if its condition does not hold yet.
+
+use crate::{
+    heal, limits,
+    local::{Budget, Keys, Local},
+    machine::Effect,
+    node::Node,
+    owners,
+    pass::Pass,
+};
+use futures::future::{Either, select};
+use kula_actor::Reply;
+use kula_schema::Table;
+use kula_storage::engine::{IncompleteReads, TokenSet, sstable::TokenSpan};
+use kula_types::{DecoratedKey, Horizon, Mono, NodeId, Seal};
+use kula_wire::verbs::seal::{Blocker, DoStep, Incarnation, Round, Step};
+use std::pin::pin;
+
+/// The comparisons of a round that this node leads. They outlast a request, so the machine runs them as a task.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Comparison {
+    #[default]
+    None,
+    Wanted(Round),
+    Running,
+    Complete(Horizon),
+    Failed {
+        peer: NodeId,
+        again_at: Mono,
+    },
+}
+
+pub async fn do_step(node: &Node, DoStep { round, step }: DoStep) -> Result<Incarnation, Blocker> {
+    check_ring(node, &round)?;
+    match step {
+        Step::Check => {
+            check_horizon(node, &round)?;
+            check_data(node, &round).await?;
+        }
+        Step::DrainRequests => {
+            check_phase(node, &round, |seal| seal.opened)?;
+            drain_requests(node).await?;
+        }
+        Step::DrainBatches => drain_batches(node).await?,
+        Step::DrainHints => {
+            // Replicas pass guests on to hand-off, so they come first.
+            settle_replicas(node).await?;
+            check_hints(node).await?;
+        }
+        Step::Settle => {
+            check_phase(node, &round, |seal| seal.fenced)?;
+            settle_replicas(node).await?;
+        }
+        Step::Compare => compared(node, &round)?,
+        Step::Confirm => {
+            // A read that has an owner's value from before the comparison must not get another's answer from after the purge.
+            drain_requests(node).await?;
+            // A log that is synced by periods has acknowledged the compared rows before they are durable.
+            if !heal::flush(node).await {
+                return Err(Blocker::Busy);
+            }
+            check_data(node, &round).await?;
+        }
+    }
+    check_ring(node, &round)?;
+    Ok(node.incarnation.get())
+}
+
+fn check_ring(node: &Node, round: &Round) -> Result<(), Blocker> {
+    let ring = node.ring();
+    if ring.version != round.ring_version || ring.transfer.is_some() {
+        return Err(Blocker::OtherRing);
+    }
+    if heal::is_needed(node) { Err(Blocker::Incomplete) } else { Ok(()) }
+}
+
+/// A horizon that is ahead of the clocks would drag the dates of all later writes along.
+fn check_horizon(node: &Node, round: &Round) -> Result<(), Blocker> {
+    if node.schema().tables().any(|table| table.seal.epoch() >= round.horizon.epoch) {
+        return Err(Blocker::OtherRound);
+    }
+    if round.horizon.date > node.wall.get() { Err(Blocker::DateAhead) } else { Ok(()) }
+}
+
+fn check_phase(node: &Node, round: &Round, phase: impl Fn(&Seal) -> Option<Horizon>) -> Result<(), Blocker> {
+    let schema = node.schema();
+    for id in round.tables.iter().filter(|id| !schema.is_dropped(**id)) {
+        let seal = schema.table(*id).ok_or(Blocker::SchemaBehind)?.seal;
+        if seal.opened > Some(round.horizon) {
+            return Err(Blocker::OtherRound);
+        }
+        if phase(&seal) < Some(round.horizon) {
+            return Err(Blocker::SchemaBehind);
+        }
+    }
+    Ok(())
+}
+
+/// Data outside the ranges of this node is in no comparison, and would show again if the node got such a range back.
+async fn check_data(node: &Node, round: &Round) -> Result<(), Blocker> {
+    if heal::inspect(node).await.is_any() {
+        return Err(Blocker::Incomplete);
+    }
+    let (ring, schema) = (node.ring(), node.schema());
+    for table in round.tables.iter().filter_map(|id| schema.table(*id)) {
+        let foreign = TokenSet::from(TokenSpan::ALL).without(&owners::owned(&ring, table, node.me));
+        for tokens in foreign.spans() {
+            let mut keys = Keys { after: DecoratedKey::before(tokens.first), last: tokens.last };
+            loop {
+                let listed = local(node, table).list(&keys, &mut Budget::of_an_answer()).await;
+                let listing = listed.map_err(|_| Blocker::Busy)?;
+                if !listing.keys.is_empty() {
+                    return Err(Blocker::ForeignData);
+                }
+                let Some(through) = listing.through else { break };
+                keys.after = through;
+            }
+        }
+    }
+    Ok(())
+}
+
+fn local<'a>(node: &'a Node, table: &Table) -> Local<'a> {
+    Local { node, scope: node.scope(table), incomplete: IncompleteReads::Refused }
+}
+
+async fn drain_requests(node: &Node) -> Result<(), Blocker> {
+    let (reply, drained) = Reply::pair();
+    node.effect(Effect::DrainRequests { reply });
+    match select(drained, pin!(node.sleep(limits::SEAL_STEP_MAX))).await {
+        Either::Left((Ok(true), _)) => Ok(()),
+        Either::Left(_) | Either::Right(_) => Err(Blocker::Requests),
+    }
+}
+
+async fn settle_replicas(node: &Node) -> Result<(), Blocker> {
+    let (reply, settled) = Reply::pair();
+    node.effect(Effect::SettleReplicas { reply });
+    if settled.await == Ok(true) { Ok(()) } else { Err(Blocker::Busy) }
+}
+
+async fn check_hints(node: &Node) -> Result<(), Blocker> {
+    let (reply, owed) = Reply::pair();
+    node.effect(Effect::FindOwed { reply });
+    owed.await.map_err(|_| Blocker::Busy)?.map_or(Ok(()), |target| Err(Blocker::Hints { target }))
+}
+
+/// Waits for the records that are in this node's part of the batch log now. Later ones are dated above the horizon.
+async fn drain_batches(node: &Node) -> Result<(), Blocker> {
+    let Some(log) = node.schema().batch_log() else { return Ok(()) };
+    let until = node.now.get().after(limits::SEAL_STEP_MAX);
+    let mut waiting = local(node, &log).value_dates().await.map_err(|_| Blocker::Busy)?;
+    while !waiting.is_empty() {
+        if node.now.get() >= until {
+            return Err(Blocker::Batches);
+        }
+        node.sleep(limits::RETRY).await;
+        let records = local(node, &log).value_dates().await.map_err(|_| Blocker::Busy)?;
+        waiting.retain(|slot, date| records.get(slot) == Some(date));
+    }
+    Ok(())
+}
+
+/// Whether this round's comparisons are complete. Asks for them if none is running.
+fn compared(node: &Node, round: &Round) -> Result<(), Blocker> {
+    check_phase(node, round, |seal| seal.fenced)?;
+    let mut comparison = node.comparison.borrow_mut();
+    match *comparison {
+        Comparison::Complete(horizon) if horizon == round.horizon => return Ok(()),
+        Comparison::Failed { peer, again_at } if node.now.get() < again_at => {
+            return Err(Blocker::ComparisonFailed { peer });
+        }
+        Comparison::Running => {}
+        Comparison::None | Comparison::Wanted(_) | Comparison::Complete(_) | Comparison::Failed { .. } => {
+            *comparison = Comparison::Wanted(round.clone());
+        }
+    }
+    Err(Blocker::Comparing)
+}
+
+impl Comparison {
+    /// The round whose comparisons must begin now. They count as running from then on.
+    pub fn begin(&mut self) -> Option<Round> {
+        let Comparison::Wanted(round) = self.clone() else { return None };
+        *self = Comparison::Running;
+        Some(round)
+    }
+
+    /// Compares the round's tables with each peer of a higher id. The passes are new, because one that began before the fence
+    /// may have missed a write.
+    pub async fn run(node: &Node, round: Round) {
+        let mut outcome = Comparison::Complete(round.horizon);
+        for peer in node.peers().into_iter().filter(|peer| node.me < *peer) {
+            let mut pass = Pass::new(peer, round.tables.clone());
+            if pass.run(node, None).await.is_err() || pass.skipped.is_some() {
+                outcome = Comparison::Failed { peer, again_at: node.now.get().after(limits::HEAL_RETRY) };
+                break;
+            }
+        }
+        node.comparison.replace(outcome);
+    }
+}

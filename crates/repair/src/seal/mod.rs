@@ -1,0 +1,48 @@
+//! Rounds that prove when tombstones may be dropped (`docs/mechanism/seal.md`).
+//!
+//! One member leads (`leader.rs`): it publishes the phases through the schema, and between them has every member do the same
+//! step (`member.rs`).
+
+mod leader;
+mod member;
+
+pub use leader::{is_due, lead};
+pub use member::{Comparison, do_step};
+
+use kula_placement::Ring;
+use kula_schema::{Schema, Table};
+use kula_types::NodeId;
+use kula_wire::verbs::seal::{Blocked, Blocker};
+
+/// The member that leads the rounds.
+pub fn leader(ring: &Ring) -> Option<NodeId> {
+    ring.nodes.iter().map(|member| member.id).min()
+}
+
+/// Whether rounds seal the table. The batch log is left out: its records are cleared with their old dates, and it reuses its
+/// keys.
+pub fn is_in_rounds(ring: &Ring, schema: &Schema, table: &Table) -> bool {
+    let is_compared = ring.settings(&table.keyspace).is_some_and(|settings| settings.anti_entropy);
+    is_compared && schema.batch_log().is_none_or(|log| log.id != table.id)
+}
+
+/// A sentence for operators, with the names of nodes.
+pub fn describe(Blocked { member, by }: Blocked, ring: &Ring) -> String {
+    let why = match by {
+        Blocker::Unreachable => "cannot be reached; start it, or replace it".into(),
+        Blocker::OtherRing => "has another ring, or data is being moved".into(),
+        Blocker::OtherRound => "knows a later round".into(),
+        Blocker::DateAhead => "has a clock that lags by more than repair.seal_interval".into(),
+        Blocker::Incomplete => "has damaged or incomplete ranges".into(),
+        Blocker::ForeignData => "has not cleaned up ranges that it no longer owns".into(),
+        Blocker::OtherIncarnation => "has restarted or found damage during the round".into(),
+        Blocker::SchemaBehind => "does not have the latest schema".into(),
+        Blocker::Requests => "has requests from before the round".into(),
+        Blocker::Batches => "has logged batches that are not finished".into(),
+        Blocker::Hints { target } => format!("has hints for {}", ring.name_of(target)),
+        Blocker::Comparing => "is comparing its data".into(),
+        Blocker::ComparisonFailed { peer } => format!("could not compare everything with {}", ring.name_of(peer)),
+        Blocker::Busy => "is busy".into(),
+    };
+    format!("{} {why}", ring.name_of(member))
+}

@@ -1,0 +1,129 @@
+//! Rounds of the seal: what they bring about, and what holds them up.
+
+use super::{
+    cluster::{Cluster, at, id},
+    value,
+};
+use crate::{RepairConfig, describe, machine::Note};
+use kula_lattice::Partition;
+use kula_storage::engine::Incomplete;
+use kula_types::{Key, Seal};
+use kula_wire::verbs::seal::{Blocked, Blocker};
+use std::time::Duration;
+
+const INTERVAL: Duration = Duration::from_secs(2);
+/// Time for some rounds, and too short for a comparison in the background.
+const WHILE: Duration = Duration::from_secs(8);
+
+fn cluster(members: usize, rf: u32) -> Cluster {
+    Cluster::with_config(members, rf, RepairConfig { seal_interval: Some(INTERVAL), ..RepairConfig::default() })
+}
+
+fn delete(micros: i64) -> Partition {
+    Partition { floor: Some(Key::delete_at(at(micros))), ..Partition::default() }
+}
+
+fn seal(cluster: &Cluster) -> Seal {
+    cluster.schema.table(cluster.table).unwrap().seal
+}
+
+fn blocked(cluster: &Cluster) -> Vec<Blocked> {
+    let of = |note: &Note| if let Note::SealBlocked(blocked) = note { Some(*blocked) } else { None };
+    cluster.members[0].notes.iter().filter_map(of).collect()
+}
+
+fn shows(cluster: &Cluster, member: usize, key: u32) -> bool {
+    cluster.read(member, key).unwrap().has_values()
+}
+
+#[test]
+fn a_round_brings_a_delete_to_every_owner_before_it_seals() {
+    let mut cluster = cluster(3, 3);
+    cluster.write(&[0, 1, 2], 1, value(1));
+    cluster.write(&[1], 1, delete(2));
+    cluster.write(&[2], 2, value(1));
+    cluster.run_for(WHILE);
+    assert!(seal(&cluster).sealed.is_some_and(|sealed| sealed.date >= at(2)));
+    for member in 0..3 {
+        assert_eq!((cluster.read(member, 1).unwrap(), shows(&cluster, member, 2)), (Partition::default(), true));
+    }
+}
+
+#[test]
+fn a_sole_member_seals_by_itself_and_without_an_interval_nobody_does() {
+    for (mut cluster, is_sealed) in [(cluster(1, 1), true), (Cluster::new(1, 1), false)] {
+        cluster.write(&[0], 1, delete(2));
+        cluster.run_for(WHILE);
+        assert_eq!(cluster.read(0, 1).unwrap().is_empty(), is_sealed);
+    }
+}
+
+#[test]
+fn a_member_that_is_away_holds_up_the_round_before_anything_is_published() {
+    let mut cluster = cluster(3, 3);
+    cluster.members[2].is_up = false;
+    cluster.run_for(WHILE);
+    assert_eq!(seal(&cluster), Seal::default());
+    assert_eq!(describe(blocked(&cluster)[0], &cluster.ring), "n3 cannot be reached; start it, or replace it");
+}
+
+#[test]
+fn hints_hold_up_the_fence_and_the_same_round_goes_on_once_they_are_delivered() {
+    let mut cluster = cluster(3, 3);
+    cluster.members[1].owed = Some(id(2));
+    cluster.run_for(WHILE);
+    assert_eq!((seal(&cluster).epoch(), seal(&cluster).fenced), (1, None));
+    assert_eq!(describe(blocked(&cluster)[0], &cluster.ring), "n2 has hints for n3");
+    cluster.members[1].owed = None;
+    cluster.run_for(WHILE);
+    assert!(cluster.members[0].notes.iter().any(|note| matches!(note, Note::Sealed { horizon } if horizon.epoch == 1)));
+}
+
+#[test]
+fn a_member_that_restarts_ends_the_round() {
+    let mut cluster = cluster(3, 3);
+    cluster.members[1].owed = Some(id(2));
+    cluster.run_for(WHILE);
+    cluster.restart(2, Incomplete::default());
+    cluster.members[1].owed = None;
+    cluster.run_for(WHILE);
+    assert!(blocked(&cluster).contains(&Blocked { member: id(2), by: Blocker::OtherIncarnation }));
+    let first = cluster.members[0].notes.iter().find(|note| matches!(note, Note::Sealed { .. }));
+    assert!(matches!(first, Some(Note::Sealed { horizon }) if horizon.epoch == 2), "{first:?}");
+}
+
+#[test]
+fn data_of_a_range_that_a_member_does_not_own_holds_up_the_round() {
+    let mut cluster = cluster(3, 1);
+    cluster.write(&[0, 1, 2], 1, value(1));
+    cluster.run_for(WHILE);
+    assert_eq!((seal(&cluster), blocked(&cluster)[0].by), (Seal::default(), Blocker::ForeignData));
+}
+
+/// Key 1 is deleted and its tombstone purged. Then the last member comes back with the value.
+fn restored_after_a_seal() -> Cluster {
+    let mut cluster = cluster(3, 3);
+    cluster.write(&[0, 1, 2], 2, value(1));
+    cluster.run_for(WHILE);
+    cluster.write(&[2], 1, value(1));
+    cluster.members.iter_mut().for_each(|member| member.flush());
+    cluster.restart(2, Incomplete::Everything);
+    cluster
+}
+
+// Promise: P7
+#[test]
+fn a_restored_member_does_not_bring_back_a_value_whose_tombstone_is_purged() {
+    let mut cluster = restored_after_a_seal();
+    cluster.run_for(10 * WHILE);
+    assert!((0..3).all(|member| !shows(&cluster, member, 1) && shows(&cluster, member, 2)));
+}
+
+#[test]
+fn after_an_accepted_loss_a_value_that_the_others_lack_is_kept() {
+    let mut cluster = restored_after_a_seal();
+    (0..2).for_each(|member| cluster.restart(member, Incomplete::Everything));
+    (0..2).for_each(|member| assert!(cluster.heal(member, true).given_up > 0));
+    cluster.run_for(10 * WHILE);
+    assert!((0..3).all(|member| shows(&cluster, member, 1)), "it may be the last copy of an acknowledged write");
+}
