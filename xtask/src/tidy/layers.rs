@@ -35,6 +35,7 @@ pub const CRATES: &[&str] = &[
     "client",
     "records",
     "testkit",
+    "seal-model",
     "sim",
     "sim-actors",
     "kula",

@@ -1,0 +1,35 @@
+//! A model of the seal (`docs/mechanism/seal.md`), and a breadth-first search of all its states.
+//!
+//! The model is one key on four nodes. Its state is a [`World`], and all that can happen to it is an [`Action`]. Each file
+//! has the actions of one part of the protocol. An action returns `None` where it cannot happen. Each step and each rule of
+//! the protocol is a [`Rule`], which a search can take away to show what the rule prevents.
+//!
+//! The model shares no code with the store. It checks the design; the simulation checks the code.
+
+mod action;
+mod batch;
+mod cell;
+mod disk;
+mod hint;
+mod invariants;
+mod node;
+mod read;
+mod replica;
+mod round;
+mod rule;
+mod scenario;
+mod seal;
+mod search;
+mod transfer;
+mod world;
+mod write;
+
+pub use action::Action;
+pub use disk::Fault;
+pub use invariants::Violation;
+pub use node::NodeId;
+pub use replica::Message;
+pub use rule::Rule;
+pub use scenario::{Change, Level, Scenario, WritePlan};
+pub use search::{Counterexample, Outcome, search};
+pub use world::World;
