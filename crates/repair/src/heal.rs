@@ -93,7 +93,7 @@ pub fn is_needed(node: &Node) -> bool {
     !node.incomplete().is_empty() || node.damaged.borrow().iter().any(|ranges| !ranges.is_empty())
 }
 
-/// An operator's attempt. A loss is accepted only after every owner within reach has sent what it has.
+/// An operator's attempt. A loss is accepted only after every other owner has sent what it has.
 pub async fn on_command(
     node: &Node,
     only: Option<TableId>,
@@ -110,8 +110,12 @@ pub async fn on_command(
     let attempted = attempt(node, only, accepts_loss).await;
     let mut given_up = BTreeSet::new();
     if let (true, Incomplete::Tables(tables)) = (accepts_loss, &*node.incomplete()) {
-        if let Err(Obstacle::Failed(trouble)) = attempted {
-            return Err(HealError::Comparison(trouble));
+        match attempted {
+            Err(Obstacle::Failed(trouble)) => return Err(HealError::Comparison(trouble)),
+            Err(Obstacle::Away(away)) if !away.is_empty() => {
+                return Err(HealError::OwnerAway { owner: node.ring().name_of(away[0]) });
+            }
+            Ok(()) | Err(Obstacle::Away(_) | Obstacle::TooFewOwners) => {}
         }
         if steer.get() == Steer::Cancel {
             return Err(HealError::Comparison(Trouble::Cancelled));
@@ -138,9 +142,9 @@ async fn void_seals(node: &Node, tables: Vec<TableId>) -> Result<(), HealError> 
     Ok(())
 }
 
-/// The outcome of two parts of an attempt. A failure comes first, because it must keep a loss from being accepted.
+/// The outcome of two parts of an attempt. An obstacle that keeps a loss from being accepted comes first.
 fn both(one: Result<(), Obstacle>, other: Result<(), Obstacle>) -> Result<(), Obstacle> {
-    if matches!(other, Err(Obstacle::Failed(_))) { other } else { one.and(other) }
+    if matches!(other, Err(Obstacle::Failed(_) | Obstacle::Away(_))) { other } else { one.and(other) }
 }
 
 /// Compares every range that is not whole with the other owners. With `is_last` even too few of them are asked, because the

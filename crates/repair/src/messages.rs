@@ -35,8 +35,12 @@ pub struct Heal {
 }
 
 /// Why a loss was not accepted. Nothing was given up.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HealError {
+    #[error(
+        "nothing is given up, because {owner} may have the data and cannot be reached; start it, or replace it if it is gone"
+    )]
+    OwnerAway { owner: String },
     #[error("nothing is given up, because a comparison with an owner that may have the data failed: {0}; run it again")]
     Comparison(Trouble),
     #[error(

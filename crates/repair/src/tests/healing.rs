@@ -119,6 +119,17 @@ fn no_loss_is_accepted_while_an_owner_that_may_have_the_data_is_only_busy() {
 }
 
 #[test]
+fn no_loss_is_accepted_while_an_owner_that_may_have_the_data_is_down() {
+    let mut cluster = Cluster::new(3, 3);
+    cluster.write(&[1], 1, value(1));
+    cluster.restart(0, Incomplete::Everything);
+    cluster.members[1].is_up = false;
+    let refused = cluster.command(0, |reply| Event::Heal(Heal { table: None, accepts_loss: true, reply }));
+    assert_eq!(refused, Err(HealError::OwnerAway { owner: "n2".into() }));
+    assert!(is_unknown(&cluster, 0, 1));
+}
+
+#[test]
 fn a_block_that_is_not_isolated_holds_up_no_other_keys() {
     for damaged in [0, 1] {
         let mut cluster = Cluster::new(2, 2);
