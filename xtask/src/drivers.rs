@@ -5,7 +5,7 @@ use anyhow::{Context, bail, ensure};
 use clap::{Args, ValueEnum};
 use std::{path::Path, process::Command};
 
-/// How long one client may take with its installation. The bound only ends a client that hangs.
+/// Longest time that one client may take, with its installation. The bound only ends a client that hangs.
 const SECONDS_MAX: &str = "900";
 /// Number of keys whose owner each client must find.
 const PLACED_KEYS: u32 = 20;

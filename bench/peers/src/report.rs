@@ -67,7 +67,7 @@ impl Compared {
         first.into_iter().flatten().map(|figures| figures.phase).enumerate()
     }
 
-    /// How many times better Kula is than the better peer. `None` without Kula or without a peer.
+    /// The factor by which Kula beats the better peer. `None` without Kula or without a peer.
     fn ratio(&self, metric: &Metric, phase: usize) -> Option<f64> {
         let is_kula = |measured: &&Measured| measured.engine == EngineName::Kula;
         let kula = self.engines.iter().find(is_kula)?.median(metric, phase);

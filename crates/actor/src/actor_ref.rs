@@ -24,7 +24,7 @@ use std::{
 };
 use tokio::sync::oneshot;
 
-/// Why a message was not delivered, or not answered.
+/// The reason why a message was not delivered or not answered.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MailboxError {
     /// The mailbox is full: nothing was sent. Try later, or elsewhere.

@@ -39,7 +39,7 @@ pub enum OnPanic {
     End,
 }
 
-/// Why a supervisor tree ended. Every handle of the tree is closed when `Supervisor::run` returns.
+/// The failure that ended a supervisor tree. Every handle of the tree is closed when `Supervisor::run` returns.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Escalation {
     /// The children of the supervisor at `path` failed more often than `Intensity` allows. `cause` is the last failure.
@@ -240,7 +240,7 @@ where
 }
 
 /// As `child`, for an actor of a `Nursery` that owns a unique resource which may be lost, such as an accepted socket.
-/// When it panics or stops, it is not replaced.
+/// The actor is not replaced when it panics or stops.
 pub fn child_passing<A>(
     registry: &Registry,
     path: &str,

@@ -23,7 +23,7 @@ use tokio::{
     time::{Instant, sleep_until, timeout},
 };
 
-/// Why a nursery refused a child. The child was not started, and its handle is closed.
+/// A nursery's refusal of a child. The child was not started, and its handle is closed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NurseryError {
     #[error("{path} has {cap} children already")]

@@ -14,9 +14,9 @@ pub struct Entry {
     pub command: String,
     /// The HTTP status of its answer.
     pub status: u16,
-    /// Why it was refused, such as `K0403`; `None` for a command that was done.
+    /// The error code of a refused command, such as `K0403`; `None` for a command that was done.
     pub code: Option<String>,
-    /// The address that it came from.
+    /// The address from which the command came.
     pub from: Option<String>,
 }
 

@@ -39,7 +39,7 @@ pub struct Decided {
     pub reason: String,
 }
 
-/// Why a trace cannot be simulated.
+/// A defect in a trace that prevents its simulation.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TraceError {
     #[error("line {line} is no minute: {why}")]

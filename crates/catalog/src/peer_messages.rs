@@ -16,7 +16,7 @@ use kula_wire::{
 };
 use std::sync::Arc;
 
-/// Why a peer's message gets no answer. The dropped reply tells the peer.
+/// The reason why a peer's message gets no answer. The dropped reply tells the peer.
 #[derive(Debug, thiserror::Error)]
 pub enum Unanswered {
     #[error(transparent)]

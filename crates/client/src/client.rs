@@ -39,7 +39,7 @@ pub struct Answer {
     pub response: Response,
 }
 
-/// How an attempt ended.
+/// The result of one attempt, and the node that it went to.
 struct Ended {
     address: Address,
     result: Result<Response, ExchangeError>,

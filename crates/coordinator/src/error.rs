@@ -1,4 +1,4 @@
-//! Why a request failed, by what the client may do about it, and whether a failed write may be applied.
+//! Errors of a request, grouped by the client's remedy, and whether a failed write may have been applied.
 
 use crate::report::ReplicaReport;
 use kula_lattice::Context;

@@ -1,4 +1,4 @@
-//! Why a request failed that too few owners served: one table for writes, reads and scans.
+//! The error of a request that too few owners served: one table for writes, reads and scans.
 #![doc = include_str!("../../../docs/mechanism/shortfall.md")]
 
 use crate::{

@@ -20,7 +20,7 @@ pub struct Format {
     pub version: u32,
 }
 
-/// Why a state file was not read. Nothing on disk changed.
+/// Errors of reading a state file. Nothing on disk changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StateError {
     #[error(transparent)]

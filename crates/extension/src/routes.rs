@@ -18,7 +18,7 @@ pub struct RouteRequest {
     pub reply: Reply<Result<Value, RouteError>>,
 }
 
-/// Why a request to an added actor has no answer.
+/// Errors of a request to an added actor.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RouteError {
     /// The query is at fault; the text says what is accepted.

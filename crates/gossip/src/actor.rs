@@ -100,7 +100,7 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> (Gossip, ChildSpec) {
 #[rtype(result = "()")]
 pub(crate) struct SettingsChanged;
 
-/// This node stops. Answers whether any peer was connected.
+/// Tells the actor that this node stops. The answer is whether any peer was connected.
 #[derive(Message)]
 #[rtype(result = "bool")]
 struct Leave;
@@ -177,7 +177,7 @@ impl GossipActor {
         let (message, handle) = (message.encode(to), handle.clone());
         self.parts.metrics.bytes_out.inc_by(bytes(message.bytes()));
         self.parts.peers.send_message(message, move |event| {
-            // Forced past the mailbox's bound, because answers end work. It fails only while the node stops.
+            // The mailbox's bound is ignored, because answers end work. The send fails only while the node stops.
             drop(handle.tell_forced(Ended(event)));
         });
     }

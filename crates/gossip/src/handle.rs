@@ -103,7 +103,8 @@ impl SharedSettings {
 
     fn notify(&self) {
         if let Some(handle) = self.handle.get() {
-            // Forced past the mailbox's bound: changes are rare and must arrive. It fails only while the node stops.
+            // The mailbox's bound is ignored: changes are rare and must arrive. The send fails only while the node
+            // stops.
             drop(handle.tell_forced(SettingsChanged));
         }
     }

@@ -32,7 +32,7 @@ pub struct Membership {
 /// One node, as this node sees it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PeerView {
-    /// As of the start of its process. The ring it holds now is in `FactKey::RING`.
+    /// The node's introduction at the start of its process. Its current ring is in `FactKey::RING`.
     pub introduction: Introduction,
     pub about: About,
     pub state: State,
@@ -42,7 +42,7 @@ pub struct PeerView {
     pub seen_by: Vec<NodeId>,
     /// This node's own probes of it fail.
     pub suspected_here: bool,
-    /// The node stands in another data centre, of whose members this node hears none. It is not declared down meanwhile.
+    /// The node is in another data centre, none of whose members this node hears. Such a node is not declared down.
     pub is_cut: bool,
     /// The node announced a clean stop.
     pub left: bool,
@@ -62,7 +62,7 @@ impl State {
         }
     }
 
-    /// Whether the node answers, be it late.
+    /// Whether the node answers, even if slowly.
     pub const fn is_up(self) -> bool {
         match self {
             State::Up | State::Slow => true,

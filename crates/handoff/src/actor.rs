@@ -94,7 +94,7 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> Result<(Handoff, Vec<ChildSpe
         let (reply, done) = Reply::pair();
         if drained.tell_forced(Drain { reply }).is_ok() {
             match done.await {
-                // Lost: the actor has stopped already.
+                // `Lost` means that the actor has stopped already.
                 Ok(()) | Err(Lost) => {}
             }
         }
@@ -112,7 +112,7 @@ pub struct HandoffActor {
     peers: Peers,
     ring: RingHandle,
     schema: Snapshot<Schema>,
-    /// Takes writes that this node itself lacks.
+    /// The receiver of hinted writes for keys that this node now owns itself.
     own: Option<Subscriber<OwnHint>>,
     membership: Snapshot<Membership>,
     timer: Option<(Mono, SpawnHandle)>,
@@ -221,7 +221,7 @@ impl HandoffActor {
     /// Sends a hint to its target, or passes it on if the target no longer owns the key.
     fn send(&self, target: NodeId, ticket: Ticket, hint: Hint, ctx: &KulaContext<Self>) {
         let handle = ctx.actor_ref().clone();
-        // Past the mailbox's bound, as the answers of targets.
+        // The mailbox's bound is ignored, as it is for the answers of targets.
         let then = move |next| match next {
             NextStep::Deliver(hint) => drop(handle.tell_forced(Deliver { target, ticket, hint })),
             NextStep::Conclude(outcome) => drop(handle.tell_forced(HintAnswered { target, ticket, outcome })),

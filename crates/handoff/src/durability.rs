@@ -34,7 +34,7 @@ fn deliver(world: &mut World, count: usize) {
     }
 }
 
-/// A life: an outage of two nodes, a return that is cut short, hints of any size, a log drained and used again.
+/// A scenario: an outage of two nodes, an interrupted return, hints of all sizes, a log drained and used again.
 fn steps() -> Vec<fn(&mut World)> {
     vec![
         |world| world.keep(1, &[10, 300, 20]),
@@ -62,8 +62,8 @@ fn steps() -> Vec<fn(&mut World)> {
 }
 
 // Promise: P1, R21
-/// Every power loss that such a life could meet, torn and reordered writes included: what was acknowledged and not yet
-/// applied by its target is there.
+/// After any power loss in that scenario, torn and reordered writes included, every hint that was acknowledged and not
+/// yet applied by its target is on disk.
 #[test]
 fn in_every_crash_image_a_hint_is_there_until_its_target_has_it() {
     let disk = SimDisk::recording(1);
@@ -102,7 +102,7 @@ fn segments_of(disk: &SimDisk, target: u8) -> Vec<String> {
     names.map(|name| format!("{dir}/{name}")).collect()
 }
 
-/// Three batches, each of which says that the one before it is durable.
+/// Three batches, each of which marks the one before it as durable.
 fn three_batches() -> SimDisk {
     let mut world = World::new(SimDisk::new(1));
     (0..3).for_each(|_| world.keep(1, &[100, 100]));
@@ -176,8 +176,8 @@ fn a_damaged_place_only_means_that_hints_are_sent_again() {
     assert!(world.findings.iter().all(|finding| matches!(finding, Finding::PositionLost { .. })));
 }
 
-/// The hint's table is unknown there: the hint goes to the end of the log, the rest of the log passes, a power loss
-/// takes nothing.
+/// The target does not know the hint's table. The hint moves to the end of the log, the other hints are delivered, and
+/// a power loss loses none.
 #[test]
 fn a_hint_that_cannot_be_applied_yet_is_moved_to_the_end_of_the_log_durably() {
     let mut world = World::new(SimDisk::new(1));
@@ -206,7 +206,7 @@ fn what_is_past_a_bound_is_refused_by_name_and_the_rest_of_the_batch_is_kept() {
     assert!(answers[0].is_ok() && answers[2].is_ok());
     assert_eq!(answers[1], Err(HandoffError::TooLarge { bytes: 5_033, max: 4_000 }));
     let answers = store.keep((0..200).map(|number| (node(1), hint(number, 467))).collect()).unwrap();
-    // 43 bytes are owed already, each more is of 500.
+    // The log holds 43 bytes already, and each further hint adds 500.
     let kept = answers.iter().take_while(|answer| answer.is_ok()).count();
     assert_eq!(kept, 79);
     assert_eq!(answers[79], Err(HandoffError::Full { target: node(1), bytes: 39_543, max: 40_000 }));
@@ -230,7 +230,7 @@ fn nodes_that_are_owed_nothing_keep_no_log_once_there_are_many() {
     let target = |number: u128| NodeId(uuid::Uuid::from_u128(number));
     let max = crate::limits::TARGETS_MAX as u128;
     let mut store = HintStore::open(disk.clone(), SIZES).unwrap();
-    // Too large for a record, so their logs stay empty.
+    // These hints are too large for a record, so their logs stay empty.
     store.keep((0..max).map(|number| (target(number), hint(0, 5_000))).collect()).unwrap();
     assert!(store.keep(vec![(target(7), hint(0, 4))]).unwrap()[0].is_ok());
     assert_eq!(store.keep(vec![(target(max), hint(0, 4))]).unwrap(), [Err(HandoffError::TooManyTargets { max: 256 })]);
@@ -255,7 +255,7 @@ fn that_hints_were_not_kept_outlives_the_node_and_costs_no_sync_each() {
     let mut again = World::new(world.disk.crash(Survivors::None));
     assert_eq!(not_kept(&mut again), [(node(1), 101)]);
 
-    // The name alone says it, whatever became of both copies of the number.
+    // The file's name alone records the loss, even if both copies of the count are damaged.
     let file = format!("hints/{}.not-kept", node(1));
     again.disk.flip_bit(&file, 26, 1).unwrap();
     assert_eq!(not_kept(&mut World::new(again.disk.crash(Survivors::None))), [(node(1), 101)]);

@@ -86,7 +86,7 @@ impl Handoff {
         }
     }
 
-    /// Answers a node for which hints or guests are kept, those stored just before included; None if there is none.
+    /// Replies with a node for which hints or guests are kept, counting those just stored; None if there is none.
     pub fn find_owed(&self, reply: Reply<Option<NodeId>>) {
         match &self.actor {
             // A refusal drops the reply.
@@ -95,7 +95,7 @@ impl Handoff {
         }
     }
 
-    /// Names who takes the writes of hints that this node keeps for another one and now owns itself. Called before the
+    /// Sets the receiver of hinted writes for keys that this node now owns itself. Must be called before the
     /// actors run.
     pub fn serve_own(&self, subscriber: Subscriber<OwnHint>) {
         if let Some((handle, _)) = &self.actor {
@@ -108,7 +108,7 @@ impl Handoff {
         self.counts.clone()
     }
 
-    /// The epochs of guests, current when a guest is answered.
+    /// The epochs of guests. A guest's epoch is published before its hint is answered.
     pub fn guests(&self) -> Snapshot<GuestEpochs> {
         self.guests.clone()
     }

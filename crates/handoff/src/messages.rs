@@ -66,7 +66,7 @@ pub(crate) struct StoreBatch {
     pub hints: Vec<StoreHint>,
 }
 
-/// Forgets durably what was not kept for the target, then answers.
+/// Durably resets the target's count of hints that were not kept, then answers.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub(crate) struct Healed {
@@ -81,7 +81,7 @@ pub(crate) struct FindOwed {
     pub reply: Reply<Option<NodeId>>,
 }
 
-/// Names who takes the writes that this node itself lacks.
+/// Sets the receiver of hinted writes for keys that this node now owns itself.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub(crate) struct ServeOwn(pub Subscriber<OwnHint>);

@@ -1,4 +1,4 @@
-//! Targets that come and go, answers that are lost, refusals, crashes: nothing that was acknowledged is ever lost.
+//! A model with target outages, lost answers, refusals and crashes. No acknowledged hint may ever be lost.
 
 use crate::{
     dispatcher::{Dispatcher, Order},
@@ -26,7 +26,7 @@ pub(crate) fn node(number: u8) -> NodeId {
     NodeId(uuid::Uuid::from_bytes([number; 16]))
 }
 
-/// A hint that is told by its number.
+/// A hint that is identified by its number.
 pub(crate) fn hint(number: u32, bytes: usize) -> Hint {
     let mut mutation = number.to_le_bytes().to_vec();
     mutation.resize(bytes.max(4), 7);
@@ -38,12 +38,12 @@ pub(crate) fn number_of(mutation: &Bytes) -> u32 {
     u32::from_le_bytes(*mutation.first_chunk().unwrap())
 }
 
-/// One node that owes, and what its targets hold.
+/// One node that keeps hints, and the data of its targets.
 pub(crate) struct World {
     pub disk: SimDisk,
     pub dispatcher: Dispatcher,
     pub now: Mono,
-    /// By target: what it applied.
+    /// The hints that each target has applied.
     pub applied: BTreeMap<NodeId, BTreeSet<u32>>,
     /// Hints that were answered `Ok`.
     pub acked: BTreeMap<NodeId, BTreeSet<u32>>,
@@ -79,7 +79,7 @@ impl World {
         self.obey(orders);
     }
 
-    /// The process dies and comes again with what this disk holds.
+    /// Restarts the process on this disk.
     pub fn restart_on(&mut self, disk: SimDisk) {
         self.on_their_way.clear();
         self.dispatcher = open(&disk);
@@ -118,7 +118,7 @@ impl World {
         }
     }
 
-    /// Answers what was sent at `index`; what is applied there is the target's for good.
+    /// Answers the request at `index`. A hint that the target applies stays applied.
     pub fn answer(&mut self, index: usize, is_applied: bool, outcome: Outcome) {
         let (target, ticket, hint) = self.on_their_way.swap_remove(index);
         if is_applied {
@@ -140,7 +140,7 @@ impl World {
         self.now = self.now.max(until);
     }
 
-    /// All targets are there and apply what they get, until nothing is owed.
+    /// Makes all targets reachable and lets them apply every hint, until none is left.
     pub fn heal(&mut self) {
         self.on_their_way.clear();
         for is_reachable in [false, true] {
@@ -157,7 +157,7 @@ impl World {
             self.advance(Duration::from_millis(100));
             assert!(self.now.since(began) < Duration::from_secs(15), "a target that is there has its hints in time");
         }
-        // The next idle moment.
+        // The actor does this whenever it is idle.
         self.dispatcher.seal().unwrap();
     }
 

@@ -20,7 +20,7 @@ pub struct Hint {
     pub mutation: Bytes,
 }
 
-/// Why a record with a good checksum is not a hint for this target.
+/// The reason why a record with a good checksum is not a hint for this target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
     #[error("a record of {bytes} bytes")]

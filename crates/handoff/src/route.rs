@@ -24,8 +24,8 @@ pub fn is_gone(ring: &Ring, target: NodeId) -> bool {
 }
 
 pub fn route(ring: &Ring, schema: &Schema, target: NodeId, hint: &Hint) -> Route {
-    // Before the first transfer every target owns the keys of its hints. Of a write that cannot be read, or whose table is
-    // unknown, the target says what is to be done.
+    // Before the first transfer every target owns the keys of its hints. A write that cannot be decoded, or whose
+    // table is unknown, also goes to its target, whose answer decides.
     let table = Mutation::decode(&hint.mutation).ok().and_then(|mutation| schema.table(mutation.table).cloned());
     let Some(settings) = table.and_then(|table| ring.settings(&table.keyspace).cloned()) else {
         // A dropped table has no owners, and nobody misses its writes.
@@ -51,7 +51,7 @@ pub fn route(ring: &Ring, schema: &Schema, target: NodeId, hint: &Hint) -> Route
 #[rtype(result = "()")]
 pub struct OwnHint {
     pub hint: Hint,
-    /// Whether it is durable here.
+    /// The answer is whether the write is durable here.
     pub reply: Reply<bool>,
 }
 

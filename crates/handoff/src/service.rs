@@ -112,7 +112,7 @@ impl HintService {
         let mut answers = Vec::new();
         for ((target, is_guest, reply), outcome) in replies.into_iter().zip(outcomes) {
             let outcome = match outcome {
-                // Without room for the epoch the guest is refused after all. Its hint is delivered all the same.
+                // If the disk has no room for the epoch, the guest is refused. Its hint is still delivered.
                 Ok(()) if is_guest => match self.dispatcher.guest_epoch(target)? {
                     Some(epoch) => Ok(Kept { guests: Some(epoch) }),
                     None => Err(HandoffError::DiskFull),
@@ -237,7 +237,7 @@ mod tests {
         let mut orders = Vec::new();
         service.deliver(View { now: NOW, reaches: &|to| to == node(1) }, &mut orders).unwrap();
         assert_eq!(sent(orders), [node(1)]);
-        // No event told that the other is there: the next scan finds it.
+        // No event announced the other target, so the next scan finds it.
         let mut orders = Vec::new();
         service.tick(View { now: NOW, reaches: &|_| true }, &mut orders).unwrap();
         assert_eq!(sent(orders), [node(2)]);

@@ -36,7 +36,7 @@ impl HintStore {
         let mut store = HintStore { disk, sizes, targets: BTreeMap::new(), not_kept, guests };
         // Other names belong to files beside the logs, or to damaged logs that were renamed.
         let targets: Vec<NodeId> = store.disk.list(HINTS)?.iter().filter_map(|name| target_named(name, "")).collect();
-        // Nodes come and go: those that are owed nothing must not keep new ones from getting a log.
+        // Nodes come and go, so the logs of targets without hints must not use up the limit on logs.
         let are_many = targets.len() > limits::TARGETS_MAX / 2;
         for target in targets {
             let log = TargetLog::open(Arc::clone(&store.disk), target, sizes).map_err(HandoffError::NotOpened)?;
@@ -150,7 +150,7 @@ impl HintStore {
     }
 }
 
-/// Why a target has no log to append to.
+/// The reason why a target has no log to append to.
 enum NoLog {
     Refused(HandoffError),
     Broken(LogFailure),

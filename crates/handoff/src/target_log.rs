@@ -75,7 +75,7 @@ impl Owed {
     }
 }
 
-/// Why a call on a log failed.
+/// Errors of an operation on a hint log.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LogFailure {
     /// The disk is full, or no more files can be opened. The call can be repeated later.
@@ -159,7 +159,7 @@ struct FrozenLog {
     segment: u64,
 }
 
-/// Why a walk through a replay stopped.
+/// The reason why an iteration over a log's records stopped early.
 enum Stop {
     Enough,
     Log(LogError),
@@ -238,7 +238,7 @@ impl TargetLog {
         let TargetLog { disk, target, dir, delivered_file, log, .. } = self;
         drop(log);
         let delete = || {
-            // The delivered position goes first and durably. Left alone, it would skip hints of the target's next log.
+            // The delivered position is durably deleted first. A stale one would skip hints of the target's next log.
             if disk.exists(&delivered_file)? {
                 disk.unlink(&delivered_file)?;
                 disk.sync_dir(HINTS)?;
@@ -559,6 +559,6 @@ pub(crate) fn after(position: Position) -> Position {
 pub(crate) fn target_named(name: &str, suffix: &str) -> Option<NodeId> {
     let id = name.strip_suffix(suffix)?;
     let target = uuid::Uuid::try_parse(id).map(NodeId).ok()?;
-    // Another spelling of an id is another file.
+    // Only the canonical spelling of an id names a target's file.
     (target.to_string() == id).then_some(target)
 }

@@ -1,4 +1,4 @@
-//! Why the front end could not open its port.
+//! Errors of opening the front end's port.
 
 use std::{io, net::SocketAddr};
 

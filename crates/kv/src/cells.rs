@@ -1,4 +1,4 @@
-//! How the value of a column is spread over cells.
+//! The mapping of a column's value to cells.
 //!
 //! A column is one cell, unless its type is a list, set, map or user type that is not frozen. Then each element or field is
 //! a cell with a path:

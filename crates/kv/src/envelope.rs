@@ -4,7 +4,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use kula_types::limits::CONTENT_TYPE_BYTES_MAX;
 
-/// Why bytes from a peer or a disk are not a value.
+/// Errors of decoding a value from the bytes of a peer or a disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EnvelopeError {
     #[error("the value ends inside its content type")]

@@ -1,4 +1,4 @@
-//! Why a request for a key failed, and whether a failed write may be applied.
+//! Errors of a request for a key, and whether a failed write may have been applied.
 
 use kula_coordinator::{Applied, CoordinatorError};
 use kula_lattice::ContextError;

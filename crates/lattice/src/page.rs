@@ -4,7 +4,7 @@ use crate::{Join, Partition, Row, Slice};
 use kula_types::ClusteringKey;
 use std::{iter, ops::Bound};
 
-/// How much of a slice is read, beginning at one end.
+/// The limit on a read of a slice, counted from one end.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SliceLimit {
     /// Deleted rows count as well.

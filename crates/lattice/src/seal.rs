@@ -1,4 +1,4 @@
-//! What lies below a horizon, and what a seal lets go (`docs/mechanism/seal.md`).
+//! The test for data below a horizon, and the purge of tombstones under a seal (`docs/mechanism/seal.md`).
 //!
 //! Dots carry no date and do not say which write replaced them. So the history of a cell is judged as a whole: it is
 //! below the horizon once all its dots are. Until then a write that has not reached all owners may have replaced any of them.

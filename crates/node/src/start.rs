@@ -14,7 +14,7 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
-/// Why the node is not running. In the variants up to `Http` nothing was lost and nothing was acknowledged.
+/// Errors that keep the node from running. In the variants up to `Http` nothing was lost and nothing was acknowledged.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     #[error(transparent)]

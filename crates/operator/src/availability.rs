@@ -38,7 +38,7 @@ impl Availability {
         Availability::by_partition(ring, |node, _| serves(node))
     }
 
-    /// The same, where a node may serve some ring partitions and not others.
+    /// As `of`, but a node may serve some ring partitions and not others.
     pub fn by_partition(ring: &Ring, serves: impl Fn(NodeId, u32) -> bool) -> Availability {
         let mut by_replication: BTreeMap<Replication, Counted> = BTreeMap::new();
         let mut lacking = Vec::new();
@@ -71,7 +71,7 @@ fn count(ring: &Ring, settings: &KeyspaceSettings, serves: &impl Fn(NodeId, u32)
         // The first token of a partition has the same partition number in every data centre; the last one need not.
         let first = Token(ring.range_in(0, partition).after.0.wrapping_add(1));
         let list = ring.preference_list(settings, first);
-        // While a partition moves, the level is met among its owners of before and among those of after.
+        // While a partition moves, the level must be met among both its old and its new owners.
         let sets = list.sets.map_or_else(|| vec![list.owners], |sets| vec![sets.before, sets.after]);
         let spare = sets.iter().map(|owners| {
             let alive = whole(owners.iter().filter(|&&owner| serves(owner, partition)).count());
@@ -126,7 +126,7 @@ mod tests {
         assert!(!lost.is_nothing_left);
     }
 
-    /// Counted by hand from the preference lists, for every set of lost nodes.
+    /// The expected values are counted from the preference lists, for every set of lost nodes.
     #[test]
     fn spare_nodes_are_the_most_that_any_loss_leaves_a_quorum_to() {
         let ring = ring(5);

@@ -1,4 +1,4 @@
-//! Why an operator's command was refused, by what the operator can do next. Nothing has changed, unless a variant says
+//! Errors of an operator's command, grouped by the operator's next step. Nothing has changed, unless a variant says
 //! otherwise.
 
 use crate::codes::{self, Code};

@@ -39,7 +39,7 @@ pub fn with_keyspace(ring: &Ring, name: &str, rf: u32) -> Ring {
     Ring::new(facts).unwrap()
 }
 
-/// How things look from n`number` while all of n1 to n`count` are well.
+/// The view of n`number` while all of n1 to n`count` are healthy.
 pub fn view(number: u128, count: u128) -> NodeView {
     let others = (1..=count).filter(|&other| other != number);
     NodeView {

@@ -28,13 +28,13 @@ pub const DIFFERENCES_MAX: usize = 64;
 pub const TASKS_MAX: usize = kula_wire::verbs::tasks::TASKS_MAX;
 /// Bytes of a text in a task, such as the table's name.
 pub const TASK_TEXT_BYTES_MAX: usize = kula_wire::limits::TEXT_BYTES_MAX;
-/// Interval at which a running task is measured, and for its rate. Parts of a merge end every few seconds.
+/// Interval at which a running task is measured, and the window of its rate. Parts of a merge end every few seconds.
 pub const TASK_MEASURE_EVERY: Duration = Duration::from_secs(1);
 pub const TASK_RATE_OVER: Duration = Duration::from_secs(20);
 /// Time for another node to answer a command or a question about tasks, neither of which has to wait for anything.
 pub const TASK_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Time for the members to agree that a transfer stands still, goes on or turns round.
+/// Time for the members to agree on pausing, resuming or aborting a transfer.
 pub const STEER_TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Time for a node to remove a snapshot. Deleting one large file takes tens of milliseconds.
@@ -50,5 +50,5 @@ pub const TAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Bytes of moving data that a node stores in a second, for estimates.
 pub const RECEIVED_PER_SECOND: u64 = 30 << 20;
 
-/// Time for the members to tell the highest timestamp in a table before a truncate. Each shard looks through its memory.
+/// Time for the members to report a table's highest timestamp before a truncate. Each shard scans its memory.
 pub const NEWEST_TIMEOUT: Duration = Duration::from_secs(5);

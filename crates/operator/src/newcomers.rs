@@ -13,7 +13,7 @@ impl Operator {
     /// Nodes that run, have no ring, and could be members, by name.
     pub(crate) fn newcomers(&self, ring: &Ring) -> Vec<RingNode> {
         let membership = self.parts().gossip.membership().load();
-        // A node that has been in a ring has data of it. It joins anew with a new directory only.
+        // A node that has been in a ring still has its data, so it may rejoin only with a new directory.
         let is_new = |id: &NodeId, view: &PeerView| {
             ring.node(*id).is_none() && *id != self.parts().me && view.introduction.cluster.is_none()
         };
@@ -46,8 +46,8 @@ impl Operator {
         is_idle && first_up == Some(self.parts().me) && !self.newcomers(&ring).is_empty()
     }
 
-    /// Takes new nodes into the ring if no member holds user data. Nothing depends on it that none arrives meanwhile: data
-    /// would move as in any other transfer.
+    /// Takes new nodes into the ring if no member holds user data. Data that arrives meanwhile is safe: it
+    /// moves as in any other transfer.
     pub(crate) async fn take_newcomers(&self) {
         let ring = self.parts().ring.load();
         let loads = self.loads(&ring).await;

@@ -53,7 +53,7 @@ pub struct OperatorParts {
     pub registry: Registry,
     pub ring: RingHandle,
     pub ring_actor: ActorRef<RingActor>,
-    /// How far the transfer under way is.
+    /// Progress of the transfer under way.
     pub transfer: TransferHandle,
     pub repair: Repair,
     /// Says what the node waits for while it has no ring.
@@ -232,7 +232,7 @@ impl Operator {
         answers.filter_map(view).collect()
     }
 
-    /// The views of those of these other nodes that answer. They need not be members.
+    /// The views of those given nodes that answer. The nodes need not be members.
     pub(crate) async fn views_at(&self, nodes: &[NodeId]) -> Vec<NodeView> {
         let view = |answer| if let ViewAnswer::View { view, .. } = answer { Some(view) } else { None };
         join_all(nodes.iter().map(|id| self.ask(*id))).await.into_iter().filter_map(view).collect()

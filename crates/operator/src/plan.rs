@@ -319,7 +319,7 @@ impl Operator {
         Err(OperatorError::PlanConflict { why: small_disks.join("; "), next })
     }
 
-    /// Turns the transfer round: what has moved moves back.
+    /// Aborts the transfer: data that has moved goes back to its old owners.
     pub async fn abort_plan(&self, timeout: Duration) -> Result<PlanView, OperatorError> {
         self.change_ring(RingChange::AbortTransfer, timeout).await?;
         Ok(self.plan().await)
@@ -387,7 +387,7 @@ fn loads(views: &[NodeView]) -> BTreeMap<NodeId, u64> {
     views.iter().filter_map(|view| Some((view.node, view.load_bytes?))).collect()
 }
 
-/// Partitions of which so many owners are lost that a write at `quorum` may have been at no other one.
+/// Partitions that lost so many owners that a write at `quorum` may be on none of the remaining ones.
 fn partitions_without(ring: &Ring, lost: &BTreeSet<NodeId>) -> usize {
     let replications = ring.replications();
     let is_unsure = |partition: &u32| {

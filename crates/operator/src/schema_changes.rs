@@ -134,7 +134,7 @@ impl Operator {
         timeout: Duration,
     ) -> Result<(), OperatorError> {
         self.plan_replication(keyspace.clone(), replication, timeout).await?;
-        // The commit names the version that is checked here, so it never takes a change along that somebody planned since.
+        // The commit names the version checked here, so it never includes a change that was planned since.
         let ring = self.parts().ring.load();
         check_nothing_else_moves(&ring, &keyspace)?;
         self.change_ring(RingChange::BeginTransfer { version: ring.version, accepts_loss: false }, timeout).await

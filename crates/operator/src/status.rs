@@ -1,4 +1,4 @@
-//! From a survey to the status that an operator reads. Pure.
+//! Turns a survey into the status that an operator reads. Pure.
 
 use crate::{
     differences::{Difference, differences},

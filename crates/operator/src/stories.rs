@@ -1,4 +1,4 @@
-//! Stories: what nodes said, and what an operator reads. The snapshots are the contract of the sentences.
+//! Snapshot tests from the nodes' views to the status text. The snapshots fix the wording of the sentences.
 
 use crate::{
     fixture::{heard, id, ring, sight, survey, view, with_keyspace},
@@ -9,7 +9,7 @@ use kula_placement::{Partitioner, Ring};
 use kula_types::Timestamp;
 use kula_wire::verbs::status::{Health, HintsFor, NodeView, RefusedPeer, SlowestMailbox, Stage};
 
-/// The verdict, who is there, and the disagreements.
+/// The text of a snapshot: the verdict, the nodes and the disagreements.
 fn told(name: &str, status: &Status) -> String {
     let code = status.code.unwrap_or("-");
     let mut lines = vec![format!("# {name}"), format!("{:?} {code}  {}", status.verdict, status.sentence)];
@@ -41,7 +41,7 @@ fn sees(view: &mut NodeView, number: u128, health: Health, since_ms: u64) {
     view.sees.push(sight(number, health, since_ms));
 }
 
-/// n`number` is this to all others, and says nothing.
+/// Gives n`number` this health in the views of all other nodes, and removes its own answer.
 fn lose(survey: &mut Survey<'_>, number: u128, health: Health, since_ms: u64) {
     sees(&mut survey.mine, number, health, since_ms);
     survey.others.insert(id(number), ViewAnswer::Silent);

@@ -63,8 +63,8 @@ pub(crate) struct ListedNode {
 }
 
 impl Survey<'_> {
-    /// All members, ordered by name, then the other nodes that run. One that is down and no member has left, or was never let
-    /// in.
+    /// All members, ordered by name, then the other running nodes. A non-member that is down is omitted: it has left,
+    /// or was never admitted.
     pub(crate) fn nodes(&self) -> Vec<ListedNode> {
         let member = |node: &kula_placement::RingNode| ListedNode {
             id: node.id,
@@ -165,7 +165,7 @@ pub(crate) fn sight_in(view: &NodeView, id: NodeId) -> Option<&PeerObservation> 
     view.sees.iter().find(|sight| sight.node == id)
 }
 
-/// n9 comes before n10.
+/// The sort key of a name, by which n9 comes before n10.
 pub(crate) fn by_number(name: &str) -> (String, u64, String) {
     let stem = name.trim_end_matches(|last: char| last.is_ascii_digit());
     (stem.to_string(), name[stem.len()..].parse().unwrap_or(0), name.to_string())

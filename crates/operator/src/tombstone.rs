@@ -1,4 +1,4 @@
-//! Why a key's tombstones are still kept (`docs/mechanism/seal.md`).
+//! Explains why a key's tombstones are still kept (`docs/mechanism/seal.md`).
 
 use crate::{Operator, OperatorError, limits};
 use kula_clock::Clock;
@@ -19,7 +19,7 @@ pub struct TombstoneView {
     pub is_kept: bool,
     /// Date of the table's seal in RFC 3339; None before the first round.
     pub sealed_until: Option<String>,
-    /// The first thing in the way, as a sentence.
+    /// The first obstacle to dropping them, as a sentence.
     pub why: String,
 }
 

@@ -98,7 +98,7 @@ impl OperatorParts {
     }
 }
 
-/// How this node sees each other node.
+/// This node's observation of each other node.
 fn sights(membership: &Membership, now: Mono) -> Vec<PeerObservation> {
     let others = membership.nodes.iter().filter(|(id, _)| **id != membership.me);
     let sight = |(id, view): (&NodeId, &PeerView)| PeerObservation {

@@ -77,7 +77,7 @@ struct ContextKeyForm {
     retired: Option<i64>,
 }
 
-/// Why a stored ring is invalid.
+/// Errors of decoding a stored ring.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RingFormError {
     #[error(transparent)]

@@ -74,7 +74,7 @@ pub struct RingFacts {
     pub owned_since: Vec<u64>,
 }
 
-/// Why the contents of a ring are invalid.
+/// Errors in the contents of a ring.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RingValueError {
     #[error("ring versions begin with 1")]

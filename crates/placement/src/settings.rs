@@ -100,7 +100,7 @@ impl ReadRepair {
     }
 }
 
-/// Why settings are invalid.
+/// Errors in replication settings.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SettingsError {
     #[error("a replication factor is 1 to {RF_MAX}, not {rf}")]

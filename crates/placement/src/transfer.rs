@@ -96,7 +96,7 @@ pub enum StagedChange {
     },
 }
 
-/// Why a change of members is not possible. Nothing has changed.
+/// The reason why a change of members is refused. Nothing has changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransferError {
     #[error("data is being moved since ring {begun}; a further change must wait for its end")]

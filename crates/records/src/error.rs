@@ -5,7 +5,7 @@ use kula_client::{ClientError, Problem};
 use kula_types::Consistency;
 use std::{io, time::Duration};
 
-/// Why an import or export is incomplete. Each variant says what is stored.
+/// Errors that leave an import or export incomplete. Each variant says what is stored.
 #[derive(Debug, thiserror::Error)]
 pub enum TransferError {
     #[error("cannot {what}: {source}")]

@@ -32,7 +32,7 @@ pub struct Response {
     pub body: Vec<u8>,
 }
 
-/// Why a request has no result. Whether a write was applied is unknown, unless the problem says so.
+/// Errors of an HTTP request. Whether a write was applied is unknown, unless the problem says so.
 #[derive(Debug, thiserror::Error)]
 pub enum RequestError {
     /// The node answered with a problem (RFC 9457).

@@ -94,7 +94,7 @@ struct SiblingLine<'a> {
     written: String,
 }
 
-/// Why a response is not a valid page.
+/// Errors of decoding a response as a page.
 #[derive(Debug, thiserror::Error)]
 enum PageError {
     #[error(transparent)]

@@ -29,7 +29,7 @@ use std::{
     sync::Arc,
 };
 
-/// Why ranges are still not whole after an attempt.
+/// The reason why ranges are still not whole after an attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Obstacle {
     /// These nodes are needed, and cannot be reached or have another ring or schema.

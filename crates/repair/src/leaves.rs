@@ -1,4 +1,4 @@
-//! Where ranges of tokens are divided: into the leaves of a hash tree, and into the children of a node. Pure.
+//! Divides ranges of tokens into the leaves of a hash tree, and into the children of a node. Pure.
 //!
 //! Both cut at the *roundest* token, the one with the most trailing zero bits. So a child is made of whole leaves, or lies
 //! within one, whichever node has cut them.

@@ -34,7 +34,7 @@ pub struct Heal {
     pub reply: Reply<Result<Healed, HealError>>,
 }
 
-/// Why a loss was not accepted. Nothing was given up.
+/// The reason why a loss was not accepted. Nothing was given up.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HealError {
     #[error(
@@ -83,7 +83,7 @@ pub struct Totals {
     pub traffic_bytes: u64,
 }
 
-/// Why a step of a comparison failed.
+/// Errors of one step of a comparison.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Trouble {
     #[error("it cannot be reached")]

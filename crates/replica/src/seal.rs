@@ -1,4 +1,4 @@
-//! What a replica no longer takes or shows once a table has a seal (`docs/mechanism/seal.md`, rules 2 to 4).
+//! The data that a replica refuses or hides once a table has a seal (`docs/mechanism/seal.md`, rules 2 to 4).
 
 use crate::Origin;
 use kula_actor::Reply;

@@ -32,9 +32,9 @@ pub enum RingChange {
     StepTransfer { steps: Vec<PhaseStep> },
     /// Ends the transfer that began with this ring version: members that leave are removed.
     EndTransfer { begun: u64 },
-    /// Turns the transfer round.
+    /// Aborts the transfer: data that has moved goes back to its old owners.
     AbortTransfer,
-    /// Stops the transfer for a while, or lets it go on.
+    /// Pauses or resumes the transfer.
     PauseTransfer { is_paused: bool },
     /// Removes members whose data is lost, so many that no majority is left. This node decides it alone, because an operator
     /// said that they will never return.

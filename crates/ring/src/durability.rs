@@ -68,8 +68,8 @@ fn a_crash_anywhere_leaves_the_old_ring_or_the_new_one() {
 }
 
 // Promise: P1
-/// Every power loss that forming a ring and changing it three times could meet, torn and reordered writes included:
-/// what is found is at least what was acknowledged, at most what was begun, and it is whole.
+/// A ring is formed and changed three times. After any power loss, torn and reordered writes included, the stored ring
+/// is intact, no older than the last one acknowledged, and no newer than the last one begun.
 #[test]
 fn in_every_crash_image_the_ring_is_one_that_was_written_and_no_older_than_acknowledged() {
     let disk = SimDisk::recording(1);
@@ -251,8 +251,8 @@ fn weight(acceptor: &Acceptor) -> u64 {
 }
 
 // Promise: P1
-/// A member promises n2, accepts its ring and promises n3. After a power loss at any point, it never finds less than
-/// what it had told.
+/// A member promises n2, accepts its ring and promises n3. After a power loss at any point, its disk holds every
+/// promise and vote that it had sent.
 #[test]
 fn a_promise_that_was_told_survives_every_crash() {
     let disk = SimDisk::recording(1);

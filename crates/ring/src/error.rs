@@ -56,7 +56,7 @@ pub enum RingError {
     /// Nothing has changed: data would have to move between nodes.
     #[error("{what} moves data between nodes, and must be planned; the ring did not change")]
     MovesData { what: String },
-    /// Nothing has changed: members are only given up by one node alone if no majority of the others is left.
+    /// Nothing has changed: one node may give up members alone only if no majority is left.
     #[error("a majority of the members is up, and decides on the ring; it did not change")]
     MajorityLeft,
     /// Nothing has changed: the members cannot change in this way.
@@ -130,7 +130,7 @@ impl RingError {
         )
     }
 
-    /// Whether the node must stop: its disk failed in a way that does not pass.
+    /// Whether the node must stop, because its disk failed permanently.
     pub fn fences(&self) -> bool {
         matches!(self, RingError::Disk(_))
     }

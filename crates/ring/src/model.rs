@@ -111,7 +111,7 @@ impl World {
         self.mail.insert(key, (to, boot, packet));
     }
 
-    /// Over the network.
+    /// Sends a packet over the simulated network.
     fn send(&mut self, to: NodeId, again: impl Fn() -> Packet) {
         let to = index(to);
         if self.faults && self.random.percent(15) {
@@ -342,7 +342,7 @@ impl World {
                 0 => self.crash(at),
                 1..=4 if self.members[at].machine.is_none() => self.start(at),
                 1..=7 => self.commit(at),
-                // Two at once.
+                // Two members propose at once.
                 _ => {
                     self.commit(at);
                     self.commit((at + 1) % self.members.len());

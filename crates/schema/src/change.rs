@@ -11,7 +11,7 @@ use kula_types::{Name, Timestamp};
 use kula_values::{Identifier, TypeError, UserType};
 use std::{collections::BTreeMap, sync::Arc};
 
-/// Why a change was refused. Nothing has changed.
+/// Errors of a schema change. Nothing has changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeError {
     #[error("there is no keyspace {keyspace}")]

@@ -37,7 +37,7 @@ pub struct NewColumn {
     pub ty: Type,
 }
 
-/// Why columns, or a user type's fields, were refused. Nothing has changed.
+/// Errors in a table's columns or a user type's fields. Nothing has changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ColumnError {
     #[error("there are two columns {name}")]

@@ -28,7 +28,7 @@ pub const TIME_TO_LIVE_SECONDS_MAX: u32 = 20 * 365 * 24 * 60 * 60;
 /// Bytes of a comment: a schema is stored and sent as a whole.
 const COMMENT_BYTES_MAX: usize = 4 << 10;
 
-/// Why an option was refused. Nothing has changed.
+/// Errors in a table option. Nothing has changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OptionError {
     #[error("the table option {option} is not there yet")]

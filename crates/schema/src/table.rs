@@ -18,7 +18,7 @@ use std::{collections::BTreeMap, fmt, str::FromStr};
 /// Reserved column id, under which the existence of a row itself is stored. No real column has this id.
 pub const ROW_MARKER: ColumnId = ColumnId(0);
 
-/// How concurrent writes of one cell are resolved.
+/// The rule that resolves concurrent writes of one cell.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum TableKind {
@@ -92,7 +92,7 @@ pub struct Table {
     pub options: OptionRegisters,
     /// Time of the latest truncate: everything dated no later is deleted.
     pub truncated: Option<Timestamp>,
-    /// How far the table's tombstones may be dropped.
+    /// The table's seal: the horizons that decide which of its tombstones may be dropped.
     pub seal: Seal,
 }
 
@@ -291,7 +291,7 @@ impl Column {
     }
 }
 
-/// Why a word is no kind of table. Nothing has changed.
+/// An unknown name for a kind of table. Nothing has changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{word:?} is not a kind of table; kinds are lww and causal")]
 pub struct TableKindError {

@@ -1,4 +1,4 @@
-//! How fast tables are written, read and scanned: `cargo run --release -p kula-storage --example sstable [directory]`.
+//! Measures SSTable writes, reads and scans: `cargo run --release -p kula-storage --example sstable [directory]`.
 //!
 //! 200,000 partitions of one 1 KB value, read from the page cache or from a block cache that holds them all. All
 //! figures are CPU time of one thread, a MB is 10^6 plain bytes; time spent waiting for the disk's syncs is not in

@@ -58,7 +58,7 @@ pub struct IdentityFile {
     ages: StoredAges,
     /// `Identity::log` as it is now. Stored with the next lease.
     log: SharedExtent,
-    /// Why the last write failed, if the contents of the file are uncertain since. Then nothing is written any more.
+    /// The error of a write that left the file's contents uncertain. Once it is set, nothing more is written.
     failure: Option<Arc<str>>,
     _lock: Box<dyn DiskLock>,
 }

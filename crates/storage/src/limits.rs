@@ -55,9 +55,9 @@ pub const OUTRANK_ROWS_MAX: usize = 256;
 /// First and longest delay before a flush is repeated after the disk was full.
 pub const FLUSH_RETRY_MIN: Duration = Duration::from_millis(250);
 pub const FLUSH_RETRY_MAX: Duration = Duration::from_secs(10);
-/// How often an idle log seals its last batch and prepares its spare segment.
+/// Interval at which an idle log seals its last batch and prepares its spare segment.
 pub const LOG_SETTLE: Duration = Duration::from_millis(250);
-/// How often the identity actor checks whether the clock's lease must be renewed.
+/// Interval at which the identity actor checks whether the clock's lease must be renewed.
 pub const LEASE_CHECK: Duration = Duration::from_millis(250);
 
 /// Most damaged blocks that a shard logs. Each is logged once.
@@ -113,7 +113,7 @@ pub const RESERVE_SHARE_MAX: u64 = 4;
 pub const SPACE_LOOKS_PER_RESERVE: u64 = 16;
 /// Lower bound for the size limit of an SSTable on a small disk.
 pub const TABLE_BYTES_MIN: u64 = 32 << 10;
-/// How often a shard flushes while disk space is scarce, so that its deletes can take effect in merges.
+/// Interval at which a shard flushes while disk space is scarce, so that its deletes can take effect in merges.
 pub const SCARCE_FLUSH_EVERY: Duration = Duration::from_secs(2);
 /// Shortest and longest wait before a shard checks whether all values of an SSTable have expired.
 pub const EXPIRY_WAKE_MIN: Duration = Duration::from_secs(10);

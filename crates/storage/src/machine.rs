@@ -287,8 +287,8 @@ impl ShardMachine {
         }
     }
 
-    /// Why a write is refused, which adds up to `siblings` to a cell. `batch` are the writes that were accepted before it
-    /// in the same message.
+    /// The error, if any, that refuses a write which adds up to `siblings` to a cell. `batch` holds the writes accepted
+    /// before it in the same message.
     fn refusal(&self, op: &ApplyOp, siblings: Siblings, batch: &[Pending]) -> Option<StorageError> {
         if self.is_stopping {
             return Some(StorageError::ShuttingDown);

@@ -1,4 +1,5 @@
-//! The shell of streaming: the ring, other nodes, storage and a timer → machine → peers, replicas, storage and the ring.
+//! The streaming actor: passes rings, peers' messages, storage's answers and ticks to the machine, and carries out its
+//! effects.
 
 use crate::{
     apply::{self, MutationIds},
@@ -259,7 +260,7 @@ impl StreamingActor {
                 drop(self.parts.storage.shards[usize::from(shard)].tell(Flush { reply }));
             }
             Effect::CleanUp { shard, owned } => {
-                // Past the mailbox's bound: once for each transfer. Fails only while the node stops.
+                // The bound is ignored, because this is sent once a transfer. The send fails only while the node stops.
                 drop(self.parts.storage.shards[usize::from(shard)].tell_forced(CleanUp { owned }));
             }
         }
@@ -306,7 +307,7 @@ fn back<T: Send + 'static>(
     event: impl FnOnce(Result<T, Lost>) -> Event + Send + 'static,
 ) -> Reply<T> {
     let handle = ctx.actor_ref().clone();
-    // Past the mailbox's bound: there are few requests at a time. Fails only while the node stops.
+    // The mailbox's bound is ignored, because few requests are open. The send fails only while the node stops.
     Reply::new(move |answer| drop(handle.tell_forced(MachineEvent(event(answer)))))
 }
 

@@ -41,7 +41,7 @@ pub struct Flushed {
 }
 
 impl CleanUp {
-    /// Nothing is stored of earlier clean-ups, so one is due after each start.
+    /// Earlier clean-ups leave no record on disk, so one is due after each start.
     pub fn new(shards: u16) -> CleanUp {
         CleanUp { shards, due: (0..shards).collect(), asked: None }
     }
@@ -50,7 +50,7 @@ impl CleanUp {
         !self.due.is_empty()
     }
 
-    /// Another ring is in force.
+    /// Handles a new ring in force.
     pub fn take_ring(&mut self, before: &Ring, ring: &Ring) {
         if ring.transfer.is_some() || before.datacentres != ring.datacentres {
             self.due = (0..self.shards).collect();

@@ -1,6 +1,6 @@
 //! Decides when partitions of a transfer go on to their next phase, from the progress that the members report. Pure.
 //!
-//! Every member has the same rules and much the same knowledge, so the first one that is up acts, and another carries on if
+//! All members have the same rules and similar knowledge, so the first that is up acts, and another takes over if
 //! it dies. Two that act at once do no harm: a step is made only if its partition is still in the phase that was seen.
 
 use crate::limits;
@@ -25,7 +25,7 @@ pub struct MemberView {
 /// The owners of each partition that moves, computed once for each ring.
 #[derive(Clone, Debug, Default)]
 pub struct MovingOwners {
-    /// By partition: the owners that must fetch it, and all owners of before and after.
+    /// For each partition, the owners that must fetch it, and all its old and new owners.
     partitions: BTreeMap<u32, PartitionOwners>,
 }
 
@@ -117,7 +117,7 @@ pub fn next_change(
     let is_moving = |partition: &&u32| matches!(transfer.phases[**partition as usize], Phase::Both { .. });
     let moving = moving_owners.partitions.keys().filter(is_moving).count() - steps.len();
     let moving_max = limits::MOVING_MIN.max(transfer.phases.len() / 16);
-    // Partitions that wait for an owner that is down take no room from the others.
+    // Partitions that wait for an owner that is down do not count towards the limit.
     let waits = |partition: &u32| !moving_owners.partitions[partition].all.iter().all(is_up);
     let stays = |partition: &&u32| steps.iter().all(|step| step.partition != **partition);
     let waiting =

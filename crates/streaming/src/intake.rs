@@ -166,7 +166,7 @@ impl Intake {
         &self.cause
     }
 
-    /// `reaches` tells whether a request to a node is worth while.
+    /// `reaches` tells whether a node is considered reachable.
     pub fn step(&mut self, now: Mono, event: Event, reaches: &dyn Fn(NodeId) -> bool, effects: &mut Vec<Effect>) {
         match event {
             Event::Ring(ring) if ring.version > self.ring.version => self.take_ring(ring),
@@ -224,7 +224,7 @@ impl Intake {
             self.cause.clear();
         }
         for partition in due {
-            // Partitions whose source went away leave their room to others.
+            // Partitions whose source is unreachable do not count towards the limit of concurrent fetches.
             let is_active = |copying: &&Copying| copying.parts.front().is_none_or(|part| reaches(part.source));
             if self.copies.values().filter(is_active).count() >= limits::FETCHES_MAX {
                 return;
@@ -384,7 +384,7 @@ impl Copying {
         }
     }
 
-    /// Goes on behind a page that is done.
+    /// Advances past a finished page.
     fn pass(&mut self, next: Option<Next>) {
         match (next, self.parts.front_mut()) {
             (Some(next), Some(part)) => (part.fetch.after, part.within) = (Some(next.after), next.within),
@@ -393,7 +393,7 @@ impl Copying {
     }
 }
 
-/// Whether a page has only keys of the range that was asked for, and leads on. Protects from a faulty peer.
+/// Whether a page has only keys of the requested range, and advances the cursor. Protects from a faulty peer.
 fn is_sound(Part { fetch, within, .. }: &Part, answer: &Fetched) -> bool {
     let (rows, next, from) = match answer {
         Fetched::Page { rows, next } => (rows, next.as_ref(), None),
@@ -445,7 +445,7 @@ mod tests {
         effects
     }
 
-    /// Answers every question with an empty page, until the intake wants to store that something arrived.
+    /// Answers every fetch with an empty page, until the intake asks to store an arrival.
     fn until_stored(intake: &mut Intake) -> Vec<Effect> {
         let mut effects = step(intake, 1_000, Event::Tick);
         loop {

@@ -8,8 +8,8 @@ use std::time::Duration;
 pub const FETCHES_MAX: usize = 8;
 /// Pages that a node reads for others at the same time: those of two receivers. Further requests are answered `NotYet`.
 pub const SERVED_MAX: usize = 2 * FETCHES_MAX;
-/// Memory of the partitions in one page, beside the last one. A client's request waits behind a page in a shard, so that is some
-/// milliseconds of work.
+/// Memory of the partitions in one page, not counting the last. A client's request waits behind a page in a shard, so a
+/// page is only some milliseconds of work.
 pub const PAGE_BYTES: usize = 128 << 10;
 /// Bytes of the pages that are stored at the same time on a node that does nothing else.
 pub const STORING_BYTES_MAX: usize = FETCHES_MAX * PAGE_BYTES;
@@ -24,7 +24,7 @@ pub const SHORTEST_OVER: Duration = Duration::from_secs(20);
 pub const STORE_EVERY: Duration = Duration::from_millis(200);
 /// Size from which a partition is sent in parts. Each part must fit one mutation.
 pub const PART_BYTES: usize = 8 << 20;
-/// Encoded bytes from which on a page takes no further part. With its last part it still fits a frame.
+/// Encoded size at which a page takes no further part. With its last part the page still fits a frame.
 pub const PAGE_CUT_BYTES: usize = 4 << 20;
 /// Longest time that a page may take.
 pub const FETCH_TIMEOUT: Duration = Duration::from_secs(30);
@@ -40,7 +40,7 @@ pub const MAILBOX: usize = 1_024;
 pub const MOVING_MIN: usize = 64;
 /// Time from the commit until the first partitions move: members make links to the new nodes.
 pub const MEETS_WITHIN: Duration = Duration::from_millis(500);
-/// Time without a change of the ring after which partitions are moved again whose new owner was down. Members may disagree
+/// Time without a ring change after which partitions whose new owner was down may move again. Members may disagree
 /// about a node for some seconds.
 pub const CALM_AFTER: Duration = Duration::from_secs(4);
 /// Interval at which the progress of a transfer is logged.

@@ -35,7 +35,7 @@ pub struct View<'a> {
     pub ring_version: u64,
     /// Hints that this node keeps.
     pub hints: &'a HintCounts,
-    /// Whether a request to a node is worth while.
+    /// Whether a node is considered reachable.
     pub reaches: &'a dyn Fn(NodeId) -> bool,
     /// Whether gossip declared a node down, or its data centre is cut off.
     pub is_down: &'a dyn Fn(NodeId) -> bool,

@@ -87,7 +87,7 @@ pub fn copies(rf: u32) -> StagedChange {
 }
 
 impl Node {
-    /// The fence of a replica.
+    /// Whether a replica's ring version check accepts a request planned under this ring.
     fn serves(&self, planned: &Ring, token: Token) -> bool {
         let own = self.intake.ring();
         !self.is_lost && planned.version >= own.owned_since(token) && planned.owned_since(token) <= own.version
@@ -363,7 +363,7 @@ fn no_read_at_quorum_misses_an_acknowledged_write_whatever_moves_and_crashes() {
         }
         acknowledged += model.writes.iter().filter(|write| write.is_acknowledged()).count() as u64;
         model.nodes.values_mut().for_each(|node| node.is_up = !node.is_lost);
-        // After an abort a lost node is a member again, and what it owns waits for it.
+        // After an abort a lost node is a member again, and its partitions wait for it.
         let is_missed = |id: NodeId| model.nodes[&id].is_lost && !model.ring.is_lost(id);
         let waits = model.ring.nodes.iter().any(|node| is_missed(node.id)) || model.ring.voters().is_empty();
         assert!(waits || model.settle(), "seed {seed}: the transfer does not end");

@@ -1,6 +1,6 @@
 //! A page of a range for a new owner, gathered from this node's shards. Pure.
 //!
-//! The tables of the keyspace are read one after another, and of each the shards that have a part of the range. Partitions
+//! The keyspace's tables are read one after another, each from the shards that have a part of the range. Partitions
 //! go out as they are stored, with every tombstone and every body; a wide one over several pages. A row that does not
 //! fit a frame is read once for each of its pages, so the source remembers nothing between two of them.
 

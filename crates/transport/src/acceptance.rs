@@ -6,7 +6,8 @@
 //! A refusal with `WentBack` is proof, because the member has stored a higher age of the directory. It counts until the
 //! same member accepts this process; other members may have been restored from an old state too, so their welcome does
 //! not refute it. All other refusals may be mistakes of one member, which must not take a good node out of service.
-//! They count only if no other member has accepted this process. A member that becomes unreachable changes nothing.
+//! These refusals count only if no other member has accepted this process. A member that becomes unreachable changes
+//! nothing.
 
 use kula_types::{Mono, NodeId};
 use kula_wire::verbs::link::Refusal;

@@ -3,7 +3,7 @@
 use kula_types::Overload;
 use kula_wire::verbs::link::Refusal;
 
-/// Why a request has no answer. `nothing_was_done` says whether the peer may have carried it out.
+/// Errors of a request that got no answer. `nothing_was_done` says whether the peer may have carried it out.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransportError {
     /// Nothing was sent.
@@ -47,7 +47,7 @@ impl TransportError {
     }
 }
 
-/// Why a connection ended or could not be made.
+/// The reason why a connection ended or could not be made.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Disconnect {
     #[error("cannot connect: {0}")]

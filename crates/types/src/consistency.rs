@@ -17,7 +17,7 @@ pub enum Consistency {
     Exactly(u8),
 }
 
-/// Why a text is not a consistency level. Nothing was sent.
+/// An unknown name for a consistency level. Nothing was sent.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{text:?} is not a consistency level; levels are any, one, two, three, quorum, all, local_one, local_quorum, each_quorum or a number of replicas"

@@ -20,7 +20,7 @@ pub struct Dot {
     seq: u64,
 }
 
-/// Why a sequence and an epoch are not a valid dot.
+/// Errors of making a dot from a sequence and an epoch.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DotError {
     #[error("a dot's sequence is 1 to 2^40 - 1, this one is {seq}")]

@@ -10,7 +10,7 @@ use std::{fmt, str::FromStr, sync::Arc};
 #[serde(try_from = "String", into = "String")]
 pub struct Name(Arc<str>);
 
-/// Why a name was refused. Nothing has changed.
+/// Errors of validating a name. Nothing has changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
     #[error("a name has 1 to 48 characters, this one has {len}")]

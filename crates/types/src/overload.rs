@@ -1,4 +1,4 @@
-//! Why something was refused before it was begun: what was full, and by how much.
+//! The refusal of work before it began: which resource was full, and by how much.
 
 use std::{fmt, sync::Arc};
 

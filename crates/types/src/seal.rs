@@ -1,4 +1,4 @@
-//! How far the deletes of a table may be forgotten (`docs/mechanism/seal.md`).
+//! A table's seal: the horizons that decide which tombstones may be dropped (`docs/mechanism/seal.md`).
 
 use crate::{Dot, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -27,7 +27,7 @@ pub struct Seal {
     pub given_up: Option<Timestamp>,
 }
 
-/// How much a node knew of a table's seal when it began to read some state. The number rises with each fence and each seal.
+/// The version of a table's seal that a node knew when it began a read. The version rises with each fence and seal.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct SealVersion(pub u32);
 

@@ -1,5 +1,5 @@
-//! How the files of a table are merged and stored, and what becomes of siblings past the cap. The schema's nodes agree on
-//! it; storage obeys it, and of the last the coordinator.
+//! A table's settings for compaction, compression and siblings past the cap. Nodes agree on them through the schema.
+//! Storage obeys them; the coordinator obeys the one for siblings.
 
 use crate::{Horizon, Timestamp};
 use serde::{Deserialize, Serialize, de::IntoDeserializer};
@@ -33,7 +33,7 @@ pub struct Window {
     seconds: u32,
 }
 
-/// How blocks of SSTables are stored, in the configuration and as a table's option.
+/// The compression of SSTable blocks, in the configuration and as a table's option.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Compression {
@@ -86,14 +86,14 @@ pub struct LwwCollapseError;
 impl Scaling {
     const RANGE: RangeInclusive<u32> = 2..=32;
 
-    /// How many times as dense a level is as the one below.
+    /// The ratio of a level's density to that of the level below.
     pub fn fanout(self) -> u32 {
         match self {
             Scaling::Tiered(fanout) | Scaling::Levelled(fanout) => fanout,
         }
     }
 
-    /// How many overlapping tables of a level are merged.
+    /// Number of overlapping tables in a level that triggers a merge.
     pub fn threshold(self) -> usize {
         match self {
             Scaling::Tiered(fanout) => usize::try_from(fanout).unwrap_or(usize::MAX),

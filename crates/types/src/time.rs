@@ -9,7 +9,7 @@ use std::{fmt, time::Duration};
 #[serde(try_from = "i64", into = "i64")]
 pub struct Timestamp(i64);
 
-/// Why a timestamp was refused. Nothing has changed.
+/// An invalid timestamp. Nothing has changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("i64::MIN is not a timestamp")]
 pub struct TimestampError;

@@ -1,4 +1,4 @@
-//! Why bytes or text are no value of a type.
+//! Errors of reading bytes or text as a value of a type.
 
 use crate::Type;
 

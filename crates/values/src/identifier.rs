@@ -11,7 +11,7 @@ use std::{fmt, str::FromStr, sync::Arc};
 #[serde(try_from = "String", into = "String")]
 pub struct Identifier(Arc<str>);
 
-/// Why a name was refused. Nothing has changed.
+/// Errors of validating an identifier. Nothing has changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum IdentifierError {
     #[error("a name has 1 to {IDENTIFIER_BYTES_MAX} bytes, this one has {len}")]

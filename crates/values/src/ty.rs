@@ -41,7 +41,7 @@ pub struct Field {
     pub ty: Type,
 }
 
-/// Why a type was refused. Nothing has changed.
+/// Errors of parsing or validating a type. Nothing has changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TypeError {
     #[error("{text:?} is no type of CQL: expected {expected} at character {at}")]

@@ -30,7 +30,7 @@ pub struct Frame {
     pub body: Bytes,
 }
 
-/// Why bytes are not a frame. The rest of the connection cannot be read then.
+/// Errors of decoding a frame. After one, the rest of the connection cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum FrameError {
     /// Refused before anything is allocated.

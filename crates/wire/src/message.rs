@@ -9,7 +9,7 @@ use bincode::config::{Configuration, LittleEndian, Varint};
 use bytes::Bytes;
 use serde::{Serialize, de::DeserializeOwned};
 
-/// Why a message cannot be encoded or decoded.
+/// Errors of encoding or decoding a message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MessageError {
     /// The message is too large to encode, so nothing was sent.

@@ -13,7 +13,7 @@ use std::fmt;
 const INPUTS_DEFAULT: usize = 2_000;
 /// Longer inputs only cost time: no decoder has a bound between this and the largest corpus entry.
 const INPUT_BYTES_MAX: usize = 64 << 10;
-/// How many edits: mostly few, for one too many only meets the first check that it breaks.
+/// Numbers of edits to draw from. Most are small, because a heavily edited input only reaches the first check.
 const EDITS: [usize; 8] = [0, 1, 1, 1, 2, 2, 3, 6];
 /// Numbers that lengths, counts and places are wrong by.
 const NUMBERS: [u64; 16] = [

@@ -37,7 +37,7 @@ pub trait Engine {
     fn settle(&mut self) -> anyhow::Result<Instant>;
 }
 
-/// How long an engine must be idle before it counts as settled: a merge may begin some time after the last has ended.
+/// Idle time after which an engine counts as settled: a merge may begin some time after the last has ended.
 #[cfg(any(feature = "fjall", feature = "rocksdb"))]
 const IDLE: Duration = Duration::from_secs(1);
 

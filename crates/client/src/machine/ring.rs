@@ -16,7 +16,7 @@ use serde::{
 };
 use std::{fmt, marker::PhantomData, sync::Arc};
 
-/// Why a ring was refused. Requests then go to any node, and the ring is fetched again later.
+/// The reason why a fetched ring was refused. Requests then go to any node, and the ring is fetched again later.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum RingError {
     #[error("it has more than {RING_BYTES_MAX} bytes")]

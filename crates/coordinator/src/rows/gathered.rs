@@ -11,7 +11,7 @@ pub(crate) struct Gathered {
     rest: VecDeque<Slice>,
     is_reverse: bool,
     has_statics: bool,
-    /// How many rows, and how many bytes of them, may still be added.
+    /// Remaining budget of rows, and of their bytes.
     rows_left: usize,
     bytes_left: usize,
     found: Partition,

@@ -35,7 +35,7 @@ pub(super) struct Keys {
 /// Rows, in parts of partitions.
 pub(super) struct Rows {
     pub reply: Reply<Result<ScanRowsAnswer, CoordinatorError>>,
-    /// How many rows, and how many bytes of them, may still be added.
+    /// Remaining budget of rows, and of their bytes.
     pub rows_left: usize,
     pub bytes_left: usize,
     pub rows_of_partition_max: usize,

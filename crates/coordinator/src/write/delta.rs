@@ -32,7 +32,7 @@ pub(super) struct Intent {
 pub(super) struct Redating {
     /// The date must be above this one.
     pub above: Option<Timestamp>,
-    /// How often owners have asked for a later date.
+    /// Number of times that owners have asked for a later date.
     pub times: u32,
     /// Ids of the mutations that were sent, the last one last. Their records are no earlier tries.
     pub sent: Vec<Dot>,

@@ -44,7 +44,7 @@ pub enum Durability {
     Quorum,
 }
 
-/// Why a batch was not acknowledged.
+/// Errors of a batch that was not acknowledged.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BatchError<E> {
     /// Nothing has changed.

@@ -1,4 +1,4 @@
-//! Why a request has no result.
+//! Errors of a CQL client's request.
 
 use crate::protocol::{ErrorKind, ErrorMessage, Message, Response};
 use std::time::Duration;

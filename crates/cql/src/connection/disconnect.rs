@@ -1,4 +1,4 @@
-//! Why a connection ended.
+//! The reasons why a connection ends.
 
 use crate::protocol::FramingError;
 

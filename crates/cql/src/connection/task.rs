@@ -81,7 +81,7 @@ struct Times {
 pub struct Accepted {
     pub socket: Socket,
     pub client: SocketAddr,
-    /// Why the connection is refused, if it is.
+    /// The reason for refusing the connection; None if it is accepted.
     pub refusal: Option<String>,
     pub share: Arc<Share>,
     pub outbox: Arc<Outbox>,

@@ -11,7 +11,7 @@ use crate::{
 use kula_operator::{Code, CommandDone, Operator, OperatorError};
 use std::net::SocketAddr;
 
-/// Why a statement failed, without the code at the end of the text.
+/// The failure of a statement. `text` does not yet end with the error code.
 #[derive(Debug)]
 pub(super) struct Failure {
     pub kind: ErrorKind,

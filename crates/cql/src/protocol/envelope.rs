@@ -63,7 +63,7 @@ impl Opcode {
     }
 }
 
-/// How envelopes travel on a connection.
+/// The framing of envelopes on a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Framing {
     /// One behind the other: all of version 4, and version 5 until READY.

@@ -5,7 +5,7 @@ use bytestring::ByteString;
 use std::net::IpAddr;
 use uuid::Uuid;
 
-/// Why a body cannot be read. Its request was not carried out, and the connection goes on.
+/// Errors of decoding a message body. The request was not carried out, and the connection stays open.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BodyError {
     #[error("the message ends within its {what}")]

@@ -66,7 +66,7 @@ pub struct Page {
     pub next: Option<Vec<u8>>,
 }
 
-/// Why there is no page. The same page may be asked for again.
+/// Errors of reading a page. The same page may be asked for again.
 #[derive(Debug, thiserror::Error)]
 pub enum SelectError<E> {
     #[error(transparent)]

@@ -13,7 +13,7 @@ use kula_coordinator::{Applied, CoordinatorError};
 use kula_operator::codes::{self, Code};
 use std::fmt::Display;
 
-/// Why a request to a coordinator had no success.
+/// Errors of a request to a coordinator.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Failure {
     #[error(transparent)]

@@ -55,7 +55,7 @@ symbols! {
     Comma "," Dot "." Range ".." Colon ":" Semicolon ";" Question "?"
 }
 
-/// Why a piece of text is no token.
+/// A lexical error: text that is not a valid token.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Invalid {
     /// A string that is not closed.

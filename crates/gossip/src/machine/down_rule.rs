@@ -48,7 +48,7 @@ pub(crate) struct PeerHealth {
     pub seen_by: Vec<NodeId>,
 }
 
-/// Why a peer counts as down.
+/// The evidence on which a peer was declared down.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Down {
     pub sources: Vec<NodeId>,
@@ -231,11 +231,11 @@ impl DownRule {
         if self.cut_off || health.missed == 0 || !self.hears_enough(health.suspected_since) {
             return None;
         }
-        // A data centre that falls silent as a whole has more likely lost its line than all of its nodes.
+        // A data centre that falls silent as a whole has more likely lost its network link than all of its nodes.
         if evidence.remote.is_some_and(|remote| remote.last_heard.is_none_or(|heard| heard < health.suspected_since)) {
             return None;
         }
-        // After a cut its nodes are heard again one after another.
+        // After a partition heals, the data centre's nodes are heard again one by one, so a silent one may be alive.
         if health.cut_ended.is_some_and(|ended| now.since(ended) < limits::CUT_OFF_AFTERMATH) {
             return None;
         }

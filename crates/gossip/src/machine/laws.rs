@@ -82,7 +82,7 @@ proptest! {
         prop_assert_eq!(NodeState::first(last.since(0)).unwrap(), last);
     }
 
-    /// Any messages at all: no panic, and nothing beyond the bounds.
+    /// Arbitrary messages cause no panic, and no state beyond the bounds.
     #[test]
     fn any_news_of_a_peer_do_no_harm(entries in prop::collection::vec(deltas(), 0..12), digests in prop::collection::vec(digests(), 0..12)) {
         let init = Init { me: introduction(1, 1), about: about(), generation: 5, seeds: Vec::new(), config: GossipConfig::default() };

@@ -163,7 +163,7 @@ pub struct Machine {
     suspicions_sent: Mono,
     missed_probes: u64,
     cut_off: CutOff,
-    /// How often this process raised its generation above a higher one that peers knew, and when it last did.
+    /// Number of times this process raised its generation above one that peers knew, and the time of the last.
     generation_raises: u32,
     generation_raised: Option<Mono>,
     since: Mono,

@@ -47,7 +47,7 @@ pub(crate) struct Changes {
     pub suspicions: bool,
 }
 
-/// Why a delta was refused. Nothing of it was applied.
+/// The defect for which a delta was refused. No part of the delta was applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum InvalidDelta {
     #[error("its versions are out of order or out of bounds")]

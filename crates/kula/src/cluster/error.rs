@@ -6,7 +6,7 @@ use kula_node::{StartError, config::ConfigError};
 use kula_operator::codes::{self, Code};
 use std::{io, net::SocketAddr, time::Duration};
 
-/// Why a command on a development cluster did not do what was asked. Each says what stands now.
+/// Errors of a command on a development cluster. Each variant says which state the cluster is left in.
 #[derive(Debug, thiserror::Error)]
 pub enum ClusterError {
     /// Nothing was changed.

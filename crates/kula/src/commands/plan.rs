@@ -10,7 +10,7 @@ use kula_types::span::in_words;
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// How often a transfer is looked at.
+/// Interval at which the progress of a transfer is polled.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
 pub fn run(command: &Plan, global: &Global) -> Result<Verdict, Failure> {

@@ -54,7 +54,7 @@ pub fn run(wanted: &Wanted, global: &Global) -> Result<Verdict, Failure> {
     }
 }
 
-/// Why nothing was read, or not all.
+/// The reason why reading failed or stopped early.
 enum Refusal {
     Storage(StorageError),
     Failed(Failure),

@@ -18,7 +18,7 @@ use std::{
     time::Duration,
 };
 
-/// How often a followed task is looked at.
+/// Interval at which a followed task is polled.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// Polls between two lines of progress, if the output is no terminal.
 const LOOKS_A_LINE: usize = 20;

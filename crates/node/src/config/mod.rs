@@ -107,7 +107,7 @@ pub enum LogLevel {
     Critical,
 }
 
-/// Why a configuration was refused. Nothing was started and nothing was written.
+/// Errors in the configuration. Nothing was started and nothing was written.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
     #[error("{at}: unknown key `{key}`{}{}", framed(.shown), .nearest.as_ref().map(|near| format!("\ndid you mean `{near}`?")).unwrap_or_default())]

@@ -289,8 +289,8 @@ fn scrubbed(ends: Vec<Result<Result<CommandEnd, StorageError>, Lost>>) -> Result
     if is_cancelled { Err(Outcome::Cancelled) } else { Ok(scrubbed) }
 }
 
-/// The outcome of a scrub, which has failed if damage remains. Only blocks that a scrub has named can be given up, so
-/// the first one after a start never does, and the cause names the next step.
+/// The outcome of a scrub, which fails if damage remains. Only blocks that an earlier scrub reported can be given up,
+/// so the first scrub after a start gives up none. The cause names the next step.
 fn judged(
     ScrubReport { written_anew, given_up, damaged }: &ScrubReport,
     is_restored: bool,

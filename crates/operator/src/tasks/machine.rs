@@ -24,7 +24,7 @@ pub enum Effect {
     Steer(Steer),
 }
 
-/// How a task ended.
+/// The outcome of a task.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// The task succeeded; `note` says what it found.

@@ -14,7 +14,7 @@ use kula_wire::{
 use serde::{Deserialize, Serialize};
 use std::{cmp::Ordering, collections::BTreeMap, time::Duration};
 
-/// Begins the id of a transfer, before the ring version that began it.
+/// Prefix of a transfer's task id. The ring version that began the transfer follows it.
 const TRANSFER: &str = "ring-";
 
 /// The body of `POST /v1/tasks`.
@@ -200,7 +200,7 @@ impl Operator {
         })
     }
 
-    /// Pauses the transfer that began with this ring version, lets it go on, or turns it round.
+    /// Pauses, resumes or aborts the transfer that began with this ring version.
     async fn steer_transfer(&self, begun: u64, steer: Steer) -> Result<StartedTask, OperatorError> {
         let ring = self.parts().ring.load();
         let task = format!("{TRANSFER}{begun}");
@@ -311,7 +311,7 @@ fn view(node: String, task: TaskReport) -> TaskView {
     }
 }
 
-/// A task that has not ended in a few words, such as `compact 62% 41 s left`.
+/// A short description of an unfinished task, such as `compact 62% 41 s left`.
 pub fn short(task: &TaskReport) -> Option<String> {
     if task.state.is_over() {
         return None;

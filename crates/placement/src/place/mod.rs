@@ -35,7 +35,7 @@ pub struct OldPlacement<'a> {
     pub rf: u32,
 }
 
-/// Why there is no valid placement.
+/// The reason why no valid placement exists.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PlacementError {
     #[error("{nodes} nodes with weight cannot each own one of {partitions} partitions; double the partitions first")]

@@ -122,7 +122,7 @@ pub fn write(fields: &[Field<'_>], out: &mut Vec<u8>) -> Result<(), Unrepresenta
     Ok(())
 }
 
-/// Why a text would not be the same after reading; None if it would.
+/// The reason why a text would read back differently; None if it would read back the same.
 fn why_not(text: &str) -> Option<&'static str> {
     let mut lines = text.split('\n');
     if lines.next().is_some_and(|first| first.starts_with([' ', '\t'])) {

@@ -58,7 +58,7 @@ struct Before<'a> {
     value: Option<Vec<u8>>,
     /// Offset of the text behind the last of these members.
     rest: usize,
-    /// Why one of these members is invalid.
+    /// The defect of one of these members; None if all are valid.
     fault: Option<&'static str>,
 }
 

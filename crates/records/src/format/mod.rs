@@ -105,7 +105,7 @@ pub struct Sibling {
     pub expires: Option<Timestamp>,
 }
 
-/// Why a record or a whole file cannot be read.
+/// Errors of reading a record or a whole file.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
     #[error("{0}")]

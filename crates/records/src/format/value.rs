@@ -36,7 +36,7 @@ pub const BASE64: &str = "_base64";
 /// Most names that an error message lists.
 const NAMES_SHOWN_MAX: usize = 12;
 
-/// Why a value cannot be written in this format.
+/// The reason why a value cannot be written in this format.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unrepresentable {
     #[error("its value is no JSON object")]

@@ -345,12 +345,12 @@ impl Machine {
         (FactKey::RING, fact.to_bytes())
     }
 
-    /// Number of members that decide.
+    /// Number of members that make a majority.
     fn majority(&self) -> usize {
         self.ring.voters().len() / 2 + 1
     }
 
-    /// The other members that decide.
+    /// The other voting members.
     fn others(&self) -> Vec<NodeId> {
         self.ring.voters().into_iter().filter(|id| *id != self.me.id).collect()
     }

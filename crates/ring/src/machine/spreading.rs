@@ -64,7 +64,7 @@ impl Machine {
         }
     }
 
-    /// Ends this node's membership: the members' ring of this version is without it.
+    /// Ends this node's membership, because the ring of this version does not contain it.
     pub(super) fn removed(&mut self, version: u64, effects: &mut Vec<Effect>) {
         let leaving = self.ring.transfer.as_ref().map(|transfer| &transfer.leaving);
         let has_left = leaving.is_some_and(|leaving| leaving.contains(&self.me.id));

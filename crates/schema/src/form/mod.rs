@@ -24,7 +24,7 @@ use types::TypeForm;
 /// The version of this form; the state file that holds it carries it in its frame.
 pub const VERSION: u32 = 1;
 
-/// Why stored bytes are no schema, or a schema cannot be stored.
+/// Errors of encoding or decoding the stored schema.
 #[derive(Debug, thiserror::Error)]
 pub enum SchemaFormError {
     #[error("the stored schema does not parse: {0}")]

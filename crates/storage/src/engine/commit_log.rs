@@ -146,7 +146,7 @@ impl Held {
     }
 }
 
-/// Why a record with a valid checksum cannot be read.
+/// Errors of decoding a record whose checksum is valid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
     #[error("a record of {bytes} bytes")]

@@ -38,7 +38,7 @@ pub struct Flushed {
     pub report: FlushReport,
 }
 
-/// Why a flush did not finish. The memtable and the log still hold everything.
+/// Errors of a flush. The memtable and the log still hold everything.
 #[derive(Debug, thiserror::Error)]
 pub enum FlushError {
     /// The disk has no space, or no more files can be opened. The job can run again later.

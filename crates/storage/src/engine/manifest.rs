@@ -49,7 +49,7 @@ pub struct PartitionFence {
     pub done: u32,
 }
 
-/// Why a payload is no manifest.
+/// Errors of decoding a manifest.
 #[derive(Debug, thiserror::Error)]
 enum Invalid {
     #[error("it ends too early")]

@@ -65,7 +65,7 @@ struct Source<'a> {
     met_wide: bool,
 }
 
-/// How a scan reads SSTables.
+/// Options for a scan's reads of SSTables.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ScanOptions<'a> {
     /// Encoded size from which a partition of an SSTable is returned in pieces with the same key. The rows and range

@@ -1,4 +1,4 @@
-//! How the files of each table of the schema are merged and stored, as a shard was told.
+//! A shard's copy of the settings of each table of the schema, such as compaction and compression.
 
 use kula_types::{Compression, Key, TableCompression, TableId, TableSettings};
 use std::{collections::BTreeMap, sync::Arc};

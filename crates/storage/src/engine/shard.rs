@@ -366,7 +366,7 @@ impl Shard {
         LossStep::Waits(Box::new(LossSearch { read, write: write.clone(), basis }))
     }
 
-    /// Why the shard must refuse a write; None if it can accept it. `pending_bytes` are those of writes that wait for
+    /// The error with which to refuse a write; None to accept it. `pending_bytes` are those of writes that wait for
     /// the log, `path` names the shard in the refusal, and `flush_waits` is the error that holds up the running flush.
     pub fn refuses(
         &self,

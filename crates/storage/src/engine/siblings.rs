@@ -1,4 +1,4 @@
-//! How many living siblings a cell has, and which put would add one too many.
+//! Counts the live siblings of a cell, and finds the put that would exceed the cap.
 //!
 //! The siblings of a cell may lie in both memtables and in several SSTables. Each of these knows the most siblings that
 //! any of its cells has. Their sum is an upper bound that needs no look at the cell, and it is far below the cap unless

@@ -154,7 +154,7 @@ impl CommitLogMachine {
         }
     }
 
-    /// How often an idle log is synced and settled.
+    /// Interval at which an idle log is synced and settled.
     pub fn settle_every(&self) -> Duration {
         match self.sync {
             SyncMode::Group {} => limits::LOG_SETTLE,

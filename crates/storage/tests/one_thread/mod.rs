@@ -39,7 +39,7 @@ pub struct OneThread {
     later_wakes: Vec<(u16, Wake)>,
     /// Shards that hold back acknowledgements. These are sent at once here.
     held_back: VecDeque<u16>,
-    /// How long the last one would have been held back.
+    /// The delay by which the last acknowledgement would have been held back.
     pub last_delay: Duration,
     /// Holds the directory's lock.
     identity: IdentityFile,

@@ -47,7 +47,7 @@ pub struct Welcome {
     pub introduction: Introduction,
 }
 
-/// Why one node refuses another. Both sides log it.
+/// The reason why one node refuses another. Both sides log it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Refusal {
     #[error("it belongs to cluster {theirs:?}, not to {ours:?}")]

@@ -20,7 +20,7 @@ pub struct Scope {
     pub seal: Seal,
 }
 
-/// Why a request was not served. Nothing has changed, except perhaps after a `Push`.
+/// The reason why a request was not served. Nothing has changed, except perhaps after a `Push`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Refused {
     /// The receiver has another ring or another definition of the table.

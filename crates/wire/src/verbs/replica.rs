@@ -195,7 +195,7 @@ pub struct RangeRow {
     pub partition: Blob,
 }
 
-/// Why a replica did not serve a request, as `kula_replica::ReplicaError`. Nothing was written, but after `Fenced` and
+/// A replica's refusal of a request, as `kula_replica::ReplicaError`. Nothing was written, but after `Fenced` and
 /// `DiskFull { wrote: true }` that is unknown.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Refused {

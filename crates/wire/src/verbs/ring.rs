@@ -61,7 +61,7 @@ pub enum Accepted {
     No(Rejection),
 }
 
-/// Why a member refuses.
+/// The reason why a member refuses a request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Rejection {
     /// The member promised this higher ballot.

@@ -40,7 +40,7 @@ pub struct Incarnation {
     pub losses: u64,
 }
 
-/// Why a member has not done a step.
+/// The reason why a member has not done a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Blocker {
     Unreachable,

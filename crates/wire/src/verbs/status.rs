@@ -165,7 +165,7 @@ pub struct IncompleteRanges {
     /// The ring partitions in which some table is incomplete, ascending.
     #[serde(deserialize_with = "crate::list::grown")]
     pub partitions: Vec<u32>,
-    /// Why they are incomplete and what they wait for, as text for operators.
+    /// The reason why the ranges are incomplete and what they wait for, as text for operators.
     pub cause: String,
 }
 

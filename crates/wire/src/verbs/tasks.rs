@@ -117,7 +117,7 @@ pub struct TaskReport {
     pub bytes_s: u64,
     /// Seconds until it is done; None while that cannot be told.
     pub left_s: Option<u64>,
-    /// Why it failed, waits or is slow.
+    /// The reason why the task failed, waits or is slow.
     pub cause: Option<String>,
 }
 

@@ -94,7 +94,7 @@ fn bytes(each: &[u64]) -> String {
     each.iter().map(|&count| print::bytes(count)).collect::<Vec<_>>().join(", ")
 }
 
-/// How long after its death a node was seen dead.
+/// Times from a node's death until the death was detected.
 #[derive(Clone, Copy)]
 struct SeenDown {
     first_not_up: Duration,

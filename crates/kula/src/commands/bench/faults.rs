@@ -54,7 +54,7 @@ struct Figure {
     over: Aggregation,
 }
 
-/// How a figure is made of the values of its turns.
+/// The function that combines the values of all turns into one figure.
 #[derive(Clone, Copy)]
 enum Aggregation {
     Median,

@@ -14,7 +14,7 @@ use std::{
     time::Duration,
 };
 
-/// How long a start may take before the bench gives up.
+/// Longest time that a start may take before the bench gives up.
 const START_MAX: Duration = Duration::from_secs(30);
 /// Between two looks whether the node is ready.
 const READY_EVERY: Duration = Duration::from_millis(1);

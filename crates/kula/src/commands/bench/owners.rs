@@ -1,4 +1,4 @@
-//! How long a coordinator takes to find the owners of a key: its token, and the look-up in the ring.
+//! Measures the time to find the owners of a key: computing its token, and the look-up in the ring.
 
 use super::report::{count, write};
 use crate::cli::BenchOwners;

@@ -1,5 +1,5 @@
-//! How fast a start replays the commit log: a log of that size is written by the engine itself, the process forgets it
-//! without a flush, as a crash does, and opens it again.
+//! Measures the replay of the commit log at a start. The engine writes a log of the given size, is dropped
+//! without a flush, as in a crash, and is opened again.
 
 use super::{
     own_node::{directory, remove},

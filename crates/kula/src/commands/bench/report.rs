@@ -11,7 +11,7 @@ use std::{collections::BTreeMap, path::Path, time::Duration};
 pub struct Phase {
     pub name: String,
     pub operations: u64,
-    /// How many, by what they were.
+    /// Number of errors, by kind.
     pub errors: BTreeMap<String, u64>,
     pub wall: Duration,
     /// Microseconds.

@@ -1,4 +1,4 @@
-//! How long a start takes, from `exec` to the first request answered, and what an idle node weighs.
+//! Measures the time of a start, from `exec` to the first request answered, and the footprint of an idle node.
 
 use super::{
     meter::usage,

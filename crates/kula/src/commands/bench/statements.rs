@@ -1,4 +1,4 @@
-//! How many statements one core parses and checks against a table, without a node.
+//! Measures the rate at which one core parses statements and checks them against a table, without a node.
 
 use super::report::count;
 use anyhow::{Context, bail};

@@ -1,4 +1,4 @@
-//! How far a long command is: a bar on a terminal, a plain line every few seconds anywhere else; always on standard error.
+//! Progress of a long command, on standard error: a bar on a terminal, otherwise a plain line every few seconds.
 
 use crate::{
     cli::{Global, Output},
@@ -14,11 +14,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// How often a bar is drawn.
+/// Interval at which the bar is redrawn.
 const DRAW_EVERY: Duration = Duration::from_millis(100);
-/// How often a line is written where there is no terminal.
+/// Interval at which a line is written if there is no terminal.
 const LINE_EVERY: Duration = Duration::from_secs(5);
-/// Over how long the rate is taken.
+/// Window over which the rate is measured.
 const RATE_OVER: Duration = Duration::from_secs(5);
 /// Characters of the bar.
 const BAR: usize = 24;

@@ -13,7 +13,7 @@ pub struct TokenSpan {
     pub last: Token,
 }
 
-/// Why a read or a write of an SSTable failed.
+/// Errors of reading or writing an SSTable.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SstableError {
     /// The bytes differ from those that were written. The table's data for `tokens` is *unknown*, not absent; other

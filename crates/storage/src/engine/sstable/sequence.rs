@@ -26,7 +26,7 @@ pub(super) struct BlockSequence<'a> {
     searched_bytes: u64,
 }
 
-/// Why a block was not read.
+/// Errors of reading a block.
 pub(super) enum Unread {
     Damaged(Why),
     /// The disk failed otherwise than in a read of the bytes, so nothing is known about them.

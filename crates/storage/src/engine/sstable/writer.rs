@@ -27,7 +27,7 @@ use kula_fault::{Mutant, planted};
 use kula_lattice::{Partition, RangeFloors, codec};
 use kula_types::{DecoratedKey, TableId, limits::KEY_BYTES_MAX};
 
-/// How and of what a table is written.
+/// Options for writing an SSTable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct WriteOptions {
     pub table: TableId,
