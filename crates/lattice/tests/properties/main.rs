@@ -1,4 +1,4 @@
-//! The eight properties of `docs/mechanism/cell.md`, each for the real code, and the exhaustive and random models
+//! The nine properties of `docs/mechanism/cell.md`, each for the real code, and the exhaustive and random models
 //! that the page was checked with.
 
 #[cfg(test)]
@@ -25,5 +25,7 @@ mod extent;
 mod laws;
 #[cfg(test)]
 mod parts;
+#[cfg(test)]
+mod seal;
 #[cfg(test)]
 mod serial;
