@@ -14,9 +14,9 @@ use kula_clock::{Clock, ClusterClock};
 use kula_fault::{Site, buggify};
 use kula_gossip::{Gossip, GossipEvent};
 use kula_operator::Readiness;
-use kula_replica::SchemaCommands;
+use kula_replica::Replicas;
 use kula_ring::{Belonging, Changes, Members, RingChanged, RingHandle};
-use kula_storage::{BindCluster, IdentityActor, ShardActor};
+use kula_storage::{BindCluster, IdentityActor};
 use kula_transport::{LinkState, Peers};
 use kula_types::{Mono, NodeId};
 use std::{sync::Arc, time::Duration};
@@ -40,8 +40,8 @@ pub(crate) struct Parts {
     pub gossip: Gossip,
     pub peers: Peers,
     pub identity: ActorRef<IdentityActor>,
-    /// Shards, which need the options of tables and the ids of dropped ones.
-    pub shards: Vec<ActorRef<ShardActor>>,
+    /// The way to the shards, which need the options of tables and the ids of dropped ones.
+    pub replicas: Replicas,
     pub readiness: Readiness,
     /// The cluster's time, which needs the members whose clocks count.
     pub clock: Arc<ClusterClock>,
@@ -129,15 +129,7 @@ impl Handler<SchemaChanged> for MembershipActor {
 
     /// Passes the options of tables to the shards, which also delete the files of dropped tables.
     fn handle(&mut self, SchemaChanged(schema): SchemaChanged, _: &mut Self::Context) {
-        let shards = &self.parts.shards;
-        for (shard, commands) in shards.iter().zip(SchemaCommands::for_shards(&schema, shards.len())) {
-            // Forced past the mailbox's bound, because changes of the schema are rare. Fails only if the node is
-            // ending.
-            drop(shard.tell_forced(commands.set));
-            if let Some(tables) = commands.drop {
-                drop(shard.tell_forced(tables));
-            }
-        }
+        self.parts.replicas.tell_shards(&schema);
     }
 }
 

@@ -152,7 +152,7 @@ pub async fn assemble(
         gossip: gossip.clone(),
         peers: peers.clone(),
         identity: data.storage.identity.clone(),
-        shards: data.storage.shards.clone(),
+        replicas: data.replicas.clone(),
         readiness: readiness.clone(),
         clock: base.clock.clone(),
         met_by: base.clock.mono().after(kula_transport::limits::CONNECT_TIMEOUT),

@@ -159,10 +159,10 @@ impl Local<'_> {
         keeps: bool,
         budget: &mut Budget,
     ) -> Result<Prefix, Refused> {
-        let Scope { table, truncated, .. } = self.scope;
+        let Scope { table, truncated, seal, .. } = self.scope;
         let (mut whole, mut reached) = (RangeHash::default(), None);
         loop {
-            let read = TreeRead { table, truncated, tokens, keeps, incomplete: self.incomplete };
+            let read = TreeRead { table, truncated, sealed: seal.sealed, tokens, keeps, incomplete: self.incomplete };
             let next = match self.node.ask_shard(shard, |reply| RepairRequest::ReadTree { read, reply }).await? {
                 TreeStep::Known { last, sum } => Prefix { last, sum: Some(sum) },
                 TreeStep::Unknown { last } => Prefix { last, sum: None },

@@ -5,7 +5,10 @@ use kula_storage::{DropTables, SetTables};
 use kula_types::TableId;
 use std::sync::Arc;
 
-/// The commands for one shard, in the order in which it must get them.
+/// The commands for one shard, in the order in which it must get them. They pass through the replica's mailbox, so that a
+/// seal reaches the shard after every write that was checked without it.
+#[derive(kula_actor::Message)]
+#[rtype(result = "()")]
 pub struct SchemaCommands {
     pub set: SetTables,
     /// Deletes the files of dropped tables; None if the schema has no such table.

@@ -118,11 +118,14 @@ pub const SCARCE_FLUSH_EVERY: Duration = Duration::from_secs(2);
 /// Shortest and longest wait before a shard checks whether all values of an SSTable have expired.
 pub const EXPIRY_WAKE_MIN: Duration = Duration::from_secs(10);
 pub const EXPIRY_WAKE_MAX: Duration = Duration::from_mins(10);
-/// Keys by which a merge estimates how much of an SSTable this node gave up.
-pub const CLEAN_UP_SAMPLES: u64 = 64;
+/// Keys by which a merge estimates how much of an SSTable this node gave up, or how much may be purged.
+pub const MERGE_SAMPLES: u64 = 64;
 /// Least share (1/20) of these keys that was given up, if the SSTable is rewritten for that alone. A cluster of 20 nodes
 /// gives that much to one that joins.
 pub const CLEAN_UP_SHARE: usize = 20;
+/// Least share (1/5) of sealed tombstones among the rows of a merge that is run for them alone: Cassandra's
+/// `tombstone_threshold`.
+pub const PURGE_SHARE: u64 = 5;
 /// A merge reads a wide partition in pieces of this size from each input.
 pub const MERGE_READ_BYTES: usize = 256 << 10;
 /// A merge looks at the free disk space whenever it has written so many bytes.

@@ -15,6 +15,7 @@ mod loss_budget;
 mod repair;
 #[cfg(test)]
 mod scripts;
+mod seals;
 #[cfg(test)]
 mod shard_scripts;
 mod waiting_read;
@@ -42,6 +43,7 @@ use kula_lattice::{Basis, Mutation};
 use kula_types::{Mono, Overload, TableId, TableSettings, Timestamp};
 use loss_budget::LossBudget;
 use repair::Scrubber;
+use seals::SealState;
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     sync::Arc,
@@ -64,8 +66,8 @@ pub enum Effect {
     SearchLoss { search: Box<LossSearch> },
     /// Drop the job on another thread: it owns the flushed memtable, whose many small allocations take long to free.
     Free { flushed: Job },
-    /// Count the SSTables that a merge replaced.
-    Merged { tables: usize, bytes: u64 },
+    /// Count the SSTables that a merge replaced, and the tombstones that it purged.
+    Merged { tables: usize, bytes: u64, purged: u64 },
     /// Log that this shard drops data of ranges that the node gave up.
     CleanUpBegan,
     /// Log that no SSTable has much of such data any more, and the disk space that merges have freed meanwhile.
@@ -162,6 +164,7 @@ pub struct ShardMachine {
     /// SSTables in which a read met a damaged block.
     misread: BTreeSet<FileId>,
     scrubber: Scrubber,
+    seals: SealState,
     /// Acknowledgements that are delayed to slow writers down, oldest first. Each `Wake::HeldBack` sends one entry.
     held_back: VecDeque<Vec<Reply<Result<(), StorageError>>>>,
     /// Tables that were dropped from the schema and whose files must be deleted.
@@ -232,6 +235,7 @@ impl ShardMachine {
             damaged: BTreeMap::new(),
             misread: BTreeSet::new(),
             scrubber: Scrubber::default(),
+            seals: SealState::default(),
             held_back: VecDeque::new(),
             dropped: BTreeSet::new(),
             is_stopping: false,
@@ -246,6 +250,7 @@ impl ShardMachine {
     /// Begins the jobs that are already due. `lowest_clock` is a time that every clock of the cluster has passed; None
     /// while some member's clock is unknown.
     pub fn start(&mut self, lowest_clock: Option<Timestamp>, effects: &mut Vec<Effect>) {
+        self.notice_seals();
         self.next_job(lowest_clock, effects);
     }
 
@@ -323,6 +328,7 @@ impl ShardMachine {
     pub fn append_refused(&mut self, why: &StorageError) -> usize {
         let batch = self.pending.pop_back().unwrap_or_default();
         let refused = batch.len();
+        self.seals.append_refused(self.pending.len());
         for Pending { mutation, encoded_bytes, siblings, basis: _, reply } in batch {
             self.pending_bytes -= encoded_bytes;
             self.waiting_siblings.remove(mutation.token, siblings);
@@ -387,6 +393,8 @@ impl ShardMachine {
         if self.shard.wants_flush() {
             self.begin_flush(effects);
         }
+        self.seals.logged(appends, outcome);
+        self.advance_seals(effects);
         writes
     }
 
@@ -548,6 +556,7 @@ impl ShardMachine {
         effects: &mut Vec<Effect>,
     ) {
         self.shard.set_tables(settings);
+        self.notice_seals();
         self.next_job(lowest_clock, effects);
     }
 
@@ -605,7 +614,7 @@ impl ShardMachine {
                 let added = edited.added.as_ref().map(|table| *table.meta());
                 let removed = edited.removed.clone();
                 let bytes = added.map_or(0, |meta| meta.data_bytes);
-                effects.push(Effect::Merged { tables: removed.len(), bytes });
+                effects.push(Effect::Merged { tables: removed.len(), bytes, purged: edited.purged });
                 if let Some(clean_up) = &mut self.clean_up {
                     clean_up.count(self.shard.live(), &removed, added.as_ref());
                 }
@@ -682,11 +691,11 @@ impl ShardMachine {
         self.next_job(lowest_clock, effects);
     }
 
-    /// A piece is durable, or a clean-up found too little to drop.
+    /// A piece is durable, or a clean-up or a purge found too little to drop.
     fn written(&mut self, piece: Piece, merge: Merge, effects: &mut Vec<Effect>) {
         if piece.is_nothing() {
             self.merge = MergeState::Idle;
-            if let Some(clean_up) = &mut self.clean_up {
+            if let Some(clean_up) = self.clean_up.as_mut().filter(|_| merge.is_clean_up()) {
                 clean_up.pass_over(&merge);
             }
             if let Some(command) = &mut self.command {
@@ -697,6 +706,7 @@ impl ShardMachine {
         if let Some(clean_up) = self.clean_up.as_mut().filter(|_| merge.is_clean_up()) {
             clean_up.begin(effects);
         }
+        self.seals.written(&piece, &merge);
         self.merge = MergeState::Written { piece, merge: Some(merge) };
     }
 

@@ -118,7 +118,7 @@ pub struct ReadOp {
 }
 
 /// Reads a page of whole partitions of a table in this shard, in the order of tokens and keys, or the next part of a wide
-/// one. Deleted partitions are included, because other replicas may lack the delete.
+/// one. Deleted partitions are included, because other replicas may lack the delete, unless it is sealed.
 #[derive(Debug)]
 pub struct ReadRange {
     pub table: TableId,
@@ -301,6 +301,7 @@ pub struct SealSnapshot {
 }
 
 /// Sets how the files of the schema's tables are merged and stored from now on. Tables that are missing have the default.
+/// A seal must follow every `Apply` that was checked without it, so only `replica` sends this message.
 #[derive(Debug)]
 pub struct SetTables {
     pub settings: Arc<BTreeMap<TableId, TableSettings>>,

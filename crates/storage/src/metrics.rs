@@ -22,7 +22,10 @@ impl LogMetrics {
         replayed.inc_by(replay.bytes);
         let help = "SSTables of which a start made damaged files again.";
         let rebuilt = replay.tables.iter().filter(|finding| {
-            !matches!(finding.outcome, Outcome::TakenBack { .. } | Outcome::LeftAlone | Outcome::Cut { .. })
+            !matches!(
+                finding.outcome,
+                Outcome::TakenBack { .. } | Outcome::LeftAlone | Outcome::Outdated | Outcome::Cut { .. }
+            )
         });
         registry.counter("kula_storage_sstables_rebuilt", help, &[]).inc_by(count(rebuilt.count()));
         LogMetrics {
@@ -72,6 +75,7 @@ pub(crate) struct ShardMetrics {
     flushes: Counter,
     flushed_bytes: Counter,
     merged_bytes: Counter,
+    purged: Counter,
     memtable_bytes: Gauge,
     sstables: Gauge,
     sstable_bytes: Gauge,
@@ -92,6 +96,7 @@ impl ShardMetrics {
             flushes: counter("kula_storage_flushes", "Memtables written out."),
             flushed_bytes: counter("kula_storage_flushed_bytes", "Bytes of SSTables that flushes wrote."),
             merged_bytes: counter("kula_storage_merged_bytes", "Bytes of SSTables that merges wrote."),
+            purged: counter("kula_storage_purged", "Tombstones that merges dropped under a seal."),
             memtable_bytes: gauge("kula_storage_memtable_bytes", "Memory held by active and frozen memtables."),
             sstables: gauge("kula_storage_sstables", "Live SSTables."),
             sstable_bytes: gauge("kula_storage_sstable_bytes", "Disk that live SSTables take."),
@@ -115,8 +120,9 @@ impl ShardMetrics {
         self.refused.inc_by(count(writes));
     }
 
-    pub fn merged(&self, bytes: u64) {
+    pub fn merged(&self, bytes: u64, purged: u64) {
         self.merged_bytes.inc_by(bytes);
+        self.purged.inc_by(purged);
     }
 
     pub fn flushed(&self, bytes: u64) {

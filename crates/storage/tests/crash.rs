@@ -9,6 +9,7 @@
 mod back_pressure;
 mod clean_up;
 mod one_thread;
+mod seals;
 mod workload;
 
 use kula_disk::{

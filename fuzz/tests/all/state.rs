@@ -130,6 +130,7 @@ fn manifests(ranges: u8) -> Vec<Bytes> {
             tables: (0..tables).map(|_| meta()).collect(),
             fences: (0..fences).map(|partition| PartitionFence { partition, fence: 2, done: 1 }).collect(),
             damaged: (0..ranges).map(range).collect(),
+            purged_through: None,
         }
     };
     sizes.map(manifest).iter().map(payload_of).collect()

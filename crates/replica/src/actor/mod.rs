@@ -7,7 +7,7 @@
 mod inbound;
 
 use crate::{
-    GuestWrite, Request, limits,
+    GuestWrite, Request, SchemaCommands, limits,
     machine::{Effects, Machine, ShardOf, View},
     messages::{ReplicaBatch, Settle},
     metrics::Metrics,
@@ -23,6 +23,7 @@ use kula_catalog::{CatalogActor, SchemaHandle};
 use kula_clock::Clock;
 use kula_handoff::{GuestEpochs, Handoff};
 use kula_ring::{RingActor, RingHandle};
+use kula_schema::Schema;
 use kula_storage::{Apply, ApplyOp, DropTables, Read, ShardActor, StorageHandles};
 use kula_transport::Peers;
 use kula_types::Token;
@@ -142,6 +143,14 @@ impl Replicas {
         }
     }
 
+    /// Passes the options of tables to the shards, which also delete the files of dropped tables. The schema must be published.
+    pub fn tell_shards(&self, schema: &Schema) {
+        for (handle, commands) in self.handles.iter().zip(SchemaCommands::for_shards(schema, self.handles.len())) {
+            // Forced past the mailbox's bound, because changes of the schema are rare. Fails only if the node is ending.
+            drop(handle.tell_forced(commands));
+        }
+    }
+
     /// Like `send`, but answers refused requests with `Overloaded` or `Closed`.
     pub fn send_or_refuse(&self, index: usize, requests: Vec<Request>) {
         if let Err((requests, error)) = self.send(index, requests) {
@@ -204,6 +213,19 @@ impl Handler<Settle> for ReplicaActor {
         // Gathered writes must reach the shard first.
         self.flush(ctx);
         drop(self.shard.tell_forced(kula_storage::Settle { reply }));
+    }
+}
+
+impl Handler<SchemaCommands> for ReplicaActor {
+    type Result = ();
+
+    fn handle(&mut self, commands: SchemaCommands, ctx: &mut Self::Context) {
+        // Gathered writes may have been checked against an older seal.
+        self.flush(ctx);
+        drop(self.shard.tell_forced(commands.set));
+        if let Some(tables) = commands.drop {
+            drop(self.shard.tell_forced(tables));
+        }
     }
 }
 

@@ -135,6 +135,10 @@ pub enum Message {
         change: kula_catalog::Change,
         reply: Reply<Result<kula_catalog::Changed, CatalogError>>,
     },
+    SetTables {
+        shard: usize,
+        commands: kula_replica::SchemaCommands,
+    },
     // Hand-off.
     StoreHints {
         hints: Vec<StoreHint>,
@@ -255,6 +259,7 @@ impl Message {
             | Message::Logged { shard, .. }
             | Message::FlushForLog { shard }
             | Message::Settle { shard, .. }
+            | Message::SetTables { shard, .. }
             | Message::ForRepair { shard, .. }
             | Message::ShardWoken { shard, .. }
             | Message::SpaceChanged { shard, .. } => Queue::Shard(*shard),
@@ -573,6 +578,7 @@ impl Process {
             Message::CatalogTick => self.catalog_tick(step),
             Message::CatalogPull { from } => self.catalog(kula_catalog::Pull { from }.into(), step),
             Message::CatalogAsk { change, reply } => self.catalog_ask(change, reply, step),
+            Message::SetTables { shard, commands } => self.set_tables(shard, commands, step),
             Message::StoreHints { hints } => self.store_hints(hints, step),
             Message::HintAnswered { target, ticket, outcome } => self.hint_answered(target, ticket, outcome, step),
             Message::HintsLook { target } => self.hints_look(target, step),

@@ -29,6 +29,8 @@ pub struct Values {
     pub catalog: kula_catalog::Machine,
     replies: BTreeMap<OperationId, Reply<Result<Changed, CatalogError>>>,
     numbers: u64,
+    /// Whether a schema of this process has had a sealed table.
+    has_sealed: bool,
 }
 
 impl GossipHost {
@@ -40,7 +42,15 @@ impl GossipHost {
 impl Values {
     pub fn new(ring: kula_ring::Machine, catalog: kula_catalog::Machine) -> Values {
         let ring_requests = kula_ring::PeerRequests::default();
-        Values { ring, commits: BTreeMap::new(), ring_requests, catalog, replies: BTreeMap::new(), numbers: 0 }
+        Values {
+            ring,
+            commits: BTreeMap::new(),
+            ring_requests,
+            catalog,
+            replies: BTreeMap::new(),
+            numbers: 0,
+            has_sealed: false,
+        }
     }
 }
 
@@ -221,13 +231,23 @@ impl Process {
     fn tell_shards(&mut self, step: &mut Step) {
         let commands = SchemaCommands::for_shards(&self.schema, self.storage.shards.len());
         for (shard, commands) in commands.into_iter().enumerate() {
-            self.shard(shard, step, |machine, lowest, effects| {
-                machine.set_tables(commands.set.settings, lowest, effects);
-                if let Some(dropped) = commands.drop {
-                    machine.drop_tables(dropped.tables, lowest, effects);
-                }
-            });
+            // A seal waits behind the writes that the replica has checked without it. Nothing else depends on that order.
+            self.values.has_sealed |= commands.set.settings.values().any(|settings| settings.sealed.is_some());
+            if self.values.has_sealed {
+                step.later.push((0, Message::SetTables { shard, commands }));
+            } else {
+                self.set_tables(shard, commands, step);
+            }
         }
+    }
+
+    pub(super) fn set_tables(&mut self, shard: usize, commands: SchemaCommands, step: &mut Step) {
+        self.shard(shard, step, |machine, lowest, effects| {
+            machine.set_tables(commands.set.settings, lowest, effects);
+            if let Some(dropped) = commands.drop {
+                machine.drop_tables(dropped.tables, lowest, effects);
+            }
+        });
     }
 
     pub(super) fn look_at_members(&mut self, step: &mut Step) {

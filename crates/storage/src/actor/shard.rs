@@ -195,8 +195,8 @@ impl ShardActor {
             Effect::Checked { checked } => self.actors.losses.publish(checked),
             Effect::SearchLoss { search } => self.search_loss(*search, ctx),
             Effect::Free { flushed } => drop(self.actors.flush.tell_forced(Free { flushed })),
-            Effect::Merged { tables, bytes } => {
-                self.metrics.merged(bytes);
+            Effect::Merged { tables, bytes, purged } => {
+                self.metrics.merged(bytes, purged);
                 self.metrics.holds(&self.machine.statistics());
                 slog::debug!(self.logger, "merged"; "event" => "merged", "tables" => tables, "bytes" => bytes);
             }

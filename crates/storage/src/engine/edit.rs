@@ -27,6 +27,7 @@ pub struct EditJob {
     /// SSTables that were set aside, and whose damaged blocks are all restored.
     restored: BTreeSet<FileId>,
     has_given_up: bool,
+    purged: u64,
 }
 
 /// The result of an edit, which is durable.
@@ -39,6 +40,8 @@ pub struct Edited {
     pub partly_merged: Vec<SstableMeta>,
     /// Whether damaged blocks were given up, so that the new SSTable lacks data of the removed ones.
     pub has_given_up: bool,
+    /// As in `Piece`.
+    pub purged: u64,
 }
 
 impl EditJob {
@@ -55,6 +58,9 @@ impl EditJob {
             }
         }
         manifest.tables.extend(piece.added);
+        if piece.purged > 0 {
+            manifest.purged_through = Some(manifest.generation);
+        }
         let (mut set_aside, mut restored, mut has_given_up) = (BTreeSet::new(), BTreeSet::new(), false);
         for change in &piece.damage {
             match change {
@@ -74,7 +80,7 @@ impl EditJob {
         }
         restored.retain(|file| manifest.damaged.iter().all(|range| range.block.file != *file));
         let (added, removed) = (piece.added, piece.used_up.clone());
-        EditJob { manifest, added, removed, partly_merged, set_aside, restored, has_given_up }
+        EditJob { manifest, added, removed, partly_merged, set_aside, restored, has_given_up, purged: piece.purged }
     }
 
     pub fn shard(&self) -> u16 {
@@ -95,6 +101,7 @@ impl EditJob {
             removed,
             partly_merged: self.partly_merged.clone(),
             has_given_up: self.has_given_up,
+            purged: self.purged,
         })
     }
 
@@ -108,5 +115,9 @@ impl EditJob {
             }
         }
         self.restored.iter().for_each(|file| tables::remove_set_aside(disk, directory, *file));
+        if self.manifest.purged_through.is_some() {
+            // A file that returns after a crash is set aside, and then takes space until an operator deletes it.
+            drop(disk.sync_dir(directory));
+        }
     }
 }

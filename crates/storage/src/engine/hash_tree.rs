@@ -13,7 +13,7 @@ use crate::{
     limits,
 };
 use kula_fault::{Mutant, planted};
-use kula_types::{TableId, Timestamp, Token};
+use kula_types::{Horizon, TableId, Timestamp, Token};
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     ops::AddAssign,
@@ -21,9 +21,9 @@ use std::{
 
 const MAGIC: [u8; 8] = *b"KulaTree";
 /// Also changes with the way in which partitions are hashed.
-const VERSION: u32 = 1;
+const VERSION: u32 = 2;
 const LEAF_BYTES: usize = 40;
-/// Stands for a table that was never truncated. It is no valid timestamp.
+/// Stands for a table that was never truncated, or never sealed. It is no valid timestamp.
 const NEVER: i64 = i64::MIN;
 
 /// The hash of the partitions in a range of tokens.
@@ -51,6 +51,8 @@ pub struct TreeRead {
     pub table: TableId,
     /// The table's latest truncate, under which the hashes are made. Leaves of another one are dropped.
     pub truncated: Option<Timestamp>,
+    /// The table's seal as the asker knows it. While the shard has another one, no leaf is used or kept.
+    pub sealed: Option<Horizon>,
     pub tokens: TokenSpan,
     /// Whether the asker hands in the leaves of a marked range. Leaves that reach over an end of `tokens` are then dropped,
     /// so that the same question finds whole leaves the next time.
@@ -90,6 +92,8 @@ pub(super) struct HashTrees {
 #[derive(Debug, Default)]
 struct Tree {
     truncated: Option<Timestamp>,
+    /// The seal under which the data of all leaves and claims was read.
+    sealed: Option<Horizon>,
     /// By first token. Invariant: no two leaves overlap.
     leaves: BTreeMap<Token, LeafRest>,
 }
@@ -162,12 +166,18 @@ impl HashTrees {
         self.claims.retain(|claim| claim.table != table);
     }
 
+    /// Drops the trees, with their claims, that were made under another seal than their table has now.
+    pub fn retain_sealed(&mut self, sealed: impl Fn(TableId) -> Option<Horizon>) {
+        self.trees.retain(|table, tree| tree.sealed == sealed(*table));
+        self.claims.retain(|claim| self.trees.contains_key(&claim.table));
+    }
+
     pub fn step(&mut self, read: TreeRead) -> TreeStep {
-        let TreeRead { table, truncated, tokens, keeps, incomplete: _ } = read;
-        if self.trees.get(&table).is_some_and(|tree| tree.truncated != truncated) {
+        let TreeRead { table, truncated, sealed, tokens, keeps, incomplete: _ } = read;
+        if self.trees.get(&table).is_some_and(|tree| tree.truncated != truncated || tree.sealed != sealed) {
             self.remove(table);
         }
-        let tree = self.trees.entry(table).or_insert_with(|| Tree { truncated, leaves: BTreeMap::new() });
+        let tree = self.trees.entry(table).or_insert_with(|| Tree { truncated, sealed, leaves: BTreeMap::new() });
         for end in [tokens.first, tokens.last] {
             let reaches_over = |leaf: &TokenSpan| leaf.first < tokens.first || leaf.last > tokens.last;
             if let Some(leaf) = tree.leaf_at(end).filter(|leaf| keeps && reaches_over(leaf)) {
@@ -233,6 +243,8 @@ impl HashTrees {
         for (table, tree) in &self.trees {
             bytes.extend(table.0);
             bytes.extend(tree.truncated.map_or(NEVER, Timestamp::micros).to_le_bytes());
+            bytes.extend(tree.sealed.map_or(0, |sealed| sealed.epoch).to_le_bytes());
+            bytes.extend(tree.sealed.map_or(NEVER, |sealed| sealed.date.micros()).to_le_bytes());
             bytes.extend((tree.leaves.len() as u64).to_le_bytes());
             for (first, LeafRest { last, keys, hash }) in &tree.leaves {
                 bytes.extend(first.0.to_le_bytes());
@@ -283,7 +295,10 @@ impl Tree {
 
     /// Reads a tree; None if its leaves are out of order.
     fn read(fields: &mut Cursor<'_>) -> Result<Option<Tree>, Truncated> {
-        let mut tree = Tree { truncated: Timestamp::from_micros(fields.i64()?).ok(), leaves: BTreeMap::new() };
+        let truncated = Timestamp::from_micros(fields.i64()?).ok();
+        let epoch = fields.u32()?;
+        let sealed = Timestamp::from_micros(fields.i64()?).ok().map(|date| Horizon { epoch, date });
+        let mut tree = Tree { truncated, sealed, leaves: BTreeMap::new() };
         for _ in 0..fields.u64()? {
             let (first, last) = (Token(fields.i64()?), Token(fields.i64()?));
             if first > last || tree.leaves.last_key_value().is_some_and(|(_, before)| before.last >= first) {
@@ -307,7 +322,7 @@ mod tests {
     }
 
     fn read(tokens: TokenSpan, keeps: bool) -> TreeRead {
-        TreeRead { table: TABLE, truncated: None, tokens, keeps, incomplete: IncompleteReads::Refused }
+        TreeRead { table: TABLE, truncated: None, sealed: None, tokens, keeps, incomplete: IncompleteReads::Refused }
     }
 
     /// Claims the tokens 0 to 39, lets `meanwhile` happen, and hands in four leaves of one key each.
@@ -354,6 +369,24 @@ mod tests {
         let truncated = TreeRead { truncated: Some(Timestamp::MAX), ..read(span(0, 39), false) };
         fill(&mut trees, |trees| assert_eq!(trees.step(truncated), marked(39)));
         assert_eq!(trees.leaves(), 0);
+    }
+
+    #[test]
+    fn a_seal_drops_the_tree_and_its_claims_and_is_stored_with_the_next_tree() {
+        let sealed = Some(Horizon { epoch: 3, date: Timestamp::MIN });
+        let under_seal = TreeRead { sealed, ..read(span(0, 39), true) };
+        let mut trees = HashTrees::default();
+        fill(&mut trees, |trees| {
+            trees.retain_sealed(|_| sealed);
+            trees.step(TreeRead { keeps: false, ..under_seal });
+        });
+        assert_eq!(trees.leaves(), 0);
+        let TreeStep::Marked { claim: Some(claim), .. } = trees.step(under_seal) else { panic!() };
+        trees.keep(claim, &[Leaf { tokens: span(0, 39), sum: RangeHash::default() }]);
+        let mut stored = HashTrees::decode(&trees.encode(7), 7, 4).unwrap();
+        stored.retain_sealed(|_| sealed);
+        assert_eq!(stored.step(under_seal), known(39, 0));
+        assert_eq!(stored.step(read(span(0, 39), false)), marked(39));
     }
 
     #[test]

@@ -19,8 +19,10 @@ use kula_disk::{
     log::Position,
 };
 
-/// The format with damaged ranges. A manifest without any is written as version 1, which earlier releases read.
-const FORMAT: Format = Format { magic: *b"KULAMANI", version: 2 };
+/// The format of a shard that has purged. Others write the lowest version that holds their manifest, which earlier releases read.
+const FORMAT: Format = Format { magic: *b"KULAMANI", version: 3 };
+/// The format with damaged ranges.
+const FORMAT_2: Format = Format { version: 2, ..FORMAT };
 const FORMAT_1: Format = Format { version: 1, ..FORMAT };
 
 /// A shard's live tables.
@@ -31,12 +33,14 @@ pub struct Manifest {
     pub generation: u64,
     /// All records of this shard before this position are in tables.
     pub flushed: Position,
-    /// Of ring partitions in a sealed repair round (`docs/mechanism/cell.md`, "Garbage collection"). None until seals
-    /// are built.
+    /// Reserved, and always empty: seals are kept in the schema.
     pub fences: Vec<PartitionFence>,
     pub tables: Vec<SstableMeta>,
     /// Tokens of blocks that were lost with their tables. Reads of them fail until an operator gives them up.
     pub damaged: Vec<DamagedRange>,
+    /// Generation of the last change that dropped sealed tombstones. An SSTable up to this generation that is not listed may
+    /// hold values that they hid, so it never becomes live again.
+    pub purged_through: Option<u64>,
 }
 
 /// Progress of sealing a ring partition. Reserved.
@@ -77,6 +81,7 @@ impl Manifest {
             fences: Vec::new(),
             tables: Vec::new(),
             damaged: Vec::new(),
+            purged_through: None,
         }
     }
 
@@ -109,8 +114,15 @@ impl Manifest {
     pub fn write_in(&self, disk: &dyn Disk, directory: &str) -> Result<(), DiskError> {
         assert!(self.tables.len() <= limits::MANIFEST_TABLES_MAX, "compaction bounds the number of tables");
         assert!(self.damaged.len() <= limits::MANIFEST_DAMAGED_MAX, "a start bounds the number of damaged ranges");
-        let format = if self.damaged.is_empty() { FORMAT_1 } else { FORMAT };
-        atomic::write_atomic(disk, &layout::manifest_in(directory, self.shard), format, &self.encode())
+        atomic::write_atomic(disk, &layout::manifest_in(directory, self.shard), self.format(), &self.encode())
+    }
+
+    fn format(&self) -> Format {
+        match self.purged_through {
+            Some(_) => FORMAT,
+            None if self.damaged.is_empty() => FORMAT_1,
+            None => FORMAT_2,
+        }
     }
 
     fn encode(&self) -> Vec<u8> {
@@ -129,10 +141,11 @@ impl Manifest {
         for meta in &self.tables {
             out.extend_from_slice(&meta.to_bytes());
         }
-        if !self.damaged.is_empty() {
+        if self.format() != FORMAT_1 {
             put_length(&mut out, self.damaged.len());
             self.damaged.iter().for_each(|range| out.extend_from_slice(&range.to_bytes()));
         }
+        out.extend(self.purged_through.into_iter().flat_map(u64::to_le_bytes));
         out
     }
 
@@ -153,16 +166,17 @@ impl Manifest {
             tables.push(SstableMeta::from_bytes(&fields.array()?).ok_or(Invalid::Meta)?);
         }
         let mut damaged = Vec::new();
-        if format == FORMAT {
+        if format != FORMAT_1 {
             for _ in 0..count(&mut fields, limits::MANIFEST_DAMAGED_MAX)? {
                 damaged.push(DamagedRange::read(&mut fields)?.ok_or(Invalid::Range)?);
             }
-            if damaged.is_empty() {
+            if damaged.is_empty() && format == FORMAT_2 {
                 return Err(Invalid::NoRange);
             }
         }
+        let purged_through = if format == FORMAT { Some(fields.u64()?) } else { None };
         match fields.rest().len() {
-            0 => Ok(Manifest { shard, generation, flushed, fences, tables, damaged }),
+            0 => Ok(Manifest { shard, generation, flushed, fences, tables, damaged, purged_through }),
             left => Err(Invalid::LeftOver(left)),
         }
     }
@@ -230,8 +244,8 @@ mod tests {
         Manifest { damaged: (0..ranges).map(range).collect(), ..manifest(1, 0) }
     }
 
-    fn format_of(manifest: &Manifest) -> Format {
-        if manifest.damaged.is_empty() { FORMAT_1 } else { FORMAT }
+    fn purged(ranges: u8) -> Manifest {
+        Manifest { purged_through: Some(8), ..with_damage(ranges) }
     }
 
     proptest! {
@@ -239,8 +253,8 @@ mod tests {
 
         #[test]
         fn a_manifest_reads_back_and_is_another_shards_to_none(tables in 0u8..5, fences in 0u32..4, ranges in 0u8..3) {
-            for manifest in [manifest(tables, fences), with_damage(ranges)] {
-                let (payload, format) = (manifest.encode(), format_of(&manifest));
+            for manifest in [manifest(tables, fences), with_damage(ranges), purged(ranges)] {
+                let (payload, format) = (manifest.encode(), manifest.format());
                 prop_assert_eq!(Manifest::decode(&payload, 2, format).unwrap(), manifest);
                 prop_assert!(matches!(Manifest::decode(&payload, 3, format), Err(Invalid::Shard(2))));
             }
@@ -258,8 +272,8 @@ mod tests {
 
     #[test]
     fn a_cut_or_longer_payload_is_refused() {
-        for manifest in [manifest(2, 1), with_damage(2)] {
-            let (payload, format) = (manifest.encode(), format_of(&manifest));
+        for manifest in [manifest(2, 1), with_damage(2), purged(0)] {
+            let (payload, format) = (manifest.encode(), manifest.format());
             for end in 0..payload.len() {
                 assert!(Manifest::decode(&payload[..end], 2, format).is_err(), "{end} bytes");
             }
@@ -268,7 +282,7 @@ mod tests {
         }
         // One manifest has one form.
         let without = [&manifest(1, 1).encode()[..], &[0; 4]].concat();
-        assert!(matches!(Manifest::decode(&without, 2, FORMAT), Err(Invalid::NoRange)));
+        assert!(matches!(Manifest::decode(&without, 2, FORMAT_2), Err(Invalid::NoRange)));
     }
 
     #[test]
@@ -284,12 +298,19 @@ mod tests {
         insta::assert_snapshot!(hex(&manifest.encode()), @"02000900000000000000030000000000000000100000000000000000000001000000000000000000000000000000000000003000000000000000070707070707070707070707070707077ffffffffffffff780000000000000000500000000000000");
     }
 
+    #[test]
+    fn golden_bytes_of_version_3_stay_readable() {
+        let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
+        let manifest = Manifest { tables: Vec::new(), ..purged(0) };
+        insta::assert_snapshot!(hex(&manifest.encode()), @"020009000000000000000300000000000000001000000000000000000000000000000800000000000000");
+    }
+
     /// A release that knows no damaged ranges reads every manifest without one.
     #[test]
-    fn the_version_rises_only_with_damage() {
+    fn the_version_rises_only_with_damage_or_a_purge() {
         let disk = kula_disk::SimDisk::new(1);
         disk.create_dir("shard-002").unwrap();
-        for (manifest, version) in [(manifest(1, 0), 1), (with_damage(1), 2), (manifest(2, 0), 1)] {
+        for (manifest, version) in [(manifest(1, 0), 1), (with_damage(1), 2), (manifest(2, 0), 1), (purged(0), 3)] {
             manifest.write(&disk).unwrap();
             assert_eq!(Manifest::read(&disk, 2).unwrap(), Some(manifest));
             let format = Format { version, ..FORMAT };

@@ -51,7 +51,7 @@ pub use pool::MemtablePool;
 pub use reading::{PageRead, PartRead, RangeRead, ReadStep, SliceRead};
 pub use scan::{PageBudget, Scan, ScanError, Scanned};
 pub use scrub::{BlockId, DamagedBlock, ScrubJob, Scrubbed};
-pub use settings::SettingsByTable;
+pub use settings::{Seals, SettingsByTable};
 pub use shard::{Incoming, Shard, ShardBudget};
 pub use sharding::Sharding;
 pub use siblings::Siblings;

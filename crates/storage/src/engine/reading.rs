@@ -4,6 +4,7 @@
 
 use super::{
     scan::{PageBudget, Scan, ScanOptions},
+    settings::ReadPurge,
     sstable::{Sstable, SstableError},
 };
 use crate::{RangePage, StorageError};
@@ -27,6 +28,8 @@ pub struct SliceRead {
     /// Result from memory and from the SSTables that were already read.
     pub(super) found: SlicePage,
     pub(super) sstables: Vec<Arc<Sstable>>,
+    /// None if the table has no seal, or if the read lacks some of the SSTables.
+    pub(super) purge: Option<ReadPurge>,
 }
 
 /// A read of a page of a table's partitions, after one key and up to a token.
@@ -43,6 +46,7 @@ pub struct RangeRead {
     /// The page as far as the memtables have it.
     pub(super) memory: RangePage,
     pub(super) sstables: Vec<Arc<Sstable>>,
+    pub(super) purge: Option<ReadPurge>,
 }
 
 /// A read of the next part of a wide partition.
@@ -91,15 +95,14 @@ impl SliceRead {
     pub fn run(mut self) -> Result<SlicePage, StorageError> {
         join_sstables(&mut self.found, &self.sstables, &self.key, self.limit, true)
             .map_err(|error| StorageError::of_sstable(self.shard, self.table, error))?;
-        self.found.trim(self.limit);
-        Ok(self.found)
+        Ok(finish_page(self.found, self.limit, self.purge))
     }
 }
 
 impl RangeRead {
     /// Reads the page. May wait for the device.
     pub fn run(self) -> Result<RangePage, StorageError> {
-        let RangeRead { shard, table, after, through, damage, budget, wide_bytes, memory, sstables } = self;
+        let RangeRead { shard, table, after, through, damage, budget, wide_bytes, memory, sstables, purge } = self;
         let mut page = if sstables.is_empty() {
             memory
         } else {
@@ -120,11 +123,28 @@ impl RangeRead {
             // The page ends before the damage. The next page has no rows before it and returns the error.
             page.resume = Some(page.rows.last().ok_or(damage)?.0.clone());
         }
+        if let Some(purge) = purge {
+            // Purged partitions have used up the budget like the others, so a page without rows still has its `resume`.
+            page.rows.retain_mut(|(_, partition)| {
+                purge.apply(partition);
+                !partition.is_empty()
+            });
+        }
         if planted(Mutant::PageTooShort) {
             page.rows.pop();
         }
         Ok(page)
     }
+}
+
+/// The answer to a read that has joined all sources of `found.covers`. The purge comes first, so that purged rows take no
+/// room in the page.
+pub(super) fn finish_page(mut found: SlicePage, limit: SliceLimit, purge: Option<ReadPurge>) -> SlicePage {
+    if let Some(purge) = purge {
+        purge.apply(&mut found.partition);
+    }
+    found.trim(limit);
+    found
 }
 
 /// Joins the SSTables' rows of the slice that `found` covers. Unless `may_wait` is set, stops at the first SSTable with

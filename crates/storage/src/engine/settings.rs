@@ -1,7 +1,25 @@
 //! A shard's copy of the settings of each table of the schema, such as compaction and compression.
 
-use kula_types::{Compression, Key, TableCompression, TableId, TableSettings};
+use kula_lattice::Partition;
+use kula_types::{Compression, Horizon, Key, TableCompression, TableId, TableSettings};
 use std::{collections::BTreeMap, sync::Arc};
+
+/// The latest seal of each table that has one.
+pub type Seals = BTreeMap<TableId, Horizon>;
+
+/// What the reads of a sealed table leave out.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ReadPurge {
+    table_floor: Option<Key>,
+    sealed: Horizon,
+}
+
+impl ReadPurge {
+    /// `joined` must be the join of all sources of its rows.
+    pub fn apply(self, joined: &mut Partition) {
+        joined.purge(self.table_floor, self.sealed);
+    }
+}
 
 /// Settings by table. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -28,6 +46,15 @@ impl SettingsByTable {
     /// The floor of the table's latest truncate. It is durable, because a schema is stored before it is published.
     pub fn floor(&self, table: TableId) -> Option<Key> {
         self.of(table).truncated.map(Key::delete_at)
+    }
+
+    pub fn seals(&self) -> Seals {
+        self.tables.iter().filter_map(|(table, settings)| Some((*table, settings.sealed?))).collect()
+    }
+
+    /// None for a table without a seal.
+    pub(super) fn read_purge(&self, table: TableId) -> Option<ReadPurge> {
+        self.of(table).sealed.map(|sealed| ReadPurge { table_floor: self.floor(table), sealed })
     }
 
     pub fn compression(&self, table: TableId) -> Compression {

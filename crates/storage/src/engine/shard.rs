@@ -6,6 +6,7 @@
 //! log rebuilds the same shard.
 
 mod outranking;
+mod purge;
 mod repair;
 
 use super::{
@@ -22,10 +23,10 @@ use super::{
     memtable::Memtable,
     owned::OwnedTokens,
     pool::{MemtablePool, PoolShare},
-    reading::{PartRead, RangeRead, ReadStep, SliceRead, join_sstables},
+    reading::{PartRead, RangeRead, ReadStep, SliceRead, finish_page, join_sstables},
     scan::{PageBudget, Scan, ScanOptions},
     scrub::{BlockId, ScrubJob},
-    settings::SettingsByTable,
+    settings::{Seals, SettingsByTable},
     siblings::{self, Siblings},
     sstable::{BlockCache, FileId, Format, Sstable, SstableMeta, TokenSpan},
     tables::{ShardStart, ShardTables, TableFinding},
@@ -66,6 +67,8 @@ pub struct Shard {
     index: u16,
     budget: ShardBudget,
     settings: SettingsByTable,
+    /// The seals under which merges purge. Invariant: no memtable and no replay has a write from before one of them.
+    flushed_seals: Seals,
     active: Memtable,
     /// The memtable that is being flushed. Invariant: its records are older than those in `active`.
     frozen: Option<Arc<Memtable>>,
@@ -122,6 +125,7 @@ impl Shard {
             index,
             budget,
             settings: SettingsByTable::new(compression),
+            flushed_seals: Seals::new(),
             active: Memtable::default(),
             frozen: None,
             flush_aside: None,
@@ -204,12 +208,12 @@ impl Shard {
         let mut found = self.in_memory(table, key, slice, limit);
         let sstables = join_sstables(&mut found, self.sstables(table), key, limit, false)
             .map_err(|error| StorageError::of_sstable(self.index, table, error))?;
+        let purge = self.settings.read_purge(table);
         if sstables.is_empty() {
-            found.trim(limit);
-            return Ok(ReadStep::Done(found));
+            return Ok(ReadStep::Done(finish_page(found, limit, purge)));
         }
         let (sstables, key) = (sstables.to_vec(), key.clone());
-        Ok(ReadStep::Waits(SliceRead { shard: self.index, table, key, limit, found, sstables }))
+        Ok(ReadStep::Waits(SliceRead { shard: self.index, table, key, limit, found, sstables, purge }))
     }
 
     /// Damaged ranges that contain the token.
@@ -254,7 +258,8 @@ impl Shard {
         let is_within =
             |sstable: &&Arc<Sstable>| sstable.meta().tokens().overlaps(tokens) && !self.is_truncated(sstable);
         let sstables = self.sstables(table).iter().filter(is_within).cloned().collect();
-        Ok(RangeRead { shard: self.index, table, after, through, damage, budget, wide_bytes, memory, sstables })
+        let purge = self.settings.read_purge(table);
+        Ok(RangeRead { shard: self.index, table, after, through, damage, budget, wide_bytes, memory, sstables, purge })
     }
 
     /// Begins to read the part of a wide partition that starts at the position `from`.
@@ -362,7 +367,7 @@ impl Shard {
         if sstables.is_empty() {
             return LossStep::Done(loss::finding(&found.partition, write, basis));
         }
-        let read = SliceRead { shard: self.index, table: write.table, key, limit, found, sstables };
+        let read = SliceRead { shard: self.index, table: write.table, key, limit, found, sstables, purge: None };
         LossStep::Waits(Box::new(LossSearch { read, write: write.clone(), basis }))
     }
 
@@ -548,10 +553,6 @@ impl Shard {
         self.owned = owned;
     }
 
-    pub fn owned(&self) -> &OwnedTokens {
-        &self.owned
-    }
-
     /// SSTables that may hold data of ranges that this node gave up.
     pub fn not_covered(&self) -> BTreeSet<FileId> {
         let is_one = |meta: &&SstableMeta| self.owned.of(meta).is_some_and(|owned| !owned.covers(meta.tokens()));
@@ -599,6 +600,7 @@ impl Shard {
     /// format until they are merged.
     pub fn set_tables(&mut self, tables: Arc<BTreeMap<TableId, TableSettings>>) {
         self.settings.set(tables);
+        self.trees.retain_sealed(|table| self.settings.of(table).sealed);
     }
 
     /// Largest number of live SSTables that share a token.
@@ -681,11 +683,11 @@ impl Shard {
 
     /// Adopts the manifest and the SSTables that the last `edit` made durable.
     pub fn install_edit(&mut self, edited: Edited) {
-        let Edited { manifest, added, removed, partly_merged, has_given_up } = edited;
+        let Edited { manifest, added, removed, partly_merged, has_given_up, purged } = edited;
         assert!(self.is_editing, "an edit was begun");
         assert_eq!(manifest.generation, self.manifest.generation + 1, "nobody else changes the manifest");
         self.is_editing = false;
-        self.mark_dropped(&manifest, has_given_up);
+        self.mark_dropped(&manifest, has_given_up || purged > 0);
         self.manifest = manifest;
         for sstables in self.tables.values_mut() {
             sstables.retain(|sstable| !removed.contains(&sstable.meta().file));

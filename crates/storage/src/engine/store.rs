@@ -318,9 +318,7 @@ impl Engine {
         let index = usize::from(merge.shard);
         let mut pieces = 0;
         loop {
-            let generation = self.shards[index].next_generation();
-            merge.begin_piece(generation, None);
-            merge.keep_owned(self.shards[index].owned());
+            self.shards[index].begin_piece(&mut merge, None);
             let piece = merge.next_piece(&*self.disk, &mut |_| ControlFlow::Continue(()))?;
             let job = self.shards[index].edit(&piece);
             let Some(job) = job else { unreachable!("nobody else changes the manifest meanwhile") };

@@ -1,6 +1,6 @@
 //! Opens the SSTables of a shard at the start: those that the manifest names, and others that are readable.
 //!
-//! Adding an SSTable twice is harmless, because reads join. Deleting one may lose data, so only the remains of an
+//! Adding an SSTable twice is harmless, because reads join, unless tombstones were purged since. Deleting one may lose data, so only the remains of an
 //! unfinished flush or merge are deleted, whose data is still in the log or in the inputs.
 
 use super::{
@@ -58,6 +58,9 @@ pub enum Outcome {
     TakenBack { has_manifest: bool },
     /// The SSTable is unreadable and no manifest names it, so its files were renamed to `*.unreadable`.
     LeftAlone,
+    /// No manifest names the SSTable, and tombstones were purged since it was written. Its deleted values would show again,
+    /// so its files were renamed to `*.unreadable`.
+    Outdated,
 }
 
 impl Outcome {
@@ -68,7 +71,7 @@ impl Outcome {
             Outcome::WithoutBlocks { .. } => "table_damaged",
             Outcome::Cut { .. } => "table_cut",
             Outcome::TakenBack { .. } => "table_taken_back",
-            Outcome::LeftAlone => "table_left_alone",
+            Outcome::LeftAlone | Outcome::Outdated => "table_left_alone",
         }
     }
 }
@@ -94,6 +97,11 @@ impl fmt::Display for TableFinding {
                     "; keys that the lost manifest called unknown, for blocks that are lost, now read as absent";
                 f.write_str(if *has_manifest { "" } else { forgotten })
             }
+            Outcome::Outdated => write!(
+                f,
+                "sstable {file} is in no manifest, and would bring back data whose tombstones are purged; its files stay in \
+                 {directory} as *.unreadable"
+            ),
             Outcome::LeftAlone => {
                 write!(
                     f,
@@ -115,6 +123,7 @@ impl ShardStart<'_> {
             directory: layout::shard_dir(self.shard),
             generation: manifest.generation + 1,
             has_manifest: stored.is_some(),
+            purged_through: manifest.purged_through,
             tables: Vec::new(),
             replaced: Vec::new(),
             kept: Vec::new(),
@@ -208,6 +217,8 @@ struct Finder<'a> {
     /// Generation of rebuilt SSTables.
     generation: u64,
     has_manifest: bool,
+    /// As in `Manifest`.
+    purged_through: Option<u64>,
     tables: Vec<Sstable>,
     /// Damaged SSTables that were rebuilt completely. Their files are deleted once a manifest names the new ones.
     replaced: Vec<FileId>,
@@ -328,6 +339,14 @@ impl Finder<'_> {
         let found = unlisted(disk, directory, file).map_err(unlisted_error)?;
         // This file may have the only copy of blocks that its rebuilt successor lacks.
         let has_blocks = self.damaged.iter().any(|range| range.block.file == file);
+        if found.meta.is_some_and(|meta| Some(meta.generation) <= self.purged_through) {
+            if !found.is_finished && !has_blocks {
+                return Ok(self.start.remove(file)?);
+            }
+            self.start.set_aside(file)?;
+            self.found(file, Outcome::Outdated);
+            return Ok(());
+        }
         // An unfinished flush used the generation after the manifest's. An unfinished merge may have a lower one, as a
         // replaced SSTable has. A higher generation comes from a manifest that is lost.
         if may_be_leftover && !has_blocks && found.generation.is_none_or(|generation| generation <= self.generation) {

@@ -26,6 +26,7 @@ impl ShardMachine {
         if self.flush_again || self.shard.wants_flush() {
             self.begin_flush(effects);
         }
+        self.advance_seals(effects);
         if let Some(command) = self.command.take_if(|command| command.is_over(&self.shard))
             && let Some(damaged) = command.end(&self.shard)
         {
@@ -152,6 +153,10 @@ impl ShardMachine {
         {
             return Some(merge.keeping_free(self.keep_free_bytes()));
         }
+        if let Some(merge) = self.next_purge(bounds, is_free) {
+            self.begin_purge(&merge);
+            return Some(merge.keeping_free(self.keep_free_bytes()));
+        }
         let expires = self.shard.expires_first(is_free)?;
         let rewrite = self.rewrite_expired(expires, lowest_clock, effects)?;
         Some(rewrite.keeping_free(self.keep_free_bytes()))
@@ -201,8 +206,7 @@ impl ShardMachine {
 
     pub(super) fn write_piece(&mut self, mut merge: Merge, lowest_clock: Option<Timestamp>, effects: &mut Vec<Effect>) {
         self.count_merge_space(Some(&merge));
-        merge.begin_piece(self.shard.next_generation(), lowest_clock);
-        merge.keep_owned(self.shard.owned());
+        self.shard.begin_piece(&mut merge, lowest_clock);
         self.merge = MergeState::Writing;
         effects.push(Effect::Run { job: Job::Merge(merge), after: Duration::ZERO });
     }

@@ -3,19 +3,19 @@
 
 use crate::workload::Batch;
 use futures::FutureExt;
-use kula_actor::Reply;
+use kula_actor::{Pending, Reply};
 use kula_disk::SimDisk;
 use kula_lattice::{Partition, Slice};
 use kula_storage::{
-    ApplyOp, IdentityFile, OpenedStorage, SnapshotId, StorageError, TakeSnapshot,
-    engine::{CommitLog, Job, OwnedTokens, Sharding, TokenSet, sstable::SstableMeta},
+    ApplyOp, Command, IdentityFile, OpenedStorage, Progress, RunCommand, SnapshotId, Steer, StorageError, TakeSnapshot,
+    engine::{CommitLog, Job, OwnedTokens, PageBudget, Sharding, TokenSet, sstable::SstableMeta},
     machine::{
         Effect, MergeConfig, ShardMachine, Wake,
         commit_log::{CommitLogEffect, CommitLogEvent, CommitLogMachine},
     },
     snapshot::{self, SnapshotAbout},
 };
-use kula_types::{DecoratedKey, Mono, TableId, Timestamp};
+use kula_types::{DecoratedKey, Mono, TableId, TableSettings, Timestamp, Token};
 use std::{
     collections::{BTreeMap, VecDeque},
     mem,
@@ -41,6 +41,8 @@ pub struct OneThread {
     held_back: VecDeque<u16>,
     /// The delay by which the last acknowledgement would have been held back.
     pub last_delay: Duration,
+    /// Number of tombstones that merges have purged.
+    pub purged: u64,
     /// Holds the directory's lock.
     identity: IdentityFile,
 }
@@ -75,6 +77,7 @@ impl OneThread {
             later_wakes: Vec::new(),
             held_back: VecDeque::new(),
             last_delay: Duration::ZERO,
+            purged: 0,
             identity,
         };
         for shard in 0..storage.sharding.shards() {
@@ -87,6 +90,17 @@ impl OneThread {
 
     /// All of these mutations are acknowledged when it returns.
     pub fn apply(&mut self, batch: Batch) -> Result<(), StorageError> {
+        let answers = self.accept(batch)?;
+        self.last_delay = Duration::ZERO;
+        self.run_log()?;
+        for answer in answers {
+            answer.now_or_never().unwrap().unwrap()?;
+        }
+        Ok(())
+    }
+
+    /// Leaves the mutations on their way to the log, until the next job ends or a second passes.
+    pub fn accept(&mut self, batch: Batch) -> Result<Vec<Pending<Result<(), StorageError>>>, StorageError> {
         let mut of_shard: Vec<Vec<ApplyOp>> = self.shards.iter().map(|_| Vec::new()).collect();
         let mut answers = Vec::new();
         for (mutation, encoded) in batch {
@@ -100,12 +114,7 @@ impl OneThread {
                 machine.apply(ops, effects);
             })?;
         }
-        self.last_delay = Duration::ZERO;
-        self.run_log()?;
-        for answer in answers {
-            answer.now_or_never().unwrap().unwrap()?;
-        }
-        Ok(())
+        Ok(answers)
     }
 
     /// Runs the jobs that the shards asked for, and those that follow from them.
@@ -116,12 +125,48 @@ impl OneThread {
     /// Leaves the others to a later call.
     pub fn run_jobs_that(&mut self, runs: impl Fn(&Job) -> bool) -> Result<(), StorageError> {
         while let Some(index) = self.jobs.iter().position(&runs) {
-            let mut job = self.jobs.remove(index).unwrap();
-            let outcome = job.run(&self.disk, &mut |_| ControlFlow::Continue(()));
-            self.shard(job.shard(), |machine, effects| machine.ended(job, outcome, None, effects))?;
-            self.run_log()?;
+            self.run_one_job(index)?;
         }
         Ok(())
+    }
+
+    /// Runs the waiting job with this index, or the last one if fewer wait.
+    pub fn run_one_job(&mut self, index: usize) -> Result<(), StorageError> {
+        let Some(mut job) = self.jobs.remove(index).or_else(|| self.jobs.pop_back()) else { return Ok(()) };
+        let outcome = job.run(&self.disk, &mut |_| ControlFlow::Continue(()));
+        self.shard(job.shard(), |machine, effects| machine.ended(job, outcome, None, effects))?;
+        self.run_log()
+    }
+
+    pub fn set_tables(&mut self, settings: &Arc<BTreeMap<TableId, TableSettings>>) -> Result<(), StorageError> {
+        self.each_shard(|machine, effects| machine.set_tables(Arc::clone(settings), None, effects))
+    }
+
+    /// Begins `kula compact`, unless it is running.
+    pub fn compact(&mut self) -> Result<(), StorageError> {
+        self.each_shard(|machine, effects| {
+            let (progress, reply) = (Progress::default(), Reply::ignored());
+            machine.run_command(RunCommand { command: Command::Compact, table: None, progress, reply }, None, effects);
+        })
+    }
+
+    pub fn steer(&mut self, steer: Steer) -> Result<(), StorageError> {
+        self.each_shard(|machine, effects| machine.steer_command(steer, None, effects))
+    }
+
+    /// The narrow partitions of a table, read in pages of this many.
+    pub fn scan(&self, table: TableId, partitions: usize) -> Vec<(DecoratedKey, Partition)> {
+        let mut rows = Vec::new();
+        for machine in &self.shards {
+            let mut resume = Some(DecoratedKey::before(Token::MIN));
+            while let Some(after) = resume {
+                let budget = PageBudget { partitions, ..PageBudget::default() };
+                let page = machine.shard().read_range(table, after, Token::MAX, budget).unwrap();
+                rows.extend(page.rows);
+                resume = page.resume;
+            }
+        }
+        rows
     }
 
     /// Writes out all that is in memory.
@@ -214,6 +259,10 @@ impl OneThread {
         self.log.log()
     }
 
+    fn each_shard(&mut self, event: impl Fn(&mut ShardMachine, &mut Vec<Effect>)) -> Result<(), StorageError> {
+        (0..self.sharding.shards()).try_for_each(|shard| self.shard(shard, &event))
+    }
+
     fn shard(
         &mut self,
         shard: u16,
@@ -235,7 +284,8 @@ impl OneThread {
                 Effect::Wake { wake: Wake::Expiry, .. } | Effect::Free { .. } => {}
                 Effect::Checked { .. } | Effect::SearchLoss { .. } => {}
                 Effect::CleanUpBegan | Effect::CleanUpEnded { .. } => {}
-                Effect::Merged { .. } | Effect::Scrubbed { .. } | Effect::Waits { .. } => {}
+                Effect::Merged { purged, .. } => self.purged += purged,
+                Effect::Scrubbed { .. } | Effect::Waits { .. } => {}
                 Effect::Fence { why } => return Err(StorageError::Fenced { cause: why.into() }),
             }
         }

@@ -8,6 +8,7 @@
 use super::{
     extra::{InputSize, extra_bytes},
     plan::slot_of,
+    purge::{Purge, count_parts},
 };
 use crate::{
     StorageError,
@@ -25,8 +26,8 @@ use crate::{
 };
 use kula_disk::{Disk, DiskError};
 use kula_fault::{Mutant, planted};
-use kula_lattice::idempotency;
-use kula_types::{DecoratedKey, Key, TableId, Timestamp, Token};
+use kula_lattice::{Partition, idempotency};
+use kula_types::{DecoratedKey, Horizon, Key, TableId, Timestamp, Token};
 use std::ops::{Bound, ControlFlow};
 
 /// A merge and its progress.
@@ -51,6 +52,28 @@ pub struct Merge {
     owned: OwnedTokens,
     /// The merge only serves to drop what this node gave up. Without enough of that it writes nothing.
     is_clean_up: bool,
+    /// Set if the merge only serves to purge this input. If other SSTables prevent that, it writes nothing.
+    purge_cause: Option<FileId>,
+    /// Valid for the next piece alone, because the other SSTables change between pieces.
+    purge: Option<Purge>,
+}
+
+/// The result of `Merge::write`.
+struct Written {
+    /// The new SSTable; None if it would be empty.
+    added: Option<SstableMeta>,
+    /// The last token of the piece; None if the merge is complete.
+    end: Option<Token>,
+    purged: u64,
+}
+
+/// The partition that is being merged. A wide one is scanned in parts.
+struct OpenPartition {
+    key: DecoratedKey,
+    /// Only the first part carries the partition's tombstone, which may hide values in all of them.
+    floor: Option<Key>,
+    /// The seal under which all parts are purged; None if the tombstones must stay.
+    sealed: Option<Horizon>,
 }
 
 /// An SSTable that a merge reads.
@@ -86,6 +109,8 @@ pub struct Piece {
     pub partly_merged: Option<PartlyMerged>,
     /// Changes of the manifest's damaged ranges.
     pub damage: Vec<DamageChange>,
+    /// Number of tombstones that were dropped under a seal.
+    pub purged: u64,
     /// Whether this is the last piece of the merge.
     pub is_last: bool,
 }
@@ -93,7 +118,15 @@ pub struct Piece {
 impl Piece {
     /// The last piece of a change that adds and removes no SSTable.
     pub fn of_nothing(shard: u16) -> Piece {
-        Piece { shard, added: None, used_up: Vec::new(), partly_merged: None, damage: Vec::new(), is_last: true }
+        Piece {
+            shard,
+            added: None,
+            used_up: Vec::new(),
+            partly_merged: None,
+            damage: Vec::new(),
+            purged: 0,
+            is_last: true,
+        }
     }
 
     /// Whether the manifest can stay as it is.
@@ -154,6 +187,8 @@ impl Merge {
             table_floor: None,
             owned: OwnedTokens::default(),
             is_clean_up: false,
+            purge_cause: None,
+            purge: None,
         }
     }
 
@@ -171,6 +206,16 @@ impl Merge {
 
     pub fn is_clean_up(&self) -> bool {
         self.is_clean_up
+    }
+
+    /// A merge that is run for the tombstones of the input `cause`.
+    #[must_use]
+    pub fn for_purge_of(self, cause: FileId) -> Merge {
+        Merge { purge_cause: Some(cause), ..self }
+    }
+
+    pub fn purge_cause(&self) -> Option<FileId> {
+        self.purge_cause
     }
 
     /// Keeps `bytes` of the disk free: the merge begins only if its output fits beside its inputs. Without this call a
@@ -206,6 +251,16 @@ impl Merge {
         self.owned = owned.clone();
     }
 
+    /// Lets the next piece drop sealed tombstones.
+    pub fn purge_next_piece(&mut self, purge: Purge) {
+        self.purge = Some(purge);
+    }
+
+    /// Adopts the manifest's entry of an SSTable, if that is an input, so that its used-up part is not read.
+    pub fn skip_used_up(&mut self, live: &SstableMeta) {
+        self.inputs.iter_mut().filter(|input| input.meta.file == live.file).for_each(|input| input.meta = *live);
+    }
+
     /// Writes the next piece and makes it durable. `pace` is called with the number of bytes read; it may sleep to slow
     /// the merge down, or end it.
     pub fn next_piece(
@@ -213,6 +268,7 @@ impl Merge {
         disk: &dyn Disk,
         pace: &mut dyn FnMut(usize) -> ControlFlow<()>,
     ) -> Result<Piece, MergeError> {
+        let purge = self.purge.take();
         if !self.has_begun() {
             self.check_space(disk, self.extra_bytes())?;
         }
@@ -222,12 +278,12 @@ impl Merge {
             Sstable::open(disk, &directory, meta).map_err(|error| self.read_error(meta.file, error))
         };
         let inputs = next.iter().map(open).collect::<Result<Vec<_>, _>>()?;
-        if self.is_clean_up && !self.has_begun() && !inputs.iter().any(|input| self.has_given_up(input)) {
+        if !self.has_begun() && self.is_in_vain(&inputs, purge.as_ref()) {
             return Ok(Piece::of_nothing(self.shard));
         }
         let file = draw_file_id(disk).map_err(SstableError::Disk)?;
-        let written = self.write(disk, &directory, (&inputs, through), file, pace);
-        let (added, end) = match written {
+        let written = self.write(disk, &directory, (&inputs, through), file, purge.as_ref(), pace);
+        let Written { added, end, purged } = match written {
             Ok(written) => written,
             Err(error) => {
                 // No manifest lists the file, so the next start deletes it if this fails.
@@ -250,28 +306,28 @@ impl Merge {
             let begun = self.inputs.iter().filter(|input| input.meta.first <= through);
             PartlyMerged { files: begun.map(|input| input.meta.file).collect(), through }
         });
-        Ok(Piece { added, used_up, partly_merged, is_last: end.is_none(), ..Piece::of_nothing(self.shard) })
+        Ok(Piece { added, used_up, partly_merged, purged, is_last: end.is_none(), ..Piece::of_nothing(self.shard) })
+    }
+
+    /// Whether the merge has a single purpose, and would achieve too little of it.
+    fn is_in_vain(&self, inputs: &[Sstable], purge: Option<&Purge>) -> bool {
+        if self.is_clean_up {
+            return !inputs.iter().any(|input| self.has_given_up(input));
+        }
+        inputs.iter().find(|input| Some(input.meta().file) == self.purge_cause).is_some_and(|cause| {
+            let keys = sample_keys(cause);
+            let free = keys.iter().filter(|key| purge.is_some_and(|purge| purge.seal_for(key).is_some())).count();
+            (free as u64) * limits::PURGE_SHARE < keys.len() as u64
+        })
     }
 
     /// Whether enough of the SSTable was given up that a rewrite pays. Some of its keys are looked at, because the tokens
     /// between owned ranges may have no data.
     fn has_given_up(&self, sstable: &Sstable) -> bool {
         let Some(owned) = self.owned.of(sstable.meta()) else { return false };
-        let (first, last) = (sstable.meta().first.to_unsigned(), sstable.meta().last.to_unsigned());
-        let step = (last - first) / limits::CLEAN_UP_SAMPLES;
-        let mut tokens: Vec<Token> = Vec::new();
-        for from in (0..limits::CLEAN_UP_SAMPLES).map(|number| Token::from_unsigned(first + number * step)) {
-            if tokens.last().is_some_and(|last| *last >= from) {
-                continue;
-            }
-            let one = ScanLimits { piece_bytes: 1, ..ScanLimits::all() };
-            // A damaged block says nothing. It keeps the SSTable from being rewritten anyway.
-            if let Some(Ok((key, _))) = sstable.scan(Bound::Included(DecoratedKey::before(from)), one).next() {
-                tokens.push(key.token);
-            }
-        }
-        let given_up = tokens.iter().filter(|token| !owned.contains(**token)).count();
-        given_up > 0 && given_up * limits::CLEAN_UP_SHARE >= tokens.len()
+        let keys = sample_keys(sstable);
+        let given_up = keys.iter().filter(|key| !owned.contains(key.token)).count();
+        given_up > 0 && given_up * limits::CLEAN_UP_SHARE >= keys.len()
     }
 
     /// Inputs to open for the next piece, and the last token for which these suffice. At most
@@ -312,23 +368,20 @@ impl Merge {
         extra_bytes(self.inputs.iter().map(MergeInput::size))
     }
 
-    /// Writes one piece, which ends at the token `through` at the latest. Returns the new SSTable, unless it would be
-    /// empty, and the last token of the piece; None instead of the token means that the merge is complete.
+    /// Writes one piece, which ends at the token `through` at the latest.
     fn write(
         &self,
         disk: &dyn Disk,
         directory: &str,
         (inputs, through): (&[Sstable], Token),
         file: FileId,
+        purge: Option<&Purge>,
         pace: &mut dyn FnMut(usize) -> ControlFlow<()>,
-    ) -> Result<(Option<SstableMeta>, Option<Token>), MergeError> {
+    ) -> Result<Written, MergeError> {
         let options = WriteOptions::new(self.table, self.compression);
         let mut writer: Option<SstableWriter> = None;
-        let mut last: Option<DecoratedKey> = None;
-        // A wide partition is scanned in parts, and only the first part carries the partition's tombstone, which may
-        // hide values in all of them.
-        let mut floor = None;
-        let mut check_space_at = 0;
+        let mut open: Option<OpenPartition> = None;
+        let (mut check_space_at, mut purged) = (0, 0);
         for scanned in self.remaining(inputs, through) {
             if planted(Mutant::DamageMergedAway) && scanned.is_err() {
                 break;
@@ -340,25 +393,24 @@ impl Merge {
                 check_space_at = written + limits::MERGE_SPACE_CHECK_BYTES;
                 self.check_space(disk, 0)?;
             }
-            if let Some(DecoratedKey { token, .. }) = last
+            if let Some(token) = open.as_ref().map(|open| open.key.token)
                 && self.ends_between(token, key.token, written)
             {
-                return Ok((finish(writer, disk, directory)?, Some(token)));
-            }
-            let is_first_piece = last.as_ref() != Some(&key);
-            if is_first_piece {
-                floor = partition.floor.filter(|floor| Some(*floor) > self.table_floor);
-                last = Some(key.clone());
+                return Ok(Written { added: finish(writer, disk, directory)?, end: Some(token), purged });
             }
             if pace(partition.heap_bytes()).is_break() {
                 return Err(MergeError::Stopped);
             }
-            partition.floor = floor;
-            partition.compact(self.lowest_clock, self.table_floor);
-            if self.table == idempotency::TABLE {
-                partition.forget_expired();
-            }
-            partition.floor = floor.filter(|_| is_first_piece);
+            let is_first_part = open.as_ref().is_none_or(|open| open.key != key);
+            let open = match &mut open {
+                Some(open) if !is_first_part => open,
+                open => open.insert(OpenPartition {
+                    key: key.clone(),
+                    floor: partition.floor.filter(|floor| Some(*floor) > self.table_floor),
+                    sealed: purge.and_then(|purge| purge.seal_for(&key)),
+                }),
+            };
+            purged += self.reduce(&mut partition, open, is_first_part);
             if planted(Mutant::EarlyPurgeAtMerge) {
                 partition.floor = None;
             }
@@ -374,7 +426,21 @@ impl Merge {
                 added => added?,
             }
         }
-        Ok((finish(writer, disk, directory)?, (through < Token::MAX).then_some(through)))
+        Ok(Written { added: finish(writer, disk, directory)?, end: (through < Token::MAX).then_some(through), purged })
+    }
+
+    /// Drops what may be dropped from a part of the open partition. Returns the number of purged tombstones.
+    fn reduce(&self, part: &mut Partition, open: &OpenPartition, is_first_part: bool) -> u64 {
+        part.floor = open.floor;
+        part.compact(self.lowest_clock, self.table_floor);
+        if self.table == idempotency::TABLE {
+            part.forget_expired();
+        }
+        part.floor = open.floor.filter(|_| is_first_part);
+        let Some(sealed) = open.sealed else { return 0 };
+        let before = count_parts(part);
+        part.purge(self.table_floor, sealed);
+        before - count_parts(part)
     }
 
     /// Fails if writing `bytes` more would leave too little free disk space.
@@ -411,6 +477,24 @@ impl Merge {
             error => MergeError::Damaged { file, error: StorageError::of_sstable(self.shard, self.table, error) },
         }
     }
+}
+
+/// Keys that are spread evenly over the SSTable's tokens.
+fn sample_keys(sstable: &Sstable) -> Vec<DecoratedKey> {
+    let (first, last) = (sstable.meta().first.to_unsigned(), sstable.meta().last.to_unsigned());
+    let step = (last - first) / limits::MERGE_SAMPLES;
+    let mut keys: Vec<DecoratedKey> = Vec::new();
+    for from in (0..limits::MERGE_SAMPLES).map(|number| Token::from_unsigned(first + number * step)) {
+        if keys.last().is_some_and(|last| last.token >= from) {
+            continue;
+        }
+        let one = ScanLimits { piece_bytes: 1, ..ScanLimits::all() };
+        // A damaged block says nothing. It keeps the SSTable from being rewritten anyway.
+        if let Some(Ok((key, _))) = sstable.scan(Bound::Included(DecoratedKey::before(from)), one).next() {
+            keys.push(key);
+        }
+    }
+    keys
 }
 
 /// Excludes the largest SSTable that has the key. Its siblings and those of the other inputs are too many for one row,

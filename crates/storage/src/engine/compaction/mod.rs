@@ -4,18 +4,20 @@
 //! `plan` chooses the SSTables, `relief` does so on a nearly full disk, and `run` for an operator's command. `merge`
 //! writes the output in pieces. Any mix of old and new SSTables joins to the same data, so each piece can take effect
 //! alone and a crash loses only the unfinished piece. A merge drops only what `docs/mechanism/cell.md` allows at any
-//! time.
+//! time, and what `purge` allows under a seal.
 
 mod extra;
 mod merge;
 #[cfg(test)]
 mod model;
 mod plan;
+mod purge;
 mod relief;
 mod run;
 
 pub use extra::{MergeSpace, MergeSpaceShare};
 pub use merge::{Merge, MergeError, MergeInput, PartlyMerged, Piece};
 pub use plan::{Candidate, MergeBounds, Plan, plan};
+pub use purge::{Purge, PurgePlan, plan_purge};
 pub use relief::plan_relief;
 pub use run::{RunStep, plan_run};

@@ -57,6 +57,10 @@ impl Shard {
             Some(Unknown { tokens, .. }) => read.tokens.last = Token(tokens.first.0 - 1),
             None => {}
         }
+        if read.sealed != self.settings.of(read.table).sealed {
+            // Reads are purged under the shard's seal, so their hashes are no leaves for the asker's.
+            return TreeStep::Marked { last: read.tokens.last, claim: None, leaf_bytes: limits::TREE_LEAF_BYTES_MAX };
+        }
         self.trees.step(read)
     }
 
@@ -73,12 +77,14 @@ impl Shard {
     }
 
     /// Marks the leaves whose data changes with the next manifest: where blocks are lost, and in ranges that were given up.
-    pub(super) fn mark_dropped(&mut self, next: &Manifest, has_given_up: bool) {
+    /// `has_lost_parts` is set if blocks were given up or tombstones purged. Reads still show the sealed dead dots of a cell
+    /// with later dots, which a merge without these drops.
+    pub(super) fn mark_dropped(&mut self, next: &Manifest, has_lost_parts: bool) {
         for range in next.damaged.iter().filter(|range| !self.manifest.damaged.contains(range)) {
             self.trees.mark_where(range.table, |leaf| leaf.overlaps(range.tokens));
         }
         for meta in self.manifest.tables.iter().filter(|meta| !next.tables.contains(meta)) {
-            if has_given_up {
+            if has_lost_parts {
                 self.trees.mark_where(meta.table, |leaf| leaf.overlaps(meta.tokens()));
             } else if let Some(owned) = self.owned.of(meta).filter(|owned| !owned.covers(meta.tokens())) {
                 self.trees.mark_where(meta.table, |leaf| leaf.overlaps(meta.tokens()) && !owned.covers(leaf));

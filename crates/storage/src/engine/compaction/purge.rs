@@ -1,0 +1,177 @@
+//! Drops sealed tombstones from disk (`docs/mechanism/seal.md`, rule 5): which keys a merge may purge, and which merge is
+//! worth running for that alone.
+//!
+//! A tombstone must outlive every value that it hides. Memtables hold no such value, because a seal is used here only after
+//! all earlier writes are flushed (`machine/seals.rs`). So the SSTables outside the merge decide, as in Cassandra's overlap check.
+
+use super::{
+    extra::{InputSize, extra_bytes},
+    plan::{MergeBounds, Plan},
+};
+use crate::{
+    engine::{
+        owned::TokenSet,
+        sstable::{FileId, Sstable, TimestampSpan},
+    },
+    limits,
+};
+use kula_lattice::{Dots, Partition, Row, limits::STUB_AFTER};
+use kula_types::{DecoratedKey, Horizon, Timestamp, span::micros};
+use std::sync::Arc;
+
+/// The permission to purge, for one piece of a merge.
+#[derive(Clone, Debug)]
+pub struct Purge {
+    sealed: Horizon,
+    /// Live SSTables beside the inputs whose values a sealed tombstone of the inputs may hide.
+    outside: Vec<Arc<Sstable>>,
+    /// Damaged and incomplete tokens, whose data is not all here.
+    unknown: TokenSet,
+}
+
+/// Upper bound for the data that the sealed tombstones of some SSTables hide.
+#[derive(Clone, Copy)]
+struct Reach {
+    /// Latest timestamp of a hidden value; None if only dots are hidden.
+    date: Option<Timestamp>,
+    has_dots: bool,
+}
+
+impl Reach {
+    fn of(sstables: &[&Arc<Sstable>], sealed: Horizon) -> Reach {
+        let highest = sstables.iter().filter_map(|sstable| sstable.highest_timestamp()).max();
+        let has_dots = sstables.iter().any(|sstable| sstable.has_causal());
+        Reach { date: highest.min(Some(sealed.date)), has_dots }
+    }
+
+    fn includes(self, sstable: &Sstable) -> bool {
+        let has_old_values = sstable.statistics().values.is_some_and(|values| Some(values.lowest) <= self.date);
+        has_old_values || (self.has_dots && sstable.has_causal())
+    }
+}
+
+impl Purge {
+    /// `live` are all SSTables of the table.
+    pub fn new(sealed: Horizon, live: &[Arc<Sstable>], is_input: impl Fn(FileId) -> bool, unknown: TokenSet) -> Purge {
+        let (inputs, others): (Vec<_>, Vec<_>) = live.iter().partition(|sstable| is_input(sstable.meta().file));
+        let reach = Reach::of(&inputs, sealed);
+        let outside = others.into_iter().filter(|sstable| reach.includes(sstable)).cloned().collect();
+        Purge { sealed, outside, unknown }
+    }
+
+    /// The seal under which the key may be purged; None if older data of it may be elsewhere.
+    pub(super) fn seal_for(&self, key: &DecoratedKey) -> Option<Horizon> {
+        let is_elsewhere = self.outside.iter().any(|sstable| sstable.may_contain(key));
+        (!is_elsewhere && !self.unknown.contains(key.token)).then_some(self.sealed)
+    }
+}
+
+/// Number of the parts that a purge can drop: floors, values, and cells with dead dots.
+pub(super) fn count_parts(partition: &Partition) -> u64 {
+    let of_dots = |dots: &Dots| {
+        let dead = dots.seen.without(dots.live.iter().map(|(dot, live)| (*dot, live.prev)));
+        dots.live.len() + usize::from(!dead.is_empty())
+    };
+    let of_row = |row: &Row| {
+        let cells = row.cells.values().map(|cell| {
+            usize::from(cell.floor.is_some())
+                + usize::from(cell.lww.is_some())
+                + cell.dots.as_deref().map_or(0, of_dots)
+        });
+        usize::from(row.floor.is_some())
+            + usize::from(row.marker.is_some())
+            + row.collections.len()
+            + cells.sum::<usize>()
+    };
+    let rows = partition.statics.as_deref().into_iter().chain(partition.rows.values());
+    let ranges = partition.ranges.iter().filter(|(_, floor)| floor.is_some());
+    (usize::from(partition.floor.is_some()) + ranges.count() + rows.map(of_row).sum::<usize>()) as u64
+}
+
+/// A merge that is run to drop tombstones.
+pub struct PurgePlan {
+    pub plan: Plan,
+    /// The input whose tombstones are the reason.
+    pub cause: FileId,
+}
+
+/// An estimate of how much of some SSTables a seal lets go.
+#[derive(Clone, Copy, Default)]
+struct Garbage {
+    tombstones: u64,
+    /// Rows, live or deleted.
+    entries: u64,
+}
+
+impl Garbage {
+    fn of(sstable: &Sstable, sealed: Horizon) -> Garbage {
+        let statistics = sstable.statistics();
+        let rows = statistics.rows.max(statistics.partitions);
+        let Some(contents) = statistics.contents() else { return Garbage { tombstones: 0, entries: rows } };
+        let date = i128::from(sealed.date.micros());
+        let floors = share_through(contents.floor_count, statistics.floors, date);
+        // The statistics count expired cells and not rows, so the former are scaled to rows.
+        let cells = statistics.cells.max(contents.lasting_bodies + contents.stubs).max(1);
+        let expiring = cells - contents.lasting_bodies - contents.stubs;
+        let expired = share_through(expiring, contents.expiries, date - i128::from(micros(STUB_AFTER)));
+        let expired = share_through(expired + contents.stubs, statistics.values, date);
+        let expired = u64::try_from(u128::from(expired) * u128::from(rows) / u128::from(cells)).unwrap_or(rows);
+        // Dead dots beside a lasting value are too small for a rewrite.
+        let deleted = contents.dead_dots.min(statistics.cells.saturating_sub(contents.lasting_bodies));
+        let (tombstones, entries) = (floors + expired + deleted, rows.max(contents.floor_count));
+        Garbage { tombstones: sstable.unmerged(tombstones), entries: sstable.unmerged(entries) }
+    }
+
+    fn is_worth_a_merge(self) -> bool {
+        self.tombstones > 0 && self.tombstones.saturating_mul(limits::PURGE_SHARE) >= self.entries
+    }
+}
+
+/// How many of `count` timestamps are at most `micros`, if they are spread evenly over their span.
+fn share_through(count: u64, span: Option<TimestampSpan>, micros: i128) -> u64 {
+    let Some(TimestampSpan { lowest, highest }) = span else { return 0 };
+    let (lowest, highest) = (i128::from(lowest.micros()), i128::from(highest.micros()));
+    let through = (micros.min(highest) - lowest + 1).max(0).unsigned_abs();
+    u64::try_from((u128::from(count) * through).div_ceil((highest - lowest + 1).unsigned_abs())).unwrap_or(count)
+}
+
+/// The merge that drops the most tombstones of a table, if some SSTable has a worthwhile share of them. `free` are the
+/// SSTables that may be merged, and `is_examined` holds for those that were dealt with under this seal.
+pub fn plan_purge(
+    free: &[&Arc<Sstable>],
+    sealed: Horizon,
+    bounds: MergeBounds,
+    is_examined: impl Fn(FileId) -> bool,
+) -> Option<PurgePlan> {
+    let garbage = |sstable: &Sstable| {
+        let garbage = Garbage::of(sstable, sealed);
+        if is_examined(sstable.meta().file) { Garbage { tombstones: 0, ..garbage } } else { garbage }
+    };
+    let size = |sstable: &Sstable| InputSize {
+        tokens: sstable.meta().tokens(),
+        bytes: sstable.unmerged(sstable.meta().bytes()),
+    };
+    let causes = free.iter().filter(|it| garbage(it).is_worth_a_merge() && size(it).bytes <= bounds.input_bytes_max);
+    let cause = *causes.max_by_key(|sstable| (garbage(sstable).tombstones, sstable.meta().file))?;
+    let (file, tokens) = (cause.meta().file, cause.meta().tokens());
+    let overlapping = || free.iter().filter(|it| it.meta().file != file && it.meta().tokens().overlaps(tokens));
+    let mut inputs = vec![cause];
+    if overlapping().any(|sstable| Reach::of(&[cause], sealed).includes(sstable)) {
+        // Each further input may widen the reach, but not beyond that of the whole table.
+        let reach = Reach::of(free, sealed);
+        inputs.extend(overlapping().filter(|sstable| reach.includes(sstable)));
+    }
+    let mut sum = Garbage::default();
+    for input in &inputs {
+        sum.tombstones += input.meta().tokens().share(garbage(input).tombstones, tokens);
+        sum.entries += garbage(input).entries;
+    }
+    let bytes = |inputs: &[&Arc<Sstable>]| inputs.iter().map(|input| size(input).bytes).sum::<u64>();
+    let has_room = inputs.len() <= 2 || extra_bytes(inputs.iter().map(|input| size(input))) <= bounds.extra_bytes_max;
+    if !sum.is_worth_a_merge() || !has_room || bytes(&inputs) > bounds.input_bytes_max {
+        // A rewrite of the one SSTable still purges the keys that the others lack.
+        inputs.truncate(1);
+    }
+    let files = inputs.iter().map(|input| input.meta().file).collect();
+    Some(PurgePlan { plan: Plan { table: cause.meta().table, inputs: files, bytes: bytes(&inputs) }, cause: file })
+}

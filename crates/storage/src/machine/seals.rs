@@ -1,0 +1,111 @@
+//! Decides from when on merges may purge under a seal, and which SSTables are merged for that alone.
+//!
+//! A write from before the seal may be hidden by a sealed tombstone. While such a write waits for the log, is in a memtable or
+//! can be replayed, no merge sees it, and the tombstone must stay. So a new seal waits for a flush. Nothing of this is stored:
+//! after a start every seal is new.
+
+use super::{Effect, ShardMachine};
+use crate::{
+    StorageError,
+    engine::{
+        Seals,
+        compaction::{Merge, MergeBounds, Piece},
+        sstable::FileId,
+    },
+};
+use kula_disk::log::Position;
+use kula_types::TableId;
+use std::collections::BTreeMap;
+
+#[derive(Default)]
+pub(super) struct SealState {
+    /// The seals of the latest `SetTables`.
+    known: Seals,
+    /// None once merges purge under `known`.
+    wait: Option<Wait>,
+    /// The last append failed, and a restart may find it. Only the flush of a later one ends that.
+    has_failed_append: bool,
+    /// SSTables that have caused a merge under their table's seal, or come from such a merge. Their remaining tombstones
+    /// wait for the next seal.
+    examined: BTreeMap<FileId, TableId>,
+}
+
+/// The writes that were accepted before the seals came, and that are in no SSTable yet.
+#[derive(Clone, Copy)]
+enum Wait {
+    /// So many of the oldest appends are still unanswered.
+    Log {
+        appends: usize,
+    },
+    Flush {
+        until: Position,
+    },
+}
+
+impl SealState {
+    /// The log has answered the oldest appends.
+    pub fn logged(&mut self, answered: usize, outcome: &Result<Position, StorageError>) {
+        match outcome {
+            Ok(_) => self.has_failed_append = false,
+            Err(StorageError::DiskFull { wrote: true }) => self.has_failed_append = true,
+            Err(_) => {}
+        }
+        if let Some(Wait::Log { appends }) = &mut self.wait {
+            *appends = appends.saturating_sub(answered);
+        }
+    }
+
+    /// The newest append was taken back, and `left` are unanswered.
+    pub fn append_refused(&mut self, left: usize) {
+        if let Some(Wait::Log { appends }) = &mut self.wait {
+            *appends = left.min(*appends);
+        }
+    }
+
+    /// A piece of a merge is written.
+    pub fn written(&mut self, piece: &Piece, merge: &Merge) {
+        if let Some(added) = piece.added.filter(|_| merge.purge_cause().is_some()) {
+            self.examined.insert(added.file, added.table);
+        }
+    }
+}
+
+impl ShardMachine {
+    /// Begins to wait for the writes of before, if the shard's settings have other seals than the last ones.
+    pub(super) fn notice_seals(&mut self) {
+        let seals = self.shard.seals();
+        if seals != self.seals.known {
+            self.seals.known = seals;
+            self.seals.wait = Some(Wait::Log { appends: self.pending.len() });
+        }
+    }
+
+    /// Flushes the writes from before the seals, and then lets merges purge.
+    pub(super) fn advance_seals(&mut self, effects: &mut Vec<Effect>) {
+        let until = match self.seals.wait {
+            Some(Wait::Log { appends: 0 }) if !self.seals.has_failed_append => self.shard.joined(),
+            Some(Wait::Flush { until }) => until,
+            Some(Wait::Log { .. }) | None => return,
+        };
+        if self.shard.flushed() < until {
+            self.seals.wait = Some(Wait::Flush { until });
+            return self.begin_flush(effects);
+        }
+        self.seals.wait = None;
+        let before = self.shard.purge_under(self.seals.known.clone());
+        self.seals.examined.retain(|_, table| before.get(table) == self.seals.known.get(table));
+    }
+
+    /// The next merge that is run for its tombstones alone. Each SSTable causes at most one under a seal, and the output
+    /// causes none, so these merges end even if nothing can be dropped.
+    pub(super) fn next_purge(&self, bounds: MergeBounds, is_free: impl Fn(FileId) -> bool) -> Option<Merge> {
+        self.shard.plan_purge(bounds, is_free, |file| self.seals.examined.contains_key(&file))
+    }
+
+    /// Records that a merge from `next_purge` begins.
+    pub(super) fn begin_purge(&mut self, merge: &Merge) {
+        let live = self.shard.live();
+        self.seals.examined.retain(|file, _| live.iter().any(|meta| meta.file == *file));
+        self.seals.examined.extend(merge.purge_cause().map(|file| (file, merge.table)));
+    }
+}
