@@ -24,7 +24,7 @@ use kula_wire::{
     Verb, decode, encode,
     verbs::{
         repair::{Refused, Scope},
-        seal::Incarnation,
+        seal::LossCounter,
     },
 };
 use std::{
@@ -50,7 +50,7 @@ pub struct Node {
     pub damaged: RefCell<Vec<Vec<DamagedRange>>>,
     /// Bytes in memtables and SSTables at that time.
     pub data_bytes: Cell<u64>,
-    pub incarnation: Cell<Incarnation>,
+    pub loss_counter: Cell<LossCounter>,
     pub comparison: RefCell<Comparison>,
     pub effects: RefCell<Vec<Effect>>,
     /// Time until which the budget for reads is used up.
@@ -96,7 +96,7 @@ impl Node {
             incomplete: RefCell::new(incomplete),
             damaged: RefCell::new(vec![Vec::new(); usize::from(sharding.shards())]),
             data_bytes: Cell::new(0),
-            incarnation: Cell::new(Incarnation { process: actor.0, losses: 0 }),
+            loss_counter: Cell::new(LossCounter { process: actor.0, losses: 0 }),
             comparison: RefCell::default(),
             effects: RefCell::default(),
             spent_until: Cell::new(now),
@@ -230,7 +230,7 @@ impl Node {
 
     /// Ends the running round of the seal, which may have counted on data that is gone now.
     pub fn count_loss(&self) {
-        self.incarnation.update(|incarnation| Incarnation { losses: incarnation.losses + 1, ..incarnation });
+        self.loss_counter.update(|loss_counter| LossCounter { losses: loss_counter.losses + 1, ..loss_counter });
     }
 
     /// Joins `seal` into the seals of these tables. Returns whether this node has stored that; others may lack it still.

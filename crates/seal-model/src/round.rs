@@ -34,7 +34,7 @@ pub struct Round {
     compared: [NodeSet; NODE_COUNT],
     /// The ring's version at the check.
     ring_version: u8,
-    /// Members whose incarnation has changed since the check.
+    /// Members whose loss counter has changed since the check.
     pub reincarnated: NodeSet,
 }
 
@@ -79,11 +79,11 @@ impl World {
         }
     }
 
-    /// Whether a member that has yet to answer has another ring or incarnation than at the check.
+    /// Whether a member that has yet to answer has another ring or loss counter than at the check.
     fn has_failed(&self, setup: &Setup, round: &Round) -> bool {
-        let is_reincarnated = round.waiting_for.iter().any(|member| round.reincarnated.contains(member));
+        let has_lost_data = round.waiting_for.iter().any(|member| round.reincarnated.contains(member));
         !setup.allows(Rule::SameRing, self.ring.version == round.ring_version)
-            || !setup.allows(Rule::SameIncarnation, !is_reincarnated)
+            || !setup.allows(Rule::SameLossCounter, !has_lost_data)
     }
 
     fn can_answer(&self, setup: &Setup, round: &Round, member: NodeId) -> bool {

@@ -30,8 +30,8 @@ pub enum Rule {
     ConfirmRequests,
     /// Each step wants the ring of the check.
     SameRing,
-    /// Each step wants the incarnations of the check.
-    SameIncarnation,
+    /// Each step wants the loss counters of the check.
+    SameLossCounter,
     /// Coordinators stamp writes in the epoch of `opened`.
     StampAboveOpened,
     /// A finder does not send a batch below `fenced`.

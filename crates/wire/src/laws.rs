@@ -494,7 +494,7 @@ fn the_bytes_of_repair() {
     golden(&mut out, "catch_up", &CatchUp { missed_ms_ago: 10 });
     let round = Round { ring_version: 1, horizon, tables: vec![TableId([2; 16])] };
     golden(&mut out, "seal_step", &DoStep { round, step: Step::Confirm });
-    for answer in [Ok(Incarnation { process: 13, losses: 14 }), Err(Blocker::Busy)] {
+    for answer in [Ok(LossCounter { process: 13, losses: 14 }), Err(Blocker::Busy)] {
         golden::<<DoStep as Verb>::Answer>(&mut out, "seal_step_done", &answer);
     }
     for origin in [replica::Origin::RepairUnder(SealVersion(15)), replica::Origin::Comparison(SealVersion(15))] {

@@ -4,7 +4,7 @@ use super::{do_step, is_in_rounds, leader};
 use crate::{limits, machine::Note, node::Node};
 use futures::future::join_all;
 use kula_types::{NodeId, Seal, TableId, Timestamp};
-use kula_wire::verbs::seal::{Blocked, Blocker, DoStep, Incarnation, Round, Step};
+use kula_wire::verbs::seal::{Blocked, Blocker, DoStep, LossCounter, Round, Step};
 use std::time::Duration;
 
 /// Whether this node leads, and the last sealed round began an interval ago. The dates in the schema decide, so restarts of
@@ -19,7 +19,7 @@ pub fn is_due(node: &Node, interval: Duration) -> bool {
 pub async fn lead(node: &Node, interval: Duration) -> Result<(), Blocked> {
     let Some(round) = next_round(node, node.wall.get().saturating_sub(interval)) else { return Ok(()) };
     let (horizon, members) = (Some(round.horizon), node.ring().nodes.iter().map(|member| member.id).collect());
-    let mut leader = Leader { node, round, members, incarnations: Vec::new() };
+    let mut leader = Leader { node, round, members, loss_counters: Vec::new() };
 
     leader.on_all(Step::Check).await?;
     leader.publish(Seal { opened: horizon, ..Seal::default() }).await?;
@@ -49,7 +49,7 @@ struct Leader<'a> {
     round: Round,
     members: Vec<NodeId>,
     /// By member: its answer to the first step.
-    incarnations: Vec<Incarnation>,
+    loss_counters: Vec<LossCounter>,
 }
 
 impl Leader<'_> {
@@ -67,9 +67,9 @@ impl Leader<'_> {
             for (index, answer) in std::mem::take(&mut left).into_iter().zip(answers) {
                 let member = self.members[index];
                 match answer {
-                    Ok(incarnation) if step == Step::Check => self.incarnations.push(incarnation),
-                    Ok(incarnation) if incarnation == self.incarnations[index] => {}
-                    Ok(_) => return Err(Blocked { member, by: Blocker::OtherIncarnation }),
+                    Ok(loss_counter) if step == Step::Check => self.loss_counters.push(loss_counter),
+                    Ok(loss_counter) if loss_counter == self.loss_counters[index] => {}
+                    Ok(_) => return Err(Blocked { member, by: Blocker::MayHaveLostData }),
                     Err(by) if step == Step::Check || !passes(by) => return Err(Blocked { member, by }),
                     Err(by) => {
                         first_blocked.get_or_insert(Blocked { member, by });
@@ -86,7 +86,7 @@ impl Leader<'_> {
         }
     }
 
-    async fn ask(&self, member: NodeId, step: Step) -> Result<Incarnation, Blocker> {
+    async fn ask(&self, member: NodeId, step: Step) -> Result<LossCounter, Blocker> {
         let request = DoStep { round: self.round.clone(), step };
         if member == self.node.me {
             return do_step(self.node, request).await;
@@ -111,6 +111,6 @@ fn passes(blocker: Blocker) -> bool {
         | Blocker::DateAhead
         | Blocker::Incomplete
         | Blocker::ForeignData
-        | Blocker::OtherIncarnation => false,
+        | Blocker::MayHaveLostData => false,
     }
 }

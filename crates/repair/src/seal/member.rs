@@ -13,7 +13,7 @@ use kula_actor::Reply;
 use kula_schema::Table;
 use kula_storage::engine::{IncompleteReads, TokenSet, sstable::TokenSpan};
 use kula_types::{DecoratedKey, Horizon, Mono, NodeId, Seal};
-use kula_wire::verbs::seal::{Blocker, DoStep, Incarnation, Round, Step};
+use kula_wire::verbs::seal::{Blocker, DoStep, LossCounter, Round, Step};
 use std::pin::pin;
 
 /// The comparisons of a round that this node leads. They outlast a request, so the machine runs them as a task.
@@ -30,7 +30,7 @@ pub enum Comparison {
     },
 }
 
-pub async fn do_step(node: &Node, DoStep { round, step }: DoStep) -> Result<Incarnation, Blocker> {
+pub async fn do_step(node: &Node, DoStep { round, step }: DoStep) -> Result<LossCounter, Blocker> {
     check_ring(node, &round)?;
     match step {
         Step::Check => {
@@ -63,7 +63,7 @@ pub async fn do_step(node: &Node, DoStep { round, step }: DoStep) -> Result<Inca
         }
     }
     check_ring(node, &round)?;
-    Ok(node.incarnation.get())
+    Ok(node.loss_counter.get())
 }
 
 fn check_ring(node: &Node, round: &Round) -> Result<(), Blocker> {

@@ -87,7 +87,7 @@ fn a_member_that_restarts_ends_the_round() {
     cluster.restart(2, Incomplete::default());
     cluster.members[1].owed = None;
     cluster.run_for(WHILE);
-    assert!(blocked(&cluster).contains(&Blocked { member: id(2), by: Blocker::OtherIncarnation }));
+    assert!(blocked(&cluster).contains(&Blocked { member: id(2), by: Blocker::MayHaveLostData }));
     let first = cluster.members[0].notes.iter().find(|note| matches!(note, Note::Sealed { .. }));
     assert!(matches!(first, Some(Note::Sealed { horizon }) if horizon.epoch == 2), "{first:?}");
 }

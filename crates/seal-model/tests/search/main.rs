@@ -83,7 +83,7 @@ mod without {
         compare_all_pairs: CompareAllPairs, late_writes => Diverged;
         confirm_requests: ConfirmRequests, slow_read => Resurrected;
         same_ring: SameRing, two_transfers => Diverged;
-        same_incarnation: SameIncarnation, owner_fails => Diverged;
+        same_loss_counter: SameLossCounter, owner_fails => Diverged;
         stamp_above_opened: StampAboveOpened, late_writes => WriteRefused;
         fence_writes: FenceWrites, late_writes => Diverged;
         refuse_guests: RefuseGuests, late_guest_is_read => Diverged;

@@ -35,7 +35,7 @@ pub struct DoStep {
 
 /// Changes whenever a member may have lost data: at each start, and with each damage that it finds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Incarnation {
+pub struct LossCounter {
     pub process: u64,
     pub losses: u64,
 }
@@ -53,7 +53,7 @@ pub enum Blocker {
     /// The member still stores data of ranges that it does not own.
     ForeignData,
     /// The member has restarted or found damage since the round began.
-    OtherIncarnation,
+    MayHaveLostData,
     /// The member does not have the round's latest phase in its schema yet.
     SchemaBehind,
     Requests,
@@ -99,5 +99,5 @@ impl Verb for DoStep {
     const CODE: u16 = 0x0908;
     const NAME: &'static str = "seal_step";
     const LANE: Lane = Lane::Bulk;
-    type Answer = Result<Incarnation, Blocker>;
+    type Answer = Result<LossCounter, Blocker>;
 }
