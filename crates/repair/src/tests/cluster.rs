@@ -178,6 +178,14 @@ impl Cluster {
         drop(shards);
         let started = self.start(member, disk, incomplete);
         self.members.insert(member, started);
+        self.tell_shards(member);
+    }
+
+    fn tell_shards(&mut self, member: usize) {
+        let (settings, member) = (Arc::new(self.schema.table_settings()), &mut self.members[member]);
+        for shard in 0..member.shards.len() {
+            member.in_shard(shard, |machine, effects| machine.set_tables(settings.clone(), None, effects));
+        }
     }
 
     pub fn key(&self, name: impl ToString) -> DecoratedKey {
@@ -310,6 +318,7 @@ impl Cluster {
             Effect::AdvanceSeals(advance) => {
                 let delta = self.schema.advance_seals(&advance.tables, advance.seal);
                 Arc::make_mut(&mut self.schema).join(delta);
+                (0..self.members.len()).for_each(|member| self.tell_shards(member));
                 advance.reply.send(Ok(()));
             }
             Effect::Note(note) => self.members[member].notes.push(note),
