@@ -121,7 +121,10 @@ pub async fn on_command(
             return Err(HealError::Comparison(Trouble::Cancelled));
         }
         let tables = || tables.iter().filter(|(table, _)| only.is_none_or(|only| only == **table));
-        void_seals(node, tables().map(|(table, _)| *table).collect()).await?;
+        // Storage gives up the blocks that are still damaged right after this.
+        let damaged =
+            await_shards(node).await.tables.into_iter().filter(|table| only.is_none_or(|only| only == *table));
+        void_seals(node, tables().map(|(table, _)| *table).chain(damaged).collect()).await?;
         for (table, tokens) in tables() {
             given_up.extend(owners::partitions(&node.ring(), tokens));
             set_whole(node, *table, tokens, true);

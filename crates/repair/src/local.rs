@@ -209,7 +209,9 @@ impl Local<'_> {
     ) -> Result<Prefix, Refused> {
         let (mut after, mut read, mut last) = (Some(DecoratedKey::before(tokens.first)), None, tokens.last);
         'pages: while let Some(position) = after.take() {
-            let RangePage { rows, resume, rest } = self.page(shard, position, None, tokens.last).await?;
+            let page = self.page(shard, position, None, tokens.last).await?;
+            let purged_bytes = self.purged_bytes(&page);
+            let RangePage { rows, resume, rest } = page;
             let wide = resume.clone().filter(|_| rest.is_some()).map(|key| (key, None));
             for (key, partition) in rows.into_iter().map(|(key, partition)| (key, Some(partition))).chain(wide) {
                 if let Some(read) = read.filter(|read| budget.is_used_up() && *read < key.token) {
@@ -223,6 +225,14 @@ impl Local<'_> {
                 budget.spend(hashed.bytes);
                 hashed.of(&key).into_iter().for_each(|hash| cutter.add(key.token, hash, hashed.bytes));
                 read = Some(key.token);
+            }
+            budget.spend(purged_bytes);
+            // Pages of purged partitions have no key at which the answer could end.
+            let unread =
+                resume.as_ref().map(|resume| resume.token).filter(|token| Some(*token) > read.max(Some(tokens.first)));
+            if let Some(unread) = unread.filter(|_| purged_bytes > 0 && budget.is_used_up()) {
+                last = Token(unread.0 - 1);
+                break;
             }
             after = resume;
         }
@@ -338,8 +348,15 @@ impl Local<'_> {
             _ => Refused::Storage,
         })?;
         let bytes = page.rows.iter().map(|(_, partition)| size_of::<Partition>() + partition.heap_bytes());
-        self.node.spend(bytes.sum()).await;
+        self.node.spend(bytes.sum::<usize>() + self.purged_bytes(&page)).await;
         Ok(page)
+    }
+
+    /// An estimate of what storage read for a page and left out, because it is sealed. A page ends early only when it is full.
+    fn purged_bytes(&self, page: &RangePage) -> usize {
+        let shown: usize = page.rows.iter().map(|(_, partition)| size_of::<Partition>() + partition.heap_bytes()).sum();
+        let is_full = self.scope.seal.sealed.is_some() && page.resume.is_some() && page.rest.is_none();
+        if is_full { (limits::PAGE_PARTITIONS * size_of::<Partition>()).saturating_sub(shown) } else { 0 }
     }
 }
 

@@ -16,7 +16,7 @@ fn is_unknown(cluster: &Cluster, member: usize, key: u32) -> bool {
 }
 
 /// Flips a bit at this share of the first SSTable of a member.
-fn damage(cluster: &mut Cluster, member: usize, percent: u64) {
+pub fn damage(cluster: &mut Cluster, member: usize, percent: u64) {
     cluster.members[member].flush();
     let disk = cluster.members[member].disk.clone();
     let (name, bytes) = disk.files().into_iter().find(|(name, _)| name.ends_with("-Data.db")).unwrap();

@@ -127,3 +127,18 @@ fn after_an_accepted_loss_a_value_that_the_others_lack_is_kept() {
     cluster.run_for(10 * WHILE);
     assert!((0..3).all(|member| shows(&cluster, member, 1)), "it may be the last copy of an acknowledged write");
 }
+
+#[test]
+fn after_a_damaged_block_is_given_up_a_value_that_it_held_is_kept_by_its_last_owner() {
+    let mut cluster = cluster(2, 2);
+    super::fill(&mut cluster, &[0, 1], 500);
+    cluster.run_for(WHILE);
+    cluster.members[1].flush();
+    cluster.restart(1, Incomplete::Everything);
+    super::healing::damage(&mut cluster, 0, 50);
+    assert!((0..500).any(|key| cluster.read(0, key).is_err()));
+    cluster.run_for(WHILE);
+    assert!(seal(&cluster).agreed().is_some());
+    assert!(cluster.heal(0, true).has_damage);
+    assert_eq!(seal(&cluster).agreed(), None);
+}

@@ -16,7 +16,7 @@ use crate::{
         DamageChange,
         flush::draw_file_id,
         layout,
-        owned::OwnedTokens,
+        owned::{OwnedTokens, TokenSet},
         scan::{Scan, ScanError, ScanOptions, Scanned},
         sstable::{
             self, Compression, FileId, ScanLimits, Sstable, SstableError, SstableMeta, SstableWriter, WriteOptions,
@@ -312,7 +312,9 @@ impl Merge {
     /// Whether the merge has a single purpose, and would achieve too little of it.
     fn is_in_vain(&self, inputs: &[Sstable], purge: Option<&Purge>) -> bool {
         if self.is_clean_up {
-            return !inputs.iter().any(|input| self.has_given_up(input));
+            // A single key of another node holds up the rounds of a seal.
+            let is_worth = |input| if purge.is_some() { self.has_foreign_key(input) } else { self.has_given_up(input) };
+            return !inputs.iter().any(is_worth);
         }
         inputs.iter().find(|input| Some(input.meta().file) == self.purge_cause).is_some_and(|cause| {
             let keys = sample_keys(cause);
@@ -328,6 +330,12 @@ impl Merge {
         let keys = sample_keys(sstable);
         let given_up = keys.iter().filter(|key| !owned.contains(key.token)).count();
         given_up > 0 && given_up * limits::CLEAN_UP_SHARE >= keys.len()
+    }
+
+    fn has_foreign_key(&self, sstable: &Sstable) -> bool {
+        let Some(owned) = self.owned.of(sstable.meta()) else { return false };
+        let foreign = TokenSet::from(sstable.meta().tokens()).without(owned);
+        foreign.spans().iter().any(|span| first_key(sstable, span.first).is_some_and(|key| key.token <= span.last))
     }
 
     /// Inputs to open for the next piece, and the last token for which these suffice. At most
@@ -488,13 +496,15 @@ fn sample_keys(sstable: &Sstable) -> Vec<DecoratedKey> {
         if keys.last().is_some_and(|last| last.token >= from) {
             continue;
         }
-        let one = ScanLimits { piece_bytes: 1, ..ScanLimits::all() };
-        // A damaged block says nothing. It keeps the SSTable from being rewritten anyway.
-        if let Some(Ok((key, _))) = sstable.scan(Bound::Included(DecoratedKey::before(from)), one).next() {
-            keys.push(key);
-        }
+        keys.extend(first_key(sstable, from));
     }
     keys
+}
+
+/// The first key from a token on. A damaged block says nothing: it keeps the SSTable from being rewritten anyway.
+fn first_key(sstable: &Sstable, from: Token) -> Option<DecoratedKey> {
+    let one = ScanLimits { piece_bytes: 1, ..ScanLimits::all() };
+    sstable.scan(Bound::Included(DecoratedKey::before(from)), one).next()?.ok().map(|(key, _)| key)
 }
 
 /// Excludes the largest SSTable that has the key. Its siblings and those of the other inputs are too many for one row,
