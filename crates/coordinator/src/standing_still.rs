@@ -174,7 +174,7 @@ fn reads_that_earned_no_hedge_wait_a_moment_and_do_not_fail() {
 
 /// The behaviour of one of five owners.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Mood {
+enum OwnerBehaviour {
     /// The node serves, and its answer takes so many milliseconds.
     Serves(u64),
     /// The node serves once it has heard of the ring, so many milliseconds later.
@@ -188,27 +188,27 @@ enum Mood {
     Loses(u64),
 }
 
-impl Mood {
+impl OwnerBehaviour {
     fn serves(self) -> bool {
-        matches!(self, Mood::Serves(_) | Mood::Behind(_) | Mood::Ahead)
+        matches!(self, OwnerBehaviour::Serves(_) | OwnerBehaviour::Behind(_) | OwnerBehaviour::Ahead)
     }
 }
 
-fn mood() -> impl Strategy<Value = Mood> {
+fn mood() -> impl Strategy<Value = OwnerBehaviour> {
     prop_oneof![
-        4 => (1u64..40).prop_map(Mood::Serves),
-        1 => (1u64..300).prop_map(Mood::Behind),
-        1 => Just(Mood::Ahead),
-        1 => Just(Mood::StandsStill),
-        1 => (1u64..40).prop_map(Mood::ReadsOnly),
-        1 => (1u64..40).prop_map(Mood::Loses),
+        4 => (1u64..40).prop_map(OwnerBehaviour::Serves),
+        1 => (1u64..300).prop_map(OwnerBehaviour::Behind),
+        1 => Just(OwnerBehaviour::Ahead),
+        1 => Just(OwnerBehaviour::StandsStill),
+        1 => (1u64..40).prop_map(OwnerBehaviour::ReadsOnly),
+        1 => (1u64..40).prop_map(OwnerBehaviour::Loses),
     ]
 }
 
 /// Five owners, each in its mood, and one request.
 struct Moody {
     coordinator: Coordinator,
-    moods: Vec<Mood>,
+    moods: Vec<OwnerBehaviour>,
     /// Time at which all nodes learn the newer ring.
     newer_at: Mono,
     replicas: Vec<Double>,
@@ -219,7 +219,7 @@ struct Moody {
 }
 
 impl Moody {
-    fn new(moods: Vec<Mood>, newer_in: u64) -> Self {
+    fn new(moods: Vec<OwnerBehaviour>, newer_in: u64) -> Self {
         let mut coordinator = Coordinator::new(1, 1, 0, ring(2, 5, 5, ReadRepair::Blocking));
         coordinator.advance(limits::DEADLINE_MAX);
         Moody {
@@ -239,11 +239,11 @@ impl Moody {
                 Effect::Send { to, tag, fence, op, .. } => {
                     let at = (1..=5).find(|index| node(*index) == to).unwrap() - 1;
                     let (millis, is_served) = match self.moods[at] {
-                        Mood::Serves(millis) => (millis, true),
-                        Mood::ReadsOnly(millis) if !matches!(op, Op::Apply { .. }) => (millis, true),
-                        Mood::Behind(_) | Mood::Ahead => (1, true),
-                        Mood::Loses(millis) => (millis, false),
-                        Mood::ReadsOnly(_) | Mood::StandsStill => continue,
+                        OwnerBehaviour::Serves(millis) => (millis, true),
+                        OwnerBehaviour::ReadsOnly(millis) if !matches!(op, Op::Apply { .. }) => (millis, true),
+                        OwnerBehaviour::Behind(_) | OwnerBehaviour::Ahead => (1, true),
+                        OwnerBehaviour::Loses(millis) => (millis, false),
+                        OwnerBehaviour::ReadsOnly(_) | OwnerBehaviour::StandsStill => continue,
                     };
                     self.sent += 1;
                     let arrives = self.coordinator.now.after(Duration::from_millis(millis));
@@ -260,15 +260,15 @@ impl Moody {
     fn pass_a_millisecond(&mut self) {
         self.coordinator.advance(Duration::from_millis(1));
         let now = self.coordinator.now;
-        let is_newer = now >= self.newer_at && self.moods.contains(&Mood::Ahead);
+        let is_newer = now >= self.newer_at && self.moods.contains(&OwnerBehaviour::Ahead);
         if is_newer && self.coordinator.ring.version == 2 {
             self.coordinator.ring = ring(3, 5, 5, ReadRepair::Blocking);
         }
         let current = self.coordinator.ring.version;
         for (replica, mood) in self.replicas.iter_mut().zip(&self.moods) {
             replica.ring_version = Some(match mood {
-                Mood::Behind(millis) if now < Mono::from_millis(61_000 + millis) => 1,
-                Mood::Ahead => 3,
+                OwnerBehaviour::Behind(millis) if now < Mono::from_millis(61_000 + millis) => 1,
+                OwnerBehaviour::Ahead => 3,
                 _ => current,
             });
         }

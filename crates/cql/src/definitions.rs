@@ -51,12 +51,12 @@ pub enum Source {
 pub struct Column {
     pub name: Arc<str>,
     pub ty: Type,
-    pub place: Place,
+    pub place: ColumnLocation,
 }
 
 /// The place where the value of a column is stored.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Place {
+pub enum ColumnLocation {
     /// In the partition key, with its position there.
     PartitionKey(usize),
     /// In the row's clustering key, with its position there.
@@ -69,18 +69,18 @@ pub enum Place {
     ContentType,
 }
 
-impl Place {
+impl ColumnLocation {
     pub const fn is_key(self) -> bool {
-        matches!(self, Place::PartitionKey(_) | Place::Clustering(_))
+        matches!(self, ColumnLocation::PartitionKey(_) | ColumnLocation::Clustering(_))
     }
 
-    /// Place in the order of a table's columns.
+    /// Position in the order of a table's columns.
     pub(crate) const fn rank(self) -> (u8, usize) {
         match self {
-            Place::PartitionKey(position) => (0, position),
-            Place::Clustering(position) => (1, position),
-            Place::Static(_) => (2, 0),
-            Place::Regular(_) | Place::ContentType => (3, 0),
+            ColumnLocation::PartitionKey(position) => (0, position),
+            ColumnLocation::Clustering(position) => (1, position),
+            ColumnLocation::Static(_) => (2, 0),
+            ColumnLocation::Regular(_) | ColumnLocation::ContentType => (3, 0),
         }
     }
 }
@@ -96,7 +96,8 @@ impl Table {
     ) -> Table {
         columns.sort_by(|a, b| a.place.rank().cmp(&b.place.rank()).then_with(|| a.name.cmp(&b.name)));
         let positions = columns.iter().enumerate().map(|(at, column)| (column.name.clone(), at)).collect();
-        let partition_columns = columns.iter().filter(|column| matches!(column.place, Place::PartitionKey(_))).count();
+        let partition_columns =
+            columns.iter().filter(|column| matches!(column.place, ColumnLocation::PartitionKey(_))).count();
         let (keyspace, name) = (keyspace.into(), name.into());
         Table { keyspace, name, source, columns, clustering, default_ttl, partition_columns, positions }
     }
@@ -125,27 +126,32 @@ impl Table {
 
     /// A table of the schema, under the name by which it is shown.
     pub(crate) fn stored(keyspace: &str, name: &str, stored: &Arc<kula_schema::Table>) -> Table {
-        let key = |place: fn(usize) -> Place| {
+        let key = |place: fn(usize) -> ColumnLocation| {
             move |(position, column): (usize, &kula_schema::KeyColumn)| Column {
                 name: column.name.as_str().into(),
                 ty: column.ty.clone(),
                 place: place(position),
             }
         };
-        let mut columns: Vec<Column> = stored.partition_key.iter().enumerate().map(key(Place::PartitionKey)).collect();
-        columns.extend(stored.clustering.iter().enumerate().map(key(Place::Clustering)));
+        let mut columns: Vec<Column> =
+            stored.partition_key.iter().enumerate().map(key(ColumnLocation::PartitionKey)).collect();
+        columns.extend(stored.clustering.iter().enumerate().map(key(ColumnLocation::Clustering)));
         columns.extend(stored.shown_columns().into_iter().map(|(name, column)| Column {
             name: name.as_str().into(),
             ty: column.ty.clone(),
             place: match column.kind {
-                ColumnKind::Static => Place::Static(column.id),
-                ColumnKind::Regular => Place::Regular(column.id),
+                ColumnKind::Static => ColumnLocation::Static(column.id),
+                ColumnKind::Regular => ColumnLocation::Regular(column.id),
             },
         }));
         let source = match stored.kind {
             TableKind::Lww => Source::Rows(stored.clone()),
             TableKind::Causal => {
-                columns.push(Column { name: "content_type".into(), ty: Type::TEXT, place: Place::ContentType });
+                columns.push(Column {
+                    name: "content_type".into(),
+                    ty: Type::TEXT,
+                    place: ColumnLocation::ContentType,
+                });
                 Source::Bucket(stored.clone())
             }
         };

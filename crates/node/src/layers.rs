@@ -34,7 +34,7 @@ use kula_operator::{Operator, OperatorParts, Readiness};
 use kula_placement::{Ring, RingNode};
 use kula_repair::{Repair, RepairConfig};
 use kula_replica::Replicas;
-use kula_ring::{Drawn, Join, JoinHandle, RingActor, RingHandle};
+use kula_ring::{FoundingRandoms, Join, JoinHandle, RingActor, RingHandle};
 use kula_schema::Schema;
 use kula_storage::{OpenedStorage, StorageHandles, StorageThreads, engine::Incomplete};
 use kula_streaming::TransferHandle;
@@ -87,7 +87,7 @@ pub struct ControlParts {
     pub schema: Schema,
     pub me: RingNode,
     pub join: Join,
-    pub drawn: Drawn,
+    pub drawn: FoundingRandoms,
     pub hlc: Arc<Hlc>,
 }
 
@@ -181,7 +181,7 @@ impl ControlParts {
         ControlParts {
             me,
             join: Join { seeds: Vec::new(), expect: 1, is_bound: false },
-            drawn: Drawn { cluster: ring.cluster, context_secret: ring.context_key().secret },
+            drawn: FoundingRandoms { cluster: ring.cluster, context_secret: ring.context_key().secret },
             ring,
             schema,
             hlc,

@@ -15,7 +15,7 @@ use kula_fault::{Site, buggify};
 use kula_gossip::{Gossip, GossipEvent};
 use kula_operator::Readiness;
 use kula_replica::Replicas;
-use kula_ring::{Belonging, Changes, Members, RingChanged, RingHandle};
+use kula_ring::{Changes, MemberTracker, Members, RingChanged, RingHandle};
 use kula_storage::{BindCluster, IdentityActor};
 use kula_transport::{LinkState, Peers};
 use kula_types::{Mono, NodeId};
@@ -28,7 +28,7 @@ const MAILBOX: usize = 256;
 
 pub(crate) struct MembershipActor {
     parts: Parts,
-    belonging: Belonging,
+    member_tracker: MemberTracker,
     /// Whether a timer is set that checks again if the node is ready.
     is_settling: bool,
 }
@@ -54,7 +54,7 @@ pub(crate) fn spawn(parts: Parts, thread: ActorThread, registry: &Registry) -> (
     let mailbox = MailboxConfig { cap: MAILBOX };
     child(registry, "membership", mailbox, OnPanic::Restart, thread, move || MembershipActor {
         parts: parts.clone(),
-        belonging: Belonging::default(),
+        member_tracker: MemberTracker::default(),
         is_settling: false,
     })
 }
@@ -64,7 +64,7 @@ impl MembershipActor {
         assert!(!buggify(Site::MembershipPanics), "a planted panic");
         let ring = self.parts.ring.load();
         let membership = self.parts.gossip.membership().load();
-        let Changes { admission, members, bind } = self.belonging.look(&ring, &membership);
+        let Changes { admission, members, bind } = self.member_tracker.look(&ring, &membership);
         self.parts.peers.admit(admission);
         if let Some(Members { voters, others }) = members {
             self.parts.gossip.set_voters(voters);
@@ -84,8 +84,8 @@ impl MembershipActor {
     fn settle(&mut self, ctx: &mut KulaContext<Self>) {
         let now = self.parts.clock.mono();
         // A member may know that this directory is a copy or an old backup.
-        let is_meeting =
-            now < self.parts.met_by && (self.parts.peers.is_meeting(self.belonging.members()) || self.is_catching_up());
+        let is_meeting = now < self.parts.met_by
+            && (self.parts.peers.is_meeting(self.member_tracker.members()) || self.is_catching_up());
         let rest = self.parts.clock.settles_in().max(if is_meeting { MEETING } else { Duration::ZERO });
         self.is_settling = !rest.is_zero();
         if self.is_settling {
@@ -100,7 +100,7 @@ impl MembershipActor {
     fn is_catching_up(&self) -> bool {
         let (membership, schema) = (self.parts.gossip.membership().load(), self.parts.schema.load());
         let own = schema.digest().0;
-        let others = self.belonging.members().iter().filter(|member| **member != membership.me);
+        let others = self.member_tracker.members().iter().filter(|member| **member != membership.me);
         let is_reached = |member: &&NodeId| matches!(self.parts.peers.link_state(**member), Some(LinkState::Up { .. }));
         others.filter(is_reached).any(|member| !membership.nodes.get(member).is_some_and(|view| view.has_schema(own)))
     }
@@ -137,7 +137,7 @@ impl Handler<GossipEvent> for MembershipActor {
     type Result = ();
 
     fn handle(&mut self, event: GossipEvent, ctx: &mut Self::Context) {
-        if Belonging::may_change(&event) {
+        if MemberTracker::may_change(&event) {
             self.look(ctx);
         }
     }

@@ -39,7 +39,7 @@ use kula_kv::KeyValues;
 use kula_net::{Listener, Net};
 use kula_operator::{Operator, Readiness};
 use kula_placement::{Ring, RingNode};
-use kula_ring::{Drawn, Join, JoinHandle, OpenOptions, RingError, RingHandle};
+use kula_ring::{FoundingRandoms, Join, JoinHandle, OpenOptions, RingError, RingHandle};
 use kula_schema::Schema;
 use kula_storage::{Identity, OpenedStorage, StorageError, engine::Incomplete};
 use kula_transport::LocalNode;
@@ -308,7 +308,7 @@ fn about(config: &Config, host: &str) -> About {
 fn found_cluster(
     config: &Config,
     me: RingNode,
-    drawn: Drawn,
+    drawn: FoundingRandoms,
     disk: &dyn Disk,
     storage: &mut OpenedStorage,
     accept_loss: bool,
@@ -329,7 +329,7 @@ fn found_cluster(
         // that its directory names.
         Err(error) if accept_loss && kula_ring::give_up(disk, &error)? => {
             let cluster = bound.unwrap_or(opening.drawn.cluster);
-            let drawn = Drawn { cluster, ..opening.drawn.clone() };
+            let drawn = FoundingRandoms { cluster, ..opening.drawn.clone() };
             is_anew = !has_others;
             kula_ring::open(disk, OpenOptions { seeds: has_others, bound: None, drawn, ..opening })?
         }

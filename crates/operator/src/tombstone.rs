@@ -3,7 +3,7 @@
 use crate::{Operator, OperatorError, limits};
 use kula_clock::Clock;
 use kula_kv::{Target, row};
-use kula_lattice::{Partition, Slice};
+use kula_lattice::{Partition, Slice, limits::STUB_AFTER};
 use kula_placement::Ring;
 use kula_replica::{Fence, Op, Wanted};
 use kula_schema::Table;
@@ -15,8 +15,9 @@ use std::time::Duration;
 /// The answer of `GET /v1/tombstone/{keyspace}/{table}/{key}`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct TombstoneView {
-    /// Whether this node has a tombstone, an expired value or a dead dot of the key that no seal covers.
-    pub is_kept: bool,
+    /// Whether this node has a tombstone, an expired value or a dead dot of the key that no seal covers. None if it cannot
+    /// tell: it does not own the key, its range is incomplete, or the table has clustering columns.
+    pub is_kept: Option<bool>,
     /// Date of the table's seal in RFC 3339; None before the first round.
     pub sealed_until: Option<String>,
     /// The first obstacle to dropping them, as a sentence.
@@ -24,17 +25,12 @@ pub struct TombstoneView {
 }
 
 impl Operator {
-    /// Says what keeps this node from dropping the tombstones of a key that it owns.
+    /// Says what keeps the tombstones of a key from being dropped.
     pub async fn tombstone(&self, target: Target, deadline: Mono) -> Result<TombstoneView, OperatorError> {
-        let parts = self.parts();
-        let (ring, schema, now) = (parts.ring.load(), parts.schema.load(), parts.clock.wall());
+        let (ring, schema) = (self.parts().ring.load(), self.parts().schema.load());
         let table = schema.resolve(&target.keyspace, &target.table)?;
-        let key = row::stored_key(&table, target.key).map_err(|error| OperatorError::Key(Box::new(error)))?;
-        self.check_owner(&ring, &table, &key)?;
-        let token = ring.token(&key);
-        let read = Op::Read { of_guests: false, table: table.id, key, slice: Slice::all(), wanted: Wanted::Data, now };
-        let is_kept = has_tombstone(self.read_own(token, Fence::of(ring.version), read, deadline).await?, &table, now);
-        let why = if !is_kept {
+        let is_kept = self.keeps_tombstone(&ring, &table, target, deadline).await;
+        let why = if is_kept == Some(false) {
             "no tombstone is kept: there is none, or it is sealed and goes with the next merge (`kula compact`)".into()
         } else if !kula_repair::is_in_rounds(&ring, &schema, &table) {
             "the table is in no round: anti_entropy is off in its keyspace, or it is the batch log".into()
@@ -42,6 +38,16 @@ impl Operator {
             self.rounds_in_words(&ring, &table).await
         };
         Ok(TombstoneView { is_kept, sealed_until: table.seal.sealed.map(|sealed| sealed.date.to_rfc3339()), why })
+    }
+
+    /// Rounds cover whole tables, so what they wait for can be told even where the key cannot be read.
+    async fn keeps_tombstone(&self, ring: &Ring, table: &Table, target: Target, deadline: Mono) -> Option<bool> {
+        let key = row::stored_key(table, target.key).ok()?;
+        self.check_owner(ring, table, &key).ok()?;
+        let (token, now) = (ring.token(&key), self.parts().clock.wall());
+        let read = Op::Read { of_guests: false, table: table.id, key, slice: Slice::all(), wanted: Wanted::Data, now };
+        let partition = self.read_own(token, Fence::of(ring.version), read, deadline).await.ok()?;
+        Some(has_tombstone(partition, table, now))
     }
 
     async fn rounds_in_words(&self, ring: &Ring, table: &Table) -> String {
@@ -57,11 +63,11 @@ impl Operator {
     }
 }
 
-/// Whether a seal of everything up to `now` would drop something.
+/// Whether a later seal would drop something. Its horizon covers what has expired by `now`, and a client's date that is ahead.
 fn has_tombstone(partition: Partition, table: &Table, now: Timestamp) -> bool {
     let normal = partition.normal(table.floor());
     let mut purged = normal.clone();
-    purged.purge(table.floor(), Horizon { epoch: u32::MAX, date: now });
+    purged.purge(table.floor(), Horizon { epoch: u32::MAX, date: now.saturating_add(STUB_AFTER) });
     purged != normal
 }
 
@@ -77,7 +83,7 @@ fn in_words(rounds: Option<Rounds>, ring: &Ring, leader: &str, sealed: Option<Ho
         return format!("the round waits: {}", kula_repair::describe(blocked, ring));
     }
     let next = sealed.map_or("is under way".into(), |sealed| {
-        format!("begins at {}", sealed.date.saturating_add(2 * interval).to_rfc3339())
+        format!("is due at {}", sealed.date.saturating_add(2 * interval).to_rfc3339())
     });
     let age = kula_types::span::text(interval);
     format!("a round seals what is older than {age}, and siblings that were written before it; the next one {next}")
@@ -98,6 +104,7 @@ mod tests {
         let value = Cell::put(Key::of(at(5), Dot::new(Actor(1), 0, 1).unwrap()), None, "v".into());
         assert!(has_tombstone(of(Cell::delete(at(5))), &table, at(9)));
         assert!(!has_tombstone(of(value), &table, at(9)));
+        assert!(has_tombstone(of(Cell::delete(at(60_000_000))), &table, at(9)), "dated ahead");
         table.truncated = Some(at(5));
         assert!(!has_tombstone(Partition { floor: table.floor(), ..Partition::default() }, &table, at(9)));
     }

@@ -1,7 +1,7 @@
 //! The shell of anti-entropy: a timer, peers and operators → machine → peers, shards and replicas.
 
 use crate::{
-    Heal, RepairConfig, RunRepair, SteerRepair, Trouble, incomplete, limits,
+    CompareError, Heal, RepairConfig, RunRepair, SteerRepair, incomplete, limits,
     machine::{Effect, Event, Init, Machine, Note, View},
     metrics::Metrics,
 };
@@ -67,7 +67,7 @@ pub struct RepairActor {
     published: Snapshot<IncompleteRanges>,
     hints: Snapshot<HintCounts>,
     /// By peer: the trouble that was logged last, so that each is logged once.
-    troubles: BTreeMap<NodeId, Trouble>,
+    troubles: BTreeMap<NodeId, CompareError>,
     rounds: Snapshot<Rounds>,
     metrics: Metrics,
 }

@@ -4,7 +4,7 @@
 //! everything that so many other owners have, each of them whole there.
 
 use crate::{
-    HealError, Healed, Trouble,
+    CompareError, HealError, Healed,
     exchange::{Direction, Exchange},
     limits,
     machine::{Effect, Note},
@@ -36,7 +36,7 @@ pub enum Obstacle {
     Away(Vec<NodeId>),
     /// Too few other owners exist, or they are incomplete or damaged themselves.
     TooFewOwners,
-    Failed(Trouble),
+    Failed(CompareError),
 }
 
 /// The damage of all shards.
@@ -118,7 +118,7 @@ pub async fn on_command(
             Ok(()) | Err(Obstacle::Away(_) | Obstacle::TooFewOwners) => {}
         }
         if steer.get() == Steer::Cancel {
-            return Err(HealError::Comparison(Trouble::Cancelled));
+            return Err(HealError::Comparison(CompareError::Cancelled));
         }
         let tables = || tables.iter().filter(|(table, _)| only.is_none_or(|only| only == **table));
         // Storage gives up the blocks that are still damaged right after this.
@@ -140,7 +140,7 @@ async fn void_seals(node: &Node, tables: Vec<TableId>) -> Result<(), HealError> 
     let has_rounds = node.config.seal_interval.is_some() || node.schema().tables().any(|it| it.seal.opened.is_some());
     let seal = Seal { given_up: Some(node.wall.get()), ..Seal::default() };
     if has_rounds && !tables.is_empty() && !node.advance_seals(&tables, seal).await {
-        return Err(HealError::Comparison(Trouble::Storage));
+        return Err(HealError::Comparison(CompareError::Storage));
     }
     Ok(())
 }
@@ -265,13 +265,13 @@ async fn pull_from_owners(
             nearby.add(&pulled);
         }
         whole = all.enough().intersection(nearby.enough());
-        failure = failure.or(trouble).or(exchange.trouble.filter(|trouble| *trouble != Trouble::Unknown));
+        failure = failure.or(trouble).or(exchange.trouble.filter(|trouble| *trouble != CompareError::Unknown));
 
         node.note(Note::Pulled { totals: exchange.totals });
     }
     // A log that is synced by periods has acknowledged the rows before they are durable, those of an earlier attempt too.
     if (is_last || !whole.is_empty()) && !flush(node).await {
-        return (TokenSet::default(), Some(Obstacle::Failed(Trouble::Storage)));
+        return (TokenSet::default(), Some(Obstacle::Failed(CompareError::Storage)));
     }
     let obstacle = (whole != *tokens).then(|| failure.map_or(obstacle, Obstacle::Failed));
     (whole, obstacle)

@@ -25,5 +25,5 @@ mod tests;
 
 pub use actor::{Repair, RepairActor, Spawn, spawn};
 pub use config::{ConfigError, RepairConfig};
-pub use messages::{Heal, HealError, Healed, RepairEnd, RunRepair, SteerRepair, Totals, Trouble};
+pub use messages::{CompareError, Heal, HealError, Healed, RepairEnd, RunRepair, SteerRepair, Totals};
 pub use seal::{describe, is_in_rounds, leader};

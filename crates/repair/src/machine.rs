@@ -4,12 +4,12 @@
 //! machine calls `wake`, and its owner answers with `Event::Woken`.
 
 use crate::{
-    Heal, RunRepair, Totals, Trouble,
+    CompareError, Heal, RunRepair, Totals,
     heal::{self, Obstacle},
     limits,
     node::Node,
     pass::{self, Pass},
-    schedule::{Schedule, Turn},
+    schedule::{DuePass, Schedule},
     seal::{self, Comparison},
     serve,
 };
@@ -132,7 +132,7 @@ pub enum Note {
     Compared {
         peer: NodeId,
         totals: Totals,
-        trouble: Option<Trouble>,
+        trouble: Option<CompareError>,
     },
     /// Ranges that are not whole were compared with one owner.
     Pulled {
@@ -161,7 +161,7 @@ enum Ended {
     Inspected,
     Pass {
         pass: Pass,
-        outcome: Result<(), Trouble>,
+        outcome: Result<(), CompareError>,
     },
     Attempted(Result<(), Obstacle>),
     CaughtUp {
@@ -181,7 +181,7 @@ enum Ended {
 
 /// A kind of task of which one runs at a time.
 #[derive(Clone, Copy, Default)]
-struct Duty {
+struct TaskSlot {
     is_running: bool,
     not_before: Mono,
 }
@@ -191,7 +191,7 @@ struct Missed {
     not_kept: u64,
     /// Time at which that number was first seen.
     since: Mono,
-    asking: Duty,
+    asking: TaskSlot,
 }
 
 pub struct Machine {
@@ -201,13 +201,13 @@ pub struct Machine {
     schedule: Schedule,
     /// Requests of peers that are being served.
     serving: usize,
-    inspecting: Duty,
-    healing: Duty,
+    inspecting: TaskSlot,
+    healing: TaskSlot,
     /// The reason why the last attempt left ranges incomplete.
     obstacle: Option<Obstacle>,
     published: IncompleteRanges,
-    catching_up: Duty,
-    sealing: Duty,
+    catching_up: TaskSlot,
+    sealing: TaskSlot,
     /// Beginning of the last comparison with all peers that left nothing out.
     caught_up_since: Option<Mono>,
     missed: BTreeMap<NodeId, Missed>,
@@ -225,7 +225,7 @@ impl<F: Fn() + Send + Sync> ArcWake for Wake<F> {
     }
 }
 
-impl Duty {
+impl TaskSlot {
     /// Whether the task may begin now. If so, it counts as running.
     fn begin(&mut self, now: Mono) -> bool {
         let may_begin = !self.is_running && now >= self.not_before;
@@ -234,7 +234,7 @@ impl Duty {
     }
 
     fn end(&mut self, not_before: Mono) {
-        *self = Duty { is_running: false, not_before };
+        *self = TaskSlot { is_running: false, not_before };
     }
 }
 
@@ -246,12 +246,12 @@ impl Machine {
             waker: waker(Arc::new(Wake(wake))),
             schedule: Schedule::new(init.config.interval),
             serving: 0,
-            inspecting: Duty::default(),
-            healing: Duty { is_running: false, not_before: init.now.after(limits::HEAL_AFTER) },
+            inspecting: TaskSlot::default(),
+            healing: TaskSlot { is_running: false, not_before: init.now.after(limits::HEAL_AFTER) },
             obstacle: None,
             published: IncompleteRanges::default(),
-            catching_up: Duty::default(),
-            sealing: Duty::default(),
+            catching_up: TaskSlot::default(),
+            sealing: TaskSlot::default(),
             caught_up_since: None,
             missed: BTreeMap::new(),
             accepts_alone: init.accepts_alone && init.ring.nodes.len() == 1,
@@ -355,7 +355,7 @@ impl Machine {
     }
 
     fn begin_passes(&mut self, now: Mono) {
-        while let Some(Turn { peer, pass }) = self.schedule.next(now, |peer| self.node.reaches(peer)) {
+        while let Some(DuePass { peer, pass }) = self.schedule.next(now, |peer| self.node.reaches(peer)) {
             let mut pass = pass.unwrap_or_else(|| Pass::new(peer, pass::background_tables(&self.node)));
             self.spawn(async move |node| {
                 let outcome = pass.run(node, None).await;
@@ -371,7 +371,7 @@ impl Machine {
             .retain(|target, it| lacking().any(|hints| (hints.target, hints.not_kept) == (*target, it.not_kept)));
         for hints in lacking() {
             let (target, not_kept, now) = (hints.target, hints.not_kept, view.now);
-            let asking = Duty { is_running: false, not_before: now.after(self.schedule.soon()) };
+            let asking = TaskSlot { is_running: false, not_before: now.after(self.schedule.soon()) };
             let missed = self.missed.entry(target).or_insert(Missed { not_kept, since: now, asking });
             if hints.count == 0 && self.node.reaches(target) && missed.asking.begin(now) {
                 let request = CatchUp { missed_ms_ago: millis(now.since(missed.since)) };

@@ -42,7 +42,7 @@ pub enum HealError {
     )]
     OwnerAway { owner: String },
     #[error("nothing is given up, because a comparison with an owner that may have the data failed: {0}; run it again")]
-    Comparison(Trouble),
+    Comparison(CompareError),
     #[error(
         "nothing is given up, because too few members have confirmed which ranges this node owns; start them, or accept the \
          loss for all tables"
@@ -65,7 +65,7 @@ pub struct RepairEnd {
     /// Names of the nodes with which this one has compared everything.
     pub peers: Vec<String>,
     /// The other nodes by name, each with the reason.
-    pub unfinished: Vec<(String, Trouble)>,
+    pub unfinished: Vec<(String, CompareError)>,
     pub is_cancelled: bool,
 }
 
@@ -85,7 +85,7 @@ pub struct Totals {
 
 /// Errors of one step of a comparison.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Trouble {
+pub enum CompareError {
     #[error("it cannot be reached")]
     Unreachable,
     #[error("it did not answer")]
@@ -106,14 +106,14 @@ pub enum Trouble {
     Cancelled,
 }
 
-impl From<Refused> for Trouble {
-    fn from(refused: Refused) -> Trouble {
+impl From<Refused> for CompareError {
+    fn from(refused: Refused) -> CompareError {
         match refused {
-            Refused::OtherScope => Trouble::OtherScope,
-            Refused::Busy => Trouble::Busy,
-            Refused::Unknown => Trouble::Unknown,
-            Refused::Storage => Trouble::Storage,
-            Refused::Invalid => Trouble::Invalid,
+            Refused::OtherScope => CompareError::OtherScope,
+            Refused::Busy => CompareError::Busy,
+            Refused::Unknown => CompareError::Unknown,
+            Refused::Storage => CompareError::Storage,
+            Refused::Invalid => CompareError::Invalid,
         }
     }
 }

@@ -1,7 +1,7 @@
 //! This node, as the tasks of the machine see it. Everything that a task awaits is the reply to an effect.
 
 use crate::{
-    RepairConfig, Trouble, limits,
+    CompareError, RepairConfig, limits,
     machine::{Effect, Note},
     seal::Comparison,
 };
@@ -177,18 +177,18 @@ impl Node {
         }
     }
 
-    pub async fn ask<V: Verb>(&self, to: NodeId, verb: &V) -> Result<Received<V::Answer>, Trouble> {
-        let body = encode(verb).map_err(|_| Trouble::Invalid)?;
+    pub async fn ask<V: Verb>(&self, to: NodeId, verb: &V) -> Result<Received<V::Answer>, CompareError> {
+        let body = encode(verb).map_err(|_| CompareError::Invalid)?;
         let (sent_bytes, deadline) = (body.len(), self.now.get().after(limits::ASK_TIMEOUT));
         let (reply, answer) = Reply::pair();
         self.effect(Effect::Ask { to, verb: V::CODE, body, deadline, reply });
         match answer.await {
             Ok(Ok(body)) => {
-                let answer = decode(&body).map_err(|_| Trouble::Invalid)?;
+                let answer = decode(&body).map_err(|_| CompareError::Invalid)?;
                 Ok(Received { answer, traffic_bytes: (sent_bytes + body.len()) as u64 })
             }
-            Ok(Err(TransportError::NotConnected)) => Err(Trouble::Unreachable),
-            Ok(Err(_)) | Err(_) => Err(Trouble::Silent),
+            Ok(Err(TransportError::NotConnected)) => Err(CompareError::Unreachable),
+            Ok(Err(_)) | Err(_) => Err(CompareError::Silent),
         }
     }
 

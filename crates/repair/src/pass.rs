@@ -1,7 +1,7 @@
 //! A pass: the comparison of several tables with one peer. It can be put off, and then goes on where it was.
 
 use crate::{
-    RepairEnd, Totals, Trouble,
+    CompareError, RepairEnd, Totals,
     exchange::{Direction, Exchange},
     limits,
     machine::Note,
@@ -23,7 +23,7 @@ pub struct Pass {
     tables: VecDeque<TableId>,
     left: TokenSet,
     /// The first reason for which a range was left out.
-    pub skipped: Option<Trouble>,
+    pub skipped: Option<CompareError>,
     pub totals: Totals,
 }
 
@@ -51,7 +51,7 @@ impl Pass {
     ///
     /// # Errors
     /// The reason why the pass is put off.
-    pub async fn run(&mut self, node: &Node, control: Option<&Control<'_>>) -> Result<(), Trouble> {
+    pub async fn run(&mut self, node: &Node, control: Option<&Control<'_>>) -> Result<(), CompareError> {
         let mut totals = Totals::default();
         let ended = self.compare_tables(node, control, &mut totals).await;
         self.totals += totals;
@@ -64,7 +64,7 @@ impl Pass {
         node: &Node,
         control: Option<&Control<'_>>,
         totals: &mut Totals,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), CompareError> {
         while let Some(id) = self.tables.front().copied() {
             let mut shown_bytes = 0;
             // A table that was dropped meanwhile needs no comparison.
@@ -72,14 +72,14 @@ impl Pass {
                 let (scope, unknown) = (node.scope(&table), node.unknown(id));
                 let shared = owners::shared(&node.ring(), &table, node.me, self.peer).intersection(&self.left);
                 if !shared.intersection(&unknown).is_empty() {
-                    self.skipped.get_or_insert(Trouble::Unknown);
+                    self.skipped.get_or_insert(CompareError::Unknown);
                 }
                 let mut exchange = Exchange::new(node, self.peer, scope, Direction::Both, &shared.without(&unknown));
                 let ended = drive(node, &mut exchange, control, &mut shown_bytes).await;
                 (self.left, self.skipped) = (exchange.left(), self.skipped.or(exchange.trouble));
                 *totals += exchange.totals;
                 // After a change of this node's ring or table, the rest is compared under the new one.
-                if ended != Err(Trouble::OtherScope) || node.has_scope(scope) {
+                if ended != Err(CompareError::OtherScope) || node.has_scope(scope) {
                     ended?;
                 }
             }
@@ -97,12 +97,12 @@ async fn drive(
     exchange: &mut Exchange<'_>,
     control: Option<&Control<'_>>,
     shown_bytes: &mut u64,
-) -> Result<(), Trouble> {
+) -> Result<(), CompareError> {
     while !exchange.is_done() {
         match control.map_or(Steer::Resume, |control| control.steer.get()) {
             Steer::Resume => exchange.step().await?,
             Steer::Pause => node.sleep(limits::RETRY).await,
-            Steer::Cancel => return Err(Trouble::Cancelled),
+            Steer::Cancel => return Err(CompareError::Cancelled),
         }
         if let Some((control, next)) = control.zip(control.and_then(|_| exchange.left().spans().first().copied())) {
             let left_bytes =
@@ -128,7 +128,7 @@ pub async fn repair(node: &Node, table: Option<TableId>, steer: &Cell<Steer>, pr
         end.totals += pass.totals;
         match trouble {
             None => end.peers.push(node.ring().name_of(peer)),
-            Some(Trouble::Cancelled) => return RepairEnd { is_cancelled: true, ..end },
+            Some(CompareError::Cancelled) => return RepairEnd { is_cancelled: true, ..end },
             Some(trouble) => end.unfinished.push((node.ring().name_of(peer), trouble)),
         }
     }

@@ -3,7 +3,7 @@
 //! Of two owners the one with the lower id leads, once in `repair.interval`. When any link of a node changes, it compares
 //! soon with all its peers: the node at the other end may have missed writes, or died as the coordinator of some.
 
-use crate::{Trouble, limits, pass::Pass};
+use crate::{CompareError, limits, pass::Pass};
 use kula_types::{Mono, NodeId};
 use std::{collections::BTreeMap, time::Duration};
 
@@ -22,7 +22,7 @@ struct Pair {
 }
 
 /// A peer whose turn has come.
-pub struct Turn {
+pub struct DuePass {
     pub peer: NodeId,
     /// The pass to go on with; None for a new one.
     pub pass: Option<Pass>,
@@ -59,7 +59,7 @@ impl Schedule {
     }
 
     /// The peer that has waited longest, if another pass may run.
-    pub fn next(&mut self, now: Mono, reaches: impl Fn(NodeId) -> bool) -> Option<Turn> {
+    pub fn next(&mut self, now: Mono, reaches: impl Fn(NodeId) -> bool) -> Option<DuePass> {
         if self.pairs.values().filter(|pair| pair.is_running).count() >= limits::PASSES_MAX {
             return None;
         }
@@ -71,7 +71,7 @@ impl Schedule {
         if pass.is_none() {
             (pair.began, pair.due) = (Some(now), now.after(self.interval));
         }
-        Some(Turn { peer: *peer, pass })
+        Some(DuePass { peer: *peer, pass })
     }
 
     /// Keeps a pair from being compared before its peer's hints had time to arrive.
@@ -83,14 +83,14 @@ impl Schedule {
         }
     }
 
-    pub fn ended(&mut self, now: Mono, pass: Pass, outcome: Result<(), Trouble>) {
+    pub fn ended(&mut self, now: Mono, pass: Pass, outcome: Result<(), CompareError>) {
         let (soon, gap) = (now.after(self.soon()), self.gap());
         let Some(pair) = self.pairs.get_mut(&pass.peer) else { return };
         pair.is_running = false;
         match outcome {
             Ok(()) if pass.skipped.is_some() => pair.due = pair.due.min(now.after(gap)),
             // A peer that misbehaves gets no turn before its time.
-            Ok(()) | Err(Trouble::Invalid | Trouble::Endless) => {}
+            Ok(()) | Err(CompareError::Invalid | CompareError::Endless) => {}
             Err(_) => pair.put_off = Some((pass, soon)),
         }
     }

@@ -4,7 +4,7 @@
 //! the node.
 
 use crate::{
-    Acceptor, ClusterView, Commit, CommitId, Drawn, Effect, Event, Get, Join, JoinHandle, JoinView, Machine,
+    Acceptor, ClusterView, Commit, CommitId, Effect, Event, FoundingRandoms, Get, Join, JoinHandle, JoinView, Machine,
     MachineInit, PeerMessage, PeerRequests, Pull, RingChanged, RingError, RingHandle, Subscribe, ballots, limits,
 };
 use actix::prelude::{Actor, AsyncContext, Handler};
@@ -41,7 +41,7 @@ struct Parts {
     disk: Arc<dyn Disk>,
     me: RingNode,
     join: Join,
-    drawn: Drawn,
+    drawn: FoundingRandoms,
     handle: RingHandle,
     view: JoinHandle,
     gossip: Gossip,
@@ -60,7 +60,7 @@ pub struct Spawn {
     pub me: RingNode,
     pub join: Join,
     /// Used if this node forms ring 1.
-    pub drawn: Drawn,
+    pub drawn: FoundingRandoms,
     pub gossip: Gossip,
     pub peers: Peers,
     pub clock: Arc<dyn Clock>,
@@ -71,11 +71,11 @@ pub struct Spawn {
 }
 
 /// Draws the random numbers of a new cluster.
-pub fn draw(entropy: &dyn Entropy) -> Result<Drawn, RingError> {
+pub fn draw(entropy: &dyn Entropy) -> Result<FoundingRandoms, RingError> {
     let (mut cluster, mut secret) = ([0; 16], [0; 32]);
     entropy.fill(&mut cluster).and_then(|()| entropy.fill(&mut secret)).map_err(|_| RingError::Entropy)?;
     let cluster = ClusterId(uuid::Builder::from_random_bytes(cluster).into_uuid());
-    Ok(Drawn { cluster, context_secret: Secret::new(secret) })
+    Ok(FoundingRandoms { cluster, context_secret: Secret::new(secret) })
 }
 
 /// Makes the actor at path `ring`. Returns it with the handle from which others read the ring, and the one that shows

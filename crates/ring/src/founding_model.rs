@@ -2,7 +2,7 @@
 //! different times. They must form exactly one ring.
 
 use crate::{
-    Acceptor, ClusterView, Drawn, Effect, Event, Join, Machine, MachineInit, NodeView, PeerMessage, limits,
+    Acceptor, ClusterView, Effect, Event, FoundingRandoms, Join, Machine, MachineInit, NodeView, PeerMessage, limits,
     scripts::{drawn, join, node, none},
     state,
 };
@@ -43,7 +43,7 @@ struct World {
 fn machine(at: usize, join: Join) -> Machine {
     let (me, ring, acceptor) = (node(at as u128 + 1), Arc::new(none()), Acceptor::of(1));
     // Each node has drawn another cluster id, so the test notices if two nodes form a ring.
-    let drawn = Drawn { cluster: ClusterId(me.id.0), ..drawn() };
+    let drawn = FoundingRandoms { cluster: ClusterId(me.id.0), ..drawn() };
     Machine::new(MachineInit { me, join, drawn, ring, acceptor })
 }
 

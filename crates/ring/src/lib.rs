@@ -10,7 +10,6 @@ mod actor;
 mod admission;
 mod adopt;
 mod ballots;
-mod belonging;
 mod change;
 mod cluster_view;
 mod disk;
@@ -22,6 +21,7 @@ mod founding;
 mod founding_model;
 pub mod limits;
 mod machine;
+mod member_tracker;
 mod messages;
 #[cfg(test)]
 mod model;
@@ -35,14 +35,14 @@ pub use actor::{RingActor, Spawn, draw, spawn};
 pub use admission::admission;
 pub use adopt::NotAdopted;
 pub use ballots::load as load_ballots;
-pub use belonging::{Belonging, Changes, Members};
 pub use change::{RingChange, moves_data};
 pub use error::RingError;
 pub use founding::{ClusterView, Join, JoinView, Link, LinkStatus, NodeView, Removed};
 pub use machine::{CommitId, Effect, Event, Machine, MachineInit, Notice, PeerMessage, PeerReply, RequestId, ToStore};
+pub use member_tracker::{Changes, MemberTracker, Members};
 pub use messages::{Commit, Get, JoinHandle, Pull, RingChanged, RingHandle, Subscribe};
 pub use peer_messages::PeerRequests;
-pub use state::{Drawn, OpenOptions, give_up, open, sole_member, store};
+pub use state::{FoundingRandoms, OpenOptions, give_up, open, sole_member, store};
 
 /// The state files of the ring, in the root of the data directory.
 pub const STATE_FILES: [&str; 2] = [state::FILE, ballots::FILE];

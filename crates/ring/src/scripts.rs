@@ -39,8 +39,8 @@ pub(crate) fn node(number: u128) -> RingNode {
     }
 }
 
-pub(crate) fn drawn() -> state::Drawn {
-    state::Drawn {
+pub(crate) fn drawn() -> state::FoundingRandoms {
+    state::FoundingRandoms {
         cluster: ClusterId(uuid::Uuid::from_u128(0xc)),
         context_secret: Secret::new(*b"0123456789abcdef0123456789abcdef"),
     }

@@ -35,12 +35,12 @@ pub struct OpenOptions {
     /// Whether the configuration names other nodes that may have a ring. Without them this node forms ring 1 alone.
     pub seeds: bool,
     /// Used only if ring 1 is formed.
-    pub drawn: Drawn,
+    pub drawn: FoundingRandoms,
 }
 
 /// The random numbers of a new cluster. The caller draws them (`ring::draw`), so that a simulation can choose them.
 #[derive(Clone, Debug)]
-pub struct Drawn {
+pub struct FoundingRandoms {
     pub cluster: ClusterId,
     pub context_secret: Secret,
 }
@@ -97,7 +97,7 @@ pub fn give_up(disk: &dyn Disk, error: &RingError) -> Result<bool, RingError> {
 pub(crate) fn first(
     cluster_name: String,
     partitioner: Partitioner,
-    drawn: Drawn,
+    drawn: FoundingRandoms,
     nodes: Vec<RingNode>,
 ) -> Result<Ring, RingError> {
     let key = RingContextKey { id: 1, secret: drawn.context_secret, retired: None };

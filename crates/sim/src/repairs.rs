@@ -3,7 +3,7 @@
 use crate::{oracle::KeyId, plan::Plan, process::Process, world::World};
 use kula_disk::log::Loss;
 use kula_fault::Mutant;
-use kula_repair::{RepairConfig, Trouble, machine::Note};
+use kula_repair::{CompareError, RepairConfig, machine::Note};
 use std::time::Duration;
 
 impl Plan {
@@ -44,7 +44,7 @@ pub fn noted(world: &mut World, machine: usize, note: Note) {
                 world.trace.add("differences mended", totals.differences);
                 world.trace.line(world.now, || format!("n{name} compared with n{peer}: {totals}; {trouble:?}"));
             }
-            if let Some(trouble @ (Trouble::Invalid | Trouble::Endless)) = trouble {
+            if let Some(trouble @ (CompareError::Invalid | CompareError::Endless)) = trouble {
                 world.oracle.violated(format!("n{name} gives n{peer} up, which does not lie: {trouble}"));
             }
         }

@@ -4,7 +4,7 @@ use crate::{
     StorageError,
     engine::{
         DamagedRange, Manifest, Scan, Scanned, layout,
-        sstable::{Component, FileId, Sstable, SstableError, SstableMeta, TokenSpan, Why, unlisted},
+        sstable::{Component, DamageKind, FileId, Sstable, SstableError, SstableMeta, TokenSpan, unlisted},
         unlisted_error,
     },
 };
@@ -85,7 +85,7 @@ impl SstableFiles {
         let Some(meta) = &self.meta else {
             let component = Component::Statistics;
             let is_there = disk.exists(&component.file_name(&self.directory, self.file))?;
-            let why = if is_there { Why::Checksum } else { Why::Missing };
+            let why = if is_there { DamageKind::Checksum } else { DamageKind::Missing };
             return Err(SstableError::Damaged { file: self.file, component, block: 0, tokens: TokenSpan::ALL, why });
         };
         Sstable::open(disk, &self.directory, meta)
@@ -160,6 +160,6 @@ mod tests {
         shard.unlink(&Component::Statistics.file_name("", files.file)).unwrap();
         let [files] = &find(&shard).unwrap()[..] else { panic!("one table") };
         let damage = files.verify(&shard).unwrap_err();
-        assert!(matches!(damage, SstableError::Damaged { why: Why::Missing, .. }), "{damage}");
+        assert!(matches!(damage, SstableError::Damaged { why: DamageKind::Missing, .. }), "{damage}");
     }
 }

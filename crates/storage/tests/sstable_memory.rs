@@ -7,7 +7,7 @@ use bytes::Bytes;
 use kula_disk::{Access, Disk, SimDisk};
 use kula_lattice::{Cell, CellId, Partition, Row};
 use kula_storage::engine::sstable::{
-    Component, Compression, FileId, Sstable, SstableError, SstableWriter, Why, WriteOptions, probe,
+    Component, Compression, DamageKind, FileId, Sstable, SstableError, SstableWriter, WriteOptions, probe,
 };
 use kula_testkit::Random;
 use kula_types::{Actor, ClusteringKey, ColumnId, DecoratedKey, Dot, Key, PartitionKey, TableId, Timestamp, Token};
@@ -105,7 +105,7 @@ fn a_frame_that_claims_too_much_is_not_believed(disk: &SimDisk, meta: &kula_stor
             sstable.scan(std::ops::Bound::Unbounded, kula_storage::engine::sstable::ScanLimits::all()).next()
         });
         assert!(
-            matches!(found, Some(Err(SstableError::Damaged { why: Why::Truncated | Why::Checksum, .. }))),
+            matches!(found, Some(Err(SstableError::Damaged { why: DamageKind::Truncated | DamageKind::Checksum, .. }))),
             "{found:?}"
         );
     }

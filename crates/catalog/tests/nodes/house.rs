@@ -17,7 +17,7 @@ use kula_node::{
 };
 use kula_placement::{KeyspaceSettings, Partitioner, RingNode, Secret};
 use kula_ring::{
-    Commit, Drawn, Join, JoinHandle, OpenOptions, RingActor, RingChange, RingChanged, RingError, RingHandle,
+    Commit, FoundingRandoms, Join, JoinHandle, OpenOptions, RingActor, RingChange, RingChanged, RingError, RingHandle,
 };
 use kula_schema::{Keyspace, Table, TableDefinition, TableKind, TableOptions};
 use kula_transport::{Admission, Member, Peers};
@@ -122,7 +122,8 @@ impl Node {
         };
         let gossip = layers::gossip(&mut base, &peers, parts);
 
-        let drawn = Drawn { cluster: ClusterId(uuid::Uuid::from_u128(0xc)), context_secret: Secret::new([7; 32]) };
+        let drawn =
+            FoundingRandoms { cluster: ClusterId(uuid::Uuid::from_u128(0xc)), context_secret: Secret::new([7; 32]) };
         let opening = OpenOptions {
             me: me.clone(),
             cluster_name: "test".into(),

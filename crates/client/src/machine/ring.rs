@@ -62,7 +62,7 @@ impl Ring {
         if answer.len() > RING_BYTES_MAX {
             return Err(RingError::TooLarge);
         }
-        let answer: Answer = serde_json::from_slice(answer).map_err(Arc::new)?;
+        let answer: RingForm = serde_json::from_slice(answer).map_err(Arc::new)?;
         let partitions = Partitions::new(answer.partitions)?;
         let nodes = answer.nodes.items.into_iter().map(|node| node.member(http_port)).collect::<Result<Vec<_>, _>>()?;
         let mut owners = Vec::new();
@@ -109,7 +109,7 @@ fn check_owners(replicas: &[Vec<u16>], partitions: Partitions, nodes: usize) -> 
 
 /// A member of the ring, with only the fields that a client needs.
 #[derive(Deserialize)]
-struct Answer {
+struct RingForm {
     cluster_id: ClusterId,
     partitioner: String,
     partitions: u32,

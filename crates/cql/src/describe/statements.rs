@@ -3,7 +3,7 @@
 use super::{KeyspaceText, Kind, TableText, TypeText};
 use crate::{
     define::{map_entries, shown_option, shown_replication},
-    definitions::{self, Place},
+    definitions::{self, ColumnLocation},
     syntax::{
         self, ClusteringOrder, ColumnDefinition, Constant, ConstantKind, CreateKeyspace, CreateTable, CreateType,
         FieldDefinition, Name, Offset, OptionEntry, OptionValue, QualifiedName, TableOption, TypeName,
@@ -138,7 +138,10 @@ fn stored_table<'a>(qualified: QualifiedName<'a>, table: &'a definitions::Table)
     CreateTable {
         name: qualified,
         if_not_exists: false,
-        columns: columns.into_iter().map(|it| column(&it.name, &it.ty, matches!(it.place, Place::Static(_)))).collect(),
+        columns: columns
+            .into_iter()
+            .map(|it| column(&it.name, &it.ty, matches!(it.place, ColumnLocation::Static(_))))
+            .collect(),
         partition_key: names(table.partition_key()),
         clustering: names(table.clustering_key()),
         clustering_order: orders

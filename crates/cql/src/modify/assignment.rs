@@ -2,7 +2,7 @@
 
 use crate::{
     cells::{Element, elements, field_path, key_path},
-    definitions::{Column, Place},
+    definitions::{Column, ColumnLocation},
     markers::Datum,
     refusal::{Reason, Refusal},
     syntax::{Change, Name, Target, Term as TermTree},
@@ -56,9 +56,9 @@ impl Assignment {
 
     fn new(column: &Column, operation: Operation) -> Result<Assignment, Refusal> {
         let (id, is_static) = match column.place {
-            Place::Static(id) => (id, true),
-            Place::Regular(id) => (id, false),
-            Place::PartitionKey(_) | Place::Clustering(_) | Place::ContentType => {
+            ColumnLocation::Static(id) => (id, true),
+            ColumnLocation::Regular(id) => (id, false),
+            ColumnLocation::PartitionKey(_) | ColumnLocation::Clustering(_) | ColumnLocation::ContentType => {
                 return Err(Reason::rule(&*column.name, "is a part of the key and cannot be changed").into());
             }
         };

@@ -2,7 +2,7 @@
 
 use crate::{
     condition::{Condition, combinations, edge, in_key, key_markers, shown, width},
-    definitions::{Place, Table},
+    definitions::{ColumnLocation, Table},
     refusal::{Reason, Refusal},
     slices::slices,
     syntax::{Left, Operator, Relation},
@@ -143,14 +143,16 @@ impl Gathered {
         let columns = columns.collect::<Result<Vec<_>, Refusal>>()?;
         let fault = |rule| Err(Refusal::at(name.at, Reason::rule(shown(names), rule)));
         let first = match columns[0].place {
-            Place::PartitionKey(_) if names.len() > 1 => return fault("are not all columns of the clustering key"),
-            Place::PartitionKey(position) | Place::Clustering(position) => position,
-            Place::Static(_) | Place::Regular(_) | Place::ContentType => {
+            ColumnLocation::PartitionKey(_) if names.len() > 1 => {
+                return fault("are not all columns of the clustering key");
+            }
+            ColumnLocation::PartitionKey(position) | ColumnLocation::Clustering(position) => position,
+            ColumnLocation::Static(_) | ColumnLocation::Regular(_) | ColumnLocation::ContentType => {
                 return fault("is no part of the key, which alone can stand after WHERE here");
             }
         };
-        let is_partition = matches!(columns[0].place, Place::PartitionKey(_));
-        let is_in_order = (first..).zip(&columns).all(|(at, column)| column.place == Place::Clustering(at));
+        let is_partition = matches!(columns[0].place, ColumnLocation::PartitionKey(_));
+        let is_in_order = (first..).zip(&columns).all(|(at, column)| column.place == ColumnLocation::Clustering(at));
         if !is_partition && !is_in_order {
             return fault("are not columns of the clustering key in its order");
         }

@@ -6,7 +6,7 @@ use super::{
     plan::{Action, Plan, Step},
 };
 use crate::{
-    definitions::{Place, Table},
+    definitions::{ColumnLocation, Table},
     markers::Markers,
     refusal::{Reason, Refusal},
     scope::Scope,
@@ -115,9 +115,9 @@ fn insert<'t>(preparer: &mut Preparer, insert: &'t Insert<'t>) -> Result<Clauses
         let position = table.find(name)?;
         let column = &table.columns[position];
         match column.place {
-            Place::PartitionKey(_) => {}
-            Place::Static(_) => has_statics = true,
-            Place::Clustering(_) | Place::Regular(_) | Place::ContentType => has_rows = true,
+            ColumnLocation::PartitionKey(_) => {}
+            ColumnLocation::Static(_) => has_statics = true,
+            ColumnLocation::Clustering(_) | ColumnLocation::Regular(_) | ColumnLocation::ContentType => has_rows = true,
         }
         let term = preparer.term(value, &Label::Name(&column.name), &column.ty)?;
         if terms[position].replace(term).is_some() {
@@ -127,10 +127,10 @@ fn insert<'t>(preparer: &mut Preparer, insert: &'t Insert<'t>) -> Result<Clauses
     let (mut partition, mut clustering, mut assignments) = (Vec::new(), Vec::new(), Vec::new());
     for (column, term) in table.columns.iter().zip(terms) {
         match (column.place, term) {
-            (Place::PartitionKey(_), Some(term)) => partition.push(term),
-            (Place::Clustering(_), Some(term)) => clustering.push(term),
-            (Place::Clustering(_), None) if has_statics && !has_rows => {}
-            (Place::PartitionKey(_) | Place::Clustering(_), None) => {
+            (ColumnLocation::PartitionKey(_), Some(term)) => partition.push(term),
+            (ColumnLocation::Clustering(_), Some(term)) => clustering.push(term),
+            (ColumnLocation::Clustering(_), None) if has_statics && !has_rows => {}
+            (ColumnLocation::PartitionKey(_) | ColumnLocation::Clustering(_), None) => {
                 let reason = Reason::rule(&*column.name, "is a part of the key and needs a value");
                 return Err(Refusal::at(insert.table.name.at, reason));
             }

@@ -3,7 +3,7 @@
 use super::{ListOf, Lists, PartitionWrite};
 use crate::{
     cells::{self, Element},
-    definitions::{Place, Table},
+    definitions::{ColumnLocation, Table},
     fixture::{self, delta, planned},
     markers::Datum,
     protocol::{BoundValue, Values},
@@ -51,7 +51,7 @@ fn row_literals(table: &Table, key: &ClusteringKey) -> String {
 }
 
 fn column_of(table: &Table, id: ColumnId) -> &crate::definitions::Column {
-    let has_id = |place| matches!(place, Place::Static(of) | Place::Regular(of) if of == id);
+    let has_id = |place| matches!(place, ColumnLocation::Static(of) | ColumnLocation::Regular(of) if of == id);
     table.columns.iter().find(|column| has_id(column.place)).unwrap()
 }
 
@@ -195,7 +195,7 @@ impl Store {
 fn columns(table: &Table, row: &RowView) -> String {
     let mut text = String::new();
     for column in &table.columns {
-        let (Place::Static(id) | Place::Regular(id)) = column.place else { continue };
+        let (ColumnLocation::Static(id) | ColumnLocation::Regular(id)) = column.place else { continue };
         let cells: Vec<(Bytes, Bytes)> = row
             .cells
             .iter()

@@ -4,7 +4,7 @@
 
 use crate::{
     cells,
-    definitions::{Column, Place, Source, Table},
+    definitions::{Column, ColumnLocation, Source, Table},
     markers::Datum,
     refusal::{Reason, Refusal},
     system::SystemRow,
@@ -115,8 +115,10 @@ impl RowInputs {
     fn add(&mut self, table: &Table, column: usize, stamp: Option<(Stamp, Part)>) -> usize {
         let input = Input { position: self.reserve(), column, stamp };
         match table.columns[column].place {
-            Place::PartitionKey(_) | Place::Static(_) => self.of_partition.push(input),
-            Place::Clustering(_) | Place::Regular(_) | Place::ContentType => self.of_row.push(input),
+            ColumnLocation::PartitionKey(_) | ColumnLocation::Static(_) => self.of_partition.push(input),
+            ColumnLocation::Clustering(_) | ColumnLocation::Regular(_) | ColumnLocation::ContentType => {
+                self.of_row.push(input)
+            }
         }
         self.count - 1
     }
@@ -131,7 +133,7 @@ impl RowInputs {
     }
 
     pub fn has_statics(&self, table: &Table) -> bool {
-        self.columns().any(|column| matches!(table.columns[column].place, Place::Static(_)))
+        self.columns().any(|column| matches!(table.columns[column].place, ColumnLocation::Static(_)))
     }
 
     /// Sets the inputs that are the same for all rows of a partition.
@@ -147,8 +149,8 @@ impl RowInputs {
         for input in &self.of_partition {
             let column = &table.columns[input.column];
             values[input.position] = match (column.place, table.partition_key().len()) {
-                (Place::PartitionKey(_), 1) => Some(key.0.clone()),
-                (Place::PartitionKey(at), columns) => {
+                (ColumnLocation::PartitionKey(_), 1) => Some(key.0.clone()),
+                (ColumnLocation::PartitionKey(at), columns) => {
                     if key_values.is_empty() {
                         key_values = partition_key_values(columns, key).map_err(|error| damaged(column, error))?;
                     }
@@ -173,7 +175,7 @@ impl RowInputs {
         for input in &self.of_row {
             let column = &table.columns[input.column];
             values[input.position] = match (column.place, key) {
-                (Place::Clustering(at), Some(key)) => {
+                (ColumnLocation::Clustering(at), Some(key)) => {
                     if key_values.is_empty() {
                         key_values =
                             clustering_values(&table.clustering, key).map_err(|error| damaged(column, error))?;
@@ -196,7 +198,7 @@ impl Input {
     fn of(&self, table: &Table, cells: Cells, context: Context) -> Result<Option<Bytes>, Refusal> {
         let column = &table.columns[self.column];
         match (cells, column.place, &self.stamp) {
-            (Cells::Stored { row, visible_at }, Place::Static(id) | Place::Regular(id), stamp) => {
+            (Cells::Stored { row, visible_at }, ColumnLocation::Static(id) | ColumnLocation::Regular(id), stamp) => {
                 let cells = visible_cells(row, id, visible_at);
                 match stamp {
                     None => Ok(value(column, cells)?.filter(|value| !is_no_content_type(table, id, value))),
@@ -204,8 +206,11 @@ impl Input {
                 }
             }
             (Cells::Sibling { sibling, visible_at }, place, stamp) => {
-                let value =
-                    if place == Place::ContentType { sibling.content_type.as_ref() } else { Some(&sibling.value) };
+                let value = if place == ColumnLocation::ContentType {
+                    sibling.content_type.as_ref()
+                } else {
+                    Some(&sibling.value)
+                };
                 Ok(match stamp {
                     None => value.cloned(),
                     Some((stamp, _)) => value.and_then(|_| stamp.of_times(sibling.times, visible_at)),
@@ -246,8 +251,12 @@ impl Cells<'_> {
     pub fn exist_in(self, table: &Table) -> bool {
         let Cells::Stored { row, visible_at } = self else { return !matches!(self, Cells::Absent) };
         let is_visible = |lww: &Lww| visible_value(lww, visible_at).is_some();
-        let is_known =
-            |id| table.columns.iter().any(|column| [Place::Static(id), Place::Regular(id)].contains(&column.place));
+        let is_known = |id| {
+            table
+                .columns
+                .iter()
+                .any(|column| [ColumnLocation::Static(id), ColumnLocation::Regular(id)].contains(&column.place))
+        };
         row.marker.as_ref().is_some_and(is_visible)
             || row.cells.iter().any(|(id, cell)| cell.lww.as_ref().is_some_and(is_visible) && is_known(id.column))
     }

@@ -9,7 +9,7 @@ use super::{
     sink::SortColumn,
 };
 use crate::{
-    definitions::{Place, Source, Table},
+    definitions::{ColumnLocation, Source, Table},
     markers::Markers,
     refusal::{Reason, Refusal},
     scope::Scope,
@@ -58,7 +58,7 @@ fn plan(select: &Select, scope: Scope, table: &Arc<Table>) -> Result<Plan, Refus
         true => sort_columns(table, &select.order_by, &mut inputs)?,
         false => Vec::new(),
     };
-    let has_static_column = table.columns.iter().any(|column| matches!(column.place, Place::Static(_)));
+    let has_static_column = table.columns.iter().any(|column| matches!(column.place, ColumnLocation::Static(_)));
     markers.table = Some(Arc::clone(table));
     markers.partition_key = restrictions.markers();
     Ok(Plan {
@@ -110,15 +110,16 @@ fn check_distinct(table: &Table, shown: &[usize], restrictions: &Restrictions) -
     }
 }
 
-fn is_of_partition(place: Place) -> bool {
-    matches!(place, Place::PartitionKey(_) | Place::Static(_))
+fn is_of_partition(place: ColumnLocation) -> bool {
+    matches!(place, ColumnLocation::PartitionKey(_) | ColumnLocation::Static(_))
 }
 
 /// Cassandra refuses to choose rows of which nothing but static columns would be shown.
 fn check_statics_alone(table: &Table, shown: &[usize], restrictions: &[Restriction]) -> Result<(), Refusal> {
     let places = || shown.iter().map(|column| table.columns[*column].place);
     let is_static = places().all(is_of_partition) && places().any(|place| !place.is_key());
-    let is_on_clustering = |of: &&Restriction| matches!(table.columns[of.columns.start].place, Place::Clustering(_));
+    let is_on_clustering =
+        |of: &&Restriction| matches!(table.columns[of.columns.start].place, ColumnLocation::Clustering(_));
     let Some(first) = restrictions.iter().find(is_on_clustering).filter(|_| is_static) else { return Ok(()) };
     let rule = "cannot be restricted: only static columns are shown, which belong to the whole partition";
     Err(Refusal::at(first.at, Reason::rule(&*table.columns[first.columns.start].name, rule)))
@@ -137,7 +138,7 @@ fn is_reverse(table: &Table, order_by: &[syntax::Ordering], restrictions: &[Rest
         if nearest_to.is_some() {
             return Err(Refusal::at(column.at, Reason::NotThere { feature: "indexes, which ANN OF needs," }));
         }
-        let Place::Clustering(position) = table.columns[table.find(column)?].place else {
+        let ColumnLocation::Clustering(position) = table.columns[table.find(column)?].place else {
             return fault("is no clustering column, and rows are ordered only by these");
         };
         if position < next || !(next..position).all(has_one_value) {

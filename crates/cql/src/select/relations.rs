@@ -2,7 +2,7 @@
 
 use crate::{
     condition::{Condition, shown},
-    definitions::{Column, Place},
+    definitions::{Column, ColumnLocation},
     refusal::{Reason, Refusal},
     syntax::{Left, Name, Offset, Operator, Relation},
     term::{Label, Preparer, Term},
@@ -81,7 +81,7 @@ impl Relations {
         let positions = names.iter().map(|name| table.find(name)).collect::<Result<Vec<_>, _>>()?;
         let columns: Vec<&Column> = positions.iter().map(|position| &table.columns[*position]).collect();
         let range = positions[0]..positions[0] + positions.len();
-        let is_clustering = columns.iter().all(|column| matches!(column.place, Place::Clustering(_)));
+        let is_clustering = columns.iter().all(|column| matches!(column.place, ColumnLocation::Clustering(_)));
         if matches!(relation.left, Left::Columns(_)) && !(is_clustering && range.clone().eq(positions)) {
             return fault("are not columns of the clustering key in its order");
         }

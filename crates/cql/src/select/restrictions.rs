@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     condition::{Condition, NEEDS_VALUE, check_bytes, combinations, edge, in_key, key_markers, width},
-    definitions::{Place, Table},
+    definitions::{ColumnLocation, Table},
     markers::Datum,
     refusal::{Reason, Refusal},
     slices::slices,
@@ -66,18 +66,22 @@ impl Restrictions {
         };
         for Restriction { columns, test, at } in restrictions {
             let place = table.columns[columns.start].place;
-            let is_next = place == Place::Clustering(width(&all.clustering));
+            let is_next = place == ColumnLocation::Clustering(width(&all.clustering));
             let filtering = Filtering { column: columns.start, at };
             match (test, place) {
-                (Test::OneOf(condition), Place::PartitionKey(_)) if has_key => all.partition.push(condition),
+                (Test::OneOf(condition), ColumnLocation::PartitionKey(_)) if has_key => all.partition.push(condition),
                 (Test::OneOf(condition), _) if is_next => all.clustering.push(condition),
                 (Test::From(bound), _) if is_next => all.from = bound,
                 (Test::To(bound), _) if is_next => all.to = bound,
                 (test, place) => {
                     let filter = Filter::new(table, columns, test, inputs);
                     match place {
-                        Place::PartitionKey(_) | Place::Static(_) => all.partition_filters.push(filter),
-                        Place::Clustering(_) | Place::Regular(_) | Place::ContentType => all.row_filters.push(filter),
+                        ColumnLocation::PartitionKey(_) | ColumnLocation::Static(_) => {
+                            all.partition_filters.push(filter)
+                        }
+                        ColumnLocation::Clustering(_) | ColumnLocation::Regular(_) | ColumnLocation::ContentType => {
+                            all.row_filters.push(filter)
+                        }
                     }
                     all.filtering.get_or_insert(filtering);
                 }

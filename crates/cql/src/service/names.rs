@@ -1,7 +1,7 @@
 //! The names that statements can use under one version of the schema: its own tables and the system tables. Pure.
 
 use crate::{
-    definitions::{Column, Definitions, Place, Source, Table},
+    definitions::{Column, ColumnLocation, Definitions, Source, Table},
     system::{ColumnRole, SystemTable, system_tables},
 };
 use kula_schema::Schema;
@@ -34,9 +34,9 @@ fn virtual_table(table: &SystemTable) -> Table {
         name: column.name.into(),
         ty: column.ty.clone(),
         place: match column.role {
-            ColumnRole::PartitionKey => Place::PartitionKey(position),
-            ColumnRole::Clustering => Place::Clustering(position - partition_columns),
-            ColumnRole::Regular => Place::Regular(kula_types::ColumnId(position as u64)),
+            ColumnRole::PartitionKey => ColumnLocation::PartitionKey(position),
+            ColumnRole::Clustering => ColumnLocation::Clustering(position - partition_columns),
+            ColumnRole::Regular => ColumnLocation::Regular(kula_types::ColumnId(position as u64)),
         },
     };
     let columns = table.columns.iter().enumerate().map(column).collect();

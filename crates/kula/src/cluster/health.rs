@@ -17,12 +17,12 @@ pub enum NodeHealth {
     /// The node takes no requests yet, and says why.
     Starting(String),
     /// The node takes requests; other nodes by name, as it sees them.
-    Ready(BTreeMap<String, Seen>),
+    Ready(BTreeMap<String, PeerSighting>),
 }
 
 /// One node as another sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Seen {
+pub struct PeerSighting {
     pub state: String,
     /// Whether it answered the other's question just now: a link stands, not only word of it.
     pub told: bool,
@@ -75,8 +75,9 @@ fn why_not(answer: &Response) -> String {
 }
 
 /// The nodes of `/v1/status`.
-fn states(status: &Value) -> BTreeMap<String, Seen> {
-    let seen = |node: &Value| Some(Seen { state: node["state"].as_str()?.into(), told: !node["stage"].is_null() });
+fn states(status: &Value) -> BTreeMap<String, PeerSighting> {
+    let seen =
+        |node: &Value| Some(PeerSighting { state: node["state"].as_str()?.into(), told: !node["stage"].is_null() });
     let nodes = status["nodes"].as_array().into_iter().flatten();
     nodes.filter_map(|node| Some((node["name"].as_str()?.into(), seen(node)?))).collect()
 }
@@ -116,7 +117,7 @@ mod tests {
     use serde_json::json;
 
     fn sees(states: &[(&str, &str)]) -> NodeHealth {
-        let seen = |state: &str| Seen { state: state.to_string(), told: true };
+        let seen = |state: &str| PeerSighting { state: state.to_string(), told: true };
         NodeHealth::Ready(states.iter().map(|(name, state)| (name.to_string(), seen(state))).collect())
     }
 

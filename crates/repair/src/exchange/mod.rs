@@ -9,7 +9,7 @@ mod ranges;
 mod rows;
 
 use crate::{
-    Totals, Trouble, leaves, limits,
+    CompareError, Totals, leaves, limits,
     local::{Keys, Local, Rows},
     node::{Node, Received},
 };
@@ -49,7 +49,7 @@ pub struct Exchange<'a> {
     credit: u64,
     /// Tokens that could not be compared, and the first reason.
     pub skipped: TokenSet,
-    pub trouble: Option<Trouble>,
+    pub trouble: Option<CompareError>,
     pub totals: Totals,
 }
 
@@ -111,13 +111,13 @@ impl<'a> Exchange<'a> {
     ///
     /// # Errors
     /// The exchange cannot go on now: the peer is away or misbehaves, or the ring or the table has changed.
-    pub async fn step(&mut self) -> Result<(), Trouble> {
+    pub async fn step(&mut self) -> Result<(), CompareError> {
         let Some(stage) = self.stage() else { return Ok(()) };
         let node = self.local.node;
         if !node.has_scope(self.local.scope) {
-            return Err(Trouble::OtherScope);
+            return Err(CompareError::OtherScope);
         }
-        self.credit = self.credit.checked_sub(1).ok_or(Trouble::Endless)?;
+        self.credit = self.credit.checked_sub(1).ok_or(CompareError::Endless)?;
         let stepped = match stage {
             Stage::Roots => self.compare_ranges(true).await,
             Stage::Children => self.compare_ranges(false).await,
@@ -130,15 +130,15 @@ impl<'a> Exchange<'a> {
                 self.batch = (2 * self.batch).min(limits::RANGES_MAX);
                 (self.failures, self.waits, self.has_just_skipped) = (0, 0, false);
             }
-            Err(trouble @ (Trouble::Busy | Trouble::OtherScope)) => {
+            Err(trouble @ (CompareError::Busy | CompareError::OtherScope)) => {
                 (self.waits, self.credit) = (self.waits + 1, self.credit + 1);
                 if self.waits > limits::WAITS_MAX {
                     return Err(trouble);
                 }
                 node.sleep(limits::RETRY).await;
             }
-            Err(Trouble::Unknown) if self.batch == 1 => self.divide_or_skip_first(stage),
-            Err(trouble @ (Trouble::Silent | Trouble::Storage | Trouble::Unknown)) => {
+            Err(CompareError::Unknown) if self.batch == 1 => self.divide_or_skip_first(stage),
+            Err(trouble @ (CompareError::Silent | CompareError::Storage | CompareError::Unknown)) => {
                 (self.batch, self.failures) = (1, self.failures + 1);
                 node.sleep(limits::RETRY * (1 << self.failures)).await;
                 if self.failures >= limits::FAILURES_MAX {
@@ -149,7 +149,12 @@ impl<'a> Exchange<'a> {
                     self.skip_first(stage, trouble);
                 }
             }
-            Err(trouble @ (Trouble::Unreachable | Trouble::Invalid | Trouble::Endless | Trouble::Cancelled)) => {
+            Err(
+                trouble @ (CompareError::Unreachable
+                | CompareError::Invalid
+                | CompareError::Endless
+                | CompareError::Cancelled),
+            ) => {
                 return Err(trouble);
             }
         }
@@ -180,11 +185,11 @@ impl<'a> Exchange<'a> {
         };
         match wide {
             Some(tokens) => replace_front(&mut self.children, 0, leaves::children(tokens, limits::HALVINGS)),
-            None => self.skip_first(stage, Trouble::Unknown),
+            None => self.skip_first(stage, CompareError::Unknown),
         }
     }
 
-    fn skip_first(&mut self, stage: Stage, trouble: Trouble) {
+    fn skip_first(&mut self, stage: Stage, trouble: CompareError) {
         let tokens = match stage {
             Stage::Roots => self.roots.pop_front(),
             Stage::Children => self.children.pop_front(),
@@ -196,7 +201,7 @@ impl<'a> Exchange<'a> {
         tokens.into_iter().for_each(|tokens| self.skip(tokens, trouble));
     }
 
-    fn skip(&mut self, tokens: TokenSpan, trouble: Trouble) {
+    fn skip(&mut self, tokens: TokenSpan, trouble: CompareError) {
         self.skipped = self.skipped.union(&tokens.into());
         self.trouble.get_or_insert(trouble);
     }
@@ -211,7 +216,7 @@ impl<'a> Exchange<'a> {
         self.credit = self.credit.saturating_add(steps);
     }
 
-    async fn ask<T, V: Verb<Answer = Result<T, Refused>>>(&mut self, verb: &V) -> Result<T, Trouble> {
+    async fn ask<T, V: Verb<Answer = Result<T, Refused>>>(&mut self, verb: &V) -> Result<T, CompareError> {
         let Received { answer, traffic_bytes } = self.local.node.ask(self.peer, verb).await?;
         self.totals.traffic_bytes += traffic_bytes;
         Ok(answer?)
@@ -229,6 +234,6 @@ fn replace_front<T>(queue: &mut VecDeque<T>, done: usize, next: Vec<T>) {
 }
 
 /// Refuses an answer that is empty or longer than its request.
-fn check_count(answered: usize, asked: usize) -> Result<(), Trouble> {
-    if (1..=asked).contains(&answered) { Ok(()) } else { Err(Trouble::Invalid) }
+fn check_count(answered: usize, asked: usize) -> Result<(), CompareError> {
+    if (1..=asked).contains(&answered) { Ok(()) } else { Err(CompareError::Invalid) }
 }

@@ -2,7 +2,7 @@
 
 use super::{Chunked, Direction, Exchange, check_count, replace_front};
 use crate::{
-    Trouble, leaves, limits,
+    CompareError, leaves, limits,
     local::{Budget, Keys, Listing, Rows},
     serve::{decorated, key_at, position_of},
 };
@@ -34,7 +34,7 @@ impl From<Option<u128>> for Listed {
 
 impl Exchange<'_> {
     /// Compares the hashes of the first roots or children. A range that differs is divided, or listed if it has few keys.
-    pub(super) async fn compare_ranges(&mut self, are_roots: bool) -> Result<(), Trouble> {
+    pub(super) async fn compare_ranges(&mut self, are_roots: bool) -> Result<(), CompareError> {
         let queue = if are_roots { &self.roots } else { &self.children };
         let asked: Vec<TokenSpan> = queue.iter().take(self.batch).copied().collect();
         let ranges = asked.iter().map(|&TokenSpan { first, last }| Tokens { first, last }).collect();
@@ -44,7 +44,7 @@ impl Exchange<'_> {
         let mut keys = 0;
         for (range, theirs) in asked.iter().zip(&hashes) {
             if theirs.through.is_some_and(|through| through < range.first || through >= range.last) {
-                return Err(Trouble::Invalid);
+                return Err(CompareError::Invalid);
             }
             rests.extend(theirs.through.map(|through| TokenSpan { first: Token(through.0 + 1), ..*range }));
             let tokens = TokenSpan { last: theirs.through.unwrap_or(range.last), ..*range };
@@ -66,14 +66,14 @@ impl Exchange<'_> {
         replace_front(if are_roots { &mut self.roots } else { &mut self.children }, hashes.len(), rests);
         replace_front(&mut self.children, 0, children);
         self.listings.extend(listings);
-        unknown.into_iter().for_each(|tokens| self.skip(tokens, Trouble::Unknown));
+        unknown.into_iter().for_each(|tokens| self.skip(tokens, CompareError::Unknown));
         self.totals.keys += if are_roots { keys } else { 0 };
         self.earn(keys);
         Ok(())
     }
 
     /// Compares the keys of the first listings, as far as both nodes have listed them.
-    pub(super) async fn compare_keys(&mut self) -> Result<(), Trouble> {
+    pub(super) async fn compare_keys(&mut self) -> Result<(), CompareError> {
         let asked: Vec<Keys> = self.listings.iter().take(self.batch).cloned().collect();
         let range = |keys: &Keys| KeyRange { after: position_of(keys.after.clone()), last: keys.last };
         let lists =
@@ -123,12 +123,16 @@ impl Exchange<'_> {
     }
 
     /// The peer's list, if all of it lies within the range that was asked for.
-    fn checked(&self, KeyList { keys, through }: KeyList, asked: &Keys) -> Result<Listing, Trouble> {
+    fn checked(&self, KeyList { keys, through }: KeyList, asked: &Keys) -> Result<Listing, CompareError> {
         let keys: Vec<_> =
             keys.into_iter().map(|listed| (decorated(self.local.node, listed.key), listed.hash)).collect();
         let through = through.map(key_at);
         let is_within = |key: &DecoratedKey| *key > asked.after && key.token <= asked.last;
         let is_sound = keys.iter().all(|(key, _)| !key.key.as_bytes().is_empty() && is_within(key));
-        if is_sound && through.iter().all(is_within) { Ok(Listing { keys, through }) } else { Err(Trouble::Invalid) }
+        if is_sound && through.iter().all(is_within) {
+            Ok(Listing { keys, through })
+        } else {
+            Err(CompareError::Invalid)
+        }
     }
 }

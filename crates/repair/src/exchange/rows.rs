@@ -4,7 +4,7 @@
 
 use super::{Chunked, Direction, Exchange, check_count, replace_front};
 use crate::{
-    Trouble, limits,
+    CompareError, limits,
     local::{Part, Rows},
 };
 use bytes::Bytes;
@@ -22,7 +22,7 @@ use std::ops::ControlFlow;
 
 impl Exchange<'_> {
     /// Compares the first chunks of a wide partition. Large chunks that differ are compared in small ones.
-    pub(super) async fn compare_chunks(&mut self) -> Result<(), Trouble> {
+    pub(super) async fn compare_chunks(&mut self) -> Result<(), CompareError> {
         let Some(Chunked { rows, chunk_bytes }) = self.chunks.front() else { return Ok(()) };
         let (rows, chunk_bytes) = (rows.clone(), *chunk_bytes);
         let theirs = self.ask(&HashRows { scope: self.local.scope, rows: range_of(&rows), chunk_bytes }).await?.chunks;
@@ -60,7 +60,7 @@ impl Exchange<'_> {
     }
 
     /// Fetches the first ranges of rows, reads them here, and gives each node what it lacks of their join.
-    pub(super) async fn transfer(&mut self) -> Result<(), Trouble> {
+    pub(super) async fn transfer(&mut self) -> Result<(), CompareError> {
         let (node, scope) = (self.local.node, self.local.scope);
         let floor = scope.truncated.map(Key::delete_at);
         let asked: Vec<Rows> = self.transfers.iter().take(self.batch).cloned().collect();
@@ -105,7 +105,7 @@ impl Exchange<'_> {
         self.stale_below().map_or_else(Partition::default, |sealed| mine.tombstones_for_stale(theirs, sealed))
     }
 
-    async fn store(&mut self, for_me: Vec<Bytes>, for_them: Vec<Bytes>) -> Result<(), Trouble> {
+    async fn store(&mut self, for_me: Vec<Bytes>, for_them: Vec<Bytes>) -> Result<(), CompareError> {
         let (node, scope) = (self.local.node, self.local.scope);
         for batch in batches(for_me, self.batch) {
             let bytes = bytes_of(&batch);
@@ -121,15 +121,15 @@ impl Exchange<'_> {
     }
 
     /// Joins the parts of a fetched range, and asks for those that did not fit the answer.
-    async fn assemble(&mut self, rows: &Rows, mut range: FetchedRange) -> Result<Part, Trouble> {
+    async fn assemble(&mut self, rows: &Rows, mut range: FetchedRange) -> Result<Part, CompareError> {
         let (split, rest) = (range.split, range.rest.take().map(|rest| ClusteringKey(rest.0)));
         if rest.as_ref().is_some_and(|rest| !rows.is_inside(rest)) {
-            return Err(Trouble::Invalid);
+            return Err(CompareError::Invalid);
         }
         let (mut partition, mut parts, mut bytes) = (Partition::default(), 0, 0);
         loop {
             for Blob(part) in &range.parts {
-                partition.join(decode_partition(&mut Input::new(part)).map_err(|_| Trouble::Invalid)?);
+                partition.join(decode_partition(&mut Input::new(part)).map_err(|_| CompareError::Invalid)?);
                 // Small parts count as large ones, which bounds the number of requests too.
                 (parts, bytes) = (parts + 1, bytes + part.len().max(limits::ROWS_BYTES));
             }
@@ -137,13 +137,13 @@ impl Exchange<'_> {
                 return Ok(Part { partition, rest });
             }
             if range.parts.is_empty() || bytes > limits::SPLIT_BYTES_MAX {
-                return Err(Trouble::Invalid);
+                return Err(CompareError::Invalid);
             }
             let request = FetchRows { scope: self.local.scope, ranges: vec![range_of(rows)], skip_parts: parts };
-            range = self.ask(&request).await?.ranges.pop().ok_or(Trouble::Invalid)?;
+            range = self.ask(&request).await?.ranges.pop().ok_or(CompareError::Invalid)?;
             if range.split != split {
                 // The rows were written to meanwhile, so the step begins again.
-                return Err(Trouble::Storage);
+                return Err(CompareError::Storage);
             }
         }
     }
@@ -164,11 +164,11 @@ fn lacking(joined: &Partition, held: &Partition) -> Option<Partition> {
 }
 
 /// The ends of the peer's chunks, if they ascend within the rows that were asked for. Only the last one may be None.
-fn ends_of(chunks: &[ChunkHash], rows: &Rows) -> Result<Vec<Option<ClusteringKey>>, Trouble> {
+fn ends_of(chunks: &[ChunkHash], rows: &Rows) -> Result<Vec<Option<ClusteringKey>>, CompareError> {
     let ends: Vec<_> = chunks.iter().map(|chunk| chunk.to.clone().map(|to| ClusteringKey(to.0))).collect();
     let ascend = ends.is_sorted_by(|one, next| one.is_some() && (next.is_none() || one < next));
     let is_sound = ascend && !ends.is_empty() && ends.iter().flatten().all(|end| rows.is_inside(end));
-    if is_sound { Ok(ends) } else { Err(Trouble::Invalid) }
+    if is_sound { Ok(ends) } else { Err(CompareError::Invalid) }
 }
 
 fn range_of(Rows { key, from, to }: &Rows) -> RowRange {

@@ -1,7 +1,7 @@
 //! Ranges that are incomplete or damaged: when they count again, and when they must not.
 
 use super::{cluster::Cluster, fill, value};
-use crate::{Heal, HealError, Healed, Trouble, machine::Event};
+use crate::{CompareError, Heal, HealError, Healed, machine::Event};
 use kula_storage::{StorageError, engine::Incomplete};
 use kula_wire::{
     Verb, encode,
@@ -114,7 +114,7 @@ fn no_loss_is_accepted_while_an_owner_that_may_have_the_data_is_only_busy() {
     let busy = |verb, _: &_| (verb == HashRanges::CODE).then(|| encode(&Err::<(), _>(Refused::Busy)).unwrap());
     cluster.members[1].lie = Some(Box::new(busy));
     let refused = cluster.command(0, |reply| Event::Heal(Heal { table: None, accepts_loss: true, reply }));
-    assert_eq!(refused, Err(HealError::Comparison(Trouble::Busy)));
+    assert_eq!(refused, Err(HealError::Comparison(CompareError::Busy)));
     assert!(is_unknown(&cluster, 0, 1));
 }
 
@@ -137,7 +137,7 @@ fn a_block_that_is_not_isolated_holds_up_no_other_keys() {
         damage(&mut cluster, damaged, 10);
         (0..1_000).for_each(|key| cluster.write(&[1 - damaged], key, value(2)));
         // Only a tick lets a shard isolate a block, and none comes during a command.
-        assert_eq!(cluster.repair(0).unfinished, [("n2".to_string(), Trouble::Unknown)]);
+        assert_eq!(cluster.repair(0).unfinished, [("n2".to_string(), CompareError::Unknown)]);
         let repaired = (0..1_000).filter(|key| cluster.read(damaged, key).is_ok_and(|found| found == value(2))).count();
         assert!(repaired > 900, "{repaired}");
     }

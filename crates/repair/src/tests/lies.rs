@@ -1,7 +1,7 @@
 //! Peers that lie, never end or vanish: each comparison ends, says why, and applies nothing wrong.
 
 use super::{cluster::Cluster, fill, value};
-use crate::{Trouble, limits};
+use crate::{CompareError, limits};
 use bytes::Bytes;
 use kula_types::Token;
 use kula_wire::{
@@ -13,7 +13,7 @@ use kula_wire::{
 };
 
 /// Lets the second of two owners of 100 keys answer one verb by `lie`. Returns the trouble of the first one's repair.
-fn trouble_with<V: Verb>(mut lie: impl FnMut(V) -> V::Answer + 'static) -> Option<Trouble> {
+fn trouble_with<V: Verb>(mut lie: impl FnMut(V) -> V::Answer + 'static) -> Option<CompareError> {
     let mut cluster = Cluster::new(2, 2);
     fill(&mut cluster, &[0, 1], 100);
     cluster.write(&[0], 5, value(2));
@@ -41,7 +41,7 @@ fn a_tree_without_an_end_is_given_up() {
     let lie = |asked: HashRanges| {
         Ok(RangeHashes { hashes: vec![RangeHash { through: Some(asked.ranges[0].first), hash: Some(0), keys: 0 }] })
     };
-    assert_eq!(trouble_with(lie), Some(Trouble::Endless));
+    assert_eq!(trouble_with(lie), Some(CompareError::Endless));
 }
 
 #[test]
@@ -49,24 +49,24 @@ fn answers_that_do_not_fit_their_questions_are_refused() {
     let hashes = |hashes: Vec<RangeHash>| trouble_with(move |_: HashRanges| Ok(RangeHashes { hashes: hashes.clone() }));
     let hash = RangeHash { through: None, hash: Some(1), keys: 1 };
     for wrong in [vec![], vec![hash; 2], vec![RangeHash { through: Some(Token::MAX), ..hash }]] {
-        assert_eq!(hashes(wrong), Some(Trouble::Invalid));
+        assert_eq!(hashes(wrong), Some(CompareError::Invalid));
     }
     let strangers = |_: ListKeys| {
         let keys = (0..9).map(|key| KeyHash { key: Blob(format!("other {key}").into()), hash: Some(1) }).collect();
         Ok(KeyLists { lists: vec![KeyList { keys, through: None }] })
     };
-    assert_eq!(trouble_with(strangers), Some(Trouble::Invalid));
+    assert_eq!(trouble_with(strangers), Some(CompareError::Invalid));
     let garbage = |_: FetchRows| {
         let parts = vec![Blob(Bytes::from_static(&[0xff; 9]))];
         Ok(FetchedRanges { ranges: vec![FetchedRange { parts, split: None, rest: None }] })
     };
-    assert_eq!(trouble_with(garbage), Some(Trouble::Invalid));
+    assert_eq!(trouble_with(garbage), Some(CompareError::Invalid));
 }
 
 #[test]
 fn a_peer_that_is_always_busy_or_cannot_store_is_named() {
-    assert_eq!(trouble_with(|_: HashRanges| Err(Refused::Busy)), Some(Trouble::Busy));
-    assert_eq!(trouble_with(|_: Push| Err(Refused::Storage)), Some(Trouble::Storage));
+    assert_eq!(trouble_with(|_: HashRanges| Err(Refused::Busy)), Some(CompareError::Busy));
+    assert_eq!(trouble_with(|_: Push| Err(Refused::Storage)), Some(CompareError::Storage));
 }
 
 #[test]

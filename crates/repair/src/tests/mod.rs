@@ -5,7 +5,7 @@ mod healing;
 mod lies;
 mod rounds;
 
-use crate::Trouble;
+use crate::CompareError;
 use cluster::{Cluster, at, id, position, put};
 use kula_handoff::TargetHints;
 use kula_lattice::{Cell, CellId, Join, Partition, RangeFloors, Row};
@@ -181,7 +181,7 @@ fn a_peer_that_is_away_is_named_and_compared_soon_after_its_return() {
     cluster.run_for(Duration::from_secs(60));
     cluster.members[1].is_up = false;
     fill(&mut cluster, &[0], 10);
-    assert_eq!(cluster.repair(0).unfinished, [("n2".to_string(), Trouble::Unreachable)]);
+    assert_eq!(cluster.repair(0).unfinished, [("n2".to_string(), CompareError::Unreachable)]);
     cluster.members[1].is_up = true;
     cluster.run_for(Duration::from_secs(12));
     assert_eq!(cluster.read(1, 9).unwrap(), value(1));

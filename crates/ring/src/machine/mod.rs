@@ -13,7 +13,7 @@ mod proposing;
 mod spreading;
 mod voting;
 
-use crate::{Acceptor, ClusterView, Drawn, Join, JoinView, NotAdopted, RingChange, RingError, limits, state};
+use crate::{Acceptor, ClusterView, FoundingRandoms, Join, JoinView, NotAdopted, RingChange, RingError, limits, state};
 use bytes::Bytes;
 use kula_gossip::{FactKey, RingFact};
 use kula_placement::{Ring, RingNode};
@@ -186,7 +186,7 @@ pub struct MachineInit {
     pub me: RingNode,
     pub join: Join,
     /// Used if this node forms ring 1.
-    pub drawn: Drawn,
+    pub drawn: FoundingRandoms,
     /// A durable ring, or ring 0.
     pub ring: Arc<Ring>,
     /// The stored acceptor of the version after `ring`'s.
@@ -196,7 +196,7 @@ pub struct MachineInit {
 pub struct Machine {
     me: RingNode,
     join: Join,
-    drawn: Drawn,
+    drawn: FoundingRandoms,
     /// The ring in force. Invariant: it is durable (or ring 0), and was the last one published.
     ring: Arc<Ring>,
     /// Invariant: it is durable, and of the version after `ring`'s.

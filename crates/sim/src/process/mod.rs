@@ -31,7 +31,7 @@ use kula_gossip::{GossipEvent, Membership};
 use kula_handoff::{StoreHint, step};
 use kula_placement::{Ring, RingNode};
 use kula_replica::{ReplicaBatch, Request};
-use kula_ring::{Belonging, RingChange, RingError};
+use kula_ring::{MemberTracker, RingChange, RingError};
 use kula_schema::Schema;
 use kula_storage::{
     ApplyOp, IdentityFile, ReadOp, ReadRange, StorageError,
@@ -512,7 +512,7 @@ pub struct Process {
     /// The machine; None in a seed without anti-entropy.
     pub repair: Option<kula_repair::machine::Machine>,
     pub peers: peers::Peers,
-    belonging: Belonging,
+    member_tracker: MemberTracker,
     timers: BTreeMap<Timer, Micros>,
     timer_numbers: u64,
     /// Start of the process, on its own clock.
@@ -690,7 +690,7 @@ impl Process {
     /// Passes an event of gossip to its subscribers.
     fn tell_gossip_event(&mut self, event: GossipEvent) {
         let post = &self.post;
-        post.messages(Belonging::may_change(&event).then_some(Message::Members));
+        post.messages(MemberTracker::may_change(&event).then_some(Message::Members));
         post.messages(self.values.ring.is_urgent(&event).then_some(Message::RingLook));
         if let Some(node) = kula_coordinator::suspect_of(&event) {
             for index in 0..self.coordinators.len() {

@@ -20,7 +20,7 @@ use kula_gossip::{About, GossipConfig, Membership, machine};
 use kula_handoff::{HandoffConfig, HandoffError, Sizes, dispatcher::Dispatcher, machine::Window, store::HintStore};
 use kula_placement::{Partitioner, RingNode, Secret};
 use kula_repair::{RepairConfig, incomplete};
-use kula_ring::{Belonging, Drawn, Join, MachineInit, OpenOptions, RingError};
+use kula_ring::{FoundingRandoms, Join, MachineInit, MemberTracker, OpenOptions, RingError};
 use kula_storage::{StorageConfig, StorageError};
 use kula_transport::{LocalNode, link::machine::backoff};
 use kula_types::{Actor, ClusterId, Token};
@@ -186,7 +186,7 @@ pub fn start(
             Actor::of(identity.node, id.boot.wrapping_mul(0x9e37_79b9_7f4a_7c15)),
         ),
         peers,
-        belonging: Belonging::default(),
+        member_tracker: MemberTracker::default(),
         timers: BTreeMap::new(),
         timer_numbers: 0,
         born: micros(now.0),
@@ -195,12 +195,12 @@ pub fn start(
     Ok(process)
 }
 
-fn draw(random: &mut Random) -> Drawn {
+fn draw(random: &mut Random) -> FoundingRandoms {
     let high = u128::from(random.next()) << 64 | u128::from(random.next());
     let mut secret = [0; 32];
     for part in secret.chunks_mut(8) {
         part.copy_from_slice(&random.next().to_le_bytes());
     }
     let cluster = ClusterId(uuid::Builder::from_random_bytes(high.to_be_bytes()).into_uuid());
-    Drawn { cluster, context_secret: Secret::new(secret) }
+    FoundingRandoms { cluster, context_secret: Secret::new(secret) }
 }

@@ -251,7 +251,7 @@ impl Process {
     }
 
     pub(super) fn look_at_members(&mut self, step: &mut Step) {
-        let Changes { admission, members, bind } = self.belonging.look(&self.ring, &self.membership);
+        let Changes { admission, members, bind } = self.member_tracker.look(&self.ring, &self.membership);
         self.admit(admission, step);
         if let Some(Members { voters, others }) = members {
             step.later.push((0, GossipEvent::Voters { members: voters }.into()));

@@ -1,7 +1,7 @@
 //! Tables in memory: written by statements, and read as a coordinator reads them.
 
 use crate::{
-    definitions::{self, Column, Definitions, Keyspace, Place, Source},
+    definitions::{self, Column, ColumnLocation, Definitions, Keyspace, Source},
     fixture,
     markers::Datum,
     modify::{self, Lists},
@@ -155,7 +155,7 @@ impl Store {
         self.computed =
             rows.map(|row| SystemRow(row.into_iter().map(|value| value.map(Bytes::from)).collect())).collect();
         let column = |column: &Column| Column {
-            place: if column.place.is_key() { column.place } else { Place::Regular(ColumnId(1)) },
+            place: if column.place.is_key() { column.place } else { ColumnLocation::Regular(ColumnId(1)) },
             ..column.clone()
         };
         let columns = table.columns.iter().map(column).collect();

@@ -85,9 +85,9 @@ pub fn put(put: &Put, global: &Global) -> Result<Verdict, Failure> {
     // A bucket keeps what no context covers: read first, so that a second put replaces. In other tables the context tells that
     // the value was read, so that it does not count as lost.
     let seen = match (&put.context, put.blind) {
-        (Some(context), _) => Seen { context: Some(context.clone()), siblings: 0 },
-        (None, true) => Seen::default(),
-        (None, false) => Seen::by(&client, &path, &put.keyed)?,
+        (Some(context), _) => PriorState { context: Some(context.clone()), siblings: 0 },
+        (None, true) => PriorState::default(),
+        (None, false) => PriorState::by(&client, &path, &put.keyed)?,
     };
     let ttl = put.ttl.map(|ttl| ttl.as_secs().to_string());
     let mut headers = vec![("Kula-Consistency", put.keyed.consistency.as_str())];
@@ -116,15 +116,15 @@ pub fn del(del: &Del, global: &Global) -> Result<Verdict, Failure> {
 
 /// State of the key before a put.
 #[derive(Default)]
-struct Seen {
+struct PriorState {
     /// Causal context of the stored value. None if the key never had a value.
     context: Option<String>,
     /// Number of siblings; 0 for a single value.
     siblings: u64,
 }
 
-impl Seen {
-    fn by(client: &Client, path: &str, keyed: &Keyed) -> Result<Seen, Failure> {
+impl PriorState {
+    fn by(client: &Client, path: &str, keyed: &Keyed) -> Result<PriorState, Failure> {
         let answer = client.ask("GET", path, &[("Kula-Consistency", &keyed.consistency)], b"")?;
         let siblings = match answer.status {
             200 => 0,
@@ -136,7 +136,7 @@ impl Seen {
             404 if is_absent(&answer) => 0,
             _ => return Err(client.problem(&answer)),
         };
-        Ok(Seen { context: answer.header("Kula-Context").map(str::to_string), siblings })
+        Ok(PriorState { context: answer.header("Kula-Context").map(str::to_string), siblings })
     }
 }
 

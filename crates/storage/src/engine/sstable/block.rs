@@ -1,7 +1,7 @@
 //! Data blocks: whole entries of one or more partitions, in position order.
 #![doc = include_str!("../../../../../docs/format/sstable-data.md")]
 
-use super::error::Why;
+use super::error::DamageKind;
 use crate::cursor::Cursor;
 use kula_lattice::codec::put_bytes;
 use kula_types::{Token, limits::KEY_BYTES_MAX};
@@ -163,12 +163,12 @@ pub(super) struct Segment<'a> {
 }
 
 impl<'a> Block<'a> {
-    pub fn parse(bytes: &'a [u8]) -> Result<Self, Why> {
-        let tail = bytes.len().checked_sub(COUNT_BYTES).ok_or(Why::Truncated)?;
-        let count = usize::try_from(Cursor::starting(bytes, tail).u32()?).map_err(|_| Why::Truncated)?;
+    pub fn parse(bytes: &'a [u8]) -> Result<Self, DamageKind> {
+        let tail = bytes.len().checked_sub(COUNT_BYTES).ok_or(DamageKind::Truncated)?;
+        let count = usize::try_from(Cursor::starting(bytes, tail).u32()?).map_err(|_| DamageKind::Truncated)?;
         let directory =
-            count.checked_mul(PLACE_BYTES).and_then(|bytes| tail.checked_sub(bytes)).ok_or(Why::Truncated)?;
-        if count == 0 { Err(Why::Contradiction) } else { Ok(Block { bytes, count, directory }) }
+            count.checked_mul(PLACE_BYTES).and_then(|bytes| tail.checked_sub(bytes)).ok_or(DamageKind::Truncated)?;
+        if count == 0 { Err(DamageKind::Contradiction) } else { Ok(Block { bytes, count, directory }) }
     }
 
     /// Segments in the block.
@@ -176,42 +176,42 @@ impl<'a> Block<'a> {
         self.count
     }
 
-    fn token(&self, number: usize) -> Result<Token, Why> {
+    fn token(&self, number: usize) -> Result<Token, DamageKind> {
         let place = Cursor::starting(self.bytes, self.directory + number * PLACE_BYTES).array()?;
         Ok(Token::from_ordered_bytes(place))
     }
 
     /// Offset of a segment. For the number after the last one, the offset of the directory.
-    fn place(&self, number: usize) -> Result<usize, Why> {
+    fn place(&self, number: usize) -> Result<usize, DamageKind> {
         if number == self.count {
             return Ok(self.directory);
         }
         let place = Cursor::starting(self.bytes, self.directory + number * PLACE_BYTES + 8).u32()?;
-        usize::try_from(place).map_err(|_| Why::Truncated)
+        usize::try_from(place).map_err(|_| DamageKind::Truncated)
     }
 
-    pub fn segment(&self, number: usize) -> Result<Segment<'a>, Why> {
+    pub fn segment(&self, number: usize) -> Result<Segment<'a>, DamageKind> {
         assert!(number < self.count);
         let (begin, end) = (self.place(number)?, self.place(number + 1)?);
         if begin > end || end > self.directory || number == 0 && begin != 0 {
-            return Err(Why::Contradiction);
+            return Err(DamageKind::Contradiction);
         }
         let mut fields = Cursor::starting(&self.bytes[..end], begin);
         let flags = fields.u8()?;
         if flags & !(START | CONTINUES | HEADER | RANGES) != 0 || flags & (START | HEADER) == HEADER {
-            return Err(Why::Unsupported);
+            return Err(DamageKind::Unsupported);
         }
         let (start, continues) = (flags & START != 0, flags & CONTINUES != 0);
         // Only the last partition of a block can go on in the next block, and only the first can have begun earlier.
         if continues && number + 1 != self.count || !start && number != 0 {
-            return Err(Why::Contradiction);
+            return Err(DamageKind::Contradiction);
         }
         let key_length = fields.length()?;
         if key_length > KEY_BYTES_MAX {
-            return Err(Why::Truncated);
+            return Err(DamageKind::Truncated);
         }
         let key = fields.take(key_length)?;
-        let mut part = |flag| -> Result<Option<Range<usize>>, Why> {
+        let mut part = |flag| -> Result<Option<Range<usize>>, DamageKind> {
             if flags & flag == 0 {
                 return Ok(None);
             }
@@ -225,12 +225,12 @@ impl<'a> Block<'a> {
         Ok(Segment { token, key, start, continues, header, ranges, bytes, rows, block: self.bytes })
     }
 
-    pub fn segments(self) -> impl Iterator<Item = Result<Segment<'a>, Why>> {
+    pub fn segments(self) -> impl Iterator<Item = Result<Segment<'a>, DamageKind>> {
         (0..self.count).map(move |number| self.segment(number))
     }
 
     /// The segment of a partition, if the block has it. Reads only the directory and the segments of that token.
-    pub fn find(&self, token: Token, key: &[u8]) -> Result<Option<Segment<'a>>, Why> {
+    pub fn find(&self, token: Token, key: &[u8]) -> Result<Option<Segment<'a>>, DamageKind> {
         let (mut low, mut high) = (0, self.count);
         // Invariant: segments before `low` have lower tokens, and those from `high` on do not.
         while low < high {
@@ -288,11 +288,11 @@ impl<'a> Rows<'a> {
         Rows { fields: Cursor::new(bytes), before: None, failed: false }
     }
 
-    fn read(&mut self) -> Result<RowPlace<'a>, Why> {
+    fn read(&mut self) -> Result<RowPlace<'a>, DamageKind> {
         let begin = self.fields.position();
         let length = self.fields.length()?;
         if length > KEY_BYTES_MAX {
-            return Err(Why::Truncated);
+            return Err(DamageKind::Truncated);
         }
         let clustering = self.fields.take(length)?;
         let clustering_end = self.fields.position();
@@ -300,7 +300,7 @@ impl<'a> Rows<'a> {
         self.fields.take(row_length)?;
         let end = self.fields.position();
         if self.before.is_some_and(|before| before >= clustering) {
-            return Err(Why::Order);
+            return Err(DamageKind::Order);
         }
         self.before = Some(clustering);
         let clustering_place = clustering_end - length..clustering_end;
@@ -309,7 +309,7 @@ impl<'a> Rows<'a> {
 }
 
 impl<'a> Iterator for Rows<'a> {
-    type Item = Result<RowPlace<'a>, Why>;
+    type Item = Result<RowPlace<'a>, DamageKind>;
 
     fn next(&mut self) -> Option<Self::Item> {
         if self.failed || self.fields.is_at_end() {

@@ -2,7 +2,7 @@
 
 use super::Compression;
 use super::{
-    error::Why,
+    error::DamageKind,
     limits::{COMPRESSION_GAIN_SHARE, FRAME_RATIO_MAX, ZSTD_HASH_LOG, ZSTD_LEVEL, ZSTD_MATCH_BYTES_MIN},
 };
 use bytes::Bytes;
@@ -31,12 +31,12 @@ impl Codec {
         }
     }
 
-    pub const fn of_number(number: u8) -> Result<Self, Why> {
+    pub const fn of_number(number: u8) -> Result<Self, DamageKind> {
         match number {
             0 => Ok(Codec::Raw),
             1 => Ok(Codec::Lz4),
             2 => Ok(Codec::Zstd),
-            _ => Err(Why::Unsupported),
+            _ => Err(DamageKind::Unsupported),
         }
     }
 
@@ -50,22 +50,22 @@ impl Codec {
     }
 
     /// Unpacks a frame's body, which must have exactly `plain_bytes`. The caller has checked that number.
-    pub fn unpack(self, body: Bytes, plain_bytes: usize) -> Result<Bytes, Why> {
+    pub fn unpack(self, body: Bytes, plain_bytes: usize) -> Result<Bytes, DamageKind> {
         let plain = match self {
             Codec::Raw => return Ok(body),
             Codec::Lz4 => {
                 let mut plain = vec![0; plain_bytes];
-                let length = decompress_into(&body, &mut plain).map_err(|_| Why::Decompression)?;
+                let length = decompress_into(&body, &mut plain).map_err(|_| DamageKind::Decompression)?;
                 plain.truncate(length);
                 plain
             }
             Codec::Zstd => {
                 let mut plain = Vec::with_capacity(plain_bytes);
-                unpack_zstd(&body, &mut plain).map_err(|_| Why::Decompression)?;
+                unpack_zstd(&body, &mut plain).map_err(|_| DamageKind::Decompression)?;
                 plain
             }
         };
-        if plain.len() == plain_bytes { Ok(Bytes::from(plain)) } else { Err(Why::Decompression) }
+        if plain.len() == plain_bytes { Ok(Bytes::from(plain)) } else { Err(DamageKind::Decompression) }
     }
 }
 

@@ -1,7 +1,7 @@
 //! Reads the file of one component: header, length and runs of frames. Errors name the tokens that damage affects.
 
 use super::{
-    error::{SstableError, TokenSpan, Why},
+    error::{DamageKind, SstableError, TokenSpan},
     frame::{Extent, FILE_HEADER_BYTES, FileHeader, Runs, Seed, open_run},
     index::IndexBlock,
     limits::{READ_AHEAD_BYTES_MAX, READ_AHEAD_BYTES_MIN, READ_BYTES},
@@ -57,7 +57,7 @@ impl ComponentReader {
         let damage = match reader.read_version() {
             Ok(_) => None,
             // The file of another table has a whole header.
-            Err(error @ SstableError::Damaged { why: Why::Magic | Why::Checksum, .. }) => Some(error),
+            Err(error @ SstableError::Damaged { why: DamageKind::Magic | DamageKind::Checksum, .. }) => Some(error),
             Err(SstableError::Disk(error)) if error.is_unreadable() => Some(SstableError::Disk(error)),
             Err(error) => return Err(error),
         };
@@ -76,7 +76,13 @@ impl ComponentReader {
         let file = match disk.open(&component.file_name(prefix, meta.file), Access::Read) {
             Ok(file) => file,
             Err(error) if error.is_not_found() => {
-                return Err(SstableError::Damaged { file: meta.file, component, block: 0, tokens, why: Why::Missing });
+                return Err(SstableError::Damaged {
+                    file: meta.file,
+                    component,
+                    block: 0,
+                    tokens,
+                    why: DamageKind::Missing,
+                });
             }
             Err(error) => return Err(SstableError::Disk(error)),
         };
@@ -97,7 +103,7 @@ impl ComponentReader {
         if actual == self.bytes && actual >= FILE_HEADER_BYTES as u64 {
             return Ok(());
         }
-        Err(self.damaged(0, self.tokens, Why::FileLength { expected: self.bytes, actual }))
+        Err(self.damaged(0, self.tokens, DamageKind::FileLength { expected: self.bytes, actual }))
     }
 
     /// The header that the file was written with.
@@ -105,13 +111,13 @@ impl ComponentReader {
         self.seed.file_header(self.version)
     }
 
-    pub fn damaged(&self, block: u64, tokens: TokenSpan, why: Why) -> SstableError {
+    pub fn damaged(&self, block: u64, tokens: TokenSpan, why: DamageKind) -> SstableError {
         SstableError::Damaged { file: self.id, component: self.component, block, tokens, why }
     }
 
     fn fill(&self, buffer: &mut [u8], offset: u64, tokens: TokenSpan) -> Result<(), SstableError> {
         match self.file.read_exact_at(buffer, offset) {
-            Err(DiskError::UnexpectedEnd { .. }) => Err(self.damaged(offset, tokens, Why::Truncated)),
+            Err(DiskError::UnexpectedEnd { .. }) => Err(self.damaged(offset, tokens, DamageKind::Truncated)),
             filled => Ok(filled?),
         }
     }
@@ -125,11 +131,11 @@ impl ComponentReader {
 
     fn buffer_for(&self, extent: Extent, tokens: TokenSpan) -> Result<Vec<u8>, SstableError> {
         let length = usize::try_from(extent.bytes).ok().filter(|_| extent.end() <= self.bytes);
-        Ok(vec![0; length.ok_or_else(|| self.damaged(extent.offset, tokens, Why::Truncated))?])
+        Ok(vec![0; length.ok_or_else(|| self.damaged(extent.offset, tokens, DamageKind::Truncated))?])
     }
 
     /// Unpacks a run that was read from `offset`.
-    pub fn open_run(&self, offset: u64, stored: Bytes) -> Result<Bytes, Why> {
+    pub fn open_run(&self, offset: u64, stored: Bytes) -> Result<Bytes, DamageKind> {
         open_run(&self.seed, offset, stored)
     }
 
@@ -158,7 +164,8 @@ impl ComponentReader {
                 }
             }
         }
-        let stored = ahead.stored_of(extent).ok_or_else(|| self.damaged(extent.offset, tokens, Why::Truncated))?;
+        let stored =
+            ahead.stored_of(extent).ok_or_else(|| self.damaged(extent.offset, tokens, DamageKind::Truncated))?;
         self.open_run(extent.offset, stored).map_err(|why| self.damaged(extent.offset, tokens, why))
     }
 
@@ -167,7 +174,7 @@ impl ComponentReader {
         let mut stored = self.buffer_for(extent, tokens)?;
         match self.file.read_cached_at(&mut stored, extent.offset)? {
             Some(read) if read == stored.len() => {}
-            Some(_) => return Err(self.damaged(extent.offset, tokens, Why::Truncated)),
+            Some(_) => return Err(self.damaged(extent.offset, tokens, DamageKind::Truncated)),
             None => return Err(SstableError::WouldWait),
         }
         self.open_run(extent.offset, stored.into()).map_err(|why| self.damaged(extent.offset, tokens, why))
@@ -188,7 +195,7 @@ impl ComponentReader {
         if (checksum.finish(), offset) == (expected.crc, expected.bytes) {
             Ok(())
         } else {
-            Err(self.damaged(0, self.tokens, Why::Checksum))
+            Err(self.damaged(0, self.tokens, DamageKind::Checksum))
         }
     }
 

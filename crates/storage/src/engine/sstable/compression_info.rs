@@ -4,7 +4,7 @@
 use super::{
     Compression,
     codec::Codec,
-    error::Why,
+    error::DamageKind,
     frame::{Extent, FILE_HEADER_BYTES, FRAME_HEADER_BYTES},
 };
 use crate::cursor::Cursor;
@@ -51,33 +51,33 @@ pub(super) struct BlockPlaces<'a> {
 }
 
 impl<'a> BlockPlaces<'a> {
-    pub fn new(bytes: &'a [u8]) -> Result<Self, Why> {
+    pub fn new(bytes: &'a [u8]) -> Result<Self, DamageKind> {
         let mut fields = Cursor::new(bytes);
         Codec::of_number(fields.u8()?)?;
         let left = fields.u64()?;
         if left == 0 {
-            Err(Why::Contradiction)
+            Err(DamageKind::Contradiction)
         } else {
             Ok(BlockPlaces { fields, left, end: FILE_HEADER_BYTES as u64, plain_bytes: 0 })
         }
     }
 
-    fn read(&mut self) -> Result<Option<BlockPlace>, Why> {
+    fn read(&mut self) -> Result<Option<BlockPlace>, DamageKind> {
         if self.left == 0 {
-            return if self.fields.is_at_end() { Ok(None) } else { Err(Why::LeftOver) };
+            return if self.fields.is_at_end() { Ok(None) } else { Err(DamageKind::LeftOver) };
         }
         let extent = Extent { offset: self.end, bytes: self.fields.varint()? };
         let end = extent.offset.checked_add(extent.bytes).filter(|_| extent.bytes > FRAME_HEADER_BYTES as u64);
-        self.end = end.ok_or(Why::Contradiction)?;
+        self.end = end.ok_or(DamageKind::Contradiction)?;
         self.left -= 1;
         let plain_bytes = self.fields.varint()?;
-        self.plain_bytes = self.plain_bytes.checked_add(plain_bytes).ok_or(Why::Contradiction)?;
+        self.plain_bytes = self.plain_bytes.checked_add(plain_bytes).ok_or(DamageKind::Contradiction)?;
         Ok(Some(BlockPlace { extent, plain_bytes }))
     }
 }
 
 impl Iterator for BlockPlaces<'_> {
-    type Item = Result<BlockPlace, Why>;
+    type Item = Result<BlockPlace, DamageKind>;
 
     fn next(&mut self) -> Option<Self::Item> {
         let place = self.read();
@@ -130,6 +130,6 @@ mod tests {
         }
         let encoded = builder.finish(Compression::Lz4);
         let read: Vec<_> = BlockPlaces::new(&encoded).unwrap().collect();
-        assert!(matches!(read[..], [Ok(_), Err(Why::Contradiction)]), "{read:?}");
+        assert!(matches!(read[..], [Ok(_), Err(DamageKind::Contradiction)]), "{read:?}");
     }
 }

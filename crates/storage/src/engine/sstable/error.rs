@@ -19,7 +19,7 @@ pub enum SstableError {
     /// The bytes differ from those that were written. The table's data for `tokens` is *unknown*, not absent; other
     /// tokens can still be read. `block` is the offset in the component's file.
     #[error("{component} of sstable {file} is damaged at byte {block} ({why}); its tokens {tokens} are unknown")]
-    Damaged { file: FileId, component: Component, block: u64, tokens: TokenSpan, why: Why },
+    Damaged { file: FileId, component: Component, block: u64, tokens: TokenSpan, why: DamageKind },
     /// A later version of Kula wrote this table. Nothing is damaged.
     #[error("sstable {file} has format version {version}, this program reads up to {}", super::FORMAT_VERSION)]
     TooNew { file: FileId, version: u16 },
@@ -36,7 +36,7 @@ pub enum SstableError {
 
 /// The kind of damage.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum Why {
+pub enum DamageKind {
     #[error("the checksum does not match")]
     Checksum,
     #[error("the disk cannot read it")]
@@ -69,9 +69,9 @@ pub enum Why {
     Entry,
 }
 
-impl From<Truncated> for Why {
+impl From<Truncated> for DamageKind {
     fn from(Truncated: Truncated) -> Self {
-        Why::Truncated
+        DamageKind::Truncated
     }
 }
 

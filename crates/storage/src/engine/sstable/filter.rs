@@ -1,7 +1,7 @@
 //! The filter tells which partition keys a table certainly does not have.
 #![doc = include_str!("../../../../../docs/format/sstable-filter.md")]
 
-use super::{error::Why, limits::FILTER_PART_KEYS};
+use super::{error::DamageKind, limits::FILTER_PART_KEYS};
 use crate::cursor::Cursor;
 use bytes::Bytes;
 use kula_types::Token;
@@ -83,10 +83,10 @@ struct Fuse {
 
 impl Filter {
     /// Appends the next part.
-    pub fn push(&mut self, bytes: &Bytes) -> Result<(), Why> {
+    pub fn push(&mut self, bytes: &Bytes) -> Result<(), DamageKind> {
         let part = Part::parse(bytes)?;
         if self.parts.last().is_some_and(|before| before.last >= part.last) {
-            return Err(Why::Order);
+            return Err(DamageKind::Order);
         }
         self.parts.push(part);
         Ok(())
@@ -109,19 +109,19 @@ impl Filter {
 }
 
 impl Part {
-    fn parse(bytes: &Bytes) -> Result<Self, Why> {
+    fn parse(bytes: &Bytes) -> Result<Self, DamageKind> {
         let mut fields = Cursor::new(bytes);
         let last = Token::from_ordered_bytes(fields.array()?);
         let fuse = match fields.u8()? {
             KIND_ALL if fields.is_at_end() => None,
-            KIND_ALL => return Err(Why::LeftOver),
+            KIND_ALL => return Err(DamageKind::LeftOver),
             KIND_FUSE8 => {
                 let (seed, segment_length, segment_count_length) = (fields.u64()?, fields.u32()?, fields.u32()?);
                 let fingerprints = bytes.slice(fields.position()..);
                 let fuse = Fuse { seed, segment_length, segment_count_length, fingerprints };
                 Some(fuse.checked()?)
             }
-            _ => return Err(Why::Unsupported),
+            _ => return Err(DamageKind::Unsupported),
         };
         Ok(Part { last, fuse })
     }
@@ -129,13 +129,13 @@ impl Part {
 
 impl Fuse {
     /// Checks that the three positions of any hash are within the fingerprints.
-    fn checked(self) -> Result<Self, Why> {
+    fn checked(self) -> Result<Self, DamageKind> {
         let (segment, count) = (self.segment_length, self.segment_count_length);
         let sane =
             segment.is_power_of_two() && segment <= SEGMENT_LENGTH_MAX && count > 0 && count.is_multiple_of(segment);
         let fits = self.fingerprints.len() <= FINGERPRINTS_MAX
             && u64::from(count) + 2 * u64::from(segment) == self.fingerprints.len() as u64;
-        if sane && fits { Ok(self) } else { Err(Why::Contradiction) }
+        if sane && fits { Ok(self) } else { Err(DamageKind::Contradiction) }
     }
 
     fn may_contain(&self, key: u64) -> bool {

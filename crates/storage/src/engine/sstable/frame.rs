@@ -4,7 +4,7 @@
 use super::{
     Compression,
     codec::{Codec, Packer},
-    error::Why,
+    error::DamageKind,
     limits::{FRAME_PLAIN_BYTES_MAX, FRAME_RATIO_MAX},
     name::{Component, FileId},
 };
@@ -77,23 +77,23 @@ impl Seed {
         header
     }
 
-    pub fn check_file_header(&self, header: &[u8]) -> Result<FileHeader, Why> {
+    pub fn check_file_header(&self, header: &[u8]) -> Result<FileHeader, DamageKind> {
         let mut fields = Cursor::new(header);
         if fields.array()? != MAGIC {
-            return Err(Why::Magic);
+            return Err(DamageKind::Magic);
         }
         let (component, reserved, version) = (fields.u8()?, fields.u8()?, fields.u16()?);
         let (file, generation, zeros) = (fields.array::<16>()?, fields.u64()?, fields.array::<12>()?);
-        if fields.u32()? != crc32c(header.get(..44).ok_or(Why::Truncated)?) {
-            return Err(Why::Checksum);
+        if fields.u32()? != crc32c(header.get(..44).ok_or(DamageKind::Truncated)?) {
+            return Err(DamageKind::Checksum);
         }
         if (component, file, generation) != (self.component.number(), self.file.0, self.generation) {
-            return Err(Why::Misplaced);
+            return Err(DamageKind::Misplaced);
         }
         match version {
-            0 => Err(Why::Unsupported),
+            0 => Err(DamageKind::Unsupported),
             1..=FORMAT_VERSION if reserved == 0 && zeros == [0; 12] => Ok(FileHeader::Ours { version }),
-            1..=FORMAT_VERSION => Err(Why::Unsupported),
+            1..=FORMAT_VERSION => Err(DamageKind::Unsupported),
             version => Ok(FileHeader::TooNew { version }),
         }
     }
@@ -146,9 +146,9 @@ fn frame_length(bytes: &[u8]) -> u32 {
 /// Unpacks a run of frames that was read from `offset`. `stored` must be exactly the run.
 ///
 /// The checksum is verified before a length is used, and the bounds are checked before memory is allocated.
-pub(super) fn open_run(seed: &Seed, offset: u64, stored: Bytes) -> Result<Bytes, Why> {
+pub(super) fn open_run(seed: &Seed, offset: u64, stored: Bytes) -> Result<Bytes, DamageKind> {
     let (plain, end) = read_run(seed, offset, &stored, 0)?;
-    if end == stored.len() { Ok(plain) } else { Err(Why::LeftOver) }
+    if end == stored.len() { Ok(plain) } else { Err(DamageKind::LeftOver) }
 }
 
 /// Iterates over the successive runs in `stored`. Ends after the first error.
@@ -166,7 +166,7 @@ impl<'a> Runs<'a> {
 }
 
 impl Iterator for Runs<'_> {
-    type Item = Result<Bytes, Why>;
+    type Item = Result<Bytes, DamageKind>;
 
     fn next(&mut self) -> Option<Self::Item> {
         if self.at >= self.stored.len() {
@@ -180,8 +180,8 @@ impl Iterator for Runs<'_> {
 
 /// Unpacks the run at index `at` of `stored`, which was read from `offset`. Returns the plain bytes and the index of
 /// the run's end.
-pub(super) fn read_run(seed: &Seed, offset: u64, stored: &Bytes, at: usize) -> Result<(Bytes, usize), Why> {
-    let place = |at: usize| offset.checked_add(at as u64).ok_or(Why::Truncated);
+pub(super) fn read_run(seed: &Seed, offset: u64, stored: &Bytes, at: usize) -> Result<(Bytes, usize), DamageKind> {
+    let place = |at: usize| offset.checked_add(at as u64).ok_or(DamageKind::Truncated);
     let mut frame = open_frame(seed, place(at)?, stored, at)?;
     let first = frame.plain(stored)?;
     if !frame.more {
@@ -206,28 +206,28 @@ struct Frame {
 }
 
 /// Checks the frame at index `at` of `stored`, which is at `offset` of the file.
-fn open_frame(seed: &Seed, offset: u64, stored: &[u8], at: usize) -> Result<Frame, Why> {
-    let header = stored.get(at..).ok_or(Why::Truncated)?;
+fn open_frame(seed: &Seed, offset: u64, stored: &[u8], at: usize) -> Result<Frame, DamageKind> {
+    let header = stored.get(at..).ok_or(DamageKind::Truncated)?;
     let mut fields = Cursor::new(header);
     let (crc, stored_bytes, plain_bytes) = (fields.u32()?, fields.u32()?, fields.u32()?);
     let (codec, flags, reserved) = (fields.u8()?, fields.u8()?, fields.u16()?);
-    let body = usize::try_from(stored_bytes).map_err(|_| Why::Truncated)?;
+    let body = usize::try_from(stored_bytes).map_err(|_| DamageKind::Truncated)?;
     fields.take(body)?;
     let end = at + fields.position();
     if crc != seed.checksum(offset, &stored[at + 4..end]) {
-        return Err(Why::Checksum);
+        return Err(DamageKind::Checksum);
     }
     let codec = Codec::of_number(codec)?;
     if flags & !FLAG_MORE != 0 || reserved != 0 {
-        return Err(Why::Unsupported);
+        return Err(DamageKind::Unsupported);
     }
-    let plain = usize::try_from(plain_bytes).map_err(|_| Why::Truncated)?;
+    let plain = usize::try_from(plain_bytes).map_err(|_| DamageKind::Truncated)?;
     let honest = match codec {
         Codec::Raw => plain == body,
         Codec::Lz4 | Codec::Zstd => plain <= body.saturating_mul(FRAME_RATIO_MAX),
     };
     if !honest || plain > FRAME_PLAIN_BYTES_MAX {
-        return Err(Why::Bomb { stored: stored_bytes.into(), plain: plain_bytes.into() });
+        return Err(DamageKind::Bomb { stored: stored_bytes.into(), plain: plain_bytes.into() });
     }
     Ok(Frame { codec, body: at + FRAME_HEADER_BYTES, end, plain_bytes: plain, more: flags & FLAG_MORE != 0 })
 }
@@ -239,7 +239,7 @@ pub(super) fn is_frame(seed: &Seed, offset: u64, stored: &[u8]) -> bool {
 
 impl Frame {
     /// The plain bytes. For an uncompressed frame they are a slice of `stored`.
-    fn plain(&self, stored: &Bytes) -> Result<Bytes, Why> {
+    fn plain(&self, stored: &Bytes) -> Result<Bytes, DamageKind> {
         self.codec.unpack(stored.slice(self.body..self.end), self.plain_bytes)
     }
 }
@@ -254,14 +254,14 @@ pub(super) struct Claim {
 
 impl Claim {
     /// Reads a frame's header, whose checksum is not verified. Fails if no writer makes such a frame.
-    pub fn read(header: &[u8]) -> Result<Self, Why> {
+    pub fn read(header: &[u8]) -> Result<Self, DamageKind> {
         let mut fields = Cursor::new(header);
         let (_crc, stored_bytes, plain_bytes) = (fields.u32()?, fields.u32()?, fields.u32()?);
         Codec::of_number(fields.u8()?)?;
         let (flags, reserved) = (fields.u8()?, fields.u16()?);
         let lengths = [stored_bytes, plain_bytes].map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
         if flags & !FLAG_MORE != 0 || reserved != 0 || lengths.iter().any(|bytes| *bytes > FRAME_PLAIN_BYTES_MAX) {
-            return Err(Why::Unsupported);
+            return Err(DamageKind::Unsupported);
         }
         Ok(Claim { bytes: FRAME_HEADER_BYTES + lengths[0], more: flags & FLAG_MORE != 0 })
     }
@@ -300,7 +300,7 @@ mod tests {
             prop_assert!(open_run(&seed(), offset, Bytes::from(flipped)).is_err());
             prop_assert!(open_run(&seed(), offset + 1, run.clone()).is_err());
             for other in [Seed::new(FileId([8; 16]), 3, Component::Data), Seed::new(FileId([7; 16]), 4, Component::Data), Seed::new(FileId([7; 16]), 3, Component::Index)] {
-                prop_assert_eq!(open_run(&other, offset, run.clone()), Err(Why::Checksum));
+                prop_assert_eq!(open_run(&other, offset, run.clone()), Err(DamageKind::Checksum));
             }
         }
 
@@ -315,7 +315,7 @@ mod tests {
             run[14..16].fill(0);
             let crc = seed().checksum(offset, &run[4..]);
             run[..4].copy_from_slice(&crc.to_le_bytes());
-            prop_assert_ne!(open_run(&seed(), offset, Bytes::from(run)), Err(Why::Checksum));
+            prop_assert_ne!(open_run(&seed(), offset, Bytes::from(run)), Err(DamageKind::Checksum));
         }
     }
 
@@ -352,7 +352,7 @@ mod tests {
             run[12] = codec.number();
             let crc = seed().checksum(0, &run[4..]);
             run[..4].copy_from_slice(&crc.to_le_bytes());
-            assert!(matches!(open_run(&seed(), 0, Bytes::from(run)), Err(Why::Bomb { .. })), "{claim}");
+            assert!(matches!(open_run(&seed(), 0, Bytes::from(run)), Err(DamageKind::Bomb { .. })), "{claim}");
         }
     }
 
@@ -361,10 +361,10 @@ mod tests {
         let header = seed().file_header(FORMAT_VERSION);
         assert!(matches!(seed().check_file_header(&header), Ok(FileHeader::Ours { version: FORMAT_VERSION })));
         let other = Seed::new(FileId([7; 16]), 4, Component::Data);
-        assert!(matches!(other.check_file_header(&header), Err(Why::Misplaced)));
+        assert!(matches!(other.check_file_header(&header), Err(DamageKind::Misplaced)));
         let mut newer = header;
         newer[6] = 3;
-        assert!(matches!(seed().check_file_header(&newer), Err(Why::Checksum)));
+        assert!(matches!(seed().check_file_header(&newer), Err(DamageKind::Checksum)));
         let crc = crc32c(&newer[..44]);
         newer[44..].copy_from_slice(&crc.to_le_bytes());
         assert!(matches!(seed().check_file_header(&newer), Ok(FileHeader::TooNew { version: 3 })));

@@ -4,7 +4,7 @@
 #![doc = include_str!("../../../../../docs/format/sstable-summary.md")]
 
 use super::{
-    error::{TokenSpan, Why},
+    error::{DamageKind, TokenSpan},
     frame::Extent,
     limits::INDEX_RESTART_ENTRIES,
     position::{highest_token_below, lowest_token},
@@ -94,18 +94,18 @@ pub(super) struct IndexBlock {
 }
 
 impl IndexBlock {
-    pub fn parse(bytes: Bytes) -> Result<Self, Why> {
+    pub fn parse(bytes: Bytes) -> Result<Self, DamageKind> {
         let mut head = Cursor::new(&bytes);
         let (base, end) = (head.u64()?, head.u64()?);
-        let tail = bytes.len().checked_sub(4).filter(|tail| *tail >= HEAD_BYTES).ok_or(Why::Truncated)?;
-        let restarts = Cursor::starting(&bytes, tail).u32().map(usize::try_from)?.map_err(|_| Why::Truncated)?;
+        let tail = bytes.len().checked_sub(4).filter(|tail| *tail >= HEAD_BYTES).ok_or(DamageKind::Truncated)?;
+        let restarts = Cursor::starting(&bytes, tail).u32().map(usize::try_from)?.map_err(|_| DamageKind::Truncated)?;
         let entries_end = restarts
             .checked_mul(4)
             .and_then(|bytes| tail.checked_sub(bytes))
             .filter(|entries_end| *entries_end > HEAD_BYTES)
-            .ok_or(Why::Truncated)?;
+            .ok_or(DamageKind::Truncated)?;
         if restarts == 0 || base >= end {
-            return Err(Why::Contradiction);
+            return Err(DamageKind::Contradiction);
         }
         Ok(IndexBlock { bytes, base, end, entries_end, restarts })
     }
@@ -121,9 +121,9 @@ impl IndexBlock {
 
     /// Checks that each restart is the offset of an entry without a shared prefix, in ascending order, beginning with
     /// the first entry. Otherwise a seek, which uses the restarts, could find other entries than a walk.
-    pub fn check_restarts(&self) -> Result<(), Why> {
+    pub fn check_restarts(&self) -> Result<(), DamageKind> {
         if self.restart(0)? != HEAD_BYTES {
-            return Err(Why::Contradiction);
+            return Err(DamageKind::Contradiction);
         }
         let mut fields = Cursor::starting(&self.bytes[..self.entries_end], HEAD_BYTES);
         let mut met = 0;
@@ -134,25 +134,25 @@ impl IndexBlock {
             fields.varint()?;
             if met < self.restarts && self.restart(met)? == begin {
                 if shared != 0 {
-                    return Err(Why::Contradiction);
+                    return Err(DamageKind::Contradiction);
                 }
                 met += 1;
             }
         }
-        if met == self.restarts { Ok(()) } else { Err(Why::Contradiction) }
+        if met == self.restarts { Ok(()) } else { Err(DamageKind::Contradiction) }
     }
 
-    fn restart(&self, number: usize) -> Result<usize, Why> {
+    fn restart(&self, number: usize) -> Result<usize, DamageKind> {
         let at = self.entries_end + 4 * number;
-        let place = usize::try_from(Cursor::starting(&self.bytes, at).u32()?).map_err(|_| Why::Truncated)?;
-        place.checked_add(HEAD_BYTES).filter(|at| *at < self.entries_end).ok_or(Why::Contradiction)
+        let place = usize::try_from(Cursor::starting(&self.bytes, at).u32()?).map_err(|_| DamageKind::Truncated)?;
+        place.checked_add(HEAD_BYTES).filter(|at| *at < self.entries_end).ok_or(DamageKind::Contradiction)
     }
 
     /// The separator at a restart, which is stored without a shared prefix.
-    fn restart_separator(&self, number: usize) -> Result<&[u8], Why> {
+    fn restart_separator(&self, number: usize) -> Result<&[u8], DamageKind> {
         let mut fields = Cursor::starting(&self.bytes[..self.entries_end], self.restart(number)?);
         if fields.varint()? != 0 {
-            return Err(Why::Contradiction);
+            return Err(DamageKind::Contradiction);
         }
         let length = fields.length()?;
         Ok(fields.take(length)?)
@@ -178,22 +178,22 @@ struct Entry {
 
 impl IndexCursor {
     /// Starts at the first entry.
-    pub fn first(block: IndexBlock) -> Result<Self, Why> {
+    pub fn first(block: IndexBlock) -> Result<Self, DamageKind> {
         IndexCursor::at_restart(block, 0)
     }
 
     /// Starts at the last entry whose separator is at or below `target`, or at the first entry if there is none.
-    pub fn seek(block: IndexBlock, target: &[u8]) -> Result<Self, Why> {
+    pub fn seek(block: IndexBlock, target: &[u8]) -> Result<Self, DamageKind> {
         IndexCursor::last_where(block, |separator| separator <= target)
     }
 
     /// Starts at the last entry whose separator is below `target`, or at the first entry if there is none.
-    pub fn seek_below(block: IndexBlock, target: &[u8]) -> Result<Self, Why> {
+    pub fn seek_below(block: IndexBlock, target: &[u8]) -> Result<Self, DamageKind> {
         IndexCursor::last_where(block, |separator| separator < target)
     }
 
     /// `is_before` holds for the separators up to some entry.
-    fn last_where(block: IndexBlock, is_before: impl Fn(&[u8]) -> bool) -> Result<Self, Why> {
+    fn last_where(block: IndexBlock, is_before: impl Fn(&[u8]) -> bool) -> Result<Self, DamageKind> {
         let (mut low, mut high) = (0, block.restarts);
         // Invariant: `is_before` holds for the restarts before `low`, and for none from `high` on.
         while low < high {
@@ -207,18 +207,18 @@ impl IndexCursor {
         Ok(cursor)
     }
 
-    fn at_restart(block: IndexBlock, number: usize) -> Result<Self, Why> {
+    fn at_restart(block: IndexBlock, number: usize) -> Result<Self, DamageKind> {
         let at = block.restart(number)?;
         let mut cursor = IndexCursor { block, at, current: Entry::default(), next: None, spare: Vec::new() };
         cursor.next = cursor.read()?;
         if number == 0 && cursor.next.as_ref().is_some_and(|entry| entry.offset != cursor.block.base) {
-            return Err(Why::Contradiction);
+            return Err(DamageKind::Contradiction);
         }
-        if cursor.advance()? { Ok(cursor) } else { Err(Why::Contradiction) }
+        if cursor.advance()? { Ok(cursor) } else { Err(DamageKind::Contradiction) }
     }
 
     /// Moves to the next entry. Returns false, without moving, if there is none.
-    pub fn advance(&mut self) -> Result<bool, Why> {
+    pub fn advance(&mut self) -> Result<bool, DamageKind> {
         let Some(next) = self.next.take() else { return Ok(false) };
         let before = std::mem::replace(&mut self.current, next);
         self.spare = before.separator;
@@ -226,37 +226,37 @@ impl IndexCursor {
         if let Some(next) = &self.next
             && (next.separator <= self.current.separator || next.offset <= self.current.offset)
         {
-            return Err(Why::Order);
+            return Err(DamageKind::Order);
         }
         Ok(true)
     }
 
     /// Reads the entry at `at`, whose separator shares a prefix with the one before.
-    fn read(&mut self) -> Result<Option<Entry>, Why> {
+    fn read(&mut self) -> Result<Option<Entry>, DamageKind> {
         if self.at == self.block.entries_end {
             return Ok(None);
         }
         let mut fields = Cursor::starting(&self.block.bytes[..self.block.entries_end], self.at);
         let (shared, unshared) = (fields.length()?, fields.length()?);
         let suffix = fields.take(unshared)?;
-        let prefix = self.current.separator.get(..shared).ok_or(Why::Truncated)?;
+        let prefix = self.current.separator.get(..shared).ok_or(DamageKind::Truncated)?;
         if shared + unshared > SEPARATOR_BYTES_MAX {
-            return Err(Why::Truncated);
+            return Err(DamageKind::Truncated);
         }
         let mut separator = std::mem::take(&mut self.spare);
         separator.clear();
         separator.extend_from_slice(prefix);
         separator.extend_from_slice(suffix);
-        let offset = self.block.base.checked_add(fields.varint()?).ok_or(Why::Contradiction)?;
+        let offset = self.block.base.checked_add(fields.varint()?).ok_or(DamageKind::Contradiction)?;
         if offset >= self.block.end {
-            return Err(Why::Contradiction);
+            return Err(DamageKind::Contradiction);
         }
         self.at = fields.position();
         Ok(Some(Entry { separator, offset }))
     }
 
     /// Moves to the entry before. Returns false, without moving, if there is none.
-    pub fn retreat(&mut self) -> Result<bool, Why> {
+    pub fn retreat(&mut self) -> Result<bool, DamageKind> {
         if self.current.offset == self.block.base {
             return Ok(false);
         }
@@ -367,7 +367,7 @@ mod tests {
         #[test]
         fn any_bytes_do_not_panic(bytes in vec(any::<u8>(), 0..120), target in vec(any::<u8>(), 0..6)) {
             if let Ok(block) = IndexBlock::parse(Bytes::from(bytes)) {
-                let walks = || -> Result<(), Why> {
+                let walks = || -> Result<(), DamageKind> {
                     let mut cursor = IndexCursor::first(block.clone())?;
                     while cursor.advance()? {}
                     block.check_restarts()

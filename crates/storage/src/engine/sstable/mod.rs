@@ -35,7 +35,7 @@ mod walk;
 mod writer;
 
 pub use cache::{BlockCache, CacheStatistics, Caching};
-pub use error::{SstableError, TokenSpan, Why};
+pub use error::{DamageKind, SstableError, TokenSpan};
 pub use frame::FORMAT_VERSION;
 pub use kula_types::Compression;
 pub use name::{Component, FileId};

@@ -1,7 +1,7 @@
 //! Range deletes between memory, where a partition has them in one list, and segments, each of which has those over its
 //! own rows.
 
-use super::error::Why;
+use super::error::DamageKind;
 use bytes::Bytes;
 use kula_lattice::{Partition, RangeFloors, Row};
 use kula_types::{ClusteringKey, Key};
@@ -109,10 +109,10 @@ impl OpenRanges {
 }
 
 /// Checks the range floors of a segment: there are some, and none reaches into the next segment.
-pub(super) fn check(ranges: &RangeFloors, continues: bool) -> Result<(), Why> {
+pub(super) fn check(ranges: &RangeFloors, continues: bool) -> Result<(), DamageKind> {
     match ranges.iter().last() {
-        None => Err(Why::Contradiction),
-        Some((_, Some(_))) if continues => Err(Why::Contradiction),
+        None => Err(DamageKind::Contradiction),
+        Some((_, Some(_))) if continues => Err(DamageKind::Contradiction),
         Some(_) => Ok(()),
     }
 }

@@ -12,7 +12,7 @@ use super::{
     block::{Block, Rows, Segment},
     cache::{BlockCache, CacheShare},
     component::ComponentReader,
-    error::{SstableError, TokenSpan, Why},
+    error::{DamageKind, SstableError, TokenSpan},
     filter::Filter,
     frame::{Extent, FILE_HEADER_BYTES},
     index::IndexBlock,
@@ -65,7 +65,7 @@ impl Top {
         let block = file.read_index(extent, file.tokens)?;
         let header = FILE_HEADER_BYTES as u64;
         if block.covers() != (Extent { offset: header, bytes: index_end.saturating_sub(header) }) {
-            return Err(file.damaged(extent.offset, file.tokens, Why::Contradiction));
+            return Err(file.damaged(extent.offset, file.tokens, DamageKind::Contradiction));
         }
         Ok(Top { block, component: file.component, offset: extent.offset })
     }
@@ -194,7 +194,7 @@ impl Sstable {
         let Some(segment) = segment.map_err(|why| walk.damaged(why))? else { return Ok(None) };
         if !segment.start {
             // The seek finds the block that would have the header, so a partition that began earlier is out of order.
-            return Err(walk.damaged(Why::Order));
+            return Err(walk.damaged(DamageKind::Order));
         }
         let mut partition = read_header(&block, &segment).map_err(|why| walk.damaged(why))?;
         if limit.is_reverse && segment.continues {
@@ -236,7 +236,7 @@ impl Sstable {
             more = take_continued(&block, key, slice, &mut partition.ranges, &mut rows)
                 .map_err(|why| walk.damaged(why))?;
         }
-        partition.rows = SortedMap::from_sorted(rows).ok_or_else(|| walk.damaged(Why::Order))?;
+        partition.rows = SortedMap::from_sorted(rows).ok_or_else(|| walk.damaged(DamageKind::Order))?;
         partition.ranges = partition.ranges.clip(&covers);
         Ok(Some(SlicePage { partition, covers }))
     }
@@ -261,7 +261,7 @@ impl Sstable {
             let block = walk.block()?;
             let damaged = |why| walk.damaged(why);
             let segment = Block::parse(&block).and_then(|block| block.find(key.token, key.key.as_bytes()));
-            let segment = segment.map_err(damaged)?.ok_or_else(|| damaged(Why::Order))?;
+            let segment = segment.map_err(damaged)?.ok_or_else(|| damaged(DamageKind::Order))?;
             let ranges = read_header(&block, &segment).map_err(damaged)?.ranges;
             let mut rows = Vec::new();
             take_rows(&block, &segment, slice, &mut rows).map_err(damaged)?;
@@ -285,7 +285,7 @@ impl Sstable {
         }
         let rows = blocks.into_iter().rev().flatten().collect();
         partition.rows =
-            SortedMap::from_sorted(rows).ok_or_else(|| self.data.damaged(0, self.data.tokens, Why::Order))?;
+            SortedMap::from_sorted(rows).ok_or_else(|| self.data.damaged(0, self.data.tokens, DamageKind::Order))?;
         partition.ranges = partition.ranges.clip(&covers);
         Ok(SlicePage { partition, covers })
     }
@@ -313,18 +313,18 @@ fn start_of(rows: &[(ClusteringKey, Row)], ranges: &RangeFloors) -> Option<Clust
 }
 
 /// Reads what a segment has of its partition beside rows.
-pub(super) fn read_header(block: &Bytes, segment: &Segment) -> Result<Partition, Why> {
+pub(super) fn read_header(block: &Bytes, segment: &Segment) -> Result<Partition, DamageKind> {
     let part = |place| {
         let bytes = own(block, place);
         let mut input = codec::Input::new(&bytes);
-        let partition = codec::decode_partition(&mut input).map_err(|_| Why::Entry)?;
-        input.finish().map_err(|_| Why::Entry)?;
-        if partition.rows.is_empty() { Ok(partition) } else { Err(Why::Contradiction) }
+        let partition = codec::decode_partition(&mut input).map_err(|_| DamageKind::Entry)?;
+        input.finish().map_err(|_| DamageKind::Entry)?;
+        if partition.rows.is_empty() { Ok(partition) } else { Err(DamageKind::Contradiction) }
     };
     let mut partition = segment.header.clone().map_or(Ok(Partition::default()), part)?;
     if let Some(place) = segment.ranges.clone() {
         let Partition { floor: None, statics: None, ranges, rows: _ } = part(place)? else {
-            return Err(Why::Contradiction);
+            return Err(DamageKind::Contradiction);
         };
         ranges::check(&ranges, segment.continues)?;
         partition.ranges.join(ranges);
@@ -338,7 +338,7 @@ fn take_rows(
     segment: &Segment,
     slice: &Slice,
     rows: &mut Vec<(ClusteringKey, Row)>,
-) -> Result<bool, Why> {
+) -> Result<bool, DamageKind> {
     let (mut taken, mut past_end) = (None::<Range<usize>>, false);
     for row in segment.rows() {
         let row = row?;
@@ -364,23 +364,23 @@ fn take_continued(
     slice: &Slice,
     ranges: &mut RangeFloors,
     rows: &mut Vec<(ClusteringKey, Row)>,
-) -> Result<bool, Why> {
+) -> Result<bool, DamageKind> {
     let segment = Block::parse(block)?.segment(0)?;
     if (segment.token, segment.key, segment.start) != (key.token, key.key.as_bytes(), false) {
-        return Err(Why::Order);
+        return Err(DamageKind::Order);
     }
     ranges.join(read_header(block, &segment)?.ranges);
     take_rows(block, &segment, slice, rows)
 }
 
 /// Decodes successive rows. Their keys and values are slices of `bytes`.
-pub(super) fn decode_rows(bytes: &Bytes, rows: &mut Vec<(ClusteringKey, Row)>) -> Result<(), Why> {
+pub(super) fn decode_rows(bytes: &Bytes, rows: &mut Vec<(ClusteringKey, Row)>) -> Result<(), DamageKind> {
     for place in Rows::of(bytes) {
         let place = place?;
         let encoded = bytes.slice(place.row);
         let mut input = codec::Input::new(&encoded);
-        let row = codec::decode_row(&mut input).map_err(|_| Why::Entry)?;
-        input.finish().map_err(|_| Why::Entry)?;
+        let row = codec::decode_row(&mut input).map_err(|_| DamageKind::Entry)?;
+        input.finish().map_err(|_| DamageKind::Entry)?;
         rows.push((ClusteringKey(bytes.slice(place.clustering_place)), row));
     }
     Ok(())
@@ -411,7 +411,7 @@ fn own(block: &Bytes, part: Range<usize>) -> Bytes {
 }
 
 impl Sstable {
-    pub(super) fn top_damaged(&self, why: Why) -> SstableError {
+    pub(super) fn top_damaged(&self, why: DamageKind) -> SstableError {
         let Top { component, offset, .. } = self.top;
         SstableError::Damaged { file: self.meta.file, component, block: offset, tokens: self.index.tokens, why }
     }
@@ -444,7 +444,7 @@ impl Sstable {
         let block = IndexBlock::parse(bytes).map_err(|why| self.index.damaged(extent.offset, tokens, why))?;
         let data = Extent { offset: FILE_HEADER_BYTES as u64, bytes: self.meta.data_bytes - FILE_HEADER_BYTES as u64 };
         if block.covers().offset < data.offset || block.covers().end() > data.end() {
-            return Err(self.index.damaged(extent.offset, tokens, Why::Contradiction));
+            return Err(self.index.damaged(extent.offset, tokens, DamageKind::Contradiction));
         }
         Ok(block)
     }
@@ -471,11 +471,11 @@ impl Sstable {
 fn read_statistics(file: &ComponentReader, meta: &SstableMeta) -> Result<Statistics, SstableError> {
     let damaged = |why| file.damaged(0, file.tokens, why);
     if file.bytes > STATISTICS_BYTES_MAX {
-        return Err(damaged(Why::FileLength { expected: STATISTICS_BYTES_MAX, actual: file.bytes }));
+        return Err(damaged(DamageKind::FileLength { expected: STATISTICS_BYTES_MAX, actual: file.bytes }));
     }
     let whole = Bytes::from(file.raw(Extent { offset: 0, bytes: file.bytes }, file.tokens)?);
     if crc32c(&whole) != meta.statistics_crc {
-        return Err(damaged(Why::Checksum));
+        return Err(damaged(DamageKind::Checksum));
     }
     let plain = file.open_run(FILE_HEADER_BYTES as u64, whole.slice(FILE_HEADER_BYTES..)).map_err(damaged)?;
     let statistics = Statistics::decode(file.version, &plain).map_err(damaged)?;
@@ -485,7 +485,7 @@ fn read_statistics(file: &ComponentReader, meta: &SstableMeta) -> Result<Statist
         // A merge may have used up the table's beginning.
         && statistics.first.token <= meta.first
         && statistics.last.token == meta.last;
-    if agrees { Ok(statistics) } else { Err(damaged(Why::Contradiction)) }
+    if agrees { Ok(statistics) } else { Err(damaged(DamageKind::Contradiction)) }
 }
 
 fn read_filter(file: &ComponentReader, statistics: &Statistics) -> Result<Filter, SstableError> {
@@ -496,7 +496,7 @@ fn read_filter(file: &ComponentReader, statistics: &Statistics) -> Result<Filter
         part.and_then(|part| filter.push(&part)).map_err(|why| file.damaged(body.offset, file.tokens, why))?;
     }
     if filter.last() != Some(statistics.last.token) {
-        return Err(file.damaged(body.offset, file.tokens, Why::Contradiction));
+        return Err(file.damaged(body.offset, file.tokens, DamageKind::Contradiction));
     }
     Ok(filter)
 }

@@ -5,7 +5,7 @@
 
 use super::{
     block::{Block, Segment},
-    error::{SstableError, TokenSpan, Why},
+    error::{DamageKind, SstableError, TokenSpan},
     frame::FILE_HEADER_BYTES,
     name::{Component, FileId},
     ranges::Taken,
@@ -43,7 +43,7 @@ pub struct Rebuild<'a> {
 /// A part of the data that cannot be read.
 struct Gap {
     offset: u64,
-    why: Why,
+    why: DamageKind,
     /// The lowest token that the part may have.
     first: Token,
 }
@@ -65,7 +65,7 @@ impl Rebuild<'_> {
         let begin = FILE_HEADER_BYTES as u64;
         let file = match self.disk.open(&Component::Data.file_name(self.prefix, damaged.file), Access::Read) {
             Err(error) if error.is_not_found() => {
-                let gap = Gap { offset: begin, why: Why::Missing, first: damaged.first };
+                let gap = Gap { offset: begin, why: DamageKind::Missing, first: damaged.first };
                 return Ok(Rebuilt {
                     table: None,
                     damage: unknown(gap, damaged.last).into_iter().collect(),
@@ -96,7 +96,7 @@ impl Rebuild<'_> {
         }
         let is_cut = sequence.end() < damaged.data_bytes;
         if is_cut {
-            let why = Why::FileLength { expected: damaged.data_bytes, actual: sequence.end() };
+            let why = DamageKind::FileLength { expected: damaged.data_bytes, actual: sequence.end() };
             let first = copy.last.as_ref().map_or(damaged.first, |key| key.token);
             gap.get_or_insert(Gap { offset: at, why, first });
         }
@@ -138,7 +138,7 @@ impl Copy<'_> {
         let mut partition = read_header(block, segment)?;
         let mut rows = Vec::new();
         decode_rows(&block.slice(segment.rows_place()), &mut rows)?;
-        partition.rows = SortedMap::from_sorted(rows).ok_or(Why::Order)?;
+        partition.rows = SortedMap::from_sorted(rows).ok_or(DamageKind::Order)?;
         let taken = Taken::of(&partition);
         let is_above = self.last.as_ref().is_none_or(|last| *last < here);
         let continues = self.last.as_ref() == Some(&here)
@@ -146,7 +146,7 @@ impl Copy<'_> {
         // After a gap a partition may go on whose beginning is lost.
         let is_in_order = if segment.start { is_above } else { continues || is_above && self.is_after_gap };
         if !is_in_order {
-            return Err(Why::Order.into());
+            return Err(DamageKind::Order.into());
         }
         let end = taken.map(|taken| taken.end);
         self.end = if is_above { end } else { end.or(self.end.take()) };

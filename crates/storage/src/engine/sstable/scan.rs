@@ -4,7 +4,7 @@ use super::{
     block::Block,
     cache::Caching,
     component::ReadAhead,
-    error::{SstableError, Why},
+    error::{DamageKind, SstableError},
     position::scan_start,
     reader::{Sstable, decode_rows, read_header},
     walk::Walk,
@@ -110,7 +110,7 @@ impl<'a> Scan<'a> {
                         };
                         self.enter(walk)?;
                     } else if self.open.is_some() {
-                        return Err(walk.damaged(Why::Truncated));
+                        return Err(walk.damaged(DamageKind::Truncated));
                     } else {
                         self.state = ScanState::After;
                     }
@@ -141,13 +141,13 @@ impl<'a> Scan<'a> {
         let here = (segment.token, segment.key);
         let mut open = match self.open.take() {
             Some(open) if (open.key.token, open.key.key.as_bytes()) == here && !segment.start => open,
-            Some(_) => return Err(damaged(Why::Order)),
+            Some(_) => return Err(damaged(DamageKind::Order)),
             None if is_before(here, &self.from) => return Ok(None),
             None if is_after(here, &self.limits.to) => {
                 self.state = ScanState::After;
                 return Ok(None);
             }
-            None if !segment.start => return Err(damaged(Why::Order)),
+            None if !segment.start => return Err(damaged(DamageKind::Order)),
             None => Open::new(DecoratedKey::new(segment.token, PartitionKey::copy_from(segment.key))),
         };
         open.partition.join(read_header(block, &segment).map_err(damaged)?);
@@ -158,7 +158,7 @@ impl<'a> Scan<'a> {
             return Ok(None);
         }
         let Open { key, mut partition, rows, .. } = open;
-        partition.rows = SortedMap::from_sorted(rows).ok_or_else(|| damaged(Why::Order))?;
+        partition.rows = SortedMap::from_sorted(rows).ok_or_else(|| damaged(DamageKind::Order))?;
         if segment.continues {
             self.open = Some(Open::new(key.clone()));
         }

@@ -1,7 +1,7 @@
 //! Reads the blocks of `Data.db` one after another without an index, in pieces, past damaged places.
 
 use super::{
-    error::{SstableError, Why},
+    error::{DamageKind, SstableError},
     frame::{Claim, Extent, FILE_HEADER_BYTES, FRAME_HEADER_BYTES, FileHeader, Seed, is_frame, open_run},
     limits::{FRAME_PLAIN_BYTES_MAX, FRAME_RATIO_MAX, READ_BYTES, SEARCH_BYTES_MAX, SECTOR_BYTES},
     name::Component,
@@ -28,13 +28,13 @@ pub(super) struct BlockSequence<'a> {
 
 /// Errors of reading a block.
 pub(super) enum Unread {
-    Damaged(Why),
+    Damaged(DamageKind),
     /// The disk failed otherwise than in a read of the bytes, so nothing is known about them.
     Failed(SstableError),
 }
 
-impl From<Why> for Unread {
-    fn from(why: Why) -> Self {
+impl From<DamageKind> for Unread {
+    fn from(why: DamageKind) -> Self {
         Unread::Damaged(why)
     }
 }
@@ -146,10 +146,10 @@ impl<'a> BlockSequence<'a> {
     /// Bytes of the file, which must lie within it.
     fn bytes(&mut self, extent: Extent) -> Result<Bytes, Unread> {
         if extent.end() > self.end {
-            return Err(Unread::Damaged(Why::Truncated));
+            return Err(Unread::Damaged(DamageKind::Truncated));
         }
         let found = self.readable_from(extent.offset, extent.bytes).map_err(Unread::Failed)?;
-        if found.len() as u64 == extent.bytes { Ok(found) } else { Err(Unread::Damaged(Why::Unreadable)) }
+        if found.len() as u64 == extent.bytes { Ok(found) } else { Err(Unread::Damaged(DamageKind::Unreadable)) }
     }
 
     /// At most `bytes` from `offset` on, which must lie within the file: those before the first that the disk cannot read.

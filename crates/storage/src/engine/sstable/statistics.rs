@@ -3,7 +3,7 @@
 
 use super::{
     super::siblings::Siblings,
-    error::{TokenSpan, Why},
+    error::{DamageKind, TokenSpan},
     frame::FILE_HEADER_BYTES,
     name::FileId,
 };
@@ -205,13 +205,13 @@ impl Statistics {
     }
 
     /// Reads the statistics of a table of this format version.
-    pub(super) fn decode(version: u16, bytes: &[u8]) -> Result<Self, Why> {
+    pub(super) fn decode(version: u16, bytes: &[u8]) -> Result<Self, DamageKind> {
         let mut fields = Cursor::new(bytes);
         let table = TableId(fields.array()?);
         let (partitioner, flags) = (fields.u8()?, fields.u8()?);
         let known_flags = FLAG_CAUSAL | FLAG_COUNTERS | FLAG_LOG | if version == 1 { 0 } else { FLAG_SIBLINGS };
         if partitioner != TOKENS_OF_64_BITS || flags & !known_flags != 0 {
-            return Err(Why::Unsupported);
+            return Err(DamageKind::Unsupported);
         }
         let (partitions, rows) = (fields.u64()?, fields.u64()?);
         let (cells, blocks, plain_bytes) = (fields.u64()?, fields.u64()?, fields.u64()?);
@@ -220,7 +220,7 @@ impl Statistics {
         let (first, last) = (partition_bound(&mut fields)?, partition_bound(&mut fields)?);
         let contents = match version {
             1 => None,
-            _ if fields.array()? != RESERVED => return Err(Why::Unsupported),
+            _ if fields.array()? != RESERVED => return Err(DamageKind::Unsupported),
             _ => Some(Box::new(Contents::decode(partitions, rows, flags & FLAG_SIBLINGS != 0, &mut fields)?)),
         };
         let [data, index, filter] =
@@ -234,7 +234,7 @@ impl Statistics {
             },
         };
         if !fields.is_at_end() {
-            return Err(Why::LeftOver);
+            return Err(DamageKind::LeftOver);
         }
         let header = FILE_HEADER_BYTES as u64;
         let has_top = match format {
@@ -244,7 +244,7 @@ impl Statistics {
         let bounds = first <= last && (partitions == 1) == (first == last);
         let counts = partitions > 0 && blocks > 0 && data.bytes > header;
         if !has_top || !bounds || !counts {
-            return Err(Why::Contradiction);
+            return Err(DamageKind::Contradiction);
         }
         let (has_causal, has_counters) = (flags & FLAG_CAUSAL != 0, flags & FLAG_COUNTERS != 0);
         Ok(Statistics {
@@ -285,7 +285,7 @@ impl Contents {
         self.partition_sizes.encode(out);
     }
 
-    fn decode(partitions: u64, rows: u64, has_siblings: bool, fields: &mut Cursor) -> Result<Self, Why> {
+    fn decode(partitions: u64, rows: u64, has_siblings: bool, fields: &mut Cursor) -> Result<Self, DamageKind> {
         let expiries = timestamp_span(fields)?;
         let [lasting_bodies, floor_count, stubs, dead_dots] =
             [fields.u64()?, fields.u64()?, fields.u64()?, fields.u64()?];
@@ -294,7 +294,7 @@ impl Contents {
         let clustering = if rows == 0 { None } else { Some(clustering_span(fields)?) };
         let partition_sizes = PartitionSizes::decode(fields)?;
         if partition_sizes.partitions() != Some(partitions) {
-            return Err(Why::Contradiction);
+            return Err(DamageKind::Contradiction);
         }
         Ok(Contents {
             expiries,
@@ -332,13 +332,13 @@ impl PartitionSizes {
         self.0.iter().for_each(|count| put_varint(*count, out));
     }
 
-    fn decode(fields: &mut Cursor) -> Result<Self, Why> {
+    fn decode(fields: &mut Cursor) -> Result<Self, DamageKind> {
         let count = fields.length()?;
         if count > SIZES_MAX {
-            return Err(Why::Truncated);
+            return Err(DamageKind::Truncated);
         }
         let sizes = (0..count).map(|_| fields.varint()).collect::<Result<Vec<_>, _>>()?;
-        if sizes.last() == Some(&0) { Err(Why::Contradiction) } else { Ok(PartitionSizes(sizes)) }
+        if sizes.last() == Some(&0) { Err(DamageKind::Contradiction) } else { Ok(PartitionSizes(sizes)) }
     }
 }
 
@@ -349,40 +349,44 @@ fn put_timestamp_span(span: Option<TimestampSpan>, out: &mut Vec<u8>) {
     out.extend_from_slice(&highest.to_le_bytes());
 }
 
-fn clustering_span(fields: &mut Cursor) -> Result<ClusteringSpan, Why> {
+fn clustering_span(fields: &mut Cursor) -> Result<ClusteringSpan, DamageKind> {
     let mut key = || {
         let length = fields.length()?;
-        if length > KEY_BYTES_MAX { Err(Why::Truncated) } else { Ok(ClusteringKey::copy_from(fields.take(length)?)) }
+        if length > KEY_BYTES_MAX {
+            Err(DamageKind::Truncated)
+        } else {
+            Ok(ClusteringKey::copy_from(fields.take(length)?))
+        }
     };
     let (lowest, highest) = (key()?, key()?);
-    if lowest <= highest { Ok(ClusteringSpan { lowest, highest }) } else { Err(Why::Contradiction) }
+    if lowest <= highest { Ok(ClusteringSpan { lowest, highest }) } else { Err(DamageKind::Contradiction) }
 }
 
-fn timestamp_span(fields: &mut Cursor) -> Result<Option<TimestampSpan>, Why> {
+fn timestamp_span(fields: &mut Cursor) -> Result<Option<TimestampSpan>, DamageKind> {
     let (lowest, highest) = (fields.i64()?, fields.i64()?);
     match (Timestamp::from_micros(lowest), Timestamp::from_micros(highest)) {
         (Err(_), Err(_)) => Ok(None),
         (Ok(lowest), Ok(highest)) if lowest <= highest => Ok(Some(TimestampSpan { lowest, highest })),
-        (Ok(_) | Err(_), Ok(_) | Err(_)) => Err(Why::Contradiction),
+        (Ok(_) | Err(_), Ok(_) | Err(_)) => Err(DamageKind::Contradiction),
     }
 }
 
-fn log_span(fields: &mut Cursor) -> Result<LogSpan, Why> {
+fn log_span(fields: &mut Cursor) -> Result<LogSpan, DamageKind> {
     let first = Position { segment: fields.u64()?, offset: fields.u32()? };
     let last = Position { segment: fields.u64()?, offset: fields.u32()? };
-    if first <= last { Ok(LogSpan { first, last }) } else { Err(Why::Contradiction) }
+    if first <= last { Ok(LogSpan { first, last }) } else { Err(DamageKind::Contradiction) }
 }
 
-fn partition_bound(fields: &mut Cursor) -> Result<DecoratedKey, Why> {
+fn partition_bound(fields: &mut Cursor) -> Result<DecoratedKey, DamageKind> {
     let token = Token::from_ordered_bytes(fields.array()?);
     let length = fields.length()?;
     if length > KEY_BYTES_MAX {
-        return Err(Why::Truncated);
+        return Err(DamageKind::Truncated);
     }
     Ok(DecoratedKey::new(token, PartitionKey::copy_from(fields.take(length)?)))
 }
 
-fn component_digest(fields: &mut Cursor) -> Result<ComponentDigest, Why> {
+fn component_digest(fields: &mut Cursor) -> Result<ComponentDigest, DamageKind> {
     Ok(ComponentDigest { bytes: fields.u64()?, crc: fields.u32()? })
 }
 
@@ -413,7 +417,7 @@ impl SstableMeta {
     /// Decodes the bytes of `to_bytes`. Returns None if they are invalid.
     pub fn from_bytes(bytes: &[u8; Self::ENCODED_BYTES]) -> Option<Self> {
         let mut fields = Cursor::new(bytes);
-        let mut read = || -> Result<Self, Why> {
+        let mut read = || -> Result<Self, DamageKind> {
             Ok(SstableMeta {
                 file: FileId(fields.array()?),
                 generation: fields.u64()?,

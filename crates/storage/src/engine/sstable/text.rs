@@ -3,7 +3,7 @@
 #![doc = include_str!("../../../../../docs/format/sstable-toc.md")]
 
 use super::{
-    error::{SstableError, Why},
+    error::{DamageKind, SstableError},
     name::{Component, FileId},
     statistics::SstableMeta,
 };
@@ -53,14 +53,14 @@ pub(super) fn check(
     let tokens = meta.tokens();
     let damaged = |why| SstableError::Damaged { file: meta.file, component, block: 0, tokens, why };
     let file = match disk.open(&component.file_name(prefix, meta.file), Access::Read) {
-        Err(error) if error.is_not_found() => return Err(damaged(Why::Missing)),
+        Err(error) if error.is_not_found() => return Err(damaged(DamageKind::Missing)),
         opened => opened?,
     };
     let (expected, actual) = (text.len() as u64, file.len()?);
     if actual != expected {
-        return Err(damaged(Why::FileLength { expected, actual }));
+        return Err(damaged(DamageKind::FileLength { expected, actual }));
     }
     let mut found = vec![0; text.len()];
     file.read_exact_at(&mut found, 0)?;
-    if found == text.as_bytes() { Ok(()) } else { Err(damaged(Why::Contradiction)) }
+    if found == text.as_bytes() { Ok(()) } else { Err(damaged(DamageKind::Contradiction)) }
 }

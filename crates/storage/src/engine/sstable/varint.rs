@@ -1,18 +1,18 @@
 //! Numbers of variable length in the blocks of an SSTable.
 
-use super::error::Why;
+use super::error::DamageKind;
 use crate::cursor::Cursor;
 use kula_lattice::codec::read_varint;
 
 impl Cursor<'_> {
     /// Reads a LEB128 number of at most ten bytes. Only the shortest form is valid, so equal numbers have equal bytes.
-    pub fn varint(&mut self) -> Result<u64, Why> {
-        read_varint(|| self.u8().map_err(Why::from), Why::Varint)
+    pub fn varint(&mut self) -> Result<u64, DamageKind> {
+        read_varint(|| self.u8().map_err(DamageKind::from), DamageKind::Varint)
     }
 
     /// Reads a varint that is the length of something in the remaining bytes.
-    pub fn length(&mut self) -> Result<usize, Why> {
-        usize::try_from(self.varint()?).map_err(|_| Why::Truncated)
+    pub fn length(&mut self) -> Result<usize, DamageKind> {
+        usize::try_from(self.varint()?).map_err(|_| DamageKind::Truncated)
     }
 }
 
@@ -34,7 +34,7 @@ mod tests {
                 *last |= 0x80;
             }
             out.push(0);
-            prop_assert_eq!(Cursor::new(&out).varint(), Err(Why::Varint));
+            prop_assert_eq!(Cursor::new(&out).varint(), Err(DamageKind::Varint));
         }
     }
 }

@@ -4,7 +4,7 @@ use super::{
     block::Block,
     component::ComponentReader,
     compression_info::BlockPlaces,
-    error::{SstableError, Why},
+    error::{DamageKind, SstableError},
     filter::Filter,
     frame::{FILE_HEADER_BYTES, FORMAT_VERSION},
     index::{IndexBlock, IndexCursor},
@@ -95,22 +95,22 @@ impl Sstable {
         loop {
             let place = places.next().transpose().map_err(damaged)?;
             if place.is_none_or(|place| place.extent != walk.extent()) {
-                return Err(damaged(Why::Contradiction));
+                return Err(damaged(DamageKind::Contradiction));
             }
             if !walk.advance()? {
                 break;
             }
         }
         let is_whole = places.next().is_none() && places.plain_bytes == self.statistics().plain_bytes;
-        if is_whole { Ok(()) } else { Err(damaged(Why::Contradiction)) }
+        if is_whole { Ok(()) } else { Err(damaged(DamageKind::Contradiction)) }
     }
 
     fn verify_entries(&self) -> Result<(), SstableError> {
         let mut walk = Walk::first(self)?;
-        let mut seen = Seen::default();
+        let mut seen = VerifyProgress::default();
         loop {
             if seen.end.unwrap_or(FILE_HEADER_BYTES as u64) != walk.extent().offset {
-                return Err(walk.damaged(Why::Contradiction));
+                return Err(walk.damaged(DamageKind::Contradiction));
             }
             seen.end = Some(walk.extent().end());
             seen.blocks += 1;
@@ -141,7 +141,7 @@ impl Sstable {
         if found == (Some(statistics.data.bytes), statistics.blocks, statistics.plain_bytes, false, &expected, last) {
             Ok(())
         } else {
-            Err(self.data.damaged(0, self.data.tokens, Why::Contradiction))
+            Err(self.data.damaged(0, self.data.tokens, DamageKind::Contradiction))
         }
     }
 
@@ -159,20 +159,20 @@ impl Sstable {
         }
     }
 
-    fn verify_block(&self, walk: &Walk, block: &Bytes, seen: &mut Seen) -> Result<(), Why> {
+    fn verify_block(&self, walk: &Walk, block: &Bytes, seen: &mut VerifyProgress) -> Result<(), DamageKind> {
         for segment in Block::parse(block)?.segments() {
             let segment = segment?;
             let here = DecoratedKey::new(segment.token, PartitionKey::copy_from(segment.key));
             let continues = seen.partition_open && seen.last.as_ref() == Some(&here);
             if continues == segment.start || seen.partition_open != continues {
-                return Err(Why::Order);
+                return Err(DamageKind::Order);
             }
             let mut position = Vec::new();
             put_partition(&mut position, here.token, segment.key);
             if segment.start {
                 seen.moved_to(&position, walk)?;
                 if !self.was_written_with(&here) {
-                    return Err(Why::Contradiction);
+                    return Err(DamageKind::Contradiction);
                 }
             }
             let length = position.len();
@@ -187,10 +187,10 @@ impl Sstable {
             }
             let mut rows = Vec::new();
             decode_rows(&block.slice(segment.rows_place()), &mut rows)?;
-            partition.rows = SortedMap::from_sorted(rows).ok_or(Why::Order)?;
+            partition.rows = SortedMap::from_sorted(rows).ok_or(DamageKind::Order)?;
             seen.tally.observe(&partition, segment.start);
             if seen.tally.partitions == 1 && here != self.statistics().first {
-                return Err(Why::Contradiction);
+                return Err(DamageKind::Contradiction);
             }
             seen.partition_bytes += segment.bytes as u64;
             if !segment.continues {
@@ -205,7 +205,7 @@ impl Sstable {
 
 /// Checks that all steps of a segment's range floors are between the separators of its block. `partition` is the position
 /// of the partition's header.
-fn check_places(ranges: &RangeFloors, partition: &[u8], walk: &Walk) -> Result<(), Why> {
+fn check_places(ranges: &RangeFloors, partition: &[u8], walk: &Walk) -> Result<(), DamageKind> {
     let mut position = Vec::new();
     for (start, floor) in ranges.iter() {
         position.clear();
@@ -214,7 +214,7 @@ fn check_places(ranges: &RangeFloors, partition: &[u8], walk: &Walk) -> Result<(
         // A range may end where the next block begins.
         let is_below = |below: &[u8]| position.as_slice() < below || floor.is_none() && position == below;
         if position.as_slice() < walk.separator() || !walk.below().is_none_or(is_below) {
-            return Err(Why::Order);
+            return Err(DamageKind::Order);
         }
     }
     Ok(())
@@ -222,7 +222,7 @@ fn check_places(ranges: &RangeFloors, partition: &[u8], walk: &Walk) -> Result<(
 
 /// Progress of a verification.
 #[derive(Default)]
-struct Seen {
+struct VerifyProgress {
     end: Option<u64>,
     blocks: u64,
     plain_bytes: u64,
@@ -234,13 +234,13 @@ struct Seen {
     tally: Tally,
 }
 
-impl Seen {
+impl VerifyProgress {
     /// Checks that positions ascend and are between the separators of their block.
-    fn moved_to(&mut self, position: &[u8], walk: &Walk) -> Result<(), Why> {
+    fn moved_to(&mut self, position: &[u8], walk: &Walk) -> Result<(), DamageKind> {
         let ascends = self.position.as_slice() < position || self.tally.partitions == 0 && self.position.is_empty();
         let between = walk.separator() <= position && walk.below().is_none_or(|below| position < below);
         if !ascends || !between {
-            return Err(Why::Order);
+            return Err(DamageKind::Order);
         }
         self.position.clear();
         self.position.extend_from_slice(position);
@@ -250,7 +250,7 @@ impl Seen {
 
 /// Decodes `body` as one block of a component, with all its entries, and returns their number. For fuzzers, which check
 /// that no decoder panics or exceeds its memory bounds.
-pub fn probe(component: Component, body: &Bytes) -> Result<usize, Why> {
+pub fn probe(component: Component, body: &Bytes) -> Result<usize, DamageKind> {
     match component {
         Component::Data => {
             let mut entries = 0;

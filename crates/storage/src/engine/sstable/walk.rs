@@ -3,7 +3,7 @@
 use super::{
     cache::Caching,
     component::ReadAhead,
-    error::{SstableError, TokenSpan, Why},
+    error::{DamageKind, SstableError, TokenSpan},
     frame::{Extent, FILE_HEADER_BYTES},
     index::{IndexBlock, IndexCursor},
     position::highest_token_below,
@@ -42,7 +42,7 @@ impl<'a> Walk<'a> {
     fn descend(
         table: &'a Sstable,
         top: IndexCursor,
-        bottom: impl FnOnce(IndexBlock) -> Result<IndexCursor, Why>,
+        bottom: impl FnOnce(IndexBlock) -> Result<IndexCursor, DamageKind>,
         may_wait: bool,
     ) -> Result<Self, SstableError> {
         let tokens = top.tokens(table.meta.last);
@@ -66,7 +66,7 @@ impl<'a> Walk<'a> {
         let damaged = |why| self.table.index.damaged(self.top.extent().offset, tokens, why);
         // No data block may be left out between two index blocks.
         if block.covers().offset != end {
-            return Err(damaged(Why::Contradiction));
+            return Err(damaged(DamageKind::Contradiction));
         }
         self.bottom = IndexCursor::first(block).map_err(damaged)?;
         Ok(true)
@@ -77,7 +77,7 @@ impl<'a> Walk<'a> {
         let within = self.bottom.retreat();
         if !within.map_err(|why| self.table.index.damaged(self.top.extent().offset, self.tokens(), why))? {
             if self.extent().offset == FILE_HEADER_BYTES as u64 {
-                return Err(self.damaged(Why::Order));
+                return Err(self.damaged(DamageKind::Order));
             }
             *self = Walk::seek_below(self.table, self.separator(), self.may_wait)?;
         }
@@ -86,7 +86,7 @@ impl<'a> Walk<'a> {
 
     /// Goes to the next data block, which must exist: a partition goes on there.
     pub fn advance_within_partition(&mut self) -> Result<(), SstableError> {
-        if self.advance()? { Ok(()) } else { Err(self.damaged(Why::Truncated)) }
+        if self.advance()? { Ok(()) } else { Err(self.damaged(DamageKind::Truncated)) }
     }
 
     pub fn block(&self) -> Result<Bytes, SstableError> {
@@ -134,7 +134,7 @@ impl<'a> Walk<'a> {
         TokenSpan { first: tokens.first.max(first), last: tokens.last.min(last) }
     }
 
-    pub fn damaged(&self, why: Why) -> SstableError {
+    pub fn damaged(&self, why: DamageKind) -> SstableError {
         self.table.data.damaged(self.bottom.extent().offset, self.tokens(), why)
     }
 }

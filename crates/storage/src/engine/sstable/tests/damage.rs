@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::engine::sstable::{
-    Component, ScanLimits, TokenSpan, Why,
+    Component, DamageKind, ScanLimits, TokenSpan,
     frame::{FrameWriter, Seed},
     remove, unlisted,
 };
@@ -129,7 +129,7 @@ fn a_cut_grown_zeroed_or_missing_file_is_noticed() {
             disk.overwrite(&name, at, &bytes[place]).unwrap();
         }
         disk.unlink(&name).unwrap();
-        assert!(matches!(check(&disk, &meta, &model)[..], [SstableError::Damaged { why: Why::Missing, .. }]));
+        assert!(matches!(check(&disk, &meta, &model)[..], [SstableError::Damaged { why: DamageKind::Missing, .. }]));
     }
 }
 
@@ -171,7 +171,7 @@ fn a_block_in_the_place_of_another_is_noticed() {
     let at = |number: usize| header + number * block;
     disk.overwrite(&name, at(2) as u64, &bytes[at(4)..at(5)]).unwrap();
     let errors = check(&disk, &meta, &model);
-    let only_it = |error: &SstableError| matches!(error, SstableError::Damaged { tokens, why: Why::Checksum, .. } if tokens.first <= Token(2) && tokens.last >= Token(2) && tokens.last < Token(4));
+    let only_it = |error: &SstableError| matches!(error, SstableError::Damaged { tokens, why: DamageKind::Checksum, .. } if tokens.first <= Token(2) && tokens.last >= Token(2) && tokens.last < Token(4));
     assert!(errors.iter().all(only_it) && !errors.is_empty(), "{errors:?}");
 }
 
@@ -294,7 +294,7 @@ fn what_was_synced_survives_a_power_loss_and_a_lost_write_is_noticed() {
     let meta = write(&disk, FILE, GENERATION, options(200, Compression::Lz4), &model).unwrap();
     assert!(matches!(
         check(&disk.crash(Survivors::None), &meta, &model)[..],
-        [SstableError::Damaged { why: Why::Missing, .. }]
+        [SstableError::Damaged { why: DamageKind::Missing, .. }]
     ));
     disk.sync_dir("").unwrap();
     assert_eq!(check(&disk.crash(Survivors::None), &meta, &model), []);

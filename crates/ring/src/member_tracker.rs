@@ -11,7 +11,7 @@ use kula_types::{ClusterId, NodeId};
 
 /// The members and the cluster that the crates below were last told.
 #[derive(Default)]
-pub struct Belonging {
+pub struct MemberTracker {
     members: Vec<NodeId>,
     bound: Option<ClusterId>,
 }
@@ -35,7 +35,7 @@ pub struct Members {
     pub others: Vec<NodeId>,
 }
 
-impl Belonging {
+impl MemberTracker {
     pub fn look(&mut self, ring: &Ring, membership: &Membership) -> Changes {
         let voters: Vec<NodeId> = ring.nodes.iter().map(|node| node.id).filter(|node| !ring.is_lost(*node)).collect();
         let members = (voters != self.members).then(|| {
@@ -102,10 +102,13 @@ mod tests {
 
     #[test]
     fn members_and_the_cluster_are_told_once_and_who_is_admitted_each_time() {
-        let (mut belonging, membership) = (Belonging::default(), membership(2));
-        assert_eq!(shown(belonging.look(&none(), &membership)), "admit 1");
-        assert_eq!(shown(belonging.look(&ring_of(3), &membership)), "admit 3, voters n1 n2 n3, clocks n1 n3, bind");
-        assert_eq!(shown(belonging.look(&ring_of(3), &membership)), "admit 3");
-        assert_eq!(shown(belonging.look(&ring_of(2), &membership)), "admit 2, voters n1 n2, clocks n1");
+        let (mut member_tracker, membership) = (MemberTracker::default(), membership(2));
+        assert_eq!(shown(member_tracker.look(&none(), &membership)), "admit 1");
+        assert_eq!(
+            shown(member_tracker.look(&ring_of(3), &membership)),
+            "admit 3, voters n1 n2 n3, clocks n1 n3, bind"
+        );
+        assert_eq!(shown(member_tracker.look(&ring_of(3), &membership)), "admit 3");
+        assert_eq!(shown(member_tracker.look(&ring_of(2), &membership)), "admit 2, voters n1 n2, clocks n1");
     }
 }
