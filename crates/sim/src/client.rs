@@ -350,6 +350,7 @@ impl Clients {
             let knows_time = timestamp.is_none() && world.plan.are_most_clocks_right() && world.knows_time(machine);
             if timestamp.is_some() {
                 world.oracle.dated_by_clients.insert((id, key.clone()));
+                crate::seals::dated_by_client(world, index, machine, id);
             }
             if let Some(going) = self.going.get_mut(&index) {
                 going.dated = Dated { owners, knows_time, ..going.dated };
@@ -531,7 +532,7 @@ impl Clients {
         let question = match command {
             RowCommand::Write => {
                 self.row_seq += 1;
-                if let Some(mutation) = rows::mint(id, index, self.row_seq, &mut random) {
+                if let Some(mutation) = rows::mint(world, id, index, self.row_seq, &mut random) {
                     rows::write(world, machine, &mutation, index, &mut random);
                 }
                 None
@@ -668,7 +669,9 @@ impl Clients {
                 if let Some(context) = &told.context {
                     // The client now knows its own write on top of what it had read.
                     self.contexts.entry((going.client, key)).or_insert_with(|| context.clone());
-                    self.shown.insert(context.clone(), if is_written { vec![index] } else { Vec::new() });
+                    // The retry of a sealed write is answered without a mutation.
+                    let is_own = is_written || (world.plan.has_seals() && world.oracle.sends(index) > 0);
+                    self.shown.insert(context.clone(), if is_own { vec![index] } else { Vec::new() });
                 }
             }
             ClientAnswer::Write(Err(error)) => {

@@ -5,9 +5,9 @@ use kula_fault::Mutant;
 use kula_sim::{
     Plan, Report,
     plan::FaultKind,
-    row_clients, run,
+    row_clients, run, seals,
     shrink::shrink,
-    suite::{Goal, Suite, canary, hunts, never_met},
+    suite::{Goal, Outcome, Suite, canary, hunts, never_met},
     time::SECOND,
 };
 use std::{
@@ -50,9 +50,30 @@ struct Arguments {
     /// The series of seeds whose clients have rows, pages and batches in place of keys and values
     #[arg(long, conflicts_with = "mutants")]
     rows: bool,
+    /// Every seed runs anti-entropy and rounds of the seal, so tombstones are purged
+    #[arg(long, conflicts_with = "mutants")]
+    seals: bool,
     /// Seeds at a time
     #[arg(long, default_value_t = 2)]
     threads: usize,
+}
+
+impl Arguments {
+    fn plan(&self, seed: u64) -> Plan {
+        let plan = if self.rows { Plan::with_rows(seed) } else { Plan::of(seed) };
+        if self.seals { plan.with_seals() } else { plan }
+    }
+
+    /// The command that runs a seed of this series again.
+    fn command(&self) -> String {
+        let flag = |is_set: bool, flag| if is_set { flag } else { "" };
+        format!("cargo xtask sim{}{}", flag(self.rows, " --rows"), flag(self.seals, " --seals"))
+    }
+
+    /// The events of the seal that a run lacks, if it was long enough to meet them.
+    fn unmet_of_seals(&self, outcome: &Outcome) -> Vec<&'static str> {
+        outcome.lacks(seals::MET.into_iter().filter(|_| self.seals && outcome.seeds >= SEAL_SEEDS_MIN), |_| false)
+    }
 }
 
 /// The time that CI gives the run where its machine is quiet.
@@ -62,6 +83,8 @@ const CI_GOAL: Goal = Goal { seeds: 1_000, loaded_hours: 100 };
 const CI_AT_MOST: Duration = Duration::from_secs(460);
 /// Seeds with rows in the bounded form. So many meet everything in `row_clients::MET`.
 const CI_ROW_SEEDS: u64 = 40;
+/// Seeds with rounds that meet everything in `seals::MET`.
+const SEAL_SEEDS_MIN: u64 = 40;
 /// One seed in so many is run twice, and must make the same history.
 const TWICE_ONE_IN: u64 = 20;
 
@@ -71,8 +94,7 @@ fn main() -> ExitCode {
         return mutants(&arguments);
     }
     match arguments.seed {
-        Some(seed) if arguments.rows => one(Plan::with_rows(seed), arguments.whole),
-        Some(seed) => one(Plan::of(seed), arguments.whole),
+        Some(seed) => one(arguments.plan(seed), arguments.whole),
         None if arguments.rows => many_with_rows(&arguments),
         None => many(&arguments),
     }
@@ -91,9 +113,9 @@ fn many(arguments: &Arguments) -> ExitCode {
     let goal = arguments.ci.then_some((CI_GOAL, CI_AT_MOST));
     let (first, threads) = (arguments.first, arguments.threads);
     let suite = Suite { first, seeds, within, goal, twice_one_in: TWICE_ONE_IN, threads };
-    let outcome = suite.run(|seed| run(&Plan::of(seed), false).into());
-    let never = never_met(&outcome);
-    outcome.print(&FaultKind::NAMES, &never, "cargo xtask sim");
+    let outcome = suite.run(|seed| run(&arguments.plan(seed), false).into());
+    let never = [never_met(&outcome), arguments.unmet_of_seals(&outcome)].concat();
+    outcome.print(&FaultKind::NAMES, &never, &arguments.command());
     if goal.is_some_and(|(goal, _)| !goal.is_reached(outcome.seeds, outcome.loaded)) {
         // Slowness is no failure: the speed of a shared machine says nothing about the code.
         println!(
@@ -116,10 +138,10 @@ fn many_with_rows(arguments: &Arguments) -> ExitCode {
     };
     let (first, threads) = (arguments.first, arguments.threads);
     let suite = Suite { first, seeds, within, goal: None, twice_one_in: TWICE_ONE_IN, threads };
-    let outcome = suite.run(|seed| run(&Plan::with_rows(seed), false).into());
+    let outcome = suite.run(|seed| run(&arguments.plan(seed), false).into());
     let wanted = row_clients::MET.into_iter().filter(|_| outcome.seeds >= CI_ROW_SEEDS);
-    let never = outcome.lacks(wanted, |_| false);
-    outcome.print(&FaultKind::NAMES, &never, "cargo xtask sim --rows");
+    let never = [outcome.lacks(wanted, |_| false), arguments.unmet_of_seals(&outcome)].concat();
+    outcome.print(&FaultKind::NAMES, &never, &arguments.command());
     if outcome.is_good() && never.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 

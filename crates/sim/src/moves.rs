@@ -1,10 +1,7 @@
 //! Judges transfers: when a key goes to its new owners, each of them holds what the owner before it held when the new one began
 //! to get all writes.
 
-use crate::{
-    oracle::{KeyId, holds_the_same},
-    world::World,
-};
+use crate::{oracle::KeyId, world::World};
 use kula_lattice::{Join, Partition};
 use kula_placement::{Phase, Ring};
 use kula_storage::SyncMode;
@@ -110,11 +107,8 @@ fn lacking(world: &World, ring: &Ring, key: &KeyId, node: NodeId, owed: &Owed) -
     let machine = *world.by_machine.get(&node)?;
     // A log that is synced by periods may lose what its node has said it holds.
     let is_periodic = world.plan.hosts.iter().any(|host| matches!(host.storage.sync, SyncMode::Periodic { .. }));
-    let has = |held: Partition| {
-        let mut both = held.clone();
-        both.join(owed.content.clone());
-        holds_the_same(&both, &held)
-    };
+    let state = world.oracle.keys.get(key)?;
+    let has = |held: Partition| state.includes_unexpired(&held, &owed.content);
     // Data that the sources lost to a fault of their own disks cannot be fetched.
     let is_wrong =
         is_owner && !is_periodic && has(held(world, key, &owed.sources)) && !has(held(world, key, &[machine]));

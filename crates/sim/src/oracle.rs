@@ -7,7 +7,7 @@
 //! ledger.
 
 pub use crate::sameness::{holds_the_same, normal};
-use crate::{recalled::covers, subsets::subsets, time::Micros};
+use crate::{recalled::covers, seals::Seals, subsets::subsets, time::Micros};
 use bytes::Bytes;
 use kula_fault::inside;
 use kula_kv::{Found, ScanAnswer, present};
@@ -15,7 +15,7 @@ use kula_lattice::{CellId, Join, Live, Mutation, Partition, Seen, idempotency};
 use kula_placement::Partitioner;
 use kula_ring::Acceptor;
 use kula_schema::{Table, TableKind};
-use kula_types::{ClusteringKey, Dot, Key, Name, PartitionKey, TableId, Timestamp};
+use kula_types::{ClusteringKey, Dot, Horizon, Key, Name, PartitionKey, TableId, Timestamp};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -43,6 +43,10 @@ pub struct KeyState {
     /// Everything that coordinators sent for clients' writes, joined, and one by one.
     pub sent: Partition,
     pub mutations: Vec<SentMutation>,
+    /// The highest seal of the key's table at any member.
+    pub sealed: Option<Horizon>,
+    /// The tombstones that an owner had when a seal passed them: no owner may show what they hide, purged or not.
+    pub sealed_tombstones: Partition,
 }
 
 pub struct SentMutation {
@@ -60,6 +64,8 @@ pub struct Expectation {
     /// Of each owner.
     pub ledgers: Vec<(usize, Partition)>,
     promised: Partition,
+    /// As in `KeyState`.
+    pub sealed_tombstones: Partition,
     pub began: Micros,
     pub wall: i64,
     /// An owner lost data while the read ran: nothing can be said.
@@ -129,6 +135,7 @@ pub struct Oracle {
     pub last_sent: BTreeMap<usize, Dot>,
     /// Acknowledged writes with an idempotency key: they must not happen again.
     done_once: BTreeSet<usize>,
+    pub seals: Seals,
     pub violations: Vec<String>,
     pub checks: u64,
 }
@@ -153,6 +160,9 @@ impl Oracle {
         let was_written = state.mutations.iter().any(|sent| sent.operation == operation);
         if was_written && self.done_once.contains(&operation) {
             whys.push(format!("operation {operation} was acknowledged, and is written anew as {:?}", mutation.mid));
+        }
+        if self.seals.must_refuse(operation, &mutation.delta) {
+            whys.push(format!("operation {operation} is dated below the fence, and was sent to owners"));
         }
         // A write with an Idempotency-Key has a stamp from before its search.
         let stamped = sibling_of(mutation).filter(|live| live.op_id.is_none()).map(|live| live.hlc);
@@ -205,9 +215,7 @@ impl Oracle {
         }
         let id = (table, key);
         let state = self.keys.entry(id.clone()).or_default();
-        let mut known = state.sent.clone();
-        known.join(delta.clone());
-        if !holds_the_same(&known, &state.sent) {
+        if !state.includes_unexpired(&state.sent, &delta) {
             let what = format!("n{} applied to {} what no client's write brought: {delta:?}", machine + 1, shown(&id));
             return self.violated(what);
         }
@@ -304,9 +312,7 @@ impl Oracle {
         let mut lacks = Vec::new();
         for (keeper, _, key, delta) in self.hints.iter().filter(|(_, for_whom, ..)| *for_whom == target) {
             let Ok(found) = read(key) else { continue };
-            let mut both = found.clone();
-            both.join(delta.clone());
-            if normal(&both) != normal(&found) {
+            if !includes(&self.keys, key, &found, delta) {
                 lacks.push(format!(
                     "n{} kept a hint of {} for n{}, which does not have it though none is owed",
                     keeper + 1,
@@ -356,6 +362,7 @@ impl Oracle {
     /// A machine starts from an older image of its disk: it holds what it held then, and has to prove that.
     pub fn rolled_back(&mut self, machine: usize, Ledger(past): Ledger) {
         self.destroyed(machine);
+        self.seals.has_older_disk = true;
         self.dirty.insert(machine, past.keys().cloned().collect());
         for (key, ledger) in past {
             self.keys.entry(key).or_default().ledgers.insert(machine, ledger);
@@ -403,9 +410,7 @@ impl Oracle {
             self.checks += 1;
             // A disk that fails a read now is looked at again at the next start, and in the end.
             let Ok(found) = read(&key) else { continue };
-            let mut both = found.clone();
-            both.join(ledger.clone());
-            if normal(&both) != normal(&found) {
+            if !includes(&self.keys, &key, &found, ledger) {
                 let what = format!(
                     "n{} said that it holds what it does not, of {}:\n  said  {:?}\n  holds {:?}",
                     machine + 1,
@@ -431,11 +436,7 @@ impl Oracle {
         let young = self.recent.len();
         self.recent.retain(|recent| {
             let is_kept = recent.machine != machine
-                || read(&recent.key).map_or(true, |found| {
-                    let mut both = found.clone();
-                    both.join(recent.delta.clone());
-                    normal(&both) == normal(&found)
-                });
+                || read(&recent.key).map_or(true, |found| includes(&self.keys, &recent.key, &found, &recent.delta));
             if !is_kept && !is_disk_at_fault {
                 lacks.push(format!(
                     "n{} lost of {} to a kill what it had acknowledged: {:?}",
@@ -586,7 +587,10 @@ impl Oracle {
         let ledger =
             |owner: &usize| (*owner, state.and_then(|state| state.ledgers.get(owner)).cloned().unwrap_or_default());
         let promised = state.map(|state| state.promised.clone()).unwrap_or_default();
-        Expectation { ledgers: owners.iter().map(ledger).collect(), promised, key, began: now, wall, is_void: false }
+        let sealed = state.filter(|_| !self.seals.has_older_disk);
+        let sealed_tombstones = sealed.map(|state| state.sealed_tombstones.clone()).unwrap_or_default();
+        let ledgers = owners.iter().map(ledger).collect();
+        Expectation { ledgers, promised, sealed_tombstones, key, began: now, wall, is_void: false }
     }
 
     /// Whether a read of R owners may show this. `walls`: what the coordinator's clock showed, at its least and its most.
@@ -623,7 +627,7 @@ impl Oracle {
         }
         let mut why = Vec::new();
         for subset in subsets(expectation.ledgers.len(), need) {
-            let mut least = Partition::default();
+            let mut least = expectation.sealed_tombstones.clone();
             subset.iter().for_each(|index| least.join(expectation.ledgers[*index].1.clone()));
             if 2 * need > expectation.ledgers.len() {
                 least.join(expectation.promised.clone());
@@ -656,14 +660,7 @@ impl Oracle {
         let Some(state) = self.keys.get(key) else { return Ok(()) };
         for operation in values_of(found).into_iter().filter_map(operations) {
             let twins: Vec<&SentMutation> = state.mutations.iter().filter(|sent| sent.operation == operation).collect();
-            let knows = |held: &&Partition| {
-                let knows_one = |sent: &&SentMutation| {
-                    let mut both = (*held).clone();
-                    both.join(sent.delta.clone());
-                    normal(&both) == normal(held)
-                };
-                twins.iter().any(knows_one)
-            };
+            let knows = |held: &&Partition| twins.iter().any(|sent| state.includes(held, &sent.delta));
             let holders = held.iter().filter(knows).count();
             if holders + away < need {
                 return Err(format!(
@@ -679,7 +676,7 @@ impl Oracle {
         self.checks += 1;
         let Some(state) = self.keys.get(key) else { return };
         let mut violations = Vec::new();
-        let mut sent = state.sent.clone();
+        let mut all = Partition::default();
         for (machine, partition) in held {
             let mut must = partition.clone();
             // A write that only a former owner has was never acknowledged.
@@ -687,7 +684,7 @@ impl Oracle {
             let ledgers = state.ledgers.iter().filter(|(machine, _)| is_owner(machine));
             ledgers.for_each(|(_, ledger)| must.join(ledger.clone()));
             must.join(state.acknowledged.clone());
-            if normal(&must) != normal(partition) {
+            if !state.includes(partition, &must) {
                 violations.push(format!(
                     "in the end n{} lacks of {} what was durable: it has {:?}, and should have {:?}",
                     machine + 1,
@@ -696,13 +693,15 @@ impl Oracle {
                     normal(&must)
                 ));
             }
-            sent.join(partition.clone());
+            all.join(partition.clone());
         }
-        if !holds_the_same(&sent, &state.sent) {
+        if !state.includes_unexpired(&state.sent, &all) {
             violations.push(format!("in the end {} holds what nobody sent", shown(key)));
         }
         if let Some(((first, one), rest)) = held.split_first().map(|(first, rest)| ((first.0, &first.1), rest)) {
             for (machine, other) in rest {
+                // Members learn of a seal one after the other.
+                let (one, other) = (&state.purged(one), &state.purged(other));
                 // As the replicas themselves digest what they hold.
                 let digest = |partition: &Partition| inside(|| partition.digest(None));
                 if !holds_the_same(one, other) || digest(one) != digest(other) {
@@ -719,6 +718,11 @@ impl Oracle {
         }
         self.violations.append(&mut violations);
     }
+}
+
+/// `KeyState::includes`, also of a key that nobody has written.
+pub fn includes(keys: &BTreeMap<KeyId, KeyState>, key: &KeyId, held: &Partition, part: &Partition) -> bool {
+    keys.get(key).unwrap_or(&KeyState::default()).includes(held, part)
 }
 
 /// A register: joined with what was shown, under one of the dates that its write had, some owners' state shows just that.

@@ -26,6 +26,8 @@ pub fn is_hunted_with_repair(mutant: Mutant) -> bool {
 
 /// A member that has accepted a loss must refuse every read.
 pub fn started(world: &mut World, machine: usize, process: &Process, loss: Loss) {
+    world.oracle.seals.has_older_disk &= loss != Loss::Accept;
+    crate::seals::schema_changed(world, machine, &process.ring, &process.schema);
     if loss == Loss::Accept && process.repair.is_some() && process.ring.nodes.len() > 1 {
         world.trace.count("starts with incomplete ranges");
         if kula_fault::inside(|| world.oracle.keys.keys().any(|(table, key)| process.holds(*table, key).is_ok())) {
@@ -64,6 +66,10 @@ pub fn noted(world: &mut World, machine: usize, note: Note) {
             world.oracle.hints_unproved(machine);
             world.losses += 1;
         }
-        Note::Pulled { .. } | Note::Trees { .. } | Note::Sealed { .. } | Note::SealBlocked(_) => {}
+        Note::SealBlocked(blocked) => {
+            let member = world.by_machine.get(&blocked.member).map_or(0, |machine| machine + 1);
+            world.trace.line(world.now, || format!("n{name}'s round waits for n{member}: {:?}", blocked.by));
+        }
+        Note::Pulled { .. } | Note::Trees { .. } | Note::Sealed { .. } => {}
     }
 }

@@ -5,7 +5,7 @@
 //! checked against the ledger of the one machine that answers.
 
 use crate::{
-    oracle::{KeyId, holds_the_same, normal},
+    oracle::{KeyId, KeyState, normal},
     process::{Message, Process},
     time::{SECOND, WALL_START, stamp},
     world::World,
@@ -13,7 +13,7 @@ use crate::{
 use bytes::Bytes;
 use kula_actor::{Lost, Reply};
 use kula_clock::Random;
-use kula_lattice::{Cell, CellId, Join, Mutation, Partition, Row, Slice, SliceLimit, SlicePage};
+use kula_lattice::{Cell, CellId, Mutation, Partition, Row, Slice, SliceLimit, SlicePage};
 use kula_replica::{Fence, Op, Origin, Outcome, ReplicaBatch, ReplicaError, Request, Wanted};
 use kula_schema::Table;
 use kula_storage::RangePage;
@@ -49,12 +49,13 @@ pub fn key(random: &mut Random) -> PartitionKey {
     PartitionKey::copy_from(format!("w{}", random.below(PARTITIONS)).as_bytes())
 }
 
-/// A mutation as a coordinator of rows would mint it.
-pub fn mint(table: TableId, operation: usize, seq: u64, random: &mut Random) -> Option<Mutation> {
+/// A mutation as a coordinator of rows would mint it: dated after the opened horizon, if there is one.
+pub fn mint(world: &World, table: TableId, operation: usize, seq: u64, random: &mut Random) -> Option<Mutation> {
     let key = key(random);
     let token = kula_placement::Partitioner::Murmur3.token(&key);
     let mid = Dot::new(Actor(0x0072_6f77), 0, seq).ok()?;
-    let delta = delta(mid, operation, random);
+    let earliest = world.oracle.seals.of(table).opened.map_or(WALL_START, |opened| opened.date.micros() + 1);
+    let delta = delta(mid, operation, earliest, random);
     Some(Mutation { table, token, key, mid, previous: seq - 1, delta })
 }
 
@@ -70,8 +71,8 @@ fn bound(random: &mut Random) -> Bound<ClusteringKey> {
     }
 }
 
-fn delta(mid: Dot, operation: usize, random: &mut Random) -> Partition {
-    let ts = stamp(WALL_START + i64::try_from(random.below(12)).unwrap_or(0));
+fn delta(mid: Dot, operation: usize, earliest_micros: i64, random: &mut Random) -> Partition {
+    let ts = stamp(earliest_micros + i64::try_from(random.below(12)).unwrap_or(0));
     let (at, floor) = (Key::of(ts, mid), Key::delete_at(ts));
     let exp = random.percent(15).then(|| stamp(WALL_START + 200_000_000));
     let column = ColumnId(1 + random.next() % 3);
@@ -202,19 +203,17 @@ pub fn judge(world: &World, question: &Question, outcome: &Outcome) -> Option<St
 }
 
 fn judge_one(world: &World, id: &KeyId, ledger: Partition, found: &Partition, slice: &Slice) -> Option<String> {
-    let mut both = found.clone();
-    both.join(ledger.clone());
-    if normal(&both) != normal(found) {
+    let none = KeyState::default();
+    let state = world.oracle.keys.get(id).unwrap_or(&none);
+    if !state.includes(found, &ledger) {
         return Some(format!(
             "it lacks what is durable there:\n  it has  {:?}\n  durable {:?}",
             normal(found),
             normal(&ledger)
         ));
     }
-    let sent = world.oracle.keys.get(id).map(|state| state.sent.clone()).unwrap_or_default().clip(slice);
-    let mut all = sent.clone();
-    all.join(found.clone());
-    (!holds_the_same(&all, &sent)).then(|| format!("it has what nobody sent: {:?}", normal(found)))
+    let is_sent = state.includes_unexpired(&state.sent.clone().clip(slice), found);
+    (!is_sent).then(|| format!("it has what nobody sent: {:?}", normal(found)))
 }
 
 fn judge_page(world: &World, question: &Question, page: &RangePage) -> Option<String> {

@@ -3,14 +3,16 @@
 
 mod repair;
 mod rows;
+mod seal;
 
 use crate::{
     account::RunRecords,
     client::{ClientAnswer, Clients},
     oracle::KeyId,
     plan::Plan,
-    process::Message,
-    row_clients::{self, RowClients},
+    process::{Message, Process},
+    row_clients::{self, BATCH_LOG, RowClients},
+    seals,
     snapshots::survives_power_loss,
     time::{MILLISECOND, Micros, SECOND},
     trace::Trace,
@@ -135,6 +137,7 @@ impl Simulation {
         if !self.is_violated() && self.drain() {
             self.await_equal_owners();
             self.empty_batch_log();
+            self.await_seal();
             self.sweep();
             self.compare();
             self.judge_batches();
@@ -198,35 +201,35 @@ impl Simulation {
             read_repair: self.world.plan.read_repair,
             ..KeyspaceSettings::default()
         };
-        let table = |name: &str, kind| Change::CreateTable {
-            keyspace: name_of(KEYSPACE),
-            definition: TableDefinition::simple(name_of(name), kind, TableOptions::default()),
+        let simple = |name: &str, kind| TableDefinition::simple(name_of(name), kind, TableOptions::default());
+        let mut definitions =
+            vec![simple(REGISTERS, TableKind::Lww), simple(BUCKET, TableKind::Causal), simple(ROWS, TableKind::Lww)];
+        if self.world.plan.has_rows() {
+            definitions.extend(row_clients::definitions());
+        }
+        let (keyspaces, log_keyspace) = (self.keyspaces(), self.log_keyspace());
+        let keyspace_of = |table: &Name| if table.as_str() == BATCH_LOG { log_keyspace } else { KEYSPACE };
+        let tables: Vec<Name> = definitions.iter().map(|definition| definition.name.clone()).collect();
+        let keyspace = |name| Change::CreateKeyspace { name: name_of(name), settings: settings.clone() };
+        let table = |definition: TableDefinition| Change::CreateTable {
+            keyspace: name_of(keyspace_of(&definition.name)),
+            definition,
         };
-        let changes = [
-            Change::CreateKeyspace { name: name_of(KEYSPACE), settings },
-            table(REGISTERS, TableKind::Lww),
-            table(BUCKET, TableKind::Causal),
-            table(ROWS, TableKind::Lww),
-        ];
-        let of_rows = if self.world.plan.has_rows() { row_clients::definitions().to_vec() } else { Vec::new() };
-        let mut tables = [REGISTERS, BUCKET, ROWS].map(name_of).to_vec();
-        tables.extend(of_rows.iter().map(|definition| definition.name.clone()));
-        let create = |definition| Change::CreateTable { keyspace: name_of(KEYSPACE), definition };
-        for change in changes.into_iter().chain(of_rows.into_iter().map(create)) {
+        for change in keyspaces.into_iter().map(keyspace).chain(definitions.into_iter().map(table)) {
             if let Err(error) = self.change(0, change) {
                 self.world.oracle.violated(format!("a sound cluster does not change its schema: {error:?}"));
                 return false;
             }
         }
-        for table in tables.iter().map(Name::as_str) {
-            let known = self.world.running().find_map(|(_, process)| process.schema.resolve(KEYSPACE, table).ok());
+        let resolve = |process: &Process, table: &Name| process.schema.resolve(keyspace_of(table), table.as_str()).ok();
+        for table in &tables {
+            let known = self.world.running().find_map(|(_, process)| resolve(process, table));
             if let Some(known) = known {
                 self.world.oracle.tables.insert(known.id, known);
             }
         }
         let agree = |world: &World| {
-            let known = |table| world.running().all(|(_, process)| process.schema.resolve(KEYSPACE, table).is_ok());
-            tables.iter().map(Name::as_str).all(known)
+            tables.iter().all(|table| world.running().all(|(_, process)| resolve(process, table).is_some()))
         };
         let agreed = self.until_so(10 * SECOND, agree);
         if !agreed {
@@ -330,24 +333,10 @@ impl Simulation {
     /// the place of an owner that is lost, and another owner would then not be asked.
     fn sweep(&mut self) {
         let Some(machine) = self.world.running().map(|(machine, _)| machine).next() else { return };
-        let settings = KeyspaceSettings {
-            rf: self.world.plan.rf,
-            mode: Mode::Strict,
-            read_repair: ReadRepair::Blocking,
-            ..KeyspaceSettings::default()
-        };
-        let mut altered = Err(None);
-        for _ in 0..5 {
-            altered =
-                self.change(machine, Change::AlterKeyspace { name: name_of(KEYSPACE), settings: settings.clone() });
-            if altered.is_ok() || self.is_violated() {
-                break;
+        for keyspace in self.keyspaces() {
+            if let Err(error) = self.make_strict(machine, keyspace) {
+                return self.world.oracle.violated(format!("a healed cluster does not alter its keyspace: {error:?}"));
             }
-            // A clock that was set forward just now is past its lease until the next look at it.
-            self.until(self.world.now + SECOND);
-        }
-        if let Err(error) = altered {
-            return self.world.oracle.violated(format!("a healed cluster does not alter its keyspace: {error:?}"));
         }
         for _ in 0..SWEEPS {
             let losses = self.world.losses;
@@ -361,6 +350,26 @@ impl Simulation {
             self.world.trace.count("sweeps begun anew");
         }
         self.world.oracle.violated("the machines of a healed cluster go on losing what they hold".into());
+    }
+
+    fn make_strict(&mut self, machine: usize, keyspace: &str) -> SchemaAnswer {
+        let settings = KeyspaceSettings {
+            rf: self.world.plan.rf,
+            mode: Mode::Strict,
+            read_repair: ReadRepair::Blocking,
+            ..KeyspaceSettings::default()
+        };
+        let mut altered = Err(None);
+        for _ in 0..5 {
+            altered =
+                self.change(machine, Change::AlterKeyspace { name: name_of(keyspace), settings: settings.clone() });
+            if altered.is_ok() || self.is_violated() {
+                break;
+            }
+            // A clock that was set forward just now is past its lease until the next look at it.
+            self.until(self.world.now + SECOND);
+        }
+        altered
     }
 
     fn read_all_keys(&mut self, machine: usize) {
@@ -461,6 +470,7 @@ impl Simulation {
                 }
             }
             held.iter().for_each(|(_, partition)| self.clients.history.holds(&key, partition));
+            held.iter().for_each(|(owner, _)| seals::check_owner(&mut self.world, *owner, &key));
             self.world.oracle.end(&key, &held);
         }
         let digests: Vec<_> = self.world.running().map(|(_, process)| process.schema.digest()).collect();

@@ -522,6 +522,7 @@ impl World {
                 moves::ring_changed(self, &ring);
                 moves::gave_up(self, process.machine, &ring);
             }
+            Seen::SchemaChanged { ring, schema } => crate::seals::schema_changed(self, process.machine, &ring, &schema),
             Seen::Down { node } => {
                 self.trace.count("declared down");
                 let node = self.by_machine.get(&node).map_or(0, |machine| machine + 1);
@@ -548,7 +549,10 @@ impl World {
             Seen::Left { has_left } => self.left(process.machine, has_left),
             Seen::Streamed { rows } => self.trace.add("rows streamed", rows),
             Seen::Repair(note) => crate::repairs::noted(self, process.machine, note),
-            Seen::Merged { tables } => {
+            Seen::Merged { tables, purged } => {
+                if purged > 0 {
+                    self.trace.add("tombstones purged from disk", purged);
+                }
                 self.trace.count("merges");
                 self.trace.mix(tables as u64);
             }

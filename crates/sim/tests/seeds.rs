@@ -57,6 +57,19 @@ fn full_mailboxes_and_starved_rooms_are_answered_and_lose_nothing() {
     }
 }
 
+#[test]
+fn rounds_go_on_after_a_node_was_away_and_purge_what_nobody_misses() {
+    let lasts = 30 * SECOND;
+    let away = Fault { at: 10 * SECOND, lasts: 10 * SECOND, kind: FaultKind::Kill { machine: 2 } };
+    let mut plan = Plan { lasts, faults: vec![away], ..three() }.with_seals();
+    plan.operations.retain(|operation| operation.at < lasts && !matches!(operation.command, Command::Members(_)));
+    let report = run(&plan, false);
+    assert!(report.violations.is_empty(), "{}", report.violations[0]);
+    for what in ["runs sealed to their end", "keys read without their tombstones"] {
+        assert!(report.trace.counts().contains_key(what), "{what} was not met");
+    }
+}
+
 /// The hint was owed for ever: its target does not know the table any more, and refused it each time.
 #[test]
 fn a_hint_of_a_table_that_was_dropped_drains() {

@@ -152,6 +152,14 @@ impl Process {
         step.later.push((micros(limits::COUNTS_EVERY), Message::HintsTick));
     }
 
+    /// Handles `Healed` for every target with hints that were not kept.
+    pub fn hints_healed(&mut self, step: &mut Step) {
+        let targets: Vec<NodeId> = self.handoff.service.dispatcher.not_kept().map(|(target, _)| target).collect();
+        for target in targets {
+            self.attempt(step, |service, _, _| service.dispatcher.healed(target));
+        }
+    }
+
     pub(super) fn hints_wake(&mut self, step: &mut Step) {
         self.attempt(step, |service, view, orders| service.dispatcher.wake(view.now, orders));
         self.settle_hints(step);

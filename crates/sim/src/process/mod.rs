@@ -402,6 +402,10 @@ pub enum Seen {
     RingChanged {
         ring: Arc<Ring>,
     },
+    SchemaChanged {
+        ring: Arc<Ring>,
+        schema: Arc<Schema>,
+    },
     Down {
         node: NodeId,
     },
@@ -442,6 +446,8 @@ pub enum Seen {
     /// So many tables were replaced by what they were merged to.
     Merged {
         tables: usize,
+        /// Tombstones that the merge dropped under a seal.
+        purged: u64,
     },
     Flushed {
         bytes: u64,

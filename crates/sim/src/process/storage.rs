@@ -103,7 +103,7 @@ impl Process {
                     let event = CommitLogEvent::Flushed { shard: number(shard), until };
                     step.later.push((0, Message::Log { event }));
                 }
-                Effect::Merged { tables, .. } => step.outs.push(Out::Seen(Seen::Merged { tables })),
+                Effect::Merged { tables, purged, .. } => step.outs.push(Out::Seen(Seen::Merged { tables, purged })),
                 Effect::Checked { .. } | Effect::SearchLoss { .. } => {}
                 Effect::CleanUpBegan | Effect::CleanUpEnded { .. } => {}
                 Effect::Free { .. } | Effect::Scrubbed { .. } | Effect::Waits { .. } => {}

@@ -194,7 +194,8 @@ impl Process {
                     step.later.push((0, Message::RingCommit { change, reply }));
                 }
                 Effect::Publish { schema } => {
-                    self.schema = schema;
+                    self.schema = Arc::clone(&schema);
+                    step.outs.push(Out::Seen(Seen::SchemaChanged { ring: Arc::clone(&ring), schema }));
                     self.tell_shards(step);
                 }
                 Effect::Announce { key, value } => self.announce((key, value)),

@@ -10,12 +10,13 @@ use super::{
 };
 use crate::{net::ProcessId, time::stamp, world::World};
 use kula_clock::Random;
-use kula_coordinator::{RowAction, RowChange, ScanPosition, ScanRows, ScanRowsAnswer, machine::Event};
+use kula_coordinator::{RowAction, RowChange, ScanPosition, ScanRows, ScanRowsAnswer, above_truncates, machine::Event};
 use kula_cql::{
     batch_log::{Cluster, Durability, Slot, Slots, carry_out, carry_out_again, record_in},
     modify::PartitionWrite,
 };
 use kula_fault::inside;
+use kula_schema::Table;
 use kula_types::{ClusteringKey, Consistency, PartitionKey, Timestamp, Token};
 use std::{
     cell::{Cell, RefCell},
@@ -23,6 +24,7 @@ use std::{
     future::{Future, poll_fn},
     pin::Pin,
     rc::Rc,
+    sync::Arc,
     task::{Context, Poll, Waker},
 };
 
@@ -131,13 +133,16 @@ impl RowClients {
                 RowAction::Insert { clustering: row_of(operation), cells: vec![put(first_column(), operation)] };
             PartitionWrite { table: table(world, EVENTS), key: key.clone(), changes: vec![RowChange::new(action)] }
         };
-        let parts: Vec<PartitionWrite> = keys.iter().map(part).collect();
+        let mut parts: Vec<PartitionWrite> = keys.iter().map(part).collect();
         let write_fault = [Some(WriteFault::Refused), Some(WriteFault::Abandoned), None, None][random.below(4)];
         // The record, the parts, and the clearing of the record.
         let mishaps = write_fault.map(|write_fault| (random.below(parts.len() + 2), write_fault)).into_iter().collect();
         let slots = self.batches.slots.entry(process.boot).or_insert_with(|| Slots::new(process.boot.into()));
         let (slot, log, outbox) =
             (slots.take(stamp(world.time_at(machine))), table(world, BATCH_LOG), Outbox::default());
+        // As `service::write::logged`.
+        let date = above_truncates(slot.date(), [&*known_events(world, machine)]);
+        parts.iter_mut().flat_map(|part| &mut part.changes).for_each(|change| change.timestamp = Some(date));
         let work = Work::new(process, request.level, outbox.clone(), async move {
             let done = carry_out(&outbox, &log, slot, parts).await;
             done.map_or(Ended::Failed, |slot| Ended::Acknowledged { operation, slot })
@@ -181,7 +186,7 @@ impl RowClients {
         };
         let Some(process) = world.machines[machine].process.as_ref().map(|process| process.id) else { return };
         for entry in page.entries {
-            let (log, events, outbox) = (table(world, BATCH_LOG), table(world, EVENTS), Outbox::default());
+            let (log, events, outbox) = (table(world, BATCH_LOG), known_events(world, machine), Outbox::default());
             let Some(Ok(record)) = record_in(&log, &entry.partition, page.visible_at) else {
                 return world.oracle.violated(format!("the log of batches shows no record in {:?}", entry.key));
             };
@@ -273,6 +278,13 @@ impl RowClients {
             }
         }
     }
+}
+
+/// The table of the batches' changes, with the seal that a machine knows now.
+fn known_events(world: &World, machine: usize) -> Arc<Table> {
+    let created = table(world, EVENTS);
+    let known = world.machines[machine].process.as_ref().and_then(|process| process.schema.table(created.id));
+    known.cloned().unwrap_or(created)
 }
 
 fn row_of(operation: usize) -> ClusteringKey {

@@ -35,7 +35,7 @@ use writes::Writes;
 /// The table with clustering, static and collection columns.
 pub const EVENTS: &str = "events";
 /// The log of batches.
-pub const BATCH_LOG: &str = "batches";
+pub const BATCH_LOG: &str = kula_schema::BATCH_LOG_TABLE;
 /// First number of the requests that are no operation of the plan: parts of batches, and the checker's reads.
 const OWN_REQUESTS_FROM: usize = 1_000_000;
 

@@ -87,6 +87,8 @@ fn has_expired(value: &Lww, now: Timestamp) -> bool {
 pub struct KnownState<'a> {
     /// By owner: the state that it had reported as durable when the read began.
     pub ledgers: &'a [(usize, Partition)],
+    /// The tombstones that a seal had passed when the read began. They hide for every owner.
+    pub sealed_tombstones: &'a Partition,
     /// Owners that took part for certain.
     pub need: usize,
     /// All mutations of the partition so far.
@@ -114,7 +116,7 @@ impl KnownState<'_> {
         }
         let mut whys = Vec::new();
         for subset in subsets(self.ledgers.len(), self.need) {
-            let ledgers = subset.iter().map(|index| &self.ledgers[*index].1);
+            let ledgers = subset.iter().map(|index| &self.ledgers[*index].1).chain([self.sealed_tombstones]);
             let least: Vec<&Partition> = ledgers.chain(writes.iter().map(|write| &write.delta)).collect();
             match self.explain(at, &shown, &least) {
                 Ok(()) => return Ok(writes.iter().map(|write| write.operation).collect()),

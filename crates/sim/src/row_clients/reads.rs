@@ -232,7 +232,15 @@ impl RowClients {
         let owners = world.owners(going.request.machine, *table, key);
         let is_known = !expectation.is_void && expectation.ledgers.iter().map(|(owner, _)| owner).eq(&owners);
         let need = if is_known { going.owners_met.min(owners.len()) } else { 0 };
-        let truth = KnownState { ledgers: &expectation.ledgers, need, sent: &state.mutations, now: covered.now };
+        let none = Partition::default();
+        let sealed_tombstones = if expectation.is_void { &none } else { &expectation.sealed_tombstones };
+        let truth = KnownState {
+            ledgers: &expectation.ledgers,
+            sealed_tombstones,
+            need,
+            sent: &state.mutations,
+            now: covered.now,
+        };
         let rows: BTreeSet<&ClusteringKey> = state.sent.rows.keys().chain(answer.rows.keys()).collect();
         let rows = rows.into_iter().filter(|row| (covered.has_row)(row)).map(At::Row);
         for at in rows.chain(covered.has_statics.then_some(At::Statics)) {

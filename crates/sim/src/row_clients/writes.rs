@@ -163,6 +163,9 @@ impl RowClients {
         world.trace.line(world.now, || {
             format!("op {number}: write {key:?} at n{}, {consistency:?}, {timestamp:?}: {changes:?}", machine + 1)
         });
+        if wanted.has_own_dates() {
+            crate::seals::dated_by_client(world, number, machine, table.id);
+        }
         let going = OperationState {
             request,
             kind,

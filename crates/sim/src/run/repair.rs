@@ -62,7 +62,7 @@ impl Simulation {
     }
 }
 
-fn not_whole(world: &World) -> Vec<usize> {
+pub(super) fn not_whole(world: &World) -> Vec<usize> {
     let has_ranges =
         |process: &Process| process.repair.as_ref().is_some_and(|it| !it.incomplete().partitions.is_empty());
     let members = world.running().filter(|(machine, _)| !world.machines[*machine].is_outcast);
@@ -76,6 +76,8 @@ fn differs(world: &World, key: &KeyId) -> bool {
     };
     let owners = world.owners(first, key.0, &key.1).into_iter().map(|owner| &world.machines[owner]);
     let running = owners.filter(|owner| !owner.is_outcast).filter_map(|owner| owner.process.as_ref());
-    let held: Vec<_> = running.filter_map(|process| process.holds(key.0, &key.1).ok()).collect();
+    let Some(state) = world.oracle.keys.get(key) else { return false };
+    let held = running.filter_map(|process| process.holds(key.0, &key.1).ok());
+    let held: Vec<_> = held.map(|held| state.purged(&held)).collect();
     held.windows(2).any(|two| !holds_the_same(&two[0], &two[1]))
 }

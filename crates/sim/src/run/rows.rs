@@ -1,27 +1,44 @@
 //! The end of a run whose clients had rows: the log of batches is carried out, and every partition is repaired.
 
-use super::{SWEEP_REST, SWEEP_TRIES, Simulation};
+use super::{KEYSPACE, SWEEP_REST, SWEEP_TRIES, Simulation};
 use crate::{
     oracle::KeyId,
     row_clients::RowClients,
     time::{MILLISECOND, SECOND},
+    world::World,
 };
+use kula_schema::BATCH_LOG_KEYSPACE;
 
 impl Simulation {
+    /// The keyspace of the batch log. Rounds of the seal know the log by its name in production.
+    pub(super) fn log_keyspace(&self) -> &'static str {
+        if self.world.plan.has_rows() && self.world.plan.has_seals() { BATCH_LOG_KEYSPACE } else { KEYSPACE }
+    }
+
+    pub(super) fn keyspaces(&self) -> Vec<&'static str> {
+        let mut keyspaces = vec![KEYSPACE, self.log_keyspace()];
+        keyspaces.dedup();
+        keyspaces
+    }
+
     pub(super) fn empty_batch_log(&mut self) {
         let Some(machine) = self.world.running().map(|(machine, _)| machine).next() else { return };
-        if !self.world.plan.has_rows() || !RowClients::are_batches_judged(&self.world) {
+        // Rounds wait for the records.
+        let is_wanted = |world: &World| world.plan.has_seals() || RowClients::are_batches_judged(world);
+        if !self.world.plan.has_rows() || !is_wanted(&self.world) {
             return;
         }
         for tries in 1..=SWEEP_TRIES {
             self.row_clients.search_log(&mut self.world, machine);
             self.await_row_clients();
-            if self.row_clients.is_log_empty() || self.is_violated() || !RowClients::are_batches_judged(&self.world) {
+            if self.row_clients.is_log_empty() || self.is_violated() || !is_wanted(&self.world) {
                 return;
             }
             self.until(self.world.now + tries * SWEEP_REST);
         }
-        self.world.oracle.violated("a healed cluster does not carry out the batches in its log".into());
+        if RowClients::are_batches_judged(&self.world) {
+            self.world.oracle.violated("a healed cluster does not carry out the batches in its log".into());
+        }
     }
 
     /// One partition after the other: the repairs of all at once would not fit a simulated memtable.

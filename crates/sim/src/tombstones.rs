@@ -1,0 +1,149 @@
+//! The oracle's comparison of states from which a seal has removed tombstones (`docs/mechanism/seal.md`).
+//!
+//! Ledgers drop nothing. A replica's state is compared with them after the tombstones that it may have purged are put back.
+//! The choice of those is written down a second time here, so a purge that takes too much shows as a loss.
+
+use crate::oracle::{KeyState, holds_the_same, normal};
+use bytes::Bytes;
+use kula_lattice::{Cell, Join, Partition, RangeFloors, Row, limits::STUB_AFTER};
+use kula_types::{ClusteringKey, Horizon, Key, Timestamp};
+use std::ops::Bound;
+
+impl KeyState {
+    /// Whether `held` has all of `part`, or tombstones that hide it, or has purged such tombstones.
+    pub fn includes(&self, held: &Partition, part: &Partition) -> bool {
+        normal(&joined(held, part)) == normal(held) || self.includes_under_seal(held, part)
+    }
+
+    /// As `includes`, apart from the bytes of values that expire.
+    pub fn includes_unexpired(&self, held: &Partition, part: &Partition) -> bool {
+        holds_the_same(&joined(held, part), held) || self.includes_under_seal(held, part)
+    }
+
+    fn includes_under_seal(&self, held: &Partition, part: &Partition) -> bool {
+        let Some(sealed) = self.sealed else { return false };
+        let mut restored = held.clone();
+        self.mutations.iter().for_each(|sent| restored.join(tombstones_below(&sent.delta, sealed)));
+        holds_the_same(&self.purged(&joined(&restored, part)), &self.purged(&restored))
+    }
+
+    /// The state as a node with the highest seal reads it.
+    pub fn purged(&self, partition: &Partition) -> Partition {
+        let mut purged = partition.clone();
+        self.sealed.into_iter().for_each(|sealed| purged.purge(None, sealed));
+        purged
+    }
+
+    /// Whether `held` has a value that a sealed tombstone hides.
+    pub fn is_resurrected_in(&self, held: &Partition) -> bool {
+        let count = |partition: &Partition, sealed| lasting_values(&normal(partition), sealed);
+        self.sealed.is_some_and(|sealed| count(&joined(held, &self.sealed_tombstones), sealed) < count(held, sealed))
+    }
+}
+
+fn joined(one: &Partition, other: &Partition) -> Partition {
+    let mut both = one.clone();
+    both.join(other.clone());
+    both
+}
+
+/// The floors, dead dots and expired values of a state that a seal at `horizon` lets go.
+pub fn tombstones_below(partition: &Partition, horizon: Horizon) -> Partition {
+    let mut below = partition.clone();
+    below.floor.take_if(|floor| floor.ts() > horizon.date);
+    below.ranges = ranges_below(&partition.ranges, horizon);
+    below.statics.iter_mut().for_each(|row| keep_row_tombstones(row, horizon));
+    below.rows.iter_mut().for_each(|(_, row)| keep_row_tombstones(row, horizon));
+    below.pruned()
+}
+
+fn ranges_below(ranges: &RangeFloors, horizon: Horizon) -> RangeFloors {
+    let position = |start: &Bytes| ClusteringKey(start.clone());
+    let ends = ranges.iter().skip(1).map(|(start, _)| Bound::Excluded(position(start))).chain([Bound::Unbounded]);
+    let mut below = RangeFloors::new();
+    for ((start, floor), end) in ranges.iter().zip(ends) {
+        if let Some(floor) = floor.filter(|floor| floor.ts() <= horizon.date) {
+            below.cover(Bound::Included(position(start)), end, floor);
+        }
+    }
+    below
+}
+
+fn keep_row_tombstones(row: &mut Row, horizon: Horizon) {
+    row.floor.take_if(|floor| floor.ts() > horizon.date);
+    row.marker.take_if(|marker| !has_ended(marker.key, marker.exp, horizon));
+    row.collections.retain(|_, floor| floor.ts() <= horizon.date);
+    row.cells.iter_mut().for_each(|(_, cell)| keep_cell_tombstones(cell, horizon));
+}
+
+fn keep_cell_tombstones(cell: &mut Cell, horizon: Horizon) {
+    cell.lww.take_if(|lww| !has_ended(lww.key, lww.exp, horizon));
+    cell.floor.take_if(|floor| floor.ts() > horizon.date);
+    let Some(dots) = &mut cell.dots else { return };
+    if dots.seen.iter().any(|run| run.epoch >= horizon.epoch) {
+        (cell.floor, cell.dots) = (None, None);
+        return;
+    }
+    let lasting = dots.live.iter().filter(|(dot, live)| !has_ended(live.key(**dot), live.exp, horizon));
+    dots.seen = dots.seen.without(lasting.map(|(dot, live)| (*dot, live.prev)));
+    dots.live.retain(|dot, live| has_ended(live.key(*dot), live.exp, horizon));
+}
+
+/// Whether a value is below the horizon, and expired long enough before it to be purged.
+fn has_ended(key: Key, exp: Option<Timestamp>, horizon: Horizon) -> bool {
+    let margin = i64::try_from(STUB_AFTER.as_micros()).unwrap_or(i64::MAX);
+    key.ts() <= horizon.date && exp.is_some_and(|exp| exp.micros().saturating_add(margin) <= horizon.date.micros())
+}
+
+/// Number of markers, registers and siblings that a seal at `horizon` must leave.
+fn lasting_values(partition: &Partition, horizon: Horizon) -> usize {
+    let of_row = |row: &Row| {
+        let registers = row.marker.iter().chain(row.cells.values().filter_map(|cell| cell.lww.as_ref()));
+        let siblings = row.cells.values().filter_map(|cell| cell.dots.as_ref()).flat_map(|dots| dots.live.iter());
+        registers.filter(|lww| !has_ended(lww.key, lww.exp, horizon)).count()
+            + siblings.filter(|(dot, live)| !has_ended(live.key(**dot), live.exp, horizon)).count()
+    };
+    partition.rows.values().chain(partition.statics.as_deref()).map(of_row).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{oracle::SentMutation, time::stamp};
+    use kula_lattice::CellId;
+    use kula_types::{Actor, ColumnId, Dot};
+
+    fn mid() -> Dot {
+        Dot::new(Actor(1), 0, 1).unwrap()
+    }
+
+    fn put(micros: i64) -> Partition {
+        let cell = Cell::put(Key::of(stamp(micros), mid()), None, Bytes::new());
+        Partition::of_cell(ClusteringKey::default(), CellId::simple(ColumnId(1)), cell)
+    }
+
+    /// A key that was deleted at 20, under a seal at this date.
+    fn deleted(sealed_micros: i64) -> KeyState {
+        let delta = Partition { floor: Some(Key::delete_at(stamp(20))), ..Partition::default() };
+        let sealed = Horizon { epoch: 1, date: stamp(sealed_micros) };
+        let mut state = KeyState::default();
+        (state.sealed, state.sealed_tombstones) = (Some(sealed), tombstones_below(&delta, sealed));
+        state.mutations.push(SentMutation { operation: 0, mid: mid(), delta });
+        state
+    }
+
+    #[test]
+    fn a_value_may_vanish_without_trace_only_below_a_sealed_tombstone() {
+        let nothing = Partition::default();
+        assert!(deleted(20).includes(&nothing, &put(10)));
+        assert!(!deleted(19).includes(&nothing, &put(10)));
+        assert!(!deleted(30).includes(&nothing, &put(21)));
+    }
+
+    #[test]
+    fn a_value_below_a_sealed_tombstone_is_a_resurrection() {
+        assert!(deleted(30).is_resurrected_in(&put(10)));
+        assert!(!deleted(30).is_resurrected_in(&put(21)));
+        assert!(!deleted(19).is_resurrected_in(&put(10)));
+    }
+}
