@@ -18,6 +18,7 @@ mod cluster_grows;
 mod cluster_lost;
 mod cluster_refusals;
 mod cluster_repair;
+mod cluster_seal;
 mod cluster_sessions;
 mod cluster_sizes;
 mod cluster_sloppy;

@@ -1,0 +1,130 @@
+//! The seal on real processes: tombstones stay while an owner is away, and leave the disks once all owners have them.
+
+use crate::{
+    cluster::{Cluster, Sandboxes, wait_for},
+    harness::{Client, Node, Sandbox, binary},
+    storage_tasks::run_task,
+};
+use std::{fs, thread, time::Duration};
+
+/// Without compression a key can be searched for in the files.
+const SETTINGS: &[&str] = &["--set", "repair.seal_interval=1s", "--set", "storage.compression=none"];
+const TABLES: [&str; 2] = ["lww", "causal"];
+const KEYS: usize = 20;
+/// Far more than a round needs, also on a loaded machine.
+const SEALS_WITHIN: Duration = Duration::from_secs(120);
+
+/// The paths, below a route's prefix, of the keys with this ending in both tables.
+fn keys(ending: &str) -> impl Iterator<Item = String> {
+    TABLES.into_iter().flat_map(move |table| (0..KEYS).map(move |number| format!("shop/{table}/{number}-{ending}")))
+}
+
+/// Repeats a write until it is acknowledged: on a loaded machine it may time out.
+fn write(client: &Client, method: &str, key: &str, level: &str) {
+    let body: &[u8] = if method == "PUT" { b"value" } else { b"" };
+    wait_for(&format!("{method} of {key}"), SEALS_WITHIN, || {
+        let answer = client.ask(method, &format!("/kv/{key}"), &[("Kula-Consistency", level)], body);
+        assert!(answer.status < 300 || answer.status >= 429, "{}", answer.text());
+        answer.status < 300
+    });
+}
+
+fn fill(client: &Client) {
+    TABLES.into_iter().for_each(|table| client.make_table("shop", table, table));
+    keys("stays").chain(keys("deleted")).for_each(|key| write(client, "PUT", &key, "all"));
+}
+
+/// Number of the deleted keys of which a node keeps a tombstone that no seal covers.
+fn unsealed(client: &Client) -> usize {
+    let is_kept = |key: &String| client.get(&format!("/v1/tombstone/{key}")).json()["is_kept"] != false;
+    keys("deleted").filter(is_kept).count()
+}
+
+/// Whether the SSTables of a node have a key with this ending. A file that a merge removes meanwhile counts as empty.
+fn is_on_disk(sandbox: &Sandbox, ending: &str) -> bool {
+    let entries = |folder| fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
+    let files = entries(sandbox.data()).flat_map(entries).filter(|file| file.to_string_lossy().ends_with("-Data.db"));
+    let mut contents = files.map(|file| fs::read(file).unwrap_or_default());
+    contents.any(|bytes| bytes.windows(ending.len()).any(|window| window == ending.as_bytes()))
+}
+
+fn compact(client: &Client) {
+    run_task(client, "flush");
+    run_task(client, "compact");
+}
+
+/// Checks a node's own copy, without coordination and repair.
+fn assert_own_copy_is_right(client: &Client) {
+    for key in keys("deleted") {
+        assert_eq!(client.get(&format!("/v1/replica/{key}")).status, 404, "{key} at {}", client.url());
+    }
+    for key in keys("stays") {
+        // A repeated causal write has left siblings.
+        let status = client.get(&format!("/v1/replica/{key}")).status;
+        assert!(matches!(status, 200 | 300), "{key} at {}: {status}", client.url());
+    }
+}
+
+#[test]
+fn tombstones_wait_for_an_owner_that_is_away_and_then_leave_every_disk() {
+    let Some(_) = binary() else { return };
+    let sandboxes = Sandboxes::new("cluster_seal_away", 3);
+    // Without hints only a comparison brings the deletes to n3.
+    let settings = [SETTINGS, &["--set", "hints.max_bytes=0"]].concat();
+    let mut cluster = Cluster::start_with(&sandboxes, &settings);
+    fill(cluster.node(1));
+    wait_for("a first seal", SEALS_WITHIN, || {
+        cluster.node(1).get("/v1/tombstone/shop/lww/0-stays").json()["sealed_until"].is_string()
+    });
+    cluster.kill(3);
+    keys("deleted").for_each(|key| write(cluster.node(1), "DELETE", &key, "quorum"));
+    // Several intervals.
+    thread::sleep(Duration::from_secs(4));
+    for number in 1..=2 {
+        assert_eq!(unsealed(cluster.node(number)), TABLES.len() * KEYS);
+    }
+
+    cluster.restart(3);
+    cluster.wait_whole();
+    // The others' seal proves that n3 has the deletes, so n3 comes last.
+    for client in cluster.clients() {
+        wait_for("the seal to pass the deletes", SEALS_WITHIN, || unsealed(&client) == 0);
+    }
+    wait_for("the deleted keys to leave all disks", SEALS_WITHIN, || {
+        compact(cluster.node(1));
+        !sandboxes.members.iter().any(|sandbox| is_on_disk(sandbox, "deleted"))
+    });
+    assert!(sandboxes.members.iter().all(|sandbox| is_on_disk(sandbox, "stays")));
+    cluster.clients().iter().for_each(assert_own_copy_is_right);
+
+    // The commit log brings nothing back.
+    cluster.kill_all();
+    (1..=3).for_each(|number| cluster.spawn(number));
+    (1..=3).for_each(|number| cluster.wait_ready(number));
+    cluster.clients().iter().for_each(assert_own_copy_is_right);
+    cluster.assert_calm();
+}
+
+#[test]
+fn a_single_node_keeps_tombstones_until_it_runs_rounds_and_then_refuses_older_dates() {
+    let Some(_) = binary() else { return };
+    let sandbox = Sandbox::new("cluster_seal_alone");
+    let node = Node::start(&sandbox, &SETTINGS[2..]);
+    fill(&node);
+    keys("deleted").for_each(|key| write(&node, "DELETE", &key, "all"));
+    compact(&node);
+    assert!(is_on_disk(&sandbox, "deleted"));
+    assert!(node.stop().success());
+
+    let node = Node::start(&sandbox, SETTINGS);
+    wait_for("the seal to pass the deletes", SEALS_WITHIN, || unsealed(&node) == 0);
+    wait_for("the deleted keys to leave the disk", SEALS_WITHIN, || {
+        compact(&node);
+        !is_on_disk(&sandbox, "deleted")
+    });
+    assert!(is_on_disk(&sandbox, "stays"));
+    // The purged tombstone would have hidden this write.
+    let late = node.ask("PUT", "/kv/shop/lww/0-deleted", &[("Kula-Timestamp", "1700000000000000")], b"value");
+    assert_eq!(late.problem(), (400, "K0127".into()));
+    assert_own_copy_is_right(&node);
+}
