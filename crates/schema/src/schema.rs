@@ -154,8 +154,11 @@ impl Schema {
     }
 
     pub(crate) fn with_types(mut self, types: BTreeMap<TypeId, TypeFact>) -> Schema {
-        self.types = types;
-        self.index();
+        // The index allocates for every table, and most schemas have no types.
+        if self.types != types {
+            self.types = types;
+            self.index();
+        }
         self
     }
 

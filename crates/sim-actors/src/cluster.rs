@@ -39,7 +39,7 @@ const PLANTED: &str = "a planted panic";
 /// A plan is bounded by its own phases; this only keeps turmoil quiet.
 const LONGEST: Duration = Duration::from_secs(24 * 3_600);
 
-pub enum Happening {
+pub enum ScheduledEvent {
     Operation { index: usize },
     Fault { index: usize, begins: bool },
     Start { machine: usize },
@@ -66,7 +66,7 @@ pub struct Cluster {
     pub story: Story,
     pub counts: BTreeMap<&'static str, u64>,
     pub random: Random,
-    queue: BTreeMap<(Micros, u64), Happening>,
+    queue: BTreeMap<(Micros, u64), ScheduledEvent>,
     scheduled: u64,
     /// By direction: how many faults cut it now.
     cuts: BTreeMap<(usize, usize), u32>,
@@ -176,13 +176,13 @@ impl Cluster {
         self.story.line(self.sim.elapsed(), line);
     }
 
-    pub fn schedule(&mut self, after: Micros, what: Happening) {
+    pub fn schedule(&mut self, after: Micros, what: ScheduledEvent) {
         self.scheduled += 1;
         self.queue.insert((self.now() + after, self.scheduled), what);
     }
 
     /// The next thing that is due by now.
-    pub fn due(&mut self) -> Option<Happening> {
+    pub fn due(&mut self) -> Option<ScheduledEvent> {
         let now = self.now();
         let first = self.queue.first_entry().filter(|first| first.key().0 <= now)?;
         Some(first.remove())
@@ -254,7 +254,7 @@ impl Cluster {
                     let disk = self.disks.get(machine);
                     disk.clear_faults();
                     disk.set_space(None);
-                    self.schedule(SECOND, Happening::Start { machine });
+                    self.schedule(SECOND, ScheduledEvent::Start { machine });
                 } else if !self.conditions[machine].is_outcast {
                     self.oracle.violated(format!("{name} does not start though its disk is sound: {error}"));
                 }
@@ -263,7 +263,7 @@ impl Cluster {
                 self.count("gave up");
                 self.line(|| format!("{name} gave up: {cause}"));
                 self.end(machine, true);
-                self.schedule(SECOND, Happening::Start { machine });
+                self.schedule(SECOND, ScheduledEvent::Start { machine });
             }
             Ended::Failed(error) => {
                 self.count("fenced");
@@ -274,7 +274,7 @@ impl Cluster {
                 }
                 self.power_after_failure(machine);
                 let after = SECOND + self.random.next() % (5 * SECOND);
-                self.schedule(after, Happening::Start { machine });
+                self.schedule(after, ScheduledEvent::Start { machine });
             }
         }
     }
@@ -344,7 +344,7 @@ impl Cluster {
         let (what, lasts) = (self.plan.faults[index].what.clone(), self.plan.faults[index].lasts);
         self.line(|| format!("nemesis: {what:?} {}", if begins { "begins" } else { "ends" }));
         if begins {
-            self.schedule(lasts, Happening::Fault { index, begins: false });
+            self.schedule(lasts, ScheduledEvent::Fault { index, begins: false });
             self.count(what.name());
         }
         match what {
@@ -458,7 +458,7 @@ impl Cluster {
     /// Ends every fault: ways open, disks sound, clocks right, everybody runs.
     pub fn heal(&mut self) {
         self.line(|| "nemesis: everything heals".into());
-        self.queue.retain(|_, happening| !matches!(happening, Happening::Fault { .. }));
+        self.queue.retain(|_, happening| !matches!(happening, ScheduledEvent::Fault { .. }));
         let cut: Vec<(usize, usize)> = self.cuts.keys().copied().collect();
         for (from, to) in cut {
             self.cuts.remove(&(from, to));
@@ -472,7 +472,7 @@ impl Cluster {
             disk.set_space(None);
             *self.machines[machine].wall.lock() = WallClock::default();
             if self.machines[machine].life.borrow().is_none() {
-                self.schedule(SECOND, Happening::Start { machine });
+                self.schedule(SECOND, ScheduledEvent::Start { machine });
             }
         }
     }

@@ -3,7 +3,7 @@
 
 use crate::{
     clients::{Clients, Outcome},
-    cluster::{Cluster, Happening},
+    cluster::{Cluster, ScheduledEvent},
     host::{Handles, Request},
     plan::Plan,
     story::Story,
@@ -104,11 +104,11 @@ impl Stage {
         }
         for index in 0..self.cluster.plan.operations.len() {
             let at = self.cluster.plan.operations[index].at;
-            self.cluster.schedule(at, Happening::Operation { index });
+            self.cluster.schedule(at, ScheduledEvent::Operation { index });
         }
         for index in 0..self.cluster.plan.faults.len() {
             let at = self.cluster.plan.faults[index].at;
-            self.cluster.schedule(at, Happening::Fault { index, begins: true });
+            self.cluster.schedule(at, ScheduledEvent::Fault { index, begins: true });
         }
         let began = self.cluster.now();
         self.until(began + self.cluster.plan.lasts);
@@ -131,9 +131,9 @@ impl Stage {
         while self.cluster.now() < end && !self.is_violated() {
             while let Some(happening) = self.cluster.due() {
                 match happening {
-                    Happening::Operation { index } => self.clients.begin(&mut self.cluster, index),
-                    Happening::Fault { index, begins } => self.cluster.fault(index, begins),
-                    Happening::Start { machine } => self.cluster.start(machine),
+                    ScheduledEvent::Operation { index } => self.clients.begin(&mut self.cluster, index),
+                    ScheduledEvent::Fault { index, begins } => self.cluster.fault(index, begins),
+                    ScheduledEvent::Start { machine } => self.cluster.start(machine),
                 }
                 self.clients.losses(&mut self.cluster);
                 self.clients.end(&mut self.cluster);

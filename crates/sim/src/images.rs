@@ -9,7 +9,7 @@ use crate::{
     disk_faults::DiskFaults,
     plan::{Rot, RotOf},
     time::SECOND,
-    world::{Happening, OlderImage, World},
+    world::{OlderImage, ScheduledEvent, World},
 };
 use kula_clock::Random;
 use kula_disk::Survivors;
@@ -57,7 +57,7 @@ impl World {
         self.losses += 1;
         self.trace.count("disks gone back");
         // To put a disk back takes longer than the clock's lease.
-        self.schedule(6 * SECOND, Happening::Start { machine });
+        self.schedule(6 * SECOND, ScheduledEvent::Start { machine });
     }
 
     /// A disk lost what it held. Tables that no other one has are gone with it, though their making was answered.
@@ -111,7 +111,7 @@ impl World {
             if let Some(node) = self.machines[machine].node {
                 self.by_machine.insert(node, machine);
             }
-            self.schedule(SECOND, Happening::Start { machine });
+            self.schedule(SECOND, ScheduledEvent::Start { machine });
         }
         self.oracle.swapped(one, other);
         self.losses += 1;

@@ -6,7 +6,7 @@ use crate::{
     process::Host,
     scheduler::Scheduling,
     time::{Micros, SECOND, SimClock},
-    world::{Happening, Machine, World},
+    world::{Machine, ScheduledEvent, World},
 };
 use kula_disk::{
     SimDisk, Survivors,
@@ -22,7 +22,7 @@ impl World {
         let word = if begins { "begins" } else { "ends" };
         self.trace.line(self.now, || format!("nemesis: {:?} {word}", fault.kind));
         if begins {
-            self.schedule(fault.lasts, Happening::Fault { index, begins: false });
+            self.schedule(fault.lasts, ScheduledEvent::Fault { index, begins: false });
             if self.begin(index, &fault.kind, fault.lasts) {
                 self.trace.count(name);
             }
@@ -94,7 +94,7 @@ impl World {
                 let calls_before = if is_late { of.reads_of_a_start(now).saturating_sub(1 + calls) } else { calls };
                 of.faults.begin(index, DiskFault::Io);
                 of.disk.inject(Target::Read, calls_before, DiskFault::Io);
-                self.schedule(SECOND / 4, Happening::Start { machine });
+                self.schedule(SECOND / 4, ScheduledEvent::Start { machine });
             }
             FaultKind::CrashInside { machine, calls_before } => {
                 let of = &mut self.machines[machine];
@@ -121,7 +121,7 @@ impl World {
             | FaultKind::Wipe { machine }
             | FaultKind::Rot { machine, .. } => {
                 self.machines[machine].dies_at_ack = None;
-                self.schedule(0, Happening::Start { machine });
+                self.schedule(0, ScheduledEvent::Start { machine });
             }
             FaultKind::Pause { machine } => self.resume(machine),
             FaultKind::Cut { from, to } => self.open(from, to),
@@ -187,7 +187,7 @@ impl World {
         let Some(process) = of.process.as_ref().map(|process| process.id) else { return };
         for (after, message) in (1..).zip(parked) {
             // In the order in which it would have taken them.
-            self.schedule(after, Happening::Message { process, message });
+            self.schedule(after, ScheduledEvent::Message { process, message });
         }
     }
 
@@ -222,7 +222,7 @@ impl World {
         copy.is_outcast = true;
         self.machines.push(copy);
         let machine = self.machines.len() - 1;
-        self.schedule(0, Happening::Start { machine });
+        self.schedule(0, ScheduledEvent::Start { machine });
         true
     }
 
@@ -255,7 +255,7 @@ impl World {
             }
             let is_copy = of.host.name.ends_with('b');
             if of.process.is_none() && !is_copy {
-                self.schedule(SECOND, Happening::Start { machine });
+                self.schedule(SECOND, ScheduledEvent::Start { machine });
             } else if is_copy {
                 self.end_process(machine, true);
             }

@@ -16,14 +16,14 @@ use kula_wire::verbs::link::Refusal;
 
 /// The meaning of a refusal for the suite.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Met {
+pub enum RefusalKind {
     /// Counted under this name.
     Sometimes(&'static str),
     /// The refusal cannot come here, and why.
     Never(&'static str),
 }
 
-use Met::{Never, Sometimes};
+use RefusalKind::{Never, Sometimes};
 
 const SOUND: &str = "the simulated clients ask in sound form (the front ends' tests do not)";
 const START: &str = "said at a start, never as an answer";
@@ -92,7 +92,7 @@ pub const SELDOM: [&str; 9] = [
 ];
 pub const SELDOM_FROM: u64 = 10_000;
 
-pub fn kv(error: &KvError) -> Met {
+pub fn kv(error: &KvError) -> RefusalKind {
     match error {
         KvError::Coordinator { error, .. } => coordinator(error),
         KvError::ContentTypeTooLong { .. } | KvError::IdempotencyKeyLength { .. } => Never(SOUND),
@@ -101,7 +101,7 @@ pub fn kv(error: &KvError) -> Met {
     }
 }
 
-pub fn coordinator(error: &CoordinatorError) -> Met {
+pub fn coordinator(error: &CoordinatorError) -> RefusalKind {
     match error {
         CoordinatorError::UnknownTable { .. } => Sometimes("coordinator: UnknownTable"),
         CoordinatorError::LevelNotAllowed { .. } => Sometimes("coordinator: LevelNotAllowed"),
@@ -128,7 +128,7 @@ pub fn coordinator(error: &CoordinatorError) -> Met {
     }
 }
 
-pub fn replica(error: &ReplicaError) -> Met {
+pub fn replica(error: &ReplicaError) -> RefusalKind {
     match error {
         ReplicaError::StaleRing { .. } => Sometimes("replica: StaleRing"),
         ReplicaError::Behind => Sometimes("replica: Behind"),
@@ -152,7 +152,7 @@ pub fn replica(error: &ReplicaError) -> Met {
     }
 }
 
-pub fn catalog(error: &CatalogError) -> Met {
+pub fn catalog(error: &CatalogError) -> RefusalKind {
     match error {
         CatalogError::UnknownTable { .. } => Sometimes("catalog: UnknownTable"),
         CatalogError::TableExists { .. } => Sometimes("catalog: TableExists"),
@@ -174,7 +174,7 @@ pub fn catalog(error: &CatalogError) -> Met {
     }
 }
 
-pub fn ring(error: &RingError) -> Met {
+pub fn ring(error: &RingError) -> RefusalKind {
     match error {
         RingError::NoMajority { .. } => Sometimes("ring: NoMajority"),
         RingError::Contested => Sometimes("ring: Contested"),
@@ -206,7 +206,7 @@ pub fn ring(error: &RingError) -> Met {
     }
 }
 
-pub fn handoff(error: &HandoffError) -> Met {
+pub fn handoff(error: &HandoffError) -> RefusalKind {
     match error {
         HandoffError::Full { .. } => Sometimes("handoff: Full"),
         HandoffError::DiskFull => Sometimes("handoff: DiskFull"),
@@ -218,7 +218,7 @@ pub fn handoff(error: &HandoffError) -> Met {
     }
 }
 
-pub fn transport(error: &TransportError) -> Met {
+pub fn transport(error: &TransportError) -> RefusalKind {
     match error {
         TransportError::NotConnected => Sometimes("transport: NotConnected"),
         TransportError::Overloaded { .. } => Sometimes("transport: Overloaded"),
@@ -231,7 +231,7 @@ pub fn transport(error: &TransportError) -> Met {
     }
 }
 
-pub fn cut(why: &Disconnect) -> Met {
+pub fn cut(why: &Disconnect) -> RefusalKind {
     match why {
         Disconnect::Connect(_) => Sometimes("cut: connect"),
         Disconnect::ConnectLate => Sometimes("cut: connect late"),
@@ -246,7 +246,7 @@ pub fn cut(why: &Disconnect) -> Met {
     }
 }
 
-pub fn refusal(refusal: &Refusal) -> Met {
+pub fn refusal(refusal: &Refusal) -> RefusalKind {
     match refusal {
         Refusal::WentBack { .. } => Sometimes("refusal: WentBack"),
         Refusal::SameNodeIdOtherBoot { .. } => Sometimes("refusal: SameNodeIdOtherBoot"),
@@ -264,7 +264,7 @@ pub fn refusal(refusal: &Refusal) -> Met {
 }
 
 /// Why storage did not start.
-pub fn storage_start(error: &StorageError) -> Met {
+pub fn storage_start(error: &StorageError) -> RefusalKind {
     match error {
         StorageError::Disk(_) => Sometimes("start: storage Disk"),
         StorageError::DiskFull { .. } => Sometimes("start: storage DiskFull"),

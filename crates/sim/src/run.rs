@@ -16,7 +16,7 @@ use crate::{
     snapshots::survives_power_loss,
     time::{MILLISECOND, Micros, SECOND},
     trace::Trace,
-    world::{FORMS_WITHIN, Happening, World, found},
+    world::{FORMS_WITHIN, ScheduledEvent, World, found},
 };
 use kula_actor::Reply;
 use kula_catalog::{CatalogError, Change, Changed};
@@ -116,16 +116,16 @@ impl Simulation {
         let base = self.world.now;
         self.base = base;
         for machine in self.world.machines.len() - self.world.plan.spares..self.world.machines.len() {
-            self.world.schedule(0, Happening::Start { machine });
+            self.world.schedule(0, ScheduledEvent::Start { machine });
         }
         (self.world.mailbox_max, self.world.scheduling) = (self.world.plan.mailbox_max, self.world.plan.scheduling);
         for index in 0..self.world.plan.operations.len() {
             let at = self.world.plan.operations[index].at;
-            self.world.schedule(at, Happening::Operation { index });
+            self.world.schedule(at, ScheduledEvent::Operation { index });
         }
         for index in 0..self.world.plan.faults.len() {
             let at = self.world.plan.faults[index].at;
-            self.world.schedule(at, Happening::Fault { index, begins: true });
+            self.world.schedule(at, ScheduledEvent::Fault { index, begins: true });
         }
         self.until(base + self.world.plan.lasts);
         self.loaded = self.world.now - base;
@@ -152,19 +152,19 @@ impl Simulation {
     fn until(&mut self, end: Micros) {
         while let Some(happening) = self.world.next(end) {
             match happening {
-                Happening::Message { process, message } => self.world.message(process, message, false),
-                Happening::Mail { process, message } => self.world.message(process, message, true),
-                Happening::Net(event) => self.world.net_event(event),
-                Happening::Fault { index, begins } => {
+                ScheduledEvent::Message { process, message } => self.world.message(process, message, false),
+                ScheduledEvent::Mail { process, message } => self.world.message(process, message, true),
+                ScheduledEvent::Net(event) => self.world.net_event(event),
+                ScheduledEvent::Fault { index, begins } => {
                     self.world.fault(index, begins);
                 }
-                Happening::Operation { index } => {
+                ScheduledEvent::Operation { index } => {
                     if !self.row_clients.begin(&mut self.world, index) {
                         self.clients.begin(&mut self.world, index);
                     }
                 }
-                Happening::Start { machine } => self.world.start(machine),
-                Happening::PowerOff { machine, survivors } => self.world.power_off(machine, survivors),
+                ScheduledEvent::Start { machine } => self.world.start(machine),
+                ScheduledEvent::PowerOff { machine, survivors } => self.world.power_off(machine, survivors),
             }
             self.clients.losses(&mut self.world);
             self.clients.end(&mut self.world);

@@ -9,8 +9,8 @@ use crate::{
     net::{Later, Moment, Net, NetEvent, Piece, ProcessId},
     oracle::{KeyId, Ledger, Oracle},
     plan::Plan,
-    process::{Host, Message, Out, Posted, Process, Seen, StartFailure, Step, start},
-    refused::{self, Met},
+    process::{Host, Message, Observation, Out, Posted, Process, StartFailure, Step, start},
+    refused::{self, RefusalKind},
     scheduler::{MailboxScheduler, Scheduling},
     time::{MILLISECOND, Micros, SECOND, SimClock, WallClock},
     trace::{Trace, brief, described},
@@ -33,7 +33,7 @@ use std::{
 };
 
 /// One thing that is going to happen.
-pub enum Happening {
+pub enum ScheduledEvent {
     Message {
         process: ProcessId,
         message: Message,
@@ -159,7 +159,7 @@ pub struct World {
     pub oracle: Oracle,
     pub trace: Trace,
     pub random: Random,
-    queue: BTreeMap<(Micros, u64), Happening>,
+    queue: BTreeMap<(Micros, u64), ScheduledEvent>,
     scheduled: u64,
     boots: u64,
     /// By request of a coordinator: the operation that it serves.
@@ -214,7 +214,7 @@ impl World {
         let first = world.machines.len() - world.plan.spares;
         for machine in 0..first {
             let at = world.random.next() % SECOND;
-            world.schedule(at, Happening::Start { machine });
+            world.schedule(at, ScheduledEvent::Start { machine });
         }
         for machine in first..world.machines.len() {
             (world.machines[machine].is_spare, world.machines[machine].is_outcast) = (true, false);
@@ -222,13 +222,13 @@ impl World {
         world
     }
 
-    pub fn schedule(&mut self, after: Micros, what: Happening) {
+    pub fn schedule(&mut self, after: Micros, what: ScheduledEvent) {
         self.scheduled += 1;
         self.queue.insert((self.now + after, self.scheduled), what);
     }
 
     /// The next thing up to `until`, if there is one; the time is then its.
-    pub fn next(&mut self, until: Micros) -> Option<Happening> {
+    pub fn next(&mut self, until: Micros) -> Option<ScheduledEvent> {
         let first = self.queue.first_entry().filter(|first| first.key().0 <= until);
         match first {
             Some(first) => {
@@ -290,17 +290,17 @@ impl World {
         for posted in posted {
             match posted {
                 Posted::Message(message) => self.queue_message(id, 0, message),
-                Posted::Seen(seen) => self.seen(id, seen),
+                Posted::Observation(seen) => self.seen(id, seen),
             }
         }
     }
 
     /// A crate said no.
-    pub fn met(&mut self, what: Met) {
+    pub fn met(&mut self, what: RefusalKind) {
         self.refusals += 1;
         match what {
-            Met::Sometimes(name) => self.trace.count(name),
-            Met::Never(why) => self.oracle.violated(format!("a refusal came that cannot come: {why}")),
+            RefusalKind::Sometimes(name) => self.trace.count(name),
+            RefusalKind::Never(why) => self.oracle.violated(format!("a refusal came that cannot come: {why}")),
         }
     }
 
@@ -337,7 +337,7 @@ impl World {
     fn queue_message(&mut self, process: ProcessId, after: Micros, message: Message) {
         let Some(machine) = self.machines.get_mut(process.machine) else { return };
         if after > 0 {
-            return self.schedule(after, Happening::Message { process, message });
+            return self.schedule(after, ScheduledEvent::Message { process, message });
         }
         let queue = message.queue();
         let depth = machine.scheduler.waiting(queue);
@@ -351,7 +351,7 @@ impl World {
             _ => message,
         };
         let at = machine.scheduler.put(queue, self.now, self.scheduling, &mut self.random);
-        self.schedule(at - self.now, Happening::Mail { process, message });
+        self.schedule(at - self.now, ScheduledEvent::Mail { process, message });
     }
 
     fn out(&mut self, process: ProcessId, out: Out) {
@@ -373,14 +373,14 @@ impl World {
             }
             Out::Close { connection } => self.net.close(connection, process, &mut moment),
             Out::Fence { cause } => self.fenced(process.machine, &cause),
-            Out::Seen(seen) => self.seen(process, seen),
+            Out::Observation(seen) => self.seen(process, seen),
         }
         self.net_later(later);
     }
 
     pub fn net_later(&mut self, later: Later) {
         for (at, event) in later {
-            self.schedule(at.saturating_sub(self.now), Happening::Net(event));
+            self.schedule(at.saturating_sub(self.now), ScheduledEvent::Net(event));
         }
     }
 
@@ -413,7 +413,7 @@ impl World {
         of.wear.accepts_loss = true;
         self.end_process(machine, true);
         let after = SECOND + self.random.next() % (5 * SECOND);
-        self.schedule(after, Happening::Start { machine });
+        self.schedule(after, ScheduledEvent::Start { machine });
     }
 
     /// The members have removed a node from the ring.
@@ -442,10 +442,10 @@ impl World {
         }
     }
 
-    fn seen(&mut self, process: ProcessId, seen: Seen) {
+    fn seen(&mut self, process: ProcessId, seen: Observation) {
         let name = process.machine + 1;
         match seen {
-            Seen::Applied { mutation } => {
+            Observation::Applied { mutation } => {
                 self.trace.mix_bytes(&mutation[..mutation.len().min(16)]);
                 let is_periodic = matches!(self.machines[process.machine].host.storage.sync, SyncMode::Periodic { .. });
                 self.trace.line(self.now, || format!("n{name} holds {}", brief(&mutation)));
@@ -453,15 +453,15 @@ impl World {
                 if let Some(survivors) = self.machines[process.machine].dies_at_ack.take() {
                     // The answer may be on its way, or not yet.
                     let after = self.random.next() % 400;
-                    self.schedule(after, Happening::PowerOff { machine: process.machine, survivors });
+                    self.schedule(after, ScheduledEvent::PowerOff { machine: process.machine, survivors });
                 }
             }
-            Seen::GuestKept { mutation } => {
+            Observation::GuestKept { mutation } => {
                 self.trace.count("guests kept");
                 self.trace.line(self.now, || format!("n{name} keeps a guest {}", brief(&mutation)));
                 self.oracle.guest_kept(process.machine, &mutation);
             }
-            Seen::Sent { coordinator, request, mutation } => {
+            Observation::Sent { coordinator, request, mutation } => {
                 let key = (process.boot, coordinator, request);
                 if let Some(operation) = self.handing_over {
                     self.requests.entry(key).or_insert(operation);
@@ -480,16 +480,16 @@ impl World {
                     self.oracle.mutation_sent(Some(dated), operation, &mutation);
                 }
             }
-            Seen::LogSynced => self.oracle.synced(process.machine),
-            Seen::Promised { acceptor } => self.oracle.promised(process.machine, acceptor),
-            Seen::AppliedStale { planned, have } => {
+            Observation::LogSynced => self.oracle.synced(process.machine),
+            Observation::Promised { acceptor } => self.oracle.promised(process.machine, acceptor),
+            Observation::AppliedStale { planned, have } => {
                 self.oracle.violated(format!("n{name} with ring {have} applied what was planned under ring {planned}"))
             }
-            Seen::Repaired { mutation } => {
+            Observation::Repaired { mutation } => {
                 self.trace.count("repairs sent");
                 self.trace.line(self.now, || format!("n{name} repairs {}", brief(&mutation)));
             }
-            Seen::HintKept { target, mutation } => {
+            Observation::HintKept { target, mutation } => {
                 self.trace.count("hints kept");
                 if let Some(target) = self.by_machine.get(&target).copied() {
                     self.trace
@@ -500,63 +500,65 @@ impl World {
                     }
                 }
             }
-            Seen::HintDelivered { count } => self.trace.add("hints delivered", count),
-            Seen::HintGivenUp { why } => self.oracle.violated(format!("n{name} gave a hint up: {why}")),
+            Observation::HintDelivered { count } => self.trace.add("hints delivered", count),
+            Observation::HintGivenUp { why } => self.oracle.violated(format!("n{name} gave a hint up: {why}")),
             // One read that the disk refuses is enough.
-            Seen::HintLost { .. } | Seen::HintsDamaged { .. }
+            Observation::HintLost { .. } | Observation::HintsDamaged { .. }
                 if self.machines[process.machine].faults.may_fence()
                     || self.machines[process.machine].wear.is_rotten =>
             {
                 self.oracle.hints_lost(process.machine);
                 self.trace.count("hints lost to the disk")
             }
-            Seen::HintsDamaged { what } => {
+            Observation::HintsDamaged { what } => {
                 self.oracle.violated(format!("n{name} finds its hints damaged though its disk is sound: {what}"))
             }
-            Seen::HintLost { count } => {
+            Observation::HintLost { count } => {
                 self.oracle.violated(format!("n{name} lost {count} hints though its disk is sound"))
             }
-            Seen::RingChanged { ring } => {
+            Observation::RingChanged { ring } => {
                 self.trace.line(self.now, || format!("n{name} has ring {}", described(&ring)));
                 self.replaced(&ring);
                 moves::ring_changed(self, &ring);
                 moves::gave_up(self, process.machine, &ring);
             }
-            Seen::SchemaChanged { ring, schema } => crate::seals::schema_changed(self, process.machine, &ring, &schema),
-            Seen::Down { node } => {
+            Observation::SchemaChanged { ring, schema } => {
+                crate::seals::schema_changed(self, process.machine, &ring, &schema)
+            }
+            Observation::Down { node } => {
                 self.trace.count("declared down");
                 let node = self.by_machine.get(&node).map_or(0, |machine| machine + 1);
                 self.trace.line(self.now, || format!("n{name} says that n{node} is down"));
             }
-            Seen::Hedged => self.trace.count("hedges"),
-            Seen::Refused { what } => self.met(what),
-            Seen::Link { what } => {
+            Observation::Hedged => self.trace.count("hedges"),
+            Observation::Refused { what } => self.met(what),
+            Observation::Link { what } => {
                 self.trace.count("links changed");
                 self.trace.line(self.now, || format!("n{name} {what}"));
             }
-            Seen::Linked { .. } if self.machines[process.machine].is_outcast => {
+            Observation::Linked { .. } if self.machines[process.machine].is_outcast => {
                 self.oracle.violated(format!("n{name} is welcome somewhere, and is a copy, or lost its disk"))
             }
-            Seen::Linked { node, boot, directory_age } => self.linked(process, node, boot, directory_age),
-            Seen::HeardAge { node, boot, age } => {
+            Observation::Linked { node, boot, directory_age } => self.linked(process, node, boot, directory_age),
+            Observation::HeardAge { node, boot, age } => {
                 self.peer_ages.entry(process.boot).or_default().insert(node, (boot, age));
             }
-            Seen::AgesStored => {
+            Observation::AgesStored => {
                 let heard = self.peer_ages.get(&process.boot).cloned().unwrap_or_default();
                 self.machines[process.machine].wear.peer_ages = heard;
             }
-            Seen::WentBack { node } => self.went_back(process.machine, node),
-            Seen::Left { has_left } => self.left(process.machine, has_left),
-            Seen::Streamed { rows } => self.trace.add("rows streamed", rows),
-            Seen::Repair(note) => crate::repairs::noted(self, process.machine, note),
-            Seen::Merged { tables, purged } => {
+            Observation::WentBack { node } => self.went_back(process.machine, node),
+            Observation::Left { has_left } => self.left(process.machine, has_left),
+            Observation::Streamed { rows } => self.trace.add("rows streamed", rows),
+            Observation::Repair(note) => crate::repairs::noted(self, process.machine, note),
+            Observation::Merged { tables, purged } => {
                 if purged > 0 {
                     self.trace.add("tombstones purged from disk", purged);
                 }
                 self.trace.count("merges");
                 self.trace.mix(tables as u64);
             }
-            Seen::Flushed { bytes } => {
+            Observation::Flushed { bytes } => {
                 self.trace.count("flushes");
                 self.trace.mix(bytes);
             }
@@ -697,9 +699,9 @@ impl World {
         self.trace.count("starts refused");
         let met = match failure {
             StartFailure::Storage(error) => refused::storage_start(error),
-            StartFailure::Ring(_) => Met::Sometimes("start: ring"),
-            StartFailure::Catalog(_) => Met::Sometimes("start: catalog"),
-            StartFailure::Handoff(_) => Met::Sometimes("start: hand-off"),
+            StartFailure::Ring(_) => RefusalKind::Sometimes("start: ring"),
+            StartFailure::Catalog(_) => RefusalKind::Sometimes("start: catalog"),
+            StartFailure::Handoff(_) => RefusalKind::Sometimes("start: hand-off"),
         };
         self.met(met);
         let of = &mut self.machines[machine];
@@ -723,13 +725,13 @@ impl World {
             of.wear.accepts_loss = true;
             self.oracle.destroyed(machine);
             self.losses += 1;
-            self.schedule(SECOND, Happening::Start { machine });
+            self.schedule(SECOND, ScheduledEvent::Start { machine });
         } else if is_met || of.faults.may_refuse_a_start() {
             // An operator repairs the disk and starts the node again.
             of.faults.refused_a_start();
             of.disk.clear_faults();
             of.disk.set_space(None);
-            self.schedule(SECOND, Happening::Start { machine });
+            self.schedule(SECOND, ScheduledEvent::Start { machine });
         } else if of.wear.lied && !of.is_outcast {
             // Named, and of no use any more: its operator puts an empty one in its place.
             of.wear.lied = false;
@@ -775,7 +777,7 @@ impl World {
             self.lose_power(machine, survivors);
         }
         let after = SECOND + self.random.next() % (5 * SECOND);
-        self.schedule(after, Happening::Start { machine });
+        self.schedule(after, ScheduledEvent::Start { machine });
     }
 
     /// Unsynced changes are gone, or not.

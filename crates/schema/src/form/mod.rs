@@ -85,7 +85,7 @@ struct TableForm {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     truncated: Option<i64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    seal: Option<Seal>,
+    seal: Option<Box<Seal>>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -306,7 +306,7 @@ fn table_form(table: &Table) -> TableForm {
         shape: table.shape.map(|shape| Hex(shape.0.to_be_bytes())),
         options: table.options.clone(),
         truncated: table.truncated.map(Timestamp::micros),
-        seal: Some(table.seal).filter(|seal| *seal != Seal::default()),
+        seal: (table.seal != Seal::default()).then(|| Box::new(table.seal)),
     }
 }
 
@@ -354,7 +354,7 @@ fn table_of(form: TableForm) -> Result<Table, SchemaFormError> {
         shape: form.shape.map(|shape| Shape(u128::from_be_bytes(shape.0))),
         options: form.options,
         truncated: form.truncated.map(timestamp).transpose()?,
-        seal: form.seal.unwrap_or_default(),
+        seal: form.seal.map(|seal| *seal).unwrap_or_default(),
     };
     check("the phases of a seal are out of order", table.seal.is_valid())?;
     check("a table has not the id of its definition", table.expected_id() == id)?;

@@ -2,7 +2,7 @@
 
 use crate::refused;
 
-use super::{Message, Out, Process, Seen, Step, Timer};
+use super::{Message, Observation, Out, Process, Step, Timer};
 use kula_actor::Reply;
 use kula_coordinator::machine::{Effect, Event, HintAnswer, ReplicaAnswer, Tag, View};
 use kula_handoff::{HandoffError, StoreHint};
@@ -36,7 +36,7 @@ impl Process {
     fn coordinate(&mut self, index: usize, effect: Effect, step: &mut Step) {
         match effect {
             Effect::Send { to, token, tag, fence, deadline, op } => {
-                step.outs.push(Out::Seen(seen(index, tag, &op)));
+                step.outs.push(Out::Observation(seen(index, tag, &op)));
                 let reply = self.reply(index, tag);
                 let request = Request { from: None, fence, deadline, op, reply };
                 if to == self.node {
@@ -49,7 +49,7 @@ impl Process {
                 let post = self.post.clone();
                 let reply = Reply::new(move |answer| {
                     if let Ok(Err(error @ HandoffError::Overloaded { .. })) = &answer {
-                        post.seen(Seen::Refused { what: refused::handoff(error) });
+                        post.seen(Observation::Refused { what: refused::handoff(error) });
                     }
                     let event = Event::Hinted { request, target, answer: HintAnswer::from(answer) };
                     post.message(Message::Coordinator { index, event: Box::new(event) });
@@ -66,7 +66,7 @@ impl Process {
             Effect::AnswerRows { reply, answer, .. } => reply.send(answer),
             Effect::AnswerScan { reply, answer, .. } => reply.send(answer),
             Effect::AnswerScanRows { reply, answer, .. } => reply.send(answer),
-            Effect::Hedged => step.outs.push(Out::Seen(Seen::Hedged)),
+            Effect::Hedged => step.outs.push(Out::Observation(Observation::Hedged)),
             Effect::ManySiblings { .. }
             | Effect::Hinted(_)
             | Effect::OtherRing
@@ -84,7 +84,7 @@ impl Process {
         let post = self.post.clone();
         Reply::new(move |answer| {
             if let Ok(Err(error)) = &answer {
-                post.seen(Seen::Refused { what: refused::replica(error) });
+                post.seen(Observation::Refused { what: refused::replica(error) });
             }
             let event = Event::Replied { tag, answer: ReplicaAnswer::from(answer) };
             post.message(Message::Coordinator { index, event: Box::new(event) });
@@ -99,15 +99,15 @@ impl Process {
     }
 }
 
-fn seen(coordinator: usize, tag: Tag, op: &Op) -> Seen {
+fn seen(coordinator: usize, tag: Tag, op: &Op) -> Observation {
     let request = tag.request;
     match op {
         Op::Apply { mutation, origin: Origin::Client { .. } } | Op::KeepGuest { mutation, .. } => {
-            Seen::Sent { coordinator, request, mutation: Some(mutation.clone()) }
+            Observation::Sent { coordinator, request, mutation: Some(mutation.clone()) }
         }
         Op::Apply { mutation, origin: Origin::Hint | Origin::Repair(_) | Origin::Comparison(_) | Origin::Stream } => {
-            Seen::Repaired { mutation: mutation.clone() }
+            Observation::Repaired { mutation: mutation.clone() }
         }
-        Op::Read { .. } | Op::ReadRange { .. } => Seen::Sent { coordinator, request, mutation: None },
+        Op::Read { .. } | Op::ReadRange { .. } => Observation::Sent { coordinator, request, mutation: None },
     }
 }

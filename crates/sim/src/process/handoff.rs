@@ -1,6 +1,6 @@
 //! Hand-off's actor (`handoff/src/actor.rs`).
 
-use super::{Message, Out, Process, Seen, Step, Timer, fence};
+use super::{Message, Observation, Out, Process, Step, Timer, fence};
 use crate::{refused, time::micros};
 use bytes::Bytes;
 use kula_actor::{Lost, Reply};
@@ -81,10 +81,10 @@ impl Process {
 
     fn answer_hint(&mut self, HintReply { target, reply, outcome }: HintReply, step: &mut Step) {
         let mutation = self.handoff.waiting.pop_front().unwrap_or_default();
-        step.outs.push(Out::Seen(match &outcome {
+        step.outs.push(Out::Observation(match &outcome {
             // Said here, before a round that begins at once finds that the disk lost it.
-            Ok(_) => Seen::HintKept { target, mutation },
-            Err(error) => Seen::Refused { what: refused::handoff(error) },
+            Ok(_) => Observation::HintKept { target, mutation },
+            Err(error) => Observation::Refused { what: refused::handoff(error) },
         }));
         reply.send(outcome);
     }
@@ -92,11 +92,11 @@ impl Process {
     fn obey(&mut self, order: Order, step: &mut Step) {
         match order {
             Order::Send { target, ticket, hint } => self.send_hint(target, ticket, hint, step),
-            Order::Delivered { count, .. } => step.outs.push(Out::Seen(Seen::HintDelivered { count })),
-            Order::GaveUp { why, .. } => step.outs.push(Out::Seen(Seen::HintGivenUp { why })),
-            Order::Lost { lost, .. } => step.outs.push(Out::Seen(Seen::HintLost { count: lost.count })),
+            Order::Delivered { count, .. } => step.outs.push(Out::Observation(Observation::HintDelivered { count })),
+            Order::GaveUp { why, .. } => step.outs.push(Out::Observation(Observation::HintGivenUp { why })),
+            Order::Lost { lost, .. } => step.outs.push(Out::Observation(Observation::HintLost { count: lost.count })),
             Order::Found { finding, .. } => {
-                step.outs.push(Out::Seen(Seen::HintsDamaged { what: format!("{finding:?}") }));
+                step.outs.push(Out::Observation(Observation::HintsDamaged { what: format!("{finding:?}") }));
             }
             Order::Log { .. } => {}
         }

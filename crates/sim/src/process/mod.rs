@@ -19,7 +19,7 @@ pub use start::{Host, StartFailure, start};
 
 use crate::{
     net::{ConnectionId, Piece, ProcessId},
-    refused::Met,
+    refused::RefusalKind,
     time::{Micros, SimClock, micros},
 };
 use bytes::Bytes;
@@ -348,11 +348,11 @@ pub enum Out {
         cause: String,
     },
     /// For the oracle.
-    Seen(Seen),
+    Observation(Observation),
 }
 
 /// An event that the oracle is told as it happens.
-pub enum Seen {
+pub enum Observation {
     /// A replica answered that this mutation is durable.
     Applied {
         mutation: Bytes,
@@ -411,7 +411,7 @@ pub enum Seen {
     },
     Hedged,
     Refused {
-        what: Met,
+        what: RefusalKind,
     },
     Link {
         what: String,
@@ -461,7 +461,7 @@ pub struct Post(Arc<Mutex<Vec<Posted>>>);
 /// The remains of a reply: a message, or something for the oracle.
 pub enum Posted {
     Message(Message),
-    Seen(Seen),
+    Observation(Observation),
 }
 
 impl Post {
@@ -473,8 +473,8 @@ impl Post {
         messages.into_iter().for_each(|message| self.message(message));
     }
 
-    pub fn seen(&self, seen: Seen) {
-        self.put(Posted::Seen(seen));
+    pub fn seen(&self, seen: Observation) {
+        self.put(Posted::Observation(seen));
     }
 
     fn put(&self, posted: Posted) {
@@ -708,7 +708,7 @@ impl Process {
         post.messages(kula_catalog::Event::of_gossip(&event));
         post.messages(kula_ring::Event::of_gossip(&event, &self.membership));
         if let GossipEvent::PeerDown { node } = event {
-            self.post.seen(Seen::Down { node });
+            self.post.seen(Observation::Down { node });
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Transport's actors (`transport/src/{link,session,directory}`): the machines of links and sessions over the simulated
 //! network. Sockets take all that is written; what waits, waits in the network.
 
-use super::{Message, Out, Process, Seen, Step, Timer};
+use super::{Message, Observation, Out, Process, Step, Timer};
 use crate::{
     net::{ConnectionId, Piece},
     refused,
@@ -126,7 +126,7 @@ impl Process {
 
     pub(super) fn send(&mut self, to: NodeId, outbound: Outbound<BodyReply>, step: &mut Step) {
         let Some(address) = self.peers.route(to) else {
-            self.post.seen(Seen::Refused { what: refused::transport(&TransportError::NotConnected) });
+            self.post.seen(Observation::Refused { what: refused::transport(&TransportError::NotConnected) });
             return outbound.reply.map_or((), |reply| reply.send(Err(TransportError::NotConnected)));
         };
         self.link(&address, Event::Send { to, outbound }, step);
@@ -232,7 +232,7 @@ impl Process {
             }
             Effect::Answer(reply, answer) => {
                 if let Err(error) = &answer {
-                    self.post.seen(Seen::Refused { what: refused::transport(error) });
+                    self.post.seen(Observation::Refused { what: refused::transport(error) });
                 }
                 reply.send(answer);
             }
@@ -272,14 +272,14 @@ impl Process {
             link.peer.welcomed(&peer, now);
         }
         self.link(address, Event::Welcomed { node: peer.node }, step);
-        self.post.seen(Seen::Link { what: format!("link up to {}", peer.name) });
-        self.post.seen(Seen::Linked { node: peer.node, boot: peer.boot, directory_age: peer.directory_age });
+        self.post.seen(Observation::Link { what: format!("link up to {}", peer.name) });
+        self.post.seen(Observation::Linked { node: peer.node, boot: peer.boot, directory_age: peer.directory_age });
         let orders = self.peers.directory.linked(address, peer);
         self.rearrange(orders, step);
     }
 
     fn cut_link(&mut self, address: &str, why: &Disconnect, was_up: bool, step: &mut Step) {
-        self.post.seen(Seen::Refused { what: refused::cut(why) });
+        self.post.seen(Observation::Refused { what: refused::cut(why) });
         let Some(link) = self.peers.links.get_mut(address) else { return };
         link.attempt = None;
         step.outs.extend(link.connection.take().map(|connection| Out::Close { connection }));
@@ -288,13 +288,13 @@ impl Process {
         let (process, name) = (link.process.take(), link.peer.name.clone());
         // The refusal may concern a process that is gone. A refused node checks its own log.
         if let Disconnect::Refused(Refusal::WentBack { node, .. }) = why {
-            self.post.seen(Seen::WentBack { node: *node });
+            self.post.seen(Observation::WentBack { node: *node });
         }
         if let Some(node) = process {
             self.peers.processes.remove(node);
         }
         if was_up || matches!(why, Disconnect::Refused(_) | Disconnect::Refusing(_)) {
-            self.post.seen(Seen::Link { what: format!("link to {name}: {why}") });
+            self.post.seen(Observation::Link { what: format!("link to {name}: {why}") });
         }
         if let Some(found) = Found::after(why, was_up) {
             let orders = self.peers.directory.found(address, found);
@@ -371,7 +371,7 @@ impl Process {
         let Some(Visitor { peer: Some(node), boot, .. }) = self.peers.sessions.get(&connection) else { return Ok(()) };
         let (node, boot) = (*node, *boot);
         if let Ok(Ping { directory_age: age }) = decode(body) {
-            self.post.seen(Seen::HeardAge { node, boot, age });
+            self.post.seen(Observation::HeardAge { node, boot, age });
         }
         self.peers.judge(|context| context.pinged(node, body))
     }
@@ -379,7 +379,7 @@ impl Process {
     fn check_hello(&mut self, connection: ConnectionId, request: u64, body: &[u8], step: &mut Step) {
         let JudgedHello { hello, refusal, answer } = self.peers.judge(|context| judge_hello(context, body));
         if let Some(refusal) = &refusal {
-            self.post.seen(Seen::Link { what: format!("refused a node: {refusal}") });
+            self.post.seen(Observation::Link { what: format!("refused a node: {refusal}") });
         }
         let now = self.now();
         let Some(visitor) = self.peers.sessions.get_mut(&connection) else { return };

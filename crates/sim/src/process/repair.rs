@@ -1,6 +1,6 @@
 //! The actor of anti-entropy (`repair/src/actor.rs`).
 
-use super::{Message, Out, Process, Seen, Step};
+use super::{Message, Observation, Out, Process, Step};
 use kula_actor::{FanIn, Lost, Reply};
 use kula_catalog::{AdvanceSeals, CatalogError, Change, Changed};
 use kula_repair::{
@@ -77,7 +77,7 @@ impl Process {
                 });
                 step.later.push((0, Message::CatalogAsk { change: Change::AdvanceSeals { tables, seal }, reply }));
             }
-            Effect::Note(note) => step.outs.push(Out::Seen(Seen::Repair(note))),
+            Effect::Note(note) => step.outs.push(Out::Observation(Observation::Repair(note))),
             // The run asks the machine for its ranges, and simulated hand-off counts no hints as not kept.
             Effect::Publish(_) | Effect::CaughtUp { .. } => {}
         }

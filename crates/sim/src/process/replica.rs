@@ -1,6 +1,6 @@
 //! The replica's actor (`replica/src/actor`), and the one that takes peers' requests apart.
 
-use super::{Message, Post, Process, Seen, Step};
+use super::{Message, Observation, Post, Process, Step};
 use kula_actor::Reply;
 use kula_lattice::Mutation;
 use kula_placement::Ring;
@@ -69,9 +69,13 @@ fn watched(request: Request, ring: &Ring, post: &Post) -> Request {
     let reply = Reply::new(move |answer: Result<Result<Outcome, ReplicaError>, kula_actor::Lost>| {
         if let Ok(answer) = answer {
             if matches!(answer, Ok(Outcome::Applied)) {
-                post.seen(if is_guest { Seen::GuestKept { mutation } } else { Seen::Applied { mutation } });
+                post.seen(if is_guest {
+                    Observation::GuestKept { mutation }
+                } else {
+                    Observation::Applied { mutation }
+                });
                 if planned < have {
-                    post.seen(Seen::AppliedStale { planned, have });
+                    post.seen(Observation::AppliedStale { planned, have });
                 }
             }
             reply.send(answer);

@@ -3,7 +3,7 @@
 //! A batch is written at one moment and synced at a later one, so that a crash may come between; what the log's thread is
 //! sent meanwhile waits, as it does for the actor.
 
-use super::{Message, Out, Process, Seen, Step, fence};
+use super::{Message, Observation, Out, Process, Step, fence};
 use crate::time::{MILLISECOND, Micros, SECOND, micros};
 use kula_clock::{Clock, Random};
 use kula_disk::{Disk, SimDisk};
@@ -99,11 +99,13 @@ impl Process {
                 Effect::Run { job, after } => step.later.push((micros(after), Message::RunJob { job: Box::new(job) })),
                 Effect::Wake { wake, after } => step.later.push((micros(after), Message::ShardWoken { shard, wake })),
                 Effect::Flushed { until, report } => {
-                    step.outs.push(Out::Seen(Seen::Flushed { bytes: report.bytes }));
+                    step.outs.push(Out::Observation(Observation::Flushed { bytes: report.bytes }));
                     let event = CommitLogEvent::Flushed { shard: number(shard), until };
                     step.later.push((0, Message::Log { event }));
                 }
-                Effect::Merged { tables, purged, .. } => step.outs.push(Out::Seen(Seen::Merged { tables, purged })),
+                Effect::Merged { tables, purged, .. } => {
+                    step.outs.push(Out::Observation(Observation::Merged { tables, purged }))
+                }
                 Effect::Checked { .. } | Effect::SearchLoss { .. } => {}
                 Effect::CleanUpBegan | Effect::CleanUpEnded { .. } => {}
                 Effect::Free { .. } | Effect::Scrubbed { .. } | Effect::Waits { .. } => {}
@@ -199,7 +201,7 @@ impl Process {
                 CommitLogEffect::AskToFlush { shard } => {
                     self.post.message(Message::FlushForLog { shard: usize::from(shard) });
                 }
-                CommitLogEffect::Synced => self.post.seen(Seen::LogSynced),
+                CommitLogEffect::Synced => self.post.seen(Observation::LogSynced),
                 CommitLogEffect::Appended { .. } | CommitLogEffect::NoSpare { .. } => {}
                 CommitLogEffect::Drained { reply } => reply.send(()),
                 CommitLogEffect::Fence { cause } => fence(step, cause),
@@ -212,7 +214,7 @@ impl Process {
     pub(super) fn lease_tick(&mut self, step: &mut Step) {
         let renewed = renew_identity(&mut self.identity, &self.hlc, &self.peers.ages, &*self.time);
         if let Ok(true) = renewed {
-            self.post.seen(Seen::AgesStored);
+            self.post.seen(Observation::AgesStored);
         }
         self.fence_unless_full(renewed.map(|_| ()), step);
         step.later.push((micros(limits::LEASE_CHECK), Message::LeaseTick));

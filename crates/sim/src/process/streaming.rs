@@ -1,6 +1,6 @@
 //! Streaming's actor (`streaming/src/actor.rs`).
 
-use super::{Message, Out, Process, Seen, Step, Timer};
+use super::{Message, Observation, Out, Process, Step, Timer};
 use kula_actor::{FanIn, Lost, Reply};
 use kula_clock::Clock;
 use kula_gossip::PeerView;
@@ -90,7 +90,7 @@ impl Process {
                 }
             }
             Effect::Apply { ticket, rows } => {
-                step.outs.push(Out::Seen(Seen::Streamed { rows: rows.len() as u64 }));
+                step.outs.push(Out::Observation(Observation::Streamed { rows: rows.len() as u64 }));
                 let reply = Reply::new(move |answer: Result<(Ticket, bool), Lost>| {
                     let is_durable = answer.is_ok_and(|(_, is_durable)| is_durable);
                     post.message(Event::Intake(intake::Event::Applied { ticket, is_durable }));

@@ -1,7 +1,7 @@
 //! The actors of gossip, ring and catalogue (`gossip/src/actor.rs`, `ring/src/actor.rs`, `catalog/src/actor.rs`), and the
 //! wiring that tells transport and gossip who belongs (`node/src/membership.rs`).
 
-use super::{Message, Out, Process, Seen, Step, Timer, fence, roll};
+use super::{Message, Observation, Out, Process, Step, Timer, fence, roll};
 use crate::time::micros;
 use bytes::Bytes;
 use kula_actor::Reply;
@@ -102,7 +102,7 @@ impl Process {
         for effect in effects {
             match effect {
                 Effect::Publish { ring } => {
-                    step.outs.push(Out::Seen(Seen::RingChanged { ring: Arc::clone(&ring) }));
+                    step.outs.push(Out::Observation(Observation::RingChanged { ring: Arc::clone(&ring) }));
                     self.ring = ring;
                     step.later.push((0, Message::Members));
                     step.later.push((0, kula_streaming::machine::Event::Ring(Arc::clone(&self.ring)).into()));
@@ -117,8 +117,8 @@ impl Process {
                 Effect::Reply { id, reply } => self.values.ring_requests.reply(id, reply),
                 Effect::Wake { after } => self.wake_after(after, Timer::RingWake, step),
                 Effect::View { view } => {
-                    let removed = view.removed.map(|removed| Seen::Left { has_left: removed.has_left });
-                    step.outs.extend(removed.map(Out::Seen));
+                    let removed = view.removed.map(|removed| Observation::Left { has_left: removed.has_left });
+                    step.outs.extend(removed.map(Out::Observation));
                 }
                 Effect::Notice { .. } => {}
                 Effect::Fence { cause } => fence(step, cause),
@@ -130,7 +130,7 @@ impl Process {
         };
         if let Some(stored) = self.values.ring.make_durable(&self.storage.disk) {
             if let (Some(acceptor), Event::Stored { outcome: Ok(()) }) = (promise, &stored) {
-                self.post.seen(Seen::Promised { acceptor });
+                self.post.seen(Observation::Promised { acceptor });
             }
             self.ring(stored, step);
         }
@@ -195,7 +195,7 @@ impl Process {
                 }
                 Effect::Publish { schema } => {
                     self.schema = Arc::clone(&schema);
-                    step.outs.push(Out::Seen(Seen::SchemaChanged { ring: Arc::clone(&ring), schema }));
+                    step.outs.push(Out::Observation(Observation::SchemaChanged { ring: Arc::clone(&ring), schema }));
                     self.tell_shards(step);
                 }
                 Effect::Announce { key, value } => self.announce((key, value)),

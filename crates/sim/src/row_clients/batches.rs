@@ -3,7 +3,7 @@
 //! Each part of a batch inserts a row that nothing else touches. In the end a batch has all its rows or none.
 
 use super::{
-    Answer, Answered, BATCH_LOG, EVENTS, Request, RowClients,
+    Answered, BATCH_LOG, CoordinatorAnswer, EVENTS, Request, RowClients,
     changes::{first_column, put},
     failed, table,
     writes::Wanted,
@@ -154,7 +154,7 @@ impl RowClients {
     /// Lets a node carry out the batches in the log, however young: their age only saves work.
     pub fn search_log(&mut self, world: &mut World, machine: usize) {
         let (request, table) = (self.own_request(machine, Consistency::Quorum), table(world, BATCH_LOG));
-        let reply = self.reply(request.number, move |answer| Answer::Log(machine, answer));
+        let reply = self.reply(request.number, move |answer| CoordinatorAnswer::Log(machine, answer));
         self.batches.searches += 1;
         request.hand_over(world, None, |submitted, deadline| Event::ScanRows {
             scan: ScanRows {

@@ -42,7 +42,7 @@ const OWN_REQUESTS_FROM: usize = 1_000_000;
 /// An answer of a coordinator. The error is None if the process is gone.
 type Answered<T> = Result<T, Option<CoordinatorError>>;
 
-enum Answer {
+enum CoordinatorAnswer {
     Write(Answered<WriteAnswer>),
     Page(Answered<RowsAnswer>),
     Scan(Answered<ScanRowsAnswer>),
@@ -61,7 +61,7 @@ struct Request {
 }
 
 pub struct RowClients {
-    answers: AnswerQueue<Answer>,
+    answers: AnswerQueue<CoordinatorAnswer>,
     writes: Writes,
     reads: Reads,
     batches: Batches,
@@ -115,13 +115,13 @@ impl RowClients {
         }
         for (number, answer) in self.answers.take() {
             match answer {
-                Answer::Write(answer) => {
+                CoordinatorAnswer::Write(answer) => {
                     self.batches.answered(number, answer.is_ok());
                     self.written(world, number, answer);
                 }
-                Answer::Page(answer) => self.page_read(world, number, answer),
-                Answer::Scan(answer) => self.scanned(world, number, answer),
-                Answer::Log(machine, answer) => self.log_searched(world, machine, answer),
+                CoordinatorAnswer::Page(answer) => self.page_read(world, number, answer),
+                CoordinatorAnswer::Scan(answer) => self.scanned(world, number, answer),
+                CoordinatorAnswer::Log(machine, answer) => self.log_searched(world, machine, answer),
             }
         }
         self.advance_batches(world);
@@ -145,7 +145,7 @@ impl RowClients {
     fn reply<T: Send + 'static>(
         &self,
         number: usize,
-        wrap: impl FnOnce(Answered<T>) -> Answer + Send + 'static,
+        wrap: impl FnOnce(Answered<T>) -> CoordinatorAnswer + Send + 'static,
     ) -> Reply<Result<T, CoordinatorError>> {
         let answers = self.answers.clone();
         Reply::new(move |answer: Result<Result<T, CoordinatorError>, Lost>| {

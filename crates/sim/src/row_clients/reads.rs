@@ -2,7 +2,7 @@
 //! beginning of the next one. So pages that follow each other neither skip nor repeat a row.
 
 use super::{
-    Answer, Answered, EVENTS, Request, RowClients,
+    Answered, CoordinatorAnswer, EVENTS, Request, RowClients,
     changes::Target,
     failed,
     model::{At, KnownState},
@@ -150,7 +150,7 @@ impl RowClients {
         self.reads
             .pages
             .insert(number, OperationState::new(world, request, client, selection.clone(), vec![key.clone()]));
-        let reply = self.reply(number, Answer::Page);
+        let reply = self.reply(number, CoordinatorAnswer::Page);
         request.hand_over(world, Some(&key.1.clone()), |submitted, deadline| Event::ReadRows {
             read: ReadRows { table, key: key.1, selection, consistency, deadline, reply },
             submitted,
@@ -267,7 +267,7 @@ impl RowClients {
             .line(world.now, || format!("op {number}: scan at n{}, {consistency:?}: {selection:?}", machine + 1));
         let keys = world.oracle.keys.keys().filter(|(of, _)| *of == table.id).cloned().collect();
         self.reads.scans.insert(number, OperationState::new(world, request, Some(client), selection.clone(), keys));
-        let reply = self.reply(number, Answer::Scan);
+        let reply = self.reply(number, CoordinatorAnswer::Scan);
         let ScanSelection { from, through, rows_max, rows_of_partition_max, bytes_max, has_statics } = selection;
         request.hand_over(world, None, |submitted, deadline| Event::ScanRows {
             scan: ScanRows {

@@ -1,7 +1,7 @@
 //! Writes of rows: each mutation is its request, an acknowledged one is durable, and comes after those before it, once.
 
 use super::{
-    Answer, Answered, EVENTS, Request, RowClients,
+    Answered, CoordinatorAnswer, EVENTS, Request, RowClients,
     changes::{Target, first_column, lifetime},
     failed, model, table,
 };
@@ -176,7 +176,7 @@ impl RowClients {
             wanted,
         };
         self.writes.going.insert(number, going);
-        let (reply, change) = (self.reply(number, Answer::Write), Change::Rows(changes));
+        let (reply, change) = (self.reply(number, CoordinatorAnswer::Write), Change::Rows(changes));
         request.hand_over(world, Some(&key.clone()), |submitted, deadline| {
             let (context, op_id) = (None, None);
             let write = Write { table, key, change, context, timestamp, ttl, op_id, consistency, deadline, reply };
