@@ -12,5 +12,8 @@ pub const TYPE_TEXT_BYTES_MAX: usize = 64 << 10;
 /// Bytes of a varint, and of the digits of a decimal: about 9,800 decimal digits. Converting a number to text or back
 /// takes the square of its length.
 pub const NUMBER_BYTES_MAX: usize = 4 << 10;
+/// Trailing zeros of a decimal in a key that its scale cannot take up, because that is at its lowest. The key stores none of
+/// them, so without a bound some bytes would read back as thousands of digits.
+pub const KEY_DECIMAL_ZEROS_MAX: usize = 64;
 /// Zeros after the point of a small decimal; one that needs more is written with an exponent.
 pub const DECIMAL_ZEROS_MAX: i64 = 64;

@@ -67,13 +67,18 @@ impl Decimal {
 }
 
 impl Magnitude {
-    /// The decimal with the lowest scale that has this value; none if no scale fits, or only with more digits than a
-    /// value may have.
-    pub(crate) fn decimal(&self) -> Option<Decimal> {
+    /// Trailing zeros that a decimal of this value needs, because no scale is low enough; none past their bound.
+    pub(crate) fn missing_zeros(&self) -> Option<usize> {
         let scale = self.digits.len() as i64 - self.exponent;
         let missing = i64::from(i32::MIN).saturating_sub(scale).max(0);
-        let zeros = usize::try_from(missing).ok().filter(|zeros| *zeros <= 3 * limits::NUMBER_BYTES_MAX)?;
-        let scale = i32::try_from(scale + missing).ok()?;
+        usize::try_from(missing).ok().filter(|zeros| *zeros <= limits::KEY_DECIMAL_ZEROS_MAX)
+    }
+
+    /// The decimal with the lowest scale that has this value; none if no scale fits, or only with more trailing zeros than a
+    /// key may stand for.
+    pub(crate) fn decimal(&self) -> Option<Decimal> {
+        let zeros = self.missing_zeros()?;
+        let scale = i32::try_from((self.digits.len() + zeros) as i64 - self.exponent).ok()?;
         let mut digits = self.digits.clone();
         digits.resize(digits.len() + zeros, b'0');
         let unscaled = match self.sign {

@@ -105,7 +105,7 @@ fn put_native(native: Native, value: &[u8], out: &mut Vec<u8>) -> Result<(), Val
         Native::Uuid => put_halves(uuid_key(value), out),
         Native::Timeuuid => put_halves(timeuuid_key(value), out),
         Native::Varint => put_varint(shortest(value), out),
-        Native::Decimal => put_decimal(value, out),
+        Native::Decimal => put_decimal(value, out)?,
         Native::Counter | Native::Duration => return Err(ValueError::Unordered { ty: native.to_string() }),
     }
     Ok(())
@@ -137,13 +137,17 @@ fn put_varint(value: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(value);
 }
 
-fn put_decimal(value: &[u8], out: &mut Vec<u8>) {
-    let Some(Magnitude { sign, exponent, digits }) = Decimal::from_bytes(value).map(|decimal| decimal.magnitude())
+fn put_decimal(value: &[u8], out: &mut Vec<u8>) -> Result<(), ValueError> {
+    let magnitude = Decimal::from_bytes(value).map(|decimal| decimal.magnitude());
+    let Some(Magnitude { sign, exponent, digits }) = magnitude.filter(|magnitude| magnitude.missing_zeros().is_some())
     else {
-        return;
+        return Err(ValueError::bytes(&Native::Decimal.into(), "its exponent is too large for a key", value));
     };
     let inverted = match sign {
-        Sign::NoSign => return out.push(2),
+        Sign::NoSign => {
+            out.push(2);
+            return Ok(());
+        }
         Sign::Minus => 0xFF,
         Sign::Plus => 0,
     };
@@ -154,6 +158,7 @@ fn put_decimal(value: &[u8], out: &mut Vec<u8>) {
     out.extend(digits.chunks(2).map(|pair| nibble(pair.first()) << 4 | nibble(pair.get(1))));
     out.extend(digits.len().is_multiple_of(2).then_some(0));
     out[start..].iter_mut().for_each(|byte| *byte ^= inverted);
+    Ok(())
 }
 
 impl Reader<'_> {

@@ -149,3 +149,16 @@ fn keys_that_are_empty_or_too_long_are_refused() {
     // Two columns: as Cassandra has them, from which drivers compute the token.
     assert_eq!(partition_key(&[&b"a"[..], b""]).unwrap().as_bytes(), [0, 1, b'a', 0, 0, 0, 0]);
 }
+
+/// Fuzzing found a key of 11 bytes that took 200 KB to read.
+#[test]
+fn a_decimal_whose_key_would_read_back_as_many_zeros_is_refused_both_ways() {
+    let columns = [column(Native::Decimal, Order::Ascending)];
+    let of_fuzzing = ClusteringKey::copy_from(b"\x40\x01\x7f\x7f\xff\xd3\xbf\xcd\xaa\x65\x7f");
+    assert!(clustering_values(&columns, &of_fuzzing).is_err());
+    let with_zeros =
+        |zeros| crate::number::Decimal { unscaled: num_bigint::BigInt::from(10).pow(zeros), scale: i32::MIN };
+    let key = clustering_key(&columns, &[with_zeros(64).to_bytes()]).unwrap();
+    assert_eq!(clustering_values(&columns, &key).unwrap(), [with_zeros(64).to_bytes()]);
+    assert!(clustering_key(&columns, &[with_zeros(65).to_bytes()]).is_err());
+}
