@@ -81,11 +81,11 @@ impl Display for FieldValue<'_> {
 impl Display for Call<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let is_qualified = self.function.keyspace.is_some();
-        match Keyword::of(self.function.name.text.as_bytes()) {
+        match &*self.function.name.text {
             // The only reserved word that is a function's name.
-            Some(Keyword::Token) if !is_qualified => f.write_str("token")?,
+            "token" if !is_qualified => f.write_str("token")?,
             // Without quotes it is the conversion.
-            Some(Keyword::Cast) if !is_qualified => f.write_str("\"cast\"")?,
+            "cast" if !is_qualified => f.write_str("\"cast\"")?,
             _ => self.function.fmt(f)?,
         }
         write!(f, "({})", Joined(&self.arguments, ", "))
@@ -144,5 +144,14 @@ impl Display for Type<'_> {
             write!(f, ", {dimension}")?;
         }
         f.write_char('>')
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_function_that_differs_from_a_keyword_only_in_case_keeps_its_name() {
+        let text = r#"SELECT "Cast"(a), "Token"(a), "cast"(a), token(a) FROM t"#;
+        assert_eq!(crate::syntax::parse(text).unwrap().statement.to_string(), text);
     }
 }
