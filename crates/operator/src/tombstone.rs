@@ -20,7 +20,7 @@ pub struct TombstoneView {
     pub is_kept: Option<bool>,
     /// Date of the table's seal in RFC 3339; None before the first round.
     pub sealed_until: Option<String>,
-    /// The first obstacle to dropping them, as a sentence.
+    /// The first obstacle to dropping the tombstones, as a sentence.
     pub why: String,
 }
 

@@ -28,7 +28,7 @@ pub struct SliceRead {
     /// Result from memory and from the SSTables that were already read.
     pub(super) found: SlicePage,
     pub(super) sstables: Vec<Arc<Sstable>>,
-    /// None if the table has no seal, or if the read lacks some of the SSTables.
+    /// Purge of the answer; None if the table has no seal, or if the read lacks some of the SSTables.
     pub(super) purge: Option<ReadPurge>,
 }
 

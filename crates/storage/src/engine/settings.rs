@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, sync::Arc};
 /// The latest seal of each table that has one.
 pub type Seals = BTreeMap<TableId, Horizon>;
 
-/// What the reads of a sealed table leave out.
+/// The bounds below which reads of a sealed table leave tombstones out.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ReadPurge {
     table_floor: Option<Key>,
@@ -52,7 +52,7 @@ impl SettingsByTable {
         self.tables.iter().filter_map(|(table, settings)| Some((*table, settings.sealed?))).collect()
     }
 
-    /// None for a table without a seal.
+    /// The purge for reads of a table; None if the table has no seal.
     pub(super) fn read_purge(&self, table: TableId) -> Option<ReadPurge> {
         self.of(table).sealed.map(|sealed| ReadPurge { table_floor: self.floor(table), sealed })
     }

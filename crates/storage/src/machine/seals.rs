@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 pub(super) struct SealState {
     /// The seals of the latest `SetTables`.
     known: Seals,
-    /// None once merges purge under `known`.
+    /// The wait until merges may purge under `known`; None once it is over.
     wait: Option<Wait>,
     /// The last append failed, and a restart may find it. Only the flush of a later one ends that.
     has_failed_append: bool,

@@ -86,7 +86,7 @@ fn seal(storage: &mut OneThread, sealed: Option<Horizon>) {
     storage.run_jobs().unwrap();
 }
 
-/// What the disk has of a key, as a start without any seal shows it.
+/// The stored state of a key, as a start without any seal shows it.
 fn stored(disk: &SimDisk, number: u64) -> Partition {
     started(&disk.copy_of("").unwrap(), None, u64::MAX).read(TABLE, &key(number)).unwrap()
 }
