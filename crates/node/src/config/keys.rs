@@ -180,6 +180,17 @@ pub const KEYS: &[Key] = &[
         "",
         "exec: the program that starts and stops machines. It reads one JSON object, such as {\"action\":\"start\",\"node\":\"n4\"}, and answers one; list answers {\"nodes\":[..]}.",
     ),
+    text(
+        "tls.certs",
+        "",
+        "The directory with ca.crt, node.crt and node.key, as kula cert writes them. With it, every port speaks TLS.",
+    ),
+    Key {
+        name: "auth.roles",
+        kind: Kind::Boolean,
+        default: "false",
+        about: "Whether clients must log in, and may do only what their role permits.",
+    },
     text("log.format", "term", "term for people, json for machines: one object a line."),
     text("log.level", "info", "trace, debug, info, warning, error or critical."),
     text(

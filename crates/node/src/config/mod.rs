@@ -34,6 +34,8 @@ pub struct Config {
     pub coordinator: CoordinatorConfig,
     pub actors: ActorsSection,
     pub autoscale: AutoscaleConfig,
+    pub tls: TlsSection,
+    pub auth: AuthSection,
     pub log: LogSection,
 }
 
@@ -77,6 +79,20 @@ pub struct JoinSection {
 #[serde(deny_unknown_fields, default)]
 pub struct ActorsSection {
     pub coordinator: ActorConfig,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct TlsSection {
+    /// The directory with `ca.crt`, `node.crt` and `node.key`. If empty, no port speaks TLS.
+    pub certs: PathBuf,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct AuthSection {
+    /// Whether clients must log in, and may do only what their role permits.
+    pub roles: bool,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -157,6 +173,8 @@ impl Default for Config {
             coordinator: CoordinatorConfig::default(),
             actors: ActorsSection::default(),
             autoscale: AutoscaleConfig::default(),
+            tls: TlsSection::default(),
+            auth: AuthSection::default(),
             log: LogSection::default(),
         }
     }
