@@ -66,6 +66,13 @@ pub struct Part {
     pub rest: Option<ClusteringKey>,
 }
 
+/// A page that storage has read.
+struct Page {
+    read: RangePage,
+    /// An estimate of what storage read and left out, because it is sealed.
+    purged_bytes: usize,
+}
+
 /// Bytes that may still be read for an answer.
 pub struct Budget(pub usize);
 
@@ -210,10 +217,8 @@ impl Local<'_> {
         let (mut after, mut read, mut last) = (Some(DecoratedKey::before(tokens.first)), None, tokens.last);
         'pages: while let Some(position) = after.take() {
             let page = self.page(shard, position, None, tokens.last).await?;
-            let purged_bytes = self.purged_bytes(&page);
-            let RangePage { rows, resume, rest } = page;
-            let wide = resume.clone().filter(|_| rest.is_some()).map(|key| (key, None));
-            for (key, partition) in rows.into_iter().map(|(key, partition)| (key, Some(partition))).chain(wide) {
+            let (resume, purged_bytes) = (page.read.resume.clone(), page.purged_bytes);
+            for (key, partition) in page.into_partitions() {
                 if let Some(read) = read.filter(|read| budget.is_used_up() && *read < key.token) {
                     last = Cutter::end_between(read, key.token);
                     break 'pages;
@@ -245,7 +250,7 @@ impl Local<'_> {
     }
 
     fn hash_whole(&self, partition: &Partition) -> PartitionHash {
-        let mut hashed = PartitionHash { sum: None, bytes: size_of::<Partition>() + partition.heap_bytes() };
+        let mut hashed = PartitionHash { sum: None, bytes: bytes_in_memory(partition) };
         let rows = RowDigests::new(self.floor()).next(partition, &Slice::all());
         let digests = partition.head_digest(self.floor()).into_iter().chain(rows.iter().map(|row| row.digest));
         digests.for_each(|digest| hashed.add(digest.0));
@@ -290,7 +295,7 @@ impl Local<'_> {
         let mut listing = Listing::default();
         for shard in shards {
             let last = listing.through.as_ref().map_or(keys.last, |through| through.token);
-            let RangePage { rows, resume, rest } = self.page(shard, keys.after.clone(), None, last).await?;
+            let RangePage { rows, resume, rest } = self.page(shard, keys.after.clone(), None, last).await?.read;
             for (key, partition) in rows {
                 let hashed = self.hash_whole(&partition);
                 budget.spend(hashed.bytes);
@@ -310,14 +315,15 @@ impl Local<'_> {
         for shard in 0..self.node.sharding.shards() {
             let mut after = Some(DecoratedKey::before(Token::MIN));
             while let Some(position) = after {
-                let RangePage { rows, resume, rest } = self.page(shard, position, None, Token::MAX).await?;
-                let mut rows: Vec<_> = rows.into_iter().map(|(key, partition)| (key, partition.normal(None))).collect();
-                if let Some(wide) = resume.clone().filter(|_| rest.is_some()) {
-                    rows.push((wide.clone(), self.part(&Rows::all_of(wide)).await?.partition));
+                let page = self.page(shard, position, None, Token::MAX).await?;
+                after = page.read.resume.clone();
+                for (key, partition) in page.into_partitions() {
+                    let partition = match partition {
+                        Some(partition) => partition.normal(None),
+                        None => self.part(&Rows::all_of(key.clone())).await?.partition,
+                    };
+                    dates.extend(partition.has_values().then(|| (key, partition.highest_timestamp())));
                 }
-                rows.retain(|(_, partition)| partition.has_values());
-                dates.extend(rows.into_iter().map(|(key, partition)| (key, partition.highest_timestamp())));
-                after = resume;
             }
         }
         Ok(dates)
@@ -325,7 +331,7 @@ impl Local<'_> {
 
     pub async fn part(&self, rows: &Rows) -> Result<Part, Refused> {
         let (key, from) = (rows.key.clone(), Some(rows.from.clone()));
-        let mut page = self.page(self.node.sharding.shard_of(key.token), key, from, rows.key.token).await?;
+        let mut page = self.page(self.node.sharding.shard_of(key.token), key, from, rows.key.token).await?.read;
         let rest = page.rest.filter(|rest| rows.is_inside(rest));
         let partition = page.rows.pop().map(|(_, partition)| partition).unwrap_or_default();
         Ok(Part { partition: partition.clip(&rows.slice_before(rest.as_ref())).normal(self.floor()), rest })
@@ -337,7 +343,7 @@ impl Local<'_> {
         after: DecoratedKey,
         within: Option<ClusteringKey>,
         through: Token,
-    ) -> Result<RangePage, Refused> {
+    ) -> Result<Page, Refused> {
         let (table, partitions_max, bytes_max) = (self.scope.table, limits::PAGE_PARTITIONS, limits::PAGE_BYTES);
         let request = |reply| RepairRequest::Read {
             read: ReadRange { table, after, within, through, partitions_max, bytes_max, reply },
@@ -347,17 +353,27 @@ impl Local<'_> {
             StorageError::Damaged { .. } => Refused::Unknown,
             _ => Refused::Storage,
         })?;
-        let bytes = page.rows.iter().map(|(_, partition)| size_of::<Partition>() + partition.heap_bytes());
-        self.node.spend(bytes.sum::<usize>() + self.purged_bytes(&page)).await;
-        Ok(page)
-    }
-
-    /// An estimate of what storage read for a page and left out, because it is sealed. A page ends early only when it is full.
-    fn purged_bytes(&self, page: &RangePage) -> usize {
-        let shown: usize = page.rows.iter().map(|(_, partition)| size_of::<Partition>() + partition.heap_bytes()).sum();
+        let shown_bytes: usize = page.rows.iter().map(|(_, partition)| bytes_in_memory(partition)).sum();
+        // A page ends early only when it is full, so the rest of a full one was sealed.
         let is_full = self.scope.seal.sealed.is_some() && page.resume.is_some() && page.rest.is_none();
-        if is_full { (limits::PAGE_PARTITIONS * size_of::<Partition>()).saturating_sub(shown) } else { 0 }
+        let full_bytes = if is_full { limits::PAGE_PARTITIONS * size_of::<Partition>() } else { 0 };
+        let purged_bytes = full_bytes.saturating_sub(shown_bytes);
+        self.node.spend(shown_bytes + purged_bytes).await;
+        Ok(Page { read: page, purged_bytes })
     }
+}
+
+impl Page {
+    /// The keys in order, each with its partition; None for a last one that is too wide for the page.
+    fn into_partitions(self) -> impl Iterator<Item = (DecoratedKey, Option<Partition>)> {
+        let RangePage { rows, resume, rest } = self.read;
+        let wide = resume.filter(|_| rest.is_some()).map(|key| (key, None));
+        rows.into_iter().map(|(key, partition)| (key, Some(partition))).chain(wide)
+    }
+}
+
+fn bytes_in_memory(partition: &Partition) -> usize {
+    size_of::<Partition>() + partition.heap_bytes()
 }
 
 /// The digests of a partition, added up.

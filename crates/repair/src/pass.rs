@@ -8,6 +8,7 @@ use crate::{
     node::Node,
     owners,
 };
+use kula_placement::Ring;
 use kula_schema::Table;
 use kula_storage::{
     Progress, Steer,
@@ -38,8 +39,11 @@ pub struct Control<'a> {
 /// The tables that are compared in the background.
 pub fn background_tables(node: &Node) -> Vec<TableId> {
     let ring = node.ring();
-    let is_on = |table: &Table| ring.settings(&table.keyspace).is_some_and(|settings| settings.anti_entropy);
-    node.schema().tables().filter(|table| is_on(table)).map(|table| table.id).collect()
+    node.schema().tables().filter(|table| has_anti_entropy(&ring, table)).map(|table| table.id).collect()
+}
+
+pub fn has_anti_entropy(ring: &Ring, table: &Table) -> bool {
+    ring.settings(&table.keyspace).is_some_and(|settings| settings.anti_entropy)
 }
 
 impl Pass {

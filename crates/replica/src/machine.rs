@@ -129,12 +129,14 @@ impl Machine {
     ) -> Result<(), (OutcomeReply, ReplicaError)> {
         match op {
             Op::Apply { mutation, origin } => match self.check_apply(view, &mutation, origin) {
-                // Another owner has the write, and the round's comparison brings it unless it was deleted.
-                Ok(decoded) if origin == Origin::Hint && seal::is_below_fence(view.schema, &decoded) => {
+                Ok(decoded) if seal::is_stale(view.schema, &decoded, origin) => {
+                    if origin != Origin::Hint {
+                        return Err((reply, ReplicaError::StaleSeal));
+                    }
+                    // Another owner has the write, and the round's comparison brings it unless it was deleted.
                     effects.settled.push(reply);
                     Ok(())
                 }
-                Ok(decoded) if seal::is_stale(view.schema, &decoded, origin) => Err((reply, ReplicaError::StaleSeal)),
                 Ok(decoded) => {
                     let sibling_cap = matches!(origin, Origin::Client { .. });
                     let (began, basis) = (origin.began(), origin.basis());

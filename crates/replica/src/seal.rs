@@ -13,7 +13,7 @@ fn seal_of(schema: &Schema, table: TableId) -> Seal {
     schema.table(table).map(|table| table.seal).unwrap_or_default()
 }
 
-pub fn is_below_fence(schema: &Schema, mutation: &Mutation) -> bool {
+fn is_below_fence(schema: &Schema, mutation: &Mutation) -> bool {
     seal_of(schema, mutation.table).fenced.is_some_and(|fenced| mutation.delta.reaches_below(fenced))
 }
 

@@ -9,6 +9,7 @@ mod member;
 pub use leader::{is_due, lead};
 pub use member::{Comparison, do_step};
 
+use crate::pass::has_anti_entropy;
 use kula_placement::Ring;
 use kula_schema::{Schema, Table};
 use kula_types::NodeId;
@@ -22,8 +23,7 @@ pub fn leader(ring: &Ring) -> Option<NodeId> {
 /// Whether rounds seal the table. The batch log is left out: its records are cleared with their old dates, and it reuses its
 /// keys.
 pub fn is_in_rounds(ring: &Ring, schema: &Schema, table: &Table) -> bool {
-    let is_compared = ring.settings(&table.keyspace).is_some_and(|settings| settings.anti_entropy);
-    is_compared && schema.batch_log().is_none_or(|log| log.id != table.id)
+    has_anti_entropy(ring, table) && schema.batch_log().is_none_or(|log| log.id != table.id)
 }
 
 /// A sentence for operators, with the names of nodes.
