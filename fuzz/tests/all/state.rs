@@ -31,6 +31,8 @@ const ANY: Format = Format { magic: *b"KulaFuzz", version: 3 };
 const MANIFEST: Format = Format { magic: *b"KULAMANI", version: 1 };
 /// With damaged ranges.
 const MANIFEST_2: Format = Format { version: 2, ..MANIFEST };
+/// With the generation of the last purge.
+const MANIFEST_3: Format = Format { version: 3, ..MANIFEST };
 const MANIFEST_FILE: &str = "shard-000/manifest";
 const IDENTITY: Format = Format { magic: *b"KULAIDEN", version: 2 };
 /// The file is read whole, once, and the payload split off it; a decoder's vectors double. The rest of it is what the
@@ -94,11 +96,15 @@ fn payload_of(manifest: &Manifest) -> Bytes {
     let disk = SimDisk::new(1);
     disk.create_dir("shard-000").unwrap();
     manifest.write(&disk).unwrap();
-    let format = if manifest.damaged.is_empty() { MANIFEST } else { MANIFEST_2 };
+    let format = match manifest.purged_through {
+        Some(_) => MANIFEST_3,
+        None if manifest.damaged.is_empty() => MANIFEST,
+        None => MANIFEST_2,
+    };
     Bytes::from(read_atomic(&disk, MANIFEST_FILE, format).unwrap().unwrap())
 }
 
-fn manifests(ranges: u8) -> Vec<Bytes> {
+fn manifests(ranges: u8, purged_through: Option<u64>) -> Vec<Bytes> {
     let mut random = Random::new(6);
     let range = |number: u8| DamagedRange {
         block: BlockId { file: FileId([number; 16]), offset: 48 },
@@ -130,7 +136,7 @@ fn manifests(ranges: u8) -> Vec<Bytes> {
             tables: (0..tables).map(|_| meta()).collect(),
             fences: (0..fences).map(|partition| PartitionFence { partition, fence: 2, done: 1 }).collect(),
             damaged: (0..ranges).map(range).collect(),
-            purged_through: None,
+            purged_through,
         }
     };
     sizes.map(manifest).iter().map(payload_of).collect()
@@ -142,6 +148,14 @@ fn manifest(input: &Input, meter: &Meter) -> bool {
 
 fn damaged_manifest(input: &Input, meter: &Meter) -> bool {
     manifest_of(MANIFEST_2, input, meter)
+}
+
+fn purged_manifests() -> Vec<Bytes> {
+    [manifests(0, Some(7)), manifests(3, Some(7))].concat()
+}
+
+fn purged_manifest(input: &Input, meter: &Meter) -> bool {
+    manifest_of(MANIFEST_3, input, meter)
 }
 
 fn manifest_of(format: Format, input: &Input, meter: &Meter) -> bool {
@@ -185,6 +199,7 @@ fn identity(input: &Input, meter: &Meter) -> bool {
 
 target!(a_state_file_of_any_bytes, 4, state_files(), as_found);
 target!(a_state_file_of_any_bytes_with_a_right_checksum, 4, state_files(), reframed);
-target!(a_manifest_of_any_bytes, 4, manifests(0), manifest);
-target!(a_manifest_with_damaged_ranges_of_any_bytes, 4, manifests(3), damaged_manifest);
+target!(a_manifest_of_any_bytes, 4, manifests(0, None), manifest);
+target!(a_manifest_with_damaged_ranges_of_any_bytes, 4, manifests(3, None), damaged_manifest);
+target!(a_manifest_after_a_purge_of_any_bytes, 4, purged_manifests(), purged_manifest);
 target!(an_identity_of_any_bytes, 4, identities(), identity);
