@@ -37,7 +37,7 @@ use kula_replica::Replicas;
 use kula_ring::{FoundingRandoms, Join, JoinHandle, RingActor, RingHandle};
 use kula_schema::Schema;
 use kula_storage::{OpenedStorage, StorageHandles, StorageThreads, engine::Incomplete};
-use kula_streaming::TransferHandle;
+use kula_streaming::{StreamingActor, TransferHandle};
 use kula_transport::{Admission, LocalNode, Peers};
 use kula_types::{Life, NodeId, Timestamp};
 use kula_wire::verbs::link::Introduction;
@@ -116,7 +116,13 @@ pub struct Data {
     pub replicas: Replicas,
 }
 
+pub struct Streaming {
+    pub actor: ActorRef<StreamingActor>,
+    pub transfer: TransferHandle,
+}
+
 pub struct RepairParts {
+    pub streaming: ActorRef<StreamingActor>,
     pub coordinators: Coordinators,
     pub handoff: Handoff,
     pub config: RepairConfig,
@@ -400,7 +406,7 @@ pub fn streaming(
     control: &Control,
     data: &Data,
     handoff: Handoff,
-) -> Result<TransferHandle, StateError> {
+) -> Result<Streaming, StateError> {
     let spawn = kula_streaming::Spawn {
         me: peers.me().node,
         disk: base.disk.clone(),
@@ -417,16 +423,16 @@ pub fn streaming(
         registry: base.registry.clone(),
         log: base.log_of("streaming"),
     };
-    let (streaming, view, child) = kula_streaming::spawn(spawn, base.syncing.clone(), &base.registry)?;
-    let told = control.ring_actor.tell(kula_ring::Subscribe(Subscriber::from(&streaming)));
+    let (actor, transfer, child) = kula_streaming::spawn(spawn, base.syncing.clone(), &base.registry)?;
+    let told = control.ring_actor.tell(kula_ring::Subscribe(Subscriber::from(&actor)));
     assert!(told.is_ok(), "a ring that does not run yet takes a message");
     base.add([child]);
-    Ok(view)
+    Ok(Streaming { actor, transfer })
 }
 
 /// Creates anti-entropy, which compares this node's data with that of the other owners.
 pub fn repair(base: &mut Base, peers: &Peers, control: &Control, data: &Data, parts: RepairParts) -> Repair {
-    let RepairParts { coordinators, handoff, config, incomplete, accepts_alone } = parts;
+    let RepairParts { streaming, coordinators, handoff, config, incomplete, accepts_alone } = parts;
     let spawn = kula_repair::Spawn {
         config,
         incomplete,
@@ -441,6 +447,7 @@ pub fn repair(base: &mut Base, peers: &Peers, control: &Control, data: &Data, pa
         replicas: data.replicas.clone(),
         handoff,
         catalog: control.catalog.clone(),
+        streaming,
         drain_requests: Arc::new(move |reply| coordinators.drain(reply)),
         registry: base.registry.clone(),
         log: base.log_of("repair"),

@@ -122,7 +122,7 @@ pub async fn assemble(
     let control = layers::control(&mut base, &peers, &gossip, parts);
     let handoff = layers::handoff(&mut base, &peers, &gossip, &control, config.hints)?;
     let data = layers::data(&mut base, &peers, &control, handoff.clone(), storage);
-    let transfer = layers::streaming(&mut base, &peers, &gossip, &control, &data, handoff.clone())
+    let streaming = layers::streaming(&mut base, &peers, &gossip, &control, &data, handoff.clone())
         .map_err(RingError::Unreadable)?;
     let parts = CoordinationParts {
         me: identity.node,
@@ -136,6 +136,7 @@ pub async fn assemble(
     };
     let coordinators = layers::coordination(&mut base, &control, &data, parts);
     let parts = RepairParts {
+        streaming: streaming.actor,
         coordinators: coordinators.clone(),
         handoff: handoff.clone(),
         config: config.repair,
@@ -174,7 +175,7 @@ pub async fn assemble(
         peers: peers.clone(),
         handoff,
         readiness: readiness.clone(),
-        transfer,
+        transfer: streaming.transfer,
         repair,
         auto_commit: config.join.auto_commit,
         config: shown_config(loaded),

@@ -17,6 +17,7 @@ use kula_handoff::{Handoff, HintCounts};
 use kula_replica::Replicas;
 use kula_ring::RingHandle;
 use kula_storage::{StorageHandles, engine::Incomplete};
+use kula_streaming::{CleanUpExactly, StreamingActor};
 use kula_transport::{InboundBatch, LinkState, Peers};
 use kula_types::{NodeId, span::millis};
 use kula_wire::{
@@ -44,6 +45,7 @@ pub struct Spawn {
     pub replicas: Replicas,
     pub handoff: Handoff,
     pub catalog: ActorRef<CatalogActor>,
+    pub streaming: ActorRef<StreamingActor>,
     /// Carries out `Effect::DrainRequests`. Coordinators are a layer above this crate.
     pub drain_requests: Arc<dyn Fn(Reply<bool>) + Send + Sync>,
     pub registry: Registry,
@@ -156,6 +158,8 @@ impl RepairActor {
             Effect::DrainRequests { reply } => (parts.drain_requests)(reply),
             Effect::SettleReplicas { reply } => parts.replicas.settle(reply),
             Effect::FindOwed { reply } => parts.handoff.find_owed(reply),
+            // After a refusal the next round asks again.
+            Effect::CleanUp => drop(parts.streaming.tell(CleanUpExactly)),
             // A refusal drops the reply, which ends the round.
             Effect::AdvanceSeals(advance) => drop(parts.catalog.tell(advance)),
             Effect::Note(note) => self.note(note),

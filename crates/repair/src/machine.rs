@@ -120,6 +120,8 @@ pub enum Effect {
     FindOwed {
         reply: Reply<Option<NodeId>>,
     },
+    /// Ask streaming to drop all keys outside of this node's ranges.
+    CleanUp,
     /// Send this to the catalogue.
     AdvanceSeals(AdvanceSeals),
     Note(Note),

@@ -85,6 +85,11 @@ pub struct StreamingActor {
     ids: MutationIds,
 }
 
+/// Drops all keys outside of this node's ranges, however few they are.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct CleanUpExactly;
+
 /// An event that returns to the machine through the mailbox.
 #[derive(Message)]
 #[rtype(result = "()")]
@@ -334,6 +339,14 @@ impl Handler<RingChanged> for StreamingActor {
 
     fn handle(&mut self, RingChanged(ring): RingChanged, ctx: &mut Self::Context) {
         self.run(Event::Ring(ring), ctx);
+    }
+}
+
+impl Handler<CleanUpExactly> for StreamingActor {
+    type Result = ();
+
+    fn handle(&mut self, CleanUpExactly: CleanUpExactly, ctx: &mut Self::Context) {
+        self.run(Event::CleanUpExactly, ctx);
     }
 }
 

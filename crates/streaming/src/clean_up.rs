@@ -21,6 +21,8 @@ pub struct CleanUp {
     /// Shards that have not learnt yet which ranges this node gave up.
     due: BTreeSet<u16>,
     asked: Option<Asked>,
+    /// As in `OwnedTokens`.
+    is_exact: bool,
 }
 
 struct Asked {
@@ -43,7 +45,14 @@ pub struct Flushed {
 impl CleanUp {
     /// Earlier clean-ups leave no record on disk, so one is due after each start.
     pub fn new(shards: u16) -> CleanUp {
-        CleanUp { shards, due: (0..shards).collect(), asked: None }
+        CleanUp { shards, due: (0..shards).collect(), asked: None, is_exact: false }
+    }
+
+    /// Begins anew, and from now on leaves no single key behind. A merge or a scrub that was under way at the last question
+    /// may have copied such keys into a newer SSTable.
+    pub fn repeat_exactly(&mut self) {
+        self.due = (0..self.shards).collect();
+        self.is_exact = true;
     }
 
     pub fn is_due(&self) -> bool {
@@ -80,7 +89,8 @@ impl CleanUp {
             && published == ring_version
         {
             self.due.remove(&shard);
-            effects.push(Effect::CleanUp { shard, owned: OwnedTokens { through, by_table: Arc::clone(&asked.owned) } });
+            let owned = OwnedTokens { through, by_table: Arc::clone(&asked.owned), is_exact: self.is_exact };
+            effects.push(Effect::CleanUp { shard, owned });
         }
         self.asked.take_if(|asked| asked.left.is_empty());
     }
@@ -183,6 +193,19 @@ mod tests {
         assert!(is_told(&mut clean_up, 1, Some(5), 1) && !clean_up.is_due());
         clean_up.take_ring(&ring, &ring);
         assert!(!clean_up.is_due(), "nothing has moved");
+    }
+
+    #[test]
+    fn a_clean_up_that_is_repeated_covers_newer_sstables_and_is_exact() {
+        let (mut clean_up, ring) = (CleanUp::new(1), ring(2));
+        for (generation, is_exact) in [(5, false), (8, true)] {
+            assert_eq!(asked(&mut clean_up, &ring), 1);
+            let mut effects = Vec::new();
+            clean_up.flushed(Flushed { shard: 0, ring_version: 1, generation: Some(generation) }, 1, &mut effects);
+            let [Effect::CleanUp { owned, .. }] = &effects[..] else { panic!("{effects:?}") };
+            assert_eq!((owned.through, owned.is_exact, clean_up.is_due()), (generation, is_exact, false));
+            clean_up.repeat_exactly();
+        }
     }
 
     #[test]

@@ -24,7 +24,7 @@ pub mod source;
 #[cfg(test)]
 mod stories;
 
-pub use actor::{Spawn, StreamingActor, TransferHandle, TransferStart, TransferView, spawn};
+pub use actor::{CleanUpExactly, Spawn, StreamingActor, TransferHandle, TransferStart, TransferView, spawn};
 pub use apply::{MutationIds, own_request, requests};
 pub use inbound::event_of;
 pub use pace::Pace;

@@ -78,6 +78,8 @@ pub enum Event {
     Committed,
     /// The answer to `Effect::Flush`.
     Flushed(Flushed),
+    /// Keys of other nodes were found here.
+    CleanUpExactly,
     Intake(intake::Event),
 }
 
@@ -218,6 +220,7 @@ impl Machine {
             }
             Event::Committed => self.is_committing = false,
             Event::Flushed(flushed) => self.clean_up.flushed(flushed, view.ring_version, effects),
+            Event::CleanUpExactly => self.clean_up.repeat_exactly(),
             Event::Intake(event) => self.intake(view, event, effects),
         }
     }

@@ -110,6 +110,7 @@ async fn check_data(node: &Node, round: &Round) -> Result<(), Blocker> {
                 let listed = local(node, table).list(&keys, &mut Budget::of_an_answer()).await;
                 let listing = listed.map_err(|_| Blocker::Busy)?;
                 if !listing.keys.is_empty() {
+                    node.effect(Effect::CleanUp);
                     return Err(Blocker::ForeignData);
                 }
                 let Some(through) = listing.through else { break };

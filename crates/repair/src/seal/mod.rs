@@ -34,7 +34,7 @@ pub fn describe(Blocked { member, by }: Blocked, ring: &Ring) -> String {
         Blocker::OtherRound => "knows a later round".into(),
         Blocker::DateAhead => "has a clock that lags by more than repair.seal_interval".into(),
         Blocker::Incomplete => "has damaged or incomplete ranges".into(),
-        Blocker::ForeignData => "has data of ranges that it no longer owns; `kula compact` drops it".into(),
+        Blocker::ForeignData => "is still dropping data of ranges that it no longer owns".into(),
         Blocker::MayHaveLostData => "has restarted or found damage during the round".into(),
         Blocker::SchemaBehind => "does not have the latest schema".into(),
         Blocker::Requests => "has requests from before the round".into(),

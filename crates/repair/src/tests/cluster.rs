@@ -53,6 +53,7 @@ pub struct Member {
     pub caught_up: Vec<NodeId>,
     /// A node for which its hand-off keeps hints.
     pub owed: Option<NodeId>,
+    pub is_cleaning_up: bool,
     /// Partitions that its shards have read for repair.
     pub read_keys: usize,
     logged: u32,
@@ -166,6 +167,7 @@ impl Cluster {
             notes: Vec::new(),
             caught_up: Vec::new(),
             owed: None,
+            is_cleaning_up: false,
             read_keys: 0,
             logged,
         }
@@ -315,6 +317,7 @@ impl Cluster {
             Effect::CaughtUp { target } => self.members[member].caught_up.push(target),
             Effect::DrainRequests { reply } | Effect::SettleReplicas { reply } => reply.send(true),
             Effect::FindOwed { reply } => reply.send(self.members[member].owed),
+            Effect::CleanUp => self.members[member].is_cleaning_up = true,
             Effect::AdvanceSeals(advance) => {
                 let delta = self.schema.advance_seals(&advance.tables, advance.seal);
                 Arc::make_mut(&mut self.schema).join(delta);

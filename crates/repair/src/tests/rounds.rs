@@ -93,11 +93,13 @@ fn a_member_that_restarts_ends_the_round() {
 }
 
 #[test]
-fn data_of_a_range_that_a_member_does_not_own_holds_up_the_round() {
+fn data_of_a_range_that_a_member_does_not_own_holds_up_the_round_and_is_cleaned_up() {
     let mut cluster = cluster(3, 1);
     cluster.write(&[0, 1, 2], 1, value(1));
     cluster.run_for(WHILE);
     assert_eq!((seal(&cluster), blocked(&cluster)[0].by), (Seal::default(), Blocker::ForeignData));
+    let cleaning = cluster.members.iter().filter(|member| member.is_cleaning_up);
+    assert_eq!(cleaning.count(), 2, "all but the owner");
 }
 
 /// Key 1 is deleted and its tombstone purged. Then the last member comes back with the value.

@@ -69,6 +69,7 @@ impl Process {
                 }
             }
             Effect::FindOwed { reply } => step.later.push((0, Message::FindOwed { reply })),
+            Effect::CleanUp => step.later.push((0, kula_streaming::machine::Event::CleanUpExactly.into())),
             Effect::AdvanceSeals(AdvanceSeals { tables, seal, reply }) => {
                 let reply = Reply::new(move |answer: Result<Result<Changed, CatalogError>, Lost>| {
                     if let Ok(answer) = answer {

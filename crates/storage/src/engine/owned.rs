@@ -105,6 +105,8 @@ pub struct OwnedTokens {
     pub through: u64,
     /// The data of a table that is missing is kept: guests for other owners, and records of Idempotency-Keys.
     pub by_table: Arc<BTreeMap<TableId, Arc<TokenSet>>>,
+    /// Whether a clean-up rewrites an SSTable for a single key outside of `by_table`, and not only where that pays.
+    pub is_exact: bool,
 }
 
 impl OwnedTokens {

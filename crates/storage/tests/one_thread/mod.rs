@@ -212,8 +212,13 @@ impl OneThread {
         generations: &[u64],
         by_table: &Arc<BTreeMap<TableId, Arc<TokenSet>>>,
     ) -> Result<(), StorageError> {
-        for (shard, &through) in (0..).zip(generations) {
-            let owned = OwnedTokens { through, by_table: Arc::clone(by_table) };
+        let owned = |&through| OwnedTokens { through, by_table: Arc::clone(by_table), is_exact: false };
+        self.keep_owned(generations.iter().map(owned))
+    }
+
+    /// Tells each shard in turn which tokens to keep.
+    pub fn keep_owned(&mut self, of_shards: impl IntoIterator<Item = OwnedTokens>) -> Result<(), StorageError> {
+        for (shard, owned) in (0..).zip(of_shards) {
             self.shard(shard, |machine, effects| machine.clean_up(owned, None, effects))?;
         }
         Ok(())

@@ -10,7 +10,7 @@ use kula_disk::{Disk, SimDisk, log::Loss, sim::Survivors};
 use kula_lattice::{Cell, CellId, Mutation, Partition, Row};
 use kula_storage::{
     StorageConfig,
-    engine::{IncompleteReads, Job, Leaf, RangeHash, TokenSet, TreeRead, TreeStep, sstable::TokenSpan},
+    engine::{IncompleteReads, Job, Leaf, OwnedTokens, RangeHash, TokenSet, TreeRead, TreeStep, sstable::TokenSpan},
     open,
 };
 use kula_types::{
@@ -219,16 +219,16 @@ fn a_leaf_is_kept_only_under_the_seal_that_its_data_was_read_under() {
 }
 
 #[test]
-fn with_a_seal_a_clean_up_leaves_no_single_key_of_another_node() {
-    for (sealed, is_left) in [(None, true), (horizon(1, 0), false)] {
+fn an_exact_clean_up_leaves_no_single_key_of_another_node_even_before_the_first_seal() {
+    for is_exact in [false, true] {
         let disk = SimDisk::new(1);
         let mut storage = started(&disk, None, u64::MAX);
         flush_each(&mut storage, 0..1_000, &put(0, 1));
-        seal(&mut storage, sealed);
         let foreign = TokenSpan { first: key(7).token, last: key(7).token };
         let owned = TokenSet::from(TokenSpan::ALL).without(&foreign.into());
-        storage.clean_up(&storage.generations(), &Arc::new(BTreeMap::from([(TABLE, Arc::new(owned))]))).unwrap();
+        let by_table = Arc::new(BTreeMap::from([(TABLE, Arc::new(owned))]));
+        storage.keep_owned([OwnedTokens { through: storage.generations()[0], by_table, is_exact }]).unwrap();
         storage.run_jobs().unwrap();
-        assert_eq!((stored(&disk, 7).has_values(), stored(&disk, 8).has_values()), (is_left, true));
+        assert_eq!((stored(&disk, 7).has_values(), stored(&disk, 8).has_values()), (!is_exact, true));
     }
 }

@@ -312,8 +312,8 @@ impl Merge {
     /// Whether the merge has a single purpose, and would achieve too little of it.
     fn is_in_vain(&self, inputs: &[Sstable], purge: Option<&Purge>) -> bool {
         if self.is_clean_up {
-            // A single key of another node holds up the rounds of a seal.
-            let is_worth = |input| if purge.is_some() { self.has_foreign_key(input) } else { self.has_given_up(input) };
+            let is_worth =
+                |input| if self.owned.is_exact { self.has_foreign_key(input) } else { self.has_given_up(input) };
             return !inputs.iter().any(is_worth);
         }
         inputs.iter().find(|input| Some(input.meta().file) == self.purge_cause).is_some_and(|cause| {
