@@ -4,6 +4,7 @@ use crate::{
     CompareError, Heal, RepairConfig, RunRepair, SteerRepair, incomplete, limits,
     machine::{Effect, Event, Init, Machine, Note, View},
     metrics::Metrics,
+    seal,
 };
 use actix::prelude::{Actor, AsyncContext, Handler};
 use kula_actor::{
@@ -80,6 +81,8 @@ struct Woken;
 
 /// Creates the actor `repair`. It needs a thread of its own, because it hashes data and syncs a small file.
 pub fn spawn(parts: Spawn, thread: ActorThread, registry: &Registry) -> (Repair, ChildSpec) {
+    let (me, ring) = (parts.peers.me().node, parts.ring.load());
+    parts.replicas.set_schema_state(seal::schema_state_at_start(parts.config, me, &ring, &parts.incomplete));
     let (incomplete, published) = (Snapshot::new(parts.incomplete.clone()), Snapshot::new(Arc::default()));
     let (peers, shown) = (parts.peers.clone(), published.clone());
     let rounds = Snapshot::new(Arc::new(Rounds { interval_ms: parts.config.seal_interval.map(millis), blocked: None }));
@@ -129,6 +132,7 @@ impl RepairActor {
         let view = View { now, wall, ring: &ring, schema: &schema, hints: &hints, linked_since: &linked_since };
         let mut effects = Vec::new();
         machine.step(view, event, &mut effects);
+        parts.replicas.set_schema_state(machine.schema_state());
         effects.into_iter().for_each(|effect| self.carry_out(effect, ctx));
     }
 

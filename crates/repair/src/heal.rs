@@ -13,6 +13,7 @@ use crate::{
 };
 use futures::future::join_all;
 use kula_placement::Ring;
+use kula_replica::SchemaState;
 use kula_schema::Table;
 use kula_storage::{
     Flush, Inspect, RepairRequest, Steer,
@@ -173,6 +174,13 @@ pub async fn attempt(node: &Node, only: Option<TableId>, is_last: bool) -> Resul
 /// Replaces "everything" by the ranges that this node owns, once it is sure to have the newest ring and schema: a directory
 /// that went back may not know what it owns.
 async fn confirm_versions(node: &Node) -> Result<(), Obstacle> {
+    confirm_schema(node).await?;
+    narrow(node);
+    Ok(())
+}
+
+/// Asks whether enough members have this node's ring and schema. If so, its replicas know every fence.
+pub async fn confirm_schema(node: &Node) -> Result<(), Obstacle> {
     let ring = node.ring();
     let mine = Versions { ring_version: ring.version, schema: node.schema().digest().0 };
     let voters = ring.voters();
@@ -185,11 +193,13 @@ async fn confirm_versions(node: &Node) -> Result<(), Obstacle> {
     if ring.is_none() || !is_unchanged || others.len() - away.len() < need {
         return Err(Obstacle::Away(away));
     }
-    narrow(node);
+    node.schema_state.set(SchemaState::Confirmed);
     Ok(())
 }
 
 fn narrow(node: &Node) {
+    // Without a confirmation the operator's word counts, or the node would never take a write.
+    node.schema_state.set(SchemaState::Confirmed);
     if *node.incomplete() == Incomplete::Everything {
         let (ring, schema) = (node.ring(), node.schema());
         let owned = schema.tables().map(|table| (table.id, owners::owned(&ring, table, node.me)));

@@ -24,7 +24,7 @@ use kula_actor::Reply;
 use kula_catalog::AdvanceSeals;
 use kula_handoff::HintCounts;
 use kula_placement::Ring;
-use kula_replica::Request;
+use kula_replica::{Request, SchemaState};
 use kula_schema::Schema;
 use kula_storage::{
     RepairRequest, Steer,
@@ -161,6 +161,7 @@ pub enum Note {
 enum Ended {
     Served,
     Inspected,
+    AskedToConfirm,
     Pass {
         pass: Pass,
         outcome: Result<(), CompareError>,
@@ -204,6 +205,7 @@ pub struct Machine {
     /// Requests of peers that are being served.
     serving: usize,
     inspecting: TaskSlot,
+    confirming: TaskSlot,
     healing: TaskSlot,
     /// The reason why the last attempt left ranges incomplete.
     obstacle: Option<Obstacle>,
@@ -249,6 +251,7 @@ impl Machine {
             schedule: Schedule::new(init.config.interval),
             serving: 0,
             inspecting: TaskSlot::default(),
+            confirming: TaskSlot::default(),
             healing: TaskSlot { is_running: false, not_before: init.now.after(limits::HEAL_AFTER) },
             obstacle: None,
             published: IncompleteRanges::default(),
@@ -267,6 +270,11 @@ impl Machine {
         &self.published
     }
 
+    /// The state that the replicas must know after each step.
+    pub fn schema_state(&self) -> SchemaState {
+        self.node.schema_state.get()
+    }
+
     pub fn step(&mut self, view: View<'_>, event: Event, effects: &mut Vec<Effect>) {
         self.node.now.set(view.now);
         self.node.wall.set(view.wall);
@@ -276,6 +284,8 @@ impl Machine {
         if view.ring.nodes.len() > 1 && std::mem::take(&mut self.accepts_alone) && view.ring.voters() != [self.node.me]
         {
             heal::publish(&self.node, Incomplete::Everything);
+            let Node { config, me, schema_state, .. } = &*self.node;
+            schema_state.set(seal::schema_state_at_start(*config, *me, view.ring, &Incomplete::Everything));
         }
         match event {
             Event::Tick => self.tick(view),
@@ -339,6 +349,14 @@ impl Machine {
                 Ended::Inspected
             });
         }
+        let is_member = view.ring.node(self.node.me).is_some();
+        if self.schema_state() != SchemaState::Confirmed && is_member && self.confirming.begin(now) {
+            self.spawn(async |node| {
+                // After a failure the next tick asks again.
+                drop(heal::confirm_schema(node).await);
+                Ended::AskedToConfirm
+            });
+        }
         self.begin_passes(now);
         self.ask_to_catch_up(view);
         self.begin_round(now);
@@ -396,6 +414,7 @@ impl Machine {
                 }
                 self.publish();
             }
+            Ended::AskedToConfirm => self.confirming.end(now),
             Ended::Pass { pass, outcome } => {
                 self.schedule.ended(now, pass, outcome);
                 self.begin_passes(now);

@@ -3,7 +3,7 @@
 use crate::{
     CompareError, RepairConfig, limits,
     machine::{Effect, Note},
-    seal::Comparison,
+    seal::{self, Comparison},
 };
 use bytes::Bytes;
 use futures::future::join_all;
@@ -11,7 +11,7 @@ use kula_actor::Reply;
 use kula_catalog::{AdvanceSeals, CatalogError};
 use kula_lattice::{Mutation, Partition};
 use kula_placement::Ring;
-use kula_replica::{Fence, Op, Origin, Outcome, Request};
+use kula_replica::{Fence, Op, Origin, Outcome, Request, SchemaState};
 use kula_schema::{Schema, Table};
 use kula_storage::{
     RepairRequest,
@@ -43,6 +43,7 @@ pub struct Node {
     pub wall: Cell<Timestamp>,
     pub ring: RefCell<Arc<Ring>>,
     pub schema: RefCell<Arc<Schema>>,
+    pub schema_state: Cell<SchemaState>,
     /// The members to which a link was up at the last tick, each with the time since when.
     pub links: RefCell<BTreeMap<NodeId, Mono>>,
     pub incomplete: RefCell<Arc<Incomplete>>,
@@ -90,6 +91,7 @@ impl Node {
             config,
             now: Cell::new(now),
             wall: Cell::new(Timestamp::MIN),
+            schema_state: Cell::new(seal::schema_state_at_start(config, me, &ring, &incomplete)),
             ring: RefCell::new(ring),
             schema: RefCell::new(schema),
             links: RefCell::default(),

@@ -11,7 +11,8 @@ pub enum ReplicaError {
     /// The sender's ring is older than version `have`. It must fetch the new ring and plan again.
     #[error("the request was planned with an older ring; this replica has version {have}")]
     StaleRing { have: u64 },
-    /// The sender's ring is newer than this node's, which is fetching it. A later attempt may succeed.
+    /// The sender's ring is newer than this node's, which is fetching it; or members have yet to confirm this
+    /// node's ring and schema. A later attempt may succeed.
     #[error("this replica has not heard of the ring the request was planned with")]
     Behind,
     /// The mutation reaches below the table's fence, which its sender did not know. State must be read again.

@@ -26,3 +26,4 @@ pub use guest::GuestWrite;
 pub use kula_storage::RangePage;
 pub use messages::{Fence, Op, Origin, Outcome, OutcomeReply, ReplicaBatch, Request, Wanted};
 pub use schema_commands::SchemaCommands;
+pub use seal::SchemaState;

@@ -11,7 +11,7 @@ use crate::{
     limits,
     messages::{Fence, Op, Origin, Outcome, OutcomeReply, ReplicaBatch, Request, Wanted},
     range::{Range, RangeOp},
-    seal,
+    seal::{self, SchemaState},
 };
 use bytes::Bytes;
 use kula_actor::Reply;
@@ -30,6 +30,8 @@ pub struct View<'a> {
     pub now: Mono,
     pub ring: &'a Ring,
     pub schema: &'a Schema,
+    /// Must be read before `schema`, so that it says nothing of a later one.
+    pub schema_state: SchemaState,
     /// Epochs of the guests that this node keeps for other owners.
     pub guests: &'a GuestEpochs,
 }
@@ -223,6 +225,9 @@ impl Machine {
             // No schema has the records of operations, which new owners get from those of before.
             idempotency::TABLE if origin == Origin::Stream => self.check_shard(mutation.token)?,
             table => self.check_place(view.schema, table, mutation.token)?,
+        }
+        if origin != Origin::Stream && seal::may_lack_fence(view, &mutation) {
+            return Err(ReplicaError::Behind);
         }
         // A write after a truncate gets a later date, as after any other delete (ADR 0013). A batch that is only
         // partly hidden has older dates of its client, and goes on to storage's check of the rest.

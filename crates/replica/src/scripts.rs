@@ -132,7 +132,13 @@ fn check(script: &str, text: &str) {
         let from = line.has("peer").then(|| NodeId("00000000-0000-0000-0000-000000000002".parse().unwrap()));
         let request = Request { from, fence, deadline, op: line.op(&ring, &schema), reply: Reply::ignored() };
         let now = Mono::from_millis(unsigned("now", 10_000));
-        let view = View { now, ring: &ring, schema: &schema.0, guests: &GuestEpochs::new() };
+        let view = View {
+            now,
+            ring: &ring,
+            schema: &schema.0,
+            schema_state: crate::SchemaState::Confirmed,
+            guests: &GuestEpochs::new(),
+        };
         let mut effects = Effects::default();
         machine.step(view, ReplicaBatch { requests: vec![request] }, &mut effects);
         show(&effects, &mut out);
@@ -195,7 +201,13 @@ fn a_batch_past_its_bound_is_refused_from_there_on() {
         reply: Reply::ignored(),
     };
     let requests: Vec<Request> = (0..crate::limits::BATCH_REQUESTS_MAX + 3).map(|_| request()).collect();
-    let view = View { now: Mono::default(), ring: &ring, schema: &schema.0, guests: &GuestEpochs::new() };
+    let view = View {
+        now: Mono::default(),
+        ring: &ring,
+        schema: &schema.0,
+        schema_state: crate::SchemaState::Confirmed,
+        guests: &GuestEpochs::new(),
+    };
     let mut effects = Effects::default();
     machine.step(view, ReplicaBatch { requests }, &mut effects);
     assert_eq!((effects.read.len(), effects.refused.len()), (crate::limits::BATCH_REQUESTS_MAX, 3));
@@ -213,7 +225,13 @@ fn a_guest_lies_in_a_table_of_its_owners_epoch_until_the_epoch_ends() {
         let (reply, answer) = Reply::pair();
         let requests = vec![Request { from: None, fence, deadline, op, reply }];
         let guests = GuestEpochs::from([(owner, epochs)]);
-        let view = View { now: Mono::default(), ring: &ring, schema: &schema.0, guests: &guests };
+        let view = View {
+            now: Mono::default(),
+            ring: &ring,
+            schema: &schema.0,
+            schema_state: crate::SchemaState::Confirmed,
+            guests: &guests,
+        };
         let mut effects = Effects::default();
         machine.step(view, ReplicaBatch { requests }, &mut effects);
         (effects, answer)
@@ -256,7 +274,13 @@ fn op_after_truncate(truncated: Timestamp, op: Op) -> (Effects, impl Future<Outp
     schema.0.join(schema.0.alter_table(&names[0], &names[1], &change, truncated).unwrap().0);
     let (reply, answer) = Reply::pair();
     let requests = vec![Request { from: None, fence: Fence::of(3), deadline: Mono::from_millis(1), op, reply }];
-    let view = View { now: Mono::default(), ring: &ring, schema: &schema.0, guests: &GuestEpochs::new() };
+    let view = View {
+        now: Mono::default(),
+        ring: &ring,
+        schema: &schema.0,
+        schema_state: crate::SchemaState::Confirmed,
+        guests: &GuestEpochs::new(),
+    };
     let mut effects = Effects::default();
     Machine::new("replica/0".into(), 0, Arc::new(|_| 0)).step(view, ReplicaBatch { requests }, &mut effects);
     (effects, async { answer.await.ok()?.ok() })
@@ -310,7 +334,13 @@ fn under(seal: kula_types::Seal, op: Op) -> Effects {
     schema.0.join(schema.0.advance_seals(&[schema.0.resolve("kv", "lww").unwrap().id], seal));
     let reply = Reply::ignored();
     let requests = vec![Request { from: None, fence: Fence::of(3), deadline: Mono::from_millis(1), op, reply }];
-    let view = View { now: Mono::default(), ring: &ring, schema: &schema.0, guests: &GuestEpochs::new() };
+    let view = View {
+        now: Mono::default(),
+        ring: &ring,
+        schema: &schema.0,
+        schema_state: crate::SchemaState::Confirmed,
+        guests: &GuestEpochs::new(),
+    };
     let mut effects = Effects::default();
     Machine::new("replica/0".into(), 0, Arc::new(|_| 0)).step(view, ReplicaBatch { requests }, &mut effects);
     effects
@@ -344,4 +374,30 @@ fn below_a_fence_only_state_that_was_read_under_it_is_applied() {
     assert_eq!(fates(Seal { fenced: horizon(0), ..Seal::default() }), "refused dropped refused stored refused");
     assert_eq!(fates(Seal { sealed: horizon(0), ..Seal::default() }), "refused dropped refused refused refused");
     assert_eq!(fates(Seal { sealed: horizon(-1), ..Seal::default() }), "stored stored stored stored stored");
+}
+
+#[test]
+fn a_node_that_may_lack_a_fence_takes_only_streamed_data() {
+    use crate::SchemaState::{Confirmed, New, Restored};
+    let (moved, schema) = (ring(), schema());
+    let founded =
+        kula_placement::RingFacts { owned_since: vec![1; moved.partitions as usize], ..moved.facts().clone() };
+    let founded = Ring::new(founded).unwrap();
+    let Op::Apply { mutation, origin: client } = Line { words: vec!["write", "lww", "k"] }.op(&moved, &schema) else {
+        unreachable!()
+    };
+    let refused = |ring, schema_state| {
+        let origins = [client, Origin::Hint, Origin::Repair(kula_types::SealVersion(0)), Origin::Stream];
+        let mut ops = Vec::from(origins.map(|origin| Op::Apply { mutation: mutation.clone(), origin }));
+        ops.push(Op::KeepGuest { owner: moved.nodes[0].id, mutation: mutation.clone() });
+        let (fence, deadline) = (Fence::of(3), Mono::from_millis(1));
+        let requests = ops.into_iter().map(|op| Request { from: None, fence, deadline, op, reply: Reply::ignored() });
+        let view = View { now: Mono::default(), ring, schema: &schema.0, schema_state, guests: &GuestEpochs::new() };
+        let (batch, mut effects) = (ReplicaBatch { requests: requests.collect() }, Effects::default());
+        Machine::new("replica/0".into(), 0, Arc::new(|_| 0)).step(view, batch, &mut effects);
+        assert!(effects.refused.iter().all(|(_, refusal)| matches!(refusal, ReplicaError::Behind)));
+        effects.refused.len()
+    };
+    assert_eq!([Confirmed, New, Restored].map(|state| refused(&moved, state)), [0, 4, 4]);
+    assert_eq!([Confirmed, New, Restored].map(|state| refused(&founded, state)), [0, 0, 4]);
 }

@@ -1,6 +1,6 @@
-//! The data that a replica refuses or hides once a table has a seal (`docs/mechanism/seal.md`, rules 2 to 4).
+//! The data that a replica refuses or hides once a table has a seal (`docs/mechanism/seal.md`, rules 2 to 4, and 8).
 
-use crate::Origin;
+use crate::{Origin, machine::View};
 use kula_actor::Reply;
 use kula_lattice::{Join, Mutation, Partition, SlicePage};
 use kula_schema::Schema;
@@ -8,6 +8,28 @@ use kula_storage::StorageError;
 use kula_types::{Seal, TableId};
 
 type PageReply = Reply<Result<SlicePage, StorageError>>;
+
+/// Whether this node's schema is sure to have every fence that a round counts on.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum SchemaState {
+    /// The schema has been on this disk since, or members have confirmed it. A node without rounds is always in this state.
+    #[default]
+    Confirmed,
+    /// The node has started outside of the ring, or as a joining member.
+    New,
+    /// The node has accepted a loss, so its schema may have gone back.
+    Restored,
+}
+
+/// Whether the mutation's table may have a fence that this node does not know.
+pub fn may_lack_fence(view: View<'_>, mutation: &Mutation) -> bool {
+    match view.schema_state {
+        SchemaState::Confirmed => false,
+        // No round has run without the founding owners of a key.
+        SchemaState::New => view.ring.owned_since(mutation.token) > 1,
+        SchemaState::Restored => true,
+    }
+}
 
 fn seal_of(schema: &Schema, table: TableId) -> Seal {
     schema.table(table).map(|table| table.seal).unwrap_or_default()

@@ -67,7 +67,7 @@ impl World {
             Action::Compare(pair) => self.compare(setup, pair),
             Action::LeaderDies => self.round.take().map(drop),
             Action::Learn(node) => self.learn(node),
-            Action::FetchSchema { node, from } => self.fetch_schema(node, from),
+            Action::FetchSchema { node, from } => self.fetch_schema(setup, node, from),
             Action::BeginWrite(write) => self.begin_write(setup, write),
             Action::EndWrite(write) => self.end_write(write),
             Action::Deliver(message, node) => self.deliver(setup, message, node),

@@ -28,7 +28,7 @@ impl World {
     /// A guest is a hint that reads see, and that counts as an acknowledgement. It may arrive after its request has ended.
     pub(crate) fn store_guest(&mut self, setup: &Setup, write: u8) -> Option<()> {
         let keeper = setup.plan(write).coordinator;
-        require(self.is_reachable(setup, keeper))?;
+        require(self.is_serving(setup, keeper))?;
         let opened = self[keeper].seal.opened;
         let write = self.write_mut(write)?;
         require(write.sent_under.is_some() && write.hint.is_none())?;

@@ -55,7 +55,7 @@ impl World {
         if self.whole_owners().contains(node) {
             read.joined = read.joined.join(self.view(setup, node));
         } else {
-            require(self.guests(node) != Cell::default() && self.is_reachable(setup, node))?;
+            require(self.guests(node) != Cell::default() && self.is_serving(setup, node))?;
             read.joined = read.joined.join(self.shown_guests(setup, node));
             // A sloppy read promises no overlap with a write.
             read.acknowledged = Cell::default();

@@ -108,6 +108,6 @@ impl World {
 
     /// A replica refuses every message that was sent under another ring, with or without a seal.
     fn serves(&self, setup: &Setup, node: NodeId, ring_version: u8) -> bool {
-        ring_version == self.ring.version && self.ring.takes_writes(node) && self.is_reachable(setup, node)
+        ring_version == self.ring.version && self.ring.takes_writes(node) && self.is_serving(setup, node)
     }
 }

@@ -38,6 +38,8 @@ pub enum Rule {
     SkipFencedBatches,
     /// Replicas refuse a client's write below `fenced`.
     FenceWrites,
+    /// A node that is new, or whose disk went back, serves nothing until it has the schema of a member.
+    ConfirmSchema,
     /// No guest below `opened` is stored.
     RefuseGuests,
     /// Reads leave out the guests below `fenced`.

@@ -18,8 +18,6 @@ pub struct Scenario {
     pub has_slow_storage: bool,
     /// Whether a batch's record can reach the log after its coordinator has given up.
     pub has_late_record: bool,
-    /// Whether messages can reach a node that is new, or whose disk went back, before the schema of a member does.
-    pub has_late_schema: bool,
     /// One of these faults happens at most, on one of `faulty_nodes`.
     pub faults: Vec<Fault>,
     pub faulty_nodes: Vec<NodeId>,

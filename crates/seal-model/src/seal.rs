@@ -2,6 +2,8 @@
 
 use crate::{
     node::NodeId,
+    round::members,
+    rule::Rule,
     world::{Setup, World, require},
 };
 
@@ -34,14 +36,15 @@ impl World {
         Some(())
     }
 
-    /// Whether messages get to the node. Most scenarios assume that the schema gets to a starting node first.
-    pub(crate) fn is_reachable(&self, setup: &Setup, node: NodeId) -> bool {
-        !self[node].awaits_schema || setup.scenario.has_late_schema
+    /// Whether the node's replicas serve requests. Streamed data does not wait for this.
+    pub(crate) fn is_serving(&self, setup: &Setup, node: NodeId) -> bool {
+        setup.allows(Rule::ConfirmSchema, !self[node].awaits_schema)
     }
 
     /// A node that is new, or whose disk went back, joins the schema of one member, which may lag too.
-    pub(crate) fn fetch_schema(&mut self, node: NodeId, from: NodeId) -> Option<()> {
+    pub(crate) fn fetch_schema(&mut self, setup: &Setup, node: NodeId, from: NodeId) -> Option<()> {
         require(self[node].awaits_schema && !self[from].awaits_schema)?;
+        require(members(setup, self.ring.version).contains(from))?;
         self[node].seal = self[node].seal.join(self[from].seal);
         self[node].awaits_schema = false;
         Some(())

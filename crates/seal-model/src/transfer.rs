@@ -59,9 +59,7 @@ impl World {
     /// The new owner joins the old owner's data into whatever it still has, under any seal.
     pub(crate) fn stream(&mut self, setup: &Setup) -> Option<()> {
         let transfer = self.ring.transfer.filter(|transfer| !transfer.has_arrived)?;
-        require(
-            self[transfer.from].is_whole() && !self.has_queued(transfer.from) && self.is_reachable(setup, transfer.to),
-        )?;
+        require(self[transfer.from].is_whole() && !self.has_queued(transfer.from))?;
         self.store(transfer.to, self.view(setup, transfer.from));
         self.ring.transfer = Some(Transfer { has_arrived: true, ..transfer });
         Some(())

@@ -70,6 +70,20 @@ fn rounds_go_on_after_a_node_was_away_and_purge_what_nobody_misses() {
     }
 }
 
+#[test]
+fn a_node_whose_disk_went_back_takes_writes_and_part_in_rounds_again() {
+    let lasts = 30 * SECOND;
+    let back = Fault { at: 2 * SECOND, lasts: 12 * SECOND, kind: FaultKind::RollBack { machine: 1 } };
+    let mut plan = Plan { lasts, faults: vec![back], ..three() }.with_seals();
+    let changes_ring = |command: &Command| matches!(command, Command::Members(_) | Command::Alter { .. });
+    plan.operations.retain(|operation| operation.at < lasts && !changes_ring(&operation.command));
+    let report = run(&plan, false);
+    assert!(report.violations.is_empty(), "{}", report.violations[0]);
+    for what in ["starts with incomplete ranges", "runs sealed to their end"] {
+        assert!(report.trace.counts().contains_key(what), "{what} was not met");
+    }
+}
+
 /// The hint was owed for ever: its target does not know the table any more, and refused it each time.
 #[test]
 fn a_hint_of_a_table_that_was_dropped_drains() {

@@ -9,15 +9,31 @@ mod member;
 pub use leader::{is_due, lead};
 pub use member::{Comparison, do_step};
 
-use crate::pass::has_anti_entropy;
+use crate::{RepairConfig, pass::has_anti_entropy};
 use kula_placement::Ring;
+use kula_replica::SchemaState;
 use kula_schema::{Schema, Table};
+use kula_storage::engine::Incomplete;
 use kula_types::NodeId;
 use kula_wire::verbs::seal::{Blocked, Blocker};
 
 /// The member that leads the rounds.
 pub fn leader(ring: &Ring) -> Option<NodeId> {
     ring.nodes.iter().map(|member| member.id).min()
+}
+
+/// The state of the schema with which a node starts. An ordinary restart keeps all fences, so it needs no other member.
+pub fn schema_state_at_start(config: RepairConfig, me: NodeId, ring: &Ring, incomplete: &Incomplete) -> SchemaState {
+    let is_joining = ring.transfer.as_ref().is_some_and(|transfer| transfer.joining.contains(&me));
+    if config.seal_interval.is_none() {
+        SchemaState::Confirmed
+    } else if *incomplete == Incomplete::Everything {
+        SchemaState::Restored
+    } else if is_joining || ring.node(me).is_none() {
+        SchemaState::New
+    } else {
+        SchemaState::Confirmed
+    }
 }
 
 /// Whether rounds seal the table. The batch log is left out: its records are cleared with their old dates, and it reuses its

@@ -6,6 +6,7 @@ use super::{
 };
 use crate::{RepairConfig, describe, machine::Note};
 use kula_lattice::Partition;
+use kula_replica::SchemaState;
 use kula_storage::engine::Incomplete;
 use kula_types::{Key, Seal};
 use kula_wire::verbs::seal::{Blocked, Blocker};
@@ -100,6 +101,24 @@ fn data_of_a_range_that_a_member_does_not_own_holds_up_the_round_and_is_cleaned_
     assert_eq!((seal(&cluster), blocked(&cluster)[0].by), (Seal::default(), Blocker::ForeignData));
     let cleaning = cluster.members.iter().filter(|member| member.is_cleaning_up);
     assert_eq!(cleaning.count(), 2, "all but the owner");
+}
+
+#[test]
+fn a_member_relies_on_its_fences_after_a_restart_and_after_a_loss_only_once_others_confirm_them() {
+    let state = |cluster: &Cluster| cluster.members[2].machine.schema_state();
+    for (mut cluster, after_loss) in
+        [(cluster(3, 3), SchemaState::Restored), (Cluster::new(3, 3), SchemaState::Confirmed)]
+    {
+        cluster.members[0].is_up = false;
+        cluster.restart(2, Incomplete::default());
+        assert_eq!(state(&cluster), SchemaState::Confirmed);
+        cluster.restart(2, Incomplete::Everything);
+        cluster.run_for(WHILE);
+        assert_eq!(state(&cluster), after_loss);
+        cluster.members[0].is_up = true;
+        cluster.run_for(INTERVAL);
+        assert_eq!(state(&cluster), SchemaState::Confirmed);
+    }
 }
 
 /// Key 1 is deleted and its tombstone purged. Then the last member comes back with the value.

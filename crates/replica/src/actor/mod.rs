@@ -7,7 +7,7 @@
 mod inbound;
 
 use crate::{
-    GuestWrite, Request, SchemaCommands, limits,
+    GuestWrite, Request, SchemaCommands, SchemaState, limits,
     machine::{Effects, Machine, ShardOf, View},
     messages::{ReplicaBatch, Settle},
     metrics::Metrics,
@@ -34,6 +34,7 @@ pub struct ReplicaActor {
     machine: Machine,
     ring: RingHandle,
     schema: SchemaHandle,
+    schema_state: Snapshot<SchemaState>,
     clock: Arc<dyn Clock>,
     shard: ActorRef<ShardActor>,
     /// Handles to all shards, for reads of token ranges.
@@ -72,6 +73,7 @@ pub struct Spawn {
 pub struct Replicas {
     handles: Arc<[ActorRef<ReplicaActor>]>,
     shard_of: ShardOf,
+    schema_state: Snapshot<SchemaState>,
 }
 
 /// Creates the actors `replica/0` to `replica/n` and `replica/inbound`. Must be called before the supervisor tree runs.
@@ -82,17 +84,19 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> (Replicas, Vec<ChildSpec>) {
     let sharding = storage.sharding();
     let shard_of: ShardOf = Arc::new(move |token| usize::from(sharding.shard_of(token)));
     let metrics = Metrics::new(registry);
+    let schema_state: Snapshot<SchemaState> = Snapshot::new(Arc::default());
     let mailbox = MailboxConfig { cap: limits::MAILBOX };
     let beside = |(index, (thread, shard)): (usize, (ActorThread, ActorRef<ShardActor>))| {
         let path: Arc<str> = format!("replica/{index}").into();
         let (ring, schema, metrics) = (ring.clone(), schema.clone(), metrics.clone());
-        let clock = Arc::clone(&clock);
+        let (clock, schema_state) = (Arc::clone(&clock), schema_state.clone());
         let (ring_actor, catalog_actor, storage) = (ring_actor.clone(), catalog_actor.clone(), storage.clone());
         let (shard_of, name, handoff) = (Arc::clone(&shard_of), Arc::clone(&path), handoff.clone());
         child(registry, &path, mailbox, OnPanic::Fence, thread, move || ReplicaActor {
             machine: Machine::new(Arc::clone(&name), index, Arc::clone(&shard_of)),
             ring: ring.clone(),
             schema: schema.clone(),
+            schema_state: schema_state.clone(),
             clock: Arc::clone(&clock),
             shard: shard.clone(),
             storage: storage.clone(),
@@ -105,7 +109,7 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> (Replicas, Vec<ChildSpec>) {
         })
     };
     let (handles, mut specs): (Vec<_>, Vec<_>) = threads.into_iter().zip(handles).enumerate().map(beside).unzip();
-    let replicas = Replicas { handles: handles.into(), shard_of };
+    let replicas = Replicas { handles: handles.into(), shard_of, schema_state };
 
     let (own, own_peers, own_clock) = (replicas.clone(), peers.clone(), Arc::clone(&clock));
     let mailbox = MailboxConfig { cap: limits::INBOUND_MAILBOX };
@@ -148,6 +152,13 @@ impl Replicas {
         for (handle, commands) in self.handles.iter().zip(SchemaCommands::for_shards(schema, self.handles.len())) {
             // Forced past the mailbox's bound, because changes of the schema are rare. Fails only if the node is ending.
             drop(handle.tell_forced(commands));
+        }
+    }
+
+    /// Tells the replicas whether they can rely on the fences of the published schema.
+    pub fn set_schema_state(&self, state: SchemaState) {
+        if **self.schema_state.peek() != state {
+            self.schema_state.store(Arc::new(state));
         }
     }
 
@@ -233,8 +244,9 @@ impl Handler<ReplicaBatch> for ReplicaActor {
     type Result = ();
 
     fn handle(&mut self, batch: ReplicaBatch, ctx: &mut Self::Context) {
+        let schema_state = **self.schema_state.peek();
         let (ring, schema, guests) = (self.ring.peek(), self.schema.peek(), self.guests.peek());
-        let view = View { now: self.clock.mono(), ring: &ring, schema: &schema, guests: &guests };
+        let view = View { now: self.clock.mono(), ring: &ring, schema: &schema, schema_state, guests: &guests };
         self.machine.step(view, batch, &mut self.effects);
         ctx.after_drain(Self::flush);
     }

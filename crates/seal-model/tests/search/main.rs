@@ -53,6 +53,7 @@ mod safe {
         node_joins,
         retry_meets_transfer,
         restored_hint_meets_transfer,
+        restored_hint_meets_join,
     }
 }
 
@@ -86,6 +87,9 @@ mod without {
         same_loss_counter: SameLossCounter, owner_fails => Diverged;
         stamp_above_opened: StampAboveOpened, late_writes => WriteRefused;
         fence_writes: FenceWrites, late_writes => Diverged;
+        confirm_schema_of_owner: ConfirmSchema, owner_fails => Diverged;
+        confirm_schema_of_fallback: ConfirmSchema, guest_is_restored => Resurrected;
+        confirm_schema_of_new_node: ConfirmSchema, restored_hint_meets_join => Resurrected;
         refuse_guests: RefuseGuests, late_guest_is_read => Diverged;
         hide_fenced_guests: HideFencedGuests, guest_is_restored => Resurrected;
         drop_fenced_hints: DropFencedHints, hints => Resurrected;
@@ -130,16 +134,5 @@ mod known_gap {
     #[test]
     fn a_record_that_arrives_after_the_wait_for_batches_may_be_half_done() {
         assert_violated(&Scenario { has_late_record: true, ..scenarios::batch() }, &[], Violation::HalfBatch);
-    }
-
-    #[test]
-    fn an_owner_that_forgot_the_fence_takes_a_late_write() {
-        assert_violated(&Scenario { has_late_schema: true, ..scenarios::owner_fails() }, &[], Violation::Diverged);
-    }
-
-    #[test]
-    fn a_fallback_that_forgot_the_fence_shows_a_restored_guest() {
-        let scenario = Scenario { has_late_schema: true, ..scenarios::guest_is_restored() };
-        assert_violated(&scenario, &[], Violation::Resurrected);
     }
 }

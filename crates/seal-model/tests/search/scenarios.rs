@@ -124,3 +124,8 @@ pub fn restored_hint_meets_transfer() -> Scenario {
     let scenario = one_round(&writes, &[done(0, &[A, B], &[StoreHint(0)]), done(1, &[A, B], &[])]);
     Scenario { transfers: 1, faults: vec![Fault::Restored], faulty_nodes: vec![A], ..scenario }
 }
+
+pub fn restored_hint_meets_join() -> Scenario {
+    let writes = [WritePlan { coordinator: A, ..hinted(Put) }, WritePlan { coordinator: B, ..write(Delete) }];
+    Scenario { writes: writes.to_vec(), is_n_joining: true, ..restored_hint_meets_transfer() }
+}
