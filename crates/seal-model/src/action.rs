@@ -29,6 +29,8 @@ pub enum Action {
     DropGuest(u8),
 
     StoreRecord(u8, NodeId),
+    HintRecord(u8),
+    HandRecordOff(u8, NodeId),
     SendChanges(u8),
     ReplayBatch(u8),
     ClearRecord(u8),
@@ -78,6 +80,8 @@ impl World {
             Action::HandOff(write) => self.hand_off(setup, write),
             Action::DropGuest(write) => self.drop_guest(write),
             Action::StoreRecord(write, node) => self.store_record(setup, write, node),
+            Action::HintRecord(write) => self.hint_record(write),
+            Action::HandRecordOff(write, node) => self.hand_record_off(write, node),
             Action::SendChanges(write) => self.send_changes(setup, write),
             Action::ReplayBatch(write) => self.replay_batch(write),
             Action::ClearRecord(write) => self.clear_record(write),
@@ -145,6 +149,9 @@ impl Scenario {
             if plan.is_logged {
                 actions.extend([Action::SendChanges(write), Action::ReplayBatch(write), Action::ClearRecord(write)]);
                 actions.extend(NODES.map(|node| Action::StoreRecord(write, node)));
+            }
+            if let Some(target) = plan.hint_for.filter(|_| plan.is_logged) {
+                actions.extend([Action::HintRecord(write), Action::HandRecordOff(write, target)]);
             }
         }
         actions

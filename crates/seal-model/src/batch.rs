@@ -14,7 +14,8 @@ use crate::{
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct Record {
     pub stored_at: NodeSet,
-
+    /// Whether the coordinator keeps the record as a hint for an owner of the log.
+    pub is_hinted: bool,
     /// Whether a tombstone hides the record, and all late copies of it.
     is_cleared: bool,
 }
@@ -26,6 +27,21 @@ impl World {
         let write = self.write_mut(write).filter(|write| !write.record.is_cleared)?;
         require(write.request.is_some() || setup.scenario.has_late_record)?;
         write.record.stored_at = write.record.stored_at.with(node);
+        Some(())
+    }
+
+    /// The coordinator keeps a hint for an owner of the log that did not answer.
+    pub(crate) fn hint_record(&mut self, write: u8) -> Option<()> {
+        let write = self.write_mut(write).filter(|write| write.request.is_some() && !write.record.is_cleared)?;
+        write.record.is_hinted = true;
+        Some(())
+    }
+
+    /// The hint is delivered, perhaps long after the coordinator has given up.
+    pub(crate) fn hand_record_off(&mut self, write: u8, node: NodeId) -> Option<()> {
+        require(self.ring.owners.contains(node))?;
+        let record = &mut self.write_mut(write).filter(|write| write.record.is_hinted)?.record;
+        (record.stored_at, record.is_hinted) = (record.stored_at.with(node), false);
         Some(())
     }
 

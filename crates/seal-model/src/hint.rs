@@ -80,7 +80,7 @@ impl World {
     }
 
     pub(crate) fn keeps_hint(&self, node: NodeId) -> bool {
-        self.writes_of(node).any(|write| write.hint == Some(Hint::Kept))
+        self.writes_of(node).any(|write| write.hint == Some(Hint::Kept) || write.record.is_hinted)
     }
 
     /// The content of a node's guest tables.

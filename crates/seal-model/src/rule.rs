@@ -14,6 +14,8 @@ pub enum Rule {
     DrainRequests,
     /// No member looks for batch records before all have drained their requests.
     BatchesAfterRequests,
+    /// The round waits for hints before it looks for batch records, and not only afterwards.
+    HintsBeforeBatches,
     /// The round waits for logged batches.
     DrainBatches,
     /// The round waits until hints are delivered.

@@ -16,7 +16,7 @@ pub struct Scenario {
     pub has_late_state: bool,
     /// Whether a message that a replica has admitted can wait on its way to storage.
     pub has_slow_storage: bool,
-    /// Whether a batch's record can reach the log after its coordinator has given up.
+    /// Whether a batch's record can stay in the network after its coordinator has given up, or its hint is delivered.
     pub has_late_record: bool,
     /// One of these faults happens at most, on one of `faulty_nodes`.
     pub faults: Vec<Fault>,

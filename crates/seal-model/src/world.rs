@@ -105,7 +105,7 @@ impl ops::IndexMut<NodeId> for World {
 impl fmt::Display for World {
     fn fmt(&self, f: &mut fmt::Formatter) -> fmt::Result {
         let step = self.round.map_or("-".to_string(), |round| format!("{:?}", round.step));
-        write!(f, "{step:8}")?;
+        write!(f, "{step:13}")?;
         for id in NODES {
             let Node { seal: Seal { opened, fenced, sealed }, stored, .. } = self[id];
             let incomplete = if self[id].is_whole() { "" } else { " incomplete" };

@@ -24,6 +24,8 @@ pub async fn lead(node: &Node, interval: Duration) -> Result<(), Blocked> {
     leader.on_all(Step::Check).await?;
     leader.publish(Seal { opened: horizon, ..Seal::default() }).await?;
     leader.on_all(Step::DrainRequests).await?;
+    // A hint may hold the record of a batch, and a batch that is carried out may leave hints.
+    leader.on_all(Step::DrainHints).await?;
     leader.on_all(Step::DrainBatches).await?;
     leader.on_all(Step::DrainHints).await?;
     leader.publish(Seal { fenced: horizon, ..Seal::default() }).await?;

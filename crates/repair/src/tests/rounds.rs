@@ -9,8 +9,11 @@ use kula_lattice::Partition;
 use kula_replica::SchemaState;
 use kula_storage::engine::Incomplete;
 use kula_types::{Key, Seal};
-use kula_wire::verbs::seal::{Blocked, Blocker};
-use std::time::Duration;
+use kula_wire::{
+    Verb, decode,
+    verbs::seal::{Blocked, Blocker, DoStep, Step},
+};
+use std::{cell::RefCell, rc::Rc, time::Duration};
 
 const INTERVAL: Duration = Duration::from_secs(2);
 /// Time for some rounds, and too short for a comparison in the background.
@@ -78,6 +81,18 @@ fn hints_hold_up_the_fence_and_the_same_round_goes_on_once_they_are_delivered() 
     cluster.members[1].owed = None;
     cluster.run_for(WHILE);
     assert!(cluster.members[0].notes.iter().any(|note| matches!(note, Note::Sealed { horizon } if horizon.epoch == 1)));
+}
+
+#[test]
+fn a_round_waits_for_hints_before_and_after_it_waits_for_batches() {
+    let (mut cluster, steps) = (cluster(2, 2), Rc::new(RefCell::new(Vec::new())));
+    let seen = steps.clone();
+    cluster.members[1].lie = Some(Box::new(move |verb, body| {
+        seen.borrow_mut().extend((verb == DoStep::CODE).then(|| decode::<DoStep>(body).unwrap().step));
+        None
+    }));
+    cluster.run_for(WHILE);
+    assert_eq!(steps.borrow()[2..5], [Step::DrainHints, Step::DrainBatches, Step::DrainHints]);
 }
 
 #[test]

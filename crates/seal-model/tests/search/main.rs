@@ -77,6 +77,7 @@ mod without {
         await_opened: AwaitOpened, late_writes => WriteRefused;
         drain_requests: DrainRequests, late_writes => WriteRefused;
         batches_after_requests: BatchesAfterRequests, batch => HalfBatch;
+        hints_before_batches: HintsBeforeBatches, batch => HalfBatch;
         drain_batches: DrainBatches, batch => HalfBatch;
         drain_hints_and_guests: DrainHints DrainGuests, guest => Lost;
         await_fenced: AwaitFenced, late_writes => Diverged;
