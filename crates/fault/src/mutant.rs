@@ -125,6 +125,12 @@ list! {
         IncompleteServed,
         /// A comparison fetches what this node lacks, and never sends what the other one lacks.
         RepairOneWay,
+        /// Seal: a round seals although the owners have not compared their data.
+        SealWithoutComparison,
+        /// Seal: a round seals as soon as it is opened, as a purge by age does.
+        SealedByAge,
+        /// Seal: a merge purges a tombstone although an SSTable beside its inputs has the value that it hides.
+        PurgePastOlderData,
         // handoff
         /// A hint is acknowledged but not stored.
         HintForgotten,

@@ -514,6 +514,9 @@ impl Plan {
         let plan = if is_hunted_with_rows(mutant) { Plan::with_rows(seed) } else { Plan::of(seed) };
         let mut plan = Plan { mutant: Some(mutant), ..plan };
         plan.set_repair(crate::repairs::is_hunted_with_repair(mutant));
+        if crate::seals::is_hunted_with_seals(mutant) {
+            return plan.with_seals();
+        }
         let (mut random, machine) = (Random::new(seed), plan.hosts.len() - 1);
         for part in 1..MUTANT_FAULTS {
             let kind = match mutant {

@@ -9,6 +9,7 @@ use crate::{
     tombstones::tombstones_below,
     world::World,
 };
+use kula_fault::Mutant;
 use kula_lattice::{Join, Partition};
 use kula_placement::Ring;
 use kula_schema::{Schema, Table};
@@ -68,6 +69,10 @@ impl Plan {
     pub fn has_seals(&self) -> bool {
         self.hosts.iter().filter_map(|host| host.repair).any(|config| config.seal_interval.is_some())
     }
+}
+
+pub fn is_hunted_with_seals(mutant: Mutant) -> bool {
+    matches!(mutant, Mutant::SealWithoutComparison | Mutant::SealedByAge | Mutant::PurgePastOlderData)
 }
 
 /// A write with a date of its client's is handed to a machine.

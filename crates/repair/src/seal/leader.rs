@@ -3,6 +3,7 @@
 use super::{do_step, is_in_rounds, leader};
 use crate::{limits, machine::Note, node::Node};
 use futures::future::join_all;
+use kula_fault::{Mutant, planted};
 use kula_types::{NodeId, Seal, TableId, Timestamp};
 use kula_wire::verbs::seal::{Blocked, Blocker, DoStep, LossCounter, Round, Step};
 use std::time::Duration;
@@ -23,6 +24,9 @@ pub async fn lead(node: &Node, interval: Duration) -> Result<(), Blocked> {
 
     leader.on_all(Step::Check).await?;
     leader.publish(Seal { opened: horizon, ..Seal::default() }).await?;
+    if planted(Mutant::SealedByAge) {
+        return leader.publish(Seal { sealed: horizon, ..Seal::default() }).await;
+    }
     leader.on_all(Step::DrainRequests).await?;
     // A hint may hold the record of a batch, and a batch that is carried out may leave hints.
     leader.on_all(Step::DrainHints).await?;

@@ -10,6 +10,7 @@ use crate::{
 };
 use futures::future::{Either, select};
 use kula_actor::Reply;
+use kula_fault::{Mutant, planted};
 use kula_schema::Table;
 use kula_storage::engine::{IncompleteReads, TokenSet, sstable::TokenSpan};
 use kula_types::{DecoratedKey, Horizon, Mono, NodeId, Seal};
@@ -165,6 +166,9 @@ async fn drain_batches(node: &Node) -> Result<(), Blocker> {
 /// Whether this round's comparisons are complete. Asks for them if none is running.
 fn compared(node: &Node, round: &Round) -> Result<(), Blocker> {
     check_phase(node, round, |seal| seal.fenced)?;
+    if planted(Mutant::SealWithoutComparison) {
+        return Ok(());
+    }
     let mut comparison = node.comparison.borrow_mut();
     match *comparison {
         Comparison::Complete(horizon) if horizon == round.horizon => return Ok(()),

@@ -15,6 +15,7 @@ use crate::{
     },
     limits,
 };
+use kula_fault::{Mutant, planted};
 use kula_lattice::{Dots, Partition, Row, limits::STUB_AFTER};
 use kula_types::{DecoratedKey, Horizon, Timestamp, span::micros};
 use std::sync::Arc;
@@ -61,7 +62,10 @@ impl Purge {
 
     /// The seal under which the key may be purged; None if older data of it may be elsewhere.
     pub(super) fn seal_for(&self, key: &DecoratedKey) -> Option<Horizon> {
-        let is_elsewhere = self.outside.iter().any(|sstable| sstable.may_contain(key));
+        let mut is_elsewhere = self.outside.iter().any(|sstable| sstable.may_contain(key));
+        if planted(Mutant::PurgePastOlderData) {
+            is_elsewhere = false;
+        }
         (!is_elsewhere && !self.unknown.contains(key.token)).then_some(self.sealed)
     }
 }
