@@ -14,7 +14,7 @@ use crate::{
 use futures::future::join_all;
 use kula_placement::Ring;
 use kula_replica::SchemaState;
-use kula_schema::Table;
+use kula_schema::{Schema, Table};
 use kula_storage::{
     Flush, Inspect, RepairRequest, Steer,
     engine::{DamagedRange, Incomplete, TokenSet},
@@ -49,8 +49,10 @@ pub struct Damage {
 }
 
 impl Damage {
-    pub fn is_any(&self) -> bool {
-        !self.tables.is_empty()
+    /// Whether a table of the schema is damaged. The others, with guests and with the records of Idempotency-Keys, are in no
+    /// round, and no owner can bring their blocks back.
+    pub fn is_in(&self, schema: &Schema) -> bool {
+        self.tables.iter().any(|table| schema.table(*table).is_some())
     }
 }
 
@@ -70,7 +72,7 @@ pub async fn inspect(node: &Node) -> Damage {
         inspected.damaged.retain(|range| inspect.replicated.contains(&range.table));
         node.damaged.borrow_mut()[shard] = inspected.damaged;
     }
-    if damage.is_any() {
+    if damage.is_in(&node.schema()) {
         node.count_loss();
     }
     node.data_bytes.set(data_bytes);

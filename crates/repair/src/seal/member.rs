@@ -99,7 +99,7 @@ fn check_phase(node: &Node, round: &Round, phase: impl Fn(&Seal) -> Option<Horiz
 
 /// Data outside the ranges of this node is in no comparison, and would show again if the node got such a range back.
 async fn check_data(node: &Node, round: &Round) -> Result<(), Blocker> {
-    if heal::inspect(node).await.is_any() {
+    if heal::inspect(node).await.is_in(&node.schema()) {
         return Err(Blocker::Incomplete);
     }
     let (ring, schema) = (node.ring(), node.schema());

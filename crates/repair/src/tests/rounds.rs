@@ -178,3 +178,17 @@ fn after_a_damaged_block_is_given_up_a_value_that_it_held_is_kept_by_its_last_ow
     assert!(cluster.heal(0, true).has_damage);
     assert_eq!(seal(&cluster).agreed(), None);
 }
+
+#[test]
+fn damage_in_the_records_of_idempotency_keys_holds_up_no_round() {
+    let mut cluster = cluster(3, 3);
+    let table = std::mem::replace(&mut cluster.table, kula_lattice::idempotency::TABLE);
+    super::fill(&mut cluster, &[0], 500);
+    super::healing::damage(&mut cluster, 0, 50);
+    let error = (0..500).find_map(|key| cluster.read(0, key).err()).unwrap();
+    cluster.members[0].shards[0].met(&error);
+    cluster.table = table;
+    cluster.run_for(WHILE);
+    assert_eq!(cluster.members[0].shards[0].statistics().damaged_sstables, 1);
+    assert!(seal(&cluster).sealed.is_some(), "{:?}", blocked(&cluster));
+}
