@@ -133,6 +133,16 @@ codes! {
     PART_FAILED = "K0615", None, "part-failed", "A part of the node failed for good";
     TOO_FEW_FILES = "K0616", None, "too-few-files", "The process may open too few files";
     NODE_REMOVED = "K0617", None, "node-removed", "The node is no longer a member";
+    CERTIFICATE_FILE = "K0618", None, "certificate-file", "A certificate file cannot be used";
+    CERTIFICATE_EXPIRED = "K0619", None, "certificate-expired", "The certificate has expired";
+    CERTIFICATE_NOT_YET_VALID = "K0620", None, "certificate-not-yet-valid", "The certificate is not valid yet";
+    CERTIFICATE_NAME = "K0621", None, "certificate-name", "The certificate names another node or host";
+    CERTIFICATE_AUTHORITY = "K0622", None, "certificate-authority", "The certificate is from another authority";
+    KEY_MISMATCH = "K0623", None, "key-mismatch", "The key does not belong to the certificate";
+    KEY_EXPOSED = "K0624", None, "key-exposed", "Other users can read the private key";
+    CERTIFICATE_EXPIRES_SOON = "K0625", None, "certificate-expires-soon", "A certificate expires soon";
+    AUTHORITY_REFUSED = "K0626", None, "authority-refused", "The certificate authority refuses the command";
+    HANDSHAKE_FAILED = "K0627", None, "handshake-failed", "The TLS handshake was not finished";
     // Damage.
     RANGE_UNKNOWN = "K0701", Some(503), "range-unknown", "This range of data cannot be read";
     TABLE_DAMAGED = "K0702", None, "table-damaged", "A table cannot be opened";
@@ -164,6 +174,7 @@ codes! {
     NODE_ENDED = "K1009", None, "node-ended", "A node ended while it started";
     NODE_NOT_RUNNING = "K1010", None, "node-not-running", "The node is not running";
     NODE_STILL_RUNNING = "K1011", None, "node-still-running", "A node did not end in time";
+    WRONG_SCHEME = "K1012", Some(400), "wrong-scheme", "Only one side speaks TLS";
     // Statements of CQL.
     STATEMENT_NAME = "K1201", None, "statement-name", "A statement names what is not there";
     STATEMENT_RULE = "K1202", None, "statement-rule", "A statement does not fit its table";

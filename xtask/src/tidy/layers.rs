@@ -15,6 +15,7 @@ pub const CRATES: &[&str] = &[
     "wire",
     "disk",
     "net",
+    "tls",
     "actor",
     "transport",
     "storage",
