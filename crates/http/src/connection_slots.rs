@@ -6,6 +6,7 @@ use crate::{
     share::Share,
 };
 use futures::channel::oneshot;
+use kula_tls::ClientCertificate;
 use kula_types::Map;
 use std::{
     cell::Cell,
@@ -45,10 +46,14 @@ pub struct HeldSlot {
 /// A connection with its slot. The slot is returned when the connection ends, and the connection ends when it is cut.
 pub struct AdmittedStream<T> {
     inner: T,
-    held: Rc<HeldSlot>,
+    certificate: Option<ClientCertificate>,
+    held: SlotGuard,
     /// The signal that cuts the connection; None for an ordinary connection, which is never cut.
     cut: Option<oneshot::Receiver<()>>,
 }
+
+/// Returns a slot when it is dropped, although requests may still refer to the slot.
+struct SlotGuard(Rc<HeldSlot>);
 
 impl ConnectionSlots {
     pub fn new(bounds: Bounds) -> Arc<Self> {
@@ -79,7 +84,7 @@ impl ConnectionSlots {
         let share = table.share_of(client);
         drop(table);
         let held = HeldSlot { slots: self.clone(), client, slot: Cell::new(entry.slot), share };
-        AdmittedStream { inner, held: Rc::new(held), cut }
+        AdmittedStream { inner, certificate: None, held: SlotGuard(Rc::new(held)), cut }
     }
 
     fn table(&self) -> MutexGuard<'_, Table> {
@@ -148,7 +153,21 @@ impl HeldSlot {
 
 impl<T> AdmittedStream<T> {
     pub fn held(&self) -> Rc<HeldSlot> {
-        self.held.clone()
+        self.held.0.clone()
+    }
+
+    /// The same slot for the stream that a handshake has made.
+    pub fn with<U>(self, inner: U, certificate: Option<ClientCertificate>) -> AdmittedStream<U> {
+        AdmittedStream { inner, certificate, held: self.held, cut: self.cut }
+    }
+
+    pub fn certificate(&self) -> Option<&ClientCertificate> {
+        self.certificate.as_ref()
+    }
+
+    /// Ends when the connection is cut.
+    pub async fn cut(&mut self) {
+        std::future::poll_fn(|cx| if self.is_cut(cx) { Poll::Ready(()) } else { Poll::Pending }).await;
     }
 
     pub fn inner(&self) -> &T {
@@ -169,9 +188,9 @@ impl<T> AdmittedStream<T> {
     }
 }
 
-impl<T> Drop for AdmittedStream<T> {
+impl Drop for SlotGuard {
     fn drop(&mut self) {
-        self.held.leave();
+        self.0.leave();
     }
 }
 
@@ -208,13 +227,13 @@ mod tests {
         let slots = ConnectionSlots::new(Bounds { all: 9, per_client: Some(1), reserve: 1 });
         let client = IpAddr::from([10, 0, 0, 1]);
         let (first, second) = (slots.enter(client, ()), slots.enter(client, ()));
-        assert!(std::ptr::eq(first.held.share(), second.held.share()));
-        assert_eq!(second.held.admit(false), Err(Refusal::ClientConnections { max: 1 }));
-        assert_eq!(second.held.admit(true), Ok(()));
-        assert!(second.held.is_reserved());
+        assert!(std::ptr::eq(first.held().share(), second.held().share()));
+        assert_eq!(second.held().admit(false), Err(Refusal::ClientConnections { max: 1 }));
+        assert_eq!(second.held().admit(true), Ok(()));
+        assert!(second.held().is_reserved());
         drop(first);
-        assert_eq!(second.held.admit(false), Ok(()));
-        assert!(!second.held.is_reserved(), "there is room by now");
+        assert_eq!(second.held().admit(false), Ok(()));
+        assert!(!second.held().is_reserved(), "there is room by now");
         drop(second);
         let table = slots.table();
         assert!(table.clients.is_empty() && table.cuts.is_empty());

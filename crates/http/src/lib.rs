@@ -28,6 +28,7 @@ mod route;
 mod scan;
 mod server;
 mod share;
+mod tls;
 mod translate;
 mod turns;
 

@@ -6,9 +6,10 @@ use crate::{
     connections::Bounds,
     endpoint::{self, Endpoint},
     limits,
+    tls::{self, Secured},
     turns::OneByOne,
 };
-use actix_http::HttpService;
+use actix_http::{HttpService, error::DispatchError};
 use actix_server::{Server, ServerHandle};
 use actix_service::{ServiceFactoryExt, fn_service, map_config};
 use actix_web::{App, dev::AppConfig, rt::net::TcpStream, web};
@@ -16,10 +17,13 @@ use futures::FutureExt;
 use kula_clock::Clock;
 use kula_extension::Routes;
 use kula_kv::KeyValues;
+use kula_net::Socket;
 use kula_operator::Operator;
+use kula_tls::{ClientCertificate, NodeTls};
 use std::{
     io,
     net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener},
+    rc::Rc,
     sync::Arc,
     time::Duration,
 };
@@ -40,6 +44,8 @@ pub struct HttpConfig {
     pub answer_gap: Duration,
     /// The names under which clients reach the node.
     pub hosts: HostNames,
+    /// With it, the port speaks only HTTPS.
+    pub tls: Option<NodeTls>,
 }
 
 /// A running server.
@@ -49,6 +55,40 @@ pub struct HttpServer {
     endpoint: web::Data<Endpoint>,
     handle: ServerHandle,
     ended: actix_web::rt::task::JoinHandle<io::Result<()>>,
+}
+
+/// A connection as the HTTP library reads it.
+type Connection = AdmittedStream<OneByOne<Socket>>;
+
+/// Turns accepted sockets into connections.
+#[derive(Clone)]
+struct Acceptor {
+    slots: Arc<ConnectionSlots>,
+    tls: Option<NodeTls>,
+    answer_gap: Duration,
+    log: slog::Logger,
+}
+
+impl Acceptor {
+    async fn accept(self: Rc<Self>, stream: TcpStream) -> Result<(Connection, Option<SocketAddr>), DispatchError> {
+        set_options(&stream, self.answer_gap);
+        let peer = stream.peer_addr().ok();
+        // A connection without an address has been closed by its client already.
+        let client = peer.map_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED), |peer| peer.ip());
+        // The slot comes first, so that the bounds on connections also bound unfinished handshakes.
+        let mut slot = self.slots.enter(client, ());
+        let secured = tokio::select! {
+            biased;
+            secured = tls::secure(self.tls.as_ref(), Box::new(stream)) => secured,
+            () = slot.cut() => return Err(io::Error::from(io::ErrorKind::ConnectionAborted).into()),
+        };
+        let Secured { socket, certificate } = secured.map_err(|error| {
+            slog::debug!(self.log, "a handshake failed: {error}";
+                "event" => "handshake_failed", "from" => %client, "code" => error.code());
+            io::Error::from(error)
+        })?;
+        Ok((slot.with(OneByOne::new(socket), certificate), peer))
+    }
 }
 
 /// Opens the port and serves on threads of its own. Must be called inside an actix `System`. Until `HttpServer::admit`
@@ -65,7 +105,7 @@ pub fn open(config: &HttpConfig, clock: Arc<dyn Clock>, log: slog::Logger) -> Re
     // must learn why.
     let of_a_worker = (bounds.all + bounds.reserve).div_ceil(workers) + limits::CONNECTIONS_ARRIVING;
     let slots = ConnectionSlots::new(bounds);
-    let answer_gap = config.answer_gap;
+    let acceptor = Acceptor { slots, tls: config.tls.clone(), answer_gap: config.answer_gap, log: log.clone() };
     let builder = Server::build()
         .workers(workers)
         .max_concurrent_connections(of_a_worker)
@@ -85,19 +125,16 @@ pub fn open(config: &HttpConfig, clock: Arc<dyn Clock>, log: slog::Logger) -> Re
             .keep_alive(limits::IDLE_TIME_MAX)
             .client_request_timeout(limits::HEAD_TIME_MAX)
             .client_disconnect_timeout(Duration::from_secs(1))
-            .on_connect_ext(|connection: &AdmittedStream<OneByOne<TcpStream>>, data| {
+            .on_connect_ext(|connection: &Connection, data| {
                 data.insert(connection.inner().turns());
                 data.insert(connection.held());
+                if let Some(certificate) = connection.certificate() {
+                    data.insert::<ClientCertificate>(certificate.clone());
+                }
             })
             .h1(map_config(app, |_| AppConfig::default()));
-        let slots = slots.clone();
-        let connect = fn_service(move |stream: TcpStream| {
-            set_options(&stream, answer_gap);
-            let peer = stream.peer_addr().ok();
-            // A connection without an address has been closed by its client already.
-            let client = peer.map_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED), |peer| peer.ip());
-            std::future::ready(Ok((slots.enter(client, OneByOne::new(stream)), peer)))
-        });
+        let acceptor = Rc::new(acceptor.clone());
+        let connect = fn_service(move |stream: TcpStream| acceptor.clone().accept(stream));
         connect.and_then(http)
     };
     let refused = |source| refused(config.address, source);

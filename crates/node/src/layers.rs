@@ -38,6 +38,7 @@ use kula_ring::{FoundingRandoms, Join, JoinHandle, RingActor, RingHandle};
 use kula_schema::Schema;
 use kula_storage::{OpenedStorage, StorageHandles, StorageThreads, engine::Incomplete};
 use kula_streaming::{StreamingActor, TransferHandle};
+use kula_tls::NodeTls;
 use kula_transport::{Admission, LocalNode, Peers};
 use kula_types::{Life, NodeId, Timestamp};
 use kula_wire::verbs::link::Introduction;
@@ -48,6 +49,8 @@ use std::sync::Arc;
 pub struct Base {
     pub disk: Arc<dyn Disk>,
     pub net: Arc<dyn Net>,
+    /// The TLS of the ports for peers and for CQL; None at first.
+    pub tls: Option<NodeTls>,
     pub clock: Arc<ClusterClock>,
     pub entropy: Arc<dyn Entropy>,
     pub registry: Registry,
@@ -202,6 +205,7 @@ impl Base {
         Base {
             disk,
             net,
+            tls: None,
             clock: Arc::new(ClusterClock::new(clock, leased)),
             entropy,
             registry: Registry::new(),
@@ -266,6 +270,7 @@ pub fn network(base: &mut Base, parts: NetworkParts) -> Peers {
         me,
         admission,
         net: base.net.clone(),
+        tls: base.tls.clone(),
         listener,
         clock: base.clock.clone(),
         ages,
@@ -533,7 +538,7 @@ pub fn cql(
         log: base.log_of("cql"),
     };
     let threads = (0..workers).map(|_| base.threads.start()).collect();
-    let spawn = kula_cql::service::Spawn { parts, listener, port, bounds, threads };
+    let spawn = kula_cql::service::Spawn { parts, listener, port, tls: base.tls.clone(), bounds, threads };
     let (cluster, children) = kula_cql::service::spawn(spawn, &base.registry)?;
     peers.listen(Subscriber::from(&cluster));
     gossip.subscribe(Subscriber::from(&cluster));

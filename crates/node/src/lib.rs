@@ -4,6 +4,7 @@
 //! refused, each with its code and the next step.
 
 mod advertise;
+mod certificates;
 pub mod config;
 mod descriptors;
 mod extensions;
@@ -39,10 +40,8 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// Runs a node until SIGTERM, SIGINT or a fatal error.
 pub fn run(layers: &ConfigLayers, options: &StartOptions) -> Result<(), StartError> {
     let loaded = load(layers)?;
-    let listen = &loaded.config.listen;
-    if !listen.address.is_loopback() && !options.insecure {
-        return Err(StartError::Insecure { address: listen.address });
-    }
+    certificates::check_exposure(&loaded.config, options.insecure)?;
+    let options = &StartOptions { tls: certificates::load(&loaded.config)?, ..options.clone() };
     let log = &loaded.config.log;
     let logging = logging::start(log.format, log.level, loaded.config.node.name.as_str());
     // The runtime opens files too.
@@ -71,15 +70,17 @@ async fn until_stopped(
         connections_per_client: config.listen.connections_per_client,
         answer_gap: kula_http::limits::ANSWER_GAP_MAX,
         hosts: hosts::names(config),
+        tls: options.tls.clone(),
     };
     let server = kula_http::open(&http, world.clock.clone(), actor_log(log, "http"))?;
     Port::Cql.check(config, &*world.net).await?;
-    let options = StartOptions { cql_connections: connections.cql, ..*options };
+    let options = StartOptions { cql_connections: connections.cql, ..options.clone() };
     let assembled = assemble(loaded, &options, world, log).await?;
     server.admit(assembled.keys.clone(), assembled.operator.clone(), assembled.routes.clone());
     asked_to_stop.is_started();
     let (address, cql_port) = (server.address, assembled.cql_port);
     let (readiness, clock, ring) = (assembled.readiness.clone(), assembled.clock.clone(), assembled.ring.load());
+    let scheme = if options.tls.is_some() { "https" } else { "http" };
     let started = || {
         let state = match clock.settles_in() {
             _ if ring.version == 0 => "waiting for a ring".to_string(),
@@ -87,7 +88,7 @@ async fn until_stopped(
             _ if !clock.is_known() => "waiting for the clocks of the other members, 2 s at most".to_string(),
             rest => format!("ready in {} ms, when the time is past what it dated before", millis(rest)),
         };
-        slog::info!(actor_log(log, "node"), "{state}: http://{address}"; "event" => "started", "address" => address.to_string(),
+        slog::info!(actor_log(log, "node"), "{state}: {scheme}://{address}"; "event" => "started", "address" => address.to_string(),
             "data" => config.node.data.display().to_string(), "cluster" => &ring.name, "ring" => ring.version,
             "cql_port" => cql_port, "took_ms" => millis(clock.mono().0));
     };

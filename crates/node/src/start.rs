@@ -9,6 +9,7 @@ use kula_http::HttpError;
 use kula_operator::codes::{self, Code};
 use kula_ring::RingError;
 use kula_storage::StorageError;
+use kula_tls::CertificateError;
 use std::{
     io,
     net::{IpAddr, SocketAddr},
@@ -21,8 +22,10 @@ pub enum StartError {
     Config(#[from] ConfigError),
     #[error("the configuration file {name} cannot be read: {why}")]
     ConfigFile { name: String, why: String },
-    #[error("{address} is reachable from other machines, and this version has no authentication and no TLS")]
-    Insecure { address: IpAddr },
+    #[error("{address} is reachable from other machines, and this node has {}", missing(*has_tls, *has_roles))]
+    Insecure { address: IpAddr, node: String, has_tls: bool, has_roles: bool },
+    #[error(transparent)]
+    Certificate(#[from] CertificateError),
     /// The node has no address that it could tell others.
     #[error("{address} is every address of this machine, and none of them leads to the seeds")]
     NoAddress { address: IpAddr },
@@ -66,6 +69,7 @@ impl StartError {
             StartError::Config(ConfigError::NotThereYet { .. }) => codes::NOT_THERE_YET,
             StartError::ConfigFile { .. } => codes::CONFIG_UNREADABLE,
             StartError::Insecure { .. } => codes::INSECURE_ADDRESS,
+            StartError::Certificate(error) => *codes::find(error.code()).unwrap_or(&codes::CERTIFICATE_FILE),
             StartError::NoAddress { .. } => codes::ADDRESS_UNUSABLE,
             StartError::Descriptors { .. } => codes::TOO_FEW_FILES,
             StartError::Directory(_) => codes::DIRECTORY_UNUSABLE,
@@ -94,7 +98,15 @@ impl StartError {
                 None => "kula config show: every key and its value".into(),
             },
             StartError::ConfigFile { .. } => "check the path after --config, and that this user may read it".into(),
-            StartError::Insecure { .. } => "listen on 127.0.0.1, or accept the risk with --insecure".into(),
+            StartError::Insecure { node, has_tls, has_roles, .. } => {
+                let tls = format!(
+                    "kula cert init; kula cert issue node {node} --host HOST; start with --certs kula-certs/nodes/{node}; "
+                );
+                let tls = if *has_tls { "" } else { &tls };
+                let roles = if *has_roles { "" } else { "add --set auth.roles=true; " };
+                format!("{tls}{roles}or accept the risk with --insecure")
+            }
+            StartError::Certificate(error) => error.next(),
             StartError::NoAddress { .. } => {
                 "say by which name or address the others reach it: --set listen.advertise=HOST".into()
             }
@@ -143,6 +155,14 @@ impl StartError {
     /// Whether the user's flags or configuration are wrong.
     pub fn is_usage(&self) -> bool {
         matches!(self, StartError::Config(_) | StartError::ConfigFile { .. } | StartError::Insecure { .. })
+    }
+}
+
+const fn missing(has_tls: bool, has_roles: bool) -> &'static str {
+    match (has_tls, has_roles) {
+        (false, false) => "neither TLS nor roles",
+        (false, true) => "no TLS",
+        (true, _) => "no roles",
     }
 }
 

@@ -4,6 +4,7 @@
 //! node ─┬─ observer
 //!       ├─ transport/…                    a link and sessions a peer, on one thread
 //!       ├─ gossip · membership            membership tells transport and gossip who belongs
+//!       ├─ certificates                   under TLS: loads new files, a thread
 //!       ├─ ring · catalog                 on one thread: they sync small files
 //!       ├─ storage/identity               beside ring and catalog: it syncs a small file
 //!       ├─ storage/commitlog · flush · compaction · reader/0..3 · shard/0..n      a thread each
@@ -18,7 +19,7 @@
 //! ```
 
 use crate::{
-    StartError, Threads, World, advertise,
+    StartError, Threads, World, advertise, certificates,
     config::{Config, Loaded, effective},
     extensions,
     layers::{
@@ -42,6 +43,7 @@ use kula_placement::{Ring, RingNode};
 use kula_ring::{FoundingRandoms, Join, JoinHandle, OpenOptions, RingError, RingHandle};
 use kula_schema::Schema;
 use kula_storage::{Identity, OpenedStorage, StorageError, engine::Incomplete};
+use kula_tls::NodeTls;
 use kula_transport::LocalNode;
 use kula_types::{DirectoryAge, NodeId};
 use serde_json::json;
@@ -49,15 +51,17 @@ use slog::Logger;
 use std::{collections::BTreeMap, future::Future, sync::Arc};
 
 /// Options of a start that are not part of the configuration.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct StartOptions {
-    /// Whether to listen beyond loopback, although there is no authentication.
+    /// Whether to listen beyond loopback, although TLS or roles are off.
     pub insecure: bool,
     /// Whether to start although acknowledged writes are lost: the commit log is damaged before valid records, or peers
     /// know a later state of the directory.
     pub accept_loss: bool,
     /// Most connections of CQL clients. With 0 the CQL port is not opened, as in a node within another program.
     pub cql_connections: usize,
+    /// The checked files of `tls.certs`. `run` loads them, before any port is opened.
+    pub tls: Option<NodeTls>,
 }
 
 /// A node whose actors are created and not started yet.
@@ -90,6 +94,7 @@ pub async fn assemble(
     let identity = storage.identity();
     let hlc = storage.hlc.clone();
     let mut base = Base::new(world, Some(hlc.last()), log);
+    base.tls.clone_from(&options.tls);
     let host = advertise::host(config, &*base.net, log).await?;
     let port = PeerPort::open(config, &*base.net, &host).await?;
     let me = port.ring_node(config, identity.node);
@@ -117,6 +122,7 @@ pub async fn assemble(
         config: config.gossip.clone(),
     };
     let gossip = layers::gossip(&mut base, &peers, parts);
+    certificates::watch(&mut base, &gossip, &host);
     let join = Join { seeds, expect: config.join.expect, is_bound: identity.cluster.is_some() };
     let parts = ControlParts { ring, schema, me, join, drawn, hlc: hlc.clone() };
     let control = layers::control(&mut base, &peers, &gossip, parts);

@@ -6,6 +6,7 @@
 
 mod actor;
 mod availability;
+mod certificates;
 pub mod codes;
 mod command_done;
 mod commands;

@@ -167,7 +167,7 @@ impl Operator {
             tasks,
             incomplete,
         };
-        survey.status()
+        Status { warnings: crate::certificates::warnings(&membership, kula_tls::now()), ..survey.status() }
     }
 
     /// The running long tasks, by node. Nodes that do not answer within the time of a status are missing.

@@ -20,6 +20,7 @@ impl Survey<'_> {
             code: code.map(|code| code.code),
             nodes: self.nodes().iter().map(|node| self.row(node)).collect(),
             disagreements: sentences.chain(self.twins.iter().cloned()).collect(),
+            warnings: Vec::new(),
         }
     }
 

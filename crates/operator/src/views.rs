@@ -16,6 +16,9 @@ pub struct Status {
     pub nodes: Vec<NodeStatus>,
     /// Facts about which nodes disagree, and tables that lost their name to another one.
     pub disagreements: Vec<String>,
+    /// Faults to come, which do not change the verdict yet: certificates that expire soon.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// One node. Most fields are `null` if it did not answer.

@@ -241,6 +241,7 @@ pub fn cut(why: &Disconnect) -> RefusalKind {
         Disconnect::Evicted => Never("five nodes do not fill the room for strangers"),
         Disconnect::Garbage(_) => Sometimes("cut: garbage"),
         Disconnect::Refused(refusal) | Disconnect::Refusing(refusal) => self::refusal(refusal),
+        Disconnect::Impostor { .. } => Never("nodes here have no certificates"),
         Disconnect::Closed => Sometimes("cut: closed"),
         Disconnect::Broken(_) => Never("a connection that breaks is closed here"),
     }

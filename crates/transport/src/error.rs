@@ -6,7 +6,7 @@ use kula_wire::verbs::link::Refusal;
 /// Errors of a request that got no answer. `nothing_was_done` says whether the peer may have carried it out.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransportError {
-    /// Nothing was sent.
+    /// Nothing was sent, or the peer does not know this node as a member yet and did nothing.
     #[error("there is no connection to the peer")]
     NotConnected,
     /// A queue on the way is full. If `what` begins with the peer's name, the queue is at the peer; otherwise nothing
@@ -72,6 +72,9 @@ pub enum Disconnect {
     /// This node refused the peer.
     #[error("refused: {0}")]
     Refusing(Refusal),
+    /// The peer introduced itself as another node than its certificate names.
+    #[error("it has the certificate of node {certified:?} and claims to be {claimed:?} (K0621)")]
+    Impostor { certified: String, claimed: String },
     #[error("the peer closed the connection")]
     Closed,
     #[error("the connection broke: {0}")]
@@ -91,6 +94,7 @@ impl Disconnect {
             Disconnect::Garbage(_) => "garbage",
             Disconnect::Refused(_) => "refused",
             Disconnect::Refusing(_) => "refusing",
+            Disconnect::Impostor { .. } => "impostor",
             Disconnect::Closed => "closed",
             Disconnect::Broken(_) => "broken",
         }

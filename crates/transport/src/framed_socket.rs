@@ -30,6 +30,8 @@ pub(crate) struct FramedSocket {
     pieces: VecDeque<Bytes>,
     tail: BytesMut,
     output_bytes: usize,
+    /// Whether the socket may still hold bytes that it has taken, as TLS does.
+    is_unflushed: bool,
     /// Number of bytes that the socket has taken so far. The number stands still if the peer does not read.
     pub written: u64,
 }
@@ -45,6 +47,7 @@ impl FramedSocket {
             pieces: VecDeque::new(),
             tail: BytesMut::new(),
             output_bytes: 0,
+            is_unflushed: false,
             written: 0,
         }
     }
@@ -76,7 +79,7 @@ impl FramedSocket {
     }
 
     pub fn has_output(&self) -> bool {
-        self.output_bytes > 0
+        self.output_bytes > 0 || self.is_unflushed
     }
 
     pub fn push(&mut self, frame: &Frame, clock: Timestamp) {
@@ -90,7 +93,7 @@ impl FramedSocket {
         self.pieces.push_back(frame.body.clone());
     }
 
-    /// Writes until the socket takes no more. Ready when everything is written.
+    /// Writes until the socket takes no more. Ready when everything is written and flushed.
     pub fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Disconnect>> {
         if !self.tail.is_empty() {
             self.pieces.push_back(self.tail.split().freeze());
@@ -109,10 +112,13 @@ impl FramedSocket {
                 Err(error) => return Poll::Ready(Err(Disconnect::Broken(error.to_string()))),
             }
         }
+        ready!(Pin::new(&mut self.socket).poll_flush(cx)).map_err(|error| Disconnect::Broken(error.to_string()))?;
+        self.is_unflushed = false;
         Poll::Ready(Ok(()))
     }
 
     fn took(&mut self, mut bytes: usize) {
+        self.is_unflushed = true;
         self.written += u64::try_from(bytes).unwrap_or(u64::MAX);
         self.output_bytes -= bytes;
         while let Some(piece) = self.pieces.front_mut() {
@@ -149,6 +155,26 @@ mod tests {
             let room = socket.input.capacity();
             assert!(room <= 2 * (sent + READ_BYTES), "{room} bytes of room for {sent} that came");
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_frame_leaves_a_socket_that_keeps_bytes_until_it_is_flushed() {
+        let (near, far) = tokio::io::duplex(16);
+        let (mut near, mut far) =
+            (FramedSocket::new(Box::new(tokio::io::BufWriter::new(near))), FramedSocket::new(Box::new(far)));
+        let (lane, body) = (Lane::Urgent, Bytes::from_static(b"small"));
+        near.push(
+            &Frame { kind: Kind::OneWay, lane, verb: 1, request: 0, deadline_ms: 0, trace: 0, body },
+            Timestamp::MAX,
+        );
+        assert!(futures::poll!(poll_fn(|cx| near.poll_write(cx))).is_pending() && near.has_output());
+        let read = async {
+            while far.next_frame().unwrap().is_none() {
+                poll_fn(|cx| far.poll_read(cx)).await.unwrap();
+            }
+        };
+        futures::join!(poll_fn(|cx| near.poll_write(cx)), read).0.unwrap();
+        assert!(!near.has_output());
     }
 
     #[tokio::test]

@@ -7,6 +7,7 @@
 
 pub mod acceptance;
 mod admission;
+mod certified;
 pub mod directory;
 mod encoded_message;
 mod error;

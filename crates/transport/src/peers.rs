@@ -22,6 +22,7 @@ use kula_actor::{
 };
 use kula_clock::{Clock, ClusterClock, DirectoryAges};
 use kula_net::{Listener, Net};
+use kula_tls::NodeTls;
 use kula_types::{Mono, NodeId};
 use kula_wire::{Lane, Service, Verb};
 use slog::Logger;
@@ -36,6 +37,8 @@ pub struct Spawn {
     pub me: LocalNode,
     pub admission: Admission,
     pub net: Arc<dyn Net>,
+    /// With it, all connections are encrypted, and non-members may only gossip and ask for the ring.
+    pub tls: Option<NodeTls>,
     /// The open peer port: the start of the node must fail if the port is taken.
     pub listener: Box<dyn Listener>,
     /// Gives the time in the frames that are sent, and takes the peers' time from those that arrive.
@@ -60,13 +63,14 @@ pub struct Peers {
 
 /// Makes the handle and the actors of transport, in the order in which they start.
 pub fn spawn(spawn: Spawn, registry: &Registry) -> (Peers, Vec<ChildSpec>) {
-    let Spawn { me, admission, net, listener, clock, ages, roll, threads, log } = spawn;
+    let Spawn { me, admission, net, tls, listener, clock, ages, roll, threads, log } = spawn;
     assert!(!threads.is_empty(), "links and sessions run somewhere");
     let restarts = Backoff::new(limits::RECONNECT_FIRST, limits::RECONNECT_MAX);
     let (nursery, children) = Nursery::new("transport/peers", limits::NURSERY_CAP, restarts, log.clone());
     let backoff = backoff(move || roll());
     let registry_of_it = registry.clone();
-    let parts = Parts { me, net, clock, ages, backoff, threads, registry: registry_of_it, nursery, log, admission };
+    let parts =
+        Parts { me, net, tls, clock, ages, backoff, threads, registry: registry_of_it, nursery, log, admission };
     let shared = Arc::new(Shared::new(parts));
 
     let own = Arc::clone(&shared);
@@ -213,7 +217,7 @@ impl Peers {
 
     /// Sends a message that is encoded already. A request is refused at once if there is no connection.
     pub fn send(&self, to: NodeId, outbound: Outbound<BodyReply>) {
-        let refused = match self.shared.routes.peek().get(&to) {
+        let refused = match self.shared.routes.peek().get(&to).filter(|_| self.shared.may_send(to, outbound.verb)) {
             None => (outbound.reply, TransportError::NotConnected),
             Some(link) => match link.try_tell(Send { to, outbound }) {
                 Ok(()) => return,

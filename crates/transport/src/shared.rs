@@ -4,6 +4,7 @@
 use crate::{
     acceptance::{AcceptanceChange, RefusedBy},
     admission::{Admission, LocalNode},
+    certified,
     directory::DirectoryActor,
     error::Disconnect,
     handshake::HandshakeContext,
@@ -17,8 +18,9 @@ use futures::FutureExt;
 use kula_actor::{ActorRef, ActorThread, Backoff, NurseryRef, Registry, Snapshot, Subscriber};
 use kula_clock::{ClusterClock, DirectoryAges};
 use kula_net::Net;
+use kula_tls::{NodeTls, PeerName};
 use kula_types::{Map, NodeId};
-use kula_wire::Service;
+use kula_wire::{Service, verbs::link::Introduction};
 use slog::{Logger, info, warn};
 use std::{
     collections::BTreeMap,
@@ -29,6 +31,7 @@ use std::{
 pub(crate) struct Shared {
     pub me: LocalNode,
     pub net: Arc<dyn Net>,
+    pub tls: Option<NodeTls>,
     pub clock: Arc<ClusterClock>,
     pub ages: Arc<DirectoryAges>,
     pub backoff: Backoff,
@@ -56,6 +59,7 @@ pub(crate) struct Shared {
 pub(crate) struct Parts {
     pub me: LocalNode,
     pub net: Arc<dyn Net>,
+    pub tls: Option<NodeTls>,
     pub clock: Arc<ClusterClock>,
     pub ages: Arc<DirectoryAges>,
     pub backoff: Backoff,
@@ -68,10 +72,11 @@ pub(crate) struct Parts {
 
 impl Shared {
     pub fn new(parts: Parts) -> Self {
-        let Parts { me, net, clock, ages, backoff, threads, registry, nursery, log, admission } = parts;
+        let Parts { me, net, tls, clock, ages, backoff, threads, registry, nursery, log, admission } = parts;
         Shared {
             me,
             net,
+            tls,
             clock,
             ages,
             backoff,
@@ -118,6 +123,22 @@ impl Shared {
             None => {}
         }
         judged
+    }
+
+    /// Under TLS, compares a peer's introduction with its certificate.
+    pub fn check_certified(&self, name: &PeerName, they: &Introduction) -> Result<(), Disconnect> {
+        match self.tls {
+            Some(_) => certified::check_name(&self.admission.load(), name.get().unwrap_or_default(), they),
+            None => Ok(()),
+        }
+    }
+
+    pub fn may_receive(&self, peer: NodeId, verb: u16) -> bool {
+        self.tls.is_none() || certified::may_receive(&self.admission.peek(), peer, verb)
+    }
+
+    pub fn may_send(&self, peer: NodeId, verb: u16) -> bool {
+        self.tls.is_none() || certified::may_send(&self.admission.peek(), peer, verb)
     }
 
     pub fn register(&self, service: Service, subscriber: Subscriber<InboundBatch>) {

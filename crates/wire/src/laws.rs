@@ -249,6 +249,7 @@ fn the_bytes_of_protocol_version_1() {
         Fault::UnknownVerb { verb: 3 },
         Fault::Expired,
         Fault::Lost,
+        Fault::NotAMember,
     ] {
         golden(&mut out, "fault", &fault);
     }

@@ -2,6 +2,7 @@
 
 use super::{Answer, Client, ClientError, Config, Options, Statement};
 use crate::protocol::BatchKind;
+use kula_tls::Credentials;
 use tokio::runtime::{Builder, Runtime};
 
 /// A [`Client`] with a runtime of its own, whose calls return with their answers. Must not be used within a runtime.
@@ -15,12 +16,17 @@ pub struct Blocking {
 impl Blocking {
     /// Connects to `host:port`.
     pub fn connect(address: &str, config: Config) -> Result<Self, ClientError> {
+        Self::connect_with(address, config, &Credentials::default())
+    }
+
+    /// As `connect`, with TLS and a login as far as `credentials` have them.
+    pub fn connect_with(address: &str, config: Config, credentials: &Credentials) -> Result<Self, ClientError> {
         let unreachable = |error: std::io::Error| ClientError::Unreachable {
             address: address.into(),
             why: format!("cannot start a runtime: {error}"),
         };
         let runtime = Builder::new_current_thread().enable_all().build().map_err(unreachable)?;
-        let client = runtime.block_on(Client::connect(address, config))?;
+        let client = runtime.block_on(Client::connect_with(address, config, credentials))?;
         Ok(Blocking { options: Options::default(), client, runtime })
     }
 

@@ -8,13 +8,14 @@ use super::{
     limits::{EVENTS_MAX, QUEUED_MAX, READ_BYTES, STREAMS_MAX, UNSENT_BYTES_MAX},
 };
 use crate::protocol::{
-    Decoded, EnvelopeDecoder, EnvelopeEncoder, Event, Framing, Message, Request, Response, Version,
-    limits::RESPONSE_BYTES_MAX,
+    Decoded, EnvelopeDecoder, EnvelopeEncoder, ErrorKind, ErrorMessage, Event, Framing, Message, Request, Response,
+    Version, limits::RESPONSE_BYTES_MAX,
 };
 use bytes::BytesMut;
 use kula_net::Socket;
+use kula_tls::Login;
 use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
+    io::{AsyncReadExt, AsyncWriteExt, WriteHalf},
     sync::{Mutex, mpsc, oneshot},
     task::JoinSet,
 };
@@ -34,27 +35,24 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Sends STARTUP, awaits READY, and leaves the socket to a task.
-    pub async fn start(mut socket: Socket, version: Version) -> Result<Self, ClientError> {
+    /// Sends STARTUP, logs in if the node asks for it, and leaves the socket to a task.
+    pub async fn start(mut socket: Socket, version: Version, login: Option<&Login>) -> Result<Self, ClientError> {
         let (events, received_events) = mpsc::channel(EVENTS_MAX);
         let mut streams = Streams::new(version, events);
         let options =
             [("CQL_VERSION", "3.4.7"), ("DRIVER_NAME", "kula"), ("DRIVER_VERSION", env!("CARGO_PKG_VERSION"))];
         let request = Request::Startup(options.map(|(key, value)| (key.into(), value.into())).into());
-        let (caller, mut answer) = oneshot::channel();
-        streams.send(Call { request, caller });
-        socket.write_all(&streams.encoder.take()).await.map_err(ClientError::lost)?;
         let mut buffer = vec![0; READ_BYTES];
-        let response = loop {
-            let count = socket.read(&mut buffer).await.map_err(ClientError::lost)?;
-            streams.receive(&buffer[..count])?;
-            if let Ok(response) = answer.try_recv() {
-                break response?;
-            }
-        };
-        expect_ready(response)?;
+        let mut response = exchange_alone(&mut socket, &mut buffer, &mut streams, request).await?;
         streams.encoder.set_framing(Framing::agreed(version, None));
         streams.decoder.set_framing(Framing::agreed(version, None));
+        if let Message::Authenticate(_) = response.message {
+            let text = "the node asks for a login: give --user NAME, or --certs DIR with a client's certificate";
+            let login = login.ok_or_else(|| ClientError::Node(ErrorMessage::new(ErrorKind::BadCredentials, text)))?;
+            let request = Request::AuthResponse(Some(login.sasl_plain().into()));
+            response = exchange_alone(&mut socket, &mut buffer, &mut streams, request).await?;
+        }
+        expect_ready(response)?;
 
         let (calls, mut queued) = mpsc::channel(QUEUED_MAX);
         let mut task = JoinSet::new();
@@ -83,6 +81,37 @@ impl Connection {
     }
 }
 
+/// Sends one request while no other is in flight, and awaits its response.
+async fn exchange_alone(
+    socket: &mut Socket,
+    buffer: &mut [u8],
+    streams: &mut Streams,
+    request: Request,
+) -> Result<Response, ClientError> {
+    let (caller, mut answer) = oneshot::channel();
+    streams.send(Call { request, caller });
+    socket.write_all(&streams.encoder.take()).await.map_err(ClientError::lost)?;
+    socket.flush().await.map_err(ClientError::lost)?;
+    loop {
+        let count = socket.read(buffer).await.map_err(ClientError::lost)?;
+        streams.receive(&buffer[..count])?;
+        if let Ok(response) = answer.try_recv() {
+            return response;
+        }
+    }
+}
+
+/// Writes some of `unsent`; flushes if nothing is left. False once the socket holds no more bytes. Safe to cancel.
+async fn write_some(writer: &mut WriteHalf<Socket>, unsent: &mut BytesMut) -> Result<bool, ClientError> {
+    if unsent.is_empty() {
+        return writer.flush().await.map(|()| false).map_err(ClientError::lost);
+    }
+    match writer.write_buf(unsent).await.map_err(ClientError::lost)? {
+        0 => Err(ClientError::lost("the socket takes no bytes")),
+        _ => Ok(true),
+    }
+}
+
 /// Writes and reads until the connection breaks or the client is gone.
 async fn converse(
     socket: Socket,
@@ -91,24 +120,20 @@ async fn converse(
     queued: &mut mpsc::Receiver<Call>,
 ) -> Result<(), ClientError> {
     let (mut reader, mut writer) = tokio::io::split(socket);
-    let mut unsent = BytesMut::new();
+    let (mut unsent, mut is_writing) = (BytesMut::new(), false);
     loop {
         tokio::select! {
             // Reading comes first, so that the end of a connection is noticed before a request is sent into it.
             biased;
             count = reader.read(&mut buffer) => streams.receive(&buffer[..count.map_err(ClientError::lost)?])?,
-            count = writer.write_buf(&mut unsent), if !unsent.is_empty() => {
-                if count.map_err(ClientError::lost)? == 0 {
-                    return Err(ClientError::lost("the socket takes no bytes"));
-                }
-            }
+            more = write_some(&mut writer, &mut unsent), if is_writing => is_writing = more?,
             call = queued.recv(), if unsent.is_empty() && streams.has_room() => {
                 let Some(call) = call else { return Ok(()) };
                 streams.send(call);
                 while streams.has_room() && let Ok(call) = queued.try_recv() {
                     streams.send(call);
                 }
-                unsent = streams.encoder.take();
+                (unsent, is_writing) = (streams.encoder.take(), true);
             }
         }
     }
@@ -183,9 +208,11 @@ impl Streams {
             }
             // A node says why it ends a connection.
             Message::Error(error) => Err(ClientError::lost(error.text)),
-            Message::Ready | Message::Supported(_) | Message::Result(_) => {
-                Err(ClientError::protocol(format!("no request has stream {stream}")))
-            }
+            Message::Ready
+            | Message::Authenticate(_)
+            | Message::AuthSuccess
+            | Message::Supported(_)
+            | Message::Result(_) => Err(ClientError::protocol(format!("no request has stream {stream}"))),
         }
     }
 

@@ -55,8 +55,10 @@ impl ClientError {
 
 pub fn expect_ready(response: Response) -> Result<(), ClientError> {
     match response.message {
-        Message::Ready => Ok(()),
+        Message::Ready | Message::AuthSuccess => Ok(()),
         Message::Error(error) => Err(ClientError::Node(error)),
-        Message::Supported(_) | Message::Result(_) | Message::Event(_) => Err(ClientError::unexpected("READY")),
+        Message::Authenticate(_) | Message::Supported(_) | Message::Result(_) | Message::Event(_) => {
+            Err(ClientError::unexpected("READY"))
+        }
     }
 }

@@ -34,6 +34,7 @@ use crate::protocol::{
 use bytes::Bytes;
 use connection::Connection;
 use kula_net::{Net, OsNet, Socket};
+use kula_tls::Credentials;
 use limits::PREPARES_MAX;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -103,10 +104,17 @@ pub struct Client {
 impl Client {
     /// Connects to `host:port` and starts the conversation, without compression.
     pub async fn connect(address: &str, config: Config) -> Result<Self, ClientError> {
+        Self::connect_with(address, config, &Credentials::default()).await
+    }
+
+    /// As `connect`, with TLS and a login as far as `credentials` have them.
+    pub async fn connect_with(address: &str, config: Config, credentials: &Credentials) -> Result<Self, ClientError> {
         let unreachable = |why: String| ClientError::Unreachable { address: address.into(), why };
         let connect = async {
             let socket = OsNet.connect(address).await.map_err(|error| unreachable(error.to_string()))?;
-            Self::start(socket, config).await.map_err(|error| match error {
+            let socket = credentials.secure(address, socket).await.map_err(|error| unreachable(error.to_string()))?;
+            let started = Connection::start(socket, config.version, credentials.login.as_ref()).await;
+            started.map(|connection| Client { connection, config }).map_err(|error| match error {
                 ClientError::Lost { why } | ClientError::Protocol { why } => unreachable(why),
                 other => other,
             })
@@ -117,7 +125,7 @@ impl Client {
 
     /// Starts the conversation on a connected socket. Has no timeout.
     pub async fn start(socket: Socket, config: Config) -> Result<Self, ClientError> {
-        Ok(Client { connection: Connection::start(socket, config.version).await?, config })
+        Ok(Client { connection: Connection::start(socket, config.version, None).await?, config })
     }
 
     /// Whether the connection has ended, so that no request can be sent any more.
@@ -205,7 +213,11 @@ impl Client {
         match message {
             Message::Result(result) => Ok(Answer { result, warnings, tracing_id }),
             Message::Error(error) => Err(ClientError::Node(error)),
-            Message::Ready | Message::Supported(_) | Message::Event(_) => Err(ClientError::unexpected("a result")),
+            Message::Ready
+            | Message::Authenticate(_)
+            | Message::AuthSuccess
+            | Message::Supported(_)
+            | Message::Event(_) => Err(ClientError::unexpected("a result")),
         }
     }
 

@@ -4,6 +4,7 @@ use super::{
     limits,
     shared::{Shared, lock},
     task::ConnectionTask,
+    tls,
 };
 use actix::prelude::{Actor, ActorFuture, AsyncContext, Handler, Message};
 use kula_actor::{ActorRef, KulaContext, supervised};
@@ -116,7 +117,12 @@ impl WorkerActor {
         let Some((accepted, registration)) = self.shared.admit(number, socket, &from) else { return };
         let shared = self.shared.clone();
         self.connections.spawn_local(async move {
-            let why = ConnectionTask::new(accepted).await;
+            // The state of a handshake is large, and an idle connection must not keep room for it.
+            let secured = Box::pin(tls::secure(shared.tls.as_ref(), accepted)).await;
+            let why = match secured {
+                Ok(accepted) => ConnectionTask::new(accepted).await,
+                Err(why) => why,
+            };
             shared.ended(&from, &why);
             drop(registration);
         });

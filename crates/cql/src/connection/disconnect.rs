@@ -1,6 +1,7 @@
 //! The reasons why a connection ends.
 
 use crate::protocol::FramingError;
+use kula_tls::HandshakeError;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Disconnect {
@@ -10,6 +11,8 @@ pub enum Disconnect {
     Broken(String),
     #[error("what the client sent makes no sense: {0}")]
     Garbage(#[from] FramingError),
+    #[error(transparent)]
+    Handshake(#[from] HandshakeError),
     #[error("there were too many")]
     Refused,
     #[error("the client did not start within the time for it")]
@@ -31,6 +34,7 @@ impl Disconnect {
             Disconnect::Closed => "closed",
             Disconnect::Broken(_) => "broken",
             Disconnect::Garbage(_) => "garbage",
+            Disconnect::Handshake(_) => "handshake",
             Disconnect::Refused => "refused",
             Disconnect::StartupLate => "startup_late",
             Disconnect::MessageLate => "message_late",
@@ -44,6 +48,8 @@ impl Disconnect {
     pub fn is_ordinary(&self) -> bool {
         match self {
             Disconnect::Closed | Disconnect::Broken(_) | Disconnect::Idle | Disconnect::Stopping => true,
+            // Probes of load balancers close the connection without a byte.
+            Disconnect::Handshake(error) => matches!(error, HandshakeError::Failed(_)),
             // Drivers try versions that only others speak.
             Disconnect::Garbage(error) => matches!(error, FramingError::Version { .. }),
             Disconnect::Refused | Disconnect::StartupLate | Disconnect::MessageLate | Disconnect::Deaf => false,

@@ -81,6 +81,7 @@ impl Machine {
             Ok(Request::Register(_) | Request::Statement(_)) if !self.is_started() => {
                 protocol_error("a connection begins with STARTUP")
             }
+            Ok(Request::AuthResponse(_)) => protocol_error("this node has not asked for a login"),
             Ok(Request::Register(kinds)) => Reaction::Register(kinds),
             Ok(Request::Statement(request)) => Reaction::Serve(request),
             Err(error) => protocol_error(error.to_string()),

@@ -16,6 +16,7 @@ mod share;
 mod shared;
 mod slots;
 mod task;
+mod tls;
 
 pub use server::{CqlServer, Spawn, spawn};
 pub use service::{RequestHandler, Service, Session};

@@ -115,6 +115,12 @@ impl Outbox {
 fn bytes(response: &Response) -> usize {
     match &response.message {
         Message::Result(QueryResult::Rows(rows)) => rows.bytes(),
-        Message::Result(_) | Message::Error(_) | Message::Ready | Message::Supported(_) | Message::Event(_) => 0,
+        Message::Result(_)
+        | Message::Error(_)
+        | Message::Ready
+        | Message::Authenticate(_)
+        | Message::AuthSuccess
+        | Message::Supported(_)
+        | Message::Event(_) => 0,
     }
 }

@@ -10,6 +10,7 @@ use super::{
 use crate::protocol::Event;
 use kula_actor::{ActorThread, ChildSpec, MailboxConfig, OnPanic, Registry, child};
 use kula_net::Listener;
+use kula_tls::NodeTls;
 use slog::Logger;
 use std::{sync::Arc, time::Duration};
 
@@ -17,6 +18,8 @@ use std::{sync::Arc, time::Duration};
 pub struct Spawn {
     /// The open port: the start of the node must fail if it is taken.
     pub listener: Box<dyn Listener>,
+    /// With it, the port speaks only TLS.
+    pub tls: Option<NodeTls>,
     pub bounds: Bounds,
     pub service: Arc<dyn Service>,
     /// One worker runs on each. Connections are spread over them.
@@ -33,9 +36,9 @@ pub struct CqlServer {
 /// Makes the handle and the workers, in the order in which they start. They accept connections at once. In an ordered
 /// shutdown, open requests are answered first.
 pub fn spawn(spawn: Spawn, registry: &Registry) -> (CqlServer, Vec<ChildSpec>) {
-    let Spawn { listener, bounds, service, threads, log } = spawn;
+    let Spawn { listener, tls, bounds, service, threads, log } = spawn;
     assert!(!threads.is_empty(), "connections run somewhere");
-    let shared = Arc::new(Shared::new(listener, service, Slots::new(bounds), registry.clone(), log));
+    let shared = Arc::new(Shared::new(listener, tls, service, Slots::new(bounds), registry.clone(), log));
     let workers = Arc::new(Workers::default());
     let worker = |(number, thread): (usize, ActorThread)| {
         let (workers, shared) = (workers.clone(), shared.clone());

@@ -3,6 +3,7 @@
 use super::limits::STREAMS_MAX;
 use crate::protocol::{Response, StatementRequest, Version};
 use kula_actor::Reply;
+use kula_tls::ClientCertificate;
 use std::{net::SocketAddr, sync::Arc};
 
 /// Answers the requests of all connections.
@@ -28,6 +29,8 @@ pub trait RequestHandler {
 #[derive(Clone, Debug)]
 pub struct Session {
     pub client: SocketAddr,
+    /// The certificate that the client presented, which is verified.
+    pub certificate: Option<ClientCertificate>,
     pub version: Version,
     /// The keyspace of the last `USE` that was answered.
     pub keyspace: Option<Arc<str>>,
@@ -38,6 +41,6 @@ pub struct Session {
 impl Session {
     /// Before the first message. An error that comes earlier travels in the latest version.
     pub(super) fn new(client: SocketAddr) -> Self {
-        Session { client, version: Version::V5, keyspace: None, driver: String::new() }
+        Session { client, certificate: None, version: Version::V5, keyspace: None, driver: String::new() }
     }
 }

@@ -10,6 +10,7 @@ use super::{
 use crate::protocol::Event;
 use kula_actor::{Gauge, Registry};
 use kula_net::{Listener, Socket};
+use kula_tls::NodeTls;
 use kula_types::Map;
 use slog::{Logger, debug, info, warn};
 use std::{
@@ -26,6 +27,7 @@ pub struct Shared {
     pub port: Mutex<Box<dyn Listener>>,
     /// Number of the worker that accepts the next connection.
     pub turn: AtomicUsize,
+    pub tls: Option<NodeTls>,
     pub log: Logger,
     service: Arc<dyn Service>,
     registry: Registry,
@@ -47,6 +49,7 @@ pub struct Registration {
 impl Shared {
     pub fn new(
         port: Box<dyn Listener>,
+        tls: Option<NodeTls>,
         service: Arc<dyn Service>,
         slots: Slots,
         registry: Registry,
@@ -55,6 +58,7 @@ impl Shared {
         Shared {
             port: Mutex::new(port),
             turn: AtomicUsize::new(0),
+            tls,
             log,
             service,
             slots: Mutex::new(slots),
@@ -83,7 +87,15 @@ impl Shared {
             outbox.stop();
         }
         let refusal = entry.refusal.map(|refusal| refusal.to_string());
-        let accepted = Accepted { socket, client, refusal, share: entry.share, outbox, service: self.service.clone() };
+        let accepted = Accepted {
+            socket,
+            client,
+            certificate: None,
+            refusal,
+            share: entry.share,
+            outbox,
+            service: self.service.clone(),
+        };
         Some((accepted, Registration { number, slot: entry.slot, shared: self.clone() }))
     }
 

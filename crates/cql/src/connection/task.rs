@@ -18,6 +18,7 @@ use crate::protocol::{
 use bytes::{Buf, BytesMut};
 use kula_actor::Reply;
 use kula_net::Socket;
+use kula_tls::ClientCertificate;
 use std::{
     collections::VecDeque,
     mem::{self, MaybeUninit},
@@ -81,6 +82,7 @@ struct Times {
 pub struct Accepted {
     pub socket: Socket,
     pub client: SocketAddr,
+    pub certificate: Option<ClientCertificate>,
     /// The reason for refusing the connection; None if it is accepted.
     pub refusal: Option<String>,
     pub share: Arc<Share>,
@@ -90,7 +92,7 @@ pub struct Accepted {
 
 impl ConnectionTask {
     pub fn new(accepted: Accepted) -> Self {
-        let Accepted { socket, client, refusal, share, outbox, service } = accepted;
+        let Accepted { socket, client, certificate, refusal, share, outbox, service } = accepted;
         let now = Instant::now();
         ConnectionTask {
             socket,
@@ -99,7 +101,7 @@ impl ConnectionTask {
             output: BytesMut::new(),
             sending: Vec::new(),
             encoded: Vec::new(),
-            machine: Machine::new(Session::new(client), refusal),
+            machine: Machine::new(Session { certificate, ..Session::new(client) }, refusal),
             service,
             handler: None,
             outbox,
@@ -279,7 +281,7 @@ impl ConnectionTask {
                 self.sending = mem::take(&mut self.encoded);
             }
             if self.output.is_empty() {
-                return Ok(());
+                return self.flush(cx);
             }
             match Pin::new(&mut self.socket).poll_write(cx, &self.output) {
                 Poll::Pending => {
@@ -294,6 +296,18 @@ impl ConnectionTask {
                 Poll::Ready(Err(error)) => return Err(Disconnect::Broken(error.to_string())),
             }
         }
+    }
+
+    /// Sends the bytes that the socket itself still holds, as TLS does.
+    fn flush(&mut self, cx: &mut Context<'_>) -> Result<(), Disconnect> {
+        match Pin::new(&mut self.socket).poll_flush(cx) {
+            Poll::Pending => {
+                self.times.stalled.get_or_insert_with(Instant::now);
+            }
+            Poll::Ready(Ok(())) => self.times.stalled = None,
+            Poll::Ready(Err(error)) => return Err(Disconnect::Broken(error.to_string())),
+        }
+        Ok(())
     }
 
     fn encode_answers(&mut self) -> Result<(), Disconnect> {
@@ -321,7 +335,7 @@ impl ConnectionTask {
 
     /// Ends the connection once everything is said.
     fn check_end(&mut self, cx: &mut Context<'_>) -> Result<(), Disconnect> {
-        if self.output_bytes() > 0 {
+        if self.output_bytes() > 0 || self.times.stalled.is_some() {
             return Ok(());
         }
         if self.is_stopping && self.serving == 0 {

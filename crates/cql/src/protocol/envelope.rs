@@ -25,12 +25,13 @@ pub mod flags {
     pub const WARNINGS: u8 = 0x08;
 }
 
-/// The kind of a message. Authentication has no messages yet.
+/// The kind of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Opcode {
     Error = 0x00,
     Startup = 0x01,
     Ready = 0x02,
+    Authenticate = 0x03,
     Options = 0x05,
     Supported = 0x06,
     Query = 0x07,
@@ -40,13 +41,16 @@ pub enum Opcode {
     Register = 0x0b,
     Event = 0x0c,
     Batch = 0x0d,
+    AuthResponse = 0x0f,
+    AuthSuccess = 0x10,
 }
 
 impl Opcode {
-    const ALL: [Opcode; 12] = [
+    const ALL: [Opcode; 15] = [
         Opcode::Error,
         Opcode::Startup,
         Opcode::Ready,
+        Opcode::Authenticate,
         Opcode::Options,
         Opcode::Supported,
         Opcode::Query,
@@ -56,6 +60,8 @@ impl Opcode {
         Opcode::Register,
         Opcode::Event,
         Opcode::Batch,
+        Opcode::AuthResponse,
+        Opcode::AuthSuccess,
     ];
 
     pub fn of_code(code: u8) -> Option<Self> {

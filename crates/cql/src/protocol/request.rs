@@ -8,7 +8,7 @@ use super::{
     reader::{BodyError, Reader},
     values::Values,
     version::Version,
-    writer::{put_count, put_long_string, put_short_bytes, put_string},
+    writer::{put_bytes, put_count, put_long_string, put_short_bytes, put_string},
 };
 use bytes::{BufMut, Bytes, BytesMut};
 use bytestring::ByteString;
@@ -19,6 +19,8 @@ pub enum Request {
     Options,
     /// Begins the conversation. Keys and values: `CQL_VERSION`, `COMPRESSION`, `DRIVER_NAME`, and any others.
     Startup(Vec<(ByteString, ByteString)>),
+    /// Logs in after AUTHENTICATE. For SASL PLAIN the token holds the password, so it must never be logged.
+    AuthResponse(Option<Bytes>),
     /// Asks for events.
     Register(EventKinds),
     Statement(StatementRequest),
@@ -98,6 +100,7 @@ impl Request {
             Some(Opcode::Startup) => Request::Startup(
                 reader.list("options", |entry| Ok((entry.string("options")?, entry.string("options")?)))?,
             ),
+            Some(Opcode::AuthResponse) => Request::AuthResponse(reader.bytes("token")?),
             Some(Opcode::Register) => Request::Register(EventKinds::read(&mut reader)?),
             Some(Opcode::Query) => {
                 let text = reader.long_string("statement")?;
@@ -106,7 +109,16 @@ impl Request {
             Some(Opcode::Prepare) => statement(read_prepare(&mut reader, version)?),
             Some(Opcode::Execute) => statement(read_execute(&mut reader, version)?),
             Some(Opcode::Batch) => statement(Operation::Batch(Batch::read(&mut reader, version)?)),
-            Some(Opcode::Error | Opcode::Ready | Opcode::Supported | Opcode::Result | Opcode::Event) | None => {
+            Some(
+                Opcode::Error
+                | Opcode::Ready
+                | Opcode::Supported
+                | Opcode::Result
+                | Opcode::Event
+                | Opcode::Authenticate
+                | Opcode::AuthSuccess,
+            )
+            | None => {
                 return Err(BodyError::Unknown { what: "request", code: opcode.into() });
             }
         };
@@ -119,6 +131,7 @@ impl Request {
         let (opcode, is_traced) = match self {
             Request::Options => (Opcode::Options, false),
             Request::Startup(_) => (Opcode::Startup, false),
+            Request::AuthResponse(_) => (Opcode::AuthResponse, false),
             Request::Register(_) => (Opcode::Register, false),
             Request::Statement(StatementRequest { is_traced, operation }) => {
                 let opcode = match operation {
@@ -144,6 +157,7 @@ impl Request {
                     put_string(out, value);
                 }
             }
+            Request::AuthResponse(token) => put_bytes(out, token.as_deref()),
             Request::Register(kinds) => kinds.put(out),
             Request::Statement(StatementRequest { operation, .. }) => operation.put(out, version),
         }

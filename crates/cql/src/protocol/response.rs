@@ -8,7 +8,7 @@ use super::{
     reader::{BodyError, Reader},
     result::QueryResult,
     version::Version,
-    writer::{put_count, put_string},
+    writer::{put_bytes, put_count, put_string},
 };
 use bytes::{BufMut, BytesMut};
 use uuid::Uuid;
@@ -29,6 +29,10 @@ pub struct Response {
 pub enum Message {
     Error(ErrorMessage),
     Ready,
+    /// Answers STARTUP if the client must log in, with the class of the authenticator as Cassandra names it.
+    Authenticate(String),
+    /// The login succeeded, and the connection is ready.
+    AuthSuccess,
     Supported(Supported),
     Result(QueryResult),
     Event(Event),
@@ -65,6 +69,8 @@ impl Response {
         let (opcode, stream) = match &self.message {
             Message::Error(_) => (Opcode::Error, stream),
             Message::Ready => (Opcode::Ready, stream),
+            Message::Authenticate(_) => (Opcode::Authenticate, stream),
+            Message::AuthSuccess => (Opcode::AuthSuccess, stream),
             Message::Supported(_) => (Opcode::Supported, stream),
             Message::Result(_) => (Opcode::Result, stream),
             Message::Event(_) => (Opcode::Event, EVENT_STREAM),
@@ -86,6 +92,8 @@ impl Response {
         match &self.message {
             Message::Error(error) => error.put(out, version),
             Message::Ready => {}
+            Message::Authenticate(class) => put_string(out, class),
+            Message::AuthSuccess => put_bytes(out, None),
             Message::Supported(supported) => {
                 put_count(out, supported.len());
                 for (option, values) in supported {
@@ -115,6 +123,9 @@ impl Response {
         let message = match Opcode::of_code(opcode) {
             Some(Opcode::Error) => Message::Error(ErrorMessage::read(&mut reader, version)?),
             Some(Opcode::Ready) => Message::Ready,
+            Some(Opcode::Authenticate) => Message::Authenticate(reader.string("authenticator")?.into()),
+            // PLAIN has no final token.
+            Some(Opcode::AuthSuccess) => reader.bytes("token").map(|_| Message::AuthSuccess)?,
             Some(Opcode::Supported) => Message::Supported(reader.list("options", |reader| {
                 let option = reader.string("option")?.into();
                 Ok((option, reader.list("values", |reader| reader.string("value").map(String::from))?))
@@ -128,7 +139,8 @@ impl Response {
                 | Opcode::Prepare
                 | Opcode::Execute
                 | Opcode::Register
-                | Opcode::Batch,
+                | Opcode::Batch
+                | Opcode::AuthResponse,
             )
             | None => return Err(BodyError::Unknown { what: "response", code: opcode.into() }),
         };

@@ -27,6 +27,7 @@ use kula_clock::EntropyError;
 use kula_gossip::{FactKey, GossipEvent};
 use kula_net::Listener;
 use kula_ring::RingChanged;
+use kula_tls::NodeTls;
 use kula_transport::LinkEvent;
 use kula_types::{Map, NodeId};
 use slog::debug;
@@ -42,6 +43,7 @@ pub struct Spawn {
     /// The open port, and its number.
     pub listener: Box<dyn Listener>,
     pub port: u16,
+    pub tls: Option<NodeTls>,
     pub bounds: Bounds,
     /// One worker runs on each. The first also runs `ClusterActor`.
     pub threads: Vec<ActorThread>,
@@ -67,11 +69,12 @@ struct Published {
 
 /// Creates the CQL front end. The caller subscribes the actor to changes of ring, schema, membership and links.
 pub fn spawn(spawn: Spawn, registry: &Registry) -> Result<(ActorRef<ClusterActor>, Vec<ChildSpec>), EntropyError> {
-    let Spawn { parts, listener, port, bounds, threads } = spawn;
+    let Spawn { parts, listener, port, tls, bounds, threads } = spawn;
     let (thread, log) = (threads[0].clone(), parts.log.clone());
     let shared = Arc::new(Shared::new(parts, registry)?);
     let service = Arc::new(StatementService(shared.clone()));
-    let (server, workers) = connection::spawn(connection::Spawn { listener, bounds, service, threads, log }, registry);
+    let (server, workers) =
+        connection::spawn(connection::Spawn { listener, tls, bounds, service, threads, log }, registry);
     let published = Arc::new(Mutex::new(Published {
         catalog: catalog(&shared),
         topology: Topology::new(),

@@ -61,7 +61,8 @@ fn run(bounds: Bounds, story: impl FnOnce(Rc<House>) -> LocalBoxFuture<'static, 
         let (service, registry) = (TestService::default(), Registry::new());
         let log = slog::Logger::root(slog::Discard, slog::o!());
         let (threads, listener) = (vec![ActorThread::Local; 2], Box::new(Pipes(accepted)));
-        let spawned = Spawn { listener, bounds, service: Arc::new(service.clone()), threads, log: log.clone() };
+        let spawned =
+            Spawn { listener, tls: None, bounds, service: Arc::new(service.clone()), threads, log: log.clone() };
         let (server, specs) = spawn(spawned, &registry);
         assert!(service.server.set(server).is_ok());
         let mut root = Supervisor::new("node", Strategy::OneForOne, Intensity::default(), Backoff::default(), log);

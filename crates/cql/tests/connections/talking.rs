@@ -162,7 +162,7 @@ fn a_message_that_makes_no_sense_is_refused_and_the_connection_goes_on() {
             let mut bytes = vec![4, 0, 0, 1, 7, 0, 0, 0, 4, 0x7f, 0, 0, 0];
             bytes.extend([4, 0, 0, 2, 7, 0x02, 0, 0, 0]);
             bytes.resize(bytes.len() + (0x02 << 24), 0);
-            bytes.extend([4, 0, 0, 3, 0x0f, 0, 0, 0, 0]);
+            bytes.extend([4, 0, 0, 3, 0x1f, 0, 0, 0, 0]);
             let (mut reading, mut writing) = tokio::io::split(&mut client.pipe);
             let mut answers = vec![0; 1_000];
             writing.write_all(&bytes).await.unwrap();

@@ -114,6 +114,7 @@ impl Node {
                 me: me.clone(),
                 admission: Admission::default(),
                 net: Arc::new(OsNet),
+                tls: None,
                 listener,
                 clock: Arc::new(ClusterClock::new(clock.clone(), None)),
                 ages: Arc::default(),

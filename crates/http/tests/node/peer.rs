@@ -29,6 +29,7 @@ async fn stranger(clock: Arc<dyn Clock>) -> (Peers, Supervisor) {
         me,
         admission: Admission::default(),
         net: Arc::new(OsNet),
+        tls: None,
         listener,
         clock: Arc::new(ClusterClock::new(clock, None)),
         ages: Arc::default(),

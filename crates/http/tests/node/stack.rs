@@ -207,6 +207,7 @@ async fn wire(disk: Arc<dyn Disk>, wiring: Wiring) -> Wired {
         connections_per_client: CONNECTIONS_PER_CLIENT,
         answer_gap: Duration::from_secs(3),
         hosts,
+        tls: None,
     };
     let server = kula_http::open(&config, base.clock.clone(), log);
     if let Ok(server) = &server {

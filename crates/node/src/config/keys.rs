@@ -59,7 +59,11 @@ pub const KEYS: &[Key] = &[
     text("node.rack", "rack1", "The rack this node stands in."),
     number("node.weight", "1", "How much of the ring this node owns, relative to the others: 1 to 1000."),
     text("node.data", "./kula-data", "The data directory. One running node owns it."),
-    text("listen.address", "127.0.0.1", "The address to listen on. A non-loopback address needs --insecure."),
+    text(
+        "listen.address",
+        "127.0.0.1",
+        "The address to listen on. Beyond loopback it needs tls.certs and auth.roles, or --insecure.",
+    ),
     text(
         "listen.advertise",
         "",

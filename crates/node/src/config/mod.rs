@@ -201,6 +201,12 @@ impl Default for ListenSection {
     }
 }
 
+impl TlsSection {
+    pub fn is_on(&self) -> bool {
+        !self.certs.as_os_str().is_empty()
+    }
+}
+
 impl Default for JoinSection {
     fn default() -> Self {
         JoinSection { seeds: Vec::new(), expect: 1, auto_commit: true }

@@ -21,8 +21,12 @@ use kula_actor::{ActorRef, ActorThread, ChildSpec, KulaContext, MailboxConfig, O
 use kula_clock::Clock;
 use kula_fault::{Site, buggify};
 use kula_net::Socket;
+use kula_tls::PeerName;
 use kula_types::NodeId;
-use kula_wire::verbs::link::Refusal;
+use kula_wire::{
+    decode,
+    verbs::link::{Refusal, Welcome},
+};
 use slog::{debug, info, warn};
 use std::{
     io, mem,
@@ -52,6 +56,7 @@ pub struct LinkActor {
     shared: Arc<Shared>,
     connecting: Option<BoxFuture<'static, io::Result<Socket>>>,
     socket: Option<FramedSocket>,
+    certified: PeerName,
     registration: Option<Registration>,
     timer: Timer,
     stall_detector: StallDetector,
@@ -79,6 +84,7 @@ pub(crate) fn spec(
         shared: Arc::clone(&own),
         connecting: None,
         socket: None,
+        certified: PeerName::default(),
         registration: None,
         timer: Timer::default(),
         stall_detector: StallDetector::default(),
@@ -138,7 +144,11 @@ impl LinkActor {
     fn connected(&mut self, connected: io::Result<Socket>) {
         match connected {
             Ok(socket) => {
-                self.socket = Some(FramedSocket::new(socket));
+                let (socket, certified) = match &self.shared.tls {
+                    Some(tls) => tls.connect_peer(socket),
+                    None => (socket, PeerName::default()),
+                };
+                (self.socket, self.certified) = (Some(FramedSocket::new(socket)), certified);
                 let hello = hello(&self.shared.me, &self.shared.admission.load());
                 self.step(Event::Connected { hello });
             }
@@ -218,6 +228,11 @@ impl LinkActor {
     }
 
     fn judge(&mut self, body: &[u8]) {
+        if let Ok(Ok(Welcome { introduction, .. })) = decode::<Result<Welcome, Refusal>>(body)
+            && let Err(why) = self.shared.check_certified(&self.certified, &introduction)
+        {
+            return self.step(Event::Broken(why));
+        }
         let now = self.shared.clock.mono();
         let is_seed = self.shared.is_seed(&self.address);
         let destination = Destination { address: &self.address, member: self.expected, is_seed };

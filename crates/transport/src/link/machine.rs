@@ -276,6 +276,7 @@ impl<W> Machine<W> {
             Ok(Fault::UnknownVerb { verb }) => TransportError::UnknownVerb { verb },
             Ok(Fault::Expired) => TransportError::Expired,
             Ok(Fault::Lost) => TransportError::Lost,
+            Ok(Fault::NotAMember) => TransportError::NotConnected,
             Err(_) => TransportError::Malformed,
         }
     }

@@ -18,9 +18,10 @@ use kula_actor::{ChildSpec, KulaContext, MailboxConfig, MailboxError, child_pass
 use kula_clock::Clock;
 use kula_fault::{Site, buggify};
 use kula_net::Socket;
+use kula_tls::PeerName;
 use kula_types::NodeId;
 use kula_wire::{
-    Frame, Service,
+    Frame, Kind, Service, decode,
     verbs::link::{Fault, Hello, Introduction, Refusal},
 };
 use slog::{debug, info, warn};
@@ -41,6 +42,7 @@ struct Respond {
 struct SessionActor {
     machine: Machine,
     socket: FramedSocket,
+    certified: PeerName,
     shared: Arc<Shared>,
     slot: Slot,
     registration: Option<Registration>,
@@ -57,10 +59,15 @@ pub(crate) fn spec(shared: &Arc<Shared>, slot: Slot, socket: Socket, from: Strin
     let path = format!("transport/session/{}", slot.number);
     let thread = shared.thread(slot.number);
     let mailbox = MailboxConfig { cap: limits::MAILBOX_SESSION };
+    let (socket, certified) = match &shared.tls {
+        Some(tls) => tls.accept_peer(socket),
+        None => (socket, PeerName::default()),
+    };
     let (own, name) = (Arc::clone(shared), path.clone());
     let (_, spec) = child_passing(&shared.registry, &path, mailbox, thread, move || SessionActor {
         machine: Machine::new(&name, own.clock.mono()),
         socket: FramedSocket::new(socket),
+        certified,
         shared: own,
         slot,
         registration: None,
@@ -155,7 +162,7 @@ impl SessionActor {
             assert!(!buggify(Site::SessionPanics), "a planted panic");
             match self.machine.hear(now, frame)? {
                 FrameAction::Done => {}
-                FrameAction::Hello { request, body } => self.judge(request, &body),
+                FrameAction::Hello { request, body } => self.judge(request, &body)?,
                 FrameAction::Pinged { body } => self.pinged(&body)?,
                 FrameAction::Inbound { service, frame } => self.gather(service, frame, ctx),
             }
@@ -163,7 +170,10 @@ impl SessionActor {
         Ok(())
     }
 
-    fn judge(&mut self, request: u64, body: &[u8]) {
+    fn judge(&mut self, request: u64, body: &[u8]) -> Result<(), Disconnect> {
+        if let Ok(Hello { introduction, .. }) = decode(body) {
+            self.shared.check_certified(&self.certified, &introduction)?;
+        }
         let JudgedHello { hello, refusal, answer } = self.shared.judge(|context| judge_hello(context, body));
         match (&refusal, &hello) {
             (None, Some(hello)) => {
@@ -180,6 +190,7 @@ impl SessionActor {
         }
         self.hello = hello;
         self.machine.answer_hello(self.shared.clock.mono(), request, answer, refusal.is_none());
+        Ok(())
     }
 
     fn pinged(&self, body: &[u8]) -> Result<(), Disconnect> {
@@ -222,6 +233,14 @@ impl SessionActor {
 
     fn gather(&mut self, service: Service, frame: Frame, ctx: &mut KulaContext<Self>) {
         let Some(from) = self.peer() else { return };
+        if !self.shared.may_receive(from, frame.verb) {
+            let help = "Messages that were refused because their sender is not a member";
+            self.shared.registry.counter("kula_transport_from_non_members", help, &[]).inc();
+            if frame.kind == Kind::Request {
+                self.machine.respond(frame.request, Err(Fault::NotAMember));
+            }
+            return;
+        }
         let (request, handle) = (frame.request, ctx.actor_ref().clone());
         let inbound = Inbound::of_frame(from, frame, self.shared.clock.mono(), move |answer| {
             // Fails if the session has ended.

@@ -108,6 +108,8 @@ pub enum Fault {
     Expired,
     /// There was no answer, or it could not be sent.
     Lost,
+    /// The sender is not a member of the receiver's ring, and only members may ask this.
+    NotAMember,
 }
 
 fn missing(claimed: DirectoryAge, known: DirectoryAge) -> String {

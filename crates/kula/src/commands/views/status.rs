@@ -27,6 +27,9 @@ pub fn page(status: &Value, output_style: OutputStyle) -> String {
     for disagreement in list(&status["disagreements"]) {
         page.push_str(&format!("\ndisagree: {}", text(disagreement)));
     }
+    for warning in list(&status["warnings"]) {
+        page.push_str(&format!("\nwarning: {}", text(warning)));
+    }
     if let Some(code) = status["code"].as_str() {
         page.push_str(&format!("\nnext: kula explain {code}"));
     }

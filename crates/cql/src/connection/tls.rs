@@ -1,0 +1,31 @@
+//! The TLS handshake of a connection, before its first message.
+
+use super::{disconnect::Disconnect, limits::STARTUP_TIME_MAX, task::Accepted};
+use crate::protocol::{EnvelopeEncoder, ErrorKind, Response, Version};
+use kula_net::Socket;
+use kula_tls::{ClientHandshake, HandshakeError, NodeTls};
+use tokio::{io::AsyncReadExt, time::timeout};
+
+/// Does the handshake, if the port speaks TLS. A client without TLS is told what to do instead.
+pub async fn secure(tls: Option<&NodeTls>, accepted: Accepted) -> Result<Accepted, Disconnect> {
+    let Some(tls) = tls else { return Ok(accepted) };
+    match tls.accept_client(accepted.socket).await? {
+        ClientHandshake::Done { socket, certificate } => Ok(Accepted { socket, certificate, ..accepted }),
+        ClientHandshake::Plain { socket, first } => {
+            refuse_plain(socket, first).await;
+            Err(HandshakeError::Plain.into())
+        }
+    }
+}
+
+/// Answers the first message with an error, in its version and on its stream.
+async fn refuse_plain(mut socket: Socket, version: u8) {
+    let mut flags_and_stream = [0; 3];
+    let Ok(Ok(_)) = timeout(STARTUP_TIME_MAX, socket.read_exact(&mut flags_and_stream)).await else { return };
+    let [_, stream @ ..] = flags_and_stream;
+    let version = if version == Version::V4.number() { Version::V4 } else { Version::V5 };
+    let text = "this port speaks TLS: connect with it, as in kula cql --certs DIR or cqlsh --ssl (K1012)";
+    let mut encoder = EnvelopeEncoder::default();
+    Response::error(ErrorKind::Protocol, text).put(version, i16::from_be_bytes(stream), &mut encoder);
+    kula_tls::part(socket, &encoder.take()).await;
+}
