@@ -11,6 +11,11 @@ Programs that change the same key read first, and pass on the context of what th
     seen = kula.get("cart:42")                               # seen.values: nothing, one value, or siblings
     kula.put("cart:42", merge(seen.values), seen.context)    # replaces exactly what was seen
 
+A cluster with TLS and roles needs a directory of `kula cert`, and a certificate in it or a password:
+
+    kula = Kula("https://db1.example:7080", certs="kula-certs/clients/alice")
+    kula = Kula("https://db1.example:7080", certs="only-ca", user="alice", password="..")
+
 If somebody else wrote in between, both values stay, as *siblings*, and the next read shows them all.
 The pages docs/clients.md and docs/http.md tell more. Any Python from 3.9 on; one `Kula` may serve many threads.
 """
@@ -18,7 +23,9 @@ The pages docs/clients.md and docs/http.md tell more. Any Python from 3.9 on; on
 import base64
 import http.client
 import json
+import os
 import random
+import ssl
 import threading
 import time
 import uuid
@@ -80,11 +87,19 @@ class Read:
 class Kula:
     """A client of one cluster, by the addresses of some nodes, or of a load balancer before them."""
 
-    def __init__(self, *addresses, table="kv.default", consistency="quorum", timeout=5.0):
-        """`timeout` is in seconds, for a request and all its attempts; `consistency` is one, quorum, all, .."""
-        if not addresses or not all(address.startswith("http://") for address in addresses):
-            raise ValueError("addresses look like http://127.0.0.1:7080")
-        self.nodes = [address[len("http://"):].rstrip("/") for address in addresses]
+    def __init__(self, *addresses, table="kv.default", consistency="quorum", timeout=5.0,
+                 certs=None, user=None, password=""):
+        """`timeout` is in seconds, for a request and all its attempts; `consistency` is one, quorum, all, ..
+
+        `certs` is a directory with ca.crt, for https. Without a `user`, its client.crt and client.key are the login.
+        """
+        scheme = "https://" if certs else "http://"
+        if not addresses or not all(address.startswith(scheme) for address in addresses):
+            raise ValueError("addresses look like http://127.0.0.1:7080, or with `certs` like https://127.0.0.1:7080")
+        self.nodes = [address[len(scheme):].rstrip("/") for address in addresses]
+        self._certs = certs
+        self._login = {"Authorization": "Basic " + base64.b64encode(f"{user}:{password}".encode()).decode()} if user else {}
+        self._tls = self._load_tls() if certs else None
         self.table, self.consistency, self.timeout = table, consistency, timeout
         self._silent_until = dict.fromkeys(self.nodes, 0.0)
         self._connections = threading.local()  # a connection is for one thread
@@ -154,8 +169,12 @@ class Kula:
                 status, answered, text = self._exchange(node, method, path, headers or {}, body, share)
             except (OSError, http.client.HTTPException) as failure:
                 self._silent_until[node] = time.monotonic() + SILENT_S
-                if method != "GET" and not isinstance(failure, ConnectionRefusedError):
+                is_plain = getattr(failure, "reason", None) in ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE")
+                is_unsent = isinstance(failure, (ConnectionRefusedError, ssl.SSLCertVerificationError))
+                if method != "GET" and not is_unsent:
                     applied = "unknown"
+                if is_plain:
+                    failure = f"{failure}; if this node has no TLS, use http://{node} without `certs` (K1012)"
                 error = Unanswered(f"{node}: {failure or type(failure).__name__}", applied)
                 continue
             self._silent_until[node] = 0.0
@@ -178,14 +197,31 @@ class Kula:
         nodes = sorted(self.nodes, key=lambda node: (self._silent_until[node] > now, random.random()))
         return [nodes[attempt % len(nodes)] for attempt in range(ATTEMPTS)]
 
+    def _load_tls(self):
+        tls = ssl.create_default_context(cafile=os.path.join(self._certs, "ca.crt"))
+        own = os.path.join(self._certs, "client")
+        if not self._login and os.path.exists(own + ".crt"):
+            tls.load_cert_chain(own + ".crt", own + ".key")
+        return tls
+
+    def _connection(self, node):
+        if not self._certs:
+            return http.client.HTTPConnection(node)
+        try:  # each connection reads the files again, and so follows a rotation
+            self._tls = self._load_tls()
+        except OSError:
+            pass  # while they are being replaced, the last good ones serve
+        return http.client.HTTPSConnection(node, context=self._tls)
+
     def _exchange(self, node, method, path, headers, body, left):
         headers = {name: str(value) for name, value in headers.items() if value not in (None, "")}
+        headers |= self._login
         headers |= {"Kula-Consistency": self.consistency, "Kula-Deadline-Ms": str(max(int(left * 1000), 1))}
         kept = self._connections.__dict__.setdefault("by_node", {})
         connection, idle_since = kept.pop(node, (None, 0.0))
         # A node closes a connection that was idle for 75 s.
         if connection is None or time.monotonic() - idle_since > 60:
-            connection = http.client.HTTPConnection(node)
+            connection = self._connection(node)
         # The node's own answer to a timeout knows more, so it may come first.
         connection.timeout = left + 0.5
         if connection.sock:

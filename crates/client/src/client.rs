@@ -62,11 +62,12 @@ impl Client {
         addresses: impl IntoIterator<Item = A>,
         options: Options,
     ) -> Result<Self, ClientError> {
-        let given =
-            addresses.into_iter().map(|address| Given::parse(address.as_ref())).collect::<Result<Vec<_>, _>>()?;
+        let has_tls = options.credentials.tls.is_some();
+        let given = addresses.into_iter().map(|address| Given::parse(address.as_ref(), has_tls));
+        let given = given.collect::<Result<Vec<_>, _>>()?;
         let port = given.first().ok_or(ArgumentError::NoAddress)?.port;
         let machine = Mutex::new(Machine::new(given.into_iter().map(|given| given.address).collect()));
-        let http = Http::new(options.proxy.as_ref())?;
+        let http = Http::new(options.proxy.as_ref(), &options.credentials)?;
         let shared = Shared { machine, http, clock: SystemClock::new(), port, options };
         Ok(Client { shared: Arc::new(shared) })
     }
@@ -291,13 +292,19 @@ struct Given {
 }
 
 impl Given {
-    fn parse(text: &str) -> Result<Self, ArgumentError> {
+    fn parse(text: &str, has_tls: bool) -> Result<Self, ArgumentError> {
         let refused = || ArgumentError::Address { given: text.into() };
-        let authority = text.strip_prefix("http://").ok_or_else(refused)?.trim_end_matches('/');
+        let (authority, default_port) = match (text.split_once("://"), has_tls) {
+            (Some(("http", rest)), false) => (rest.trim_end_matches('/'), 80),
+            (Some(("https", rest)), true) => (rest.trim_end_matches('/'), 443),
+            (Some(("http", _)), true) => return Err(ArgumentError::NeedsHttps { given: text.into() }),
+            (Some(("https", _)), false) => return Err(ArgumentError::NeedsCertificates { given: text.into() }),
+            _ => return Err(refused()),
+        };
         let has_port = authority.rsplit(']').next().is_some_and(|end| end.contains(':'));
         let (host, port) = match authority.rsplit_once(':') {
             Some((host, port)) if has_port => (host, port.parse().ok().filter(|&port| port > 0).ok_or_else(refused)?),
-            _ => (authority, 80),
+            _ => (authority, default_port),
         };
         if !is_host(host) {
             return Err(refused());
@@ -312,7 +319,7 @@ mod tests {
 
     #[test]
     fn an_address_is_a_url_with_a_host_and_nothing_behind_it() {
-        let parsed = |text: &str| Given::parse(text).map(|given| given.address.to_string()).ok();
+        let parsed = |text: &str| Given::parse(text, false).map(|given| given.address.to_string()).ok();
         assert_eq!(parsed("http://127.0.0.1:7080/").as_deref(), Some("127.0.0.1:7080"));
         assert_eq!(parsed("http://[::1]").as_deref(), Some("[::1]:80"));
         assert_eq!(parsed("http://db.example:81").as_deref(), Some("db.example:81"));
@@ -329,5 +336,7 @@ mod tests {
         ] {
             assert_eq!(parsed(no), None, "{no}");
         }
+        assert_eq!(Given::parse("https://h", true).unwrap().port, 443);
+        assert!(matches!(Given::parse("http://h", true), Err(ArgumentError::NeedsHttps { .. })));
     }
 }

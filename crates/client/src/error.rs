@@ -36,6 +36,11 @@ pub enum ArgumentError {
     NoAddress,
     #[error("{given:?} is not an address such as http://127.0.0.1:7080")]
     Address { given: String },
+    #[error("{given:?} needs credentials with a certificate directory")]
+    NeedsCertificates { given: String },
+    /// Credentials with certificates are never used without TLS.
+    #[error("{given:?} must begin with https://, because the credentials have certificates")]
+    NeedsHttps { given: String },
     #[error("a table is named KEYSPACE.TABLE, not {given:?}")]
     Table { given: String },
     #[error(transparent)]

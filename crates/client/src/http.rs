@@ -1,12 +1,17 @@
 //! One exchange with one node over HTTP/1.1, on connections that are kept open. Redirects are never followed.
 
 use crate::{
-    ArgumentError, Proxy,
+    ArgumentError, Credentials, Proxy,
+    https::Https,
     limits::{ANSWER_GRACE, CONNECT_MAX, IDLE_CONNECTIONS_MAX, IDLE_TIME_MAX},
 };
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
-use hyper::{HeaderMap, Method, Request, Uri, header::HeaderValue};
+use hyper::{
+    HeaderMap, Method, Request, Uri,
+    body::Incoming,
+    header::{AUTHORIZATION, HOST, HeaderValue},
+};
 use hyper_util::{
     client::legacy::{
         Client,
@@ -20,6 +25,9 @@ use std::time::Duration;
 pub struct Http {
     connections: Client<HttpConnector, Full<Bytes>>,
     proxied: Option<Proxied>,
+    /// If set, it carries all requests.
+    https: Option<Https>,
+    authorization: Option<HeaderValue>,
 }
 
 /// Connections through a proxy.
@@ -72,8 +80,14 @@ pub enum ExchangeError {
     TooLarge,
 }
 
+impl ExchangeError {
+    pub fn lost(address: &str, why: &dyn std::error::Error) -> Self {
+        ExchangeError::Lost(format!("{address}: {}", innermost(why)))
+    }
+}
+
 impl Http {
-    pub fn new(proxy: Option<&Proxy>) -> Result<Self, ArgumentError> {
+    pub fn new(proxy: Option<&Proxy>, credentials: &Credentials) -> Result<Self, ArgumentError> {
         let mut connector = HttpConnector::new();
         connector.set_connect_timeout(Some(CONNECT_MAX));
         connector.set_nodelay(true);
@@ -87,7 +101,11 @@ impl Http {
             }
             None => None,
         };
-        Ok(Http { connections: builder.build(connector), proxied })
+        let https = credentials.tls.clone().map(|tls| Https::new(tls, proxy.cloned()));
+        // Base64 is valid in any header.
+        let mut authorization = credentials.login.as_ref().and_then(|login| HeaderValue::try_from(login.basic()).ok());
+        authorization.iter_mut().for_each(|value| value.set_sensitive(true));
+        Ok(Http { connections: builder.build(connector), proxied, https, authorization })
     }
 
     /// Sends a request with `timeout` as its deadline, and waits a little longer for the node's own answer.
@@ -103,31 +121,46 @@ impl Http {
     }
 
     async fn send(&self, address: &str, message: &Message, timeout: Duration) -> Result<Response, ExchangeError> {
-        let lost = |why: &dyn std::error::Error| ExchangeError::Lost(format!("{address}: {}", innermost(why)));
-        let uri = Uri::builder().scheme("http").authority(address).path_and_query(&*message.path).build();
-        let uri = uri.map_err(|error| ExchangeError::Unsent(error.to_string()))?;
+        let unsent = |error: hyper::http::Error| ExchangeError::Unsent(error.to_string());
         let mut request = Request::new(Full::new(message.body.clone()));
         *request.method_mut() = message.method.clone();
-        *request.uri_mut() = uri;
         *request.headers_mut() = message.headers.clone();
         let deadline_ms = millis(timeout).max(1);
         request.headers_mut().insert("kula-deadline-ms", HeaderValue::from(deadline_ms));
+        request.headers_mut().extend(self.authorization.clone().map(|value| (AUTHORIZATION, value)));
+        let uri = Uri::builder().path_and_query(&*message.path);
+        if let Some(https) = &self.https {
+            *request.uri_mut() = uri.build().map_err(unsent)?;
+            request.headers_mut().insert(HOST, HeaderValue::from_str(address).map_err(|error| unsent(error.into()))?);
+            let (response, connection) = https.request(address, request).await?;
+            return read(address, response, message).await.inspect(|_| https.keep(address, connection));
+        }
+        *request.uri_mut() = uri.scheme("http").authority(address).build().map_err(unsent)?;
         let response = match self.proxied.as_ref().filter(|proxied| (proxied.is_for)(address)) {
             Some(proxied) => proxied.connections.request(request),
             None => self.connections.request(request),
         };
         let response = response.await.map_err(|error| match error.is_connect() {
             true => ExchangeError::Unsent(format!("{address}: {}", innermost(&error))),
-            false => lost(&error),
+            false => ExchangeError::lost(address, &error),
         })?;
-        let (head, body) = response.into_parts();
-        let body = Limited::new(body, message.response_bytes_max).collect().await;
-        let body = body.map_err(|error| match error.is::<LengthLimitError>() {
-            true => ExchangeError::TooLarge,
-            false => lost(&*error),
-        })?;
-        Ok(Response { status: head.status.as_u16(), headers: head.headers, body: body.to_bytes() })
+        read(address, response, message).await
     }
+}
+
+/// Reads the body of the response to `message`.
+async fn read(
+    address: &str,
+    response: hyper::Response<Incoming>,
+    message: &Message,
+) -> Result<Response, ExchangeError> {
+    let (head, body) = response.into_parts();
+    let body = Limited::new(body, message.response_bytes_max).collect().await;
+    let body = body.map_err(|error| match error.is::<LengthLimitError>() {
+        true => ExchangeError::TooLarge,
+        false => ExchangeError::lost(address, &*error),
+    })?;
+    Ok(Response { status: head.status.as_u16(), headers: head.headers, body: body.to_bytes() })
 }
 
 impl Proxy {
@@ -147,7 +180,7 @@ pub fn checked(header: &'static str, value: &str) -> Result<HeaderValue, Argumen
 }
 
 /// The innermost cause of an error, such as a refused connection: the one that a person can act on.
-fn innermost<'a>(error: &'a (dyn std::error::Error + 'a)) -> &'a (dyn std::error::Error + 'a) {
+pub fn innermost<'a>(error: &'a (dyn std::error::Error + 'a)) -> &'a (dyn std::error::Error + 'a) {
     let mut innermost = error;
     while let Some(source) = innermost.source() {
         innermost = source;

@@ -11,6 +11,10 @@ pub const TIMEOUT_MAX: Duration = Duration::from_millis(kula_types::limits::DEAD
 pub const ANSWER_GRACE: Duration = Duration::from_millis(500);
 /// Time to open a connection. A reachable node accepts within milliseconds; a lost packet is sent again after 1 s.
 pub const CONNECT_MAX: Duration = Duration::from_millis(1_500);
+/// Time to open a connection and to finish its TLS handshake.
+pub const CONNECT_WITH_TLS_MAX: Duration = Duration::from_secs(3);
+/// Bytes of a proxy's answer to `CONNECT`: a status line and a few headers.
+pub const PROXY_ANSWER_BYTES_MAX: usize = 8 << 10;
 
 /// Attempts of one request, including the first: one for each owner at the default replication factor.
 pub const ATTEMPTS_MAX: usize = 3;

@@ -1,12 +1,14 @@
 //! Options of a client, for programs that the defaults do not fit.
 
-use crate::ClientError;
+use crate::{ClientError, Credentials};
 use std::{fmt, sync::Arc};
 
 #[derive(Clone)]
 pub struct Options {
     /// Whether the client learns the ring, so that requests go to owners. True by default.
     pub learns_ring: bool,
+    /// The certificates that `https://` addresses need, and the login.
+    pub credentials: Credentials,
     /// The HTTP proxy in front of the nodes.
     pub proxy: Option<Proxy>,
     /// Called for each failed attempt that another one replaces, for example to log it.
@@ -36,7 +38,7 @@ pub struct Proxy {
 
 impl Default for Options {
     fn default() -> Self {
-        Options { learns_ring: true, proxy: None, on_retry: None }
+        Options { learns_ring: true, credentials: Credentials::default(), proxy: None, on_retry: None }
     }
 }
 

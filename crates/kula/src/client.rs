@@ -4,12 +4,14 @@ use crate::{
     cli::Global,
     cluster::ClusterError,
     commands::{cql::CqlFailure, transfer},
+    credentials,
     exit::Verdict,
     proxy,
 };
 use kula_operator::codes;
 use kula_records::{Http, NodeClient, RequestError, TransferError};
 use kula_sim::scenario::ScenarioError;
+use kula_tls::{CertificateError, Credentials, HandshakeError};
 use serde_json::Value;
 use std::time::Duration;
 use ureq::{Agent, Body, http};
@@ -29,6 +31,12 @@ pub enum Failure {
     /// The node answered something that is not an answer.
     #[error("{at} answered something that is not Kula's: {why}")]
     Strange { at: String, why: String },
+    /// The TLS handshake with the node failed, so no request was carried out.
+    #[error("no secure connection to {at}: {}", .why.without_code())]
+    Handshake { at: String, why: HandshakeError },
+    /// A file of `--certs`, or a command of the certificate authority.
+    #[error(transparent)]
+    Certificate(#[from] CertificateError),
     /// The arguments of the command are wrong.
     #[error("{0}")]
     Usage(String),
@@ -100,6 +108,8 @@ impl Failure {
             Failure::Scenario(_) => Some(codes::SCENARIO.code),
             Failure::Unreachable { .. } => Some(codes::NO_ANSWER.code),
             Failure::Strange { .. } => Some(codes::FOREIGN_ANSWER.code),
+            Failure::Handshake { why, .. } => Some(why.code()),
+            Failure::Certificate(error) => Some(error.code()),
             Failure::Usage(_) | Failure::Output(_) | Failure::Local(_) => None,
         }
     }
@@ -126,7 +136,11 @@ impl Failure {
             Failure::Cluster(error) => error.verdict(),
             Failure::Cql(failure) => failure.verdict,
             Failure::Transfer(error) => transfer::verdict(error),
-            Failure::Strange { .. } | Failure::Output(_) | Failure::Local(_) => Verdict::Error,
+            Failure::Handshake { .. }
+            | Failure::Certificate(_)
+            | Failure::Strange { .. }
+            | Failure::Output(_)
+            | Failure::Local(_) => Verdict::Error,
         }
     }
 }
@@ -152,6 +166,7 @@ impl Response {
 pub struct Client {
     agent: Agent,
     pub at: String,
+    pub credentials: Credentials,
     timeout: Duration,
 }
 
@@ -163,9 +178,10 @@ fn names_a_node(at: &str) -> bool {
     !authority.host().is_empty() && (!has_port || authority.port_u16().is_some_and(|port| port > 0))
 }
 
-fn agent(at: &str, most: Duration) -> Agent {
+fn agent(at: &str, most: Duration, credentials: &Credentials) -> Agent {
     // Status 300 is an answer with siblings, not a redirect.
     let config = Agent::config_builder().http_status_as_error(false).max_redirects(0).max_redirects_will_error(false);
+    let config = config.tls_config(credentials::for_http(credentials.tls.as_ref()));
     config.timeout_global(Some(most)).proxy(proxy::on_the_way_to(at)).build().into()
 }
 
@@ -175,7 +191,7 @@ const ANSWER_BYTES_MAX: u64 = 768 << 20;
 impl Client {
     pub fn new(global: &Global) -> Result<Self, Failure> {
         let at = global.at.trim_end_matches('/').to_string();
-        if !at.starts_with("http://") {
+        if !at.starts_with("http://") && !at.starts_with("https://") {
             return Err(Failure::Usage(format!("--at takes a URL like http://127.0.0.1:7080, not {at:?}")));
         }
         if !names_a_node(&at) {
@@ -185,23 +201,26 @@ impl Client {
             return Err(Failure::Usage("--timeout is more than 0 and at most 60s".into()));
         }
         // The node keeps the deadline itself; the longer timeout is for a node that hangs.
-        Ok(Client { agent: agent(&at, global.timeout + Duration::from_secs(2)), at, timeout: global.timeout })
+        Ok(Client::with_deadline(&at, global.timeout, Duration::from_secs(2), global.credentials()?))
     }
 
     /// A client that gives up after `most`.
-    pub fn impatient(at: &str, most: Duration) -> Self {
-        Client { agent: agent(at, most), at: at.to_string(), timeout: most }
+    pub fn impatient(at: &str, most: Duration, credentials: Credentials) -> Self {
+        Client::with_deadline(at, most, Duration::ZERO, credentials)
     }
 
     /// A client that tells the node this deadline, and waits `more` beyond it.
-    pub fn with_deadline(at: &str, deadline: Duration, more: Duration) -> Self {
-        Client { agent: agent(at, deadline + more), at: at.to_string(), timeout: deadline }
+    pub fn with_deadline(at: &str, deadline: Duration, more: Duration, credentials: Credentials) -> Self {
+        Client { agent: agent(at, deadline + more, &credentials), at: at.to_string(), credentials, timeout: deadline }
     }
 
     /// One request; any status is an answer.
     pub fn ask(&self, method: &str, path: &str, headers: &[(&str, &str)], body: &[u8]) -> Result<Response, Failure> {
         let mut request = http::Request::builder().method(method).uri(format!("{}{path}", self.at));
         request = request.header("Kula-Deadline-Ms", self.timeout.as_millis().to_string());
+        if let Some(login) = &self.credentials.login {
+            request = request.header("Authorization", login.basic());
+        }
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
@@ -236,6 +255,14 @@ impl Client {
     }
 
     fn unreachable(&self, error: &ureq::Error) -> Failure {
+        let refused = match error {
+            ureq::Error::Io(error) => HandshakeError::within(error),
+            ureq::Error::Rustls(error) => Some(error.into()),
+            _ => None,
+        };
+        if let Some(why) = refused {
+            return Failure::Handshake { at: self.at.clone(), why };
+        }
         let why = match error {
             ureq::Error::Io(error) => error.to_string(),
             ureq::Error::Timeout(_) => "no answer in time".to_string(),
@@ -246,15 +273,19 @@ impl Client {
 }
 
 /// The client that import and export ask nodes with.
-pub struct HttpClients;
+pub struct HttpClients(pub Credentials);
 
 impl Http for HttpClients {
     fn client(&self, url: &str, deadline: Duration, grace: Duration) -> Box<dyn NodeClient> {
-        Box::new(Client::with_deadline(url, deadline, grace))
+        Box::new(Client::with_deadline(url, deadline, grace, self.0.clone()))
     }
 
     fn proxy(&self) -> Option<kula_client::Proxy> {
         proxy::of_environment()
+    }
+
+    fn credentials(&self) -> Credentials {
+        self.0.clone()
     }
 }
 

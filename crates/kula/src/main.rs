@@ -13,12 +13,13 @@ mod cli;
 mod client;
 mod cluster;
 mod commands;
+mod credentials;
 mod exit;
 mod next;
 mod print;
 mod proxy;
 
-use clap::{ArgMatches, CommandFactory, FromArgMatches, error::ErrorKind};
+use clap::{ArgMatches, CommandFactory, FromArgMatches, error::ErrorKind, parser::ValueSource};
 use client::Failure;
 use next::Invocation;
 use std::process::ExitCode;
@@ -27,12 +28,17 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Commands that later versions bring: asked for today, they are refused by name (exit 2), never half done.
-const LATER: &[&str] = &["demo", "top", "doctor", "backup", "log", "cert"];
+const LATER: &[&str] = &["demo", "top", "doctor", "backup", "log"];
 
 fn main() -> ExitCode {
     let parsed = command().try_get_matches().and_then(|matches| {
         let name = name_of(&matches);
-        Ok((cli::Arguments::from_arg_matches(&matches)?, name))
+        let mut arguments = cli::Arguments::from_arg_matches(&matches)?;
+        if matches.value_source("at") == Some(ValueSource::DefaultValue) && arguments.global.certs_of_client().is_some()
+        {
+            arguments.global.at = cli::AT_WITH_TLS.into();
+        }
+        Ok((arguments, name))
     });
     let (arguments, name) = match parsed {
         Ok(parsed) => parsed,

@@ -4,11 +4,12 @@
 //! can be added to it, and the tests parse every such command with this version's command line.
 
 use crate::{
-    cli::{AT, Arguments, Command, DIRECTORY, Global, Keyed, TABLE},
+    cli::{AT, AT_WITH_TLS, Arguments, Command, DIRECTORY, Global, Keyed, TABLE},
     client::Failure,
     cluster::FILE,
     commands::{next_of_scenario, transfer},
 };
+use kula_tls::HandshakeError;
 use serde_json::Value;
 use std::{borrow::Cow, ops::Range, path::Path};
 
@@ -71,11 +72,15 @@ impl<'a> Invocation<'a> {
         }
     }
 
-    /// `--at`, unless the next command has the same default.
-    fn at(&self) -> Option<&'a str> {
-        let at = self.global.at.as_str();
-        let is_found = at == AT || std::env::var_os("KULA_AT").is_some_and(|known| known == at);
-        (!is_found).then_some(at)
+    /// The options with which the next command reaches the same node as the same role; None if it needs none.
+    fn at(&self) -> Option<String> {
+        let Global { at, certs, user, .. } = self.global;
+        let default = if self.global.certs_of_client().is_some() { AT_WITH_TLS } else { AT };
+        let is_found = at == default || std::env::var_os("KULA_AT").is_some_and(|known| known == at.as_str());
+        let at = (!is_found).then(|| format!("--at {at}"));
+        let certs = certs.as_ref().map(|certs| format!("--certs {}", word(&certs.to_string_lossy())));
+        let user = user.as_ref().map(|user| format!("--user {}", word(user)));
+        [at, certs, user].into_iter().flatten().reduce(|all, option| format!("{all} {option}"))
     }
 
     /// The cluster's directory, unless the next command has the same default.
@@ -104,6 +109,14 @@ pub fn after(failure: &Failure, asked: &Invocation<'_>) -> Option<String> {
             "kula node: starts one on this machine; kula cluster up 3: three of them; or --at names another".into()
         }
         Failure::Strange { .. } => "say where a node listens, as in --at http://127.0.0.1:7080".into(),
+        Failure::Handshake { at, why: HandshakeError::Plain } => {
+            format!("the same command with --at {}", at.replacen("https://", "http://", 1))
+        }
+        Failure::Handshake { .. } => {
+            "check that --certs names the present files of this cluster, and --at a host in the node's certificate"
+                .into()
+        }
+        Failure::Certificate(error) => error.next(),
         Failure::Usage(_) => format!("kula {} --help", asked.name),
         Failure::Cluster(error) => error.next(),
         Failure::Cql(failure) => failure.next?.into(),
@@ -191,7 +204,7 @@ pub fn typed(next: &str, asked: &Invocation<'_>) -> String {
     for found in commands(next).into_iter().rev() {
         let word = next[found.start..found.end].split(' ').nth(1).unwrap_or_default();
         let more = match (asked.at(), asked.directory()) {
-            (Some(at), _) if OF_A_NODE.contains(&word) => format!("kula --at {at}"),
+            (Some(at), _) if OF_A_NODE.contains(&word) => format!("kula {at}"),
             (_, Some(directory)) if word == "cluster" => command(&["cluster", "--dir", &directory.to_string_lossy()]),
             _ => continue,
         };

@@ -1,6 +1,6 @@
 //! The interface to HTTP. The calling program brings its own client, with its proxies and timeouts.
 
-use kula_client::Proxy;
+use kula_client::{Credentials, Proxy};
 use serde_json::Value;
 use std::time::Duration;
 
@@ -13,6 +13,11 @@ pub trait Http: Sync {
     /// The program's proxy. Records are sent by `kula-client`, which must take the same way.
     fn proxy(&self) -> Option<Proxy> {
         None
+    }
+
+    /// The program's certificates and login, for `kula-client` and for CQL.
+    fn credentials(&self) -> Credentials {
+        Credentials::default()
     }
 }
 

@@ -9,13 +9,16 @@ use crate::{
     limits::{BACKOFF_FIRST, BACKOFF_MOST, BATCH_DEADLINE, GRACE, PROBE_TIMEOUT},
     rows::Link,
 };
-use kula_client::{ClientError, OnRetry, Options};
+use kula_client::{ClientError, Credentials, OnRetry, Options};
 use kula_clock::stopwatch::now;
 use serde_json::Value;
 use std::{
     sync::{Mutex, MutexGuard, OnceLock, PoisonError},
     time::{Duration, Instant},
 };
+
+/// The default of `listen.cql`.
+const CQL_PORT_DEFAULT: u16 = 9042;
 
 /// One node.
 pub struct Node {
@@ -60,14 +63,18 @@ impl<'a> Nodes<'a> {
         let seed = http.client(url, timeout, GRACE);
         let ring = get_json(&*seed, "/v1/ring")?;
         let cluster_id = ring["cluster_id"].as_str().unwrap_or_default().to_string();
-        let mut all = members(&ring, port(url));
+        let mut all = members(&ring, url);
         all.sort_by(|one, other| (one.name.len(), &one.name).cmp(&(other.name.len(), &other.name)));
         let mut nodes = Nodes { http, timeout, seed, cql_port: OnceLock::new(), cluster_id, all, by_seed_only: false };
         if !nodes.all.iter().any(|node| nodes.probe(node)) {
-            nodes.all = vec![Node::new(url.trim_start_matches("http://").to_string(), url.to_string())];
+            nodes.all = vec![Node::new(authority(url).to_string(), url.to_string())];
             nodes.by_seed_only = true;
         }
         Ok(nodes)
+    }
+
+    pub(crate) fn credentials(&self) -> Credentials {
+        self.http.credentials()
     }
 
     pub(crate) fn seed(&self) -> &dyn NodeClient {
@@ -82,14 +89,15 @@ impl<'a> Nodes<'a> {
 
     /// The table that records are sent to. `on_retry` is told what failed.
     pub(crate) fn target(&self, table: &TableName, on_retry: OnRetry) -> Result<kula_client::Table, ClientError> {
-        let options = Options { proxy: self.http.proxy(), on_retry: Some(on_retry), ..Options::default() };
+        let (proxy, credentials) = (self.http.proxy(), self.credentials());
+        let options = Options { proxy, credentials, on_retry: Some(on_retry), ..Options::default() };
         let client = kula_client::Client::with_options(self.all.iter().map(|node| &node.url), options)?;
         Ok(client.table(&table.to_string())?.within(self.timeout.min(BATCH_DEADLINE)))
     }
 
     /// A connection for CQL that asks the node at index `home` first.
     pub(crate) fn link(&self, home: usize, timeout: Duration) -> Result<Link<'_>, RequestError> {
-        Ok(Link::new(&self.all, home, self.cql_port()?, timeout))
+        Ok(Link::new(&self.all, home, self.cql_port()?, timeout, self.credentials()))
     }
 
     /// The port at which all nodes serve CQL.
@@ -97,7 +105,13 @@ impl<'a> Nodes<'a> {
         if let Some(port) = self.cql_port.get() {
             return Ok(*port);
         }
-        let config = get_json(self.seed(), "/v1/config")?;
+        let config = match get_json(self.seed(), "/v1/config") {
+            // A role that may import need not be permitted to read the configuration.
+            Err(RequestError::Problem(problem)) if problem["status"] == 403 => {
+                return Ok(*self.cql_port.get_or_init(|| CQL_PORT_DEFAULT));
+            }
+            config => config?,
+        };
         let setting = config.as_array().into_iter().flatten().find(|setting| setting["key"] == "listen.cql");
         let port = setting.and_then(|setting| setting["value"].as_str()?.parse().ok()).filter(|&port| port > 0);
         let port = port.ok_or_else(|| strange(self.seed(), "its listen.cql names no port for CQL".into()))?;
@@ -146,7 +160,7 @@ impl Node {
 
     /// The URL without scheme and port.
     pub(crate) fn host(&self) -> &str {
-        let authority = self.url.trim_start_matches("http://").split('/').next().unwrap_or_default();
+        let authority = authority(&self.url);
         authority.rsplit_once(':').filter(|_| !authority.ends_with(']')).map_or(authority, |(host, _)| host)
     }
 
@@ -182,19 +196,33 @@ fn backoff_after(failures: u32) -> Duration {
     BACKOFF_FIRST.saturating_mul(1 << failures.min(10)).min(BACKOFF_MOST)
 }
 
-fn members(ring: &Value, port: u16) -> Vec<Node> {
+/// The members, with the scheme and the port of `url`.
+fn members(ring: &Value, url: &str) -> Vec<Node> {
+    let (scheme, port) = (scheme(url), port(url));
     let member = |node: &Value| {
         let (host, _) = node["address"].as_str()?.rsplit_once(':')?;
-        Some(Node::new(node["name"].as_str()?.to_string(), format!("http://{host}:{port}")))
+        Some(Node::new(node["name"].as_str()?.to_string(), format!("{scheme}://{host}:{port}")))
     };
     ring["nodes"].as_array().into_iter().flatten().filter_map(member).collect()
 }
 
 /// The port of a URL. An IPv6 address stands in brackets, because it contains colons.
 fn port(url: &str) -> u16 {
-    let authority = url.trim_start_matches("http://").split('/').next().unwrap_or_default();
-    let behind_address = authority.rsplit(']').next().unwrap_or_default();
-    behind_address.rsplit_once(':').and_then(|(_, port)| port.parse().ok()).unwrap_or(80)
+    let behind_address = authority(url).rsplit(']').next().unwrap_or_default();
+    behind_address.rsplit_once(':').and_then(|(_, port)| port.parse().ok()).unwrap_or(if scheme(url) == "https" {
+        443
+    } else {
+        80
+    })
+}
+
+fn scheme(url: &str) -> &str {
+    url.split_once("://").map_or("http", |(scheme, _)| scheme)
+}
+
+/// The host and port of a URL.
+pub(crate) fn authority(url: &str) -> &str {
+    url.split_once("://").map_or(url, |(_, rest)| rest).split('/').next().unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -235,7 +263,7 @@ mod tests {
             seed: Clocks.client(url, Duration::ZERO, Duration::ZERO),
             cql_port: OnceLock::new(),
             cluster_id: String::new(),
-            all: members(&ring, port(url)),
+            all: members(&ring, url),
             by_seed_only: false,
         }
     }
@@ -247,7 +275,7 @@ mod tests {
         assert_eq!(urls, ["http://127.0.0.1:8080", "http://[::1]:8080", "http://db3:8080"]);
         assert_eq!(["http://h", "http://[::1]", "http://[::1]:9", "http://h:1/x"].map(port), [80, 80, 9, 1]);
         assert_eq!(nodes.all.iter().map(Node::host).collect::<Vec<_>>(), ["127.0.0.1", "[::1]", "db3"]);
-        assert!(members(&json!({ "nodes": [] }), 1).is_empty());
+        assert!(members(&json!({ "nodes": [] }), "http://h").is_empty());
     }
 
     #[test]

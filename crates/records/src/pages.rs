@@ -120,7 +120,7 @@ impl<'a> Pages<'a> {
         let asked = through.map_or(0..nodes.all.len(), |place| place..place + 1);
         let form = match &scan.table.columns {
             Some(columns) => {
-                let link = Link::new(&nodes.all[asked], 0, nodes.cql_port()?, nodes.cql_timeout());
+                let link = Link::new(&nodes.all[asked], 0, nodes.cql_port()?, nodes.cql_timeout(), nodes.credentials());
                 Form::Rows(Box::new(RowPages::new(scan, columns, link)?))
             }
             None => Form::Values(ValuePages::new(scan, nodes, nodes.clients().drain(asked).collect())),

@@ -264,6 +264,7 @@ fn every_command_ends_quietly_when_its_reader_has_enough() {
         &["config", "show"],
         &["config", "explain", "node.name"],
         &["config", "explain", "node.nmae"],
+        &["cert", "rotate", "--certs", "nothing-here"],
         &["flush"],
         &["compact"],
         &["scrub", "shop.carts"],

@@ -6,6 +6,7 @@
 
 use super::{Answer, Provisioner, ProvisionerError};
 use crate::limits;
+use kula_tls::{Authority, Subject, limits::LIFETIME};
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 use std::{
     fs::File,
@@ -61,6 +62,7 @@ impl Process {
     fn spawn(&self, node: &str) -> Result<(), ProvisionerError> {
         let directory = self.home().join(node);
         let words = self.model.words_for(node, &directory.join("data"), &(self.seeds)())?;
+        self.model.issue_certificate(node)?;
         make_directory(&directory)?;
         let log = File::options().create(true).append(true).open(directory.join("log.jsonl"));
         let log = log.map_err(file("open the log of a new node"))?;
@@ -123,8 +125,9 @@ impl NodeTemplate {
     /// The command line of a node that is like this one.
     fn words_for(&self, node: &str, data: &Path, seeds: &[String]) -> Result<Vec<String>, ProvisionerError> {
         /// Options that each node has its own value of.
-        const OWN: [&str; 5] = ["--name", "--address", "--data", "--seed", "--launched"];
-        const OWN_KEYS: [&str; 5] = ["node.name", "node.data", "listen.address", "listen.advertise", "join.seeds"];
+        const OWN: [&str; 6] = ["--name", "--address", "--data", "--seed", "--launched", "--certs"];
+        const OWN_KEYS: [&str; 6] =
+            ["tls.certs", "node.name", "node.data", "listen.address", "listen.advertise", "join.seeds"];
         let Some(("node", rest)) = self.words.split_first().map(|(first, rest)| (first.as_str(), rest)) else {
             return Err(ProvisionerError::NoModel);
         };
@@ -152,7 +155,28 @@ impl NodeTemplate {
         let own = ["--launched", "background", "--name", node, "--address", &address, "--data", &data];
         words.extend(own.map(str::to_owned));
         words.extend(seeds.iter().flat_map(|seed| ["--seed".to_owned(), seed.clone()]));
+        if let Some(authority) = self.authority() {
+            let certs = Authority::node_directory(authority, node);
+            words.extend(["--set".into(), format!("tls.certs={}", certs.display())]);
+        }
         Ok(words)
+    }
+
+    /// The directory in which this node's certificate was issued: `CERTS` of `CERTS/nodes/n1`. None without TLS.
+    fn authority(&self) -> Option<&Path> {
+        let after_option = self.words.windows(2).filter(|pair| pair[0] == "--certs").map(|pair| pair[1].as_str());
+        let prefixes = ["--certs=", "tls.certs=", "--set=tls.certs="];
+        let in_word = self.words.iter().filter_map(|word| prefixes.iter().find_map(|prefix| word.strip_prefix(prefix)));
+        let certs = Path::new(after_option.chain(in_word).next()?);
+        Some(certs.ancestors().nth(2).unwrap_or(certs))
+    }
+
+    fn issue_certificate(&self, node: &str) -> Result<(), ProvisionerError> {
+        let Some(directory) = self.authority() else { return Ok(()) };
+        let subject = Subject::Node { name: node.into(), hosts: vec![self.address_of(node)?.to_string()] };
+        let issued =
+            Authority::open(directory, kula_tls::now(), LIFETIME).and_then(|authority| authority.issue(subject));
+        issued.map(drop).map_err(io::Error::other).map_err(file("issue the certificate of a new node"))
     }
 
     /// Node `k` listens `k` after the base, as in a cluster of `kula cluster up`.
@@ -228,6 +252,26 @@ mod tests {
         let expected = "node --expect 3 --set listen.http=7080 --config kula.toml --launched background --name n4 \
             --address 127.61.0.4 --data /c/n4/data --seed 127.61.0.2:7000";
         assert_eq!(words.unwrap().join(" "), expected);
+    }
+
+    #[test]
+    fn a_new_node_gets_a_certificate_of_its_own_from_the_same_authority() {
+        let certs = std::env::temp_dir().join(format!("kula-provisioner-{}", std::process::id()));
+        drop(Authority::create(&certs, kula_tls::now(), LIFETIME).unwrap());
+        let (own, new) = (Authority::node_directory(&certs, "n1"), Authority::node_directory(&certs, "n4"));
+        for option in ["--certs ", "--set tls.certs="] {
+            let model = model(&format!("node {option}{}", own.display()), "127.61.0.1");
+            let words = model.words_for("n4", Path::new("/d"), &[]).unwrap().join(" ");
+            assert!(
+                words.ends_with(&format!("/d --set tls.certs={}", new.display())) && !words.contains("nodes/n1"),
+                "{words}"
+            );
+            model.issue_certificate("n4").unwrap();
+        }
+        let identity = kula_tls::Identity { node: "n4".into(), advertised: Some("127.61.0.4".into()), address: None };
+        kula_tls::NodeTls::load(&new, identity, kula_tls::now()).unwrap();
+        #[allow(clippy::disallowed_methods, reason = "the test's own directory")]
+        std::fs::remove_dir_all(certs).unwrap();
     }
 
     #[test]

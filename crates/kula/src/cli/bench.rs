@@ -134,6 +134,9 @@ pub struct BenchCluster {
     /// Keyspace and table; the default is a last-writer-wins table the bench creates
     #[arg(long, value_name = "KEYSPACE.TABLE", default_value = "bench.lww")]
     pub table: String,
+    /// Measure a plain cluster, then one with TLS and roles, and compare them
+    #[arg(long)]
+    pub secure: bool,
     /// Set a configuration key at every node, as in --set gossip.interval=500ms
     #[arg(long = "set", value_name = "SECTION.KEY=VALUE")]
     pub set: Vec<String>,

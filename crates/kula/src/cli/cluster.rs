@@ -44,6 +44,9 @@ pub enum ClusterCommand {
         /// Data centres that the nodes are dealt out to, for a new cluster [default: 1]
         #[arg(long, value_name = "N")]
         dcs: Option<u32>,
+        /// With TLS and roles: creates an authority in DIR/certs, and a certificate for the operator and for each node
+        #[arg(long)]
+        secure: bool,
         /// Set a configuration key at every node, as in --set log.level=debug; nodes that run keep what they have
         #[arg(long = "set", value_name = "SECTION.KEY=VALUE")]
         set: Vec<String>,

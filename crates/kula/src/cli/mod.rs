@@ -2,6 +2,7 @@
 
 mod autoscale;
 mod bench;
+mod cert;
 mod cluster;
 mod cql;
 mod import;
@@ -16,6 +17,7 @@ pub use bench::{
     Bench, BenchClient, BenchCluster, BenchCql, BenchFaults, BenchGrow, BenchHttp, BenchKind, BenchOverload,
     BenchOwners, BenchProcess, BenchRepair, BenchReplay, BenchStart, CqlPart,
 };
+pub use cert::{CERTS, Cert, CertCommand, Holder, RotationStep};
 pub use cluster::{Cluster, ClusterCommand, DIRECTORY};
 pub use cql::Cql;
 pub use import::{Export, FormatName, Import};
@@ -49,6 +51,8 @@ pub struct Arguments {
 
 /// Default address of a node for commands: that of `kula node`, and of n1 of a development cluster.
 pub const AT: &str = "http://127.0.0.1:7080";
+/// The same for a command that has certificates.
+pub const AT_WITH_TLS: &str = "https://127.0.0.1:7080";
 /// The table of commands on a key that name none: a bucket, there from the start.
 pub const TABLE: &str = "kv.default";
 
@@ -69,6 +73,13 @@ pub struct Global {
     /// Answer yes to every question
     #[arg(long, global = true)]
     pub yes: bool,
+    /// Directory with ca.crt, and with the certificate and key of this client or node; makes the default of --at https
+    /// [env: KULA_CERTS]
+    #[arg(long, global = true, value_name = "DIR")]
+    pub certs: Option<PathBuf>,
+    /// Log in as this role, in place of a certificate; the password is KULA_PASSWORD, or is asked for
+    #[arg(long, global = true, value_name = "ROLE")]
+    pub user: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -136,6 +147,7 @@ pub enum Command {
     /// Read SSTables without a node: a snapshot, a data directory that no node uses, or a single one
     #[command(subcommand)]
     Sstable(Sstable),
+    Cert(Cert),
     /// Check, show and explain the configuration
     #[command(subcommand)]
     Config(Config),
@@ -193,7 +205,7 @@ pub struct Node {
     /// Set any configuration key, as in --set storage.sync.mode=group
     #[arg(long = "set", value_name = "SECTION.KEY=VALUE")]
     pub set: Vec<String>,
-    /// Listen beyond loopback although there is no authentication and no TLS
+    /// Listen beyond loopback although TLS or roles are off
     #[arg(long)]
     pub insecure: bool,
     /// Start although the commit log is damaged before valid records, or the directory is older than what its peers know:

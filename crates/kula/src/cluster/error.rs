@@ -29,6 +29,12 @@ pub enum ClusterError {
     /// Nothing was changed.
     #[error("this cluster's addresses begin after {have}, not after {asked}")]
     OtherBase { have: String, asked: String },
+    /// Nothing was changed.
+    #[error("this cluster was made without --secure")]
+    NotSecure,
+    /// No node was started.
+    #[error(transparent)]
+    Certificate(#[from] kula_tls::CertificateError),
     /// The node runs on, and gets the member's place once that is planned.
     #[error("{node} runs with a new directory, and the other nodes wait for the data of the old one")]
     NewDirectory { node: String },
@@ -105,6 +111,8 @@ impl ClusterError {
             ClusterError::OtherDatacentres { .. } => codes::CLUSTER_BOUNDS,
             ClusterError::NotResized { .. } => codes::PLAN_CONFLICT,
             ClusterError::NewDirectory { .. } => codes::REFUSED_BY_CLUSTER,
+            ClusterError::NotSecure => codes::KEY_RESERVED,
+            ClusterError::Certificate(error) => StartError::from(error.clone()).page(),
             ClusterError::OtherBase { .. } => codes::CLUSTER_BASE,
             ClusterError::Size { .. } | ClusterError::Datacentres { .. } | ClusterError::Base { .. } => {
                 codes::CLUSTER_BOUNDS
@@ -144,6 +152,10 @@ impl ClusterError {
             ClusterError::NotResized { nodes, .. } => {
                 format!("kula plan show: what is under way; then kula cluster up {nodes}: goes on")
             }
+            ClusterError::NotSecure => {
+                "kula cluster down; set secure = true in its cluster.toml; kula cluster up: keeps the data".into()
+            }
+            ClusterError::Certificate(error) => error.next(),
             ClusterError::OtherBase { have, .. } => format!("leave --base out, or say --base {have}"),
             ClusterError::Datacentres { .. } => "kula cluster up 6 --dcs 2: three nodes in each of two".into(),
             ClusterError::Size { .. } | ClusterError::Base { .. } => {
@@ -174,6 +186,7 @@ impl ClusterError {
         match self {
             ClusterError::OtherDatacentres { .. }
             | ClusterError::OtherBase { .. }
+            | ClusterError::NotSecure
             | ClusterError::Size { .. }
             | ClusterError::Datacentres { .. }
             | ClusterError::Base { .. }
@@ -189,6 +202,7 @@ impl ClusterError {
             | ClusterError::NotOurs { .. }
             | ClusterError::Unreadable { .. }
             | ClusterError::File { .. }
+            | ClusterError::Certificate(_)
             | ClusterError::PortInUse { .. }
             | ClusterError::Spawn { .. }
             | ClusterError::NotRunning { .. }

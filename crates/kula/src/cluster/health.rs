@@ -4,7 +4,7 @@
 //! The answer is asked for because word of a node goes round before every link to it stands again: the first write after a
 //! start should find all replicas.
 
-use super::{limits::ANSWER_MAX, plan::Member};
+use super::{certificates, limits::ANSWER_MAX, plan::Member};
 use crate::client::{Client, Failure, Response};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -40,7 +40,7 @@ pub fn ask(members: &[(&Member, &Client)]) -> Vec<(String, NodeHealth)> {
 
 /// Asks `member` how it is.
 pub fn client(member: &Member) -> Client {
-    Client::impatient(&member.url(), ANSWER_MAX)
+    Client::impatient(&member.url(), ANSWER_MAX, certificates::operator(member))
 }
 
 /// Whether a node takes requests.

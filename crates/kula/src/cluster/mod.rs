@@ -4,6 +4,7 @@
 //! finds the cluster again and sees which nodes have died. A node itself needs no launcher and knows nothing of one.
 
 mod address;
+mod certificates;
 mod error;
 mod health;
 mod holder;
@@ -14,6 +15,7 @@ mod process;
 mod resize;
 mod settings;
 
+pub use certificates::{CERTS, operator};
 pub use error::ClusterError;
 pub use health::{client, state_of};
 pub use plan::{ClusterOptions, FILE, Member};
@@ -201,6 +203,7 @@ impl Cluster {
         if stores && !self.is_stored {
             store(&self.directory.join(plan::FILE), &self.plan.to_text()?)?;
         }
+        certificates::provide(members)?;
         let mut begun = Vec::with_capacity(found.len());
         for (member, process) in found {
             let log_from = log::length(&member.log());
@@ -342,6 +345,9 @@ impl Cluster {
     pub fn wipe(self) -> Result<bool, ClusterError> {
         for member in &self.members {
             remove(&member.directory)?;
+        }
+        if self.plan.secure {
+            remove(&self.directory.join(CERTS))?;
         }
         // `cluster.toml` goes last: as long as it exists, an interrupted command can be repeated.
         let file = self.directory.join(plan::FILE);

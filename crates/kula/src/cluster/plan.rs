@@ -2,11 +2,13 @@
 
 use super::{
     address,
+    certificates::CERTS,
     error::ClusterError,
     limits::{NODES_DEFAULT, NODES_MAX, RESERVE_BYTES},
 };
 use crate::cli::Launched;
 use kula_node::config::{Layers, load};
+use kula_tls::Authority;
 use serde::{Deserialize, Serialize};
 use std::{
     net::{Ipv4Addr, SocketAddr},
@@ -24,6 +26,7 @@ pub struct ClusterOptions {
     pub nodes: Option<u32>,
     pub base: Option<Ipv4Addr>,
     pub dcs: Option<u32>,
+    pub secure: bool,
     pub set: Vec<String>,
 }
 
@@ -37,6 +40,9 @@ pub struct Plan {
     /// Data centres that the nodes are dealt out to: dc1, dc2, ..
     #[serde(default = "one", skip_serializing_if = "is_one")]
     pub dcs: u32,
+    /// Whether the nodes have TLS and roles.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub secure: bool,
     /// `SECTION.KEY=VALUE` for every node.
     #[serde(default)]
     pub set: Vec<String>,
@@ -59,6 +65,8 @@ pub struct Member {
     pub peer: SocketAddr,
     /// The node's own directory: data, log, pid.
     pub directory: PathBuf,
+    /// In a secure cluster: the directory of the authority and of the operator's certificate.
+    pub certs: Option<PathBuf>,
 }
 
 impl Member {
@@ -75,7 +83,7 @@ impl Member {
     }
 
     pub fn url(&self) -> String {
-        format!("http://{}", self.http)
+        format!("{}://{}", if self.certs.is_some() { "https" } else { "http" }, self.http)
     }
 }
 
@@ -86,6 +94,7 @@ const RESERVED: &[(&str, &str)] = &[
     ("listen.address", "each node has an address of its own: --base"),
     ("join.seeds", "the cluster's nodes are the seeds"),
     ("join.expect", "it is the number of nodes"),
+    ("tls.certs", "each node has a certificate of its own: --secure"),
 ];
 
 impl Plan {
@@ -96,6 +105,7 @@ impl Plan {
                 base: options.base.unwrap_or(address::BASE),
                 nodes: options.nodes.unwrap_or(NODES_DEFAULT),
                 dcs: options.dcs.unwrap_or(1),
+                secure: options.secure,
                 set: options.set.clone(),
             },
             Some(stored) => {
@@ -105,6 +115,9 @@ impl Plan {
                 if let Some(asked) = options.base.filter(|&asked| asked != stored.base) {
                     let (have, asked) = (stored.base.to_string(), asked.to_string());
                     return Err(ClusterError::OtherBase { have, asked });
+                }
+                if options.secure && !stored.secure {
+                    return Err(ClusterError::NotSecure);
                 }
                 let set = if options.set.is_empty() { stored.set } else { options.set.clone() };
                 Plan { set, nodes: options.nodes.unwrap_or(stored.nodes), ..stored }
@@ -161,6 +174,7 @@ impl Plan {
             let name = format!("n{number}");
             Ok(Member {
                 directory: directory.join(&name),
+                certs: self.secure.then(|| directory.join(CERTS)),
                 name,
                 http: SocketAddr::from((address, http)),
                 peer: SocketAddr::from((address, peer)),
@@ -186,7 +200,9 @@ impl Plan {
         let number = members.iter().position(|one| one.name == member.name).unwrap_or(0);
         let dc = (self.dcs > 1).then(|| format!("node.dc=dc{}", number % self.dcs as usize + 1));
         let reserve = format!("storage.reserve={}", RESERVE_BYTES);
-        let given = self.set.iter().cloned();
+        let own = member.certs.iter().map(|certs| Authority::node_directory(certs, &member.name));
+        let secure = own.flat_map(|certs| [format!("tls.certs={}", certs.display()), "auth.roles=true".into()]);
+        let given = secure.chain(self.set.iter().cloned());
         let settings = ["log.format=json".into(), reserve, http, peer].into_iter().chain(dc).chain(given);
         for setting in settings {
             words.extend(["--set".into(), setting]);
@@ -220,6 +236,7 @@ mod tests {
             nodes,
             base: base.map(Ipv4Addr::from),
             dcs: None,
+            secure: false,
             set: set.iter().map(|text| text.to_string()).collect(),
         }
     }

@@ -120,6 +120,7 @@ pub fn spawn(member: &Member, words: &[String]) -> Result<Process, ClusterError>
     let program = std::env::current_exe().map_err(refused)?;
     let child = process::Command::new(program)
         .args(words)
+        .env_remove(crate::credentials::PASSWORD)
         .current_dir(&member.directory)
         .stdin(process::Stdio::null())
         .stdout(log.try_clone().map_err(refused)?)
@@ -230,6 +231,7 @@ mod tests {
             http: "127.0.0.1:7080".parse().unwrap(),
             peer: "127.0.0.1:7000".parse().unwrap(),
             directory: std::env::temp_dir().join(format!("kula-process-{own}")),
+            certs: None,
         };
         assert!(Process::of(own, &member).is_none(), "this test is no node");
         assert!(Process::of(0, &member).is_none());

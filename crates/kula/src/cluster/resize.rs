@@ -1,7 +1,7 @@
 //! Clusters of another size than before: new nodes join the ring, and the last ones leave it.
 
 use super::{
-    Cluster, ClusterError, Member,
+    Cluster, ClusterError, Member, certificates,
     health::NodeHealth,
     limits::{DOWN_MAX, LOOK_EVERY, STANDSTILL_MAX, TRANSFER_LOOK_EVERY, UP_MAX},
     process::Process,
@@ -136,7 +136,7 @@ struct RingClient(Client);
 
 impl RingClient {
     fn new(member: &Member) -> RingClient {
-        RingClient(Client::impatient(&member.url(), COMMIT_MAX))
+        RingClient(Client::impatient(&member.url(), COMMIT_MAX, certificates::operator(member)))
     }
 
     fn get(&self, path: &str) -> Result<Value, Failure> {

@@ -3,7 +3,7 @@
 use crate::{
     cli::{self, ClusterCommand, Global, Output},
     client::Failure,
-    cluster::{Cluster, ClusterOptions, Done, Listed, Member, Outdated, Up, log},
+    cluster::{CERTS, Cluster, ClusterOptions, Done, Listed, Member, Outdated, Up, log},
     exit::Verdict,
     next, print,
 };
@@ -14,13 +14,13 @@ use std::path::Path;
 pub fn run(cluster: &cli::Cluster, global: &Global) -> Result<Verdict, Failure> {
     let directory = &cluster.dir;
     match &cluster.what {
-        ClusterCommand::Up { nodes, base, dcs, set, accept_loss } => {
-            let options = ClusterOptions { nodes: *nodes, base: *base, dcs: *dcs, set: set.clone() };
+        ClusterCommand::Up { nodes, base, dcs, secure, set, accept_loss } => {
+            let options = ClusterOptions { nodes: *nodes, base: *base, dcs: *dcs, secure: *secure, set: set.clone() };
             let up = Cluster::make(directory, &options)?.accepting_loss(*accept_loss).up()?;
             said_up(&up, global, || {
                 outln!("{}, data and logs in {}", ready(&up), directory.display());
                 match kept_settings(&up.outdated) {
-                    None => outln!("next: kula {}status", at(&up)),
+                    None => outln!("next: kula {}status", at(&up, directory)),
                     Some(note) => {
                         let [down, up] = ["down", "up"].map(|what| on_cluster(directory, what));
                         outln!("{note}\nnext: {down}; {up}: applies the new settings");
@@ -156,12 +156,14 @@ fn on_cluster(directory: &Path, what: &str) -> String {
     }
 }
 
-/// The option `--at` that later commands need to find the cluster; empty if a node listens at the default.
-fn at(up: &Up) -> String {
-    let is_default = |(member, _): &(Member, Done)| member.url() == cli::AT;
-    match up.nodes.first() {
-        Some((member, _)) if !up.nodes.iter().any(is_default) => format!("--at {} ", member.url()),
-        _ => String::new(),
+/// The options that later commands need to reach the cluster; empty if a node without TLS listens at the default.
+fn at(up: &Up, directory: &Path) -> String {
+    let Some((first, _)) = up.nodes.first() else { return String::new() };
+    let is_default = |(member, _): &(Member, Done)| [cli::AT, cli::AT_WITH_TLS].contains(&member.url().as_str());
+    let at = if up.nodes.iter().any(is_default) { String::new() } else { format!("--at {} ", first.url()) };
+    match first.certs {
+        Some(_) => format!("{at}--certs {} ", next::word(&directory.join(CERTS).to_string_lossy())),
+        None => at,
     }
 }
 
@@ -204,6 +206,7 @@ mod tests {
                 http: ([127, 0, 0, number], 7080).into(),
                 peer: ([127, 0, 0, number], 7000).into(),
                 directory: "/c".into(),
+                certs: None,
             },
             state,
             pid,

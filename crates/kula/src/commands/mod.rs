@@ -3,6 +3,7 @@
 mod admin;
 mod autoscale;
 mod bench;
+mod cert;
 mod cluster;
 mod config;
 pub mod cql;
@@ -30,7 +31,8 @@ use crate::{
 pub fn run(arguments: &Arguments) -> Result<Verdict, Failure> {
     let global = &arguments.global;
     match &arguments.command {
-        Command::Node(node) => node::run(node),
+        Command::Node(node) => node::run(node, global),
+        Command::Cert(cert) => cert::run(cert, global),
         Command::Cluster(cluster) => cluster::run(cluster, global),
         Command::Get(get) => kv::get(get, global),
         Command::Put(put) => kv::put(put, global),

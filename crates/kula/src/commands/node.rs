@@ -1,7 +1,7 @@
 //! `kula node`: the layers of configuration, then the node itself.
 
 use crate::{
-    cli::{self, Launched},
+    cli::{self, Global, Launched},
     client::Failure,
     exit::Verdict,
 };
@@ -9,7 +9,7 @@ use kula_node::{StartError, StartOptions, config::Layers};
 use rustix::process::{Signal, set_parent_process_death_signal};
 use std::path::Path;
 
-pub fn run(node: &cli::Node) -> Result<Verdict, Failure> {
+pub fn run(node: &cli::Node, global: &Global) -> Result<Verdict, Failure> {
     match node.launched {
         // Refused only to a process that leads a group already, which then is its own.
         Some(Launched::Background) => drop(rustix::process::setsid()),
@@ -17,7 +17,8 @@ pub fn run(node: &cli::Node) -> Result<Verdict, Failure> {
         None => {}
     }
     let options = StartOptions { insecure: node.insecure, accept_loss: node.accept_loss, ..StartOptions::default() };
-    let ended = layers(node.config.as_deref(), flags(node)?).and_then(|layers| kula_node::run(&layers, &options));
+    let ended =
+        layers(node.config.as_deref(), flags(node, global)?).and_then(|layers| kula_node::run(&layers, &options));
     Ok(match ended {
         Ok(()) => Verdict::Ok,
         Err(error) => refused(&error),
@@ -51,16 +52,9 @@ pub fn layers(file: Option<&Path>, flags: Vec<(String, String)>) -> Result<Layer
     Ok(Layers { file, environment, flags })
 }
 
-fn flags(node: &cli::Node) -> Result<Vec<(String, String)>, Failure> {
+fn flags(node: &cli::Node, global: &Global) -> Result<Vec<(String, String)>, Failure> {
     let weight = node.weight.map(|weight| weight.to_string());
-    let data = match &node.data {
-        None => None,
-        // A path that is no UTF-8 cannot be written in the configuration without a change.
-        Some(path) => match path.to_str() {
-            Some(text) => Some(text.to_string()),
-            None => return Err(Failure::Usage(format!("--data takes a path in UTF-8, not {path:?}"))),
-        },
-    };
+    let (data, certs) = (text_of("--data", node.data.as_deref())?, text_of("--certs", global.certs.as_deref())?);
     let expect = node.expect.map(|expect| expect.to_string());
     let seeds = (!node.seeds.is_empty()).then(|| node.seeds.join(","));
     let named = [
@@ -72,6 +66,7 @@ fn flags(node: &cli::Node) -> Result<Vec<(String, String)>, Failure> {
         ("listen.address", &node.address),
         ("join.seeds", &seeds),
         ("join.expect", &expect),
+        ("tls.certs", &certs),
     ];
     let mut flags: Vec<_> =
         named.into_iter().filter_map(|(key, value)| Some((key.to_string(), value.clone()?))).collect();
@@ -80,4 +75,10 @@ fn flags(node: &cli::Node) -> Result<Vec<(String, String)>, Failure> {
         flags.push(split.ok_or_else(|| Failure::Usage(format!("--set takes SECTION.KEY=VALUE, not {pair:?}")))?);
     }
     Ok(flags)
+}
+
+/// A path as the value of a key. A path that is no UTF-8 cannot be written in the configuration without a change.
+fn text_of(option: &str, path: Option<&Path>) -> Result<Option<String>, Failure> {
+    let refused = |path: &Path| Failure::Usage(format!("{option} takes a path in UTF-8, not {path:?}"));
+    path.map(|path| path.to_str().map(str::to_owned).ok_or_else(|| refused(path))).transpose()
 }

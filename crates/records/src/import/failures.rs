@@ -17,7 +17,7 @@ struct NamedAddress {
 impl Failures {
     pub fn new(nodes: &[Node]) -> Self {
         let named = |node: &Node| NamedAddress {
-            address: node.url.trim_start_matches("http://").to_string(),
+            address: crate::nodes::authority(&node.url).to_string(),
             name: node.name.clone(),
         };
         Failures { retries: Retries::default(), nodes: nodes.iter().map(named).collect() }

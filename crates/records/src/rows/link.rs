@@ -1,6 +1,7 @@
 //! A CQL connection to one of several nodes, which moves to the next node when its own fails.
 
 use crate::{Node, RequestError};
+use kula_client::Credentials;
 use kula_cql::{
     client::{Blocking, ClientError, Config},
     protocol::{Consistency as Level, ErrorKind},
@@ -16,6 +17,7 @@ pub struct Link<'a> {
     nodes: &'a [Node],
     port: u16,
     timeout: Duration,
+    credentials: Credentials,
     /// Index of the node that is asked, modulo their number.
     home: usize,
     connection: Option<Blocking>,
@@ -23,14 +25,17 @@ pub struct Link<'a> {
 
 impl<'a> Link<'a> {
     /// Connects with the first request. `nodes` is not empty.
-    pub fn new(nodes: &'a [Node], home: usize, port: u16, timeout: Duration) -> Self {
-        Link { nodes, port, timeout, home, connection: None }
+    pub fn new(nodes: &'a [Node], home: usize, port: u16, timeout: Duration, credentials: Credentials) -> Self {
+        Link { nodes, port, timeout, credentials, home, connection: None }
     }
 
     /// Makes requests at the present node. After a failure the next call asks the next node.
     pub fn ask<T>(&mut self, requests: impl FnOnce(&Blocking) -> Result<T, ClientError>) -> Result<T, RequestError> {
         let config = Config { timeout: self.timeout, ..Config::default() };
-        let connection = self.connection.take().map_or_else(|| Blocking::connect(&self.address(), config), Ok);
+        let connection = self
+            .connection
+            .take()
+            .map_or_else(|| Blocking::connect_with(&self.address(), config, &self.credentials), Ok);
         let answer = connection.and_then(|connection| requests(self.connection.insert(connection)));
         answer.map_err(|error| {
             let error = self.error(error);

@@ -69,7 +69,7 @@ impl<'a> RowWriter<'a> {
 
     /// The connection of the lane with this number. Lanes are spread over the nodes.
     pub fn link(&self, lane: usize) -> Link<'a> {
-        Link::new(&self.nodes.all, lane, self.port, self.nodes.cql_timeout())
+        Link::new(&self.nodes.all, lane, self.port, self.nodes.cql_timeout(), self.nodes.credentials())
     }
 
     /// Sends all records at once, and returns the outcome of each.

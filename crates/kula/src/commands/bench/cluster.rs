@@ -11,13 +11,13 @@ use super::{
 use crate::{
     cli::{BenchCluster, Global, Launched},
     client::Client,
-    cluster::{Cluster, ClusterError, ClusterOptions, Member, Up, client, state_of},
+    cluster::{Cluster, ClusterError, ClusterOptions, Member, Up, client, operator, state_of},
     print,
 };
 use anyhow::{Context, ensure};
 use kula_clock::stopwatch::now;
 use kula_types::span::micros;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::{net::Ipv4Addr, path::PathBuf, time::Duration};
 
 /// After a start, before the memory is read: what start-up needed has been given back.
@@ -26,16 +26,36 @@ const SETTLE: Duration = Duration::from_secs(2);
 const SEEN_DOWN_MAX: Duration = Duration::from_secs(120);
 /// Between two looks at what a node sees.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
+/// The phases of a run, in their order.
+const MIXES: [Mix; 3] = [Mix::Put, Mix::Get, Mix::Mixed];
 
 pub fn run(wanted: &BenchCluster, global: &Global) -> anyhow::Result<()> {
-    let (own, up) = OwnCluster::start(wanted.nodes, &wanted.set)?;
+    let mut figures = measure(wanted, false, global)?;
+    if wanted.secure {
+        outln!("");
+        figures["secure"] = measure(wanted, true, global)?;
+        let mut ratios = Vec::new();
+        for (place, mix) in MIXES.into_iter().enumerate() {
+            let rate = |figures: &Value| figures["phases"][place]["per_second"].as_f64().unwrap_or_default();
+            let ratio = rate(&figures["secure"]) / rate(&figures);
+            figures["secure_to_plain"][mix.name()] = json!(ratio);
+            ratios.push(format!("{} {ratio:.2}", mix.name()));
+        }
+        outln!("\nrequests a second with TLS and roles, relative to plain: {}", ratios.join(", "));
+    }
+    write(&figures, wanted.json.as_deref())
+}
+
+/// Starts a cluster, measures it, and prints and returns the figures. In a secure one the client is the operator.
+fn measure(wanted: &BenchCluster, secure: bool, global: &Global) -> anyhow::Result<Value> {
+    let (own, up) = OwnCluster::start_with(wanted.nodes, &wanted.set, secure)?;
     let ready = up.took;
     std::thread::sleep(SETTLE);
     let pids = own.pids();
     let idle = pids.iter().map(|&pid| Ok(usage(pid)?.resident_bytes)).collect::<anyhow::Result<Vec<u64>>>()?;
     let members = own.members();
     let nodes: Vec<String> = members.iter().map(Member::url).collect();
-    make_table(&nodes[0], &wanted.table, global)?;
+    make_table(&nodes[0], &wanted.table, &Global { certs: members[0].certs.clone(), user: None, ..global.clone() })?;
     let load = Load::new(&Shape {
         nodes,
         table: wanted.table.clone(),
@@ -44,14 +64,16 @@ pub fn run(wanted: &BenchCluster, global: &Global) -> anyhow::Result<()> {
         keys: wanted.keys,
         value_bytes: wanted.value_bytes,
         rate: None,
-    })?;
+    })?
+    .with_credentials(operator(&members[0]));
     let phases = phases(&load, wanted.span, &pids)?;
     let resident = pids.iter().map(|&pid| Ok(usage(pid)?.resident_bytes)).collect::<anyhow::Result<Vec<u64>>>()?;
     let seen_down = if members.len() > 1 { Some(own.kill_the_last()?) } else { None };
 
     let title = format!(
-        "{}, {} connections, {} B values, {} keys in {}, {}, closed loop",
+        "{}{}, {} connections, {} B values, {} keys in {}, {}, closed loop",
         nodes_word(wanted.nodes),
+        if secure { " with TLS and roles" } else { "" },
         wanted.connections,
         wanted.value_bytes,
         wanted.keys,
@@ -69,24 +91,26 @@ pub fn run(wanted: &BenchCluster, global: &Global) -> anyhow::Result<()> {
             print::micros(micros(seen.down))
         );
     }
-    let figures = json!({
+    Ok(json!({
         "title": title, "nodes": wanted.nodes, "ready_us": micros(ready),
         "idle_resident_bytes": idle, "resident_bytes": resident,
         "phases": phases.iter().map(Phase::json).collect::<Vec<_>>(),
         "killed_not_up_us": seen_down.map(|seen| micros(seen.first_not_up)),
         "killed_down_us": seen_down.map(|seen| micros(seen.down)),
-    });
-    write(&figures, wanted.json.as_deref())
+    }))
 }
 
 fn phases(load: &Load, span: Duration, pids: &[u32]) -> anyhow::Result<Vec<Phase>> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
-        let put = load.phase(Mix::Put, span, pids).await?;
-        load.fill().await?;
-        let get = load.phase(Mix::Get, span, pids).await?;
-        let mixed = load.phase(Mix::Mixed, span, pids).await?;
-        Ok(vec![put, get, mixed])
+        let mut phases = Vec::new();
+        for mix in MIXES {
+            if mix == Mix::Get {
+                load.fill().await?;
+            }
+            phases.push(load.phase(mix, span, pids).await?);
+        }
+        Ok(phases)
     })
 }
 
@@ -111,12 +135,16 @@ pub struct OwnCluster {
 impl OwnCluster {
     /// `set`: configuration of every node.
     pub fn start(nodes: u32, set: &[String]) -> anyhow::Result<(Self, Up)> {
+        OwnCluster::start_with(nodes, set, false)
+    }
+
+    fn start_with(nodes: u32, set: &[String], secure: bool) -> anyhow::Result<(Self, Up)> {
         let first = u8::try_from(std::process::id() % 250).unwrap_or(0);
         let mut refused = None;
         // Other clusters of a bench, or anything else, may stand on some of these addresses.
         for step in 0..8u8 {
             let base = Ipv4Addr::new(127, 9, first.wrapping_add(step.wrapping_mul(31)), 0);
-            let own = OwnCluster::at(directory(), base, nodes, set)?;
+            let own = OwnCluster::at(directory(), base, nodes, set, secure)?;
             match own.cluster()?.up() {
                 Ok(up) => return Ok((own, up)),
                 Err(error @ ClusterError::PortInUse { .. }) => refused = Some(error),
@@ -126,10 +154,16 @@ impl OwnCluster {
         Err(refused.map_or_else(|| anyhow::anyhow!("no address is free"), anyhow::Error::from))
     }
 
-    fn at(directory: PathBuf, base: Ipv4Addr, nodes: u32, further: &[String]) -> Result<Self, ClusterError> {
+    fn at(
+        directory: PathBuf,
+        base: Ipv4Addr,
+        nodes: u32,
+        further: &[String],
+        secure: bool,
+    ) -> Result<Self, ClusterError> {
         let mut set = vec!["log.level=warning".to_string(), "log.mailbox_every=0s".to_string()];
         set.extend(further.iter().cloned());
-        let options = ClusterOptions { nodes: Some(nodes), base: Some(base), dcs: None, set };
+        let options = ClusterOptions { nodes: Some(nodes), base: Some(base), dcs: None, secure, set };
         let cluster = Cluster::make(&directory, &options)?.launched(Launched::WithParent);
         Ok(OwnCluster { cluster: Some(cluster), directory })
     }

@@ -19,6 +19,7 @@ pub fn run(wanted: &BenchHttp, global: &Global) -> anyhow::Result<()> {
     let own = if wanted.nodes.is_empty() { Some(OwnNode::start(directory())?) } else { None };
     let nodes = own.as_ref().map_or_else(|| wanted.nodes.clone(), |own| vec![own.at.clone()]);
     make_table(&nodes[0], &wanted.table, global)?;
+    let credentials = Global { at: nodes[0].clone(), ..global.clone() }.credentials()?;
     let load = Load::new(&Shape {
         nodes,
         table: wanted.table.clone(),
@@ -27,7 +28,8 @@ pub fn run(wanted: &BenchHttp, global: &Global) -> anyhow::Result<()> {
         keys: wanted.keys,
         value_bytes: wanted.value_bytes,
         rate: wanted.rate,
-    })?;
+    })?
+    .with_credentials(credentials);
     let pids: Vec<u32> = own.iter().map(OwnNode::pid).collect();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let mut phases = Vec::new();

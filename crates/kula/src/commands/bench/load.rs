@@ -15,16 +15,15 @@ use crate::{
 use anyhow::{Context, bail, ensure};
 use hdrhistogram::Histogram;
 use kula_clock::stopwatch::now;
+use kula_net::{Net, OsNet, Socket};
+use kula_tls::Credentials;
 use kula_types::span::micros;
 use std::{
     cell::{Cell, RefCell},
     collections::BTreeMap,
     time::{Duration, Instant},
 };
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpStream,
-};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 /// Before a phase is measured: caches, branch predictors, recycled log segments.
 pub const WARM_UP: Duration = Duration::from_secs(2);
@@ -73,6 +72,9 @@ pub struct Shape {
 /// A driver of load, and its requests ready but for the key.
 pub struct Load {
     hosts: Vec<String>,
+    credentials: Credentials,
+    /// The header of the login, with the line break before it; empty without one.
+    authorization: String,
     put: Request,
     get: Request,
     keys: u64,
@@ -140,9 +142,13 @@ impl Load {
             after_host.extend_from_slice(body);
             Request { before_key: format!("{method} /kv/{keyspace}/{table}/key-"), after_host }
         };
-        let host = |node: &String| node.trim_start_matches("http://").trim_end_matches('/').to_string();
+        let host = |node: &String| {
+            node.trim_start_matches("http://").trim_start_matches("https://").trim_end_matches('/').to_string()
+        };
         Ok(Load {
             hosts: shape.nodes.iter().map(host).collect(),
+            credentials: Credentials::default(),
+            authorization: String::new(),
             put: request("PUT", &value(shape.value_bytes)),
             get: request("GET", b""),
             keys: shape.keys,
@@ -156,6 +162,13 @@ impl Load {
                 parts: RefCell::new(Vec::new()),
             },
         })
+    }
+
+    /// The same load over TLS and with a login, as far as `credentials` have them.
+    pub fn with_credentials(self, credentials: Credentials) -> Self {
+        let authorization =
+            credentials.login.iter().map(|login| format!("\r\nAuthorization: {}", login.basic())).collect();
+        Load { credentials, authorization, ..self }
     }
 
     /// Writes every key once, so that gets find something.
@@ -230,11 +243,11 @@ impl Load {
 
     async fn connection(&self, place: usize, mix: Mix, every: Option<Duration>) -> anyhow::Result<()> {
         let host = &self.hosts[place % self.hosts.len()];
-        let mut stream = Some(connect(host).await.with_context(|| format!("{host} does not take connections"))?);
+        let mut stream = Some(self.connect(host).await.with_context(|| format!("{host} does not take connections"))?);
         let (mut request, mut answer) = (Vec::new(), Vec::with_capacity(16 << 10));
         while let Some((number, due)) = self.take(every).await {
             self.write_request(&mut request, number, mix, host);
-            let asked = tokio::time::timeout(ANSWER_MAX, ask(&mut stream, host, &request, &mut answer));
+            let asked = tokio::time::timeout(ANSWER_MAX, self.ask(&mut stream, host, &request, &mut answer));
             match asked.await.unwrap_or_else(|_| bail!("no answer in time")) {
                 Ok(status) if (200..300).contains(&status) => self.came(due, Ok(due.elapsed())),
                 Ok(status) => self.came(due, Err(refusal(status, &answer))),
@@ -278,6 +291,7 @@ impl Load {
         request.clear();
         request.extend_from_slice(form.before_key.as_bytes());
         request.extend_from_slice(format!("{:010} HTTP/1.1\r\nHost: {host}", key % self.keys).as_bytes());
+        request.extend_from_slice(self.authorization.as_bytes());
         request.extend_from_slice(&form.after_host);
     }
 
@@ -294,26 +308,31 @@ impl Load {
             Err(kind) => *part.errors.entry(kind).or_insert(0) += 1,
         }
     }
-}
 
-async fn connect(host: &str) -> anyhow::Result<TcpStream> {
-    let stream = TcpStream::connect(host).await?;
-    stream.set_nodelay(true)?;
-    Ok(stream)
-}
+    async fn connect(&self, host: &str) -> anyhow::Result<Socket> {
+        Ok(self.credentials.secure(host, OsNet.connect(host).await?).await?)
+    }
 
-/// One request and its answer's status. After an error the connection is of no more use.
-async fn ask(stream: &mut Option<TcpStream>, host: &str, request: &[u8], answer: &mut Vec<u8>) -> anyhow::Result<u16> {
-    let stream = match stream {
-        Some(stream) => stream,
-        none => none.insert(connect(host).await?),
-    };
-    stream.write_all(request).await?;
-    read_answer(stream, answer).await
+    /// One request and its answer's status. After an error the connection is of no more use.
+    async fn ask(
+        &self,
+        stream: &mut Option<Socket>,
+        host: &str,
+        request: &[u8],
+        answer: &mut Vec<u8>,
+    ) -> anyhow::Result<u16> {
+        let stream = match stream {
+            Some(stream) => stream,
+            none => none.insert(self.connect(host).await?),
+        };
+        stream.write_all(request).await?;
+        stream.flush().await?;
+        read_answer(stream, answer).await
+    }
 }
 
 /// Reads one answer whole and returns its status.
-async fn read_answer(stream: &mut TcpStream, buffer: &mut Vec<u8>) -> anyhow::Result<u16> {
+async fn read_answer(stream: &mut Socket, buffer: &mut Vec<u8>) -> anyhow::Result<u16> {
     buffer.clear();
     loop {
         if let Some(head) = buffer.windows(4).position(|window| window == b"\r\n\r\n") {

@@ -67,7 +67,15 @@ impl OwnNode {
     }
 
     pub fn client(&self, timeout: Duration) -> anyhow::Result<Client> {
-        let global = Global { at: self.at.clone(), output: Output::Json, color: Colour::Never, timeout, yes: true };
+        let global = Global {
+            at: self.at.clone(),
+            certs: None,
+            user: None,
+            output: Output::Json,
+            color: Colour::Never,
+            timeout,
+            yes: true,
+        };
         Ok(Client::new(&global)?)
     }
 }

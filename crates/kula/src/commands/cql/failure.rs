@@ -38,6 +38,14 @@ impl CqlFailure {
             next,
         };
         match error {
+            // Only a failed handshake has a code.
+            ClientError::Unreachable { why, .. } if without_code(why).1.is_some() => {
+                let next =
+                    "--certs names the cluster's present files if the node has TLS, and is left out if it has none";
+                let whole = error.to_string();
+                let (text, code) = without_code(&whole);
+                CqlFailure { message: escaped(text), ..failure(code, Verdict::Error, Some(next)) }
+            }
             ClientError::Unreachable { .. } | ClientError::Closed => {
                 let next = "kula cluster up: starts nodes on this machine; or name another node, as in 10.0.0.1:9042";
                 failure(Some(&codes::NO_ANSWER), Verdict::Unavailable, Some(next))

@@ -17,6 +17,7 @@ use kula_cql::{
     client::{Answer, Blocking, ClientError, Config, Options, limits::PAGE_ROWS},
     protocol::{QueryResult, Rows},
 };
+use kula_tls::Credentials;
 use kula_values::{Quoted, ValueError};
 use std::time::Duration;
 
@@ -36,6 +37,7 @@ pub enum Flow {
 pub struct Session<'a> {
     address: &'a str,
     global: &'a Global,
+    credentials: Credentials,
     /// The name of the file that the statements come from.
     source: Option<&'a str>,
     cql: Blocking,
@@ -46,8 +48,9 @@ pub struct Session<'a> {
 
 impl<'a> Session<'a> {
     pub fn open(address: &'a str, global: &'a Global, source: Option<&'a str>) -> Result<Self, Failure> {
-        let cql = connect(address, global).map_err(|error| CqlFailure::new(&error))?;
-        Ok(Session { address, global, source, cql, settings: Settings::default(), keyspace: None })
+        let credentials = global.credentials()?;
+        let cql = connect(address, global, &credentials).map_err(|error| CqlFailure::new(&error))?;
+        Ok(Session { address, global, credentials, source, cql, settings: Settings::default(), keyspace: None })
     }
 
     /// Begins the conversation with a person.
@@ -86,7 +89,7 @@ impl<'a> Session<'a> {
             client.is_closed()
         });
         if is_closed {
-            let cql = connect(self.address, self.global)?;
+            let cql = connect(self.address, self.global, &self.credentials)?;
             let keyspace = self.keyspace.take();
             self.cql = cql;
             errln!("note: connected to {} again", self.address);
@@ -190,6 +193,6 @@ impl<'a> Session<'a> {
     }
 }
 
-fn connect(address: &str, global: &Global) -> Result<Blocking, ClientError> {
-    Blocking::connect(address, Config { timeout: global.timeout + GRACE, ..Config::default() })
+fn connect(address: &str, global: &Global, credentials: &Credentials) -> Result<Blocking, ClientError> {
+    Blocking::connect_with(address, Config { timeout: global.timeout + GRACE, ..Config::default() }, credentials)
 }

@@ -1,13 +1,13 @@
 //! `kula export`.
 
 use super::{
-    format_of, is_standard, level, nodes,
+    format_of, is_standard, level,
     progress::{ProgressLine, many},
     table_name,
 };
 use crate::{
     cli::{self, Global},
-    client::{Client, Failure},
+    client::{Client, Failure, HttpClients},
     exit::Verdict,
     print,
     streams::{self, Stdout},
@@ -22,7 +22,9 @@ pub fn run(wanted: &cli::Export, global: &Global) -> Result<Verdict, Failure> {
     let format = format_of(&wanted.file, wanted.format, Some(Format::Jsonl))?;
     let consistency = level(&wanted.consistency)?;
     let table = table_name(&wanted.table)?;
-    let nodes = nodes(&Client::new(global)?, global)?;
+    let client = Client::new(global)?;
+    let http = HttpClients(client.credentials.clone());
+    let nodes = kula_records::Nodes::find(&http, &client.at, global.timeout)?;
     let table = Table::find(&nodes, table)?;
     let mut output = if is_standard(&wanted.file) {
         Output::stream(Box::new(Stdout), "standard output")

@@ -3,14 +3,14 @@
 use super::{
     format_of,
     interrupt::Interrupt,
-    is_standard, level, nodes,
+    is_standard, level,
     progress::ProgressLine,
     summary::{self, Summary},
     table,
 };
 use crate::{
     cli::{Global, Import, Output},
-    client::{Client, Failure},
+    client::{Client, Failure, HttpClients},
     exit::Verdict,
 };
 use kula_records::{Importing, Source, judge};
@@ -20,7 +20,8 @@ pub fn run(wanted: &Import, global: &Global) -> Result<Verdict, Failure> {
     let consistency = level(&wanted.consistency)?;
     let mut source = if is_standard(&wanted.file) { Source::standard_input() } else { Source::file(&wanted.file)? };
     let client = Client::new(global)?;
-    let nodes = nodes(&client, global)?;
+    let http = HttpClients(client.credentials.clone());
+    let nodes = kula_records::Nodes::find(&http, &client.at, global.timeout)?;
     if nodes.by_seed_only && global.output == Output::Human {
         errln!("note: no member answers at its own address; everything goes through {}", client.at);
     }

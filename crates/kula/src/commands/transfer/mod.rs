@@ -13,11 +13,8 @@ pub use export::run as export;
 pub use import::run as import;
 pub use progress::{grouped, many};
 
-use crate::{
-    cli::{FormatName, Global},
-    client::{Client, Failure, HttpClients},
-};
-use kula_records::{Format, Nodes, TableName};
+use crate::{cli::FormatName, client::Failure};
+use kula_records::{Format, TableName};
 use kula_types::Consistency;
 use std::path::Path;
 
@@ -43,9 +40,4 @@ fn table_name(text: &str) -> Result<TableName, Failure> {
     let (keyspace, table) = super::admin::split(text)?;
     let name = |text: &str| text.parse().map_err(|error: kula_types::NameError| Failure::Usage(error.to_string()));
     Ok(TableName { keyspace: name(keyspace)?, table: name(table)? })
-}
-
-/// The nodes of the cluster that `client` belongs to.
-fn nodes(client: &Client, global: &Global) -> Result<Nodes<'static>, Failure> {
-    Ok(Nodes::find(&HttpClients, &client.at, global.timeout)?)
 }
