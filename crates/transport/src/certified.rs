@@ -17,13 +17,22 @@ use kula_wire::{
 
 /// Compares an introduction with the name in its sender's certificate.
 pub(crate) fn check_name(admission: &Admission, certified: &str, they: &Introduction) -> Result<(), Disconnect> {
+    same_name(certified, &they.name).and_then(|()| check_member(admission, certified, they.node))
+}
+
+/// Refuses a member's id with another certificate than that member's. An open connection is checked again and again,
+/// because its id may have become a member's since the handshake.
+pub(crate) fn check_member(admission: &Admission, certified: &str, peer: NodeId) -> Result<(), Disconnect> {
     // Before the first ring, `members` are only the nodes that gossip has heard of.
-    let member = admission.cluster.and(admission.members.get(&they.node));
-    let claims = [Some(&they.name), member.map(|member| &member.name)];
-    match claims.into_iter().flatten().find(|claimed| *claimed != certified) {
-        Some(claimed) => Err(Disconnect::Impostor { certified: certified.into(), claimed: claimed.clone() }),
-        None => Ok(()),
+    let member = admission.cluster.and(admission.members.get(&peer));
+    member.map_or(Ok(()), |member| same_name(certified, &member.name))
+}
+
+fn same_name(certified: &str, claimed: &str) -> Result<(), Disconnect> {
+    if certified == claimed {
+        return Ok(());
     }
+    Err(Disconnect::Impostor { certified: certified.into(), claimed: claimed.into() })
 }
 
 /// Whether a message from `peer` is passed to its crate. A non-member may gossip, and ask for the ring, whose owner tells it

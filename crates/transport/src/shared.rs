@@ -133,8 +133,16 @@ impl Shared {
         }
     }
 
-    pub fn may_receive(&self, peer: NodeId, verb: u16) -> bool {
-        self.tls.is_none() || certified::may_receive(&self.admission.peek(), peer, verb)
+    /// Under TLS, checks that a connected peer has not taken the id of a node that has become a member since.
+    pub fn check_member(&self, name: &PeerName, peer: NodeId) -> Result<(), Disconnect> {
+        name.get().map_or(Ok(()), |name| certified::check_member(&self.admission.peek(), name, peer))
+    }
+
+    /// Whether a peer's message is passed to its crate. An error ends the session.
+    pub fn may_receive(&self, name: &PeerName, peer: NodeId, verb: u16) -> Result<bool, Disconnect> {
+        // In this order, an id that becomes a member's in between is refused by one of the two.
+        let may = self.tls.is_none() || certified::may_receive(&self.admission.peek(), peer, verb);
+        self.check_member(name, peer).map(|()| may)
     }
 
     pub fn may_send(&self, peer: NodeId, verb: u16) -> bool {

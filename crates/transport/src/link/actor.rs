@@ -118,6 +118,11 @@ impl LinkActor {
         }
         // The tick may have begun to connect. That future must be polled once, or it never wakes this task.
         self.poll_connect(cx);
+        if let Some(registration) = &self.registration
+            && let Err(why) = self.shared.check_member(&self.certified, registration.node)
+        {
+            self.step(Event::Broken(why));
+        }
         self.read(cx);
         self.write(cx);
         let (has_output, written) =

@@ -164,7 +164,7 @@ impl SessionActor {
                 FrameAction::Done => {}
                 FrameAction::Hello { request, body } => self.judge(request, &body)?,
                 FrameAction::Pinged { body } => self.pinged(&body)?,
-                FrameAction::Inbound { service, frame } => self.gather(service, frame, ctx),
+                FrameAction::Inbound { service, frame } => self.gather(service, frame, ctx)?,
             }
         }
         Ok(())
@@ -231,15 +231,15 @@ impl SessionActor {
         }
     }
 
-    fn gather(&mut self, service: Service, frame: Frame, ctx: &mut KulaContext<Self>) {
-        let Some(from) = self.peer() else { return };
-        if !self.shared.may_receive(from, frame.verb) {
+    fn gather(&mut self, service: Service, frame: Frame, ctx: &mut KulaContext<Self>) -> Result<(), Disconnect> {
+        let Some(from) = self.peer() else { return Ok(()) };
+        if !self.shared.may_receive(&self.certified, from, frame.verb)? {
             let help = "Messages that were refused because their sender is not a member";
             self.shared.registry.counter("kula_transport_from_non_members", help, &[]).inc();
             if frame.kind == Kind::Request {
                 self.machine.respond(frame.request, Err(Fault::NotAMember));
             }
-            return;
+            return Ok(());
         }
         let (request, handle) = (frame.request, ctx.actor_ref().clone());
         let inbound = Inbound::of_frame(from, frame, self.shared.clock.mono(), move |answer| {
@@ -251,6 +251,7 @@ impl SessionActor {
             Some((_, frames)) => frames.push((request, inbound)),
             None => self.batches.push((service, vec![(request, inbound)])),
         }
+        Ok(())
     }
 
     fn peer(&self) -> Option<NodeId> {
