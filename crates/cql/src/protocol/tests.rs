@@ -154,6 +154,7 @@ fn requests(version: Version) -> impl Strategy<Value = Request> {
     let kinds = prop::sample::subsequence(vec![EventKind::Topology, EventKind::Status, EventKind::Schema], 0..=3);
     prop_oneof![
         1 => Just(Request::Options),
+        1 => prop::option::of(vec(any::<u8>(), 0..9)).prop_map(|token| Request::AuthResponse(token.map(Bytes::from))),
         1 => options.prop_map(|options| {
             Request::Startup(options.into_iter().map(|(key, value)| (key.into(), value.into())).collect())
         }),
@@ -289,6 +290,8 @@ fn responses(version: Version) -> impl Strategy<Value = Response> {
     let error = (prop::sample::select(errors(version)), "\\PC{0,30}");
     let message = prop_oneof![
         1 => Just(Message::Ready),
+        1 => "[a-z.]{0,9}".prop_map(Message::Authenticate),
+        1 => Just(Message::AuthSuccess),
         1 => vec(("[A-Z]{1,9}", vec("[a-z]{1,9}", 0..3)), 0..3).prop_map(Message::Supported),
         1 => events().prop_map(Message::Event),
         2 => error.prop_map(|(kind, text)| Message::Error(super::ErrorMessage { kind, text })),
