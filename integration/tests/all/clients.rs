@@ -99,7 +99,7 @@ fn checkout() -> PathBuf {
 }
 
 /// Python with the client at hand; `None` where there is no Python and the test may be skipped.
-fn python() -> Option<Command> {
+pub fn python() -> Option<Command> {
     let mut python = Command::new("python3");
     if python.arg("--version").output().is_err() {
         harness::skip("python3 is missing, so the Python client is not tested");

@@ -40,4 +40,6 @@ mod overload;
 mod start;
 mod start_and_stop;
 mod storage_tasks;
+mod tls;
+mod tls_tutorial;
 mod wan;
