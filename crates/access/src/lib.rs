@@ -1,1 +1,35 @@
-//! Roles, passwords and permissions.
+//! Roles, passwords and permissions (`docs/roles.md`).
+//!
+//! `Roles` is a joinable value that every node stores, so a login asks no other node. `Rights` is its index, in which
+//! front ends look up whether a role may do something. Every doubt ends in a refusal: a node that cannot know whether
+//! a permission was revoked serves only the built-in `operator`.
+
+mod actor;
+mod change;
+mod error;
+mod flood;
+pub mod form;
+mod handle;
+pub mod limits;
+mod machine;
+mod name;
+mod password;
+mod permission;
+mod rights;
+mod roles;
+#[cfg(test)]
+mod tests;
+mod throttle;
+mod views;
+
+pub use actor::{AccessConfig, Spawn, spawn};
+pub use change::{Change, ChangeContext, Privilege, RoleOptions};
+pub use error::AccessError;
+pub use handle::{Access, Credentials};
+pub use name::RoleName;
+pub use password::{Password, PasswordHash};
+pub use permission::{Permission, Permissions, Resource};
+pub use rights::{Principal, Rights};
+pub use roles::Roles;
+pub use throttle::{Limit, Permit};
+pub use views::{GrantView, RoleView};

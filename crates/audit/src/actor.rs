@@ -96,9 +96,7 @@ impl Handler<CommandDone> for AuditActor {
     type Result = ();
 
     fn handle(&mut self, done: CommandDone, _: &mut Self::Context) {
-        let CommandDone { command, status, code, from } = done;
-        slog::info!(self.node.log, "{command}: {status}"; "event" => "command", "command" => &command, "status" => status,
-            "code" => code, "from" => &from);
+        let CommandDone { command, status, code, from, role, trace } = done;
         self.entered += 1;
         let entry = Entry {
             id: EntryId { at: self.node.clock.wall(), node: self.node.id, process: self.process, number: self.entered },
@@ -107,14 +105,22 @@ impl Handler<CommandDone> for AuditActor {
             status,
             code: code.map(cut),
             from: from.as_deref().map(cut),
+            role: role.as_deref().map(cut),
+            trace: trace.as_deref().map(cut),
         };
+        slog::info!(self.node.log, "{}: {status}", entry.command; "event" => "audit", "command" => &entry.command, "status" => status,
+            "code" => code, "from" => &entry.from, "role" => &entry.role, "trace" => &entry.trace);
         let news = Entries { entries: vec![entry.clone()] };
         self.log.join([entry]);
         self.others().into_iter().for_each(|peer| self.node.peers.tell(peer, &news));
     }
 }
 
+/// The beginning of a text with control characters escaped, so that no client can forge a line of the log.
 fn cut(text: &str) -> String {
+    let escaped =
+        |letter: char| if letter.is_control() { letter.escape_default().collect() } else { String::from(letter) };
+    let text: String = text.chars().take(TEXT_BYTES_MAX).map(escaped).collect();
     text[..text.floor_char_boundary(TEXT_BYTES_MAX)].to_owned()
 }
 
@@ -158,6 +164,8 @@ impl Handler<RouteRequest> for AuditActor {
                 "status": entry.status,
                 "code": entry.code,
                 "from": entry.from,
+                "role": entry.role,
+                "trace": entry.trace,
             })
         });
         reply.send(Ok(json!({ "commands": shown.collect::<Vec<_>>() })));

@@ -50,8 +50,15 @@ impl Log {
 
 impl Entry {
     fn is_sound(&self) -> bool {
-        let texts = [Some(&self.node), Some(&self.command), self.code.as_ref(), self.from.as_ref()];
-        texts.into_iter().flatten().all(|text| text.len() <= TEXT_BYTES_MAX)
+        let texts = [
+            Some(&self.node),
+            Some(&self.command),
+            self.code.as_ref(),
+            self.from.as_ref(),
+            self.role.as_ref(),
+            self.trace.as_ref(),
+        ];
+        texts.into_iter().flatten().all(|text| text.len() <= TEXT_BYTES_MAX && !text.contains(char::is_control))
     }
 }
 
@@ -74,6 +81,8 @@ mod tests {
             status: 201,
             code: None,
             from: None,
+            role: None,
+            trace: None,
         }
     }
 
@@ -94,6 +103,7 @@ mod tests {
     fn a_text_out_of_bounds_is_not_taken_from_a_peer() {
         let mut log = Log::default();
         log.join([Entry { command: "x".repeat(TEXT_BYTES_MAX + 1), ..entry(1) }]);
+        log.join([Entry { role: Some("a\nb".into()), ..entry(2) }]);
         assert_eq!(log, Log::default());
     }
 

@@ -18,6 +18,9 @@ pub struct Entry {
     pub code: Option<String>,
     /// The address from which the command came.
     pub from: Option<String>,
+    /// The role that gave the command, or that a refused login claimed.
+    pub role: Option<String>,
+    pub trace: Option<String>,
 }
 
 /// Orders entries by time. No two commands share one: a process of a node numbers its own.
@@ -47,15 +50,16 @@ pub struct CompareLog {
 /// Chosen for this actor alone: its messages go to the same actor of the other node.
 const NUMBER: u8 = 0xdb;
 
+// Verbs 1 and 2 carried entries without role and trace.
 impl Verb for Entries {
-    const CODE: u16 = Service::added_code(NUMBER, 1);
+    const CODE: u16 = Service::added_code(NUMBER, 3);
     const NAME: &'static str = "audit_entries";
     const LANE: Lane = Lane::Bulk;
     type Answer = ();
 }
 
 impl Verb for CompareLog {
-    const CODE: u16 = Service::added_code(NUMBER, 2);
+    const CODE: u16 = Service::added_code(NUMBER, 4);
     const NAME: &'static str = "audit_compare";
     const LANE: Lane = Lane::Bulk;
     type Answer = Entries;

@@ -41,11 +41,23 @@ pub enum RouteError {
 #[derive(Clone, Default)]
 pub struct Routes {
     by_name: Arc<BTreeMap<&'static str, Subscriber<RouteRequest>>>,
+    with_data: &'static [&'static str],
 }
 
 impl Routes {
     pub fn new(routes: impl IntoIterator<Item = (&'static str, Subscriber<RouteRequest>)>) -> Self {
-        Routes { by_name: Arc::new(routes.into_iter().collect()) }
+        Routes { by_name: Arc::new(routes.into_iter().collect()), with_data: &[] }
+    }
+
+    /// Names the routes whose answers show keys or values.
+    #[must_use]
+    pub fn with_data(self, with_data: &'static [&'static str]) -> Self {
+        Routes { with_data, ..self }
+    }
+
+    /// Whether only a client that may read all data may ask this route.
+    pub fn shows_data(&self, name: &str) -> bool {
+        self.with_data.contains(&name)
     }
 
     /// Asks the actor of this name. Ends when it answers or fails: bound the wait by the deadline.

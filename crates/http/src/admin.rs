@@ -3,11 +3,12 @@
 use crate::{
     answer::{self, GetResponse},
     body::SizeLimit,
+    caller::Caller,
     data::Keyed,
     front::Front,
     head::Head,
     limits,
-    problem::Problem,
+    problem::{Applied, Problem},
     refusal::Refusal,
     request::Request,
     route::{self, Parameter, TableName},
@@ -18,10 +19,12 @@ use actix_web::{
     http::{Method, header::ContentType},
 };
 use bytes::Bytes;
+use kula_access::{Permission, Resource};
 use kula_actor::METRICS_CONTENT_TYPE;
 use kula_kv::Found;
 use kula_operator::{
-    AlterKeyspace, AlterTable, CommitPlan, CreateKeyspace, CreateTable, PlanChange, RecoverRing, StartTask, Steer,
+    AlterKeyspace, AlterTable, CommitPlan, CreateKeyspace, CreateTable, OperatorError, PlanChange, RecoverRing,
+    StartTask, Steer,
 };
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -56,8 +59,9 @@ pub fn time(front: &Front) -> Result<HttpResponse, Problem> {
 pub async fn create_keyspace(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
     front.open()?;
     let command: CreateKeyspace = read_command(front, &mut request).await?;
-    let made = front.operator.create_keyspace(command, request.head.change_timeout).await?;
-    Ok(created(&made))
+    let name = command.name.clone();
+    let made = front.operator.create_keyspace(command, request.head.change_timeout).await;
+    answer_creator(made, Resource::Keyspace(&name), &request).await
 }
 
 pub fn keyspace(front: &Front, keyspace: &str) -> Result<HttpResponse, Problem> {
@@ -107,8 +111,26 @@ pub async fn drop_table(front: &Front, table: &TableName<'_>, head: &Head<'_>) -
 pub async fn create_table(front: &Front, keyspace: &str, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
     front.open()?;
     let command: CreateTable = read_command(front, &mut request).await?;
-    let made = front.operator.create_table(keyspace, command, request.head.change_timeout).await?;
-    Ok(created(&made))
+    let name = command.name.clone();
+    let made = front.operator.create_table(keyspace, command, request.head.change_timeout).await;
+    answer_creator(made, Resource::Table { keyspace, table: &name }, &request).await
+}
+
+/// Gives a role the permissions on what it has created, also if some nodes lack that yet.
+async fn answer_creator(
+    made: Result<impl Serialize, OperatorError>,
+    resource: Resource<&str>,
+    request: &Request<'_>,
+) -> Result<HttpResponse, Problem> {
+    if let (Ok(_) | Err(OperatorError::NotEverywhere { .. }), Some(Caller { access, principal, address, .. })) =
+        (&made, request.caller)
+    {
+        access.created(principal, resource, *address).await.map_err(|error| {
+            let detail = format!("{resource} is created, and its creator has no permissions on it yet: {error}");
+            Problem { detail, ..Problem::from(error).applied(Applied::Unknown) }
+        })?;
+    }
+    Ok(created(&made?))
 }
 
 /// Starts a long job on every node.
@@ -181,6 +203,9 @@ pub async fn added(front: &Front, actor: &str, request: Request<'_>) -> Result<H
     if !front.routes.names().any(|name| name == actor) {
         return Err(Refusal::NoSuchRoute.into());
     }
+    if front.routes.shows_data(actor) {
+        request.need(Permission::Select, Resource::AllKeyspaces)?;
+    }
     let is_command = *method == Method::POST;
     if !is_command && !matches!(*method, Method::GET | Method::HEAD) {
         return Err(Refusal::MethodNotAllowed { allow: "GET, HEAD, POST" }.into());
@@ -194,7 +219,7 @@ pub async fn added(front: &Front, actor: &str, request: Request<'_>) -> Result<H
     }
 }
 
-fn created(value: &impl Serialize) -> HttpResponse {
+pub fn created(value: &impl Serialize) -> HttpResponse {
     HttpResponse::Created().content_type(ContentType::json()).body(serde_json::to_vec(value).unwrap_or_default())
 }
 

@@ -16,6 +16,7 @@ use actix_web::HttpResponse;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use futures::{StreamExt, stream};
+use kula_access::Permission;
 use kula_actor::Reply;
 use kula_kv::{Change, Found, Read, Value, Write};
 use kula_operator::codes;
@@ -245,6 +246,9 @@ pub async fn run(front: &Front, table: &TableName<'_>, mut request: Request<'_>)
     let limit = SizeLimit { bytes_max: limits::BATCH_BYTES_MAX, past };
     let body = request.body(limit, front.clock()).await?;
     let items = parse(&body)?;
+    for item in &items {
+        request.need(if item.op == Op::Get { Permission::Select } else { Permission::Modify }, table.resource())?;
+    }
     let reads = items.iter().all(|item| item.op == Op::Get);
     let timeout = if reads { front.read_timeout(head) } else { front.write_timeout(head) };
     let deadline = front.clock().mono().after(timeout);

@@ -1,7 +1,10 @@
 //! The path of every request: parse the head, find the route, send the response or the problem.
 
 use crate::{
-    admin, answer, batch, body,
+    admin, answer,
+    audit::AuditRecord,
+    batch, body,
+    caller::Caller,
     connection_slots::HeldSlot,
     data,
     front::{Front, Traces},
@@ -9,24 +12,32 @@ use crate::{
     history, limits,
     origin::HostNames,
     outgoing::ResponseBudget,
+    permission::Need,
     problem::{Applied, KULA_CONTEXT, Problem},
     refusal::Refusal,
     request::Request,
+    roles,
     route::Route,
     scan, translate,
     turns::Turns,
 };
 use actix_web::{
     HttpRequest, HttpResponse,
-    http::{ConnectionType, Method},
+    body::{BodySize, MessageBody},
+    http::{
+        ConnectionType, Method,
+        header::{CROSS_ORIGIN_RESOURCE_POLICY, HeaderValue, X_FRAME_OPTIONS},
+    },
     web::{Data, Payload},
 };
+use kula_access::Access;
 use kula_clock::Clock;
 use kula_extension::Routes;
 use kula_kv::KeyValues;
-use kula_operator::{CommandDone, Operator, codes};
+use kula_operator::{Operator, codes};
 use kula_types::Mono;
 use std::{
+    cell::OnceCell,
     rc::Rc,
     sync::{Arc, Mutex, OnceLock, PoisonError},
 };
@@ -54,8 +65,8 @@ impl Endpoint {
     }
 
     /// Connects the node's parts, so that requests are served from now on. Called once.
-    pub fn admit(&self, keys: KeyValues, operator: Operator, routes: Routes) {
-        let admitted = self.front.set(Front { keys, operator, routes, traces: self.traces.clone() });
+    pub fn admit(&self, keys: KeyValues, operator: Operator, routes: Routes, access: Option<Access>) {
+        let admitted = self.front.set(Front { keys, operator, routes, access, traces: self.traces.clone() });
         assert!(admitted.is_ok(), "an endpoint leads to one node");
     }
 
@@ -65,6 +76,7 @@ impl Endpoint {
         held: &HeldSlot,
         head: &Head<'_>,
         payload: &mut Payload,
+        caller: &OnceCell<Caller>,
     ) -> Result<HttpResponse, Problem> {
         let route = Route::of(request.method(), request.uri().path());
         // A load balancer's probe may use any host name, because it learns nothing about the data.
@@ -76,9 +88,12 @@ impl Endpoint {
         match self.front.get() {
             Some(front) => {
                 let (route, method) = (route?, request.method());
+                if let Some(access) = &front.access {
+                    authorize(access, request, &route, caller).await?;
+                }
                 let query = request.uri().query().unwrap_or("");
                 let creates = *method == Method::PUT || matches!(route, Route::Tables { .. } | Route::Batch { .. });
-                let request = Request { method, query, head, payload, share: held.share() };
+                let request = Request { method, query, head, payload, share: held.share(), caller: caller.get() };
                 let answer = dispatch(front, route, request).await;
                 answer.map_err(|problem| if creates { problem } else { problem.of_what_exists() })
             }
@@ -98,18 +113,35 @@ impl Endpoint {
                 "code" => problem.code.code);
         }
     }
+}
 
-    /// Reports an answered command of an operator, which is any request that changes more than data.
-    fn report_command(&self, request: &HttpRequest, status: u16, code: Option<&'static str>) {
-        let (method, path) = (request.method(), request.uri().path());
-        if !method.is_safe()
-            && path.starts_with("/v1/")
-            && let Some(front) = self.front.get()
-        {
-            let from = request.peer_addr().map(|address| address.ip().to_string());
-            front.operator.report(&CommandDone { command: format!("{method} {path}"), status, code, from });
-        }
+/// Logs the client in, and refuses a role that lacks the route's permission.
+async fn authorize(
+    access: &Access,
+    request: &HttpRequest,
+    route: &Route<'_>,
+    caller: &OnceCell<Caller>,
+) -> Result<(), Problem> {
+    let need = Need::of(route, request.method());
+    if need == Need::Nothing {
+        return Ok(());
     }
+    let logged_in = Caller::log_in(access, request, need).await?;
+    let caller = caller.get_or_init(|| logged_in);
+    match need {
+        Need::Permission(permission, resource) => Ok(caller.principal.decide(permission, resource)?),
+        Need::Nothing | Need::Login | Need::InHandler(..) => Ok(()),
+    }
+}
+
+/// Counts a response against its role's limits. A browser sends a remembered password or certificate for any page, so
+/// no page of another origin may embed the response, even in a browser that does not say who asks (`origin`).
+fn finish_for(caller: &Caller, response: &mut HttpResponse) {
+    if let BodySize::Sized(bytes) = response.body().size() {
+        caller.charge(usize::try_from(bytes).unwrap_or(usize::MAX));
+    }
+    response.headers_mut().insert(CROSS_ORIGIN_RESOURCE_POLICY, HeaderValue::from_static("same-origin"));
+    response.headers_mut().insert(X_FRAME_OPTIONS, HeaderValue::from_static("DENY"));
 }
 
 /// Serves every request. Every failure becomes a problem response.
@@ -120,8 +152,9 @@ pub async fn serve(request: HttpRequest, mut payload: Payload, endpoint: Data<En
     };
     let head = Head::parse(&request);
     let trace = head.as_ref().ok().and_then(|head| head.trace);
+    let mut record = AuditRecord::new(endpoint.front.get(), &request, trace);
     let response = match &head {
-        Ok(head) => endpoint.respond(&request, held, head, &mut payload).await,
+        Ok(head) => endpoint.respond(&request, held, head, &mut payload, &record.caller).await,
         Err(refusal) => Err(refusal.clone().into()),
     };
     // The only write with a large response is a batch, some of whose items may be applied.
@@ -132,20 +165,23 @@ pub async fn serve(request: HttpRequest, mut payload: Payload, endpoint: Data<En
         Err(problem) => Err(problem),
     };
     let is_broken = response.as_ref().is_err_and(|problem| problem.close);
-    let code = response.as_ref().err().map(|problem| problem.code.code);
     let mut response = response.unwrap_or_else(|problem| {
         let trace = trace.map_or_else(|| endpoint.traces.next(), str::to_string);
         report(&endpoint.log, &problem, &trace);
         if problem.code == &codes::TOO_MANY_CONNECTIONS {
             endpoint.warn(&request, &problem);
         }
+        record.refused(&problem, &trace);
         problem.response(&trace)
     });
     if request.method() == Method::HEAD {
         // The client did not receive the values that this context covers.
         response.headers_mut().remove(KULA_CONTEXT);
     }
-    endpoint.report_command(&request, response.status().as_u16(), code);
+    record.answered(response.status().as_u16());
+    if let Some(caller) = record.caller.take() {
+        finish_for(&caller, &mut response);
+    }
     let announced = head.as_ref().ok().and_then(|head| head.content_length);
     if is_broken || !body::settle(&mut payload, announced).await || held.is_reserved() {
         response.head_mut().set_connection_type(ConnectionType::Close);
@@ -201,6 +237,15 @@ async fn dispatch(front: &Front, route: Route<'_>, request: Request<'_>) -> Resu
         Route::RecoverRing => admin::recover_ring(front, request).await,
         Route::Snapshots => Ok(answer::json(&front.operator.snapshots().await)),
         Route::Snapshot { snapshot } => admin::remove_snapshot(front, &snapshot).await,
+        Route::Roles if *method == Method::POST => roles::create(front, request).await,
+        Route::Roles => roles::list(&request),
+        Route::Role { role } => match *method {
+            Method::PATCH => roles::alter(front, &role, request).await,
+            Method::DELETE => roles::drop(front, &role, request).await,
+            _ => roles::show(&role, &request),
+        },
+        Route::Grant { role } => roles::grant(front, &role, request).await,
+        Route::Revoke { role } => roles::revoke(front, &role, request).await,
         Route::Config => Ok(answer::json(front.operator.config())),
         Route::Time => admin::time(front),
         Route::Live => Ok(answer::text(LIVE)),

@@ -1,6 +1,7 @@
 //! The parts of the node that handlers use: its data, its operator and its added actors.
 
 use crate::{head::Head, limits, problem::Problem, refusal::Refusal, translate};
+use kula_access::Access;
 use kula_actor::{Lost, Pending};
 use kula_clock::Clock;
 use kula_extension::Routes;
@@ -21,6 +22,8 @@ pub struct Front {
     pub operator: Operator,
     /// Routes of added actors.
     pub routes: Routes,
+    /// `None` if clients do not log in.
+    pub access: Option<Access>,
     pub traces: Arc<Traces>,
 }
 

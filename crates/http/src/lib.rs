@@ -8,8 +8,10 @@
 
 mod admin;
 mod answer;
+mod audit;
 mod batch;
 mod body;
+mod caller;
 mod connection_slots;
 mod connections;
 mod data;
@@ -21,9 +23,11 @@ mod history;
 pub mod limits;
 mod origin;
 mod outgoing;
+mod permission;
 mod problem;
 mod refusal;
 mod request;
+mod roles;
 mod route;
 mod scan;
 mod server;

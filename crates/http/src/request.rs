@@ -2,12 +2,14 @@
 
 use crate::{
     body::{self, SizeLimit},
+    caller::Caller,
     head::Head,
     refusal::Refusal,
     share::Share,
 };
 use actix_web::{http::Method, web::Payload};
 use bytes::Bytes;
+use kula_access::{AccessError, Permission, Resource};
 use kula_clock::Clock;
 
 pub struct Request<'a> {
@@ -18,11 +20,22 @@ pub struct Request<'a> {
     pub payload: &'a mut Payload,
     /// The share of the client, for all its connections.
     pub share: &'a Share,
+    /// The client's role; `None` at a node without roles.
+    pub caller: Option<&'a Caller>,
 }
 
 impl Request<'_> {
     /// The whole body.
     pub async fn body(&mut self, limit: SizeLimit, clock: &dyn Clock) -> Result<Bytes, Refusal> {
-        body::read(self.payload, self.head.content_length, limit, clock).await
+        let body = body::read(self.payload, self.head.content_length, limit, clock).await?;
+        if let Some(caller) = self.caller {
+            caller.charge(body.len());
+        }
+        Ok(body)
+    }
+
+    /// Refuses a role that lacks the permission.
+    pub fn need(&self, permission: Permission, resource: Resource<&str>) -> Result<(), AccessError> {
+        self.caller.map_or(Ok(()), |caller| caller.principal.decide(permission, resource))
     }
 }

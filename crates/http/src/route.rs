@@ -77,6 +77,16 @@ pub enum Route<'a> {
     Table {
         table: TableName<'a>,
     },
+    Roles,
+    Role {
+        role: Cow<'a, str>,
+    },
+    Grant {
+        role: Cow<'a, str>,
+    },
+    Revoke {
+        role: Cow<'a, str>,
+    },
     Config,
     Time,
     Events,
@@ -101,10 +111,12 @@ impl Route<'_> {
             | Route::Task { .. }
             | Route::CommitPlan
             | Route::AbortPlan
+            | Route::Grant { .. }
+            | Route::Revoke { .. }
             | Route::RecoverRing => "POST",
-            Route::Keyspaces | Route::Tasks | Route::Plan => "GET, HEAD, POST",
+            Route::Keyspaces | Route::Roles | Route::Tasks | Route::Plan => "GET, HEAD, POST",
             Route::NotKept { .. } | Route::Snapshot { .. } => "DELETE",
-            Route::Keyspace { .. } | Route::Table { .. } => "GET, HEAD, PATCH, DELETE",
+            Route::Keyspace { .. } | Route::Table { .. } | Route::Role { .. } => "GET, HEAD, PATCH, DELETE",
             Route::Scan { .. }
             | Route::Replica { .. }
             | Route::History { .. }
@@ -174,6 +186,9 @@ fn path_of(path: &str) -> Option<Route<'_>> {
         let is_one = !snapshot.is_empty() && !snapshot.contains('/');
         return is_one.then(|| Route::Snapshot { snapshot: name(snapshot) });
     }
+    if let Some(rest) = path.strip_prefix("/v1/roles/") {
+        return role_path(rest);
+    }
     if let Some(rest) = path.strip_prefix("/v1/keyspaces/") {
         let mut parts = rest.split('/');
         let keyspace = parts.next().filter(|keyspace| !keyspace.is_empty()).map(name)?;
@@ -198,6 +213,7 @@ fn path_of(path: &str) -> Option<Route<'_>> {
         "/v1/snapshots" => Route::Snapshots,
         "/v1/hints" => Route::Hints,
         "/v1/keyspaces" => Route::Keyspaces,
+        "/v1/roles" => Route::Roles,
         "/v1/config" => Route::Config,
         "/v1/time" => Route::Time,
         "/v1/events" => Route::Events,
@@ -211,6 +227,15 @@ fn path_of(path: &str) -> Option<Route<'_>> {
             Route::Added { actor: name(actor) }
         }
     })
+}
+
+fn role_path(rest: &str) -> Option<Route<'_>> {
+    match rest.split_once('/') {
+        None if !rest.is_empty() => Some(Route::Role { role: name(rest) }),
+        Some((role, "grant")) => Some(Route::Grant { role: name(role) }),
+        Some((role, "revoke")) => Some(Route::Revoke { role: name(role) }),
+        _ => None,
+    }
 }
 
 /// `keyspace/table/key`; slashes after the table belong to the key.

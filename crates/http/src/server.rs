@@ -14,6 +14,7 @@ use actix_server::{Server, ServerHandle};
 use actix_service::{ServiceFactoryExt, fn_service, map_config};
 use actix_web::{App, dev::AppConfig, rt::net::TcpStream, web};
 use futures::FutureExt;
+use kula_access::Access;
 use kula_clock::Clock;
 use kula_extension::Routes;
 use kula_kv::KeyValues;
@@ -175,8 +176,8 @@ fn refused(address: SocketAddr, source: io::Error) -> HttpError {
 
 impl HttpServer {
     /// Connects the node's parts, so that requests are served from now on.
-    pub fn admit(&self, keys: KeyValues, operator: Operator, routes: Routes) {
-        self.endpoint.admit(keys, operator, routes);
+    pub fn admit(&self, keys: KeyValues, operator: Operator, routes: Routes, access: Option<Access>) {
+        self.endpoint.admit(keys, operator, routes, access);
     }
 
     /// Accepts no new connections and waits for open requests, at most for `limits::STOP_TIME_MAX`. Then cuts the rest.

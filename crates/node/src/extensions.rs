@@ -14,6 +14,9 @@ const EXTENSIONS: &[Extension] = &[
     kula_expiry::EXTENSION,
 ];
 
+/// The added actors whose routes show keys or values. With roles they need SELECT on all keyspaces beside MONITOR.
+const WITH_DATA: &[&str] = &["lost"];
+
 /// Creates the added actors and their supervisor. An added actor that panics restarts, after longer and longer pauses,
 /// and never ends the node.
 pub(crate) fn connect(node: &Node) -> (Routes, ChildSpec) {
@@ -25,7 +28,7 @@ pub(crate) fn connect(node: &Node) -> (Routes, ChildSpec) {
         assert!(started.is_ok(), "the nursery takes as many actors as there are extensions");
         routes.extend(connected.route.map(|route| (extension.name, route)));
     }
-    (Routes::new(routes), nursery.into_spec())
+    (Routes::new(routes).with_data(WITH_DATA), nursery.into_spec())
 }
 
 fn log_of(node: &Node, actor: &'static str) -> Logger {

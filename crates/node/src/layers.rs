@@ -5,6 +5,7 @@
 //!
 //! ```text
 //! cql            the front end for drivers
+//! access         roles and permissions
 //! operation      what operators see and command
 //! coordination   coordinators
 //! repair         anti-entropy
@@ -17,7 +18,8 @@
 //! Base           disk, net, clocks, entropy, threads, metrics, log
 //! ```
 
-use crate::World;
+use crate::{World, config::AuthSection};
+use kula_access::{Access, AccessConfig, Roles};
 use kula_actor::{
     ActorRef, ActorThread, Backoff, ChildSpec, Intensity, MailboxConfig, Registry, Snapshot, Strategy, Subscriber,
     Supervisor,
@@ -162,6 +164,14 @@ pub struct OperationParts {
     pub auto_commit: bool,
     /// The configuration as `/v1/config` shows it.
     pub config: serde_json::Value,
+}
+
+/// The parts that only the roles need.
+pub struct AccessParts {
+    pub config: AuthSection,
+    /// As loaded from the data directory.
+    pub roles: Roles,
+    pub operator: Operator,
 }
 
 /// The parts that only the CQL front end needs.
@@ -517,6 +527,36 @@ pub fn operation(base: &mut Base, control: &Control, data: &Data, parts: Operati
     });
     base.add(children);
     operator
+}
+
+/// Creates the actors for roles. Returns the handle for the front ends if their clients must log in.
+pub fn access(
+    base: &mut Base,
+    peers: &Peers,
+    gossip: &Gossip,
+    control: &Control,
+    parts: AccessParts,
+) -> Result<Option<Access>, EntropyError> {
+    let AccessParts { config, roles, operator } = parts;
+    let serves_when_cut_off = config.serve_when_cut_off;
+    let spawn = kula_access::Spawn {
+        config: config.roles.then(|| AccessConfig { serves_when_cut_off, thread: base.threads.start_in_background() }),
+        roles,
+        disk: base.disk.clone(),
+        clock: base.clock.clone(),
+        entropy: base.entropy.clone(),
+        ring: control.ring.clone(),
+        schema: control.schema.clone(),
+        catalog: control.catalog.clone(),
+        gossip: gossip.clone(),
+        peers: peers.clone(),
+        operator,
+        thread: base.syncing.clone(),
+        log: base.log_of("access"),
+    };
+    let (access, children) = kula_access::spawn(spawn, &base.registry)?;
+    base.add(children);
+    Ok(access)
 }
 
 /// Creates the CQL front end.

@@ -76,7 +76,12 @@ async fn until_stopped(
     Port::Cql.check(config, &*world.net).await?;
     let options = StartOptions { cql_connections: connections.cql, ..options.clone() };
     let assembled = assemble(loaded, &options, world, log).await?;
-    server.admit(assembled.keys.clone(), assembled.operator.clone(), assembled.routes.clone());
+    server.admit(
+        assembled.keys.clone(),
+        assembled.operator.clone(),
+        assembled.routes.clone(),
+        assembled.access.clone(),
+    );
     asked_to_stop.is_started();
     let (address, cql_port) = (server.address, assembled.cql_port);
     let (readiness, clock, ring) = (assembled.readiness.clone(), assembled.clock.clone(), assembled.ring.load());

@@ -13,6 +13,7 @@
 //!       ├─ streaming                      beside ring and catalog: data on its way to new owners
 //!       ├─ repair                         a thread of low priority: it hashes data
 //!       ├─ operator · tasks               other nodes' questions for the status; operators' long jobs
+//!       ├─ access · access/passwords      roles, beside ring and catalog; with roles on, a thread that hashes passwords
 //!       ├─ added/…                        actors of `extensions`, on one thread; a panic never ends the node
 //!       ├─ coordinator/0..n               a thread each; restarts, the others fence
 //!       └─ cql/cluster · cql/worker/0..n  drivers' connections, a thread for each worker
@@ -23,17 +24,19 @@ use crate::{
     config::{Config, Loaded, effective},
     extensions,
     layers::{
-        self, Base, ControlParts, CoordinationParts, CqlParts, GossipParts, NetworkParts, OperationParts, RepairParts,
+        self, AccessParts, Base, ControlParts, CoordinationParts, CqlParts, GossipParts, NetworkParts, OperationParts,
+        RepairParts,
     },
     membership,
     port::{OpenPort, Port},
 };
+use kula_access::{Access, Roles};
 use kula_actor::{Escalation, Observer, ObserverConfig, Subscriber, Supervisor};
 use kula_catalog::SchemaHandle;
 use kula_clock::{Clock, ClusterClock};
 use kula_coordinator::RemoteReplicas;
 use kula_cql::connection::Bounds;
-use kula_disk::{Disk, log::Loss};
+use kula_disk::{Disk, atomic::StateError, log::Loss};
 use kula_extension::{Node, Routes};
 use kula_gossip::About;
 use kula_kv::KeyValues;
@@ -70,6 +73,8 @@ pub struct Assembled {
     pub operator: Operator,
     /// The routes of added actors.
     pub routes: Routes,
+    /// `None` if clients do not log in.
+    pub access: Option<Access>,
     pub readiness: Readiness,
     pub ring: RingHandle,
     /// Whether this node still belongs to the ring.
@@ -104,6 +109,7 @@ pub async fn assemble(
     let accepts_alone = options.accept_loss && (ring.nodes.len() == 1 || storage.identity().cluster.is_none());
     let incomplete = open_incomplete(&*base.disk, accepts_alone, &mut storage)?;
     base.clock.set_members(ring.nodes.iter().map(|node| node.id).filter(|node| *node != identity.node));
+    let roles = open_roles(&*base.disk, options.accept_loss).map_err(StartError::Roles)?;
     mend_state_files(&*base.disk, &storage, log);
     let observed = ObserverConfig { mailbox_every: config.log.mailbox_every };
     base.add([Observer::child(&base.registry, observed, log.clone()).1]);
@@ -187,6 +193,9 @@ pub async fn assemble(
         config: shown_config(loaded),
     };
     let operator = layers::operation(&mut base, &control, &data, parts);
+    let parts = AccessParts { config: config.auth.clone(), roles, operator: operator.clone() };
+    let access = layers::access(&mut base, &peers, &gossip, &control, parts).map_err(|_| RingError::Entropy)?;
+
     let mut cql_port = None;
     if options.cql_connections > 0 {
         let OpenPort { listener, number } = Port::Cql.open(config, &*base.net).await?;
@@ -218,7 +227,20 @@ pub async fn assemble(
     let clock = base.clock.clone();
     let (supervisor, threads) = base.into_tree(config.actors.coordinator.restart);
     let (ring, join, schema) = (control.ring, control.join, control.schema);
-    Ok(Assembled { keys, operator, routes, readiness, ring, join, schema, clock, cql_port, supervisor, threads })
+    Ok(Assembled {
+        keys,
+        operator,
+        routes,
+        access,
+        readiness,
+        ring,
+        join,
+        schema,
+        clock,
+        cql_port,
+        supervisor,
+        threads,
+    })
 }
 
 fn open_storage(config: &Config, options: &StartOptions, world: &World) -> Result<OpenedStorage, StartError> {
@@ -245,6 +267,17 @@ fn open_incomplete(
     let incomplete = Arc::new(kula_repair::incomplete::at_start(disk, accepts_alone).map_err(RingError::Unreadable)?);
     storage.engine.set_incomplete(&incomplete);
     Ok(incomplete)
+}
+
+/// The roles of this directory. A node that gives up a damaged file gets them again from the other members.
+fn open_roles(disk: &dyn Disk, accept_loss: bool) -> Result<Roles, StateError> {
+    match kula_access::form::load(disk) {
+        Err(StateError::Damaged { .. }) if accept_loss => {
+            kula_access::form::store(disk, &kula_access::form::encode(&Roles::default()))?;
+            Ok(Roles::default())
+        }
+        loaded => loaded,
+    }
 }
 
 /// The effective configuration with the origin of each value, as `/v1/config` shows it.
@@ -374,7 +407,10 @@ fn with_keyspaces(ring: &Ring, schema: &Schema) -> Result<Ring, RingError> {
 /// Repairs the second copies of state files. Every file was read, so one of its copies is valid; the other may be
 /// damaged.
 fn mend_state_files(disk: &dyn Disk, storage: &OpenedStorage, log: &Logger) {
-    let names = kula_ring::STATE_FILES.into_iter().chain([kula_catalog::STATE_FILE]).map(str::to_owned);
+    let names = kula_ring::STATE_FILES
+        .into_iter()
+        .chain([kula_catalog::STATE_FILE, kula_access::form::FILE])
+        .map(str::to_owned);
     for name in storage.mended.iter().cloned().chain(kula_disk::atomic::mend_all(disk, names)) {
         slog::warn!(log, "a copy of {name} was damaged and is written anew from the other: check the disk";
             "actor" => "node", "event" => "state_mended", "file" => &name);

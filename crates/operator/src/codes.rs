@@ -66,6 +66,10 @@ codes! {
     FOREIGN_HOST = "K0125", Some(403), "foreign-host", "The request is for another host";
     CONTENT_TYPE = "K0126", Some(415), "content-type", "The body is not said to be JSON";
     BELOW_SEAL = "K0127", Some(400), "below-seal", "The timestamp lies below the table's seal";
+    LOGIN_NEEDED = "K0150", Some(401), "login-needed", "A login is needed";
+    LOGIN_REFUSED = "K0151", Some(401), "login-refused", "The login is refused";
+    NOT_PERMITTED = "K0152", Some(403), "not-permitted", "The role lacks a permission";
+    ROLE_COMMAND = "K0153", Some(400), "role-command", "The command about roles is not valid";
     // Health.
     NOT_READY = "K0201", Some(503), "not-ready", "The node is not ready";
     ACTOR_STUCK = "K0202", None, "actor-stuck", "A part of the node does not answer";
@@ -96,6 +100,9 @@ codes! {
     RING_CONTESTED = "K0310", Some(503), "ring-contested", "Another change of the ring was first";
     TOO_MANY_CONNECTIONS = "K0311", Some(503), "too-many-connections", "Too many connections";
     CONTEXT_NOT_MET = "K0312", Some(504), "context-not-met", "No replica within reach has what the context names";
+    ROLE_LIMIT = "K0350", Some(429), "role-limit", "The role has reached its limit";
+    TOO_MANY_LOGINS = "K0351", Some(429), "too-many-logins", "Too many logins or changes of roles wait";
+    ROLES_STALE = "K0352", Some(503), "roles-stale", "The roles of this node may be out of date";
     // Names and keys.
     NO_SUCH_KEYSPACE = "K0401", Some(404), "no-such-keyspace", "No such keyspace";
     NO_SUCH_TABLE = "K0402", Some(404), "no-such-table", "No such table";
@@ -110,11 +117,15 @@ codes! {
     TASK_OVER = "K0411", Some(409), "task-over", "The task is over";
     NO_SUCH_SNAPSHOT = "K0412", Some(404), "no-such-snapshot", "No such snapshot";
     PLAN_CONFLICT = "K0413", Some(409), "plan-conflict", "The plan does not fit";
+    NO_SUCH_ROLE = "K0450", Some(404), "no-such-role", "No such role";
+    ROLE_EXISTS = "K0451", Some(409), "role-exists", "The role exists already";
+    ROLES_NOT_EVERYWHERE = "K0452", Some(504), "roles-not-everywhere", "Roles changed here, not yet everywhere";
     // Features of later versions.
     NOT_THERE_YET = "K0501", Some(501), "not-there-yet", "Not there yet";
     CONDITIONAL_WRITE = "K0502", Some(501), "conditional-write", "Conditional writes are not there yet";
     OPTION_NOT_THERE_YET = "K0504", Some(501), "option-not-there-yet", "This option is not there yet";
     MOVES_DATA = "K0505", Some(409), "moves-data", "The change moves data, and must be planned";
+    ROLES_OFF = "K0550", Some(501), "roles-off", "This node has no roles";
     // Start-up, configuration, and the end of a node.
     CONFIG_UNKNOWN_KEY = "K0601", None, "config-unknown-key", "Unknown configuration key";
     CONFIG_BAD_VALUE = "K0602", None, "config-bad-value", "Bad configuration value";

@@ -2,8 +2,8 @@
 
 use kula_actor::Message;
 
-/// A command of an operator that a front end has answered, successful or refused.
-#[derive(Clone, Debug, PartialEq, Eq, Message)]
+/// A command of an operator that a front end has answered, successful or refused; or a refused login.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Message)]
 #[rtype(result = "()")]
 pub struct CommandDone {
     /// Method and path, such as `POST /v1/keyspaces`; or the beginning of a statement, such as `DROP TABLE shop.orders`.
@@ -14,4 +14,7 @@ pub struct CommandDone {
     pub code: Option<&'static str>,
     /// The address from which the command came.
     pub from: Option<String>,
+    /// The role that gave the command, or that a refused login claimed. `None` at a node without roles.
+    pub role: Option<String>,
+    pub trace: Option<String>,
 }

@@ -47,3 +47,6 @@ pub use verdict::Level;
 pub use kula_catalog::Change as SchemaCommand;
 /// The actions of `POST /v1/tasks/{task}/..`.
 pub use kula_wire::verbs::tasks::Steer;
+
+/// The state file of `kula_access`. Named in this lower crate, because snapshots copy it.
+pub const ROLES_FILE: &str = "roles.state";

@@ -164,7 +164,7 @@ impl Nodes {
     /// # Panics
     /// If the node does not run.
     pub fn command(&mut self, number: usize, command: &str, status: u16) {
-        let done = CommandDone { command: command.to_owned(), status, code: None, from: None };
+        let done = CommandDone { command: command.to_owned(), status, ..CommandDone::default() };
         self.inside(number, async move |handles: Handles| handles.operator.report(&done));
     }
 

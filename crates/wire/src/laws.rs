@@ -622,3 +622,12 @@ fn the_bytes_of_forwarded_writes() {
         insta::assert_snapshot!("protocol_1_forward", out);
     });
 }
+
+#[test]
+fn the_bytes_of_access() {
+    use crate::verbs::access::{CompareRoles, ComparedRoles};
+    let roles = Some(crate::Blob(bytes::Bytes::from_static(b"ab")));
+    assert_eq!(crate::encode(&CompareRoles { digest: 7, roles }).unwrap()[..], [7, 1, 2, b'a', b'b']);
+    assert_eq!(crate::encode(&ComparedRoles { digest: 7, roles: None }).unwrap()[..], [7, 0]);
+    assert_eq!((CompareRoles::CODE, CompareRoles::SERVICE), (0x0a01, Service::Access));
+}

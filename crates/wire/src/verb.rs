@@ -44,6 +44,7 @@ pub enum Service {
     Status,
     Streaming,
     Repair,
+    Access,
     /// An actor that was added to the nodes of a cluster, by the number that its crate chose: `ADDED_MIN` or above.
     Added(u8),
 }
@@ -138,6 +139,7 @@ impl Service {
             7 => Some(Service::Status),
             8 => Some(Service::Streaming),
             9 => Some(Service::Repair),
+            10 => Some(Service::Access),
             number @ 0x80..=0xff => Some(Service::Added(number)),
             _ => None,
         }
@@ -154,6 +156,7 @@ impl Service {
             Service::Status => "status",
             Service::Streaming => "streaming",
             Service::Repair => "repair",
+            Service::Access => "access",
             Service::Added(_) => "added",
         }
     }

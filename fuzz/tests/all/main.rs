@@ -22,6 +22,7 @@ mod mutation;
 mod paging;
 mod records;
 mod regressions;
+mod roles;
 mod state;
 mod table;
 mod table_parts;

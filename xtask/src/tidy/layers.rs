@@ -29,6 +29,7 @@ pub const CRATES: &[&str] = &[
     "coordinator",
     "kv",
     "operator",
+    "access",
     "extension",
     "http",
     "cql",

@@ -37,6 +37,7 @@ impl Plan {
             status: code.map_or(200, |code| code.status.unwrap_or(400)),
             code: code.map(|code| code.code),
             from: Some(client.ip().to_string()),
+            ..CommandDone::default()
         });
         outcome.map_err(|Failure { kind, text, code }| coded::error(kind, text, code))
     }

@@ -23,4 +23,6 @@ mod pipelining;
 #[cfg(test)]
 mod readers;
 #[cfg(test)]
+mod roles;
+#[cfg(test)]
 mod stack;

@@ -388,6 +388,7 @@ fn the_list_of_routes_is_the_routes() {
             .replace("{node}", "n9")
             .replace("{task}", "9f31c2d4")
             .replace("{snapshot}", "9f31c2d4")
+            .replace("{role}", "alice")
             .replace("{actor}", "echo");
         for method in ["GET", "PUT", "POST", "DELETE", "PATCH"] {
             let answer = Client::to(node.address).ask(method, &path, &[], b"");

@@ -2,6 +2,7 @@
 //! talks to it as any client does.
 
 use actix::prelude::{Actor, Handler};
+use kula_access::Access;
 use kula_actor::{
     ActorThread, Intensity, KulaContext, MailboxConfig, OnPanic, Snapshot, Subscriber, Supervisor, child, supervised,
 };
@@ -15,7 +16,8 @@ use kula_kv::KeyValues;
 use kula_net::{Net, OsNet};
 use kula_node::{
     Threads, World,
-    layers::{self, Alone, Base, ControlParts, CoordinationParts, OperationParts},
+    config::AuthSection,
+    layers::{self, AccessParts, Alone, Base, ControlParts, CoordinationParts, OperationParts},
 };
 use kula_operator::Readiness;
 use kula_placement::{Partitioner, RingNode};
@@ -34,6 +36,7 @@ pub struct Node {
     pub address: SocketAddr,
     /// The address for peers.
     pub peer_address: String,
+    pub access: Option<Access>,
     pub disk: SimDisk,
     pub readiness: Readiness,
     stop: Option<oneshot::Sender<()>>,
@@ -46,33 +49,40 @@ impl Node {
     }
 
     pub fn on(disk: SimDisk) -> Node {
-        let node = Node::with(disk, MailboxConfig::default(), false);
+        let node = Node::with(disk, Options::default());
+        node.readiness.set_ready();
+        node
+    }
+
+    /// A node whose clients log in.
+    pub fn with_roles() -> Node {
+        let node = Node::with(SimDisk::new(7), Options { has_roles: true, ..Options::default() });
         node.readiness.set_ready();
         node
     }
 
     /// A node that is not ready yet.
     pub fn starting(coordinator_mailbox: MailboxConfig) -> Node {
-        Node::with(SimDisk::new(7), coordinator_mailbox, false)
+        Node::with(SimDisk::new(7), Options { mailbox: coordinator_mailbox, ..Options::default() })
     }
 
     /// A node that waits for the ring of others, who never come.
     pub fn without_ring() -> Node {
-        Node::with(SimDisk::new(7), MailboxConfig::default(), true)
+        Node::with(SimDisk::new(7), Options { has_seeds: true, ..Options::default() })
     }
 
     #[allow(clippy::disallowed_methods, reason = "an actix System owns its thread")]
-    fn with(disk: SimDisk, mailbox: MailboxConfig, has_seeds: bool) -> Node {
+    fn with(disk: SimDisk, Options { mailbox, has_seeds, has_roles }: Options) -> Node {
         let readiness = Readiness::starting();
         let (stop, stopped) = oneshot::channel();
         let (started, addresses) = mpsc::channel();
         let (node_disk, node_readiness) = (disk.clone(), readiness.clone());
         let thread = std::thread::spawn(move || {
             actix_rt::System::new().block_on(async move {
-                let wiring = Wiring { readiness: node_readiness, mailbox, has_seeds, address: ANY_PORT };
+                let wiring = Wiring { readiness: node_readiness, mailbox, has_seeds, has_roles, address: ANY_PORT };
                 let wired = wire(Arc::new(node_disk), wiring).await;
                 let (supervisor, server) = (wired.tree, wired.server.unwrap());
-                started.send((server.address, wired.peer_address)).unwrap();
+                started.send((server.address, wired.peer_address, wired.access)).unwrap();
                 let stop = async move {
                     drop(stopped.await);
                     server.stop().await;
@@ -80,14 +90,14 @@ impl Node {
                 supervisor.run(stop).await.unwrap();
             });
         });
-        let (address, peer_address) = addresses.recv().unwrap();
-        Node { address, peer_address, disk, readiness, stop: Some(stop), thread: Some(thread) }
+        let (address, peer_address, access) = addresses.recv().unwrap();
+        Node { address, peer_address, access, disk, readiness, stop: Some(stop), thread: Some(thread) }
     }
 
     /// The error of a second node that should listen where somebody does.
     pub fn refused(address: SocketAddr) -> HttpError {
         let (disk, mailbox) = (Arc::new(SimDisk::new(8)), MailboxConfig::default());
-        let wiring = Wiring { readiness: Readiness::starting(), mailbox, has_seeds: false, address };
+        let wiring = Wiring { readiness: Readiness::starting(), mailbox, has_seeds: false, has_roles: false, address };
         let wired = actix_rt::System::new().block_on(async { wire(disk, wiring).await.server });
         wired.err().unwrap()
     }
@@ -107,11 +117,20 @@ pub const CONNECTIONS_PER_CLIENT: usize = 48;
 /// The operating system chooses.
 const ANY_PORT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
+#[derive(Default)]
+struct Options {
+    /// Of coordinators.
+    mailbox: MailboxConfig,
+    has_seeds: bool,
+    has_roles: bool,
+}
+
 struct Wiring {
     readiness: Readiness,
     /// Of coordinators.
     mailbox: MailboxConfig,
     has_seeds: bool,
+    has_roles: bool,
     address: SocketAddr,
 }
 
@@ -119,10 +138,11 @@ struct Wired {
     tree: Supervisor,
     server: Result<HttpServer, HttpError>,
     peer_address: String,
+    access: Option<Access>,
 }
 
 async fn wire(disk: Arc<dyn Disk>, wiring: Wiring) -> Wired {
-    let Wiring { readiness, mailbox, has_seeds, address } = wiring;
+    let Wiring { readiness, mailbox, has_seeds, has_roles, address } = wiring;
     let clock = Arc::new(SystemClock::new());
     let config = StorageConfig { shards: Some(2), ..StorageConfig::default() };
     let mut opened = kula_storage::open(disk.clone(), &config, &*clock, Loss::Refuse).unwrap();
@@ -172,7 +192,9 @@ async fn wire(disk: Arc<dyn Disk>, wiring: Wiring) -> Wired {
         config: CoordinatorConfig::default(),
     };
     let coordinators = layers::coordination(&mut base, &control, &data, parts);
+    let streaming = layers::streaming(&mut base, &peers, &gossip, &control, &data, Handoff::none()).unwrap();
     let parts = layers::RepairParts {
+        streaming: streaming.actor,
         coordinators: coordinators.clone(),
         handoff: Handoff::none(),
         config: Default::default(),
@@ -184,8 +206,8 @@ async fn wire(disk: Arc<dyn Disk>, wiring: Wiring) -> Wired {
         me: identity.node,
         name: "n1".into(),
         hlc,
-        gossip,
-        peers,
+        gossip: gossip.clone(),
+        peers: peers.clone(),
         handoff: Handoff::none(),
         readiness,
         transfer: Snapshot::new(Arc::default()),
@@ -194,10 +216,14 @@ async fn wire(disk: Arc<dyn Disk>, wiring: Wiring) -> Wired {
         auto_commit: false,
     };
     let operator = layers::operation(&mut base, &control, &data, parts);
+    let config = AuthSection { roles: has_roles, ..AuthSection::default() };
+    let parts =
+        AccessParts { config, roles: kula_access::form::load(&*base.disk).unwrap(), operator: operator.clone() };
+    let access = layers::access(&mut base, &peers, &gossip, &control, parts).unwrap();
     let (echo, child) =
         child(&base.registry, "echo", MailboxConfig::default(), OnPanic::Restart, ActorThread::Local, || Echo);
     base.add([child]);
-    let routes = Routes::new([("echo", Subscriber::from(&echo))]);
+    let routes = Routes::new(["echo", "keys"].map(|name| (name, Subscriber::from(&echo)))).with_data(&["keys"]);
 
     let hosts = HostNames { known: vec!["n1".into()], any: false };
     let config = HttpConfig {
@@ -211,9 +237,9 @@ async fn wire(disk: Arc<dyn Disk>, wiring: Wiring) -> Wired {
     };
     let server = kula_http::open(&config, base.clock.clone(), log);
     if let Ok(server) = &server {
-        server.admit(KeyValues::new(coordinators), operator, routes);
+        server.admit(KeyValues::new(coordinators), operator, routes, access.clone());
     }
-    Wired { tree: base.into_tree(Intensity::default()).0, server, peer_address }
+    Wired { tree: base.into_tree(Intensity::default()).0, server, peer_address, access }
 }
 
 /// An added actor: answers with the query, and panics over `?panic`.

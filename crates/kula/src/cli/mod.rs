@@ -7,6 +7,7 @@ mod cluster;
 mod cql;
 mod import;
 mod plan;
+mod roles;
 mod sim;
 mod sstable;
 mod tasks;
@@ -22,6 +23,7 @@ pub use cluster::{Cluster, ClusterCommand, DIRECTORY};
 pub use cql::Cql;
 pub use import::{Export, FormatName, Import};
 pub use plan::Plan;
+pub use roles::{Grant, Role, RoleSettings};
 pub use sim::{Repair, Sim, Sync};
 pub use sstable::{Dump, OfFiles, Sstable};
 pub use tasks::{OnTable, Scrub, Snapshot, Snapshots, Task};
@@ -127,6 +129,15 @@ pub enum Command {
     /// Create, alter, list and show tables
     #[command(subcommand)]
     Table(Table),
+    /// Create, alter, drop, list and show roles
+    #[command(subcommand)]
+    Role(Role),
+    /// Give a role a permission, or another role
+    #[command(override_usage = "kula grant PERMISSION on RESOURCE to ROLE\n       kula grant ROLE to ROLE")]
+    Grant(Grant),
+    /// Take a permission, or another role, from a role
+    #[command(override_usage = "kula revoke PERMISSION on RESOURCE from ROLE\n       kula revoke ROLE from ROLE")]
+    Revoke(Grant),
     /// Merge what is on disk into one run of tables, on every node: reads get faster, deleted data gives its disk back
     Compact(OnTable),
     /// Write what is in memory to tables, on every node

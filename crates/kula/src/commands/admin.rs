@@ -94,7 +94,7 @@ pub fn table(command: &Table, global: &Global) -> Result<Verdict, Failure> {
 }
 
 /// Asks the person at a terminal, unless `--yes` was given. A script has thought about it.
-fn confirm(global: &Global, what: &str) -> Result<(), Failure> {
+pub(super) fn confirm(global: &Global, what: &str) -> Result<(), Failure> {
     if global.yes || !std::io::stdin().is_terminal() {
         return Ok(());
     }
@@ -196,7 +196,7 @@ fn tables_of(keyspace: &Value) -> Vec<Vec<String>> {
     keyspace["tables"].as_array().map_or(Vec::new(), |tables| tables.iter().map(row).collect())
 }
 
-fn shown(global: &Global, value: &Value, human: impl FnOnce() -> String) {
+pub(super) fn shown(global: &Global, value: &Value, human: impl FnOnce() -> String) {
     match global.output {
         Output::Json => outln!("{value}"),
         Output::Human => outln!("{}", human()),

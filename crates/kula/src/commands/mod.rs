@@ -11,6 +11,7 @@ mod explain;
 mod kv;
 mod node;
 mod plan;
+mod roles;
 mod sim;
 mod sstable;
 mod staleness;
@@ -49,6 +50,9 @@ pub fn run(arguments: &Arguments) -> Result<Verdict, Failure> {
         Command::Actors(actors) => views::actors(actors, global),
         Command::Keyspace(keyspace) => admin::keyspace(keyspace, global),
         Command::Table(table) => admin::table(table, global),
+        Command::Role(role) => roles::role(role, global),
+        Command::Grant(grant) => roles::grant(grant, global),
+        Command::Revoke(grant) => roles::revoke(grant, global),
         Command::Compact(on) => tasks::start("compact", on, global),
         Command::Flush(on) => tasks::start("flush", on, global),
         Command::Snapshot(snapshot) => tasks::snapshot(snapshot, global),

@@ -195,6 +195,12 @@ pub const KEYS: &[Key] = &[
         default: "false",
         about: "Whether clients must log in, and may do only what their role permits.",
     },
+    Key {
+        name: "auth.serve_when_cut_off",
+        kind: Kind::Boolean,
+        default: "false",
+        about: "Whether a node that hears fewer than half of the members keeps serving, even roles whose rights were revoked meanwhile.",
+    },
     text("log.format", "term", "term for people, json for machines: one object a line."),
     text("log.level", "info", "trace, debug, info, warning, error or critical."),
     text(

@@ -93,6 +93,8 @@ pub struct TlsSection {
 pub struct AuthSection {
     /// Whether clients must log in, and may do only what their role permits.
     pub roles: bool,
+    /// Whether a node that cannot know of revocations serves by the roles that it has.
+    pub serve_when_cut_off: bool,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

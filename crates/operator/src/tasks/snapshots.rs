@@ -77,7 +77,7 @@ impl NewSnapshot {
         let table = (!self.target.is_empty()).then_some(self.target);
         let about = SnapshotAbout { made: self.made, bytes: parts?.into_iter().sum(), table };
         // A vote names the ring that it is for, so the copied votes must not be later than the copied ring.
-        let others = [kula_catalog::STATE_FILE, kula_repair::incomplete::FILE];
+        let others = [kula_catalog::STATE_FILE, crate::ROLES_FILE, kula_repair::incomplete::FILE];
         let state_files = kula_ring::STATE_FILES.into_iter().rev().chain(others).collect();
         let (reply, sealed) = Reply::pair();
         drop(storage.identity.tell_forced(SealSnapshot { id, about, state_files, reply }));

@@ -1,5 +1,6 @@
 //! The messages between nodes, by the crate that handles them. Codes are never reused.
 
+pub mod access;
 pub mod catalog;
 pub mod gossip;
 pub mod link;

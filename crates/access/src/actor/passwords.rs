@@ -1,0 +1,155 @@
+//! Password checks, off the threads of requests and within bounds (promise P25).
+//!
+//! One actor, `access/passwords`, computes all hashes, so a flood of wrong passwords takes one thread of low priority and
+//! the memory of one hash. Client addresses take turns at it. A login that was verified is remembered, and costs one
+//! keyed BLAKE3 hash from then on. That holds only for the address that it came from: otherwise a stranger could try
+//! passwords at that speed, and take each answer that does not come at once for a wrong one.
+
+use crate::{AccessError, Password, PasswordHash, limits};
+use actix::prelude::{Actor, Handler};
+use kula_actor::{
+    ActorRef, ActorThread, ChildSpec, KulaContext, MailboxConfig, Message, OnPanic, Registry, Reply, child, supervised,
+};
+use kula_clock::{Entropy, EntropyError};
+use kula_types::Set;
+use std::{
+    net::IpAddr,
+    sync::{Arc, PoisonError, RwLock},
+};
+use tokio::sync::{Mutex, OwnedMutexGuard};
+
+const BUSY: AccessError = AccessError::Busy { what: "password checks" };
+
+pub(crate) struct Passwords {
+    actor: ActorRef<PasswordsActor>,
+    entropy: Arc<dyn Entropy>,
+    /// Key of `fingerprint`, drawn for this process.
+    key: [u8; 32],
+    /// Fingerprints of address, stored hash and password. A new password has a new hash, which ends the old entries.
+    verified: RwLock<Set<[u8; 32]>>,
+    /// First come, first served. The waiters are bounded by the connections of the front ends.
+    login_queues: Vec<Mutex<()>>,
+    address_queues: Vec<Arc<Mutex<()>>>,
+}
+
+pub(crate) struct PasswordsActor;
+
+/// Work for the thread. The turn of the client's address ends with the work, also if the client has gone by then.
+#[derive(Message)]
+#[rtype(result = "()")]
+struct Compute {
+    work: Box<dyn FnOnce() + Send>,
+    turn: OwnedMutexGuard<()>,
+}
+
+pub(crate) fn spawn(
+    entropy: Arc<dyn Entropy>,
+    thread: ActorThread,
+    registry: &Registry,
+) -> Result<(Passwords, ChildSpec), EntropyError> {
+    let mut key = [0; 32];
+    entropy.fill(&mut key)?;
+    // Far more than the queues let in, so that a flood of logins does not count as a full mailbox.
+    let mailbox = MailboxConfig { cap: 4 * limits::ADDRESS_QUEUES };
+    let (actor, spec) = child(registry, "access/passwords", mailbox, OnPanic::Restart, thread, || PasswordsActor);
+    let login_queues = (0..limits::LOGIN_QUEUES).map(|_| Mutex::default()).collect();
+    let address_queues = (0..limits::ADDRESS_QUEUES).map(|_| Arc::default()).collect();
+    Ok((Passwords { actor, entropy, key, verified: RwLock::default(), login_queues, address_queues }, spec))
+}
+
+impl Passwords {
+    /// Whether the password is that of `hash`.
+    pub async fn verify(
+        &self,
+        client: IpAddr,
+        role: &str,
+        hash: &PasswordHash,
+        password: &[u8],
+    ) -> Result<bool, AccessError> {
+        let fingerprint = self.fingerprint(client, &[&hash.salt, &hash.hash, password]);
+        let is_known = || self.verified.read().unwrap_or_else(PoisonError::into_inner).contains(&fingerprint);
+        if is_known() {
+            return Ok(true);
+        }
+        let Ok(password) = Password::new(password) else { return Ok(false) };
+        let check = async {
+            let _turn = self.queue(&self.login_queues, client, role).lock().await;
+            // A pool opens many connections at once, and the first one's check serves them all.
+            if is_known() {
+                return Ok(true);
+            }
+            let hash = hash.clone();
+            let is_right = self.compute(client, move || hash.matches(&password)).await?;
+            if is_right {
+                self.remember(fingerprint);
+            } else {
+                tokio::time::sleep(limits::WRONG_PASSWORD_PAUSE).await;
+            }
+            Ok(is_right)
+        };
+        // Boxed, so that the futures of all other requests stay small.
+        Box::pin(tokio::time::timeout(limits::LOGIN_WAIT_MAX, check)).await.unwrap_or(Err(BUSY))
+    }
+
+    /// The hash of a new password, with a new salt.
+    pub async fn hash(&self, client: IpAddr, password: Password) -> Result<PasswordHash, AccessError> {
+        let mut salt = [0; 16];
+        self.entropy.fill(&mut salt).map_err(|_| BUSY)?;
+        let hashed = self.compute(client, move || PasswordHash::new(&password, salt));
+        tokio::time::timeout(limits::LOGIN_WAIT_MAX, hashed).await.unwrap_or(Err(BUSY))?.ok_or(BUSY)
+    }
+
+    async fn compute<T: Send + 'static>(
+        &self,
+        client: IpAddr,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, AccessError> {
+        let turn = self.queue(&self.address_queues, client, "").clone().lock_owned().await;
+        let (reply, answer) = Reply::pair();
+        self.actor.tell(Compute { work: Box::new(move || reply.send(work())), turn }).map_err(|_| BUSY)?;
+        answer.await.map_err(|_| BUSY)
+    }
+
+    fn remember(&self, fingerprint: [u8; 32]) {
+        let mut verified = self.verified.write().unwrap_or_else(PoisonError::into_inner);
+        if verified.len() >= limits::VERIFIED_MAX {
+            verified.clear();
+        }
+        verified.insert(fingerprint);
+    }
+
+    /// The key is secret, so no client can choose with whom it shares a queue.
+    fn queue<'a, T>(&self, queues: &'a [T], client: IpAddr, role: &str) -> &'a T {
+        let [low, high, ..] = self.fingerprint(client, &[role.as_bytes()]);
+        &queues[usize::from(u16::from_le_bytes([low, high])) % queues.len()]
+    }
+
+    /// Only the last part may vary in length.
+    fn fingerprint(&self, client: IpAddr, parts: &[&[u8]]) -> [u8; 32] {
+        let address = match client {
+            IpAddr::V4(address) => address.to_ipv6_mapped(),
+            IpAddr::V6(address) => address,
+        };
+        let mut hasher = blake3::Hasher::new_keyed(&self.key);
+        hasher.update(&address.octets());
+        for part in parts {
+            hasher.update(part);
+        }
+        hasher.finalize().into()
+    }
+}
+
+impl Actor for PasswordsActor {
+    type Context = KulaContext<Self>;
+}
+
+supervised!(PasswordsActor);
+
+impl Handler<Compute> for PasswordsActor {
+    type Result = ();
+
+    fn handle(&mut self, Compute { work, turn }: Compute, _: &mut Self::Context) {
+        work();
+        drop(turn);
+    }
+}

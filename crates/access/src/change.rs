@@ -1,0 +1,264 @@
+//! Changes of roles: who may make which, and their effect on the value. Pure.
+//!
+//! The rules are Cassandra's. A role can grant only permissions that it holds itself, and only a superuser can create,
+//! change, drop or grant a role that is a superuser, directly or through its roles.
+
+use crate::{
+    AccessError, Limit, Password, PasswordHash, Permission, Permissions, Principal, Resource, Rights, RoleName, Roles,
+    limits::ROLES_MAX,
+    roles::{Entry, Flag, Grant, Role},
+};
+use kula_schema::Schema;
+use kula_types::{NodeId, Timestamp};
+use std::fmt;
+
+/// `Display` is the text for the audit, which has no password.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Change {
+    Create {
+        role: RoleName,
+        options: RoleOptions,
+    },
+    Alter {
+        role: RoleName,
+        options: RoleOptions,
+    },
+    Drop {
+        role: RoleName,
+    },
+    Grant {
+        privilege: Privilege,
+        role: RoleName,
+    },
+    Revoke {
+        privilege: Privilege,
+        role: RoleName,
+    },
+    /// The asking role has created this keyspace or table, and gets all permissions on it. Only `Access::created`
+    /// makes this change.
+    Created {
+        resource: Resource,
+    },
+}
+
+/// The subject of a grant.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Privilege {
+    Permissions { permissions: Permissions, on: Resource },
+    Role(RoleName),
+}
+
+/// Settings of a role. `None` leaves a setting as it is.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RoleOptions {
+    pub login: Option<bool>,
+    pub superuser: Option<bool>,
+    /// `Some(None)` removes the password.
+    pub password: Option<Option<Password>>,
+    /// 0 removes a limit.
+    pub limits: Vec<(Limit, u64)>,
+}
+
+/// The circumstances of a change.
+pub struct ChangeContext<'a> {
+    pub me: NodeId,
+    pub now: Timestamp,
+    pub schema: &'a Schema,
+    /// The role that asks.
+    pub by: &'a Principal,
+    /// The hash of `Change::new_password`.
+    pub hash: Option<PasswordHash>,
+}
+
+impl Change {
+    pub fn new_password(&self) -> Option<&Password> {
+        match self {
+            Change::Create { options, .. } | Change::Alter { options, .. } => options.password.as_ref()?.as_ref(),
+            Change::Drop { .. } | Change::Grant { .. } | Change::Revoke { .. } | Change::Created { .. } => None,
+        }
+    }
+
+    /// Refuses a change that `by` may not make, or that does not fit the roles.
+    pub fn check(&self, by: &Principal, rights: &Rights) -> Result<(), AccessError> {
+        match self {
+            Change::Create { role, options } => {
+                by.decide(Permission::Create, Resource::AllRoles)?;
+                if options.superuser == Some(true) {
+                    need_superuser(by, "create a superuser")?;
+                }
+                if rights.get(role.as_str()).is_some() {
+                    return Err(AccessError::Exists { role: role.clone() });
+                }
+                require(rights.principals.len() <= ROLES_MAX, "there are as many roles as there can be; drop some")
+            }
+            Change::Alter { role, options } => {
+                let is_own = role == by.name();
+                let is_password_only =
+                    options.login.is_none() && options.superuser.is_none() && options.limits.is_empty();
+                if !(is_own && is_password_only) {
+                    by.decide(Permission::Alter, Resource::Role(role.as_str()))?;
+                }
+                if options.superuser.is_some() {
+                    need_superuser(by, "say who is a superuser")?;
+                    require(!is_own, "a role cannot change whether it is a superuser itself")?;
+                }
+                check_target(by, rights, role, "alter a superuser")
+            }
+            Change::Drop { role } => {
+                by.decide(Permission::Drop, Resource::Role(role.as_str()))?;
+                check_target(by, rights, role, "drop a superuser")?;
+                require(role != by.name(), "a role cannot drop itself")
+            }
+            Change::Grant { privilege, role } => {
+                privilege.check(by, rights, role)?;
+                let Privilege::Role(granted) = privilege else { return Ok(()) };
+                let is_cycle = rights.find(granted.as_str())?.has_role(role.as_str());
+                require(!is_cycle, "a role cannot be granted to itself, or to one of its own roles")
+            }
+            Change::Revoke { privilege, role } => privilege.check(by, rights, role),
+            Change::Created { .. } => Ok(()),
+        }
+    }
+
+    /// Makes a change that has passed `check`. After an error `roles` is as before.
+    pub fn apply(&self, roles: &mut Roles, context: ChangeContext<'_>) -> Result<(), AccessError> {
+        let ChangeContext { me, now, schema, by, .. } = context;
+        match self {
+            Change::Create { role, options } => {
+                let created = roles.by_name.get(role).map_or(now, |dropped| now.max(dropped.created.next()));
+                let mut new = Box::<Role>::default();
+                options.apply(&mut new, context);
+                roles.by_name.insert(role.clone(), Entry { created, role: Some(new) });
+                grant_to_creator(roles, Resource::Role(role.to_string()), by, schema)
+            }
+            Change::Alter { role, options } => find(roles, role).map(|role| options.apply(role, context)),
+            Change::Drop { role } => {
+                roles.by_name.entry(role.clone()).and_modify(|entry| entry.role = None);
+                Ok(())
+            }
+            Change::Grant { privilege, role } => privilege.set(roles, role, schema, Flag::grant),
+            Change::Revoke { privilege, role } => privilege.set(roles, role, schema, |flag| flag.revoke(me, now)),
+            Change::Created { resource } => grant_to_creator(roles, resource.clone(), by, schema),
+        }
+    }
+}
+
+impl Privilege {
+    /// Refuses unless `by` may grant this to `role`, or revoke it.
+    fn check(&self, by: &Principal, rights: &Rights, role: &RoleName) -> Result<(), AccessError> {
+        match self {
+            Privilege::Permissions { permissions, on } => {
+                by.decide(Permission::Authorize, on.borrowed())?;
+                let applicable = on.applicable();
+                if let Some(other) = permissions.iter().find(|permission| !applicable.contains(*permission)) {
+                    return Err(AccessError::invalid(format!("{other} does not apply to {on}; {applicable} do")));
+                }
+                permissions.iter().try_for_each(|permission| by.decide(permission, on.borrowed()))?;
+            }
+            Privilege::Role(granted) => {
+                by.decide(Permission::Authorize, Resource::Role(granted.as_str()))?;
+                check_target(by, rights, granted, "grant or revoke a superuser's role")?;
+            }
+        }
+        require(!rights.find(role.as_str())?.is_operator(), BUILT_IN)
+    }
+
+    fn set(
+        &self,
+        roles: &mut Roles,
+        role: &RoleName,
+        schema: &Schema,
+        set: impl Fn(&mut Flag),
+    ) -> Result<(), AccessError> {
+        let (resource, permissions) = match self {
+            Privilege::Permissions { permissions, on } => (on.clone(), permissions.iter().map(Some).collect()),
+            Privilege::Role(granted) => (Resource::Role(granted.to_string()), vec![None]),
+        };
+        let Some(id) = roles.id_of(&resource, schema) else { return Err(AccessError::Unknown { resource }) };
+        let grants = &mut find(roles, role)?.grants;
+        for permission in permissions {
+            set(grants.entry(Grant { resource: resource.clone(), id, permission }).or_default());
+        }
+        Ok(())
+    }
+}
+
+impl RoleOptions {
+    fn apply(&self, role: &mut Role, ChangeContext { me, now, hash, .. }: ChangeContext<'_>) {
+        for (flag, wanted) in [(&mut role.login, self.login), (&mut role.superuser, self.superuser)] {
+            match wanted {
+                Some(true) => flag.grant(),
+                Some(false) => flag.revoke(me, now),
+                None => {}
+            }
+        }
+        if self.password.is_some() {
+            role.password.set(hash, now);
+        }
+        self.limits.iter().for_each(|&(limit, max)| role.limits[limit as usize].set(max, now));
+    }
+}
+
+const BUILT_IN: &str = "the role operator is built in: it cannot be altered, dropped or granted, and needs no grants";
+
+/// Grants the permissions on a new object that its creator does not hold already.
+fn grant_to_creator(roles: &mut Roles, on: Resource, by: &Principal, schema: &Schema) -> Result<(), AccessError> {
+    if by.is_superuser {
+        return Ok(());
+    }
+    let permissions = on.applicable().iter().filter(|permission| !by.holds(*permission, on.borrowed())).collect();
+    Privilege::Permissions { permissions, on }.set(roles, by.name(), schema, Flag::grant)
+}
+
+/// Refuses a role that does not exist, the built-in one, and a superuser unless `by` is one too.
+fn check_target(by: &Principal, rights: &Rights, role: &RoleName, action: &'static str) -> Result<(), AccessError> {
+    let target = rights.find(role.as_str())?;
+    require(!target.is_operator(), BUILT_IN)?;
+    if target.is_superuser { need_superuser(by, action) } else { Ok(()) }
+}
+
+fn need_superuser(by: &Principal, action: &'static str) -> Result<(), AccessError> {
+    if by.is_superuser { Ok(()) } else { Err(AccessError::NoSuperuser { role: by.name().clone(), action }) }
+}
+
+fn require(holds: bool, otherwise: &str) -> Result<(), AccessError> {
+    if holds { Ok(()) } else { Err(AccessError::invalid(otherwise)) }
+}
+
+fn find<'a>(roles: &'a mut Roles, role: &RoleName) -> Result<&'a mut Role, AccessError> {
+    roles.get_mut(role.as_str()).ok_or_else(|| AccessError::Unknown { resource: Resource::Role(role.to_string()) })
+}
+
+impl fmt::Display for Change {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Change::Create { role, options } => write!(f, "CREATE ROLE {role}{options}"),
+            Change::Alter { role, options } => write!(f, "ALTER ROLE {role}{options}"),
+            Change::Drop { role } => write!(f, "DROP ROLE {role}"),
+            Change::Grant { privilege, role } => write!(f, "GRANT {privilege} TO {role}"),
+            Change::Revoke { privilege, role } => write!(f, "REVOKE {privilege} FROM {role}"),
+            Change::Created { resource } => write!(f, "GRANT ALL ON {resource} TO its creator"),
+        }
+    }
+}
+
+impl fmt::Display for Privilege {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Privilege::Permissions { permissions, on } => write!(f, "{permissions} ON {on}"),
+            Privilege::Role(role) => role.fmt(f),
+        }
+    }
+}
+
+/// Each option with a space before it.
+impl fmt::Display for RoleOptions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.login.iter().try_for_each(|login| write!(f, " login={login}"))?;
+        self.superuser.iter().try_for_each(|superuser| write!(f, " superuser={superuser}"))?;
+        self.password
+            .iter()
+            .try_for_each(|new| write!(f, " password={}", if new.is_some() { "new" } else { "none" }))?;
+        self.limits.iter().try_for_each(|(limit, max)| write!(f, " {}={max}", limit.name()))
+    }
+}

@@ -1,0 +1,107 @@
+//! The reasons why a login, a request or a change of roles is refused, each with its code and the next step.
+
+use crate::{Limit, Permission, Resource, RoleName, limits, name::shown};
+use kula_operator::codes::{self, Code};
+
+/// Nothing was done, unless `may_have_changed` says so.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum AccessError {
+    #[error("this node serves only clients that log in")]
+    LoginNeeded,
+    /// One variant for all causes, so that a stranger does not learn which roles exist.
+    #[error("the role \"{}\" or its password is wrong, or the role may not log in", shown(role))]
+    WrongPassword { role: String },
+    /// A certificate names the role, or a connection logged in with it earlier.
+    #[error("there is no role \"{}\" that may log in", shown(role))]
+    NoLogin { role: String },
+    #[error("role {role} lacks the permission {permission} on {resource}")]
+    NotPermitted { role: RoleName, permission: Permission, resource: Resource },
+    #[error("role {role} is no superuser, and only a superuser may {action}")]
+    NoSuperuser { role: RoleName, action: &'static str },
+    #[error("role {role} has reached its limit: {} = {max}", limit.name())]
+    Limited { role: RoleName, limit: Limit, max: u64 },
+    #[error("too many {what} wait at this node")]
+    Busy { what: &'static str },
+    #[error(
+        "this node has not heard half of the members within {} s, and cannot know which permissions were revoked",
+        limits::LEASE.as_secs()
+    )]
+    Stale,
+    #[error("{why}")]
+    Invalid { why: String },
+    #[error("there is no {resource}")]
+    Unknown { resource: Resource },
+    #[error("role {role} exists already")]
+    Exists { role: RoleName },
+    #[error("the change is made at this node, and these nodes lack it: {}", lacking.join(", "))]
+    NotEverywhere { lacking: Vec<String> },
+    #[error("the roles cannot be stored: {why}")]
+    Disk { why: String },
+    #[error("the answer was lost")]
+    Lost,
+    #[error("this node has no roles: auth.roles is false")]
+    Off,
+}
+
+impl AccessError {
+    pub fn invalid(why: impl Into<String>) -> AccessError {
+        AccessError::Invalid { why: why.into() }
+    }
+
+    /// Whether a change of roles may be made in spite of this error.
+    pub const fn may_have_changed(&self) -> bool {
+        matches!(self, AccessError::NotEverywhere { .. } | AccessError::Disk { .. } | AccessError::Lost)
+    }
+
+    pub const fn code(&self) -> &'static Code {
+        match self {
+            AccessError::LoginNeeded => &codes::LOGIN_NEEDED,
+            AccessError::WrongPassword { .. } | AccessError::NoLogin { .. } => &codes::LOGIN_REFUSED,
+            AccessError::NotPermitted { .. } | AccessError::NoSuperuser { .. } => &codes::NOT_PERMITTED,
+            AccessError::Limited { .. } => &codes::ROLE_LIMIT,
+            AccessError::Busy { .. } => &codes::TOO_MANY_LOGINS,
+            AccessError::Stale => &codes::ROLES_STALE,
+            AccessError::Invalid { .. } => &codes::ROLE_COMMAND,
+            AccessError::Unknown { resource: Resource::Keyspace(_) } => &codes::NO_SUCH_KEYSPACE,
+            AccessError::Unknown { resource: Resource::Table { .. } } => &codes::NO_SUCH_TABLE,
+            AccessError::Unknown { .. } => &codes::NO_SUCH_ROLE,
+            AccessError::Exists { .. } => &codes::ROLE_EXISTS,
+            AccessError::NotEverywhere { .. } => &codes::ROLES_NOT_EVERYWHERE,
+            AccessError::Disk { .. } => &codes::DISK_FULL,
+            AccessError::Lost => &codes::ANSWER_LOST,
+            AccessError::Off => &codes::ROLES_OFF,
+        }
+    }
+
+    /// The user's next step.
+    pub fn next(&self) -> String {
+        match self {
+            AccessError::LoginNeeded => "log in with a certificate (--certs DIR) or a password (--user ROLE)".into(),
+            AccessError::WrongPassword { .. } => {
+                "check role and password; kula role alter ROLE --login --password: sets a new one".into()
+            }
+            AccessError::NoLogin { role } => match role.parse::<RoleName>() {
+                Ok(role) => format!("kula role create {role} --login; or kula role alter {role} --login"),
+                Err(_) => "use a certificate whose common name is the name of a role".into(),
+            },
+            AccessError::NotPermitted { role, permission, resource } => {
+                format!("kula grant {permission} on {resource} to {role}")
+            }
+            AccessError::NoSuperuser { role, .. } => format!("kula role alter {role} --superuser"),
+            AccessError::Limited { role, limit, .. } => {
+                format!("wait and try again; kula role alter {role} --{} 0: no limit", limit.name().replace('_', "-"))
+            }
+            AccessError::Busy { .. } => "wait and try again".into(),
+            AccessError::Stale => "ask another node; kula status: which nodes this one hears".into(),
+            AccessError::Invalid { .. } => "kula explain K0153".into(),
+            AccessError::Unknown { resource: Resource::Keyspace(_) } => "kula keyspace list: what exists".into(),
+            AccessError::Unknown { resource: Resource::Table { .. } } => "kula table list: what exists".into(),
+            AccessError::Unknown { .. } => "kula role list: what exists".into(),
+            AccessError::Exists { role } => format!("kula role show {role}"),
+            AccessError::NotEverywhere { .. } => "kula status: why they do not answer".into(),
+            AccessError::Disk { .. } => "make room on the node's disk, or ask another node".into(),
+            AccessError::Lost => "the same command again".into(),
+            AccessError::Off => "start every node with --set auth.roles=true".into(),
+        }
+    }
+}

@@ -1,0 +1,192 @@
+#![doc = include_str!("../../../docs/format/roles.md")]
+
+use crate::{
+    PasswordHash, Permission, Resource, RoleName, Roles,
+    limits::{HASH_MEMORY_KIB_MAX, HASH_PASSES_MAX},
+    roles::{Entry, Flag, Grant, Register, Revocation, Role},
+};
+use bytes::BufMut;
+use kula_disk::{
+    Disk, DiskError,
+    atomic::{self, Format, StateError},
+};
+use kula_types::{NodeId, Timestamp};
+use std::collections::BTreeMap;
+
+/// Name of the file in the data directory.
+pub const FILE: &str = kula_operator::ROLES_FILE;
+
+const FORMAT: Format = Format { magic: *b"KULAROLE", version: 1 };
+
+/// In the place of a permission's number.
+const MEMBERSHIP: u8 = 255;
+
+/// The roles of a data directory; none if it has no such file.
+pub fn load(disk: &dyn Disk) -> Result<Roles, StateError> {
+    let Some(bytes) = atomic::read_atomic(disk, FILE, FORMAT)? else { return Ok(Roles::default()) };
+    decode(&bytes).ok_or_else(|| StateError::Damaged { name: FILE.into(), part: "content" })
+}
+
+/// Makes encoded roles durable. After an error the file holds the old roles or the new ones.
+pub fn store(disk: &dyn Disk, encoded: &[u8]) -> Result<(), DiskError> {
+    atomic::write_atomic(disk, FILE, FORMAT, encoded)
+}
+
+pub(crate) fn digest(encoded: &[u8]) -> u128 {
+    let hash = blake3::hash(encoded);
+    u128::from_le_bytes(std::array::from_fn(|at| hash.as_bytes()[at]))
+}
+
+pub fn encode(roles: &Roles) -> Vec<u8> {
+    let mut out = Vec::new();
+    put_list(&mut out, &roles.by_name, |out, name, entry| {
+        put_text(out, name.as_str());
+        out.put_i64_le(entry.created.micros());
+        out.put_u8(entry.role.is_some().into());
+        entry.role.iter().for_each(|role| put_role(out, role));
+    });
+    out
+}
+
+fn put_role(out: &mut Vec<u8>, role: &Role) {
+    put_flag(out, &role.login);
+    put_flag(out, &role.superuser);
+    out.put_i64_le(role.password.at.micros());
+    out.put_u8(role.password.value.is_some().into());
+    if let Some(PasswordHash { memory_kib, passes, salt, hash }) = &role.password.value {
+        out.put_u32_le(*memory_kib);
+        out.put_u32_le(*passes);
+        out.put_slice(salt);
+        out.put_slice(hash);
+    }
+    for limit in &role.limits {
+        out.put_i64_le(limit.at.micros());
+        out.put_u64_le(limit.value);
+    }
+    put_list(out, &role.grants, |out, grant, flag| {
+        let (kind, names): (u8, &[&String]) = match &grant.resource {
+            Resource::Everything => (0, &[]),
+            Resource::AllKeyspaces => (1, &[]),
+            Resource::Keyspace(keyspace) => (2, &[keyspace]),
+            Resource::Table { keyspace, table } => (3, &[keyspace, table]),
+            Resource::AllRoles => (4, &[]),
+            Resource::Role(role) => (5, &[role]),
+        };
+        out.put_u8(kind);
+        names.iter().for_each(|name| put_text(out, name));
+        out.put_u128_le(grant.id);
+        out.put_u8(grant.permission.map_or(MEMBERSHIP, |permission| permission as u8));
+        put_flag(out, flag);
+    });
+}
+
+fn put_flag(out: &mut Vec<u8>, flag: &Flag) {
+    out.put_u8(flag.was_granted.into());
+    put_list(out, &flag.revocations, |out, node, revocation| {
+        out.put_slice(node.0.as_bytes());
+        out.put_i64_le(revocation.at.micros());
+        out.put_u8(revocation.is_lifted.into());
+    });
+}
+
+fn put_list<K, V>(out: &mut Vec<u8>, list: &BTreeMap<K, V>, put: impl Fn(&mut Vec<u8>, &K, &V)) {
+    let Ok(count) = u32::try_from(list.len()) else { unreachable!("roles fit a frame") };
+    out.put_u32_le(count);
+    list.iter().for_each(|(key, value)| put(out, key, value));
+}
+
+fn put_text(out: &mut Vec<u8>, text: &str) {
+    let Ok(length) = u8::try_from(text.len()) else { unreachable!("only names of objects that exist are stored") };
+    out.put_u8(length);
+    out.put_slice(text.as_bytes());
+}
+
+/// `None` unless `encode` makes exactly these bytes of some roles.
+pub fn decode(bytes: &[u8]) -> Option<Roles> {
+    let mut reader = Reader(bytes);
+    let by_name = reader.list(|reader| {
+        let name = reader.text()?.parse::<RoleName>().ok().filter(|name| name.as_str() != RoleName::OPERATOR)?;
+        let created = reader.time()?;
+        let role = if reader.boolean()? { Some(Box::new(reader.role()?)) } else { None };
+        Some((name, Entry { created, role }))
+    })?;
+    reader.0.is_empty().then_some(Roles { by_name })
+}
+
+/// The bytes that are not read yet.
+struct Reader<'a>(&'a [u8]);
+
+impl<'a> Reader<'a> {
+    fn role(&mut self) -> Option<Role> {
+        let (login, superuser) = (self.flag()?, self.flag()?);
+        let password = Register { at: self.time()?, value: if self.boolean()? { Some(self.hash()?) } else { None } };
+        let mut limit = || Some(Register { at: self.time()?, value: u64::from_le_bytes(self.array()?) });
+        let limits = [limit()?, limit()?, limit()?];
+        let grants = self.list(|reader| Some((reader.grant()?, reader.flag()?)))?;
+        Some(Role { login, superuser, password, limits, grants })
+    }
+
+    fn hash(&mut self) -> Option<PasswordHash> {
+        let (memory_kib, passes) = (u32::from_le_bytes(self.array()?), u32::from_le_bytes(self.array()?));
+        let hash = PasswordHash { memory_kib, passes, salt: self.array()?, hash: self.array()? };
+        (memory_kib <= HASH_MEMORY_KIB_MAX && passes <= HASH_PASSES_MAX).then_some(hash)
+    }
+
+    fn grant(&mut self) -> Option<Grant> {
+        let resource = match self.array()? {
+            [0] => Resource::Everything,
+            [1] => Resource::AllKeyspaces,
+            [2] => Resource::Keyspace(self.text()?),
+            [3] => Resource::Table { keyspace: self.text()?, table: self.text()? },
+            [4] => Resource::AllRoles,
+            [5] => Resource::Role(self.text()?),
+            _ => return None,
+        };
+        let id = u128::from_le_bytes(self.array()?);
+        let permission = match self.array()? {
+            [MEMBERSHIP] if matches!(resource, Resource::Role(_)) => None,
+            [number] => Some(*Permission::ALL.get(usize::from(number))?),
+        };
+        Some(Grant { resource: resource.owned(), id, permission })
+    }
+
+    fn flag(&mut self) -> Option<Flag> {
+        let was_granted = self.boolean()?;
+        let revocations = self.list(|reader| {
+            let node = NodeId(uuid::Uuid::from_bytes(reader.array()?));
+            Some((node, Revocation { at: reader.time()?, is_lifted: reader.boolean()? }))
+        })?;
+        Some(Flag { was_granted, revocations })
+    }
+
+    /// The count reserves no memory.
+    fn list<K: Ord, V>(&mut self, entry: impl Fn(&mut Self) -> Option<(K, V)>) -> Option<BTreeMap<K, V>> {
+        let mut list = BTreeMap::new();
+        for _ in 0..u32::from_le_bytes(self.array()?) {
+            let (key, value) = entry(self)?;
+            if list.last_key_value().is_some_and(|(last, _)| *last >= key) {
+                return None;
+            }
+            list.insert(key, value);
+        }
+        Some(list)
+    }
+
+    fn text(&mut self) -> Option<&'a str> {
+        let [length] = self.array()?;
+        str::from_utf8(self.0.split_off(..usize::from(length))?).ok()
+    }
+
+    fn time(&mut self) -> Option<Timestamp> {
+        Timestamp::from_micros(i64::from_le_bytes(self.array()?)).ok()
+    }
+
+    fn boolean(&mut self) -> Option<bool> {
+        let [byte] = self.array()?;
+        (byte <= 1).then_some(byte == 1)
+    }
+
+    fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
+        self.0.split_off(..N)?.try_into().ok()
+    }
+}

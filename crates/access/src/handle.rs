@@ -1,0 +1,198 @@
+//! `Access`: the handle through which front ends log clients in, change roles and report to the audit.
+//!
+//! The request of a known client reads two snapshots and sends no message.
+
+use crate::{
+    AccessError, Change, PasswordHash, Permit, Principal, Resource, Rights,
+    actor::{AccessActor, MakeChange, passwords::Passwords},
+    flood::Refusals,
+    limits,
+};
+use kula_actor::{ActorRef, Counter, Registry, Reply, Snapshot};
+use kula_clock::Clock;
+use kula_operator::{CommandDone, Operator};
+use kula_types::Mono;
+use std::{
+    net::IpAddr,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+/// Exists only at a node whose clients log in. Cheap to clone, usable from any thread.
+#[derive(Clone)]
+pub struct Access(Arc<Parts>);
+
+struct Parts {
+    published: Published,
+    audit: Arc<Audit>,
+    clock: Arc<dyn Clock>,
+    actor: ActorRef<AccessActor>,
+    passwords: Passwords,
+}
+
+/// The values that the actor publishes.
+#[derive(Clone)]
+pub(crate) struct Published {
+    pub rights: Snapshot<Rights>,
+    /// End of the time in which `rights` may be trusted.
+    pub lease: Snapshot<Mono>,
+}
+
+/// The way to the audit, with the bound on refusals.
+pub(crate) struct Audit {
+    operator: Operator,
+    refusals: Mutex<Refusals>,
+    refused: Counter,
+}
+
+/// A client's proof of its role.
+#[derive(Clone, Copy)]
+pub enum Credentials<'a> {
+    /// The common name of a verified certificate.
+    Certificate(&'a str),
+    Password {
+        role: &'a str,
+        password: &'a [u8],
+    },
+}
+
+impl Access {
+    pub(crate) fn new(
+        published: Published,
+        audit: Arc<Audit>,
+        clock: Arc<dyn Clock>,
+        actor: ActorRef<AccessActor>,
+        passwords: Passwords,
+    ) -> Access {
+        Access(Arc::new(Parts { published, audit, clock, actor, passwords }))
+    }
+
+    pub fn rights(&self) -> Arc<Rights> {
+        self.0.published.rights.load()
+    }
+
+    /// The client's role. Waits only for a password that this node has not yet verified for this address.
+    pub async fn log_in(&self, credentials: Credentials<'_>, client: IpAddr) -> Result<Arc<Principal>, AccessError> {
+        let (role, password) = match credentials {
+            Credentials::Certificate(role) => return self.log_in_by_certificate(role),
+            Credentials::Password { role, password } => (role, password),
+        };
+        self.check_lease()?;
+        let found = self.find(role);
+        let hash = found.as_ref().and_then(|principal| principal.password.as_ref());
+        let is_right = self.0.passwords.verify(client, role, hash.unwrap_or(&PasswordHash::NONE), password).await?;
+        // The password may have been changed during the check.
+        let now = self.find(role).filter(|now| is_right && hash.is_some() && now.password.as_ref() == hash);
+        now.ok_or_else(|| AccessError::WrongPassword { role: role.into() })
+    }
+
+    pub fn log_in_by_certificate(&self, role: &str) -> Result<Arc<Principal>, AccessError> {
+        let found = self.find(role);
+        if !found.as_ref().is_some_and(|principal| principal.is_operator()) {
+            self.check_lease()?;
+        }
+        found.ok_or_else(|| AccessError::NoLogin { role: role.into() })
+    }
+
+    /// The present state of a role whose connection logged in earlier.
+    pub fn resume(&self, earlier: &Principal) -> Result<Arc<Principal>, AccessError> {
+        if !earlier.is_operator() {
+            self.check_lease()?;
+        }
+        self.0.published.rights.peek().current(earlier).cloned()
+    }
+
+    fn find(&self, role: &str) -> Option<Arc<Principal>> {
+        self.0.published.rights.peek().get(role).filter(|principal| principal.can_login).cloned()
+    }
+
+    /// Nothing can be revoked from `operator`, which therefore needs no lease and can mend a cluster without a majority.
+    fn check_lease(&self) -> Result<(), AccessError> {
+        if self.0.clock.mono() < **self.0.published.lease.peek() { Ok(()) } else { Err(AccessError::Stale) }
+    }
+
+    /// Counts a request against the limits of its role.
+    pub fn admit(&self, principal: &Principal) -> Result<Permit, AccessError> {
+        principal.admit(self.0.clock.mono())
+    }
+
+    /// Counts bytes of a request or of its answer against the limits of its role.
+    pub fn charge(&self, permit: &Permit, bytes: impl FnOnce() -> usize) {
+        if permit.is_limited() {
+            permit.charge(bytes() as u64, self.0.clock.mono());
+        }
+    }
+
+    /// Makes a change if `by` may. Answers when every live member has it and more than half of all, or after `timeout`.
+    pub async fn change(
+        &self,
+        by: &Arc<Principal>,
+        change: Change,
+        client: IpAddr,
+        timeout: Duration,
+    ) -> Result<(), AccessError> {
+        let deadline = self.0.clock.mono().after(timeout.min(limits::AGREE_TIMEOUT));
+        // The actor checks again. This check keeps a role without the permission from having passwords hashed.
+        change.check(by, &self.rights())?;
+        let hash = match change.new_password() {
+            Some(password) => Some(self.0.passwords.hash(client, password.clone()).await?),
+            None => None,
+        };
+        let (reply, answer) = Reply::pair();
+        let told = self.0.actor.tell(MakeChange { by: by.clone(), change, hash, deadline, reply });
+        told.map_err(|_| AccessError::Busy { what: "changes of roles" })?;
+        let longest = deadline.since(self.0.clock.mono()) + 4 * limits::TICK;
+        tokio::time::timeout(longest, answer).await.ok().and_then(Result::ok).unwrap_or(Err(AccessError::Lost))
+    }
+
+    /// Gives the creator of a keyspace or table all permissions on it, as Cassandra does. Keyspaces of the system are
+    /// left out: their tables hold other roles' statements and writes.
+    pub async fn created(
+        &self,
+        by: &Arc<Principal>,
+        resource: Resource<&str>,
+        client: IpAddr,
+    ) -> Result<(), AccessError> {
+        let is_of_system = |above| matches!(above, Resource::<&str>::Keyspace(name) if name.starts_with("system"));
+        let holds_all = resource.applicable().iter().all(|permission| by.holds(permission, resource));
+        if holds_all || resource.and_parents().any(is_of_system) {
+            return Ok(());
+        }
+        match self.change(by, Change::Created { resource: resource.owned() }, client, limits::COMPARE_TIMEOUT).await {
+            // The other nodes get the grant with their next comparison.
+            Err(AccessError::NotEverywhere { .. }) => Ok(()),
+            outcome => outcome,
+        }
+    }
+
+    /// Reports a refused login, request or command to the audit. In a flood it is only counted, and `done` is not called.
+    pub fn report_refusal(&self, done: impl FnOnce() -> CommandDone) {
+        let audit = &self.0.audit;
+        audit.refused.inc();
+        let is_shown = audit.refusals().count(self.0.clock.mono());
+        if is_shown {
+            audit.operator.report(&done());
+        }
+    }
+}
+
+impl Audit {
+    pub fn new(operator: Operator, registry: &Registry) -> Audit {
+        let refused =
+            registry.counter("kula_access_refused", "Logins, requests and commands that a role was refused", &[]);
+        Audit { operator, refusals: Mutex::default(), refused }
+    }
+
+    /// Reports the number of refusals that got no line of their own, once their window is over.
+    pub fn summarise(&self, now: Mono) {
+        let hidden = self.refusals().close(now);
+        if let Some(count) = hidden {
+            let command = format!("{count} further refusals within {} s", limits::REFUSALS_WINDOW.as_secs());
+            self.operator.report(&CommandDone { command, status: 401, ..CommandDone::default() });
+        }
+    }
+
+    fn refusals(&self) -> MutexGuard<'_, Refusals> {
+        self.refusals.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

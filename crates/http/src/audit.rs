@@ -1,0 +1,84 @@
+//! Reports operators' commands and refused logins to the audit. A command is a request that changes more than data.
+
+use crate::{caller::Caller, front::Front, problem::Problem};
+use actix_web::HttpRequest;
+use kula_operator::{Code, CommandDone, codes};
+use std::cell::OnceCell;
+
+/// The record of one request. A command is reported even if its client leaves before the answer.
+pub struct AuditRecord<'a> {
+    /// `None` while the node starts.
+    front: Option<&'a Front>,
+    request: &'a HttpRequest,
+    /// The client's trace id.
+    trace: Option<&'a str>,
+    /// Set once the client has logged in.
+    pub caller: OnceCell<Caller>,
+}
+
+/// The end of a request.
+struct Outcome<'a> {
+    status: u16,
+    code: Option<&'static Code>,
+    /// The role of a login that was refused.
+    role: Option<&'a str>,
+    trace: Option<&'a str>,
+}
+
+impl<'a> AuditRecord<'a> {
+    pub fn new(front: Option<&'a Front>, request: &'a HttpRequest, trace: Option<&'a str>) -> Self {
+        AuditRecord { front, request, trace, caller: OnceCell::new() }
+    }
+
+    /// Does nothing after `refused`.
+    pub fn answered(&mut self, status: u16) {
+        self.report(Outcome { status, code: None, role: None, trace: self.trace });
+    }
+
+    /// `trace` is the id in the problem's document.
+    pub fn refused(&mut self, problem: &Problem, trace: &str) {
+        let role = problem.facts.get("role").and_then(|role| role.as_str());
+        self.report(Outcome { status: problem.status().as_u16(), code: Some(problem.code), role, trace: Some(trace) });
+    }
+
+    fn report(&mut self, Outcome { status, code, role, trace }: Outcome<'_>) {
+        let Some(front) = self.front.take() else { return };
+        let (method, path, caller) = (self.request.method(), self.request.uri().path(), self.caller.get());
+        let is_command = !method.is_safe() && path.starts_with("/v1/");
+        let done = || CommandDone {
+            command: match caller.and_then(|caller| caller.command.get()) {
+                Some(command) => command.clone(),
+                None => format!("{method} {}", without_key(path)),
+            },
+            status,
+            code: code.map(|code| code.code),
+            from: self.request.peer_addr().map(|address| address.ip().to_string()),
+            role: caller.map(|caller| caller.principal.name().as_str()).or(role).map(str::to_owned),
+            trace: Some(front.trace(trace)),
+        };
+        // Anybody can cause these, so they pass the bound on refusals.
+        let is_refusal =
+            matches!(status, 401 | 403) || (is_command && (caller.is_none() || (400..500).contains(&status)));
+        match &front.access {
+            Some(access) if is_refusal => access.report_refusal(done),
+            _ if is_command => front.operator.report(&done()),
+            _ => {}
+        }
+    }
+}
+
+impl Drop for AuditRecord<'_> {
+    fn drop(&mut self) {
+        self.report(Outcome { status: 504, code: Some(&codes::ANSWER_LOST), role: None, trace: self.trace });
+    }
+}
+
+/// A path up to its table. Keys are data, which the readers of the audit may have no permission for.
+fn without_key(path: &str) -> &str {
+    let segments = match path.split('/').nth(2) {
+        _ if !path.starts_with("/v1/") => 3,
+        Some("replica" | "history" | "tombstone") => 4,
+        _ => return path,
+    };
+    path.match_indices('/').nth(segments).map_or(path, |(end, _)| &path[..end])
+}

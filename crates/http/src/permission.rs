@@ -1,0 +1,67 @@
+//! The permission that each route needs (`docs/roles.md`). The match lists every route, so a new one does not compile
+//! until it has its line here.
+
+use crate::route::{Route, TableName};
+use actix_web::http::Method;
+use kula_access::{Permission, Resource};
+
+/// The condition for a request, at a node with roles.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Need<'a> {
+    /// Probes of load balancers, which have no role.
+    Nothing,
+    /// Any role. Clients need the ring, the schema and the time to send their requests, as Cassandra's drivers do.
+    Login,
+    Permission(Permission, Resource<&'a str>),
+    /// The body or the roles decide, so the handler checks. The usual permission is here for the text of a 401.
+    InHandler(Permission, Resource<&'a str>),
+}
+
+impl<'a> Need<'a> {
+    pub fn of(route: &'a Route<'_>, method: &Method) -> Need<'a> {
+        use Permission::{Alter, Authorize, Create, Describe, Drop, Modify, Monitor, Operate, Select};
+        let reads = method.is_safe();
+        let change = if *method == Method::DELETE { Drop } else { Alter };
+        match route {
+            Route::Live | Route::Ready => Need::Nothing,
+            Route::Ring | Route::Time | Route::OpenApi => Need::Login,
+            Route::Key { table, .. } => Need::Permission(if reads { Select } else { Modify }, table.resource()),
+            Route::Scan { table }
+            | Route::Replica { table, .. }
+            | Route::History { table, .. }
+            | Route::Tombstone { table, .. } => Need::Permission(Select, table.resource()),
+            Route::Batch { table } => Need::InHandler(Modify, table.resource()),
+            Route::Keyspaces | Route::Keyspace { .. } | Route::Table { .. } if reads => Need::Login,
+            Route::Keyspaces => Need::Permission(Create, Resource::AllKeyspaces),
+            Route::Keyspace { keyspace } => Need::Permission(change, Resource::Keyspace(keyspace)),
+            Route::Tables { keyspace } => Need::Permission(Create, Resource::Keyspace(keyspace)),
+            Route::Table { table } => Need::Permission(change, table.resource()),
+            Route::Roles => Need::Permission(if reads { Describe } else { Create }, Resource::AllRoles),
+            Route::Role { role } => Need::InHandler(if reads { Describe } else { change }, Resource::Role(role)),
+            Route::Grant { .. } | Route::Revoke { .. } => Need::InHandler(Authorize, Resource::Everything),
+            Route::Status
+            | Route::Actors
+            | Route::Tasks
+            | Route::Task { .. }
+            | Route::Plan
+            | Route::CommitPlan
+            | Route::AbortPlan
+            | Route::RecoverRing
+            | Route::Snapshots
+            | Route::Snapshot { .. }
+            | Route::Hints
+            | Route::NotKept { .. }
+            | Route::Config
+            | Route::Events
+            | Route::Metrics
+            | Route::Dashboard
+            | Route::Added { .. } => Need::Permission(if reads { Monitor } else { Operate }, Resource::Everything),
+        }
+    }
+}
+
+impl TableName<'_> {
+    pub fn resource(&self) -> Resource<&str> {
+        Resource::Table { keyspace: &self.keyspace, table: &self.name }
+    }
+}
