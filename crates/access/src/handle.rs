@@ -102,7 +102,8 @@ impl Access {
         self.0.published.rights.peek().current(earlier).cloned()
     }
 
-    fn find(&self, role: &str) -> Option<Arc<Principal>> {
+    /// The role of this name, if it may log in. The roles may be out of date, so each of its requests must pass `resume`.
+    pub fn find(&self, role: &str) -> Option<Arc<Principal>> {
         self.0.published.rights.peek().get(role).filter(|principal| principal.can_login).cloned()
     }
 

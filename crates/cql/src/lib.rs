@@ -17,6 +17,7 @@ pub mod modify;
 pub mod moment;
 pub mod protocol;
 pub mod refusal;
+pub mod roles;
 pub mod scope;
 pub mod select;
 pub mod service;

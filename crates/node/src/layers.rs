@@ -179,6 +179,7 @@ pub struct CqlParts {
     pub me: NodeId,
     pub coordinators: Coordinators,
     pub operator: Operator,
+    pub access: Option<Access>,
     /// The open port, and its number.
     pub listener: Box<dyn Listener>,
     pub port: u16,
@@ -567,11 +568,12 @@ pub fn cql(
     control: &Control,
     parts: CqlParts,
 ) -> Result<(), EntropyError> {
-    let CqlParts { me, coordinators, operator, listener, port, bounds, workers } = parts;
+    let CqlParts { me, coordinators, operator, access, listener, port, bounds, workers } = parts;
     let parts = kula_cql::service::Parts {
         me,
         coordinators,
         operator,
+        access,
         gossip: gossip.clone(),
         net: base.net.clone(),
         entropy: base.entropy.clone(),

@@ -202,7 +202,16 @@ pub async fn assemble(
         let per_client = Some(config.listen.connections_per_client).filter(|max| *max > 0);
         let bounds = Bounds { all: options.cql_connections, per_client };
         let (operator, workers) = (operator.clone(), config.coordinators());
-        let parts = CqlParts { me: identity.node, coordinators, operator, listener, port: number, bounds, workers };
+        let parts = CqlParts {
+            me: identity.node,
+            access: access.clone(),
+            coordinators,
+            operator,
+            listener,
+            port: number,
+            bounds,
+            workers,
+        };
         layers::cql(&mut base, &peers, &gossip, &control, parts).map_err(|_| RingError::Entropy)?;
         cql_port = Some(number);
     }

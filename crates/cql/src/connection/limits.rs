@@ -8,7 +8,7 @@ pub const CONNECTIONS_MAX: usize = 8_192;
 pub const REFUSING_MAX: usize = 64;
 /// Requests of one connection without an answer: as many as there are numbers for streams.
 pub const STREAMS_MAX: usize = 1 << 15;
-/// Time for the first messages, up to STARTUP.
+/// Time for the first messages, up to STARTUP and the login.
 pub const STARTUP_TIME_MAX: Duration = Duration::from_secs(10);
 /// Longest pause within a message.
 pub const MESSAGE_GAP_MAX: Duration = Duration::from_secs(10);

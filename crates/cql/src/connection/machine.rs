@@ -1,7 +1,7 @@
 //! The state machine of a connection. Pure.
 //!
 //! A client may ask for the options, then starts with a version and a compression, and from then on sends statements.
-//! No client is asked for a password, so a client that has one is let in too.
+//! At a node with roles it logs in between, unless its certificate names a role.
 
 use super::service::Session;
 use crate::protocol::{
@@ -9,15 +9,21 @@ use crate::protocol::{
     Response, StatementRequest, Version,
 };
 use crate::system::CQL_VERSION;
+use bytes::Bytes;
 use bytestring::ByteString;
+
+/// The class by whose name drivers know that a role and a password are asked for.
+const AUTHENTICATOR: &str = "org.apache.cassandra.auth.PasswordAuthenticator";
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Reaction {
     Respond(Response),
-    /// Answer READY; later messages travel in this framing.
+    /// Answer READY or AUTHENTICATE; later messages travel in this framing.
     Start(Framing),
     /// Answer READY, and send these events from now on.
     Register(EventKinds),
+    /// Check this token of a login.
+    LogIn(Bytes),
     Serve(StatementRequest),
     /// Respond, and end the connection.
     Part(Response),
@@ -25,7 +31,11 @@ pub enum Reaction {
 
 enum State {
     New,
-    Started,
+    /// AUTHENTICATE was sent. `is_checking` while a token has no answer yet.
+    LoggingIn {
+        is_checking: bool,
+    },
+    Ready,
     /// There are too many connections. The first message is answered with this text.
     Refusing(String),
 }
@@ -45,8 +55,19 @@ impl Machine {
         &self.session
     }
 
-    pub fn is_started(&self) -> bool {
-        matches!(self.state, State::Started)
+    fn is_started(&self) -> bool {
+        matches!(self.state, State::LoggingIn { .. } | State::Ready)
+    }
+
+    /// Whether the client may send statements.
+    pub fn is_ready(&self) -> bool {
+        matches!(self.state, State::Ready)
+    }
+
+    /// The answer to STARTUP for a client that must send a password.
+    pub fn ask_for_password(&mut self) -> Message {
+        self.state = State::LoggingIn { is_checking: false };
+        Message::Authenticate(AUTHENTICATOR.into())
     }
 
     /// The next message, with the stream on which it is answered.
@@ -81,6 +102,13 @@ impl Machine {
             Ok(Request::Register(_) | Request::Statement(_)) if !self.is_started() => {
                 protocol_error("a connection begins with STARTUP")
             }
+            Ok(Request::Register(_) | Request::Statement(_)) if !self.is_ready() => {
+                protocol_error("the connection has not logged in yet")
+            }
+            Ok(Request::AuthResponse(token)) if matches!(self.state, State::LoggingIn { is_checking: false }) => {
+                self.state = State::LoggingIn { is_checking: true };
+                Reaction::LogIn(token.unwrap_or_default())
+            }
             Ok(Request::AuthResponse(_)) => protocol_error("this node has not asked for a login"),
             Ok(Request::Register(kinds)) => Reaction::Register(kinds),
             Ok(Request::Statement(request)) => Reaction::Serve(request),
@@ -103,12 +131,16 @@ impl Machine {
             },
         };
         self.session.driver = [option("DRIVER_NAME"), option("DRIVER_VERSION")].join(" ").trim().to_owned();
-        self.state = State::Started;
+        self.state = State::Ready;
         Reaction::Start(Framing::agreed(version, compression))
     }
 
     /// Takes note of an answer before it is sent.
     pub fn answered(&mut self, response: &Response) {
+        if matches!(self.state, State::LoggingIn { .. }) {
+            let is_accepted = response.message == Message::AuthSuccess;
+            self.state = if is_accepted { State::Ready } else { State::LoggingIn { is_checking: false } };
+        }
         if let Message::Result(QueryResult::KeyspaceSet(keyspace)) = &response.message {
             self.session.keyspace = Some(keyspace.as_str().into());
         }
@@ -140,4 +172,43 @@ fn supported() -> Vec<(String, Vec<String>)> {
         ("COMPRESSION".into(), Compression::ALL.map(|compression| compression.name().into()).into()),
         ("CQL_VERSION".into(), vec![CQL_VERSION.into()]),
     ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::protocol::{EnvelopeDecoder, EnvelopeEncoder, Operation};
+
+    fn hear(machine: &mut Machine, request: Request) -> Reaction {
+        let (mut encoder, mut decoder) = (EnvelopeEncoder::default(), EnvelopeDecoder::of_requests(1 << 10));
+        request.put(Version::V4, 1, &mut encoder);
+        decoder.extend(&encoder.take());
+        machine.hear(decoder.next_envelope().unwrap().unwrap()).1
+    }
+
+    // Promise: P21
+    #[test]
+    fn nothing_is_served_before_a_login_is_accepted_and_one_token_is_checked_at_a_time() {
+        let mut machine = Machine::new(Session::new("10.0.0.1:1".parse().unwrap()), None);
+        let is_served = |machine: &mut Machine| {
+            let operation = Operation::Prepare { text: "USE a".into(), keyspace: None };
+            let statement = hear(machine, Request::Statement(StatementRequest { is_traced: false, operation }));
+            let register = hear(machine, Request::Register(EventKinds::default()));
+            (matches!(statement, Reaction::Serve(_)), matches!(register, Reaction::Register(_)))
+        };
+        let is_checked =
+            |machine: &mut Machine| matches!(hear(machine, Request::AuthResponse(None)), Reaction::LogIn(_));
+        assert!(!is_checked(&mut machine));
+        hear(&mut machine, Request::Startup(Vec::new()));
+        machine.ask_for_password();
+        for answer in [Response::error(ErrorKind::BadCredentials, "no"), Message::AuthSuccess.into()] {
+            assert!(matches!(hear(&mut machine, Request::Startup(Vec::new())), Reaction::Respond(_)));
+            assert_eq!(is_served(&mut machine), (false, false));
+            assert!(is_checked(&mut machine) && !is_checked(&mut machine));
+            assert_eq!(is_served(&mut machine), (false, false));
+            machine.answered(&answer);
+        }
+        assert_eq!(is_served(&mut machine), (true, true));
+        assert!(!is_checked(&mut machine), "a connection keeps its role");
+    }
 }

@@ -2,6 +2,7 @@
 
 use super::limits::STREAMS_MAX;
 use crate::protocol::{Response, StatementRequest, Version};
+use bytes::Bytes;
 use kula_actor::Reply;
 use kula_tls::ClientCertificate;
 use std::{net::SocketAddr, sync::Arc};
@@ -23,6 +24,15 @@ pub trait RequestHandler {
     /// Begins to answer a request. Must not block. `reply` takes the answer on any thread, in any order; if it is
     /// dropped, the client is told that the outcome is unknown.
     fn answer(&mut self, request: StatementRequest, session: &Session, reply: Reply<Response>);
+
+    /// Whether the client must send a password before its first statement. Called once, at STARTUP.
+    fn needs_password(&mut self, _session: &Session) -> bool {
+        false
+    }
+
+    /// Begins to check the token of an AUTH_RESPONSE, as `answer` begins a request. The answer is AUTH_SUCCESS or an
+    /// error. Called only if a password is needed.
+    fn log_in(&mut self, _token: Bytes, _session: &Session, _reply: Reply<Response>) {}
 }
 
 /// The facts about one connection.

@@ -218,9 +218,10 @@ impl ConnectionTask {
         match reaction {
             Reaction::Respond(response) => self.respond(stream, &response),
             Reaction::Start(framing) => {
-                self.handler = Some(self.service.open());
-                self.respond(stream, &Message::Ready.into());
-                // READY itself still travels as everything before it.
+                let needs_password = self.handler.insert(self.service.open()).needs_password(self.machine.session());
+                let answer = if needs_password { self.machine.ask_for_password() } else { Message::Ready };
+                self.respond(stream, &answer.into());
+                // This answer still travels as everything before it.
                 let ready = self.encoder.take();
                 self.output.unsplit(ready);
                 self.encoder.set_framing(framing);
@@ -229,6 +230,13 @@ impl ConnectionTask {
             Reaction::Register(kinds) => {
                 self.outbox.want(kinds);
                 self.respond(stream, &Message::Ready.into());
+            }
+            Reaction::LogIn(token) => {
+                let (Some(handler), outbox) = (&mut self.handler, self.outbox.clone()) else {
+                    unreachable!("logins follow STARTUP")
+                };
+                self.serving += 1;
+                handler.log_in(token, self.machine.session(), Reply::new(move |answer| outbox.answer(stream, answer)));
             }
             Reaction::Serve(request) => self.serve(stream, request, bytes, permit),
             Reaction::Part(response) => {
@@ -386,7 +394,7 @@ impl ConnectionTask {
         if let Some(stalled) = stalled {
             return (stalled + limits::ANSWER_GAP_MAX, Disconnect::Deaf);
         }
-        if !self.machine.is_started() {
+        if !self.machine.is_ready() {
             return (opened + limits::STARTUP_TIME_MAX, Disconnect::StartupLate);
         }
         match message_began {

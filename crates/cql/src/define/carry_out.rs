@@ -8,8 +8,8 @@ use crate::{
     },
     refusal::{Reason, Refusal},
 };
-use kula_operator::{Code, CommandDone, Operator, OperatorError};
-use std::net::SocketAddr;
+use kula_access::{Permission, Resource};
+use kula_operator::{Code, Operator, OperatorError};
 
 /// The failure of a statement. `text` does not yet end with the error code.
 #[derive(Debug)]
@@ -20,9 +20,13 @@ pub(super) struct Failure {
 }
 
 impl Plan {
-    /// Makes the change, and reports the statement to the audit. Answers when every live node has the change; a node
+    /// Makes the change, and calls `report` with its error code. Answers when every live node has the change; a node
     /// that lacks it after 10 s is named in a warning. A write timeout means that the outcome is unknown.
-    pub async fn carry_out(&self, operator: &Operator, client: SocketAddr) -> Result<Outcome, ErrorMessage> {
+    pub async fn carry_out(
+        &self,
+        operator: &Operator,
+        report: impl FnOnce(Option<&'static Code>),
+    ) -> Result<Outcome, ErrorMessage> {
         let outcome = match self.resolve(&operator.catalog()) {
             Ok(Some(Resolved { command, warnings })) => {
                 let answer = operator.change_schema(command, limits::SCHEMA_CHANGE_TIMEOUT).await;
@@ -31,14 +35,7 @@ impl Plan {
             Ok(None) => Ok(Outcome::default()),
             Err(reason) => Err(reason.into()),
         };
-        let code = outcome.as_ref().err().map(|failure| failure.code);
-        operator.report(&CommandDone {
-            command: self.summary(),
-            status: code.map_or(200, |code| code.status.unwrap_or(400)),
-            code: code.map(|code| code.code),
-            from: Some(client.ip().to_string()),
-            ..CommandDone::default()
-        });
+        report(outcome.as_ref().err().map(|failure| failure.code));
         outcome.map_err(|Failure { kind, text, code }| coded::error(kind, text, code))
     }
 
@@ -88,8 +85,34 @@ impl Plan {
         Some(SchemaChange { kind, keyspace: self.keyspace.to_string(), target })
     }
 
+    /// The permission that the statement needs on `resource`.
+    pub fn permission(&self) -> Permission {
+        match self.action {
+            Action::CreateKeyspace(_) | Action::CreateTable(..) | Action::CreateType(..) => Permission::Create,
+            Action::AlterKeyspace(_) | Action::AlterTable(..) => Permission::Alter,
+            Action::DropKeyspace | Action::DropTable(_) | Action::DropType(_) => Permission::Drop,
+            Action::Truncate(_) => Permission::Modify,
+        }
+    }
+
+    pub fn resource(&self) -> Resource {
+        let keyspace = self.keyspace.to_string();
+        match &self.action {
+            Action::CreateKeyspace(_) => Resource::AllKeyspaces,
+            Action::AlterKeyspace(_)
+            | Action::DropKeyspace
+            | Action::CreateTable(..)
+            | Action::CreateType(..)
+            | Action::DropType(_) => Resource::Keyspace(keyspace),
+            Action::AlterTable(table, _) | Action::Truncate(table) => {
+                Resource::Table { keyspace, table: table.to_string() }
+            }
+            Action::DropTable(table) => Resource::Table { keyspace, table: table.to_string() },
+        }
+    }
+
     /// The statement up to the name that it is about, such as `DROP TABLE shop.orders`.
-    fn summary(&self) -> String {
+    pub fn summary(&self) -> String {
         let keyspace = &self.keyspace;
         match &self.action {
             Action::CreateKeyspace(_) => format!("CREATE KEYSPACE {keyspace}"),

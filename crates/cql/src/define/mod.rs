@@ -20,7 +20,11 @@ pub use prepare::prepare;
 pub(crate) use replication::shown_replication;
 pub(crate) use storage_options::{map_entries, shown_option};
 
-use crate::{protocol::SchemaChange, refusal::Reason};
+use crate::{
+    protocol::{SchemaChange, SchemaChangeKind, SchemaTarget},
+    refusal::Reason,
+};
+use kula_access::Resource;
 use kula_schema::{ColumnKind, ShownName, TableOptions};
 use kula_types::Name;
 use kula_values::{Identifier, Order};
@@ -42,6 +46,19 @@ pub struct Outcome {
     /// The change that the answer names. A void answer has none: a condition did not hold, or the statement was a `TRUNCATE`.
     pub change: Option<SchemaChange>,
     pub warnings: Vec<String>,
+}
+
+impl Outcome {
+    /// The keyspace or table that the statement has created; `None` if it existed before.
+    pub fn created(&self) -> Option<Resource<&str>> {
+        let SchemaChange { keyspace, target, .. } =
+            self.change.as_ref().filter(|change| change.kind == SchemaChangeKind::Created)?;
+        match target {
+            SchemaTarget::Keyspace => Some(Resource::Keyspace(keyspace)),
+            SchemaTarget::Table(table) => Some(Resource::Table { keyspace, table }),
+            _ => None,
+        }
+    }
 }
 
 #[derive(Clone, Debug)]

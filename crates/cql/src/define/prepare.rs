@@ -54,6 +54,7 @@ pub fn prepare(statement: &Statement, scope: Scope) -> Option<Result<Plan, Refus
         | Statement::Batch(_)
         | Statement::Use(_)
         | Statement::Describe(_)
+        | Statement::Role(_)
         | Statement::Unsupported(_) => return None,
     })
 }

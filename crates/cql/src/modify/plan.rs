@@ -72,6 +72,11 @@ pub struct ListOf {
 pub type Lists = Map<ListOf, Vec<Element>>;
 
 impl Plan {
+    /// The table of each statement.
+    pub fn tables(&self) -> impl Iterator<Item = &Table> {
+        self.steps.iter().map(|step| &*step.table)
+    }
+
     /// The lists to read before `writes`. Nearly always there are none.
     pub fn lists(&self, context: Context) -> Result<Vec<ListOf>, Refusal> {
         let mut lists = Vec::new();

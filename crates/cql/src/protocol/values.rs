@@ -38,6 +38,11 @@ pub struct Values {
 }
 
 impl Values {
+    /// Bytes of the values as they travel.
+    pub fn bytes(&self) -> usize {
+        self.encoded.len()
+    }
+
     /// Values by position; at most 65,535.
     pub fn of<'a>(values: impl IntoIterator<Item = BoundValue<'a>>) -> Self {
         Self::collect(values.into_iter().map(|value| NamedValue { name: None, value }), false)

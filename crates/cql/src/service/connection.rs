@@ -1,14 +1,23 @@
 //! The service's side of one connection: starts a task for each request, and remembers what its client was told.
 
-use super::{limits, prepared::PreparedStatement, request::Request, shared::Shared, statement::StatementId};
+use super::{
+    caller::{self, Origin},
+    limits,
+    prepared::PreparedStatement,
+    request::Request,
+    shared::Shared,
+    statement::StatementId,
+};
 use crate::{
     connection::{RequestHandler, Service, Session},
-    protocol::{Response, StatementRequest},
+    protocol::{Message, Response, StatementRequest},
 };
+use bytes::Bytes;
+use kula_access::{AccessError, Principal};
 use kula_actor::Reply;
 use kula_types::Map;
 use std::{
-    cell::{Cell, RefCell},
+    cell::{Cell, OnceCell, RefCell},
     rc::Rc,
     sync::Arc,
 };
@@ -21,6 +30,8 @@ pub struct Connection {
     pub shared: Arc<Shared>,
     /// Bounds the requests to coordinators, of which one statement may make many.
     pub turns: Semaphore,
+    /// The role as it was at the login.
+    pub role: OnceCell<Arc<Principal>>,
     /// Set when the client has gone: long reads end, writes go on.
     pub is_closed: Cell<bool>,
     /// `columns_changed` of statements, as of their last PREPARE on this connection.
@@ -46,6 +57,35 @@ impl RequestHandler for Handler {
         // The task ends by its deadlines, or with the worker's thread. A panic drops `reply`, which tells the client.
         tokio::task::spawn_local(async move { reply.send(request.answer(operation).await) });
     }
+
+    /// A certificate that names no role may serve the transport alone, so its client is asked for a password too.
+    fn needs_password(&mut self, session: &Session) -> bool {
+        let Some(access) = &self.0.shared.parts.access else { return false };
+        let role = session.certificate.as_ref().and_then(|certificate| access.find(&certificate.name));
+        role.map(|role| self.0.role.set(role)).is_none()
+    }
+
+    fn log_in(&mut self, token: Bytes, session: &Session, reply: Reply<Response>) {
+        let (connection, address) = (self.0.clone(), session.client.ip());
+        tokio::task::spawn_local(async move {
+            let Some(access) = &connection.shared.parts.access else { return };
+            match caller::log_in(access, &token, address).await {
+                Ok(role) => {
+                    connection.role.get_or_init(|| role);
+                    reply.send(Message::AuthSuccess.into());
+                }
+                Err(error) => {
+                    let role =
+                        if let AccessError::WrongPassword { role } = &error { Some(role.as_str()) } else { None };
+                    if error.code().status == Some(401) {
+                        Origin { shared: &connection.shared, address, role }
+                            .report(Some(error.code()), || "CQL login".into());
+                    }
+                    reply.send(caller::refused(&error).into());
+                }
+            }
+        });
+    }
 }
 
 impl Drop for Handler {
@@ -57,7 +97,7 @@ impl Drop for Handler {
 impl Connection {
     pub fn new(shared: Arc<Shared>) -> Connection {
         let turns = Semaphore::new(limits::REQUESTS_PER_CONNECTION);
-        Connection { shared, turns, is_closed: Cell::new(false), reprepared: RefCell::default() }
+        Connection { shared, turns, role: OnceCell::new(), is_closed: Cell::new(false), reprepared: RefCell::default() }
     }
 
     /// Notes that the client was told the present columns of a statement.

@@ -5,6 +5,7 @@
 //! for drivers, and logged batches that another coordinator did not finish.
 
 mod actor;
+mod caller;
 mod cluster;
 mod connection;
 mod failure;

@@ -1,6 +1,7 @@
 //! The life of one request: from its text or id to a plan, from the plan and its values to a result.
 
 use super::{
+    caller::{self, Caller, Origin},
     cluster::Cluster,
     connection::Connection,
     failure, limits,
@@ -14,21 +15,24 @@ use super::{
 };
 use crate::{
     connection::Session,
+    define,
     definitions::Source,
     describe,
     markers::Datum,
     modify::{self, PartitionWrite},
     moment::Moment,
     protocol::{
-        self, Batch, BatchKind, ErrorKind, ErrorMessage, Operation, QueryParameters, QueryResult, RequestOptions,
-        Response, RowsMetadata, RowsWriter, Values, Version, WriteKind,
+        self, Batch, BatchKind, ErrorKind, ErrorMessage, Message, Operation, QueryParameters, QueryResult,
+        RequestOptions, Response, RowsMetadata, RowsWriter, Values, Version, WriteKind,
     },
     refusal::{Reason, Refusal},
+    roles,
     select::{self, PageRequest, SelectError},
     syntax,
 };
 use bytes::Bytes;
 use bytestring::ByteString;
+use kula_access::AccessError;
 use kula_operator::codes;
 use kula_types::Timestamp;
 use std::{cell::RefCell, net::SocketAddr, rc::Rc, sync::Arc};
@@ -39,6 +43,8 @@ pub struct Request {
     version: Version,
     /// The connection's keyspace when the request arrived.
     keyspace: Option<Arc<str>>,
+    /// `None` at a node without roles.
+    caller: Option<Caller>,
     trace: Option<Box<Trace>>,
     warnings: RefCell<Vec<String>>,
 }
@@ -47,12 +53,21 @@ impl Request {
     pub fn new(connection: Rc<Connection>, session: &Session, is_traced: bool) -> Request {
         let trace = is_traced.then(|| Box::new(Trace::new(connection.shared.clone(), session.client.ip())));
         let (client, version, keyspace) = (session.client, session.version, session.keyspace.clone());
-        Request { connection, client, version, keyspace, trace, warnings: RefCell::default() }
+        Request { connection, client, version, keyspace, caller: None, trace, warnings: RefCell::default() }
     }
 
-    pub async fn answer(self, operation: Operation) -> Response {
+    pub async fn answer(mut self, operation: Operation) -> Response {
+        self.shared().metrics.count_request(&operation);
+        let role = self.connection.role.get().map(Arc::as_ref);
+        match self.shared().parts.access.as_ref().map(|access| Caller::admit(access, role, &operation)).transpose() {
+            Ok(caller) => self.caller = caller,
+            Err(error) => {
+                let error = caller::refused(&error);
+                self.shared().metrics.count_error(error.kind.code());
+                return error.into();
+            }
+        }
         let shared = self.shared();
-        shared.metrics.count_request(&operation);
         let mut response = match self.serve(operation).await {
             Ok(result) => Response::from(result),
             Err(error) => {
@@ -60,6 +75,9 @@ impl Request {
                 Response::from(error)
             }
         };
+        if let (Some(caller), Message::Result(QueryResult::Rows(rows))) = (&self.caller, &response.message) {
+            caller.charge(|| rows.bytes());
+        }
         response.warnings = self.warnings.take();
         if let Some(trace) = &self.trace {
             match Box::pin(trace.store(&self.connection, self.moment(None))).await {
@@ -104,7 +122,12 @@ impl Request {
             return Err(refused(Reason::TooMany { what, max, found: text.len() }));
         }
         // A copy, because the request's text keeps the connection's buffer alive.
-        let prepared = self.shared().prepare(self.statement(text.into(), keyspace)?);
+        let statement = self.statement(text.into(), keyspace)?;
+        if matches!(statement.plan, Plan::Roles(roles::Plan::Change { .. })) {
+            // Prepared statements stay in memory and are shared by all clients, and this one may hold a password.
+            return Err(refused(Reason::rule("a change of roles", "cannot be prepared; send it as a query")));
+        }
+        let prepared = self.shared().prepare(statement);
         self.connection.note_prepared(prepared.statement.id(), &prepared);
         Ok(QueryResult::Prepared(prepared.statement.prepared(self.version)))
     }
@@ -145,6 +168,7 @@ impl Request {
         if let Some(trace) = &self.trace {
             trace.begin(&statement.text, parameters.options.consistency);
         }
+        self.authorize(&statement.plan)?;
         match &statement.plan {
             Plan::Select(plan) => self.select(statement, plan, columns, parameters).await,
             Plan::Modify(plan) => {
@@ -157,13 +181,52 @@ impl Request {
                 };
                 write::carry_out(cluster, writes, kind).await.map(|()| QueryResult::Void)
             }
-            Plan::Define(plan) => {
-                let outcome = Box::pin(plan.carry_out(&self.shared().parts.operator, self.client)).await?;
-                self.warnings.borrow_mut().extend(outcome.warnings);
-                Ok(outcome.change.map_or(QueryResult::Void, QueryResult::SchemaChanged))
-            }
+            Plan::Define(plan) => Box::pin(self.define(plan)).await,
+            Plan::Roles(plan) => Box::pin(self.roles(plan, columns)).await.map_err(|error| caller::refused(&error)),
             Plan::Describe(plan) => self.describe(statement, plan, columns, parameters),
             Plan::Use(keyspace) => Ok(QueryResult::KeyspaceSet(keyspace.clone())),
+        }
+    }
+
+    fn origin(&self) -> Origin<'_> {
+        let role = self.caller.as_ref().map(|caller| caller.principal.name().as_str());
+        Origin { shared: self.shared(), address: self.client.ip(), role }
+    }
+
+    /// Refuses a plan that the role may not carry out. The audit gets no text of the statement, which holds data.
+    fn authorize(&self, plan: &Plan) -> Result<(), ErrorMessage> {
+        self.caller.as_ref().map_or(Ok(()), |caller| caller.authorize(plan)).map_err(|error| {
+            self.origin().report(Some(error.code()), || format!("CQL statement: {error}"));
+            caller::refused(&error)
+        })
+    }
+
+    async fn define(&self, plan: &define::Plan) -> Result<QueryResult, ErrorMessage> {
+        let report = |code| self.origin().report(code, || plan.summary());
+        let outcome = plan.carry_out(&self.shared().parts.operator, report).await?;
+        if let (Some(Caller { access, principal, .. }), Some(resource)) = (&self.caller, outcome.created())
+            && let Err(error) = access.created(principal, resource, self.client.ip()).await
+        {
+            self.warnings.borrow_mut().push(format!("the creator of {resource} has no permissions on it yet: {error}"));
+        }
+        self.warnings.borrow_mut().extend(outcome.warnings);
+        Ok(outcome.change.map_or(QueryResult::Void, QueryResult::SchemaChanged))
+    }
+
+    async fn roles(&self, plan: &roles::Plan, columns: RowsMetadata) -> Result<QueryResult, AccessError> {
+        let Caller { access, principal, .. } = self.caller.as_ref().ok_or(AccessError::Off)?;
+        let (change, is_conditional) = match plan {
+            roles::Plan::List(listing) => {
+                return listing.rows(&access.rights(), principal, columns).map(QueryResult::Rows);
+            }
+            roles::Plan::Change { change, is_conditional } => (change, *is_conditional),
+        };
+        let outcome =
+            access.change(principal, change.clone(), self.client.ip(), kula_access::limits::AGREE_TIMEOUT).await;
+        self.origin().report(outcome.as_ref().err().map(AccessError::code), || change.to_string());
+        match outcome {
+            Err(error) if !(is_conditional && roles::is_unmet_condition(&error)) => Err(error),
+            Ok(()) | Err(_) => Ok(QueryResult::Void),
         }
     }
 
@@ -271,6 +334,7 @@ impl Request {
             let Plan::Modify(plan @ modify::Plan { batch: None, .. }) = &statement.plan else {
                 return Err(refused(Reason::rule("a batch", "holds INSERT, UPDATE and DELETE, and nothing else")));
             };
+            self.authorize(&statement.plan)?;
             let changes = write::changes(cluster, statement, plan, &bind(statement, &values)?, &moment).await?;
             writes.add(changes).map_err(|refusal| statement.refused(&refusal))?;
         }

@@ -13,6 +13,7 @@ use crate::{
     protocol::ErrorMessage,
     system::{ClusterView, NodeAddress},
 };
+use kula_access::Access;
 use kula_actor::{Registry, Snapshot};
 use kula_clock::{Entropy, EntropyError};
 use kula_coordinator::Coordinators;
@@ -36,6 +37,8 @@ pub struct Parts {
     /// Also the source of the ring, the schema and the time.
     pub coordinators: Coordinators,
     pub operator: Operator,
+    /// `None` if clients do not log in.
+    pub access: Option<Access>,
     /// Creates the tables of traces and logged batches.
     pub gossip: Gossip,
     /// Looks up host names, because drivers are told addresses.

@@ -7,6 +7,7 @@ use crate::{
     modify,
     protocol::{Column, ErrorMessage, Prepared, RowsMetadata, Version, put_type},
     refusal::{Reason, Refusal},
+    roles,
     scope::Scope,
     select,
     syntax::{self, Parsed},
@@ -21,6 +22,7 @@ use std::sync::{Arc, LazyLock};
 pub type StatementId = [u8; 16];
 
 pub struct Statement {
+    /// Of a change of roles only its summary, which has no password.
     pub text: ByteString,
     /// The keyspace of names without one. None if the statement means the same in every keyspace.
     pub keyspace: Option<Arc<str>>,
@@ -38,6 +40,7 @@ pub enum Plan {
     Modify(modify::Plan),
     Define(define::Plan),
     Describe(describe::Plan),
+    Roles(roles::Plan),
     Use(String),
 }
 
@@ -49,6 +52,8 @@ impl Statement {
         let scope = Scope { definitions: &names.definitions, keyspace: keyspace.as_deref() };
         let plan = plan(&parsed, scope).map_err(|refusal| failure::of_refusal(&refusal, &text))?;
         drop(parsed);
+        let text =
+            if let Plan::Roles(roles::Plan::Change { change, .. }) = &plan { change.to_string().into() } else { text };
         Ok(Statement { text, keyspace, plan, generation: names.generation })
     }
 
@@ -75,7 +80,7 @@ impl Statement {
         match &self.plan {
             Plan::Select(plan) => &plan.markers,
             Plan::Modify(plan) => &plan.markers,
-            Plan::Define(_) | Plan::Describe(_) | Plan::Use(_) => &NONE,
+            Plan::Define(_) | Plan::Describe(_) | Plan::Roles(_) | Plan::Use(_) => &NONE,
         }
     }
 
@@ -84,7 +89,10 @@ impl Statement {
         match &self.plan {
             Plan::Select(plan) => RowsMetadata::new(plan.columns.clone()),
             Plan::Describe(plan) => RowsMetadata::new(plan.columns.clone()),
-            Plan::Modify(_) | Plan::Define(_) | Plan::Use(_) => RowsMetadata::default(),
+            Plan::Roles(roles::Plan::List(listing)) => listing.columns(),
+            Plan::Modify(_) | Plan::Define(_) | Plan::Roles(roles::Plan::Change { .. }) | Plan::Use(_) => {
+                RowsMetadata::default()
+            }
         }
     }
 
@@ -126,6 +134,7 @@ fn plan(parsed: &Parsed, scope: Scope) -> Result<Plan, Refusal> {
             let unknown = Reason::unknown("keyspace", &name.text, scope.definitions.keyspace_names());
             return Err(Refusal::at(name.at, unknown));
         }
+        syntax::Statement::Role(statement) => Plan::Roles(roles::prepare(&statement.command, scope.keyspace)?),
         syntax::Statement::Unsupported(unsupported) => {
             return Err(Reason::NotThere { feature: unsupported.feature.name() }.into());
         }

@@ -4,6 +4,7 @@
 //! their text, types are names with parameters.
 
 mod data;
+mod roles;
 mod schema;
 mod term;
 
@@ -11,6 +12,7 @@ pub use data::{
     Assignment, Batch, BatchKind, Change, Condition, Delete, Insert, InsertValues, Left, Modification, Operator,
     Ordering, Relation, Select, Selector, Target, Update, Using,
 };
+pub use roles::{Privilege, Resource, RoleCommand, RoleOption, RoleStatement};
 pub use schema::{
     AlterKeyspace, AlterTable, AlterType, ClusteringOrder, ColumnDefinition, CreateKeyspace, CreateTable, CreateType,
     Describe, Described, Drop, FieldDefinition, OptionEntry, OptionValue, Rename, TableChange, TableOption, TypeChange,
@@ -78,6 +80,7 @@ pub enum Statement<'a> {
     AlterType(AlterType<'a>),
     DropType(Drop<'a>),
     Describe(Describe<'a>),
+    Role(RoleStatement<'a>),
     Unsupported(Unsupported<'a>),
 }
 
@@ -97,10 +100,8 @@ pub enum Feature {
     Functions,
     Aggregates,
     Triggers,
-    /// Roles, users and identities.
-    Roles,
-    /// `GRANT`, `REVOKE`, `LIST .. PERMISSIONS`.
-    Permissions,
+    /// `ADD IDENTITY` and `DROP IDENTITY`.
+    Identities,
 }
 
 impl fmt::Display for Feature {
@@ -117,8 +118,7 @@ impl Feature {
             Feature::Functions => "user-defined functions",
             Feature::Aggregates => "user-defined aggregates",
             Feature::Triggers => "triggers",
-            Feature::Roles => "roles",
-            Feature::Permissions => "permissions",
+            Feature::Identities => "identities of roles",
         }
     }
 }

@@ -4,6 +4,7 @@
 //! everything that could have stood there. Recursion is bounded by `NESTING_MAX`, memory by `TOKENS_MAX`.
 
 mod data;
+mod roles;
 mod schema;
 mod statement;
 mod term;
@@ -34,8 +35,10 @@ pub fn parse(text: &str) -> Result<Parsed<'_>, SyntaxError> {
         return Err(SyntaxError { at: Offset(0), position: Position { line: 1, column: 1 }, problem });
     }
     let mut parser = Parser::new(text);
+    let may_have_password = parser.may_have_password();
     match parser.only_statement() {
         Ok(statement) => Ok(Parsed { statement, marker_count: parser.marker_count }),
+        Err(error) if may_have_password => Err(SyntaxError { problem: roles::without_words(error.problem), ..*error }),
         Err(error) => Err(*error),
     }
 }

@@ -44,7 +44,8 @@ impl<'a> Parser<'a> {
             Keyword::Alter => self.alter()?,
             Keyword::Drop => self.drop()?,
             Keyword::Describe | Keyword::Desc => Statement::Describe(self.describe()?),
-            Keyword::Grant | Keyword::Revoke | Keyword::List | Keyword::Add => self.unsupported()?,
+            Keyword::Grant | Keyword::Revoke | Keyword::List => self.role_statement()?,
+            Keyword::Add => self.unsupported()?,
             _ => return self.expected(Expected::Statement),
         })
     }
@@ -59,6 +60,7 @@ impl<'a> Parser<'a> {
                 Ok(Statement::CreateTable(self.create_table()?))
             }
             TokenKind::Keyword(Keyword::Type) => Ok(Statement::CreateType(self.create_type()?)),
+            TokenKind::Keyword(Keyword::Role | Keyword::User) => self.role_statement(),
             _ => self.unsupported(),
         }
     }
@@ -72,6 +74,7 @@ impl<'a> Parser<'a> {
                 Ok(Statement::AlterTable(self.alter_table()?))
             }
             TokenKind::Keyword(Keyword::Type) => Ok(Statement::AlterType(self.alter_type()?)),
+            TokenKind::Keyword(Keyword::Role | Keyword::User) => self.role_statement(),
             _ => self.unsupported(),
         }
     }
@@ -89,6 +92,7 @@ impl<'a> Parser<'a> {
                 Ok(Statement::DropTable(self.dropped("a table")?))
             }
             TokenKind::Keyword(Keyword::Type) => Ok(Statement::DropType(self.dropped("a type")?)),
+            TokenKind::Keyword(Keyword::Role | Keyword::User) => self.role_statement(),
             _ => self.unsupported(),
         }
     }

@@ -2,25 +2,11 @@
 
 use super::{Parse, Parser, is_name};
 use crate::syntax::{
-    ast::{ConstantKind, Feature},
+    ast::Feature,
     error::Expected,
     keyword::Keyword,
     token::{Symbol, TokenKind},
 };
-
-/// The permissions that can be granted on a resource.
-const PERMISSIONS: [Keyword; 10] = [
-    Keyword::Create,
-    Keyword::Alter,
-    Keyword::Drop,
-    Keyword::Select,
-    Keyword::Modify,
-    Keyword::Authorize,
-    Keyword::Describe,
-    Keyword::Execute,
-    Keyword::Unmask,
-    Keyword::SelectMasked,
-];
 
 impl Parser<'_> {
     /// A whole statement, from its first word.
@@ -34,21 +20,12 @@ impl Parser<'_> {
         if self.eat_keyword(Keyword::Drop) {
             return self.drop_feature();
         }
-        if self.eat_keyword(Keyword::Grant) {
-            return self.grant(Keyword::To);
-        }
-        if self.eat_keyword(Keyword::Revoke) {
-            return self.grant(Keyword::From);
-        }
-        if self.eat_keyword(Keyword::List) {
-            return self.list_feature();
-        }
         self.expect_keywords(&[Keyword::Add, Keyword::Identity])?;
         self.if_not_exists()?;
         self.role()?;
         self.expect_keywords(&[Keyword::To, Keyword::Role])?;
         self.role()?;
-        Ok(Feature::Roles)
+        Ok(Feature::Identities)
     }
 
     fn create_feature(&mut self) -> Parse<Feature> {
@@ -75,14 +52,8 @@ impl Parser<'_> {
         if self.eat_keywords(&[Keyword::Materialized, Keyword::View])? {
             return self.create_view();
         }
-        if self.eat_keyword(Keyword::Role) {
-            self.if_not_exists()?;
-            return self.role_with_options();
-        }
-        if self.eat_keyword(Keyword::User) {
-            self.if_not_exists()?;
-            return self.user();
-        }
+        self.note(Expected::Keyword(Keyword::Role));
+        self.note(Expected::Keyword(Keyword::User));
         self.expect_keyword(Keyword::Trigger)?;
         self.if_not_exists()?;
         self.name("a trigger")?;
@@ -134,7 +105,7 @@ impl Parser<'_> {
     }
 
     /// Types of arguments between parentheses, perhaps none.
-    fn signature(&mut self) -> Parse<()> {
+    pub(super) fn signature(&mut self) -> Parse<()> {
         self.expect(Symbol::LeftParenthesis)?;
         if !self.eat(Symbol::RightParenthesis) {
             self.list(Self::ty)?;
@@ -208,13 +179,8 @@ impl Parser<'_> {
             self.options()?;
             return Ok(Feature::MaterializedViews);
         }
-        if self.eat_keyword(Keyword::User) {
-            self.if_exists()?;
-            return self.user();
-        }
-        self.expect_keyword(Keyword::Role)?;
-        self.if_exists()?;
-        self.role_with_options()
+        self.note(Expected::Keyword(Keyword::User));
+        self.expected(Expected::Keyword(Keyword::Role))
     }
 
     fn drop_feature(&mut self) -> Parse<Feature> {
@@ -243,166 +209,17 @@ impl Parser<'_> {
             self.qualified_name("a table")?;
             return Ok(Feature::Triggers);
         }
-        if !self.eat_keyword(Keyword::Role) && !self.eat_keyword(Keyword::User) {
-            self.expect_keyword(Keyword::Identity)?;
-        }
+        self.note(Expected::Keyword(Keyword::Role));
+        self.note(Expected::Keyword(Keyword::User));
+        self.expect_keyword(Keyword::Identity)?;
         self.if_exists()?;
         self.role()?;
-        Ok(Feature::Roles)
+        Ok(Feature::Identities)
     }
 
     fn drop_named(&mut self, what: &'static str, feature: Feature) -> Parse<Feature> {
         self.if_exists()?;
         self.qualified_name(what)?;
-        Ok(feature)
-    }
-
-    /// The name of a role, which may be a string.
-    fn role(&mut self) -> Parse<()> {
-        match self.current.kind {
-            TokenKind::Constant(ConstantKind::String) => self.string("a role").map(|_| ()),
-            _ => self.name("a role").map(|_| ()),
-        }
-    }
-
-    fn user(&mut self) -> Parse<Feature> {
-        self.role()?;
-        if self.eat_keyword(Keyword::With) {
-            self.eat_keyword(Keyword::Hashed);
-            self.expect_keyword(Keyword::Password)?;
-            self.string("a password in a string")?;
-        }
-        let _ = self.eat_keyword(Keyword::Superuser) || self.eat_keyword(Keyword::NoSuperuser);
-        Ok(Feature::Roles)
-    }
-
-    fn role_with_options(&mut self) -> Parse<Feature> {
-        self.role()?;
-        if self.eat_keyword(Keyword::With) {
-            self.conjunction(Self::role_option)?;
-        }
-        Ok(Feature::Roles)
-    }
-
-    fn role_option(&mut self) -> Parse<()> {
-        if self.eat_keyword(Keyword::Access) {
-            let places = if self.eat_keyword(Keyword::To) {
-                Keyword::Datacenters
-            } else {
-                self.expect_keyword(Keyword::From)?;
-                Keyword::Cidrs
-            };
-            if self.eat_keyword(Keyword::All) {
-                return self.expect_keyword(places);
-            }
-            self.expect_keyword(places)?;
-            self.expect(Symbol::LeftBrace)?;
-            self.list(|parser| parser.string("a name in a string"))?;
-            return self.expect(Symbol::RightBrace);
-        }
-        self.eat_keyword(Keyword::Hashed);
-        self.option().map(|_| ())
-    }
-
-    /// Permissions or a role, given (`TO`) or taken (`FROM`).
-    fn grant(&mut self, direction: Keyword) -> Parse<Feature> {
-        let is_role = self.next.kind == TokenKind::Keyword(direction);
-        let feature = if !is_role && self.eat_permissions()? {
-            self.expect_keyword(Keyword::On)?;
-            self.resource()?;
-            Feature::Permissions
-        } else {
-            self.role()?;
-            Feature::Roles
-        };
-        self.expect_keyword(direction)?;
-        self.role()?;
-        Ok(feature)
-    }
-
-    /// `ALL PERMISSIONS`, or a list of permissions.
-    fn eat_permissions(&mut self) -> Parse<bool> {
-        if self.eat_keyword(Keyword::All) {
-            self.eat_keyword(Keyword::Permissions);
-            return Ok(true);
-        }
-        if !self.is_permission() {
-            return Ok(false);
-        }
-        self.list(|parser| {
-            if !parser.is_permission() {
-                return parser.expected(Expected::Thing("a permission"));
-            }
-            parser.advance();
-            parser.eat_keyword(Keyword::Permission);
-            Ok(())
-        })?;
-        Ok(true)
-    }
-
-    fn is_permission(&self) -> bool {
-        PERMISSIONS.iter().any(|permission| self.is_keyword(*permission))
-    }
-
-    fn resource(&mut self) -> Parse<()> {
-        if self.is_keyword(Keyword::All) {
-            return self.all_resources();
-        }
-        if self.eat_keyword(Keyword::Keyspace) {
-            return self.name("a keyspace").map(|_| ());
-        }
-        let has_operand =
-            self.next.kind != TokenKind::Symbol(Symbol::Dot) && self.next.kind != TokenKind::Keyword(Keyword::To);
-        if has_operand && self.eat_keyword(Keyword::Role) {
-            return self.role();
-        }
-        if has_operand && self.eat_keyword(Keyword::Function) {
-            self.qualified_name("a function")?;
-            return self.signature();
-        }
-        if has_operand && (self.eat_keyword(Keyword::MBean) || self.eat_keyword(Keyword::MBeans)) {
-            return self.string("a bean in a string").map(|_| ());
-        }
-        self.eat_table();
-        self.qualified_name("a table").map(|_| ())
-    }
-
-    fn all_resources(&mut self) -> Parse<()> {
-        self.expect_keyword(Keyword::All)?;
-        if self.eat_keyword(Keyword::Keyspaces) || self.eat_keyword(Keyword::Roles) || self.eat_keyword(Keyword::MBeans)
-        {
-            return Ok(());
-        }
-        let is_functions = self.eat_keyword(Keyword::Functions);
-        if !is_functions {
-            self.expect_keyword(Keyword::Tables)?;
-        }
-        if is_functions && !self.is_keyword(Keyword::In) {
-            return Ok(());
-        }
-        self.expect_keywords(&[Keyword::In, Keyword::Keyspace])?;
-        self.name("a keyspace").map(|_| ())
-    }
-
-    /// `LIST ROLES`, `USERS`, `SUPERUSERS` or permissions.
-    fn list_feature(&mut self) -> Parse<Feature> {
-        if self.eat_keyword(Keyword::Users) || self.eat_keyword(Keyword::Superusers) {
-            return Ok(Feature::Roles);
-        }
-        let feature = if self.eat_keyword(Keyword::Roles) {
-            Feature::Roles
-        } else if self.eat_permissions()? {
-            if self.eat_keyword(Keyword::On) {
-                self.resource()?;
-            }
-            Feature::Permissions
-        } else {
-            return self.expected(Expected::Thing("a permission"));
-        };
-        if self.eat_keyword(Keyword::Of) {
-            self.role()?;
-        }
-        self.eat_keyword(Keyword::NoRecursive);
         Ok(feature)
     }
 }

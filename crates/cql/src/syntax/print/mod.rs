@@ -50,6 +50,7 @@ impl Display for Statement<'_> {
             Statement::AlterType(alter) => alter.fmt(f),
             Statement::DropType(drop) => write!(f, "DROP TYPE {drop}"),
             Statement::Describe(describe) => describe.fmt(f),
+            Statement::Role(statement) => f.write_str(&statement.text),
             Statement::Unsupported(unsupported) => f.write_str(&unsupported.text),
         }
     }

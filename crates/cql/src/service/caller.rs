@@ -1,0 +1,125 @@
+//! The role behind a request: its login, the permission that each statement needs, and the audit (`docs/roles.md`).
+
+use super::{failure, shared::Shared, statement::Plan};
+use crate::{
+    definitions::{Source, Table},
+    protocol::{Consistency, ErrorKind, ErrorMessage, Operation, ReplicaCount, StatementId, WriteKind},
+};
+use kula_access::{Access, AccessError, Credentials, Permission, Permit, Principal, Resource};
+use kula_operator::{Code, CommandDone};
+use std::{net::IpAddr, sync::Arc};
+
+/// A request whose connection has logged in, and which counts against the limits of its role.
+pub struct Caller {
+    pub access: Access,
+    /// The role as it is now, and not as it was at the login.
+    pub principal: Arc<Principal>,
+    permit: Permit,
+}
+
+/// The sender of a command, for the audit.
+#[derive(Clone, Copy)]
+pub struct Origin<'a> {
+    pub shared: &'a Shared,
+    pub address: IpAddr,
+    pub role: Option<&'a str>,
+}
+
+impl Caller {
+    /// `logged_in` is the connection's role.
+    pub fn admit(access: &Access, logged_in: Option<&Principal>, operation: &Operation) -> Result<Caller, AccessError> {
+        let principal = access.resume(logged_in.ok_or(AccessError::LoginNeeded)?)?;
+        let caller = Caller { access: access.clone(), permit: access.admit(&principal)?, principal };
+        caller.charge(|| request_bytes(operation));
+        Ok(caller)
+    }
+
+    /// Counts bytes of the request or of its answer.
+    pub fn charge(&self, bytes: impl FnOnce() -> usize) {
+        self.access.charge(&self.permit, bytes);
+    }
+
+    /// Refuses a plan for which the role lacks a permission. Called for each execution and each page, because all roles
+    /// share the prepared statements, and a permission may be revoked at any time.
+    pub fn authorize(&self, plan: &Plan) -> Result<(), AccessError> {
+        let on_table = |permission, table: &Table| {
+            self.principal.decide(permission, Resource::Table { keyspace: &table.keyspace, table: &table.name })
+        };
+        match plan {
+            Plan::Select(plan) => match plan.table.source {
+                // Drivers read the nodes and the schema from these tables when they connect.
+                Source::Virtual => Ok(()),
+                _ => on_table(Permission::Select, &plan.table),
+            },
+            Plan::Modify(plan) => plan.tables().try_for_each(|table| on_table(Permission::Modify, table)),
+            Plan::Define(plan) => self.principal.decide(plan.permission(), plan.resource().borrowed()),
+            // `kula_access` decides about roles. The other two show no more than the virtual tables do.
+            Plan::Roles(_) | Plan::Describe(_) | Plan::Use(_) => Ok(()),
+        }
+    }
+}
+
+/// Checks the token of `PasswordAuthenticator`, which is that of SASL PLAIN (RFC 4616).
+pub async fn log_in(access: &Access, token: &[u8], client: IpAddr) -> Result<Arc<Principal>, AccessError> {
+    let mut parts = token.splitn(3, |byte| *byte == 0);
+    let (Some(acts_as), Some(role), Some(password)) = (parts.next(), parts.next(), parts.next()) else {
+        return Err(AccessError::LoginNeeded);
+    };
+    // No role may act as another one.
+    let role =
+        str::from_utf8(role).ok().filter(|_| acts_as.is_empty() || acts_as == role).ok_or(AccessError::LoginNeeded)?;
+    access.log_in(Credentials::Password { role, password }, client).await
+}
+
+impl Origin<'_> {
+    /// Reports a command, or a refused login or request. `code` is that of its error.
+    pub fn report(self, code: Option<&'static Code>, command: impl FnOnce() -> String) {
+        let status = code.map_or(200, |code| code.status.unwrap_or(400));
+        let done = || CommandDone {
+            command: command(),
+            status,
+            code: code.map(|code| code.code),
+            from: Some(self.address.to_string()),
+            role: self.role.map(str::to_owned),
+            trace: Some(format!("{:032x}", self.shared.random())),
+        };
+        match &self.shared.parts.access {
+            Some(access) if (400..500).contains(&status) => access.report_refusal(done),
+            _ => self.shared.parts.operator.report(&done()),
+        }
+    }
+}
+
+/// The error of a statement, as Cassandra's kinds have it.
+pub fn refused(error: &AccessError) -> ErrorMessage {
+    let kind = match error {
+        AccessError::LoginNeeded | AccessError::WrongPassword { .. } => ErrorKind::BadCredentials,
+        AccessError::NoLogin { .. } | AccessError::NotPermitted { .. } | AccessError::NoSuperuser { .. } => {
+            ErrorKind::Unauthorized
+        }
+        AccessError::Limited { .. } | AccessError::Busy { .. } => ErrorKind::Overloaded,
+        AccessError::Stale => ErrorKind::Bootstrapping,
+        AccessError::Invalid { .. } | AccessError::Unknown { .. } | AccessError::Exists { .. } | AccessError::Off => {
+            ErrorKind::Invalid
+        }
+        AccessError::NotEverywhere { .. } | AccessError::Disk { .. } | AccessError::Lost => {
+            let replicas = ReplicaCount { consistency: Consistency::Quorum, received: 0, required: 1 };
+            ErrorKind::WriteTimeout { replicas, write: WriteKind::Simple }
+        }
+    };
+    failure::error(kind, format_args!("{error}; next: {}", error.next()), error.code())
+}
+
+/// Bytes of the texts and values of a request.
+fn request_bytes(operation: &Operation) -> usize {
+    match operation {
+        Operation::Query { text, parameters } => text.len() + parameters.values.bytes(),
+        Operation::Prepare { text, .. } => text.len(),
+        Operation::Execute { parameters, .. } => parameters.values.bytes(),
+        Operation::Batch(batch) => {
+            let text_bytes =
+                |statement: &StatementId| if let StatementId::Text(text) = statement { text.len() } else { 0 };
+            batch.statements.iter().map(|one| text_bytes(&one.statement) + one.values.bytes()).sum()
+        }
+    }
+}
