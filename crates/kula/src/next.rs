@@ -76,13 +76,16 @@ impl<'a> Invocation<'a> {
     }
 
     /// The options with which the next command reaches the same node as the same role; None if it needs none.
-    fn at(&self) -> Option<String> {
+    /// `verb` is its first word.
+    fn at(&self, verb: &str) -> Option<String> {
         let Global { at, certs, user, .. } = self.global;
         let default = if self.global.certs_of_client().is_some() { AT_WITH_TLS } else { AT };
         let is_found = at == default || std::env::var_os("KULA_AT").is_some_and(|known| known == at.as_str());
         let at = (!is_found).then(|| format!("--at {at}"));
         let certs = certs.as_ref().map(|certs| format!("--certs {}", word(&certs.to_string_lossy())));
-        let user = user.as_ref().map(|user| format!("--user {}", word(user)));
+        // A role that lacks a password or a permission cannot give it to itself.
+        let user =
+            user.as_ref().filter(|_| !matches!(verb, "role" | "grant")).map(|user| format!("--user {}", word(user)));
         [at, certs, user].into_iter().flatten().reduce(|all, option| format!("{all} {option}"))
     }
 
@@ -206,7 +209,7 @@ pub fn typed(next: &str, asked: &Invocation<'_>) -> String {
     let mut typed = next.to_string();
     for found in commands(next).into_iter().rev() {
         let word = next[found.start..found.end].split(' ').nth(1).unwrap_or_default();
-        let more = match (asked.at(), asked.directory()) {
+        let more = match (asked.at(word), asked.directory()) {
             (Some(at), _) if OF_A_NODE.contains(&word) => format!("kula {at}"),
             (_, Some(directory)) if word == "cluster" => command(&["cluster", "--dir", &directory.to_string_lossy()]),
             _ => continue,
@@ -242,6 +245,15 @@ mod tests {
         let next = after(failure, &Invocation::of(&arguments, "get")).unwrap_or_default();
         assert_eq!(unknown(&next, line), [""; 0]);
         format!("$ {line}\n  {failure}\n  next: {next}")
+    }
+
+    #[test]
+    fn the_next_command_has_the_credentials_of_the_failed_one() {
+        let arguments =
+            Arguments::try_parse_from("kula --at https://h:1 --certs c --user ann get k".split(' ')).unwrap();
+        let asked = Invocation::of(&arguments, "get");
+        assert_eq!(typed("kula status", &asked), "kula --at https://h:1 --certs c --user ann status");
+        assert_eq!(asked.at("grant").as_deref(), Some("--at https://h:1 --certs c"));
     }
 
     #[test]
