@@ -161,6 +161,7 @@ impl Shared {
             schema: &schema,
             addresses: &addresses,
             schema_versions: &schema_versions,
+            has_roles: self.parts.access.is_some(),
         })
     }
 }

@@ -18,7 +18,7 @@ impl ClusterView<'_> {
             ("system_schema", "tables") => self.tables(),
             ("system_schema", "columns") => self.columns(),
             ("system_schema", "types") => self.types(),
-            ("system_virtual_schema", "keyspaces") => virtual_keyspaces(),
+            ("system_virtual_schema", "keyspaces") => virtual_keyspaces(self.has_roles),
             ("system_virtual_schema", "tables") => virtual_tables(),
             ("system_virtual_schema", "columns") => virtual_columns(),
             // There are no functions, indexes, triggers, views and traces.

@@ -133,8 +133,10 @@ fn column_row(schema: &str, keyspace: &str, table: &str, name: &str, column: &Sh
         .finish()
 }
 
-pub(super) fn virtual_keyspaces() -> Vec<SystemRow> {
-    let names = system_tables().iter().map(|table| table.keyspace).collect::<BTreeSet<_>>();
+/// With roles there is an empty `system_auth` too, without which cqlsh prints no answer to `LIST`.
+pub(super) fn virtual_keyspaces(has_roles: bool) -> Vec<SystemRow> {
+    let mut names = system_tables().iter().map(|table| table.keyspace).collect::<BTreeSet<_>>();
+    names.extend(has_roles.then_some("system_auth"));
     let row = |name| RowBuilder::new(VIRTUAL_SCHEMA, "keyspaces").text("keyspace_name", name).finish();
     names.into_iter().map(row).collect()
 }
