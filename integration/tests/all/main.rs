@@ -37,6 +37,7 @@ mod load;
 mod logs;
 mod namespaces;
 mod overload;
+mod roles;
 mod start;
 mod start_and_stop;
 mod storage_tasks;

@@ -49,14 +49,14 @@ fn kula(directory: &Path, line: &str) -> Command {
 }
 
 #[track_caller]
-fn succeeds(command: &mut Command) -> String {
+pub fn succeeds(command: &mut Command) -> String {
     let (code, said) = run(command);
     assert_eq!(code, Some(0), "{command:?}: {said}");
     said
 }
 
 #[track_caller]
-fn fails_with(command: &mut Command, words: &[&str]) {
+pub fn fails_with(command: &mut Command, words: &[&str]) {
     let (code, said) = run(command);
     assert!(code != Some(0) && words.iter().all(|word| said.contains(word)), "{command:?}: {said}");
 }
@@ -74,35 +74,35 @@ fn runtime() -> tokio::runtime::Runtime {
 }
 
 /// A cluster of `kula cluster up --secure`, which ends when this is dropped.
-struct Secure(Sandbox);
+pub struct Secure(pub Sandbox);
 
 impl Secure {
-    fn up(test: &str, nodes: usize) -> Secure {
+    pub fn up(test: &str, nodes: usize) -> Secure {
         let secure = Secure(Sandbox::new(test));
         let base = secure.0.address_of(0);
         succeeds(&mut secure.local(&format!("cluster up {nodes} --secure --base {base} --set cluster={CLUSTER}")));
         secure
     }
 
-    fn certs(&self) -> PathBuf {
+    pub fn certs(&self) -> PathBuf {
         self.0.directory.join("kula-cluster/certs")
     }
 
-    fn url(&self, number: usize) -> String {
+    pub fn url(&self, number: usize) -> String {
         format!("https://{}:7080", self.0.address_of(number))
     }
 
     /// A command without an address or credentials.
-    fn local(&self, line: &str) -> Command {
+    pub fn local(&self, line: &str) -> Command {
         kula(&self.0.directory, line)
     }
 
     /// A command of the operator at n1.
-    fn kula(&self, line: &str) -> Command {
+    pub fn kula(&self, line: &str) -> Command {
         self.local(&format!("--at {} --certs kula-cluster/certs --timeout 30s {line}", self.url(1)))
     }
 
-    fn log(&self, number: usize) -> String {
+    pub fn log(&self, number: usize) -> String {
         fs::read_to_string(self.0.directory.join(format!("kula-cluster/n{number}/log.jsonl"))).unwrap()
     }
 

@@ -1,0 +1,203 @@
+//! Roles on real nodes, through the command line and CQL: changes that hold everywhere, a node that is cut off, and
+//! passwords that no output shows.
+
+use crate::{
+    cluster::wait_for,
+    harness::binary,
+    tls::{Secure, fails_with, run, succeeds},
+};
+use kula_cql::{
+    client::{Blocking, ClientError, Config},
+    protocol::{BatchKind, ErrorKind, Version},
+};
+use kula_tls::{Credentials, Login};
+use serde_json::Value;
+use std::{
+    fs,
+    io::Write,
+    path::Path,
+    process::{Command, Stdio},
+    time::{Duration, Instant},
+};
+
+/// A part of every password here.
+const MARK: &str = "canary-7f3a";
+const PATIENCE: Duration = Duration::from_secs(30);
+
+fn password(role: &str) -> String {
+    format!("{MARK}-{role}")
+}
+
+/// `kula role create|alter .. --password`, with the password on standard input.
+fn set_password(cluster: &Secure, line: &str, password: &str) {
+    let mut child =
+        cluster.kula(&format!("role {line} --password")).stdin(Stdio::piped()).stdout(Stdio::null()).spawn().unwrap();
+    writeln!(child.stdin.take().unwrap(), "{password}").unwrap();
+    assert!(child.wait().unwrap().success(), "{line}");
+}
+
+/// A command of `ann` at node `number`.
+fn as_ann(cluster: &Secure, number: usize, password: &str, line: &str) -> Command {
+    let mut command =
+        cluster.local(&format!("--at {} --certs kula-cluster/certs --user ann {line}", cluster.url(number)));
+    command.env("KULA_PASSWORD", password);
+    command
+}
+
+fn cql(cluster: &Secure, login: Option<(&str, &str)>, version: Version) -> Result<Blocking, ClientError> {
+    let login = login.map(|(user, password)| Login { user: user.into(), password: password.into() });
+    let credentials = Credentials::load(Some(&cluster.certs()), login).unwrap();
+    let address = format!("{}:9042", cluster.0.address_of(1));
+    Blocking::connect_with(&address, Config { version, ..Config::default() }, &credentials)
+}
+
+#[track_caller]
+fn refused<T>(outcome: Result<T, ClientError>, kind: ErrorKind, words: &str) {
+    let Err(error) = outcome else { panic!("not refused: {words}") };
+    let text = error.to_string();
+    assert!(error.kind() == Some(&kind) && text.contains(words) && !text.contains(MARK), "{error:?}");
+}
+
+/// The lines of a node's log with `event` = `audit`, once one of them has these words.
+fn audit(cluster: &Secure, number: usize, words: &str) -> Vec<Value> {
+    wait_for(words, PATIENCE, || cluster.log(number).contains(words));
+    let lines: Vec<Value> = cluster.log(number).lines().filter_map(|line| serde_json::from_str(line).ok()).collect();
+    lines.into_iter().filter(|line| line["event"] == "audit").collect()
+}
+
+/// No log and no data file has a password.
+fn assert_no_mark(directory: &Path) {
+    for path in fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()) {
+        if path.is_dir() {
+            assert_no_mark(&path);
+        } else {
+            let bytes = fs::read(&path).unwrap_or_default();
+            assert!(!String::from_utf8_lossy(&bytes).contains(MARK), "{}", path.display());
+        }
+    }
+}
+
+// Promise: P21
+#[test]
+fn a_revocation_holds_at_every_node_also_at_one_that_was_down_or_is_cut_off() {
+    let Some(_) = binary() else { return };
+    let cluster = Secure::up("roles_everywhere", 3);
+    let (old, new) = (password("old"), password("new"));
+    set_password(&cluster, "create ann", &old);
+    succeeds(&mut cluster.kula("role create staff"));
+    succeeds(&mut cluster.kula("grant staff to ann"));
+    succeeds(&mut cluster.kula("grant SELECT,MODIFY on kv to staff"));
+    for number in 1..=3 {
+        succeeds(&mut as_ann(&cluster, number, &old, "put k v"));
+    }
+    assert!(succeeds(&mut as_ann(&cluster, 2, &old, "role show ann")).contains("keyspace kv"));
+    fails_with(&mut as_ann(&cluster, 2, &old, "status"), &["K0152", "grant MONITOR on everything to ann"]);
+
+    succeeds(&mut cluster.local("cluster kill n3"));
+    succeeds(&mut cluster.kula("revoke MODIFY on keyspace kv from staff"));
+    set_password(&cluster, "alter ann", &new);
+    succeeds(&mut cluster.local("cluster start n3"));
+    // No retry: the first answer of the node that was down must already be a refusal.
+    assert_ne!(run(&mut as_ann(&cluster, 3, &old, "get k")).0, Some(0));
+    wait_for("n3 to serve", PATIENCE, || run(&mut as_ann(&cluster, 3, &new, "get k")).0 == Some(0));
+    for number in 1..=3 {
+        fails_with(&mut as_ann(&cluster, number, &old, "get k"), &["K0151"]);
+        fails_with(&mut as_ann(&cluster, number, &new, "put k w"), &["K0152", "MODIFY on table kv.default"]);
+    }
+
+    succeeds(&mut cluster.local("cluster kill n2"));
+    succeeds(&mut cluster.local("cluster kill n3"));
+    let cut = Instant::now();
+    fails_with(&mut cluster.kula("role create late"), &["K0452", "n2", "n3"]);
+    std::thread::sleep(Duration::from_secs(21).saturating_sub(cut.elapsed()));
+    fails_with(&mut as_ann(&cluster, 1, &new, "get k -c one"), &["K0352"]);
+    succeeds(&mut cluster.kula("get k -c one"));
+    succeeds(&mut cluster.local("cluster start n2"));
+    wait_for("n1 to serve", PATIENCE, || run(&mut as_ann(&cluster, 1, &new, "get k -c one")).0 == Some(0));
+
+    let lines = audit(&cluster, 1, "REVOKE MODIFY ON keyspace kv FROM staff");
+    let is = |line: &Value, role, status| line["role"] == role && line["status"] == status && line["from"].is_string();
+    assert!(
+        lines.iter().any(|line| is(line, "operator", 204)) && lines.iter().any(|line| is(line, "ann", 401)),
+        "{lines:?}"
+    );
+    assert!(lines.iter().all(|line| line["trace"].is_string() && !line["command"].to_string().contains("default/k")));
+    succeeds(&mut cluster.local("cluster down"));
+    assert_no_mark(&cluster.0.directory);
+}
+
+// Promise: P21
+#[test]
+fn every_statement_needs_its_permission_when_it_runs() {
+    let Some(_) = binary() else { return };
+    let cluster = Secure::up("roles_cql", 1);
+    let mut operator = cql(&cluster, None, Version::V5).unwrap();
+    operator.options.is_traced = true;
+    let create = format!("CREATE ROLE ann WITH LOGIN = true AND PASSWORD = '{}'", password("ann"));
+    operator.query(&create).unwrap();
+    operator.options.is_traced = false;
+    refused(operator.prepare(&create), ErrorKind::Invalid, "cannot be prepared");
+    refused(operator.query(&create), ErrorKind::Invalid, "K0451");
+    let all = |texts: &[&str]| texts.iter().for_each(|text| drop(operator.query(text).expect(text)));
+    let keyspace = |name| {
+        format!("CREATE KEYSPACE {name} WITH replication = {{'class': 'SimpleStrategy', 'replication_factor': 1}}")
+    };
+    all(&["CREATE ROLE IF NOT EXISTS ann", "DROP ROLE IF EXISTS nobody", &keyspace("shop")]);
+    all(&["CREATE TABLE shop.a (k int PRIMARY KEY, v int)", "CREATE TABLE shop.b (k int PRIMARY KEY, v int)"]);
+
+    for version in Version::ALL {
+        refused(cql(&cluster, Some(("ann\n\u{1b}[2J", MARK)), version), ErrorKind::BadCredentials, "K0151");
+        let ann = cql(&cluster, Some(("ann", &password("ann"))), version).unwrap();
+        assert_eq!(ann.rows("SELECT key FROM system.local").unwrap().len(), 1, "drivers need no permission to connect");
+    }
+    let ann = cql(&cluster, Some(("ann", &password("ann"))), Version::V5).unwrap();
+    let keyspaces = ann.rows("SELECT keyspace_name FROM system_virtual_schema.keyspaces").unwrap().concat();
+    assert!(keyspaces.contains(&"system_auth".into()), "cqlsh looks for it before it prints a LIST");
+    for (statement, need) in [
+        ("SELECT * FROM shop.a", "SELECT ON table shop.a"),
+        ("SELECT * FROM system_traces.sessions", "SELECT ON table system_traces.sessions"),
+        ("UPDATE shop.a SET v = 1 WHERE k = 1", "MODIFY ON table shop.a"),
+        ("BEGIN BATCH DELETE FROM shop.a WHERE k = 1 APPLY BATCH", "MODIFY ON table shop.a"),
+        ("TRUNCATE shop.a", "MODIFY ON table shop.a"),
+        ("ALTER TABLE shop.a ADD w int", "ALTER ON table shop.a"),
+        ("CREATE TYPE shop.t (a int)", "CREATE ON keyspace shop"),
+        ("DROP TYPE shop.t", "DROP ON keyspace shop"),
+        ("CREATE TABLE IF NOT EXISTS shop.b (k int PRIMARY KEY, v int)", "CREATE ON keyspace shop"),
+        (&keyspace("mine"), "CREATE ON all keyspaces"),
+        ("CREATE ROLE bob", "CREATE ON all roles"),
+        ("LIST ALL PERMISSIONS", "DESCRIBE ON all roles"),
+    ] {
+        refused(
+            ann.query(statement),
+            ErrorKind::Unauthorized,
+            &format!("kula grant {} to ann", need.replace(" ON ", " on ")),
+        );
+        all(&[&format!("GRANT {need} TO ann")]);
+        ann.query(statement).expect(statement);
+        all(&[&format!("REVOKE {need} FROM ann")]);
+    }
+    ann.query("DROP KEYSPACE mine").expect("its creator may");
+    refused(ann.query("SELECT * FROM shop.b"), ErrorKind::Unauthorized, "K0152");
+
+    all(&["GRANT MODIFY ON shop.a TO ann"]);
+    let [a, b] = ["a", "b"].map(|table| ann.prepare(&format!("INSERT INTO shop.{table} (k) VALUES (?)")).unwrap());
+    refused(ann.batch(BatchKind::Logged, &[(&a, &["7"]), (&b, &["7"])]), ErrorKind::Unauthorized, "shop.b");
+    assert!(operator.rows("SELECT * FROM shop.a").unwrap().is_empty(), "no statement of the batch ran");
+    ann.execute(&a, &["7"]).unwrap();
+    assert_eq!(ann.rows("LIST MODIFY ON shop.a OF ann").unwrap(), [["ann", "ann", "<table shop.a>", "MODIFY"]]);
+    all(&["REVOKE MODIFY ON shop.a FROM ann"]);
+    refused(ann.execute(&a, &["7"]), ErrorKind::Unauthorized, "shop.a");
+
+    all(&["ALTER ROLE ann WITH OPTIONS = {'bytes_per_second': 1}"]);
+    assert_eq!(ann.rows("LIST ROLES").unwrap(), [["ann", "false", "true", "{'bytes_per_second': '1'}", "ALL"]]);
+    refused(ann.query("LIST ROLES"), ErrorKind::Overloaded, "K0350");
+    all(&["DROP ROLE ann", "CREATE ROLE ann WITH LOGIN = true AND SUPERUSER = true"]);
+    refused(ann.query("LIST ROLES"), ErrorKind::Unauthorized, "K0151");
+
+    let traces = operator.rows("SELECT parameters FROM system_traces.sessions").unwrap().concat().concat();
+    assert!(traces.contains("CREATE ROLE ann") && !traces.contains(MARK), "{traces}");
+    let lines = audit(&cluster, 1, "DROP ROLE ann");
+    assert!(lines.iter().any(|line| line["command"] == "CQL login" && line["role"] == "ann\\n\\u{1b}[2J"), "{lines:?}");
+    succeeds(&mut cluster.local("cluster down"));
+    assert_no_mark(&cluster.0.directory);
+}
