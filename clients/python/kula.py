@@ -17,6 +17,10 @@ A cluster with TLS and roles needs a directory of `kula cert`, and a certificate
     kula = Kula("https://db1.example:7080", certs="only-ca", user="alice", password="..")
 
 If somebody else wrote in between, both values stay, as *siblings*, and the next read shows them all.
+Counters, sets and carts merge by themselves:
+
+    kula.cart("42", "shop.carts").add("milk", 2)
+
 The pages docs/clients.md and docs/http.md tell more. Any Python from 3.9 on; one `Kula` may serve many threads.
 """
 
@@ -28,6 +32,7 @@ import random
 import ssl
 import threading
 import time
+import urllib.parse
 import uuid
 from dataclasses import dataclass, field
 
@@ -140,24 +145,44 @@ class Kula:
                 yield _unbase64url(entry["key_base64url"]), _read_of(entry)
             more, after = headers.get("Kula-More") == "true", headers.get("Kula-Next")
 
-    def _path(self, key, table):
+    def counter(self, key, table=None):
+        """The value of a key in a table of counters. `set`, `flag`, `map` and `cart` are the same for the other types."""
+        return Counter(self, key, table)
+
+    def set(self, key, table=None):
+        return Set(self, key, table)
+
+    def flag(self, key, table=None):
+        return Flag(self, key, table)
+
+    def map(self, key, table=None):
+        return Map(self, key, table)
+
+    def cart(self, key, table=None):
+        return Cart(self, key, table)
+
+    def _path(self, key, table, route="kv"):
         keyspace, name = (table or self.table).split(".")
         # Base64 leaves nothing in a key that a proxy could read as a path.
         key = "" if key is None else "/" + base64.urlsafe_b64encode(_bytes(key)).decode().rstrip("=")
-        return f"/kv/{keyspace}/{name}{key}?key-encoding=base64url"
+        return f"/{route}/{keyspace}/{name}{key}?key-encoding=base64url"
 
-    def _write(self, method, key, table, headers, body):
+    def _write(self, method, key, table, headers, body, route="kv"):
         # All attempts have one key, so that however many arrive, they are one write. Lower levels refuse it: two attempts
         # there may meet no common replica.
         if self.consistency in ("quorum", "all"):
             headers["Idempotency-Key"] = uuid.uuid4().hex
-        _, answered, _ = self._ask(method, self._path(key, table), headers, body)
+        # Without a key a second attempt at an addition would be a second addition.
+        once = route == "crdt" and "Idempotency-Key" not in headers
+        _, answered, _ = self._ask(method, self._path(key, table, route), headers, body, once)
         return answered.get("Kula-Context", "")
 
-    def _ask(self, method, path, headers=None, body=None):
+    def _ask(self, method, path, headers=None, body=None, once=False):
         """Sends a request until a node has done it, the attempts are used up, or the time is."""
         until, error, applied = time.monotonic() + self.timeout, None, "no"
         for attempt, node in enumerate(self._order()):
+            if once and applied == "unknown":
+                break
             if attempt >= len(self.nodes):  # this one was asked before: give it time
                 time.sleep(0.05 * 2**attempt * random.uniform(1, 1.5))
             left = until - time.monotonic()
@@ -235,6 +260,99 @@ class Kula:
             raise
         kept[node] = connection, time.monotonic()
         return answer.status, answer.headers, text
+
+
+@dataclass(frozen=True)
+class Page:
+    """A typed value, or a part of a large one."""
+
+    value: object
+    context: str  # a removal with it takes what this page shows, and nothing that was added since
+    next: str = None  # `after` of the next page; None if this is the last one
+
+
+class Typed:
+    """The value of one key in a typed table. At quorum and all, each change takes effect once."""
+
+    def __init__(self, kula, key, table):
+        self._kula, self._key, self._table = kula, key, table
+
+    def get(self):
+        """The whole value. That of a key which was never written is empty: 0, False, or no elements."""
+        page = self.page()
+        value = page.value
+        while page.next is not None:
+            page = self.page(page.next)
+            value = _joined(value, page.value)
+        return value
+
+    def page(self, after=None):
+        """The first page of the value, or the one after `after`, with its context."""
+        query = "&limit=10000" + ("" if after is None else "&after=" + urllib.parse.quote(after, safe=""))
+        page = json.loads(self._kula._ask("GET", self._kula._path(self._key, self._table, "crdt") + query)[2])
+        return Page(self._shown(page["value"]), page["context"], page.get("next"))
+
+    def apply(self, operation, context=""):
+        """Carries out an operation in the form of docs/http.md."""
+        headers = {"Kula-Context": context, "Content-Type": "application/json"}
+        self._kula._write("POST", self._key, self._table, headers, json.dumps(operation).encode(), "crdt")
+
+    def clear(self, context=""):
+        """Removes what the context shows; without one, all that is there now."""
+        self._kula._write("DELETE", self._key, self._table, {"Kula-Context": context}, None, "crdt")
+
+    def _shown(self, value):
+        return value
+
+
+class Counter(Typed):
+    def add(self, amount=1):
+        self.apply({"add": amount})
+
+
+class Set(Typed):
+    def add(self, *elements):
+        self.apply({"add": elements})
+
+    def remove(self, *elements, context=""):
+        self.apply({"remove": elements}, context)
+
+    def _shown(self, value):
+        return set(value)
+
+
+class Flag(Typed):
+    def enable(self):
+        self.apply({"set": True})
+
+    def disable(self, context=""):
+        self.apply({"set": False}, context)
+
+
+class Cart(Typed):
+    def add(self, item, amount=1):
+        self.apply({"add": {item: amount}})
+
+    def remove(self, *items, context=""):
+        self.apply({"remove": items}, context)
+
+
+class Map(Typed):
+    def update(self, name, **by_type):
+        """Changes a field: `map.update("visits", counter={"add": 1})`."""
+        self.apply({"update": {name: by_type}})
+
+    def remove(self, *names, context=""):
+        self.apply({"remove": names}, context)
+
+
+def _joined(value, page):
+    """A typed value with its next page."""
+    if isinstance(value, dict):
+        return value | {name: _joined(value.get(name), part) for name, part in page.items()}
+    if isinstance(value, set):
+        return value | page
+    return value + page if isinstance(value, list) else page
 
 
 def _error_of(node, status, text):

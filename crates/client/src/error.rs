@@ -47,6 +47,8 @@ pub enum ArgumentError {
     Name(#[from] NameError),
     #[error("{header} cannot be {value:?}")]
     Header { header: &'static str, value: String },
+    #[error("the table's values are of another type than the one that was asked for: {why}")]
+    OtherType { why: String },
     /// The system gave no randomness for an idempotency key.
     #[error(transparent)]
     EntropyError(#[from] EntropyError),

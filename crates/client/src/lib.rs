@@ -23,6 +23,7 @@ pub mod limits;
 mod machine;
 mod options;
 mod table;
+mod typed;
 
 pub use answer::{Entry, Read, Value};
 pub use batch::Put;
@@ -34,6 +35,7 @@ pub use kula_types::{Consistency, Timestamp};
 pub use machine::{Applied, RingError};
 pub use options::{OnRetry, Options, Proxy, Retry};
 pub use table::{Scan, Table, Write};
+pub use typed::{Cart, Counter, Flag, Map, Page, Set, Typed, append_page};
 
 /// Compiles the examples of `docs/clients.md`.
 #[cfg(doctest)]

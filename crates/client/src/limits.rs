@@ -72,3 +72,5 @@ pub const IDLE_TIME_MAX: Duration = Duration::from_secs(60);
 const _: () = assert!(RESPONSE_BYTES_MAX > kula_types::limits::VALUE_BYTES_MAX * 2 / 3 * 4);
 const _: () = assert!(BATCH_RESPONSE_BYTES_MAX > ((64 + 16) << 20) / 3 * 4);
 const _: () = assert!(HEDGE_AFTER_MIN.as_micros() >= 512, "the estimate moves by 1/512 of itself, in microseconds");
+/// Elements of a typed value in one page or one operation: as many as a node takes.
+pub const ELEMENTS_AT_ONCE: usize = 10_000;

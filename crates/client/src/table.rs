@@ -170,7 +170,7 @@ impl Scan {
 }
 
 impl Write {
-    fn describe(&self, consistency: Consistency, headers: &mut HeaderMap) -> Result<(), ArgumentError> {
+    pub(crate) fn describe(&self, consistency: Consistency, headers: &mut HeaderMap) -> Result<(), ArgumentError> {
         if let Some(key) = &self.idempotency_key {
             set(headers, "idempotency-key", key)?;
         } else if consistency.is_majority() {

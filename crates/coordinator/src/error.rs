@@ -2,6 +2,7 @@
 
 use crate::report::ReplicaReport;
 use kula_lattice::Context;
+use kula_schema::ResolveError;
 use kula_types::{Overload, Timestamp, UnitError};
 use std::time::Duration;
 
@@ -79,6 +80,15 @@ pub enum CoordinatorError {
     Timeout { need: u32, acked: u32, replicas: Vec<ReplicaReport> },
 }
 
+impl From<ResolveError> for CoordinatorError {
+    fn from(error: ResolveError) -> Self {
+        match error {
+            ResolveError::UnknownKeyspace { keyspace } => CoordinatorError::UnknownKeyspace { keyspace },
+            ResolveError::UnknownTable { keyspace, table } => CoordinatorError::UnknownTable { keyspace, table },
+        }
+    }
+}
+
 /// An overload before anything was sent.
 impl From<Overload> for CoordinatorError {
     fn from(overload: Overload) -> Self {
@@ -89,7 +99,7 @@ impl From<Overload> for CoordinatorError {
 impl CoordinatorError {
     /// The same failure of a write that was sent before, so that some owner may have it.
     #[must_use]
-    pub(crate) fn after_a_send(self) -> Self {
+    pub fn after_a_send(self) -> Self {
         match self {
             CoordinatorError::Unavailable { need, replicas, .. } | CoordinatorError::Damaged { need, replicas, .. } => {
                 CoordinatorError::Timeout { need, acked: 0, replicas }

@@ -146,7 +146,7 @@ pub(crate) fn put(table: &str, key: &str, value: &str) -> Write {
     let change = match table.kind {
         // The values of buckets begin with the length of their content type: none.
         TableKind::Causal => Change::PutSibling { body: Bytes::from(format!("\0{value}")) },
-        TableKind::Lww => {
+        _ => {
             let put = |column, value| CellChange::Put { id: CellId::simple(column), value };
             let content_type = table.content_type_column().map(|column| put(column, Bytes::new()));
             let value = put(table.value_column(), Bytes::copy_from_slice(value.as_bytes()));
@@ -173,7 +173,7 @@ pub(crate) fn delete(table: &str, key: &str) -> Write {
     let put = put(table, key, "");
     let change = match put.table.kind {
         TableKind::Causal => Change::DeleteSiblings,
-        TableKind::Lww => Change::Rows(vec![RowChange::new(RowAction::DeletePartition)]),
+        _ => Change::Rows(vec![RowChange::new(RowAction::DeletePartition)]),
     };
     Write { change, ..put }
 }
@@ -223,7 +223,7 @@ pub(crate) fn shown(partition: &Partition, table: &Table, now: Timestamp, resolv
             let more = if resolve_lww { 0 } else { shown.total - values.len() as u64 };
             (values, more, shown.context)
         }
-        TableKind::Lww => {
+        _ => {
             let rows = partition.view(now, None).rows;
             let value = CellId::simple(table.value_column());
             let cells = rows.iter().filter_map(|(_, row)| row.cell(&value)?.lww.clone());

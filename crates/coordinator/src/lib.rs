@@ -50,8 +50,8 @@ pub use config::{ConfigError, CoordinatorConfig, RetryBudget};
 pub use error::{Applied, CoordinatorError};
 pub use events::Operation;
 pub use messages::{
-    Change, ClientDate, Read, ReadAnswer, ReadRows, RowSelection, RowsAnswer, Scan, ScanAnswer, ScanEntry,
-    ScanPosition, ScanRows, ScanRowsAnswer, Timing, Write, WriteAnswer,
+    Change, ClientDate, Delta, DeltaKind, Read, ReadAnswer, ReadRows, RowSelection, RowsAnswer, Scan, ScanAnswer,
+    ScanEntry, ScanPosition, ScanRows, ScanRowsAnswer, Timing, Write, WriteAnswer,
 };
 pub use peers::{NoPeers, PeerSender};
 pub use remote::{RemoteReplicas, reaches, suspect_of};

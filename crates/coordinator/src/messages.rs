@@ -5,7 +5,7 @@ use bytes::Bytes;
 use kula_actor::Reply;
 use kula_lattice::{Context, OpId, Partition, Slice};
 use kula_schema::Table;
-use kula_types::{ClusteringKey, Consistency, Mono, PartitionKey, Timestamp, Token};
+use kula_types::{ClusteringKey, Consistency, Key, Mono, PartitionKey, SealVersion, Timestamp, Token};
 use std::{ops::Bound, sync::Arc, time::Duration};
 
 /// Change one partition.
@@ -38,6 +38,25 @@ pub enum Change {
     PutSibling { body: Bytes },
     /// Deletes the siblings that the context covers, or without a context those that a read finds.
     DeleteSiblings,
+    /// Joins a delta whose dots and dates the caller has made.
+    Delta(Box<Delta>),
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Delta {
+    pub partition: Partition,
+    pub kind: DeltaKind,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum DeltaKind {
+    /// All of the delta is new, so it is refused below the table's fence, and past the bounds of a cell.
+    New,
+    /// The delta also has state that was read under this version of the table's seal. Owners take it as they take a repair.
+    WithState(SealVersion),
+    /// The delta leaves a record of a try of this operation. Once enough owners have it, the record is read at the same level,
+    /// and the answer names all tries. Of two tries at least one thus learns of the other.
+    Announcement(OpId),
 }
 
 /// A date that the client gives to a write. It is refused if it lies more than `CLIENT_AHEAD_MAX` ahead of the cluster's
@@ -54,7 +73,7 @@ pub enum ClientDate {
 }
 
 /// A write that enough owners made durable.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct WriteAnswer {
     /// Owners that had acknowledged when the client was answered.
     pub acked: u32,
@@ -67,6 +86,8 @@ pub struct WriteAnswer {
     /// The context of this write and of what it replaced: dots, or in an LWW table the key of what it wrote or deleted.
     /// A delete that finds that nothing was ever written has no context.
     pub context: Option<Context>,
+    /// After `DeltaKind::Announcement`: date and dot of each try of the operation that was found, this one included.
+    pub tries: Vec<Key>,
     pub replicas: Vec<ReplicaReport>,
     pub timing: Timing,
 }
@@ -147,6 +168,8 @@ pub struct RowsAnswer {
     /// Owners that answered, and how many there are.
     pub acked: u32,
     pub rf: u32,
+    /// Whether fallbacks answered in place of owners.
+    pub has_guests: bool,
     pub replicas: Vec<ReplicaReport>,
     pub timing: Timing,
 }
@@ -248,7 +271,7 @@ impl Change {
         match self {
             Change::Rows(changes) => changes.iter().all(|change| change.action.is_delete()),
             Change::DeleteSiblings => true,
-            Change::PutSibling { .. } => false,
+            Change::PutSibling { .. } | Change::Delta(_) => false,
         }
     }
 
@@ -258,7 +281,7 @@ impl Change {
             Change::Rows(changes) if changes.iter().all(|change| change.timestamp.is_some()) => {
                 changes.first()?.timestamp
             }
-            Change::Rows(_) | Change::PutSibling { .. } | Change::DeleteSiblings => None,
+            Change::Rows(_) | Change::PutSibling { .. } | Change::DeleteSiblings | Change::Delta(_) => None,
         }
     }
 }

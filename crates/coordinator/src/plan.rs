@@ -181,6 +181,10 @@ impl Plan {
     }
 
     fn with_fallbacks(mut self, view: &View<'_>) -> Plan {
+        // Counters are exact only where quorums meet, so fallbacks are their last resort.
+        if !self.fallbacks.is_empty() && self.table.has_entries() && self.alive() >= self.need {
+            self.fallbacks.clear();
+        }
         self.replace(view, |owner| matches!(owner.outcome, ReplicaOutcome::Unreachable));
         self
     }

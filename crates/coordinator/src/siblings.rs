@@ -73,8 +73,8 @@ pub fn shown_siblings(
 /// Whether a client would be shown any value.
 pub(crate) fn exists(partition: &Partition, table: &Table, now: Timestamp) -> bool {
     match table.kind {
-        TableKind::Lww => !partition.view(now, None).rows.is_empty(),
         TableKind::Causal => shown_siblings(partition, table, now, false).is_ok_and(|shown| shown.total > 0),
+        _ => !partition.view(now, None).rows.is_empty(),
     }
 }
 

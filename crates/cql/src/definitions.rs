@@ -43,6 +43,8 @@ pub enum Source {
     Rows(Arc<kula_schema::Table>),
     /// A bucket: one cell a key, whose siblings are shown as the latest of them. CQL does not write to it.
     Bucket(Arc<kula_schema::Table>),
+    /// One value a key, of a type that merges. Its elements are rows in storage, and one column here.
+    Typed(Arc<kula_schema::Table>),
     /// Computed by the node that is asked, and read only.
     Virtual,
 }
@@ -154,8 +156,9 @@ impl Table {
                 });
                 Source::Bucket(stored.clone())
             }
+            _ => Source::Typed(stored.clone()),
         };
-        let ttl = Some(stored.options.default_time_to_live()).filter(|seconds| *seconds > 0);
+        let ttl = Some(stored.options.default_time_to_live()).filter(|seconds| *seconds > 0 && !stored.has_entries());
         let default_ttl = ttl.map(|seconds| Duration::from_secs(seconds.into()));
         Table::new((keyspace, name), source, columns, stored.clustering_columns(), default_ttl)
     }

@@ -44,6 +44,9 @@ pub enum Reason {
     Arithmetic { operation: &'static str, problem: &'static str },
     #[error("{what} would be {found}; at most {max} are allowed")]
     TooMany { what: &'static str, max: usize, found: usize },
+    /// A value that merges cannot be read or changed so.
+    #[error("{problem}")]
+    Typed { problem: String, code: &'static Code },
     /// A keyspace, table, type or column cannot be defined or changed so.
     #[error("{problem}")]
     Definition { problem: String },
@@ -101,6 +104,7 @@ impl Refusal {
             }
             Reason::MarkerCount { .. } | Reason::Unbound { .. } | Reason::Arithmetic { .. } => &codes::STATEMENT_VALUE,
             Reason::TooMany { .. } => &codes::STATEMENT_TOO_LARGE,
+            Reason::Typed { code, .. } => code,
             Reason::Definition { .. } => &codes::STATEMENT_DEFINITION,
             Reason::Exists { table, .. } if table.is_empty() => &codes::KEYSPACE_EXISTS,
             Reason::Exists { .. } => &codes::TABLE_EXISTS,

@@ -195,6 +195,19 @@ list! {
         DriverDateKept,
         /// A driver's retry is raised like a new write, and brings back a value that was replaced.
         DriverRetryRaised,
+        // crdt
+        /// P6: a retry is written as if it were the first try.
+        RetryIsSole,
+        /// P6: a retry counts although the try before it does.
+        RetryIgnoresRival,
+        /// P6: a fold is committed although another one has begun meanwhile.
+        FoldUnchecked,
+        /// P6: a fold leaves the additions in its total alive.
+        FoldKeepsAdditions,
+        /// P6: a fold leaves out the total of the fold before it.
+        FoldForgetsTotal,
+        /// P6: a removal with a context takes what a read finds.
+        RemovalIgnoresContext,
         // cql
         /// Half a batch: its parts are written without a record in the log.
         BatchNotLogged,

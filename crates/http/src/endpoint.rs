@@ -20,6 +20,7 @@ use crate::{
     route::Route,
     scan, translate,
     turns::Turns,
+    typed,
 };
 use actix_web::{
     HttpRequest, HttpResponse,
@@ -32,6 +33,7 @@ use actix_web::{
 };
 use kula_access::Access;
 use kula_clock::Clock;
+use kula_crdt::Crdts;
 use kula_extension::Routes;
 use kula_kv::KeyValues;
 use kula_operator::{Operator, codes};
@@ -65,8 +67,8 @@ impl Endpoint {
     }
 
     /// Connects the node's parts, so that requests are served from now on. Called once.
-    pub fn admit(&self, keys: KeyValues, operator: Operator, routes: Routes, access: Option<Access>) {
-        let admitted = self.front.set(Front { keys, operator, routes, access, traces: self.traces.clone() });
+    pub fn admit(&self, keys: KeyValues, crdts: Crdts, operator: Operator, routes: Routes, access: Option<Access>) {
+        let admitted = self.front.set(Front { keys, crdts, operator, routes, access, traces: self.traces.clone() });
         assert!(admitted.is_ok(), "an endpoint leads to one node");
     }
 
@@ -201,6 +203,11 @@ async fn dispatch(front: &Front, route: Route<'_>, request: Request<'_>) -> Resu
                 Method::DELETE => data::delete(front, key, request).await,
                 _ => data::get(front, key, head).await,
             }
+        }
+        Route::Typed { table, key } => typed::serve(front, &table, key, request).await,
+        Route::TypedScan { table } => typed::list(front, &table, request).await,
+        Route::History { table, key } if front.crdts.table(&table.keyspace, &table.name).is_ok() => {
+            typed::history(front, &table, key, request).await
         }
         Route::Batch { table } => batch::run(front, &table, request).await,
         Route::Scan { table } => scan::page(front, &table, request).await,

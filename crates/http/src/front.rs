@@ -4,6 +4,7 @@ use crate::{head::Head, limits, problem::Problem, refusal::Refusal, translate};
 use kula_access::Access;
 use kula_actor::{Lost, Pending};
 use kula_clock::Clock;
+use kula_crdt::Crdts;
 use kula_extension::Routes;
 use kula_kv::{KeyValues, KvError};
 use kula_operator::{Operator, Stage};
@@ -19,6 +20,7 @@ use std::{
 
 pub struct Front {
     pub keys: KeyValues,
+    pub crdts: Crdts,
     pub operator: Operator,
     /// Routes of added actors.
     pub routes: Routes,

@@ -35,6 +35,7 @@ mod share;
 mod tls;
 mod translate;
 mod turns;
+mod typed;
 
 pub use error::HttpError;
 pub use origin::HostNames;

@@ -31,6 +31,14 @@ pub enum Route<'a> {
     Batch {
         table: TableName<'a>,
     },
+    /// A counter, set, flag, map or cart.
+    Typed {
+        table: TableName<'a>,
+        key: &'a str,
+    },
+    TypedScan {
+        table: TableName<'a>,
+    },
     Replica {
         table: TableName<'a>,
         key: &'a str,
@@ -106,6 +114,7 @@ impl Route<'_> {
     pub const fn allow(&self) -> &'static str {
         match self {
             Route::Key { .. } => "GET, HEAD, PUT, DELETE",
+            Route::Typed { .. } => "GET, HEAD, POST, PUT, DELETE",
             Route::Batch { .. }
             | Route::Tables { .. }
             | Route::Task { .. }
@@ -118,6 +127,7 @@ impl Route<'_> {
             Route::NotKept { .. } | Route::Snapshot { .. } => "DELETE",
             Route::Keyspace { .. } | Route::Table { .. } | Route::Role { .. } => "GET, HEAD, PATCH, DELETE",
             Route::Scan { .. }
+            | Route::TypedScan { .. }
             | Route::Replica { .. }
             | Route::History { .. }
             | Route::Tombstone { .. }
@@ -155,6 +165,13 @@ impl Route<'_> {
 fn path_of(path: &str) -> Option<Route<'_>> {
     if let Some(rest) = path.strip_prefix("/kv/") {
         return data_path(rest);
+    }
+    if let Some(rest) = path.strip_prefix("/crdt/") {
+        return Some(match data_path(rest)? {
+            Route::Key { table, key } => Route::Typed { table, key },
+            Route::Scan { table } => Route::TypedScan { table },
+            _ => return None,
+        });
     }
     if let Some(rest) = path.strip_prefix("/v1/replica/") {
         let (table, key) = table_and_key(rest)?;

@@ -40,10 +40,10 @@ const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b
 /// The query of a listing.
 #[derive(Debug, PartialEq, Eq)]
 pub struct ScanQuery {
-    after: Option<PartitionKey>,
-    limit: u32,
+    pub after: Option<PartitionKey>,
+    pub limit: u32,
     /// The encoding of keys in query and page, and the choice of siblings.
-    keys: KeyQuery,
+    pub keys: KeyQuery,
 }
 
 impl ScanQuery {
@@ -77,50 +77,60 @@ pub async fn page(front: &Front, table: &TableName<'_>, request: Request<'_>) ->
     if head.if_match {
         return Err(Refusal::NotThereYet { what: "If-Match on a read" }.into());
     }
-    let ScanQuery { after, limit, keys } = ScanQuery::parse(query)?;
+    let query = ScanQuery::parse(query)?;
     let deadline = front.clock().mono().after(front.read_timeout(head));
     let _turn = share.bulk(front.clock(), deadline).await?;
     let (reply, pending) = Reply::pair();
     front.keys.scan(Scan {
         keyspace: table.keyspace.to_string(),
         table: table.name.to_string(),
-        after,
-        limit,
-        resolve_lww: keys.resolve_lww,
+        after: query.after.clone(),
+        limit: query.limit,
+        resolve_lww: query.keys.resolve_lww,
         consistency: head.consistency,
         deadline,
         reply,
     });
     let page = front.await_answer(deadline, pending).await?;
-    Ok(response(&page, limit, keys))
+    Ok(response(&page, &query))
 }
 
-fn response(page: &ScanAnswer, limit: u32, keys: KeyQuery) -> HttpResponse {
-    let encoding = keys.encoding;
+fn response(page: &ScanAnswer, query: &ScanQuery) -> HttpResponse {
+    let mut response =
+        lines(page.entries.iter().map(|entry| Line::of(entry, query.keys.encoding)), page.next.as_ref(), query);
+    let timing =
+        Participation { acked: 0, rf: 0, hinted: 0, guests: 0, replicas: &[], timing: page.timing }.server_timing();
+    if let Ok(timing) = HeaderValue::from_str(&timing) {
+        response.headers_mut().insert(answer::SERVER_TIMING, timing);
+    }
+    response
+}
+
+/// A page of a listing. `next` is the last key that was read, unless the table ends here.
+pub fn lines(
+    lines: impl Iterator<Item = impl Serialize>,
+    next: Option<&PartitionKey>,
+    query: &ScanQuery,
+) -> HttpResponse {
     let mut body = Vec::new();
-    for entry in &page.entries {
+    for line in lines {
         // Strings and numbers always have a JSON form, and a vector takes it.
-        let written = serde_json::to_writer(&mut body, &Line::of(entry, encoding));
+        let written = serde_json::to_writer(&mut body, &line);
         debug_assert!(written.is_ok());
         body.push(b'\n');
     }
     let mut response = HttpResponse::Ok();
     response.insert_header((CONTENT_TYPE, NDJSON));
-    let more = if page.more() { "true" } else { "false" };
+    let more = if next.is_some() { "true" } else { "false" };
     response.insert_header((KULA_MORE, HeaderValue::from_static(more)));
-    if let Some(key) = &page.next {
-        let next = spell(key, encoding);
-        let link = link(&next, limit, keys);
+    if let Some(key) = next {
+        let next = spell(key, query.keys.encoding);
+        let link = link(&next, query.limit, query.keys);
         for (name, text) in [(LINK, link), (KULA_NEXT, next)] {
             if let Ok(value) = HeaderValue::from_maybe_shared(Bytes::from(text)) {
                 response.insert_header((name, value));
             }
         }
-    }
-    let timing =
-        Participation { acked: 0, rf: 0, hinted: 0, guests: 0, replicas: &[], timing: page.timing }.server_timing();
-    if let Ok(timing) = HeaderValue::from_str(&timing) {
-        response.insert_header((answer::SERVER_TIMING, timing));
     }
     response.body(body)
 }
@@ -147,13 +157,19 @@ fn spell(key: &PartitionKey, encoding: KeyEncoding) -> String {
 /// One key with its values.
 #[derive(Serialize)]
 struct Line<'a> {
+    #[serde(flatten)]
+    key: KeyJson<'a>,
+    #[serde(flatten)]
+    values: ValuesJson<'a>,
+}
+
+#[derive(Serialize)]
+pub struct KeyJson<'a> {
     /// The key as text. Absent if the key is not text or if the client asked for base64url.
     #[serde(skip_serializing_if = "Option::is_none")]
     key: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     key_base64url: Option<String>,
-    #[serde(flatten)]
-    values: ValuesJson<'a>,
 }
 
 /// The values of a key, as a GET of the key shows them.
@@ -173,14 +189,19 @@ enum ValuesJson<'a> {
     Siblings(SiblingsJson<'a>),
 }
 
-impl<'a> Line<'a> {
-    fn of(entry: &'a ScanEntry, encoding: KeyEncoding) -> Self {
-        let bytes = entry.key.as_bytes();
+impl<'a> KeyJson<'a> {
+    pub fn of(key: &'a PartitionKey, encoding: KeyEncoding) -> Self {
+        let bytes = key.as_bytes();
         let key = match encoding {
             KeyEncoding::Percent => str::from_utf8(bytes).ok(),
             KeyEncoding::Base64Url => None,
         };
-        let key_base64url = key.is_none().then(|| URL_SAFE_NO_PAD.encode(bytes));
+        KeyJson { key, key_base64url: key.is_none().then(|| URL_SAFE_NO_PAD.encode(bytes)) }
+    }
+}
+
+impl<'a> Line<'a> {
+    fn of(entry: &'a ScanEntry, encoding: KeyEncoding) -> Self {
         let context = entry.context.as_deref();
         let values = match &entry.found {
             Found::One(value) => one(context, value),
@@ -188,7 +209,7 @@ impl<'a> Line<'a> {
             // A page has no entry without values.
             Found::Nothing => ValuesJson::Siblings(SiblingsJson::of(context, &[], 0)),
         };
-        Line { key, key_base64url, values }
+        Line { key: KeyJson::of(&entry.key, encoding), values }
     }
 }
 
@@ -220,7 +241,7 @@ mod tests {
     }
 
     fn show(page: &ScanAnswer, encoding: KeyEncoding) -> String {
-        let response = response(page, 100, KeyQuery { encoding, resolve_lww: false });
+        let response = response(page, &ScanQuery { after: None, limit: 100, keys: KeyQuery { encoding, resolve_lww: false } });
         let headers = response.headers().iter();
         let mut lines: Vec<_> = headers.map(|(name, value)| format!("{name}: {}\n", value.to_str().unwrap())).collect();
         lines.sort();

@@ -16,6 +16,7 @@ use actix_web::{App, dev::AppConfig, rt::net::TcpStream, web};
 use futures::FutureExt;
 use kula_access::Access;
 use kula_clock::Clock;
+use kula_crdt::Crdts;
 use kula_extension::Routes;
 use kula_kv::KeyValues;
 use kula_net::Socket;
@@ -176,8 +177,8 @@ fn refused(address: SocketAddr, source: io::Error) -> HttpError {
 
 impl HttpServer {
     /// Connects the node's parts, so that requests are served from now on.
-    pub fn admit(&self, keys: KeyValues, operator: Operator, routes: Routes, access: Option<Access>) {
-        self.endpoint.admit(keys, operator, routes, access);
+    pub fn admit(&self, keys: KeyValues, crdts: Crdts, operator: Operator, routes: Routes, access: Option<Access>) {
+        self.endpoint.admit(keys, crdts, operator, routes, access);
     }
 
     /// Accepts no new connections and waits for open requests, at most for `limits::STOP_TIME_MAX`. Then cuts the rest.

@@ -117,6 +117,10 @@ impl From<KvError> for Problem {
             KvError::NeedsCql { .. } => {
                 Problem::new(&codes::NEEDS_CQL, detail, "kula cql: reads and writes any table").applied(Applied::No)
             }
+            KvError::Typed { keyspace, table, kind } => {
+                let hint = format!("use /crdt/{keyspace}/{table}/KEY");
+                Problem::new(&codes::WRONG_KIND, detail, hint).fact("kind", kind.as_str())
+            }
             KvError::KeyValue(_) | KvError::KeyNotText { .. } => {
                 Problem::new(&codes::KEY_ENCODING, detail, "write the key as CQL does, without quotes")
             }

@@ -13,6 +13,8 @@
 //! Cells are sorted by path, so sets and maps come in the order of their elements, and lists in that of time.
 
 use bytes::Bytes;
+use kula_lattice::{Row, Tally, UnreadableEntry, entry::EntryCell};
+use kula_types::ColumnId;
 use kula_values::{
     Native, Type, ValueError, assemble,
     key::{element_path, element_value},
@@ -24,6 +26,29 @@ use kula_values::{
 pub struct Element {
     pub path: Bytes,
     pub value: Bytes,
+}
+
+/// Errors of reading a counter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CounterError {
+    #[error(transparent)]
+    Unreadable(#[from] UnreadableEntry),
+    /// Owners refuse an addition that overflows, but each knows only its own copy.
+    #[error("additions that were made at the same time sum to {sum}, which is past 64 bits")]
+    Overflow { sum: i128 },
+}
+
+/// The value of a counter column in a row in normal form; None if the column is null.
+pub fn counter(row: &Row, column: ColumnId) -> Result<Option<i64>, CounterError> {
+    let Some(dots) = row.cells.get(&EntryCell::Counter.id(column)).and_then(|cell| cell.dots.as_deref()) else {
+        return Ok(None);
+    };
+    narrow_sum(&Tally::of(dots)?)
+}
+
+/// The sum of a counter or a quantity, as clients get it.
+pub fn narrow_sum(tally: &Tally) -> Result<Option<i64>, CounterError> {
+    tally.sum().map(|sum| i64::try_from(sum).map_err(|_| CounterError::Overflow { sum })).transpose()
 }
 
 /// The path of a list's element.

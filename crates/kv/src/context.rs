@@ -23,10 +23,14 @@ pub fn open(
     table: TableId,
     key: &PartitionKey,
 ) -> Result<Context, ContextError> {
+    Context::open(text, table, key, &good_keys(ring, now))
+}
+
+/// The keys under which contexts are still taken at `now`.
+pub fn good_keys(ring: &Ring, now: Timestamp) -> Vec<ContextKey> {
     let good_until = |key: &RingContextKey| key.retired.map(|at| at.saturating_add(CONTEXT_KEY_RETIRED_FOR));
     let is_good = |key: &&RingContextKey| good_until(key).is_none_or(|until| until > now);
-    let keys: Vec<ContextKey> = ring.context_keys.iter().filter(is_good).map(key_of).collect();
-    Context::open(text, table, key, &keys)
+    ring.context_keys.iter().filter(is_good).map(key_of).collect()
 }
 
 fn key_of(key: &RingContextKey) -> ContextKey {

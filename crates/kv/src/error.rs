@@ -2,7 +2,8 @@
 
 use kula_coordinator::{Applied, CoordinatorError};
 use kula_lattice::ContextError;
-use kula_schema::Table;
+use kula_schema::{Table, TableKind};
+use kula_types::Name;
 use kula_values::ValueError;
 
 #[derive(Clone, Debug, thiserror::Error)]
@@ -17,6 +18,8 @@ pub enum KvError {
     /// `table` is `keyspace.table`.
     #[error("{table} {why}")]
     NeedsCql { table: String, why: &'static str },
+    #[error("{keyspace}.{table} is a table of type {kind}, whose values are changed by operations")]
+    Typed { keyspace: Name, table: Name, kind: TableKind },
     #[error("the key is named by its text: {0}")]
     KeyValue(ValueError),
     #[error("a key of type {ty} is named by its text, and this one is not UTF-8")]
@@ -42,6 +45,7 @@ impl KvError {
             | KvError::IdempotencyKeyLength { .. }
             | KvError::BadContext(_)
             | KvError::NeedsCql { .. }
+            | KvError::Typed { .. }
             | KvError::KeyValue(_)
             | KvError::KeyNotText { .. } => Applied::No,
             KvError::Coordinator { error, .. } => error.applied(),

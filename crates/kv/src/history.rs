@@ -76,7 +76,16 @@ pub fn history(
     coordinators: &Coordinators,
 ) -> Result<History, PresentError> {
     match table.kind {
-        TableKind::Lww => {
+        TableKind::Causal => {
+            let shown = shown_siblings(partition, table, now, false)?;
+            let opened = shown.siblings.into_iter().map(|sibling| Ok(version(open(sibling)?, coordinators)));
+            let versions = opened.collect::<Result<Vec<Version>, PresentError>>()?;
+            let more = shown.total - versions.len() as u64;
+            let cell = partition.cell(&ClusteringKey::default(), &CellId::simple(table.value_column()));
+            let replaced = cell.and_then(|cell| cell.dots.as_deref()).map(|dots| replaced(dots, coordinators));
+            Ok(History { versions, more, replaced: Some(replaced.unwrap_or_default()), deleted: None })
+        }
+        _ => {
             let presented = present(partition, table, now, false)?;
             let versions = match (presented.found, presented.context.lww) {
                 (Found::One(value), Some(key)) => {
@@ -87,15 +96,6 @@ pub fn history(
             };
             let deleted = partition.floor.map(Key::ts);
             Ok(History { versions, more: 0, replaced: None, deleted })
-        }
-        TableKind::Causal => {
-            let shown = shown_siblings(partition, table, now, false)?;
-            let opened = shown.siblings.into_iter().map(|sibling| Ok(version(open(sibling)?, coordinators)));
-            let versions = opened.collect::<Result<Vec<Version>, PresentError>>()?;
-            let more = shown.total - versions.len() as u64;
-            let cell = partition.cell(&ClusteringKey::default(), &CellId::simple(table.value_column()));
-            let replaced = cell.and_then(|cell| cell.dots.as_deref()).map(|dots| replaced(dots, coordinators));
-            Ok(History { versions, more, replaced: Some(replaced.unwrap_or_default()), deleted: None })
         }
     }
 }

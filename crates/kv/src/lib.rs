@@ -5,7 +5,7 @@
 //! next write. This crate has no actor and decides nothing about replicas.
 
 pub mod cells;
-mod context;
+pub mod context;
 pub mod envelope;
 mod error;
 mod handle;

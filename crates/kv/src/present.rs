@@ -74,8 +74,8 @@ pub fn present(
     resolve_lww: bool,
 ) -> Result<Presented, PresentError> {
     match table.kind {
-        TableKind::Lww => present_row(partition, table, now),
         TableKind::Causal => present_siblings(partition, table, now, resolve_lww),
+        _ => present_row(partition, table, now),
     }
 }
 

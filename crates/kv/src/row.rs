@@ -5,7 +5,7 @@
 
 use crate::{KvError, PresentError, Value, cells};
 use bytes::Bytes;
-use kula_lattice::{Lww, Partition, RowView};
+use kula_lattice::{Lww, Partition, Row, RowView};
 use kula_schema::{Column, ColumnKind, KeyColumn, Table};
 use kula_types::{ClusteringKey, PartitionKey, Timestamp};
 use kula_values::{
@@ -46,7 +46,7 @@ pub fn object<'a>(members: impl IntoIterator<Item = Member<'a>>) -> Result<Vec<u
 pub fn holds_rows(table: &Table) -> bool {
     let is_added =
         |column: &Column| column.id != table.value_column() && Some(column.id) != table.content_type_column();
-    !table.is_simple() || table.columns.iter().any(is_added)
+    !table.kind.is_typed() && (!table.is_simple() || table.columns.iter().any(is_added))
 }
 
 /// Whether a stored partition has no other cells than a simple table of this id would have.
@@ -68,23 +68,28 @@ pub fn rows(
     now: Timestamp,
 ) -> Result<Vec<Value>, PresentError> {
     let view = partition.view(now, table.floor());
+    let counters = if table.has_entries() { partition.clone().normal(table.floor()) } else { Partition::default() };
     let (shown, clustering_columns) = (table.shown_columns(), table.clustering_columns());
     let of_kind =
         |kind| shown.iter().filter(move |(_, column)| column.kind == kind).map(|(name, column)| (name, *column));
     let key_values = partition_key_values(table.partition_key.len(), key).map_err(|_| PresentError::Row)?;
-    let statics = values(&view.statics, of_kind(ColumnKind::Static)).map_err(|_| PresentError::Row)?;
+    let statics = values(&view.statics, counters.statics.as_deref(), of_kind(ColumnKind::Static))?;
     let row = |clustering: Option<&ClusteringKey>, row: &RowView| {
-        let clustering = clustering.map(|key| clustering_values(&clustering_columns, key)).transpose()?;
-        let regular = values(row, of_kind(ColumnKind::Regular))?;
+        let regular = values(row, clustering.and_then(|key| counters.rows.get(key)), of_kind(ColumnKind::Regular))?;
+        let clustering = clustering.map(|key| clustering_values(&clustering_columns, key)).transpose();
+        let clustering = clustering.map_err(|_| PresentError::Row)?;
         let members = key_members(&table.partition_key, &key_values)
             .chain(key_members(&table.clustering, clustering.as_deref().unwrap_or_default()))
             .chain(statics.iter().chain(&regular).map(Filled::member));
         let registers = || registers(&view.statics).chain(registers(row));
-        Ok::<_, ValueError>(Value {
-            value: object(members)?.into(),
+        let additions = row.cells.iter().flat_map(|(_, cell)| &cell.siblings).map(|sibling| sibling.hlc);
+        Ok(Value {
+            value: object(members).map_err(|_| PresentError::Row)?.into(),
             content_type: Some(JSON.into()),
-            written: registers().map(|lww| lww.key.ts()).max().unwrap_or(Timestamp::MIN),
-            expires: registers().try_fold(Timestamp::MIN, |last, lww| Some(last.max(lww.exp?))),
+            written: registers().map(|lww| lww.key.ts()).chain(additions).max().unwrap_or(Timestamp::MIN),
+            expires: registers()
+                .try_fold(Timestamp::MIN, |last, lww| Some(last.max(lww.exp?)))
+                .filter(|_| !table.has_entries()),
         })
     };
     // The cells of a dropped column keep no row alive.
@@ -97,7 +102,7 @@ pub fn rows(
     if rows.is_empty() && !statics.is_empty() {
         rows.push(row(None, &RowView::default()));
     }
-    rows.into_iter().collect::<Result<_, _>>().map_err(|_| PresentError::Row)
+    rows.into_iter().collect()
 }
 
 /// A column that is not null.
@@ -120,15 +125,24 @@ fn key_members<'a>(columns: &'a [KeyColumn], values: &'a [impl AsRef<[u8]>]) -> 
 
 fn values<'a>(
     row: &RowView,
+    stored: Option<&Row>,
     columns: impl Iterator<Item = (&'a Identifier, &'a Column)>,
-) -> Result<Vec<Filled<'a>>, ValueError> {
+) -> Result<Vec<Filled<'a>>, PresentError> {
     let mut filled = Vec::new();
     for (name, Column { id, ty, .. }) in columns {
         let first = row.cells.partition_point(|(cell, _)| cell.column < *id);
         let own = row.cells[first..].iter().take_while(|(cell, _)| cell.column == *id);
+        if ty.is_counter() {
+            let sum = stored
+                .and_then(|row| cells::counter(row, *id).transpose())
+                .transpose()
+                .map_err(|_| PresentError::Row)?;
+            filled.extend(sum.map(|sum| Filled { name, ty, value: Bytes::copy_from_slice(&sum.to_be_bytes()) }));
+            continue;
+        }
         let mut own = own.filter_map(|(cell, view)| Some((&cell.path, view.lww.as_ref()?.body.bytes()?)));
         let value = match ty.is_multi_cell() {
-            true => cells::value(ty, own)?.map(Bytes::from),
+            true => cells::value(ty, own).map_err(|_| PresentError::Row)?.map(Bytes::from),
             false => own.next().map(|(_, value)| value.clone()),
         };
         filled.extend(value.map(|value| Filled { name, ty, value }));

@@ -12,7 +12,7 @@ use kula_actor::{Lost, Reply};
 use kula_coordinator::{self as coordinator, CellChange, ClientDate, CoordinatorError, RowAction, RowChange};
 use kula_lattice::{CellId, Context, ContextKey, OpId};
 use kula_placement::Ring;
-use kula_schema::{ResolveError, Schema, Table, TableKind};
+use kula_schema::{Schema, Table, TableKind};
 use kula_types::{
     ClusteringKey, PartitionKey, Timestamp,
     limits::{CONTENT_TYPE_BYTES_MAX, IDEMPOTENCY_KEY_BYTES_MAX, VALUE_BYTES_MAX},
@@ -45,7 +45,7 @@ impl Translator<'_> {
         let key = target.key.clone();
         let reply = answered(reply, move |answer| match answer {
             Ok(answer) => {
-                let coordinator::WriteAnswer { acked, rf, hinted, guests, context, replicas, timing } = answer;
+                let coordinator::WriteAnswer { acked, rf, hinted, guests, context, replicas, timing, .. } = answer;
                 let context = context.and_then(|context| contexts.seal(&context, &key));
                 Ok(WriteAnswer { acked, rf, hinted, guests, context, replicas, timing })
             }
@@ -151,13 +151,15 @@ impl Translator<'_> {
     }
 
     fn resolve(&self, keyspace: &str, table: &str) -> Result<Arc<Table>, KvError> {
-        self.schema.resolve(keyspace, table).map_err(|error| {
-            let error = match error {
-                ResolveError::UnknownKeyspace { keyspace } => CoordinatorError::UnknownKeyspace { keyspace },
-                ResolveError::UnknownTable { keyspace, table } => CoordinatorError::UnknownTable { keyspace, table },
-            };
-            error.into()
-        })
+        let table = self.schema.resolve(keyspace, table).map_err(CoordinatorError::from)?;
+        if table.kind.is_typed() {
+            return Err(KvError::Typed {
+                keyspace: table.keyspace.clone(),
+                table: table.name.clone(),
+                kind: table.kind,
+            });
+        }
+        Ok(table)
     }
 }
 
@@ -221,7 +223,7 @@ fn change_of(table: &Table, change: Change) -> coordinator::Change {
             coordinator::Change::PutSibling { body }
         }
         (TableKind::Causal, Change::Delete) => coordinator::Change::DeleteSiblings,
-        (TableKind::Lww, Change::Put { value, content_type }) => {
+        (_, Change::Put { value, content_type }) => {
             let put = |column, value| CellChange::Put { id: CellId::simple(column), value };
             let mut cells = Vec::with_capacity(2);
             cells.push(put(table.value_column(), value));
@@ -231,7 +233,7 @@ fn change_of(table: &Table, change: Change) -> coordinator::Change {
             let insert = RowAction::Insert { clustering: ClusteringKey::default(), cells };
             coordinator::Change::Rows(vec![RowChange::new(insert)])
         }
-        (TableKind::Lww, Change::Delete) => coordinator::Change::Rows(vec![RowChange::new(RowAction::DeletePartition)]),
+        (_, Change::Delete) => coordinator::Change::Rows(vec![RowChange::new(RowAction::DeletePartition)]),
     }
 }
 
@@ -404,6 +406,7 @@ mod tests {
         let dot = Dot::new(kula_types::Actor(5), 0, 1).unwrap();
         let own = Context { dots: vec![(dot, 0)], lww: None };
         write.reply.send(Ok(coordinator::WriteAnswer {
+            tries: Vec::new(),
             acked: 1,
             rf: 1,
             hinted: 0,

@@ -1,5 +1,4 @@
 //! The cell: register, floor and dots (L × F × C), which are joined separately, and the deltas of clients' operations.
-//! Counters (N) are only reserved in the codec.
 
 use crate::{Body, Context, Dots, Join, Live, Lww, OpId};
 use bytes::Bytes;

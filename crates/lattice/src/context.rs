@@ -16,6 +16,9 @@ const MAC_BYTES: usize = 16;
 /// Version, key id, binding.
 const HEAD_BYTES: usize = 1 + 4 + BINDING_BYTES;
 
+/// The room that a token has for its body.
+pub const BODY_BYTES_MAX: usize = CONTEXT_BYTES_MAX - HEAD_BYTES - MAC_BYTES;
+
 const LWW: u8 = 1;
 const LWW_DELETE: u8 = 1 << 1;
 const FLAGS_ALL: u8 = LWW | LWW_DELETE;
@@ -67,42 +70,12 @@ impl Context {
     /// Encodes the token, which is at most `CONTEXT_TEXT_BYTES_MAX` long. Dots that do not fit are left out from the
     /// end. That is always safe: the siblings concerned are merely not replaced.
     pub fn seal(&self, table: TableId, key: &PartitionKey, with: &ContextKey) -> String {
-        let body = self.encode_within(CONTEXT_BYTES_MAX - HEAD_BYTES - MAC_BYTES);
-        let mut token = Vec::with_capacity(HEAD_BYTES + body.len() + MAC_BYTES);
-        token.push(VERSION);
-        token.extend_from_slice(&with.id.to_le_bytes());
-        token.extend_from_slice(&with.binding(table, key));
-        token.extend_from_slice(&body);
-        let mac = with.mac(&token);
-        token.extend_from_slice(&mac);
-        let text = URL_SAFE_NO_PAD.encode(&token);
-        assert!(text.len() <= CONTEXT_TEXT_BYTES_MAX, "a token of {} bytes", text.len());
-        text
+        with.seal(VERSION, &self.encode_within(BODY_BYTES_MAX), table, key)
     }
 
     /// Decodes a token. Fails unless it was made for this table and key, with one of `keys`.
     pub fn open(text: &str, table: TableId, key: &PartitionKey, keys: &[ContextKey]) -> Result<Context, ContextError> {
-        if text.len() > CONTEXT_TEXT_BYTES_MAX {
-            return Err(ContextError::Malformed);
-        }
-        let token = Bytes::from(URL_SAFE_NO_PAD.decode(text).map_err(|_| ContextError::Malformed)?);
-        let Some((signed, mac)) = token.split_last_chunk::<MAC_BYTES>() else { return Err(ContextError::Malformed) };
-        let Some((head, _)) = signed.split_first_chunk::<HEAD_BYTES>() else { return Err(ContextError::Malformed) };
-        let [version, id0, id1, id2, id3, binding @ ..] = head;
-        if *version != VERSION {
-            return Err(ContextError::Malformed);
-        }
-        let id = u32::from_le_bytes([*id0, *id1, *id2, *id3]);
-        let with = keys.iter().find(|key| key.id == id).ok_or(ContextError::UnknownKey { id })?;
-        if !constant_time_eq_n(&with.mac(signed), mac) {
-            return Err(ContextError::Forged);
-        }
-        // The MAC is valid, so the cluster made this token. A different binding means that it is for another table or
-        // key.
-        if *binding != with.binding(table, key) {
-            return Err(ContextError::Misplaced);
-        }
-        decode(&token.slice(HEAD_BYTES..signed.len())).map_err(|_| ContextError::Malformed)
+        decode(&open(VERSION, text, table, key, keys)?).map_err(|_| ContextError::Malformed)
     }
 
     /// The largest number of dots from the front that fits.
@@ -149,6 +122,37 @@ impl Context {
         }
         out
     }
+}
+
+/// The body of a token of this version. Fails unless the token was made for this table and key, with one of `keys`.
+pub fn open(
+    version: u8,
+    text: &str,
+    table: TableId,
+    key: &PartitionKey,
+    keys: &[ContextKey],
+) -> Result<Bytes, ContextError> {
+    if text.len() > CONTEXT_TEXT_BYTES_MAX {
+        return Err(ContextError::Malformed);
+    }
+    let token = Bytes::from(URL_SAFE_NO_PAD.decode(text).map_err(|_| ContextError::Malformed)?);
+    let Some((signed, mac)) = token.split_last_chunk::<MAC_BYTES>() else { return Err(ContextError::Malformed) };
+    let Some((head, _)) = signed.split_first_chunk::<HEAD_BYTES>() else { return Err(ContextError::Malformed) };
+    let [found, id0, id1, id2, id3, binding @ ..] = head;
+    if *found != version {
+        return Err(ContextError::Malformed);
+    }
+    let id = u32::from_le_bytes([*id0, *id1, *id2, *id3]);
+    let with = keys.iter().find(|key| key.id == id).ok_or(ContextError::UnknownKey { id })?;
+    if !constant_time_eq_n(&with.mac(signed), mac) {
+        return Err(ContextError::Forged);
+    }
+    // The MAC is valid, so the cluster made this token. A different binding means that it is for another table or
+    // key.
+    if *binding != with.binding(table, key) {
+        return Err(ContextError::Misplaced);
+    }
+    Ok(token.slice(HEAD_BYTES..signed.len()))
 }
 
 fn same_actor(left: &(Dot, u64), right: &(Dot, u64)) -> bool {
@@ -212,6 +216,20 @@ fn decode(body: &Bytes) -> Result<Context, DecodeError> {
 }
 
 impl ContextKey {
+    /// The token with this body, which has at most `BODY_BYTES_MAX` bytes. `version` names the format of the body.
+    pub fn seal(&self, version: u8, body: &[u8], table: TableId, key: &PartitionKey) -> String {
+        let mut token = Vec::with_capacity(HEAD_BYTES + body.len() + MAC_BYTES);
+        token.push(version);
+        token.extend_from_slice(&self.id.to_le_bytes());
+        token.extend_from_slice(&self.binding(table, key));
+        token.extend_from_slice(body);
+        let mac = self.mac(&token);
+        token.extend_from_slice(&mac);
+        let text = URL_SAFE_NO_PAD.encode(&token);
+        assert!(text.len() <= CONTEXT_TEXT_BYTES_MAX, "a token of {} bytes", text.len());
+        text
+    }
+
     /// Ties a token to its table and key. The hash is keyed, so nobody can search for two keys with the same binding.
     fn binding(&self, table: TableId, key: &PartitionKey) -> [u8; BINDING_BYTES] {
         self.hash(FOR_BINDING, &[&table.0, &key.0])

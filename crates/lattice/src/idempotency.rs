@@ -54,7 +54,7 @@ pub fn find(partition: &Partition, id: OpId) -> Option<Recorded> {
     let marker = row.marker.as_ref()?;
     let body = marker.body.bytes()?;
     let mid = marker.key.dot()?;
-    let tries = || row.cells.values().filter_map(|cell| cell.lww.as_ref()?.key.dot()).collect();
+    let tries = || tries(partition, id).filter_map(Key::dot).collect();
     let recorded = |write| Recorded { date: marker.key.ts(), mid, tries: tries(), write };
     let Ok(put) = <[u8; PUT_BYTES]>::try_from(&body[..]) else {
         return Some(recorded(RecordedWrite::Delete(body.clone())));
@@ -64,6 +64,12 @@ pub fn find(partition: &Partition, id: OpId) -> Option<Recorded> {
     let exp = Timestamp::from_micros(i64::from_be_bytes(exp.try_into().ok()?)).ok();
     // Peers may send anything.
     (prev < mid.seq()).then(|| recorded(RecordedWrite::Put { prev, exp }))
+}
+
+/// Date and dot of each try that the record of an operation names, in a partition of `TABLE`.
+pub fn tries(partition: &Partition, id: OpId) -> impl Iterator<Item = Key> {
+    let cells = partition.rows.get(&row(id)).into_iter().flat_map(|row| row.cells.values());
+    cells.filter_map(|cell| Some(cell.lww.as_ref()?.key))
 }
 
 /// The column of `TABLE` with a cell for each try.

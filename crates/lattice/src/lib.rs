@@ -1,7 +1,7 @@
 //! The data model: cells, rows and partitions with their join (`docs/mechanism/cell.md` is normative).
 //!
-//! All stored state is a join-semilattice: a cell is `L × F × C × N` (last-writer-wins register, floor, dots, and
-//! reserved counters). A put, a hint, a repair, a memtable insert, a replay, a compaction and a read over several
+//! All stored state is a join-semilattice: a cell is `L × F × C` (last-writer-wins register, floor, dots). Counters and sets
+//! are dots too (`entry`). A put, a hint, a repair, a memtable insert, a replay, a compaction and a read over several
 //! tables all are the same operation, `Join::join`, so duplicates, retries and reordering are harmless. The crate is
 //! pure; only `view` decides what a reader sees.
 
@@ -11,6 +11,7 @@ mod compact;
 pub mod context;
 mod digest;
 mod dots;
+pub mod entry;
 mod extent;
 mod heap;
 pub mod idempotency;
@@ -29,6 +30,7 @@ mod seal;
 mod seen;
 mod slice;
 mod sorted_map;
+mod tally;
 mod view;
 
 pub use cell::{Cell, CellId, NewSibling};
@@ -48,4 +50,5 @@ pub use row::Row;
 pub use seen::{Run, Seen};
 pub use slice::Slice;
 pub use sorted_map::SortedMap;
+pub use tally::{Tally, UnreadableEntry};
 pub use view::{CellView, PartitionView, RowView, SiblingView};

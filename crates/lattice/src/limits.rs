@@ -17,6 +17,13 @@ pub const RECORD_BYTES_MAX: usize = 256 << 10;
 pub const CONTEXT_TEXT_BYTES_MAX: usize = 4 << 10;
 /// The same before base64: three bytes for every four characters.
 pub const CONTEXT_BYTES_MAX: usize = CONTEXT_TEXT_BYTES_MAX / 4 * 3;
+/// Entries of a counter or a quantity from which an owner refuses additions. Such a cell takes 2 MiB of memory. A counter
+/// gets there only while no quorum of its owners can fold it.
+pub const ENTRIES_MAX: usize = 16_384;
+/// Entries of a cell in one memtable or SSTable from which its owner counts them all.
+pub(crate) const ENTRIES_MANY: usize = ENTRIES_MAX / 4;
+/// Amount from which an owner computes a cell's sum before it takes an addition. A million smaller ones fit 64 bits.
+pub(crate) const AMOUNT_LARGE: u128 = 1 << 43;
 /// Entries that a map takes one by one; more are merged in one pass. Below this, shifting is cheaper than a new vector.
 pub(crate) const INSERT_ONE_BY_ONE_MAX: usize = 8;
 /// Siblings past which a view groups op-ids by hash map instead of by looking at each.

@@ -5,7 +5,7 @@
 //! missing from both `live` and `seen`, so joining a part deletes none of them. Parts that together have all siblings
 //! join to the whole state (`docs/mechanism/cell.md`, property 7).
 
-use crate::{Absent, Body, Cell, CellId, Dots, Live, Lww, Partition, Row, SortedMap};
+use crate::{Absent, Body, Cell, CellId, Dots, Live, Lww, Partition, Row, SortedMap, entry::EntryCell};
 use kula_types::{ClusteringKey, Dot};
 
 impl Dots {
@@ -37,7 +37,9 @@ impl Partition {
             self.statics.iter().map(|row| of_row(row)).sum::<usize>() + self.rows.values().map(of_row).sum::<usize>();
         let mut left = bytes_max.saturating_sub(registers);
         for row in self.statics.iter_mut().map(AsMut::as_mut).chain(self.rows.iter_mut().map(|(_, row)| row)) {
-            for dots in row.cells.iter_mut().filter_map(|(_, cell)| cell.dots.as_mut()) {
+            // Entries are short, and a fold must never arrive without the total of the additions that it replaces.
+            let siblings = row.cells.iter_mut().filter(|(id, _)| EntryCell::of(id).is_none());
+            for dots in siblings.filter_map(|(_, cell)| cell.dots.as_mut()) {
                 for (_, live) in dots.live.iter_mut().filter(|(_, live)| !live.body.is_omitted()) {
                     let bytes = live.body.len();
                     if bytes > left {

@@ -1,6 +1,6 @@
 //! A partition: rows in clustering order, the static row, range floors and the partition's floor.
 
-use crate::{Body, Cell, CellId, Context, Join, RangeFloors, Row, Slice, SortedMap};
+use crate::{Body, Cell, CellId, Context, Dots, Join, RangeFloors, Row, Slice, SortedMap, entry::EntryCell};
 use kula_fault::{Mutant, planted};
 use kula_types::{ClusteringKey, Dot, Key};
 use std::ops::Bound;
@@ -46,6 +46,18 @@ impl Partition {
 
     pub fn cell(&self, clustering: &ClusteringKey, id: &CellId) -> Option<&Cell> {
         self.rows.get(clustering)?.cells.get(id)
+    }
+
+    /// The dots of a cell of a row, or with `clustering` None of the static row.
+    pub fn dots(&self, clustering: Option<&ClusteringKey>, id: &CellId) -> Option<&Dots> {
+        let row = clustering.map_or(self.statics.as_deref(), |clustering| self.rows.get(clustering))?;
+        row.cells.get(id)?.dots.as_deref()
+    }
+
+    /// Whether some cell holds entries: the partition is of a counter, a set or another type that merges.
+    pub fn has_entries(&self) -> bool {
+        let mut cells = self.statics.as_deref().into_iter().chain(self.rows.values()).flat_map(|row| row.cells.iter());
+        cells.any(|(id, cell)| cell.dots.is_some() && EntryCell::of(id).is_some())
     }
 
     /// The latest key that decides what a cell's register shows: that of the register, shown or not, or of a floor over

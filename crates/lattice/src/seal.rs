@@ -3,7 +3,9 @@
 //! Dots carry no date and do not say which write replaced them. So the history of a cell is judged as a whole: it is
 //! below the horizon once all its dots are. Until then a write that has not reached all owners may have replaced any of them.
 
-use crate::{Body, Cell, Context, Dots, Lww, Partition, Row, Seen, compact::is_stub_time};
+use crate::{
+    Body, Cell, Context, Dots, Lww, Partition, Row, Seen, compact::is_stub_time, entry::EntryCell, tally::is_retry,
+};
 use kula_types::{Actor, Dot, Horizon, Key, Timestamp};
 
 fn is_below(key: Key, horizon: Horizon) -> bool {
@@ -75,8 +77,10 @@ impl Row {
         self.floor.take_if(|floor| is_below(*floor, sealed));
         self.marker.take_if(|marker| marker.is_purged(sealed));
         self.collections.retain(|_, floor| !is_below(*floor, sealed));
-        self.cells.retain(|_, cell| {
-            cell.purge(sealed);
+        self.cells.retain(|id, cell| {
+            if EntryCell::of(id).is_none() || !cell.needs_dead_entries(sealed) {
+                cell.purge(sealed);
+            }
             !cell.is_bottom()
         });
     }
@@ -107,6 +111,12 @@ impl Cell {
         }
         let has_dots = self.dots.as_ref().is_some_and(|dots| !dots.is_empty());
         !self.has_later_dots(horizon) && (has_dots || self.floor.is_some_and(|floor| is_below(floor, horizon)))
+    }
+
+    /// Whether a retry may depend on the dead dots of this cell of entries, to know that its first try is counted: one that
+    /// is stored, or one that may still come because the cell was written after the horizon's date.
+    fn needs_dead_entries(&self, sealed: Horizon) -> bool {
+        self.dots.iter().flat_map(|dots| dots.live.values()).any(|live| live.hlc > sealed.date || is_retry(live))
     }
 
     fn purge(&mut self, sealed: Horizon) {

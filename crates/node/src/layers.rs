@@ -28,6 +28,7 @@ use kula_catalog::{CatalogActor, SchemaHandle};
 use kula_clock::{ClusterClock, DirectoryAges, Entropy, EntropyError, Hlc};
 use kula_coordinator::{CoordinatorConfig, Coordinators, PeerSender};
 use kula_cql::connection::Bounds;
+use kula_crdt::Crdts;
 use kula_disk::{Disk, atomic::StateError};
 use kula_gossip::{About, Gossip, GossipConfig, Membership};
 use kula_handoff::{Handoff, HandoffConfig, HandoffError};
@@ -178,6 +179,7 @@ pub struct AccessParts {
 pub struct CqlParts {
     pub me: NodeId,
     pub coordinators: Coordinators,
+    pub crdts: Crdts,
     pub operator: Operator,
     pub access: Option<Access>,
     /// The open port, and its number.
@@ -560,6 +562,15 @@ pub fn access(
     Ok(access)
 }
 
+/// Creates the handle of typed values, and the actor that folds counters.
+pub fn crdt(base: &mut Base, me: NodeId, coordinators: Coordinators) -> Result<Crdts, EntropyError> {
+    let actor = kula_types::Actor::of(me, base.entropy.draw()?);
+    let spawn = kula_crdt::Spawn { coordinators, actor, thread: base.threads.start(), log: base.log_of("crdt") };
+    let (crdts, child) = kula_crdt::spawn(spawn, &base.registry);
+    base.add([child]);
+    Ok(crdts)
+}
+
 /// Creates the CQL front end.
 pub fn cql(
     base: &mut Base,
@@ -568,10 +579,11 @@ pub fn cql(
     control: &Control,
     parts: CqlParts,
 ) -> Result<(), EntropyError> {
-    let CqlParts { me, coordinators, operator, access, listener, port, bounds, workers } = parts;
+    let CqlParts { me, coordinators, crdts, operator, access, listener, port, bounds, workers } = parts;
     let parts = kula_cql::service::Parts {
         me,
         coordinators,
+        crdts,
         operator,
         access,
         gossip: gossip.clone(),

@@ -4,6 +4,7 @@
 //! refused, each with its code and the next step.
 
 mod advertise;
+mod alerts;
 mod certificates;
 pub mod config;
 mod descriptors;
@@ -15,6 +16,7 @@ mod membership;
 mod port;
 mod signals;
 mod start;
+mod vitals;
 mod wiring;
 mod world;
 
@@ -33,6 +35,7 @@ use kula_ring::{JoinHandle, Removed};
 use kula_types::span::millis;
 use signals::Stop;
 use std::{net::SocketAddr, time::Duration};
+use vitals::{ServiceManager, Vitals};
 
 /// Interval at which a node looks whether it still belongs to the ring.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
@@ -48,7 +51,7 @@ pub fn run(layers: &ConfigLayers, options: &StartOptions) -> Result<(), StartErr
     let connections = descriptors::raise(&actor_log(&logging.log, "node"))?;
     let system = actix_rt::System::new();
     let stop = signals::watch(actor_log(&logging.log, "node"), logging.last_words()).map_err(StartError::Signals)?;
-    system.block_on(until_stopped(&loaded, options, connections, &stop, &logging.log))
+    system.block_on(until_stopped(&loaded, options, connections, &stop, &logging))
 }
 
 async fn until_stopped(
@@ -56,10 +59,11 @@ async fn until_stopped(
     options: &StartOptions,
     connections: Connections,
     asked_to_stop: &Stop,
-    log: &slog::Logger,
+    logging: &logging::Logging,
 ) -> Result<(), StartError> {
-    let config = &loaded.config;
+    let (config, log) = (&loaded.config, &logging.log);
     let world = World::system(config)?;
+    let disk = world.disk.clone();
     // A locked directory is reported at once, before a long log is replayed.
     kula_storage::check_unlocked(&*world.disk)?;
     Port::Peer.check(config, &*world.net).await?;
@@ -78,6 +82,7 @@ async fn until_stopped(
     let assembled = assemble(loaded, &options, world, log).await?;
     server.admit(
         assembled.keys.clone(),
+        assembled.crdts.clone(),
         assembled.operator.clone(),
         assembled.routes.clone(),
         assembled.access.clone(),
@@ -98,13 +103,17 @@ async fn until_stopped(
             "cql_port" => cql_port, "took_ms" => millis(clock.mono().0));
     };
     let membership = assembled.join.clone();
+    let (registry, operator, events) = (assembled.registry.clone(), assembled.operator.clone(), logging.events.clone());
+    let vitals = Vitals { registry, disk, operator, events, manager: ServiceManager::of_environment() };
     let stop = async {
         tokio::select! {
+            never = vitals.report() => match never {},
             () = asked_to_stop.asked() => {}
             removed = removed(&membership) => slog::info!(actor_log(log, "node"), "{}", removal(removed); "event" => "removed"),
         }
         slog::info!(actor_log(log, "node"), "stopping: requests under way are finished"; "event" => "stopping");
         readiness.set_stopping();
+        vitals.manager.notify("STOPPING=1");
         server.stop().await;
     };
     let ended = assembled.supervise(started, stop).await;

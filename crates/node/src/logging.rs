@@ -2,7 +2,10 @@
 //! Writing is asynchronous and bounded: when too many lines wait, further ones are dropped, and their number is
 //! reported.
 
-use crate::config::{LogFormat, LogLevel};
+use crate::{
+    alerts::{Counted, EventCounts},
+    config::{LogFormat, LogLevel},
+};
 use slog::{Drain, KV, Level, Logger, OwnedKVList, Record, o};
 use std::{
     fmt::{self, Write as _},
@@ -16,6 +19,7 @@ const LINES_WAITING_MAX: usize = 8192;
 /// The node's logger. Must live as long as anything logs.
 pub struct Logging {
     pub log: Logger,
+    pub events: Arc<EventCounts>,
     waiting: LogFlushGuard,
 }
 
@@ -59,14 +63,15 @@ pub fn start(format: LogFormat, level: LogLevel, node: &str) -> Logging {
             asynchronous(term(io::stderr(), colour).filter_level(level).fuse())
         }
     };
-    let log = Logger::root(drain.ignore_res(), o!("node" => node.to_string()));
+    let events = Arc::<EventCounts>::default();
+    let log = Logger::root(Counted(drain.ignore_res(), Arc::clone(&events)), o!("node" => node.to_string()));
     let dependencies = Logger::root(Dependencies(log.clone()).fuse(), o!("actor" => "dependency"));
     let scope = slog_scope::set_global_logger(dependencies);
     if slog_stdlog::init_with_level(log_level(level)).is_ok() {
         // The logger stays set for ever, because threads of the HTTP library may still log after a refused start.
         scope.cancel_reset();
     }
-    Logging { log, waiting: LogFlushGuard(Arc::new(Mutex::new(Some(guard)))) }
+    Logging { log, events, waiting: LogFlushGuard(Arc::new(Mutex::new(Some(guard)))) }
 }
 
 /// The logs of dependencies, which use `log`. Only warnings and errors matter to users of Kula. Messages of the HTTP

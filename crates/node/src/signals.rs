@@ -3,6 +3,7 @@
 //! - During the start the process ends at once. The state on disk is that of a crash, and the next start replays the
 //!   log again.
 //! - Later the node stops in order. A second Ctrl-C ends the process at once, which loses no acknowledged write.
+//! - SIGHUP does nothing, so a node outlives the terminal that started it.
 
 use crate::logging::LogFlushGuard;
 use actix_rt::Arbiter;
@@ -52,7 +53,9 @@ pub fn watch(log: Logger, last_words: LogFlushGuard) -> io::Result<Stop> {
     let (heard, hears) = mpsc::sync_channel(1);
     let watched = stop.clone();
     Arbiter::new().spawn(async move {
-        let signals = signal(SignalKind::terminate()).and_then(|one| Ok((one, signal(SignalKind::interrupt())?)));
+        // Tokio never removes a handler, so SIGHUP stays without effect after its listener is dropped.
+        let signals = signal(SignalKind::hangup())
+            .and_then(|_| Ok((signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?)));
         match signals {
             Ok((terminate, interrupt)) => {
                 heard.send(Ok(())).ok();

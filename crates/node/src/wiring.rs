@@ -70,6 +70,7 @@ pub struct StartOptions {
 /// A node whose actors are created and not started yet.
 pub struct Assembled {
     pub keys: KeyValues,
+    pub crdts: kula_crdt::Crdts,
     pub operator: Operator,
     /// The routes of added actors.
     pub routes: Routes,
@@ -83,6 +84,7 @@ pub struct Assembled {
     pub clock: Arc<ClusterClock>,
     /// Port for CQL; None if the node does not serve CQL.
     pub cql_port: Option<u16>,
+    pub registry: kula_actor::Registry,
     supervisor: Supervisor,
     threads: Threads,
 }
@@ -157,6 +159,7 @@ pub async fn assemble(
     };
     let repair = layers::repair(&mut base, &peers, &control, &data, parts);
     let keys = KeyValues::new(coordinators.clone());
+    let crdts = layers::crdt(&mut base, identity.node, coordinators.clone()).map_err(|_| RingError::Entropy)?;
 
     let readiness = Readiness::starting();
     let parts = membership::Parts {
@@ -206,6 +209,7 @@ pub async fn assemble(
             me: identity.node,
             access: access.clone(),
             coordinators,
+            crdts: crdts.clone(),
             operator,
             listener,
             port: number,
@@ -233,11 +237,12 @@ pub async fn assemble(
     };
     let (routes, added) = extensions::connect(&node);
     base.add([added]);
-    let clock = base.clock.clone();
+    let (clock, registry) = (base.clock.clone(), base.registry.clone());
     let (supervisor, threads) = base.into_tree(config.actors.coordinator.restart);
     let (ring, join, schema) = (control.ring, control.join, control.schema);
     Ok(Assembled {
         keys,
+        crdts,
         operator,
         routes,
         access,
@@ -247,6 +252,7 @@ pub async fn assemble(
         schema,
         clock,
         cql_port,
+        registry,
         supervisor,
         threads,
     })

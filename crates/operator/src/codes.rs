@@ -4,6 +4,8 @@
 //! gets another meaning, and the page of a condition that no longer exists stays. The first two digits are the family.
 
 use kula_coordinator::CoordinatorError;
+use kula_crdt::CrdtError;
+use kula_kv::cells::CounterError;
 
 /// One condition that users may meet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,6 +68,12 @@ codes! {
     FOREIGN_HOST = "K0125", Some(403), "foreign-host", "The request is for another host";
     CONTENT_TYPE = "K0126", Some(415), "content-type", "The body is not said to be JSON";
     BELOW_SEAL = "K0127", Some(400), "below-seal", "The timestamp lies below the table's seal";
+    WRONG_KIND = "K0128", Some(400), "wrong-kind", "The route does not fit the kind of the table";
+    OPERATION_FORM = "K0129", Some(400), "operation-form", "The operation does not fit the type of the value";
+    OPERATION_TOO_LARGE = "K0130", Some(413), "operation-too-large", "The operation is too large";
+    COUNTER_OVERFLOW = "K0131", Some(409), "counter-overflow", "The sum would not fit 64 bits";
+    TOO_MANY_ADDITIONS = "K0132", Some(409), "too-many-additions", "Too many additions wait to be folded";
+    RETRY_TOO_LATE = "K0133", Some(409), "retry-too-late", "The retry comes too late to be recognised";
     LOGIN_NEEDED = "K0150", Some(401), "login-needed", "A login is needed";
     LOGIN_REFUSED = "K0151", Some(401), "login-refused", "The login is refused";
     NOT_PERMITTED = "K0152", Some(403), "not-permitted", "The role lacks a permission";
@@ -228,6 +236,21 @@ pub const fn of_coordinator(error: &CoordinatorError) -> &'static Code {
         CoordinatorError::Damaged { .. } => &RANGE_UNKNOWN,
         CoordinatorError::ContextNotMet { .. } => &CONTEXT_NOT_MET,
         CoordinatorError::Timeout { .. } => &TIMEOUT,
+    }
+}
+
+/// As `of_coordinator`, for a typed value.
+pub const fn of_crdt(error: &CrdtError) -> &'static Code {
+    match error {
+        CrdtError::Untyped { .. } => &WRONG_KIND,
+        CrdtError::Form { .. } => &OPERATION_FORM,
+        CrdtError::Limit { .. } => &OPERATION_TOO_LARGE,
+        CrdtError::BadContext(_) => &CONTEXT_MALFORMED,
+        CrdtError::Overflow { .. } | CrdtError::Stored(CounterError::Overflow { .. }) => &COUNTER_OVERFLOW,
+        CrdtError::TooManyAdditions { .. } => &TOO_MANY_ADDITIONS,
+        CrdtError::Stored(CounterError::Unreadable(_)) => &RANGE_UNKNOWN,
+        CrdtError::RetryTooLate { .. } => &RETRY_TOO_LATE,
+        CrdtError::Coordinator(error) => of_coordinator(error),
     }
 }
 

@@ -109,11 +109,8 @@ fn replication(rf: &Value) -> Result<Replication, OperatorError> {
 impl CreateTable {
     pub fn checked(self) -> Result<TableDefinition, OperatorError> {
         let name = checked_name(&self.name)?;
-        let kind = match self.kind.as_deref() {
-            None | Some("lww") => TableKind::Lww,
-            Some("causal") => TableKind::Causal,
-            Some(_) => return Err(setting("kind", "kind is causal or lww")),
-        };
+        let kind = self.kind.as_deref().map_or(Ok(TableKind::Lww), str::parse);
+        let kind = kind.map_err(|_| setting("kind", "kind is causal, lww, counter, set, flag, map or cart"))?;
         Ok(TableDefinition::simple(name, kind, checked_options(&self.options.unwrap_or_default())?))
     }
 }

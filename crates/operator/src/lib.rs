@@ -21,6 +21,7 @@ pub mod plan;
 mod readiness;
 mod schema_changes;
 mod status;
+mod stored;
 #[cfg(test)]
 mod stories;
 mod survey;
@@ -47,6 +48,7 @@ pub use verdict::Level;
 pub use kula_catalog::Change as SchemaCommand;
 /// The actions of `POST /v1/tasks/{task}/..`.
 pub use kula_wire::verbs::tasks::Steer;
+pub use stored::shown_cell;
 
 /// The state file of `kula_access`. Named in this lower crate, because snapshots copy it.
 pub const ROLES_FILE: &str = "roles.state";

@@ -5,6 +5,7 @@ use crate::{
     CommandDone, OperatorError, Readiness,
     commands::{AlterKeyspace, AlterTable, CreateKeyspace, CreateTable},
     limits,
+    stored::shown_cell,
     survey::{Survey, ViewAnswer},
     tasks::{self, TasksActor, TasksParts},
     view::health,
@@ -20,13 +21,13 @@ use kula_clock::{Clock, ClusterClock, Hlc};
 use kula_disk::Disk;
 use kula_gossip::{Gossip, Membership, PeerView};
 use kula_handoff::Handoff;
-use kula_kv::{Found, Target, present_key, row};
+use kula_kv::{Found, Target, row};
 use kula_lattice::{Join, Partition, Slice};
 use kula_placement::{Datacentre, KeyspaceSettings, Replication, Ring, StagedChange};
 use kula_repair::Repair;
 use kula_replica::{Fence, Op, Outcome, Replicas, Request, Wanted};
 use kula_ring::{JoinHandle, RingActor, RingHandle};
-use kula_schema::{ColumnKind, KeyColumn, Schema, Table, TableChange, TableKind};
+use kula_schema::{ColumnKind, KeyColumn, Schema, Table, TableChange};
 use kula_storage::StorageHandles;
 use kula_streaming::TransferHandle;
 use kula_transport::{Peers, TransportError};
@@ -549,7 +550,7 @@ impl Operator {
         let token = ring.token(&key);
         let mut partition = self.read_own(token, fence, read(Wanted::Data), deadline).await?;
         let shown = loop {
-            let shown = present_key(&key, &partition, &table, now, resolve_lww).map_err(|_| OperatorError::Damaged)?;
+            let shown = shown_cell(&key, &partition, &table, now, resolve_lww).ok_or(OperatorError::Damaged)?;
             if shown.lacking.is_empty() {
                 break shown;
             }
@@ -656,10 +657,7 @@ fn table_view(shown: &str, table: &Table) -> TableView {
         name: shown.to_string(),
         keyspace: table.keyspace.to_string(),
         id: table.id.to_string(),
-        kind: match table.kind {
-            TableKind::Lww => "lww",
-            TableKind::Causal => "causal",
-        },
+        kind: table.kind.as_str(),
         options: table.settings().words().into(),
         holds: if row::holds_rows(table) { "rows" } else { "values" },
         partition_key: table.partition_key.iter().map(|column| key(column, None)).collect(),

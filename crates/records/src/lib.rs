@@ -27,6 +27,7 @@ mod pages;
 mod retries;
 mod rows;
 mod table;
+mod typed;
 mod verify;
 
 pub use digest::Digest;

@@ -62,6 +62,8 @@ struct ValuePages<'a> {
     /// Index of the client that is asked first.
     home: usize,
     path: String,
+    /// The path of the table, if it is typed.
+    typed_path: Option<String>,
     consistency: String,
     /// The parameter `after` of the next page, as the last answer gave it.
     after: String,
@@ -153,9 +155,14 @@ impl<'a> ValuePages<'a> {
     /// `clients` are the clients of all `nodes`, or of one of them.
     fn new(scan: Scan<'_>, nodes: &'a Nodes<'a>, clients: Vec<Box<dyn NodeClient>>) -> Self {
         let newest = if scan.newest { "&resolve=lww" } else { "" };
-        let path = format!("{}?limit={PAGE_ENTRIES}{newest}&after=", scan.table.name.path());
+        let name = &scan.table.name;
+        let typed_path = scan.table.typed.as_ref().map(|_| format!("/crdt/{}/{}", name.keyspace, name.table));
+        let path = match &typed_path {
+            Some(table) => format!("{table}?limit={PAGE_ENTRIES}&key-encoding=base64url&after="),
+            None => format!("{}?limit={PAGE_ENTRIES}{newest}&after=", name.path()),
+        };
         let (consistency, after) = (scan.consistency.to_string(), String::new());
-        ValuePages { nodes, clients, home: 0, path, consistency, after, more: true }
+        ValuePages { nodes, clients, home: 0, path, typed_path, consistency, after, more: true }
     }
 
     /// One attempt at the next page; None after the last one.
@@ -166,8 +173,12 @@ impl<'a> ValuePages<'a> {
         let place = if self.clients.len() > 1 { self.nodes.choose(self.home) } else { 0 };
         let client = &*self.clients[place];
         let path = format!("{}{}", self.path, self.after);
-        let response = get(client, &path, &[("Kula-Consistency", &self.consistency)])?;
-        let page = entries(&response.body).map_err(|error| strange(client, error.to_string()))?;
+        let headers = [("Kula-Consistency", self.consistency.as_str())];
+        let response = get(client, &path, &headers)?;
+        let page = match &self.typed_path {
+            Some(table) => crate::typed::entries(client, table, &headers, &response.body)?,
+            None => entries(&response.body).map_err(|error| strange(client, error.to_string()))?,
+        };
         self.go_on(&response);
         Ok(Some(page))
     }

@@ -23,6 +23,8 @@ pub struct Table {
     pub id: String,
     /// Whether the table is a bucket, which keeps concurrent writes as siblings.
     pub is_causal: bool,
+    /// The type of the values, if they merge: `counter`, `set`, `flag`, `map` or `cart`.
+    pub typed: Option<String>,
     /// The columns of a table whose records are rows; None for one with a value for each key.
     pub columns: Option<Columns>,
 }
@@ -33,7 +35,8 @@ impl Table {
         let found = get_json(nodes.seed(), &path)?;
         let id = found["id"].as_str().unwrap_or_default().to_string();
         let columns = (found["holds"] == "rows").then(|| Columns::find(nodes, &name, &found)).transpose()?;
-        Ok(Table { name, id, is_causal: found["kind"] == "causal", columns })
+        let typed = found["kind"].as_str().filter(|kind| !["lww", "causal"].contains(kind)).map(str::to_string);
+        Ok(Table { name, id, is_causal: found["kind"] == "causal", typed, columns })
     }
 
     /// Refuses a field for the key that is not in the primary key of a table with columns.

@@ -2,7 +2,7 @@
 
 use crate::{
     ChangeError, Column, ColumnError, ColumnKind, Schema, Table, TableOptions,
-    definition::{NewColumn, check_count, check_counters},
+    definition::{NewColumn, check_count, check_counters, check_takes_columns},
     limits,
     schema::{Keyspace, TableFact},
     table::DroppedColumn,
@@ -79,9 +79,7 @@ impl Table {
         column: &NewColumn,
         kind: ColumnKind,
     ) -> Result<(), ColumnError> {
-        if self.kind == crate::TableKind::Causal {
-            return Err(ColumnError::Bucket);
-        }
+        check_takes_columns(self.kind)?;
         if self.has_column(&column.name) {
             return Err(ColumnError::Duplicate { name: column.name.clone() });
         }

@@ -66,6 +66,8 @@ pub enum ColumnError {
     Needed { name: Identifier },
     #[error("a bucket has a key and a value, and no other columns")]
     Bucket,
+    #[error("a table of type {kind} has a key and a value, and no other columns")]
+    Typed { kind: TableKind },
     #[error("there are at most {max} {what}")]
     Limit { what: &'static str, max: usize },
 }
@@ -115,6 +117,14 @@ impl NewColumns {
         }
         self.others().try_for_each(|(column, _)| column.check_cells())?;
         check_counters(self.others().map(|(column, _)| (&column.name, &column.ty)))
+    }
+}
+
+pub(crate) fn check_takes_columns(kind: TableKind) -> Result<(), ColumnError> {
+    match kind {
+        TableKind::Lww => Ok(()),
+        TableKind::Causal => Err(ColumnError::Bucket),
+        kind => Err(ColumnError::Typed { kind }),
     }
 }
 
@@ -180,9 +190,7 @@ impl TableDefinition {
         let Some(columns) = columns.as_ref().filter(|columns| !columns.is_simple()) else {
             return Ok(Table::simple(home, name.clone(), generation, *kind, options, created));
         };
-        if *kind == TableKind::Causal {
-            return Err(ColumnError::Bucket);
-        }
+        check_takes_columns(*kind)?;
         columns.check(schema, keyspace)?;
         let key =
             |(column, order): (&NewColumn, Order)| KeyColumn::first(column.name.clone(), column.ty.clone(), order);

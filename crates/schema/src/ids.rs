@@ -120,6 +120,11 @@ fn code_of_kind(kind: TableKind) -> u64 {
     match kind {
         TableKind::Lww => 1,
         TableKind::Causal => 2,
+        TableKind::Counter => 3,
+        TableKind::Set => 4,
+        TableKind::Flag => 5,
+        TableKind::Map => 6,
+        TableKind::Cart => 7,
     }
 }
 

@@ -25,7 +25,7 @@ fn joined(mut a: Schema, b: &Schema) -> Schema {
 }
 
 fn kinds() -> impl Strategy<Value = TableKind> {
-    prop_oneof![Just(TableKind::Lww), Just(TableKind::Causal)]
+    prop_oneof![Just(TableKind::Lww), Just(TableKind::Causal), prop::sample::select(&TableKind::ALL[..])]
 }
 
 /// Few different values, so that two changes often have the same time or the same value.

@@ -11,7 +11,7 @@ use crate::{
     schema::KeyspaceId,
 };
 use kula_types::{ColumnId, Key, Name, Seal, TableId, TableSettings, Timestamp};
-use kula_values::{Identifier, Order, Type};
+use kula_values::{Identifier, Native, Order, Type};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt, str::FromStr};
 
@@ -26,6 +26,56 @@ pub enum TableKind {
     Lww,
     /// Concurrent writes are kept as siblings until a write with their context replaces them.
     Causal,
+    /// A number to which all additions count.
+    Counter,
+    /// Texts. An addition wins against a removal that has not seen it.
+    Set,
+    /// True or false. True wins against a false that has not seen it.
+    Flag,
+    /// Named fields, each of a type that merges.
+    Map,
+    /// Items with quantities. A removal takes the additions that it has seen.
+    Cart,
+}
+
+impl TableKind {
+    pub const ALL: [TableKind; 7] = [
+        TableKind::Lww,
+        TableKind::Causal,
+        TableKind::Counter,
+        TableKind::Set,
+        TableKind::Flag,
+        TableKind::Map,
+        TableKind::Cart,
+    ];
+
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            TableKind::Lww => "lww",
+            TableKind::Causal => "causal",
+            TableKind::Counter => "counter",
+            TableKind::Set => "set",
+            TableKind::Flag => "flag",
+            TableKind::Map => "map",
+            TableKind::Cart => "cart",
+        }
+    }
+
+    /// Whether each key has one value of a type that merges by itself (`docs/mechanism/types.md`).
+    pub const fn is_typed(self) -> bool {
+        !matches!(self, TableKind::Lww | TableKind::Causal)
+    }
+
+    /// The type of the column `value`, as CQL shows it. Maps and carts are shown as JSON.
+    fn value_type(self) -> Type {
+        match self {
+            TableKind::Lww | TableKind::Causal => Type::BLOB,
+            TableKind::Counter => Native::Counter.into(),
+            TableKind::Set => Type::Set(Type::TEXT.into()),
+            TableKind::Flag => Native::Boolean.into(),
+            TableKind::Map | TableKind::Cart => Type::TEXT,
+        }
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash, Serialize, Deserialize)]
@@ -107,20 +157,28 @@ impl Table {
     /// Whether the table has the simple form, a key with a value: (key, value) or (key, value, content type). More
     /// columns may have been added since. Only such a table is written by key and value.
     pub fn is_simple(&self) -> bool {
-        self.shape.is_none()
+        self.shape.is_none() && !self.kind.is_typed()
     }
 
-    /// The column with the value of a bucket or a simple LWW table.
+    /// Whether the table's cells hold entries: it is typed, or its columns are counters.
+    pub fn has_entries(&self) -> bool {
+        // A table has only counters beside its key, or none.
+        self.kind.is_typed() || self.columns.first().is_some_and(|column| column.ty.is_counter())
+    }
+
+    /// Whether a partition has at most one row. Each element of a set, a map or a cart is a row of its own.
+    pub fn has_one_row(&self) -> bool {
+        self.clustering.is_empty() && !matches!(self.kind, TableKind::Set | TableKind::Map | TableKind::Cart)
+    }
+
+    /// The column with the value of a bucket, a typed table or a simple LWW table.
     pub fn value_column(&self) -> ColumnId {
-        column_id(self.id, VALUE, 0, &Type::BLOB, ColumnKind::Regular)
+        column_id(self.id, VALUE, 0, &self.kind.value_type(), ColumnKind::Regular)
     }
 
     /// The column with the value's content type. None for a bucket, where each sibling contains its own content type.
     pub fn content_type_column(&self) -> Option<ColumnId> {
-        match self.kind {
-            TableKind::Lww => Some(column_id(self.id, CONTENT_TYPE, 0, &Type::TEXT, ColumnKind::Regular)),
-            TableKind::Causal => None,
-        }
+        (self.kind == TableKind::Lww).then(|| column_id(self.id, CONTENT_TYPE, 0, &Type::TEXT, ColumnKind::Regular))
     }
 
     /// A simple table of which only id and kind are known. Suffices to read stored data.
@@ -173,7 +231,7 @@ impl Table {
         !self.dropped_columns.is_empty()
     }
 
-    /// The two simple forms: a bucket (key, value) whose writes are causal, or an LWW table (key, value, content type).
+    /// A table that is defined by its kind alone: (key, value), and in an LWW table the content type too.
     pub(crate) fn simple(
         keyspace: (&Name, u64),
         name: Name,
@@ -201,7 +259,7 @@ impl Table {
         };
         table.id = table.expected_id();
         let column = |name, ty| Column::new(table.id, built_in(name), 0, ColumnKind::Regular, ty);
-        let mut columns = vec![column(VALUE, Type::BLOB)];
+        let mut columns = vec![column(VALUE, kind.value_type())];
         if kind == TableKind::Lww {
             columns.push(column(CONTENT_TYPE, Type::TEXT));
         }
@@ -242,7 +300,7 @@ impl Table {
 
     /// Whether a simple table needs this column.
     pub(crate) fn is_needed(&self, column: ColumnId) -> bool {
-        self.is_simple() && (column == self.value_column() || Some(column) == self.content_type_column())
+        self.shape.is_none() && (column == self.value_column() || Some(column) == self.content_type_column())
     }
 
     /// Joins another definition of the same table. The two can differ only in fields that the id does not cover: time
@@ -293,7 +351,7 @@ impl Column {
 
 /// An unknown name for a kind of table. Nothing has changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{word:?} is not a kind of table; kinds are lww and causal")]
+#[error("{word:?} is not a kind of table; kinds are lww, causal, counter, set, flag, map and cart")]
 pub struct TableKindError {
     pub word: String,
 }
@@ -302,19 +360,13 @@ impl FromStr for TableKind {
     type Err = TableKindError;
 
     fn from_str(word: &str) -> Result<Self, TableKindError> {
-        match word {
-            "lww" => Ok(TableKind::Lww),
-            "causal" => Ok(TableKind::Causal),
-            other => Err(TableKindError { word: other.chars().take(32).collect() }),
-        }
+        let kind = TableKind::ALL.into_iter().find(|kind| kind.as_str() == word);
+        kind.ok_or_else(|| TableKindError { word: word.chars().take(32).collect() })
     }
 }
 
 impl fmt::Display for TableKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            TableKind::Lww => "lww",
-            TableKind::Causal => "causal",
-        })
+        f.write_str(self.as_str())
     }
 }

@@ -133,14 +133,14 @@ fn is_a_clients(table: &Table, mutation: &Mutation) -> bool {
     let (row, value) = (ClusteringKey::default(), CellId::simple(table.value_column()));
     let cell = mutation.delta.cell(&row, &value);
     match table.kind {
-        TableKind::Lww => match cell.and_then(|cell| cell.lww.as_ref()) {
+        TableKind::Causal => cell.and_then(|cell| cell.dots.as_ref()).is_some_and(|dots| {
+            dots.seen.contains(mutation.mid) || dots.live.iter().any(|(dot, _)| *dot == mutation.mid)
+        }),
+        _ => match cell.and_then(|cell| cell.lww.as_ref()) {
             Some(written) => written.key == Key::of(written.key.ts(), mutation.mid),
             // A delete is as good as any other with its timestamp: one that a repair brings does no harm here.
             None => mutation.delta.floor.is_some(),
         },
-        TableKind::Causal => cell.and_then(|cell| cell.dots.as_ref()).is_some_and(|dots| {
-            dots.seen.contains(mutation.mid) || dots.live.iter().any(|(dot, _)| *dot == mutation.mid)
-        }),
     }
 }
 

@@ -362,7 +362,11 @@ impl View<'_> {
             self.records.history.calls.get(&sent.operation).is_some_and(|call| call.began < read.ended)
         };
         let missing: Vec<Write> = match kind {
-            TableKind::Lww => {
+            TableKind::Causal => {
+                let by_then: Vec<&SentMutation> = state.mutations.iter().filter(began_by).collect();
+                before.filter(|write| self.lacks_sibling(key, &by_then, read, write)).collect()
+            }
+            _ => {
                 let shown: Option<Key> = match read.shown.first() {
                     Some(operation) => oracle.register_key(*operation, key),
                     // Any delete that was sent by then may be what it saw.
@@ -370,10 +374,6 @@ impl View<'_> {
                 };
                 let is_newer = |write: &Write| oracle.register_key(write.operation, key) > shown;
                 before.filter(is_newer).collect()
-            }
-            TableKind::Causal => {
-                let by_then: Vec<&SentMutation> = state.mutations.iter().filter(began_by).collect();
-                before.filter(|write| self.lacks_sibling(key, &by_then, read, write)).collect()
             }
         };
         missing.iter().map(|write| write.call.ended).min()

@@ -50,6 +50,9 @@ struct Arguments {
     /// The series of seeds whose clients have rows, pages and batches in place of keys and values
     #[arg(long, conflicts_with = "mutants")]
     rows: bool,
+    /// The series of seeds whose clients change counters, a set and a cart
+    #[arg(long, conflicts_with_all = ["mutants", "rows"])]
+    types: bool,
     /// Every seed runs anti-entropy and rounds of the seal, so tombstones are purged
     #[arg(long, conflicts_with = "mutants")]
     seals: bool,
@@ -60,14 +63,23 @@ struct Arguments {
 
 impl Arguments {
     fn plan(&self, seed: u64) -> Plan {
-        let plan = if self.rows { Plan::with_rows(seed) } else { Plan::of(seed) };
+        let plan = match (self.rows, self.types) {
+            (true, _) => Plan::with_rows(seed),
+            (_, true) => Plan::with_types(seed),
+            _ => Plan::of(seed),
+        };
         if self.seals { plan.with_seals() } else { plan }
     }
 
     /// The command that runs a seed of this series again.
     fn command(&self) -> String {
         let flag = |is_set: bool, flag| if is_set { flag } else { "" };
-        format!("cargo xtask sim{}{}", flag(self.rows, " --rows"), flag(self.seals, " --seals"))
+        format!(
+            "cargo xtask sim{}{}{}",
+            flag(self.rows, " --rows"),
+            flag(self.types, " --types"),
+            flag(self.seals, " --seals")
+        )
     }
 
     /// The events of the seal that a run lacks, if it was long enough to meet them.
@@ -95,7 +107,7 @@ fn main() -> ExitCode {
     }
     match arguments.seed {
         Some(seed) => one(arguments.plan(seed), arguments.whole),
-        None if arguments.rows => many_with_rows(&arguments),
+        None if arguments.rows || arguments.types => many_with_rows(&arguments),
         None => many(&arguments),
     }
 }
@@ -139,7 +151,8 @@ fn many_with_rows(arguments: &Arguments) -> ExitCode {
     let (first, threads) = (arguments.first, arguments.threads);
     let suite = Suite { first, seeds, within, goal: None, twice_one_in: TWICE_ONE_IN, threads };
     let outcome = suite.run(|seed| run(&arguments.plan(seed), false).into());
-    let wanted = row_clients::MET.into_iter().filter(|_| outcome.seeds >= CI_ROW_SEEDS);
+    let wanted = if arguments.types { &row_clients::MET_WITH_TYPES[..] } else { &row_clients::MET };
+    let wanted = wanted.iter().copied().filter(|_| outcome.seeds >= CI_ROW_SEEDS);
     let never = [outcome.lacks(wanted, |_| false), arguments.unmet_of_seals(&outcome)].concat();
     outcome.print(&FaultKind::NAMES, &never, &arguments.command());
     if outcome.is_good() && never.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }

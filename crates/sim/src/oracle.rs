@@ -633,8 +633,8 @@ impl Oracle {
                 least.join(expectation.promised.clone());
             }
             let judged = match table.kind {
-                TableKind::Lww => judge_register(table, &least, state, found, &shown_mutations, walls),
                 TableKind::Causal => judge_siblings(table, &least, state, (&shown_mutations, unshown_of(found)), walls),
+                _ => judge_register(table, &least, state, found, &shown_mutations, walls),
             };
             match judged {
                 Ok(()) => return Ok(()),

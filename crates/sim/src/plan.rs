@@ -7,7 +7,7 @@ mod hosts;
 
 use crate::{
     process::Host,
-    row_clients::{TableCommand, is_hunted_with_rows},
+    row_clients::{TableCommand, plan_for},
     rows::RowCommand,
     scheduler::Scheduling,
     time::{MILLISECOND, Micros, SECOND},
@@ -511,8 +511,7 @@ impl Plan {
 
     /// The plan of a seed with a planted mistake, and with more of the faults without which the mistake rarely shows.
     pub fn with_mutant(seed: u64, mutant: Mutant) -> Plan {
-        let plan = if is_hunted_with_rows(mutant) { Plan::with_rows(seed) } else { Plan::of(seed) };
-        let mut plan = Plan { mutant: Some(mutant), ..plan };
+        let mut plan = Plan { mutant: Some(mutant), ..plan_for(mutant, seed) };
         plan.set_repair(crate::repairs::is_hunted_with_repair(mutant));
         if crate::seals::is_hunted_with_seals(mutant) {
             return plan.with_seals();

@@ -96,7 +96,9 @@ pub fn kv(error: &KvError) -> RefusalKind {
     match error {
         KvError::Coordinator { error, .. } => coordinator(error),
         KvError::ContentTypeTooLong { .. } | KvError::IdempotencyKeyLength { .. } => Never(SOUND),
-        KvError::NeedsCql { .. } | KvError::KeyValue(_) | KvError::KeyNotText { .. } => Never(SOUND),
+        KvError::NeedsCql { .. } | KvError::Typed { .. } | KvError::KeyValue(_) | KvError::KeyNotText { .. } => {
+            Never(SOUND)
+        }
         KvError::BadContext(_) => Never("clients send back only what they were given"),
     }
 }

@@ -135,12 +135,14 @@ impl Simulation {
         self.world.heal();
         self.make_whole();
         if !self.is_violated() && self.drain() {
+            self.retry_typed();
             self.await_equal_owners();
             self.empty_batch_log();
             self.await_seal();
             self.sweep();
             self.compare();
             self.judge_batches();
+            self.judge_typed();
             self.snapshot();
         }
     }
@@ -205,7 +207,7 @@ impl Simulation {
         let mut definitions =
             vec![simple(REGISTERS, TableKind::Lww), simple(BUCKET, TableKind::Causal), simple(ROWS, TableKind::Lww)];
         if self.world.plan.has_rows() {
-            definitions.extend(row_clients::definitions());
+            definitions.extend(row_clients::definitions(&self.world.plan));
         }
         let (keyspaces, log_keyspace) = (self.keyspaces(), self.log_keyspace());
         let keyspace_of = |table: &Name| if table.as_str() == BATCH_LOG { log_keyspace } else { KEYSPACE };

@@ -3,7 +3,7 @@
 //! Parts follow each other in the order of static cells, rows, cells and siblings. The start of a part is named by keys and not by
 //! a count, so a source can go on behind a part although the partition has changed meanwhile.
 
-use kula_lattice::{Cell, CellId, Join, Partition, RangeFloors, Row, SortedMap};
+use kula_lattice::{Cell, CellId, Join, Partition, RangeFloors, Row, SortedMap, entry::EntryCell};
 use kula_types::{ClusteringKey, Dot};
 use kula_wire::{
     Blob,
@@ -112,7 +112,8 @@ fn pieces_of_row(clustering: Option<ClusteringKey>, mut row: Row, bytes_max: usi
 /// The cell whole if it fits, else its register, and then each sibling.
 fn pieces_of_cell(id: &CellId, cell: Cell, bytes_max: usize) -> Vec<(CellStart, Cell)> {
     let start = |sibling| CellStart { column: id.column, path: Blob(id.path.clone()), sibling };
-    if cell.heap_bytes() <= bytes_max {
+    // The entries of a counter are few bytes each, and its dead dots must never arrive without the total that has replaced them.
+    if cell.heap_bytes() <= bytes_max || EntryCell::of(id).is_some() {
         return vec![(start(None), cell)];
     }
     let register = Cell { lww: cell.lww.clone(), ..with_siblings(&cell, |_| false) };
@@ -133,6 +134,27 @@ fn with_siblings(cell: &Cell, is_kept: impl Fn(Dot) -> bool) -> Cell {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_counter_is_one_piece_however_large() {
+        let mut cell = Cell::default();
+        for seq in 1..100 {
+            let value = kula_lattice::NewSibling {
+                hlc: kula_types::Timestamp::MIN,
+                op_id: None,
+                exp: None,
+                body: "add".into(),
+            };
+            let dot = Dot::new(kula_types::Actor(1), 0, seq).unwrap();
+            kula_lattice::Join::join(
+                &mut cell,
+                Cell::causal_put(&kula_lattice::Context::default(), dot, seq - 1, value),
+            );
+        }
+        let column = kula_types::ColumnId(1);
+        assert_eq!(pieces_of_cell(&EntryCell::Counter.id(column), cell.clone(), 100).len(), 1);
+        assert_eq!(pieces_of_cell(&CellId::simple(column), cell, 100).len(), 99);
+    }
     use crate::fixture::{collection, key_at, siblings};
     use kula_lattice::{Slice, codec::encode_partition};
 

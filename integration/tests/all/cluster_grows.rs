@@ -12,7 +12,7 @@ const TABLES: &[&str] = &["kv/default", "t/lww"];
 /// The longest that a transfer of some megabytes may take, with nodes that are killed meanwhile.
 const MOVED_MAX: Duration = Duration::from_secs(90);
 
-fn plan(client: &Client) -> Value {
+pub fn plan(client: &Client) -> Value {
     let answer = client.get("/v1/plan");
     assert_eq!(answer.status, 200, "{}", answer.text());
     answer.json()
@@ -25,25 +25,25 @@ fn post(client: &Client, path: &str, body: &Value) -> Value {
 }
 
 /// Plans the changes and commits them.
-fn commit(client: &Client, changes: &[Value]) {
+pub fn commit(client: &Client, changes: &[Value]) {
     let planned = changes.iter().fold(Value::Null, |_, change| post(client, "/v1/plan", change));
     println!("{}", planned["changes"]);
     post(client, "/v1/plan/commit", &json!({ "version": planned["version"] }));
 }
 
-fn wait_moved(client: &Client) {
+pub fn wait_moved(client: &Client) {
     let took = wait_for("the data to have moved", MOVED_MAX, || plan(client)["transfer"].is_null());
     println!("moved after {took:?}");
 }
 
 /// A node beside the cluster's own, with their seeds.
-fn newcomer<'a>(sandbox: &'a Sandbox, number: usize, sandboxes: &Sandboxes) -> Node<'a> {
+pub fn newcomer<'a>(sandbox: &'a Sandbox, number: usize, sandboxes: &Sandboxes) -> Node<'a> {
     let seeds: Vec<&Sandbox> = sandboxes.members.iter().collect();
     let arguments = arguments(number, &seeds, &[]);
     Node::spawn(sandbox, sandbox.command(&arguments.iter().map(String::as_str).collect::<Vec<_>>()))
 }
 
-fn waits(client: &Client, node: &str) -> bool {
+pub fn waits(client: &Client, node: &str) -> bool {
     plan(client)["waiting"].as_array().unwrap().contains(&node.into())
 }
 

@@ -242,6 +242,7 @@ fn every_command_ends_quietly_when_its_reader_has_enough() {
         &["put", "k", "w", "--blind"],
         &["get", "k"],
         &["del", "k"],
+        &["update", "k", "{}"],
         &["status"],
         &["status", "--watch"],
         &["status", "--json"],

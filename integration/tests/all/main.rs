@@ -22,6 +22,7 @@ mod cluster_seal;
 mod cluster_sessions;
 mod cluster_sizes;
 mod cluster_sloppy;
+mod cluster_types;
 mod cluster_wide;
 mod columns;
 mod command_line;

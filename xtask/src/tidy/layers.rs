@@ -28,6 +28,7 @@ pub const CRATES: &[&str] = &[
     "repair",
     "coordinator",
     "kv",
+    "crdt",
     "operator",
     "access",
     "extension",

@@ -5,6 +5,7 @@
 
 mod citations;
 mod layers;
+mod metrics;
 mod pages;
 mod sources;
 
@@ -48,6 +49,7 @@ pub fn faults(root: &Path) -> anyhow::Result<Vec<Fault>> {
         check_conflicts(source, &mut faults);
     }
     pages::check(&sources, &mut faults);
+    metrics::check(&sources, &mut faults);
     citations::check(&sources, &mut faults);
     promises::check(root, &sources, &mut faults)?;
     Ok(faults)

@@ -557,8 +557,8 @@ impl Reading {
     /// Whether nothing was found by too few owners to say "not found". Fallbacks do not count here: they have only
     /// writes from the time when an owner was away.
     fn is_unknown(&self) -> bool {
-        // Of several rows some may be unknown although others were found.
-        let is_paged = self.purpose.limit() != SliceLimit::NONE;
+        // Of several rows some may be unknown although others were found. The rows of a typed table are one value.
+        let is_paged = self.purpose.limit() != SliceLimit::NONE && !self.plan.table.kind.is_typed();
         self.plan.has_fallbacks()
             && self.plan.served() < self.plan.need
             && (is_paged || !exists(&self.joined, &self.plan.table, self.visible_at))
@@ -589,7 +589,7 @@ impl Reading {
         }
         let shown = match self.plan.table.kind {
             TableKind::Causal => shown_siblings(&self.joined, &self.plan.table, self.visible_at, resolve_lww),
-            TableKind::Lww => Ok(ShownSiblings::default()),
+            _ => Ok(ShownSiblings::default()),
         };
         let Ok(ShownSiblings { total, lacking, .. }) = shown else {
             let (need, acked, replicas) = (self.plan.need, self.plan.need, self.plan.reports(turn.view));

@@ -37,6 +37,7 @@ type Continuation =
 struct Served {
     acked: u32,
     rf: u32,
+    has_guests: bool,
     round: u16,
     replicas: Vec<ReplicaReport>,
 }
@@ -73,7 +74,7 @@ impl RowsReading {
 
     /// Asks for the next page, or answers if there is none.
     fn ask(self, turn: &mut Turn<'_, '_>, plan: Plan) -> Option<Pending> {
-        let Some((slice, limit)) = self.gathered.next(plan.table.clustering.is_empty()) else {
+        let Some((slice, limit)) = self.gathered.next(plan.table.has_one_row()) else {
             return self.answer(turn);
         };
         let page = RowsPage { options: self.options, slice, limit, held_bytes: self.gathered.bytes() };
@@ -88,8 +89,14 @@ impl RowsReading {
     fn add(mut self, turn: &mut Turn<'_, '_>, found: Found) -> Option<Pending> {
         let Found { plan, partition, covers, .. } = found;
         self.gathered.add(partition, &covers, self.options.visible_at);
-        self.served =
-            Served { acked: plan.need, rf: plan.rf, round: plan.last_round(), replicas: plan.reports(turn.view) };
+        let has_guests = self.served.has_guests || plan.has_fallbacks();
+        self.served = Served {
+            acked: plan.need,
+            rf: plan.rf,
+            has_guests,
+            round: plan.last_round(),
+            replicas: plan.reports(turn.view),
+        };
         if self.gathered.is_full() {
             return self.answer(turn);
         }
@@ -107,8 +114,8 @@ impl RowsReading {
     fn answer(self, turn: &mut Turn<'_, '_>) -> Option<Pending> {
         let RowsReading { times, options, gathered, served, then } = self;
         let (next, timing) = (gathered.resume(), times.timing(turn.view.now));
-        let Served { acked, rf, round, replicas } = served;
+        let Served { acked, rf, has_guests, round, replicas } = served;
         let (partition, visible_at) = (gathered.into_found(), options.visible_at);
-        then(turn, Ok(RowsAnswer { partition, visible_at, next, acked, rf, replicas, timing }), round)
+        then(turn, Ok(RowsAnswer { partition, visible_at, next, acked, rf, has_guests, replicas, timing }), round)
     }
 }

@@ -229,17 +229,17 @@ struct Extent {
 impl Extent {
     fn of(partition: &Partition, table: &Table, now: Timestamp, resolve_lww: bool) -> Result<Extent, ForeignKey> {
         Ok(match table.kind {
-            TableKind::Lww => {
-                let rows = partition.view(now, None).rows;
-                let cells = rows.iter().flat_map(|(_, row)| &row.cells).filter_map(|(_, cell)| cell.lww.as_ref());
-                let bytes = cells.map(|lww| lww.body.len()).sum();
-                Extent { exists: !rows.is_empty(), bytes, is_lacking: false }
-            }
             TableKind::Causal => {
                 let shown = shown_siblings(partition, table, now, resolve_lww)?;
                 let values: usize = shown.siblings.iter().map(|sibling| sibling.body.len()).sum();
                 let bytes = values + shown.context.dots.len() * limits::CONTEXT_DOT_BYTES;
                 Extent { exists: shown.total > 0, bytes, is_lacking: !shown.lacking.is_empty() }
+            }
+            _ => {
+                let rows = partition.view(now, None).rows;
+                let cells = rows.iter().flat_map(|(_, row)| &row.cells).filter_map(|(_, cell)| cell.lww.as_ref());
+                let bytes = cells.map(|lww| lww.body.len()).sum();
+                Extent { exists: !rows.is_empty(), bytes, is_lacking: false }
             }
         })
     }

@@ -45,7 +45,7 @@ pub(super) fn basis_of(table: &Table, intent: &Intent) -> Option<Basis> {
         Change::Rows(changes) => {
             matches!(&changes[..], [RowChange { action: RowAction::Insert { .. } | RowAction::DeletePartition, .. }])
         }
-        Change::PutSibling { .. } | Change::DeleteSiblings => false,
+        Change::PutSibling { .. } | Change::DeleteSiblings | Change::Delta(_) => false,
     };
     if !is_whole || !table.clustering.is_empty() {
         return None;
@@ -94,6 +94,7 @@ pub(super) fn own_context(table: &Table, delta: &Partition, mid: Dot) -> Context
             Context { dots, lww: cell.and_then(|cell| cell.floor) }
         }
         TableKind::Lww => context_of_register(delta, table),
+        _ => Context::default(),
     }
 }
 
@@ -111,6 +112,7 @@ pub(super) fn of(
     let cell = |cell| Partition::of_cell(ClusteringKey::default(), causal_cell(table), cell);
     match change {
         Change::Rows(changes) => rows::delta(changes, op_id, Defaults { date: stamp, expires, wall, mid: minted.mid }),
+        Change::Delta(delta) => delta.partition,
         Change::PutSibling { body } => {
             let sibling = NewSibling { hlc: stamp, op_id, exp: expires, body };
             cell(Cell::causal_put(&context, minted.mid, minted.key_previous, sibling))

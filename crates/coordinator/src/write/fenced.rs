@@ -23,7 +23,7 @@ impl Client {
             Dating::Repeated { recorded_by: acked } => {
                 self.refuse(turn, CoordinatorError::Timeout { need: plan.need, acked, replicas: Vec::new() })
             }
-            Dating::Fixed | Dating::NewSibling | Dating::Clock { .. } => {
+            Dating::Fixed | Dating::NewSibling | Dating::OfDelta(_) | Dating::Clock { .. } => {
                 self.refuse(turn, CoordinatorError::BelowSeal { date: write.fenced.date })
             }
         };

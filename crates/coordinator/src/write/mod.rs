@@ -19,7 +19,7 @@ use crate::{
     error::{Applied, CoordinatorError},
     events::{Effect, HintAnswer, Operation, ReplicaAnswer, Tag, Times},
     limits,
-    messages::{Change, ClientDate, Write, WriteAnswer},
+    messages::{Change, ClientDate, DeltaKind, Write, WriteAnswer},
     mint::Minted,
     plan::{Hint, Owner, Plan},
     read::{Found, Purpose, Reading},
@@ -49,6 +49,8 @@ struct Client {
     given_up: u64,
     /// Whether an earlier mutation of this write was sent, which some owner may have stored.
     was_sent: bool,
+    /// As in `WriteAnswer`.
+    tries: Vec<Key>,
     reply: Reply<Result<WriteAnswer, CoordinatorError>>,
 }
 
@@ -75,7 +77,8 @@ enum Dating {
     /// The write makes a sibling, and has an Idempotency-Key. An owner that has another try of the request asks this node
     /// to search for it again.
     NewSibling,
-
+    /// The caller has made the delta, with its dots and dates.
+    OfDelta(DeltaKind),
     /// The clock gave the date, or the driver's request. An owner that holds a later one may ask for a new date, which has
     /// happened `redated` times.
     Clock { date: Timestamp, redated: u32 },
@@ -116,7 +119,8 @@ pub(crate) struct Writing {
 impl Writing {
     pub fn begin(turn: &mut Turn<'_, '_>, write: Write, times: Times) -> Option<Pending> {
         let Write { table, key, change, context, timestamp, ttl, op_id, consistency, deadline: _, reply } = write;
-        let client = Client { operation: Operation::of(&change), times, given_up: 0, was_sent: false, reply };
+        let client =
+            Client { operation: Operation::of(&change), times, given_up: 0, was_sent: false, tries: Vec::new(), reply };
         let planned = Plan::new(turn.view, table, key, consistency).and_then(|plan| {
             if plan.table.kind == TableKind::Causal && timestamp.is_some() {
                 return Err(CoordinatorError::TimestampNotAllowed);
@@ -159,7 +163,9 @@ impl Writing {
         if planted(Mutant::RetryIsNew) {
             op_id = None;
         }
-        if op_id.is_some() && !plan.meets_itself() {
+        let is_announcement =
+            matches!(&change, Change::Delta(delta) if matches!(delta.kind, DeltaKind::Announcement(_)));
+        if (op_id.is_some() || is_announcement) && !plan.meets_itself() {
             let (need, rf) = (plan.need, plan.rf);
             return client.refuse(turn, CoordinatorError::IdempotencyKeyNotKept { need, rf });
         }
@@ -205,13 +211,14 @@ impl Writing {
         let is_causal = plan.table.kind == TableKind::Causal;
         // A seal judges all other parts by their dates.
         let minted = if is_causal { minted.in_epoch(seal.epoch()) } else { minted };
-        let dating = match plan.table.kind {
+        let dating = match (&intent.change, plan.table.kind) {
+            (Change::Delta(delta), _) => Dating::OfDelta(delta.kind),
             // Owners may have an earlier mutation of this very write, and would take that for another try.
-            TableKind::Causal if intent.op_id.is_some() && intent.redating.sent.is_empty() => Dating::NewSibling,
-            TableKind::Lww if intent.timestamp.is_none() => {
+            (_, TableKind::Causal) if intent.op_id.is_some() && intent.redating.sent.is_empty() => Dating::NewSibling,
+            (_, TableKind::Lww) if intent.timestamp.is_none() => {
                 Dating::Clock { date: stamp, redated: intent.redating.times }
             }
-            TableKind::Causal | TableKind::Lww => Dating::Fixed,
+            _ => Dating::Fixed,
         };
         let basis = if is_causal { None } else { delta::basis_of(&plan.table, &intent) };
         let searched = intent.op_id.map(|_| Searched { intent: intent.clone(), sent: minted.mid, at: turn.view.now });
@@ -245,7 +252,8 @@ impl Writing {
             return None;
         }
         let (times, own) = (client.times, delta::own_context(&plan.table, &mutation.delta, mutation.mid));
-        if let Some(fenced) = turn.seal(&plan).fenced.filter(|fenced| mutation.delta.reaches_below(*fenced)) {
+        let fenced = turn.seal(&plan).fenced.filter(|_| !matches!(dating, Dating::OfDelta(DeltaKind::WithState(_))));
+        if let Some(fenced) = fenced.filter(|fenced| mutation.delta.reaches_below(*fenced)) {
             client.end_below_fence(turn, &plan, BelowFence { mutation, dating, fenced }, own);
             return None;
         }
@@ -292,7 +300,10 @@ impl Writing {
     fn send_to_owner(&mut self, turn: &mut Turn<'_, '_>, owner: usize, may_be_refused: bool) {
         let began = may_be_refused.then_some(self.times.submitted);
         let basis = self.basis.filter(|_| self.plan.counts_losses == Some(self.plan.owners[owner].node));
-        let origin = Origin::Client { began, basis };
+        let origin = match self.dating {
+            Dating::OfDelta(DeltaKind::WithState(version)) => Origin::Repair(version),
+            _ => Origin::Client { began, basis },
+        };
         let op = Op::Apply { mutation: self.mutation.clone(), origin };
         turn.send(&mut self.plan, owner, self.times.deadline, op);
     }
@@ -489,6 +500,9 @@ impl Writing {
     fn answer(mut self: Box<Self>, turn: &mut Turn<'_, '_>, acked: u32) -> Option<Pending> {
         let context = self.own.take();
         if let Some(client) = self.take_client() {
+            if let Dating::OfDelta(DeltaKind::Announcement(id)) = self.dating {
+                return client.find_tries(turn, &self.plan, id);
+            }
             client.answer(turn, &self.plan, acked, context);
         }
         self.settle(turn)
@@ -536,7 +550,9 @@ impl Writing {
         match error.with_reports(|| self.plan.reports(turn.view)) {
             // The client needs a context for its next attempt, so the coordinator reads one. In a table with
             // `lww_collapse` it makes that attempt itself.
-            CoordinatorError::SiblingCap { siblings, bytes, applied, context: None } => {
+            CoordinatorError::SiblingCap { siblings, bytes, applied, context: None }
+                if !self.plan.table.has_entries() =>
+            {
                 let collapses = self.plan.table.settings().lww_collapse == LwwCollapse::On;
                 let refusal = move |context| CoordinatorError::SiblingCap { siblings, bytes, context, applied };
                 let put = mem::take(&mut self.mutation);
@@ -767,7 +783,8 @@ impl Client {
         if self.given_up > 0 {
             turn.effects.push(Effect::SiblingsGivenUp { siblings: self.given_up });
         }
-        let answer = WriteAnswer { acked, rf: plan.rf, hinted: plan.hinted(), guests, context, replicas, timing };
+        let (rf, hinted, tries) = (plan.rf, plan.hinted(), self.tries);
+        let answer = WriteAnswer { acked, rf, hinted, guests, context, tries, replicas, timing };
         turn.effects.push(Effect::AnswerWrite {
             operation: self.operation,
             timing,

@@ -79,6 +79,22 @@ impl Client {
         }
     }
 
+    /// Answers an announcement that enough owners have, with the tries that a read of the operation's record finds. The
+    /// remaining owners need no hint: a record matters only to quorums.
+    pub(super) fn find_tries(self, turn: &mut Turn<'_, '_>, announced: &Plan, id: OpId) -> Option<Pending> {
+        let plan = match announced.again(turn.view) {
+            Ok(plan) => plan,
+            Err(error) => return self.refuse(turn, error),
+        };
+        let times = self.times;
+        let then = move |turn: &mut Turn<'_, '_>, read: Result<Found, CoordinatorError>| match read {
+            Ok(Found { plan, partition, .. }) => Client { tries: idempotency::tries(&partition, id).collect(), ..self }
+                .answer(turn, &plan, plan.need, None),
+            Err(error) => self.refuse(turn, error),
+        };
+        Reading::ask(turn, plan, times, Purpose::FindRecord { id, all_until: None, then: Box::new(then) })
+    }
+
     fn search(self, turn: &mut Turn<'_, '_>, plan: Plan, intent: Intent, id: OpId, scope: Scope) -> Option<Pending> {
         // A driver's time is raised no further than needed: its next write may be at a level where nothing is raised.
         let keeps_time = idempotency::is_of_request(id) && intent.redating.times <= limits::RAISED_LEAST_MAX;

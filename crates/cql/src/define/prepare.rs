@@ -92,9 +92,6 @@ fn declared(name: &syntax::Name, ty: &syntax::Type) -> Result<Declared, Refusal>
 
 fn column(column: &ColumnDefinition) -> Result<(Declared, ColumnKind), Refusal> {
     let declared = declared(&column.name, &column.ty)?;
-    if declared.ty == "counter" {
-        return Err(not_there(&column.name, "counters"));
-    }
     if column.mask.is_some() {
         return Err(not_there(&column.name, "masks of columns"));
     }

@@ -53,6 +53,7 @@ impl Plan {
             Action::Truncate(name) => self.alter_table(schema, name, |table| match table.kind {
                 TableKind::Lww => Ok(Some(TableChange::Truncate { newest: None })),
                 TableKind::Causal => Err(impossible(format!("{name} is a bucket, which CQL only reads"))),
+                kind => Err(impossible(format!("{name} is a table of type {kind}; drop it, and create it again"))),
             }),
             Action::DropTable(name) if schema.resolve(keyspace.as_str(), name.as_str()).is_err() => {
                 self.unless_conditional(self.no_table(schema, name.as_str()))

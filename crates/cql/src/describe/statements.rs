@@ -116,6 +116,9 @@ impl Element<'_> {
             Definition::Table(table) if table.kind == TableKind::Causal => {
                 Some("A bucket, which CQL only reads. `kula table create` makes one.")
             }
+            Definition::Table(table) if table.kind.is_typed() => {
+                Some("A typed table, whose values merge. `kula table create --type` makes one.")
+            }
             Definition::Keyspace(_) | Definition::Type(_) | Definition::Table(_) => None,
         }
     }

@@ -29,6 +29,8 @@ enum Operation {
     Set(Term),
     /// `DELETE column`. Unlike a null that is set, it also removes the elements that have the statement's own date.
     Delete,
+    /// An amount that is added to a counter, or subtracted from it.
+    Count { amount: Term, is_negated: bool },
     /// Elements of a collection, at the end of a list.
     Add(Term),
     /// Elements at the beginning of a list.
@@ -70,6 +72,15 @@ impl Assignment {
     pub fn of_change(preparer: &mut Preparer, column: &Column, change: &Change) -> Result<Assignment, Refusal> {
         let label = Label::Name(&column.name);
         let operation = match (change, &column.ty) {
+            (Change::Add(amount) | Change::Subtract(amount), ty) if ty.is_counter() => {
+                let is_negated = matches!(change, Change::Subtract(_));
+                Operation::Count { amount: preparer.term(amount, &label, ty)?, is_negated }
+            }
+            (_, ty) if ty.is_counter() => {
+                return Err(
+                    Reason::rule(&*column.name, "is a counter, which is changed by n = n + 1 or n = n - 1").into()
+                );
+            }
             (Change::Set(value), ty) => Operation::Set(preparer.term(value, &label, ty)?),
             (Change::Add(value), ty @ (Type::List(_) | Type::Set(_) | Type::Map(..))) => {
                 Operation::Add(preparer.term(value, &label, ty)?)
@@ -105,7 +116,7 @@ impl Assignment {
     pub fn of_target(preparer: &mut Preparer, column: &Column, target: &Target) -> Result<Assignment, Refusal> {
         let label = Label::Name(&column.name);
         let operation = match (target, &column.ty) {
-            (Target::Column(_), ty) if ty.is_multi_cell() => Operation::Delete,
+            (Target::Column(_), ty) if ty.is_multi_cell() || ty.is_counter() => Operation::Delete,
             (Target::Column(_), ty) => Operation::Set(Term::null(ty.clone())),
             (Target::Element(_, key), ty @ (Type::List(element) | Type::Map(_, element) | Type::Set(element))) => {
                 Operation::SetElement { at: at(preparer, &label, ty, key)?, value: Term::null((**element).clone()) }
@@ -127,7 +138,7 @@ impl Assignment {
             Operation::SetElement { at: At::Index(_), .. } => true,
             Operation::Remove(_) => matches!(self.ty, Type::List(_)),
             Operation::Set(_) | Operation::Delete | Operation::Add(_) | Operation::Prepend(_) => false,
-            Operation::SetElement { .. } => false,
+            Operation::SetElement { .. } | Operation::Count { .. } => false,
         }
     }
 
@@ -136,7 +147,7 @@ impl Assignment {
         let refused = |error| Refusal::from(Reason::Value { name: self.name.clone(), error });
         let term = match &self.operation {
             Operation::Set(term) | Operation::Add(term) | Operation::Prepend(term) | Operation::Remove(term) => term,
-            Operation::SetElement { value, .. } => value,
+            Operation::SetElement { value, .. } | Operation::Count { amount: value, .. } => value,
             Operation::Delete => {
                 out.push(CellChange::DeleteElements { column: self.column });
                 return Ok(());
@@ -152,6 +163,16 @@ impl Assignment {
             (Operation::SetElement { at, .. }, value) => {
                 let Some(path) = self.path(at, context, list)? else { return Ok(()) };
                 out.push(self.cell(path, value));
+                Ok(())
+            }
+            (Operation::Count { is_negated, .. }, amount) => {
+                let amount = amount.and_then(|amount| amount[..].try_into().ok()).map(i64::from_be_bytes);
+                let amount = amount.and_then(|amount| if *is_negated { amount.checked_neg() } else { Some(amount) });
+                let wrong =
+                    || Reason::rule(format!("the amount for {}", self.name), "is a number of 64 bits, and not null");
+                out.push(
+                    self.cell(Bytes::new(), Some(Bytes::copy_from_slice(&amount.ok_or_else(wrong)?.to_be_bytes()))),
+                );
                 Ok(())
             }
             // Nothing is added or removed.

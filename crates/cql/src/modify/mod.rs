@@ -9,10 +9,12 @@
 
 mod assignment;
 mod keys;
+mod merging;
 mod plan;
 mod prepare;
 #[cfg(test)]
 mod tests;
 
+pub use merging::MergingWrite;
 pub use plan::{ListOf, Lists, PartitionWrite, Plan, Writes};
 pub use prepare::{prepare, prepare_batch};

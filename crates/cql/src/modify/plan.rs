@@ -299,7 +299,7 @@ impl Step {
     /// The table in storage, if CQL may write to it.
     pub fn stored(table: &Table) -> Result<Arc<kula_schema::Table>, Reason> {
         match &table.source {
-            Source::Rows(stored) => Ok(stored.clone()),
+            Source::Rows(stored) | Source::Typed(stored) => Ok(stored.clone()),
             Source::Bucket(_) => {
                 Err(Reason::rule(&*table.name, "keeps concurrent writes as siblings, and is written over HTTP alone"))
             }

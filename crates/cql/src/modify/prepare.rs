@@ -3,6 +3,7 @@
 use super::{
     assignment::Assignment,
     keys::{Extent, Keys},
+    merging,
     plan::{Action, Plan, Step},
 };
 use crate::{
@@ -10,11 +11,10 @@ use crate::{
     markers::Markers,
     refusal::{Reason, Refusal},
     scope::Scope,
-    syntax::{
-        self, Batch, BatchKind, Condition, Delete, Insert, InsertValues, Modification, Name, Target, Update, Using,
-    },
+    syntax::{self, Batch, Condition, Delete, Insert, InsertValues, Modification, Name, Target, Update, Using},
     term::{Label, NoInputs, Preparer, Term},
 };
+use kula_schema::TableKind;
 use kula_values::Native;
 use std::sync::Arc;
 
@@ -27,9 +27,6 @@ pub fn prepare(modification: &Modification, scope: Scope) -> Result<Plan, Refusa
 
 /// Makes the plan of a `BATCH`.
 pub fn prepare_batch(batch: &Batch, scope: Scope) -> Result<Plan, Refusal> {
-    if batch.kind == BatchKind::Counter {
-        return Err(Reason::NotThere { feature: "counters" }.into());
-    }
     if let Some(ttl) = &batch.using.ttl {
         return Err(Refusal::at(ttl.at, Reason::rule("a TTL", "stands in the statements of a batch, not before them")));
     }
@@ -65,9 +62,7 @@ fn step(
     let name = modification.table();
     let table = scope.table(name)?;
     let stored = Step::stored(table).map_err(|reason| Refusal::at(name.name.at, reason))?;
-    if table.columns.iter().any(|column| column.ty.is_counter()) {
-        return Err(Refusal::at(name.name.at, Reason::NotThere { feature: "counters" }));
-    }
+    check_merging(&stored, modification).map_err(|reason| Refusal::at(name.name.at, reason))?;
     let mut preparer = Preparer { scope, table, markers, inputs: &mut NoInputs };
     let clauses = match modification {
         Modification::Insert(insert) => self::insert(&mut preparer, insert),
@@ -75,6 +70,9 @@ fn step(
         Modification::Delete(delete) => self::delete(&mut preparer, delete),
     };
     let Clauses { using, keys, action } = clauses.map_err(|refusal| refusal.or_at(name.name.at))?;
+    if stored.has_entries() && (is_dated_by_batch || using.timestamp.is_some() || using.ttl.is_some()) {
+        return Err(Refusal::at(name.name.at, merging::undated(&table.name)));
+    }
     let timestamp = match &using.timestamp {
         Some(timestamp) if is_dated_by_batch => {
             let reason = Reason::rule("a timestamp", "stands before a batch or in its statements, not in both");
@@ -89,6 +87,19 @@ fn step(
         markers.partition_key = keys.markers();
     }
     Ok(Step { table: Arc::clone(table), stored, keys, timestamp, ttl, action })
+}
+
+/// Refuses statements that have no meaning for values that merge.
+fn check_merging(table: &kula_schema::Table, modification: &Modification) -> Result<(), Reason> {
+    let rule = |rule| Err(Reason::rule(table.name.as_str(), rule));
+    let has_counters = table.columns.iter().any(|column| column.ty.is_counter());
+    match (modification, table.kind) {
+        (Modification::Insert(_), _) if has_counters => rule("has counters, which UPDATE changes and INSERT does not"),
+        (Modification::Insert(_) | Modification::Update(_), TableKind::Map | TableKind::Cart) => {
+            rule("holds values that CQL reads as JSON and deletes; they are changed over HTTP")
+        }
+        _ => Ok(()),
+    }
 }
 
 fn date(preparer: &mut Preparer, timestamp: &syntax::Term) -> Result<Term, Refusal> {

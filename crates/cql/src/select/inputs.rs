@@ -198,6 +198,15 @@ impl Input {
     fn of(&self, table: &Table, cells: Cells, context: Context) -> Result<Option<Bytes>, Refusal> {
         let column = &table.columns[self.column];
         match (cells, column.place, &self.stamp) {
+            (Cells::Stored { row, .. }, ColumnLocation::Static(id) | ColumnLocation::Regular(id), None)
+                if column.ty.is_counter() =>
+            {
+                let refused = |error| {
+                    let code = kula_operator::codes::of_crdt(&kula_crdt::CrdtError::Stored(error));
+                    Reason::Typed { problem: format!("{}: {error}", column.name), code }
+                };
+                Ok(cells::counter(row, id).map_err(refused)?.map(|sum| Bytes::copy_from_slice(&sum.to_be_bytes())))
+            }
             (Cells::Stored { row, visible_at }, ColumnLocation::Static(id) | ColumnLocation::Regular(id), stamp) => {
                 let cells = visible_cells(row, id, visible_at);
                 match stamp {
@@ -258,7 +267,10 @@ impl Cells<'_> {
                 .any(|column| [ColumnLocation::Static(id), ColumnLocation::Regular(id)].contains(&column.place))
         };
         row.marker.as_ref().is_some_and(is_visible)
-            || row.cells.iter().any(|(id, cell)| cell.lww.as_ref().is_some_and(is_visible) && is_known(id.column))
+            || row.cells.iter().any(|(id, cell)| {
+                let has_additions = cell.dots.as_ref().is_some_and(|dots| !dots.live.is_empty());
+                (has_additions || cell.lww.as_ref().is_some_and(is_visible)) && is_known(id.column)
+            })
     }
 }
 

@@ -27,6 +27,7 @@ mod selectors;
 mod sink;
 #[cfg(test)]
 mod tests;
+mod typed;
 
 pub use plan::{Page, PageRequest, Plan, SelectError};
 pub use position::{NoPosition, Position};

@@ -1,9 +1,10 @@
-//! The three kinds of table behind one pair of reads: rows of a partition, and partitions of a range of tokens.
+//! The four kinds of table behind one pair of reads: rows of a partition, and partitions of a range of tokens.
 
 use super::{
     inputs::{Sibling, Times},
     plan::{Plan, SelectError},
     reader::{Reader, RowScan},
+    typed,
 };
 use crate::{
     condition::in_key,
@@ -62,6 +63,7 @@ pub(super) struct Rows<'a, R> {
 enum Origin<'a> {
     Stored(&'a Arc<Table>),
     Bucket(&'a Arc<Table>),
+    Typed(&'a Arc<Table>),
     Computed(Computed),
 }
 
@@ -76,6 +78,7 @@ impl<'a, R: Reader> Rows<'a, R> {
         let origin = match &plan.table.source {
             Source::Rows(table) => Origin::Stored(table),
             Source::Bucket(table) => Origin::Bucket(table),
+            Source::Typed(table) => Origin::Typed(table),
             Source::Virtual => {
                 let first_key = plan.restrictions.first_key(context)?;
                 let rows = reader.virtual_rows(&plan.table, first_key.as_deref()).await.map_err(SelectError::Read)?;
@@ -103,6 +106,7 @@ impl<'a, R: Reader> Rows<'a, R> {
                 let answer = self.reader.read_bucket(table, key.clone()).await.map_err(SelectError::Read)?;
                 Ok(of_bucket(table, key, &answer.partition, answer.visible_at)?)
             }
+            Origin::Typed(table) => self.read_typed(table, key).await,
             Origin::Computed(computed) => {
                 let from = selection.from.unwrap_or(Bound::Unbounded);
                 let rest = match selection.is_reverse {
@@ -133,8 +137,27 @@ impl<'a, R: Reader> Rows<'a, R> {
                 Ok(Scanned { pieces, next: answer.next })
             }
             Origin::Bucket(table) => self.scan_bucket(table, scan).await,
+            Origin::Typed(table) => self.scan_typed(table, scan).await,
             Origin::Computed(computed) => Ok(Scanned { pieces: self.scan_computed(computed, &scan), next: None }),
         }
+    }
+
+    async fn read_typed(&self, table: &Arc<Table>, key: PartitionKey) -> Result<Piece, SelectError<R::Error>> {
+        let answer = self.reader.read_rows(table, key.clone(), typed::selection()).await.map_err(SelectError::Read)?;
+        let content = Content::Bucket(typed::column(table, &answer)?);
+        Ok(Piece { key, content, visible_at: answer.visible_at, rest: None })
+    }
+
+    /// Lists a few keys by their first rows, and reads each of them whole.
+    async fn scan_typed(&self, table: &Arc<Table>, scan: RowScan) -> Result<Scanned, SelectError<R::Error>> {
+        const KEYS_AT_ONCE: usize = 16;
+        let first_rows = RowScan { rows_max: scan.rows_max.min(KEYS_AT_ONCE), rows_of_partition_max: 1, ..scan };
+        let answer = self.reader.scan_rows(table, first_rows).await.map_err(SelectError::Read)?;
+        let mut pieces = Vec::with_capacity(answer.entries.len());
+        for entry in answer.entries {
+            pieces.push(self.read_typed(table, entry.key).await?);
+        }
+        Ok(Scanned { pieces, next: answer.next })
     }
 
     /// A bucket is listed from its beginning or after a key. So some keys before a first token are read and passed over.

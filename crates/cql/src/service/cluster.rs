@@ -9,7 +9,7 @@ use super::{
 use crate::{
     batch_log::{self, Durability},
     definitions,
-    modify::PartitionWrite,
+    modify::{MergingWrite, PartitionWrite},
     protocol::{self, ErrorMessage},
     select::{Reader, RowScan},
     system::{SystemRow, system_table},
@@ -19,6 +19,7 @@ use kula_coordinator::{
     Change, ClientDate, CoordinatorError, Coordinators, Read, ReadAnswer, ReadRows, RowSelection, RowsAnswer, Scan,
     ScanAnswer, ScanRows, ScanRowsAnswer, Write,
 };
+use kula_crdt::{Options, Target};
 use kula_operator::codes;
 use kula_schema::Table;
 use kula_types::{Consistency, Mono, PartitionKey, Timestamp};
@@ -74,6 +75,25 @@ impl<'a> Cluster<'a> {
         };
         let answer = self.ask(self.coordinators().config().write_timeout, send).await;
         if let Some((trace, table)) = traced {
+            trace.note("write", &table, answer.as_ref().map(|answer| (answer.timing, &answer.replicas[..])));
+        }
+        answer.map(drop)
+    }
+
+    /// The driver's time plays no part: two additions with one date are two additions.
+    pub async fn write_merging(&self, target: Target, write: MergingWrite) -> Result<(), Failure> {
+        let MergingWrite { deletes: changes, operation } = write;
+        let has_deletes = !changes.is_empty();
+        if has_deletes {
+            let deletes = PartitionWrite { table: target.table.clone(), key: target.key.clone(), changes };
+            Cluster { date: None, ..*self }.write_at(deletes, self.level).await?;
+        }
+        let _turn = self.connection.turns.acquire().await;
+        let deadline = self.coordinators().clock().mono().after(self.coordinators().config().write_timeout);
+        let (table, options) = (target.table.clone(), Options { level: self.level, deadline });
+        let answer = self.connection.shared.parts.crdts.apply(target, operation, None, None, options).await;
+        let answer = answer.map_err(|error| Failure::from(if has_deletes { error.after_a_write() } else { error }));
+        if let Some(trace) = self.trace {
             trace.note("write", &table, answer.as_ref().map(|answer| (answer.timing, &answer.replicas[..])));
         }
         answer.map(drop)
@@ -146,6 +166,7 @@ impl Reader for Cluster<'_> {
         key: PartitionKey,
         selection: RowSelection,
     ) -> Result<RowsAnswer, ErrorMessage> {
+        let counters = table.has_entries().then(|| Target { table: table.clone(), key: key.clone() });
         let send = |deadline, reply| {
             let read = ReadRows { table: table.clone(), key, selection, consistency: self.level, deadline, reply };
             self.coordinators().read_rows(read);
@@ -155,6 +176,9 @@ impl Reader for Cluster<'_> {
             trace.note("read", table, answer.as_ref().map(|answer| (answer.timing, &answer.replicas[..])));
         }
         let answer = answer.map_err(|failure| self.failed(&failure))?;
+        if let Some(target) = counters {
+            self.connection.shared.parts.crdts.fold_what_was_read(&target, &answer.partition, answer.visible_at);
+        }
         Ok(RowsAnswer { visible_at: self.visible_at(answer.visible_at), ..answer })
     }
 

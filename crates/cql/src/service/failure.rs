@@ -10,6 +10,7 @@ use crate::{
     syntax::SyntaxError,
 };
 use kula_coordinator::{Applied, CoordinatorError};
+use kula_crdt::CrdtError;
 use kula_operator::codes::{self, Code};
 use std::fmt::Display;
 
@@ -18,6 +19,9 @@ use std::fmt::Display;
 pub enum Failure {
     #[error(transparent)]
     Coordinator(#[from] CoordinatorError),
+    /// Any failure of an operation on counters but one of its coordinator.
+    #[error(transparent)]
+    Typed(CrdtError),
     /// The coordinator restarted while it had the request.
     #[error("the answer was lost")]
     Lost,
@@ -30,6 +34,12 @@ pub enum Failure {
     TooManyLargePages,
     #[error("the client has gone")]
     ClientGone,
+}
+
+impl From<CrdtError> for Failure {
+    fn from(error: CrdtError) -> Self {
+        if let CrdtError::Coordinator(error) = error { Failure::Coordinator(error) } else { Failure::Typed(error) }
+    }
 }
 
 pub fn of_syntax(syntax: &SyntaxError) -> ErrorMessage {
@@ -51,6 +61,7 @@ impl Failure {
     pub fn is_unknown(&self) -> bool {
         match self {
             Failure::Coordinator(error) => error.applied() == Applied::Unknown,
+            Failure::Typed(error) => error.applied() == Applied::Unknown,
             Failure::Lost => true,
             Failure::TooManyScans | Failure::TooManyLargePages | Failure::ClientGone => false,
         }
@@ -96,7 +107,11 @@ impl Failure {
     /// The kind of a failure that has changed nothing.
     fn kind_of_refusal(&self, consistency: Consistency) -> ErrorKind {
         use CoordinatorError as E;
-        let Failure::Coordinator(error) = self else { return ErrorKind::Overloaded };
+        let error = match self {
+            Failure::Coordinator(error) => error,
+            Failure::Typed(_) => return ErrorKind::Invalid,
+            _ => return ErrorKind::Overloaded,
+        };
         match *error {
             E::Unavailable { need, alive, .. } => ErrorKind::Unavailable { consistency, required: need, alive },
             // Cassandra does not tell too few replicas from too few that are alive.
@@ -131,6 +146,7 @@ impl Failure {
     fn message(&self, kind: ErrorKind, outcome: &str) -> ErrorMessage {
         let code = match self {
             Failure::Coordinator(error) => codes::of_coordinator(error),
+            Failure::Typed(error) => codes::of_crdt(error),
             Failure::Lost | Failure::ClientGone => &codes::ANSWER_LOST,
             Failure::TooManyScans | Failure::TooManyLargePages => &codes::OVERLOADED,
         };

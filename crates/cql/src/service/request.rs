@@ -177,7 +177,8 @@ impl Request {
                 let kind = match plan.batch {
                     None => WriteKind::Simple,
                     Some(syntax::BatchKind::Logged) => WriteKind::Batch,
-                    Some(syntax::BatchKind::Unlogged | syntax::BatchKind::Counter) => WriteKind::UnloggedBatch,
+                    Some(syntax::BatchKind::Unlogged) => WriteKind::UnloggedBatch,
+                    Some(syntax::BatchKind::Counter) => WriteKind::Counter,
                 };
                 write::carry_out(cluster, writes, kind).await.map(|()| QueryResult::Void)
             }
@@ -241,7 +242,7 @@ impl Request {
         let cluster = Cluster { page_memory: Some(&memory), ..self.cluster(&parameters.options)? };
         let bound = bind(statement, &parameters.values)?;
         let table = match &plan.table.source {
-            Source::Rows(table) | Source::Bucket(table) => Some(table.id),
+            Source::Rows(table) | Source::Bucket(table) | Source::Typed(table) => Some(table.id),
             Source::Virtual => None,
         };
         let query = Query { statement, bound: &bound, table };
@@ -310,7 +311,7 @@ impl Request {
         let kind = match kind {
             BatchKind::Logged => WriteKind::Batch,
             BatchKind::Unlogged => WriteKind::UnloggedBatch,
-            BatchKind::Counter => return Err(refused(Reason::NotThere { feature: "counters" })),
+            BatchKind::Counter => WriteKind::Counter,
         };
         if let Some(trace) = &self.trace {
             trace.begin(&format!("a batch of {} statements", statements.len()), options.consistency);

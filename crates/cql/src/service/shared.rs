@@ -36,6 +36,7 @@ pub struct Parts {
     pub me: NodeId,
     /// Also the source of the ring, the schema and the time.
     pub coordinators: Coordinators,
+    pub crdts: kula_crdt::Crdts,
     pub operator: Operator,
     /// `None` if clients do not log in.
     pub access: Option<Access>,

@@ -12,15 +12,16 @@ use crate::{
     limits::PARTITIONS_AT_ONCE,
     limits::RESULT_BYTES_MAX,
     markers::Datum,
-    modify::{ListOf, Lists, PartitionWrite, Plan},
+    modify::{ListOf, Lists, MergingWrite, PartitionWrite, Plan},
     moment::Moment,
     protocol::{Consistency, ErrorMessage, WriteKind},
-    refusal::Reason,
+    refusal::{Reason, Refusal},
     select::{Reader, RowScan},
     term::Context,
 };
 use futures::{StreamExt, TryStreamExt, stream};
 use kula_coordinator::{CoordinatorError, RowSelection, ScanPosition, limits::ROWS_ANSWER_BYTES_MAX};
+use kula_crdt::Target;
 use kula_lattice::Slice;
 use kula_schema::Table;
 use kula_types::{PartitionKey, Timestamp, Token};
@@ -105,6 +106,9 @@ pub async fn carry_out(
     mut writes: Vec<PartitionWrite>,
     kind: WriteKind,
 ) -> Result<(), ErrorMessage> {
+    if kind == WriteKind::Counter || writes.iter().any(|write| write.table.has_entries()) {
+        return Box::pin(merging(cluster, writes, kind)).await;
+    }
     if writes.len() > 1 {
         return Box::pin(several_partitions(cluster, writes, kind)).await;
     }
@@ -112,6 +116,26 @@ pub async fn carry_out(
     // A batch of one partition is not logged, and Cassandra reports it as unlogged.
     let kind = if kind == WriteKind::Batch { WriteKind::UnloggedBatch } else { kind };
     cluster.write_at(write, cluster.level).await.map_err(|failure| failure.of_write(cluster.consistency, kind))
+}
+
+/// Writes to counters and typed tables. An addition must not be carried out twice, so no batch of them is logged.
+async fn merging(cluster: Cluster<'_>, writes: Vec<PartitionWrite>, kind: WriteKind) -> Result<(), ErrorMessage> {
+    let refused = |refusal: Refusal| failure::of_refusal(&refusal, "");
+    if kind == WriteKind::Batch {
+        let rule = "cannot change counters or typed values; use BEGIN COUNTER BATCH, or BEGIN UNLOGGED BATCH";
+        return Err(refused(Reason::rule("a logged batch", rule).into()));
+    }
+    if !writes.iter().all(|write| write.table.has_entries()) {
+        return Err(refused(Reason::rule("a batch of counters", "changes no other tables").into()));
+    }
+    let wall = cluster.coordinators().clock().wall();
+    let check = |write: &PartitionWrite| kula_coordinator::check_rows(&write.key, &write.changes, None, wall);
+    writes.iter().try_for_each(check).map_err(|error| Failure::from(error).of_write(cluster.consistency, kind))?;
+    let merging: Vec<_> = writes.iter().map(MergingWrite::of).collect::<Result<_, _>>().map_err(refused)?;
+    let targets = writes.into_iter().map(|PartitionWrite { table, key, .. }| Target { table, key });
+    let writes = targets.zip(merging).map(|(target, write)| cluster.write_merging(target, write));
+    // Drivers do not retry after a timeout of this kind.
+    unlogged(cluster, writes, WriteKind::Counter).await
 }
 
 async fn several_partitions(
@@ -123,25 +147,30 @@ async fn several_partitions(
     let wall = cluster.coordinators().clock().wall();
     let check = |write: &PartitionWrite| kula_coordinator::check_rows(&write.key, &write.changes, cluster.date, wall);
     writes.iter().try_for_each(check).map_err(|error| Failure::from(error).of_write(cluster.consistency, kind))?;
-    if kind == WriteKind::Batch { logged(cluster, writes).await } else { unlogged(cluster, writes).await }
+    if kind == WriteKind::Batch {
+        return logged(cluster, writes).await;
+    }
+    let writes = writes.into_iter().map(|write| cluster.write_at(write, cluster.level));
+    unlogged(cluster, writes, WriteKind::UnloggedBatch).await
 }
 
-async fn unlogged(cluster: Cluster<'_>, writes: Vec<PartitionWrite>) -> Result<(), ErrorMessage> {
+async fn unlogged(
+    cluster: Cluster<'_>,
+    writes: impl Iterator<Item = impl Future<Output = Result<(), Failure>>>,
+    kind: WriteKind,
+) -> Result<(), ErrorMessage> {
     let (mut first_failure, mut may_be_stored) = (None, false);
-    let mut writes = writes.into_iter().peekable();
+    let mut writes = writes.peekable();
     while first_failure.is_none() && writes.peek().is_some() {
-        let some = writes.by_ref().take(PARTITIONS_AT_ONCE).map(|write| cluster.write_at(write, cluster.level));
-        for outcome in futures::future::join_all(some).await {
+        for outcome in futures::future::join_all(writes.by_ref().take(PARTITIONS_AT_ONCE)).await {
             may_be_stored |= outcome.as_ref().err().is_none_or(Failure::is_unknown);
             first_failure = first_failure.or(outcome.err());
         }
     }
     match first_failure {
         None => Ok(()),
-        Some(failure) if may_be_stored => {
-            Err(failure.of_unfinished_write(cluster.consistency, WriteKind::UnloggedBatch))
-        }
-        Some(failure) => Err(failure.of_write(cluster.consistency, WriteKind::UnloggedBatch)),
+        Some(failure) if may_be_stored => Err(failure.of_unfinished_write(cluster.consistency, kind)),
+        Some(failure) => Err(failure.of_write(cluster.consistency, kind)),
     }
 }
 

@@ -78,6 +78,7 @@ impl ClusterView<'_> {
 }
 
 fn table_row(keyspace: &str, name: &str, table: &Table) -> SystemRow {
+    let has_counters = table.columns.iter().any(|column| column.ty.is_counter());
     let time_to_live = i32::try_from(table.options.default_time_to_live()).unwrap_or(i32::MAX);
     let row = RowBuilder::new(SCHEMA, "tables")
         .text("keyspace_name", keyspace)
@@ -85,7 +86,7 @@ fn table_row(keyspace: &str, name: &str, table: &Table) -> SystemRow {
         .uuid("id", Uuid::from_bytes(table.id.0))
         .text("comment", table.options.comment())
         .int("default_time_to_live", time_to_live)
-        .texts("flags", ["compound"]);
+        .texts("flags", ["compound"].into_iter().chain(has_counters.then_some("counter")));
     let with_option = |row: RowBuilder, option: &CqlOption| {
         // The schema holds valid literals only.
         let value = shown_option(table, option).and_then(|literal| from_literal(&option.ty(), &literal).ok());

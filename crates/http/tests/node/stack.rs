@@ -225,6 +225,8 @@ async fn wire(disk: Arc<dyn Disk>, wiring: Wiring) -> Wired {
     base.add([child]);
     let routes = Routes::new(["echo", "keys"].map(|name| (name, Subscriber::from(&echo)))).with_data(&["keys"]);
 
+    let crdts = layers::crdt(&mut base, identity.node, coordinators.clone()).unwrap();
+
     let hosts = HostNames { known: vec!["n1".into()], any: false };
     let config = HttpConfig {
         address,
@@ -237,7 +239,7 @@ async fn wire(disk: Arc<dyn Disk>, wiring: Wiring) -> Wired {
     };
     let server = kula_http::open(&config, base.clock.clone(), log);
     if let Ok(server) = &server {
-        server.admit(KeyValues::new(coordinators), operator, routes, access.clone());
+        server.admit(KeyValues::new(coordinators), crdts, operator, routes, access.clone());
     }
     Wired { tree: base.into_tree(Intensity::default()).0, server, peer_address, access }
 }

@@ -31,6 +31,8 @@ pub enum BenchKind {
     Owners(BenchOwners),
     /// Anti-entropy on a cluster of its own: what a comparison sends, how long it takes, and what requests notice of it
     Repair(BenchRepair),
+    /// Counters and sets on a cluster of its own: additions beside puts, one busy counter, a large set
+    Types(BenchTypes),
     /// How fast the commit log is replayed
     Replay(BenchReplay),
     /// How long a start takes, and what an idle node weighs
@@ -292,6 +294,28 @@ pub struct BenchOverload {
     #[arg(long, value_name = "KEYSPACE.TABLE", default_value = "bench.lww")]
     pub table: String,
     /// Write the figures as JSON to this file
+    #[arg(long, value_name = "FILE")]
+    pub json: Option<PathBuf>,
+}
+
+#[derive(Args, Debug)]
+pub struct BenchTypes {
+    /// Requests under way at once
+    #[arg(long, default_value_t = 64)]
+    pub connections: usize,
+    /// How long each phase runs
+    #[arg(long, value_name = "SPAN", default_value = "10s", value_parser = humantime::parse_duration)]
+    pub span: Duration,
+    /// How many counters, and keys of puts
+    #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..))]
+    pub keys: u64,
+    /// Additions to the one busy counter
+    #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(i64).range(1..))]
+    pub additions: i64,
+    /// Elements of the large set
+    #[arg(long, default_value_t = 1_000_000)]
+    pub elements: u64,
+    /// Write the figures to this file too
     #[arg(long, value_name = "FILE")]
     pub json: Option<PathBuf>,
 }

@@ -16,7 +16,7 @@ mod versions;
 pub use autoscale::Autoscale;
 pub use bench::{
     Bench, BenchClient, BenchCluster, BenchCql, BenchFaults, BenchGrow, BenchHttp, BenchKind, BenchOverload,
-    BenchOwners, BenchProcess, BenchRepair, BenchReplay, BenchStart, CqlPart,
+    BenchOwners, BenchProcess, BenchRepair, BenchReplay, BenchStart, BenchTypes, CqlPart,
 };
 pub use cert::{CERTS, Cert, CertCommand, Holder, RotationStep};
 pub use cluster::{Cluster, ClusterCommand, DIRECTORY};
@@ -109,6 +109,8 @@ pub enum Command {
     Put(Put),
     /// Delete a key
     Del(Del),
+    /// Change a counter, set, flag, map or cart
+    Update(Update),
     History(History),
     Resolve(Resolve),
     Lost(Lost),
@@ -305,6 +307,20 @@ pub struct Del {
 }
 
 #[derive(Args, Debug)]
+pub struct Update {
+    #[command(flatten)]
+    pub keyed: Keyed,
+    /// The operation as JSON, such as '{"add":{"milk":2},"remove":["eggs"]}'
+    pub operation: String,
+    /// Remove exactly what this context saw
+    #[arg(long, value_name = "CONTEXT")]
+    pub context: Option<String>,
+    /// A name for the operation: repeated with it, the operation takes effect once
+    #[arg(long, value_name = "TEXT")]
+    pub idempotency_key: Option<String>,
+}
+
+#[derive(Args, Debug)]
 pub struct Hints {
     #[command(flatten)]
     pub watch: Watch,
@@ -399,6 +415,9 @@ pub enum Table {
         /// Last writer wins (the default)
         #[arg(long)]
         lww: bool,
+        /// Values that merge by themselves, changed by `kula update`
+        #[arg(long = "type", value_name = "TYPE", conflicts_with_all = ["lww", "causal"], value_parser = ["counter", "set", "flag", "map", "cart"])]
+        ty: Option<String>,
         #[arg(long = "option", value_name = "K=V", help = OPTION, long_help = OPTIONS)]
         options: Vec<TableOption>,
     },

@@ -57,9 +57,9 @@ pub fn keyspace(command: &Keyspace, global: &Global) -> Result<Verdict, Failure>
 pub fn table(command: &Table, global: &Global) -> Result<Verdict, Failure> {
     let client = Client::new(global)?;
     match command {
-        Table::Create { name, causal, lww: _, options } => {
+        Table::Create { name, causal, lww: _, ty, options } => {
             let (keyspace, table) = split(name)?;
-            let kind = if *causal { "causal" } else { "lww" };
+            let kind = ty.as_deref().unwrap_or(if *causal { "causal" } else { "lww" });
             let wanted = json!({ "name": table, "kind": kind, "options": object(options) });
             client.expect("POST", &format!("/v1/keyspaces/{keyspace}/tables"), JSON, wanted.to_string().as_bytes())?;
             outln!("created table {name}");

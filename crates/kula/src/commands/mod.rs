@@ -38,6 +38,7 @@ pub fn run(arguments: &Arguments) -> Result<Verdict, Failure> {
         Command::Get(get) => kv::get(get, global),
         Command::Put(put) => kv::put(put, global),
         Command::Del(del) => kv::del(del, global),
+        Command::Update(update) => kv::update(update, global),
         Command::History(history) => kv::history(history, global),
         Command::Resolve(resolve) => kv::resolve(resolve, global),
         Command::Lost(lost) => kv::lost(lost, global),

@@ -13,6 +13,7 @@ use kula_disk::{Disk, DiskError, OsDisk};
 use kula_kv::{Found as Shown, PresentError, Value, present, row};
 use kula_lattice::idempotency;
 use kula_node::StartError;
+use kula_operator::shown_cell;
 use kula_records::{Format, Sibling, Stored, TransferError, Unrepresentable, Writer, shortened};
 use kula_schema::{Schema, Table, TableKind};
 use kula_storage::{
@@ -278,6 +279,13 @@ impl<W: Write> Records<'_, W> {
             let key = shortened(&String::from_utf8_lossy(key));
             anyhow::anyhow!("the value of {key} in {} is damaged: {error}", self.name)
         };
+        if self.table.kind.is_typed() {
+            let shown = shown_cell(partition_key, partition, self.table, self.now, false).ok_or(PresentError::Row);
+            let Shown::One(value) = shown.map_err(damaged)?.found else { return Ok(true) };
+            // The form of a record that `kula import` takes.
+            let record = [format!("{{\"{}\":", self.table.kind).as_bytes(), &value.value, b"}"].concat();
+            return self.write(key, Value { value: record.into(), ..value }, Vec::new());
+        }
         if !self.is_known && !row::is_one_value(partition, self.table) {
             let why = "has columns, whose names and types are in the schema: name a whole snapshot or data directory";
             return Err(Failure::Usage(format!("the table {} {why}", self.name)));

@@ -20,6 +20,7 @@ use crate::{
     rows::{Link, RowPut, RowWriter},
 };
 use bytes::Bytes;
+use futures::{StreamExt, stream};
 use kula_client::{ClientError, Context, Put, Table, Write};
 use kula_clock::stopwatch::now;
 use kula_types::{Consistency, Map, Timestamp};
@@ -79,6 +80,20 @@ pub struct ValueWriter {
     /// Drives the connections on the thread of a lane that waits.
     pub runtime: Runtime,
     pub table: Table,
+    /// As in `crate::Table`.
+    pub typed: Option<String>,
+}
+
+impl ValueWriter {
+    /// Replaces typed values, a few at a time. A record that is sent again replaces its first try.
+    fn replace_many(&self, kind: &str, records: Vec<&QueuedRecord>) -> Vec<Result<(), ClientError>> {
+        const AT_ONCE: usize = 16;
+        let replace = async |record: &QueuedRecord| {
+            let value = crate::typed::value_of(&record.values[0].value, kind).unwrap_or_default();
+            self.table.typed::<()>(&record.key).replace(&value).await
+        };
+        self.runtime.block_on(stream::iter(records).map(replace).buffered(AT_ONCE).collect())
+    }
 }
 
 /// The target as one lane uses it.
@@ -204,6 +219,9 @@ impl Lanes<'_> {
             contexts.extend(read);
         }
         let outcomes = match sender {
+            Sender::Values(writer) if let Some(kind) = &writer.typed => {
+                writer.replace_many(kind, left.iter().map(|&place| &batch.records[place]).collect())
+            }
             Sender::Values(writer) => {
                 let put = |&place: &usize| self.put(&batch.records[place], batch.step, contexts.get(&place));
                 let puts: Vec<Put> = left.iter().map(put).collect();

@@ -318,6 +318,7 @@ impl<'a> Import<'a> {
         Ok(Target::Values(Box::new(ValueWriter {
             runtime: runtime.map_err(TransferError::file("open connections"))?,
             table: nodes.target(&table.name, on_retry)?.at(consistency),
+            typed: table.typed.clone(),
         })))
     }
 

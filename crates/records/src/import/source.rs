@@ -92,6 +92,8 @@ pub struct Input<'a> {
     name: String,
     /// Number of skipped records, shared with the display of progress.
     pub left_out: Arc<AtomicU64>,
+    /// As in `Table`.
+    typed: Option<&'a str>,
     left_out_max: u64,
     observer: &'a dyn Observer,
 }
@@ -104,7 +106,15 @@ impl<'a> Input<'a> {
             Some(_) => Reader::of_rows(source.read()?, format),
             None => Reader::new(source.read()?, format, key.as_deref()),
         };
-        Ok(Input { reader, columns, name: source.name.clone(), left_out: Arc::default(), left_out_max, observer })
+        Ok(Input {
+            reader,
+            columns,
+            typed: table.typed.as_deref(),
+            name: source.name.clone(),
+            left_out: Arc::default(),
+            left_out_max,
+            observer,
+        })
     }
 
     /// The next readable record. With `tells`, the observer is told of each skipped one.
@@ -112,6 +122,7 @@ impl<'a> Input<'a> {
         loop {
             let read = match (self.reader.next_record(), self.columns) {
                 (Ok(Some(record)), Some(columns)) => columns.normal(&record).map(Some),
+                (Ok(Some(record)), None) if let Some(kind) = self.typed => crate::typed::normal(record, kind).map(Some),
                 (read, _) => read,
             };
             let error = match read {

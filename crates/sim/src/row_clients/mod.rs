@@ -8,6 +8,8 @@ mod changes;
 mod model;
 mod plan;
 mod reads;
+mod typed;
+mod typed_oracle;
 mod writes;
 
 use crate::{
@@ -27,13 +29,15 @@ use kula_coordinator::{CoordinatorError, RowsAnswer, ScanRowsAnswer, WriteAnswer
 use kula_placement::Mode;
 use kula_schema::Table;
 use kula_types::{Consistency, Mono, PartitionKey};
-pub use plan::{MET, TableCommand, definitions, is_hunted_with_rows};
+pub use plan::{MET, MET_WITH_TYPES, TableCommand, definitions, plan_for};
 use reads::Reads;
 use std::{sync::Arc, time::Duration};
 use writes::Writes;
 
 /// The table with clustering, static and collection columns.
 pub const EVENTS: &str = "events";
+/// The table of maps, in plans with types.
+pub const TYPED: &str = "typed";
 /// The log of batches.
 pub const BATCH_LOG: &str = kula_schema::BATCH_LOG_TABLE;
 /// First number of the requests that are no operation of the plan: parts of batches, and the checker's reads.
@@ -65,6 +69,7 @@ pub struct RowClients {
     writes: Writes,
     reads: Reads,
     batches: Batches,
+    typed: typed::Typed,
     next_number: usize,
     /// `World::losses` at the last look.
     losses: u64,
@@ -77,6 +82,7 @@ impl RowClients {
             writes: Writes::default(),
             reads: Reads::new(plan.is_calm()),
             batches: Batches::default(),
+            typed: typed::Typed::default(),
             next_number: OWN_REQUESTS_FROM,
             losses: 0,
         }
@@ -102,6 +108,7 @@ impl RowClients {
             TableCommand::Page => self.read_some(world, request, client, random),
             TableCommand::Scan => self.scan(world, request, client, random),
             TableCommand::Batch => self.batch(world, request, random),
+            TableCommand::Typed => self.change_typed(world, machine, random),
             TableCommand::Replay => self.search_log(world, machine),
         }
         true
@@ -114,6 +121,7 @@ impl RowClients {
             self.reads.void();
         }
         for (number, answer) in self.answers.take() {
+            let Some(answer) = self.typed.answered(number, answer) else { continue };
             match answer {
                 CoordinatorAnswer::Write(answer) => {
                     self.batches.answered(number, answer.is_ok());
@@ -125,16 +133,17 @@ impl RowClients {
             }
         }
         self.advance_batches(world);
+        self.advance_typed(world);
     }
 
     /// Whether an answer or a batch is awaited.
     pub fn is_busy(&self) -> bool {
-        self.reads.is_busy() || self.batches.is_busy()
+        self.reads.is_busy() || self.batches.is_busy() || self.typed.is_busy()
     }
 
     /// Whether a key is of these clients' tables.
     pub fn owns(world: &World, (table, _): &KeyId) -> bool {
-        world.oracle.tables.get(table).is_some_and(|table| [EVENTS, BATCH_LOG].contains(&table.name.as_str()))
+        world.oracle.tables.get(table).is_some_and(|table| [EVENTS, BATCH_LOG, TYPED].contains(&table.name.as_str()))
     }
 
     fn own_request(&mut self, machine: usize, level: Consistency) -> Request {

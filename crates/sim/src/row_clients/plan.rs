@@ -1,6 +1,6 @@
 //! Plans with rows: the cluster, faults and changes of members of a seed, and other commands of its clients.
 
-use super::{BATCH_LOG, EVENTS};
+use super::{BATCH_LOG, EVENTS, TYPED};
 use crate::{
     plan::{Command, Plan},
     run::name_of,
@@ -28,6 +28,8 @@ pub enum TableCommand {
     Batch,
     /// A node carries out the batches that it finds in the log.
     Replay,
+    /// Changes, folds or a read of a map with counters, a set and a cart.
+    Typed,
 }
 
 /// The events that a run of many seeds with rows must have met.
@@ -46,6 +48,10 @@ pub const MET: [&str; 13] = [
     "batches replayed",
     "rows streamed",
 ];
+
+/// The same for seeds with types.
+pub const MET_WITH_TYPES: [&str; 5] =
+    ["typed changes acknowledged", "typed changes retried", "typed reads judged", "counters folded", "folds yielded"];
 
 /// Seconds under load beyond the first minute, at most. Rows cost more than keys, and meet in fewer operations.
 const MORE_SECONDS_MAX: u64 = 40;
@@ -80,6 +86,21 @@ impl Plan {
         plan
     }
 
+    /// The plan of a seed whose clients change and read a typed value.
+    pub fn with_types(seed: u64) -> Plan {
+        let mut plan = Plan::with_rows(seed);
+        for operation in &mut plan.operations {
+            if let Command::Table { command, .. } = &mut operation.command {
+                *command = TableCommand::Typed;
+            }
+        }
+        plan
+    }
+
+    pub fn has_types(&self) -> bool {
+        self.operations.iter().any(|one| matches!(one.command, Command::Table { command: TableCommand::Typed, .. }))
+    }
+
     pub fn has_rows(&self) -> bool {
         self.operations.iter().any(|operation| matches!(operation.command, Command::Table { .. }))
     }
@@ -107,7 +128,7 @@ fn command(random: &mut Random) -> TableCommand {
 
 /// The tables of the clients of rows. Coordinators and replicas know cells by their ids alone, so `EVENTS` names only the
 /// columns of its key.
-pub fn definitions() -> [TableDefinition; 2] {
+pub fn definitions(plan: &Plan) -> Vec<TableDefinition> {
     let column = |name: &str| {
         let name = name.parse().unwrap_or_else(|error| unreachable!("{name}: {error}"));
         NewColumn { name, ty: Type::BLOB }
@@ -115,11 +136,26 @@ pub fn definitions() -> [TableDefinition; 2] {
     let simple = |name| TableDefinition::simple(name_of(name), TableKind::Lww, TableOptions::default());
     let (partition_key, clustering) = (vec![column("source")], vec![(column("at"), Order::Ascending)]);
     let columns = NewColumns { partition_key, clustering, ..NewColumns::default() };
-    [TableDefinition { columns: Some(columns), ..simple(EVENTS) }, simple(BATCH_LOG)]
+    let typed = plan.has_types().then(|| TableDefinition { kind: TableKind::Map, ..simple(TYPED) });
+    [TableDefinition { columns: Some(columns), ..simple(EVENTS) }, simple(BATCH_LOG)].into_iter().chain(typed).collect()
+}
+
+/// The plan of a seed in the series whose clients can find a planted mistake.
+pub fn plan_for(mutant: Mutant, seed: u64) -> Plan {
+    match mutant {
+        Mutant::RetryIsSole
+        | Mutant::RetryIgnoresRival
+        | Mutant::FoldUnchecked
+        | Mutant::FoldKeepsAdditions
+        | Mutant::FoldForgetsTotal
+        | Mutant::RemovalIgnoresContext => Plan::with_types(seed),
+        _ if is_hunted_with_rows(mutant) => Plan::with_rows(seed),
+        _ => Plan::of(seed),
+    }
 }
 
 /// Whether only the clients of rows reach the line of a planted mistake, or see what it does.
-pub fn is_hunted_with_rows(mutant: Mutant) -> bool {
+fn is_hunted_with_rows(mutant: Mutant) -> bool {
     matches!(
         mutant,
         Mutant::ExpiredRowExists

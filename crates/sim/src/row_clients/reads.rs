@@ -167,7 +167,9 @@ impl RowClients {
         let rows = || Vec::from_iter(page.partition.rows.keys());
         world.trace.line(world.now, || format!("op {number}: {:?}, and on from {:?}", rows(), page.next));
         let key = going.expectations[0].key.clone();
-        if let Err(why) = self.judge_page(world, &going, &page) {
+        // The rows of a typed value are no registers, and have an oracle of their own.
+        let is_typed = world.oracle.tables.get(&key.0).is_some_and(|table| table.kind.is_typed());
+        if !is_typed && let Err(why) = self.judge_page(world, &going, &page) {
             world.oracle.violated(format!("read {number} of {:?}: {why}", key.1));
         }
         match (going.client, page.next) {

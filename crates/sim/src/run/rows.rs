@@ -67,6 +67,32 @@ impl Simulation {
         }
     }
 
+    /// Sends the changes of the typed value again until they are acknowledged.
+    pub(super) fn retry_typed(&mut self) {
+        let Some(machine) = self.world.running().map(|(machine, _)| machine).next() else { return };
+        for tries in 1..=SWEEP_TRIES {
+            if !self.row_clients.retry_typed(&mut self.world, machine) {
+                return;
+            }
+            self.await_row_clients();
+            self.until(self.world.now + tries * SWEEP_REST);
+        }
+    }
+
+    /// Reads the typed value from all its owners, which then shows every acknowledged change.
+    pub(super) fn judge_typed(&mut self) {
+        let Some(machine) = self.world.running().map(|(machine, _)| machine).next() else { return };
+        for _ in 0..SWEEP_TRIES {
+            if !self.world.plan.has_types()
+                || self.is_violated()
+                || self.row_clients.read_typed_finally(&self.world, machine)
+            {
+                return;
+            }
+            self.await_row_clients();
+        }
+    }
+
     fn await_row_clients(&mut self) {
         let end = self.world.now + 20 * SECOND;
         while self.row_clients.is_busy() && self.world.now < end && !self.is_violated() {

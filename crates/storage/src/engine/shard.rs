@@ -5,6 +5,7 @@
 //! it, and in the order of the log. So everything that a read returns is in the log or in SSTables, and a replay of the
 //! log rebuilds the same shard.
 
+mod entries;
 mod outranking;
 mod purge;
 mod repair;
@@ -320,7 +321,12 @@ impl Shard {
         waiting: impl Iterator<Item = &'a Mutation> + Clone,
     ) -> Option<Siblings> {
         let in_memory = self.memtables().map(Memtable::siblings_max).fold(waiting_max, Siblings::plus);
-        if !in_memory.plus(self.siblings_max).are_too_many() {
+        let is_crowded = in_memory.plus(self.siblings_max).are_too_many();
+        if put.delta.has_entries() {
+            let may_be_refused = is_crowded || Siblings::most_in(&put.delta).are_too_many();
+            return may_be_refused.then(|| self.full_entry_cell(put, waiting)).flatten();
+        }
+        if !is_crowded {
             return None;
         }
         let key = DecoratedKey::new(put.token, put.key.clone());

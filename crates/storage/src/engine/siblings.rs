@@ -4,7 +4,7 @@
 //! any of its cells has. Their sum is an upper bound that needs no look at the cell, and it is far below the cap unless
 //! somebody writes without reading. Only when it reaches the cap does `Shard::crowded` look at the cell itself.
 
-use kula_lattice::{Dots, Live, OpId, Partition, Row};
+use kula_lattice::{Cell, CellId, Dots, Live, OpId, Partition, Row, entry::EntryCell};
 use kula_types::{
     Set,
     limits::{SIBLING_BYTES_MAX, SIBLINGS_MAX},
@@ -27,13 +27,27 @@ impl Siblings {
 
     /// An upper bound for every cell of the row.
     pub fn most_in_row(row: &Row) -> Siblings {
-        let dots = row.cells.values().filter_map(|cell| cell.dots.as_deref());
-        dots.map(|dots| sum(dots.live.values())).fold(Siblings::default(), Siblings::max)
+        let of_cell = |(id, cell): (&CellId, &Cell)| {
+            let dots = cell.dots.as_deref()?;
+            Some(if EntryCell::of(id).is_some() { Siblings::of_entries(dots) } else { sum(dots.live.values()) })
+        };
+        row.cells.iter().filter_map(of_cell).fold(Siblings::default(), Siblings::max)
+    }
+
+    /// The weight of a cell of entries, which has bounds of its own. Near them it counts as full, so that its writes are
+    /// looked at. Otherwise it has one byte, which marks a write as one that may be refused.
+    pub fn of_entries(dots: &Dots) -> Siblings {
+        Siblings { count: if dots.may_refuse_addition() { SIBLINGS_MAX } else { 0 }, bytes: 1 }
     }
 
     /// An upper bound for every cell of the partition.
     pub fn most_in(partition: &Partition) -> Siblings {
-        partition.rows.values().map(Siblings::most_in_row).fold(Siblings::default(), Siblings::max)
+        partition
+            .rows
+            .values()
+            .chain(partition.statics.as_deref())
+            .map(Siblings::most_in_row)
+            .fold(Siblings::default(), Siblings::max)
     }
 
     #[must_use]

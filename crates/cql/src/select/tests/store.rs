@@ -279,7 +279,16 @@ impl Reader for Store {
         let mut patience = self.begin(Read::Rows(selection.clone()));
         let (partition, next) = self.gather(&self.partition(table, key), &selection, &mut patience);
         let timing = Timing::default();
-        Ok(RowsAnswer { partition, visible_at: self.now, next, acked: 1, rf: 1, replicas: Vec::new(), timing })
+        Ok(RowsAnswer {
+            partition,
+            visible_at: self.now,
+            next,
+            acked: 1,
+            rf: 1,
+            has_guests: false,
+            replicas: Vec::new(),
+            timing,
+        })
     }
 
     async fn scan_rows(&self, table: &Arc<Table>, scan: RowScan) -> Result<ScanRowsAnswer, Infallible> {

@@ -19,7 +19,7 @@ use kula_client::{Client, Table};
 use kula_clock::stopwatch::now;
 use kula_types::span::micros;
 use serde_json::json;
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, fmt::Display, time::Duration};
 
 const TABLE: &str = "bench.lww";
 const KEYSPACE: &str = "bench";
@@ -64,10 +64,31 @@ pub fn run(wanted: &BenchClient, global: &Global) -> anyhow::Result<()> {
 }
 
 async fn phase(name: &str, table: &Table, wanted: &BenchClient, pids: &[u32]) -> anyhow::Result<Phase> {
-    drive(table, wanted, WARM_UP).await?;
+    let get = async |random: u64| match table.get(format!("key-{:010}", random % wanted.keys)).await {
+        Ok(read) if read.values.is_empty() => Err("not found".to_string()),
+        read => read.map(drop).map_err(|error| error.to_string()),
+    };
+    measure(name, Drive { connections: wanted.connections, span: wanted.span, pids }, get).await
+}
+
+/// The requests that are under way at once in a phase, its length, and the nodes whose CPU it counts.
+#[derive(Clone, Copy)]
+pub struct Drive<'a> {
+    pub connections: usize,
+    pub span: Duration,
+    pub pids: &'a [u32],
+}
+
+/// A phase of requests in a closed loop, after a warm-up. `request` gets a random number.
+pub async fn measure<E: Display>(
+    name: &str,
+    Drive { connections, span, pids }: Drive<'_>,
+    request: impl AsyncFn(u64) -> Result<(), E>,
+) -> anyhow::Result<Phase> {
+    drive(&request, connections, WARM_UP).await?;
     let (nodes_before, client_before) = (accounts(pids)?, usage(std::process::id())?);
     let started = now();
-    let (latency, errors) = drive(table, wanted, wanted.span).await?;
+    let (latency, errors) = drive(&request, connections, span).await?;
     let wall = started.elapsed();
     let (nodes_after, client_after) = (accounts(pids)?, usage(std::process::id())?);
     Ok(Phase {
@@ -81,22 +102,21 @@ async fn phase(name: &str, table: &Table, wanted: &BenchClient, pids: &[u32]) ->
     })
 }
 
-/// Gets for this long. Returns their latencies and the errors by kind.
-async fn drive(
-    table: &Table,
-    wanted: &BenchClient,
+/// Sends requests for this long. Returns their latencies and the errors by kind.
+async fn drive<E: Display>(
+    request: &impl AsyncFn(u64) -> Result<(), E>,
+    connections: usize,
     span: Duration,
 ) -> anyhow::Result<(Histogram<u64>, BTreeMap<String, u64>)> {
     let (until, histogram) = (now() + span, histogram()?);
-    let workers = (0..wanted.connections).map(|place| {
-        let mut random = kula_clock::Random::new(u64::try_from(place).unwrap_or_default());
+    let workers = (0..connections).map(|place| {
+        let mut random = kula_clock::Random::new(u64::try_from(place).unwrap_or_default() ^ micros(span) << 32);
         let (mut latency, mut errors) = (histogram.clone(), BTreeMap::new());
         async move {
             while now() < until {
-                let (key, began) = (random.next() % wanted.keys, now());
-                match table.get(format!("key-{key:010}")).await {
-                    Ok(read) if !read.values.is_empty() => latency.saturating_record(micros(began.elapsed())),
-                    Ok(_) => *errors.entry("not found".to_string()).or_insert(0) += 1,
+                let began = now();
+                match request(random.next()).await {
+                    Ok(()) => latency.saturating_record(micros(began.elapsed())),
                     Err(error) => *errors.entry(error.to_string()).or_insert(0) += 1,
                 }
             }

@@ -20,6 +20,7 @@ mod replay;
 mod report;
 mod start;
 mod statements;
+mod types;
 
 use crate::{
     cli::{Bench, BenchKind, Global},
@@ -40,6 +41,7 @@ pub fn run(bench: &Bench, global: &Global) -> Result<Verdict, Failure> {
         BenchKind::Process(wanted) => process::run(wanted),
         BenchKind::Repair(wanted) => repair::run(wanted, global),
         BenchKind::Replay(wanted) => replay::run(wanted),
+        BenchKind::Types(wanted) => types::run(wanted, global),
         BenchKind::Start(wanted) => start::run(wanted),
     }
     .map_err(Failure::Local)?;

@@ -33,6 +33,9 @@ pub fn history(history: &History, global: &Global) -> Result<Verdict, Failure> {
 }
 
 fn page(history: &Value) -> String {
+    if history["entries"].is_array() {
+        return super::typed::history(history);
+    }
     let mut lines = Vec::new();
     let versions = shown::by_age(&history["versions"]);
     if versions.is_empty() {

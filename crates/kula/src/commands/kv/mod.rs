@@ -6,6 +6,7 @@ mod resolve;
 mod shown;
 mod summary;
 mod tombstone;
+mod typed;
 
 use crate::{
     cli::{Del, Get, Global, Keyed, Output, Put},
@@ -23,6 +24,7 @@ pub use resolve::resolve;
 use std::io::{IsTerminal, Read};
 use summary::{context, explained, summary};
 pub use tombstone::tombstone;
+pub use typed::update;
 
 /// Escapes all characters of a key in a path except the unreserved ones (RFC 3986).
 const PLAIN: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
@@ -60,6 +62,7 @@ pub fn get(get: &Get, global: &Global) -> Result<Verdict, Failure> {
             explained(&answer, &get.keyed, global);
             Ok(Verdict::Error)
         }
+        _ if typed::is_typed(&answer) => typed::get(&client, &get.keyed, global),
         _ => absent(&client, &answer, &get.keyed, global),
     }
 }
@@ -108,7 +111,13 @@ pub fn del(del: &Del, global: &Global) -> Result<Verdict, Failure> {
     let started = now();
     let mut headers = vec![("Kula-Consistency", del.keyed.consistency.as_str())];
     headers.extend(del.context.as_deref().map(|context| ("Kula-Context", context)));
-    let answer = client.expect("DELETE", &path(&del.keyed)?, &headers, b"")?;
+    let answer = match client.ask("DELETE", &path(&del.keyed)?, &headers, b"")? {
+        answer if typed::is_typed(&answer) => {
+            client.expect("DELETE", &path_below("/crdt", &del.keyed)?, &headers, b"")?
+        }
+        answer if answer.status >= 400 => return Err(client.problem(&answer)),
+        answer => answer,
+    };
     outln!("{}", summary(&answer, started, global));
     explained(&answer, &del.keyed, global);
     Ok(Verdict::Ok)

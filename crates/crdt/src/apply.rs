@@ -1,0 +1,309 @@
+//! The life of an operation: read what it removes, mint, announce the try, write (`docs/mechanism/types.md`, "A write").
+//!
+//! An addition without an Idempotency-Key takes only the last step.
+
+use crate::{
+    cluster::{CellAt, Cluster, Target, cells},
+    context::{Context, shown_dots},
+    error::CrdtError,
+    limits,
+    mint::Minter,
+    operation::{Operation, Removal},
+    path,
+};
+use futures::future::try_join_all;
+use kula_coordinator::{Delta, DeltaKind, RowSelection, RowsAnswer, WriteAnswer, above_truncates};
+use kula_fault::{Mutant, planted};
+use kula_lattice::{
+    Body, Dots, Join, Live, OpId, Partition, Row, Seen, Slice, Tally,
+    entry::{Effect, Entry, EntryCell, Total},
+    idempotency,
+};
+use kula_schema::Table;
+use kula_types::{Consistency, Dot, Key, Timestamp};
+use std::{collections::BTreeMap, sync::Arc};
+use xxhash_rust::xxh3::xxh3_64;
+
+#[derive(Clone, Debug)]
+pub struct Request {
+    pub target: Target,
+    pub operation: Operation,
+    /// What the writer has read. Without a context, removals take what a read at `level` finds.
+    pub context: Option<Context>,
+    /// `Operation::id` of the client's Idempotency-Key.
+    pub op_id: Option<OpId>,
+    pub level: Consistency,
+}
+
+/// An operation that enough owners made durable.
+#[derive(Debug)]
+pub struct Written {
+    /// If there was nothing to remove or to add, it names the owners that a read has found so.
+    pub answer: WriteAnswer,
+    /// Counters whose turn it is to be folded.
+    pub to_fold: Vec<CellAt>,
+}
+
+/// The change of one cell, before it has dots.
+#[derive(Debug, Default)]
+struct Change {
+    removed: Seen,
+    reset: Option<Total>,
+    effect: Option<Effect>,
+    /// The dots that the cell had seen when it was read for the removal.
+    found: Option<Dots>,
+}
+
+type Changes = BTreeMap<CellAt, Change>;
+
+/// The id and date of a try, and its changes with their places in the chains.
+struct Minted {
+    dot: Dot,
+    date: Timestamp,
+    cells: Vec<MintedCell>,
+}
+
+struct MintedCell {
+    at: CellAt,
+    change: Change,
+    prev: u64,
+    /// The dot of the reset with its `prev`, since a sibling has one entry.
+    reset_dot: Option<(Dot, u64)>,
+}
+
+struct Applying<'a, C> {
+    cluster: &'a C,
+    target: Target,
+    level: Consistency,
+    /// The table as it was known before anything was read.
+    table: Arc<Table>,
+    /// The owners of the latest read.
+    read_from: Option<WriteAnswer>,
+    /// Whether a part of a large removal is stored.
+    has_written: bool,
+}
+
+/// Carries out an operation. With an op-id it takes effect once, however often and through whichever nodes it is sent.
+pub async fn apply(cluster: &impl Cluster, request: Request) -> Result<Written, CrdtError> {
+    let Request { target, operation, context, op_id, level } = request;
+    let mut applying =
+        Applying { cluster, table: cluster.current(&target.table), target, level, read_from: None, has_written: false };
+    let written = applying.run(operation, context.as_ref(), op_id).await;
+    written.map_err(|error| if applying.has_written { error.after_a_write() } else { error })
+}
+
+impl<C: Cluster> Applying<'_, C> {
+    async fn run(
+        &mut self,
+        Operation { removals, additions, .. }: Operation,
+        mut context: Option<&Context>,
+        op_id: Option<OpId>,
+    ) -> Result<Written, CrdtError> {
+        if planted(Mutant::RemovalIgnoresContext) {
+            context = None;
+        }
+        let added = |(at, effect)| (at, Change { effect: Some(effect), ..Change::default() });
+        let mut changes: Changes = additions.into_iter().map(added).collect();
+        for removal in removals {
+            match (removal, context) {
+                // The owners that a read asks may lack what the context names, so the dots are removed unseen.
+                (Removal::Cell(at), Some(context)) => changes.entry(at).or_default().removed = context.dots.clone(),
+                (Removal::Cell(at), None) => {
+                    self.remove(Slice::row(at.row.unwrap_or_default()), None, &mut changes).await?;
+                }
+                (Removal::Below(prefix), _) => self.remove(path::rows_below(&prefix), context, &mut changes).await?,
+            }
+        }
+        let minted = self.mint(changes);
+        let is_fold_due = xxh3_64(&minted.dot.seq().to_le_bytes()).is_multiple_of(limits::FOLD_ONE_IN);
+        let counters = minted.cells.iter().filter(|cell| is_fold_due && cell.at.kind() == Some(EntryCell::Counter));
+        let to_fold = counters.map(|cell| cell.at.clone()).take(limits::FOLDS_MAX).collect();
+        let delta = match op_id {
+            // A try that finds nothing to remove is announced too: its retry must not take what is added meanwhile.
+            Some(op_id) => self.once(minted, op_id, context.is_some()).await?,
+            None => first_try(minted),
+        };
+        if delta.partition.is_empty() {
+            return Ok(Written { answer: self.read_from.take().unwrap_or_default(), to_fold });
+        }
+        Ok(Written { answer: self.cluster.write(&self.target, delta, self.level).await?, to_fold })
+    }
+
+    /// Notes the removal of the rows of a slice. If they are many, the first ones are written at once.
+    async fn remove(
+        &mut self,
+        slice: Slice,
+        context: Option<&Context>,
+        changes: &mut Changes,
+    ) -> Result<(), CrdtError> {
+        let mut selection = RowSelection { slices: vec![slice], ..crate::selection(None, limits::REMOVED_AT_ONCE) };
+        loop {
+            let page = self.cluster.read(&self.target, selection.clone(), self.read_level()).await?;
+            for (at, dots) in cells(&page.partition) {
+                if let Some(change) = removal(&at, dots, context)? {
+                    let known = changes.entry(at).or_default();
+                    *known = Change { effect: known.effect.take(), ..change };
+                }
+            }
+            let RowsAnswer { next, acked, rf, replicas, timing, .. } = page;
+            self.read_from = Some(WriteAnswer { acked, rf, replicas, timing, ..WriteAnswer::default() });
+            let Some(next) = next else { return Ok(()) };
+            selection.from = Some(next);
+            // A cell that the operation also adds to may hold the addition of an earlier try, so it waits for the announcement.
+            let part: Changes = changes.extract_if(.., |_, change| change.effect.is_none()).collect();
+            if !part.is_empty() {
+                let delta = first_try(self.mint(part));
+                self.cluster.write(&self.target, delta, self.level).await?;
+                self.has_written = true;
+            }
+        }
+    }
+
+    fn read_level(&self) -> Consistency {
+        if self.level == Consistency::Any { Consistency::One } else { self.level }
+    }
+
+    fn mint(&self, changes: Changes) -> Minted {
+        let (target, epoch) = (&self.target, self.table.seal.epoch());
+        let date = above_truncates(self.cluster.now(), [&*self.table]);
+        self.cluster.with_minter(|minter: &mut Minter| {
+            let (dot, mut key_prev) = (minter.next(epoch), None);
+            let mut cells = Vec::with_capacity(changes.len());
+            for (at, change) in changes {
+                let prev = match at.kind() {
+                    Some(EntryCell::Counter) => minter.link(target, Some(&at), dot),
+                    _ => *key_prev.get_or_insert_with(|| minter.link(target, None, dot)),
+                };
+                cells.push(MintedCell { at, change, prev, reset_dot: None });
+            }
+            for cell in cells.iter_mut().filter(|cell| cell.change.reset.is_some()) {
+                let dot = minter.next(epoch);
+                cell.reset_dot = Some((dot, minter.link(target, Some(&cell.at), dot)));
+            }
+            Minted { dot, date, cells }
+        })
+    }
+
+    /// Announces the try, and makes its delta from what is known of other tries.
+    async fn once(&self, minted: Minted, op_id: OpId, has_context: bool) -> Result<Delta, CrdtError> {
+        // The marker has expired from the start: only the record matters that owners make of it.
+        let marker = idempotency::marker(Key::of(minted.date, minted.dot), Some(minted.date), Some(op_id));
+        let statics = Some(Box::new(Row { marker: Some(marker), ..Row::default() }));
+        let announcement =
+            Delta { partition: Partition { statics, ..Partition::default() }, kind: DeltaKind::Announcement(op_id) };
+        let mut others = self.cluster.write(&self.target, announcement, self.level).await?.tries;
+        others.retain(|other| other.dot() != Some(minted.dot));
+        if planted(Mutant::RetryIsSole) {
+            others.clear();
+        }
+        match others.iter().map(|other| other.ts()).min() {
+            None => Ok(first_try(minted)),
+            Some(first) => {
+                let minted = if has_context { minted } else { minted.sparing_later(first)? };
+                self.retry(minted, op_id, others.iter().filter_map(|other| other.dot()).collect(), first).await
+            }
+        }
+    }
+
+    /// The delta of a try that has rivals. A cell that has one of them is written back as it is, so that enough owners have it.
+    /// Any other cell gets an entry that yields to them.
+    async fn retry(&self, minted: Minted, op_id: OpId, rivals: Vec<Dot>, first: Timestamp) -> Result<Delta, CrdtError> {
+        let Minted { dot, date, cells } = minted;
+        let mut stored = Vec::with_capacity(cells.len());
+        for some in cells.chunks(limits::READS_AT_ONCE) {
+            let read = async |cell: &MintedCell| {
+                let answer = self.cluster.read(&self.target, cell.at.selection(), self.level).await?;
+                Ok::<_, CrdtError>(cell.at.dots_in(&answer.partition).cloned().unwrap_or_default())
+            };
+            stored.extend(try_join_all(some.iter().map(read)).await?);
+        }
+        // Owners may know that the fence is sealed before this node does.
+        let is_sealed = self.cluster.current(&self.table).seal.fenced.is_some_and(|fenced| first <= fenced.date);
+        let (mut partition, mut kind) = (Partition::default(), DeltaKind::New);
+        for (mut cell, mut dots) in cells.into_iter().zip(stored) {
+            // The removal must not take the first try's own addition, even if only its read has seen that.
+            dots.join(cell.change.found.take().unwrap_or_default());
+            if rivals.iter().any(|rival| dots.seen.contains(*rival)) {
+                kind = DeltaKind::WithState(self.table.seal.version());
+                cell.at.put(dots, &mut partition);
+            } else if is_sealed {
+                return Err(CrdtError::RetryTooLate { first });
+            } else {
+                let dots = cell.dots(dot, date, |effect| Entry::Retry { op_id, rivals: rivals.clone(), effect });
+                cell.at.put(dots, &mut partition);
+            }
+        }
+        Ok(Delta { partition, kind })
+    }
+}
+
+/// The change that removes what the context, or without one the read, has seen of a cell. None if that is nothing.
+fn removal(at: &CellAt, dots: &Dots, context: Option<&Context>) -> Result<Option<Change>, CrdtError> {
+    let mut change = Change { found: Some(dots.clone()), ..Change::default() };
+    if at.kind() == Some(EntryCell::Counter) {
+        let tally = Tally::of(dots)?;
+        let seen = context.map_or(Some(tally.total), |context| context.total_of(at));
+        let removed = tally.reset.map_or(0, |(total, _)| total.count);
+        change.reset = seen.filter(|seen| seen.count > removed);
+        return Ok(change.reset.is_some().then_some(change));
+    }
+    if context.is_none() {
+        // An owner that has missed a write must not show what that write had replaced.
+        change.removed = dots.seen.clone();
+    }
+    let mut shown = dots.clone();
+    shown.live.retain(|dot, _| context.is_none_or(|context| context.dots.contains(*dot)));
+    shown_dots(&shown, &mut change.removed)?;
+    Ok((!change.removed.is_empty()).then_some(change))
+}
+
+/// The delta of an operation that knows of no other try.
+fn first_try(Minted { dot, date, cells }: Minted) -> Delta {
+    let mut partition = Partition::default();
+    for cell in cells {
+        let mut dots = cell.dots(dot, date, Entry::Sole);
+        // An actor's addition of an element replaces its earlier ones, so an element has one dot for each actor.
+        if matches!(cell.change.effect, Some(Effect::Put(_))) {
+            dots.seen.insert(dot, 0);
+        }
+        cell.at.put(dots, &mut partition);
+    }
+    Delta { partition, kind: DeltaKind::New }
+}
+
+impl Minted {
+    /// The try with removals of only what was there at the time `first`, when the operation was first tried.
+    fn sparing_later(mut self, first: Timestamp) -> Result<Minted, CrdtError> {
+        for MintedCell { at, change, .. } in &mut self.cells {
+            let Some(mut earlier) = change.found.clone() else { continue };
+            // A total cannot be taken apart, so all that it has counts as earlier.
+            earlier
+                .forget(|_, live| live.hlc > first && matches!(live.entry(), Ok(Entry::Sole(_) | Entry::Retry { .. })));
+            let Change { removed, reset, .. } = removal(at, &earlier, None)?.unwrap_or_default();
+            (change.removed, change.reset) = (removed, reset);
+        }
+        Ok(self)
+    }
+}
+
+impl MintedCell {
+    fn dots(&self, dot: Dot, date: Timestamp, entry: impl FnOnce(Effect) -> Entry) -> Dots {
+        let mut dots = Dots { seen: self.change.removed.clone(), ..Dots::default() };
+        dots.seen.insert(dot, self.prev);
+        if let Some(effect) = &self.change.effect {
+            dots.live.insert(dot, live(&entry(effect.clone()), date, self.prev));
+        }
+        if let Some((dot, prev)) = self.reset_dot {
+            dots.seen.insert(dot, prev);
+            if let Some(total) = self.change.reset {
+                dots.live.insert(dot, live(&Entry::Reset(total), date, prev));
+            }
+        }
+        dots
+    }
+}
+
+/// An entry as a sibling.
+pub(crate) fn live(entry: &Entry, date: Timestamp, prev: u64) -> Live {
+    Live { hlc: date, op_id: None, exp: None, body: Body::Full(entry.encode()), prev }
+}

@@ -1,0 +1,147 @@
+//! The fold, which replaces a counter's additions by their total (`docs/mechanism/types.md`, "The fold").
+//!
+//! Two folds of overlapping additions cannot be joined unless one has all of the other's. So a fold writes what it has read, with
+//! a proposal, and then reads again. Of two folds at least one finds the other's proposal: either in its first read, together
+//! with the other's additions, or in its second, and then it does not commit. This is lattice agreement by a write and a read of
+//! quorums (Attiya, Herlihy, Rachman, "Atomic snapshots using lattice agreement", 1995). No addition waits for it.
+
+use crate::{
+    apply::live,
+    cluster::{CellAt, Cluster, Target},
+    error::CrdtError,
+    limits,
+};
+use kula_coordinator::{Delta, DeltaKind, above_truncates};
+use kula_fault::{Mutant, planted};
+use kula_lattice::{Dots, Live, Partition, Seen, Tally, entry::Entry};
+use kula_schema::Table;
+use kula_types::{Consistency, Dot, Key, Timestamp};
+use std::{sync::Arc, time::Duration};
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum FoldOutcome {
+    /// The total has replaced so many entries.
+    Folded { entries: usize },
+    /// The counter has few entries.
+    NotNeeded,
+    /// Another fold is under way.
+    Yielded,
+    /// Fallbacks stood in for owners, so another fold might have gone unnoticed.
+    NoQuorum,
+}
+
+struct Folding<'a, C> {
+    cluster: &'a C,
+    target: &'a Target,
+    at: &'a CellAt,
+    /// The table as it was known before anything was read.
+    table: Arc<Table>,
+}
+
+/// Whether a reader of this counter should have it folded: additions no longer come, which would.
+pub(crate) fn is_left_unfolded(dots: &Dots, now: Timestamp) -> bool {
+    dots.live.len() >= limits::FOLD_ENTRIES_MIN
+        && dots.live.values().all(|live| live.hlc.saturating_add(limits::FOLD_IDLE) < now)
+}
+
+/// Folds a counter, if a quorum of its owners answers. A fold that fails or is dropped at any point changes no value.
+pub async fn fold(cluster: &impl Cluster, target: &Target, at: &CellAt) -> Result<FoldOutcome, CrdtError> {
+    let folding = Folding { cluster, target, at, table: cluster.current(&target.table) };
+    let Some(mut state) = folding.read().await? else { return Ok(FoldOutcome::NoQuorum) };
+    if state.live.len() < limits::FOLD_ENTRIES_MIN {
+        return Ok(FoldOutcome::NotNeeded);
+    }
+    if state.live.values().any(|live| is_young_proposal(live, cluster.now())) {
+        return Ok(FoldOutcome::Yielded);
+    }
+    for _ in 0..limits::FOLD_PROPOSALS_MAX {
+        let (own, date) = folding.propose(&mut state);
+        let kind = DeltaKind::WithState(folding.table.seal.version());
+        if !folding.write(state.clone(), kind).await? {
+            return Ok(FoldOutcome::NoQuorum);
+        }
+        let Some(after) = folding.read().await? else { return Ok(FoldOutcome::NoQuorum) };
+        let others = after.live.iter().filter(|(dot, live)| is_of_fold(live) && !state.live.contains(dot));
+        let mut latest_other = others.map(|(dot, live)| live.key(*dot)).max();
+        let mut is_replaced = !after.live.contains(&own);
+        if planted(Mutant::FoldUnchecked) {
+            (latest_other, is_replaced) = (None, false);
+        }
+        // Of folds that collide only the one with the latest proposal goes on.
+        if is_replaced || latest_other > Some(Key::of(date, own)) {
+            break;
+        }
+        if latest_other.is_none() {
+            folding.write(folding.commit(&state, date)?, DeltaKind::New).await?;
+            return Ok(FoldOutcome::Folded { entries: state.live.len() - 1 });
+        }
+        state = after;
+    }
+    Ok(FoldOutcome::Yielded)
+}
+
+fn is_of_fold(live: &Live) -> bool {
+    matches!(live.entry(), Ok(Entry::Proposal { .. } | Entry::Folded(_)))
+}
+
+fn is_young_proposal(live: &Live, now: Timestamp) -> bool {
+    let age = |at: Timestamp| Duration::from_micros(at.micros().abs_diff(now.micros()));
+    matches!(live.entry(), Ok(Entry::Proposal { at }) if age(at) < limits::PROPOSAL_RESPECTED)
+}
+
+impl<C: Cluster> Folding<'_, C> {
+    /// The counter's cell at a quorum of its owners; None if fallbacks answered.
+    async fn read(&self) -> Result<Option<Dots>, CrdtError> {
+        let answer = self.cluster.read(self.target, self.at.selection(), Consistency::Quorum).await?;
+        Ok((!answer.has_guests).then(|| self.at.dots_in(&answer.partition).cloned().unwrap_or_default()))
+    }
+
+    /// Whether a quorum of owners has the delta, without fallbacks.
+    async fn write(&self, dots: Dots, kind: DeltaKind) -> Result<bool, CrdtError> {
+        let mut partition = Partition::default();
+        self.at.clone().put(dots, &mut partition);
+        Ok(self.cluster.write(self.target, Delta { partition, kind }, Consistency::Quorum).await?.guests == 0)
+    }
+
+    /// Adds an entry to `dots`, under a new dot.
+    fn add(&self, dots: &mut Dots, entry: &Entry, date: Timestamp) -> Dot {
+        let (dot, prev) = self.cluster.with_minter(|minter| {
+            let dot = minter.next(self.table.seal.epoch());
+            (dot, minter.link(self.target, Some(self.at), dot))
+        });
+        dots.seen.insert(dot, prev);
+        dots.live.insert(dot, live(entry, date, prev));
+        dot
+    }
+
+    /// Puts a proposal in the place of the earlier ones. Its date orders the folds, so it lies above all in the cell. It lies no
+    /// higher, so that a `DELETE` of CQL hides the total together with the additions.
+    fn propose(&self, state: &mut Dots) -> (Dot, Timestamp) {
+        let newest = state.live.values().map(|live| live.hlc).max().unwrap_or(Timestamp::MIN);
+        let date = above_truncates(newest.next(), [&*self.table]);
+        state.live.retain(|_, live| !matches!(live.entry(), Ok(Entry::Proposal { .. })));
+        (self.add(state, &Entry::Proposal { at: self.cluster.now() }, date), date)
+    }
+
+    /// The delta that replaces all of `state` by its total, except the reset that counts.
+    fn commit(&self, state: &Dots, date: Timestamp) -> Result<Dots, CrdtError> {
+        let Tally { mut total, reset, .. } = Tally::of(state)?;
+        let kept = state.live.iter().filter(|(dot, _)| reset.is_some_and(|(_, reset)| reset == **dot));
+        let mut seen = state.seen.without(kept.map(|(dot, live)| (*dot, live.prev)));
+        for live in state.live.values() {
+            // A rival that arrives later is the same addition, so it must be dead on arrival.
+            live.entry()?.rivals().iter().for_each(|rival| seen.insert(*rival, rival.seq() - 1));
+        }
+        if planted(Mutant::FoldKeepsAdditions) {
+            seen = Seen::new();
+        }
+        if planted(Mutant::FoldForgetsTotal) {
+            let mut additions = state.clone();
+            additions.live.retain(|_, live| !is_of_fold(live));
+            total = Tally::of(&additions)?.total;
+        }
+        let mut delta = Dots { seen, ..Dots::default() };
+        self.add(&mut delta, &Entry::Folded(total), date);
+        Ok(delta)
+    }
+}

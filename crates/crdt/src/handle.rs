@@ -1,0 +1,264 @@
+//! The handle through which front ends read and change typed values. Its requests run on the caller's thread.
+
+use crate::{
+    actor::{FoldCounter, FolderActor},
+    apply::{Request, apply},
+    cluster::{CellAt, Cluster, Target, cells},
+    context::Context,
+    error::CrdtError,
+    fold::is_left_unfolded,
+    limits,
+    mint::Minter,
+    operation::{Operation, type_of},
+    value::{self, Page},
+};
+use kula_actor::{ActorRef, Reply};
+use kula_coordinator::{
+    Change, CoordinatorError, Coordinators, Delta, ReadRows, RowSelection, RowsAnswer, ScanPosition, ScanRows, Write,
+    WriteAnswer,
+};
+use kula_kv::context::{good_keys, key_in_force};
+use kula_lattice::{Partition, entry::EntryCell};
+use kula_schema::Table;
+use kula_types::{Consistency, Mono, PartitionKey, Timestamp, Token};
+use serde_json::Value;
+use std::{
+    ops::Bound,
+    sync::{Arc, Mutex, PoisonError},
+};
+
+/// The typed values of the cluster, through the coordinators of this node.
+#[derive(Clone)]
+pub struct Crdts {
+    pub(crate) node: Node,
+    pub(crate) folder: ActorRef<FolderActor>,
+}
+
+/// The parts that requests and folds share.
+#[derive(Clone)]
+pub(crate) struct Node {
+    pub coordinators: Coordinators,
+    /// Locked for one mint, and never across an await.
+    pub minter: Arc<Mutex<Minter>>,
+}
+
+/// The level of a request, and the deadline of all its steps together.
+#[derive(Clone, Copy, Debug)]
+pub struct Options {
+    pub level: Consistency,
+    pub deadline: Mono,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct PageQuery<'a> {
+    /// `next` of the page before; of a set or cart also any element.
+    pub after: Option<&'a str>,
+    /// Most elements, 1 to `limits::PAGE_ELEMENTS_MAX`.
+    pub limit: usize,
+}
+
+#[derive(Debug)]
+pub struct ValueAnswer {
+    pub page: Page,
+    /// `page.context`, sealed.
+    pub context: String,
+    /// The rows of the page, and the owners that sent them.
+    pub read: RowsAnswer,
+}
+
+/// Keys of a table in the order of their tokens.
+#[derive(Debug)]
+pub struct Listing {
+    pub values: Vec<Listed>,
+    /// The last key that was read; None at the end of the table.
+    pub next: Option<PartitionKey>,
+}
+
+#[derive(Debug)]
+pub struct Listed {
+    pub key: PartitionKey,
+    /// The first page of the key's value.
+    pub page: Page,
+}
+
+/// A node's coordinators, for requests with one deadline.
+pub(crate) struct TimedCluster<'a> {
+    pub node: &'a Node,
+    pub deadline: Mono,
+}
+
+impl Crdts {
+    /// The table of this name. Fails unless it is typed.
+    pub fn table(&self, keyspace: &str, table: &str) -> Result<Arc<Table>, CrdtError> {
+        let table = self.node.coordinators.schema().peek().resolve(keyspace, table).map_err(CoordinatorError::from)?;
+        type_of(&table).map(|_| table)
+    }
+
+    /// Carries out an operation. `context` is that of a read.
+    pub async fn apply(
+        &self,
+        target: Target,
+        operation: Operation,
+        context: Option<&str>,
+        idempotency_key: Option<&[u8]>,
+        Options { level, deadline }: Options,
+    ) -> Result<WriteAnswer, CrdtError> {
+        let cluster = TimedCluster { node: &self.node, deadline };
+        let keys = || good_keys(&self.node.coordinators.ring().peek(), cluster.now());
+        let context = context.map(|text| Context::open(text, &target, &keys())).transpose()?;
+        let op_id = idempotency_key.map(|key| operation.id(&target.table, key));
+        let first = operation.added_cells().find(|at| at.kind() == Some(EntryCell::Counter)).cloned();
+        let written = apply(&cluster, Request { target: target.clone(), operation, context, op_id, level }).await;
+        if let (Err(CrdtError::TooManyAdditions { .. }), Some(at)) = (&written, first) {
+            // A full counter takes no addition that could start its fold.
+            self.fold(&target, at);
+        }
+        let written = written?;
+        written.to_fold.into_iter().for_each(|at| self.fold(&target, at));
+        Ok(written.answer)
+    }
+
+    /// Reads a page of a value.
+    pub async fn read(
+        &self,
+        target: &Target,
+        query: PageQuery<'_>,
+        options: Options,
+    ) -> Result<ValueAnswer, CrdtError> {
+        let read = self.read_rows(target, query, options).await?;
+        let page = value::page(&target.table, &read.partition, read.next.as_ref())?;
+        let context = page.context.seal(target, &key_in_force(&self.node.coordinators.ring().peek()));
+        self.fold_what_was_read(target, &read.partition, read.visible_at);
+        Ok(ValueAnswer { page, context, read })
+    }
+
+    /// Reads the entries of a page of a value, as `value::entries` shows them.
+    pub async fn history(
+        &self,
+        target: &Target,
+        query: PageQuery<'_>,
+        options: Options,
+    ) -> Result<(Vec<Value>, RowsAnswer), CrdtError> {
+        let read = self.read_rows(target, query, options).await?;
+        let nodes = kula_kv::Coordinators::of(&self.node.coordinators.ring().peek());
+        Ok((value::entries(&target.table, &read.partition, &nodes)?, read))
+    }
+
+    async fn read_rows(
+        &self,
+        target: &Target,
+        query: PageQuery<'_>,
+        options: Options,
+    ) -> Result<RowsAnswer, CrdtError> {
+        let cluster = TimedCluster { node: &self.node, deadline: options.deadline };
+        Ok(cluster.read(target, value::selection(query.after, query.limit), options.level).await?)
+    }
+
+    /// Lists the keys after `after` whose values are not empty, with at most `elements_max` elements in all.
+    pub async fn list(
+        &self,
+        table: &Arc<Table>,
+        after: Option<PartitionKey>,
+        elements_max: usize,
+        Options { level, deadline }: Options,
+    ) -> Result<Listing, CrdtError> {
+        let answer = ask(|reply| {
+            self.node.coordinators.scan_rows(ScanRows {
+                table: Arc::clone(table),
+                from: after.map_or(ScanPosition::From(Token::MIN), ScanPosition::After),
+                through: Token::MAX,
+                rows_max: elements_max,
+                rows_of_partition_max: usize::MAX,
+                bytes_max: limits::PAGE_BYTES_MAX,
+                has_statics: false,
+                consistency: level,
+                deadline,
+                reply,
+            });
+        });
+        let mut answer = answer.await?;
+        let (next, mut rest) = match answer.next {
+            None => (None, None),
+            Some(ScanPosition::After(key)) => (Some(key), None),
+            Some(ScanPosition::Within { key, from }) => (Some(key.clone()), Some((key, from))),
+            Some(ScanPosition::From(_)) => {
+                return Err(CoordinatorError::Timeout { need: 1, acked: 0, replicas: Vec::new() }.into());
+            }
+        };
+        // The page may end within a key of which it has only found removed elements.
+        if let Some((key, _)) =
+            rest.as_ref().filter(|(key, _)| answer.entries.last().is_none_or(|last| last.key != *key))
+        {
+            let token = self.node.coordinators.ring().peek().token(key);
+            answer.entries.push(kula_coordinator::ScanEntry {
+                key: key.clone(),
+                token,
+                partition: Partition::default(),
+            });
+        }
+        let mut values = Vec::with_capacity(answer.entries.len());
+        for entry in answer.entries {
+            let from: Option<Bound<_>> = rest.take_if(|(key, _)| *key == entry.key).map(|(_, from)| from);
+            let page = value::page(table, &entry.partition, from.as_ref())?;
+            if !page.is_empty || page.next.is_some() {
+                values.push(Listed { key: entry.key, page });
+            }
+        }
+        Ok(Listing { values, next })
+    }
+
+    /// Has those counters in the rows folded that no further addition will.
+    pub fn fold_what_was_read(&self, target: &Target, rows: &Partition, now: Timestamp) {
+        let due = cells(rows).filter(|(at, dots)| at.kind() == Some(EntryCell::Counter) && is_left_unfolded(dots, now));
+        due.take(limits::FOLDS_MAX).for_each(|(at, _)| self.fold(target, at));
+    }
+
+    fn fold(&self, target: &Target, at: CellAt) {
+        // If the mailbox is full, a later addition or read asks again.
+        drop(self.folder.tell(FoldCounter { target: target.clone(), at }));
+    }
+}
+
+/// Sends one request. An answer that is lost with its coordinator is as unknown as one that comes too late.
+async fn ask<T: Send + 'static>(send: impl FnOnce(Reply<Result<T, CoordinatorError>>)) -> Result<T, CoordinatorError> {
+    let (reply, answer) = Reply::pair();
+    send(reply);
+    answer.await.unwrap_or(Err(CoordinatorError::Timeout { need: 1, acked: 0, replicas: Vec::new() }))
+}
+
+impl Cluster for TimedCluster<'_> {
+    async fn read(
+        &self,
+        target: &Target,
+        selection: RowSelection,
+        consistency: Consistency,
+    ) -> Result<RowsAnswer, CoordinatorError> {
+        let (Target { table, key }, deadline) = (target.clone(), self.deadline);
+        ask(|reply| self.node.coordinators.read_rows(ReadRows { table, key, selection, consistency, deadline, reply }))
+            .await
+    }
+
+    async fn write(
+        &self,
+        target: &Target,
+        delta: Delta,
+        consistency: Consistency,
+    ) -> Result<WriteAnswer, CoordinatorError> {
+        let (Target { table, key }, deadline) = (target.clone(), self.deadline);
+        let (change, context, timestamp, ttl, op_id) = (Change::Delta(Box::new(delta)), None, None, None, None);
+        let write = |reply| Write { table, key, change, context, timestamp, ttl, op_id, consistency, deadline, reply };
+        ask(|reply| self.node.coordinators.write(write(reply))).await
+    }
+
+    fn current(&self, table: &Arc<Table>) -> Arc<Table> {
+        Arc::clone(self.node.coordinators.schema().peek().table(table.id).unwrap_or(table))
+    }
+
+    fn now(&self) -> Timestamp {
+        self.node.coordinators.clock().wall()
+    }
+
+    fn with_minter<T>(&self, mint: impl FnOnce(&mut Minter) -> T) -> T {
+        mint(&mut self.node.minter.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+}

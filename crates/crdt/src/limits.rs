@@ -1,0 +1,39 @@
+//! Bounds of this crate; each with its reason.
+
+use std::time::Duration;
+
+/// Levels of maps within maps, the outermost included.
+pub const MAP_LEVELS_MAX: usize = 8;
+/// Elements that one operation adds to. Its delta then takes a few MiB of memory.
+pub const ADDITIONS_MAX: usize = 10_000;
+/// Elements or fields that one operation removes. Each takes a read, or a copy of the context's dots.
+pub const REMOVALS_MAX: usize = 1_000;
+/// An operation as JSON.
+pub const BODY_BYTES_MAX: usize = 4 << 20;
+/// The elements of an operation together: half of a mutation, so that their dots fit too.
+pub(crate) const ELEMENTS_BYTES_MAX: usize = 8 << 20;
+/// Elements of a page, unless the reader asks for another number.
+pub const PAGE_ELEMENTS: usize = 1_000;
+pub const PAGE_ELEMENTS_MAX: usize = 10_000;
+/// Memory of the rows of a page, or of one step of a removal.
+pub(crate) const PAGE_BYTES_MAX: usize = 4 << 20;
+/// Cells of a large removal that are written as one mutation.
+pub(crate) const REMOVED_AT_ONCE: usize = 4_096;
+/// Reads that one retry has under way.
+pub(crate) const READS_AT_ONCE: usize = 32;
+/// Slots in which a minter remembers its last dots: 512 KiB. A collision costs a few bytes in a cell's `seen`.
+pub(crate) const REMEMBERED_CHAINS: usize = 1 << 16;
+/// One addition in so many starts a fold. A fold costs two reads and two writes, and an addition keeps some 40 bytes.
+pub(crate) const FOLD_ONE_IN: u64 = 64;
+/// Entries below which a fold saves too little.
+pub(crate) const FOLD_ENTRIES_MIN: usize = 8;
+/// Time without an addition after which a read starts a fold. Until then the additions do.
+pub(crate) const FOLD_IDLE: Duration = Duration::from_secs(1);
+/// Time for which a proposal keeps other folds of its counter from starting: far more than three round trips.
+pub(crate) const PROPOSAL_RESPECTED: Duration = Duration::from_millis(250);
+/// Proposals of one fold. Each but the first follows a collision, which ends the other folds.
+pub(crate) const FOLD_PROPOSALS_MAX: usize = 3;
+/// Folds that a node has under way. Further ones are left to later additions.
+pub(crate) const FOLDS_MAX: usize = 32;
+/// Time for one fold.
+pub(crate) const FOLD_TIMEOUT: Duration = Duration::from_secs(5);

@@ -1,0 +1,50 @@
+//! The dots of entries, each with the sequence of the one before it in its chain (`docs/mechanism/cell.md`, "The cell").
+//!
+//! A counter is a chain of its own, so that its dead dots stay one interval for each actor even if its neighbours are busy
+//! too. All other cells of a key share a chain, because one context is applied to any of them.
+
+use crate::{
+    cluster::{CellAt, Target},
+    limits::REMEMBERED_CHAINS,
+};
+use kula_types::{Actor, Dot};
+use xxhash_rust::xxh3::Xxh3Default;
+
+pub struct Minter {
+    actor: Actor,
+    last: u64,
+    /// By slot: the last sequence of any chain that hashes to it. Allocated at the first use.
+    chains: Vec<u64>,
+}
+
+impl Minter {
+    /// `actor` must never have been used before.
+    pub const fn new(actor: Actor) -> Self {
+        Minter { actor, last: 0, chains: Vec::new() }
+    }
+
+    pub(crate) fn next(&mut self, epoch: u32) -> Dot {
+        if self.last == Dot::SEQ_MAX {
+            // The low bits of an actor are random, so its successor is as unused as a newly drawn one.
+            *self = Minter::new(Actor(self.actor.0.wrapping_add(1)));
+        }
+        self.last += 1;
+        Dot::new(self.actor, epoch, self.last)
+            .unwrap_or_else(|error| unreachable!("a schema's epochs are valid: {error}"))
+    }
+
+    /// Appends the latest dot to the chain of a counter, or with None to that of the key. Returns the dot's `prev`.
+    pub(crate) fn link(&mut self, target: &Target, counter: Option<&CellAt>, dot: Dot) -> u64 {
+        let mut hasher = Xxh3Default::new();
+        hasher.update(&target.table.id.0);
+        hasher.update(target.key.as_bytes());
+        if let Some(CellAt { row, id }) = counter {
+            hasher.update(row.as_ref().map_or(&[], |row| row.as_bytes()));
+            hasher.update(&id.column.0.to_le_bytes());
+        }
+        self.chains.resize(REMEMBERED_CHAINS, 0);
+        let slot = usize::try_from(hasher.digest() % REMEMBERED_CHAINS as u64).unwrap_or(0);
+        // Two chains of one dot may share the slot.
+        std::mem::replace(&mut self.chains[slot], dot.seq()).min(dot.seq() - 1)
+    }
+}

@@ -1,0 +1,103 @@
+//! Counters under retries, folds and crashes, in schedules that a seed chooses step by step.
+
+use crate::replicas::{Node, Replicas};
+use kula_crdt::{FoldOutcome, apply, fold};
+use kula_lattice::Join;
+use kula_schema::TableKind;
+use serde_json::json;
+use std::{
+    pin::Pin,
+    rc::Rc,
+    task::{Context, Poll, Waker},
+};
+
+/// Addition n has the amount 4^n, so each digit of the sum says how often one addition is counted.
+const ADDITIONS: u32 = 30;
+
+enum Ended {
+    Added(u32),
+    Folded(FoldOutcome),
+}
+
+type Task = Pin<Box<dyn Future<Output = Ended>>>;
+
+fn addition(node: Rc<Node>, number: u32) -> Task {
+    Box::pin(async move {
+        let request = node.request(&json!({"add": 4_i64.pow(number)}), None, Some("key")).unwrap();
+        apply(&*node, request).await.unwrap();
+        Ended::Added(number)
+    })
+}
+
+fn folding(node: Rc<Node>) -> Task {
+    Box::pin(async move {
+        let request = node.request(&json!({"add": 0}), None, None).unwrap();
+        let at = request.operation.added_cells().next().unwrap();
+        Ended::Folded(fold(&*node, &request.target, at).await.unwrap())
+    })
+}
+
+fn check(sum: i64, acknowledged: &[bool], seed: u64) {
+    for (number, is_acknowledged) in acknowledged.iter().enumerate() {
+        let times = (sum >> (2 * number)) & 3;
+        assert!(times == 1 || (times == 0 && !is_acknowledged), "seed {seed}: addition {number} counts {times} times");
+    }
+}
+
+/// Returns the number of folds that were committed.
+fn run(seed: u64) -> usize {
+    let replicas = Replicas::new(TableKind::Counter, seed);
+    let nodes: Vec<Rc<Node>> = (0..3).map(|_| Rc::new(replicas.node(None))).collect();
+    let (mut tasks, mut acknowledged, mut folds): (Vec<Task>, Vec<bool>, _) = (Vec::new(), Vec::new(), 0);
+    for _ in 0..2_000 {
+        let node = Rc::clone(&nodes[replicas.below(3)]);
+        let begun = u32::try_from(acknowledged.len()).unwrap();
+        match replicas.below(100) {
+            0..2 if begun < ADDITIONS => {
+                acknowledged.push(false);
+                tasks.push(addition(node, begun));
+            }
+            // A retry, at any time: beside the first try, or long after its fold.
+            2..4 if begun > 0 => {
+                let back = replicas.below(acknowledged.len()).min(replicas.below(8));
+                tasks.push(addition(node, begun - 1 - u32::try_from(back).unwrap()));
+            }
+            4..7 => {
+                // No proposal is young enough to keep this fold from colliding with it.
+                replicas.now_micros.update(|now| now + 1_000_000);
+                tasks.push(folding(node));
+            }
+            7 if !tasks.is_empty() => drop(tasks.swap_remove(replicas.below(tasks.len()))),
+            8..10 if !replicas.sent.borrow().is_empty() => {
+                let sent = replicas.sent.borrow();
+                replicas.all.borrow_mut()[replicas.below(3)].state.join(sent[replicas.below(sent.len())].clone());
+            }
+            10 => check(node.get().value.as_i64().unwrap(), &acknowledged, seed),
+            _ if tasks.is_empty() => {}
+            _ => {
+                // Early tasks run more often, so that others stand still in the middle for long.
+                let place = replicas.below(tasks.len()).min(replicas.below(tasks.len()));
+                let Poll::Ready(ended) = tasks[place].as_mut().poll(&mut Context::from_waker(Waker::noop())) else {
+                    continue;
+                };
+                drop(tasks.swap_remove(place));
+                match ended {
+                    Ended::Added(number) => acknowledged[number as usize] = true,
+                    Ended::Folded(outcome) => folds += usize::from(matches!(outcome, FoldOutcome::Folded { .. })),
+                }
+            }
+        }
+    }
+    let mut all = replicas.heal();
+    replicas.sent.borrow().iter().for_each(|late| all.join(late.clone()));
+    check(replicas.value(&all).as_i64().unwrap(), &acknowledged, seed);
+    folds
+}
+
+// Promise: P6
+#[test]
+fn an_acknowledged_addition_counts_once_and_any_other_at_most_once() {
+    let seeds = std::env::var("KULA_COUNTER_SEEDS").map_or(500, |seeds| seeds.parse().unwrap());
+    let folds: usize = (0..seeds).map(run).sum();
+    assert!(folds as u64 >= seeds, "only {folds} folds were committed");
+}

@@ -1,0 +1,8 @@
+//! The types on three replicas in memory, whose messages a seed delays, repeats and loses.
+
+#![allow(clippy::unwrap_used, reason = "a test")]
+
+mod exactness;
+mod laws;
+mod replicas;
+mod stories;

@@ -1,0 +1,173 @@
+//! What each type means where writers do not see each other, and what is refused.
+
+use crate::replicas::block_on;
+use crate::replicas::{Node, Replicas};
+use kula_crdt::{CrdtError, FoldOutcome, apply, fold};
+use kula_lattice::codec::encode_partition;
+use kula_schema::TableKind;
+use kula_types::Horizon;
+use serde_json::{Value, json};
+use std::rc::Rc;
+
+/// Two nodes on the two sides of a cut, after `before` has reached all replicas.
+fn apart(kind: TableKind, before: Value) -> (Rc<Replicas>, Node, Node) {
+    let replicas = Replicas::new(kind, 1);
+    let (left, right) = (replicas.node(Some(0)), replicas.node(Some(1)));
+    left.change(before, None);
+    replicas.heal();
+    (replicas, left, right)
+}
+
+fn folded(node: &Node, addition: Value) {
+    let request = node.request(&addition, None, None).unwrap();
+    let outcome = block_on(fold(node, &request.target, request.operation.added_cells().next().unwrap()));
+    assert!(matches!(outcome, Ok(FoldOutcome::Folded { .. })), "{outcome:?}");
+}
+
+#[test]
+fn a_removal_from_a_cart_leaves_what_was_added_meanwhile_and_nothing_else() {
+    let (replicas, left, right) = apart(TableKind::Cart, json!({"add": {"eggs": 6, "milk": 1, "tea": 1}}));
+    left.change(json!({"add": {"tea": 1}}), None);
+    left.change(json!({"remove": ["eggs", "milk", "tea"]}), None);
+    right.change(json!({"add": {"milk": 2, "tea": 5}}), None);
+    right.change(json!({"remove": ["eggs", "tea"]}), None);
+    assert_eq!(replicas.value(&replicas.heal()), json!({"milk": 2}));
+}
+
+#[test]
+fn true_wins_against_a_false_that_has_not_seen_it() {
+    let (replicas, left, right) = apart(TableKind::Flag, json!({"set": true}));
+    right.change(json!({"set": true}), None);
+    left.change(json!({"set": false}), None);
+    assert_eq!((left.get().value, replicas.value(&replicas.heal())), (json!(false), json!(true)));
+}
+
+#[test]
+fn a_removal_of_a_field_with_an_old_context_leaves_later_additions_though_they_were_folded_together() {
+    let visit = json!({"update": {"visits": {"counter": {"add": 1}}}});
+    let (_, node, _) = apart(TableKind::Map, json!({"update": {"visits": {"set": {"add": ["a"]}}}}));
+    (0..10).for_each(|_| node.change(visit.clone(), None));
+    let seen = node.get().context;
+    (0..3).for_each(|_| node.change(visit.clone(), None));
+    folded(&node, visit.clone());
+    node.change(json!({"remove": ["visits"]}), Some(seen));
+    assert_eq!(node.get().value, json!({"visits": {"counter": 3}}));
+    (0..10).for_each(|_| node.change(visit.clone(), None));
+    folded(&node, visit);
+    assert_eq!(node.get().value, json!({"visits": {"counter": 13}}));
+}
+
+#[test]
+fn a_retry_does_not_remove_what_its_first_try_has_added() {
+    let (_, node, _) = apart(TableKind::Cart, json!({"add": {"milk": 5}}));
+    let request = node.request(&json!({"add": {"milk": 2}, "remove": ["milk"]}), None, Some("key")).unwrap();
+    for _ in 0..3 {
+        block_on(apply(&node, request.clone())).unwrap();
+        assert_eq!(node.get().value, json!({"milk": 2}));
+    }
+    node.change(json!({"remove": ["milk"]}), None);
+    block_on(apply(&node, request)).unwrap();
+    assert_eq!(node.get().value, json!({}));
+}
+
+#[test]
+fn the_retry_of_a_replacement_that_is_written_in_parts_leaves_the_whole_value() {
+    let (_, node, _) = apart(TableKind::Set, json!({"add": ["old"]}));
+    let elements: Vec<String> = (0..5_000).map(|number| format!("{number:04}")).collect();
+    let mut request = node.request(&Value::Null, None, Some("key")).unwrap();
+    request.operation = kula_crdt::Operation::assign(&request.target.table, &json!(elements)).unwrap();
+    for _ in 0..2 {
+        block_on(apply(&node, request.clone())).unwrap();
+    }
+    let state = node.replicas.heal().normal(None);
+    assert_eq!(kula_crdt::value(&request.target.table, &state).unwrap(), Some(json!(elements)));
+}
+
+#[test]
+fn the_retry_of_a_removal_spares_what_was_added_after_its_first_try() {
+    for (kind, addition, value) in
+        [(TableKind::Set, json!(["b"]), json!(["b"])), (TableKind::Counter, json!(5), json!(5))]
+    {
+        let node = Replicas::new(kind, 1).node(Some(0));
+        let removal = node.request(&Value::Null, None, Some("key")).unwrap();
+        block_on(apply(&node, removal.clone())).unwrap();
+        node.change(json!({"add": addition}), None);
+        block_on(apply(&node, removal)).unwrap();
+        assert_eq!(node.get().value, value);
+    }
+}
+
+#[test]
+fn a_busy_counter_and_an_element_that_is_added_again_and_again_stay_small() {
+    let both = json!({"update": {"n": {"counter": {"add": 1}}, "s": {"set": {"add": ["a"]}}}});
+    let (replicas, node, _) = apart(TableKind::Map, both.clone());
+    for round in 1..=5_000 {
+        node.change(both.clone(), None);
+        if round % 100 == 0 {
+            folded(&node, both.clone());
+        }
+    }
+    let mut bytes = Vec::new();
+    encode_partition(&replicas.heal(), &mut bytes);
+    assert!(bytes.len() < 200, "{} bytes", bytes.len());
+    assert_eq!(node.get().value, json!({"n": {"counter": 5_001}, "s": {"set": ["a"]}}));
+}
+
+#[test]
+fn a_purge_keeps_the_dots_by_which_a_retry_knows_that_it_does_not_count() {
+    let (replicas, node, _) = apart(TableKind::Cart, json!({"add": {"tea": 1}}));
+    let request = node.request(&json!({"add": {"milk": 2}}), None, Some("key")).unwrap();
+    block_on(apply(&node, request.clone())).unwrap();
+    node.change(json!({"remove": ["milk", "tea"]}), None);
+    block_on(apply(&node, request)).unwrap();
+    let mut state = replicas.heal();
+    state.purge(None, Horizon { epoch: 1, date: kula_types::Timestamp::MAX });
+    assert_eq!((replicas.value(&state), state.rows.len()), (json!({}), 1));
+}
+
+#[test]
+fn pages_end_where_their_contexts_are_full_and_each_removes_what_it_shows() {
+    let (_, node, _) = apart(TableKind::Set, json!({"add": ["kept"]}));
+    for number in 0..4_000 {
+        node.change(json!({"add": [format!("{}{number:04}", if number % 2 == 0 { 'a' } else { 'z' })]}), None);
+    }
+    let first = node.page(None, 2_000);
+    let shown = first.value.as_array().unwrap().len();
+    assert!((1_000..2_000).contains(&shown), "{shown}");
+    assert_eq!(first.next.as_deref(), first.value[shown - 1].as_str());
+    node.change(Value::Null, Some(first.context));
+    assert_eq!(node.page(None, 1).value, json!([format!("a{:04}", 2 * shown)]));
+}
+
+#[test]
+fn a_value_of_more_elements_than_one_mutation_takes_is_removed_whole() {
+    let elements: Vec<String> = (0..9_000).map(|number| number.to_string()).collect();
+    let (_, node, _) = apart(TableKind::Set, json!({"add": elements}));
+    node.change(Value::Null, None);
+    assert_eq!(node.get().value, json!([]));
+}
+
+#[test]
+fn operations_that_do_not_fit_are_refused_by_name() {
+    let refusal =
+        |kind, json: Value| Replicas::new(kind, 1).node(None).request(&json, None, None).map(drop).unwrap_err();
+    let nested = |levels| {
+        (1..levels)
+            .fold(json!({"update": {"n": {"counter": {"add": 1}}}}), |map, _| json!({"update": {"m": {"map": map}}}))
+    };
+    assert_eq!(
+        refusal(TableKind::Counter, json!({"set": true})).to_string(),
+        r#"an operation on a counter is {"add":-3}"#
+    );
+    assert_eq!(
+        refusal(TableKind::Map, json!({"update": {"n": {"counter": {"add": 1.5}}}})).to_string(),
+        r#"field "n": an amount is a whole number of 64 bits"#
+    );
+    assert!(matches!(refusal(TableKind::Counter, json!({"add": u64::MAX})), CrdtError::Overflow { .. }));
+    assert!(matches!(refusal(TableKind::Set, json!({"add": ["x".repeat(65_537)]})), CrdtError::Limit { .. }));
+    let long_names = json!({"update": {"n".repeat(60_000): {"set": {"add": vec!["a"; 1_000]}}}});
+    assert!(matches!(refusal(TableKind::Map, long_names), CrdtError::Limit { .. }));
+    assert!(matches!(refusal(TableKind::Lww, json!({"add": 1})), CrdtError::Untyped { .. }));
+    assert_eq!(refusal(TableKind::Map, nested(9)).to_string(), "levels of maps: at most 8, and here 9");
+    assert!(Replicas::new(TableKind::Map, 1).node(None).request(&nested(8), None, None).is_ok());
+}

@@ -1,0 +1,108 @@
+//! Typed values on three nodes, through the Rust client: additions beside puts, one busy counter, and a large set.
+//!
+//! At `quorum` the client sends an Idempotency-Key with every write; at `two` it asks as many owners and sends none.
+
+use super::{
+    client::{Drive, measure},
+    cluster::OwnCluster,
+    load::make_table,
+    report::{Phase, page, write},
+};
+use crate::{
+    cli::{BenchTypes, Global},
+    client::Client as Admin,
+    cluster::Member,
+};
+use anyhow::{anyhow, ensure};
+use futures::{StreamExt, TryStreamExt, stream};
+use kula_client::{Client, Consistency, Table, Write};
+use kula_clock::stopwatch::now;
+use serde_json::json;
+
+/// Elements that one operation adds while the large set is filled.
+const ELEMENTS_AT_ONCE: u64 = 5_000;
+/// Reads of the busy counter, of which the median is shown.
+const READS: usize = 101;
+
+pub fn run(wanted: &BenchTypes, global: &Global) -> anyhow::Result<()> {
+    let (own, _) = OwnCluster::start(3, &[])?;
+    let (pids, nodes) = (own.pids(), own.members().iter().map(Member::url).collect::<Vec<_>>());
+    make_table(&nodes[0], "bench.lww", global)?;
+    let admin = Admin::impatient(&nodes[0], std::time::Duration::from_secs(30), Default::default());
+    for kind in ["counter", "set"] {
+        admin
+            .post_json("/v1/keyspaces/bench/tables", &json!({"name": kind, "kind": kind}))
+            .map_err(|why| anyhow!("{why:?}"))?;
+    }
+    let client = Client::new(&nodes)?;
+    let [values, counters, sets] =
+        [client.table("bench.lww")?, client.table("bench.counter")?, client.table("bench.set")?];
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    runtime.block_on(client.learn_ring("bench"))?;
+    let (shape, key) = (Drive { connections: wanted.connections, span: wanted.span, pids: &pids }, |random: u64| {
+        (random % wanted.keys).to_string()
+    });
+    let mut phases: Vec<Phase> = Vec::new();
+    for (level, suffix) in [("two".parse()?, ""), (Consistency::Quorum, ", with key")] {
+        let (values, counters) = (values.clone().at(level), counters.clone().at(level));
+        let put = async |random| values.put(key(random), "12345678", Write::default()).await.map(drop);
+        phases.push(runtime.block_on(measure(&format!("put{suffix}"), shape, put))?);
+        let add = async |random| counters.counter(key(random)).add(1).await;
+        phases.push(runtime.block_on(measure(&format!("add{suffix}"), shape, add))?);
+    }
+    runtime.block_on(fill(&sets, wanted.elements))?;
+    for name in ["empty set", "large set"] {
+        let add = async |random: u64| sets.set(name).add(&format!("{random:016x}")).await;
+        phases.push(runtime.block_on(measure(name, shape, add))?);
+    }
+    let rate = |add: usize| phases[add].operations as f64 / phases[add - 1].operations.max(1) as f64;
+    let cpu = phases[5].node_cpu_us().zip(phases[4].node_cpu_us()).map_or(f64::NAN, |(large, empty)| large / empty);
+    outln!("3 nodes, {} at once, {} keys, closed loop\n{}", wanted.connections, wanted.keys, page(&phases));
+    outln!("additions / puts: {:.2}; with an Idempotency-Key: {:.2}", rate(1), rate(3));
+    outln!("node CPU of adding to a set of {} / to an empty one: {cpu:.2}", wanted.elements);
+
+    let seconds = runtime.block_on(count(&counters, wanted))?;
+    let history =
+        admin.expect("GET", "/v1/history/bench/counter/busy", &[], b"").and_then(|answer| answer.json(&admin.at));
+    let entries = history.map_err(|why| anyhow!("{why:?}"))?["entries"].as_array().map_or(0, Vec::len);
+    let read_ms = runtime.block_on(median_read_ms(&counters, wanted.additions))?;
+    outln!(
+        "one counter: {} additions in {seconds:.1} s leave {entries} entries, read in {read_ms:.2} ms",
+        wanted.additions
+    );
+    let phases: Vec<_> = phases.iter().map(Phase::json).collect();
+    write(&json!({"phases": phases, "counter_entries": entries, "counter_read_ms": read_ms}), wanted.json.as_deref())
+}
+
+async fn fill(sets: &Table, elements: u64) -> anyhow::Result<()> {
+    let mut random = kula_clock::Random::new(u64::MAX);
+    for first in (0..elements).step_by(usize::try_from(ELEMENTS_AT_ONCE)?) {
+        let some: Vec<_> =
+            (first..elements.min(first + ELEMENTS_AT_ONCE)).map(|_| format!("{:016x}", random.next())).collect();
+        sets.set("large set").apply(&json!({"add": some}), Write::default()).await?;
+    }
+    Ok(())
+}
+
+/// Adds to one counter from all connections, and returns the seconds that it took.
+async fn count(counters: &Table, wanted: &BenchTypes) -> anyhow::Result<f64> {
+    let (counter, began) = (counters.counter("busy"), now());
+    stream::iter(0..wanted.additions)
+        .map(|_| counter.add(1))
+        .buffer_unordered(wanted.connections)
+        .try_collect::<()>()
+        .await?;
+    Ok(began.elapsed().as_secs_f64())
+}
+
+async fn median_read_ms(counters: &Table, additions: i64) -> anyhow::Result<f64> {
+    let mut times = Vec::with_capacity(READS);
+    for _ in 0..READS {
+        let began = now();
+        let sum = counters.counter("busy").get().await?;
+        ensure!(sum == additions, "the counter shows {sum} after {additions} additions");
+        times.push(began.elapsed());
+    }
+    times.sort_unstable();
+    Ok(times[READS / 2].as_secs_f64() * 1e3)
+}

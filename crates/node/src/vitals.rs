@@ -1,0 +1,112 @@
+//! The state of the process for those who watch it from outside: metrics for Prometheus, and notifications for systemd.
+
+use crate::alerts::EventCounts;
+use kula_actor::{Gauge, Registry};
+use kula_disk::Disk;
+use kula_operator::Operator;
+use std::{
+    convert::Infallible,
+    ffi::OsString,
+    io,
+    os::{
+        linux::net::SocketAddrExt,
+        unix::{
+            ffi::OsStrExt,
+            net::{SocketAddr, UnixDatagram},
+        },
+    },
+    sync::Arc,
+    time::Duration,
+};
+
+/// Interval of the metrics, and of the signs of life for systemd's watchdog.
+const EVERY: Duration = Duration::from_secs(1);
+/// Open files are counted one by one, so only once in this many intervals.
+const FILES_ONE_IN: u64 = 10;
+
+pub struct Vitals {
+    pub registry: Registry,
+    pub disk: Arc<dyn Disk>,
+    pub operator: Operator,
+    pub events: Arc<EventCounts>,
+    pub manager: ServiceManager,
+}
+
+/// The socket at which systemd listens to a service of `Type=notify` (sd_notify(3)); None without systemd.
+#[derive(Clone)]
+pub struct ServiceManager(Option<OsString>);
+
+impl ServiceManager {
+    pub fn of_environment() -> Self {
+        ServiceManager(std::env::var_os("NOTIFY_SOCKET"))
+    }
+
+    /// Sends assignments such as `READY=1`. A message that cannot be sent at once is lost, and the next one says the same.
+    pub fn notify(&self, state: &str) {
+        let Some(socket) = &self.0 else { return };
+        let send = || {
+            let address = match socket.as_bytes().strip_prefix(b"@") {
+                Some(name) => SocketAddr::from_abstract_name(name)?,
+                None => SocketAddr::from_pathname(socket)?,
+            };
+            let sender = UnixDatagram::unbound()?;
+            sender.set_nonblocking(true)?;
+            sender.send_to_addr(state.as_bytes(), &address)
+        };
+        drop(send());
+    }
+}
+
+impl Vitals {
+    /// Reports until it is dropped. It runs on the supervisor's thread, so the watchdog notices if that hangs.
+    pub async fn report(&self) -> Infallible {
+        let gauge = |name, help| self.registry.gauge(name, help, &[]);
+        let version = [("version", env!("CARGO_PKG_VERSION"))];
+        self.registry.gauge("kula_build_info", "1, with the version of the software as a label", &version).set(1);
+        let ready = gauge("kula_ready", "1 while the node takes requests");
+        let free = gauge("kula_disk_free_bytes", "Free space on the file system of the data directory");
+        let total = gauge("kula_disk_size_bytes", "Size of the file system of the data directory");
+        let memory = gauge("kula_process_resident_bytes", "Memory of the process that is in RAM");
+        let files = gauge("kula_process_open_files", "Files and sockets that the process has open");
+        let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
+        set(
+            &gauge("kula_process_files_max", "Files and sockets that the process may have open"),
+            limit.unwrap_or(u64::MAX),
+        );
+        let mut interval = 0_u64;
+        loop {
+            let is_serving = self.operator.is_serving();
+            ready.set(is_serving.into());
+            self.events.publish(&self.registry);
+            if let Ok(space) = self.disk.space() {
+                set(&free, space.free_bytes);
+                set(&total, space.total_bytes);
+            }
+            resident_bytes().into_iter().for_each(|bytes| set(&memory, bytes));
+            if interval.is_multiple_of(FILES_ONE_IN) {
+                open_files().into_iter().for_each(|count| set(&files, count));
+            }
+            self.manager.notify(&match self.operator.refused_by().or_else(|| self.operator.waits_for()) {
+                _ if is_serving => "READY=1\nWATCHDOG=1\nSTATUS=serving".to_string(),
+                why => format!("WATCHDOG=1\nSTATUS={}", why.unwrap_or_else(|| "starting".into()).replace('\n', " ")),
+            });
+            interval += 1;
+            tokio::time::sleep(EVERY).await;
+        }
+    }
+}
+
+fn set(gauge: &Gauge, value: u64) {
+    gauge.set(i64::try_from(value).unwrap_or(i64::MAX));
+}
+
+#[allow(clippy::disallowed_methods, reason = "the kernel's account of the process, not a file of the database")]
+fn resident_bytes() -> Option<u64> {
+    let pages: u64 = std::fs::read_to_string("/proc/self/statm").ok()?.split(' ').nth(1)?.parse().ok()?;
+    Some(pages * rustix::param::page_size() as u64)
+}
+
+#[allow(clippy::disallowed_methods, reason = "the kernel's account of the process, not a file of the database")]
+fn open_files() -> io::Result<u64> {
+    Ok(std::fs::read_dir("/proc/self/fd")?.count() as u64)
+}

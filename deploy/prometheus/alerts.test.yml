@@ -1,0 +1,35 @@
+# promtool test rules deploy/prometheus/alerts.test.yml
+rule_files: [alerts.yml]
+evaluation_interval: 1m
+tests:
+  - name: an event raises an alert for a quarter of an hour, also one from before the first scrape
+    interval: 1m
+    input_series:
+      - {series: 'kula_log_events_total{instance="a",event="cut_off"}', values: 0x20 1x40}
+      - {series: 'kula_log_events_total{instance="b",event="table_cut"}', values: 1x60}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: KulaCriticalEvent
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: b, event: table_cut}
+            exp_annotations: {summary: b has logged table_cut}
+      - eval_time: 25m
+        alertname: KulaCriticalEvent
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: a, event: cut_off}
+            exp_annotations: {summary: a has logged cut_off}
+      - {eval_time: 45m, alertname: KulaCriticalEvent, exp_alerts: []}
+  - name: failed requests count as a share of all, and refusals of bad requests not at all
+    interval: 1m
+    input_series:
+      - {series: 'kula_requests_total{instance="a",outcome="ok"}', values: 0+1000x20}
+      - {series: 'kula_requests_total{instance="a",outcome="timeout"}', values: 0+20x20}
+      - {series: 'kula_requests_total{instance="b",outcome="ok"}', values: 0+1000x20}
+      - {series: 'kula_requests_total{instance="b",outcome="timeout"}', values: 0+5x20}
+      - {series: 'kula_requests_total{instance="b",outcome="refused"}', values: 0+500x20}
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: KulaRequestsFail
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: a}
+            exp_annotations: {summary: More than 1 % of the requests at a fail}

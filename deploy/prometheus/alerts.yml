@@ -1,0 +1,72 @@
+# Alerts for the nodes of the scrape job `kula`. docs/logs.md says what each event means, docs/metrics.md each metric.
+groups:
+  - name: kula
+    rules:
+      - alert: KulaNodeDown
+        expr: up{job="kula"} == 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} does not answer; the last line of its log says why it ended"
+      - alert: KulaNodeNotReady
+        expr: kula_ready == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} takes no requests; kula status says what it waits for"
+      - alert: KulaRequestsFail
+        expr: |
+          sum by (instance) (rate(kula_requests_total{outcome=~"unavailable|timeout|overloaded|damaged"}[5m]))
+            > 0.01 * sum by (instance) (rate(kula_requests_total[5m]))
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "More than 1 % of the requests at {{ $labels.instance }} fail"
+      - alert: KulaRangesIncomplete
+        expr: kula_repair_incomplete_ranges > 0
+        for: 30m
+        labels: {severity: critical}
+        annotations:
+          summary: "Ranges at {{ $labels.instance }} count for no read and do not heal; kula status names the cause"
+      - alert: KulaDiskFillsUp
+        expr: kula_disk_free_bytes < 0.15 * kula_disk_size_bytes
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Less than 15 % of the disk of {{ $labels.instance }} is free"
+      - alert: KulaFilesRunOut
+        expr: kula_process_open_files > 0.9 * kula_process_files_max
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has 90 % of the files open that it may"
+      - alert: KulaHintsWait
+        expr: kula_hints_waiting > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has kept writes for another node for half an hour; see kula hints"
+      - alert: KulaCertificateExpires
+        expr: kula_tls_certificate_expires_soon == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} ends within 30 days; run kula cert rotate"
+
+      # The second part finds the events of a start, which happen before the first scrape.
+      - record: kula:log_events:recent
+        expr: increase(kula_log_events_total[15m]) > 0 or (kula_log_events_total > 0 unless kula_log_events_total offset 15m)
+      - alert: KulaCriticalEvent
+        expr: kula:log_events:recent{event=~"cut_off|refused_by_cluster|hints_not_kept|log_full|flush_waits|escalated|loss_accepted|roles_not_stored|table_damaged|table_cut"}
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has logged {{ $labels.event }}"
+      - alert: KulaWarningEvent
+        expr: kula:log_events:recent{event=~"peer_down|peer_refused|connections_full|mailbox|actor_failed|state_mended|damaged|scrubbed|incomplete|anti_entropy_unfinished|table_mended|table_left_alone|certificates_refused|certificate_expires"}
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has logged {{ $labels.event }}"
+      - alert: KulaNoticeEvent
+        expr: kula:log_events:recent{event=~"hints_kept|anti_entropy_repaired"}
+        labels: {severity: info}
+        annotations:
+          summary: "{{ $labels.instance }} has logged {{ $labels.event }}"
