@@ -120,6 +120,15 @@ impl Change {
         }
     }
 
+    /// Refuses a new password for the own role on a connection that is older than the role's present password: whoever
+    /// stole the old one must not undo its replacement.
+    pub fn check_connection(&self, at_login: &Principal, now: &Principal) -> Result<(), AccessError> {
+        let sets_own =
+            matches!(self, Change::Alter { role, options } if role == now.name() && options.password.is_some());
+        let why = "the role's password has changed since this connection logged in; connect again to change it";
+        require(!sets_own || now.has_password_of(at_login), why)
+    }
+
     /// Makes a change that has passed `check`. After an error `roles` is as before.
     pub fn apply(&self, roles: &mut Roles, context: ChangeContext<'_>) -> Result<(), AccessError> {
         let ChangeContext { me, now, schema, by, .. } = context;

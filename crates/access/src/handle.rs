@@ -146,17 +146,15 @@ impl Access {
         tokio::time::timeout(longest, answer).await.ok().and_then(Result::ok).unwrap_or(Err(AccessError::Lost))
     }
 
-    /// Gives the creator of a keyspace or table all permissions on it, as Cassandra does. Keyspaces of the system are
-    /// left out: their tables hold other roles' statements and writes.
+    /// Gives the creator of a keyspace or table all permissions on it, as Cassandra does.
     pub async fn created(
         &self,
         by: &Arc<Principal>,
         resource: Resource<&str>,
         client: IpAddr,
     ) -> Result<(), AccessError> {
-        let is_of_system = |above| matches!(above, Resource::<&str>::Keyspace(name) if name.starts_with("system"));
         let holds_all = resource.applicable().iter().all(|permission| by.holds(permission, resource));
-        if holds_all || resource.and_parents().any(is_of_system) {
+        if holds_all {
             return Ok(());
         }
         match self.change(by, Change::Created { resource: resource.owned() }, client, limits::COMPARE_TIMEOUT).await {

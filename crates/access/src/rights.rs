@@ -134,6 +134,11 @@ impl Principal {
         &self.grants[0].role
     }
 
+    /// Whether the role still has the password of its `earlier` state.
+    pub(crate) fn has_password_of(&self, earlier: &Principal) -> bool {
+        self.password == earlier.password
+    }
+
     pub(crate) fn is_operator(&self) -> bool {
         self.name().as_str() == RoleName::OPERATOR
     }

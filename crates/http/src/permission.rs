@@ -25,7 +25,9 @@ impl<'a> Need<'a> {
         match route {
             Route::Live | Route::Ready => Need::Nothing,
             Route::Ring | Route::Time | Route::OpenApi => Need::Login,
-            Route::Key { table, .. } | Route::Typed { table, .. } => Need::Permission(if reads { Select } else { Modify }, table.resource()),
+            Route::Key { table, .. } | Route::Typed { table, .. } => {
+                Need::Permission(if reads { Select } else { Modify }, table.resource())
+            }
             Route::Scan { table }
             | Route::TypedScan { table }
             | Route::Replica { table, .. }

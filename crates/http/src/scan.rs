@@ -241,7 +241,8 @@ mod tests {
     }
 
     fn show(page: &ScanAnswer, encoding: KeyEncoding) -> String {
-        let response = response(page, &ScanQuery { after: None, limit: 100, keys: KeyQuery { encoding, resolve_lww: false } });
+        let response =
+            response(page, &ScanQuery { after: None, limit: 100, keys: KeyQuery { encoding, resolve_lww: false } });
         let headers = response.headers().iter();
         let mut lines: Vec<_> = headers.map(|(name, value)| format!("{name}: {}\n", value.to_str().unwrap())).collect();
         lines.sort();

@@ -61,6 +61,7 @@ impl CreateKeyspace {
     pub fn checked(self) -> Result<(Name, KeyspaceSettings), OperatorError> {
         let CreateKeyspace { name, rf, mode, read_repair, hinted_handoff, anti_entropy } = self;
         let name = checked_name(&name)?;
+        check_not_reserved(&name)?;
         let command = AlterKeyspace { rf, mode, read_repair, hinted_handoff, anti_entropy };
         Ok((name, command.applied_to(KeyspaceSettings::default())?))
     }
@@ -131,6 +132,25 @@ fn checked_options(options: &BTreeMap<String, Value>) -> Result<TableOptions, Op
         OptionError::NotThereYet { .. } => OperatorError::OptionNotThereYet { what: error.to_string() },
         OptionError::Unknown { .. } | OptionError::Value { .. } => setting("options", error.to_string()),
     })
+}
+
+/// The keyspaces that Cassandra keeps for itself, whether or not Kula has tables in them.
+pub const SYSTEM_KEYSPACES: [&str; 7] = [
+    "system",
+    "system_auth",
+    "system_distributed",
+    "system_schema",
+    "system_traces",
+    "system_views",
+    "system_virtual_schema",
+];
+
+/// Refuses the keyspaces of the system: nodes define their tables, which hold the logged batches and traces of all roles.
+pub(crate) fn check_not_reserved(keyspace: &Name) -> Result<(), OperatorError> {
+    if SYSTEM_KEYSPACES.contains(&keyspace.as_str()) {
+        return Err(setting("keyspace", format!("{keyspace} is reserved for the system; take another keyspace")));
+    }
+    Ok(())
 }
 
 fn checked_name(name: &str) -> Result<Name, OperatorError> {

@@ -34,7 +34,7 @@ pub mod views;
 pub use actor::OperatorActor;
 pub use codes::Code;
 pub use command_done::CommandDone;
-pub use commands::{AlterKeyspace, AlterTable, CreateKeyspace, CreateTable};
+pub use commands::{AlterKeyspace, AlterTable, CreateKeyspace, CreateTable, SYSTEM_KEYSPACES};
 pub use error::OperatorError;
 pub use operator::{Operator, OperatorParts, ReplicaCell};
 pub use plan::{CommitPlan, PlanChange, PlanView, RecoverRing};

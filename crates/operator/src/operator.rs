@@ -3,7 +3,7 @@
 
 use crate::{
     CommandDone, OperatorError, Readiness,
-    commands::{AlterKeyspace, AlterTable, CreateKeyspace, CreateTable},
+    commands::{AlterKeyspace, AlterTable, CreateKeyspace, CreateTable, check_not_reserved},
     limits,
     stored::shown_cell,
     survey::{Survey, ViewAnswer},
@@ -452,6 +452,7 @@ impl Operator {
     ) -> Result<TableView, OperatorError> {
         let definition = command.checked()?;
         let keyspace = self.keyspace_name(keyspace)?;
+        check_not_reserved(&keyspace)?;
         let command = |catalog: &Catalog, reply| {
             let definition = definition.clone();
             catalog.tell(kula_catalog::CreateTable { keyspace: keyspace.clone(), definition, reply })
@@ -471,6 +472,7 @@ impl Operator {
     ) -> Result<TableView, OperatorError> {
         let options = command.checked()?;
         let (keyspace, name) = self.table_name::<Name>(keyspace, table)?;
+        check_not_reserved(&keyspace)?;
         let command = |catalog: &Catalog, reply| {
             let change = TableChange::Options(options.clone());
             catalog.tell(kula_catalog::AlterTable { keyspace: keyspace.clone(), name: name.clone(), change, reply })
@@ -511,6 +513,8 @@ impl Operator {
         is_done: impl Fn(&Schema) -> bool,
         timeout: Duration,
     ) -> Result<T, OperatorError> {
+        // The creator of an object gets permissions on it, so an earlier change must not pass for this one.
+        let was_done = is_done(&self.parts.schema.load());
         let (reply, answer) = Reply::pair();
         tell(&self.parts.catalog, reply)?;
         if let Ok(made) = tokio::time::timeout(timeout, answer).await {
@@ -518,7 +522,9 @@ impl Operator {
         }
         let schema = self.parts.schema.load();
         match self.lacking(&schema) {
-            lacking if is_done(&schema) && !lacking.is_empty() => Err(OperatorError::NotEverywhere { lacking }),
+            lacking if !was_done && is_done(&schema) && !lacking.is_empty() => {
+                Err(OperatorError::NotEverywhere { lacking })
+            }
             _ => Err(OperatorError::TimedOut),
         }
     }

@@ -188,6 +188,9 @@ fn every_statement_needs_its_permission_when_it_runs() {
     all(&["REVOKE MODIFY ON shop.a FROM ann"]);
     refused(ann.execute(&a, &["7"]), ErrorKind::Unauthorized, "shop.a");
 
+    all(&[&format!("ALTER ROLE ann WITH PASSWORD = '{}'", password("new"))]);
+    refused(ann.query("ALTER ROLE ann WITH PASSWORD = 'of the thief'"), ErrorKind::Invalid, "connect again");
+
     all(&["ALTER ROLE ann WITH OPTIONS = {'bytes_per_second': 1}"]);
     assert_eq!(ann.rows("LIST ROLES").unwrap(), [["ann", "false", "true", "{'bytes_per_second': '1'}", "ALL"]]);
     refused(ann.query("LIST ROLES"), ErrorKind::Overloaded, "K0350");
@@ -200,4 +203,21 @@ fn every_statement_needs_its_permission_when_it_runs() {
     assert!(lines.iter().any(|line| line["command"] == "CQL login" && line["role"] == "ann\\n\\u{1b}[2J"), "{lines:?}");
     succeeds(&mut cluster.local("cluster down"));
     assert_no_mark(&cluster.0.directory);
+}
+
+#[test]
+fn a_creation_that_runs_out_of_time_gives_no_permissions_on_what_was_there_before() {
+    let Some(_) = binary() else { return };
+    let cluster = Secure::up("roles_creator", 3);
+    let secret = password("ann");
+    set_password(&cluster, "create ann", &secret);
+    succeeds(&mut cluster.kula("grant CREATE on keyspace kv to ann"));
+    fails_with(&mut as_ann(&cluster, 1, &secret, "get k"), &["K0152"]);
+
+    // The catalog now waits for n3 to confirm a change, so it answers the next one late.
+    succeeds(&mut cluster.local("cluster pause n3"));
+    fails_with(&mut cluster.kula("table create kv.other --timeout 100ms"), &["K0452"]);
+    assert_ne!(run(&mut as_ann(&cluster, 1, &secret, "table create kv.default --timeout 50ms")).0, Some(0));
+    succeeds(&mut cluster.local("cluster resume n3"));
+    fails_with(&mut as_ann(&cluster, 1, &secret, "get k"), &["K0152"]);
 }

@@ -160,7 +160,10 @@ impl AccessActor {
         let (me, now) = (self.parts.peers.me().node, self.parts.clock.wall());
         change.apply(&mut roles, ChangeContext { me, now, schema: &schema, by, hash })?;
         let next = State::of(roles);
+        let entries = |roles: &Roles| roles.iter().map(|(_, _, role)| role.grants.len()).sum::<usize>();
         let bytes_max = match change {
+            // Revocations of what was never granted must leave room for those that take something away.
+            Change::Revoke { .. } if entries(&next.roles) > entries(&self.state.roles) => limits::ADDED_BYTES_MAX,
             Change::Create { .. } | Change::Grant { .. } | Change::Created { .. } => limits::ADDED_BYTES_MAX,
             Change::Alter { .. } | Change::Revoke { .. } | Change::Drop { .. } => 2 * limits::ADDED_BYTES_MAX,
         };

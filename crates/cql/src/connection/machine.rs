@@ -15,6 +15,10 @@ use bytestring::ByteString;
 /// The class by whose name drivers know that a role and a password are asked for.
 const AUTHENTICATOR: &str = "org.apache.cassandra.auth.PasswordAuthenticator";
 
+/// Two names, a password and their separators. A token waits for its check outside of the connection's memory budget.
+const LOGIN_TOKEN_BYTES_MAX: usize =
+    2 * kula_access::limits::NAME_BYTES_MAX + kula_access::limits::PASSWORD_BYTES_MAX + 2;
+
 #[derive(Debug, PartialEq, Eq)]
 pub enum Reaction {
     Respond(Response),
@@ -104,6 +108,9 @@ impl Machine {
             }
             Ok(Request::Register(_) | Request::Statement(_)) if !self.is_ready() => {
                 protocol_error("the connection has not logged in yet")
+            }
+            Ok(Request::AuthResponse(Some(token))) if token.len() > LOGIN_TOKEN_BYTES_MAX => {
+                Reaction::Part(Response::error(ErrorKind::BadCredentials, "no role and password are that long"))
             }
             Ok(Request::AuthResponse(token)) if matches!(self.state, State::LoggingIn { is_checking: false }) => {
                 self.state = State::LoggingIn { is_checking: true };
@@ -201,6 +208,8 @@ mod tests {
         assert!(!is_checked(&mut machine));
         hear(&mut machine, Request::Startup(Vec::new()));
         machine.ask_for_password();
+        let too_long = Request::AuthResponse(Some(vec![b'a'; LOGIN_TOKEN_BYTES_MAX + 1].into()));
+        assert!(matches!(hear(&mut machine, too_long), Reaction::Part(_)));
         for answer in [Response::error(ErrorKind::BadCredentials, "no"), Message::AuthSuccess.into()] {
             assert!(matches!(hear(&mut machine, Request::Startup(Vec::new())), Reaction::Respond(_)));
             assert_eq!(is_served(&mut machine), (false, false));

@@ -99,17 +99,6 @@ enum Alteration {
     Options(TableOptions),
 }
 
-/// The keyspaces that Cassandra keeps for itself, whether or not Kula has tables in them.
-pub(crate) const SYSTEM_KEYSPACES: [&str; 7] = [
-    "system",
-    "system_auth",
-    "system_distributed",
-    "system_schema",
-    "system_traces",
-    "system_views",
-    "system_virtual_schema",
-];
-
 fn impossible(problem: impl ToString) -> Reason {
     Reason::Definition { problem: problem.to_string() }
 }

@@ -1,14 +1,14 @@
 //! From the tree of a schema statement to its plan: all checks that need no schema.
 
 use super::{
-    Action, Alteration, Declared, NewTable, Plan, SYSTEM_KEYSPACES, impossible, options::table_options,
-    replication::KeyspaceOptions,
+    Action, Alteration, Declared, NewTable, Plan, impossible, options::table_options, replication::KeyspaceOptions,
 };
 use crate::{
     refusal::{Reason, Refusal},
     scope::Scope,
     syntax::{self, ColumnDefinition, CreateTable, QualifiedName, Statement, TableChange, TypeName},
 };
+use kula_operator::SYSTEM_KEYSPACES;
 use kula_schema::{ColumnKind, limits::COLUMNS_MAX};
 use kula_types::Name;
 use kula_values::{Identifier, Order};

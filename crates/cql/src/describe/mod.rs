@@ -9,7 +9,6 @@ mod tests;
 pub use layout::{KeyspaceText, TableText, TypeText};
 
 use crate::{
-    define::SYSTEM_KEYSPACES,
     define::in_order_of_use,
     protocol::Column,
     refusal::{Reason, Refusal},
@@ -18,6 +17,7 @@ use crate::{
     system::{ClusterView, SystemRow, system_tables},
 };
 use bytes::Bytes;
+use kula_operator::SYSTEM_KEYSPACES;
 use kula_placement::{KeyspaceSettings, Partitioner};
 use kula_values::{Quoted, Type, assemble};
 use statements::Element;

@@ -222,8 +222,12 @@ impl Request {
             }
             roles::Plan::Change { change, is_conditional } => (change, *is_conditional),
         };
-        let outcome =
-            access.change(principal, change.clone(), self.client.ip(), kula_access::limits::AGREE_TIMEOUT).await;
+        let outcome = match change.check_connection(self.connection.role.get().unwrap_or(principal), principal) {
+            Ok(()) => {
+                access.change(principal, change.clone(), self.client.ip(), kula_access::limits::AGREE_TIMEOUT).await
+            }
+            refusal => refusal,
+        };
         self.origin().report(outcome.as_ref().err().map(AccessError::code), || change.to_string());
         match outcome {
             Err(error) if !(is_conditional && roles::is_unmet_condition(&error)) => Err(error),

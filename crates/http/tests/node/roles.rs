@@ -144,16 +144,19 @@ fn a_batch_needs_the_permissions_of_all_its_items_and_a_route_with_keys_needs_se
 }
 
 #[test]
-fn a_creator_may_use_what_it_created_unless_that_belongs_to_the_system() {
+fn a_creator_may_use_what_it_created_and_cannot_create_what_belongs_to_the_system() {
     let node = start();
     set(&node, "grant", "CREATE", "all keyspaces");
-    for (keyspace, status) in [("mine", 204), ("system_distributed", 403)] {
-        assert_eq!(ask(&node, "ann", "POST", "/v1/keyspaces", &json!({ "name": keyspace }).to_string()).status, 201);
-        assert_eq!(
-            ask(&node, "ann", "POST", &format!("/v1/keyspaces/{keyspace}/tables"), r#"{"name":"t"}"#).status,
-            201
-        );
-        assert_eq!(ask(&node, "ann", "PUT", &format!("/kv/{keyspace}/t/a"), "x").status, status);
+    assert_eq!(ask(&node, "ann", "POST", "/v1/keyspaces", r#"{"name":"systems"}"#).status, 201);
+    assert_eq!(ask(&node, "ann", "POST", "/v1/keyspaces/systems/tables", r#"{"name":"t"}"#).status, 201);
+    assert_eq!(ask(&node, "ann", "PUT", "/kv/systems/t/a", "x").status, 204);
+    for (method, path, body) in [
+        ("POST", "/v1/keyspaces", r#"{"name":"system_distributed"}"#),
+        ("POST", "/v1/keyspaces/system_distributed/tables", r#"{"name":"batches"}"#),
+        ("PATCH", "/v1/keyspaces/system_distributed/tables/batches", r#"{"default_time_to_live":1}"#),
+    ] {
+        let answer = ask(&node, "root", method, path, body);
+        assert!(answer.status == 400 && answer.text().contains("reserved"), "{}", answer.text());
     }
     let existing = r#"{"name":"default","kind":"causal"}"#;
     assert_eq!(ask(&node, "ann", "POST", "/v1/keyspaces/kv/tables", existing).status, 409);

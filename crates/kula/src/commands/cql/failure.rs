@@ -76,7 +76,9 @@ impl CqlFailure {
         let Statement { text, start } = statement;
         let place = match without_place(&failure.message) {
             Some((Position { line, column }, rest)) => {
-                failure.excerpt = text.split('\n').nth(line - 1).map_or(Vec::new(), |line| excerpt(line, column));
+                if !may_hold_password(text) {
+                    failure.excerpt = text.split('\n').nth(line - 1).map_or(Vec::new(), |line| excerpt(line, column));
+                }
                 failure.message = rest.to_string();
                 let column = if line == 1 { start.column.saturating_add(column - 1) } else { column };
                 Some(Position { line: start.line.saturating_add(line - 1), column }.to_string())
@@ -89,6 +91,15 @@ impl CqlFailure {
         }
         failure
     }
+}
+
+/// The statement has a fault, so any one of the words may be misspelt.
+fn may_hold_password(statement: &str) -> bool {
+    let words: Vec<&str> =
+        statement.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|w| !w.is_empty()).collect();
+    let is = |word: &str, names: &[&str]| names.iter().any(|name| word.eq_ignore_ascii_case(name));
+    words.iter().any(|word| is(word, &["password"]))
+        || words.windows(2).any(|pair| is(pair[0], &["create", "alter"]) && is(pair[1], &["role", "user"]))
 }
 
 fn verdict(kind: &ErrorKind) -> Verdict {
@@ -165,6 +176,13 @@ mod tests {
             ("a.cql, line 10, column 105: later", Verdict::Usage)
         );
         assert_eq!(failure.excerpt, [format!("..{}..", "x".repeat(100)), format!("{}^", " ".repeat(52))]);
+    }
+
+    #[test]
+    fn no_excerpt_shows_a_password() {
+        for text in ["CREATE ROLE a WITH PASWORD = 's3cret'", "ALTER ROL a WITH password = 's3cret'"] {
+            assert!(failed(text, ErrorKind::Invalid, "line 1, column 20: no (K1201)").excerpt.is_empty());
+        }
     }
 
     #[test]
