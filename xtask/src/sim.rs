@@ -46,6 +46,12 @@ pub struct Sim {
     /// The series of seeds whose clients have rows, pages and batches in place of keys and values
     #[arg(long, conflicts_with_all = ["actors", "mutants"])]
     rows: bool,
+    /// The series of seeds whose clients have counters, sets and carts
+    #[arg(long, conflicts_with_all = ["actors", "mutants", "rows"])]
+    types: bool,
+    /// With rounds of the seal, so that tombstones are dropped
+    #[arg(long, conflicts_with_all = ["actors", "mutants"])]
+    seals: bool,
 }
 
 impl Sim {
@@ -58,7 +64,14 @@ impl Sim {
             ("--fifth", self.fifth),
         ];
         let given = numbers.into_iter().filter_map(|(name, number)| Some([name.to_owned(), number?.to_string()]));
-        let flags = [("--whole", self.whole), ("--mutants", self.mutants), ("--ci", self.ci), ("--rows", self.rows)];
+        let flags = [
+            ("--whole", self.whole),
+            ("--mutants", self.mutants),
+            ("--ci", self.ci),
+            ("--rows", self.rows),
+            ("--types", self.types),
+            ("--seals", self.seals),
+        ];
         let only = self.only.iter().flat_map(|only| ["--only".to_owned(), only.clone()]);
         let flags = flags.into_iter().filter(|(_, set)| *set).map(|(name, _)| name.to_owned());
         let given: Vec<String> = given.flatten().chain(only).chain(flags).collect();
@@ -71,7 +84,9 @@ impl Sim {
             || self.seeds.is_some_and(|seeds| seeds >= SOAK_SEEDS);
         let name = match self {
             Sim { actors: true, .. } => self.ci.then_some("sim-actors"),
-            Sim { rows: true, .. } | Sim { fifth: Some(_), .. } => None,
+            Sim { rows: true, .. } | Sim { types: true, .. } | Sim { seals: true, .. } | Sim { fifth: Some(_), .. } => {
+                None
+            }
             Sim { mutants: true, .. } => Some("sim-mutants"),
             Sim { ci: true, .. } => Some("sim-ci"),
             Sim { .. } => is_soak.then_some("sim-soak"),

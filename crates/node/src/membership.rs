@@ -31,6 +31,8 @@ pub(crate) struct MembershipActor {
     member_tracker: MemberTracker,
     /// Whether a timer is set that checks again if the node is ready.
     is_settling: bool,
+    /// Whether the node had no ring when it last looked.
+    lacked_ring: bool,
 }
 
 #[derive(Clone)]
@@ -56,6 +58,7 @@ pub(crate) fn spawn(parts: Parts, thread: ActorThread, registry: &Registry) -> (
         parts: parts.clone(),
         member_tracker: MemberTracker::default(),
         is_settling: false,
+        lacked_ring: false,
     })
 }
 
@@ -73,6 +76,11 @@ impl MembershipActor {
         if let Some(cluster) = bind {
             // Fails only while the node is stopping.
             drop(self.parts.identity.tell_forced(BindCluster { cluster, reply: Reply::ignored() }));
+        }
+        // A first ring may come hours after the start, and the schema only after it. A node that was ready in between
+        // would answer that no keyspace exists.
+        if std::mem::replace(&mut self.lacked_ring, ring.version == 0) {
+            self.parts.met_by = self.parts.clock.mono().after(kula_transport::limits::CONNECT_TIMEOUT);
         }
         if ring.version > 0 && !self.is_settling {
             self.settle(ctx);

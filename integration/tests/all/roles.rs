@@ -216,7 +216,7 @@ fn a_creation_that_runs_out_of_time_gives_no_permissions_on_what_was_there_befor
 
     // The catalog now waits for n3 to confirm a change, so it answers the next one late.
     succeeds(&mut cluster.local("cluster pause n3"));
-    fails_with(&mut cluster.kula("table create kv.other --timeout 100ms"), &["K0452"]);
+    fails_with(&mut cluster.kula("table create kv.other --timeout 100ms"), &["K0407"]);
     assert_ne!(run(&mut as_ann(&cluster, 1, &secret, "table create kv.default --timeout 50ms")).0, Some(0));
     succeeds(&mut cluster.local("cluster resume n3"));
     fails_with(&mut as_ann(&cluster, 1, &secret, "get k"), &["K0152"]);

@@ -153,7 +153,7 @@ fn a_creator_may_use_what_it_created_and_cannot_create_what_belongs_to_the_syste
     for (method, path, body) in [
         ("POST", "/v1/keyspaces", r#"{"name":"system_distributed"}"#),
         ("POST", "/v1/keyspaces/system_distributed/tables", r#"{"name":"batches"}"#),
-        ("PATCH", "/v1/keyspaces/system_distributed/tables/batches", r#"{"default_time_to_live":1}"#),
+        ("PATCH", "/v1/keyspaces/system_distributed/tables/batches", r#"{"compression":"none"}"#),
     ] {
         let answer = ask(&node, "root", method, path, body);
         assert!(answer.status == 400 && answer.text().contains("reserved"), "{}", answer.text());
