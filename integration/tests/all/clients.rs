@@ -273,6 +273,7 @@ fn the_python_examples_of_the_page_run() {
     let (Some(_), Some(mut python)) = (binary(), python()) else { return };
     let sandboxes = Sandboxes::new("clients_page", 3);
     let cluster = Cluster::start(&sandboxes);
+    cluster.node(1).make_table("web", "carts", "cart");
     let page = fs::read_to_string(checkout().join("docs/clients.md")).unwrap();
     let mut examples: String =
         page.split("```python\n").skip(1).map(|rest| rest.split("```").next().unwrap()).collect();
@@ -281,5 +282,5 @@ fn the_python_examples_of_the_page_run() {
     }
     let output = python.args(["-c", &examples]).current_dir(target()).output().unwrap();
     let said = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
-    assert_eq!(said, ["b'shopping' [b'[\"eggs\", \"milk\"]']\nK0401 no\n".to_owned(), String::new()]);
+    assert_eq!(said, ["b'shopping' [b'[\"eggs\", \"milk\"]']\n{}\nK0401 no\n".to_owned(), String::new()]);
 }

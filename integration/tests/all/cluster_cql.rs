@@ -110,6 +110,8 @@ fn drivers_hear_of_changes_and_errors_say_whether_to_try_again() {
     let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cql_events", 3);
     let mut cluster = Cluster::start(&sandboxes);
+    // A node announces its CQL port up to 50 ms after it is ready, and one that dies before that gets no event DOWN.
+    std::thread::sleep(std::time::Duration::from_millis(500));
     let cql = sandboxes.cql(1, CLIENT);
     let kinds = [EventKind::Schema, EventKind::Status].into_iter().collect();
     cql.run(async |client| client.register(kinds).await).unwrap();
