@@ -444,6 +444,11 @@ impl World {
 
     fn seen(&mut self, process: ProcessId, seen: Observation) {
         let name = process.machine + 1;
+        if matches!(seen, Observation::Linked { .. }) && self.machines[process.machine].has_new_disk {
+            // The ring that names the new node may have come while its machine was off.
+            let rings: Vec<_> = self.running().map(|(_, member)| member.ring.clone()).collect();
+            rings.iter().for_each(|ring| self.replaced(ring));
+        }
         match seen {
             Observation::Applied { mutation } => {
                 self.trace.mix_bytes(&mutation[..mutation.len().min(16)]);
