@@ -6,7 +6,7 @@ use crate::{
     plan::{Command, Plan},
     process::Process,
     row_clients::TableCommand,
-    tombstones::tombstones_below,
+    tombstones::{tombstones_below, tombstones_due},
     world::World,
 };
 use kula_fault::Mutant;
@@ -123,7 +123,7 @@ pub fn check_owner(world: &mut World, machine: usize, key: &KeyId) {
     let Some(state) = world.oracle.keys.get(key).filter(|state| !state.sealed_tombstones.is_empty()) else { return };
     let Ok(held) = crate::world::found(process, key) else { return };
     let has_tombstones = |partition: &Partition| {
-        sealed_at(process, key.0).is_some_and(|sealed| !tombstones_below(partition, sealed).is_empty())
+        sealed_at(process, key.0).is_some_and(|sealed| !tombstones_due(partition, sealed).is_empty())
     };
     let wrong = if state.is_resurrected_in(&held) {
         format!("has a value that sealed tombstones hide\n  sealed {:?}", normal(&state.sealed_tombstones))

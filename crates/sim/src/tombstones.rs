@@ -5,7 +5,11 @@
 
 use crate::oracle::{KeyState, holds_the_same, normal};
 use bytes::Bytes;
-use kula_lattice::{Cell, Join, Partition, RangeFloors, Row, limits::STUB_AFTER};
+use kula_lattice::{
+    Cell, Join, Partition, RangeFloors, Row,
+    entry::{Entry, EntryCell},
+    limits::STUB_AFTER,
+};
 use kula_types::{ClusteringKey, Horizon, Key, Timestamp};
 use std::ops::Bound;
 
@@ -55,6 +59,20 @@ pub fn tombstones_below(partition: &Partition, horizon: Horizon) -> Partition {
     below.statics.iter_mut().for_each(|row| keep_row_tombstones(row, horizon));
     below.rows.iter_mut().for_each(|(_, row)| keep_row_tombstones(row, horizon));
     below.pruned()
+}
+
+/// Those of `tombstones_below` that must go. A cell of a typed value keeps its dead dots while a retry may need them: while
+/// it has a retry, or an entry after the horizon (`docs/mechanism/types.md`).
+pub fn tombstones_due(partition: &Partition, horizon: Horizon) -> Partition {
+    let awaits_retry = |cell: &Cell| {
+        let mut entries = cell.dots.iter().flat_map(|dots| dots.live.values());
+        entries.any(|live| live.hlc > horizon.date || matches!(live.entry(), Ok(Entry::Retry { .. })))
+    };
+    let mut rest = partition.clone();
+    for (_, row) in rest.rows.iter_mut() {
+        row.cells.retain(|id, cell| EntryCell::of(id).is_none() || !awaits_retry(cell));
+    }
+    tombstones_below(&rest, horizon)
 }
 
 fn ranges_below(ranges: &RangeFloors, horizon: Horizon) -> RangeFloors {
