@@ -28,7 +28,7 @@ use xxhash_rust::xxh3::xxh3_64;
 pub struct Request {
     pub target: Target,
     pub operation: Operation,
-    /// What the writer has read. Without a context, removals take what a read at `level` finds.
+    /// The entries that the writer has read. Without a context, removals take those that a read at `level` finds.
     pub context: Option<Context>,
     /// `Operation::id` of the client's Idempotency-Key.
     pub op_id: Option<OpId>,

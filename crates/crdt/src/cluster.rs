@@ -17,7 +17,7 @@ pub struct Target {
 /// The place of a cell in its partition.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct CellAt {
-    /// None for the static row.
+    /// The key of the cell's row; None for the static row.
     pub row: Option<ClusteringKey>,
     pub id: CellId,
 }

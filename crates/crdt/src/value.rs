@@ -99,7 +99,7 @@ fn empty(ty: Type) -> Value {
     }
 }
 
-/// What one row of a value of this type shows; None if it was removed, or if no quantity is left of an item.
+/// The value that one row shows; None if the row was removed, or if no quantity is left of an item.
 fn leaf_of(mut ty: Type, mut path: &str, tally: &Tally) -> Result<Option<Value>, CrdtError> {
     while ty == Type::Map {
         (_, ty, path) = path::split_field(path).ok_or(UnreadableEntry)?;

@@ -101,7 +101,7 @@ impl Entry {
         out.into()
     }
 
-    /// None if the bytes are no entry.
+    /// The entry in these bytes; None if they are malformed.
     pub fn decode(body: &Bytes) -> Option<Entry> {
         let mut input = Input::new(body);
         let entry = match input.byte().ok()? {

@@ -5,7 +5,7 @@ use kula_lattice::{Context, Partition};
 use kula_schema::Table;
 use kula_types::{PartitionKey, Timestamp};
 
-/// What a key shows at `now`; a typed value as JSON. None if the data does not fit the table.
+/// The values of a key at `now`; a typed value as JSON. None if the data does not fit the table.
 pub fn shown_cell(
     key: &PartitionKey,
     partition: &Partition,

@@ -61,8 +61,8 @@ pub fn tombstones_below(partition: &Partition, horizon: Horizon) -> Partition {
     below.pruned()
 }
 
-/// Those of `tombstones_below` that must go. A cell of a typed value keeps its dead dots while a retry may need them: while
-/// it has a retry, or an entry after the horizon (`docs/mechanism/types.md`).
+/// The tombstones that a seal must purge. A cell of a typed value keeps its dead dots while a retry may need them: while
+/// the cell has a retry, or an entry after the horizon (`docs/mechanism/types.md`).
 pub fn tombstones_due(partition: &Partition, horizon: Horizon) -> Partition {
     let awaits_retry = |cell: &Cell| {
         let mut entries = cell.dots.iter().flat_map(|dots| dots.live.values());

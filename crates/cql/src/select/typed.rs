@@ -13,7 +13,7 @@ pub(super) fn selection() -> RowSelection {
     RowSelection { bytes_max: ROWS_ANSWER_BYTES_MAX, ..kula_crdt::selection(None, usize::MAX) }
 }
 
-/// None if the value is empty, and so has no row.
+/// The column that shows a typed value; None if the value is empty, and so has no row.
 pub(super) fn column(table: &Table, answer: &RowsAnswer) -> Result<Option<Sibling>, Refusal> {
     if answer.next.is_some() {
         let rule = "has too many elements for one row; read it page by page over HTTP";

@@ -1,4 +1,4 @@
-//! What each type means where writers do not see each other, and what is refused.
+//! The meaning of each type where writers do not see each other, and the operations that are refused.
 
 use crate::replicas::block_on;
 use crate::replicas::{Node, Replicas};

@@ -1,4 +1,4 @@
-//! What a read of the typed value may show, from the times of operations alone. It knows nothing of dots.
+//! The oracle for reads of the typed value. The oracle judges by the times of operations alone, and knows no dots.
 //!
 //! Each addition to a counter has a random amount of 40 bits, so a sum tells which additions it has, and whether one is there twice.
 
