@@ -16,6 +16,8 @@ mod walkthrough;
 use anyhow::{Context, bail};
 use clap::{Parser, Subcommand};
 use std::{
+    ffi::OsString,
+    os::unix::process::CommandExt,
     path::{Path, PathBuf},
     process::{Command, ExitCode},
 };
@@ -89,14 +91,34 @@ const CRASH_IMAGES_CI: u64 = 50_000;
 /// Inputs a fuzz target in CI: what fits three minutes on two cores.
 const FUZZ_INPUTS_CI: u64 = 400_000;
 
+/// Prefixes of the variables in which `cargo run` describes the package that it runs.
+const PACKAGE_VARIABLES: [&str; 2] = ["CARGO_MANIFEST_", "CARGO_PKG_"];
+
 fn main() -> ExitCode {
-    match run() {
+    match drop_package_variables().and_then(|()| run()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("error: {error:#}");
             ExitCode::FAILURE
         }
     }
+}
+
+/// Starts this program again without [`PACKAGE_VARIABLES`], if any of them is set.
+///
+/// The build script of `ring` watches these variables. A cargo that inherits them rebuilds `ring` and every crate above
+/// it, and the next cargo in a plain shell rebuilds all of that once more.
+fn drop_package_variables() -> anyhow::Result<()> {
+    let is_of_package = |name: &OsString| PACKAGE_VARIABLES.iter().any(|p| name.to_string_lossy().starts_with(p));
+    let inherited: Vec<OsString> = std::env::vars_os().map(|(name, _)| name).filter(is_of_package).collect();
+    if inherited.is_empty() {
+        return Ok(());
+    }
+    let mut again = Command::new(std::env::current_exe().context("xtask cannot find its own binary")?);
+    for name in inherited {
+        again.env_remove(name);
+    }
+    Err(again.args(std::env::args_os().skip(1)).exec()).context("xtask could not start itself again")
 }
 
 fn run() -> anyhow::Result<()> {
