@@ -10,7 +10,7 @@ const SELECTION: &str = "--profile ci -p kula-sim -p kula-sim-actors -p kula-sto
 
 /// Builds everything that the long suites run.
 pub fn build_all(root: &Path) -> anyhow::Result<()> {
-    build(root, &["--bin", "kula-sim", "--bin", "kula-sim-actors", "--test", "all"])
+    build(root, &["--bin", "kula-sim", "--bin", "kula-sim-actors", "--test", "all", "--test", "runs"])
 }
 
 fn build(root: &Path, targets: &[&str]) -> anyhow::Result<()> {

@@ -4,6 +4,7 @@ use crate::{
     figures::{self, FigureSource},
     long,
 };
+use anyhow::{Context, ensure};
 use clap::Args;
 use std::path::Path;
 
@@ -52,10 +53,18 @@ pub struct Sim {
     /// With rounds of the seal, so that tombstones are dropped
     #[arg(long, conflicts_with_all = ["actors", "mutants"])]
     seals: bool,
+    /// The simulator's own tests: chosen seeds, disk faults planned by hand, the scenarios of `kula sim`
+    #[arg(long, exclusive = true)]
+    tests: bool,
 }
 
 impl Sim {
     pub fn run(&self, root: &Path) -> anyhow::Result<()> {
+        if self.tests {
+            let status = long::test("runs").current_dir(root).status().context("cargo did not start")?;
+            ensure!(status.success(), "the simulator's tests ended with {status}");
+            return Ok(());
+        }
         let numbers = [
             ("--seeds", self.seeds),
             ("--first", self.first),

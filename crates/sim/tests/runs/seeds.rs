@@ -1,4 +1,4 @@
-//! A few seeds with every `cargo test`; many with `cargo xtask sim`.
+//! A few chosen seeds; `cargo xtask sim` runs many.
 
 use kula_sim::{
     Plan,
