@@ -99,9 +99,17 @@ impl StorageError {
             StorageError::Overloaded(Overload { what: path.into(), load: Load::OpenFiles })
         }
     }
-}
 
-impl StorageError {
+    /// Whether this failure to store the identity ends the node. A full disk, a lack of file descriptors and a refused
+    /// cluster leave the file as it was; after other failures its contents are unknown.
+    pub fn is_fatal_for_identity(&self) -> bool {
+        match self {
+            StorageError::DiskFull { .. } | StorageError::OtherCluster { .. } => false,
+            StorageError::LeaseLost { cause } | StorageError::Disk(cause) => !cause.is_temporary(),
+            _ => true,
+        }
+    }
+
     /// The answer to a read that an SSTable could not serve.
     pub(crate) fn of_sstable(shard: u16, table: TableId, error: SstableError) -> StorageError {
         match error {

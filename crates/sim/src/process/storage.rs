@@ -216,21 +216,13 @@ impl Process {
         if let Ok(true) = renewed {
             self.post.seen(Observation::AgesStored);
         }
-        self.fence_unless_full(renewed.map(|_| ()), step);
+        fence_if_fatal(renewed.map(|_| ()), step);
         step.later.push((micros(limits::LEASE_CHECK), Message::LeaseTick));
     }
 
     pub(super) fn bind(&mut self, cluster: ClusterId, step: &mut Step) {
         let bound = self.identity.bind_cluster(cluster);
-        self.fence_unless_full(bound, step);
-    }
-
-    fn fence_unless_full(&mut self, done: Result<(), StorageError>, step: &mut Step) {
-        match done {
-            Ok(()) | Err(StorageError::DiskFull { .. } | StorageError::OtherCluster { .. }) => {}
-            Err(StorageError::LeaseLost { cause } | StorageError::Disk(cause)) if cause.is_temporary() => {}
-            Err(error) => fence(step, format!("the identity could not be stored: {error}")),
-        }
+        fence_if_fatal(bound, step);
     }
 
     /// This process's content of a partition: memory and tables.
@@ -251,6 +243,12 @@ impl Process {
 
     pub fn disk(&self) -> &dyn Disk {
         &self.storage.disk
+    }
+}
+
+fn fence_if_fatal(stored: Result<(), StorageError>, step: &mut Step) {
+    if let Some(error) = stored.err().filter(StorageError::is_fatal_for_identity) {
+        fence(step, format!("the identity could not be stored: {error}"));
     }
 }
 

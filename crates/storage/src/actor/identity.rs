@@ -48,21 +48,22 @@ impl IdentityActor {
 
     fn extend(&mut self, ctx: &mut KulaContext<Self>) -> Result<(), StorageError> {
         let extended = renew_identity(&mut self.file, &self.hlc, &self.ages, &*self.clock);
-        extended.map(|_| ()).inspect_err(|error| self.fence_unless_full(error, ctx))
+        extended.map(|_| ()).inspect_err(|error| self.report(error, ctx))
     }
 
-    /// Fences the node, unless the disk is full or file descriptors are lacking: after other failures the contents of
-    /// the file are unknown.
-    fn fence_unless_full(&self, error: &StorageError, ctx: &mut KulaContext<Self>) {
+    /// Fences the node if the error is fatal. Otherwise logs why the lease was not extended.
+    fn report(&self, error: &StorageError, ctx: &mut KulaContext<Self>) {
+        if error.is_fatal_for_identity() {
+            return ctx.fence(format!("the identity could not be stored: {error}"));
+        }
         match error {
             StorageError::DiskFull { .. } => {
                 slog::warn!(self.log, "the clock's lease was not extended: the disk is full"; "event" => "lease_not_extended");
             }
-            StorageError::LeaseLost { cause } | StorageError::Disk(cause) if cause.is_temporary() => {
+            StorageError::LeaseLost { cause } | StorageError::Disk(cause) => {
                 slog::warn!(self.log, "the clock's lease was not extended"; "event" => "lease_not_extended", "cause" => %cause);
             }
-            StorageError::OtherCluster { .. } => {}
-            error => ctx.fence(format!("the identity could not be stored: {error}")),
+            _ => {}
         }
     }
 
@@ -100,7 +101,7 @@ impl Handler<BindCluster> for IdentityActor {
     type Result = ();
 
     fn handle(&mut self, BindCluster { cluster, reply }: BindCluster, ctx: &mut Self::Context) {
-        let bound = self.file.bind_cluster(cluster).inspect_err(|error| self.fence_unless_full(error, ctx));
+        let bound = self.file.bind_cluster(cluster).inspect_err(|error| self.report(error, ctx));
         reply.send(bound.map(|()| self.file.identity()));
     }
 }
