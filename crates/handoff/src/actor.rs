@@ -17,7 +17,7 @@ use crate::{
     outcome,
     record::Hint,
     request::{Request, request},
-    route::{FirstStep, NextStep, OwnHint, is_gone, route},
+    route::{FirstStep, NextStep, OwnHint, route},
     service::{Committed, HintReply, HintService, View, reaches, target_of},
     step::{Outcome, Ticket},
     store::HintStore,
@@ -149,8 +149,7 @@ impl HandoffActor {
         let now = self.clock.mono();
         let mut orders = Vec::new();
         let (peers, membership, ring) = (&self.peers, self.membership.peek(), self.ring.peek());
-        // The hints of a node that is gone are passed on to others, which needs no link to it.
-        let reaches = |node| is_gone(&ring, node) || reaches(&membership, node, peers.link_state(node).as_ref());
+        let reaches = |node| reaches(&ring, &membership, node, peers.link_state(node).as_ref());
         let done = act(&mut self.service, View { now, reaches: &reaches }, &mut orders);
         drop((membership, ring));
         orders.into_iter().for_each(|order| self.carry_out(now, order, ctx));

@@ -19,7 +19,7 @@ pub enum Route {
 }
 
 /// Whether this member will never answer again: it was removed from the ring, or another one takes its place.
-pub fn is_gone(ring: &Ring, target: NodeId) -> bool {
+pub(crate) fn is_gone(ring: &Ring, target: NodeId) -> bool {
     !ring.is_none() && (ring.node(target).is_none() || ring.is_lost(target))
 }
 

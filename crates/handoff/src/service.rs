@@ -10,11 +10,13 @@ use crate::{
     limits,
     messages::{Kept, StoreHint},
     record::Hint,
+    route::is_gone,
     step::{Event, Outcome, Ticket},
     target_log::LogFailure,
 };
 use kula_actor::Reply;
 use kula_gossip::{GossipEvent, Membership};
+use kula_placement::Ring;
 use kula_transport::LinkState;
 use kula_types::{Mono, NodeId, Timestamp};
 use std::{collections::BTreeMap, mem, time::Duration};
@@ -55,10 +57,11 @@ pub struct HintReply {
     pub outcome: Result<Kept, HandoffError>,
 }
 
-/// Whether delivery should be tried: the link is up, and this node does not suspect the target of being down.
-pub fn reaches(membership: &Membership, target: NodeId, link: Option<&LinkState>) -> bool {
+/// Whether delivery should be tried: the link is up, and this node does not suspect the target of being down. The hints of
+/// a node that is gone are passed on to others, which needs no link to it.
+pub fn reaches(ring: &Ring, membership: &Membership, target: NodeId, link: Option<&LinkState>) -> bool {
     let is_suspected = membership.get(target).is_some_and(|view| view.suspected_here);
-    matches!(link, Some(LinkState::Up { .. })) && !is_suspected
+    is_gone(ring, target) || (matches!(link, Some(LinkState::Up { .. })) && !is_suspected)
 }
 
 /// Node whose reachability may have changed with this event.

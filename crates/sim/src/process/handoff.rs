@@ -10,7 +10,7 @@ use kula_handoff::{
     limits, outcome,
     record::Hint,
     request::{Request, request},
-    route::{FirstStep, NextStep, is_gone, route},
+    route::{FirstStep, NextStep, route},
     service::{HintReply, HintService, View, reaches},
     step::{Outcome, Ticket},
 };
@@ -49,7 +49,7 @@ impl Process {
         let mut orders = Vec::new();
         let (now, peers, membership) = (self.now(), &self.peers, &self.membership);
         let ring = &self.ring;
-        let reaches = |node| is_gone(ring, node) || reaches(membership, node, peers.link_state(node).as_ref());
+        let reaches = |node| reaches(ring, membership, node, peers.link_state(node).as_ref());
         let done = act(&mut self.handoff.service, View { now, reaches: &reaches }, &mut orders);
         for order in orders {
             self.obey(order, step);
