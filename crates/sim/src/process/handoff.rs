@@ -5,7 +5,7 @@ use crate::{refused, time::micros};
 use bytes::Bytes;
 use kula_actor::{Lost, Reply};
 use kula_handoff::{
-    LogFailure, StoreHint,
+    HandoffError, LogFailure, StoreHint,
     dispatcher::{Dispatcher, Order},
     limits, outcome,
     record::Hint,
@@ -16,17 +16,29 @@ use kula_handoff::{
 };
 use kula_transport::{Outbound, TransportError};
 use kula_types::NodeId;
-use std::collections::VecDeque;
+use std::{
+    collections::{BTreeMap, VecDeque},
+    mem,
+};
 
 pub struct HandoffHost {
     pub service: HintService,
     /// The mutations of the hints that wait, for the oracle.
     waiting: VecDeque<Bytes>,
+    /// Hints that the full mailbox has refused since the last tick, by target.
+    shed: BTreeMap<NodeId, u64>,
 }
 
 impl HandoffHost {
     pub fn new(dispatcher: Dispatcher) -> HandoffHost {
-        HandoffHost { service: HintService::new(dispatcher, limits::SCAN_SPREAD / 2), waiting: VecDeque::new() }
+        let service = HintService::new(dispatcher, limits::SCAN_SPREAD / 2);
+        HandoffHost { service, waiting: VecDeque::new(), shed: BTreeMap::new() }
+    }
+
+    /// Refuses hints that found the mailbox full, as `Handoff::store` does. The next tick records them as not kept.
+    pub(super) fn shed(&mut self, hints: Vec<StoreHint>, error: &HandoffError) {
+        hints.iter().for_each(|hint| *self.shed.entry(hint.target).or_default() += 1);
+        kula_handoff::refuse(hints, error);
     }
 
     /// Hints not acknowledged yet.
@@ -146,7 +158,14 @@ impl Process {
         self.settle_hints(step);
     }
 
+    fn count_shed(&mut self, step: &mut Step) {
+        for (target, count) in mem::take(&mut self.handoff.shed) {
+            self.attempt(step, |service, _, _| service.dispatcher.refused(target, count));
+        }
+    }
+
     pub(super) fn hints_tick(&mut self, step: &mut Step) {
+        self.count_shed(step);
         self.attempt(step, HintService::tick);
         self.settle_hints(step);
         step.later.push((micros(limits::COUNTS_EVERY), Message::HintsTick));
@@ -154,6 +173,7 @@ impl Process {
 
     /// Handles `Healed` for every target with hints that were not kept.
     pub fn hints_healed(&mut self, step: &mut Step) {
+        self.count_shed(step);
         let targets: Vec<NodeId> = self.handoff.service.dispatcher.not_kept().map(|(target, _)| target).collect();
         for target in targets {
             self.attempt(step, |service, _, _| service.dispatcher.healed(target));

@@ -24,7 +24,7 @@ impl Process {
             Message::Log { event: CommitLogEvent::Append { shard, .. } } => {
                 self.storage.shards[usize::from(shard)].append_refused(&StorageError::from(&full));
             }
-            Message::StoreHints { hints } => kula_handoff::refuse(hints, &HandoffError::from(&full)),
+            Message::StoreHints { hints } => self.handoff.shed(hints, &HandoffError::from(&full)),
             // The next request that shows it asks again.
             Message::RingPull { .. } | Message::CatalogPull { .. } => {}
             forced => return Some(forced),

@@ -79,7 +79,7 @@ impl Process {
                 step.later.push((0, Message::CatalogAsk { change: Change::AdvanceSeals { tables, seal }, reply }));
             }
             Effect::Note(note) => step.outs.push(Out::Observation(Observation::Repair(note))),
-            // The run asks the machine for its ranges, and simulated hand-off counts no hints as not kept.
+            // The run asks the machine for its ranges, and `hint_counts` shows repair no hints as not kept.
             Effect::Publish(_) | Effect::CaughtUp { .. } => {}
         }
     }
