@@ -459,13 +459,15 @@ impl ShardMachine {
         self.next_job(lowest_clock, effects);
     }
 
-    /// Answers a read from memory and cached blocks. Returns the read if it must wait for the device.
-    pub fn read(&self, op: ReadOp) -> Result<Option<WaitingRead>, StorageError> {
+    /// Answers a read from memory and cached blocks. Returns the read if it must wait for the device. An error has
+    /// been answered and remembered already, and is returned for the log.
+    pub fn read(&mut self, op: ReadOp) -> Result<Option<WaitingRead>, StorageError> {
         let ReadOp { table, key, slice, limit, reply } = op;
         match self.shard.begin_read(table, &key, &slice, limit) {
             Ok(ReadStep::Done(page)) => reply.send(Ok(page)),
             Ok(ReadStep::Waits(read)) => return Ok(Some(WaitingRead::Slice { read, reply })),
             Err(error) => {
+                self.met(&error);
                 reply.send(Err(error.clone()));
                 return Err(error);
             }
@@ -781,7 +783,7 @@ impl ShardMachine {
         ShardStatistics { pending_bytes, damaged_sstables: statistics.damaged_sstables + live, ..statistics }
     }
 
-    /// Remembers the damaged SSTable that made a read fail.
+    /// Remembers the damaged SSTable that made a read fail. The error of a `WaitingRead` must be reported here.
     pub fn met(&mut self, error: &StorageError) {
         if let StorageError::Damaged { file: Some(file), .. } = error {
             self.misread.retain(|file| self.shard.live().iter().any(|meta| meta.file == *file));

@@ -265,7 +265,6 @@ impl ShardActor {
 
     /// Logs damage once, so that an operator can restore the file.
     fn say_damage(&mut self, error: &StorageError) {
-        self.machine.met(error);
         let StorageError::Damaged { what, .. } = error else { return };
         if self.damage_said.len() < limits::DAMAGE_SAID_MAX && self.damage_said.insert(what.clone()) {
             slog::warn!(self.logger, "some keys cannot be read here: {what}"; "event" => "damaged");
@@ -373,7 +372,10 @@ impl Handler<ReadEnded> for ShardActor {
     fn handle(&mut self, ReadEnded { outcome }: ReadEnded, _ctx: &mut Self::Context) {
         match outcome {
             Ok(partitions) => partitions.into_iter().for_each(|partitions| self.metrics.read_range(partitions)),
-            Err(error) => self.say_damage(&error),
+            Err(error) => {
+                self.machine.met(&error);
+                self.say_damage(&error);
+            }
         }
     }
 }
