@@ -5,9 +5,9 @@
 
 use crate::{
     CompareError, HealError, Healed,
+    effect::{Effect, Note},
     exchange::{Direction, Exchange},
     limits,
-    machine::{Effect, Note},
     node::Node,
     owners::{self, meets_every_majority},
 };

@@ -5,6 +5,7 @@
 
 mod actor;
 mod config;
+mod effect;
 mod exchange;
 mod heal;
 pub mod incomplete;

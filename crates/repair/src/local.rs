@@ -1,9 +1,9 @@
 //! Reads and hashes this node's data. Both sides of a comparison use these functions, so equal data gives equal answers.
 
 use crate::{
+    effect::Effect,
     leaves::{self, Cutter},
     limits,
-    machine::Effect,
     node::Node,
 };
 use kula_lattice::{Partition, RowDigest, RowDigests, Slice};

@@ -4,7 +4,7 @@
 //! machine calls `wake`, and its owner answers with `Event::Woken`.
 
 use crate::{
-    CompareError, Heal, RunRepair, Totals,
+    CompareError, Heal, RunRepair,
     heal::{self, Obstacle},
     limits,
     node::Node,
@@ -13,30 +13,24 @@ use crate::{
     seal::{self, Comparison},
     serve,
 };
-use bytes::Bytes;
 use futures::{
     FutureExt, StreamExt,
     future::LocalBoxFuture,
     stream::FuturesUnordered,
     task::{ArcWake, waker},
 };
-use kula_actor::Reply;
-use kula_catalog::AdvanceSeals;
 use kula_handoff::HintCounts;
 use kula_placement::Ring;
-use kula_replica::{Request, SchemaState};
+use kula_replica::SchemaState;
 use kula_schema::Schema;
-use kula_storage::{
-    RepairRequest, Steer,
-    engine::{Incomplete, TokenSet},
-};
-use kula_transport::{Inbound, TransportError};
-use kula_types::{Horizon, Mono, NodeId, TableId, Timestamp, span::millis};
+use kula_storage::{Steer, engine::Incomplete};
+use kula_transport::Inbound;
+use kula_types::{Mono, NodeId, Timestamp, span::millis};
 use kula_wire::{
     Verb,
     verbs::{
         repair::{AskVersions, CatchUp, FetchRows, HashRanges, HashRows, ListKeys, Push, Refused, Versions},
-        seal::{Blocked, Blocker, DoStep},
+        seal::{Blocker, DoStep},
         status::IncompleteRanges,
     },
 };
@@ -49,7 +43,10 @@ use std::{
     time::Duration,
 };
 
-pub use crate::node::Init;
+pub use crate::{
+    effect::{Effect, Note},
+    node::Init,
+};
 
 /// Inputs of a step: the machine itself reads no clock and no shared state.
 #[derive(Clone, Copy)]
@@ -73,88 +70,6 @@ pub enum Event {
     Run(RunRepair),
     Steer(Steer),
     Heal(Heal),
-}
-
-#[derive(Debug)]
-pub enum Effect {
-    /// Send a request to a peer, on the bulk lane.
-    Ask {
-        to: NodeId,
-        verb: u16,
-        body: Bytes,
-        deadline: Mono,
-        reply: Reply<Result<Bytes, TransportError>>,
-    },
-    /// Send a request to a shard of storage, past the bound of its mailbox: each task has one under way at most.
-    Shard {
-        shard: u16,
-        request: RepairRequest,
-    },
-    /// Send writes to the replica of a shard.
-    Apply {
-        shard: u16,
-        requests: Vec<Request>,
-    },
-    /// Answer after this time.
-    Wake {
-        after: Duration,
-        reply: Reply<()>,
-    },
-    /// Write `incomplete.state`.
-    Store(Arc<Incomplete>),
-    /// Show these ranges to operators.
-    Publish(IncompleteRanges),
-    /// Tell hand-off that a node has the writes for which no hints were kept.
-    CaughtUp {
-        target: NodeId,
-    },
-    /// Answer `true` once the requests that this node's coordinators have now are over.
-    DrainRequests {
-        reply: Reply<bool>,
-    },
-    /// As `Replicas::settle`.
-    SettleReplicas {
-        reply: Reply<bool>,
-    },
-    /// As `Handoff::find_owed`.
-    FindOwed {
-        reply: Reply<Option<NodeId>>,
-    },
-    /// Ask streaming to drop all keys outside of this node's ranges.
-    CleanUp,
-    /// Send this to the catalogue.
-    AdvanceSeals(AdvanceSeals),
-    Note(Note),
-}
-
-/// A fact for the log and the metrics.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Note {
-    /// A pass has ended or was put off. `trouble` says why something is not compared.
-    Compared {
-        peer: NodeId,
-        totals: Totals,
-        trouble: Option<CompareError>,
-    },
-    /// Ranges that are not whole were compared with one owner.
-    Pulled {
-        totals: Totals,
-    },
-    /// These ranges count for reads again.
-    Whole {
-        table: TableId,
-        tokens: TokenSet,
-        is_given_up: bool,
-    },
-    Trees {
-        leaves: usize,
-    },
-    /// A round that this node led is complete.
-    Sealed {
-        horizon: Horizon,
-    },
-    /// A round that this node leads waits, or was given up.
-    SealBlocked(Blocked),
 }
 
 /// The result of a task.

@@ -1,8 +1,9 @@
 //! This node, as the tasks of the machine see it. Everything that a task awaits is the reply to an effect.
 
 use crate::{
-    CompareError, RepairConfig, limits,
-    machine::{Effect, Note},
+    CompareError, RepairConfig,
+    effect::{Effect, Note},
+    limits,
     seal::{self, Comparison},
 };
 use bytes::Bytes;

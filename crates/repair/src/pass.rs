@@ -2,9 +2,9 @@
 
 use crate::{
     CompareError, RepairEnd, Totals,
+    effect::Note,
     exchange::{Direction, Exchange},
     limits,
-    machine::Note,
     node::Node,
     owners,
 };

@@ -5,8 +5,12 @@
 //! first, so the queues stay short. A step is one request. It changes the queues only after it has succeeded, so an
 //! exchange that breaks off goes on where it was.
 
+mod direction;
+mod queue;
 mod ranges;
 mod rows;
+
+pub use direction::Direction;
 
 use crate::{
     CompareError, Totals, leaves, limits,
@@ -19,15 +23,8 @@ use kula_wire::{
     Verb,
     verbs::repair::{Refused, Scope},
 };
+use queue::{Chunked, replace_front};
 use std::collections::VecDeque;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Direction {
-    /// Each node gets what it lacks.
-    Both,
-    /// Only this node does, because it is incomplete in these ranges and so nobody's source.
-    Pull,
-}
 
 pub struct Exchange<'a> {
     local: Local<'a>,
@@ -51,12 +48,6 @@ pub struct Exchange<'a> {
     pub skipped: TokenSet,
     pub trouble: Option<CompareError>,
     pub totals: Totals,
-}
-
-/// Rows that are compared in chunks of this size.
-struct Chunked {
-    rows: Rows,
-    chunk_bytes: u32,
 }
 
 #[derive(Clone, Copy)]
@@ -225,15 +216,4 @@ impl<'a> Exchange<'a> {
 
 const fn single(token: Token) -> TokenSpan {
     TokenSpan { first: token, last: token }
-}
-
-/// Replaces the first `done` entries of a queue by `next`.
-fn replace_front<T>(queue: &mut VecDeque<T>, done: usize, next: Vec<T>) {
-    queue.drain(..done);
-    next.into_iter().rev().for_each(|entry| queue.push_front(entry));
-}
-
-/// Refuses an answer that is empty or longer than its request.
-fn check_count(answered: usize, asked: usize) -> Result<(), CompareError> {
-    if (1..=asked).contains(&answered) { Ok(()) } else { Err(CompareError::Invalid) }
 }

@@ -1,6 +1,10 @@
 //! The first stages of an exchange: from the hashes of token ranges down to the keys that differ.
 
-use super::{Chunked, Direction, Exchange, check_count, replace_front};
+use super::{
+    Exchange,
+    direction::Direction,
+    queue::{Chunked, check_count, replace_front},
+};
 use crate::{
     CompareError, leaves, limits,
     local::{Budget, Keys, Listing, Rows},

@@ -2,7 +2,11 @@
 //!
 //! A repair has whole rows with the floors above them, so that no reader sees a row that mixes two writes (promise P5).
 
-use super::{Chunked, Direction, Exchange, check_count, replace_front};
+use super::{
+    Exchange,
+    direction::Direction,
+    queue::{Chunked, check_count, replace_front},
+};
 use crate::{
     CompareError, limits,
     local::{Part, Rows},

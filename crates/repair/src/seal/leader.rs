@@ -1,7 +1,7 @@
 //! The leader's part of a round. A leader that dies leaves nothing to undo: the next round has a higher horizon.
 
 use super::{do_step, is_in_rounds, leader};
-use crate::{limits, machine::Note, node::Node};
+use crate::{effect::Note, limits, node::Node};
 use futures::future::join_all;
 use kula_fault::{Mutant, planted};
 use kula_types::{NodeId, Seal, TableId, Timestamp};

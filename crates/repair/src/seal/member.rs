@@ -1,9 +1,9 @@
 //! A member's part of a round. Every step ends soon, with a `Blocker` if its condition does not hold yet.
 
 use crate::{
+    effect::Effect,
     heal, limits,
     local::{Budget, Keys, Local},
-    machine::Effect,
     node::Node,
     owners,
     pass::Pass,

@@ -1,0 +1,97 @@
+//! The output of the machine and of its tasks: instructions to the actor, and facts for the log.
+
+use crate::{CompareError, Totals};
+use bytes::Bytes;
+use kula_actor::Reply;
+use kula_catalog::AdvanceSeals;
+use kula_replica::Request;
+use kula_storage::{
+    RepairRequest,
+    engine::{Incomplete, TokenSet},
+};
+use kula_transport::TransportError;
+use kula_types::{Horizon, Mono, NodeId, TableId};
+use kula_wire::verbs::{seal::Blocked, status::IncompleteRanges};
+use std::{sync::Arc, time::Duration};
+
+#[derive(Debug)]
+pub enum Effect {
+    /// Send a request to a peer, on the bulk lane.
+    Ask {
+        to: NodeId,
+        verb: u16,
+        body: Bytes,
+        deadline: Mono,
+        reply: Reply<Result<Bytes, TransportError>>,
+    },
+    /// Send a request to a shard of storage, past the bound of its mailbox: each task has one under way at most.
+    Shard {
+        shard: u16,
+        request: RepairRequest,
+    },
+    /// Send writes to the replica of a shard.
+    Apply {
+        shard: u16,
+        requests: Vec<Request>,
+    },
+    /// Answer after this time.
+    Wake {
+        after: Duration,
+        reply: Reply<()>,
+    },
+    /// Write `incomplete.state`.
+    Store(Arc<Incomplete>),
+    /// Show these ranges to operators.
+    Publish(IncompleteRanges),
+    /// Tell hand-off that a node has the writes for which no hints were kept.
+    CaughtUp {
+        target: NodeId,
+    },
+    /// Answer `true` once the requests that this node's coordinators have now are over.
+    DrainRequests {
+        reply: Reply<bool>,
+    },
+    /// As `Replicas::settle`.
+    SettleReplicas {
+        reply: Reply<bool>,
+    },
+    /// As `Handoff::find_owed`.
+    FindOwed {
+        reply: Reply<Option<NodeId>>,
+    },
+    /// Ask streaming to drop all keys outside of this node's ranges.
+    CleanUp,
+    /// Send this to the catalogue.
+    AdvanceSeals(AdvanceSeals),
+    Note(Note),
+}
+
+/// A fact for the log and the metrics.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Note {
+    /// A pass has ended or was put off. `trouble` says why something is not compared.
+    Compared {
+        peer: NodeId,
+        totals: Totals,
+        trouble: Option<CompareError>,
+    },
+    /// Ranges that are not whole were compared with one owner.
+    Pulled {
+        totals: Totals,
+    },
+    /// These ranges count for reads again.
+    Whole {
+        table: TableId,
+        tokens: TokenSet,
+        is_given_up: bool,
+    },
+    Trees {
+        leaves: usize,
+    },
+    /// A round that this node led is complete.
+    Sealed {
+        horizon: Horizon,
+    },
+    /// A round that this node leads waits, or was given up.
+    SealBlocked(Blocked),
+}
