@@ -1,6 +1,6 @@
 //! Writes that reach below their table's fence, and so are not sent (`docs/mechanism/seal.md`, rule 1).
 
-use super::{Client, Dating};
+use super::{client::Client, draft::Dating};
 use crate::{error::CoordinatorError, plan::Plan, turn::Turn};
 use kula_lattice::{Context, Mutation};
 use kula_types::Horizon;

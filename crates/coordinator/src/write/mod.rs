@@ -5,8 +5,10 @@
 //! coordinator keeps the write until each owner has acknowledged it or has a hint. A hint never counts as an
 //! acknowledgement.
 
+mod client;
 mod date;
 mod delta;
+mod draft;
 mod fenced;
 mod once;
 mod rows;
@@ -19,8 +21,7 @@ use crate::{
     error::{Applied, CoordinatorError},
     events::{Effect, HintAnswer, Operation, ReplicaAnswer, Tag, Times},
     limits,
-    messages::{Change, ClientDate, DeltaKind, Write, WriteAnswer},
-    mint::Minted,
+    messages::{Change, ClientDate, DeltaKind, Write},
     plan::{Hint, Owner, Plan},
     read::{Found, Purpose, Reading},
     report::ReplicaOutcome,
@@ -28,9 +29,10 @@ use crate::{
     turn::{Pending, Request, Turn},
 };
 use bytes::Bytes;
+use client::Client;
 use delta::{Intent, Redating};
+use draft::{Dating, Draft};
 use fenced::BelowFence;
-use kula_actor::Reply;
 use kula_fault::{Mutant, planted};
 use kula_lattice::{Basis, Context, Mutation};
 use kula_replica::{Op, Origin, Outcome, ReplicaError};
@@ -39,20 +41,6 @@ use kula_types::{Key, LwwCollapse, Mono, NodeId, Timestamp, limits::MUTATION_BYT
 use once::Searched;
 use std::mem;
 use verdict::Verdict;
-
-/// The client that waits for a write.
-#[derive(Debug)]
-struct Client {
-    operation: Operation,
-    times: Times,
-    /// Number of siblings that the write replaces although the client has not seen them (`lww_collapse`).
-    given_up: u64,
-    /// Whether an earlier mutation of this write was sent, which some owner may have stored.
-    was_sent: bool,
-    /// As in `WriteAnswer`.
-    tries: Vec<Key>,
-    reply: Reply<Result<WriteAnswer, CoordinatorError>>,
-}
 
 /// The state of a write whose mutation was sent (`docs/mechanism/write.md`, States).
 #[derive(Debug)]
@@ -65,33 +53,6 @@ enum State {
     /// The client has its answer. The remaining owners still get the write or a hint. `is_overdue` is set at the
     /// deadline; from then on only hints are awaited.
     Straggling { is_overdue: bool },
-}
-
-/// The origin of a write's date.
-#[derive(Clone, Copy, Debug)]
-enum Dating {
-    /// The date never changes: the client gave it, or the write makes a sibling, whose date decides nothing.
-    Fixed,
-    /// As `Fixed`, for a write that repeats an earlier try, which so many nodes have recorded.
-    Repeated { recorded_by: u32 },
-    /// The write makes a sibling, and has an Idempotency-Key. An owner that has another try of the request asks this node
-    /// to search for it again.
-    NewSibling,
-    /// The caller has made the delta, with its dots and dates.
-    OfDelta(DeltaKind),
-    /// The clock gave the date, or the driver's request. An owner that holds a later one may ask for a new date, which has
-    /// happened `redated` times.
-    Clock { date: Timestamp, redated: u32 },
-}
-
-/// A write that has its id and date, and is not encoded yet.
-struct Draft {
-    intent: Intent,
-    stamp: Timestamp,
-    expires: Option<Timestamp>,
-    minted: Minted,
-    dating: Dating,
-    basis: Option<Basis>,
 }
 
 /// A write whose mutation was sent.
@@ -767,31 +728,6 @@ impl Client {
     /// Answers a delete that found nothing and need not be remembered. To write it would change nothing and leave a tombstone for ever.
     fn answer_nothing(self, turn: &mut Turn<'_, '_>, plan: &Plan, seen: Context) -> Option<Pending> {
         self.answer(turn, plan, plan.served(), Some(seen).filter(|seen| !seen.is_empty()))
-    }
-
-    fn refuse(self, turn: &mut Turn<'_, '_>, error: CoordinatorError) -> Option<Pending> {
-        let error = if self.was_sent { error.after_a_send() } else { error };
-        turn.effects.push(Effect::refuse_write(self.operation, turn.view.now, self.times, self.reply, error));
-        None
-    }
-
-    fn answer(self, turn: &mut Turn<'_, '_>, plan: &Plan, acked: u32, context: Option<Context>) -> Option<Pending> {
-        let timing = self.times.timing(turn.view.now);
-        let replicas = plan.reports(turn.view);
-        let guests = plan.guests();
-        let acked = acked.saturating_sub(guests);
-        if self.given_up > 0 {
-            turn.effects.push(Effect::SiblingsGivenUp { siblings: self.given_up });
-        }
-        let (rf, hinted, tries) = (plan.rf, plan.hinted(), self.tries);
-        let answer = WriteAnswer { acked, rf, hinted, guests, context, tries, replicas, timing };
-        turn.effects.push(Effect::AnswerWrite {
-            operation: self.operation,
-            timing,
-            reply: self.reply,
-            answer: Ok(answer),
-        });
-        None
     }
 }
 

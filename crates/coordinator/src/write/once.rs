@@ -1,7 +1,13 @@
 //! Writes with an Idempotency-Key: before the coordinator makes a new mutation it searches for an earlier try, and then
 //! sends that one's mutation again (`docs/mechanism/write.md`, "One write, however often it is sent").
 
-use super::{Client, Dating, Draft, Writing, delta::Intent, delta::Redating, rows};
+use super::{
+    Writing,
+    client::Client,
+    delta::{Intent, Redating},
+    draft::{Dating, Draft},
+    rows,
+};
 use crate::{
     error::CoordinatorError,
     events::Effect,
