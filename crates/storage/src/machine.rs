@@ -10,8 +10,10 @@
 mod clean_up;
 mod command;
 pub mod commit_log;
+mod effect;
 mod jobs;
 mod loss_budget;
+mod merge_state;
 mod repair;
 #[cfg(test)]
 mod scripts;
@@ -25,16 +27,16 @@ use crate::{
     ApplyOp, FlushReport, ReadOp, ReadRange, RunCommand, ShardStatistics, SnapshotPart, Steer, StorageError,
     TakeSnapshot, WritesChecked,
     engine::{
-        BlockId, Done, Flushed, IncompleteReads, Job, JobError, LossSearch, LossStep, OwnedTokens, PageBudget,
-        PageRead, ReadStep, Scrubbed, Shard, Siblings, SpaceStatus,
+        BlockId, Done, Flushed, IncompleteReads, Job, JobError, LossStep, OwnedTokens, PageBudget, PageRead, ReadStep,
+        Scrubbed, Shard, Siblings, SpaceStatus,
         compaction::{Merge, Piece},
         sstable::FileId,
     },
     limits,
 };
-use bytes::Bytes;
 use clean_up::CleanUp;
 use command::RunningCommand;
+pub use effect::{Effect, Wake};
 use jobs::table_bytes_max;
 use kula_actor::Reply;
 use kula_disk::log::Position;
@@ -42,6 +44,7 @@ use kula_fault::{Mutant, planted};
 use kula_lattice::{Basis, Mutation};
 use kula_types::{Mono, Overload, TableId, TableSettings, Timestamp};
 use loss_budget::LossBudget;
+use merge_state::MergeState;
 use repair::Scrubber;
 use seals::SealState;
 use std::{
@@ -51,49 +54,6 @@ use std::{
 };
 pub use waiting_read::WaitingRead;
 use waiting_siblings::WaitingSiblings;
-
-/// An instruction to the actor.
-pub enum Effect {
-    /// Append these mutations to the commit log. The answer is `logged`, or `append_refused` if the log took none.
-    Append { encoded: Vec<Bytes> },
-    /// Run this job after a delay. The answer is `ended`.
-    Run { job: Job, after: Duration },
-    /// Tell the commit log that this shard no longer needs its records before `until`.
-    Flushed { until: Position, report: FlushReport },
-    /// Tell what the writes that were joined have found at their keys.
-    Checked { checked: WritesChecked },
-    /// Finish this search on a thread that may wait for the device.
-    SearchLoss { search: Box<LossSearch> },
-    /// Drop the job on another thread: it owns the flushed memtable, whose many small allocations take long to free.
-    Free { flushed: Job },
-    /// Count the SSTables that a merge replaced, and the tombstones that it purged.
-    Merged { tables: usize, bytes: u64, purged: u64 },
-    /// Log that this shard drops data of ranges that the node gave up.
-    CleanUpBegan,
-    /// Log that no SSTable has much of such data any more, and the disk space that merges have freed meanwhile.
-    CleanUpEnded { freed_bytes: u64 },
-    /// Log what a scrub found.
-    Scrubbed { found: String },
-    /// Call `woken` after a delay.
-    Wake { wake: Wake, after: Duration },
-    /// Log that a job waits for disk space or file descriptors.
-    Waits { what: &'static str, cause: String, retry: Duration },
-    /// Stop the node, because the contents of the disk are uncertain.
-    Fence { why: String },
-}
-
-/// The purpose of a timer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Wake {
-    /// Acknowledge the writes that have been held back longest.
-    HeldBack,
-    /// Plan merges of any size again, after one of them needed more disk space than there was.
-    Merge,
-    /// Check whether all values of an SSTable have expired.
-    Expiry,
-    /// Retry a flush that found no room on the disk.
-    Flush,
-}
 
 /// Sizes that merges aim for.
 #[derive(Clone, Copy, Debug)]
@@ -187,21 +147,6 @@ struct FlushWaiter {
     /// Number of the flush that contains all writes the waiter asked for.
     flush: u64,
     reply: Reply<Result<FlushReport, StorageError>>,
-}
-
-enum MergeState {
-    Idle,
-    /// A worker writes a piece, or scrubs an SSTable.
-    Writing,
-    /// A durable piece waits for the manifest. `merge` is what remains to be merged afterwards, if anything.
-    Written {
-        piece: Piece,
-        merge: Option<Merge>,
-    },
-    /// The manifest is being changed to include the piece.
-    Editing {
-        merge: Option<Merge>,
-    },
 }
 
 impl ShardMachine {

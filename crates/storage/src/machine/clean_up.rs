@@ -3,7 +3,7 @@
 //!
 //! Other merges drop such data too, so the clean-up has no state that must survive: after a restart it begins again.
 
-use super::Effect;
+use super::effect::Effect;
 use crate::{
     StorageError,
     engine::{

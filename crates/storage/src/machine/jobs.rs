@@ -2,8 +2,10 @@
 //! the manifest.
 
 use super::{
-    Effect, MergeState, ShardMachine, Wake,
+    ShardMachine,
     command::{RunningCommand, Step},
+    effect::{Effect, Wake},
+    merge_state::MergeState,
 };
 use crate::{
     TakeSnapshot,

@@ -1,7 +1,7 @@
 //! A shard's part in anti-entropy: it answers repair's requests, verifies each SSTable once in `limits::SCRUB_EVERY`, and
 //! isolates damaged blocks so that other owners' data can take their place.
 
-use super::{Effect, MergeState, ShardMachine, WaitingRead, command::Step};
+use super::{ShardMachine, command::Step, effect::Effect, merge_state::MergeState, waiting_read::WaitingRead};
 use crate::{
     Inspect, Inspected, RepairRequest, StorageError,
     engine::{

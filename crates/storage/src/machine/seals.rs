@@ -4,7 +4,7 @@
 //! can be replayed, no merge sees it, and the tombstone must stay. So a new seal waits for a flush. Nothing of this is stored:
 //! after a start every seal is new.
 
-use super::{Effect, ShardMachine};
+use super::{ShardMachine, effect::Effect};
 use crate::{
     StorageError,
     engine::{

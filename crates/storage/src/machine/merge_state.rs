@@ -1,0 +1,18 @@
+//! The progress of a shard's one merge or scrub, from the worker to the manifest.
+
+use crate::engine::compaction::{Merge, Piece};
+
+pub(super) enum MergeState {
+    Idle,
+    /// A worker writes a piece, or scrubs an SSTable.
+    Writing,
+    /// A durable piece waits for the manifest. `merge` is what remains to be merged afterwards, if anything.
+    Written {
+        piece: Piece,
+        merge: Option<Merge>,
+    },
+    /// The manifest is being changed to include the piece.
+    Editing {
+        merge: Option<Merge>,
+    },
+}
