@@ -10,7 +10,7 @@ use kula_disk::{
     Disk, DiskError,
     atomic::{self, Format, StateError},
 };
-use kula_types::{NodeId, Timestamp};
+use kula_types::{Cursor, NodeId, Timestamp};
 use std::collections::BTreeMap;
 
 /// Name of the file in the data directory.
@@ -103,49 +103,49 @@ fn put_text(out: &mut Vec<u8>, text: &str) {
 
 /// `None` unless `encode` makes exactly these bytes of some roles.
 pub fn decode(bytes: &[u8]) -> Option<Roles> {
-    let mut reader = Reader(bytes);
+    let mut reader = Reader(Cursor::new(bytes));
     let by_name = reader.list(|reader| {
         let name = reader.text()?.parse::<RoleName>().ok().filter(|name| name.as_str() != RoleName::OPERATOR)?;
         let created = reader.time()?;
         let role = if reader.boolean()? { Some(Box::new(reader.role()?)) } else { None };
         Some((name, Entry { created, role }))
     })?;
-    reader.0.is_empty().then_some(Roles { by_name })
+    reader.0.is_at_end().then_some(Roles { by_name })
 }
 
-/// The bytes that are not read yet.
-struct Reader<'a>(&'a [u8]);
+/// Reads the parts of roles. Bytes that end early or are invalid give `None`.
+struct Reader<'a>(Cursor<'a>);
 
 impl<'a> Reader<'a> {
     fn role(&mut self) -> Option<Role> {
         let (login, superuser) = (self.flag()?, self.flag()?);
         let password = Register { at: self.time()?, value: if self.boolean()? { Some(self.hash()?) } else { None } };
-        let mut limit = || Some(Register { at: self.time()?, value: u64::from_le_bytes(self.array()?) });
+        let mut limit = || Some(Register { at: self.time()?, value: self.0.u64().ok()? });
         let limits = [limit()?, limit()?, limit()?];
         let grants = self.list(|reader| Some((reader.grant()?, reader.flag()?)))?;
         Some(Role { login, superuser, password, limits, grants })
     }
 
     fn hash(&mut self) -> Option<PasswordHash> {
-        let (memory_kib, passes) = (u32::from_le_bytes(self.array()?), u32::from_le_bytes(self.array()?));
-        let hash = PasswordHash { memory_kib, passes, salt: self.array()?, hash: self.array()? };
+        let (memory_kib, passes) = (self.0.u32().ok()?, self.0.u32().ok()?);
+        let hash = PasswordHash { memory_kib, passes, salt: self.0.array().ok()?, hash: self.0.array().ok()? };
         (memory_kib <= HASH_MEMORY_KIB_MAX && passes <= HASH_PASSES_MAX).then_some(hash)
     }
 
     fn grant(&mut self) -> Option<Grant> {
-        let resource = match self.array()? {
-            [0] => Resource::Everything,
-            [1] => Resource::AllKeyspaces,
-            [2] => Resource::Keyspace(self.text()?),
-            [3] => Resource::Table { keyspace: self.text()?, table: self.text()? },
-            [4] => Resource::AllRoles,
-            [5] => Resource::Role(self.text()?),
+        let resource = match self.0.u8().ok()? {
+            0 => Resource::Everything,
+            1 => Resource::AllKeyspaces,
+            2 => Resource::Keyspace(self.text()?),
+            3 => Resource::Table { keyspace: self.text()?, table: self.text()? },
+            4 => Resource::AllRoles,
+            5 => Resource::Role(self.text()?),
             _ => return None,
         };
-        let id = u128::from_le_bytes(self.array()?);
-        let permission = match self.array()? {
-            [MEMBERSHIP] if matches!(resource, Resource::Role(_)) => None,
-            [number] => Some(*Permission::ALL.get(usize::from(number))?),
+        let id = u128::from_le_bytes(self.0.array().ok()?);
+        let permission = match self.0.u8().ok()? {
+            MEMBERSHIP if matches!(resource, Resource::Role(_)) => None,
+            number => Some(*Permission::ALL.get(usize::from(number))?),
         };
         Some(Grant { resource: resource.owned(), id, permission })
     }
@@ -153,7 +153,7 @@ impl<'a> Reader<'a> {
     fn flag(&mut self) -> Option<Flag> {
         let was_granted = self.boolean()?;
         let revocations = self.list(|reader| {
-            let node = NodeId(uuid::Uuid::from_bytes(reader.array()?));
+            let node = NodeId(uuid::Uuid::from_bytes(reader.0.array().ok()?));
             Some((node, Revocation { at: reader.time()?, is_lifted: reader.boolean()? }))
         })?;
         Some(Flag { was_granted, revocations })
@@ -162,7 +162,7 @@ impl<'a> Reader<'a> {
     /// The count reserves no memory.
     fn list<K: Ord, V>(&mut self, entry: impl Fn(&mut Self) -> Option<(K, V)>) -> Option<BTreeMap<K, V>> {
         let mut list = BTreeMap::new();
-        for _ in 0..u32::from_le_bytes(self.array()?) {
+        for _ in 0..self.0.u32().ok()? {
             let (key, value) = entry(self)?;
             if list.last_key_value().is_some_and(|(last, _)| *last >= key) {
                 return None;
@@ -173,20 +173,16 @@ impl<'a> Reader<'a> {
     }
 
     fn text(&mut self) -> Option<&'a str> {
-        let [length] = self.array()?;
-        str::from_utf8(self.0.split_off(..usize::from(length))?).ok()
+        let length = self.0.u8().ok()?;
+        str::from_utf8(self.0.take(usize::from(length)).ok()?).ok()
     }
 
     fn time(&mut self) -> Option<Timestamp> {
-        Timestamp::from_micros(i64::from_le_bytes(self.array()?)).ok()
+        Timestamp::from_micros(self.0.i64().ok()?).ok()
     }
 
     fn boolean(&mut self) -> Option<bool> {
-        let [byte] = self.array()?;
+        let byte = self.0.u8().ok()?;
         (byte <= 1).then_some(byte == 1)
-    }
-
-    fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
-        self.0.split_off(..N)?.try_into().ok()
     }
 }

@@ -9,7 +9,6 @@
 
 use crate::{
     StorageError,
-    cursor::{Cursor, Truncated},
     engine::{LogExtent, Sharding, SharedExtent, Unflushed, layout},
     limits,
 };
@@ -19,7 +18,7 @@ use kula_disk::{
     atomic::{self, Format, StateError},
     log::Position,
 };
-use kula_types::{ClusterId, DirectoryAge, Life, NodeId, Timestamp};
+use kula_types::{ClusterId, Cursor, DirectoryAge, Life, NodeId, Timestamp, Truncated};
 use std::{collections::BTreeMap, sync::Arc};
 
 pub(crate) const FILE: &str = "identity";

@@ -5,7 +5,6 @@
 
 mod actor;
 pub mod config;
-mod cursor;
 pub mod engine;
 mod error;
 mod identity;

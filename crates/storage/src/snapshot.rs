@@ -7,7 +7,6 @@
 
 use crate::{
     IdentityFile, StorageError,
-    cursor::Cursor,
     engine::{CommitLog, layout},
     limits,
 };
@@ -16,7 +15,7 @@ use kula_disk::{
     atomic::{self, Format, StateError},
 };
 use kula_fault::{Mutant, planted};
-use kula_types::Timestamp;
+use kula_types::{Cursor, Timestamp};
 use std::{fmt, str::FromStr};
 
 /// Says that a folder is a whole snapshot.

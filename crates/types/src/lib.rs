@@ -4,6 +4,7 @@
 
 mod age;
 mod consistency;
+mod cursor;
 mod decorated;
 mod dot;
 mod id;
@@ -20,6 +21,7 @@ mod token;
 
 pub use age::DirectoryAge;
 pub use consistency::{Consistency, ConsistencyError};
+pub use cursor::{Cursor, Truncated};
 pub use decorated::DecoratedKey;
 pub use dot::{Actor, Dot, DotError, Key};
 pub use id::{ClusterId, ColumnId, Life, NodeId, TableId};

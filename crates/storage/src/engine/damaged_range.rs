@@ -9,11 +9,8 @@ use super::{
     scrub::BlockId,
     sstable::{FileId, SstableError, TokenSpan},
 };
-use crate::{
-    StorageError,
-    cursor::{Cursor, Truncated},
-};
-use kula_types::{TableId, Timestamp, Token};
+use crate::StorageError;
+use kula_types::{Cursor, TableId, Timestamp, Token, Truncated};
 
 /// The tokens of a block that is lost. This node's data for them is unknown, not absent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

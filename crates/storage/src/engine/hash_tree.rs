@@ -8,12 +8,9 @@
 #![doc = include_str!("../../../../docs/format/hash-trees.md")]
 
 use super::{incomplete::IncompleteReads, sstable::TokenSpan};
-use crate::{
-    cursor::{Cursor, Truncated},
-    limits,
-};
+use crate::limits;
 use kula_fault::{Mutant, planted};
-use kula_types::{Horizon, TableId, Timestamp, Token};
+use kula_types::{Cursor, Horizon, TableId, Timestamp, Token, Truncated};
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     ops::AddAssign,

@@ -8,16 +8,13 @@
 //! checksum is recognized.
 
 use super::{damaged_range::DamagedRange, layout, sstable::SstableMeta};
-use crate::{
-    StorageError,
-    cursor::{Cursor, Truncated},
-    limits,
-};
+use crate::{StorageError, limits};
 use kula_disk::{
     Disk, DiskError,
     atomic::{self, Format, StateError, Versioned},
     log::Position,
 };
+use kula_types::{Cursor, Truncated};
 
 /// The format of a shard that has purged. Others write the lowest version that holds their manifest, which earlier releases read.
 const FORMAT: Format = Format { magic: *b"KULAMANI", version: 3 };

@@ -1,10 +1,9 @@
 //! Data blocks: whole entries of one or more partitions, in position order.
 #![doc = include_str!("../../../../../docs/format/sstable-data.md")]
 
-use super::error::DamageKind;
-use crate::cursor::Cursor;
+use super::{error::DamageKind, varint::ReadVarint};
 use kula_lattice::codec::put_bytes;
-use kula_types::{Token, limits::KEY_BYTES_MAX};
+use kula_types::{Cursor, Token, limits::KEY_BYTES_MAX};
 use std::{cmp::Ordering, ops::Range};
 
 const START: u8 = 1;

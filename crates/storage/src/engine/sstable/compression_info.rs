@@ -6,9 +6,10 @@ use super::{
     codec::Codec,
     error::DamageKind,
     frame::{Extent, FILE_HEADER_BYTES, FRAME_HEADER_BYTES},
+    varint::ReadVarint,
 };
-use crate::cursor::Cursor;
 use kula_lattice::codec::put_varint;
+use kula_types::Cursor;
 
 /// Collects the places of the blocks: about five bytes for each.
 #[derive(Default)]

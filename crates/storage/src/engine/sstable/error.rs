@@ -1,9 +1,8 @@
 //! Errors of SSTables. Tables are immutable, so no error changes state. Damaged data is never returned.
 
 use super::name::{Component, FileId};
-use crate::cursor::Truncated;
 use kula_disk::{DiskError, Operation};
-use kula_types::Token;
+use kula_types::{Token, Truncated};
 use std::fmt;
 
 /// Tokens from `first` to `last`, both included.

@@ -2,9 +2,8 @@
 #![doc = include_str!("../../../../../docs/format/sstable-filter.md")]
 
 use super::{error::DamageKind, limits::FILTER_PART_KEYS};
-use crate::cursor::Cursor;
 use bytes::Bytes;
-use kula_types::Token;
+use kula_types::{Cursor, Token};
 use xorf::BinaryFuse8;
 use xxhash_rust::xxh3::xxh3_64;
 

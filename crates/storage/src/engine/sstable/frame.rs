@@ -8,9 +8,9 @@ use super::{
     limits::{FRAME_PLAIN_BYTES_MAX, FRAME_RATIO_MAX},
     name::{Component, FileId},
 };
-use crate::cursor::Cursor;
 use bytes::Bytes;
 use crc32c::{crc32c, crc32c_append};
+use kula_types::Cursor;
 
 /// The format version that this program writes, and the highest that it reads.
 pub const FORMAT_VERSION: u16 = 2;

@@ -8,11 +8,11 @@ use super::{
     frame::Extent,
     limits::INDEX_RESTART_ENTRIES,
     position::{highest_token_below, lowest_token},
+    varint::ReadVarint,
 };
-use crate::cursor::Cursor;
 use bytes::Bytes;
 use kula_lattice::codec::put_varint;
-use kula_types::{Token, limits::KEY_BYTES_MAX};
+use kula_types::{Cursor, Token, limits::KEY_BYTES_MAX};
 
 /// Bytes before the entries: the base and end offsets.
 const HEAD_BYTES: usize = 16;

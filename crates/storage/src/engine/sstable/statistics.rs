@@ -6,15 +6,17 @@ use super::{
     error::{DamageKind, TokenSpan},
     frame::FILE_HEADER_BYTES,
     name::FileId,
+    varint::ReadVarint,
 };
-use crate::cursor::Cursor;
 use bytes::Bytes;
 use kula_disk::log::Position;
 use kula_lattice::{
     Body, Cell, Dots, Lww, Partition, RangeFloors, Row,
     codec::{put_bytes, put_varint},
 };
-use kula_types::{ClusteringKey, DecoratedKey, Key, PartitionKey, TableId, Timestamp, Token, limits::KEY_BYTES_MAX};
+use kula_types::{
+    ClusteringKey, Cursor, DecoratedKey, Key, PartitionKey, TableId, Timestamp, Token, limits::KEY_BYTES_MAX,
+};
 
 /// Tokens of 64 bits, whichever partitioner made them (ADR 3).
 const TOKENS_OF_64_BITS: u8 = 1;

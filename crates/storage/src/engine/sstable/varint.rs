@@ -1,18 +1,22 @@
 //! Numbers of variable length in the blocks of an SSTable.
 
 use super::error::DamageKind;
-use crate::cursor::Cursor;
 use kula_lattice::codec::read_varint;
+use kula_types::Cursor;
 
-impl Cursor<'_> {
+pub(super) trait ReadVarint {
     /// Reads a LEB128 number of at most ten bytes. Only the shortest form is valid, so equal numbers have equal bytes.
-    pub fn varint(&mut self) -> Result<u64, DamageKind> {
-        read_varint(|| self.u8().map_err(DamageKind::from), DamageKind::Varint)
-    }
+    fn varint(&mut self) -> Result<u64, DamageKind>;
 
     /// Reads a varint that is the length of something in the remaining bytes.
-    pub fn length(&mut self) -> Result<usize, DamageKind> {
+    fn length(&mut self) -> Result<usize, DamageKind> {
         usize::try_from(self.varint()?).map_err(|_| DamageKind::Truncated)
+    }
+}
+
+impl ReadVarint for Cursor<'_> {
+    fn varint(&mut self) -> Result<u64, DamageKind> {
+        read_varint(|| self.u8().map_err(DamageKind::from), DamageKind::Varint)
     }
 }
 
