@@ -15,7 +15,7 @@ use crate::{
     hlc::limits::{LEASE, READINGS_KEPT},
 };
 use kula_fault::{Mutant, planted};
-use kula_types::{Map, Mono, NodeId, Timestamp};
+use kula_types::{Map, Mono, NodeId, Timestamp, span::signed_micros};
 use std::{
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
@@ -104,7 +104,7 @@ impl ClusterClock {
     /// Records the time `wall` that a frame of `node` carried, which arrived just now.
     pub fn heard(&self, node: NodeId, wall: Timestamp) {
         let now = self.own.mono();
-        let ahead = wall.micros().saturating_sub(micros(now));
+        let ahead = wall.micros().saturating_sub(signed_micros(now.0));
         let mut members = self.members();
         let known = members.heard.get(&node).copied();
         if known.is_none() && members.heard.len() >= members.others().len() + STRANGERS_MAX {
@@ -146,8 +146,8 @@ impl ClusterClock {
     fn is_behind_last_process(&self, lower: i64, higher: i64, now: i64) -> bool {
         let Some(leased) = self.leased else { return false };
         // The last process extended its lease at this time, and this process started later.
-        let ended = leased.micros().saturating_sub(micros(Mono(LEASE)));
-        let least = ended.saturating_add(now.saturating_sub(micros(self.started)));
+        let ended = leased.micros().saturating_sub(signed_micros(LEASE));
+        let least = ended.saturating_add(now.saturating_sub(signed_micros(self.started.0)));
         lower < least && least <= higher
     }
 
@@ -184,7 +184,7 @@ impl Clock for ClusterClock {
         if planted(Mutant::OwnClockDates) {
             return self.own.wall();
         }
-        let (now, own) = (micros(self.own.mono()), self.own.wall().micros());
+        let (now, own) = (signed_micros(self.own.mono().0), self.own.wall().micros());
         let [lower, upper, highest] = self.bounds.each_ref().map(|bound| bound.load(Ordering::Acquire));
         let at = |bound: i64| bound.saturating_add(now);
         let mut middle = own.max(at(lower)).min(at(upper));
@@ -235,7 +235,7 @@ impl Readings {
     /// Adds a reading. After a silence the last reading counts for one more period, because the first frames after a
     /// silence may be late.
     fn with(mut self, now: Mono, ahead: i64) -> Self {
-        let silence = micros(Mono(now.since(self.heard_at)));
+        let silence = signed_micros(now.since(self.heard_at));
         if silence > self.silence || now.since(self.silence_ended) >= READINGS_KEPT {
             (self.silence, self.silence_ended) = (silence, now);
         }
@@ -253,10 +253,6 @@ impl Readings {
     fn ahead(self) -> i64 {
         self.current.max(self.previous)
     }
-}
-
-fn micros(mono: Mono) -> i64 {
-    i64::try_from(mono.0.as_micros()).unwrap_or(i64::MAX)
 }
 
 #[cfg(test)]
@@ -367,7 +363,7 @@ mod tests {
         let (machine, clock) = cluster(0, &[0, 0]);
         let mut show = |ahead: [i64; 2]| {
             machine.advance(Duration::from_secs(1));
-            let now = NOON + micros(machine.mono());
+            let now = NOON + signed_micros(machine.mono().0);
             ahead.iter().enumerate().for_each(|(index, ahead)| clock.heard(node(index), at(now + ahead * SECOND)));
             clock.wall().micros() - now
         };

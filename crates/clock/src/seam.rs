@@ -1,7 +1,7 @@
 //! `trait Clock`: the only source of physical time. `SystemClock` reads the operating system's clocks; `ManualClock` is
 //! moved by tests.
 
-use kula_types::{Mono, Timestamp};
+use kula_types::{Mono, Timestamp, span::signed_micros};
 use std::{
     sync::atomic::{AtomicI64, AtomicU64, Ordering},
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
@@ -40,8 +40,8 @@ impl Clock for SystemClock {
     #[allow(clippy::disallowed_methods, reason = "this is the adapter")]
     fn wall(&self) -> Timestamp {
         let micros = match SystemTime::now().duration_since(UNIX_EPOCH) {
-            Ok(span) => i64::try_from(span.as_micros()).unwrap_or(i64::MAX),
-            Err(before) => i64::try_from(before.duration().as_micros()).map_or(-i64::MAX, |micros| -micros),
+            Ok(span) => signed_micros(span),
+            Err(before) => -signed_micros(before.duration()),
         };
         Timestamp::from_micros(micros).unwrap_or(Timestamp::MIN)
     }
@@ -62,7 +62,7 @@ impl ManualClock {
     pub fn advance(&self, span: Duration) {
         let nanos = u64::try_from(span.as_nanos()).unwrap_or(u64::MAX);
         self.mono_nanos.fetch_add(nanos, Ordering::Relaxed);
-        self.wall_micros.fetch_add(i64::try_from(span.as_micros()).unwrap_or(i64::MAX), Ordering::Relaxed);
+        self.wall_micros.fetch_add(signed_micros(span), Ordering::Relaxed);
     }
 
     /// Moves the wall clock alone, as an operator or a bad NTP server does.

@@ -1,7 +1,10 @@
 //! The log lines of gossip.
 
 use crate::{Membership, metrics::Metrics};
-use kula_types::{NodeId, span::millis};
+use kula_types::{
+    NodeId,
+    span::{millis, seconds_text},
+};
 use slog::{Logger, debug, info, warn};
 use std::time::Duration;
 
@@ -82,7 +85,9 @@ impl LogLine {
     pub fn sentence(&self, name: &dyn Fn(NodeId) -> String) -> String {
         match self {
             LogLine::Up { node, away: None } => format!("{} is up", name(*node)),
-            LogLine::Up { node, away: Some(away) } => format!("{} is up again after {}", name(*node), seconds(*away)),
+            LogLine::Up { node, away: Some(away) } => {
+                format!("{} is up again after {}", name(*node), seconds_text(*away))
+            }
             LogLine::Restarted { node } => format!("{} is up, started anew", name(*node)),
             LogLine::Slow { node } => format!("{} answers late", name(*node)),
             LogLine::Suspected { node, helpers: 0 } => {
@@ -92,7 +97,12 @@ impl LogLine {
             LogLine::Suspected { node, helpers } => format!("{} does not answer, nor {helpers} others", name(*node)),
             LogLine::Down { node, sources, silent } => {
                 let sources: Vec<String> = sources.iter().map(|source| name(*source)).collect();
-                format!("{} is down: silent for {}, lost by {}", name(*node), seconds(*silent), sources.join(" and "))
+                format!(
+                    "{} is down: silent for {}, lost by {}",
+                    name(*node),
+                    seconds_text(*silent),
+                    sources.join(" and ")
+                )
             }
             LogLine::Left { node } => format!("{} left, as it said", name(*node)),
             LogLine::PeerIncarnationRaised { node } => format!("{} says that it is alive", name(*node)),
@@ -153,8 +163,4 @@ impl LogLine {
             }
         }
     }
-}
-
-fn seconds(span: Duration) -> String {
-    format!("{:.1} s", span.as_secs_f64())
 }

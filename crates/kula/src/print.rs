@@ -1,4 +1,4 @@
-//! The form of failures, tables, sizes and spans of time.
+//! The form of failures, tables, sizes and counts.
 
 use crate::{
     cli::{Colour, Command, Global, Output},
@@ -137,15 +137,6 @@ pub fn bytes(count: u64) -> String {
     }
 }
 
-/// Microseconds as people read them.
-pub fn micros(count: u64) -> String {
-    match count {
-        0..1_000 => format!("{count} µs"),
-        1_000..1_000_000 => format!("{}.{} ms", count / 1_000, count % 1_000 / 100),
-        _ => format!("{}.{} s", count / 1_000_000, count % 1_000_000 / 100_000),
-    }
-}
-
 /// A count as people read it: 1.2k.
 pub fn count(number: u64) -> String {
     const UNITS: [&str; 5] = ["k", "M", "G", "T", "P"];
@@ -199,7 +190,6 @@ mod tests {
             [0, 1023, 1024, 190_840_832, u64::MAX].map(bytes),
             ["0 B", "1023 B", "1.0 KiB", "182 MiB", "16383 PiB"]
         );
-        assert_eq!([7, 1_100, 61_000_000].map(micros), ["7 µs", "1.1 ms", "61.0 s"]);
         assert_eq!([7, 999, 1_200, 12_345, 999_999, 1_000_000].map(count), ["7", "999", "1.2k", "12k", "999k", "1.0M"]);
     }
 }

@@ -5,7 +5,7 @@
 
 use crate::limits;
 use kula_placement::Ring;
-use kula_types::{NodeId, Timestamp};
+use kula_types::{NodeId, Timestamp, span::signed_micros};
 use kula_wire::verbs::status::{Health, IncompleteRanges, NodeView, PeerObservation, Stage};
 use std::collections::BTreeMap;
 
@@ -150,7 +150,7 @@ impl Survey<'_> {
         let Some(ViewAnswer::View { view, asked, came }) = self.others.get(&id) else { return None };
         let at_least = view.clock.micros().saturating_sub(came.micros());
         let at_most = view.clock.micros().saturating_sub(asked.micros());
-        let bound = i64::try_from(limits::CLOCK_SKEW_MAX.as_micros()).unwrap_or(i64::MAX);
+        let bound = signed_micros(limits::CLOCK_SKEW_MAX);
         if at_least > bound {
             Some(at_least)
         } else if at_most < -bound {

@@ -10,7 +10,7 @@ use kula_lattice::{
     entry::{Entry, EntryCell},
     limits::STUB_AFTER,
 };
-use kula_types::{ClusteringKey, Horizon, Key, Timestamp};
+use kula_types::{ClusteringKey, Horizon, Key, Timestamp, span::signed_micros};
 use std::ops::Bound;
 
 impl KeyState {
@@ -109,7 +109,7 @@ fn keep_cell_tombstones(cell: &mut Cell, horizon: Horizon) {
 
 /// Whether a value is below the horizon, and expired long enough before it to be purged.
 fn has_ended(key: Key, exp: Option<Timestamp>, horizon: Horizon) -> bool {
-    let margin = i64::try_from(STUB_AFTER.as_micros()).unwrap_or(i64::MAX);
+    let margin = signed_micros(STUB_AFTER);
     key.ts() <= horizon.date && exp.is_some_and(|exp| exp.micros().saturating_add(margin) <= horizon.date.micros())
 }
 

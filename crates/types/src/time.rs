@@ -1,5 +1,6 @@
 //! Two kinds of time: the timestamps of writes, and the monotonic time of deadlines.
 
+use crate::span::signed_micros;
 use serde::{Deserialize, Serialize};
 use std::{fmt, time::Duration};
 
@@ -73,13 +74,13 @@ impl Timestamp {
 
     #[must_use]
     pub fn saturating_add(self, span: Duration) -> Self {
-        let micros = i64::try_from(span.as_micros()).unwrap_or(i64::MAX);
+        let micros = signed_micros(span);
         Timestamp(self.0.saturating_add(micros))
     }
 
     #[must_use]
     pub fn saturating_sub(self, span: Duration) -> Self {
-        let micros = i64::try_from(span.as_micros()).unwrap_or(i64::MAX);
+        let micros = signed_micros(span);
         Timestamp(self.0.saturating_sub(micros)).max(Timestamp::MIN)
     }
 }

@@ -8,7 +8,7 @@ use crate::{
 use bytes::{BufMut, Bytes};
 use kula_coordinator::{CellChange, RowAction, RowChange};
 use kula_lattice::{CellId, Slice};
-use kula_types::{ClusteringKey, ColumnId, PartitionKey, TableId, Timestamp};
+use kula_types::{ClusteringKey, ColumnId, PartitionKey, TableId, Timestamp, span};
 use std::{ops::Bound, time::Duration};
 
 const VERSION: u8 = 1;
@@ -87,7 +87,7 @@ fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
 
 fn put_change(out: &mut Vec<u8>, change: &RowChange, date: Timestamp) {
     out.put_i64(change.timestamp.unwrap_or(date).micros());
-    let ttl = change.ttl.map_or(0, |ttl| u64::try_from(ttl.as_micros()).unwrap_or(u64::MAX));
+    let ttl = change.ttl.map_or(0, span::micros);
     out.put_u64(ttl);
     match &change.action {
         RowAction::Insert { clustering, cells } => put_row(out, 0, clustering, cells),

@@ -7,7 +7,7 @@ use crate::{
     exit::Verdict,
     next, print,
 };
-use kula_types::span::micros;
+use kula_types::span::{micros, micros_text};
 use serde_json::json;
 use std::path::Path;
 
@@ -132,7 +132,7 @@ fn ready(up: &Up) -> String {
         [(member, _)] => format!("{} is", member.name),
         several => format!("{} nodes are", several.len()),
     };
-    format!("{nodes} ready after {}", print::micros(micros(up.took)))
+    format!("{nodes} ready after {}", micros_text(micros(up.took)))
 }
 
 /// A note on the settings that nodes kept because they were running already.

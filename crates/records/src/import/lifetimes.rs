@@ -2,7 +2,7 @@
 
 use crate::limits::TTL_SECONDS_MAX;
 use kula_clock::stopwatch::now;
-use kula_types::Timestamp;
+use kula_types::{Timestamp, span::signed_micros};
 use std::time::Instant;
 
 /// The cluster's time, as a node gave it at the beginning, carried on by this machine's monotonic clock.
@@ -18,7 +18,7 @@ impl Lifetimes {
     }
 
     fn now(&self) -> i64 {
-        self.begun_at.saturating_add(i64::try_from(self.since.elapsed().as_micros()).unwrap_or(i64::MAX))
+        self.begun_at.saturating_add(signed_micros(self.since.elapsed()))
     }
 
     pub fn is_over(&self, expires: Option<Timestamp>) -> bool {

@@ -16,7 +16,7 @@ use crate::{
 };
 use anyhow::{Context, ensure};
 use kula_clock::stopwatch::now;
-use kula_types::span::micros;
+use kula_types::span::{micros, micros_text};
 use serde_json::{Value, json};
 use std::{net::Ipv4Addr, path::PathBuf, time::Duration};
 
@@ -81,14 +81,14 @@ fn measure(wanted: &BenchCluster, secure: bool, global: &Global) -> anyhow::Resu
         wanted.consistency.to_ascii_uppercase()
     );
     outln!("{title}\n{}", page(&phases));
-    outln!("ready, every node seen up by every other: {}", print::micros(micros(ready)));
+    outln!("ready, every node seen up by every other: {}", micros_text(micros(ready)));
     outln!("memory of a node, idle: {}", bytes(&idle));
     outln!("memory of a node, after the load: {}", bytes(&resident));
     if let Some(seen) = seen_down {
         outln!(
             "after kill -9: not up for the first other node after {}, down for every other node after {}",
-            print::micros(micros(seen.first_not_up)),
-            print::micros(micros(seen.down))
+            micros_text(micros(seen.first_not_up)),
+            micros_text(micros(seen.down))
         );
     }
     Ok(json!({

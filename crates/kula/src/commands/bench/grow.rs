@@ -11,7 +11,7 @@ use crate::{
     print,
 };
 use anyhow::Context;
-use kula_types::span::micros;
+use kula_types::span::{micros, micros_text};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -69,7 +69,7 @@ pub fn run(wanted: &BenchGrow, global: &Global) -> anyhow::Result<()> {
     outln!(
         "a fourth node joins the idle cluster: {} within {}, {}/s",
         print::bytes(newcomer_bytes),
-        print::micros(micros(idle_join)),
+        micros_text(micros(idle_join)),
         print::bytes(u64::try_from(rate).unwrap_or(u64::MAX))
     );
     let p99 = |phase: &Phase| Duration::from_micros(phase.latency.value_at_quantile(0.99)).as_secs_f64();

@@ -4,6 +4,7 @@ use super::meter::Usage;
 use crate::print;
 use anyhow::Context;
 use hdrhistogram::Histogram;
+use kula_types::span::micros_text;
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, path::Path, time::Duration};
 
@@ -72,7 +73,7 @@ pub fn show(title: &str, phases: &[Phase], to: Option<&Path>) -> anyhow::Result<
 /// The phases as a table, and their errors by kind.
 pub fn page(phases: &[Phase]) -> String {
     let row = |phase: &Phase| {
-        let quantile = |q| print::micros(phase.latency.value_at_quantile(q));
+        let quantile = |q| micros_text(phase.latency.value_at_quantile(q));
         let cpu = |usage| phase.cpu_us(usage).map_or("-".into(), |micros| format!("{micros:.1} µs"));
         vec![
             phase.name.clone(),
@@ -83,7 +84,7 @@ pub fn page(phases: &[Phase]) -> String {
             quantile(0.95),
             quantile(0.99),
             quantile(0.999),
-            print::micros(phase.latency.max()),
+            micros_text(phase.latency.max()),
             cpu(phase.node),
             cpu(phase.client),
             phase.node.map_or("-".into(), |(_, after)| print::bytes(after.resident_bytes)),

@@ -8,7 +8,7 @@ use super::{
 use crate::{cli::BenchStart, print};
 use anyhow::{Context, ensure};
 use kula_clock::stopwatch::now;
-use kula_types::span::micros;
+use kula_types::span::{micros, micros_text};
 use serde_json::json;
 use std::time::Duration;
 
@@ -33,7 +33,7 @@ pub fn run(wanted: &BenchStart) -> anyhow::Result<()> {
     outln!(
         "start, empty directory, median of {}: first request after {}, idle memory {}",
         wanted.runs,
-        print::micros(first_request),
+        micros_text(first_request),
         print::bytes(resident)
     );
     write(

@@ -18,6 +18,7 @@ use kula_cql::{
     protocol::{QueryResult, Rows},
 };
 use kula_tls::Credentials;
+use kula_types::span::micros_text;
 use kula_values::{Quoted, ValueError};
 use std::time::Duration;
 
@@ -179,7 +180,7 @@ impl<'a> Session<'a> {
             let events = self.rows(&format!("{events} WHERE session_id = {id}"))?;
             let events = events.iter().map(|event| event.iter().map(|text| escaped(text)).collect()).collect();
             let table = print::table(&["AFTER µs", "NODE", "ACTIVITY"], events);
-            return Ok(Some(format!("trace {id}, {}\n{table}", print::micros(micros))));
+            return Ok(Some(format!("trace {id}, {}\n{table}", micros_text(micros))));
         }
         Ok(None)
     }

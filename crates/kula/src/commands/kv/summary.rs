@@ -5,7 +5,7 @@ use crate::{
     client::Response,
     print,
 };
-use kula_types::span::micros;
+use kula_types::span::{micros, micros_text};
 use serde_json::{Value, json};
 use std::time::Instant;
 
@@ -35,7 +35,7 @@ fn line(replicas: &Replicas, by: &str, took: u64, context: &str) -> String {
     let mut line = format!("ok  {} replicas", replicas.acked);
     let hinted = if replicas.hinted > 0 { format!("{} hinted", replicas.hinted) } else { String::new() };
     let context = if context.is_empty() { String::new() } else { format!("context {context}") };
-    for part in [by, &hinted, &print::micros(took), &context] {
+    for part in [by, &hinted, &micros_text(took), &context] {
         if !part.is_empty() {
             line.push_str("  ");
             line.push_str(part);
@@ -63,12 +63,12 @@ fn explanation(timing: &str) -> String {
         let replica = entry.replica.clone().unwrap_or_default();
         let digest = replica.digest.unwrap_or_else(|| "-".into());
         let repaired = if replica.repaired { "repaired" } else { "-" };
-        vec![entry.name.clone(), replica.outcome, digest, print::micros(entry.micros), repaired.into()]
+        vec![entry.name.clone(), replica.outcome, digest, micros_text(entry.micros), repaired.into()]
     };
     let rows = replicas.iter().map(row).collect();
     let table = print::table(&["REPLICA", "ANSWER", "DIGEST", "WAIT", "REPAIRED"], rows);
     let spans: Vec<String> =
-        spans.iter().map(|entry| format!("{} {}", entry.name, print::micros(entry.micros))).collect();
+        spans.iter().map(|entry| format!("{} {}", entry.name, micros_text(entry.micros))).collect();
     format!("{table}\ntime: {}", spans.join(", "))
 }
 

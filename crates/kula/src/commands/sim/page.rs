@@ -13,7 +13,7 @@ use kula_sim::{
     history::Action,
     scenario::Scenario,
 };
-use kula_types::span::{in_words, micros};
+use kula_types::span::{in_words, micros, micros_text};
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, time::Duration};
 
@@ -104,7 +104,7 @@ impl Page<'_> {
         let mode = if *mode == Mode::Sloppy { ", sloppy" } else { "" };
         let sync = match self.scenario.synced_every {
             None => "synced before each acknowledgement".to_string(),
-            Some(every) => format!("synced every {}", print::micros(every)),
+            Some(every) => format!("synced every {}", micros_text(every)),
         };
         let several = if self.runs == 1 { String::new() } else { format!("{} of ", many(self.runs, "run")) };
         format!(
@@ -115,7 +115,7 @@ impl Page<'_> {
             levels(read),
             format!("{read_repair:?}").to_ascii_lowercase(),
             in_words(self.scenario.lasts / 1_000, " "),
-            print::micros(micros(self.took)),
+            micros_text(micros(self.took)),
             many(self.account.operations, "operation"),
             many(self.scenario.clients as u64, "client"),
         )
@@ -142,8 +142,8 @@ impl Page<'_> {
         let mut rows = Vec::new();
         for (what, by_level) in self.kinds() {
             for (level, served) in by_level {
-                let took = |at| per_mille(&served.latencies, at).map_or("-".into(), print::micros);
-                let behind = |at| per_mille(&served.ages, at).map_or("-".into(), print::micros);
+                let took = |at| per_mille(&served.latencies, at).map_or("-".into(), micros_text);
+                let behind = |at| per_mille(&served.ages, at).map_or("-".into(), micros_text);
                 let mut row = vec![what.to_string(), level.to_ascii_uppercase()];
                 row.extend(counts(served).map(grouped));
                 row.extend([took(500), took(990)]);
@@ -309,8 +309,8 @@ fn outranked_line(write: &Outranked) -> String {
         write.operation,
         seconds(write.acked_at),
         write.by,
-        print::micros(write.acked_at.saturating_sub(write.by_acked_at)),
-        print::micros(write.ahead)
+        micros_text(write.acked_at.saturating_sub(write.by_acked_at)),
+        micros_text(write.ahead)
     )
 }
 

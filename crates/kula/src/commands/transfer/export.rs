@@ -14,7 +14,7 @@ use crate::{
 };
 use kula_clock::stopwatch::now;
 use kula_records::{Export, Exported, Format, Output, Table};
-use kula_types::span::micros;
+use kula_types::span::{micros, micros_text};
 use serde_json::json;
 use std::time::Duration;
 
@@ -85,7 +85,7 @@ fn summary(
         })
         .to_string();
     }
-    let (records, size, took) = (many(digest.records, "record"), print::bytes(bytes), print::micros(micros(took)));
+    let (records, size, took) = (many(digest.records, "record"), print::bytes(bytes), micros_text(micros(took)));
     let mut text = format!("exported {records} of {table}, {size} of {format}, in {took}\ndigest {digest}");
     if *turned_to_text > 0 {
         let fields = many(*turned_to_text, "field");

@@ -3,7 +3,7 @@
 use super::progress::{grouped, many};
 use crate::print;
 use kula_records::{ReadBack, Totals};
-use kula_types::span::micros;
+use kula_types::span::{micros, micros_text};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ pub struct Summary<'a> {
 impl Summary<'_> {
     pub fn page(&self) -> String {
         let totals = self.totals;
-        let took = print::micros(micros(totals.took));
+        let took = micros_text(micros(totals.took));
         let mut lines = vec![format!(
             "imported {}, {}, {} into {} in {took}: {}/s through {}, each at {}",
             many(totals.records, "record"),
@@ -70,7 +70,7 @@ pub fn line(read: &ReadBack) -> String {
                 0 => String::new(),
                 others => format!("; the table has {} more", many(others, "key")),
             };
-            let took = print::micros(micros(read.took));
+            let took = micros_text(micros(read.took));
             format!("{through} {}, the same digest, {took}{others}", many(found.digest.records, "key"))
         }
     }

@@ -6,6 +6,7 @@ use crate::{
     exit::Verdict,
     print,
 };
+use kula_types::span::micros_text;
 use serde_json::Value;
 
 pub fn actors(wanted: &Actors, global: &Global) -> Result<Verdict, Failure> {
@@ -20,7 +21,7 @@ pub fn actors(wanted: &Actors, global: &Global) -> Result<Verdict, Failure> {
     }
     let row = |actor: &Value| {
         let number = |key: &str| actor[key].as_f64().map_or("-".into(), |rate| format!("{rate:.0}"));
-        let wait = |quantile: &str| actor["wait_us"][quantile].as_u64().map_or("-".into(), print::micros);
+        let wait = |quantile: &str| actor["wait_us"][quantile].as_u64().map_or("-".into(), micros_text);
         vec![
             actor["path"].as_str().unwrap_or_default().to_string(),
             actor["state"].as_str().unwrap_or_default().to_string(),

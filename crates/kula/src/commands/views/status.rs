@@ -2,7 +2,7 @@
 
 use super::{OutputStyle, list, share, text};
 use crate::{exit::Verdict, print};
-use kula_types::span::in_words;
+use kula_types::span::{in_words, micros_text};
 use serde_json::Value;
 
 pub fn verdict(status: &Value) -> Verdict {
@@ -71,7 +71,7 @@ fn row(node: &Value) -> Vec<String> {
         node["load_bytes"].as_u64().map_or("-".into(), print::bytes),
         share(&node["owns"]),
         hints(node),
-        node["mailbox_p99_us"].as_u64().map_or("-".into(), print::micros),
+        node["mailbox_p99_us"].as_u64().map_or("-".into(), micros_text),
         tasks(node),
     ]
 }
