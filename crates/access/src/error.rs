@@ -1,7 +1,9 @@
 //! The reasons why a login, a request or a change of roles is refused, each with its code and the next step.
 
 use crate::{Limit, Permission, Resource, RoleName, limits, name::shown};
+use kula_actor::MailboxError;
 use kula_operator::codes::{self, Code};
+use kula_types::{Load, Overload};
 
 /// Nothing was done, unless `may_have_changed` says so.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -20,8 +22,9 @@ pub enum AccessError {
     NoSuperuser { role: RoleName, action: &'static str },
     #[error("role {role} has reached its limit: {} = {max}", limit.name())]
     Limited { role: RoleName, limit: Limit, max: u64 },
-    #[error("too many {what} wait at this node")]
-    Busy { what: &'static str },
+    /// Too many password checks or changes of roles wait at this node.
+    #[error(transparent)]
+    Overloaded(Overload),
     #[error(
         "this node has not heard half of the members within {} s, and cannot know which permissions were revoked",
         limits::LEASE.as_secs()
@@ -48,6 +51,11 @@ impl AccessError {
         AccessError::Invalid { why: why.into() }
     }
 
+    /// The overload of the actor at `path`, where no queue has a length to report.
+    pub(crate) fn overloaded(path: &str) -> AccessError {
+        AccessError::Overloaded(Overload { what: path.into(), load: Load::Unsaid })
+    }
+
     /// Whether a change of roles may be made in spite of this error.
     pub const fn may_have_changed(&self) -> bool {
         matches!(self, AccessError::NotEverywhere { .. } | AccessError::Disk { .. } | AccessError::Lost)
@@ -59,7 +67,7 @@ impl AccessError {
             AccessError::WrongPassword { .. } | AccessError::NoLogin { .. } => &codes::LOGIN_REFUSED,
             AccessError::NotPermitted { .. } | AccessError::NoSuperuser { .. } => &codes::NOT_PERMITTED,
             AccessError::Limited { .. } => &codes::ROLE_LIMIT,
-            AccessError::Busy { .. } => &codes::TOO_MANY_LOGINS,
+            AccessError::Overloaded(_) => &codes::TOO_MANY_LOGINS,
             AccessError::Stale => &codes::ROLES_STALE,
             AccessError::Invalid { .. } => &codes::ROLE_COMMAND,
             AccessError::Unknown { resource: Resource::Keyspace(_) } => &codes::NO_SUCH_KEYSPACE,
@@ -91,7 +99,7 @@ impl AccessError {
             AccessError::Limited { role, limit, .. } => {
                 format!("wait and try again; kula role alter {role} --{} 0: no limit", limit.name().replace('_', "-"))
             }
-            AccessError::Busy { .. } => "wait and try again".into(),
+            AccessError::Overloaded(_) => "wait and try again".into(),
             AccessError::Stale => "ask another node; kula status: which nodes this one hears".into(),
             AccessError::Invalid { .. } => "kula explain K0153".into(),
             AccessError::Unknown { resource: Resource::Keyspace(_) } => "kula keyspace list: what exists".into(),
@@ -102,6 +110,16 @@ impl AccessError {
             AccessError::Disk { .. } => "make room on the node's disk, or ask another node".into(),
             AccessError::Lost => "the same command again".into(),
             AccessError::Off => "start every node with --set auth.roles=true".into(),
+        }
+    }
+}
+
+/// A closed mailbox counts as a full one: the client's next step is the same.
+impl From<MailboxError> for AccessError {
+    fn from(error: MailboxError) -> Self {
+        match error {
+            MailboxError::Overloaded(overload) => AccessError::Overloaded(overload),
+            MailboxError::Closed { path } => AccessError::overloaded(&path),
         }
     }
 }

@@ -140,8 +140,7 @@ impl Access {
             None => None,
         };
         let (reply, answer) = Reply::pair();
-        let told = self.0.actor.tell(MakeChange { by: by.clone(), change, hash, deadline, reply });
-        told.map_err(|_| AccessError::Busy { what: "changes of roles" })?;
+        self.0.actor.tell(MakeChange { by: by.clone(), change, hash, deadline, reply })?;
         let longest = deadline.since(self.0.clock.mono()) + 4 * limits::TICK;
         tokio::time::timeout(longest, answer).await.ok().and_then(Result::ok).unwrap_or(Err(AccessError::Lost))
     }

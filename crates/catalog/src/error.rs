@@ -4,7 +4,7 @@ use kula_disk::{DiskError, Operation, atomic::StateError};
 use kula_placement::SettingsError;
 use kula_ring::RingError;
 use kula_schema::{ChangeError, ShownName, Table, form::SchemaFormError};
-use kula_types::{ClusterId, Name};
+use kula_types::{ClusterId, Name, Overload};
 use std::sync::Arc;
 
 #[derive(Clone, Debug, thiserror::Error)]
@@ -48,8 +48,8 @@ pub enum CatalogError {
     #[error(transparent)]
     Settings(#[from] SettingsError),
     /// Nothing has changed. Try again later.
-    #[error("{waiting} changes of the schema wait already; this one was not made")]
-    Busy { waiting: usize },
+    #[error("{0}; the schema did not change")]
+    Overloaded(Overload),
     /// Nothing has changed. Try again when the disk has room.
     #[error("the disk is full; the schema did not change")]
     DiskFull,

@@ -3,13 +3,13 @@
 use kula_wire::limits::BODY_BYTES_MAX;
 use std::time::Duration;
 
-/// Operations that may wait while one is running. Further ones get `CatalogError::Busy`.
+/// Operations that may wait while one is running. Further ones get `CatalogError::Overloaded`.
 pub const OPERATIONS_WAITING_MAX: usize = 64;
 /// Messages in the catalogue's mailbox: the waiting operations, and as many look-ups and answers of the ring.
 pub const MAILBOX: usize = 2 * OPERATIONS_WAITING_MAX;
 /// Subscribers are actors of this node.
 pub const SUBSCRIBERS_MAX: usize = 64;
-/// Changes that are durable here and wait until the other nodes have them. Further operations get `CatalogError::Busy`.
+/// Changes that are durable here and wait until the other nodes have them. Further operations get `CatalogError::Overloaded`.
 pub const AGREEING_MAX: usize = 64;
 /// Longest time that a change waits for the other live nodes. After that the answer names those that lack it.
 pub const AGREE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -99,7 +99,7 @@ impl From<AccessError> for Problem {
             AccessError::Limited { role, limit, .. } => {
                 problem.fact("role", role.as_str()).fact("limit", limit.name()).retry()
             }
-            AccessError::Busy { .. } | AccessError::Stale => problem.retry(),
+            AccessError::Overloaded(_) | AccessError::Stale => problem.retry(),
             AccessError::NotEverywhere { lacking } => problem.fact("lacking", lacking),
             AccessError::LoginNeeded
             | AccessError::Invalid { .. }

@@ -184,7 +184,7 @@ impl From<CatalogError> for OperatorError {
             CatalogError::Refused(_) => conflict("kula table list: what exists".into()),
             CatalogError::Limit { .. } => conflict("kula table list: what can be dropped".into()),
             CatalogError::Settings(error) => OperatorError::Setting { name: "rf", accepts: error.to_string() },
-            CatalogError::Busy { waiting } => busy("catalog", *waiting),
+            CatalogError::Overloaded(overload) => OperatorError::Overloaded(overload.clone()),
             CatalogError::DiskFull | CatalogError::TooManyFiles => disk_refuses(&error, false),
             CatalogError::NotSynced(_) => disk_refuses(&"the disk does not sync for now", true),
             CatalogError::NotEverywhere { lacking } => OperatorError::NotEverywhere { lacking: lacking.clone() },
@@ -199,11 +199,6 @@ impl From<CatalogError> for OperatorError {
             }
         }
     }
-}
-
-/// The error of a full queue of changes.
-fn busy(path: &str, waiting: usize) -> OperatorError {
-    OperatorError::Overloaded(Overload::count(&path.into(), waiting, waiting))
 }
 
 fn disk_refuses(why: &impl ToString, may_have_changed: bool) -> OperatorError {
@@ -238,7 +233,7 @@ pub(crate) fn of_ring(error: &RingError) -> OperatorError {
             OperatorError::NoRingMajority { need, answered, may_have_changed: true }
         }
         RingError::Contested => OperatorError::RingContested,
-        RingError::Busy { waiting } => busy("ring", *waiting),
+        RingError::Overloaded(overload) => OperatorError::Overloaded(overload.clone()),
         RingError::DiskFull | RingError::TooManyFiles => disk_refuses(error, false),
         RingError::NotSynced(_) => disk_refuses(&"the disk does not sync for now", true),
         RingError::NotKept { .. } => disk_refuses(error, true),

@@ -2,7 +2,7 @@
 
 use kula_disk::{DiskError, Operation, atomic::StateError};
 use kula_placement::{Partitioner, RingValueError, TransferError, form::RingFormError};
-use kula_types::{ClusterId, Name, NodeId};
+use kula_types::{ClusterId, Name, NodeId, Overload};
 use std::sync::Arc;
 
 #[derive(Clone, Debug, thiserror::Error)]
@@ -93,8 +93,8 @@ pub enum RingError {
     #[error("the members agreed on ring {version}, but this node's disk has no room for it yet")]
     NotKept { version: u64 },
     /// Nothing has changed. Try again later.
-    #[error("{waiting} changes of the ring wait already; this one was not made")]
-    Busy { waiting: usize },
+    #[error("{0}; the ring did not change")]
+    Overloaded(Overload),
     /// Nothing has changed. Try again when the disk has room.
     #[error("the disk is full; the ring did not change")]
     DiskFull,

@@ -499,7 +499,7 @@ fn past_the_bound_a_commit_is_refused_and_none_is_lost() {
     while machine.to_store().is_some() {
         machine.step(Mono::default(), 0.0, Event::Stored { outcome: Ok(()) }, &mut effects);
     }
-    let busy = |effect: &&Effect| matches!(effect, Effect::Answer { answer: Err(RingError::Busy { .. }), .. });
+    let busy = |effect: &&Effect| matches!(effect, Effect::Answer { answer: Err(RingError::Overloaded(_)), .. });
     let done = |effect: &&Effect| matches!(effect, Effect::Answer { answer: Ok(_), .. });
     // One commit is being stored, as many as the bound allows wait, and two are refused.
     assert_eq!((effects.iter().filter(busy).count(), effects.iter().filter(done).count() as u64), (2, asked - 2));

@@ -25,7 +25,7 @@ pub enum Load {
     OpenFiles,
     /// The first in the queue is taken only after its deadline.
     Late,
-    /// A peer gave no number.
+    /// No number is known: a peer gave none, or the waiters are not counted.
     Unsaid,
 }
 

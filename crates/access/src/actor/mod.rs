@@ -24,7 +24,7 @@ use kula_lattice::Join;
 use kula_operator::Operator;
 use kula_ring::RingHandle;
 use kula_transport::{Inbound, InboundBatch, LinkEvent, Peers, TransportError};
-use kula_types::Mono;
+use kula_types::{Mono, Overload};
 use kula_wire::{
     Blob, Service,
     verbs::access::{CompareRoles, ComparedRoles},
@@ -150,8 +150,13 @@ impl State {
 impl AccessActor {
     /// Stores a change of this node, and then puts it in force.
     fn change(&mut self, by: &Principal, change: &Change, hash: Option<PasswordHash>) -> Result<(), AccessError> {
-        if self.machine.waiting_count() >= limits::CHANGES_WAITING_MAX {
-            return Err(AccessError::Busy { what: "changes of roles" });
+        let waiting = self.machine.waiting_count();
+        if waiting >= limits::CHANGES_WAITING_MAX {
+            return Err(AccessError::Overloaded(Overload::count(
+                &"access".into(),
+                waiting,
+                limits::CHANGES_WAITING_MAX,
+            )));
         }
         let (rights, schema) = (self.parts.published.rights.load(), self.parts.schema.load());
         let by = rights.current(by)?;

@@ -18,7 +18,7 @@ use std::{
 };
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
-const BUSY: AccessError = AccessError::Busy { what: "password checks" };
+const PATH: &str = "access/passwords";
 
 pub(crate) struct Passwords {
     actor: ActorRef<PasswordsActor>,
@@ -51,10 +51,14 @@ pub(crate) fn spawn(
     entropy.fill(&mut key)?;
     // Far more than the queues let in, so that a flood of logins does not count as a full mailbox.
     let mailbox = MailboxConfig { cap: 4 * limits::ADDRESS_QUEUES };
-    let (actor, spec) = child(registry, "access/passwords", mailbox, OnPanic::Restart, thread, || PasswordsActor);
+    let (actor, spec) = child(registry, PATH, mailbox, OnPanic::Restart, thread, || PasswordsActor);
     let login_queues = (0..limits::LOGIN_QUEUES).map(|_| Mutex::default()).collect();
     let address_queues = (0..limits::ADDRESS_QUEUES).map(|_| Arc::default()).collect();
     Ok((Passwords { actor, entropy, key, verified: RwLock::default(), login_queues, address_queues }, spec))
+}
+
+fn overloaded() -> AccessError {
+    AccessError::overloaded(PATH)
 }
 
 impl Passwords {
@@ -88,15 +92,18 @@ impl Passwords {
             Ok(is_right)
         };
         // Boxed, so that the futures of all other requests stay small.
-        Box::pin(tokio::time::timeout(limits::LOGIN_WAIT_MAX, check)).await.unwrap_or(Err(BUSY))
+        Box::pin(tokio::time::timeout(limits::LOGIN_WAIT_MAX, check)).await.unwrap_or_else(|_| Err(overloaded()))
     }
 
     /// The hash of a new password, with a new salt.
     pub async fn hash(&self, client: IpAddr, password: Password) -> Result<PasswordHash, AccessError> {
         let mut salt = [0; 16];
-        self.entropy.fill(&mut salt).map_err(|_| BUSY)?;
+        self.entropy.fill(&mut salt).map_err(|_| overloaded())?;
         let hashed = self.compute(client, move || PasswordHash::new(&password, salt));
-        tokio::time::timeout(limits::LOGIN_WAIT_MAX, hashed).await.unwrap_or(Err(BUSY))?.ok_or(BUSY)
+        tokio::time::timeout(limits::LOGIN_WAIT_MAX, hashed)
+            .await
+            .unwrap_or_else(|_| Err(overloaded()))?
+            .ok_or_else(overloaded)
     }
 
     async fn compute<T: Send + 'static>(
@@ -106,8 +113,8 @@ impl Passwords {
     ) -> Result<T, AccessError> {
         let turn = self.queue(&self.address_queues, client, "").clone().lock_owned().await;
         let (reply, answer) = Reply::pair();
-        self.actor.tell(Compute { work: Box::new(move || reply.send(work())), turn }).map_err(|_| BUSY)?;
-        answer.await.map_err(|_| BUSY)
+        self.actor.tell(Compute { work: Box::new(move || reply.send(work())), turn })?;
+        answer.await.map_err(|_| overloaded())
     }
 
     fn remember(&self, fingerprint: [u8; 32]) {

@@ -17,7 +17,7 @@ use kula_lattice::Join;
 use kula_placement::{KeyspaceSettings, Ring};
 use kula_ring::{RingChange, RingError};
 use kula_schema::{ChangeError, Keyspace, Schema, SchemaDigest, ShownName, Table, TableChange, TableDefinition, form};
-use kula_types::{Mono, Name, NodeId, Seal, TableId, Timestamp};
+use kula_types::{Mono, Name, NodeId, Overload, Seal, TableId, Timestamp};
 use kula_values::{Field, Identifier, UserType};
 use kula_wire::verbs::catalog::SchemaStatus;
 use std::{
@@ -294,10 +294,12 @@ impl Machine {
 
     fn enqueue(&mut self, id: OperationId, now: Timestamp, change: Change, effects: &mut Vec<Effect>) {
         let waiting = self.waiting.len().max(self.agreeing.len());
-        match waiting < limits::OPERATIONS_WAITING_MAX.min(limits::AGREEING_MAX) {
-            true => self.waiting.push_back(Waiting { id, now, change, settled: false }),
-            false => effects.push(Effect::Answer { id, answer: Err(CatalogError::Busy { waiting }) }),
+        let max = limits::OPERATIONS_WAITING_MAX.min(limits::AGREEING_MAX);
+        if waiting >= max {
+            let full = Overload::count(&"catalog".into(), waiting, max);
+            return effects.push(Effect::Answer { id, answer: Err(CatalogError::Overloaded(full)) });
         }
+        self.waiting.push_back(Waiting { id, now, change, settled: false });
     }
 
     /// The actions of a change, and its result.

@@ -97,7 +97,7 @@ pub fn refused(error: &AccessError) -> ErrorMessage {
         AccessError::NoLogin { .. } | AccessError::NotPermitted { .. } | AccessError::NoSuperuser { .. } => {
             ErrorKind::Unauthorized
         }
-        AccessError::Limited { .. } | AccessError::Busy { .. } => ErrorKind::Overloaded,
+        AccessError::Limited { .. } | AccessError::Overloaded(_) => ErrorKind::Overloaded,
         AccessError::Stale => ErrorKind::Bootstrapping,
         AccessError::Invalid { .. } | AccessError::Unknown { .. } | AccessError::Exists { .. } | AccessError::Off => {
             ErrorKind::Invalid

@@ -17,7 +17,7 @@ use crate::{Acceptor, ClusterView, FoundingRandoms, Join, JoinView, NotAdopted, 
 use bytes::Bytes;
 use kula_gossip::{FactKey, RingFact};
 use kula_placement::{Ring, RingNode};
-use kula_types::{Mono, NodeId};
+use kula_types::{Mono, NodeId, Overload};
 use kula_wire::verbs::ring::{Accept, Accepted, Ballot, Learn, Prepare, Prepared, PulledRing};
 use proposing::{Proposal, Requester};
 use std::{
@@ -461,8 +461,8 @@ impl Machine {
 
     fn enqueue(&mut self, now: Mono, id: CommitId, change: RingChange, effects: &mut Vec<Effect>) {
         if self.waiting.len() >= limits::COMMITS_WAITING_MAX {
-            let answer = Err(RingError::Busy { waiting: self.waiting.len() });
-            effects.push(Effect::Answer { id, answer });
+            let full = Overload::count(&"ring".into(), self.waiting.len(), limits::COMMITS_WAITING_MAX);
+            effects.push(Effect::Answer { id, answer: Err(RingError::Overloaded(full)) });
             return;
         }
         self.waiting.push_back(WaitingChange {
