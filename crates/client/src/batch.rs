@@ -84,7 +84,7 @@ impl Table {
             Ok(run) => run,
             Err(error) => return vec![Err(ArgumentError::from(error).into()); puts.len()],
         };
-        let items: Vec<Item<'_>> = puts.iter().enumerate().map(|(place, put)| put.item(run, place)).collect();
+        let items: Vec<Item<'_>> = puts.iter().enumerate().map(|(index, put)| put.item(run, index)).collect();
         let is_repeatable = items.iter().all(|item| item.timestamp.is_some() || item.idempotency_key.is_some());
         let kind = if is_repeatable { Kind::Batch } else { Kind::WriteOnce };
         self.send_many(kind, &items, puts.iter().map(|put| PartitionKey(put.key.clone())).collect()).await
@@ -112,11 +112,11 @@ impl Table {
         let groups = self.client.split(&self.keyspace, &keys);
         let groups: Vec<Group> = groups.into_iter().flat_map(|group| in_batches(group, items)).collect();
         let outcomes = join_all(groups.iter().map(|group| self.send_group(kind, items, group))).await;
-        let by_place = groups.into_iter().zip(outcomes).flat_map(|(group, outcomes)| match outcomes {
-            Ok(outcomes) => group.places.into_iter().zip(outcomes).collect::<Vec<_>>(),
-            Err(error) => group.places.into_iter().map(|place| (place, Err(error.clone()))).collect(),
+        let by_index = groups.into_iter().zip(outcomes).flat_map(|(group, outcomes)| match outcomes {
+            Ok(outcomes) => group.indices.into_iter().zip(outcomes).collect::<Vec<_>>(),
+            Err(error) => group.indices.into_iter().map(|index| (index, Err(error.clone()))).collect(),
         });
-        by_place.collect::<BTreeMap<_, _>>().into_values().collect()
+        by_index.collect::<BTreeMap<_, _>>().into_values().collect()
     }
 
     /// Sends the items of one group, and returns one outcome for each.
@@ -126,7 +126,7 @@ impl Table {
         items: &[Item<'_>],
         group: &Group,
     ) -> Result<Vec<Result<Context, ClientError>>, ClientError> {
-        let batch = Batch { items: group.places.iter().map(|&place| &items[place]).collect() };
+        let batch = Batch { items: group.indices.iter().map(|&index| &items[index]).collect() };
         let Ok(body) = serde_json::to_vec(&batch) else { unreachable!("items hold text and numbers") };
         let mut headers = self.headers()?;
         set(&mut headers, CONTENT_TYPE.as_str(), "application/json")?;
@@ -158,18 +158,18 @@ impl Table {
 
 /// Splits a group so that a node takes each part in one request.
 fn in_batches(group: Group, items: &[Item<'_>]) -> Vec<Group> {
-    let Group { owner, places } = group;
+    let Group { owner, indices } = group;
     let (mut parts, mut bytes) = (Vec::<Group>::new(), 0);
-    for place in places {
-        let more = items[place].value.as_ref().map_or(0, String::len);
+    for index in indices {
+        let more = items[index].value.as_ref().map_or(0, String::len);
         bytes += more;
         match parts.last_mut() {
-            Some(part) if part.places.len() < BATCH_ITEMS_MAX && bytes <= BATCH_VALUE_BYTES_MAX => {
-                part.places.push(place)
+            Some(part) if part.indices.len() < BATCH_ITEMS_MAX && bytes <= BATCH_VALUE_BYTES_MAX => {
+                part.indices.push(index)
             }
             _ => {
                 bytes = more;
-                parts.push(Group { owner: owner.clone(), places: vec![place] });
+                parts.push(Group { owner: owner.clone(), indices: vec![index] });
             }
         }
     }
@@ -178,9 +178,9 @@ fn in_batches(group: Group, items: &[Item<'_>]) -> Vec<Group> {
 
 impl Put {
     /// The item of this put. `run` makes it one write, however often it is sent, unless a timestamp does so already.
-    fn item(&self, run: Option<u64>, place: usize) -> Item<'_> {
+    fn item(&self, run: Option<u64>, index: usize) -> Item<'_> {
         let Write { context, content_type, ttl, timestamp, idempotency_key } = &self.write;
-        let random = || run.filter(|_| timestamp.is_none()).map(|run| Cow::Owned(format!("{run:016x}-{place}")));
+        let random = || run.filter(|_| timestamp.is_none()).map(|run| Cow::Owned(format!("{run:016x}-{index}")));
         Item {
             op: "put",
             value: Some(STANDARD.encode(&self.value)),
@@ -209,8 +209,8 @@ mod tests {
         let key = Bytes::from_static(b"key");
         let item = |bytes: usize| Item { value: Some("v".repeat(bytes)), ..Item::of(&key) };
         let parts = |items: Vec<Item<'_>>| {
-            let group = Group { owner: None, places: (0..items.len()).collect() };
-            in_batches(group, &items).into_iter().map(|part| part.places.len()).collect::<Vec<_>>()
+            let group = Group { owner: None, indices: (0..items.len()).collect() };
+            in_batches(group, &items).into_iter().map(|part| part.indices.len()).collect::<Vec<_>>()
         };
         assert_eq!(parts((0..2_001).map(|_| item(1)).collect()), [1_000, 1_000, 1]);
         assert_eq!(parts((0..3).map(|_| item(5 << 20)).collect()), [2, 1]);

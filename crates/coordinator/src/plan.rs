@@ -258,9 +258,9 @@ impl Plan {
         wanted > self.level.need || self.level.counts(owner.stands_for.unwrap_or(owner.node))
     }
 
-    /// Owners for which this holds, or for a fallback in their place. An owner and its fallback count once, because reads ask
+    /// Number of owners for which `of` holds, or holds for their fallback. An owner and its fallback count once, because reads ask
     /// one of the two.
-    pub fn places(&self, of: impl Fn(&Owner) -> bool) -> u32 {
+    pub fn count_with_fallbacks(&self, of: impl Fn(&Owner) -> bool) -> u32 {
         let holds = |owner: &&Owner| {
             of(owner) || self.owners.iter().any(|other| other.stands_for == Some(owner.node) && of(other))
         };
@@ -271,7 +271,7 @@ impl Plan {
     /// Owners whose write a fallback alone keeps.
     pub fn guests(&self) -> u32 {
         let has_it = |owner: &Owner| matches!(owner.outcome, ReplicaOutcome::Applied);
-        self.places(has_it) - self.count(|owner| owner.stands_for.is_none() && has_it(owner))
+        self.count_with_fallbacks(has_it) - self.count(|owner| owner.stands_for.is_none() && has_it(owner))
     }
 
     fn with_enough_alive(self, view: &View<'_>) -> Result<Plan, CoordinatorError> {

@@ -27,7 +27,7 @@ pub(crate) struct Condition {
 
 impl Condition {
     pub fn equal(column: &Column, term: Term) -> Condition {
-        let is_of_key = column.place.is_key();
+        let is_of_key = column.location.is_key();
         Condition { name: column.name.to_string(), columns: 1, is_of_key, terms: vec![term], is_list: false }
     }
 
@@ -61,7 +61,7 @@ impl Condition {
         if columns.len() > 1 {
             name_markers(preparer, columns, relation);
         }
-        let is_of_key = columns.iter().all(|column| column.place.is_key());
+        let is_of_key = columns.iter().all(|column| column.location.is_key());
         Ok(Condition { name, columns: columns.len(), is_of_key, terms, is_list })
     }
 

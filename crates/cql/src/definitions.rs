@@ -53,7 +53,7 @@ pub enum Source {
 pub struct Column {
     pub name: Arc<str>,
     pub ty: Type,
-    pub place: ColumnLocation,
+    pub location: ColumnLocation,
 }
 
 /// The place where the value of a column is stored.
@@ -96,10 +96,10 @@ impl Table {
         clustering: Vec<KeyColumn>,
         default_ttl: Option<Duration>,
     ) -> Table {
-        columns.sort_by(|a, b| a.place.rank().cmp(&b.place.rank()).then_with(|| a.name.cmp(&b.name)));
+        columns.sort_by(|a, b| a.location.rank().cmp(&b.location.rank()).then_with(|| a.name.cmp(&b.name)));
         let positions = columns.iter().enumerate().map(|(at, column)| (column.name.clone(), at)).collect();
         let partition_columns =
-            columns.iter().filter(|column| matches!(column.place, ColumnLocation::PartitionKey(_))).count();
+            columns.iter().filter(|column| matches!(column.location, ColumnLocation::PartitionKey(_))).count();
         let (keyspace, name) = (keyspace.into(), name.into());
         Table { keyspace, name, source, columns, clustering, default_ttl, partition_columns, positions }
     }
@@ -128,11 +128,11 @@ impl Table {
 
     /// A table of the schema, under the name by which it is shown.
     pub(crate) fn stored(keyspace: &str, name: &str, stored: &Arc<kula_schema::Table>) -> Table {
-        let key = |place: fn(usize) -> ColumnLocation| {
+        let key = |location: fn(usize) -> ColumnLocation| {
             move |(position, column): (usize, &kula_schema::KeyColumn)| Column {
                 name: column.name.as_str().into(),
                 ty: column.ty.clone(),
-                place: place(position),
+                location: location(position),
             }
         };
         let mut columns: Vec<Column> =
@@ -141,7 +141,7 @@ impl Table {
         columns.extend(stored.shown_columns().into_iter().map(|(name, column)| Column {
             name: name.as_str().into(),
             ty: column.ty.clone(),
-            place: match column.kind {
+            location: match column.kind {
                 ColumnKind::Static => ColumnLocation::Static(column.id),
                 ColumnKind::Regular => ColumnLocation::Regular(column.id),
             },
@@ -152,7 +152,7 @@ impl Table {
                 columns.push(Column {
                     name: "content_type".into(),
                     ty: Type::TEXT,
-                    place: ColumnLocation::ContentType,
+                    location: ColumnLocation::ContentType,
                 });
                 Source::Bucket(stored.clone())
             }

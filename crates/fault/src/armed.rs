@@ -117,15 +117,15 @@ impl Entropy {
     }
 
     fn fires(&mut self, site: Site) -> bool {
-        let place = site as usize;
+        let index = site as usize;
         let per_mille = match site {
             // Membership has little to do.
             Site::MembershipPanics => FIRES_PER_MILLE,
             site if site.is_in_an_actor() => PANICS_PER_MILLE,
             _ => FIRES_PER_MILLE,
         };
-        let fires = self.may_fire[place] && self.next() % 1_000 < per_mille;
-        self.fired[place] += u64::from(fires);
+        let fires = self.may_fire[index] && self.next() % 1_000 < per_mille;
+        self.fired[index] += u64::from(fires);
         fires
     }
 }

@@ -12,14 +12,14 @@ pub const FACT_BYTES_MAX: usize = 256;
 /// Suspicions that one node may publish: it may suspect all others.
 pub const SUSPICIONS_MAX: usize = NODES_MAX;
 /// Name of a data centre or a rack.
-pub const PLACE_BYTES_MAX: usize = TEXT_BYTES_MAX;
+pub const LOCATION_BYTES_MAX: usize = TEXT_BYTES_MAX;
 /// Body of one message: small enough that an urgent frame behind it does not wait long on a slow link.
 pub const BODY_BYTES_MAX: usize = 64 << 10;
 /// An encoded digest: an id and two numbers.
 pub const DIGEST_BYTES_MAX: usize = 17 + 9 + 9;
 /// An encoded node state: introduction, description, counters, facts and suspicions, each with its version.
 pub const NODE_STATE_BYTES_MAX: usize = (3 * (TEXT_BYTES_MAX + 12) + 96)
-    + (TEXT_BYTES_MAX + 2 * PLACE_BYTES_MAX + 64)
+    + (TEXT_BYTES_MAX + 2 * LOCATION_BYTES_MAX + 64)
     + 64
     + FACTS_MAX * (FACT_BYTES_MAX + 24)
     + SUSPICIONS_MAX * (17 + 9 + 9 + 5);

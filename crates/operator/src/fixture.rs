@@ -85,7 +85,7 @@ pub fn survey(ring: &Ring) -> Survey<'_> {
         waits_for: None,
         others: (2..=count).map(|number| (id(number), heard(view(number, count)))).collect(),
         sources: BTreeMap::new(),
-        places: BTreeMap::new(),
+        locations: BTreeMap::new(),
         twins: Vec::new(),
         tasks: BTreeMap::new(),
         incomplete: BTreeMap::new(),

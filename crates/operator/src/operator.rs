@@ -154,7 +154,7 @@ impl Operator {
         let twins = schema.twins().map(|(keyspace, table)| {
             format!("table {keyspace}.{table} lost its name to one made later; it keeps its data under this name")
         });
-        let place = |(id, view): (&NodeId, &PeerView)| (*id, (view.about.dc.clone(), view.about.rack.clone()));
+        let location = |(id, view): (&NodeId, &PeerView)| (*id, (view.about.dc.clone(), view.about.rack.clone()));
         let survey = Survey {
             ring: &ring,
             mine,
@@ -163,7 +163,7 @@ impl Operator {
             waits_for: self.waits_for(),
             others,
             sources: membership.nodes.iter().map(|(id, view)| (*id, view.seen_by.clone())).collect(),
-            places: membership.nodes.iter().map(place).collect(),
+            locations: membership.nodes.iter().map(location).collect(),
             twins: twins.collect(),
             tasks,
             incomplete,

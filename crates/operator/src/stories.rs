@@ -89,7 +89,7 @@ fn no_ring_yet() {
     let waiting = |survey: &mut Survey<'_>| {
         survey.mine = NodeView { stage: Stage::Starting, ring_version: 0, ..view(1, 2) };
         survey.others.insert(id(2), heard(NodeView { stage: Stage::Starting, ring_version: 0, ..view(2, 2) }));
-        survey.places = [(id(1), ("dc1".into(), "a".into())), (id(2), ("dc1".into(), "b".into()))].into();
+        survey.locations = [(id(1), ("dc1".into(), "a".into())), (id(2), ("dc1".into(), "b".into()))].into();
         survey.waits_for = Some("waiting for a ring: 2 of 3 expected nodes are visible: n1 and n2".into());
     };
     let told = of("two of three are visible", &none, waiting);

@@ -27,7 +27,7 @@ pub struct Survey<'a> {
     /// By node: the nodes whose suspicion gossip takes into account.
     pub sources: BTreeMap<NodeId, Vec<NodeId>>,
     /// Data centre and rack of nodes that are not members of the ring.
-    pub places: BTreeMap<NodeId, (String, String)>,
+    pub locations: BTreeMap<NodeId, (String, String)>,
     /// Tables that lost their name to another table of the same name.
     pub twins: Vec<String>,
     /// By node: short descriptions of running and waiting long tasks.
@@ -78,7 +78,7 @@ impl Survey<'_> {
         let heard_of = self.mine.sees.iter().filter(is_there).map(|sight| (sight.node, &sight.name));
         for (id, name) in heard_of.chain([(self.mine.node, &self.mine.name)]) {
             if nodes.iter().all(|node| node.id != id) {
-                let (dc, rack) = self.places.get(&id).cloned().unwrap_or_default();
+                let (dc, rack) = self.locations.get(&id).cloned().unwrap_or_default();
                 nodes.push(ListedNode { id, name: name.clone(), dc, rack, is_member: false });
             }
         }

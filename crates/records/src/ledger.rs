@@ -57,7 +57,7 @@ impl Ledger {
             Some(file) => file,
             none => none.insert(nameless()?),
         };
-        file.write_all_at(&part.waiting, place_of(self.chunks))?;
+        file.write_all_at(&part.waiting, offset_of(self.chunks))?;
         part.chunks.push(self.chunks);
         part.waiting.clear();
         self.chunks += 1;
@@ -96,9 +96,9 @@ impl Ledger {
         let part = &self.parts[part];
         let mut last = Map::default();
         let mut chunk = vec![0; if part.chunks.is_empty() { 0 } else { LEDGER_PART_ENTRIES * ENTRY_BYTES }];
-        for &place in &part.chunks {
+        for &chunk_number in &part.chunks {
             if let Some(file) = &self.spilled {
-                file.read_exact_at(&mut chunk, place_of(place))?;
+                file.read_exact_at(&mut chunk, offset_of(chunk_number))?;
             }
             last.extend(entries(&chunk));
         }
@@ -111,7 +111,7 @@ fn part_of(key_hash: u128) -> usize {
     usize::from(key_hash.to_le_bytes()[0]) % LEDGER_PARTS
 }
 
-fn place_of(chunk: u64) -> u64 {
+fn offset_of(chunk: u64) -> u64 {
     chunk * u64::try_from(LEDGER_PART_ENTRIES * ENTRY_BYTES).unwrap_or(u64::MAX)
 }
 

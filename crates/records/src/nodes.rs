@@ -131,11 +131,11 @@ impl<'a> Nodes<'a> {
     /// Index of the first node from `home` on that gets requests; `home` if none does. A node whose pause is over is
     /// probed first, so that only the probe waits if the node still hangs.
     pub(crate) fn choose(&self, home: usize) -> usize {
-        let mut places = (0..self.all.len()).map(|step| (home + step) % self.all.len());
-        let found = places.find(|&place| match self.all[place].availability() {
+        let mut indices = (0..self.all.len()).map(|step| (home + step) % self.all.len());
+        let found = indices.find(|&index| match self.all[index].availability() {
             Availability::Available => true,
             Availability::BackingOff => false,
-            Availability::ProbeDue => self.probe(&self.all[place]),
+            Availability::ProbeDue => self.probe(&self.all[index]),
         });
         found.unwrap_or(home % self.all.len())
     }

@@ -119,7 +119,7 @@ impl<'a> Pages<'a> {
         through: Option<usize>,
         retries: &'a Retries,
     ) -> Result<Self, TransferError> {
-        let asked = through.map_or(0..nodes.all.len(), |place| place..place + 1);
+        let asked = through.map_or(0..nodes.all.len(), |index| index..index + 1);
         let form = match &scan.table.columns {
             Some(columns) => {
                 let link = Link::new(&nodes.all[asked], 0, nodes.cql_port()?, nodes.cql_timeout(), nodes.credentials());
@@ -170,8 +170,8 @@ impl<'a> ValuePages<'a> {
         if !self.more {
             return Ok(None);
         }
-        let place = if self.clients.len() > 1 { self.nodes.choose(self.home) } else { 0 };
-        let client = &*self.clients[place];
+        let index = if self.clients.len() > 1 { self.nodes.choose(self.home) } else { 0 };
+        let client = &*self.clients[index];
         let path = format!("{}{}", self.path, self.after);
         let headers = [("Kula-Consistency", self.consistency.as_str())];
         let response = get(client, &path, &headers)?;

@@ -61,7 +61,7 @@ pub(crate) fn read_back(
         let watch = scope.spawn(|| reading.watch(keys, observer));
         for some in each.chunks(AT_ONCE_MAX) {
             let reading = &reading;
-            let started: Vec<_> = some.iter().map(|&place| scope.spawn(move || reading.through(place))).collect();
+            let started: Vec<_> = some.iter().map(|&index| scope.spawn(move || reading.through(index))).collect();
             for thread in started {
                 all.push(thread.join().unwrap_or(Err(TransferError::Panicked("the reader failed"))));
                 reading.nodes_done.fetch_add(1, Ordering::Relaxed);
@@ -86,13 +86,13 @@ type NodeRead = (Result<Ledger, String>, Duration);
 
 impl Reading<'_> {
     /// Reads the whole table through the node at this index.
-    fn through(&self, place: usize) -> Result<NodeRead, TransferError> {
+    fn through(&self, index: usize) -> Result<NodeRead, TransferError> {
         let began = now();
-        if !self.nodes.probe(&self.nodes.all[place]) {
+        if !self.nodes.probe(&self.nodes.all[index]) {
             return Ok((Err("it does not answer".into()), began.elapsed()));
         }
         let mut ledger = Ledger::new();
-        let mut pages = Pages::new(self.scan, self.nodes, Some(place), &self.retries)?;
+        let mut pages = Pages::new(self.scan, self.nodes, Some(index), &self.retries)?;
         loop {
             let page = match pages.next() {
                 Ok(Some(page)) => page,

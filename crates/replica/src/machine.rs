@@ -182,7 +182,7 @@ impl Machine {
                 let checked = match table {
                     // The nodes write it by themselves, and no schema has it.
                     idempotency::TABLE => self.check_shard(token),
-                    table => self.check_place(view.schema, table, token),
+                    table => self.check_token(view.schema, table, token),
                 };
                 match checked {
                     Ok(()) => {
@@ -224,7 +224,7 @@ impl Machine {
         match mutation.table {
             // No schema has the records of operations, which new owners get from those of before.
             idempotency::TABLE if origin == Origin::Stream => self.check_shard(mutation.token)?,
-            table => self.check_place(view.schema, table, mutation.token)?,
+            table => self.check_token(view.schema, table, mutation.token)?,
         }
         if origin != Origin::Stream && seal::may_lack_fence(view, &mutation) {
             return Err(ReplicaError::Behind);
@@ -240,7 +240,7 @@ impl Machine {
         Ok(mutation)
     }
 
-    fn check_place(&self, schema: &Schema, table: TableId, token: Token) -> Result<(), ReplicaError> {
+    fn check_token(&self, schema: &Schema, table: TableId, token: Token) -> Result<(), ReplicaError> {
         self.check_shard(token)?;
         check_table(schema, table)
     }

@@ -25,7 +25,7 @@ const URGENT: usize = 0;
 const REQUEST: usize = 1;
 const BULK: usize = 2;
 
-fn place(lane: Lane) -> usize {
+fn index_of(lane: Lane) -> usize {
     match lane {
         Lane::Urgent => URGENT,
         Lane::Request => REQUEST,
@@ -39,7 +39,7 @@ impl<T> Lanes<T> {
     }
 
     pub fn push(&mut self, lane: Lane, bytes: usize, item: T) -> Result<(), Full<T>> {
-        let at = place(lane);
+        let at = index_of(lane);
         let depth = self.queues[at].len();
         if depth >= LANE_FRAMES_MAX[at] {
             return Err(Full { item, load: Load::Count { waiting: depth, max: LANE_FRAMES_MAX[at] } });
@@ -53,7 +53,7 @@ impl<T> Lanes<T> {
 
     /// Adds an item past the bounds, for small items that are bounded elsewhere.
     pub fn push_forced(&mut self, lane: Lane, bytes: usize, item: T) {
-        let at = place(lane);
+        let at = index_of(lane);
         self.bytes[at] += bytes;
         self.queues[at].push_back((bytes, item));
     }

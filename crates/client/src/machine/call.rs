@@ -121,9 +121,9 @@ impl Call {
 
     /// Removes an attempt that has ended. Returns its start.
     pub(super) fn finish(&mut self, address: &Address) -> Mono {
-        let place = self.under_way.iter().position(|attempt| attempt.address == *address);
-        let Some(place) = place else { unreachable!("an attempt ends once") };
-        self.under_way.remove(place).started_at
+        let index = self.under_way.iter().position(|attempt| attempt.address == *address);
+        let Some(index) = index else { unreachable!("an attempt ends once") };
+        self.under_way.remove(index).started_at
     }
 
     /// Addresses that have not answered an attempt which began before `by`.

@@ -43,7 +43,7 @@ pub struct Group {
     /// An owner of all keys; None if any node will do.
     pub owner: Option<Address>,
     /// The places of the keys in the batch.
-    pub places: Vec<usize>,
+    pub indices: Vec<usize>,
 }
 
 /// The subject of a request, from which its candidates follow.
@@ -164,13 +164,13 @@ impl Machine {
             keys.iter().map(|key| owners(key).map(|owner| &owner.address).collect()).collect();
         let (mut left, mut groups): (Vec<usize>, Vec<Group>) = ((0..keys.len()).collect(), Vec::new());
         for address in self.addresses.usable(self.batch_turn).filter(|address| !self.addresses.is_aside(address, now)) {
-            let places: Vec<usize> = left.extract_if(.., |place| owners[*place].contains(&address)).collect();
-            if !places.is_empty() {
-                groups.push(Group { owner: Some(address.clone()), places });
+            let indices: Vec<usize> = left.extract_if(.., |index| owners[*index].contains(&address)).collect();
+            if !indices.is_empty() {
+                groups.push(Group { owner: Some(address.clone()), indices });
             }
         }
         if !left.is_empty() {
-            groups.push(Group { owner: None, places: left });
+            groups.push(Group { owner: None, indices: left });
         }
         groups
     }

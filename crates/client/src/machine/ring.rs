@@ -95,11 +95,11 @@ fn check_owners(replicas: &[Vec<u16>], partitions: Partitions, nodes: usize) -> 
         return Err(RingError::PartitionCount { partitions: expected, found: replicas.len() });
     }
     for (partition, owners) in replicas.iter().enumerate() {
-        for (place, &owner) in owners.iter().enumerate() {
+        for (index, &owner) in owners.iter().enumerate() {
             if usize::from(owner) >= nodes {
                 return Err(RingError::UnknownOwner { partition, owner, nodes });
             }
-            if owners[..place].contains(&owner) {
+            if owners[..index].contains(&owner) {
                 return Err(RingError::OwnerTwice { partition, owner });
             }
         }

@@ -154,20 +154,20 @@ fn a_batch_goes_to_owners_of_its_keys_and_around_silent_ones() {
     let of = |node: usize| all.iter().find(|key| first(key) == format!("10.0.0.{node}:7080")).unwrap().clone();
     let keys: Vec<PartitionKey> = (0..4).map(of).collect();
     let owned = |group: &Group| {
-        let owns = |&place: &usize| ring.owners(&keys[place]).any(|owner| Some(&owner.address) == group.owner.as_ref());
-        group.places.iter().all(owns)
+        let owns = |&index: &usize| ring.owners(&keys[index]).any(|owner| Some(&owner.address) == group.owner.as_ref());
+        group.indices.iter().all(owns)
     };
     for _ in 0..5 {
         let groups = story.machine.split(story.now, &story.kv, &keys);
-        let mut places: Vec<usize> = groups.iter().flat_map(|group| group.places.clone()).collect();
-        places.sort_unstable();
-        assert!(places == [0, 1, 2, 3] && groups.len() < 4 && groups.iter().all(owned), "{groups:?}");
+        let mut indices: Vec<usize> = groups.iter().flat_map(|group| group.indices.clone()).collect();
+        indices.sort_unstable();
+        assert!(indices == [0, 1, 2, 3] && groups.len() < 4 && groups.iter().all(owned), "{groups:?}");
     }
     for node in [0, 1] {
         story.machine.addresses.failed(&format!("10.0.0.{node}:7080"), story.now);
     }
     let groups = story.machine.split(story.now, &story.kv, &keys);
-    assert_eq!(groups.last(), Some(&Group { owner: None, places: vec![0] }), "its owners are silent");
+    assert_eq!(groups.last(), Some(&Group { owner: None, indices: vec![0] }), "its owners are silent");
     let other: Name = "other".parse().unwrap();
     assert_eq!(story.machine.split(story.now, &other, &keys).len(), 1, "the ring is not known");
 }

@@ -136,14 +136,14 @@ fn stored_table<'a>(qualified: QualifiedName<'a>, table: &'a definitions::Table)
     let names = |columns: &'a [definitions::Column]| columns.iter().map(|column| name(&column.name)).collect();
     // Cassandra's order: among static columns, and among regular ones, those with a cell for each element come last.
     let mut columns: Vec<_> = table.columns.iter().collect();
-    columns.sort_by_key(|it| (it.place.rank(), it.ty.is_multi_cell()));
+    columns.sort_by_key(|it| (it.location.rank(), it.ty.is_multi_cell()));
     let orders = table.clustering_key().iter().zip(&table.clustering);
     CreateTable {
         name: qualified,
         if_not_exists: false,
         columns: columns
             .into_iter()
-            .map(|it| column(&it.name, &it.ty, matches!(it.place, ColumnLocation::Static(_))))
+            .map(|it| column(&it.name, &it.ty, matches!(it.location, ColumnLocation::Static(_))))
             .collect(),
         partition_key: names(table.partition_key()),
         clustering: names(table.clustering_key()),

@@ -57,7 +57,7 @@ impl Assignment {
     }
 
     fn new(column: &Column, operation: Operation) -> Result<Assignment, Refusal> {
-        let (id, is_static) = match column.place {
+        let (id, is_static) = match column.location {
             ColumnLocation::Static(id) => (id, true),
             ColumnLocation::Regular(id) => (id, false),
             ColumnLocation::PartitionKey(_) | ColumnLocation::Clustering(_) | ColumnLocation::ContentType => {
@@ -106,7 +106,7 @@ impl Assignment {
             (Change::Add(value) | Change::Subtract(value) | Change::Prepend(value), ty) => {
                 return Err(Refusal::at(value.at, no_parts(column, ty)));
             }
-            (Change::SetElement { key: place, .. }, ty) => return Err(Refusal::at(place.at, no_parts(column, ty))),
+            (Change::SetElement { key: index, .. }, ty) => return Err(Refusal::at(index.at, no_parts(column, ty))),
             (Change::SetField { field, .. }, ty) => return Err(Refusal::at(field.at, no_parts(column, ty))),
         };
         Assignment::new(column, operation)

@@ -142,7 +142,7 @@ impl Gathered {
         let columns = names.iter().map(|name| Ok(&table.columns[table.find(name)?]));
         let columns = columns.collect::<Result<Vec<_>, Refusal>>()?;
         let fault = |rule| Err(Refusal::at(name.at, Reason::rule(shown(names), rule)));
-        let first = match columns[0].place {
+        let first = match columns[0].location {
             ColumnLocation::PartitionKey(_) if names.len() > 1 => {
                 return fault("are not all columns of the clustering key");
             }
@@ -151,8 +151,8 @@ impl Gathered {
                 return fault("is no part of the key, which alone can stand after WHERE here");
             }
         };
-        let is_partition = matches!(columns[0].place, ColumnLocation::PartitionKey(_));
-        let is_in_order = (first..).zip(&columns).all(|(at, column)| column.place == ColumnLocation::Clustering(at));
+        let is_partition = matches!(columns[0].location, ColumnLocation::PartitionKey(_));
+        let is_in_order = (first..).zip(&columns).all(|(at, column)| column.location == ColumnLocation::Clustering(at));
         if !is_partition && !is_in_order {
             return fault("are not columns of the clustering key in its order");
         }

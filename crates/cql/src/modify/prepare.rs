@@ -125,7 +125,7 @@ fn insert<'t>(preparer: &mut Preparer, insert: &'t Insert<'t>) -> Result<Clauses
     for (name, value) in columns.iter().zip(values) {
         let position = table.find(name)?;
         let column = &table.columns[position];
-        match column.place {
+        match column.location {
             ColumnLocation::PartitionKey(_) => {}
             ColumnLocation::Static(_) => has_statics = true,
             ColumnLocation::Clustering(_) | ColumnLocation::Regular(_) | ColumnLocation::ContentType => has_rows = true,
@@ -137,7 +137,7 @@ fn insert<'t>(preparer: &mut Preparer, insert: &'t Insert<'t>) -> Result<Clauses
     }
     let (mut partition, mut clustering, mut assignments) = (Vec::new(), Vec::new(), Vec::new());
     for (column, term) in table.columns.iter().zip(terms) {
-        match (column.place, term) {
+        match (column.location, term) {
             (ColumnLocation::PartitionKey(_), Some(term)) => partition.push(term),
             (ColumnLocation::Clustering(_), Some(term)) => clustering.push(term),
             (ColumnLocation::Clustering(_), None) if has_statics && !has_rows => {}

@@ -51,8 +51,8 @@ fn row_literals(table: &Table, key: &ClusteringKey) -> String {
 }
 
 fn column_of(table: &Table, id: ColumnId) -> &crate::definitions::Column {
-    let has_id = |place| matches!(place, ColumnLocation::Static(of) | ColumnLocation::Regular(of) if of == id);
-    table.columns.iter().find(|column| has_id(column.place)).unwrap()
+    let has_id = |location| matches!(location, ColumnLocation::Static(of) | ColumnLocation::Regular(of) if of == id);
+    table.columns.iter().find(|column| has_id(column.location)).unwrap()
 }
 
 /// The element that a cell holds, as `tags['a']`.
@@ -195,7 +195,7 @@ impl Store {
 fn columns(table: &Table, row: &RowView) -> String {
     let mut text = String::new();
     for column in &table.columns {
-        let (ColumnLocation::Static(id) | ColumnLocation::Regular(id)) = column.place else { continue };
+        let (ColumnLocation::Static(id) | ColumnLocation::Regular(id)) = column.location else { continue };
         let cells: Vec<(Bytes, Bytes)> = row
             .cells
             .iter()

@@ -114,7 +114,7 @@ impl RowInputs {
 
     fn add(&mut self, table: &Table, column: usize, stamp: Option<(Stamp, Part)>) -> usize {
         let input = Input { position: self.reserve(), column, stamp };
-        match table.columns[column].place {
+        match table.columns[column].location {
             ColumnLocation::PartitionKey(_) | ColumnLocation::Static(_) => self.of_partition.push(input),
             ColumnLocation::Clustering(_) | ColumnLocation::Regular(_) | ColumnLocation::ContentType => {
                 self.of_row.push(input)
@@ -133,7 +133,7 @@ impl RowInputs {
     }
 
     pub fn has_statics(&self, table: &Table) -> bool {
-        self.columns().any(|column| matches!(table.columns[column].place, ColumnLocation::Static(_)))
+        self.columns().any(|column| matches!(table.columns[column].location, ColumnLocation::Static(_)))
     }
 
     /// Sets the inputs that are the same for all rows of a partition.
@@ -148,7 +148,7 @@ impl RowInputs {
         let mut key_values = Vec::new();
         for input in &self.of_partition {
             let column = &table.columns[input.column];
-            values[input.position] = match (column.place, table.partition_key().len()) {
+            values[input.position] = match (column.location, table.partition_key().len()) {
                 (ColumnLocation::PartitionKey(_), 1) => Some(key.0.clone()),
                 (ColumnLocation::PartitionKey(at), columns) => {
                     if key_values.is_empty() {
@@ -174,7 +174,7 @@ impl RowInputs {
         let mut key_values = Vec::new();
         for input in &self.of_row {
             let column = &table.columns[input.column];
-            values[input.position] = match (column.place, key) {
+            values[input.position] = match (column.location, key) {
                 (ColumnLocation::Clustering(at), Some(key)) => {
                     if key_values.is_empty() {
                         key_values =
@@ -197,7 +197,7 @@ fn damaged(column: &Column, error: ValueError) -> Refusal {
 impl Input {
     fn of(&self, table: &Table, cells: Cells, context: Context) -> Result<Option<Bytes>, Refusal> {
         let column = &table.columns[self.column];
-        match (cells, column.place, &self.stamp) {
+        match (cells, column.location, &self.stamp) {
             (Cells::Stored { row, .. }, ColumnLocation::Static(id) | ColumnLocation::Regular(id), None)
                 if column.ty.is_counter() =>
             {
@@ -214,8 +214,8 @@ impl Input {
                     Some((stamp, part)) => stamp.of_cells(column, part, cells, (visible_at, context)),
                 }
             }
-            (Cells::Sibling { sibling, visible_at }, place, stamp) => {
-                let value = if place == ColumnLocation::ContentType {
+            (Cells::Sibling { sibling, visible_at }, location, stamp) => {
+                let value = if location == ColumnLocation::ContentType {
                     sibling.content_type.as_ref()
                 } else {
                     Some(&sibling.value)
@@ -264,7 +264,7 @@ impl Cells<'_> {
             table
                 .columns
                 .iter()
-                .any(|column| [ColumnLocation::Static(id), ColumnLocation::Regular(id)].contains(&column.place))
+                .any(|column| [ColumnLocation::Static(id), ColumnLocation::Regular(id)].contains(&column.location))
         };
         row.marker.as_ref().is_some_and(is_visible)
             || row.cells.iter().any(|(id, cell)| {

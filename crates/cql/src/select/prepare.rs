@@ -58,7 +58,7 @@ fn plan(select: &Select, scope: Scope, table: &Arc<Table>) -> Result<Plan, Refus
         true => sort_columns(table, &select.order_by, &mut inputs)?,
         false => Vec::new(),
     };
-    let has_static_column = table.columns.iter().any(|column| matches!(column.place, ColumnLocation::Static(_)));
+    let has_static_column = table.columns.iter().any(|column| matches!(column.location, ColumnLocation::Static(_)));
     markers.table = Some(Arc::clone(table));
     markers.partition_key = restrictions.markers();
     Ok(Plan {
@@ -96,7 +96,7 @@ fn check_reach(select: &Select, table: &Table, restrictions: &Restrictions) -> R
 fn check_distinct(table: &Table, shown: &[usize], restrictions: &Restrictions) -> Result<(), Refusal> {
     let fault = |what: &str, rule| Err(Reason::rule(what, rule).into());
     let mut columns = shown.iter().map(|column| &table.columns[*column]);
-    if let Some(column) = columns.find(|column| !is_of_partition(column.place)) {
+    if let Some(column) = columns.find(|column| !is_of_partition(column.location)) {
         return fault(&column.name, "belongs to single rows; DISTINCT shows only the partition key and static columns");
     }
     if restrictions.restricts_rows() {
@@ -110,16 +110,16 @@ fn check_distinct(table: &Table, shown: &[usize], restrictions: &Restrictions) -
     }
 }
 
-fn is_of_partition(place: ColumnLocation) -> bool {
-    matches!(place, ColumnLocation::PartitionKey(_) | ColumnLocation::Static(_))
+fn is_of_partition(location: ColumnLocation) -> bool {
+    matches!(location, ColumnLocation::PartitionKey(_) | ColumnLocation::Static(_))
 }
 
 /// Cassandra refuses to choose rows of which nothing but static columns would be shown.
 fn check_statics_alone(table: &Table, shown: &[usize], restrictions: &[Restriction]) -> Result<(), Refusal> {
-    let places = || shown.iter().map(|column| table.columns[*column].place);
-    let is_static = places().all(is_of_partition) && places().any(|place| !place.is_key());
+    let locations = || shown.iter().map(|column| table.columns[*column].location);
+    let is_static = locations().all(is_of_partition) && locations().any(|location| !location.is_key());
     let is_on_clustering =
-        |of: &&Restriction| matches!(table.columns[of.columns.start].place, ColumnLocation::Clustering(_));
+        |of: &&Restriction| matches!(table.columns[of.columns.start].location, ColumnLocation::Clustering(_));
     let Some(first) = restrictions.iter().find(is_on_clustering).filter(|_| is_static) else { return Ok(()) };
     let rule = "cannot be restricted: only static columns are shown, which belong to the whole partition";
     Err(Refusal::at(first.at, Reason::rule(&*table.columns[first.columns.start].name, rule)))
@@ -138,7 +138,7 @@ fn is_reverse(table: &Table, order_by: &[syntax::Ordering], restrictions: &[Rest
         if nearest_to.is_some() {
             return Err(Refusal::at(column.at, Reason::NotThere { feature: "indexes, which ANN OF needs," }));
         }
-        let ColumnLocation::Clustering(position) = table.columns[table.find(column)?].place else {
+        let ColumnLocation::Clustering(position) = table.columns[table.find(column)?].location else {
             return fault("is no clustering column, and rows are ordered only by these");
         };
         if position < next || !(next..position).all(has_one_value) {

@@ -81,7 +81,7 @@ impl Relations {
         let positions = names.iter().map(|name| table.find(name)).collect::<Result<Vec<_>, _>>()?;
         let columns: Vec<&Column> = positions.iter().map(|position| &table.columns[*position]).collect();
         let range = positions[0]..positions[0] + positions.len();
-        let is_clustering = columns.iter().all(|column| matches!(column.place, ColumnLocation::Clustering(_)));
+        let is_clustering = columns.iter().all(|column| matches!(column.location, ColumnLocation::Clustering(_)));
         if matches!(relation.left, Left::Columns(_)) && !(is_clustering && range.clone().eq(positions)) {
             return fault("are not columns of the clustering key in its order");
         }

@@ -65,17 +65,17 @@ impl Restrictions {
             filtering: None,
         };
         for Restriction { columns, test, at } in restrictions {
-            let place = table.columns[columns.start].place;
-            let is_next = place == ColumnLocation::Clustering(width(&all.clustering));
+            let location = table.columns[columns.start].location;
+            let is_next = location == ColumnLocation::Clustering(width(&all.clustering));
             let filtering = Filtering { column: columns.start, at };
-            match (test, place) {
+            match (test, location) {
                 (Test::OneOf(condition), ColumnLocation::PartitionKey(_)) if has_key => all.partition.push(condition),
                 (Test::OneOf(condition), _) if is_next => all.clustering.push(condition),
                 (Test::From(bound), _) if is_next => all.from = bound,
                 (Test::To(bound), _) if is_next => all.to = bound,
-                (test, place) => {
+                (test, location) => {
                     let filter = Filter::new(table, columns, test, inputs);
-                    match place {
+                    match location {
                         ColumnLocation::PartitionKey(_) | ColumnLocation::Static(_) => {
                             all.partition_filters.push(filter)
                         }

@@ -131,7 +131,7 @@ impl Finder<'_> {
         let TermKind::Column(name) = &whole.kind else { return Err(no_cell().into()) };
         let position = self.table.find(name)?;
         let column = &self.table.columns[position];
-        if column.place.is_key() {
+        if column.location.is_key() {
             return Err(Reason::rule(&*column.name, "is a part of the key, which has no date and no TTL").into());
         }
         let part = match (&of.kind, &column.ty) {

@@ -33,7 +33,7 @@ fn virtual_table(table: &SystemTable) -> Table {
     let column = |(position, column): (usize, &crate::system::SystemColumn)| Column {
         name: column.name.into(),
         ty: column.ty.clone(),
-        place: match column.role {
+        location: match column.role {
             ColumnRole::PartitionKey => ColumnLocation::PartitionKey(position),
             ColumnRole::Clustering => ColumnLocation::Clustering(position - partition_columns),
             ColumnRole::Regular => ColumnLocation::Regular(kula_types::ColumnId(position as u64)),

@@ -211,23 +211,23 @@ mod tests {
         #[test]
         fn a_record_is_valid_only_in_its_segment_at_its_place(
             payload in prop::collection::vec(any::<u8>(), 0..200),
-            place in (RECORDS_AT / 8..9000).prop_map(|n| n * 8),
-            other_place in (RECORDS_AT / 8..9000).prop_map(|n| n * 8),
+            offset in (RECORDS_AT / 8..9000).prop_map(|n| n * 8),
+            other_offset in (RECORDS_AT / 8..9000).prop_map(|n| n * 8),
             other_salt in any::<u64>(),
         ) {
             let payload_bytes = payload.len() as u32;
             let mut record = Vec::new();
-            encode_record(&mut record, RecordKind::Data, &payload, payload_bytes, RECORDS_AT, HEADER.seed(), place);
+            encode_record(&mut record, RecordKind::Data, &payload, payload_bytes, RECORDS_AT, HEADER.seed(), offset);
             prop_assert_eq!(record.len() as u64, record_bytes(payload_bytes));
-            let decoded = RecordHeader::decode(&record, HEADER.seed(), place, 1 << 20).unwrap();
-            prop_assert!(decoded.matches(&payload, HEADER.seed(), place));
-            prop_assert_eq!(u64::from(decoded.end(place)), u64::from(place) + record.len() as u64);
+            let decoded = RecordHeader::decode(&record, HEADER.seed(), offset, 1 << 20).unwrap();
+            prop_assert!(decoded.matches(&payload, HEADER.seed(), offset));
+            prop_assert_eq!(u64::from(decoded.end(offset)), u64::from(offset) + record.len() as u64);
             let other = SegmentHeader { salt: other_salt, ..HEADER };
             if other_salt != HEADER.salt && other.seed() != HEADER.seed() {
-                prop_assert_eq!(RecordHeader::decode(&record, other.seed(), place, 1 << 20), None);
+                prop_assert_eq!(RecordHeader::decode(&record, other.seed(), offset, 1 << 20), None);
             }
-            if other_place != place {
-                prop_assert_eq!(RecordHeader::decode(&record, HEADER.seed(), other_place, 1 << 20), None);
+            if other_offset != offset {
+                prop_assert_eq!(RecordHeader::decode(&record, HEADER.seed(), other_offset, 1 << 20), None);
             }
         }
     }

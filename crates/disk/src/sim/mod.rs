@@ -262,7 +262,7 @@ impl fmt::Debug for SimDisk {
 }
 
 /// The directory a name is in, and the name's last part.
-fn place(state: &State, name: &str, call: &Call<'_>) -> Result<(Inode, Arc<str>), DiskError> {
+fn directory_entry(state: &State, name: &str, call: &Call<'_>) -> Result<(Inode, Arc<str>), DiskError> {
     Ok((state.directory_of(parent_of(name), call)?, last_part(name).into()))
 }
 
@@ -270,7 +270,7 @@ impl Disk for SimDisk {
     fn create(&self, name: &str) -> Result<Box<dyn File>, DiskError> {
         check_name(name)?;
         let (mut state, call) = self.enter(Operation::Create, name)?;
-        let (directory, last) = place(&state, name, &call)?;
+        let (directory, last) = directory_entry(&state, name, &call)?;
         if state.cached.lookup(name).is_some() {
             return Err(call.exists());
         }
@@ -291,9 +291,9 @@ impl Disk for SimDisk {
         check_name(to)?;
         let (mut state, call) = self.enter(Operation::Rename, from)?;
         let entry = state.cached.lookup(from).ok_or_else(|| call.not_found())?;
-        let (from_directory, from_last) = place(&state, from, &call)?;
+        let (from_directory, from_last) = directory_entry(&state, from, &call)?;
         let to_call = Call { operation: Operation::Rename, name: to };
-        let (to_directory, to_last) = place(&state, to, &to_call)?;
+        let (to_directory, to_last) = directory_entry(&state, to, &to_call)?;
         match (entry, state.cached.lookup(to)) {
             (_, None) | (Entry::File(_), Some(Entry::File(_))) => {}
             (_, Some(_)) => return Err(to_call.exists()),
@@ -314,8 +314,8 @@ impl Disk for SimDisk {
         let (mut state, call) = self.enter(Operation::Exchange, one)?;
         let other_call = Call { operation: Operation::Exchange, name: other };
         let (first, second) = (state.file_of(one, &call)?, state.file_of(other, &other_call)?);
-        let (one_directory, one) = place(&state, one, &call)?;
-        let (other_directory, other) = place(&state, other, &other_call)?;
+        let (one_directory, one) = directory_entry(&state, one, &call)?;
+        let (other_directory, other) = directory_entry(&state, other, &other_call)?;
         state.assign(vec![
             Naming { directory: one_directory, name: one, entry: Some(Entry::File(second)) },
             Naming { directory: other_directory, name: other, entry: Some(Entry::File(first)) },
@@ -329,7 +329,7 @@ impl Disk for SimDisk {
         let (mut state, call) = self.enter(Operation::Link, from)?;
         let inode = state.file_of(from, &call)?;
         let to_call = Call { operation: Operation::Link, name: to };
-        let (directory, name) = place(&state, to, &to_call)?;
+        let (directory, name) = directory_entry(&state, to, &to_call)?;
         if state.cached.lookup(to).is_some() {
             return Err(to_call.exists());
         }
@@ -341,7 +341,7 @@ impl Disk for SimDisk {
         check_name(name)?;
         let (mut state, call) = self.enter(Operation::Unlink, name)?;
         state.file_of(name, &call)?;
-        let (directory, name) = place(&state, name, &call)?;
+        let (directory, name) = directory_entry(&state, name, &call)?;
         state.assign(vec![Naming { directory, name, entry: None }]);
         Ok(())
     }
@@ -349,7 +349,7 @@ impl Disk for SimDisk {
     fn create_dir(&self, name: &str) -> Result<(), DiskError> {
         check_name(name)?;
         let (mut state, call) = self.enter(Operation::CreateDir, name)?;
-        let (directory, last) = place(&state, name, &call)?;
+        let (directory, last) = directory_entry(&state, name, &call)?;
         if state.cached.lookup(name).is_some() {
             return Err(call.exists());
         }
@@ -365,7 +365,7 @@ impl Disk for SimDisk {
         if state.cached.directory(inode).is_some_and(|entries| !entries.is_empty()) {
             return Err(call.exists());
         }
-        let (directory, name) = place(&state, name, &call)?;
+        let (directory, name) = directory_entry(&state, name, &call)?;
         state.assign(vec![Naming { directory, name, entry: None }]);
         Ok(())
     }
@@ -405,7 +405,7 @@ impl Disk for SimDisk {
     fn lock(&self, name: &str) -> Result<Box<dyn DiskLock>, DiskError> {
         check_name(name)?;
         let (mut state, call) = self.enter(Operation::Lock, name)?;
-        let (directory, last) = place(&state, name, &call)?;
+        let (directory, last) = directory_entry(&state, name, &call)?;
         if state.locks.contains_key(name) {
             return Err(DiskError::Locked { name: name.to_owned() });
         }

@@ -261,7 +261,7 @@ fn check_saying(saying: &StateEntry, node: NodeId, cluster: &str) -> Result<(), 
         StateEntry::Introduction(it) if it.node == node && it.cluster_name == cluster && it.is_sound() => true,
         StateEntry::Introduction(_) => return Err(InvalidDelta::Introduction),
         StateEntry::About(about) => {
-            [&about.http_address, &about.dc, &about.rack].iter().all(|text| text.len() <= limits::PLACE_BYTES_MAX)
+            [&about.http_address, &about.dc, &about.rack].iter().all(|text| text.len() <= limits::LOCATION_BYTES_MAX)
         }
         StateEntry::Heartbeat(_) | StateEntry::Incarnation(_) | StateEntry::Leaving => true,
         StateEntry::Fact { value, .. } => value.0.len() <= limits::FACT_BYTES_MAX,

@@ -182,8 +182,8 @@ fn stat(pid: Pid) -> String {
 }
 
 /// A field of that line, the state being the first: the command's name before it is in parentheses and may hold anything.
-fn field(stat: &str, place: usize) -> Option<&str> {
-    stat.rsplit_once(')')?.1.split_whitespace().nth(place)
+fn field(stat: &str, index: usize) -> Option<&str> {
+    stat.rsplit_once(')')?.1.split_whitespace().nth(index)
 }
 
 /// Start time of the process, from its `stat` line.

@@ -165,10 +165,10 @@ fn at_line(name: &str, text: &str, error: &toml::de::Error) -> ConfigError {
 }
 
 /// The `[section]` that contains a position in the file.
-fn section_at(text: &str, place: usize) -> String {
+fn section_at(text: &str, offset: usize) -> String {
     let header = |line: &str| Some(line.trim().strip_prefix('[')?.split(']').next()?.trim().to_string());
     // An error inside a header line concerns that section.
-    let before = &text[..place];
+    let before = &text[..offset];
     let whole_lines = before.rfind('\n').map_or("", |newline| &before[..newline]);
     whole_lines.lines().filter_map(header).next_back().unwrap_or_default()
 }

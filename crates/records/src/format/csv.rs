@@ -110,8 +110,8 @@ impl Header {
         let given: Vec<String> = cells.into_iter().map(Option::unwrap_or_default).collect();
         let mut taken: Set<String> = given.iter().cloned().collect();
         let mut header = Header { names: Vec::new(), named: 0, notes: Vec::new() };
-        for (place, name) in given.into_iter().enumerate() {
-            let number = place + 1;
+        for (index, name) in given.into_iter().enumerate() {
+            let number = index + 1;
             if !name.is_empty() {
                 header.named = number;
             }
@@ -217,13 +217,13 @@ const _: () = assert!(FIELDS_MAX == 1_024);
 #[derive(Debug, Default)]
 pub struct Columns {
     names: Vec<String>,
-    places: Map<String, usize>,
+    indices: Map<String, usize>,
 }
 
 impl Columns {
     pub fn take(&mut self, fields: &[Field<'_>]) -> Result<(), Unrepresentable> {
         for field in fields {
-            if self.places.contains_key(&*field.name) {
+            if self.indices.contains_key(&*field.name) {
                 continue;
             }
             if field.name.is_empty() {
@@ -232,7 +232,7 @@ impl Columns {
             if self.names.len() >= FIELDS_MAX {
                 return Err(Unrepresentable::TooManyFields);
             }
-            self.places.insert(field.name.to_string(), self.names.len());
+            self.indices.insert(field.name.to_string(), self.names.len());
             self.names.push(field.name.to_string());
         }
         Ok(())
@@ -249,8 +249,8 @@ impl Columns {
         let mut cells: Vec<Option<&str>> = vec![None; self.names.len()];
         for field in fields {
             // `look_at` has seen every column before.
-            let place = self.places.get(&*field.name).ok_or_else(|| Unrepresentable::Name(shortened(&field.name)))?;
-            cells[*place] = Some(&field.text);
+            let index = self.indices.get(&*field.name).ok_or_else(|| Unrepresentable::Name(shortened(&field.name)))?;
+            cells[*index] = Some(&field.text);
         }
         write_row(cells.into_iter(), out);
         Ok(())
@@ -258,8 +258,8 @@ impl Columns {
 }
 
 fn write_row<'a>(cells: impl Iterator<Item = Option<&'a str>>, out: &mut Vec<u8>) {
-    for (place, cell) in cells.enumerate() {
-        if place > 0 {
+    for (index, cell) in cells.enumerate() {
+        if index > 0 {
             out.push(b',');
         }
         match cell {

@@ -95,11 +95,11 @@ fn is_name(name: &str) -> bool {
 
 /// Appends one stanza and the empty line behind it, or nothing.
 pub fn write(fields: &[Field<'_>], out: &mut Vec<u8>) -> Result<(), Unrepresentable> {
-    for (place, Field { name, text, .. }) in fields.iter().enumerate() {
+    for (index, Field { name, text, .. }) in fields.iter().enumerate() {
         if !is_name(name) {
             return Err(Unrepresentable::Name(shortened(name)));
         }
-        if fields[..place].iter().any(|other| other.name.eq_ignore_ascii_case(name)) {
+        if fields[..index].iter().any(|other| other.name.eq_ignore_ascii_case(name)) {
             return Err(Unrepresentable::Twice(shortened(name)));
         }
         if let Some(what) = why_not(text) {

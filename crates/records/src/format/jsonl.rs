@@ -216,8 +216,8 @@ pub fn write(stored: Stored<'_>, out: &mut Vec<u8>) -> Result<(), Unrepresentabl
     if !siblings.is_empty() {
         push_name(out, SIBLINGS);
         out.push(b'[');
-        for (place, sibling) in siblings.iter().enumerate() {
-            out.extend_from_slice(if place > 0 { b",{" } else { b"{" });
+        for (index, sibling) in siblings.iter().enumerate() {
+            out.extend_from_slice(if index > 0 { b",{" } else { b"{" });
             write_value(&sibling.value, &sibling.content_type, sibling.expires, out);
         }
         out.push(b']');

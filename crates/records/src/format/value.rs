@@ -127,8 +127,8 @@ pub fn object(fields: &[(String, String)]) -> Vec<u8> {
     let room = fields.iter().map(|(name, text)| name.len() + text.len() + 8).sum();
     let mut object = Vec::with_capacity(room);
     object.push(b'{');
-    for (place, (name, text)) in fields.iter().enumerate() {
-        if place > 0 {
+    for (index, (name, text)) in fields.iter().enumerate() {
+        if index > 0 {
             object.push(b',');
         }
         push_string(&mut object, name);
@@ -232,7 +232,7 @@ pub fn fields_of<'a>(first: Option<Field<'a>>, object: &'a [u8]) -> Result<Vec<F
     if !fits {
         return Err(Unrepresentable::TooManyFields);
     }
-    let twice = fields.iter().enumerate().find(|(place, field)| fields[..*place].iter().any(|f| f.name == field.name));
+    let twice = fields.iter().enumerate().find(|(index, field)| fields[..*index].iter().any(|f| f.name == field.name));
     if let Some((_, field)) = twice {
         return Err(Unrepresentable::Twice(field.name.to_string()));
     }

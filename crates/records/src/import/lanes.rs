@@ -126,7 +126,7 @@ struct Batch {
     records: Vec<QueuedRecord>,
     /// By record: its number, and the numbers of records with the same key that it replaced.
     numbers: Vec<Vec<u64>>,
-    places: Map<Bytes, usize>,
+    indices: Map<Bytes, usize>,
     bytes: usize,
     /// Index of the value that is put of each record.
     step: usize,
@@ -172,7 +172,7 @@ impl Lanes<'_> {
 
     /// Sends one value of each record, until every one is acknowledged.
     fn deliver(&self, sender: &mut Sender<'_>, batch: &Batch) -> Result<(), TransferError> {
-        let mut left = batch.places_of_values();
+        let mut left = batch.indices_of_values();
         let mut contexts = Map::default();
         let (mut tries, mut since) = (0, now());
         while !self.window.is_stopped() {
@@ -207,40 +207,40 @@ impl Lanes<'_> {
             && self.reads_first
             && needs_contexts
         {
-            let keys: Vec<Bytes> = left.iter().map(|&place| batch.records[place].key.clone()).collect();
+            let keys: Vec<Bytes> = left.iter().map(|&index| batch.records[index].key.clone()).collect();
             let seen = writer.runtime.block_on(writer.table.contexts(&keys));
             let mut read = Vec::with_capacity(left.len());
-            for (&place, context) in left.iter().zip(seen) {
+            for (&index, context) in left.iter().zip(seen) {
                 match context {
-                    Ok(context) => read.push((place, context)),
-                    Err(error) => return self.temporary(error, &batch.records[place]).map(Some),
+                    Ok(context) => read.push((index, context)),
+                    Err(error) => return self.temporary(error, &batch.records[index]).map(Some),
                 }
             }
             contexts.extend(read);
         }
         let outcomes = match sender {
             Sender::Values(writer) if let Some(kind) = &writer.typed => {
-                writer.replace_many(kind, left.iter().map(|&place| &batch.records[place]).collect())
+                writer.replace_many(kind, left.iter().map(|&index| &batch.records[index]).collect())
             }
             Sender::Values(writer) => {
-                let put = |&place: &usize| self.put(&batch.records[place], batch.step, contexts.get(&place));
+                let put = |&index: &usize| self.put(&batch.records[index], batch.step, contexts.get(&index));
                 let puts: Vec<Put> = left.iter().map(put).collect();
                 let outcomes = writer.runtime.block_on(writer.table.put_many(&puts));
                 outcomes.into_iter().map(|outcome| outcome.map(drop)).collect()
             }
             Sender::Rows(writer, link) => {
-                let puts: Vec<RowPut<'_>> = left.iter().map(|&place| self.row_put(&batch.records[place])).collect();
+                let puts: Vec<RowPut<'_>> = left.iter().map(|&index| self.row_put(&batch.records[index])).collect();
                 writer.put_many(link, &puts)
             }
         };
         let (mut rest, mut last) = (Vec::new(), None);
-        for (&place, outcome) in left.iter().zip(outcomes) {
+        for (&index, outcome) in left.iter().zip(outcomes) {
             match outcome {
-                Ok(()) if batch.records[place].values.len() > batch.step + 1 => {}
-                Ok(()) => self.window.acknowledge(&batch.numbers[place]),
+                Ok(()) if batch.records[index].values.len() > batch.step + 1 => {}
+                Ok(()) => self.window.acknowledge(&batch.numbers[index]),
                 Err(error) => {
-                    last = Some(self.temporary(error, &batch.records[place])?);
-                    rest.push(place);
+                    last = Some(self.temporary(error, &batch.records[index])?);
+                    rest.push(index);
                 }
             }
         }
@@ -284,13 +284,13 @@ impl Batch {
     /// Adds a record. An earlier record with the same key is replaced.
     fn take(&mut self, record: QueuedRecord) {
         self.bytes += record.bytes();
-        match self.places.get(&record.key) {
-            Some(&place) => {
-                self.numbers[place].push(record.number);
-                self.records[place] = record;
+        match self.indices.get(&record.key) {
+            Some(&index) => {
+                self.numbers[index].push(record.number);
+                self.records[index] = record;
             }
             None => {
-                self.places.insert(record.key.clone(), self.records.len());
+                self.indices.insert(record.key.clone(), self.records.len());
                 self.numbers.push(vec![record.number]);
                 self.records.push(record);
             }
@@ -302,8 +302,8 @@ impl Batch {
         self.records.iter().any(|record| record.values.len() > self.step)
     }
 
-    fn places_of_values(&self) -> Vec<usize> {
-        (0..self.records.len()).filter(|&place| self.records[place].values.len() > self.step).collect()
+    fn indices_of_values(&self) -> Vec<usize> {
+        (0..self.records.len()).filter(|&index| self.records[index].values.len() > self.step).collect()
     }
 
     fn has_room(&self, reads_first: bool) -> bool {

@@ -91,8 +91,8 @@ impl Window {
     pub fn acknowledge(&self, numbers: &[u64]) {
         let mut inner = self.lock();
         for &number in numbers {
-            let place = number.checked_sub(inner.first).and_then(|place| usize::try_from(place).ok());
-            let entry = place.and_then(|place| inner.entries.get_mut(place)).filter(|entry| !entry.acknowledged);
+            let index = number.checked_sub(inner.first).and_then(|index| usize::try_from(index).ok());
+            let entry = index.and_then(|index| inner.entries.get_mut(index)).filter(|entry| !entry.acknowledged);
             let Some(entry) = entry else { continue };
             entry.acknowledged = true;
             let (value_bytes, file_bytes) = (entry.value_bytes, entry.file_bytes);

@@ -48,32 +48,32 @@ impl At<'_> {
         marker.chain(row.cells.iter().filter_map(|(id, cell)| Some((Some(id), cell.lww.as_ref()?)))).collect()
     }
 
-    fn value<'p>(self, partition: &'p Partition, place: Register<'_>) -> Option<&'p Lww> {
+    fn value<'p>(self, partition: &'p Partition, register: Register<'_>) -> Option<&'p Lww> {
         let row = self.of(partition)?;
-        place.map_or(row.marker.as_ref(), |id| row.cells.get(id)?.lww.as_ref())
+        register.map_or(row.marker.as_ref(), |id| row.cells.get(id)?.lww.as_ref())
     }
 
-    fn floors(self, partition: &Partition, place: Register<'_>) -> Floors {
+    fn floors(self, partition: &Partition, register: Register<'_>) -> Floors {
         let range = if let At::Row(clustering) = self { partition.ranges.at(clustering) } else { None };
         let row = self.of(partition);
         Floors {
             row: partition.floor.max(range).max(row.and_then(|row| row.floor)),
-            collection: row.zip(place).and_then(|(row, id)| row.collections.get(&id.column).copied()),
-            cell: row.zip(place).and_then(|(row, id)| row.cells.get(id)?.floor),
+            collection: row.zip(register).and_then(|(row, id)| row.collections.get(&id.column).copied()),
+            cell: row.zip(register).and_then(|(row, id)| row.cells.get(id)?.floor),
         }
     }
 
     /// Whether a delete or a later value of `partition` hides the value with this key.
-    fn hides(self, partition: &Partition, place: Register<'_>, key: Key) -> bool {
-        self.floors(partition, place).highest() >= Some(key)
-            || self.value(partition, place).is_some_and(|other| other.key > key)
+    fn hides(self, partition: &Partition, register: Register<'_>, key: Key) -> bool {
+        self.floors(partition, register).highest() >= Some(key)
+            || self.value(partition, register).is_some_and(|other| other.key > key)
     }
 
     /// The values that the row shows at `now` if it holds all of `parts`. Each may be listed several times.
     fn shown<'p>(self, parts: &[&'p Partition], now: Timestamp) -> Vec<(Register<'p>, &'p Lww)> {
         let mut values: Vec<_> = parts.iter().flat_map(|part| self.values(part)).collect();
-        values.retain(|(place, value)| {
-            !has_expired(value, now) && !parts.iter().any(|part| self.hides(part, *place, value.key))
+        values.retain(|(register, value)| {
+            !has_expired(value, now) && !parts.iter().any(|part| self.hides(part, *register, value.key))
         });
         values
     }
@@ -107,11 +107,11 @@ impl KnownState<'_> {
             return Err(format!("{at:?} is listed, and does not exist"));
         }
         let mut writes = Vec::new();
-        for (place, value) in &shown {
+        for (register, value) in &shown {
             // A marker may have lost its op-id in a hint.
             let is_it =
-                |sent: &Lww| sent == *value || (place.is_none() && (sent.key, sent.exp) == (value.key, value.exp));
-            let write = self.sent.iter().find(|sent| at.value(&sent.delta, *place).is_some_and(is_it));
+                |sent: &Lww| sent == *value || (register.is_none() && (sent.key, sent.exp) == (value.key, value.exp));
+            let write = self.sent.iter().find(|sent| at.value(&sent.delta, *register).is_some_and(is_it));
             writes.push(write.ok_or_else(|| format!("{at:?} shows {value:?}, which nobody wrote"))?);
         }
         let mut whys = Vec::new();
@@ -128,14 +128,14 @@ impl KnownState<'_> {
 
     fn explain(&self, at: At<'_>, shown: &[(Register<'_>, &Lww)], least: &[&Partition]) -> Result<(), String> {
         let is_hidden =
-            |(place, value): &&(Register<'_>, &Lww)| least.iter().any(|part| at.hides(part, *place, value.key));
-        if let Some((place, value)) = shown.iter().find(is_hidden) {
-            return Err(format!("{value:?} in {place:?} was replaced or deleted"));
+            |(register, value): &&(Register<'_>, &Lww)| least.iter().any(|part| at.hides(part, *register, value.key));
+        if let Some((register, value)) = shown.iter().find(is_hidden) {
+            return Err(format!("{value:?} in {register:?} was replaced or deleted"));
         }
-        for (place, value) in at.shown(least, self.now) {
-            let is_shown = shown.iter().any(|(other, _)| *other == place);
-            if !is_shown && !self.sent.iter().any(|sent| self.may_hide(&sent.delta, at, (place, value.key), shown)) {
-                return Err(format!("{value:?} in {place:?} is missing"));
+        for (register, value) in at.shown(least, self.now) {
+            let is_shown = shown.iter().any(|(other, _)| *other == register);
+            if !is_shown && !self.sent.iter().any(|sent| self.may_hide(&sent.delta, at, (register, value.key), shown)) {
+                return Err(format!("{value:?} in {register:?} is missing"));
             }
         }
         Ok(())
@@ -147,20 +147,20 @@ impl KnownState<'_> {
         &self,
         write: &Partition,
         at: At<'_>,
-        (place, key): (Register<'_>, Key),
+        (register, key): (Register<'_>, Key),
         shown: &[(Register<'_>, &Lww)],
     ) -> bool {
-        let Floors { row, collection, cell } = at.floors(write, place);
-        let column = |place: Register<'_>| place.map(|id| id.column);
+        let Floors { row, collection, cell } = at.floors(write, register);
+        let column = |register: Register<'_>| register.map(|id| id.column);
         let lowest = shown.iter().map(|(_, value)| value.key).min();
-        let elements = shown.iter().filter(|(other, _)| column(*other) == column(place));
+        let elements = shown.iter().filter(|(other, _)| column(*other) == column(register));
         let lowest_element = elements.map(|(_, value)| value.key).min();
         let hides_only =
             |floor: Option<Key>, spared: Option<Key>| floor >= Some(key) && (spared.is_none() || spared > floor);
         hides_only(row, lowest)
             || hides_only(collection, lowest_element)
             || cell >= Some(key)
-            || at.value(write, place).is_some_and(|value| value.key >= key && has_expired(value, self.now))
+            || at.value(write, register).is_some_and(|value| value.key >= key && has_expired(value, self.now))
     }
 }
 
@@ -168,14 +168,14 @@ impl KnownState<'_> {
 pub fn lost_to(later: &Partition, earlier: &Partition) -> Option<String> {
     let rows = later.rows.keys().chain(earlier.rows.keys()).map(At::Row);
     rows.chain([At::Statics]).find_map(|at| {
-        let hidden = at.values(later).into_iter().find(|(place, value)| at.hides(earlier, *place, value.key));
-        let survives = |(place, value): &(Register<'_>, &Lww)| {
-            at.floors(later, *place).highest().is_some_and(|floor| floor < value.key)
+        let hidden = at.values(later).into_iter().find(|(register, value)| at.hides(earlier, *register, value.key));
+        let survives = |(register, value): &(Register<'_>, &Lww)| {
+            at.floors(later, *register).highest().is_some_and(|floor| floor < value.key)
         };
-        let hidden = hidden.map(|(place, _)| format!("its value in {place:?} of {at:?} is hidden"));
+        let hidden = hidden.map(|(register, _)| format!("its value in {register:?} of {at:?} is hidden"));
         hidden.or_else(|| {
-            let (place, _) = at.values(earlier).into_iter().find(survives)?;
-            Some(format!("its delete spares {place:?} of {at:?}"))
+            let (register, _) = at.values(earlier).into_iter().find(survives)?;
+            Some(format!("its delete spares {register:?} of {at:?}"))
         })
     })
 }

@@ -315,7 +315,7 @@ impl RowClients {
         page: &ScanRowsAnswer,
     ) -> Result<(), String> {
         let selection = &going.selection;
-        if !page.entries.is_sorted_by(|one, other| place(&one.key) < place(&other.key)) {
+        if !page.entries.is_sorted_by(|one, other| decorated(&one.key) < decorated(&other.key)) {
             return Err("it is out of order".into());
         }
         let counts = || page.entries.iter().map(|entry| entry.partition.rows.len().max(1));
@@ -327,7 +327,7 @@ impl RowClients {
         for expectation in &going.expectations {
             let key = &expectation.key.1;
             let answer = page.entries.iter().find(|entry| entry.key == *key).map_or(&none, |entry| &entry.partition);
-            let from = rows_from(&selection.from, key).filter(|_| place(key).token <= selection.through);
+            let from = rows_from(&selection.from, key).filter(|_| decorated(key).token <= selection.through);
             let next = page.next.as_ref().and_then(|next| rows_from(next, key));
             let last = answer.rows.keys().next_back().filter(|_| answer.rows.len() == selection.rows_of_partition_max);
             let has_row = |row: &ClusteringKey| {
@@ -356,21 +356,21 @@ fn is_from(bound: &Bound<ClusteringKey>, row: &ClusteringKey, is_reverse: bool) 
 /// The first row of a partition that a scan from `position` reads; None if the scan begins after the partition.
 fn rows_from(position: &ScanPosition, key: &PartitionKey) -> Option<Bound<ClusteringKey>> {
     match position {
-        ScanPosition::From(token) => (place(key).token >= *token).then_some(Bound::Unbounded),
+        ScanPosition::From(token) => (decorated(key).token >= *token).then_some(Bound::Unbounded),
         ScanPosition::Within { key: within, from } if within == key => Some(from.clone()),
         ScanPosition::After(other) | ScanPosition::Within { key: other, .. } => {
-            (place(key) > place(other)).then_some(Bound::Unbounded)
+            (decorated(key) > decorated(other)).then_some(Bound::Unbounded)
         }
     }
 }
 
-fn place(key: &PartitionKey) -> DecoratedKey {
+fn decorated(key: &PartitionKey) -> DecoratedKey {
     DecoratedKey::new(Partitioner::Murmur3.token(key), key.clone())
 }
 
 /// Mostly `end`; else the token of one of the partitions.
 fn token_or(end: Token, random: &mut Random) -> Token {
-    if random.percent(80) { end } else { place(&Target::any(random).key).token }
+    if random.percent(80) { end } else { decorated(&Target::any(random).key).token }
 }
 
 fn rows_max(random: &mut Random) -> usize {

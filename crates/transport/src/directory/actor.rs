@@ -53,13 +53,13 @@ pub(crate) struct DirectoryActor {
     handles: BTreeMap<String, ActorRef<LinkActor>>,
     /// Seeds that are being looked up.
     looking_up: BTreeSet<String>,
-    next_place: usize,
+    next_thread: usize,
 }
 
 impl DirectoryActor {
     pub fn new(shared: Arc<Shared>) -> Self {
         let machine = Machine::new(shared.me.node, &shared.me.address);
-        DirectoryActor { shared, machine, handles: BTreeMap::new(), looking_up: BTreeSet::new(), next_place: 0 }
+        DirectoryActor { shared, machine, handles: BTreeMap::new(), looking_up: BTreeSet::new(), next_thread: 0 }
     }
 
     fn admit(&mut self, admission: &Admission) {
@@ -84,8 +84,8 @@ impl DirectoryActor {
     }
 
     fn open(&mut self, address: &str, label: &str, name: String, member: Option<NodeId>) {
-        let thread = self.shared.thread(self.next_place);
-        self.next_place += 1;
+        let thread = self.shared.thread(self.next_thread);
+        self.next_thread += 1;
         let (handle, spec) = link::spec(&self.shared, label, address, member, thread);
         let state = PeerState { address: address.to_owned(), node: member, name, link: LinkState::Connecting };
         self.shared.link_states().insert(address.to_owned(), state);

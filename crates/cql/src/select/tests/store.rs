@@ -155,7 +155,7 @@ impl Store {
         self.computed =
             rows.map(|row| SystemRow(row.into_iter().map(|value| value.map(Bytes::from)).collect())).collect();
         let column = |column: &Column| Column {
-            place: if column.place.is_key() { column.place } else { ColumnLocation::Regular(ColumnId(1)) },
+            location: if column.location.is_key() { column.location } else { ColumnLocation::Regular(ColumnId(1)) },
             ..column.clone()
         };
         let columns = table.columns.iter().map(column).collect();

@@ -109,8 +109,8 @@ async fn drive<E: Display>(
     span: Duration,
 ) -> anyhow::Result<(Histogram<u64>, BTreeMap<String, u64>)> {
     let (until, histogram) = (now() + span, histogram()?);
-    let workers = (0..connections).map(|place| {
-        let mut random = kula_clock::Random::new(u64::try_from(place).unwrap_or_default() ^ micros(span) << 32);
+    let workers = (0..connections).map(|index| {
+        let mut random = kula_clock::Random::new(u64::try_from(index).unwrap_or_default() ^ micros(span) << 32);
         let (mut latency, mut errors) = (histogram.clone(), BTreeMap::new());
         async move {
             while now() < until {

@@ -35,8 +35,8 @@ pub fn run(wanted: &BenchCluster, global: &Global) -> anyhow::Result<()> {
         outln!("");
         figures["secure"] = measure(wanted, true, global)?;
         let mut ratios = Vec::new();
-        for (place, mix) in MIXES.into_iter().enumerate() {
-            let rate = |figures: &Value| figures["phases"][place]["per_second"].as_f64().unwrap_or_default();
+        for (index, mix) in MIXES.into_iter().enumerate() {
+            let rate = |figures: &Value| figures["phases"][index]["per_second"].as_f64().unwrap_or_default();
             let ratio = rate(&figures["secure"]) / rate(&figures);
             figures["secure_to_plain"][mix.name()] = json!(ratio);
             ratios.push(format!("{} {ratio:.2}", mix.name()));

@@ -302,7 +302,7 @@ fn values(phases: &[Phase], name: &str, value: fn(&Phase) -> f64) -> Vec<f64> {
 fn median(values: &[f64]) -> f64 {
     let mut sorted = values.to_vec();
     sorted.sort_by(f64::total_cmp);
-    let middle = |place: usize| sorted.get(place).copied().unwrap_or(f64::NAN);
+    let middle = |index: usize| sorted.get(index).copied().unwrap_or(f64::NAN);
     f64::midpoint(middle(sorted.len().saturating_sub(1) / 2), middle(sorted.len() / 2))
 }
 
@@ -379,9 +379,9 @@ mod tests {
     #[test]
     fn every_figure_has_its_own_key_and_a_unit_in_it() {
         let units = ["_ratio", "_percent", "_count", "_s"];
-        for (place, figure) in FIGURES.iter().enumerate() {
+        for (index, figure) in FIGURES.iter().enumerate() {
             assert!(units.iter().any(|unit| figure.key.ends_with(unit)), "{}", figure.key);
-            assert!(FIGURES[..place].iter().all(|other| other.key != figure.key), "{}", figure.key);
+            assert!(FIGURES[..index].iter().all(|other| other.key != figure.key), "{}", figure.key);
         }
     }
 }

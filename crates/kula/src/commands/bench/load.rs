@@ -234,15 +234,15 @@ impl Load {
 
     /// All connections until the time is up, or until the limit of requests was taken.
     async fn drive(&self, mix: Mix, every: Option<Duration>) -> anyhow::Result<()> {
-        let connections = (0..self.connections).map(|place| self.connection(place, mix, every));
+        let connections = (0..self.connections).map(|index| self.connection(index, mix, every));
         for ended in futures::future::join_all(connections).await {
             ended?;
         }
         Ok(())
     }
 
-    async fn connection(&self, place: usize, mix: Mix, every: Option<Duration>) -> anyhow::Result<()> {
-        let host = &self.hosts[place % self.hosts.len()];
+    async fn connection(&self, index: usize, mix: Mix, every: Option<Duration>) -> anyhow::Result<()> {
+        let host = &self.hosts[index % self.hosts.len()];
         let mut stream = Some(self.connect(host).await.with_context(|| format!("{host} does not take connections"))?);
         let (mut request, mut answer) = (Vec::new(), Vec::with_capacity(16 << 10));
         while let Some((number, due)) = self.take(every).await {
@@ -377,7 +377,7 @@ pub fn accounts(pids: &[u32]) -> anyhow::Result<Option<Usage>> {
 pub fn value(bytes: usize) -> Vec<u8> {
     use rand::{RngExt as _, SeedableRng as _};
     let mut random = rand::rngs::StdRng::seed_from_u64(1);
-    (0..bytes).map(|place| if place % 2 == 0 { b'k' } else { random.random_range(b'a'..=b'z') }).collect()
+    (0..bytes).map(|index| if index % 2 == 0 { b'k' } else { random.random_range(b'a'..=b'z') }).collect()
 }
 
 /// Creates the bench's table unless it is there.

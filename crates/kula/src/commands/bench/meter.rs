@@ -15,7 +15,7 @@ pub fn usage(pid: u32) -> anyhow::Result<Usage> {
     let stat = proc_file(pid, "stat")?;
     // The command's name is in parentheses and may hold anything; fields are counted after it.
     let fields: Vec<&str> = stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();
-    let ticks = |place: usize| -> anyhow::Result<u64> { Ok(fields.get(place).context("a short /proc stat")?.parse()?) };
+    let ticks = |index: usize| -> anyhow::Result<u64> { Ok(fields.get(index).context("a short /proc stat")?.parse()?) };
     let ticks_per_second = rustix::param::clock_ticks_per_second();
     let cpu = Duration::from_millis((ticks(11)? + ticks(12)?) * 1000 / ticks_per_second.max(1));
     let status = proc_file(pid, "status")?;

@@ -41,7 +41,7 @@ fn page(history: &Value) -> String {
     if versions.is_empty() {
         lines.push("no version is kept".to_string());
     } else {
-        let rows = versions.iter().enumerate().map(|(place, version)| row(place + 1, version)).collect();
+        let rows = versions.iter().enumerate().map(|(index, version)| row(index + 1, version)).collect();
         lines.push(print::table(&["VERSION", "NODE", "COUNTER", "WRITTEN", "SIZE", "VALUE"], rows));
     }
     if let Some(more) = history["more"].as_u64().filter(|&more| more > 0) {

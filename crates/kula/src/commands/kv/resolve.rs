@@ -111,7 +111,7 @@ fn merged(choice: &Choice, siblings: &[&Value]) -> Result<Merged, Failure> {
     };
     match choice {
         Choice::Pick(number) => {
-            let sibling = number.checked_sub(1).and_then(|place| siblings.get(place)).ok_or_else(|| {
+            let sibling = number.checked_sub(1).and_then(|index| siblings.get(index)).ok_or_else(|| {
                 Failure::Usage(format!("there are siblings 1 to {}, no sibling {number}", siblings.len()))
             })?;
             Ok(Merged { value: shown::value(sibling), content_type: type_of(sibling) })
@@ -123,8 +123,8 @@ fn merged(choice: &Choice, siblings: &[&Value]) -> Result<Merged, Failure> {
 
 /// The lines of all siblings, the oldest sibling's first. It ends with a line break if one of them does.
 fn joined(siblings: &[&Value]) -> Result<String, Failure> {
-    let text = |(place, sibling): (usize, &&Value)| {
-        let none = |_| Failure::Usage(format!("--join takes lines of text, and sibling {} is no text", place + 1));
+    let text = |(index, sibling): (usize, &&Value)| {
+        let none = |_| Failure::Usage(format!("--join takes lines of text, and sibling {} is no text", index + 1));
         String::from_utf8(shown::value(sibling)).map_err(none)
     };
     let texts = siblings.iter().enumerate().map(text).collect::<Result<Vec<String>, Failure>>()?;

@@ -48,9 +48,9 @@ pub fn value(sibling: &Value) -> Vec<u8> {
 /// Each sibling with its time, from the answer that holds them.
 pub fn siblings(answer: &Value) -> String {
     let text = |value: &Value| value.as_str().unwrap_or_default().to_string();
-    let one = |(place, sibling): (usize, &Value)| {
+    let one = |(index, sibling): (usize, &Value)| {
         let value = value(sibling);
-        let number = place + 1;
+        let number = index + 1;
         let expires = sibling["expires"].as_str().map(|time| format!(", expires {}", moment(time)));
         let written = moment(&text(&sibling["written"]));
         let shown = readable(&value, &text(&sibling["content_type"]));

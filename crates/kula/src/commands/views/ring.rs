@@ -56,12 +56,12 @@ pub fn page(ring: &Value, output_style: OutputStyle) -> String {
 
 /// Each node's place when they are sorted as people count them: n2 before n10.
 fn ranks(nodes: &[Value]) -> Vec<usize> {
-    let name = |place: usize| nodes[place]["name"].as_str().unwrap_or_default();
+    let name = |index: usize| nodes[index]["name"].as_str().unwrap_or_default();
     let mut order: Vec<usize> = (0..nodes.len()).collect();
-    order.sort_by_key(|&place| (name(place).len(), name(place)));
+    order.sort_by_key(|&index| (name(index).len(), name(index)));
     let mut ranks = vec![0; nodes.len()];
-    for (rank, place) in order.into_iter().enumerate() {
-        ranks[place] = rank;
+    for (rank, index) in order.into_iter().enumerate() {
+        ranks[index] = rank;
     }
     ranks
 }
@@ -91,10 +91,10 @@ fn strip(owners: &[usize], output_style: OutputStyle) -> String {
 
 fn legend(nodes: &[&Value], output_style: OutputStyle) -> String {
     let largest = nodes.iter().filter_map(|node| node["owns"].as_f64()).fold(0.0, f64::max);
-    let row = |(place, node): (usize, &&Value)| {
+    let row = |(index, node): (usize, &&Value)| {
         let owns = node["owns"].as_f64().unwrap_or(0.0);
         vec![
-            mark(place).to_string(),
+            mark(index).to_string(),
             text(&node["name"]),
             node["state"].as_str().unwrap_or("-").to_string(),
             text(&node["dc"]),
@@ -122,10 +122,10 @@ fn legend(nodes: &[&Value], output_style: OutputStyle) -> String {
     let table = print::table(&headers, rows);
     let mut lines = table.lines();
     let mut legend = lines.next().unwrap_or_default().to_string();
-    for (place, line) in lines.enumerate() {
+    for (index, line) in lines.enumerate() {
         // The mark is the line's first character, and ASCII; painted after the columns were measured.
-        let rest = line.strip_prefix(mark(place)).unwrap_or(line);
-        legend.push_str(&format!("\n{}{rest}", painted(place, output_style)));
+        let rest = line.strip_prefix(mark(index)).unwrap_or(line);
+        legend.push_str(&format!("\n{}{rest}", painted(index, output_style)));
     }
     legend
 }
@@ -150,13 +150,13 @@ mod tests {
 
     fn ring(count: usize, partitions: usize) -> Value {
         let owners: Vec<usize> = (0..partitions).map(|partition| (partition * 7 + partition / 5) % count).collect();
-        let node = |place: usize| {
-            let owned = owners.iter().filter(|&&owner| owner == place).count();
+        let node = |index: usize| {
+            let owned = owners.iter().filter(|&&owner| owner == index).count();
             let owns = part_of(owned) / part_of(partitions);
             json!({
-                "name": format!("n{}", place + 1), "dc": "dc1", "rack": "rack1", "weight": 1, "owns": owns,
-                "partitions": owned, "state": if place == 1 { "down" } else { "up" },
-                "address": format!("127.0.0.{}:7000", place + 1),
+                "name": format!("n{}", index + 1), "dc": "dc1", "rack": "rack1", "weight": 1, "owns": owns,
+                "partitions": owned, "state": if index == 1 { "down" } else { "up" },
+                "address": format!("127.0.0.{}:7000", index + 1),
             })
         };
         json!({

@@ -11,13 +11,13 @@ const CONTINUES: u8 = 2;
 const HEADER: u8 = 4;
 const RANGES: u8 = 8;
 /// Bytes of a directory entry: the token of a segment and its offset.
-const PLACE_BYTES: usize = 8 + 4;
+const DIRECTORY_ENTRY_BYTES: usize = 8 + 4;
 /// Bytes of the number of segments, at the end of the block.
 const COUNT_BYTES: usize = 4;
 
 /// Upper bound of the bytes that a segment's key and fixed fields take in a block.
 pub(super) fn segment_bytes(key: &[u8]) -> usize {
-    PLACE_BYTES + 1 + 10 + key.len()
+    DIRECTORY_ENTRY_BYTES + 1 + 10 + key.len()
 }
 
 /// Upper bound of the bytes that a step of the range floors takes: with its length, a tag and a key.
@@ -74,9 +74,9 @@ impl BlockBuilder {
     pub fn begin(&mut self, token: Token, key: &[u8], start: bool, header: Option<&[u8]>) {
         assert!(self.open.is_none() && (start || header.is_none()));
         // Only the last entry of a block may be large, and ENTRY_BYTES_MAX bounds it, so offsets fit into 32 bits.
-        let place = u32::try_from(self.bytes.len()).unwrap_or_else(|_| unreachable!("entries are bounded"));
+        let offset = u32::try_from(self.bytes.len()).unwrap_or_else(|_| unreachable!("entries are bounded"));
         self.directory.extend_from_slice(&token.to_ordered_bytes());
-        self.directory.extend_from_slice(&place.to_le_bytes());
+        self.directory.extend_from_slice(&offset.to_le_bytes());
         self.count += 1;
         let flags_at = self.bytes.len();
         self.bytes.push(if start { START } else { 0 } | if header.is_some() { HEADER } else { 0 });
@@ -165,8 +165,10 @@ impl<'a> Block<'a> {
     pub fn parse(bytes: &'a [u8]) -> Result<Self, DamageKind> {
         let tail = bytes.len().checked_sub(COUNT_BYTES).ok_or(DamageKind::Truncated)?;
         let count = usize::try_from(Cursor::starting(bytes, tail).u32()?).map_err(|_| DamageKind::Truncated)?;
-        let directory =
-            count.checked_mul(PLACE_BYTES).and_then(|bytes| tail.checked_sub(bytes)).ok_or(DamageKind::Truncated)?;
+        let directory = count
+            .checked_mul(DIRECTORY_ENTRY_BYTES)
+            .and_then(|bytes| tail.checked_sub(bytes))
+            .ok_or(DamageKind::Truncated)?;
         if count == 0 { Err(DamageKind::Contradiction) } else { Ok(Block { bytes, count, directory }) }
     }
 
@@ -176,22 +178,22 @@ impl<'a> Block<'a> {
     }
 
     fn token(&self, number: usize) -> Result<Token, DamageKind> {
-        let place = Cursor::starting(self.bytes, self.directory + number * PLACE_BYTES).array()?;
-        Ok(Token::from_ordered_bytes(place))
+        let token = Cursor::starting(self.bytes, self.directory + number * DIRECTORY_ENTRY_BYTES).array()?;
+        Ok(Token::from_ordered_bytes(token))
     }
 
     /// Offset of a segment. For the number after the last one, the offset of the directory.
-    fn place(&self, number: usize) -> Result<usize, DamageKind> {
+    fn offset(&self, number: usize) -> Result<usize, DamageKind> {
         if number == self.count {
             return Ok(self.directory);
         }
-        let place = Cursor::starting(self.bytes, self.directory + number * PLACE_BYTES + 8).u32()?;
-        usize::try_from(place).map_err(|_| DamageKind::Truncated)
+        let offset = Cursor::starting(self.bytes, self.directory + number * DIRECTORY_ENTRY_BYTES + 8).u32()?;
+        usize::try_from(offset).map_err(|_| DamageKind::Truncated)
     }
 
     pub fn segment(&self, number: usize) -> Result<Segment<'a>, DamageKind> {
         assert!(number < self.count);
-        let (begin, end) = (self.place(number)?, self.place(number + 1)?);
+        let (begin, end) = (self.offset(number)?, self.offset(number + 1)?);
         if begin > end || end > self.directory || number == 0 && begin != 0 {
             return Err(DamageKind::Contradiction);
         }
@@ -253,9 +255,9 @@ impl<'a> Block<'a> {
 
 /// Position of a row in its block.
 #[derive(Clone, Debug)]
-pub(super) struct RowPlace<'a> {
+pub(super) struct RowExtent<'a> {
     pub clustering: &'a [u8],
-    pub clustering_place: Range<usize>,
+    pub clustering_extent: Range<usize>,
     /// The encoded row.
     pub row: Range<usize>,
     /// From the clustering key's length to the row's end.
@@ -271,7 +273,7 @@ pub(super) struct Rows<'a> {
 
 impl<'a> Segment<'a> {
     /// Position of the rows in the block.
-    pub fn rows_place(&self) -> Range<usize> {
+    pub fn rows_extent(&self) -> Range<usize> {
         self.rows.clone()
     }
 
@@ -287,7 +289,7 @@ impl<'a> Rows<'a> {
         Rows { fields: Cursor::new(bytes), before: None, failed: false }
     }
 
-    fn read(&mut self) -> Result<RowPlace<'a>, DamageKind> {
+    fn read(&mut self) -> Result<RowExtent<'a>, DamageKind> {
         let begin = self.fields.position();
         let length = self.fields.length()?;
         if length > KEY_BYTES_MAX {
@@ -302,13 +304,13 @@ impl<'a> Rows<'a> {
             return Err(DamageKind::Order);
         }
         self.before = Some(clustering);
-        let clustering_place = clustering_end - length..clustering_end;
-        Ok(RowPlace { clustering, clustering_place, row: end - row_length..end, whole: begin..end })
+        let clustering_extent = clustering_end - length..clustering_end;
+        Ok(RowExtent { clustering, clustering_extent, row: end - row_length..end, whole: begin..end })
     }
 }
 
 impl<'a> Iterator for Rows<'a> {
-    type Item = Result<RowPlace<'a>, DamageKind>;
+    type Item = Result<RowExtent<'a>, DamageKind>;
 
     fn next(&mut self) -> Option<Self::Item> {
         if self.failed || self.fields.is_at_end() {

@@ -63,9 +63,9 @@ pub struct CacheStatistics {
 
 #[derive(Debug, Default)]
 struct Slots {
-    /// Invariant: `places` maps each key in `clock` to its index there; `bytes` is the sum of the slots' costs.
+    /// Invariant: `indices` maps each key in `clock` to its index there; `bytes` is the sum of the slots' costs.
     clock: Vec<Slot>,
-    places: Map<BlockKey, usize>,
+    indices: Map<BlockKey, usize>,
     hand: usize,
     bytes: usize,
     hits: u64,
@@ -120,12 +120,12 @@ impl BlockCache {
 
     pub(super) fn get(&self, key: &BlockKey) -> Option<Bytes> {
         let mut slots = self.stripe(key);
-        let Some(place) = slots.places.get(key).copied().filter(|_| !buggify(Site::CacheMissed)) else {
+        let Some(index) = slots.indices.get(key).copied().filter(|_| !buggify(Site::CacheMissed)) else {
             slots.misses += 1;
             return None;
         };
         slots.hits += 1;
-        let slot = slots.clock.get_mut(place)?;
+        let slot = slots.clock.get_mut(index)?;
         slot.used = true;
         Some(slot.block.clone())
     }
@@ -136,15 +136,15 @@ impl BlockCache {
             return;
         }
         let mut slots = self.stripe(&key);
-        if slots.places.contains_key(&key) {
+        if slots.indices.contains_key(&key) {
             return;
         }
         while slots.bytes + cost > bytes_max {
             slots.evict_one();
         }
         slots.bytes += cost;
-        let place = slots.clock.len();
-        slots.places.insert(key, place);
+        let index = slots.clock.len();
+        slots.indices.insert(key, index);
         slots.clock.push(Slot { key, block, used: false });
     }
 }
@@ -175,9 +175,9 @@ impl Slots {
             self.hand += 1;
         }
         let gone = self.clock.swap_remove(self.hand);
-        self.places.remove(&gone.key);
+        self.indices.remove(&gone.key);
         if let Some(moved) = self.clock.get(self.hand) {
-            self.places.insert(moved.key, self.hand);
+            self.indices.insert(moved.key, self.hand);
         }
         self.bytes -= cost(&gone.block);
     }
@@ -210,8 +210,8 @@ mod tests {
                 let slots = lock(&cache.stripes[0]);
                 prop_assert!(slots.bytes <= 4000);
                 prop_assert_eq!(slots.bytes, slots.clock.iter().map(|slot| cost(&slot.block)).sum::<usize>());
-                prop_assert_eq!(slots.places.len(), slots.clock.len());
-                prop_assert!(slots.clock.iter().enumerate().all(|(place, slot)| slots.places.get(&slot.key) == Some(&place)));
+                prop_assert_eq!(slots.indices.len(), slots.clock.len());
+                prop_assert!(slots.clock.iter().enumerate().all(|(index, slot)| slots.indices.get(&slot.key) == Some(&index)));
             }
         }
     }

@@ -11,38 +11,38 @@ use super::{
 use kula_lattice::codec::put_varint;
 use kula_types::Cursor;
 
-/// Collects the places of the blocks: about five bytes for each.
+/// Collects the extents of the blocks: about five bytes for each.
 #[derive(Default)]
 pub(super) struct CompressionInfoBuilder {
     blocks: u64,
-    places: Vec<u8>,
+    extents: Vec<u8>,
 }
 
 impl CompressionInfoBuilder {
     pub fn add(&mut self, extent: Extent, plain_bytes: usize) {
         self.blocks += 1;
-        put_varint(extent.bytes, &mut self.places);
-        put_varint(plain_bytes as u64, &mut self.places);
+        put_varint(extent.bytes, &mut self.extents);
+        put_varint(plain_bytes as u64, &mut self.extents);
     }
 
     pub fn finish(self, compression: Compression) -> Vec<u8> {
-        let mut out = Vec::with_capacity(9 + self.places.len());
+        let mut out = Vec::with_capacity(9 + self.extents.len());
         out.push(Codec::of(compression).number());
         out.extend_from_slice(&self.blocks.to_le_bytes());
-        out.extend_from_slice(&self.places);
+        out.extend_from_slice(&self.extents);
         out
     }
 }
 
 /// The position of a block in `Data.db`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct BlockPlace {
+pub(super) struct BlockExtent {
     pub extent: Extent,
     pub plain_bytes: u64,
 }
 
-/// Reads the places of the blocks in order. Ends after the first error.
-pub(super) struct BlockPlaces<'a> {
+/// Reads the extents of the blocks in order. Ends after the first error.
+pub(super) struct BlockExtents<'a> {
     fields: Cursor<'a>,
     /// Blocks that follow.
     left: u64,
@@ -51,7 +51,7 @@ pub(super) struct BlockPlaces<'a> {
     pub plain_bytes: u64,
 }
 
-impl<'a> BlockPlaces<'a> {
+impl<'a> BlockExtents<'a> {
     pub fn new(bytes: &'a [u8]) -> Result<Self, DamageKind> {
         let mut fields = Cursor::new(bytes);
         Codec::of_number(fields.u8()?)?;
@@ -59,11 +59,11 @@ impl<'a> BlockPlaces<'a> {
         if left == 0 {
             Err(DamageKind::Contradiction)
         } else {
-            Ok(BlockPlaces { fields, left, end: FILE_HEADER_BYTES as u64, plain_bytes: 0 })
+            Ok(BlockExtents { fields, left, end: FILE_HEADER_BYTES as u64, plain_bytes: 0 })
         }
     }
 
-    fn read(&mut self) -> Result<Option<BlockPlace>, DamageKind> {
+    fn read(&mut self) -> Result<Option<BlockExtent>, DamageKind> {
         if self.left == 0 {
             return if self.fields.is_at_end() { Ok(None) } else { Err(DamageKind::LeftOver) };
         }
@@ -73,19 +73,19 @@ impl<'a> BlockPlaces<'a> {
         self.left -= 1;
         let plain_bytes = self.fields.varint()?;
         self.plain_bytes = self.plain_bytes.checked_add(plain_bytes).ok_or(DamageKind::Contradiction)?;
-        Ok(Some(BlockPlace { extent, plain_bytes }))
+        Ok(Some(BlockExtent { extent, plain_bytes }))
     }
 }
 
-impl Iterator for BlockPlaces<'_> {
-    type Item = Result<BlockPlace, DamageKind>;
+impl Iterator for BlockExtents<'_> {
+    type Item = Result<BlockExtent, DamageKind>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let place = self.read();
-        if place.is_err() {
+        let block = self.read();
+        if block.is_err() {
             (self.left, self.fields) = (0, Cursor::new(&[]));
         }
-        place.transpose()
+        block.transpose()
     }
 }
 
@@ -96,29 +96,29 @@ mod tests {
 
     proptest! {
         #[test]
-        fn places_read_back_in_one_form(lengths in vec((17u64..1 << 40, 0usize..1 << 30), 1..50), at: usize, bits in 1u8..) {
+        fn extents_read_back_in_one_form(lengths in vec((17u64..1 << 40, 0usize..1 << 30), 1..50), at: usize, bits in 1u8..) {
             let mut builder = CompressionInfoBuilder::default();
-            let (mut offset, mut places) = (48, Vec::new());
+            let (mut offset, mut extents) = (48, Vec::new());
             for (bytes, plain_bytes) in lengths {
                 let extent = Extent { offset, bytes };
                 builder.add(extent, plain_bytes);
-                places.push(BlockPlace { extent, plain_bytes: plain_bytes as u64 });
+                extents.push(BlockExtent { extent, plain_bytes: plain_bytes as u64 });
                 offset = extent.end();
             }
             let encoded = builder.finish(Compression::Zstd);
-            let read = |bytes: &[u8]| BlockPlaces::new(bytes)?.collect::<Result<Vec<_>, _>>();
-            prop_assert_eq!(read(&encoded), Ok(places.clone()));
+            let read = |bytes: &[u8]| BlockExtents::new(bytes)?.collect::<Result<Vec<_>, _>>();
+            prop_assert_eq!(read(&encoded), Ok(extents.clone()));
             prop_assert!(read(&encoded[..at % encoded.len()]).is_err());
             let mut flipped = encoded.clone();
             flipped[at % encoded.len()] ^= bits;
-            // Only the codec is in none of the places.
-            prop_assert!(at % encoded.len() == 0 || read(&flipped) != Ok(places));
+            // Only the codec is in none of the extents.
+            prop_assert!(at % encoded.len() == 0 || read(&flipped) != Ok(extents));
         }
 
         #[test]
         fn any_bytes_end(bytes in vec(any::<u8>(), 0..200)) {
-            if let Ok(places) = BlockPlaces::new(&bytes) {
-                prop_assert!(places.count() <= bytes.len());
+            if let Ok(extents) = BlockExtents::new(&bytes) {
+                prop_assert!(extents.count() <= bytes.len());
             }
         }
     }
@@ -130,7 +130,7 @@ mod tests {
             builder.add(Extent { offset, bytes: 100 }, usize::MAX);
         }
         let encoded = builder.finish(Compression::Lz4);
-        let read: Vec<_> = BlockPlaces::new(&encoded).unwrap().collect();
+        let read: Vec<_> = BlockExtents::new(&encoded).unwrap().collect();
         assert!(matches!(read[..], [Ok(_), Err(DamageKind::Contradiction)]), "{read:?}");
     }
 }

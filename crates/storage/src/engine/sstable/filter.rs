@@ -145,8 +145,8 @@ impl Fuse {
         let second = (first + u64::from(self.segment_length)) ^ ((hash >> 18) & mask);
         let third = (first + 2 * u64::from(self.segment_length)) ^ (hash & mask);
         let [fingerprint, ..] = (hash ^ (hash >> 32)).to_le_bytes();
-        let at = |place: u64| {
-            usize::try_from(place).ok().and_then(|place| self.fingerprints.get(place)).copied().unwrap_or(0)
+        let at = |index: u64| {
+            usize::try_from(index).ok().and_then(|index| self.fingerprints.get(index)).copied().unwrap_or(0)
         };
         fingerprint ^ at(first) ^ at(second) ^ at(third) == 0
     }

@@ -181,15 +181,15 @@ impl Iterator for Runs<'_> {
 /// Unpacks the run at index `at` of `stored`, which was read from `offset`. Returns the plain bytes and the index of
 /// the run's end.
 pub(super) fn read_run(seed: &Seed, offset: u64, stored: &Bytes, at: usize) -> Result<(Bytes, usize), DamageKind> {
-    let place = |at: usize| offset.checked_add(at as u64).ok_or(DamageKind::Truncated);
-    let mut frame = open_frame(seed, place(at)?, stored, at)?;
+    let file_offset = |at: usize| offset.checked_add(at as u64).ok_or(DamageKind::Truncated);
+    let mut frame = open_frame(seed, file_offset(at)?, stored, at)?;
     let first = frame.plain(stored)?;
     if !frame.more {
         return Ok((first, frame.end));
     }
     let mut plain = Vec::from(first);
     while frame.more {
-        frame = open_frame(seed, place(frame.end)?, stored, frame.end)?;
+        frame = open_frame(seed, file_offset(frame.end)?, stored, frame.end)?;
         plain.extend_from_slice(&frame.plain(stored)?);
     }
     Ok((Bytes::from(plain), frame.end))

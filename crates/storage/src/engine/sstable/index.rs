@@ -144,8 +144,9 @@ impl IndexBlock {
 
     fn restart(&self, number: usize) -> Result<usize, DamageKind> {
         let at = self.entries_end + 4 * number;
-        let place = usize::try_from(Cursor::starting(&self.bytes, at).u32()?).map_err(|_| DamageKind::Truncated)?;
-        place.checked_add(HEAD_BYTES).filter(|at| *at < self.entries_end).ok_or(DamageKind::Contradiction)
+        let restart_offset =
+            usize::try_from(Cursor::starting(&self.bytes, at).u32()?).map_err(|_| DamageKind::Truncated)?;
+        restart_offset.checked_add(HEAD_BYTES).filter(|at| *at < self.entries_end).ok_or(DamageKind::Contradiction)
     }
 
     /// The separator at a restart, which is stored without a shared prefix.
@@ -351,8 +352,8 @@ mod tests {
         fn a_restart_that_is_moved_is_noticed(separators in separators(), number: usize, by in 1u32..400) {
             let block = build(&separators);
             let (mut bytes, at) = (block.bytes.to_vec(), block.entries_end + 4 * (number % block.restarts));
-            let place = u32::from_le_bytes(*bytes[at..].first_chunk().unwrap());
-            bytes[at..at + 4].copy_from_slice(&place.wrapping_add(by).to_le_bytes());
+            let restart_offset = u32::from_le_bytes(*bytes[at..].first_chunk().unwrap());
+            bytes[at..at + 4].copy_from_slice(&restart_offset.wrapping_add(by).to_le_bytes());
             let moved = IndexBlock::parse(Bytes::from(bytes)).unwrap();
             // A later entry that shares nothing is as good a restart, only not the one that the writer chose; the first
             // entry must always be one.

@@ -314,16 +314,16 @@ fn start_of(rows: &[(ClusteringKey, Row)], ranges: &RangeFloors) -> Option<Clust
 
 /// Reads what a segment has of its partition beside rows.
 pub(super) fn read_header(block: &Bytes, segment: &Segment) -> Result<Partition, DamageKind> {
-    let part = |place| {
-        let bytes = own(block, place);
+    let part = |part_extent| {
+        let bytes = own(block, part_extent);
         let mut input = codec::Input::new(&bytes);
         let partition = codec::decode_partition(&mut input).map_err(|_| DamageKind::Entry)?;
         input.finish().map_err(|_| DamageKind::Entry)?;
         if partition.rows.is_empty() { Ok(partition) } else { Err(DamageKind::Contradiction) }
     };
     let mut partition = segment.header.clone().map_or(Ok(Partition::default()), part)?;
-    if let Some(place) = segment.ranges.clone() {
-        let Partition { floor: None, statics: None, ranges, rows: _ } = part(place)? else {
+    if let Some(part_extent) = segment.ranges.clone() {
+        let Partition { floor: None, statics: None, ranges, rows: _ } = part(part_extent)? else {
             return Err(DamageKind::Contradiction);
         };
         ranges::check(&ranges, segment.continues)?;
@@ -375,13 +375,13 @@ fn take_continued(
 
 /// Decodes successive rows. Their keys and values are slices of `bytes`.
 pub(super) fn decode_rows(bytes: &Bytes, rows: &mut Vec<(ClusteringKey, Row)>) -> Result<(), DamageKind> {
-    for place in Rows::of(bytes) {
-        let place = place?;
-        let encoded = bytes.slice(place.row);
+    for part_extent in Rows::of(bytes) {
+        let part_extent = part_extent?;
+        let encoded = bytes.slice(part_extent.row);
         let mut input = codec::Input::new(&encoded);
         let row = codec::decode_row(&mut input).map_err(|_| DamageKind::Entry)?;
         input.finish().map_err(|_| DamageKind::Entry)?;
-        rows.push((ClusteringKey(bytes.slice(place.clustering_place)), row));
+        rows.push((ClusteringKey(bytes.slice(part_extent.clustering_extent)), row));
     }
     Ok(())
 }

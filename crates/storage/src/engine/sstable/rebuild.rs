@@ -137,7 +137,7 @@ impl Copy<'_> {
         let here = DecoratedKey::new(segment.token, PartitionKey::copy_from(segment.key));
         let mut partition = read_header(block, segment)?;
         let mut rows = Vec::new();
-        decode_rows(&block.slice(segment.rows_place()), &mut rows)?;
+        decode_rows(&block.slice(segment.rows_extent()), &mut rows)?;
         partition.rows = SortedMap::from_sorted(rows).ok_or(DamageKind::Order)?;
         let taken = Taken::of(&partition);
         let is_above = self.last.as_ref().is_none_or(|last| *last < here);

@@ -152,7 +152,7 @@ impl<'a> Scan<'a> {
         };
         open.partition.join(read_header(block, &segment).map_err(damaged)?);
         open.bytes = open.bytes.saturating_add(segment.bytes);
-        decode_rows(&block.slice(segment.rows_place()), &mut open.rows).map_err(damaged)?;
+        decode_rows(&block.slice(segment.rows_extent()), &mut open.rows).map_err(damaged)?;
         if segment.continues && open.bytes < self.limits.piece_bytes {
             self.open = Some(open);
             return Ok(None);

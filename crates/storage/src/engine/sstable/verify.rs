@@ -3,7 +3,7 @@
 use super::{
     block::Block,
     component::ComponentReader,
-    compression_info::BlockPlaces,
+    compression_info::BlockExtents,
     error::{DamageKind, SstableError},
     filter::Filter,
     frame::{FILE_HEADER_BYTES, FORMAT_VERSION},
@@ -28,7 +28,7 @@ impl Sstable {
         self.verify_contents(disk, prefix)?;
         self.verify_small_files(disk, prefix)?;
         self.verify_texts(disk, prefix)?;
-        self.verify_block_places(disk, prefix)
+        self.verify_block_extents(disk, prefix)
     }
 
     /// As `verify`, without the files that only repeat what others say.
@@ -83,25 +83,25 @@ impl Sstable {
     }
 
     /// Checks that `CompressionInfo.db` names the blocks that the index finds.
-    fn verify_block_places(&self, disk: &dyn Disk, prefix: &str) -> Result<(), SstableError> {
+    fn verify_block_extents(&self, disk: &dyn Disk, prefix: &str) -> Result<(), SstableError> {
         let Format::V2 { compression_info: ComponentDigest { bytes, .. }, .. } = self.statistics().format else {
             return Ok(());
         };
         let file = ComponentReader::open(disk, prefix, &self.meta, Component::CompressionInfo, bytes)?;
         let damaged = |why| file.damaged(FILE_HEADER_BYTES as u64, file.tokens, why);
         let stored = file.read(file.body(), file.tokens)?;
-        let mut places = BlockPlaces::new(&stored).map_err(damaged)?;
+        let mut extents = BlockExtents::new(&stored).map_err(damaged)?;
         let mut walk = Walk::first(self)?;
         loop {
-            let place = places.next().transpose().map_err(damaged)?;
-            if place.is_none_or(|place| place.extent != walk.extent()) {
+            let listed = extents.next().transpose().map_err(damaged)?;
+            if listed.is_none_or(|listed| listed.extent != walk.extent()) {
                 return Err(damaged(DamageKind::Contradiction));
             }
             if !walk.advance()? {
                 break;
             }
         }
-        let is_whole = places.next().is_none() && places.plain_bytes == self.statistics().plain_bytes;
+        let is_whole = extents.next().is_none() && extents.plain_bytes == self.statistics().plain_bytes;
         if is_whole { Ok(()) } else { Err(damaged(DamageKind::Contradiction)) }
     }
 
@@ -183,10 +183,10 @@ impl Sstable {
             }
             let mut partition = read_header(block, &segment)?;
             if segment.ranges.is_some() {
-                check_places(&partition.ranges, &position, walk)?;
+                check_range_positions(&partition.ranges, &position, walk)?;
             }
             let mut rows = Vec::new();
-            decode_rows(&block.slice(segment.rows_place()), &mut rows)?;
+            decode_rows(&block.slice(segment.rows_extent()), &mut rows)?;
             partition.rows = SortedMap::from_sorted(rows).ok_or(DamageKind::Order)?;
             seen.tally.observe(&partition, segment.start);
             if seen.tally.partitions == 1 && here != self.statistics().first {
@@ -205,7 +205,7 @@ impl Sstable {
 
 /// Checks that all steps of a segment's range floors are between the separators of its block. `partition` is the position
 /// of the partition's header.
-fn check_places(ranges: &RangeFloors, partition: &[u8], walk: &Walk) -> Result<(), DamageKind> {
+fn check_range_positions(ranges: &RangeFloors, partition: &[u8], walk: &Walk) -> Result<(), DamageKind> {
     let mut position = Vec::new();
     for (start, floor) in ranges.iter() {
         position.clear();
@@ -276,7 +276,7 @@ pub fn probe(component: Component, body: &Bytes) -> Result<usize, DamageKind> {
         }
         Component::Filter => Filter::default().push(body).map(|()| 1),
         Component::Statistics => Statistics::decode(FORMAT_VERSION, body).map(|_| 1),
-        Component::CompressionInfo => BlockPlaces::new(body)?.try_fold(0, |count, place| place.map(|_| count + 1)),
+        Component::CompressionInfo => BlockExtents::new(body)?.try_fold(0, |count, listed| listed.map(|_| count + 1)),
         // Plain text, which is compared with what it must be and not decoded.
         Component::Digest | Component::Toc => Ok(body.len()),
     }

@@ -103,7 +103,7 @@ pub struct SstableWriter<'a> {
     index: IndexWriter,
     filter: ComponentFile,
     filter_keys: FilterBuilder,
-    block_places: CompressionInfoBuilder,
+    block_extents: CompressionInfoBuilder,
     tally: Tally,
     blocks: u64,
     plain_bytes: u64,
@@ -141,7 +141,7 @@ impl<'a> SstableWriter<'a> {
             block: BlockBuilder::default(),
             block_separator: Vec::new(),
             filter_keys: FilterBuilder::default(),
-            block_places: CompressionInfoBuilder::default(),
+            block_extents: CompressionInfoBuilder::default(),
             tally: Tally::default(),
             blocks: 0,
             plain_bytes: 0,
@@ -281,7 +281,7 @@ impl<'a> SstableWriter<'a> {
     fn write_block(&mut self) -> Result<(), SstableError> {
         let block = self.block.finish();
         let extent = self.data.put(block)?;
-        self.block_places.add(extent, block.len());
+        self.block_extents.add(extent, block.len());
         self.blocks += 1;
         self.plain_bytes += block.len() as u64;
         self.block.clear();
@@ -346,7 +346,7 @@ impl<'a> SstableWriter<'a> {
                 summary: table_files.write(Component::Summary, &summary, &mut files)?,
                 compression_info: table_files.write(
                     Component::CompressionInfo,
-                    &self.block_places.finish(self.options.compression),
+                    &self.block_extents.finish(self.options.compression),
                     &mut files,
                 )?,
                 contents: Box::new(self.tally.contents),
