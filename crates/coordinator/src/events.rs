@@ -42,7 +42,7 @@ pub struct Tag {
     pub request: u64,
     /// Index into the plan's owners; for a scan, the number of its request.
     pub owner: usize,
-    pub round: u16,
+    pub attempt: u16,
 }
 
 /// An owner's answer to one send.

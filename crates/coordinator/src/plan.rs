@@ -41,7 +41,7 @@ pub(crate) struct Plan {
     /// Unused fallbacks, in the order of preference (Dynamo §4.6, sloppy quorum).
     fallbacks: Vec<NodeId>,
     /// Number of the last question under an earlier plan. Answers up to it are late.
-    first_round: u16,
+    first_attempt: u16,
     /// An earlier send of this write, under an older ring or another date, may have been stored, and its answer will
     /// not be known.
     pub doubtful: bool,
@@ -55,7 +55,7 @@ pub(crate) struct Owner {
     pub stands_for: Option<NodeId>,
     pub outcome: ReplicaOutcome,
     /// Number of the last request sent to this node. Answers with another number are late and ignored.
-    pub round: u16,
+    pub attempt: u16,
     /// The refusal after which the node is asked again, because it and this node know different rings or schemas.
     pub retry: Option<ReplicaError>,
     /// Whether a read may ask this node again although it refused, for the same reason as `retry`.
@@ -105,18 +105,18 @@ impl Plan {
     /// may have served the request already. The owners' answers to earlier sends become late.
     pub fn under_new_ring(&self, view: &View<'_>) -> Result<Plan, CoordinatorError> {
         let plan = Plan::of_table(view, Arc::clone(&self.table), self.key.clone(), self.consistency)?;
-        Ok(plan.after_round(self.last_round()))
+        Ok(plan.after_attempt(self.last_attempt()))
     }
 
-    /// The highest round in which an owner was asked.
-    pub fn last_round(&self) -> u16 {
-        self.owners.iter().map(|owner| owner.round).max().unwrap_or(0)
+    /// The highest attempt in which an owner was asked.
+    pub fn last_attempt(&self) -> u16 {
+        self.owners.iter().map(|owner| owner.attempt).max().unwrap_or(0)
     }
 
-    /// The plan of a request that has used the rounds up to `round`, so that answers to those are late.
-    pub fn after_round(mut self, round: u16) -> Plan {
-        self.first_round = round;
-        self.owners.iter_mut().for_each(|owner| owner.round = round);
+    /// The plan of a request that has used the attempts up to `attempt`, so that answers to those are late.
+    pub fn after_attempt(mut self, attempt: u16) -> Plan {
+        self.first_attempt = attempt;
+        self.owners.iter_mut().for_each(|owner| owner.attempt = attempt);
         self
     }
 
@@ -175,7 +175,7 @@ impl Plan {
             owners,
             counts_losses,
             fallbacks,
-            first_round: 0,
+            first_attempt: 0,
             doubtful: false,
         })
     }
@@ -201,8 +201,8 @@ impl Plan {
         for owner in away {
             let Some(next) = self.fallbacks.iter().position(|node| view.reaches(*node)) else { break };
             let node = self.fallbacks.remove(next);
-            let round = self.first_round;
-            self.owners.push(Owner { stands_for: Some(owner), round, ..Owner::new(node, true) });
+            let attempt = self.first_attempt;
+            self.owners.push(Owner { stands_for: Some(owner), attempt, ..Owner::new(node, true) });
         }
         self.owners.len() > before
     }
@@ -326,7 +326,9 @@ impl Plan {
 
     /// Records a node's answer. Returns false if the answer is late.
     pub fn answered(&mut self, view: &View<'_>, tag: Tag, outcome: ReplicaOutcome) -> bool {
-        let Some(owner) = self.owners.get_mut(tag.owner).filter(|owner| owner.awaits(tag.round)) else { return false };
+        let Some(owner) = self.owners.get_mut(tag.owner).filter(|owner| owner.awaits(tag.attempt)) else {
+            return false;
+        };
         owner.wait = owner.asked_at.map_or(Duration::ZERO, |asked| view.now.since(asked));
         match outcome {
             ReplicaOutcome::Refused(error) if passes(view, &error) => owner.retry = Some(error),
@@ -378,7 +380,7 @@ impl Owner {
             node,
             stands_for: None,
             outcome,
-            round: 0,
+            attempt: 0,
             retry: None,
             forgiven: false,
             asked_at: None,
@@ -418,7 +420,7 @@ impl Owner {
 
     /// Records a send. From now on only the answer to this send counts.
     pub fn ask(&mut self, now: Mono) {
-        self.round = self.round.wrapping_add(1);
+        self.attempt = self.attempt.wrapping_add(1);
         (self.retry, self.forgiven) = (None, false);
         self.asked_at.get_or_insert(now);
         self.sent_at = now;
@@ -434,8 +436,8 @@ impl Owner {
         matches!(&self.outcome, ReplicaOutcome::Refused(error) if passes(view, error))
     }
 
-    fn awaits(&self, round: u16) -> bool {
-        round == self.round && self.retry.is_none() && self.is_waiting()
+    fn awaits(&self, attempt: u16) -> bool {
+        attempt == self.attempt && self.retry.is_none() && self.is_waiting()
     }
 
     /// Turns a refusal into a retry, because its cause is temporary.
@@ -456,7 +458,7 @@ impl Owner {
     /// Ignores the awaited answer, so that the node can be asked for something else.
     pub fn forget(&mut self) {
         if self.is_waiting() {
-            self.round = self.round.wrapping_add(1);
+            self.attempt = self.attempt.wrapping_add(1);
             (self.retry, self.outcome) = (None, ReplicaOutcome::NotAsked);
         }
     }

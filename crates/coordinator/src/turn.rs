@@ -70,7 +70,7 @@ impl Turn<'_, '_> {
         let (fence, token) = (plan.fence(), plan.token);
         let asked = &mut plan.owners[owner];
         asked.ask(self.view.now);
-        let tag = Tag { request: self.request, owner, round: asked.round };
+        let tag = Tag { request: self.request, owner, attempt: asked.attempt };
         self.effects.push(Effect::Send { to: asked.node, token, tag, fence, deadline, op });
     }
 

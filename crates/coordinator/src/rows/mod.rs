@@ -29,7 +29,7 @@ pub(crate) struct RowsReading {
     then: Continuation,
 }
 
-/// Takes the rows, and the round in which owners were asked for the last page of them.
+/// Takes the rows, and the attempt in which owners were asked for the last page of them.
 type Continuation =
     Box<dyn FnOnce(&mut Turn<'_, '_>, Result<RowsAnswer, CoordinatorError>, u16) -> Option<Pending> + Send>;
 
@@ -38,7 +38,7 @@ struct Served {
     acked: u32,
     rf: u32,
     has_guests: bool,
-    round: u16,
+    attempt: u16,
     replicas: Vec<ReplicaReport>,
 }
 
@@ -94,7 +94,7 @@ impl RowsReading {
             acked: plan.need,
             rf: plan.rf,
             has_guests,
-            round: plan.last_round(),
+            attempt: plan.last_attempt(),
             replicas: plan.reports(turn.view),
         };
         if self.gathered.is_full() {
@@ -114,8 +114,8 @@ impl RowsReading {
     fn answer(self, turn: &mut Turn<'_, '_>) -> Option<Pending> {
         let RowsReading { times, options, gathered, served, then } = self;
         let (next, timing) = (gathered.resume(), times.timing(turn.view.now));
-        let Served { acked, rf, has_guests, round, replicas } = served;
+        let Served { acked, rf, has_guests, attempt, replicas } = served;
         let (partition, visible_at) = (gathered.into_found(), options.visible_at);
-        then(turn, Ok(RowsAnswer { partition, visible_at, next, acked, rf, has_guests, replicas, timing }), round)
+        then(turn, Ok(RowsAnswer { partition, visible_at, next, acked, rf, has_guests, replicas, timing }), attempt)
     }
 }

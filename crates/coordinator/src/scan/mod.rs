@@ -64,9 +64,9 @@ pub(crate) struct Scanning {
     /// The last key that was read.
     last: Option<PartitionKey>,
     questions: usize,
-    /// Last round of the keys that were read by themselves. The next one goes on from it: a late answer about one key must
+    /// Last attempt of the keys that were read by themselves. The next one goes on from it: a late answer about one key must
     /// not be taken for that about another.
-    round: u16,
+    attempt: u16,
     /// Time of the next retry, after an owner refused because it and this node know different rings or schemas.
     retry_at: Option<Mono>,
     tries: u32,
@@ -149,7 +149,7 @@ impl Scanning {
             reached,
             last: None,
             questions: 0,
-            round: 0,
+            attempt: 0,
             retry_at: None,
             tries: 0,
         });
@@ -256,7 +256,7 @@ impl Scanning {
         from: Option<Bound<ClusteringKey>>,
     ) -> Option<Pending> {
         let plan = match Plan::new(turn.view, Arc::clone(&self.table), key, self.consistency) {
-            Ok(plan) => plan.after_round(self.round),
+            Ok(plan) => plan.after_attempt(self.attempt),
             Err(error) => return self.fail(turn, error),
         };
         let (times, visible_at) = (self.times, self.visible_at);
@@ -274,8 +274,8 @@ impl Scanning {
                 let selection = RowSelection { from, ..rows.selection() };
                 let id = DecoratedKey::new(plan.token, plan.key.clone());
                 let options = RowsOptions { visible_at, read_repair, is_of_scan: true };
-                let then = Box::new(move |turn: &mut Turn<'_, '_>, read, round| match read {
-                    Ok(answer) => Box::new(Scanning { round, ..*self }).rows_apart(turn, id, answer),
+                let then = Box::new(move |turn: &mut Turn<'_, '_>, read, attempt| match read {
+                    Ok(answer) => Box::new(Scanning { attempt, ..*self }).rows_apart(turn, id, answer),
                     Err(error) => self.fail(turn, error),
                 });
                 RowsReading::ask_for(turn, plan, selection, times, options, then)
@@ -286,7 +286,7 @@ impl Scanning {
     /// Continues the scan after a key that was read by itself.
     fn shown_apart(mut self: Box<Self>, turn: &mut Turn<'_, '_>, found: Found) -> Option<Pending> {
         let Found { plan, partition, .. } = found;
-        self.round = plan.last_round();
+        self.attempt = plan.last_attempt();
         let id = DecoratedKey::new(plan.token, plan.key);
         if let Listing::Keys(keys) = &mut self.listing
             && keys.add(id.clone(), partition, &self.table, self.visible_at).is_err()
@@ -385,7 +385,7 @@ impl Scanning {
         turn.effects.push(Effect::Send {
             to: run.parts[spare].node,
             token: run.after.token,
-            tag: Tag { request: turn.request, owner: question, round: 0 },
+            tag: Tag { request: turn.request, owner: question, attempt: 0 },
             fence: Fence { ring_version: self.ring_version, since: self.ring_version },
             deadline: self.times.deadline,
             op,
@@ -516,9 +516,9 @@ impl Request for Scanning {
     }
 
     fn replied(mut self: Box<Self>, turn: &mut Turn<'_, '_>, tag: Tag, answer: ReplicaAnswer) -> Option<Pending> {
-        // Requests of a scan have round 0. Any other round belongs to a key that was read by itself, whose `owner` is
+        // Requests of a scan have attempt 0. Any other attempt belongs to a key that was read by itself, whose `owner` is
         // an index.
-        let asked = |run: &'_ Run| run.asked(tag.owner).filter(|_| tag.round == 0);
+        let asked = |run: &'_ Run| run.asked(tag.owner).filter(|_| tag.attempt == 0);
         let Some((run, at)) = self.runs.iter_mut().find_map(|run| asked(run).map(|at| (run, at))) else {
             turn.effects.push(Effect::Late);
             return Some(self);

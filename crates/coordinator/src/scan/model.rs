@@ -168,7 +168,7 @@ impl World {
                 }
                 18 => self.scanner.step(Event::Suspected { node: node(1 + self.entropy.roll(self.nodes)) }),
                 19 => self.scanner.step(Event::Replied {
-                    tag: Tag { request: 0, owner: self.entropy.roll(9), round: 0 },
+                    tag: Tag { request: 0, owner: self.entropy.roll(9), attempt: 0 },
                     answer: ReplicaAnswer::Lost,
                 }),
                 20 if self.entropy.roll(4) == 0 => {

@@ -51,7 +51,7 @@ fn acked(plan: &Plan) -> u32 {
         return plan.tally(|owner| has_applied(owner) || owner.hint == Hint::Kept);
     }
     if planted(Mutant::AckCountedTwice) {
-        return plan.tally(has_applied) + plan.count(|owner| has_applied(owner) && owner.round > 1);
+        return plan.tally(has_applied) + plan.count(|owner| has_applied(owner) && owner.attempt > 1);
     }
     plan.tally(has_applied)
 }

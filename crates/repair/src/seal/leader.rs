@@ -5,7 +5,7 @@ use crate::{effect::Note, limits, node::Node};
 use futures::future::join_all;
 use kula_fault::{Mutant, planted};
 use kula_types::{NodeId, Seal, TableId, Timestamp};
-use kula_wire::verbs::seal::{Blocked, Blocker, DoStep, LossCounter, Round, Step};
+use kula_wire::verbs::seal::{Blocked, Blocker, DoStep, LossCounter, SealRound, Step};
 use std::time::Duration;
 
 /// Whether this node leads, and the last sealed round began an interval ago. The dates in the schema decide, so restarts of
@@ -41,18 +41,18 @@ pub async fn lead(node: &Node, interval: Duration) -> Result<(), Blocked> {
     Ok(())
 }
 
-fn next_round(node: &Node, date: Timestamp) -> Option<Round> {
+fn next_round(node: &Node, date: Timestamp) -> Option<SealRound> {
     let (ring, schema) = (node.ring(), node.schema());
     let tables: Vec<TableId> = schema.tables().filter(|it| is_in_rounds(&ring, &schema, it)).map(|it| it.id).collect();
     let mut highest = Seal::default();
     schema.tables().for_each(|table| highest.join(table.seal));
     let horizon = highest.next_horizon(date).filter(|_| !tables.is_empty())?;
-    Some(Round { ring_version: ring.version, horizon, tables })
+    Some(SealRound { ring_version: ring.version, horizon, tables })
 }
 
 struct Leader<'a> {
     node: &'a Node,
-    round: Round,
+    round: SealRound,
     members: Vec<NodeId>,
     /// By member: its answer to the first step.
     loss_counters: Vec<LossCounter>,

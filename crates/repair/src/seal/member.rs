@@ -14,7 +14,7 @@ use kula_fault::{Mutant, planted};
 use kula_schema::Table;
 use kula_storage::engine::{IncompleteReads, TokenSet, sstable::TokenSpan};
 use kula_types::{DecoratedKey, Horizon, Mono, NodeId, Seal};
-use kula_wire::verbs::seal::{Blocker, DoStep, LossCounter, Round, Step};
+use kula_wire::verbs::seal::{Blocker, DoStep, LossCounter, SealRound, Step};
 use std::pin::pin;
 
 /// The comparisons of a round that this node leads. They outlast a request, so the machine runs them as a task.
@@ -22,7 +22,7 @@ use std::pin::pin;
 pub enum Comparison {
     #[default]
     None,
-    Wanted(Round),
+    Wanted(SealRound),
     Running,
     Complete(Horizon),
     Failed {
@@ -67,7 +67,7 @@ pub async fn do_step(node: &Node, DoStep { round, step }: DoStep) -> Result<Loss
     Ok(node.loss_counter.get())
 }
 
-fn check_ring(node: &Node, round: &Round) -> Result<(), Blocker> {
+fn check_ring(node: &Node, round: &SealRound) -> Result<(), Blocker> {
     let ring = node.ring();
     if ring.version != round.ring_version || ring.transfer.is_some() {
         return Err(Blocker::OtherRing);
@@ -76,14 +76,14 @@ fn check_ring(node: &Node, round: &Round) -> Result<(), Blocker> {
 }
 
 /// A horizon that is ahead of the clocks would drag the dates of all later writes along.
-fn check_horizon(node: &Node, round: &Round) -> Result<(), Blocker> {
+fn check_horizon(node: &Node, round: &SealRound) -> Result<(), Blocker> {
     if node.schema().tables().any(|table| table.seal.epoch() >= round.horizon.epoch) {
         return Err(Blocker::OtherRound);
     }
     if round.horizon.date > node.wall.get() { Err(Blocker::DateAhead) } else { Ok(()) }
 }
 
-fn check_phase(node: &Node, round: &Round, phase: impl Fn(&Seal) -> Option<Horizon>) -> Result<(), Blocker> {
+fn check_phase(node: &Node, round: &SealRound, phase: impl Fn(&Seal) -> Option<Horizon>) -> Result<(), Blocker> {
     let schema = node.schema();
     for id in round.tables.iter().filter(|id| !schema.is_dropped(**id)) {
         let seal = schema.table(*id).ok_or(Blocker::SchemaBehind)?.seal;
@@ -98,7 +98,7 @@ fn check_phase(node: &Node, round: &Round, phase: impl Fn(&Seal) -> Option<Horiz
 }
 
 /// Data outside the ranges of this node is in no comparison, and would show again if the node got such a range back.
-async fn check_data(node: &Node, round: &Round) -> Result<(), Blocker> {
+async fn check_data(node: &Node, round: &SealRound) -> Result<(), Blocker> {
     if heal::inspect(node).await.is_in(&node.schema()) {
         return Err(Blocker::Incomplete);
     }
@@ -164,7 +164,7 @@ async fn drain_batches(node: &Node) -> Result<(), Blocker> {
 }
 
 /// Whether this round's comparisons are complete. Asks for them if none is running.
-fn compared(node: &Node, round: &Round) -> Result<(), Blocker> {
+fn compared(node: &Node, round: &SealRound) -> Result<(), Blocker> {
     check_phase(node, round, |seal| seal.fenced)?;
     if planted(Mutant::SealWithoutComparison) {
         return Ok(());
@@ -185,7 +185,7 @@ fn compared(node: &Node, round: &Round) -> Result<(), Blocker> {
 
 impl Comparison {
     /// The round whose comparisons must begin now. They count as running from then on.
-    pub fn begin(&mut self) -> Option<Round> {
+    pub fn begin(&mut self) -> Option<SealRound> {
         let Comparison::Wanted(round) = self.clone() else { return None };
         *self = Comparison::Running;
         Some(round)
@@ -193,7 +193,7 @@ impl Comparison {
 
     /// Compares the round's tables with each peer of a higher id. The passes are new, because one that began before the fence
     /// may have missed a write.
-    pub async fn run(node: &Node, round: Round) {
+    pub async fn run(node: &Node, round: SealRound) {
         let mut outcome = Comparison::Complete(round.horizon);
         for peer in node.peers().into_iter().filter(|peer| node.me < *peer) {
             let mut pass = Pass::new(peer, round.tables.clone());

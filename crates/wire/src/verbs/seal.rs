@@ -5,7 +5,7 @@ use kula_types::{Horizon, NodeId, TableId};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Round {
+pub struct SealRound {
     pub ring_version: u64,
     pub horizon: Horizon,
     #[serde(deserialize_with = "crate::list::grown")]
@@ -29,7 +29,7 @@ pub enum Step {
 /// The leader of a round has a member do one step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DoStep {
-    pub round: Round,
+    pub round: SealRound,
     pub step: Step,
 }
 
