@@ -78,12 +78,12 @@ pub fn of_crash(printed: &str) -> Vec<(String, String)> {
 
 /// Of many seeds: the lines above the list of faults.
 pub fn of_sim(printed: &str) -> Vec<(String, String)> {
-    let told = ["seeds", "loaded hours", "operations", "virtual : real"];
+    let labels = ["seeds", "loaded hours", "operations", "virtual : real"];
     let line = |label: &&str| {
         let rest = printed.lines().find_map(|line| line.strip_prefix(*label))?;
         Some(((*label).to_string(), rest.trim().to_string()))
     };
-    told.iter().filter_map(line).collect()
+    labels.iter().filter_map(line).collect()
 }
 
 pub fn of_mutants(printed: &str) -> Vec<(String, String)> {
@@ -159,7 +159,7 @@ fn said(root: &Path, program: &str, arguments: &[&str]) -> Option<String> {
 mod tests {
     use super::*;
 
-    fn told(figures: Vec<(String, String)>) -> String {
+    fn joined(figures: Vec<(String, String)>) -> String {
         figures.iter().map(|(what, figure)| format!("{what} {figure}")).collect::<Vec<_>>().join(", ")
     }
 
@@ -167,14 +167,14 @@ mod tests {
     fn figures_are_read_from_what_the_chores_print() {
         let sim = "seeds             1598 (79 of them twice)\nloaded hours      93.9 of 130.2 virtual ones\noperations        1\nfaults\n";
         let line = "seeds 1598 (79 of them twice), loaded hours 93.9 of 130.2 virtual ones, operations 1";
-        assert_eq!(told(of_sim(sim)), line);
+        assert_eq!(joined(of_sim(sim)), line);
         let mutants = "NoSync  dies at seed 2: x\nHintIsAck  dies at seed 1: y\n";
-        assert_eq!(told(of_mutants(mutants)), "found 2, living 0");
+        assert_eq!(joined(of_mutants(mutants)), "found 2, living 0");
         assert_eq!(
-            told(of_crash("running\ntest x ... distinct images 50010, wrong 0\n")),
+            joined(of_crash("running\ntest x ... distinct images 50010, wrong 0\n")),
             "distinct images 50010, wrong 0"
         );
-        assert_eq!(told(of_fuzz("a: 10 inputs, 3 decoded\nb: 20 inputs, 1 decoded\n")), "targets 2, inputs 30");
+        assert_eq!(joined(of_fuzz("a: 10 inputs, 3 decoded\nb: 20 inputs, 1 decoded\n")), "targets 2, inputs 30");
         assert_eq!([of_sim(""), of_mutants(""), of_crash(""), of_fuzz("")], [const { Vec::new() }; 4]);
     }
 }

@@ -81,8 +81,17 @@ struct MachineEvent(Event);
 pub fn spawn(spawn: Spawn, registry: &Registry) -> (ActorRef<CatalogActor>, SchemaHandle, ChildSpec) {
     let Spawn { disk, schema, ring, ring_actor, clock, hlc, gossip, peers, thread, log } = spawn;
     let handle = SchemaHandle::new(Arc::new(schema));
-    let (told, heard) = (peers.clone(), gossip.clone());
-    let parts = Parts { disk, clock, hlc, ring, ring_actor, handle: handle.clone(), gossip, peers, log };
+    let parts = Parts {
+        disk,
+        clock,
+        hlc,
+        ring,
+        ring_actor,
+        handle: handle.clone(),
+        gossip: gossip.clone(),
+        peers: peers.clone(),
+        log,
+    };
     let factory = move || CatalogActor {
         machine: Machine::new(parts.handle.load()),
         parts: parts.clone(),
@@ -92,8 +101,8 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> (ActorRef<CatalogActor>, Sche
     };
     let mailbox = MailboxConfig { cap: limits::MAILBOX };
     let (actor, spec) = child(registry, "catalog", mailbox, OnPanic::Fence, thread, factory);
-    told.register(Service::Catalog, Subscriber::from(&actor));
-    heard.subscribe(Subscriber::from(&actor));
+    peers.register(Service::Catalog, Subscriber::from(&actor));
+    gossip.subscribe(Subscriber::from(&actor));
     (actor, handle, spec)
 }
 
@@ -342,8 +351,8 @@ impl Handler<Subscribe> for CatalogActor {
 
     fn handle(&mut self, Subscribe(subscriber): Subscribe, _: &mut Self::Context) {
         assert!(self.subscribers.len() < limits::SUBSCRIBERS_MAX, "subscribers are actors of this node");
-        let told = subscriber.publish_forced(SchemaChanged(self.machine.schema().clone()));
-        if told.is_ok() {
+        let published = subscriber.publish_forced(SchemaChanged(self.machine.schema().clone()));
+        if published.is_ok() {
             self.subscribers.push(subscriber);
         }
     }

@@ -33,8 +33,8 @@ impl Shortfall<'_> {
         if self.alive - self.count(|_| true) >= self.need {
             return self.timeout();
         }
-        let told = self.refusals.iter().min_by_key(|refusal| rank(refusal));
-        match told {
+        let foremost = self.refusals.iter().min_by_key(|refusal| rank(refusal));
+        match foremost {
             Some(refusal) if rank(refusal) < TOO_FEW => self.translate(refusal),
             _ if self.there() < self.need && self.applied == Applied::Unknown => self.timeout(),
             _ if self.there() < self.need => {

@@ -240,7 +240,7 @@ mod tests {
         commands(text).into_iter().filter_map(|found| refusal(&text[found])).collect()
     }
 
-    fn told(line: &str, failure: &Failure) -> String {
+    fn advice_for(line: &str, failure: &Failure) -> String {
         let arguments = Arguments::try_parse_from(shlex::split(line).unwrap()).unwrap();
         let next = after(failure, &Invocation::of(&arguments, "get")).unwrap_or_default();
         assert_eq!(unknown(&next, line), [""; 0]);
@@ -304,18 +304,18 @@ mod tests {
         };
         let cluster = |error: ClusterError| Failure::from(error);
         let told = [
-            told("kula table create shop.orders", &problem("K0401", "no", orders())),
-            told("kula --at http://10.0.0.7:7080 table create shop.orders", &problem("K0401", "no", orders())),
-            told("kula put 'my cart' x -t shop.carts --context y", &problem("K0106", "no", "")),
-            told("kula put -- -k x", &problem("K0302", "unknown", "repeat it")),
-            told("kula get k", &problem("K0302", "no", "repeat it")),
-            told("kula put k x --ttl 1s", &problem("K0105", "no", "correct Kula-TTL, or leave it out")),
-            told("kula get k -c most", &problem("K0104", "no", "")),
-            told("kula cluster --dir '/my c' list", &cluster(ClusterError::NotRunning { node: "n2".into() })),
-            told("kula put k x -t shop.carts", &no_table()),
-            told("kula get k -t shop.carts", &no_table()),
-            told("kula get k", &Failure::Unreachable { at: AT.into(), why: "refused".into() }),
-            told("kula get k -t nodot", &Failure::Usage("a table is named KEYSPACE.TABLE".into())),
+            advice_for("kula table create shop.orders", &problem("K0401", "no", orders())),
+            advice_for("kula --at http://10.0.0.7:7080 table create shop.orders", &problem("K0401", "no", orders())),
+            advice_for("kula put 'my cart' x -t shop.carts --context y", &problem("K0106", "no", "")),
+            advice_for("kula put -- -k x", &problem("K0302", "unknown", "repeat it")),
+            advice_for("kula get k", &problem("K0302", "no", "repeat it")),
+            advice_for("kula put k x --ttl 1s", &problem("K0105", "no", "correct Kula-TTL, or leave it out")),
+            advice_for("kula get k -c most", &problem("K0104", "no", "")),
+            advice_for("kula cluster --dir '/my c' list", &cluster(ClusterError::NotRunning { node: "n2".into() })),
+            advice_for("kula put k x -t shop.carts", &no_table()),
+            advice_for("kula get k -t shop.carts", &no_table()),
+            advice_for("kula get k", &Failure::Unreachable { at: AT.into(), why: "refused".into() }),
+            advice_for("kula get k -t nodot", &Failure::Usage("a table is named KEYSPACE.TABLE".into())),
         ];
         insta::assert_snapshot!(told.join("\n\n"));
     }
@@ -357,8 +357,8 @@ mod tests {
         ];
         let unknown_format = [Failure::UnknownFormat { file: "f".into() }].into_iter();
         let transfers = unknown_format.chain(transfers.into_iter().map(Failure::from));
-        let transfers = transfers.map(|failure| told("kula import f.csv", &failure));
-        let clusters = clusters.into_iter().map(|error| told("kula cluster list", &error.into()));
+        let transfers = transfers.map(|failure| advice_for("kula import f.csv", &failure));
+        let clusters = clusters.into_iter().map(|error| advice_for("kula cluster list", &error.into()));
         let told: Vec<String> = transfers.chain(clusters).collect();
         insta::assert_snapshot!(told.join("\n"));
     }

@@ -155,7 +155,7 @@ mod tests {
         }
 
         /// `n1:4 milk | n1 2..3`: the versions, then what was replaced.
-        fn told(&self) -> String {
+        fn summary(&self) -> String {
             let history = history(&self.state, &self.table, at(1000), &coordinators()).unwrap();
             let name = |node: &Option<String>| node.clone().unwrap_or("?".into());
             let mut told: Vec<String> = history
@@ -180,15 +180,15 @@ mod tests {
         let table = Schema::first().resolve("kv", "default").unwrap();
         let mut key = Key { table, state: Partition::default() };
         key.put("D1", (1, 0, 3), &[]);
-        assert_eq!(key.told(), "n1:3 D1 |");
+        assert_eq!(key.summary(), "n1:3 D1 |");
         key.put("D2", (1, 3, 7), &[(dot(1, 3), 0)]);
-        assert_eq!(key.told(), "n1:7 D2 | n1 0..3");
+        assert_eq!(key.summary(), "n1:7 D2 | n1 0..3");
         let second = [(dot(1, 7), 3)];
         key.put("D3", (2, 0, 5), &second);
         key.put("D4", (3, 0, 9), &second);
-        assert_eq!(key.told(), "n2:5 D3 ?:9 D4 | n1 0..7");
+        assert_eq!(key.summary(), "n2:5 D3 ?:9 D4 | n1 0..7");
         key.put("D5", (1, 7, 12), &[(dot(2, 5), 0), (dot(3, 9), 0)]);
-        assert_eq!(key.told(), "n1:12 D5 | n1 0..7 n2 0..5 ? 0..9");
+        assert_eq!(key.summary(), "n1:12 D5 | n1 0..7 n2 0..5 ? 0..9");
     }
 
     #[test]

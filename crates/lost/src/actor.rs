@@ -50,7 +50,7 @@ impl LostActor {
     }
 
     fn own(&self) -> NodeReport {
-        NodeReport { node: self.node.name.to_string(), losses: Some(self.counts.told(self.since)) }
+        NodeReport { node: self.node.name.to_string(), losses: Some(self.counts.report(self.since)) }
     }
 
     fn table(&self, name: &str) -> Result<TableId, RouteError> {
@@ -89,7 +89,7 @@ impl Handler<InboundBatch> for LostActor {
     fn handle(&mut self, InboundBatch { frames }: InboundBatch, _: &mut Self::Context) {
         for inbound in frames {
             if inbound.read::<AskLosses>().is_ok() {
-                inbound.reply_of::<AskLosses>().send(self.counts.told(self.since));
+                inbound.reply_of::<AskLosses>().send(self.counts.report(self.since));
             }
         }
     }
@@ -108,10 +108,10 @@ impl Handler<RouteRequest> for LostActor {
             Err(error) => return reply.send(Err(error)),
         };
         let deadline = deadline.min(self.node.clock.mono().after(ANSWER_WITHIN));
-        let answered = self.ask_others(deadline).into_actor(self).map(move |mut told, actor, _| {
-            told.push(actor.own());
+        let answered = self.ask_others(deadline).into_actor(self).map(move |mut reports, actor, _| {
+            reports.push(actor.own());
             let coordinators = Coordinators::of(&actor.node.ring.load());
-            reply.send(Ok(page(&told, &actor.node.schema.load(), only, &coordinators)));
+            reply.send(Ok(page(&reports, &actor.node.schema.load(), only, &coordinators)));
         });
         ctx.spawn(answered);
     }

@@ -80,8 +80,8 @@ impl Counts {
         Some(Counted { table, kind })
     }
 
-    /// The counts as this node tells them.
-    pub fn told(&self, since: Timestamp) -> LossesOfNode {
+    /// The counts in the form that other nodes get.
+    pub fn report(&self, since: Timestamp) -> LossesOfNode {
         let tables = self.tables.iter().map(|(table, kinds)| {
             let of = |kind| kinds.get(&kind).copied().unwrap_or(0);
             TableLosses {
@@ -124,9 +124,9 @@ mod tests {
         let mut counts = Counts::default();
         assert_eq!(counts.take(found([lost(1), lost(2), lost(1)])), [Counted { table: TABLE, kind: Kind::Blind }; 2]);
         assert_eq!(counts.take(found([lost(2)])), []);
-        let told = counts.told(Timestamp::MIN);
-        assert_eq!(told.tables, [TableLosses { table: TABLE, overwritten: 0, outranked: 0, blind: 2 }]);
-        assert_eq!((told.last.len(), told.unchecked), (2, 2));
+        let report = counts.report(Timestamp::MIN);
+        assert_eq!(report.tables, [TableLosses { table: TABLE, overwritten: 0, outranked: 0, blind: 2 }]);
+        assert_eq!((report.last.len(), report.unchecked), (2, 2));
     }
 
     #[test]
@@ -141,6 +141,6 @@ mod tests {
         assert_eq!(counts.take(found((0..20_000).map(lost))).len(), 20_000);
         assert_eq!(counts.settled.versions.len(), SETTLED_MAX);
         assert_eq!(counts.settled.oldest_first.len(), SETTLED_MAX);
-        assert_eq!(counts.told(Timestamp::MIN).last.len(), LAST_MAX);
+        assert_eq!(counts.report(Timestamp::MIN).last.len(), LAST_MAX);
     }
 }

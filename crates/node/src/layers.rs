@@ -442,8 +442,8 @@ pub fn streaming(
         log: base.log_of("streaming"),
     };
     let (actor, transfer, child) = kula_streaming::spawn(spawn, base.syncing.clone(), &base.registry)?;
-    let told = control.ring_actor.tell(kula_ring::Subscribe(Subscriber::from(&actor)));
-    assert!(told.is_ok(), "a ring that does not run yet takes a message");
+    let subscribed = control.ring_actor.tell(kula_ring::Subscribe(Subscriber::from(&actor)));
+    assert!(subscribed.is_ok(), "a ring that does not run yet takes a message");
     base.add([child]);
     Ok(Streaming { actor, transfer })
 }
@@ -596,10 +596,10 @@ pub fn cql(
     let (cluster, children) = kula_cql::service::spawn(spawn, &base.registry)?;
     peers.listen(Subscriber::from(&cluster));
     gossip.subscribe(Subscriber::from(&cluster));
-    let told = control.ring_actor.tell(kula_ring::Subscribe(Subscriber::from(&cluster)));
-    assert!(told.is_ok(), "a ring that does not run yet takes a message");
-    let told = control.catalog.tell(kula_catalog::Subscribe(Subscriber::from(&cluster)));
-    assert!(told.is_ok(), "a catalog that does not run yet takes a message");
+    let subscribed = control.ring_actor.tell(kula_ring::Subscribe(Subscriber::from(&cluster)));
+    assert!(subscribed.is_ok(), "a ring that does not run yet takes a message");
+    let subscribed = control.catalog.tell(kula_catalog::Subscribe(Subscriber::from(&cluster)));
+    assert!(subscribed.is_ok(), "a catalog that does not run yet takes a message");
     base.front.extend(children);
     Ok(())
 }

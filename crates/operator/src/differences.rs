@@ -61,10 +61,12 @@ fn compared(survey: &Survey<'_>, what: &str, said: impl Fn(&NodeView) -> String)
     if sides.len() < 2 {
         return None;
     }
-    let mut told: Vec<_> = sides.into_iter().map(|(value, nodes)| (nodes.len(), value, survey.names(nodes))).collect();
-    told.sort_by(|one, other| other.0.cmp(&one.0).then_with(|| other.1.cmp(&one.1)));
-    let told: Vec<_> = told.into_iter().map(|(_, value, names)| format!("{value} at {}", listed(&names))).collect();
-    Some(differ(&codes::VIEWS_DIFFER, format!("{what} differ: {}", told.join("; "))))
+    let mut wording: Vec<_> =
+        sides.into_iter().map(|(value, nodes)| (nodes.len(), value, survey.names(nodes))).collect();
+    wording.sort_by(|one, other| other.0.cmp(&one.0).then_with(|| other.1.cmp(&one.1)));
+    let wording: Vec<_> =
+        wording.into_iter().map(|(_, value, names)| format!("{value} at {}", listed(&names))).collect();
+    Some(differ(&codes::VIEWS_DIFFER, format!("{what} differ: {}", wording.join("; "))))
 }
 
 /// Nodes that are alive and did not send their view.
@@ -72,14 +74,14 @@ fn silent(survey: &Survey<'_>) -> impl Iterator<Item = Difference> {
     let heard = survey.others.iter().filter(|(id, _)| survey.sight(**id).0.is_heard());
     heard.filter_map(|(id, heard)| {
         let (name, health) = (survey.name(*id), survey.sight(*id).0.name());
-        let told = match heard {
+        let wording = match heard {
             ViewAnswer::View { .. } => return None,
             ViewAnswer::Silent => {
                 format!("{name} is {health} and did not tell its view within {} ms", limits::VIEW_TIMEOUT.as_millis())
             }
             ViewAnswer::NotAsked => format!("{name} is {health} and {} has no connection to it", survey.mine.name),
         };
-        Some(differ(&codes::NODE_SILENT, told))
+        Some(differ(&codes::NODE_SILENT, wording))
     })
 }
 
@@ -99,14 +101,14 @@ fn liveness(survey: &Survey<'_>) -> Vec<Difference> {
             continue;
         }
         // The worst state comes first, because it is the news.
-        let told = sides.into_iter().rev().enumerate().map(|(at, (health, nodes))| {
+        let wording = sides.into_iter().rev().enumerate().map(|(at, (health, nodes))| {
             let names = survey.names(nodes);
             let verb = if names.len() == 1 { "sees" } else { "see" };
             let whom = if at == 0 { node.name.as_str() } else { "it" };
             format!("{} {verb} {whom} {}", listed(&names), health.name())
         });
-        let told: Vec<_> = told.collect();
-        found.push(differ(&codes::VIEWS_DIFFER, told.join(", ")));
+        let wording: Vec<_> = wording.collect();
+        found.push(differ(&codes::VIEWS_DIFFER, wording.join(", ")));
     }
     found
 }
@@ -140,12 +142,12 @@ fn refused(survey: &Survey<'_>) -> impl Iterator<Item = Difference> {
             by_peer.entry((&refused.peer, &refused.why)).or_default().push(view.node);
         }
     }
-    let told = by_peer.into_iter().map(|((peer, why), nodes)| {
+    let wording = by_peer.into_iter().map(|((peer, why), nodes)| {
         let names = survey.names(nodes);
         let verb = if names.len() == 1 { "does" } else { "do" };
         differ(&codes::PEER_REFUSED, format!("{} {verb} not speak with {peer}: {why}", listed(&names)))
     });
-    told.collect::<Vec<_>>().into_iter()
+    wording.collect::<Vec<_>>().into_iter()
 }
 
 fn doubled_names(survey: &Survey<'_>) -> impl Iterator<Item = Difference> {
@@ -166,7 +168,8 @@ fn strangers(survey: &Survey<'_>) -> impl Iterator<Item = Difference> {
     let strangers = survey.nodes().into_iter().filter(move |node| has_ring && !node.is_member);
     strangers.filter(|node| survey.sight(node.id).0.is_heard()).map(|node| {
         let name = &node.name;
-        let told = format!("{name} runs and is not in the ring; kula plan join {name}, then kula plan commit, adds it");
-        differ(&codes::WAITING_FOR_RING, told)
+        let wording =
+            format!("{name} runs and is not in the ring; kula plan join {name}, then kula plan commit, adds it");
+        differ(&codes::WAITING_FOR_RING, wording)
     })
 }

@@ -173,21 +173,21 @@ impl Operator {
 
     /// The running long tasks, by node. Nodes that do not answer within the time of a status are missing.
     async fn unfinished_tasks(&self) -> BTreeMap<NodeId, Vec<String>> {
-        let told = join(self.own_tasks(), self.ask_members(&AskTasks, limits::VIEW_TIMEOUT)).await;
-        let (own, others) = told;
-        let others = others.into_iter().filter_map(|(node, told)| Some((node, told.ok()?)));
-        let words = |told: NodeTasks| told.tasks.iter().filter_map(tasks::short).collect();
-        others.chain([(self.parts.me, own)]).map(|(node, told)| (node, words(told))).collect()
+        let answers = join(self.own_tasks(), self.ask_members(&AskTasks, limits::VIEW_TIMEOUT)).await;
+        let (own, others) = answers;
+        let others = others.into_iter().filter_map(|(node, answer)| Some((node, answer.ok()?)));
+        let words = |answer: NodeTasks| answer.tasks.iter().filter_map(tasks::short).collect();
+        others.chain([(self.parts.me, own)]).map(|(node, answer)| (node, words(answer))).collect()
     }
 
     /// The nodes that have incomplete ranges, of those that answer within the time of a status.
     async fn incomplete_ranges(&self) -> BTreeMap<NodeId, IncompleteRanges> {
         let others = self.ask_members(&AskIncomplete, limits::VIEW_TIMEOUT).await;
-        let others = others.into_iter().filter_map(|(node, told)| Some((node, told.ok()?)));
+        let others = others.into_iter().filter_map(|(node, answer)| Some((node, answer.ok()?)));
         let own = IncompleteRanges::clone(&self.parts.repair.incomplete.load());
         others
             .chain([(self.parts.me, own)])
-            .filter(|(_, told)| told.is_sound() && !told.partitions.is_empty())
+            .filter(|(_, answer)| answer.is_sound() && !answer.partitions.is_empty())
             .collect()
     }
 

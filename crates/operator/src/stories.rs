@@ -10,7 +10,7 @@ use kula_types::Timestamp;
 use kula_wire::verbs::status::{Health, HintsFor, NodeView, RefusedPeer, SlowestMailbox, Stage};
 
 /// The text of a snapshot: the verdict, the nodes and the disagreements.
-fn told(name: &str, status: &Status) -> String {
+fn story(name: &str, status: &Status) -> String {
     let code = status.code.unwrap_or("-");
     let mut lines = vec![format!("# {name}"), format!("{:?} {code}  {}", status.verdict, status.sentence)];
     let node = |node: &crate::views::NodeStatus| {
@@ -33,7 +33,7 @@ fn stories(told: &[String]) -> String {
 fn of(name: &str, ring: &Ring, change: impl FnOnce(&mut Survey<'_>)) -> String {
     let mut survey = survey(ring);
     change(&mut survey);
-    told(name, &survey.status())
+    story(name, &survey.status())
 }
 
 fn sees(view: &mut NodeView, number: u128, health: Health, since_ms: u64) {

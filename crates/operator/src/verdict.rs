@@ -280,7 +280,7 @@ fn hints(survey: &Survey<'_>) -> Vec<Reason> {
         }
     }
     waiting.retain(|target, _| survey.sight(*target).0.is_heard());
-    let told = |counts: BTreeMap<NodeId, (u64, Vec<NodeId>)>, code: &'static Code, kept: bool| {
+    let findings_of = |counts: BTreeMap<NodeId, (u64, Vec<NodeId>)>, code: &'static Code, kept: bool| {
         counts.into_iter().map(move |(target, (count, holders))| {
             let (target, holders) = (survey.name(target), listed(&survey.names(holders)));
             let (noun, verb) = if count == 1 { ("hint", "waits") } else { ("hints", "wait") };
@@ -291,16 +291,16 @@ fn hints(survey: &Survey<'_>) -> Vec<Reason> {
             (code, what)
         })
     };
-    told(waiting, &codes::HINTS_WAIT, true).chain(told(not_kept, &codes::HINTS_NOT_KEPT, false)).collect()
+    findings_of(waiting, &codes::HINTS_WAIT, true).chain(findings_of(not_kept, &codes::HINTS_NOT_KEPT, false)).collect()
 }
 
 /// The first reasons as one text, with the number of the others.
 fn joined(mut reasons: Vec<Reason>) -> Option<String> {
     let more = reasons.len().saturating_sub(limits::REASONS_MAX);
     reasons.truncate(limits::REASONS_MAX);
-    let mut told: Vec<String> = reasons.into_iter().map(|(_, what)| what).collect();
+    let mut phrases: Vec<String> = reasons.into_iter().map(|(_, what)| what).collect();
     if more > 0 {
-        told.push(format!("and {more} more"));
+        phrases.push(format!("and {more} more"));
     }
-    (!told.is_empty()).then(|| told.join("; "))
+    (!phrases.is_empty()).then(|| phrases.join("; "))
 }

@@ -89,9 +89,9 @@ impl OperatorParts {
         let mut refused: Vec<RefusedPeer> = Vec::new();
         for (name, address, why) in links.chain(callers) {
             let peer = if name.is_empty() || name == address { address } else { format!("{name} ({address})") };
-            let told = RefusedPeer { peer: cut(&peer), why: cut(&why.to_string()) };
-            if !refused.contains(&told) && refused.len() < status::NAMED_MAX {
-                refused.push(told);
+            let refusal = RefusedPeer { peer: cut(&peer), why: cut(&why.to_string()) };
+            if !refused.contains(&refusal) && refused.len() < status::NAMED_MAX {
+                refused.push(refusal);
             }
         }
         refused

@@ -83,8 +83,8 @@ impl<'a> Nodes<'a> {
 
     /// The cluster's time in microseconds since 1970.
     pub(crate) fn time_us(&self) -> Result<i64, RequestError> {
-        let told = get_json(self.seed(), "/v1/time")?;
-        told["now_us"].as_i64().ok_or_else(|| strange(self.seed(), "it does not tell the time".into()))
+        let time_answer = get_json(self.seed(), "/v1/time")?;
+        time_answer["now_us"].as_i64().ok_or_else(|| strange(self.seed(), "it does not tell the time".into()))
     }
 
     /// The table that records are sent to. `on_retry` is told what failed.

@@ -314,7 +314,7 @@ fn objection(objection: &Rejection) -> String {
     }
 }
 
-fn told_line(answer: &PeerReply) -> String {
+fn reply_line(answer: &PeerReply) -> String {
     match answer {
         PeerReply::Prepared(Prepared::Promised { vote }) => format!("promised, {}", shown_vote(vote.as_ref())),
         PeerReply::Prepared(Prepared::No(no)) | PeerReply::Accepted(Accepted::No(no)) => objection(no),
@@ -372,7 +372,7 @@ fn effect_line(effect: &Effect) -> String {
         Effect::Answer { id, answer: Ok(ring) } => format!("answer {}: {}", id.0, shown(ring)),
         Effect::Answer { id, answer: Err(error) } => format!("answer {}: error: {error}", id.0),
         Effect::Send { to, message } => format!("{} <- {}", name(to), message_line(message)),
-        Effect::Reply { reply, .. } => format!("reply: {}", told_line(reply)),
+        Effect::Reply { reply, .. } => format!("reply: {}", reply_line(reply)),
         Effect::Wake { after } => format!("wake after {} ms", after.as_millis()),
         Effect::View { view } => format!("view: {} of {}: {:?}", view.visible, view.expect, view.sentence),
         Effect::Notice { notice } => format!("notice: {notice}"),

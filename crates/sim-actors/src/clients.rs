@@ -353,9 +353,11 @@ impl Clients {
         let Some(going) = self.going.get(&index) else { return };
         let (machine, need) = (going.machine, going.need);
         match answer {
-            ClientAnswer::Write(Ok(told)) => {
+            ClientAnswer::Write(Ok(served)) => {
                 cluster.count("writes acknowledged");
-                cluster.line(|| format!("op {index}: ok, {} of {} owners, {} hints", told.acked, told.rf, told.hinted));
+                cluster.line(|| {
+                    format!("op {index}: ok, {} of {} owners, {} hints", served.acked, served.rf, served.hinted)
+                });
                 let (Some(key), client) = (going.key.clone(), going.client) else { return };
                 let (dated, before) = (going.dated, going.before);
                 let owners = cluster.owners(machine, key.0, &key.1);
@@ -365,7 +367,7 @@ impl Clients {
                     cluster.oracle.acked(index, &key, &owners, need, false);
                 }
                 judge_order(cluster, index, &key, dated, before);
-                if let Some(context) = &told.context {
+                if let Some(context) = &served.context {
                     self.contexts.entry((client, key)).or_insert_with(|| context.clone());
                 }
             }
@@ -377,7 +379,7 @@ impl Clients {
                     going.is_denied = is_denied;
                 }
             }
-            ClientAnswer::Read(Ok(told)) => self.judge_read(cluster, index, told, wall),
+            ClientAnswer::Read(Ok(served)) => self.judge_read(cluster, index, served, wall),
             ClientAnswer::Read(Err(error)) => {
                 cluster.count("reads failed");
                 cluster.line(|| format!("op {index}: {}", error_text(error.as_ref())));
@@ -392,25 +394,25 @@ impl Clients {
         }
     }
 
-    fn judge_read(&mut self, cluster: &mut Cluster, index: usize, told: &ReadAnswer, wall: i64) {
+    fn judge_read(&mut self, cluster: &mut Cluster, index: usize, served: &ReadAnswer, wall: i64) {
         cluster.count("reads answered");
-        cluster.line(|| format!("op {index}: {:?}", operations_of(&told.found)));
+        cluster.line(|| format!("op {index}: {:?}", operations_of(&served.found)));
         let Some(going) = self.going.get(&index) else { return };
         let (Some(key), machine, need, client) = (going.key.clone(), going.machine, going.need, going.client) else {
             return;
         };
         if let Some(expectation) = &going.expectation {
             let walls = going.walls(cluster, wall);
-            let judged = cluster.oracle.read(expectation, need, &told.found, walls, &operation_of);
+            let judged = cluster.oracle.read(expectation, need, &served.found, walls, &operation_of);
             let is_quorum = 2 * need > expectation.ledgers.len();
             let held = if going.read_repair.is_blocking() && !expectation.is_void {
                 // The durable state there is now all that the owners hold.
                 let owners = expectation.ledgers.iter().map(|(owner, _)| cluster.oracle.ledger(*owner, &key));
                 let held: Vec<_> = owners.collect();
                 if is_quorum {
-                    cluster.oracle.promise(&key, &told.found, &operation_of);
+                    cluster.oracle.promise(&key, &served.found, &operation_of);
                 }
-                cluster.oracle.read_is_held(&key, (&held, 0), need, &told.found, &operation_of)
+                cluster.oracle.read_is_held(&key, (&held, 0), need, &served.found, &operation_of)
             } else {
                 Ok(())
             };
@@ -419,8 +421,8 @@ impl Clients {
                 cluster.oracle.violated(format!("read {index} of {name} at n{}: {why}", machine + 1));
             }
         }
-        self.denied_shown(cluster, index, &told.found);
-        match &told.context {
+        self.denied_shown(cluster, index, &served.found);
+        match &served.context {
             Some(context) => drop(self.contexts.insert((client, key), context.clone())),
             None => drop(self.contexts.remove(&(client, key))),
         }

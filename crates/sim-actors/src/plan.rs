@@ -174,9 +174,9 @@ impl Plan {
 /// Whether the network, the disk and the clock under whole nodes can do this.
 fn is_possible(kind: &FaultKind) -> bool {
     // The ground truth is what the disk says, so it must not lie.
-    let is_told = |fault: &DiskFault| !matches!(fault, DiskFault::LostWrite | DiskFault::Sync(SyncFault::Late));
+    let is_reported = |fault: &DiskFault| !matches!(fault, DiskFault::LostWrite | DiskFault::Sync(SyncFault::Late));
     if let FaultKind::DiskError { fault, .. } = kind {
-        return is_told(fault);
+        return is_reported(fault);
     }
     matches!(
         kind,

@@ -636,10 +636,10 @@ impl Clients {
             (now.min(going.wall), now.max(going.wall))
         };
         match answer {
-            ClientAnswer::Write(Ok(told)) => {
+            ClientAnswer::Write(Ok(response)) => {
                 world.trace.count("writes acknowledged");
                 world.trace.line(world.now, || {
-                    format!("op {index}: ok, {} of {} owners, {} hints", told.acked, told.rf, told.hinted)
+                    format!("op {index}: ok, {} of {} owners, {} hints", response.acked, response.rf, response.hinted)
                 });
                 let Some(key) = going.key.clone() else { return };
                 Clients::judge_date(world, index, &key);
@@ -666,7 +666,7 @@ impl Clients {
                         world.oracle.done_once(index);
                     }
                 }
-                if let Some(context) = &told.context {
+                if let Some(context) = &response.context {
                     // The client now knows its own write on top of what it had read.
                     self.contexts.entry((going.client, key)).or_insert_with(|| context.clone());
                     // The retry of a sealed write is answered without a mutation.
@@ -684,9 +684,9 @@ impl Clients {
                     going.is_denied = is_denied && going.again.as_ref().is_none_or(|(_, left)| *left == TRIES);
                 }
             }
-            ClientAnswer::Read(Ok(told)) => {
+            ClientAnswer::Read(Ok(response)) => {
                 world.trace.count("reads answered");
-                world.trace.line(world.now, || format!("op {index}: {}", shown(&told.found)));
+                world.trace.line(world.now, || format!("op {index}: {}", shown(&response.found)));
                 let Some(key) = going.key.clone() else { return };
                 // Owners that changed while the read ran: which of them were asked is not known.
                 let owners = world.owners(machine, key.0, &key.1);
@@ -697,7 +697,7 @@ impl Clients {
                     (going.expectation.as_ref().filter(is_same), going.level == Consistency::Any)
                 {
                     let need = needed_to_show(world, need);
-                    let judged = world.oracle.read(expectation, need, &told.found, walls, &operation_of);
+                    let judged = world.oracle.read(expectation, need, &response.found, walls, &operation_of);
                     let running: Vec<_> = expectation
                         .ledgers
                         .iter()
@@ -713,12 +713,12 @@ impl Clients {
                     // Some owner may have deleted the table's data while the read ran.
                     let is_dropped = running.iter().any(|process| process.schema.is_dropped(key.0));
                     let held = if is_blocking && !expectation.is_void && !is_dropped {
-                        world.oracle.read_is_held(&key, (&held, away), need, &told.found, &operation_of)
+                        world.oracle.read_is_held(&key, (&held, away), need, &response.found, &operation_of)
                     } else {
                         Ok(())
                     };
                     if is_blocking && !expectation.is_void && 2 * need > expectation.ledgers.len() {
-                        world.oracle.promise(&key, &told.found, &operation_of);
+                        world.oracle.promise(&key, &response.found, &operation_of);
                     }
                     if let Err(why) = judged.and(held) {
                         world.oracle.violated(format!(
@@ -728,11 +728,11 @@ impl Clients {
                         ));
                     }
                 }
-                self.denied_shown(world, index, &told.found);
+                self.denied_shown(world, index, &response.found);
                 if let Some(client) = self.going.get(&index).map(|going| going.client) {
-                    match &told.context {
+                    match &response.context {
                         Some(context) => {
-                            self.shown.insert(context.clone(), operations_of(&told.found));
+                            self.shown.insert(context.clone(), operations_of(&response.found));
                             self.contexts.insert((client, key), context.clone());
                         }
                         None => {

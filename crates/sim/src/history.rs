@@ -100,8 +100,8 @@ impl History {
         call.ended = now;
         call.outcome = match answer {
             ClientAnswer::Write(Ok(_)) | ClientAnswer::Scan(Ok(_)) => Outcome::Answered,
-            ClientAnswer::Read(Ok(told)) => {
-                (call.shown, call.more) = shown(&told.found);
+            ClientAnswer::Read(Ok(response)) => {
+                (call.shown, call.more) = shown(&response.found);
                 Outcome::Answered
             }
             ClientAnswer::Write(Err(error)) | ClientAnswer::Read(Err(error)) | ClientAnswer::Scan(Err(error)) => {

@@ -263,11 +263,11 @@ impl Net {
             return None;
         }
         if is_alive(to) {
-            let told = matches!(piece, Piece::End) && !of.over[end];
-            if told {
+            let is_first_end = matches!(piece, Piece::End) && !of.over[end];
+            if is_first_end {
                 self.over(connection, end);
             }
-            return (told || matches!(piece, Piece::Bytes(_))).then_some(to);
+            return (is_first_end || matches!(piece, Piece::Bytes(_))).then_some(to);
         }
         // A machine whose process is another now answers with a reset.
         if !self.is_cut(to.machine, from.machine) {

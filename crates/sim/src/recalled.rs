@@ -2,15 +2,15 @@
 
 use kula_ring::Acceptor;
 
-/// Whether `found`, the acceptor after a start, keeps all that it had `told` other nodes. More than that is allowed: a promise
+/// Whether `found`, the acceptor after a start, keeps all that it had `announced` to other nodes. More than that is allowed: a promise
 /// whose disk call failed was told to nobody, and may be on the disk.
-pub fn covers(found: &Acceptor, told: &Acceptor) -> bool {
-    let keeps_vote = match (&told.vote, &found.vote) {
+pub fn covers(found: &Acceptor, announced: &Acceptor) -> bool {
+    let keeps_vote = match (&announced.vote, &found.vote) {
         (None, _) => true,
-        (Some(told), Some(found)) => found == told || found.ballot > told.ballot,
+        (Some(announced), Some(found)) => found == announced || found.ballot > announced.ballot,
         (Some(_), None) => false,
     };
-    found.version == told.version && found.promised >= told.promised && keeps_vote
+    found.version == announced.version && found.promised >= announced.promised && keeps_vote
 }
 
 #[cfg(test)]
@@ -30,19 +30,19 @@ mod tests {
             |round: u64, ring: &'static [u8]| Vote { ballot: ballot(round), ring: Blob(Bytes::from_static(ring)) };
         let acceptor =
             |promised: u64, vote: Option<Vote>| Acceptor { version: 4, promised: Some(ballot(promised)), vote };
-        let told = acceptor(23, Some(vote(20, b"a")));
-        for lawful in [told.clone(), acceptor(25, Some(vote(20, b"a"))), acceptor(25, Some(vote(25, b"b")))] {
-            assert!(covers(&lawful, &told), "{lawful:?}");
+        let announced = acceptor(23, Some(vote(20, b"a")));
+        for lawful in [announced.clone(), acceptor(25, Some(vote(20, b"a"))), acceptor(25, Some(vote(25, b"b")))] {
+            assert!(covers(&lawful, &announced), "{lawful:?}");
         }
         for less in [
             acceptor(22, Some(vote(20, b"a"))),
             acceptor(25, None),
             acceptor(25, Some(vote(20, b"b"))),
             acceptor(25, Some(vote(19, b"b"))),
-            Acceptor { version: 3, ..told.clone() },
+            Acceptor { version: 3, ..announced.clone() },
             Acceptor::of(4),
         ] {
-            assert!(!covers(&less, &told), "{less:?}");
+            assert!(!covers(&less, &announced), "{less:?}");
         }
     }
 }

@@ -386,14 +386,14 @@ impl World {
 
     /// A node whose directory is older than it said when it was here before is not welcome.
     fn linked(&mut self, by: ProcessId, node: NodeId, boot: u64, directory_age: Option<DirectoryAge>) {
-        let Some((told_by, told)) = self.peer_ages.get(&by.boot).and_then(|ages| ages.get(&node)) else { return };
-        if *told_by != boot
+        let Some((claimed_by, claimed)) = self.peer_ages.get(&by.boot).and_then(|ages| ages.get(&node)) else { return };
+        if *claimed_by != boot
             && let Some(found) = directory_age
-            && found < *told
+            && found < *claimed
         {
             let (by, older) = (by.machine + 1, self.by_machine.get(&node).map_or(0, |machine| machine + 1));
             self.oracle.violated(format!(
-                "n{by} speaks with n{older}, whose directory is older than what it told n{by}: {found:?}, {told:?}"
+                "n{by} speaks with n{older}, whose directory is older than what it told n{by}: {found:?}, {claimed:?}"
             ));
         }
     }

@@ -322,11 +322,11 @@ fn decode(payload: &[u8]) -> Result<(Identity, StoredAges), StorageError> {
 fn decode_1(payload: &[u8]) -> Result<(Identity, StoredAges), StorageError> {
     let mut rest = Cursor::new(payload);
     let identity = decode_identity(&mut rest)?;
-    let told = rest.i64()?;
+    let advertised = rest.i64()?;
     all_zero(rest.rest())?;
     // The lease in seconds becomes the age. The original then counts as older than a copy of it, because it renewed its
     // lease since.
-    let own = DirectoryAge { losses_accepted: 0, renewals: told.max(0).unsigned_abs() / 1_000_000 };
+    let own = DirectoryAge { losses_accepted: 0, renewals: advertised.max(0).unsigned_abs() / 1_000_000 };
     Ok((identity, StoredAges { own, ..StoredAges::default() }))
 }
 

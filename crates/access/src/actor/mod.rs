@@ -133,8 +133,8 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> Result<(Option<Access>, Vec<C
     parts.peers.register(Service::Access, Subscriber::from(&actor));
     let Some(config) = config else { return Ok((None, vec![spec])) };
     parts.peers.listen(Subscriber::from(&actor));
-    let told = catalog.tell(kula_catalog::Subscribe(Subscriber::from(&actor)));
-    assert!(told.is_ok(), "a catalog that does not run yet takes a message");
+    let subscribed = catalog.tell(kula_catalog::Subscribe(Subscriber::from(&actor)));
+    assert!(subscribed.is_ok(), "a catalog that does not run yet takes a message");
     let (passwords, passwords_spec) = passwords::spawn(entropy, config.thread, registry)?;
     let access = Access::new(parts.published, parts.audit, parts.clock, actor, passwords);
     Ok((Some(access), vec![spec, passwords_spec]))

@@ -270,7 +270,7 @@ impl SegmentLog {
         }
         let name = span.name(&self.dir);
         match self.span {
-            Some(told) => self.disk.rename(&told.name(&self.dir), &name).map_err(|error| self.failed(error))?,
+            Some(stored) => self.disk.rename(&stored.name(&self.dir), &name).map_err(|error| self.failed(error))?,
             None => match self.disk.create(&name) {
                 Ok(_) | Err(DiskError::Exists { .. }) => {}
                 // Without space for the file the log goes on, and a later call makes it.

@@ -67,7 +67,7 @@ pub(super) fn find(disk: &dyn Disk, dir: &str, config: &LogConfig) -> Result<Fou
         match name.rsplit_once('.') {
             Some((number, "log")) => ids.extend(number.parse().ok().filter(|id| is_ours(*id, &name))),
             Some((_, "spare")) => match Span::parse(&name) {
-                Some(told) => span = span.max(Some(told)),
+                Some(named) => span = span.max(Some(named)),
                 None => spares.push(inside(dir, &name)),
             },
             _ => {}
@@ -114,9 +114,10 @@ fn end_of(
     next: Option<&Segment>,
     synced: Position,
 ) -> Result<u32, LogError> {
-    let told = next.and_then(|next| next.header).map(|header| header.previous);
-    if let Some(told) = told.filter(|told| told.segment == segment.id && told.offset >= RECORDS_AT) {
-        return Ok(told.offset);
+    let recorded = next.and_then(|next| next.header).map(|header| header.previous);
+    if let Some(recorded) = recorded.filter(|recorded| recorded.segment == segment.id && recorded.offset >= RECORDS_AT)
+    {
+        return Ok(recorded.offset);
     }
     // A segment has its full length before it gets its name. If it is shorter now, the amount of lost data is unknown.
     if segment.file_bytes < u64::from(header.segment_bytes) {

@@ -24,8 +24,8 @@ pub enum NodeHealth {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerSighting {
     pub state: String,
-    /// Whether it answered the other's question just now: a link stands, not only word of it.
-    pub told: bool,
+    /// Whether the node answered the other one's request just now. Only that proves a link; gossip may be hearsay.
+    pub has_answered: bool,
 }
 
 /// Asks each of `members` at once.
@@ -69,15 +69,16 @@ fn health_of(client: &Client) -> NodeHealth {
 /// The reason that a node gives for not being ready.
 fn why_not(answer: &Response) -> String {
     let problem: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
-    let told =
+    let detail =
         ["detail", "sentence", "title"].iter().find_map(|key| problem[*key].as_str().filter(|text| !text.is_empty()));
-    told.map_or_else(|| format!("status {}", answer.status), str::to_string)
+    detail.map_or_else(|| format!("status {}", answer.status), str::to_string)
 }
 
 /// The nodes of `/v1/status`.
 fn states(status: &Value) -> BTreeMap<String, PeerSighting> {
-    let seen =
-        |node: &Value| Some(PeerSighting { state: node["state"].as_str()?.into(), told: !node["stage"].is_null() });
+    let seen = |node: &Value| {
+        Some(PeerSighting { state: node["state"].as_str()?.into(), has_answered: !node["stage"].is_null() })
+    };
     let nodes = status["nodes"].as_array().into_iter().flatten();
     nodes.filter_map(|node| Some((node["name"].as_str()?.into(), seen(node)?))).collect()
 }
@@ -102,7 +103,7 @@ pub fn missing(answers: &[(String, NodeHealth)], needed: &[String]) -> Vec<Strin
         for (to, _) in ready() {
             match seen.get(to) {
                 Some(seen) if seen.state != "up" => missing.push(format!("{from} sees {to} {}", seen.state)),
-                Some(seen) if !seen.told => missing.push(format!("{from} has no answer from {to}")),
+                Some(seen) if !seen.has_answered => missing.push(format!("{from} has no answer from {to}")),
                 Some(_) => {}
                 None => missing.push(format!("{from} does not know {to}")),
             }
@@ -117,7 +118,7 @@ mod tests {
     use serde_json::json;
 
     fn sees(states: &[(&str, &str)]) -> NodeHealth {
-        let seen = |state: &str| PeerSighting { state: state.to_string(), told: true };
+        let seen = |state: &str| PeerSighting { state: state.to_string(), has_answered: true };
         NodeHealth::Ready(states.iter().map(|(name, state)| (name.to_string(), seen(state))).collect())
     }
 

@@ -49,7 +49,7 @@ impl Growth {
                 Err(failure) if failure.code() == Some("K0413") => {}
                 Err(failure) => {
                     let nodes = members.len().try_into().unwrap_or(u32::MAX);
-                    return Err(ClusterError::NotResized { nodes, why: told(&failure) });
+                    return Err(ClusterError::NotResized { nodes, why: reason_of(&failure) });
                 }
             }
         }
@@ -65,7 +65,7 @@ impl Cluster {
         let begun = self.begin(staying, false)?;
         self.wait(&begun, UP_MAX)?;
         let not_resized = |why: String| ClusterError::NotResized { nodes: self.plan.nodes, why };
-        let refused = |failure: Failure| not_resized(told(&failure));
+        let refused = |failure: Failure| not_resized(reason_of(&failure));
         let Some(first) = staying.first() else { return Ok(()) };
         let client = RingClient::new(first);
         self.wait_for_transfer(&client)?;
@@ -127,7 +127,7 @@ impl Cluster {
     }
 }
 
-fn told(failure: &Failure) -> String {
+fn reason_of(failure: &Failure) -> String {
     failure.why().unwrap_or_else(|| failure.to_string())
 }
 

@@ -139,13 +139,13 @@ fn ready(up: &Up) -> String {
 fn kept_settings(outdated: &[Outdated]) -> Option<String> {
     let first = outdated.first()?;
     let is_alike = outdated.iter().all(|one| one.settings == first.settings);
-    let told = |nodes: &str, settings: &[String]| {
+    let note_for = |nodes: &str, settings: &[String]| {
         format!("note: {nodes} ran already, with the settings of that start: {}", settings.join("; "))
     };
     let names: Vec<&str> = outdated.iter().map(|one| one.node.as_str()).collect();
     Some(match is_alike {
-        true => told(&names.join(", "), &first.settings),
-        false => outdated.iter().map(|one| told(&one.node, &one.settings)).collect::<Vec<_>>().join("\n"),
+        true => note_for(&names.join(", "), &first.settings),
+        false => outdated.iter().map(|one| note_for(&one.node, &one.settings)).collect::<Vec<_>>().join("\n"),
     })
 }
 

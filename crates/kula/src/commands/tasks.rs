@@ -70,9 +70,9 @@ pub fn snapshot(wanted: &Snapshot, global: &Global) -> Result<Verdict, Failure> 
         Some(Snapshots::Remove { snapshot }) => {
             let client = Client::new(global)?;
             let id = percent_encoding::utf8_percent_encode(snapshot, percent_encoding::NON_ALPHANUMERIC);
-            let told = client.expect("DELETE", &format!("/v1/snapshots/{id}"), &[], b"")?.json(&client.at)?;
-            outln!("removed {snapshot} from {}", names(&told["nodes"]));
-            Ok(name_missing(&told))
+            let answer = client.expect("DELETE", &format!("/v1/snapshots/{id}"), &[], b"")?.json(&client.at)?;
+            outln!("removed {snapshot} from {}", names(&answer["nodes"]));
+            Ok(name_missing(&answer))
         }
     }
 }
@@ -105,8 +105,8 @@ fn begin(order: &Value, global: &Global) -> Result<Verdict, Failure> {
 }
 
 /// Names the nodes that a command did not reach.
-fn name_missing(told: &Value) -> Verdict {
-    let missing = told["missing"].as_array().map_or(&[][..], Vec::as_slice);
+fn name_missing(answer: &Value) -> Verdict {
+    let missing = answer["missing"].as_array().map_or(&[][..], Vec::as_slice);
     for node in missing {
         let text = |key: &str| node[key].as_str().unwrap_or_default().to_string();
         errln!("note: not on {}: {}", text("node"), text("why"));
@@ -143,9 +143,9 @@ pub fn run(command: &Task, global: &Global) -> Result<Verdict, Failure> {
 
 fn steer(client: &Client, task: &str, command: &str, done: &str) -> Result<Verdict, Failure> {
     let id = percent_encoding::utf8_percent_encode(task, percent_encoding::NON_ALPHANUMERIC);
-    let told = client.expect("POST", &format!("/v1/tasks/{id}/{command}"), &[], b"")?.json(&client.at)?;
-    outln!("{done} {task} on {}", names(&told["nodes"]));
-    Ok(name_missing(&told))
+    let answer = client.expect("POST", &format!("/v1/tasks/{id}/{command}"), &[], b"")?.json(&client.at)?;
+    outln!("{done} {task} on {}", names(&answer["nodes"]));
+    Ok(name_missing(&answer))
 }
 
 fn tasks(client: &Client) -> Result<Value, Failure> {

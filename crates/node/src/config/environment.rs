@@ -60,7 +60,7 @@ fn is_of_a_service(variable: &str, value: &OsStr) -> bool {
 mod tests {
     use super::*;
 
-    fn told(variable: &str, value: &str) -> String {
+    fn outcome_of(variable: &str, value: &str) -> String {
         match key_of(variable, OsStr::new(value)) {
             Ok(Some(key)) => key.name.to_string(),
             Ok(None) => "not ours".into(),
@@ -83,7 +83,7 @@ mod tests {
                 ("PORT_53_UDP_ADDR", "10.96.0.7"),
             ] {
                 let variable = format!("{service}_{ending}");
-                assert_eq!(told(&variable, value), "not ours", "{variable}");
+                assert_eq!(outcome_of(&variable, value), "not ours", "{variable}");
             }
         }
         // No key may have a name that Kubernetes uses.
@@ -110,7 +110,7 @@ mod tests {
             ("KULA_BINARY", "/bin/kula"),
             ("KULA_HOME", "/home/kula"),
         ]
-        .map(|(variable, value)| format!("{variable}={value}\n    {}", told(variable, value)));
+        .map(|(variable, value)| format!("{variable}={value}\n    {}", outcome_of(variable, value)));
         insta::assert_snapshot!(told.join("\n"));
     }
 }

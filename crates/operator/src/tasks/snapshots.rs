@@ -117,7 +117,7 @@ impl Operator {
         let mut found: Vec<(String, SnapshotReport)> = Vec::new();
         for (node, answer) in answers {
             match answer.ok().filter(NodeSnapshots::is_sound) {
-                Some(told) => found.extend(told.snapshots.into_iter().map(|one| (self.name_of(node), one))),
+                Some(listing) => found.extend(listing.snapshots.into_iter().map(|one| (self.name_of(node), one))),
                 None => listed.silent.push(self.name_of(node)),
             }
         }

@@ -149,7 +149,7 @@ impl Operator {
         let mut reports: Vec<(NodeId, TaskReport)> = Vec::new();
         for (node, answer) in others.into_iter().chain([(self.parts().me, Ok(own))]) {
             match answer.ok().filter(NodeTasks::is_sound) {
-                Some(told) => reports.extend(told.tasks.into_iter().map(|task| (node, task))),
+                Some(listing) => reports.extend(listing.tasks.into_iter().map(|task| (node, task))),
                 None => listed.silent.push(self.name_of(node)),
             }
         }

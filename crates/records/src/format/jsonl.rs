@@ -146,8 +146,8 @@ fn key_of(member: &RawValue) -> Option<Vec<u8>> {
 
 /// The parser's message without its line number, which counts within this line only.
 fn complaint(error: &serde_json::Error) -> String {
-    let told = error.to_string();
-    let what = told.split(" at line ").next().unwrap_or(&told);
+    let message = error.to_string();
+    let what = message.split(" at line ").next().unwrap_or(&message);
     format!("not a JSON object: {what}, column {}", error.column())
 }
 

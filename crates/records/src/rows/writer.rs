@@ -79,8 +79,8 @@ impl<'a> RowWriter<'a> {
             Ok(outcomes) => outcomes,
             Err(error) => return puts.iter().map(|_| Err(send_error(&error))).collect(),
         };
-        let told = |outcome: Result<(), _>| outcome.map_err(|error| send_error(&link.error(error)));
-        let outcomes: Vec<_> = outcomes.into_iter().map(told).collect();
+        let translate = |outcome: Result<(), _>| outcome.map_err(|error| send_error(&link.error(error)));
+        let outcomes: Vec<_> = outcomes.into_iter().map(translate).collect();
         if outcomes.iter().any(Result::is_err) {
             link.move_on();
         }

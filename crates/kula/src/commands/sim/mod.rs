@@ -180,7 +180,7 @@ mod tests {
         }
     }
 
-    fn told(line: &str) -> (Verdict, String, serde_json::Value) {
+    fn output_of(line: &str) -> (Verdict, String, serde_json::Value) {
         let (sim, global) = parsed(line);
         let seed = sim.seed.unwrap();
         let scenario = scenario(&sim, &global, seed);
@@ -208,9 +208,9 @@ mod tests {
     fn one_seed_tells_one_page() {
         let line =
             "kula sim --for 20s --rate 10 --write one --read one --faults kill,partition --fault-every 4s --seed 3";
-        let (verdict, text, _) = told(line);
+        let (verdict, text, _) = output_of(line);
         assert_eq!(verdict, Verdict::Ok);
-        assert_eq!(text, told(line).1);
+        assert_eq!(text, output_of(line).1);
         insta::assert_snapshot!(text);
     }
 
@@ -218,7 +218,7 @@ mod tests {
     fn what_one_acknowledgement_and_a_lost_disk_cost_is_told() {
         let line = "kula sim --for 20s --rate 10 --workload set --write one --read one --faults partition,lost-disk \
                     --fault-every 3s --seed 1";
-        let (verdict, text, json) = told(line);
+        let (verdict, text, json) = output_of(line);
         assert_eq!(verdict, Verdict::Ok, "no promise broke");
         assert_eq!(json["lost_writes"][0]["holders"][0]["taken_by"], "lost disk");
         insta::assert_snapshot!(text);

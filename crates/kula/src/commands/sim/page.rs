@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use std::{collections::BTreeMap, time::Duration};
 
 /// Examples of lost writes of each kind, so that a page fits a screen.
-const TOLD_MAX: usize = 3;
+const EXAMPLES_MAX: usize = 3;
 /// Lines of broken promises that are shown, and characters of each.
 const BROKEN_MAX: usize = 4;
 
@@ -177,9 +177,9 @@ impl Page<'_> {
             lines.push(format!("runs that lost: {}, seeds {}{more}", seeds_with_losses.len(), seeds.join(", ")));
         }
         let (lost_count, outranked_count) = self.account.losses();
-        lines.extend(lost.iter().take(TOLD_MAX).map(|write| format!("lost: {}", lost_line(write))));
+        lines.extend(lost.iter().take(EXAMPLES_MAX).map(|write| format!("lost: {}", lost_line(write))));
         lines.extend(more(lost_count, lost.len()));
-        lines.extend(outranked.iter().take(TOLD_MAX).map(|write| format!("outranked: {}", outranked_line(write))));
+        lines.extend(outranked.iter().take(EXAMPLES_MAX).map(|write| format!("outranked: {}", outranked_line(write))));
         lines.extend(more(outranked_count, outranked.len()));
     }
 
@@ -269,7 +269,7 @@ fn share(part: u64, whole: u64) -> String {
 }
 
 fn more(count: u64, examples: usize) -> Option<String> {
-    let left = count.saturating_sub(examples.min(TOLD_MAX) as u64);
+    let left = count.saturating_sub(examples.min(EXAMPLES_MAX) as u64);
     (left > 0).then(|| format!("  and {} more; --json tells up to twenty", grouped(left)))
 }
 

@@ -38,11 +38,11 @@ pub fn page(status: &Value, output_style: OutputStyle) -> String {
 
 /// The node's sentence; and who is not up since when, unless it says so itself.
 fn sentence(status: &Value) -> String {
-    let told = text(&status["sentence"]);
+    let summary = text(&status["sentence"]);
     let away: Vec<String> = list(&status["nodes"])
         .iter()
         .filter(|node| {
-            node["state"] != "up" && !told.contains(&format!("{} {}", text(&node["name"]), text(&node["state"])))
+            node["state"] != "up" && !summary.contains(&format!("{} {}", text(&node["name"]), text(&node["state"])))
         })
         .map(|node| {
             let since =
@@ -52,7 +52,7 @@ fn sentence(status: &Value) -> String {
             format!("{} {}{since}{seen_by}", text(&node["name"]), text(&node["state"]))
         })
         .collect();
-    if away.is_empty() { told } else { format!("{}.  {}", told.trim_end_matches('.'), away.join("; ")) }
+    if away.is_empty() { summary } else { format!("{}.  {}", summary.trim_end_matches('.'), away.join("; ")) }
 }
 
 fn row(node: &Value) -> Vec<String> {
@@ -132,10 +132,10 @@ mod tests {
 
     #[test]
     fn a_sentence_that_names_the_nodes_is_not_said_twice() {
-        let told = "every key readable.  n2 down 14 s (seen by n1)";
+        let summary = "every key readable.  n2 down 14 s (seen by n1)";
         let nodes = json!([node("n1", "up", 1, &json!({})), node("n2", "down", 14_000, &json!({ "seen_by": ["n1"] }))]);
-        let status = json!({ "verdict": "degraded", "sentence": told, "nodes": nodes });
-        assert_eq!(sentence(&status), told);
+        let status = json!({ "verdict": "degraded", "sentence": summary, "nodes": nodes });
+        assert_eq!(sentence(&status), summary);
     }
 
     #[test]
