@@ -45,7 +45,7 @@ pub struct Question {
 
 /// A member's answer, after its roles were joined into this node's.
 #[derive(Clone, Copy, Debug)]
-pub struct Answer {
+pub struct MemberAnswer {
     /// The member has the digest that the question had.
     pub is_as_asked: bool,
     /// The member has the digest that this node has now.
@@ -120,7 +120,7 @@ impl<Waiter> Machine<Waiter> {
     }
 
     /// `answer` is `None` if the comparison failed.
-    pub fn answered(&mut self, now: Mono, question: Question, answer: Option<Answer>) {
+    pub fn answered(&mut self, now: Mono, question: Question, answer: Option<MemberAnswer>) {
         let Some(peer) = self.peers.get_mut(&question.to) else { return };
         peer.is_asked = false;
         peer.is_behind = answer.is_some_and(|answer| !answer.is_same);

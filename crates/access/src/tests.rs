@@ -3,7 +3,7 @@
 use crate::{
     flood::Refusals,
     limits::{LEASE, REFUSALS_SHOWN_MAX, REFUSALS_WINDOW, TICK},
-    machine::{Answer, Machine, Member, Members},
+    machine::{Machine, Member, MemberAnswer, Members},
     *,
 };
 use kula_disk::{SimDisk, sim::Survivors};
@@ -386,12 +386,12 @@ impl Cluster {
         all_lacking
     }
 
-    fn compare(&mut self, me: usize, other: usize, has_roles: bool) -> Answer {
+    fn compare(&mut self, me: usize, other: usize, has_roles: bool) -> MemberAnswer {
         let asked = self.changes[me].clone();
         self.changes[other].extend(asked.iter().filter(|_| has_roles));
         let theirs = self.changes[other].clone();
         self.changes[me].extend(&theirs);
-        Answer { is_as_asked: theirs == asked, is_same: theirs == self.changes[me] }
+        MemberAnswer { is_as_asked: theirs == asked, is_same: theirs == self.changes[me] }
     }
 
     fn serves(&self, node: usize) -> bool {

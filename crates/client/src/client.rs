@@ -34,7 +34,7 @@ struct Shared {
 }
 
 /// A successful response, and the node that sent it.
-pub struct Answer {
+pub struct NodeAnswer {
     pub from: Address,
     pub response: Response,
 }
@@ -91,7 +91,7 @@ impl Client {
         subject: Subject<'_>,
         message: Message,
         timeout: Duration,
-    ) -> Result<Answer, ClientError> {
+    ) -> Result<NodeAnswer, ClientError> {
         let message = Arc::new(message);
         let shared = &self.shared;
         self.learn_ring_if_due(subject.keyspace);
@@ -234,15 +234,15 @@ fn accept(
     subject: &Subject<'_>,
     message: &Message,
     shared: &Shared,
-) -> Result<Answer, ClientError> {
+) -> Result<NodeAnswer, ClientError> {
     match result {
         // The outcomes of a batch are checked when they are parsed.
-        Ok(response) if message.batch_items.is_some() && response.status == 200 => Ok(Answer { from, response }),
+        Ok(response) if message.batch_items.is_some() && response.status == 200 => Ok(NodeAnswer { from, response }),
         Ok(response) if is_result(&response) => {
             if let Some(key) = subject.key {
                 shared.machine().served(subject.keyspace, key, response.header("kula-acked-by"));
             }
-            Ok(Answer { from, response })
+            Ok(NodeAnswer { from, response })
         }
         result => Err(error_of(&from, &result)),
     }

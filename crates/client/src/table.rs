@@ -3,7 +3,7 @@
 use crate::{
     ArgumentError, Client, ClientError, Context, Entry, Read,
     answer::{self, ForeignResponse},
-    client::Answer,
+    client::NodeAnswer,
     http::{Message, checked},
     limits::{RESPONSE_BYTES_MAX, TIMEOUT_DEFAULT, TIMEOUT_MAX},
     machine::{Applied, Kind, Subject},
@@ -203,6 +203,6 @@ pub fn set(headers: &mut HeaderMap, header: &'static str, value: &str) -> Result
 }
 
 /// The error for a successful status whose content is not Kula's.
-pub fn foreign(answer: &Answer, ForeignResponse(why): ForeignResponse) -> ClientError {
+pub fn foreign(answer: &NodeAnswer, ForeignResponse(why): ForeignResponse) -> ClientError {
     ClientError::Foreign { address: answer.from.to_string(), why, applied: Applied::Unknown }
 }

@@ -5,13 +5,13 @@ use bytes::Bytes;
 use kula_transport::TransportError;
 use kula_wire::{
     decode,
-    verbs::replica::{Answer, Refused, Served},
+    verbs::replica::{Refused, ReplicaResult, Served},
 };
 
 /// The outcome of a `replica::Apply`. If it is unknown whether the hint was applied, it is sent again: apply is a join.
 pub fn of_answer(answer: Result<Bytes, TransportError>) -> Outcome {
     match answer {
-        Ok(body) => match decode::<Answer>(&body) {
+        Ok(body) => match decode::<ReplicaResult>(&body) {
             Ok(Ok(Served::Applied)) => Outcome::Applied,
             Ok(Ok(_)) | Err(_) => Outcome::NotNow("its answer cannot be understood"),
             Ok(Err(refused)) => of_refusal(&refused),
@@ -62,12 +62,12 @@ mod tests {
     use kula_wire::encode;
 
     fn refusal(refused: Refused) -> Outcome {
-        of_answer(Ok(encode::<Answer>(&Err(refused)).unwrap()))
+        of_answer(Ok(encode::<ReplicaResult>(&Err(refused)).unwrap()))
     }
 
     #[test]
     fn only_an_acknowledgement_is_one_and_only_what_no_retry_cures_is_given_up() {
-        assert_eq!(of_answer(Ok(encode::<Answer>(&Ok(Served::Applied)).unwrap())), Outcome::Applied);
+        assert_eq!(of_answer(Ok(encode::<ReplicaResult>(&Ok(Served::Applied)).unwrap())), Outcome::Applied);
         for refused in [Refused::InvalidMutation, Refused::Misplaced, Refused::TooLarge { bytes: 2, max: 1 }] {
             assert!(matches!(refusal(refused), Outcome::Never(_)));
         }
@@ -81,7 +81,7 @@ mod tests {
             assert!(matches!(of_answer(Err(error)), Outcome::NotNow(_)));
         }
         let other = Ok(Served::Digest { digest: 1, seal: 0 });
-        assert!(matches!(of_answer(Ok(encode::<Answer>(&other).unwrap())), Outcome::NotNow(_)));
+        assert!(matches!(of_answer(Ok(encode::<ReplicaResult>(&other).unwrap())), Outcome::NotNow(_)));
         assert!(matches!(of_answer(Ok(Bytes::from_static(b"\xff\xff"))), Outcome::NotNow(_)));
     }
 }

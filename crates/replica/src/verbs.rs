@@ -206,7 +206,7 @@ fn read_of(read: verbs::Read, of_guests: bool) -> Op {
     Op::Read { of_guests, table, key: PartitionKey(key.0), slice: slice_of(from, to), wanted, now }
 }
 
-fn request<V: Verb<Answer = verbs::Answer>>(inbound: Inbound, fence: verbs::Fence, op: Op) -> Request {
+fn request<V: Verb<Answer = verbs::ReplicaResult>>(inbound: Inbound, fence: verbs::Fence, op: Op) -> Request {
     let (from, deadline) = (Some(inbound.from), inbound.deadline);
     let back = inbound.reply_of::<V>();
     // If the outcome is lost, the peer's reply is dropped too, which means *unknown*.
@@ -233,7 +233,7 @@ fn refuse(inbound: Inbound, error: ReplicaError) {
 }
 
 /// Wire form of an outcome.
-pub(crate) fn answer_of(served: Result<Outcome, ReplicaError>) -> verbs::Answer {
+pub(crate) fn answer_of(served: Result<Outcome, ReplicaError>) -> verbs::ReplicaResult {
     match served {
         Ok(Outcome::Applied) => Ok(Served::Applied),
         Ok(Outcome::Data(partition)) => Ok(Served::Data(blob_of(&partition))),
@@ -297,7 +297,7 @@ fn range_of(verbs::RangePage { rows, resume }: verbs::RangePage, rest: Option<Cl
 }
 
 /// The outcome in an answer of the peer named `peer`; none for bytes that are no answer: the outcome is *unknown* then.
-pub(crate) fn outcome_of(peer: &str, answer: verbs::Answer) -> Option<Result<Outcome, ReplicaError>> {
+pub(crate) fn outcome_of(peer: &str, answer: verbs::ReplicaResult) -> Option<Result<Outcome, ReplicaError>> {
     Some(match answer {
         Ok(Served::Applied) => Ok(Outcome::Applied),
         Ok(Served::Data(bytes)) => Ok(Outcome::Data(partition_of(&bytes.0)?)),
@@ -536,7 +536,7 @@ mod tests {
     }
 
     /// The answer to a peer whose message is no request for a shard; None if its reply is dropped.
-    fn refusal(verb: u16, now: Mono) -> Option<verbs::Answer> {
+    fn refusal(verb: u16, now: Mono) -> Option<verbs::ReplicaResult> {
         let (sender, answers) = mpsc::channel();
         let reply = Reply::new(move |answer| sender.send(answer).unwrap());
         let garbage = Encoded { verb, lane: Lane::Request, body: Bytes::from_static(&[7; 20]) };

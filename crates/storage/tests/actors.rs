@@ -67,10 +67,10 @@ fn run<F: Future<Output = ()>>(
     })
 }
 
-type Answer<T> = Pending<Result<T, StorageError>>;
+type ShardAnswer<T> = Pending<Result<T, StorageError>>;
 
 impl Running {
-    fn apply(&self, batch: workload::Batch, sibling_cap: bool) -> Vec<Answer<()>> {
+    fn apply(&self, batch: workload::Batch, sibling_cap: bool) -> Vec<ShardAnswer<()>> {
         let mut of_shard: Vec<Vec<ApplyOp>> = self.handles.shards.iter().map(|_| Vec::new()).collect();
         let mut answers = Vec::new();
         for (mutation, encoded) in batch {

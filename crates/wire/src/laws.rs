@@ -7,8 +7,8 @@ use crate::{
         gossip::{About, Ack, Delta, Digest, IndirectProbe, Probe, Push, StateEntry, Suspicion, Syn},
         link::{Fault, Hello, Introduction, Ping, Refusal, Welcome},
         replica::{
-            Answer, Apply, ApplyWatched, Fence, Forward, Forwarded, KeepGuest, Origin, RangePage, RangeRow, Read,
-            ReadGuests, ReadRange, Refused, Served, SlicePage, VersionKey, Wanted,
+            Apply, ApplyWatched, Fence, Forward, Forwarded, KeepGuest, Origin, RangePage, RangeRow, Read, ReadGuests,
+            ReadRange, Refused, ReplicaResult, Served, SlicePage, VersionKey, Wanted,
         },
         ring::{Accept, Accepted, Ballot, Learn, Prepare, Prepared, PullRing, PulledRing, Rejection, Vote},
         status::{self, AskView, Health, HintsFor, NodeView, PeerObservation, RefusedPeer, SlowestMailbox},
@@ -117,7 +117,7 @@ proptest! {
         drop(decode::<ReadGuests>(&body));
         drop(decode::<KeepGuest>(&body));
         drop(decode::<ReadRange>(&body));
-        drop(decode::<Answer>(&body));
+        drop(decode::<ReplicaResult>(&body));
         drop(decode::<Syn>(&body));
         drop(decode::<Ack>(&body));
         drop(decode::<Push>(&body));
@@ -283,7 +283,7 @@ fn the_bytes_of_protocol_version_1() {
     let page = SlicePage { partition: blob(b"pa"), from: Bound::Excluded(blob(b"a")), to: Bound::Unbounded };
     let page = Served::Page(page);
     for served in [Served::Applied, Served::Data(blob(b"pa")), Served::Digest { digest: 11, seal: 12 }, page] {
-        golden::<Answer>(&mut out, "served", &Ok(served));
+        golden::<ReplicaResult>(&mut out, "served", &Ok(served));
     }
     let refused = [
         Refused::StaleRing { have: 1 },
@@ -302,12 +302,12 @@ fn the_bytes_of_protocol_version_1() {
         Refused::Fenced,
         Refused::TriedBefore,
     ];
-    refused.into_iter().for_each(|refused| golden::<Answer>(&mut out, "refused", &Err(refused)));
+    refused.into_iter().for_each(|refused| golden::<ReplicaResult>(&mut out, "refused", &Err(refused)));
     let (after, through) = ((Token(7), blob(b"k")), Token(8));
     golden(&mut out, "read_range", &ReadRange { fence, table, after, through, partitions_max: 9, bytes_max: 10 });
     let rows = vec![RangeRow { token: Token(8), key: blob(b"k"), partition: blob(b"pa") }];
     for resume in [None, Some((Token(8), blob(b"k")))] {
-        golden::<Answer>(&mut out, "served", &Ok(Served::Range(RangePage { rows: rows.clone(), resume })));
+        golden::<ReplicaResult>(&mut out, "served", &Ok(Served::Range(RangePage { rows: rows.clone(), resume })));
     }
     let body = Bytes::from_static(b"body");
     let frame = Frame { kind: Kind::Fault, lane: Lane::Bulk, verb: 0x0102, request: 3, deadline_ms: 4, trace: 5, body };
@@ -578,7 +578,7 @@ fn the_bytes_of_wide_partitions() {
     golden(&mut out, "fetched", &Fetched::PageCut { rows: Vec::new(), next: next.clone(), from });
     golden(&mut out, "fetch_within", &FetchWithin { fetch, from: blob(b"row") });
     golden(&mut out, "fetched", &Fetched::PageWithin { rows: Vec::new(), next, from: blob(b"row") });
-    golden::<Answer>(&mut out, "served", &Ok(Served::RangeUntilWide(page)));
+    golden::<ReplicaResult>(&mut out, "served", &Ok(Served::RangeUntilWide(page)));
     insta::with_settings!({ snapshot_path => "../testdata", prepend_module_to_snapshot => false, omit_expression => true }, {
         insta::assert_snapshot!("protocol_1_wide_partitions", out);
     });

@@ -5,7 +5,7 @@ use crate::{
     harness::{Node, binary},
 };
 use kula_cql::{
-    client::{Answer, Blocking, ClientError, Config, Options},
+    client::{Blocking, ClientError, Config, Options, QueryAnswer},
     protocol::{BatchKind, ErrorKind},
 };
 use std::{
@@ -33,7 +33,7 @@ const PATIENCE: Duration = Duration::from_secs(120);
 struct Clients(Vec<Blocking>);
 
 /// Sends a request again after the errors at which drivers do so. The rows of a batch are the same each time.
-fn patiently(mut request: impl FnMut() -> Result<Answer, ClientError>) -> Answer {
+fn patiently(mut request: impl FnMut() -> Result<QueryAnswer, ClientError>) -> QueryAnswer {
     let began = Instant::now();
     loop {
         let error = match request() {

@@ -8,7 +8,7 @@ use crate::{
     Access, AccessError, Change, ChangeContext, PasswordHash, Principal, Rights, Roles, form,
     handle::{Audit, Published},
     limits,
-    machine::{Answer, FOR_EVER, Finished, Machine, Member, Members, Question},
+    machine::{FOR_EVER, Finished, Machine, Member, MemberAnswer, Members, Question},
 };
 use actix::prelude::{Actor, AsyncContext, Handler};
 use bytes::Bytes;
@@ -297,8 +297,10 @@ impl Handler<Compared> for AccessActor {
             Some(roles) => self.join(roles).is_some(),
             None => answer.digest == digest,
         });
-        let answer = joined
-            .map(|theirs| Answer { is_as_asked: theirs.digest == digest, is_same: theirs.digest == self.state.digest });
+        let answer = joined.map(|theirs| MemberAnswer {
+            is_as_asked: theirs.digest == digest,
+            is_same: theirs.digest == self.state.digest,
+        });
         self.machine.answered(self.parts.clock.mono(), question, answer);
         self.advance(ctx);
     }

@@ -1,6 +1,6 @@
 //! An operator's program starts and stops machines: one JSON object in, one out (`docs/mechanism/autoscale.md`).
 
-use super::{Answer, Program, Provisioner, ProvisionerError};
+use super::{Program, Provisioner, ProvisionerAnswer, ProvisionerError};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -29,15 +29,15 @@ impl Exec {
 }
 
 impl Provisioner for Exec {
-    fn start<'a>(&'a self, node: &'a str) -> Answer<'a, ()> {
+    fn start<'a>(&'a self, node: &'a str) -> ProvisionerAnswer<'a, ()> {
         Box::pin(async move { self.ask("start", Some(node)).await.map(drop) })
     }
 
-    fn stop<'a>(&'a self, node: &'a str) -> Answer<'a, ()> {
+    fn stop<'a>(&'a self, node: &'a str) -> ProvisionerAnswer<'a, ()> {
         Box::pin(async move { self.ask("stop", Some(node)).await.map(drop) })
     }
 
-    fn list(&self) -> Answer<'_, Vec<String>> {
+    fn list(&self) -> ProvisionerAnswer<'_, Vec<String>> {
         Box::pin(async move {
             let ProgramAnswer { nodes } = self.ask("list", None).await?;
             let none =

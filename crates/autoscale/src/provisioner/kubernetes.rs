@@ -1,7 +1,7 @@
 //! Machines are the pods of a StatefulSet. A StatefulSet has a count of pods, not a list of names: `kula-3` runs if
 //! there are at least four.
 
-use super::{Answer, Program, Provisioner, ProvisionerError};
+use super::{Program, Provisioner, ProvisionerAnswer, ProvisionerError};
 
 pub struct Kubernetes {
     pub kubectl: Program,
@@ -48,14 +48,14 @@ impl Kubernetes {
 }
 
 impl Provisioner for Kubernetes {
-    fn start<'a>(&'a self, node: &'a str) -> Answer<'a, ()> {
+    fn start<'a>(&'a self, node: &'a str) -> ProvisionerAnswer<'a, ()> {
         Box::pin(async move {
             let (number, pods) = (self.number_of(node)?, self.pods().await?);
             if pods > number { Ok(()) } else { self.scale(pods, number + 1).await }
         })
     }
 
-    fn stop<'a>(&'a self, node: &'a str) -> Answer<'a, ()> {
+    fn stop<'a>(&'a self, node: &'a str) -> ProvisionerAnswer<'a, ()> {
         Box::pin(async move {
             let (number, pods) = (self.number_of(node)?, self.pods().await?);
             match pods.checked_sub(number + 1) {
@@ -69,7 +69,7 @@ impl Provisioner for Kubernetes {
         })
     }
 
-    fn list(&self) -> Answer<'_, Vec<String>> {
+    fn list(&self) -> ProvisionerAnswer<'_, Vec<String>> {
         Box::pin(async move { Ok((0..self.pods().await?).map(|number| format!("{}-{number}", self.set())).collect()) })
     }
 }

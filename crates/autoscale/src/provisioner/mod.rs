@@ -20,15 +20,15 @@ pub use systemd::Systemd;
 
 use futures::future::LocalBoxFuture;
 
-pub type Answer<'a, T> = LocalBoxFuture<'a, Result<T, ProvisionerError>>;
+pub type ProvisionerAnswer<'a, T> = LocalBoxFuture<'a, Result<T, ProvisionerError>>;
 
 /// Starts and stops machines by the names of their nodes.
 pub trait Provisioner {
-    fn start<'a>(&'a self, node: &'a str) -> Answer<'a, ()>;
+    fn start<'a>(&'a self, node: &'a str) -> ProvisionerAnswer<'a, ()>;
     /// The caller has seen that the ring does not contain the node.
-    fn stop<'a>(&'a self, node: &'a str) -> Answer<'a, ()>;
+    fn stop<'a>(&'a self, node: &'a str) -> ProvisionerAnswer<'a, ()>;
     /// Names of the nodes whose machines run.
-    fn list(&self) -> Answer<'_, Vec<String>>;
+    fn list(&self) -> ProvisionerAnswer<'_, Vec<String>>;
 }
 
 /// Starts a machine, and fails if it is not listed then.

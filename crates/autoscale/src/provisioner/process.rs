@@ -4,7 +4,7 @@
 //! directories lie beside this node's, each with `data`, `log.jsonl` and `pid`. A pid counts only if its command line names
 //! that directory, so no foreign process is ever signalled.
 
-use super::{Answer, Provisioner, ProvisionerError};
+use super::{Provisioner, ProvisionerAnswer, ProvisionerError};
 use crate::limits;
 use kula_tls::{Authority, Subject, limits::LIFETIME};
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
@@ -76,7 +76,7 @@ impl Process {
 }
 
 impl Provisioner for Process {
-    fn start<'a>(&'a self, node: &'a str) -> Answer<'a, ()> {
+    fn start<'a>(&'a self, node: &'a str) -> ProvisionerAnswer<'a, ()> {
         Box::pin(async move {
             if self.running(node).is_some() {
                 return Ok(());
@@ -93,7 +93,7 @@ impl Provisioner for Process {
         })
     }
 
-    fn stop<'a>(&'a self, node: &'a str) -> Answer<'a, ()> {
+    fn stop<'a>(&'a self, node: &'a str) -> ProvisionerAnswer<'a, ()> {
         Box::pin(async move {
             let Some(pid) = self.running(node) else { return Ok(()) };
             // A pidfd never refers to another process, so the signal goes to the process that was checked.
@@ -113,7 +113,7 @@ impl Provisioner for Process {
         })
     }
 
-    fn list(&self) -> Answer<'_, Vec<String>> {
+    fn list(&self) -> ProvisionerAnswer<'_, Vec<String>> {
         Box::pin(async move {
             let names = names_in(&self.home()).map_err(file("list the directories of nodes"))?;
             Ok(names.into_iter().filter(|name| self.running(name).is_some()).collect())

@@ -1,6 +1,6 @@
 //! Machines are units of systemd on the machine of the member that acts: `kula@n4.service`.
 
-use super::{Answer, Program, Provisioner};
+use super::{Program, Provisioner, ProvisionerAnswer};
 
 pub struct Systemd {
     pub systemctl: Program,
@@ -15,15 +15,15 @@ impl Systemd {
 }
 
 impl Provisioner for Systemd {
-    fn start<'a>(&'a self, node: &'a str) -> Answer<'a, ()> {
+    fn start<'a>(&'a self, node: &'a str) -> ProvisionerAnswer<'a, ()> {
         Box::pin(async move { self.systemctl.run(&["start", &self.unit_of(node)], b"").await.map(drop) })
     }
 
-    fn stop<'a>(&'a self, node: &'a str) -> Answer<'a, ()> {
+    fn stop<'a>(&'a self, node: &'a str) -> ProvisionerAnswer<'a, ()> {
         Box::pin(async move { self.systemctl.run(&["stop", &self.unit_of(node)], b"").await.map(drop) })
     }
 
-    fn list(&self) -> Answer<'_, Vec<String>> {
+    fn list(&self) -> ProvisionerAnswer<'_, Vec<String>> {
         Box::pin(async move {
             let pattern = self.unit_of("*");
             let words = ["list-units", "--state=active,activating", "--plain", "--no-legend", &pattern];

@@ -15,7 +15,7 @@ use kula_transport::TransportError;
 use kula_types::Consistency;
 use kula_wire::{
     Lane, Verb, decode,
-    verbs::replica::{Answer, Apply, Read, Refused},
+    verbs::replica::{Apply, Read, Refused, ReplicaResult},
 };
 use std::{sync::Arc, time::Duration};
 
@@ -207,7 +207,7 @@ fn what_cannot_be_read_is_refused_with_a_word_and_what_is_late_is_not_served() {
             let garbage = bytes::Bytes::from_static(&[7; 40]);
             nodes[0].peers.request(id(2), Lane::Request, verb, garbage, nodes[0].after(2_000), reply);
             let body = answer.await.unwrap().unwrap();
-            assert_eq!(decode::<Answer>(&body), Ok(Err(Refused::InvalidMutation)));
+            assert_eq!(decode::<ReplicaResult>(&body), Ok(Err(Refused::InvalidMutation)));
         }
         // A verb of a later version: what its answer looks like is unknown.
         let (reply, answer) = kula_actor::Reply::pair();

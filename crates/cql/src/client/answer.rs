@@ -6,14 +6,14 @@ use bytes::Bytes;
 use uuid::Uuid;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answer {
+pub struct QueryAnswer {
     pub result: QueryResult,
     pub warnings: Vec<String>,
     /// The `session_id` in `system_traces`, if the request was traced.
     pub tracing_id: Option<Uuid>,
 }
 
-impl Answer {
+impl QueryAnswer {
     /// The page; `None` for a statement that answers no rows.
     pub fn rows(&self) -> Option<&Rows> {
         match &self.result {

@@ -1,6 +1,6 @@
 //! The client for programs without a runtime, with values as text.
 
-use super::{Answer, Client, ClientError, Config, Options, Statement};
+use super::{Client, ClientError, Config, Options, QueryAnswer, Statement};
 use crate::protocol::BatchKind;
 use kula_tls::Credentials;
 use tokio::runtime::{Builder, Runtime};
@@ -36,23 +36,23 @@ impl Blocking {
     }
 
     /// Runs a statement. A `SELECT` answers one page.
-    pub fn query(&self, text: &str) -> Result<Answer, ClientError> {
+    pub fn query(&self, text: &str) -> Result<QueryAnswer, ClientError> {
         self.runtime.block_on(self.client.query(text, &self.options))
     }
 
     /// The pages of a `SELECT`, each asked for when it is taken. Nothing follows an error.
-    pub fn pages(&self, text: &str) -> impl Iterator<Item = Result<Answer, ClientError>> {
+    pub fn pages(&self, text: &str) -> impl Iterator<Item = Result<QueryAnswer, ClientError>> {
         let mut next = Some(self.options.clone());
         std::iter::from_fn(move || {
             let options = next.take()?;
             let page = self.runtime.block_on(self.client.query(text, &options));
-            let paging_state = page.as_ref().ok().and_then(Answer::paging_state);
+            let paging_state = page.as_ref().ok().and_then(QueryAnswer::paging_state);
             next = paging_state.is_some().then_some(Options { paging_state, ..options });
             Some(page)
         })
     }
 
-    /// The rows of all pages, as [`Answer::texts`] gives them.
+    /// The rows of all pages, as [`QueryAnswer::texts`] gives them.
     pub fn rows(&self, text: &str) -> Result<Vec<Vec<String>>, ClientError> {
         let mut rows = Vec::new();
         for page in self.pages(text) {
@@ -66,12 +66,12 @@ impl Blocking {
     }
 
     /// Runs a prepared statement with values as [`Statement::bind`] takes them.
-    pub fn execute(&self, statement: &Statement, texts: &[&str]) -> Result<Answer, ClientError> {
+    pub fn execute(&self, statement: &Statement, texts: &[&str]) -> Result<QueryAnswer, ClientError> {
         self.runtime.block_on(self.client.execute(statement, statement.bind(texts)?, &self.options))
     }
 
     /// Runs prepared statements as one batch, each with values as [`Statement::bind`] takes them.
-    pub fn batch(&self, kind: BatchKind, entries: &[(&Statement, &[&str])]) -> Result<Answer, ClientError> {
+    pub fn batch(&self, kind: BatchKind, entries: &[(&Statement, &[&str])]) -> Result<QueryAnswer, ClientError> {
         let bound = entries.iter().map(|(statement, texts)| Ok((*statement, statement.bind(texts)?)));
         let entries: Vec<_> = bound.collect::<Result<_, ClientError>>()?;
         self.runtime.block_on(self.client.batch(kind, &entries, &self.options))

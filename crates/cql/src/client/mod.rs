@@ -22,7 +22,7 @@ mod statement;
 #[cfg(test)]
 mod tests;
 
-pub use answer::Answer;
+pub use answer::QueryAnswer;
 pub use blocking::Blocking;
 pub use error::ClientError;
 pub use statement::Statement;
@@ -59,7 +59,7 @@ pub struct Options {
     pub consistency: Consistency,
     /// Rows of a page; `None` asks for all rows at once.
     pub page_rows: Option<u32>,
-    /// [`Answer::paging_state`] of the page before; `None` for the first page.
+    /// [`QueryAnswer::paging_state`] of the page before; `None` for the first page.
     pub paging_state: Option<Bytes>,
     /// The client's time of a write in µs since 1970, as drivers send it.
     pub timestamp_micros: Option<i64>,
@@ -140,7 +140,7 @@ impl Client {
     }
 
     /// Runs a statement without bind markers. A `SELECT` answers one page.
-    pub async fn query(&self, text: &str, options: &Options) -> Result<Answer, ClientError> {
+    pub async fn query(&self, text: &str, options: &Options) -> Result<QueryAnswer, ClientError> {
         let parameters = options.parameters(Values::default());
         self.ask(Operation::Query { text: text.into(), parameters }, options.is_traced).await
     }
@@ -155,7 +155,7 @@ impl Client {
         statement: &Statement,
         values: Values,
         options: &Options,
-    ) -> Result<Answer, ClientError> {
+    ) -> Result<QueryAnswer, ClientError> {
         self.preparing_again(&[statement], || async {
             let known = statement.result();
             // Only version 5 tells a client that the columns have changed.
@@ -181,7 +181,7 @@ impl Client {
         kind: BatchKind,
         entries: &[(&Statement, Values)],
         options: &Options,
-    ) -> Result<Answer, ClientError> {
+    ) -> Result<QueryAnswer, ClientError> {
         if entries.len() > usize::from(u16::MAX) {
             return Err(ClientError::Values { why: format!("a batch of {} statements; at most 65535", entries.len()) });
         }
@@ -207,11 +207,11 @@ impl Client {
         timeout(self.config.timeout, self.connection.next_event()).await.unwrap_or_else(late)
     }
 
-    async fn ask(&self, operation: Operation, is_traced: bool) -> Result<Answer, ClientError> {
+    async fn ask(&self, operation: Operation, is_traced: bool) -> Result<QueryAnswer, ClientError> {
         let response = self.request(Request::Statement(StatementRequest { is_traced, operation })).await?;
         let Response { tracing_id, warnings, message } = response;
         match message {
-            Message::Result(result) => Ok(Answer { result, warnings, tracing_id }),
+            Message::Result(result) => Ok(QueryAnswer { result, warnings, tracing_id }),
             Message::Error(error) => Err(ClientError::Node(error)),
             Message::Ready
             | Message::Authenticate(_)
@@ -229,11 +229,11 @@ impl Client {
     }
 
     /// Repeats `attempt` while the node answers that one of `statements` is not prepared.
-    async fn preparing_again<F: Future<Output = Result<Answer, ClientError>>>(
+    async fn preparing_again<F: Future<Output = Result<QueryAnswer, ClientError>>>(
         &self,
         statements: &[&Statement],
         attempt: impl Fn() -> F,
-    ) -> Result<Answer, ClientError> {
+    ) -> Result<QueryAnswer, ClientError> {
         let mut prepares_left = PREPARES_MAX * statements.len();
         loop {
             let outcome = attempt().await;

@@ -41,7 +41,7 @@ pub struct Cluster<'a> {
     pub page_memory: Option<&'a PageMemory<'a>>,
 }
 
-type Answer<T> = Reply<Result<T, CoordinatorError>>;
+type CoordinatorReply<T> = Reply<Result<T, CoordinatorError>>;
 
 impl<'a> Cluster<'a> {
     /// For requests that the node makes for itself.
@@ -103,7 +103,7 @@ impl<'a> Cluster<'a> {
     async fn ask<T: Send + 'static>(
         &self,
         timeout: Duration,
-        send: impl FnOnce(Mono, Answer<T>),
+        send: impl FnOnce(Mono, CoordinatorReply<T>),
     ) -> Result<T, Failure> {
         // The semaphore is never closed.
         let _turn = self.connection.turns.acquire().await;
@@ -113,7 +113,7 @@ impl<'a> Cluster<'a> {
     }
 
     /// As `ask`, unless nobody waits for the rows any more.
-    async fn read<T: Send + 'static>(&self, send: impl FnOnce(Mono, Answer<T>)) -> Result<T, Failure> {
+    async fn read<T: Send + 'static>(&self, send: impl FnOnce(Mono, CoordinatorReply<T>)) -> Result<T, Failure> {
         if self.connection.is_closed.get() {
             return Err(Failure::ClientGone);
         }

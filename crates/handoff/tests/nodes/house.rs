@@ -21,7 +21,7 @@ use kula_transport::{Admission, InboundBatch, LocalNode, Member, Peers};
 use kula_types::{Life, Map, NodeId, Token};
 use kula_wire::{
     Service,
-    verbs::replica::{Answer, Apply, Origin, Served},
+    verbs::replica::{Apply, Origin, ReplicaResult, Served},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -35,7 +35,7 @@ use tokio::{
 };
 
 /// A replica's answer to the n-th apply that it gets; `None`: the request is dropped.
-pub type Script = fn(usize) -> Option<Answer>;
+pub type Script = fn(usize) -> Option<ReplicaResult>;
 
 pub const APPLIED: Script = |_| Some(Ok(Served::Applied));
 

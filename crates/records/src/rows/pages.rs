@@ -8,7 +8,7 @@ use crate::{
     pages::{Entry, Scan},
 };
 use kula_cql::{
-    client::{Answer, ClientError, Options},
+    client::{ClientError, Options, QueryAnswer},
     protocol::Rows,
 };
 
@@ -44,7 +44,7 @@ impl<'a> RowPages<'a> {
     }
 }
 
-fn entries(columns: &Columns, page: &Answer) -> Result<Vec<Entry>, ClientError> {
+fn entries(columns: &Columns, page: &QueryAnswer) -> Result<Vec<Entry>, ClientError> {
     let entry = |row: Vec<Option<&[u8]>>| {
         let record = columns.record(0, &row).map_err(|error| ClientError::Protocol { why: error.to_string() });
         let Record { key, value, content_type, expires, .. } = record?;

@@ -3,7 +3,7 @@
 //! Each part of a batch inserts a row that nothing else touches. In the end a batch has all its rows or none.
 
 use super::{
-    Answered, BATCH_LOG, CoordinatorAnswer, EVENTS, Request, RowClients,
+    BATCH_LOG, CoordinatorAnswer, CoordinatorResult, EVENTS, Request, RowClients,
     changes::{first_column, put},
     failed, table,
     writes::Wanted,
@@ -177,7 +177,12 @@ impl RowClients {
         self.batches.is_log_empty
     }
 
-    pub(super) fn log_searched(&mut self, world: &mut World, machine: usize, answer: Answered<ScanRowsAnswer>) {
+    pub(super) fn log_searched(
+        &mut self,
+        world: &mut World,
+        machine: usize,
+        answer: CoordinatorResult<ScanRowsAnswer>,
+    ) {
         self.batches.searches -= 1;
         self.batches.is_log_empty = answer.as_ref().is_ok_and(|page| page.entries.is_empty() && page.next.is_none());
         let page = match answer {

@@ -44,14 +44,14 @@ pub const BATCH_LOG: &str = kula_schema::BATCH_LOG_TABLE;
 const OWN_REQUESTS_FROM: usize = 1_000_000;
 
 /// An answer of a coordinator. The error is None if the process is gone.
-type Answered<T> = Result<T, Option<CoordinatorError>>;
+type CoordinatorResult<T> = Result<T, Option<CoordinatorError>>;
 
 enum CoordinatorAnswer {
-    Write(Answered<WriteAnswer>),
-    Page(Answered<RowsAnswer>),
-    Scan(Answered<ScanRowsAnswer>),
+    Write(CoordinatorResult<WriteAnswer>),
+    Page(CoordinatorResult<RowsAnswer>),
+    Scan(CoordinatorResult<ScanRowsAnswer>),
     /// A scan of the log of batches, by this machine.
-    Log(usize, Answered<ScanRowsAnswer>),
+    Log(usize, CoordinatorResult<ScanRowsAnswer>),
 }
 
 /// The node and the options of a request.
@@ -154,7 +154,7 @@ impl RowClients {
     fn reply<T: Send + 'static>(
         &self,
         number: usize,
-        wrap: impl FnOnce(Answered<T>) -> CoordinatorAnswer + Send + 'static,
+        wrap: impl FnOnce(CoordinatorResult<T>) -> CoordinatorAnswer + Send + 'static,
     ) -> Reply<Result<T, CoordinatorError>> {
         let answers = self.answers.clone();
         Reply::new(move |answer: Result<Result<T, CoordinatorError>, Lost>| {

@@ -2,7 +2,7 @@
 //! beginning of the next one. So pages that follow each other neither skip nor repeat a row.
 
 use super::{
-    Answered, CoordinatorAnswer, EVENTS, Request, RowClients,
+    CoordinatorAnswer, CoordinatorResult, EVENTS, Request, RowClients,
     changes::Target,
     failed,
     model::{At, KnownState},
@@ -157,7 +157,7 @@ impl RowClients {
         });
     }
 
-    pub(super) fn page_read(&mut self, world: &mut World, number: usize, answer: Answered<RowsAnswer>) {
+    pub(super) fn page_read(&mut self, world: &mut World, number: usize, answer: CoordinatorResult<RowsAnswer>) {
         let Some(going) = self.reads.pages.remove(&number) else { return };
         let page = match answer {
             Ok(page) => page,
@@ -288,7 +288,7 @@ impl RowClients {
         });
     }
 
-    pub(super) fn scanned(&mut self, world: &mut World, number: usize, answer: Answered<ScanRowsAnswer>) {
+    pub(super) fn scanned(&mut self, world: &mut World, number: usize, answer: CoordinatorResult<ScanRowsAnswer>) {
         let Some(going) = self.reads.scans.remove(&number) else { return };
         let page = match answer {
             Ok(page) => page,

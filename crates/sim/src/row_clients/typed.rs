@@ -2,7 +2,7 @@
 //! writes go to coordinators. `typed_oracle` judges what they read.
 
 use super::{
-    Answered, CoordinatorAnswer, Request, RowClients, TYPED, table,
+    CoordinatorAnswer, CoordinatorResult, Request, RowClients, TYPED, table,
     typed_oracle::{COLLECTIONS, COUNTERS, Change, ELEMENTS, History, Span},
 };
 use crate::{net::ProcessId, time::stamp, world::World};
@@ -30,7 +30,7 @@ use std::{
 /// Operations whose outcome is open, from which no new one begins without an Idempotency-Key.
 const OPEN_MAX: usize = 6;
 
-type Slot<T> = Rc<RefCell<Option<Answered<T>>>>;
+type Slot<T> = Rc<RefCell<Option<CoordinatorResult<T>>>>;
 
 enum Asked {
     Read(RowSelection, Slot<RowsAnswer>),

@@ -1,7 +1,7 @@
 //! Writes of rows: each mutation is its request, an acknowledged one is durable, and comes after those before it, once.
 
 use super::{
-    Answered, CoordinatorAnswer, EVENTS, Request, RowClients,
+    CoordinatorAnswer, CoordinatorResult, EVENTS, Request, RowClients,
     changes::{Target, first_column, lifetime},
     failed, model, table,
 };
@@ -184,7 +184,7 @@ impl RowClients {
         });
     }
 
-    pub(super) fn written(&mut self, world: &mut World, number: usize, answer: Answered<WriteAnswer>) {
+    pub(super) fn written(&mut self, world: &mut World, number: usize, answer: CoordinatorResult<WriteAnswer>) {
         let Some(going) = self.writes.going.remove(&number) else { return };
         if let Some(why) = wrong_mutation(world, &going) {
             return world.oracle.violated(format!("write {number} {why}"));

@@ -78,7 +78,7 @@ pub struct Forward {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Forwarded {
     /// The owner's answer.
-    Answered(Answer),
+    Answered(ReplicaResult),
     /// The owner was not asked: the receiver has no link to it, or lacks the mutation.
     NotSent,
 }
@@ -217,48 +217,48 @@ pub enum Refused {
     StaleSeal,
 }
 
-pub type Answer = Result<Served, Refused>;
+pub type ReplicaResult = Result<Served, Refused>;
 
 impl Verb for Apply {
     const CODE: u16 = 0x0501;
     const NAME: &'static str = "apply";
     const LANE: Lane = Lane::Request;
-    type Answer = Answer;
+    type Answer = ReplicaResult;
 }
 
 impl Verb for Read {
     const CODE: u16 = 0x0502;
     const NAME: &'static str = "read";
     const LANE: Lane = Lane::Request;
-    type Answer = Answer;
+    type Answer = ReplicaResult;
 }
 
 impl Verb for ReadRange {
     const CODE: u16 = 0x0503;
     const NAME: &'static str = "read_range";
     const LANE: Lane = Lane::Request;
-    type Answer = Answer;
+    type Answer = ReplicaResult;
 }
 
 impl Verb for KeepGuest {
     const CODE: u16 = 0x0504;
     const NAME: &'static str = "keep_guest";
     const LANE: Lane = Lane::Request;
-    type Answer = Answer;
+    type Answer = ReplicaResult;
 }
 
 impl Verb for ApplyWatched {
     const CODE: u16 = 0x0506;
     const NAME: &'static str = "apply_watched";
     const LANE: Lane = Lane::Request;
-    type Answer = Answer;
+    type Answer = ReplicaResult;
 }
 
 impl Verb for ReadGuests {
     const CODE: u16 = 0x0505;
     const NAME: &'static str = "read_guests";
     const LANE: Lane = Lane::Request;
-    type Answer = Answer;
+    type Answer = ReplicaResult;
 }
 
 impl Verb for Forward {

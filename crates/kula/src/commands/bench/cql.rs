@@ -17,7 +17,7 @@ use anyhow::{Context, ensure};
 use futures::{StreamExt, TryStreamExt, future::join_all, stream};
 use kula_clock::{Random, stopwatch::now};
 use kula_cql::{
-    client::{Answer, Client, Config, Options, Statement},
+    client::{Client, Config, Options, QueryAnswer, Statement},
     protocol::{BatchKind, BoundValue, Rows, Values},
 };
 use kula_types::span::micros;
@@ -259,6 +259,6 @@ fn values(values: &[&[u8]]) -> Values {
     Values::of(values.iter().map(|value| BoundValue::Bytes(value)))
 }
 
-fn row_count(page: &Answer) -> u64 {
+fn row_count(page: &QueryAnswer) -> u64 {
     page.rows().map_or(0, Rows::len) as u64
 }

@@ -14,7 +14,7 @@ use crate::{
     print, streams,
 };
 use kula_cql::{
-    client::{Answer, Blocking, ClientError, Config, Options, limits::PAGE_ROWS},
+    client::{Blocking, ClientError, Config, Options, QueryAnswer, limits::PAGE_ROWS},
     protocol::{QueryResult, Rows},
 };
 use kula_tls::Credentials;
@@ -135,7 +135,7 @@ impl<'a> Session<'a> {
     }
 
     /// One page; `None` if the person at the terminal pressed Ctrl-C.
-    fn query(&self, text: &str, options: &Options, at_terminal: bool) -> Result<Option<Answer>, ClientError> {
+    fn query(&self, text: &str, options: &Options, at_terminal: bool) -> Result<Option<QueryAnswer>, ClientError> {
         self.cql.run(async |client| {
             tokio::select! {
                 answer = client.query(text, options) => answer.map(Some),
@@ -160,7 +160,7 @@ impl<'a> Session<'a> {
     }
 
     /// A trace that cannot be read does not make its statement fail.
-    fn show_trace(&self, answer: &Answer) {
+    fn show_trace(&self, answer: &QueryAnswer) {
         let Some(id) = answer.tracing_id else { return };
         match self.trace(&id.to_string()) {
             Ok(Some(trace)) => self.say(&trace),
