@@ -41,8 +41,8 @@ impl Nodes {
             cluster.control(&["down", "--wipe"])?;
         }
         // A busy machine must not turn into failed requests.
-        let patience = ["--set", "coordinator.write_timeout=20s", "--set", "coordinator.read_timeout=20s"];
-        cluster.control(&[&["up", &count.to_string(), "--base", &self.base.to_string()], &patience[..]].concat())?;
+        let timeouts = ["--set", "coordinator.write_timeout=20s", "--set", "coordinator.read_timeout=20s"];
+        cluster.control(&[&["up", &count.to_string(), "--base", &self.base.to_string()], &timeouts[..]].concat())?;
         Ok(cluster)
     }
 }

@@ -205,7 +205,7 @@ impl Client {
     }
 
     /// A client that gives up after `most`.
-    pub fn impatient(at: &str, most: Duration, credentials: Credentials) -> Self {
+    pub fn with_timeout(at: &str, most: Duration, credentials: Credentials) -> Self {
         Client::with_deadline(at, most, Duration::ZERO, credentials)
     }
 

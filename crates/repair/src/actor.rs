@@ -69,8 +69,8 @@ pub struct RepairActor {
     incomplete: Snapshot<Incomplete>,
     published: Snapshot<IncompleteRanges>,
     hints: Snapshot<HintCounts>,
-    /// By peer: the trouble that was logged last, so that each is logged once.
-    troubles: BTreeMap<NodeId, CompareError>,
+    /// By peer: the failure that was logged last, so that each is logged once.
+    failures: BTreeMap<NodeId, CompareError>,
     rounds: Snapshot<Rounds>,
     metrics: Metrics,
 }
@@ -93,7 +93,7 @@ pub fn spawn(parts: Spawn, thread: ActorThread, registry: &Registry) -> (Repair,
         incomplete: incomplete.clone(),
         published: published.clone(),
         hints: parts.handoff.counts(),
-        troubles: BTreeMap::new(),
+        failures: BTreeMap::new(),
         rounds: rounds.clone(),
         metrics: Metrics::new(&parts.registry),
         parts: parts.clone(),
@@ -184,20 +184,20 @@ impl RepairActor {
     fn note(&mut self, note: Note) {
         let log = &self.parts.log;
         match note {
-            Note::Compared { peer, totals, trouble } => {
+            Note::Compared { peer, totals, failure } => {
                 let name = self.parts.ring.peek().name_of(peer);
                 self.metrics.count(totals);
                 if totals.differences > 0 {
                     slog::info!(log, "replicas differed: {totals}"; "event" => "anti_entropy_repaired", "peer" => &name);
                 }
-                let Some(trouble) = trouble else {
+                let Some(failure) = failure else {
                     self.metrics.passes.inc();
-                    self.troubles.remove(&peer);
+                    self.failures.remove(&peer);
                     return;
                 };
                 self.metrics.unfinished.inc();
-                if self.troubles.insert(peer, trouble) != Some(trouble) {
-                    slog::info!(log, "not everything is compared with {name}: {trouble}"; "event" => "anti_entropy_unfinished");
+                if self.failures.insert(peer, failure) != Some(failure) {
+                    slog::info!(log, "not everything is compared with {name}: {failure}"; "event" => "anti_entropy_unfinished");
                 }
             }
             Note::Pulled { totals } => self.metrics.count(totals),

@@ -69,11 +69,11 @@ pub enum Effect {
 /// A fact for the log and the metrics.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Note {
-    /// A pass has ended or was put off. `trouble` says why something is not compared.
+    /// A pass has ended or was put off. `failure` says why something is not compared.
     Compared {
         peer: NodeId,
         totals: Totals,
-        trouble: Option<CompareError>,
+        failure: Option<CompareError>,
     },
     /// Ranges that are not whole were compared with one owner.
     Pulled {

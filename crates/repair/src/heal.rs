@@ -114,7 +114,7 @@ pub async fn on_command(
     let mut given_up = BTreeSet::new();
     if let (true, Incomplete::Tables(tables)) = (accepts_loss, &*node.incomplete()) {
         match attempted {
-            Err(Obstacle::Failed(trouble)) => return Err(HealError::Comparison(trouble)),
+            Err(Obstacle::Failed(failure)) => return Err(HealError::Comparison(failure)),
             Err(Obstacle::Away(away)) if !away.is_empty() => {
                 return Err(HealError::OwnerAway { owner: node.ring().name_of(away[0]) });
             }
@@ -267,9 +267,9 @@ async fn pull_from_owners(
     for peer in others {
         let asked = tokens.without(&whole);
         let mut exchange = Exchange::new(node, peer, scope, Direction::Pull, &asked);
-        let mut trouble = None;
-        while !exchange.is_done() && trouble.is_none() {
-            trouble = exchange.step().await.err();
+        let mut broke_off = None;
+        while !exchange.is_done() && broke_off.is_none() {
+            broke_off = exchange.step().await.err();
         }
         let pulled = asked.without(&exchange.left()).without(&exchange.skipped);
         all.add(&pulled);
@@ -277,7 +277,7 @@ async fn pull_from_owners(
             nearby.add(&pulled);
         }
         whole = all.enough().intersection(nearby.enough());
-        failure = failure.or(trouble).or(exchange.trouble.filter(|trouble| *trouble != CompareError::Unknown));
+        failure = failure.or(broke_off).or(exchange.failure.filter(|failure| *failure != CompareError::Unknown));
 
         node.note(Note::Pulled { totals: exchange.totals });
     }
@@ -355,7 +355,7 @@ pub fn report(node: &Node, obstacle: Option<&Obstacle>) -> IncompleteRanges {
             format!("they wait for {}", names.join(", "))
         }
         Some(Obstacle::TooFewOwners) => "too few whole owners are left: `kula scrub --accept-loss`".into(),
-        Some(Obstacle::Failed(trouble)) => format!("a comparison with an owner failed: {trouble}"),
+        Some(Obstacle::Failed(failure)) => format!("a comparison with an owner failed: {failure}"),
         Some(Obstacle::Away(_)) | None => "other owners are sending them".into(),
     };
     let mut cause = format!("{cause}; {next}");

@@ -59,7 +59,7 @@ impl Pass {
         let mut totals = Totals::default();
         let ended = self.compare_tables(node, control, &mut totals).await;
         self.totals += totals;
-        node.note(Note::Compared { peer: self.peer, totals, trouble: ended.err().or(self.skipped) });
+        node.note(Note::Compared { peer: self.peer, totals, failure: ended.err().or(self.skipped) });
         ended
     }
 
@@ -80,7 +80,7 @@ impl Pass {
                 }
                 let mut exchange = Exchange::new(node, self.peer, scope, Direction::Both, &shared.without(&unknown));
                 let ended = drive(node, &mut exchange, control, &mut shown_bytes).await;
-                (self.left, self.skipped) = (exchange.left(), self.skipped.or(exchange.trouble));
+                (self.left, self.skipped) = (exchange.left(), self.skipped.or(exchange.failure));
                 *totals += exchange.totals;
                 // After a change of this node's ring or table, the rest is compared under the new one.
                 if ended != Err(CompareError::OtherScope) || node.has_scope(scope) {
@@ -128,12 +128,12 @@ pub async fn repair(node: &Node, table: Option<TableId>, steer: &Cell<Steer>, pr
     let mut end = RepairEnd::default();
     for peer in peers {
         let mut pass = Pass::new(peer, tables.clone());
-        let trouble = pass.run(node, Some(&control)).await.err().or(pass.skipped);
+        let failure = pass.run(node, Some(&control)).await.err().or(pass.skipped);
         end.totals += pass.totals;
-        match trouble {
+        match failure {
             None => end.peers.push(node.ring().name_of(peer)),
             Some(CompareError::Cancelled) => return RepairEnd { is_cancelled: true, ..end },
-            Some(trouble) => end.unfinished.push((node.ring().name_of(peer), trouble)),
+            Some(failure) => end.unfinished.push((node.ring().name_of(peer), failure)),
         }
     }
     end

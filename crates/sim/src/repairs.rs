@@ -39,15 +39,15 @@ pub fn started(world: &mut World, machine: usize, process: &Process, loss: Loss)
 pub fn noted(world: &mut World, machine: usize, note: Note) {
     let name = machine + 1;
     match note {
-        Note::Compared { peer, totals, trouble } => {
+        Note::Compared { peer, totals, failure } => {
             let peer = world.by_machine.get(&peer).map_or(0, |machine| machine + 1);
             world.trace.count("comparisons");
-            if totals.differences > 0 || trouble.is_some() {
+            if totals.differences > 0 || failure.is_some() {
                 world.trace.add("differences mended", totals.differences);
-                world.trace.line(world.now, || format!("n{name} compared with n{peer}: {totals}; {trouble:?}"));
+                world.trace.line(world.now, || format!("n{name} compared with n{peer}: {totals}; {failure:?}"));
             }
-            if let Some(trouble @ (CompareError::Invalid | CompareError::Endless)) = trouble {
-                world.oracle.violated(format!("n{name} gives n{peer} up, which does not lie: {trouble}"));
+            if let Some(failure @ (CompareError::Invalid | CompareError::Endless)) = failure {
+                world.oracle.violated(format!("n{name} gives n{peer} up, which does not lie: {failure}"));
             }
         }
         Note::Whole { table, tokens, is_given_up } => {

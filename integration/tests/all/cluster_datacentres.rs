@@ -13,7 +13,7 @@ use std::{
 
 const TABLES: &[&str] = &["kv/default", "t/lww"];
 /// Far more than anything here takes.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const DEADLINE: Duration = Duration::from_secs(10);
 
 /// n1 to n3 stand in dc1, n4 to n6 in dc2. Each key has three copies in each.
@@ -35,7 +35,7 @@ fn start(sandboxes: &Sandboxes) -> (Cluster<'_>, Wan) {
     });
     cluster.node(1).make_table("t", "lww", "lww");
     for client in cluster.clients() {
-        wait_for("the table to be known", PATIENCE, || client.at_level("all").put("/kv/t/lww/first", "").status == 204);
+        wait_for("the table to be known", TIMEOUT, || client.at_level("all").put("/kv/t/lww/first", "").status == 204);
     }
     (cluster, wan)
 }
@@ -90,7 +90,7 @@ fn a_write_crosses_once_and_reaches_every_owner_though_the_node_that_passes_it_o
     assert_nothing_failed(&outcome);
     cluster.restart(5);
     cluster.wait_whole();
-    cluster.wait_drained(PATIENCE);
+    cluster.wait_drained(TIMEOUT);
     (4..=6).for_each(|number| assert_all_there(cluster.node(number), "/v1/replica", "", &outcome.acknowledged));
     cluster.assert_calm();
 }
@@ -110,7 +110,7 @@ fn data_centres_that_are_cut_off_go_on_at_local_levels_and_hints_bring_them_toge
             wan.cut(true);
             sleep(lasts);
             for (number, other) in [(1, "dc2"), (6, "dc1")] {
-                wait_for("the status to name the cut", PATIENCE, || {
+                wait_for("the status to name the cut", TIMEOUT, || {
                     let status = cluster.node(number).get("/v1/status").json();
                     let says = |text: &str| status["sentence"].as_str().unwrap().contains(text);
                     status["code"] == "K0216" && says(&format!("{other} is cut off")) && says("at LOCAL_QUORUM")
@@ -124,7 +124,7 @@ fn data_centres_that_are_cut_off_go_on_at_local_levels_and_hints_bring_them_toge
     assert!(cluster.hints(1) > 0 && cluster.hints(6) > 0);
     wan.cut(false);
     cluster.wait_whole();
-    cluster.wait_drained(PATIENCE + lasts);
+    cluster.wait_drained(TIMEOUT + lasts);
     for (outcome, far) in [(west, 4..=6), (east, 1..=3)] {
         assert_nothing_failed(&outcome);
         far.for_each(|number| assert_all_there(cluster.node(number), "/v1/replica", "", &outcome.acknowledged));

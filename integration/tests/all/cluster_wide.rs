@@ -28,12 +28,12 @@ const STORE: &[&str] = &[
 const MEMORY_MIB_MAX: u64 = 400;
 const BATCH_ROWS: usize = 1_000;
 /// Longest wait for nodes that are busy. The test promises no speed.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 struct Clients(Vec<Blocking>);
 
 /// Sends a request again after the errors at which drivers do so. The rows of a batch are the same each time.
-fn patiently(mut request: impl FnMut() -> Result<QueryAnswer, ClientError>) -> QueryAnswer {
+fn with_retries(mut request: impl FnMut() -> Result<QueryAnswer, ClientError>) -> QueryAnswer {
     let began = Instant::now();
     loop {
         let error = match request() {
@@ -49,7 +49,7 @@ fn patiently(mut request: impl FnMut() -> Result<QueryAnswer, ClientError>) -> Q
                     | ErrorKind::ReadTimeout { .. }
             )
         );
-        assert!(is_busy && began.elapsed() < PATIENCE, "{error}");
+        assert!(is_busy && began.elapsed() < TIMEOUT, "{error}");
         println!("sent again: {error}");
         thread::sleep(Duration::from_millis(100));
     }
@@ -65,7 +65,7 @@ fn start(sandboxes: &Sandboxes) -> Cluster<'_> {
 }
 
 fn client_config() -> Config {
-    Config { timeout: 10 * PATIENCE, ..Config::default() }
+    Config { timeout: 10 * TIMEOUT, ..Config::default() }
 }
 
 impl Clients {
@@ -74,7 +74,7 @@ impl Clients {
     }
 
     fn run(&self, text: &str) -> Vec<Vec<String>> {
-        patiently(|| self.0[0].query(text)).texts().unwrap()
+        with_retries(|| self.0[0].query(text)).texts().unwrap()
     }
 
     /// Checks that a query shows exactly these rows, in this order. Each page is asked of another node.
@@ -82,7 +82,7 @@ impl Clients {
         let (text, began) = (format!("SELECT at, value FROM wide.rows {clauses}"), Instant::now());
         let mut options = Options::default();
         for cql in self.0.iter().cycle() {
-            let page = patiently(|| cql.run(async |client| client.query(&text, &options).await));
+            let page = with_retries(|| cql.run(async |client| client.query(&text, &options).await));
             for row in page.rows().unwrap().iter() {
                 let number = |value: Option<&[u8]>| i64::from_be_bytes(value.unwrap().try_into().unwrap());
                 assert_eq!(Some((number(row[0]), number(row[1]))), rows.next().map(|at| (at, -at)), "{text}");
@@ -105,7 +105,7 @@ fn write(sandboxes: &Sandboxes, rows: i64) {
         for first in (0..rows).step_by(BATCH_ROWS).skip(number - 1).step_by(3) {
             let values = |at: i64| (&insert, insert.bind(&[&at.to_string(), &(-at).to_string()]).unwrap());
             let batch: Vec<_> = (first..rows).take(BATCH_ROWS).map(values).collect();
-            patiently(|| cql.run(async |client| client.batch(BatchKind::Unlogged, &batch, &cql.options).await));
+            with_retries(|| cql.run(async |client| client.batch(BatchKind::Unlogged, &batch, &cql.options).await));
         }
     };
     let began = Instant::now();
@@ -152,7 +152,7 @@ fn a_wide_partition_is_read_from_both_ends_paged_deleted_by_range_and_survives_k
 
     cluster.kill_all();
     (1..=3).for_each(|number| cluster.spawn(number));
-    wait_for("all nodes have replayed their logs", PATIENCE, || (1..=3).all(|number| cluster.node(number).is_ready()));
+    wait_for("all nodes have replayed their logs", TIMEOUT, || (1..=3).all(|number| cluster.node(number).is_ready()));
     cluster.wait_whole();
     let (cql, left) = (Clients::new(&sandboxes), (0..from).chain(to..rows));
     cql.expect(backwards, left.rev());

@@ -22,7 +22,7 @@ use std::{
 
 /// A part of every password here.
 const MARK: &str = "canary-7f3a";
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn password(role: &str) -> String {
     format!("{MARK}-{role}")
@@ -60,7 +60,7 @@ fn refused<T>(outcome: Result<T, ClientError>, kind: ErrorKind, words: &str) {
 
 /// The lines of a node's log with `event` = `audit`, once one of them has these words.
 fn audit(cluster: &Secure, number: usize, words: &str) -> Vec<Value> {
-    wait_for(words, PATIENCE, || cluster.log(number).contains(words));
+    wait_for(words, TIMEOUT, || cluster.log(number).contains(words));
     let lines: Vec<Value> = cluster.log(number).lines().filter_map(|line| serde_json::from_str(line).ok()).collect();
     lines.into_iter().filter(|line| line["event"] == "audit").collect()
 }
@@ -99,7 +99,7 @@ fn a_revocation_holds_at_every_node_also_at_one_that_was_down_or_is_cut_off() {
     succeeds(&mut cluster.local("cluster start n3"));
     // No retry: the first answer of the node that was down must already be a refusal.
     assert_ne!(run(&mut as_ann(&cluster, 3, &old, "get k")).0, Some(0));
-    wait_for("n3 to serve", PATIENCE, || run(&mut as_ann(&cluster, 3, &new, "get k")).0 == Some(0));
+    wait_for("n3 to serve", TIMEOUT, || run(&mut as_ann(&cluster, 3, &new, "get k")).0 == Some(0));
     for number in 1..=3 {
         fails_with(&mut as_ann(&cluster, number, &old, "get k"), &["K0151"]);
         fails_with(&mut as_ann(&cluster, number, &new, "put k w"), &["K0152", "MODIFY on table kv.default"]);
@@ -113,7 +113,7 @@ fn a_revocation_holds_at_every_node_also_at_one_that_was_down_or_is_cut_off() {
     fails_with(&mut as_ann(&cluster, 1, &new, "get k -c one"), &["K0352"]);
     succeeds(&mut cluster.kula("get k -c one"));
     succeeds(&mut cluster.local("cluster start n2"));
-    wait_for("n1 to serve", PATIENCE, || run(&mut as_ann(&cluster, 1, &new, "get k -c one")).0 == Some(0));
+    wait_for("n1 to serve", TIMEOUT, || run(&mut as_ann(&cluster, 1, &new, "get k -c one")).0 == Some(0));
 
     let lines = audit(&cluster, 1, "REVOKE MODIFY ON keyspace kv FROM staff");
     let is = |line: &Value, role, status| line["role"] == role && line["status"] == status && line["from"].is_string();

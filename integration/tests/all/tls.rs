@@ -30,7 +30,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_util::codec::Decoder;
 
 /// Far longer than anything here needs.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// Time in which a node uses new certificate files.
 const RELOAD_MAX: Duration = Duration::from_secs(10);
 /// A name that no stranger may learn.
@@ -110,7 +110,7 @@ impl Secure {
         let options =
             Options { credentials: Credentials::load(Some(&self.certs()), None).unwrap(), ..Options::default() };
         let client = Client::with_options((1..=nodes).map(|number| self.url(number)), options).unwrap();
-        client.table("kv.default").unwrap().within(PATIENCE)
+        client.table("kv.default").unwrap().within(TIMEOUT)
     }
 }
 
@@ -151,7 +151,7 @@ fn beyond_loopback_a_node_starts_only_with_tls_and_roles_or_with_insecure() {
             );
         } else {
             let _node = Node::spawn(&sandbox, sandbox.command(&words));
-            wait_for(&format!("{words:?}"), PATIENCE, || sandbox.log().contains("\"event\":\"started\""));
+            wait_for(&format!("{words:?}"), TIMEOUT, || sandbox.log().contains("\"event\":\"started\""));
             assert_eq!(sandbox.log().contains("https://"), has_tls, "{}", sandbox.log());
         }
     }
@@ -331,7 +331,7 @@ fn handshakes_that_are_never_finished_keep_nobody_out_and_end() {
         let mut stream = TcpStream::connect((secure.0.address.as_str(), port)).unwrap();
         // The head of a record, without the hello that it announces. The node may have cut the connection already.
         stream.write_all(&[22, 3, 1, 2, 0]).ok();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         stream
     };
     // At the HTTP port they fill one address's share and the reserve; at the peer port, the room for strangers.
@@ -343,7 +343,7 @@ fn handshakes_that_are_never_finished_keep_nobody_out_and_end() {
         let ended = std::io::copy(&mut stream, &mut std::io::sink());
         assert!(!ended.is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock), "{stream:?} is still open");
     }
-    wait_for("room for a put", PATIENCE, || run(&mut secure.kula("put k v")).0 == Some(0));
+    wait_for("room for a put", TIMEOUT, || run(&mut secure.kula("put k v")).0 == Some(0));
 }
 
 /// Ends a load, also when the test fails.
@@ -405,8 +405,8 @@ fn the_authority_and_all_certificates_are_rotated_three_times_under_load_without
 
     issue("--all --valid-for 29d");
     let warnings = || run(&mut secure.kula("status")).1.matches("K0625").count();
-    wait_for("a warning about each node", PATIENCE, || warnings() == 3);
+    wait_for("a warning about each node", TIMEOUT, || warnings() == 3);
     assert!(secure.log(3).contains("certificate_expires"));
     issue("--valid-for 31d");
-    wait_for("the end of the warnings", PATIENCE, || warnings() == 0);
+    wait_for("the end of the warnings", TIMEOUT, || warnings() == 0);
 }

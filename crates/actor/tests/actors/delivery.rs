@@ -107,7 +107,7 @@ fn an_event_through_a_subscriber_keeps_the_meter_right() {
 }
 
 #[test]
-fn what_comes_past_the_door_does_not_upset_the_meter() {
+fn a_message_that_bypasses_the_actor_ref_does_not_upset_the_meter() {
     paused(async {
         let story = Story::default();
         let (handle, spec) = worker(&Registry::new(), "a", &story);

@@ -113,7 +113,7 @@ fn restarts_wait_longer_each_time_and_messages_wait_with_them() {
 }
 
 #[test]
-fn a_door_stays_open_and_bounded_while_its_actor_is_down() {
+fn an_actor_ref_stays_open_and_bounded_while_its_actor_is_down() {
     paused(async {
         let (registry, story) = (Registry::new(), Story::default());
         let (handle, spec) = worker(&registry, "a", &story);
@@ -218,7 +218,7 @@ fn failures_far_apart_never_escalate() {
 }
 
 #[test]
-fn a_nested_supervisor_that_gives_up_is_restarted_behind_the_same_doors() {
+fn a_nested_supervisor_that_gives_up_is_restarted_behind_the_same_actor_refs() {
     paused(async {
         let (registry, story) = (Registry::new(), Story::default());
         let (bad, bad_spec) = worker(&registry, "bad", &story);

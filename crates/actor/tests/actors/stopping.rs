@@ -138,7 +138,7 @@ fn a_fence_that_a_drain_brings_to_light_is_told() {
 }
 
 #[test]
-fn a_crash_runs_no_stop_hook_and_closes_every_door() {
+fn a_crash_runs_no_stop_hook_and_closes_every_actor_ref() {
     let (registry, story) = (Registry::new(), Story::default());
     let (handle, spec) = worker(&registry, "a", &story);
     let mut below = supervisor("below", Strategy::OneForOne);

@@ -40,7 +40,7 @@ pub fn ask(members: &[(&Member, &Client)]) -> Vec<(String, NodeHealth)> {
 
 /// Asks `member` how it is.
 pub fn client(member: &Member) -> Client {
-    Client::impatient(&member.url(), ANSWER_MAX, certificates::operator(member))
+    Client::with_timeout(&member.url(), ANSWER_MAX, certificates::operator(member))
 }
 
 /// Whether a node takes requests.

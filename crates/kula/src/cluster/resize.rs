@@ -136,7 +136,7 @@ struct RingClient(Client);
 
 impl RingClient {
     fn new(member: &Member) -> RingClient {
-        RingClient(Client::impatient(&member.url(), COMMIT_MAX, certificates::operator(member)))
+        RingClient(Client::with_timeout(&member.url(), COMMIT_MAX, certificates::operator(member)))
     }
 
     fn get(&self, path: &str) -> Result<Value, Failure> {

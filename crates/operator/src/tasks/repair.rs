@@ -21,8 +21,8 @@ fn outcome(RepairEnd { totals, peers, unfinished, is_cancelled }: RepairEnd) -> 
     if is_cancelled {
         return Outcome::Cancelled;
     }
-    if let Some((peer, trouble)) = unfinished.first() {
-        return Outcome::Failed { cause: format!("not everything is compared with {peer}: {trouble}; {totals}") };
+    if let Some((peer, failure)) = unfinished.first() {
+        return Outcome::Failed { cause: format!("not everything is compared with {peer}: {failure}; {totals}") };
     }
     let note = if peers.is_empty() {
         "nothing to lead here: of two owners, the one with the lower id compares".into()

@@ -46,7 +46,7 @@ pub struct Exchange<'a> {
     credit: u64,
     /// Tokens that could not be compared, and the first reason.
     pub skipped: TokenSet,
-    pub trouble: Option<CompareError>,
+    pub failure: Option<CompareError>,
     pub totals: Totals,
 }
 
@@ -80,7 +80,7 @@ impl<'a> Exchange<'a> {
             has_just_skipped: false,
             credit: limits::IDLE_STEPS_MAX,
             skipped: TokenSet::default(),
-            trouble: None,
+            failure: None,
             totals: Totals::default(),
         }
     }
@@ -121,32 +121,32 @@ impl<'a> Exchange<'a> {
                 self.batch = (2 * self.batch).min(limits::RANGES_MAX);
                 (self.failures, self.waits, self.has_just_skipped) = (0, 0, false);
             }
-            Err(trouble @ (CompareError::Busy | CompareError::OtherScope)) => {
+            Err(failure @ (CompareError::Busy | CompareError::OtherScope)) => {
                 (self.waits, self.credit) = (self.waits + 1, self.credit + 1);
                 if self.waits > limits::WAITS_MAX {
-                    return Err(trouble);
+                    return Err(failure);
                 }
                 node.sleep(limits::RETRY).await;
             }
             Err(CompareError::Unknown) if self.batch == 1 => self.divide_or_skip_first(stage),
-            Err(trouble @ (CompareError::Silent | CompareError::Storage | CompareError::Unknown)) => {
+            Err(failure @ (CompareError::Silent | CompareError::Storage | CompareError::Unknown)) => {
                 (self.batch, self.failures) = (1, self.failures + 1);
                 node.sleep(limits::RETRY * (1 << self.failures)).await;
                 if self.failures >= limits::FAILURES_MAX {
                     // If a second range in a row fails, the cause is not in the ranges.
                     if std::mem::replace(&mut self.has_just_skipped, true) {
-                        return Err(trouble);
+                        return Err(failure);
                     }
-                    self.skip_first(stage, trouble);
+                    self.skip_first(stage, failure);
                 }
             }
             Err(
-                trouble @ (CompareError::Unreachable
+                failure @ (CompareError::Unreachable
                 | CompareError::Invalid
                 | CompareError::Endless
                 | CompareError::Cancelled),
             ) => {
-                return Err(trouble);
+                return Err(failure);
             }
         }
         Ok(())
@@ -180,7 +180,7 @@ impl<'a> Exchange<'a> {
         }
     }
 
-    fn skip_first(&mut self, stage: Stage, trouble: CompareError) {
+    fn skip_first(&mut self, stage: Stage, failure: CompareError) {
         let tokens = match stage {
             Stage::Roots => self.roots.pop_front(),
             Stage::Children => self.children.pop_front(),
@@ -189,12 +189,12 @@ impl<'a> Exchange<'a> {
             Stage::Transfers => self.transfers.pop_front().map(|rows| single(rows.key.token)),
         };
         self.failures = 0;
-        tokens.into_iter().for_each(|tokens| self.skip(tokens, trouble));
+        tokens.into_iter().for_each(|tokens| self.skip(tokens, failure));
     }
 
-    fn skip(&mut self, tokens: TokenSpan, trouble: CompareError) {
+    fn skip(&mut self, tokens: TokenSpan, failure: CompareError) {
         self.skipped = self.skipped.union(&tokens.into());
-        self.trouble.get_or_insert(trouble);
+        self.failure.get_or_insert(failure);
     }
 
     /// The horizon below which a value that the peer lacks was deleted. Only an incomplete node can have such a value.

@@ -12,8 +12,8 @@ use kula_wire::{
     },
 };
 
-/// Lets the second of two owners of 100 keys answer one verb by `lie`. Returns the trouble of the first one's repair.
-fn trouble_with<V: Verb>(mut lie: impl FnMut(V) -> V::Answer + 'static) -> Option<CompareError> {
+/// Lets the second of two owners of 100 keys answer one verb by `lie`. Returns the failure of the first one's repair.
+fn failure_with<V: Verb>(mut lie: impl FnMut(V) -> V::Answer + 'static) -> Option<CompareError> {
     let mut cluster = Cluster::new(2, 2);
     fill(&mut cluster, &[0, 1], 100);
     cluster.write(&[0], 5, value(2));
@@ -22,7 +22,7 @@ fn trouble_with<V: Verb>(mut lie: impl FnMut(V) -> V::Answer + 'static) -> Optio
     let end = cluster.repair(0);
     assert_eq!(end.totals.fetched_bytes, 0);
     assert!(end.totals.traffic_bytes < 200 * limits::IDLE_STEPS_MAX, "{}", end.totals);
-    end.unfinished.first().map(|(_, trouble)| *trouble)
+    end.unfinished.first().map(|(_, failure)| *failure)
 }
 
 #[test]
@@ -33,7 +33,7 @@ fn a_tree_that_differs_everywhere_and_at_each_question_costs_one_listing() {
         let lie = |_| RangeHash { through: None, hash: Some(hash), keys: u64::MAX };
         Ok(RangeHashes { hashes: asked.ranges.iter().map(lie).collect() })
     };
-    assert_eq!(trouble_with(lie), None);
+    assert_eq!(failure_with(lie), None);
 }
 
 #[test]
@@ -41,12 +41,12 @@ fn a_tree_without_an_end_is_given_up() {
     let lie = |asked: HashRanges| {
         Ok(RangeHashes { hashes: vec![RangeHash { through: Some(asked.ranges[0].first), hash: Some(0), keys: 0 }] })
     };
-    assert_eq!(trouble_with(lie), Some(CompareError::Endless));
+    assert_eq!(failure_with(lie), Some(CompareError::Endless));
 }
 
 #[test]
 fn answers_that_do_not_fit_their_questions_are_refused() {
-    let hashes = |hashes: Vec<RangeHash>| trouble_with(move |_: HashRanges| Ok(RangeHashes { hashes: hashes.clone() }));
+    let hashes = |hashes: Vec<RangeHash>| failure_with(move |_: HashRanges| Ok(RangeHashes { hashes: hashes.clone() }));
     let hash = RangeHash { through: None, hash: Some(1), keys: 1 };
     for wrong in [vec![], vec![hash; 2], vec![RangeHash { through: Some(Token::MAX), ..hash }]] {
         assert_eq!(hashes(wrong), Some(CompareError::Invalid));
@@ -55,18 +55,18 @@ fn answers_that_do_not_fit_their_questions_are_refused() {
         let keys = (0..9).map(|key| KeyHash { key: Blob(format!("other {key}").into()), hash: Some(1) }).collect();
         Ok(KeyLists { lists: vec![KeyList { keys, through: None }] })
     };
-    assert_eq!(trouble_with(strangers), Some(CompareError::Invalid));
+    assert_eq!(failure_with(strangers), Some(CompareError::Invalid));
     let garbage = |_: FetchRows| {
         let parts = vec![Blob(Bytes::from_static(&[0xff; 9]))];
         Ok(FetchedRanges { ranges: vec![FetchedRange { parts, split: None, rest: None }] })
     };
-    assert_eq!(trouble_with(garbage), Some(CompareError::Invalid));
+    assert_eq!(failure_with(garbage), Some(CompareError::Invalid));
 }
 
 #[test]
 fn a_peer_that_is_always_busy_or_cannot_store_is_named() {
-    assert_eq!(trouble_with(|_: HashRanges| Err(Refused::Busy)), Some(CompareError::Busy));
-    assert_eq!(trouble_with(|_: Push| Err(Refused::Storage)), Some(CompareError::Storage));
+    assert_eq!(failure_with(|_: HashRanges| Err(Refused::Busy)), Some(CompareError::Busy));
+    assert_eq!(failure_with(|_: Push| Err(Refused::Storage)), Some(CompareError::Storage));
 }
 
 #[test]

@@ -178,7 +178,7 @@ impl Typed {
         self.history.begin(change, level, world.now);
         self.requests.push(kula_crdt::Request { target, operation, context, op_id, level });
         self.try_change(world, machine, number);
-        // The client loses its patience at once.
+        // The client times out at once.
         if has_key && random.percent(15) {
             self.try_change(world, any_server(world, machine, random), number);
         }

@@ -455,12 +455,12 @@ proptest! {
         shape in shape(),
         writes in vec(write(), 0..60),
         queries in vec(query(), 6),
-        patience in vec(1..5_usize, 0..4),
+        row_budget in vec(1..5_usize, 0..4),
     ) {
         let (mut store, mut table) = (Store::new(&[&shape.create()]), NaiveTable::new());
         writes.iter().filter_map(|write| write.apply(&shape, &mut table)).for_each(|text| store.write(&text));
         store.now = store.now.saturating_add(Duration::from_secs(1));
-        store.patience = patience;
+        store.row_budget = row_budget;
         ["old_s", "old_v"].into_iter().for_each(|column| store.drop_column("t", column));
         let mut tables = vec!["t"];
         if !shape.has_static {

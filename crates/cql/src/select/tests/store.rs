@@ -47,7 +47,7 @@ pub(super) struct Store {
     writes: u64,
     /// For each read in turn, the rows that it looks at before its deadline comes, deleted ones included. Empty if no
     /// deadline ever comes.
-    pub patience: Vec<usize>,
+    pub row_budget: Vec<usize>,
     turn: Counter<usize>,
     /// The reads so far.
     pub reads: RefCell<Vec<Read>>,
@@ -73,7 +73,7 @@ impl Store {
             computed: Vec::new(),
             now: Timestamp::from_micros(fixture::NOW).unwrap(),
             writes: 0,
-            patience: Vec::new(),
+            row_budget: Vec::new(),
             turn: Counter::new(0),
             reads: RefCell::default(),
         }
@@ -220,15 +220,15 @@ impl Store {
     fn begin(&self, read: Read) -> usize {
         self.reads.borrow_mut().push(read);
         let turn = self.turn.replace(self.turn.get() + 1);
-        turn.checked_rem(self.patience.len()).map_or(usize::MAX, |at| self.patience[at])
+        turn.checked_rem(self.row_budget.len()).map_or(usize::MAX, |at| self.row_budget[at])
     }
 
-    /// The rows of a selection, and where the next ones begin. `patience` is at least 1.
+    /// The rows of a selection, and where the next ones begin. `row_budget` is at least 1.
     fn gather(
         &self,
         stored: &Partition,
         selection: &RowSelection,
-        patience: &mut usize,
+        row_budget: &mut usize,
     ) -> (Partition, Option<Bound<ClusteringKey>>) {
         let from = selection.from.clone().unwrap_or(Bound::Unbounded);
         let rest = match selection.is_reverse {
@@ -250,9 +250,9 @@ impl Store {
                     row.cells.values().filter_map(|cell| cell.lww.as_ref()).map(|lww| lww.body.len()).sum::<usize>();
                 found.rows.insert((*key).clone(), row.clone());
             }
-            *patience -= 1;
+            *row_budget -= 1;
             // A table without clustering columns has one row in a partition, after which no read goes on.
-            let is_over = *patience == 0 || found.rows.len() >= selection.rows_max || bytes >= selection.bytes_max;
+            let is_over = *row_budget == 0 || found.rows.len() >= selection.rows_max || bytes >= selection.bytes_max;
             if is_over && !key.as_bytes().is_empty() {
                 // A coordinator names the place in either way.
                 let following = keys.get(at + 1).filter(|_| self.turn.get().is_multiple_of(2));
@@ -276,8 +276,8 @@ impl Reader for Store {
         selection: RowSelection,
     ) -> Result<RowsAnswer, Infallible> {
         assert!(selection.rows_max > 0 && selection.slices.windows(2).all(|pair| pair[0].common(&pair[1]).is_void()));
-        let mut patience = self.begin(Read::Rows(selection.clone()));
-        let (partition, next) = self.gather(&self.partition(table, key), &selection, &mut patience);
+        let mut row_budget = self.begin(Read::Rows(selection.clone()));
+        let (partition, next) = self.gather(&self.partition(table, key), &selection, &mut row_budget);
         let timing = Timing::default();
         Ok(RowsAnswer {
             partition,
@@ -292,7 +292,7 @@ impl Reader for Store {
     }
 
     async fn scan_rows(&self, table: &Arc<Table>, scan: RowScan) -> Result<ScanRowsAnswer, Infallible> {
-        let mut patience = self.begin(Read::Scan(scan.clone()));
+        let mut row_budget = self.begin(Read::Scan(scan.clone()));
         let (mut entries, mut next, mut rows_left) = (Vec::new(), None, scan.rows_max);
         for (id, stored) in self.partitions(table).filter(|(id, _)| id.token <= scan.through) {
             let from = match &scan.from {
@@ -309,7 +309,7 @@ impl Reader for Store {
                 bytes_max: scan.bytes_max,
                 has_statics: scan.has_statics,
             };
-            let (partition, rest) = self.gather(stored, &selection, &mut patience);
+            let (partition, rest) = self.gather(stored, &selection, &mut row_budget);
             let rest = rest.filter(|_| partition.rows.len() < scan.rows_of_partition_max);
             if !partition.is_empty() {
                 rows_left -= partition.rows.len().max(1);
@@ -317,7 +317,7 @@ impl Reader for Store {
             }
             next = match rest {
                 Some(from) => Some(ScanPosition::Within { key: id.key.clone(), from }),
-                None => (rows_left == 0 || patience == 0).then(|| ScanPosition::After(id.key.clone())),
+                None => (rows_left == 0 || row_budget == 0).then(|| ScanPosition::After(id.key.clone())),
             };
             if next.is_some() {
                 break;

@@ -100,7 +100,7 @@ fn a_read_asks_for_no_more_than_is_shown() {
 #[test]
 fn a_page_that_finds_nothing_for_long_ends_and_the_next_goes_on() {
     let mut store = shop(100);
-    store.patience = vec![1];
+    store.row_budget = vec![1];
     for condition in ["", "customer = 'ada' AND"] {
         let text = format!("SELECT item FROM orders WHERE {condition} note = 'last' ALLOW FILTERING");
         let rows: Vec<usize> = store.pages(&text, Some(5_000)).unwrap().iter().map(Vec::len).collect();
@@ -114,7 +114,7 @@ fn a_page_that_finds_nothing_for_long_ends_and_the_next_goes_on() {
 #[test]
 fn the_rest_of_a_partition_that_has_no_more_to_show_is_not_read() {
     let mut store = shop(100);
-    store.patience = vec![2];
+    store.row_budget = vec![2];
     assert!(store.select("SELECT item FROM orders WHERE owner = 'nobody' ALLOW FILTERING").is_empty());
     assert_eq!(store.reads.take().len(), 2);
 }
@@ -162,7 +162,7 @@ fn ranges_of_a_bucket_have_each_key_once_and_are_not_read_from_the_beginning() {
     (0..400).for_each(|number| store.put(&format!("k{number}"), "", "v"));
     let all = store.select("SELECT key FROM bucket");
     assert_eq!((all.len(), store.reads.take().len()), (400, 1));
-    store.patience = vec![10];
+    store.row_budget = vec![10];
     let ends: Vec<i64> = (-4..4).map(|eighth| eighth << 61).chain([i64::MAX]).collect();
     let range = |ends: &[i64]| {
         store.select(&format!("SELECT key FROM bucket WHERE token(key) > {} AND token(key) <= {}", ends[0], ends[1]))

@@ -28,7 +28,7 @@ pub fn run(wanted: &BenchTypes, global: &Global) -> anyhow::Result<()> {
     let (own, _) = OwnCluster::start(3, &[])?;
     let (pids, nodes) = (own.pids(), own.members().iter().map(Member::url).collect::<Vec<_>>());
     make_table(&nodes[0], "bench.lww", global)?;
-    let admin = Admin::impatient(&nodes[0], std::time::Duration::from_secs(30), Default::default());
+    let admin = Admin::with_timeout(&nodes[0], std::time::Duration::from_secs(30), Default::default());
     for kind in ["counter", "set"] {
         admin
             .post_json("/v1/keyspaces/bench/tables", &json!({"name": kind, "kind": kind}))
