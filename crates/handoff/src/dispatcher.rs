@@ -211,7 +211,7 @@ impl Dispatcher {
         let may_be_drained = matches!(effect, Effect::Passed { .. } | Effect::Finish);
         match effect {
             Effect::Begin => {
-                let begun = unless_full(log.begin_round())?;
+                let begun = unless_full(log.begin_run())?;
                 answer = Some(Event::Begun(begun.map(|from| (from, log.owed().count))));
             }
             Effect::Read { from, count_max, bytes_max } => {
@@ -223,7 +223,7 @@ impl Dispatcher {
                 orders.push(Order::Delivered { count, bytes });
             }
             Effect::Finish => {
-                let lost = log.finish_round()?;
+                let lost = log.finish_run()?;
                 if lost.count > 0 {
                     given_up = lost.count;
                     orders.push(Order::Lost { target, lost });

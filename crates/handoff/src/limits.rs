@@ -54,9 +54,9 @@ pub const STUCK_FIRST: Duration = Duration::from_secs(1);
 /// Refusals after which a hint moves to the end of the log, behind the others.
 pub const STUCK_TRIES: u32 = 3;
 /// First wait before a log is retried that holds only hints which the target cannot apply. Doubles up to
-/// `STUCK_ROUND_MAX`.
-pub const STUCK_ROUND_FIRST: Duration = Duration::from_secs(5);
-pub const STUCK_ROUND_MAX: Duration = Duration::from_secs(300);
+/// `STUCK_RUN_MAX`.
+pub const STUCK_RUN_FIRST: Duration = Duration::from_secs(5);
+pub const STUCK_RUN_MAX: Duration = Duration::from_secs(300);
 
 /// Interval at which the reachability of every target is checked, in case an event was missed. `SCAN_SPREAD` keeps the
 /// nodes of a cluster from doing so at the same time.

@@ -5,7 +5,7 @@
 //! some hints may be sent twice but none is skipped. Only the hints that were read ahead are in memory. The machine is
 //! pure: it returns effects, and the caller answers some of them with an event at once.
 //!
-//! Delivery proceeds in *rounds*. A round delivers what the log held when the round began (`target_log`).
+//! Delivery proceeds in *runs*. A run delivers what the log held when the run began (`target_log`).
 
 use crate::{
     limits,
@@ -46,11 +46,11 @@ pub struct Delivery {
     window: Window,
     bucket: Bucket,
     is_reachable: bool,
-    /// Hints appended to the log since the round began. The next round delivers them.
+    /// Hints appended to the log since the run began. The next run delivers them.
     appended: u64,
     /// Hints among `appended` that the target could not apply yet and that were moved to the end of the log.
     requeued: u64,
-    round: Option<DeliveryRound>,
+    run: Option<DeliveryRun>,
     /// The answer to an `Effect::Begin` or `Effect::Read` is outstanding.
     is_reading: bool,
     /// Number of the next ticket. Tickets are never reused, so a late answer matches nothing.
@@ -60,14 +60,14 @@ pub struct Delivery {
     /// Time before which nothing is sent or read, because the target refused a hint or this node's disk had no room.
     hold: Option<Mono>,
     backoff: Duration,
-    /// Time before which no round begins, because the log holds only hints that the target cannot apply yet.
-    next_round: Option<Mono>,
-    round_wait: Duration,
-    delivery_run: Option<DeliveryRun>,
+    /// Time before which no run begins, because the log holds only hints that the target cannot apply yet.
+    next_run: Option<Mono>,
+    run_wait: Duration,
+    totals: Option<DeliveryTotals>,
 }
 
-/// One pass over the hints that the log held when the round began.
-struct DeliveryRound {
+/// One pass over the hints that the log held when the run began.
+struct DeliveryRun {
     /// Hints that were read and are behind the delivered position, in log order. The first one has ticket `base`.
     slots: VecDeque<Slot>,
     base: u64,
@@ -79,7 +79,7 @@ struct DeliveryRound {
     held_bytes: usize,
     /// Position of the next hint to read.
     next: Position,
-    /// Whether all hints of the round were read.
+    /// Whether all hints of the run were read.
     is_read: bool,
     /// The delivered position: all hints before it are done.
     passed: Position,
@@ -102,7 +102,7 @@ enum State {
 }
 
 /// Progress since delivery began, for the log. Ends when the log is drained or the target is lost.
-struct DeliveryRun {
+struct DeliveryTotals {
     began: Mono,
     count: u64,
     bytes: u64,
@@ -118,16 +118,16 @@ impl Delivery {
             is_reachable: false,
             appended: 0,
             requeued: 0,
-            round: None,
+            run: None,
             is_reading: false,
             next_ticket: 0,
             in_flight: 0,
             in_flight_bytes: 0,
             hold: None,
             backoff: limits::BACKOFF_FIRST,
-            next_round: None,
-            round_wait: limits::STUCK_ROUND_FIRST,
-            delivery_run: None,
+            next_run: None,
+            run_wait: limits::STUCK_RUN_FIRST,
+            totals: None,
         }
     }
 
@@ -136,8 +136,8 @@ impl Delivery {
             Event::Kept { count } => {
                 self.appended += count;
                 // New hints need not wait as long as those that the target cannot apply.
-                let soon = now.after(limits::STUCK_ROUND_FIRST);
-                self.next_round = self.next_round.map(|next_round| next_round.min(soon));
+                let soon = now.after(limits::STUCK_RUN_FIRST);
+                self.next_run = self.next_run.map(|next_run| next_run.min(soon));
             }
             Event::Reachable(is_reachable) => self.reach(now, is_reachable, effects),
             Event::Begun(begun) => self.begun(now, begun, effects),
@@ -155,13 +155,13 @@ impl Delivery {
             return None;
         }
         if let Some(hold) = self.hold.filter(|hold| *hold > now) {
-            return (self.appended > 0 || self.round.is_some()).then_some(hold);
+            return (self.appended > 0 || self.run.is_some()).then_some(hold);
         }
-        match &self.round {
-            None => self.next_round.filter(|next_round| *next_round > now && self.appended > 0),
-            Some(round) => {
-                let retries = round.retries.first().map(|(at, _)| *at);
-                let wants = round.unsent < self.next_ticket || retries.is_some_and(|at| at <= now);
+        match &self.run {
+            None => self.next_run.filter(|next_run| *next_run > now && self.appended > 0),
+            Some(run) => {
+                let retries = run.retries.first().map(|(at, _)| *at);
+                let wants = run.unsent < self.next_ticket || retries.is_some_and(|at| at <= now);
                 let throttled = (wants && !self.bucket.is_open(now)).then(|| self.bucket.opens_at());
                 [retries.filter(|at| *at > now), throttled].into_iter().flatten().min()
             }
@@ -177,7 +177,7 @@ impl Delivery {
     /// Hints held in memory, and their bytes.
     #[cfg(test)]
     pub fn held(&self) -> (usize, usize) {
-        self.round.as_ref().map_or((0, 0), |round| (round.slots.len(), round.held_bytes))
+        self.run.as_ref().map_or((0, 0), |run| (run.slots.len(), run.held_bytes))
     }
 
     fn reach(&mut self, now: Mono, is_reachable: bool, effects: &mut Vec<Effect>) {
@@ -186,52 +186,52 @@ impl Delivery {
         }
         self.is_reachable = is_reachable;
         if is_reachable {
-            (self.hold, self.next_round) = (None, None);
-            (self.backoff, self.round_wait) = (limits::BACKOFF_FIRST, limits::STUCK_ROUND_FIRST);
+            (self.hold, self.next_run) = (None, None);
+            (self.backoff, self.run_wait) = (limits::BACKOFF_FIRST, limits::STUCK_RUN_FIRST);
             return;
         }
         (self.in_flight, self.in_flight_bytes) = (0, 0);
-        if let Some(round) = &mut self.round {
+        if let Some(run) = &mut self.run {
             if planted(Mutant::HintDoneBeforeAck) {
-                round.pass_in_flight();
+                run.pass_in_flight();
             }
             // The hints in memory are dropped and read again later, so that an unreachable target costs no memory.
-            round.slots = VecDeque::new();
-            round.retries.clear();
-            (round.base, round.unsent, round.held_bytes) = (self.next_ticket, self.next_ticket, 0);
-            (round.next, round.is_read) = (round.passed, false);
-            effects.push(Effect::Pause { before: round.passed });
+            run.slots = VecDeque::new();
+            run.retries.clear();
+            (run.base, run.unsent, run.held_bytes) = (self.next_ticket, self.next_ticket, 0);
+            (run.next, run.is_read) = (run.passed, false);
+            effects.push(Effect::Pause { before: run.passed });
         }
-        if let Some(delivery_run) = self.delivery_run.take() {
-            effects.push(Effect::Log(DeliveryEvent::Interrupted(self.progress(&delivery_run, now))));
+        if let Some(totals) = self.totals.take() {
+            effects.push(Effect::Log(DeliveryEvent::Interrupted(self.progress(&totals, now))));
         }
     }
 
-    /// Takes the next steps that are possible now: sends, reads, or ends the round.
+    /// Takes the next steps that are possible now: sends, reads, or ends the run.
     fn go_on(&mut self, now: Mono, effects: &mut Vec<Effect>) {
         if !self.is_reachable || self.is_reading || self.hold.is_some_and(|hold| hold > now) {
             return;
         }
         self.hold = None;
-        if self.round.is_none() {
+        if self.run.is_none() {
             return self.begin(now, effects);
         }
         self.send(now, effects);
-        let Some(round) = &mut self.round else { return };
-        let has_room = round.slots.len() <= self.window.read_records && round.held_bytes <= self.window.read_bytes;
-        if round.is_read && round.slots.is_empty() {
+        let Some(run) = &mut self.run else { return };
+        let has_room = run.slots.len() <= self.window.read_records && run.held_bytes <= self.window.read_bytes;
+        if run.is_read && run.slots.is_empty() {
             self.finish(now, effects);
-        } else if !round.is_read && round.unsent == self.next_ticket && has_room {
+        } else if !run.is_read && run.unsent == self.next_ticket && has_room {
             let Window { read_records: count_max, read_bytes: bytes_max, .. } = self.window;
             let count_max = if buggify(Site::HintsOneByOne) { 1 } else { count_max };
             self.is_reading = true;
-            effects.push(Effect::Read { from: round.next, count_max, bytes_max });
+            effects.push(Effect::Read { from: run.next, count_max, bytes_max });
         }
     }
 
     fn begin(&mut self, now: Mono, effects: &mut Vec<Effect>) {
-        if self.appended > 0 && self.next_round.is_none_or(|next_round| next_round <= now) {
-            self.next_round = None;
+        if self.appended > 0 && self.next_run.is_none_or(|next_run| next_run <= now) {
+            self.next_run = None;
             self.is_reading = true;
             effects.push(Effect::Begin);
         }
@@ -240,10 +240,10 @@ impl Delivery {
     fn begun(&mut self, now: Mono, begun: Option<(Position, u64)>, effects: &mut Vec<Effect>) {
         self.is_reading = false;
         let Some((from, count)) = begun else { return self.back_off(now, "no room on this node's disk", effects) };
-        assert!(self.round.is_none(), "one round at a time");
+        assert!(self.run.is_none(), "one run at a time");
         (self.appended, self.requeued) = (0, 0);
         let base = self.next_ticket;
-        self.round = Some(DeliveryRound {
+        self.run = Some(DeliveryRun {
             slots: VecDeque::new(),
             base,
             unsent: base,
@@ -260,34 +260,34 @@ impl Delivery {
     fn read(&mut self, now: Mono, chunk: Option<Chunk>, effects: &mut Vec<Effect>) {
         self.is_reading = false;
         let Some(chunk) = chunk else { return self.back_off(now, "no file can be opened on this node", effects) };
-        let Some(round) = &mut self.round else { return };
-        round.next = chunk.next;
-        round.is_read = chunk.is_end;
+        let Some(run) = &mut self.run else { return };
+        run.next = chunk.next;
+        run.is_read = chunk.is_end;
         for (position, hint) in chunk.hints {
             let (bytes, stored) = (hint.bytes(), hint.stored);
-            round.held_bytes += bytes;
-            round.slots.push_back(Slot { position, bytes, stored, state: State::Waiting { hint, tries: 0 } });
+            run.held_bytes += bytes;
+            run.slots.push_back(Slot { position, bytes, stored, state: State::Waiting { hint, tries: 0 } });
             self.next_ticket += 1;
         }
-        assert!(round.base + round.slots.len() as u64 == self.next_ticket, "a ticket for each slot");
-        if self.delivery_run.is_none() && !round.slots.is_empty() {
-            effects.push(Effect::Log(DeliveryEvent::Begins { count: round.left + self.appended }));
-            self.delivery_run =
-                Some(DeliveryRun { began: now, count: 0, bytes: 0, logged: now, is_backoff_logged: false });
+        assert!(run.base + run.slots.len() as u64 == self.next_ticket, "a ticket for each slot");
+        if self.totals.is_none() && !run.slots.is_empty() {
+            effects.push(Effect::Log(DeliveryEvent::Begins { count: run.left + self.appended }));
+            self.totals =
+                Some(DeliveryTotals { began: now, count: 0, bytes: 0, logged: now, is_backoff_logged: false });
         }
     }
 
     /// Sends as many hints as the window and the rate allow. Refused hints whose wait is over come first.
     fn send(&mut self, now: Mono, effects: &mut Vec<Effect>) {
         while self.in_flight < self.window.in_flight {
-            let Some(round) = &mut self.round else { return };
-            let retries = round.retries.first().copied().filter(|(at, _)| *at <= now);
+            let Some(run) = &mut self.run else { return };
+            let retries = run.retries.first().copied().filter(|(at, _)| *at <= now);
             let ticket = match retries {
                 Some((_, ticket)) => ticket,
-                None if round.unsent < self.next_ticket => Ticket(round.unsent),
+                None if run.unsent < self.next_ticket => Ticket(run.unsent),
                 None => return,
             };
-            let Some(slot) = round.slot(ticket) else { unreachable!("what waits has a slot") };
+            let Some(slot) = run.slot(ticket) else { unreachable!("what waits has a slot") };
             let fits = self.in_flight == 0 || self.in_flight_bytes + slot.bytes <= self.window.in_flight_bytes;
             if !fits || !self.bucket.is_open(now) {
                 return;
@@ -298,8 +298,8 @@ impl Delivery {
             };
             slot.state = State::InFlight { hint: hint.clone(), tries };
             match retries {
-                Some(retries) => drop(round.retries.remove(&retries)),
-                None => round.unsent += 1,
+                Some(retries) => drop(run.retries.remove(&retries)),
+                None => run.unsent += 1,
             }
             self.bucket.take(bytes);
             self.in_flight += 1;
@@ -310,7 +310,7 @@ impl Delivery {
 
     fn answered(&mut self, now: Mono, ticket: Ticket, mut outcome: Outcome, effects: &mut Vec<Effect>) {
         // A missing slot means that delivery was interrupted meanwhile. The hint will be sent again.
-        let Some(slot) = self.round.as_mut().and_then(|round| round.slot(ticket)) else { return };
+        let Some(slot) = self.run.as_mut().and_then(|run| run.slot(ticket)) else { return };
         let State::InFlight { hint, tries } = std::mem::replace(&mut slot.state, State::Done) else {
             unreachable!("one answer for one sending")
         };
@@ -323,13 +323,13 @@ impl Delivery {
         match outcome {
             Outcome::Applied => {
                 self.backoff = limits::BACKOFF_FIRST;
-                if let Some(round) = &mut self.round {
-                    round.applied += 1;
+                if let Some(run) = &mut self.run {
+                    run.applied += 1;
                 }
-                if let Some(delivery_run) = &mut self.delivery_run {
-                    delivery_run.count += 1;
-                    delivery_run.bytes += bytes as u64;
-                    delivery_run.is_backoff_logged = false;
+                if let Some(totals) = &mut self.totals {
+                    totals.count += 1;
+                    totals.bytes += bytes as u64;
+                    totals.is_backoff_logged = false;
                 }
                 self.done(now, ticket, bytes, effects);
             }
@@ -356,7 +356,7 @@ impl Delivery {
             self.appended += 1;
             self.requeued += 1;
         }
-        let Some(slot) = self.round.as_mut().and_then(|round| round.slot(ticket)) else { return };
+        let Some(slot) = self.run.as_mut().and_then(|run| run.slot(ticket)) else { return };
         let bytes = slot.bytes;
         let State::Requeueing { hint, tries } = std::mem::replace(&mut slot.state, State::Done) else {
             unreachable!("one answer for one requeue")
@@ -369,7 +369,7 @@ impl Delivery {
     }
 
     fn put(&mut self, ticket: Ticket, state: State) {
-        if let Some(slot) = self.round.as_mut().and_then(|round| round.slot(ticket)) {
+        if let Some(slot) = self.run.as_mut().and_then(|run| run.slot(ticket)) {
             slot.state = state;
         }
     }
@@ -377,8 +377,8 @@ impl Delivery {
     /// Schedules the next attempt for the time `at`.
     fn retry(&mut self, ticket: Ticket, hint: Hint, tries: u32, at: Mono) {
         self.put(ticket, State::Waiting { hint, tries });
-        if let Some(round) = &mut self.round {
-            round.retries.insert((at, ticket));
+        if let Some(run) = &mut self.run {
+            run.retries.insert((at, ticket));
         }
     }
 
@@ -390,12 +390,9 @@ impl Delivery {
         let wait = self.backoff;
         self.hold = Some(now.after(wait));
         self.backoff = (wait * 2).min(limits::BACKOFF_MAX);
-        let delivery_run = self
-            .delivery_run
-            .as_mut()
-            .filter(|delivery_run| wait == limits::BACKOFF_MAX && !delivery_run.is_backoff_logged);
-        if let Some(delivery_run) = delivery_run {
-            delivery_run.is_backoff_logged = true;
+        let totals = self.totals.as_mut().filter(|totals| wait == limits::BACKOFF_MAX && !totals.is_backoff_logged);
+        if let Some(totals) = totals {
+            totals.is_backoff_logged = true;
             effects.push(Effect::Log(DeliveryEvent::BacksOff { why, wait }));
         }
     }
@@ -403,59 +400,59 @@ impl Delivery {
     /// Marks a hint as done, and advances the delivered position if no earlier hint is outstanding.
     fn done(&mut self, now: Mono, ticket: Ticket, bytes: usize, effects: &mut Vec<Effect>) {
         self.put(ticket, State::Done);
-        let Some(round) = &mut self.round else { return };
-        round.held_bytes -= bytes;
+        let Some(run) = &mut self.run else { return };
+        run.held_bytes -= bytes;
         let (mut count, mut passed_bytes, mut newest) = (0, 0, None);
-        while let Some(slot) = round.slots.pop_front_if(|slot| matches!(slot.state, State::Done)) {
-            round.base += 1;
-            round.passed = after(slot.position);
+        while let Some(slot) = run.slots.pop_front_if(|slot| matches!(slot.state, State::Done)) {
+            run.base += 1;
+            run.passed = after(slot.position);
             count += 1;
             passed_bytes += slot.bytes as u64;
             newest = newest.max(Some(slot.stored));
         }
         if let Some(newest) = newest {
-            round.left = round.left.saturating_sub(count);
-            effects.push(Effect::Passed { before: round.passed, count, bytes: passed_bytes, newest });
+            run.left = run.left.saturating_sub(count);
+            effects.push(Effect::Passed { before: run.passed, count, bytes: passed_bytes, newest });
         }
-        let due = |delivery_run: &DeliveryRun| now.since(delivery_run.logged) >= limits::LOG_EVERY;
-        if let Some(mut delivery_run) = self.delivery_run.take_if(|delivery_run| due(delivery_run)) {
-            delivery_run.logged = now;
-            effects.push(Effect::Log(DeliveryEvent::Progress(self.progress(&delivery_run, now))));
-            self.delivery_run = Some(delivery_run);
+        let due = |totals: &DeliveryTotals| now.since(totals.logged) >= limits::LOG_EVERY;
+        if let Some(mut totals) = self.totals.take_if(|totals| due(totals)) {
+            totals.logged = now;
+            effects.push(Effect::Log(DeliveryEvent::Progress(self.progress(&totals, now))));
+            self.totals = Some(totals);
         }
     }
 
     fn finish(&mut self, now: Mono, effects: &mut Vec<Effect>) {
-        let Some(round) = self.round.take() else { return };
+        let Some(run) = self.run.take() else { return };
         effects.push(Effect::Finish);
         if self.appended == 0 {
-            if let Some(delivery_run) = self.delivery_run.take() {
-                effects.push(Effect::Log(DeliveryEvent::Drained(self.progress(&delivery_run, now))));
+            if let Some(totals) = self.totals.take() {
+                effects.push(Effect::Log(DeliveryEvent::Drained(self.progress(&totals, now))));
             }
             return;
         }
         if self.requeued > 0 {
-            // Each round rewrites hints that the target cannot apply. If the log holds nothing else, rounds become
+            // Each run rewrites hints that the target cannot apply. If the log holds nothing else, runs become
             // rare.
-            let is_hopeless = round.applied == 0 && self.appended == self.requeued;
+            let is_hopeless = run.applied == 0 && self.appended == self.requeued;
             if !is_hopeless {
-                self.round_wait = limits::STUCK_ROUND_FIRST;
+                self.run_wait = limits::STUCK_RUN_FIRST;
             }
-            self.next_round = Some(now.after(self.round_wait));
+            self.next_run = Some(now.after(self.run_wait));
             if is_hopeless {
-                self.round_wait = (self.round_wait * 2).min(limits::STUCK_ROUND_MAX);
+                self.run_wait = (self.run_wait * 2).min(limits::STUCK_RUN_MAX);
             }
         }
         self.begin(now, effects);
     }
 
-    fn progress(&self, delivery_run: &DeliveryRun, now: Mono) -> Progress {
-        let left = self.appended + self.round.as_ref().map_or(0, |round| round.left);
-        Progress { count: delivery_run.count, bytes: delivery_run.bytes, left, took: now.since(delivery_run.began) }
+    fn progress(&self, totals: &DeliveryTotals, now: Mono) -> Progress {
+        let left = self.appended + self.run.as_ref().map_or(0, |run| run.left);
+        Progress { count: totals.count, bytes: totals.bytes, left, took: now.since(totals.began) }
     }
 }
 
-impl DeliveryRound {
+impl DeliveryRun {
     fn slot(&mut self, ticket: Ticket) -> Option<&mut Slot> {
         let index = usize::try_from(ticket.0.checked_sub(self.base)?).ok()?;
         self.slots.get_mut(index)

@@ -61,7 +61,7 @@ fn event(words: &[&str]) -> Event {
 
 fn shown(effect: &Effect) -> String {
     match effect {
-        Effect::Begin => "begin a round".into(),
+        Effect::Begin => "begin a run".into(),
         Effect::Read { from, count_max, bytes_max } => {
             format!("read {count_max} or {bytes_max} bytes from {}", from.offset)
         }
@@ -71,7 +71,7 @@ fn shown(effect: &Effect) -> String {
         Effect::Passed { before, count, bytes, .. } => {
             format!("passed {count} ({bytes} bytes), all before {}", before.offset)
         }
-        Effect::Finish => "finish the round".into(),
+        Effect::Finish => "finish the run".into(),
         Effect::Pause { before } => format!("pause at {}", before.offset),
         Effect::Log(saying) => format!("say {saying:?}"),
     }

@@ -15,7 +15,7 @@ pub enum Event {
     Kept { count: u64 },
     /// Whether the target's link is up and this node does not suspect the target of being down.
     Reachable(bool),
-    /// Answer to `Effect::Begin`: the position where the round begins and the number of its hints. None if this node's
+    /// Answer to `Effect::Begin`: the position where the run begins and the number of its hints. None if this node's
     /// disk has no room.
     Begun(Option<(Position, u64)>),
     /// Answer to `Effect::Read`. None if no file can be opened now.
@@ -42,9 +42,9 @@ pub enum Outcome {
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// Begins a round over what the log holds now. Answered by `Begun`.
+    /// Begins a run over what the log holds now. Answered by `Begun`.
     Begin,
-    /// Reads hints of the round. Answered by `Read`.
+    /// Reads hints of the run. Answered by `Read`.
     Read {
         from: Position,
         count_max: usize,
@@ -72,9 +72,9 @@ pub enum Effect {
         bytes: u64,
         newest: Timestamp,
     },
-    /// All readable hints of the round are done.
+    /// All readable hints of the run are done.
     Finish,
-    /// The round is interrupted. All hints before this position are done.
+    /// The run is interrupted. All hints before this position are done.
     Pause {
         before: Position,
     },

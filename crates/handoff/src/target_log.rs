@@ -1,7 +1,7 @@
 //! The hints of one target: a segment log, the position up to which it is delivered, and the number of remaining hints.
 //!
-//! Delivery proceeds in *rounds*. A round begins by reopening the log. This freezes the existing segments for reading,
-//! while new hints go to new segments. Each acknowledgement lowers the round's count of hints, so the count that
+//! Delivery proceeds in *runs*. A run begins by reopening the log. This freezes the existing segments for reading,
+//! while new hints go to new segments. Each acknowledgement lowers the run's count of hints, so the count that
 //! remains at the end is the number of hints that could not be read back from the disk.
 //!
 //! A crash loses no hint: a hint is synced before the coordinator is told that it is kept, and is deleted only after
@@ -86,7 +86,7 @@ pub enum LogFailure {
     Broken { target: NodeId, cause: LogError },
 }
 
-/// Damage found at the start or during a round. Each finding is logged once.
+/// Damage found at the start or during a run. Each finding is logged once.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Finding {
     /// The log could not be opened. It was renamed, and an empty one was created.
@@ -112,13 +112,13 @@ impl Finding {
     }
 }
 
-/// Consecutive hints of a round.
+/// Consecutive hints of a run.
 #[derive(Debug)]
 pub struct Chunk {
     pub hints: Vec<(Position, Hint)>,
     /// Position at which the next read continues.
     pub next: Position,
-    /// Whether these are the last hints of the round.
+    /// Whether these are the last hints of the run.
     pub is_end: bool,
 }
 
@@ -140,10 +140,10 @@ pub struct TargetLog {
     delivered: Position,
     /// The delivered position that is on disk.
     stored: Position,
-    round: Option<FrozenLog>,
-    /// Hints of the current round that are not acknowledged yet.
-    in_round: Owed,
-    /// Hints appended since the round began. Invariant: their segments come after those of the round.
+    run: Option<FrozenLog>,
+    /// Hints of the current run that are not acknowledged yet.
+    in_run: Owed,
+    /// Hints appended since the run began. Invariant: their segments come after those of the run.
     in_tail: Owed,
     buffer: Vec<u8>,
     findings: Vec<Finding>,
@@ -151,7 +151,7 @@ pub struct TargetLog {
     reported: Vec<Finding>,
 }
 
-/// The extent of the log when the current round began.
+/// The extent of the log when the current run began.
 struct FrozenLog {
     replay: Replay,
     end: Position,
@@ -198,8 +198,8 @@ impl TargetLog {
             is_unsealed: false,
             delivered: Position::START,
             stored: Position::START,
-            round: None,
-            in_round: Owed::default(),
+            run: None,
+            in_run: Owed::default(),
             in_tail: Owed::default(),
             buffer: Vec::new(),
             findings: Vec::new(),
@@ -258,7 +258,7 @@ impl TargetLog {
 
     /// Hints that are not acknowledged yet.
     pub fn owed(&self) -> Owed {
-        self.in_round.and(self.in_tail)
+        self.in_run.and(self.in_tail)
     }
 
     /// Upper bound for the hints of this target, in bytes.
@@ -321,26 +321,26 @@ impl TargetLog {
         Ok(())
     }
 
-    /// Begins a round over the current contents of the log, and returns the position of its first hint. Panics if a
-    /// round is running.
-    pub fn begin_round(&mut self) -> Result<Position, LogFailure> {
-        assert!(self.round.is_none(), "one round after the other");
+    /// Begins a run over the current contents of the log, and returns the position of its first hint. Panics if a
+    /// run is under way.
+    pub fn begin_run(&mut self) -> Result<Position, LogFailure> {
+        assert!(self.run.is_none(), "one run after the other");
         // The log may contain unsynced records of a refused batch.
         self.sync()?;
         let replay = self.reopen(false)?;
         let end = self.log.as_ref().map_or(Position::START, SegmentLog::end);
-        self.round = Some(FrozenLog { replay, end, segment: self.delivered.segment });
-        self.in_round = mem::take(&mut self.in_tail);
+        self.run = Some(FrozenLog { replay, end, segment: self.delivered.segment });
+        self.in_run = mem::take(&mut self.in_tail);
         Ok(self.delivered)
     }
 
-    /// Reads hints of the round from position `from` on, until there are `count_max` hints or `bytes_max` bytes.
+    /// Reads hints of the run from position `from` on, until there are `count_max` hints or `bytes_max` bytes.
     pub fn read(&mut self, from: Position, count_max: usize, bytes_max: usize) -> Result<Chunk, LogFailure> {
         let mut chunk = Chunk { hints: Vec::new(), next: from, is_end: true };
-        let Some(round) = &self.round else { return Ok(chunk) };
+        let Some(run) = &self.run else { return Ok(chunk) };
         let (mut bytes, target) = (0, self.target);
         let hints = &mut chunk.hints;
-        let walked = walk(&round.replay, &mut chunk.next, round.end, &mut self.findings, |position, payload| {
+        let walked = walk(&run.replay, &mut chunk.next, run.end, &mut self.findings, |position, payload| {
             if hints.len() >= count_max || bytes >= bytes_max {
                 return Err(Stop::Enough);
             }
@@ -364,13 +364,12 @@ impl TargetLog {
         bytes: u64,
         newest: Timestamp,
     ) -> Result<(), LogFailure> {
-        self.in_round.count = self.in_round.count.saturating_sub(count);
-        self.in_round.bytes = self.in_round.bytes.saturating_sub(bytes);
-        self.in_round.oldest =
-            self.in_round.oldest.filter(|_| self.in_round.count > 0).map(|oldest| oldest.max(newest));
-        match &mut self.round {
-            Some(round) if round.segment < before.segment => {
-                round.segment = before.segment;
+        self.in_run.count = self.in_run.count.saturating_sub(count);
+        self.in_run.bytes = self.in_run.bytes.saturating_sub(bytes);
+        self.in_run.oldest = self.in_run.oldest.filter(|_| self.in_run.count > 0).map(|oldest| oldest.max(newest));
+        match &mut self.run {
+            Some(run) if run.segment < before.segment => {
+                run.segment = before.segment;
                 self.retire(before)
             }
             Some(_) | None => Ok(()),
@@ -393,14 +392,14 @@ impl TargetLog {
         Ok(())
     }
 
-    /// Ends the round, whose readable hints are all acknowledged. Returns the hints that could not be read and are
+    /// Ends the run, whose readable hints are all acknowledged. Returns the hints that could not be read and are
     /// lost.
-    pub fn finish_round(&mut self) -> Result<Owed, LogFailure> {
-        let Some(end) = self.round.as_ref().map(|round| round.end) else { return Ok(Owed::default()) };
+    pub fn finish_run(&mut self) -> Result<Owed, LogFailure> {
+        let Some(end) = self.run.as_ref().map(|run| run.end) else { return Ok(Owed::default()) };
         self.pause(end)?;
-        self.round = None;
+        self.run = None;
         self.retire(end)?;
-        Ok(mem::take(&mut self.in_round))
+        Ok(mem::take(&mut self.in_run))
     }
 
     fn failure(&self, error: DiskError) -> LogFailure {

@@ -94,7 +94,7 @@ impl Process {
     fn answer_hint(&mut self, HintReply { target, reply, outcome }: HintReply, step: &mut Step) {
         let mutation = self.handoff.waiting.pop_front().unwrap_or_default();
         step.outs.push(Out::Observation(match &outcome {
-            // Said here, before a round that begins at once finds that the disk lost it.
+            // The oracle must learn of the hint now: a delivery run may begin at once and find that the disk lost it.
             Ok(_) => Observation::HintKept { target, mutation },
             Err(error) => Observation::Refused { what: refused::handoff(error) },
         }));
