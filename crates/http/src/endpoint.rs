@@ -7,7 +7,7 @@ use crate::{
     caller::Caller,
     connection_slots::HeldSlot,
     data,
-    front::{Front, Traces},
+    front::{Front, NodeHandles, Traces},
     head::Head,
     history, limits,
     origin::HostNames,
@@ -33,10 +33,7 @@ use actix_web::{
 };
 use kula_access::Access;
 use kula_clock::Clock;
-use kula_crdt::Crdts;
-use kula_extension::Routes;
-use kula_kv::KeyValues;
-use kula_operator::{Operator, codes};
+use kula_operator::codes;
 use kula_types::Mono;
 use std::{
     cell::OnceCell,
@@ -67,8 +64,8 @@ impl Endpoint {
     }
 
     /// Connects the node's parts, so that requests are served from now on. Called once.
-    pub fn admit(&self, keys: KeyValues, crdts: Crdts, operator: Operator, routes: Routes, access: Option<Access>) {
-        let admitted = self.front.set(Front { keys, crdts, operator, routes, access, traces: self.traces.clone() });
+    pub fn admit(&self, node: NodeHandles) {
+        let admitted = self.front.set(Front::new(node, self.traces.clone()));
         assert!(admitted.is_ok(), "an endpoint leads to one node");
     }
 

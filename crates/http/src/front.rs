@@ -18,13 +18,23 @@ use std::{
     time::Duration,
 };
 
-pub struct Front {
+/// The handles with which `HttpServer::admit` connects the server to its node.
+pub struct NodeHandles {
     pub keys: KeyValues,
     pub crdts: Crdts,
     pub operator: Operator,
     /// Routes of added actors.
     pub routes: Routes,
     /// `None` if clients do not log in.
+    pub access: Option<Access>,
+}
+
+/// The fields of `NodeHandles`, and the source of trace ids.
+pub struct Front {
+    pub keys: KeyValues,
+    pub crdts: Crdts,
+    pub operator: Operator,
+    pub routes: Routes,
     pub access: Option<Access>,
     pub traces: Arc<Traces>,
 }
@@ -36,6 +46,11 @@ pub struct Traces {
 }
 
 impl Front {
+    pub fn new(node: NodeHandles, traces: Arc<Traces>) -> Front {
+        let NodeHandles { keys, crdts, operator, routes, access } = node;
+        Front { keys, crdts, operator, routes, access, traces }
+    }
+
     pub fn clock(&self) -> &dyn Clock {
         &**self.operator.clock()
     }

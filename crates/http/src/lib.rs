@@ -38,5 +38,6 @@ mod turns;
 mod typed;
 
 pub use error::HttpError;
+pub use front::NodeHandles;
 pub use origin::HostNames;
 pub use server::{HttpConfig, HttpServer, open};

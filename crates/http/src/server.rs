@@ -1,7 +1,7 @@
 //! The HTTP server, which runs on actix's workers.
 
 use crate::{
-    HostNames, HttpError,
+    HostNames, HttpError, NodeHandles,
     connection_slots::{AdmittedStream, ConnectionSlots},
     connections::Bounds,
     endpoint::{self, Endpoint},
@@ -14,13 +14,8 @@ use actix_server::{Server, ServerHandle};
 use actix_service::{ServiceFactoryExt, fn_service, map_config};
 use actix_web::{App, dev::AppConfig, rt::net::TcpStream, web};
 use futures::FutureExt;
-use kula_access::Access;
 use kula_clock::Clock;
-use kula_crdt::Crdts;
-use kula_extension::Routes;
-use kula_kv::KeyValues;
 use kula_net::Socket;
-use kula_operator::Operator;
 use kula_tls::{ClientCertificate, NodeTls};
 use std::{
     io,
@@ -177,8 +172,8 @@ fn refused(address: SocketAddr, source: io::Error) -> HttpError {
 
 impl HttpServer {
     /// Connects the node's parts, so that requests are served from now on.
-    pub fn admit(&self, keys: KeyValues, crdts: Crdts, operator: Operator, routes: Routes, access: Option<Access>) {
-        self.endpoint.admit(keys, crdts, operator, routes, access);
+    pub fn admit(&self, node: NodeHandles) {
+        self.endpoint.admit(node);
     }
 
     /// Accepts no new connections and waits for open requests, at most for `limits::STOP_TIME_MAX`. Then cuts the rest.

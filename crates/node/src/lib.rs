@@ -30,7 +30,7 @@ pub use world::{Threads, World};
 use config::{Layers as ConfigLayers, Loaded, load};
 use descriptors::Connections;
 use kula_clock::Clock;
-use kula_http::HttpConfig;
+use kula_http::{HttpConfig, NodeHandles};
 use kula_ring::{JoinHandle, Removed};
 use kula_types::span::millis;
 use signals::Stop;
@@ -80,13 +80,13 @@ async fn until_stopped(
     Port::Cql.check(config, &*world.net).await?;
     let options = StartOptions { cql_connections: connections.cql, ..options.clone() };
     let assembled = assemble(loaded, &options, world, log).await?;
-    server.admit(
-        assembled.keys.clone(),
-        assembled.crdts.clone(),
-        assembled.operator.clone(),
-        assembled.routes.clone(),
-        assembled.access.clone(),
-    );
+    server.admit(NodeHandles {
+        keys: assembled.keys.clone(),
+        crdts: assembled.crdts.clone(),
+        operator: assembled.operator.clone(),
+        routes: assembled.routes.clone(),
+        access: assembled.access.clone(),
+    });
     asked_to_stop.is_started();
     let (address, cql_port) = (server.address, assembled.cql_port);
     let (readiness, clock, ring) = (assembled.readiness.clone(), assembled.clock.clone(), assembled.ring.load());

@@ -1,6 +1,7 @@
 //! The clients: they hand a plan's operations to coordinators, remember what they were told, and have the oracle judge it.
 
 use crate::{
+    client_write::{ClientWrite, RetryableWrite},
     history::History,
     members,
     oracle::{Dated, Expectation, KeyId, Made},
@@ -61,18 +62,6 @@ struct OperationState {
     dated: Dated,
     /// Of a register's write without a date of the client's: what was acknowledged before it began.
     before: Option<(Key, usize)>,
-}
-
-/// A write that can be repeated.
-#[derive(Clone)]
-struct RetryableWrite {
-    operation: Operation,
-    table: &'static str,
-    key: PartitionKey,
-    id: TableId,
-    change: Change,
-    context: Option<String>,
-    ttl: Option<Duration>,
 }
 
 pub struct Clients {
@@ -178,7 +167,7 @@ impl Clients {
                 let key = PartitionKey::copy_from(format!("s{index:06}").as_bytes());
                 self.added.entry(id).or_default().push(key.clone());
                 let put = Change::Put { value: value(), content_type: None };
-                self.write(world, index, &operation, (table, id, key), put, None, None, None);
+                self.write(world, index, ClientWrite::plain(&operation, table, id, key, put), None);
             }
             Command::ReadAdded { back } => {
                 let added = self.added.get(&id).map(Vec::as_slice).unwrap_or_default();
@@ -229,7 +218,7 @@ impl Clients {
                 }
                 if puts {
                     let put = Change::Put { value: value(), content_type: None };
-                    self.write(world, index, &operation, (&name, id, key), put, None, None, None);
+                    self.write(world, index, ClientWrite::plain(&operation, &name, id, key, put), None);
                 } else {
                     self.read(world, index, (machine, client, level, within), (&name, id, key));
                 }
@@ -302,18 +291,14 @@ impl Clients {
         self.going.insert(index, going);
     }
 
-    #[allow(clippy::too_many_arguments, reason = "a write's parts")]
     fn write(
         &mut self,
         world: &mut World,
         index: usize,
-        operation: &Operation,
-        (table, id, key): (&str, TableId, PartitionKey),
-        change: Change,
-        context: Option<String>,
+        write: ClientWrite<'_>,
         timestamp: Option<kula_types::Timestamp>,
-        ttl: Option<Duration>,
     ) {
+        let ClientWrite { operation, table, key, id, change, context, ttl } = write;
         let machine = operation.machine;
         self.going(world, index, machine, operation.client, operation.level, Some((id, key.clone())));
         let what = if matches!(change, Change::Delete) { "delete" } else { "put" };
@@ -492,15 +477,13 @@ impl Clients {
         if retries {
             return self.try_again(world, index, write, TRIES);
         }
-        let RetryableWrite { operation, table, key, id, change, context, ttl } = write;
-        self.write(world, index, &operation, (table, id, key), change, context, timestamp, ttl);
+        self.write(world, index, write, timestamp);
     }
 
     /// A write with an idempotency key, at the operation's node or, later, at the next one that runs.
     fn try_again(&mut self, world: &mut World, index: usize, again: RetryableWrite, left: usize) {
-        let RetryableWrite { operation, table, key, id, change, context, ttl } = again.clone();
         let first_try = self.going.get(&index).map(|going| going.before);
-        self.write(world, index, &operation, (table, id, key), change, context, None, ttl);
+        self.write(world, index, again.clone(), None);
         if let Some(going) = self.going.get_mut(&index) {
             going.again = Some((again, left));
             // A repeated write only has to come after writes that were acknowledged before its first try.

@@ -143,20 +143,27 @@ pub(super) fn record_bytes(payload_bytes: u32) -> u64 {
     (u64::from(RECORD_HEADER_BYTES) + u64::from(payload_bytes)).next_multiple_of(u64::from(ALIGNMENT))
 }
 
+/// A record that is about to be written. The fields are those of `RecordHeader`.
+#[derive(Clone, Copy)]
+pub(super) struct NewRecord<'a> {
+    pub kind: RecordKind,
+    pub payload: &'a [u8],
+    pub synced_upto: u32,
+}
+
+impl NewRecord<'_> {
+    pub(super) fn payload_bytes(&self) -> u32 {
+        u32::try_from(self.payload.len()).unwrap_or(u32::MAX)
+    }
+}
+
 /// Appends a record that will lie at `offset` to `buffer`.
-pub(super) fn encode_record(
-    buffer: &mut Vec<u8>,
-    kind: RecordKind,
-    payload: &[u8],
-    payload_bytes: u32,
-    synced_upto: u32,
-    seed: Seed,
-    offset: u32,
-) {
+pub(super) fn encode_record(buffer: &mut Vec<u8>, record: NewRecord<'_>, seed: Seed, offset: u32) {
+    let NewRecord { kind, payload, synced_upto } = record;
     let seed = seed.at(offset);
     let mut header = [0; RECORD_HEADER_BYTES as usize];
     header[4..8].copy_from_slice(&crc32c::crc32c_append(seed, payload).to_le_bytes());
-    header[8..12].copy_from_slice(&payload_bytes.to_le_bytes());
+    header[8..12].copy_from_slice(&record.payload_bytes().to_le_bytes());
     header[12..16].copy_from_slice(&synced_upto.to_le_bytes());
     header[16] = kind as u8;
     let checksum = crc32c::crc32c_append(seed, &header[4..]);
@@ -192,7 +199,8 @@ mod tests {
     fn the_bytes_of_version_1_stay_what_they_are() {
         let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
         let mut record = Vec::new();
-        encode_record(&mut record, RecordKind::Data, b"kula", 4, 8192, HEADER.seed(), 8200);
+        let new = NewRecord { kind: RecordKind::Data, payload: b"kula", synced_upto: 8192 };
+        encode_record(&mut record, new, HEADER.seed(), 8200);
         insta::assert_snapshot!(format!("{}\n{}", hex(&HEADER.encode()), hex(&record)));
     }
 
@@ -217,7 +225,8 @@ mod tests {
         ) {
             let payload_bytes = payload.len() as u32;
             let mut record = Vec::new();
-            encode_record(&mut record, RecordKind::Data, &payload, payload_bytes, RECORDS_AT, HEADER.seed(), offset);
+            let new = NewRecord { kind: RecordKind::Data, payload: &payload, synced_upto: RECORDS_AT };
+            encode_record(&mut record, new, HEADER.seed(), offset);
             prop_assert_eq!(record.len() as u64, record_bytes(payload_bytes));
             let decoded = RecordHeader::decode(&record, HEADER.seed(), offset, 1 << 20).unwrap();
             prop_assert!(decoded.matches(&payload, HEADER.seed(), offset));

@@ -8,7 +8,7 @@
 
 use super::{
     LogConfig, LogError, Position, Replay,
-    format::{HEADER_COPIES_AT, RECORDS_AT, RecordKind, Seed, SegmentHeader, encode_record, record_bytes},
+    format::{HEADER_COPIES_AT, NewRecord, RECORDS_AT, RecordKind, Seed, SegmentHeader, encode_record, record_bytes},
     replay::segment_name,
     segments::{self, Found, Span, spare_name},
 };
@@ -321,9 +321,9 @@ impl SegmentLog {
         let mut end = first;
         self.buffer.clear();
         for payload in payloads {
-            let payload_bytes = u32::try_from(payload.len()).unwrap_or(u32::MAX);
-            encode_record(&mut self.buffer, kind, payload, payload_bytes, active.synced, active.seed, end);
-            end += u32::try_from(record_bytes(payload_bytes)).unwrap_or(u32::MAX);
+            let record = NewRecord { kind, payload, synced_upto: active.synced };
+            encode_record(&mut self.buffer, record, active.seed, end);
+            end += u32::try_from(record_bytes(record.payload_bytes())).unwrap_or(u32::MAX);
         }
         assert!(end <= self.config.segment_bytes && self.buffer.len() == (end - first) as usize, "records fit");
         if let Err(error) = active.file.write_at(&self.buffer, u64::from(first)) {

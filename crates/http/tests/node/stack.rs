@@ -11,7 +11,7 @@ use kula_coordinator::{CoordinatorConfig, NoPeers};
 use kula_disk::{Disk, log::Loss, sim::SimDisk};
 use kula_extension::{RouteError, RouteRequest, Routes};
 use kula_handoff::Handoff;
-use kula_http::{HostNames, HttpConfig, HttpError, HttpServer};
+use kula_http::{HostNames, HttpConfig, HttpError, HttpServer, NodeHandles};
 use kula_kv::KeyValues;
 use kula_net::{Net, OsNet};
 use kula_node::{
@@ -239,7 +239,8 @@ async fn wire(disk: Arc<dyn Disk>, wiring: Wiring) -> Wired {
     };
     let server = kula_http::open(&config, base.clock.clone(), log);
     if let Ok(server) = &server {
-        server.admit(KeyValues::new(coordinators), crdts, operator, routes, access.clone());
+        let keys = KeyValues::new(coordinators);
+        server.admit(NodeHandles { keys, crdts, operator, routes, access: access.clone() });
     }
     Wired { tree: base.into_tree(Intensity::default()).0, server, peer_address, access }
 }
