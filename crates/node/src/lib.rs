@@ -8,6 +8,7 @@ mod alerts;
 mod certificates;
 pub mod config;
 mod descriptors;
+mod directory;
 mod extensions;
 mod hosts;
 pub mod layers;

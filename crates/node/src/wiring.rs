@@ -22,10 +22,11 @@
 use crate::{
     StartError, Threads, World, advertise, certificates,
     config::{Config, Loaded, effective},
+    directory::{self, RepairState},
     extensions,
     layers::{
-        self, AccessParts, Base, ControlParts, CoordinationParts, CqlParts, GossipParts, NetworkParts, OperationParts,
-        RepairParts,
+        self, AccessParts, Base, Control, ControlParts, CoordinationParts, CqlParts, Data, GossipParts, NetworkParts,
+        OperationParts, RepairParts,
     },
     membership,
     port::{OpenPort, Port},
@@ -33,21 +34,23 @@ use crate::{
 use kula_access::{Access, Roles};
 use kula_actor::{Escalation, Observer, ObserverConfig, Subscriber, Supervisor};
 use kula_catalog::SchemaHandle;
-use kula_clock::{Clock, ClusterClock};
-use kula_coordinator::RemoteReplicas;
+use kula_clock::{Clock, ClusterClock, DirectoryAges, Hlc};
+use kula_coordinator::{Coordinators, RemoteReplicas};
 use kula_cql::connection::Bounds;
-use kula_disk::{Disk, atomic::StateError, log::Loss};
+use kula_crdt::Crdts;
 use kula_extension::{Node, Routes};
-use kula_gossip::About;
+use kula_gossip::{About, Gossip};
+use kula_handoff::Handoff;
 use kula_kv::KeyValues;
 use kula_net::{Listener, Net};
 use kula_operator::{Operator, Readiness};
-use kula_placement::{Ring, RingNode};
-use kula_ring::{FoundingRandoms, Join, JoinHandle, OpenOptions, RingError, RingHandle};
-use kula_schema::Schema;
-use kula_storage::{Identity, OpenedStorage, StorageError, engine::Incomplete};
+use kula_placement::RingNode;
+use kula_repair::Repair;
+use kula_ring::{JoinHandle, RingError, RingHandle};
+use kula_storage::{Identity, OpenedStorage};
+use kula_streaming::TransferHandle;
 use kula_tls::NodeTls;
-use kula_transport::LocalNode;
+use kula_transport::{LocalNode, Peers};
 use kula_types::{DirectoryAge, NodeId};
 use serde_json::json;
 use slog::Logger;
@@ -70,7 +73,7 @@ pub struct StartOptions {
 /// A node whose actors are created and not started yet.
 pub struct Assembled {
     pub keys: KeyValues,
-    pub crdts: kula_crdt::Crdts,
+    pub crdts: Crdts,
     pub operator: Operator,
     /// The routes of added actors.
     pub routes: Routes,
@@ -97,149 +100,30 @@ pub async fn assemble(
     log: &Logger,
 ) -> Result<Assembled, StartError> {
     let config = &loaded.config;
-    let mut storage = open_storage(config, options, &world)?;
+    let mut storage = directory::open_storage(config, options, &world)?;
     let identity = storage.identity();
-    let hlc = storage.hlc.clone();
-    let mut base = Base::new(world, Some(hlc.last()), log);
+    let mut base = Base::new(world, Some(storage.hlc.last()), log);
     base.tls.clone_from(&options.tls);
-    let host = advertise::host(config, &*base.net, log).await?;
-    let port = PeerPort::open(config, &*base.net, &host).await?;
+    let port = PeerPort::open(config, &*base.net, log).await?;
     let me = port.ring_node(config, identity.node);
-    let drawn = kula_ring::draw(&*base.entropy)?;
-    let (ring, schema) =
-        found_cluster(config, me.clone(), drawn.clone(), &*base.disk, &mut storage, options.accept_loss)?;
-    let accepts_alone = options.accept_loss && (ring.nodes.len() == 1 || storage.identity().cluster.is_none());
-    let incomplete = open_incomplete(&*base.disk, accepts_alone, &mut storage)?;
-    base.clock.set_members(ring.nodes.iter().map(|node| node.id).filter(|node| *node != identity.node));
-    let roles = open_roles(&*base.disk, options.accept_loss).map_err(StartError::Roles)?;
-    mend_state_files(&*base.disk, &storage, log);
+    let files = directory::open_state_files(&base, config, me, &mut storage, options.accept_loss)?;
     let observed = ObserverConfig { mailbox_every: config.log.mailbox_every };
     base.add([Observer::child(&base.registry, observed, log.clone()).1]);
 
-    let boot = base.entropy.draw().map_err(|_| RingError::Entropy)?;
-    let admission = kula_ring::admission(&ring, &BTreeMap::new());
-    let myself = port.myself(config, &identity, boot, storage.ages.claim());
-    let introduction = myself.introduction(&admission);
-    let network = NetworkParts { me: myself, admission, listener: port.listener, ages: storage.ages.clone() };
-    let peers = layers::network(&mut base, network);
-    let seeds = config.join.seeds.clone();
-    let parts = GossipParts {
-        me: introduction,
-        about: about(config, &host),
-        seeds: seeds.clone(),
-        config: config.gossip.clone(),
-    };
-    let gossip = layers::gossip(&mut base, &peers, parts);
-    certificates::watch(&mut base, &gossip, &host);
-    let join = Join { seeds, expect: config.join.expect, is_bound: identity.cluster.is_some() };
-    let parts = ControlParts { ring, schema, me, join, drawn, hlc: hlc.clone() };
-    let control = layers::control(&mut base, &peers, &gossip, parts);
-    let handoff = layers::handoff(&mut base, &peers, &gossip, &control, config.hints)?;
-    let data = layers::data(&mut base, &peers, &control, handoff.clone(), storage);
-    let streaming = layers::streaming(&mut base, &peers, &gossip, &control, &data, handoff.clone())
-        .map_err(RingError::Unreadable)?;
-    let parts = CoordinationParts {
-        me: identity.node,
-        hlc: hlc.clone(),
-        gossip: gossip.clone(),
-        handoff: handoff.clone(),
-        peers: Arc::new(RemoteReplicas::new(peers.clone(), gossip.membership(), base.clock.clone())),
-        coordinators: config.coordinators(),
-        mailbox: config.actors.coordinator.mailbox,
-        config: config.coordinator,
-    };
-    let coordinators = layers::coordination(&mut base, &control, &data, parts);
-    let parts = RepairParts {
-        streaming: streaming.actor,
-        coordinators: coordinators.clone(),
-        handoff: handoff.clone(),
-        config: config.repair,
-        incomplete,
-        accepts_alone,
-    };
-    let repair = layers::repair(&mut base, &peers, &control, &data, parts);
-    let keys = KeyValues::new(coordinators.clone());
-    let crdts = layers::crdt(&mut base, identity.node, coordinators.clone()).map_err(|_| RingError::Entropy)?;
-
+    let cluster = cluster(&mut base, config, port, &identity, storage.ages.clone(), files.control)?;
+    let replication = replication(&mut base, config, &cluster, storage, files.repair)?;
     let readiness = Readiness::starting();
-    let parts = membership::Parts {
-        ring: control.ring.clone(),
-        schema: control.schema.clone(),
-        gossip: gossip.clone(),
-        peers: peers.clone(),
-        identity: data.storage.identity.clone(),
-        replicas: data.replicas.clone(),
-        readiness: readiness.clone(),
-        clock: base.clock.clone(),
-        met_by: base.clock.mono().after(kula_transport::limits::CONNECT_TIMEOUT),
-    };
-    let (membership, child) = membership::spawn(parts, base.talking.clone(), &base.registry);
-    base.add_outer([child]);
-    gossip.subscribe(Subscriber::from(&membership));
-    let told = control.ring_actor.tell(kula_ring::Subscribe(Subscriber::from(&membership)));
-    assert!(told.is_ok(), "a ring that does not run yet takes a message");
-    let told = control.catalog.tell(kula_catalog::Subscribe(Subscriber::from(&membership)));
-    assert!(told.is_ok(), "a catalog that does not run yet takes a message");
+    membership(&mut base, &cluster, &replication.data, readiness.clone());
+    let operator = operation(&mut base, loaded, &cluster, &replication, readiness.clone());
+    let access = access(&mut base, config, &cluster, files.roles, operator.clone())?;
+    let services = Services { replication, operator, access };
+    let cql_port = cql(&mut base, config, options.cql_connections, &cluster, &services).await?;
+    let routes = extensions(&mut base, &cluster, &services);
 
-    let name: Arc<str> = config.node.name.as_str().into();
-    let parts = OperationParts {
-        me: identity.node,
-        name: name.clone(),
-        hlc,
-        gossip: gossip.clone(),
-        peers: peers.clone(),
-        handoff,
-        readiness: readiness.clone(),
-        transfer: streaming.transfer,
-        repair,
-        auto_commit: config.join.auto_commit,
-        config: shown_config(loaded),
-    };
-    let operator = layers::operation(&mut base, &control, &data, parts);
-    let parts = AccessParts { config: config.auth.clone(), roles, operator: operator.clone() };
-    let access = layers::access(&mut base, &peers, &gossip, &control, parts).map_err(|_| RingError::Entropy)?;
-
-    let mut cql_port = None;
-    if options.cql_connections > 0 {
-        let OpenPort { listener, number } = Port::Cql.open(config, &*base.net).await?;
-        let per_client = Some(config.listen.connections_per_client).filter(|max| *max > 0);
-        let bounds = Bounds { all: options.cql_connections, per_client };
-        let (operator, workers) = (operator.clone(), config.coordinators());
-        let parts = CqlParts {
-            me: identity.node,
-            access: access.clone(),
-            coordinators,
-            crdts: crdts.clone(),
-            operator,
-            listener,
-            port: number,
-            bounds,
-            workers,
-        };
-        layers::cql(&mut base, &peers, &gossip, &control, parts).map_err(|_| RingError::Entropy)?;
-        cql_port = Some(number);
-    }
-    let node = Node {
-        id: identity.node,
-        name,
-        clock: base.clock.clone(),
-        entropy: base.entropy.clone(),
-        registry: base.registry.clone(),
-        log: log.clone(),
-        thread: base.threads.start(),
-        ring: control.ring.clone(),
-        schema: control.schema.clone(),
-        gossip,
-        peers,
-        storage: data.storage,
-        keys: keys.clone(),
-        operator: operator.clone(),
-    };
-    let (routes, added) = extensions::connect(&node);
-    base.add([added]);
     let (clock, registry) = (base.clock.clone(), base.registry.clone());
     let (supervisor, threads) = base.into_tree(config.actors.coordinator.restart);
-    let (ring, join, schema) = (control.ring, control.join, control.schema);
+    let Services { replication: Replication { keys, crdts, .. }, operator, access } = services;
+    let Control { ring, join, schema, .. } = cluster.control;
     Ok(Assembled {
         keys,
         crdts,
@@ -258,41 +142,209 @@ pub async fn assemble(
     })
 }
 
-fn open_storage(config: &Config, options: &StartOptions, world: &World) -> Result<OpenedStorage, StartError> {
-    let World { disk, clock, .. } = world;
-    let loss = if options.accept_loss { Loss::Accept } else { Loss::Refuse };
-    if options.accept_loss {
-        // Other members would refuse a node that begins a new life. A sole member has nobody who could refuse it.
-        let sole = kula_ring::sole_member(&**disk);
-        kula_storage::remake_identity(&**disk, sole, clock.wall().saturating_add(kula_clock::limits::LEASE))?;
-        if kula_storage::has_identity(&**disk)? {
-            kula_storage::check_unlocked(&**disk)?;
-            kula_repair::incomplete::before_accepting_loss(&**disk).map_err(StorageError::from)?;
-        }
-    }
-    Ok(kula_storage::open(disk.clone(), &config.storage, &**clock, loss)?)
+/// This node as a member of its cluster: the handles that every higher layer needs.
+struct Cluster {
+    me: NodeId,
+    name: Arc<str>,
+    hlc: Arc<Hlc>,
+    peers: Peers,
+    gossip: Gossip,
+    control: Control,
 }
 
-/// Loads the ranges that count for no read, and tells the shards.
-fn open_incomplete(
-    disk: &dyn Disk,
-    accepts_alone: bool,
-    storage: &mut OpenedStorage,
-) -> Result<Arc<Incomplete>, StartError> {
-    let incomplete = Arc::new(kula_repair::incomplete::at_start(disk, accepts_alone).map_err(RingError::Unreadable)?);
-    storage.engine.set_incomplete(&incomplete);
-    Ok(incomplete)
+/// The handles of the layers that store, move and coordinate data.
+struct Replication {
+    handoff: Handoff,
+    data: Data,
+    transfer: TransferHandle,
+    coordinators: Coordinators,
+    repair: Repair,
+    keys: KeyValues,
+    crdts: Crdts,
 }
 
-/// The roles of this directory. A node that gives up a damaged file gets them again from the other members.
-fn open_roles(disk: &dyn Disk, accept_loss: bool) -> Result<Roles, StateError> {
-    match kula_access::form::load(disk) {
-        Err(StateError::Damaged { .. }) if accept_loss => {
-            kula_access::form::store(disk, &kula_access::form::encode(&Roles::default()))?;
-            Ok(Roles::default())
-        }
-        loaded => loaded,
+/// The handles that front ends and added actors use.
+struct Services {
+    replication: Replication,
+    operator: Operator,
+    access: Option<Access>,
+}
+
+/// Creates network, gossip and control.
+fn cluster(
+    base: &mut Base,
+    config: &Config,
+    port: PeerPort,
+    identity: &Identity,
+    ages: Arc<DirectoryAges>,
+    parts: ControlParts,
+) -> Result<Cluster, StartError> {
+    let boot = base.entropy.draw().map_err(|_| RingError::Entropy)?;
+    let admission = kula_ring::admission(&parts.ring, &BTreeMap::new());
+    let myself = port.myself(config, identity, boot, ages.claim());
+    let gossip_parts = GossipParts {
+        me: myself.introduction(&admission),
+        about: about(config, &port.host),
+        seeds: config.join.seeds.clone(),
+        config: config.gossip.clone(),
+    };
+    let peers = layers::network(base, NetworkParts { me: myself, admission, listener: port.listener, ages });
+    let gossip = layers::gossip(base, &peers, gossip_parts);
+    certificates::watch(base, &gossip, &port.host);
+    let hlc = parts.hlc.clone();
+    let control = layers::control(base, &peers, &gossip, parts);
+    Ok(Cluster { me: identity.node, name: config.node.name.as_str().into(), hlc, peers, gossip, control })
+}
+
+/// Creates hand-off, storage, streaming, coordinators, repair and the folds of counters.
+fn replication(
+    base: &mut Base,
+    config: &Config,
+    cluster: &Cluster,
+    storage: OpenedStorage,
+    RepairState { incomplete, accepts_alone }: RepairState,
+) -> Result<Replication, StartError> {
+    let Cluster { me, peers, gossip, control, .. } = cluster;
+    let handoff = layers::handoff(base, peers, gossip, control, config.hints)?;
+    let data = layers::data(base, peers, control, handoff.clone(), storage);
+    let streaming =
+        layers::streaming(base, peers, gossip, control, &data, handoff.clone()).map_err(RingError::Unreadable)?;
+    let coordinators = coordination(base, config, cluster, &data, handoff.clone());
+    let parts = RepairParts {
+        streaming: streaming.actor,
+        coordinators: coordinators.clone(),
+        handoff: handoff.clone(),
+        config: config.repair,
+        incomplete,
+        accepts_alone,
+    };
+    let repair = layers::repair(base, peers, control, &data, parts);
+    let keys = KeyValues::new(coordinators.clone());
+    let crdts = layers::crdt(base, *me, coordinators.clone()).map_err(|_| RingError::Entropy)?;
+    Ok(Replication { handoff, data, transfer: streaming.transfer, coordinators, repair, keys, crdts })
+}
+
+fn coordination(base: &mut Base, config: &Config, cluster: &Cluster, data: &Data, handoff: Handoff) -> Coordinators {
+    let parts = CoordinationParts {
+        me: cluster.me,
+        hlc: cluster.hlc.clone(),
+        gossip: cluster.gossip.clone(),
+        handoff,
+        peers: Arc::new(RemoteReplicas::new(cluster.peers.clone(), cluster.gossip.membership(), base.clock.clone())),
+        coordinators: config.coordinators(),
+        mailbox: config.actors.coordinator.mailbox,
+        config: config.coordinator,
+    };
+    layers::coordination(base, &cluster.control, data, parts)
+}
+
+/// Creates the actor that passes the events of gossip, ring and catalog on to the lower layers.
+fn membership(base: &mut Base, cluster: &Cluster, data: &Data, readiness: Readiness) {
+    let Cluster { peers, gossip, control, .. } = cluster;
+    let parts = membership::Parts {
+        ring: control.ring.clone(),
+        schema: control.schema.clone(),
+        gossip: gossip.clone(),
+        peers: peers.clone(),
+        identity: data.storage.identity.clone(),
+        replicas: data.replicas.clone(),
+        readiness,
+        clock: base.clock.clone(),
+        met_by: base.clock.mono().after(kula_transport::limits::CONNECT_TIMEOUT),
+    };
+    let (membership, child) = membership::spawn(parts, base.talking.clone(), &base.registry);
+    base.add_outer([child]);
+    gossip.subscribe(Subscriber::from(&membership));
+    let subscribed = control.ring_actor.tell(kula_ring::Subscribe(Subscriber::from(&membership)));
+    assert!(subscribed.is_ok(), "a ring that does not run yet takes a message");
+    let subscribed = control.catalog.tell(kula_catalog::Subscribe(Subscriber::from(&membership)));
+    assert!(subscribed.is_ok(), "a catalog that does not run yet takes a message");
+}
+
+fn operation(
+    base: &mut Base,
+    loaded: &Loaded,
+    cluster: &Cluster,
+    replication: &Replication,
+    readiness: Readiness,
+) -> Operator {
+    let parts = OperationParts {
+        me: cluster.me,
+        name: cluster.name.clone(),
+        hlc: cluster.hlc.clone(),
+        gossip: cluster.gossip.clone(),
+        peers: cluster.peers.clone(),
+        handoff: replication.handoff.clone(),
+        readiness,
+        transfer: replication.transfer.clone(),
+        repair: replication.repair.clone(),
+        auto_commit: loaded.config.join.auto_commit,
+        config: shown_config(loaded),
+    };
+    layers::operation(base, &cluster.control, &replication.data, parts)
+}
+
+fn access(
+    base: &mut Base,
+    config: &Config,
+    cluster: &Cluster,
+    roles: Roles,
+    operator: Operator,
+) -> Result<Option<Access>, StartError> {
+    let Cluster { peers, gossip, control, .. } = cluster;
+    let parts = AccessParts { config: config.auth.clone(), roles, operator };
+    Ok(layers::access(base, peers, gossip, control, parts).map_err(|_| RingError::Entropy)?)
+}
+
+/// Opens the CQL port and creates its front end, unless `connections` is 0. Returns the number of the port.
+async fn cql(
+    base: &mut Base,
+    config: &Config,
+    connections: usize,
+    cluster: &Cluster,
+    services: &Services,
+) -> Result<Option<u16>, StartError> {
+    if connections == 0 {
+        return Ok(None);
     }
+    let OpenPort { listener, number } = Port::Cql.open(config, &*base.net).await?;
+    let per_client = Some(config.listen.connections_per_client).filter(|max| *max > 0);
+    let parts = CqlParts {
+        me: cluster.me,
+        access: services.access.clone(),
+        coordinators: services.replication.coordinators.clone(),
+        crdts: services.replication.crdts.clone(),
+        operator: services.operator.clone(),
+        listener,
+        port: number,
+        bounds: Bounds { all: connections, per_client },
+        workers: config.coordinators(),
+    };
+    layers::cql(base, &cluster.peers, &cluster.gossip, &cluster.control, parts).map_err(|_| RingError::Entropy)?;
+    Ok(Some(number))
+}
+
+/// Creates the added actors. Returns their routes.
+fn extensions(base: &mut Base, cluster: &Cluster, services: &Services) -> Routes {
+    let node = Node {
+        id: cluster.me,
+        name: cluster.name.clone(),
+        clock: base.clock.clone(),
+        entropy: base.entropy.clone(),
+        registry: base.registry.clone(),
+        log: base.log.clone(),
+        thread: base.threads.start(),
+        ring: cluster.control.ring.clone(),
+        schema: cluster.control.schema.clone(),
+        gossip: cluster.gossip.clone(),
+        peers: cluster.peers.clone(),
+        storage: services.replication.data.storage.clone(),
+        keys: services.replication.keys.clone(),
+        operator: services.operator.clone(),
+    };
+    let (routes, added) = extensions::connect(&node);
+    base.add([added]);
+    routes
 }
 
 /// The effective configuration with the origin of each value, as `/v1/config` shows it.
@@ -308,15 +360,17 @@ fn shown_config(loaded: &Loaded) -> serde_json::Value {
 /// The port at which other nodes reach this one.
 struct PeerPort {
     listener: Box<dyn Listener>,
+    /// The name or address that others are told.
+    host: String,
     /// Host and port. If the configured port is 0, this is the one that the system chose.
     address: String,
 }
 
 impl PeerPort {
-    /// `host` is the name or address that others are told.
-    async fn open(config: &Config, net: &dyn Net, host: &str) -> Result<PeerPort, StartError> {
+    async fn open(config: &Config, net: &dyn Net, log: &Logger) -> Result<PeerPort, StartError> {
+        let host = advertise::host(config, net, log).await?;
         let OpenPort { listener, number } = Port::Peer.open(config, net).await?;
-        Ok(PeerPort { listener, address: advertise::with_port(host, number) })
+        Ok(PeerPort { listener, address: advertise::with_port(&host, number), host })
     }
 
     fn ring_node(&self, config: &Config, id: NodeId) -> RingNode {
@@ -355,80 +409,6 @@ fn about(config: &Config, host: &str) -> About {
         dc: config.node.dc.clone(),
         rack: config.node.rack.clone(),
         weight: config.node.weight,
-    }
-}
-
-/// The ring and the schema of this directory, or the first ones. A directory with a ring belongs to that cluster for
-/// ever; one without is bound to the cluster of its first ring.
-fn found_cluster(
-    config: &Config,
-    me: RingNode,
-    drawn: FoundingRandoms,
-    disk: &dyn Disk,
-    storage: &mut OpenedStorage,
-    accept_loss: bool,
-) -> Result<(Ring, Schema), StartError> {
-    let bound = storage.identity().cluster;
-    let has_others = config.join.seeds.iter().any(|seed| *seed != me.address);
-    let opening = OpenOptions {
-        me,
-        cluster_name: config.cluster.clone(),
-        partitioner: config.partitioner,
-        seeds: !config.join.seeds.is_empty(),
-        bound,
-        drawn,
-    };
-    let mut is_anew = false;
-    let mut ring = match kula_ring::open(disk, opening.clone()) {
-        // A member of a cluster gets the ring again from the others. A single node creates a new one for the cluster
-        // that its directory names.
-        Err(error) if accept_loss && kula_ring::give_up(disk, &error)? => {
-            let cluster = bound.unwrap_or(opening.drawn.cluster);
-            let drawn = FoundingRandoms { cluster, ..opening.drawn.clone() };
-            is_anew = !has_others;
-            kula_ring::open(disk, OpenOptions { seeds: has_others, bound: None, drawn, ..opening })?
-        }
-        opened => opened?,
-    };
-    let schema = match kula_catalog::open(disk, bound) {
-        // A member of a cluster gets the lost tables from the others. On a single node, a table that is created again
-        // in the same way has its data again.
-        Err(error) if accept_loss && error.is_lost_schema() => {
-            let schema = Schema::first();
-            kula_catalog::store(disk, &schema)?;
-            schema
-        }
-        opened => opened?,
-    };
-    if is_anew {
-        ring = with_keyspaces(&ring, &schema)?;
-        kula_ring::store(disk, &ring)?;
-    }
-    if ring.version > 0 {
-        storage.bind_cluster(ring.cluster).map_err(StartError::Storage)?;
-    }
-    Ok((ring, schema))
-}
-
-/// The ring with all keyspaces of the schema. Keyspaces that the ring lacks get default settings.
-fn with_keyspaces(ring: &Ring, schema: &Schema) -> Result<Ring, RingError> {
-    let mut facts = ring.facts().clone();
-    for name in schema.keyspaces().filter_map(|(name, _)| name.parse().ok()) {
-        facts.keyspaces.entry(name).or_default();
-    }
-    Ok(Ring::new(facts)?)
-}
-
-/// Repairs the second copies of state files. Every file was read, so one of its copies is valid; the other may be
-/// damaged.
-fn mend_state_files(disk: &dyn Disk, storage: &OpenedStorage, log: &Logger) {
-    let names = kula_ring::STATE_FILES
-        .into_iter()
-        .chain([kula_catalog::STATE_FILE, kula_access::form::FILE])
-        .map(str::to_owned);
-    for name in storage.mended.iter().cloned().chain(kula_disk::atomic::mend_all(disk, names)) {
-        slog::warn!(log, "a copy of {name} was damaged and is written anew from the other: check the disk";
-            "actor" => "node", "event" => "state_mended", "file" => &name);
     }
 }
 
