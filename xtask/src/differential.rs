@@ -1,4 +1,4 @@
-//! The same random statements to Kula and to a running Cassandra (`integration/differential/README.md`).
+//! Sends the same random statements to Kula and to a running Cassandra (`integration/differential/README.md`).
 
 use crate::cluster::Nodes;
 use anyhow::{Context, ensure};

@@ -76,7 +76,7 @@ pub fn of_crash(printed: &str) -> Vec<(String, String)> {
     words.map(|(images, wrong)| pairs(&[("distinct images", images), ("wrong", wrong)])).unwrap_or_default()
 }
 
-/// Of many seeds: the lines above the list of faults.
+/// The figures of a run of many seeds: the lines above the list of faults.
 pub fn of_sim(printed: &str) -> Vec<(String, String)> {
     let labels = ["seeds", "loaded hours", "operations", "virtual : real"];
     let line = |label: &&str| {

@@ -1,8 +1,8 @@
 //! All roles with their memberships and grants, as a value that merges in any order. Pure.
 //!
 //! Where two nodes change the same thing at the same time, the result gives fewer rights: a revocation beats a grant,
-//! and a drop beats every other change of the role. Of two passwords or limits the later one stays. Of two roles that
-//! were created under one name the later one stays, without anything that was granted to the other.
+//! and a drop beats every other change of the role. The later of two passwords or limits stays. The later of two roles
+//! that were created under one name stays, without anything that was granted to the other.
 
 use crate::{Limit, PasswordHash, Permission, Resource, RoleName};
 use kula_lattice::Join;
@@ -102,7 +102,7 @@ impl Flag {
         self.revocations.values_mut().for_each(|revocation| revocation.is_lifted = true);
     }
 
-    /// Also recorded if the flag is not set, because another node may be granting it right now.
+    /// Records a revocation even if the flag is not set, because another node may be granting it right now.
     pub fn revoke(&mut self, me: NodeId, now: Timestamp) {
         let at = self.revocations.get(&me).map_or(now, |earlier| now.max(earlier.at.next()));
         self.revocations.insert(me, Revocation { at, is_lifted: false });

@@ -29,7 +29,7 @@ impl Log {
         }
     }
 
-    /// The same for two logs that hold the same entries.
+    /// A hash of the entries' ids. Two logs that hold the same entries have the same digest.
     pub fn digest(&self) -> u64 {
         // Fixed keys: the digest is compared between processes.
         let mut hasher = DefaultHasher::new();
@@ -37,7 +37,7 @@ impl Log {
         hasher.finish()
     }
 
-    /// The entries that the owner of a log with this digest may lack: all, unless it is the same log.
+    /// The entries to send to a node whose log has this digest: none if the digests are equal, otherwise all.
     pub fn answer(&self, digest: u64) -> Vec<Entry> {
         if digest == self.digest() { Vec::new() } else { self.entries.values().cloned().collect() }
     }

@@ -46,7 +46,7 @@ pub struct Page {
     pub next: Option<String>,
 }
 
-/// The response is not one of Kula's.
+/// A response that does not come from a Kula node.
 #[derive(Debug)]
 pub struct ForeignResponse(pub String);
 

@@ -92,7 +92,7 @@ impl Table {
 
     /// The contexts of many keys, in their order, for writes that replace whatever the keys have.
     pub async fn contexts(&self, keys: &[Bytes]) -> Vec<Result<Context, ClientError>> {
-        // Of siblings the newest one is enough, because the context covers all of them.
+        // The newest sibling is enough, because the context covers all siblings.
         let get = |key| Item { op: "get", resolve: Some("lww"), ..Item::of(key) };
         let items: Vec<Item<'_>> = keys.iter().map(get).collect();
         let outcomes = self.send_many(Kind::Page, &items, keys.iter().cloned().map(PartitionKey).collect()).await;

@@ -43,7 +43,7 @@ pub const ASIDE_MAX: Duration = Duration::from_secs(10);
 
 /// Interval between two requests for the same ring.
 pub const RING_EVERY: Duration = Duration::from_secs(10);
-/// The same interval while no ring is known, or the known one proved outdated.
+/// Interval between fetches of the ring while no ring is known, or the known one proved outdated.
 pub const RING_EVERY_MIN: Duration = Duration::from_secs(1);
 /// Largest ring: 1,024 nodes with 65,536 partitions in two data centres, three copies each. With a larger one, requests
 /// go to any node.

@@ -58,14 +58,14 @@ impl Table {
         Table { client, keyspace, table, consistency: Consistency::Quorum, timeout: TIMEOUT_DEFAULT }
     }
 
-    /// The same table with another consistency. The default is `Quorum`.
+    /// Sets the consistency of this table's requests. The default is `Quorum`.
     #[must_use]
     pub fn at(mut self, consistency: Consistency) -> Self {
         self.consistency = consistency;
         self
     }
 
-    /// The same table with another time for a request including its retries. The default is 5 s, the maximum 60 s.
+    /// Sets the time for a request including its retries. The default is 5 s, the maximum 60 s.
     #[must_use]
     pub fn within(mut self, timeout: Duration) -> Self {
         self.timeout = timeout.min(TIMEOUT_MAX);

@@ -108,7 +108,8 @@ impl<T: DeserializeOwned> Typed<T> {
 }
 
 impl<T> Typed<T> {
-    /// Carries out an operation in the form of `docs/http.md`. Of `write` the context and the idempotency key count.
+    /// Carries out an operation in the form of `docs/http.md`. Only the context and the idempotency key of `write` are
+    /// used.
     pub async fn apply(&self, operation: &Value, write: impl Into<Write>) -> Result<(), ClientError> {
         self.send(Method::POST, operation.to_string().into(), write.into()).await
     }

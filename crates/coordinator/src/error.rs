@@ -97,7 +97,7 @@ impl From<Overload> for CoordinatorError {
 }
 
 impl CoordinatorError {
-    /// The same failure of a write that was sent before, so that some owner may have it.
+    /// Adapts this error to a write that was sent before, and that some owner may therefore have.
     #[must_use]
     pub fn after_a_send(self) -> Self {
         match self {

@@ -28,7 +28,7 @@ pub(crate) struct LevelRule<'a> {
     pub consistency: Consistency,
 }
 
-/// So many of these owners must serve.
+/// A set of owners, and the number of them that must serve.
 #[derive(Clone, Debug)]
 struct Demand {
     owners: Vec<NodeId>,

@@ -27,8 +27,8 @@ pub const STRAGGLERS_BYTES_MAX: usize = 32 << 20;
 /// New dates that one write may get: one for each owner that holds something later, and as many again in case that
 /// tables are flushed meanwhile.
 pub const REDATED_MAX: u32 = 8;
-/// Of those, the dates that lie just above what an owner holds, for a write that its driver dated. Further ones are the
-/// cluster's time, so that a write of a row that others keep writing comes to an end.
+/// The share of `REDATED_MAX` in which a write that its driver dated is raised only just above what an owner holds.
+/// Further dates are the cluster's time, so that a write of a row that others keep writing comes to an end.
 pub const RAISED_LEAST_MAX: u32 = REDATED_MAX / 2;
 /// Wait before a hint is sent again to a hand-off that was busy.
 pub const HINT_RETRY: Duration = Duration::from_millis(100);

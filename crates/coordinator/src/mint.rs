@@ -31,7 +31,7 @@ pub(crate) struct Minted {
 }
 
 impl Minted {
-    /// The same id in an epoch of its table's seal.
+    /// Moves this id into an epoch of its table's seal.
     pub fn in_epoch(self, epoch: u32) -> Minted {
         let mid = Dot::new(self.mid.actor(), epoch, self.mid.seq());
         Minted { mid: mid.unwrap_or_else(|error| unreachable!("a schema's epochs are valid: {error}")), ..self }
@@ -48,7 +48,8 @@ impl Minter {
         self.last >= Dot::SEQ_MAX - SEQUENCES_SPARE
     }
 
-    /// Mints the id of a client's mutation. `partition` is the token's, of `partitions` ring partitions.
+    /// Mints the id of a client's mutation. The token lies in ring partition `partition`, and the ring has `partitions`
+    /// of them.
     pub fn mint(&mut self, table: TableId, token: Token, partition: u32, partitions: u32) -> Minted {
         let before = self.last;
         let mid = self.next();

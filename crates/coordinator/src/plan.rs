@@ -40,7 +40,7 @@ pub(crate) struct Plan {
     pub counts_losses: Option<NodeId>,
     /// Unused fallbacks, in the order of preference (Dynamo §4.6, sloppy quorum).
     fallbacks: Vec<NodeId>,
-    /// Number of the last question under an earlier plan. Answers up to it are late.
+    /// The last attempt under an earlier plan. Answers up to it are late.
     first_attempt: u16,
     /// An earlier send of this write, under an older ring or another date, may have been stored, and its answer will
     /// not be known.

@@ -11,8 +11,8 @@
 //! | `c + {..}`, `c[k] = v`, `c - {..}` | `Put` and `Delete` of elements (`CellId::element`) |
 //! | `DELETE`, by the whole key, by a part of it, by the partition key | `DeleteRow`, `DeleteRange`, `DeletePartition` |
 //!
-//! Of two changes of one cell the later date wins, in whatever order they are listed. At equal dates a delete wins, then
-//! a value that expires, then the later expiry, then the greater bytes (Cassandra's `Cells.reconcile`).
+//! The later dated of two changes of one cell wins, in whatever order they are listed. At equal dates a delete wins,
+//! then a value that expires, then the later expiry, then the greater bytes (Cassandra's `Cells.reconcile`).
 
 use bytes::Bytes;
 use kula_lattice::{CellId, Slice};

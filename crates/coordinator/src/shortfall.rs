@@ -93,8 +93,8 @@ impl Shortfall<'_> {
 /// Rank of "too few owners are within reach" among the refusals.
 const TOO_FEW: u8 = 4;
 
-/// Rank of a refusal. Of several kinds the client is told the one with the lowest rank: first what the client can
-/// change, then lasting conditions, then temporary ones.
+/// Rank of a refusal. The client is told the refusal with the lowest rank: first what the client can change, then
+/// lasting conditions, then temporary ones.
 fn rank(refusal: &ReplicaError) -> u8 {
     match refusal {
         ReplicaError::SiblingCap { .. } => 0,

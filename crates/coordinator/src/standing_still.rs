@@ -104,7 +104,7 @@ impl World {
         }
     }
 
-    /// So many milliseconds of so many puts and gets each.
+    /// Runs for `millis` milliseconds, with `puts` puts and `gets` gets in each.
     fn load(&mut self, millis: usize, puts: usize, gets: usize) {
         for millisecond in 0..millis {
             (0..puts).for_each(|n| self.put(millisecond * puts + n));

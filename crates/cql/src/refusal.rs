@@ -67,7 +67,7 @@ impl Refusal {
         Refusal { at: Some(at), reason: reason.into() }
     }
 
-    /// The same at this place, unless it has one already.
+    /// Sets the refusal's position in the text, unless it has one already.
     #[must_use]
     pub fn or_at(self, at: Offset) -> Refusal {
         Refusal { at: self.at.or(Some(at)), ..self }

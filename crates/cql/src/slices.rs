@@ -28,7 +28,7 @@ pub fn slices<V: AsRef<[u8]> + Clone>(
     Ok(slices)
 }
 
-/// The rows on one side of a tuple. Of each row one column decides, the first that differs from the tuple's.
+/// The rows on one side of a tuple. The first column in which a row differs from the tuple decides its side.
 fn column_by_column<'v, V: AsRef<[u8]> + Clone>(
     columns: &[KeyColumn],
     equal: &[V],

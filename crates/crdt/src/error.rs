@@ -48,7 +48,7 @@ impl CrdtError {
         }
     }
 
-    /// The same failure of an operation of which a part is stored.
+    /// Adapts this error to an operation of which a part is stored.
     #[must_use]
     pub fn after_a_write(self) -> Self {
         match self {

@@ -1,9 +1,10 @@
 //! The fold, which replaces a counter's additions by their total (`docs/mechanism/types.md`, "The fold").
 //!
-//! Two folds of overlapping additions cannot be joined unless one has all of the other's. So a fold writes what it has read, with
-//! a proposal, and then reads again. Of two folds at least one finds the other's proposal: either in its first read, together
-//! with the other's additions, or in its second, and then it does not commit. This is lattice agreement by a write and a read of
-//! quorums (Attiya, Herlihy, Rachman, "Atomic snapshots using lattice agreement", 1995). No addition waits for it.
+//! Two folds of overlapping additions cannot be joined unless one has all of the other's. So a fold writes what it has
+//! read, with a proposal, and then reads again. At least one of two folds finds the other's proposal: either in its
+//! first read, together with the other's additions, or in its second, and then it does not commit. This is lattice
+//! agreement by a write and a read of quorums (Attiya, Herlihy, Rachman, "Atomic snapshots using lattice agreement",
+//! 1995). No addition waits for it.
 
 use crate::{
     apply::live,
@@ -67,7 +68,7 @@ pub async fn fold(cluster: &impl Cluster, target: &Target, at: &CellAt) -> Resul
         if planted(Mutant::FoldUnchecked) {
             (latest_other, is_replaced) = (None, false);
         }
-        // Of folds that collide only the one with the latest proposal goes on.
+        // When folds collide, only the one with the latest proposal goes on.
         if is_replaced || latest_other > Some(Key::of(date, own)) {
             break;
         }

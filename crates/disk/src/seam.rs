@@ -2,7 +2,7 @@
 //!
 //! The guarantees are those of a journalling file system after a power loss. `sync_data` makes the bytes and the length
 //! of a file durable, but not its name. A name that was created, renamed, linked or deleted is durable after `sync_dir`
-//! of its directory. Of the changes that were not synced, any subset may survive.
+//! of its directory. Any subset of the changes that were not synced may survive.
 
 use crate::DiskError;
 use std::fmt;

@@ -16,7 +16,7 @@ pub const IS_BUILT_IN: bool = true;
 const UNKIND_PERCENT: u64 = 25;
 /// Firings of an active site per thousand calls.
 const FIRES_PER_MILLE: u64 = 50;
-/// The same for sites that panic, which are rarer because many panics end the node.
+/// The rate for sites that panic. It is lower, because many panics end the node.
 const PANICS_PER_MILLE: u64 = 1;
 
 #[derive(Clone, Copy)]

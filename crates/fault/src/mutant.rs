@@ -145,7 +145,7 @@ list! {
         // coordinator
         /// P2, R16: a hint counts as an owner's acknowledgement.
         HintIsAck,
-        /// In strict mode too other nodes count for owners that are away.
+        /// Fallbacks count for owners that are away even in strict mode.
         GuestCountsInStrict,
         /// An owner that answered two requests counts twice.
         AckCountedTwice,
@@ -220,7 +220,7 @@ list! {
         AckBeforeSync,
         /// P11: a write is acknowledged although the node was overloaded and refused it.
         RefusalIsAck,
-        /// Of a batch only the first write is joined, but all are acknowledged.
+        /// Only the first write of a batch is joined, but all are acknowledged.
         JoinsFirstOnly,
         /// P12: a node continues after its disk failed.
         FenceIgnored,

@@ -156,7 +156,7 @@ impl<T> AdmittedStream<T> {
         self.held.0.clone()
     }
 
-    /// The same slot for the stream that a handshake has made.
+    /// Moves this slot to the stream that a handshake has made.
     pub fn with<U>(self, inner: U, certificate: Option<ClientCertificate>) -> AdmittedStream<U> {
         AdmittedStream { inner, certificate, held: self.held, cut: self.cut }
     }

@@ -90,9 +90,9 @@ fn shown(text: Option<&str>) -> String {
     text.unwrap_or_default().chars().take(64).collect()
 }
 
-/// Whether a body may be read as JSON. A page may send `text/plain` and the types of forms without asking first. Of
-/// these only the default type of `curl -d` is accepted: a browser's form with that type never contains valid JSON, and
-/// scripts name their origin.
+/// Whether a body may be read as JSON. A page may send `text/plain` and the types of forms without asking first. The
+/// default type of `curl -d` is the only one of these that is accepted: a browser's form with that type never contains
+/// valid JSON, and scripts name their origin.
 pub fn is_json(content_type: &str) -> bool {
     let essence = content_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
     matches!(essence.as_str(), "" | "application/json" | "application/x-www-form-urlencoded")

@@ -109,7 +109,7 @@ pub fn open(config: &HttpConfig, clock: Arc<dyn Clock>, log: slog::Logger) -> Re
         .shutdown_timeout(limits::STOP_TIME_MAX.as_secs())
         .disable_signals();
     let stopping = builder.graceful_shutdown_signal();
-    // The same service as actix-web's own server, with `OneByOne` and `AdmittedStream` around each connection.
+    // The service is that of actix-web's own server, with `OneByOne` and `AdmittedStream` around each connection.
     let shared = endpoint.clone();
     let service = move || {
         let app = App::new().app_data(shared.clone()).default_service(web::to(endpoint::serve));

@@ -35,7 +35,7 @@ fn password(user: &str) -> Result<String, Failure> {
     std::env::var(PASSWORD).ok().or_else(typed).ok_or_else(missing)
 }
 
-/// The same TLS in the terms of the HTTP library. Without any, no server is trusted.
+/// Converts the TLS settings for the HTTP library. Without any, no server is trusted.
 pub fn for_http(tls: Option<&ClientTls>) -> TlsConfig {
     let certificates = |pem: &[u8]| -> Vec<_> {
         let certificate =

@@ -10,7 +10,7 @@ pub fn on_the_way_to(at: &str) -> Option<Proxy> {
     if is_direct(at) { None } else { Proxy::try_from_env() }
 }
 
-/// The same proxy for the Rust client, which sends the records of an import.
+/// The proxy of the environment for the Rust client, which sends the records of an import.
 pub fn of_environment() -> Option<kula_client::Proxy> {
     let proxy = Proxy::try_from_env()?;
     let has_credentials = proxy.username().or(proxy.password()).is_some();

@@ -154,8 +154,8 @@ fn registers(row: &RowView) -> impl Iterator<Item = &Lww> {
     row.marker.iter().chain(row.cells.iter().filter_map(|(_, cell)| cell.lww.as_ref()))
 }
 
-/// The stored key for the key of a request. Of a table with columns that is the text of its one key column, or the
-/// bytes of a blob.
+/// The stored key for the key of a request. In a table with columns the request names the text of its one key column,
+/// or the bytes of a blob.
 pub fn stored_key(table: &Table, named: PartitionKey) -> Result<PartitionKey, KvError> {
     let Some(ty) = key_type(table)? else { return Ok(named) };
     let text = str::from_utf8(named.as_bytes()).map_err(|_| KvError::KeyNotText { ty: ty.to_string() })?;

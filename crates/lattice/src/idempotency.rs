@@ -148,7 +148,7 @@ impl Mutation {
         rows.filter_map(|row| row.marker.as_ref()).any(|marker| op_id_of(marker).is_some())
     }
 
-    /// The same write to a register without its op-id, so that it leaves no record.
+    /// Removes the op-id from a write to a register, so that it leaves no record.
     #[must_use]
     pub fn without_operation(mut self) -> Mutation {
         let rows = self.delta.rows.iter_mut().map(|(_, row)| row);

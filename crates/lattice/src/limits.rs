@@ -8,14 +8,14 @@ use std::time::Duration;
 pub const STUB_AFTER: Duration = Duration::from_secs(600);
 /// Time for which a repeated request is recognised by its Idempotency-Key.
 pub const OPERATION_KEPT: Duration = Duration::from_secs(3_600);
-/// The same for a request that is known by its driver's time. Each write of a driver leaves such a record, and drivers try
-/// again within seconds. Merges drop the record `STUB_AFTER` later.
+/// Lifetime of the record of a request that is known by its driver's time. Each write of a driver leaves
+/// such a record, and drivers try again within seconds. Merges drop the record `STUB_AFTER` later.
 pub const REQUEST_KEPT: Duration = Duration::from_secs(120);
 /// Longest record of a delete. It has the key and the dots of a context.
 pub const RECORD_BYTES_MAX: usize = 256 << 10;
 /// A context token as text: it must fit one HTTP header line of every common proxy.
 pub const CONTEXT_TEXT_BYTES_MAX: usize = 4 << 10;
-/// The same before base64: three bytes for every four characters.
+/// Longest context before base64: three bytes for every four characters.
 pub const CONTEXT_BYTES_MAX: usize = CONTEXT_TEXT_BYTES_MAX / 4 * 3;
 /// Entries of a counter or a quantity from which an owner refuses additions. Such a cell takes 2 MiB of memory. A counter
 /// gets there only while no quorum of its owners can fold it.

@@ -19,8 +19,8 @@ pub struct Mutation {
 }
 
 impl Mutation {
-    /// The same write with another id, and with the timestamp `date` in place of `old_date`, for a write that an owner
-    /// refused as outranked. Changes that the client dated otherwise keep their timestamp, and so do siblings.
+    /// Gives a write that an owner refused as outranked another id, and the timestamp `date` in place of `old_date`.
+    /// Changes that the client dated otherwise keep their timestamp, and so do siblings.
     #[must_use]
     pub fn redated(mut self, old_date: Timestamp, date: Timestamp, mid: Dot, previous: u64) -> Mutation {
         let old = self.mid;

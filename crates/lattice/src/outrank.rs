@@ -103,14 +103,14 @@ fn above(mine: Key, held: Option<Key>) -> Option<Key> {
     held.filter(|held| *held > mine)
 }
 
-/// Of everything in a row, values and deletes.
+/// The newest key of a row's values and deletes.
 fn newest_of_row(row: &Row) -> Option<Key> {
     let marker = row.marker.as_ref().map(|marker| marker.key);
     let cells = row.cells.values().filter_map(|cell| newest_of(cell).max(cell.floor)).max();
     cells.max(marker).max(row.floor).max(row.collections.values().copied().max())
 }
 
-/// Of the values in a cell.
+/// The newest key of a cell's values.
 fn newest_of(cell: &Cell) -> Option<Key> {
     let siblings = cell.dots.iter().flat_map(|dots| dots.live.iter().map(|(dot, live)| live.key(*dot)));
     siblings.max().max(cell.lww.as_ref().map(|lww| lww.key))

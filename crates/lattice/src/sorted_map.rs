@@ -138,8 +138,8 @@ impl<K: Ord, V> SortedMap<K, V> {
 
     /// Takes over the entries of `other`. If both maps have a key, `merge` combines the values.
     ///
-    /// Of two equal keys, that of `other` is kept. Keys are slices of the message they arrived in, so the older message
-    /// can be freed together with its last value.
+    /// The key of `other` is kept where two are equal. Keys are slices of the message they arrived in, so the older
+    /// message can be freed together with its last value.
     pub fn merge_with(&mut self, other: Self, mut merge: impl FnMut(&mut V, V)) {
         if self.entries.is_empty() {
             self.entries = other.entries;

@@ -16,7 +16,7 @@ use kula_types::{Dot, Key, Set, Timestamp};
 pub struct Tally {
     /// All additions, each once, folded or not.
     pub total: Total,
-    /// The additions that were removed, and the sibling that says so. Of several resets the one that saw most counts.
+    /// The additions that were removed, and the sibling that says so. The reset that saw most counts.
     pub reset: Option<(Total, Dot)>,
     /// The latest of the values that count.
     pub put: Option<Bytes>,

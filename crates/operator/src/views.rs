@@ -144,7 +144,7 @@ pub struct KeyspaceView {
     pub name: String,
     /// Copies in each data centre: one number for all, or an object with one for each.
     pub rf: serde_json::Value,
-    /// The same after the change that is planned or under way, if one is.
+    /// The copies after the change that is planned or under way, if there is one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rf_planned: Option<serde_json::Value>,
     /// The class of the replication as CQL names it, now and after that change.

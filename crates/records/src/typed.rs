@@ -22,7 +22,7 @@ struct Page {
     next: Option<String>,
 }
 
-/// The keys of a listing in base64url. The rest of a large value is fetched from below `path`, which is the table's.
+/// The keys of a listing in base64url. The rest of a large value is fetched from below `path`, the path of the table.
 pub(crate) fn entries(
     client: &dyn NodeClient,
     path: &str,

@@ -148,7 +148,8 @@ async fn void_seals(node: &Node, tables: Vec<TableId>) -> Result<(), HealError> 
     Ok(())
 }
 
-/// The outcome of two parts of an attempt. An obstacle that keeps a loss from being accepted comes first.
+/// Combines the outcomes of two parts of an attempt. `Failed` and `Away` take precedence over `TooFewOwners`, because
+/// they forbid accepting a loss.
 fn both(one: Result<(), Obstacle>, other: Result<(), Obstacle>) -> Result<(), Obstacle> {
     if matches!(other, Err(Obstacle::Failed(_) | Obstacle::Away(_))) { other } else { one.and(other) }
 }
@@ -328,7 +329,7 @@ fn set_whole(node: &Node, table: TableId, tokens: &TokenSet, is_given_up: bool) 
     publish(node, Incomplete::Tables(tables));
 }
 
-/// Nobody waits for the file: if it is not stored, the next process only compares the ranges again.
+/// The write of the file is not awaited: if it is not stored, the next process only compares the ranges again.
 pub fn publish(node: &Node, incomplete: Incomplete) {
     let incomplete = Arc::new(incomplete);
     node.count_loss();

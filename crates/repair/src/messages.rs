@@ -6,8 +6,8 @@ use kula_types::TableId;
 use kula_wire::verbs::repair::Refused;
 use std::{fmt, ops::AddAssign};
 
-/// Compares a table, or all of them, now, even where `anti_entropy` is off. Of each pair of owners the node with the lower
-/// id leads, so the command must go to every node. One runs at a time.
+/// Compares a table, or all of them, now, even where `anti_entropy` is off. The owner with the lower id leads each
+/// pair, so the command must go to every node. One runs at a time.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct RunRepair {

@@ -1,4 +1,4 @@
-//! Which tokens of a table this node shares with whom. Pure.
+//! Finds the tokens of a table that this node shares with each other owner. Pure.
 
 use kula_placement::Ring;
 use kula_schema::Table;
@@ -6,8 +6,8 @@ use kula_storage::engine::{TokenSet, sstable::TokenSpan};
 use kula_types::{NodeId, Token};
 use std::collections::BTreeMap;
 
-/// The tokens of a table whose writes this node gets, by the nodes that have all their data: sorted, and with this node
-/// unless the data is still on its way here.
+/// Groups the tokens of a table whose writes this node gets. The key of a group is the sorted list of the nodes that
+/// have all its data. This node is in the list unless the data is still on its way here.
 pub fn by_owners(ring: &Ring, table: &Table, me: NodeId) -> BTreeMap<Vec<NodeId>, TokenSet> {
     let Some(settings) = ring.settings(&table.keyspace) else { return BTreeMap::new() };
     let mut spans: BTreeMap<Vec<NodeId>, Vec<TokenSpan>> = BTreeMap::new();

@@ -1,6 +1,6 @@
 //! The schedule of this node's comparisons with its peers. Pure.
 //!
-//! Of two owners the one with the lower id leads, once in `repair.interval`. When any link of a node changes, it compares
+//! The owner with the lower id leads a pair, once in `repair.interval`. When any link of a node changes, it compares
 //! soon with all its peers: the node at the other end may have missed writes, or died as the coordinator of some.
 
 use crate::{CompareError, limits, pass::Pass};

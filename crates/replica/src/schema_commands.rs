@@ -16,7 +16,7 @@ pub struct SchemaCommands {
 }
 
 impl SchemaCommands {
-    /// The same commands for each of `shards` shards.
+    /// One equal set of commands for each of `shards` shards.
     pub fn for_shards(schema: &Schema, shards: usize) -> Vec<SchemaCommands> {
         let settings = Arc::new(schema.table_settings());
         let dropped: Vec<TableId> = schema.dropped_tables().collect();

@@ -72,7 +72,7 @@ pub(crate) fn type_id(keyspace: (&Name, u64), ty: &UserType, generation: u64) ->
     TypeId(hash_user_type(hash, ty).hash_128().to_be_bytes())
 }
 
-/// Adds a type. No type's bytes are the beginning of another one's.
+/// Adds a type. The bytes of a type are never a prefix of another type's bytes.
 fn hash_type(hash: Canonical, ty: &Type) -> Canonical {
     match ty {
         Type::Native(native) => hash.number(code_of_native(*native)),

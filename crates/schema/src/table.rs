@@ -127,8 +127,8 @@ pub struct Table {
     pub kind: TableKind,
     /// Number of tables of this name that were dropped in the keyspace before this one was created.
     pub generation: u64,
-    /// Time of creation; if several nodes created the same id, the latest time. Of several tables with one name, the
-    /// latest keeps the name.
+    /// Time of creation; if several nodes created the same id, the latest time. The latest of several tables with one
+    /// name keeps the name.
     pub created: Timestamp,
     /// The columns that make the partition key, at least one.
     pub partition_key: Vec<KeyColumn>,

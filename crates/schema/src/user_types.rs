@@ -21,8 +21,8 @@ pub(crate) struct TypeDefinition {
     pub(crate) keyspace_generation: u64,
     /// Number of types of this name that were dropped in the keyspace before this one was created.
     pub(crate) generation: u64,
-    /// Time of creation. If several nodes created the same id, the latest time. Of several types with one name, the
-    /// latest keeps the name.
+    /// Time of creation. If several nodes created the same id, the latest time. The latest of several types with one
+    /// name keeps the name.
     pub(crate) created: Timestamp,
     pub(crate) ty: Arc<UserType>,
 }

@@ -54,7 +54,7 @@ struct OperationState {
     /// The answer said that nothing was applied.
     is_denied: bool,
     dated: Dated,
-    /// Of a register's write: what was acknowledged before it began.
+    /// For a write to a register: the write that was acknowledged before it began.
     before: Option<(Key, usize)>,
     answer: Option<Outcome>,
 }

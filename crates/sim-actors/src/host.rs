@@ -44,7 +44,7 @@ impl Disks {
         self.all()[machine].disk.clone()
     }
 
-    /// The same disk, after a power loss.
+    /// Replaces a machine's disk by its state after a power loss.
     pub fn set(&self, machine: usize, disk: SimDisk) {
         self.all()[machine].disk = disk;
     }

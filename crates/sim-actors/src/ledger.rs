@@ -152,7 +152,7 @@ pub struct Image {
 impl Image {
     pub fn of(machine: &Machine, durable: &SimDisk) -> Result<Image, StorageError> {
         let clock = kula_clock::ManualClock::at(kula_sim::time::stamp(kula_sim::time::WALL_START));
-        // The image is a copy: what opening writes is nobody's.
+        // The image is a copy, so the writes of opening it do not reach the node's disk.
         let storage = kula_storage::open(
             Arc::new(durable.crash(kula_disk::Survivors::None)),
             &machine.config.storage,

@@ -1,4 +1,4 @@
-//! The socket seam over turmoil's TCP: delay, cuts and held messages are turmoil's, decided from outside.
+//! The socket seam over turmoil's TCP. Turmoil makes the delays, cuts and held messages, as the run tells it.
 
 use futures::future::BoxFuture;
 use kula_net::{Listener, Net, Socket};

@@ -140,7 +140,7 @@ impl Plan {
         }
     }
 
-    /// So many nodes in a sound world, where nothing happens but what a test does.
+    /// A plan of `nodes` nodes without faults, in which only the test acts.
     pub fn quiet(nodes: usize, seed: u64) -> Plan {
         let first = Plan::of(seed);
         let host = |number: usize| Host {

@@ -54,13 +54,13 @@ const FORMS_WITHIN: Micros = 60 * SECOND;
 const DRAINS_WITHIN: Micros = 90 * SECOND;
 /// Longest time until an answer of the operator in a sound cluster.
 const ANSWERS_WITHIN: Micros = 30 * SECOND;
-/// Number of reads of a key in the end before its read counts as stuck, and the pause between them: unkind moments do
-/// not end.
+/// Number of final reads of a key before the read counts as stuck, and the pause between them. One read is not enough,
+/// because injected delays and refusals go on to the end.
 const SWEEP_TRIES: Micros = 16;
 const LET_BE: Micros = SECOND / 5;
 
-/// Runs a plan; a panic that no supervisor took is a violation. On a thread of its own: the meters of handles sample by
-/// counters of their thread, which another run would have moved on.
+/// Runs a plan. A panic that no supervisor caught is a violation. The run has its own thread, because the meters of
+/// handles sample by thread-local counters, which an earlier run would have advanced.
 pub fn run(plan: Plan, keeps_lines: bool) -> Report {
     let seed = plan.seed;
     let ran = thread::scope(|scope| scope.spawn(|| run_here(plan, keeps_lines)).join());

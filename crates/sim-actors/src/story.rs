@@ -41,7 +41,7 @@ impl Story {
         self.transcript().mix(bytes);
     }
 
-    /// Of everything that was told; two runs of one seed must agree.
+    /// A hash of the whole transcript. Two runs of one seed must have the same.
     pub fn hash(&self) -> u64 {
         self.transcript().hash
     }

@@ -40,10 +40,10 @@ pub struct Served {
     pub nobody_there: u64,
     /// The latencies of answers, in the order of the history until `ordered`.
     pub latencies: Vec<Micros>,
-    /// Of acknowledged writes.
+    /// Numbers of acknowledged writes that were lost, and that were outranked.
     pub lost: u64,
     pub outranked: u64,
-    /// Of answered reads: by how much each stale one was behind.
+    /// For each stale read: the time by which it was behind.
     pub ages: Vec<Micros>,
 }
 
@@ -69,7 +69,7 @@ pub struct Outranked {
     pub key: String,
     pub action: Action,
     pub acked_at: Micros,
-    /// Of the other write: its operation, when it was acknowledged, and how far its stamp is ahead.
+    /// The operation of the other write, the time of its acknowledgement, and the lead of its timestamp.
     pub by: usize,
     pub by_acked_at: Micros,
     pub ahead: Micros,

@@ -60,7 +60,7 @@ struct OperationState {
     /// Number of mutations that were sent for it before its last try.
     sends_before: u64,
     dated: Dated,
-    /// Of a register's write without a date of the client's: what was acknowledged before it began.
+    /// For a write to a register that the client did not date: the write that was acknowledged before it began.
     before: Option<(Key, usize)>,
 }
 

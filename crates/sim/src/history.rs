@@ -23,7 +23,7 @@ pub enum Outcome {
     Answered,
     /// Nothing was done, and the client knows it.
     Refused,
-    /// Of a write: it may have been done.
+    /// A write may have been applied or not.
     Unknown,
     /// The node that was asked does not run.
     NobodyThere,

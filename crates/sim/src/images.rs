@@ -1,9 +1,9 @@
-//! Disks that are not what their machine left: an older image of it, another machine's, one with damaged bytes.
+//! Disks that differ from what their machine left: an older image, the disk of another machine, a disk with damaged
+//! bytes.
 //!
-//! Each function says what the oracle is told. An image gone back holds what its machine had said when it was taken. Of
-//! a swapped disk the node goes where the disk goes. A damaged log may have lost anything; damage elsewhere loses
-//! nothing that is answered: it is *unknown* there, and its other owners have it (at most one machine of a seed is
-//! damaged).
+//! Each function says what the oracle is told. An older image holds what its machine had acknowledged when it was
+//! taken. A node moves with its swapped disk. A damaged log may have lost anything. Other damage loses no answer: the
+//! range is *unknown* there, and its other owners have it, because at most one machine of a seed is damaged.
 
 use crate::{
     disk_faults::DiskFaults,
@@ -87,7 +87,7 @@ impl World {
         true
     }
 
-    /// Each machine gets its own disk again, if it has another's.
+    /// Gives two machines with swapped disks their own disks again.
     pub fn swap_back(&mut self, one: usize, other: usize, survivors: u64) {
         if self.swapped == Some((one, other)) {
             self.swapped = None;

@@ -93,7 +93,7 @@ const CI_WITHIN: Duration = Duration::from_secs(330);
 /// The goal of CI, and the time that reaching it may take: its machines are shared.
 const CI_GOAL: Goal = Goal { seeds: 1_000, loaded_hours: 100 };
 const CI_AT_MOST: Duration = Duration::from_secs(460);
-/// Seeds with rows in the bounded form. So many meet everything in `row_clients::MET`.
+/// Number of seeds with rows in the bounded form. These are enough to meet everything in `row_clients::MET`.
 const CI_ROW_SEEDS: u64 = 40;
 /// Seeds with rounds that meet everything in `seals::MET`.
 const SEAL_SEEDS_MIN: u64 = 40;

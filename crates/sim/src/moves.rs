@@ -71,7 +71,7 @@ fn begin(world: &mut World, ring: &Ring) {
     // Later writes go to both sets of owners, and count in each.
     for arrival in ring.arrivals().into_iter().filter(|arrival| arrival.since == ring.version) {
         let machine_of = |node| world.by_machine.get(node).copied();
-        // Of several sources only some are read, unless all are needed.
+        // Only some of several sources are read, unless all are needed.
         let all = arrival.need() == arrival.sources().len();
         let sources: Vec<usize> = arrival.sources().iter().filter_map(machine_of).filter(|_| all).collect();
         let is_moved = |key: &KeyId| {

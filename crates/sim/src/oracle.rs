@@ -26,7 +26,8 @@ pub type KeyId = (TableId, PartitionKey);
 /// Distance by which a clock that was never wrong may stamp ahead of itself: a microsecond for each of many stamps at
 /// one time.
 const STAMP_AHEAD_MAX: i64 = 1_000;
-/// So long after another one was acknowledged a write is dated later, wherever: what nodes that hear each other may differ by.
+/// The largest difference between the times of nodes that hear each other. A write that begins this long after another
+/// was acknowledged is dated later at every node.
 const TIME_APART_MAX: Micros = 100 * crate::time::MILLISECOND;
 
 /// The oracle's knowledge of one key.
@@ -61,7 +62,7 @@ pub struct Ledger(BTreeMap<KeyId, Partition>);
 /// A read under way: what the owners' ledgers held when it began.
 pub struct Expectation {
     pub key: KeyId,
-    /// Of each owner.
+    /// The ledger of each owner.
     pub ledgers: Vec<(usize, Partition)>,
     promised: Partition,
     /// As in `KeyState`.
@@ -127,7 +128,7 @@ pub struct Oracle {
     shown: BTreeMap<usize, Vec<usize>>,
     /// Registers of which a client dated a write itself.
     pub dated_by_clients: BTreeSet<KeyId>,
-    /// Of a register: what was acknowledged.
+    /// The acknowledged writes of each register.
     acknowledged: BTreeMap<KeyId, Vec<Acknowledged>>,
     /// By operation: how often a coordinator sent a mutation for it.
     sends: BTreeMap<usize, u64>,
@@ -455,8 +456,8 @@ impl Oracle {
     pub fn acked(&mut self, operation: usize, key: &KeyId, owners: &[usize], need: usize, guests_count: bool) {
         self.checks += 1;
         let Some(state) = self.keys.get(key) else { return };
-        // Tried twice it has two ids; either will do. Of a write that was dated anew, because something else had a later
-        // date, only the last date counts.
+        // A write that was tried twice has two ids, and either will do. A write that was dated anew, because something
+        // else had a later date, counts only with its last date.
         let last = self.register_key(operation, key);
         let others = state.mutations.iter().filter(|sent| sent.operation != operation);
         let others: Vec<Key> = others.filter_map(|sent| self.key_of(key, sent)).collect();
@@ -619,7 +620,7 @@ impl Oracle {
             }
             let before = shown_mutations.len();
             let twins = state.mutations.iter().filter(|sent| sent.operation == operation);
-            // Of a sibling one twin stands for all; a register shows one of the dates that its write had.
+            // One twin of a sibling stands for all; a register shows one of the dates that its write had.
             shown_mutations.extend(twins.take(if table.kind == TableKind::Lww { usize::MAX } else { 1 }));
             if shown_mutations.len() == before {
                 return Err(format!("it shows the value of operation {operation}, which was not sent for this key"));
@@ -791,7 +792,8 @@ fn judge_siblings(
             let seen = sent.delta.cell(&row, &cell).and_then(|cell| cell.dots.as_ref());
             sent.mid != dot && seen.is_some_and(|dots| dots.seen.contains(dot))
         };
-        // An answer has a bound: the siblings behind the last one shown are only counted. A twin's place is the highest's.
+        // An answer has a bound: the siblings behind the last one shown are only counted. Twins are ordered by the
+        // highest of their ids.
         if let Some((more, last)) = more
             && state.mutations.iter().any(|sent| Some(sent.operation) == operation && sent.mid > last)
         {

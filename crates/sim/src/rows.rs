@@ -35,7 +35,7 @@ pub enum RowCommand {
 pub struct Question {
     pub machine: usize,
     slice: Slice,
-    /// Of one key; of a page: of all keys behind `after`.
+    /// The ledger of the key; for a page, those of all keys behind `after`.
     ledgers: Vec<(KeyId, Partition)>,
     after: DecoratedKey,
 }

@@ -30,7 +30,8 @@ pub const MET: [&str; 5] = [
 pub struct Seals {
     /// By table: the join of the seals that members have had.
     highest: BTreeMap<TableId, Seal>,
-    /// By operation with a date of its client's: the fence that its coordinator knew. No mutation of it may reach below.
+    /// For each operation that its client dated: the fence that its coordinator knew. No mutation of the operation may
+    /// reach below it.
     fences: BTreeMap<usize, Horizon>,
     /// A disk went back, and its node has not accepted the loss yet. Until then the node may show deleted values.
     pub has_older_disk: bool,
@@ -48,7 +49,7 @@ impl Seals {
 }
 
 impl Plan {
-    /// The same plan with anti-entropy, and with a round of the seal every 2 to 17 seconds.
+    /// Adds anti-entropy to this plan, and a round of the seal every 2 to 17 seconds.
     #[must_use]
     pub fn with_seals(mut self) -> Plan {
         self.set_repair(true);

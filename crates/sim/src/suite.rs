@@ -50,7 +50,7 @@ const SOMETIMES: [&str; 30] = [
 /// A run of many seeds.
 pub struct Suite {
     pub first: u64,
-    /// So many seeds, or fewer if the time is over.
+    /// Number of seeds. Fewer run if the time is over.
     pub seeds: u64,
     pub within: Option<Duration>,
     /// The goal, and the time that reaching it may take: until then `within` does not end the run.

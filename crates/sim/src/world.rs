@@ -38,7 +38,7 @@ pub enum ScheduledEvent {
         process: ProcessId,
         message: Message,
     },
-    /// The same, out of a mailbox.
+    /// A message that has waited in a mailbox.
     Mail {
         process: ProcessId,
         message: Message,
@@ -120,7 +120,7 @@ pub struct DiskHistory {
     pub is_rotten: bool,
     /// The disk said of a write or a sync that it was done, and it was not.
     pub lied: bool,
-    /// Of the damaged bytes, some of the commit log.
+    /// Some of the damaged bytes belong to the commit log.
     pub is_log_rotten: bool,
     /// The disk's log was found damaged, or the disk went back, and its operator goes on without the lost data.
     pub accepts_loss: bool,

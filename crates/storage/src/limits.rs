@@ -78,7 +78,7 @@ pub const MERGE_INPUTS_MAX: usize = 32;
 /// Most SSTables over one token with the default scaling, which bounds the work of a read. Beyond this number some are
 /// merged earlier than their levels require.
 pub const OVERLAP_MAX_DEFAULT: usize = 12;
-/// The same bound with scalings that favour writes, and with windows.
+/// The bound on overlapping SSTables with scalings that favour writes, and with windows.
 pub const OVERLAP_MAX: usize = 28;
 /// Disk space that all merges together may take beside their inputs: so many bytes and this fraction (1/10) of the data.
 pub const MERGE_EXTRA_BYTES: u64 = 1 << 30;

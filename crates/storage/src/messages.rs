@@ -66,7 +66,7 @@ impl ApplyOp {
         }
     }
 
-    /// The same write without the record of its operation.
+    /// Removes the record of its operation from the write.
     #[must_use]
     pub fn without_operation(self) -> Self {
         let mutation = self.mutation.without_operation();
@@ -147,7 +147,7 @@ pub struct RangePage {
     /// Ascending, each key once.
     pub rows: Vec<(DecoratedKey, Partition)>,
     /// Last key that the page covers; there may be more partitions after it. Above `after`, and not below the last row.
-    /// None if the range was read to its end. Of a part of a wide partition it is that partition's key.
+    /// None if the range was read to its end. A part of a wide partition has that partition's key here.
     pub resume: Option<DecoratedKey>,
     /// Set if the partition `resume` is wide (`limits::WIDE_BYTES`): the page lacks its rows from this position on. A page of
     /// whole partitions has nothing of a wide one. Each part has the partition's floor and its static row.

@@ -35,7 +35,7 @@ impl Actor {
         Actor(u64::from(mark(node)) << 48 | random >> 16)
     }
 
-    /// Whether `node` may have drawn it. Of 65,536 other nodes one has the same mark.
+    /// Whether `node` may have drawn this actor. One in 65,536 other nodes has the same mark.
     pub fn may_be_of(self, node: NodeId) -> bool {
         self.0 >> 48 == u64::from(mark(node))
     }
@@ -159,13 +159,13 @@ impl Key {
         self.ts
     }
 
-    /// The mutation whose own key this is; None for a key that is not a dot.
+    /// The id of the mutation that has this key; None for a key that is not a dot.
     pub fn dot(self) -> Option<Dot> {
         let (actor, epoch, seq) = self.parts().1?;
         Dot::new(actor, epoch, seq).ok()
     }
 
-    /// The parts for a codec: `None` is MAX_MID; a seq of 0 is the place before an actor's first dot.
+    /// The parts for a codec. `None` stands for `MAX_MID`, and a seq of 0 sorts before an actor's first dot.
     pub const fn parts(self) -> (Timestamp, Option<(Actor, u32, u64)>) {
         match self.mid {
             Mid::At(actor, epoch, seq) => (self.ts, Some((actor, epoch, seq))),

@@ -21,7 +21,7 @@ pub struct TimestampError;
 pub struct UnitError {
     pub given: i64,
     pub unit: &'static str,
-    /// The same time in microseconds.
+    /// The time in microseconds.
     pub micros: i64,
 }
 

@@ -23,7 +23,7 @@ pub struct Parts<'a> {
     count: usize,
 }
 
-/// Takes a value apart that is not native. Of a tuple or a user type each field appears: those that the bytes do not
+/// Takes a value apart that is not native. Each field of a tuple or a user type appears: those that the bytes do not
 /// have are null.
 pub fn parts<'a>(ty: &'a Type, value: &'a [u8]) -> Result<Parts<'a>, ValueError> {
     let ty = ty.thawed();

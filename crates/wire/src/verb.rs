@@ -120,7 +120,7 @@ impl Service {
     /// The lowest number of an added actor.
     pub const ADDED_MIN: u8 = 0x80;
 
-    /// The code of an added actor's verb: `number` is the actor's, `verb` its own count.
+    /// The code of an added actor's verb. `number` identifies the actor, and `verb` counts that actor's verbs.
     pub const fn added_code(number: u8, verb: u8) -> u16 {
         assert!(number >= Service::ADDED_MIN, "lower numbers are taken");
         u16::from_be_bytes([number, verb])

@@ -557,7 +557,7 @@ impl Reading {
     /// Whether nothing was found by too few owners to say "not found". Fallbacks do not count here: they have only
     /// writes from the time when an owner was away.
     fn is_unknown(&self) -> bool {
-        // Of several rows some may be unknown although others were found. The rows of a typed table are one value.
+        // Some rows of a page may be unknown although others were found. The rows of a typed table are one value.
         let is_paged = self.purpose.limit() != SliceLimit::NONE && !self.plan.table.kind.is_typed();
         self.plan.has_fallbacks()
             && self.plan.served() < self.plan.need

@@ -57,7 +57,7 @@ pub(super) fn basis_of(table: &Table, intent: &Intent) -> Option<Basis> {
     }
 }
 
-/// The same mutation of an LWW table under another id, with `date` in place of `old_date`.
+/// Gives a mutation of an LWW table another id, and `date` in place of `old_date`.
 pub(super) fn redated(mutation: &Bytes, old_date: Timestamp, date: Timestamp, minted: Minted) -> Mutation {
     decoded(mutation).redated(old_date, date, minted.mid, minted.previous)
 }
@@ -67,9 +67,9 @@ pub(super) fn decoded(mutation: &Bytes) -> Mutation {
     Mutation::decode(mutation).unwrap_or_else(|error| unreachable!("this node encoded it: {error}"))
 }
 
-/// A put into a bucket once more, as one that replaces what `seen` names, and the sibling that some owner may have of the
-/// first attempt. `wall` is the cluster's time. Returns None if the first attempt was no put: peers refuse nothing else
-/// for the sibling cap, but may send anything.
+/// Turns the put `first` into one that replaces the siblings in `seen`, and also the sibling of `first`, which some
+/// owner may have. `wall` is the cluster's time. Returns None if `first` is no put: a sound peer refuses only puts for
+/// the sibling cap, but a faulty one may send anything.
 pub(super) fn put_over(first: &Mutation, mut seen: Context, wall: Timestamp) -> Option<Intent> {
     let cells = first.delta.rows.values().flat_map(|row| row.cells.values());
     let mut living = cells.filter_map(|cell| cell.dots.as_deref()).flat_map(|dots| dots.live.iter());
@@ -82,7 +82,8 @@ pub(super) fn put_over(first: &Mutation, mut seen: Context, wall: Timestamp) -> 
     Some(Intent { change, context: Some(seen), timestamp: None, ttl, op_id: live.op_id, proposed: None, redating })
 }
 
-/// The context of a write and of what it replaced, for its answer. A read with it shows the write or what replaced that.
+/// The context for the answer to a write. It covers the write and the versions that the write replaced. A read with
+/// this context shows the write or a later version.
 pub(super) fn own_context(table: &Table, delta: &Partition, mid: Dot) -> Context {
     match table.kind {
         TableKind::Causal => {

@@ -39,9 +39,9 @@ pub(super) struct Searched {
 /// The scope of a search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Scope {
-    /// As many nodes as the level asks for.
+    /// The search asks as many nodes as the level needs.
     Level,
-    /// The same once more, because the first search took long.
+    /// The search at the level is repeated, because the first one took long.
     LevelAgain,
     /// All nodes within reach, because fewer have the record than the level asks for. Nodes that hang are not awaited
     /// for long.

@@ -14,7 +14,7 @@ use kula_types::Name;
 use kula_values::{Identifier, Order};
 use std::str::FromStr;
 
-/// The plan of a schema statement; None for any other statement. Of `scope` only the keyspace in use counts.
+/// The plan of a schema statement; None for any other statement. `scope` gives only the keyspace in use.
 pub fn prepare(statement: &Statement, scope: Scope) -> Option<Result<Plan, Refusal>> {
     let within = |name: &QualifiedName, is_conditional, action: &dyn Fn() -> Result<Action, Refusal>| {
         Ok(Plan { keyspace: keyspace_of(name, scope)?, action: action()?, is_conditional })

@@ -100,7 +100,8 @@ pub fn compression(mut entries: Entries) -> Result<Compressor, String> {
     entries.remove("enabled");
     entries.entry("chunk_length_in_kb".into()).or_insert("16".into());
     let effect = match full_class(&mut entries, COMPRESSORS)?.as_str() {
-        // Cassandra's default stands for Kula's, so that a table which `DESCRIBE` printed is made as it was.
+        // Cassandra's default compression means Kula's default, so that a table which `DESCRIBE` printed is made as it
+        // was.
         "LZ4Compressor" => TableCompression::Configured,
         "SnappyCompressor" => TableCompression::Fixed(Compression::Lz4),
         "ZstdCompressor" | "DeflateCompressor" => TableCompression::Fixed(Compression::Zstd),

@@ -9,7 +9,7 @@ fn broken(error: ValueError) -> Reason {
     Reason::Value { name: "a collection".into(), error }
 }
 
-/// The parts of a value. Of a map each key, and after it its value.
+/// The parts of a value. A map gives each key, followed by its value.
 fn all<'a>(argument: &'a Argument) -> Result<Vec<Option<&'a [u8]>>, Reason> {
     let parts = parts(argument.ty, &argument.value).map_err(broken)?;
     parts.map(|part| Ok(part.map_err(broken)?.value)).collect()

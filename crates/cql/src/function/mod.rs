@@ -32,7 +32,7 @@ pub enum Function {
     ConvertTime,
     /// The token of a partition key.
     Token,
-    /// The same bytes as a value of another type.
+    /// The argument's bytes as a value of another type.
     Reinterpret,
     /// `CAST(a AS type)`.
     Cast,

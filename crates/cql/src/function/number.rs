@@ -194,7 +194,7 @@ fn of_decimals(a: &Decimal, operator: ArithmeticOperator, b: &Decimal) -> Result
     })
 }
 
-/// The same value with the fewest digits after the point.
+/// Removes the trailing zeros after the point.
 fn without_zeros(mut decimal: Decimal) -> Decimal {
     while decimal.scale > 0 && &decimal.unscaled % 10 == BigInt::ZERO {
         decimal = Decimal { unscaled: decimal.unscaled / 10, scale: decimal.scale - 1 };

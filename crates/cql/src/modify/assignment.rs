@@ -255,7 +255,7 @@ impl Assignment {
     }
 }
 
-/// The key of an element of a map or a set, or the position of a list's.
+/// The key of an element of a map or a set, or the position of an element of a list.
 fn at(preparer: &mut Preparer, label: &Label, ty: &Type, key: &TermTree) -> Result<At, Refusal> {
     match ty {
         Type::Map(key_type, _) | Type::Set(key_type) => {

@@ -44,7 +44,7 @@ pub(super) struct Step {
 #[derive(Clone, Debug)]
 pub(super) enum Action {
     Insert(Vec<Assignment>),
-    /// Also deletes of parts of rows.
+    /// An update, or a delete of parts of rows.
     Update(Vec<Assignment>),
     /// Rows, a range of rows, or a partition, as the key says.
     Delete,

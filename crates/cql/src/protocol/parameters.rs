@@ -36,7 +36,7 @@ pub struct RequestOptions {
     pub serial_consistency: Option<Consistency>,
     /// The client's time of the request, in µs since 1970. Drivers send the same one when they repeat a request.
     pub timestamp_micros: Option<i64>,
-    /// The keyspace of names without one, instead of the connection's. Version 5 only.
+    /// The keyspace for unqualified names, which overrides that of the connection. Version 5 only.
     pub keyspace: Option<ByteString>,
     /// The time at which lifetimes are judged, in seconds since 1970: tests of drivers set it. Version 5 only.
     pub now_seconds: Option<i32>,

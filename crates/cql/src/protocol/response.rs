@@ -64,7 +64,7 @@ impl Response {
         ErrorMessage::new(kind, text).into()
     }
 
-    /// Appends the response to a server's stream. `stream` is the request's; events have their own.
+    /// Appends the response to a server's stream. `stream` is the stream id of the request; events have their own.
     pub fn put(&self, version: Version, stream: i16, out: &mut EnvelopeEncoder) {
         let (opcode, stream) = match &self.message {
             Message::Error(_) => (Opcode::Error, stream),

@@ -184,7 +184,8 @@ impl RowsMetadata {
     }
 }
 
-/// Metadata of a prepared statement's markers: like a result's, with the key between count and columns.
+/// Writes the metadata of a prepared statement's markers. The form is that of a result's metadata, with the key between
+/// count and columns.
 pub fn put_markers(out: &mut BytesMut, markers: &[Column], key: &[u16], version: Version) {
     out.put_i32(if one_table(markers).is_some() { flag::ONE_TABLE } else { 0 });
     put_length(out, markers.len());

@@ -26,9 +26,9 @@ use std::ops::Bound;
 
 pub(super) struct Collector<'a> {
     plan: &'a Plan,
-    /// Of the request, without inputs.
+    /// The request's context for evaluating terms, without inputs.
     context: Context<'a>,
-    /// Of the row that is looked at.
+    /// The inputs from the current row.
     inputs: Vec<Option<Bytes>>,
     partition_filters: Vec<BoundFilter<'a>>,
     row_filters: Vec<BoundFilter<'a>>,

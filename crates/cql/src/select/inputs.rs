@@ -297,7 +297,8 @@ impl Stamp {
         })
     }
 
-    /// Of a whole column with a cell for each element or field, the result is a list with an entry for each of them.
+    /// Selects from a column's cells. A whole column with a cell for each element or field gives a list with an entry
+    /// for each of them.
     fn of_cells<'a>(
         self,
         column: &Column,

@@ -31,7 +31,7 @@ use std::{ops::RangeInclusive, sync::Arc};
 pub struct Plan {
     pub markers: Markers,
     pub table: Arc<Table>,
-    /// Of the result.
+    /// The columns of the result.
     pub columns: Arc<[protocol::Column]>,
     pub(super) selection: Selection,
     pub(super) inputs: RowInputs,

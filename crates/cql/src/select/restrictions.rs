@@ -29,7 +29,7 @@ pub(super) struct Restrictions {
     /// One for each column of the partition key. Empty if the table is scanned.
     partition: Vec<Condition>,
     tokens: Tokens,
-    /// Of the first clustering columns.
+    /// Conditions on the first clustering columns.
     clustering: Vec<Condition>,
     /// Bounds of the columns after these.
     from: Bound<Condition>,

@@ -83,7 +83,7 @@ impl PreparedStatements {
     }
 }
 
-/// Estimated bytes of memory. The same for all plans of one id.
+/// Estimated bytes of memory. All plans of one id have the same weight.
 fn weight(statement: &Statement) -> usize {
     PLAN_BYTES_MIN + PLAN_BYTES_PER_TEXT_BYTE * statement.text.len()
 }

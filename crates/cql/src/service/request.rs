@@ -110,7 +110,7 @@ impl Request {
         }
     }
 
-    /// `keyspace` is the request's own, which goes before the connection's.
+    /// `keyspace` comes from the request, and overrides the keyspace of the connection.
     fn statement(&self, text: ByteString, keyspace: Option<&ByteString>) -> Result<Statement, ErrorMessage> {
         let own = keyspace.map(|keyspace| Arc::from(&**keyspace));
         Statement::new(text, own.as_ref().or(self.keyspace.as_ref()), &self.shared().names())

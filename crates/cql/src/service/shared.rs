@@ -34,7 +34,7 @@ use tokio::sync::Semaphore;
 /// The parts of a node that its CQL service needs.
 pub struct Parts {
     pub me: NodeId,
-    /// Also the source of the ring, the schema and the time.
+    /// The coordinators, which also give the ring, the schema and the time.
     pub coordinators: Coordinators,
     pub crdts: kula_crdt::Crdts,
     pub operator: Operator,

@@ -22,7 +22,7 @@ use std::sync::{Arc, LazyLock};
 pub type StatementId = [u8; 16];
 
 pub struct Statement {
-    /// Of a change of roles only its summary, which has no password.
+    /// The statement's text. A change of roles keeps only its summary, which has no password.
     pub text: ByteString,
     /// The keyspace of names without one. None if the statement means the same in every keyspace.
     pub keyspace: Option<Arc<str>>,

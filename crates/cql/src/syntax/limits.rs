@@ -1,6 +1,7 @@
 //! Bounds of a statement's text.
 
-/// As much as the largest mutation, so that a statement may contain it as text. Fits the offsets of the tree.
+/// The size of the largest mutation, so that a statement may contain it as text. The offsets of the tree can hold this
+/// number.
 pub const STATEMENT_BYTES_MAX: usize = 16 << 20;
 
 /// Words, constants and symbols of a statement. Each costs at most some hundred bytes in the tree, so a tree stays far

@@ -17,7 +17,7 @@ pub enum Label<'a> {
     /// The position of a list's element.
     Index(&'a Label<'a>),
     Field(&'a Label<'a>, &'a str),
-    /// Of a tuple.
+    /// A component of a tuple.
     Component(&'a Label<'a>, usize),
     Argument(&'a str, usize),
 }

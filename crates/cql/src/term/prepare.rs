@@ -310,7 +310,7 @@ impl Preparer<'_> {
         let mut left = self.draft(&sum.first, &label)?;
         for operand in &sum.rest {
             let right = self.draft(&operand.term, &label)?;
-            // Of two constants both take the type that is needed.
+            // Two constants both take the type that is needed.
             let other = if matches!((&left, &right), (Draft::Open { .. }, Draft::Open { .. })) { wanted } else { None };
             let types = (left.beside(other.or(right.ty())), right.beside(other.or(left.ty())));
             let signature = function::arithmetic(operand.operator, types.0.as_ref(), types.1.as_ref())

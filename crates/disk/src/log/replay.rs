@@ -138,7 +138,7 @@ impl Replay {
     fn missing_before(&self, index: usize, from: Position) -> Option<u64> {
         let Some(before) = index.checked_sub(1) else {
             let first = self.segments.first()?;
-            // Of the segments that are gone, only those from `from` on matter.
+            // A missing segment matters only if it is at or after `from`.
             return self.needed.map(|needed| needed.max(from.segment)).filter(|needed| *needed < first.id);
         };
         let before = self.segments.get(before)?;

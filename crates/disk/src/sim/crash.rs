@@ -352,12 +352,13 @@ impl CrashImage {
         SimDisk::with(State::new(self.tree.clone(), self.salt_seed, self.salts_drawn, true))
     }
 
-    /// Of names, lengths and bytes.
+    /// A hash of the image's names, lengths and bytes.
     pub fn hash(&self) -> u64 {
         self.hash
     }
 
-    /// Of the hash and the mark: two images with the same bytes differ if more was acknowledged before one of them.
+    /// A hash of the contents and the mark. Two images with the same bytes differ if more was acknowledged before one
+    /// of them.
     pub fn key(&self) -> u64 {
         mix(self.hash ^ mix(self.mark))
     }

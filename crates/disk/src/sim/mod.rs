@@ -100,7 +100,8 @@ impl SimDisk {
         }))
     }
 
-    /// The salts from here on are another seed's: an older image that runs again must not draw those of its first time.
+    /// Draws further salts from another seed. An older image that runs again must not repeat the salts of its first
+    /// run.
     pub fn reseed(&self, seed: u64) {
         self.state().seed = seed;
     }

@@ -1,7 +1,8 @@
 //! The simulated device: what readers see, what is durable, and the operations between the two.
 //!
 //! Invariant: `durable` plus every pending change in order is what readers see, except where a fault made the page
-//! cache lie (`lying`). A file's pending changes become durable by its own sync, a name's by its directory's.
+//! cache lie (`lying`). A file's pending changes become durable by its own sync, and those of a name by the sync of its
+//! directory.
 
 use super::{
     fault::{EIO, EMFILE, ENOSPC, Fault, Faults, SyncFault, Target},

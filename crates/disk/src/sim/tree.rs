@@ -153,7 +153,7 @@ impl Tree {
         files
     }
 
-    /// Of all that can be reached from the root: names, lengths, bytes. Which numbers the files have does not matter.
+    /// A hash of the names, lengths and bytes that can be reached from the root. The numbers of the files do not count.
     pub(super) fn hash(&self) -> u64 {
         self.hash_below(ROOT, 1)
     }

@@ -4,7 +4,7 @@
 use super::Member;
 use kula_tls::{Authority, CertificateError, Credentials, Subject, limits::LIFETIME};
 
-/// Name of the authority's directory within the cluster's.
+/// Name of the authority's directory within the directory of the cluster.
 pub const CERTS: &str = "certs";
 
 /// Creates the authority and the certificates that these nodes lack, and renews those that expire soon.

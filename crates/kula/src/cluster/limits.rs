@@ -26,7 +26,7 @@ pub const ANSWER_MAX: Duration = Duration::from_millis(1500);
 pub const LOG_TAIL_BYTES: u64 = 4 << 20;
 /// Characters of a log line in an error.
 pub const LOG_LINE_CHARS: usize = 400;
-/// Longest time until a new process shows its command line. The delay is the kernel's, not the node's.
+/// Longest time until a new process shows its command line. The kernel causes the delay, not the node.
 pub const NAMED_MAX: Duration = Duration::from_secs(1);
 /// Sentences in an error about what is missing: a person reads no more.
 pub const MISSING_SHOWN_MAX: usize = 6;

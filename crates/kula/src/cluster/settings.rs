@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 pub struct Settings(BTreeMap<String, String>);
 
 impl Settings {
-    /// The settings on a command line. Of two values of one key the last is in force.
+    /// The settings on a command line. The last value of a key is in force.
     pub fn of<T: AsRef<str>>(words: &[T]) -> Self {
         let values = words.windows(2).filter(|pair| pair[0].as_ref() == "--set").map(|pair| pair[1].as_ref());
         let pairs = values.filter_map(|value| value.split_once('='));

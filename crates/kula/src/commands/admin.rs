@@ -115,7 +115,7 @@ fn table_path(name: &str) -> Result<String, Failure> {
     Ok(format!("/v1/keyspaces/{keyspace}/tables/{table}"))
 }
 
-/// Options as the node takes them. Of two values for one option the last counts.
+/// Options as the node takes them. The last value of an option counts.
 fn object(options: &[TableOption]) -> Value {
     options.iter().map(|option| (option.name.clone(), Value::from(option.value.as_str()))).collect()
 }

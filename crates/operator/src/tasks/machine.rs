@@ -1,7 +1,7 @@
 //! The tasks of one node: which are kept, which may run, and how fast they are. Pure.
 //!
-//! A flush or a snapshot runs at once. Of the long tasks only one runs at a time, because they all use the shards'
-//! merges; the others wait in the order of their commands. An ended task is kept until its place is needed.
+//! A flush or a snapshot runs at once. Only one long task runs at a time, because they all use the shards' merges; the
+//! others wait in the order of their commands. An ended task is kept until its place is needed.
 
 use crate::limits;
 use kula_storage::ProgressReport;

@@ -59,7 +59,8 @@ impl<'a> Link<'a> {
         (self.connection, self.home) = (None, self.home + 1);
     }
 
-    /// An error of the present node in the form of HTTP's, whose status says whether another attempt may succeed.
+    /// Converts an error of the present node to the form of an HTTP error, whose status says whether another attempt
+    /// may succeed.
     pub fn error(&self, error: ClientError) -> RequestError {
         let url = self.address();
         match error {

@@ -210,7 +210,7 @@ pub enum Message {
         connection: ConnectionId,
         piece: Piece,
     },
-    // The wiring's.
+    // Messages of the wiring.
     Members,
     /// A timer of a crate: an earlier one may have taken its place.
     Timer(Timer),
@@ -438,12 +438,12 @@ pub enum Observation {
     Left {
         has_left: bool,
     },
-    /// So many rows came from their owners of before.
+    /// Rows have arrived from their previous owners.
     Streamed {
         rows: u64,
     },
     Repair(kula_repair::machine::Note),
-    /// So many tables were replaced by what they were merged to.
+    /// A merge has replaced this number of SSTables.
     Merged {
         tables: usize,
         /// Tombstones that the merge dropped under a seal.

@@ -56,7 +56,7 @@ struct Visitor {
     machine: Session,
     input: Input,
     peer: Option<NodeId>,
-    /// Of the peer's process.
+    /// The boot id of the peer's process.
     boot: u64,
 }
 

@@ -38,7 +38,7 @@ pub struct Host {
     pub coordinators: usize,
     pub sizes: Sizes,
     pub window: Window,
-    /// None: no anti-entropy, so that it hides no mistake of the other mechanisms.
+    /// None switches anti-entropy off, so that it hides no mistake of the other mechanisms.
     pub repair: Option<RepairConfig>,
 }
 

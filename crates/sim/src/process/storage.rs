@@ -151,7 +151,7 @@ impl Process {
     pub(super) fn log(&mut self, event: CommitLogEvent, step: &mut Step) {
         match event {
             CommitLogEvent::Sync => self.log_synced(step),
-            // Gathered during the sync or right after it: that is the same.
+            // An append need not wait for the sync: the next batch gets it either way.
             CommitLogEvent::Append { .. } => self.step_log(event, step),
             event if self.storage.is_syncing => self.storage.deferred.push_back(Message::Log { event }),
             event => self.step_log(event, step),
@@ -209,7 +209,7 @@ impl Process {
         }
     }
 
-    // The identity's.
+    // The identity actor.
 
     pub(super) fn lease_tick(&mut self, step: &mut Step) {
         let renewed = renew_identity(&mut self.identity, &self.hlc, &self.peers.ages, &*self.time);

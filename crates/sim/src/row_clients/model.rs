@@ -21,7 +21,7 @@ type Register<'a> = Option<&'a CellId>;
 
 /// The deletes over a register, by their reach.
 struct Floors {
-    /// Of the partition, a range or the row.
+    /// The delete of the partition, of a range or of the row.
     row: Option<Key>,
     collection: Option<Key>,
     cell: Option<Key>,
@@ -180,8 +180,8 @@ pub fn lost_to(later: &Partition, earlier: &Partition) -> Option<String> {
     })
 }
 
-/// Whether a mutation brings these changes and nothing else, all without a date of their own under one date. Of lifetimes
-/// only the presence is compared. `has_ttl`: the write as a whole has one.
+/// Whether a mutation brings these changes and nothing else, all without a date of their own under one date. Lifetimes
+/// are compared only by their presence. `has_ttl` says whether the write as a whole has one.
 pub fn brings(sent: &SentMutation, changes: &[RowChange], has_ttl: bool) -> bool {
     let brought = comparable(sent.delta.clone());
     dates(&brought).into_iter().any(|date| {

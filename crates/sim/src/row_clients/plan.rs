@@ -22,7 +22,7 @@ pub enum TableCommand {
     Repeat,
     /// A page of a partition: the next one of the client's read, or the first of another.
     Page,
-    /// The same of a scan of the table.
+    /// A page of a scan of the table: the next one, or the first of another scan.
     Scan,
     /// A logged batch over several partitions.
     Batch,
@@ -49,7 +49,7 @@ pub const MET: [&str; 13] = [
     "rows streamed",
 ];
 
-/// The same for seeds with types.
+/// The counts that seeds with types must meet.
 pub const MET_WITH_TYPES: [&str; 5] =
     ["typed changes acknowledged", "typed changes retried", "typed reads judged", "counters folded", "folds yielded"];
 

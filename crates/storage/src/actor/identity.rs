@@ -68,7 +68,7 @@ impl IdentityActor {
     }
 
     fn tick(&mut self, ctx: &mut KulaContext<Self>) {
-        // A failure is logged, or fences; the next tick tries again.
+        // `extend` has logged the failure or fenced the node. The next tick tries again.
         drop(self.extend(ctx));
         ctx.run_later(limits::LEASE_CHECK, Self::tick);
     }
@@ -82,7 +82,7 @@ impl Actor for IdentityActor {
     }
 
     fn stopped(&mut self, _: &mut Self::Context) {
-        // If it fails, the log is known as it was a second ago.
+        // A failure does no harm: the identity then keeps the log's position of the last tick.
         drop(self.file.note_log());
     }
 }

@@ -17,7 +17,7 @@ use std::{
 };
 
 const MAGIC: [u8; 8] = *b"KulaTree";
-/// Also changes with the way in which partitions are hashed.
+/// The version also changes with the way in which partitions are hashed.
 const VERSION: u32 = 2;
 const LEAF_BYTES: usize = 40;
 /// Stands for a table that was never truncated, or never sealed. It is no valid timestamp.

@@ -33,7 +33,7 @@ pub(super) struct SealState {
 /// The writes that were accepted before the seals came, and that are in no SSTable yet.
 #[derive(Clone, Copy)]
 enum Wait {
-    /// So many of the oldest appends are still unanswered.
+    /// This number of the oldest appends is still unanswered.
     Log {
         appends: usize,
     },

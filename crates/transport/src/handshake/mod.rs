@@ -117,7 +117,7 @@ pub struct Destination<'a> {
     pub address: &'a str,
     /// The member for which the link was made.
     pub member: Option<NodeId>,
-    /// The address is a seed's.
+    /// The address belongs to a seed.
     pub is_seed: bool,
 }
 

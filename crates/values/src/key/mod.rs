@@ -31,7 +31,7 @@ pub struct KeyColumn {
     pub order: Order,
 }
 
-/// A row's clustering key from the value of each column. Of no columns it is empty.
+/// A row's clustering key from the value of each column. The key of no columns is empty.
 ///
 /// Two keys of one table compare as their values do, column by column, each in its order. The values must have been
 /// checked ([`crate::normal`]). Longer keys than `KEY_BYTES_MAX` are refused.

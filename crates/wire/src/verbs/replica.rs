@@ -62,7 +62,7 @@ pub struct ApplyWatched {
 /// this verb; the sender then asks each owner itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Forward {
-    /// The same in all requests for one write. The sender counts on from a random number, so its processes differ.
+    /// An id that all requests for one write share. The sender counts on from a random number, so its processes differ.
     pub write: u64,
     /// Number of requests for this write that follow.
     pub following: u8,

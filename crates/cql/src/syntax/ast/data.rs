@@ -61,7 +61,7 @@ pub enum Operator {
     ContainsKey,
     Like,
     IsNotNull,
-    /// Of `expr(..)`.
+    /// The operator of `expr(..)`.
     Matches,
 }
 

@@ -30,7 +30,7 @@ pub enum TermKind<'a> {
     CountRows,
     Cast(Box<Cast<'a>>),
     TypeHint(Box<TypeHint<'a>>),
-    /// `-a`. Of a number and of a duration the sign is a part of the constant.
+    /// `-a`. The sign of a number or of a duration is a part of the constant.
     Negation(Box<Term<'a>>),
     Arithmetic(Box<Arithmetic<'a>>),
     /// Only in selectors and in `GROUP BY`, as `Field`, `Element` and `Slice`.

@@ -168,7 +168,7 @@ impl OwnCluster {
         Ok(OwnCluster { cluster: Some(cluster), directory })
     }
 
-    /// The same cluster with so many nodes, once it is brought up.
+    /// This cluster, to be brought up with `nodes` nodes.
     pub fn of_size(&self, nodes: u32) -> Result<Cluster, ClusterError> {
         let options = ClusterOptions { nodes: Some(nodes), ..ClusterOptions::default() };
         Ok(Cluster::make(&self.directory, &options)?.launched(Launched::WithParent))

@@ -153,7 +153,7 @@ impl<'a> Stage<'a> {
         Ok(phases)
     }
 
-    /// The same load on the healthy cluster, and while its last node stands still.
+    /// Runs one load on the healthy cluster, and again while its last node stands still.
     fn one_stopped(&self, rate: f64) -> anyhow::Result<Vec<Phase>> {
         let load = self.load("strict", 1, Some(rate))?;
         let mut phases = Vec::new();

@@ -164,7 +164,7 @@ impl Load {
         })
     }
 
-    /// The same load over TLS and with a login, as far as `credentials` have them.
+    /// Makes the load use TLS and a login, as far as `credentials` have them.
     pub fn with_credentials(self, credentials: Credentials) -> Self {
         let authorization =
             credentials.login.iter().map(|login| format!("\r\nAuthorization: {}", login.basic())).collect();

@@ -114,7 +114,7 @@ impl Model {
         true
     }
 
-    /// How often a byte was rewritten.
+    /// Average number of times that a byte was rewritten.
     fn rewritten(&self) -> f64 {
         self.merged as f64 / self.flushed as f64
     }

@@ -84,7 +84,7 @@ pub fn plan(
         tables.entry(candidate.table).or_default().push(candidate);
     }
     let choices = tables.iter().flat_map(|(table, candidates)| choices(candidates, level_bytes, settings(*table)));
-    // Of equally urgent merges the cheaper one wins.
+    // The cheaper of two equally urgent merges wins.
     let ranked = choices.map(|choice| ((choice.past, Reverse(density_of(&choice.crowd))), choice.plan(bounds)));
     let best = ranked.filter(|(_, plan)| plan.bytes <= bounds.input_bytes_max).max_by_key(|(rank, _)| *rank);
     best.map(|(_, plan)| plan).or_else(|| {

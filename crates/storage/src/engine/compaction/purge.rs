@@ -131,7 +131,7 @@ impl Garbage {
     }
 }
 
-/// How many of `count` timestamps are at most `micros`, if they are spread evenly over their span.
+/// Number of `count` timestamps that are at most `micros`, if they are spread evenly over their span.
 fn share_through(count: u64, span: Option<TimestampSpan>, micros: i128) -> u64 {
     let Some(TimestampSpan { lowest, highest }) = span else { return 0 };
     let (lowest, highest) = (i128::from(lowest.micros()), i128::from(highest.micros()));

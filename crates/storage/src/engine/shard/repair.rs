@@ -58,7 +58,7 @@ impl Shard {
             None => {}
         }
         if read.sealed != self.settings.of(read.table).sealed {
-            // Reads are purged under the shard's seal, so their hashes are no leaves for the asker's.
+            // Reads are purged under the shard's seal, so their hashes are not valid as leaves under the asker's seal.
             return TreeStep::Marked { last: read.tokens.last, claim: None, leaf_bytes: limits::TREE_LEAF_BYTES_MAX };
         }
         self.trees.step(read)

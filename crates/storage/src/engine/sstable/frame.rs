@@ -35,7 +35,7 @@ impl Extent {
 
 /// The result of reading a file header.
 pub(super) enum FileHeader {
-    /// Of a format that this program reads.
+    /// The file has a format that this program reads.
     Ours {
         version: u16,
     },

@@ -3,8 +3,8 @@
 /// Target size of a data block, uncompressed. A get unpacks a whole block, so larger ones cost more CPU; smaller ones
 /// compress less and take more index.
 pub const BLOCK_BYTES_DEFAULT: usize = 4 << 10;
-/// The same for zstd, which makes tables of codes for each block: with blocks of 4 KiB a merge takes 1.4 times as long, and
-/// its result is a tenth larger.
+/// Target size of a block with zstd, which makes tables of codes for each block: with blocks of 4 KiB a merge takes 1.4
+/// times as long, and its result is a tenth larger.
 pub const BLOCK_BYTES_ZSTD: usize = 16 << 10;
 /// The smallest target that a writer accepts. Tests use it to get many blocks from little data.
 pub const BLOCK_BYTES_MIN: usize = 64;

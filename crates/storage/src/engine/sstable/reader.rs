@@ -100,7 +100,7 @@ impl Sstable {
         Ok(Sstable { meta: *meta, statistics, data, index, top, filter, filter_damage, header_damage, cache: None })
     }
 
-    /// The same table with another entry in the manifest: a merge has used up more of it.
+    /// This table with another entry in the manifest, after a merge has used up more of it.
     #[must_use]
     pub fn with_meta(&self, meta: &SstableMeta) -> Self {
         assert_eq!(self.meta.file, meta.file, "the entry is of this table");
