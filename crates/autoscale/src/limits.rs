@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// Interval at which the member that acts looks at the cluster. A change waits so long after each of its steps.
+/// Interval at which the member that acts looks at the cluster. A change waits this long after each of its steps.
 pub const LOOK_EVERY: Duration = Duration::from_secs(5);
 /// Span of one sample.
 pub const MINUTE: Duration = Duration::from_secs(60);

@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, time::Duration};
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Counters {
     requests: f64,
-    /// Requests that took at most so many µs, by that bound.
+    /// For each bound in µs: the number of requests that took at most that long.
     within_us: BTreeMap<u64, f64>,
     /// Bytes that the node's tables take on disk.
     data_bytes: f64,

@@ -52,7 +52,7 @@ pub enum TraceError {
     TooLong { max: usize },
 }
 
-/// Simulates a cluster of so many nodes under the load of `trace`, which is JSON lines or CSV.
+/// Simulates a cluster of `nodes` nodes under the load of `trace`, which is JSON lines or CSV.
 pub fn simulate(trace: &str, nodes: usize, policy: &AutoscaleConfig) -> Result<Vec<Decided>, TraceError> {
     let mut cluster = Cluster::new(nodes);
     let mut decided: Vec<Decided> = Vec::new();

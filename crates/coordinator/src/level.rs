@@ -77,7 +77,7 @@ impl Level {
         }
     }
 
-    /// Number of owners any choice of which meets the level, out of so many that count.
+    /// Number of owners, out of the `owners` that count, such that any choice of them meets the level.
     pub fn need_of_any(&self, owners: u32) -> u32 {
         let spare = |demand: &Demand| count(demand.owners.len()).saturating_sub(demand.need);
         match self.sets.iter().flatten().map(spare).min() {
@@ -113,7 +113,8 @@ fn count(nodes: usize) -> u32 {
     u32::try_from(nodes).unwrap_or(u32::MAX)
 }
 
-/// Number of owners that the level asks for, out of so many; None if it asks for owners of certain data centres.
+/// Number of owners that the level asks for, out of those that count; None if it asks for owners of certain data
+/// centres.
 fn required(
     settings: &KeyspaceSettings,
     consistency: Consistency,

@@ -175,16 +175,16 @@ fn reads_that_earned_no_hedge_wait_a_moment_and_do_not_fail() {
 /// The behaviour of one of five owners.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum OwnerBehaviour {
-    /// The node serves, and its answer takes so many milliseconds.
+    /// The node serves, and its answer takes this number of milliseconds.
     Serves(u64),
-    /// The node serves once it has heard of the ring, so many milliseconds later.
+    /// The node serves once it has heard of the ring, after this number of milliseconds.
     Behind(u64),
     /// The node knows a newer ring, which all others hear of later.
     Ahead,
     StandsStill,
     /// The node serves reads as the first does, and stands still when it is to write.
     ReadsOnly(u64),
-    /// The node's answer is lost on the way, so many milliseconds later.
+    /// The node's answer is lost on the way, after this number of milliseconds.
     Loses(u64),
 }
 

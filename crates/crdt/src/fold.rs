@@ -21,7 +21,7 @@ use std::{sync::Arc, time::Duration};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FoldOutcome {
-    /// The total has replaced so many entries.
+    /// The total has replaced this number of entries.
     Folded { entries: usize },
     /// The counter has few entries.
     NotNeeded,

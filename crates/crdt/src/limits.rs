@@ -23,7 +23,8 @@ pub(crate) const REMOVED_AT_ONCE: usize = 4_096;
 pub(crate) const READS_AT_ONCE: usize = 32;
 /// Slots in which a minter remembers its last dots: 512 KiB. A collision costs a few bytes in a cell's `seen`.
 pub(crate) const REMEMBERED_CHAINS: usize = 1 << 16;
-/// One addition in so many starts a fold. A fold costs two reads and two writes, and an addition keeps some 40 bytes.
+/// Average number of additions between two folds. A fold costs two reads and two writes, and an addition keeps some 40
+/// bytes.
 pub(crate) const FOLD_ONE_IN: u64 = 64;
 /// Entries below which a fold saves too little.
 pub(crate) const FOLD_ENTRIES_MIN: usize = 8;

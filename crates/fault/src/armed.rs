@@ -29,7 +29,7 @@ struct State {
 
 struct Entropy {
     state: u64,
-    /// By site.
+    /// For each site: whether it may fire.
     may_fire: Vec<bool>,
     fired: Vec<u64>,
 }

@@ -107,7 +107,7 @@ list! {
         /// R16: a request with an older ring version is served.
         StaleRingServed,
         // ring, placement
-        /// In the place of a lost node a new one reads only one other owner.
+        /// The node that replaces a lost one copies from only one other owner.
         LostOwnerCopiedFromOne,
         // streaming
         /// R17: a partition goes to its new owners before they have its data.

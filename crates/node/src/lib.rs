@@ -1,7 +1,7 @@
 //! One node: its configuration, its logs, the order in which its parts start and stop, and who receives whose events.
 //!
-//! This crate decides nothing about data. `wiring` has the whole supervisor tree, `start` the reasons why a start is
-//! refused, each with its code and the next step.
+//! This crate decides nothing about data. `wiring` has the whole supervisor tree, `directory` opens the data directory,
+//! and `start` has the reasons why a start is refused, each with its code and the next step.
 
 mod advertise;
 mod alerts;

@@ -40,7 +40,7 @@ pub fn is_replicated(ring: &Ring, table: &Table) -> bool {
     ring.settings(&table.keyspace).is_some_and(|settings| ring.rf_effective(settings) > 1)
 }
 
-/// N − W + 1 with a majority as W: so many of `nodes` include one of each majority.
+/// N − W + 1 with a majority as W. Any choice of this many of `nodes` includes a node of each majority.
 pub const fn meets_every_majority(nodes: usize) -> usize {
     nodes - nodes / 2
 }

@@ -68,7 +68,7 @@ pub struct Cluster {
     pub random: Random,
     queue: BTreeMap<(Micros, u64), ScheduledEvent>,
     scheduled: u64,
-    /// By direction: how many faults cut it now.
+    /// For each direction between two machines: the number of faults that cut it now.
     cuts: BTreeMap<(usize, usize), u32>,
     /// The index of each node's machine.
     pub by_node: BTreeMap<NodeId, usize>,
@@ -515,7 +515,7 @@ fn config(plan: &Plan, index: usize, address: IpAddr, all: &[IpAddr]) -> Config 
     config
 }
 
-/// Leaves so many bytes on a disk.
+/// Fills a disk until `bytes_left` bytes are free.
 fn fill(disk: &SimDisk, bytes_left: u64) {
     const PLENTY: u64 = 1 << 40;
     disk.set_space(Some(PLENTY));

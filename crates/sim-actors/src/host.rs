@@ -49,7 +49,7 @@ impl Disks {
         self.all()[machine].disk = disk;
     }
 
-    /// Another disk: what was on the one before is gone.
+    /// Gives a machine another disk. The contents of the previous one are lost.
     pub fn replace(&self, machine: usize, disk: SimDisk) {
         let placed = &mut self.all()[machine];
         (placed.disk, placed.lost) = (disk, placed.lost + 1);

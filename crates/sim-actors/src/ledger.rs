@@ -22,9 +22,9 @@ use kula_types::{ClusteringKey, DecoratedKey, Key, Timestamp};
 use std::{collections::BTreeMap, rc::Rc, sync::Arc};
 
 pub struct Ledger {
-    /// By machine: the log up to here is known.
+    /// For each machine: the position up to which its log has been read.
     known: Vec<Position>,
-    /// By key: deletes under way. They have no value that could name them.
+    /// The deletes under way of each key. A delete has no value that could identify it.
     pub deleting: BTreeMap<KeyId, Vec<usize>>,
     unnamed: usize,
 }

@@ -38,7 +38,7 @@ struct Arguments {
 
 /// Seeds of a run in CI.
 const CI_SEEDS: u64 = 120;
-/// One seed in so many is run twice, and must make the same history.
+/// Interval between the seeds that are run twice. Both runs must make the same history.
 const TWICE_ONE_IN: u64 = 10;
 /// The events that a run must have met besides every kind of fault.
 const SOMETIMES: [&str; 12] = [

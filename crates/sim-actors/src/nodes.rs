@@ -44,7 +44,7 @@ pub struct Nodes {
 }
 
 impl Nodes {
-    /// Starts so many nodes and waits until all of them serve. One seed makes one history.
+    /// Starts the given number of nodes and waits until all of them serve. One seed makes one history.
     ///
     /// # Panics
     /// If they do not form a cluster.
@@ -54,7 +54,7 @@ impl Nodes {
         nodes
     }
 
-    /// Lets so much time pass.
+    /// Lets `span` pass.
     pub fn run(&mut self, span: Duration) {
         let end = self.cluster.now() + micros(span);
         while self.cluster.now() < end {

@@ -41,7 +41,7 @@ pub struct Planned {
 #[derive(Clone, Debug)]
 pub enum What {
     Level1(FaultKind),
-    /// As SIGTERM: it finishes what it has, and ends.
+    /// The node finishes its open work and ends, as after SIGTERM.
     Stop {
         machine: usize,
     },
@@ -78,7 +78,7 @@ impl What {
 
 /// Whole nodes are slower to simulate.
 const LASTS_MAX: Micros = 40 * SECOND;
-/// Between two orderly stops, on average.
+/// Average time between two orderly stops.
 const STOP_EVERY: Micros = 16 * SECOND;
 
 impl Plan {

@@ -94,7 +94,7 @@ pub struct Account {
     pub virtual_time: Micros,
     pub operations: u64,
     pub faults: BTreeMap<&'static str, u64>,
-    /// By level as it is written.
+    /// The writes and the reads of each consistency level, by the level's name.
     pub writes: BTreeMap<String, Served>,
     pub reads: BTreeMap<String, Served>,
     pub pages: BTreeMap<String, Served>,
@@ -103,7 +103,7 @@ pub struct Account {
     pub lost: Vec<LostWrite>,
     pub outranked: Vec<Outranked>,
     pub siblings: Siblings,
-    /// By seed: promises that broke.
+    /// The broken promises, each with its seed.
     pub violations: Vec<(u64, String)>,
 }
 
@@ -179,7 +179,7 @@ impl Siblings {
     }
 }
 
-/// The value below which so many per mille of these lie; they need no order.
+/// The quantile of these values at `per_mille`. The values need not be sorted.
 pub fn per_mille(of: &[Micros], per_mille: usize) -> Option<Micros> {
     let mut sorted = of.to_vec();
     sorted.sort_unstable();
@@ -268,7 +268,7 @@ impl View<'_> {
         self.gone.extend(gone);
     }
 
-    /// Only a run that came to its end can say so.
+    /// Whether a write is lost. Only a run that came to its end can tell.
     fn is_lost(&self, key: &KeyId, write: Write) -> bool {
         let Some(held) = self.records.history.in_the_end.get(key) else { return false };
         let mut both = held.clone();

@@ -67,9 +67,9 @@ struct OperationState {
 pub struct Clients {
     answers: AnswerQueue<ClientAnswer>,
     going: BTreeMap<usize, OperationState>,
-    /// By client and key: the context of its last read.
+    /// The context of each client's last read of each key.
     contexts: BTreeMap<(usize, KeyId), String>,
-    /// By context: the operations whose values its answer showed.
+    /// For each context: the operations whose values its answer showed.
     shown: BTreeMap<String, Vec<usize>>,
     /// Keys that were added, in order, by table.
     added: BTreeMap<TableId, Vec<PartitionKey>>,
@@ -279,7 +279,7 @@ impl Clients {
             need,
             again: None,
             sends_before: world.oracle.sends(index),
-            // At `any` a fallback may have it alone.
+            // At level `any` a fallback alone may hold the write.
             dated: Dated {
                 began: world.now,
                 need: if level == Consistency::Any { 0 } else { need },
@@ -806,7 +806,7 @@ impl Clients {
         }
     }
 
-    /// In the end: what was answered as made is everywhere.
+    /// Checks at the end that every table whose creation was acknowledged exists at all nodes.
     pub fn finish(&self, world: &mut World) {
         let stays = world.oracle.made.iter().filter(|made| !self.dropped.contains(&made.name));
         let lacks = |made: &Made| -> Vec<usize> {

@@ -48,7 +48,7 @@ pub struct Call {
 
 #[derive(Default)]
 pub struct History {
-    /// By operation. One that is tried again is one call, to its last answer.
+    /// The call of each operation. An operation that is tried again is one call, which lasts until its last answer.
     pub calls: BTreeMap<usize, Call>,
     /// The owners' content in the end, joined.
     pub in_the_end: BTreeMap<KeyId, Partition>,

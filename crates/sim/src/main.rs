@@ -97,7 +97,7 @@ const CI_AT_MOST: Duration = Duration::from_secs(460);
 const CI_ROW_SEEDS: u64 = 40;
 /// Seeds with rounds that meet everything in `seals::MET`.
 const SEAL_SEEDS_MIN: u64 = 40;
-/// One seed in so many is run twice, and must make the same history.
+/// Interval between the seeds that are run twice. Both runs must make the same history.
 const TWICE_ONE_IN: u64 = 20;
 
 fn main() -> ExitCode {

@@ -272,7 +272,7 @@ impl Machine {
         copy.calls(Target::Read)
     }
 
-    /// Leaves so many bytes on its disk.
+    /// Fills the machine's disk until `bytes_left` bytes are free.
     fn fill(&mut self, bytes_left: u64) {
         const PLENTY: u64 = 1 << 40;
         self.disk.set_space(Some(PLENTY));

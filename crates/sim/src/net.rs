@@ -51,13 +51,13 @@ struct Stream {
 
 struct Connection {
     ends: [ProcessId; 2],
-    /// As the connecting side names its attempt.
+    /// The number that the connecting side gave its attempt.
     attempt: u64,
     streams: [Stream; 2],
     /// The connecting side was told that it stands.
     stands: bool,
     knocking: bool,
-    /// Reset: what is on its way is lost.
+    /// The connection was reset, and the bytes in flight are lost.
     broken: bool,
     /// For each end, whether it has closed, died, or learnt that the connection has ended.
     over: [bool; 2],
@@ -67,7 +67,7 @@ struct Connection {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Way {
     pub cut: bool,
-    /// Each piece takes up to so much longer.
+    /// Longest additional delay of a piece.
     pub slow: Micros,
     /// Pieces of a thousand with a flipped bit.
     pub flips: u64,
@@ -292,7 +292,7 @@ impl Net {
         self.connections.retain(|_, of| !is_gone(of));
     }
 
-    /// All connections between two machines break at once: what is on its way beyond some moment is lost.
+    /// Breaks all connections between two machines at once. Bytes that would arrive after some moment are lost.
     pub fn reset(&mut self, one: usize, other: usize, moment: &mut Moment) -> usize {
         let pair = BTreeSet::from([one, other]);
         let is_between = |of: &Connection| of.ends.iter().map(|end| end.machine).collect::<BTreeSet<_>>() == pair;
@@ -311,7 +311,7 @@ impl Net {
         theirs.len()
     }
 
-    /// A way is open again: what waited goes.
+    /// Opens a direction again, and sends the pieces that waited.
     pub fn open(&mut self, from: usize, to: usize, moment: &mut Moment) {
         self.way(from, to).cut = false;
         let waiting: Vec<(ConnectionId, usize)> = self

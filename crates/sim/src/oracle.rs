@@ -33,9 +33,9 @@ const TIME_APART_MAX: Micros = 100 * crate::time::MILLISECOND;
 /// The oracle's knowledge of one key.
 #[derive(Default)]
 pub struct KeyState {
-    /// By machine: what its replica said is durable there.
+    /// For each machine: the state that its replica has reported as durable.
     pub ledgers: BTreeMap<usize, Partition>,
-    /// As the ledgers, with what a fault destroyed since.
+    /// The ledgers, including the data that a fault has destroyed since.
     ever: BTreeMap<usize, Partition>,
     /// The content that blocking reads of a quorum have shown: no later one may show less.
     promised: Partition,
@@ -59,7 +59,7 @@ pub struct SentMutation {
 /// The content that one machine had said is durable there, at some moment.
 pub struct Ledger(BTreeMap<KeyId, Partition>);
 
-/// A read under way: what the owners' ledgers held when it began.
+/// A read under way, with the contents of the owners' ledgers when it began.
 pub struct Expectation {
     pub key: KeyId,
     /// The ledger of each owner.
@@ -84,7 +84,7 @@ struct Recent {
 #[derive(Clone, Copy, Debug)]
 pub struct Dated {
     pub began: Micros,
-    /// Owners that must acknowledge it, of so many.
+    /// Number of owners that must acknowledge the write, and number of all its owners.
     pub need: usize,
     pub owners: usize,
     /// The cluster dated it, by a node that knew the time while most clocks were right.
@@ -120,19 +120,19 @@ pub struct Oracle {
     hints: Vec<(usize, usize, KeyId, Partition)>,
     /// Writes that a machine said it keeps in the place of an owner.
     guests: BTreeSet<(TableId, PartitionKey, Dot, usize)>,
-    /// By machine: the last stamp that its clock gave a sibling.
+    /// For each machine: the last timestamp that its clock gave a sibling.
     stamps: BTreeMap<usize, Timestamp>,
-    /// By machine: what it last promised and accepted for its next ring.
+    /// For each machine: its last promise and vote for the next ring.
     promised: BTreeMap<usize, Acceptor>,
-    /// By causal write: what its client was shown.
+    /// For each causal write: the operations whose values its client was shown.
     shown: BTreeMap<usize, Vec<usize>>,
     /// Registers of which a client dated a write itself.
     pub dated_by_clients: BTreeSet<KeyId>,
     /// The acknowledged writes of each register.
     acknowledged: BTreeMap<KeyId, Vec<Acknowledged>>,
-    /// By operation: how often a coordinator sent a mutation for it.
+    /// For each operation: the number of times that a coordinator sent a mutation for it.
     sends: BTreeMap<usize, u64>,
-    /// By operation: the id of the mutation that was sent last.
+    /// For each operation: the id of the mutation that was sent last.
     pub last_sent: BTreeMap<usize, Dot>,
     /// Acknowledged writes with an idempotency key: they must not happen again.
     done_once: BTreeSet<usize>,
@@ -244,7 +244,7 @@ impl Oracle {
         self.recent.retain(|recent| recent.machine != machine);
     }
 
-    /// A machine's log was synced: what was young is as durable as the rest.
+    /// Notes that a machine's log was synced, which makes its recent writes durable.
     pub fn synced(&mut self, machine: usize) {
         let (its, others): (Vec<Recent>, Vec<Recent>) =
             std::mem::take(&mut self.recent).into_iter().partition(|recent| recent.machine == machine);
@@ -325,7 +325,7 @@ impl Oracle {
         self.violations.append(&mut lacks);
     }
 
-    /// A machine's node has left the cluster: what it holds counts no more, and is with others.
+    /// Notes that a machine's node has left the cluster. Its data no longer counts, because other nodes have it.
     pub fn left(&mut self, machine: usize) {
         self.recent.retain(|recent| recent.machine != machine);
         self.hints_unproved(machine);
@@ -594,7 +594,8 @@ impl Oracle {
         Expectation { ledgers, promised, sealed_tombstones, key, began: now, wall, is_void: false }
     }
 
-    /// Whether a read of R owners may show this. `walls`: what the coordinator's clock showed, at its least and its most.
+    /// Whether a read of R owners may show this. `walls` are the lowest and the highest time that the coordinator's
+    /// clock showed.
     pub fn read(
         &mut self,
         expectation: &Expectation,
@@ -649,7 +650,8 @@ impl Oracle {
         Err(format!("no {need} owners may have answered so:\n{}", why.join("\n")))
     }
 
-    /// A blocking read was answered: R owners hold what it showed, or newer. `held`: what the owners that run hold now.
+    /// Checks after a blocking read that R owners hold the data that it showed, or newer data. `held` is the present
+    /// state of the running owners.
     pub fn read_is_held(
         &self,
         key: &KeyId,
@@ -672,7 +674,7 @@ impl Oracle {
         Ok(())
     }
 
-    /// In the end: what an owner holds is all that was ever durable somewhere and nothing that was not sent.
+    /// Checks at the end that each owner holds all that was ever durable somewhere, and nothing that was not sent.
     pub fn end(&mut self, key: &KeyId, held: &[(usize, Partition)]) {
         self.checks += 1;
         let Some(state) = self.keys.get(key) else { return };
@@ -703,7 +705,7 @@ impl Oracle {
             for (machine, other) in rest {
                 // Members learn of a seal one after the other.
                 let (one, other) = (&state.purged(one), &state.purged(other));
-                // As the replicas themselves digest what they hold.
+                // The digest is the one that replicas use.
                 let digest = |partition: &Partition| inside(|| partition.digest(None));
                 if !holds_the_same(one, other) || digest(one) != digest(other) {
                     violations.push(format!(

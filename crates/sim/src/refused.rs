@@ -78,7 +78,7 @@ pub const ALL: [&str; 45] = [
     "start: storage LogDamaged",
 ];
 
-/// Refusals that are too rare for a run of CI: one of so many seeds must have met them.
+/// Refusals that are too rare for a run of CI: only a much longer run must have met them.
 pub const SELDOM: [&str; 9] = [
     "catalog: Disk",
     "catalog: DiskFull",

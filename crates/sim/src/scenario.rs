@@ -95,7 +95,7 @@ pub struct Scenario {
     /// `None`: each batch is synced before it is acknowledged.
     pub synced_every: Option<Micros>,
     pub fault_choices: Vec<FaultChoice>,
-    /// From one fault to the next, on average.
+    /// Average time from one fault to the next.
     pub fault_every: Micros,
     pub within: Micros,
     pub seed: u64,
@@ -186,7 +186,7 @@ impl Scenario {
         self.fault_choices.contains(&choice)
     }
 
-    /// As nodes are by default, but for logs and memtables, which are small enough that a short run sees them turn over.
+    /// Hosts with default settings, except that logs and memtables are small enough to turn over in a short run.
     fn hosts(&self) -> Vec<Host> {
         let address = |index: usize| format!("n{}:7000", index + 1);
         let segment = 256 << 10;
@@ -291,7 +291,7 @@ impl Scenario {
         all
     }
 
-    /// By fault choice: what could begin now.
+    /// For each fault choice: the faults that could begin now.
     fn choices(&self, random: &mut Random) -> Vec<Vec<FaultKind>> {
         let wanted = FaultChoice::value_variants().iter().filter(|choice| {
             self.has(**choice) || self.has(FaultChoice::All) && !matches!(choice, FaultChoice::None | FaultChoice::All)

@@ -2,7 +2,7 @@
 
 use crate::{Plan, Report, run};
 
-/// Tries at most so many runs: what is left then is small enough to read.
+/// Most runs that shrinking tries. The plan that is left by then is small enough to read.
 pub const TRIES_MAX: usize = 160;
 
 /// A smaller plan that fails with the same kind of violation, and what it came to.

@@ -1,6 +1,6 @@
 //! Choices of some of several.
 
-/// All choices of `size` of so many.
+/// All choices of `size` out of `count` indices.
 pub fn subsets(count: usize, size: usize) -> Vec<Vec<usize>> {
     (0u32..1 << count)
         .filter(|mask| mask.count_ones() as usize == size)

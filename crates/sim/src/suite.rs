@@ -55,7 +55,7 @@ pub struct Suite {
     pub within: Option<Duration>,
     /// The goal, and the time that reaching it may take: until then `within` does not end the run.
     pub goal: Option<(Goal, Duration)>,
-    /// One seed in so many is run twice, and must make the same history.
+    /// Interval between the seeds that are run twice. Both runs must make the same history.
     pub twice_one_in: u64,
     pub threads: usize,
 }
@@ -92,7 +92,7 @@ impl From<Report> for SeedResult {
 
 /// Violations printed of one seed.
 const VIOLATIONS_MAX: usize = 4;
-/// A run of so many seeds must have met everything.
+/// Number of seeds from which a run must have met everything.
 const COMPLETE_FROM: u64 = 1_000;
 
 /// The goal of one run.
@@ -252,7 +252,7 @@ impl Outcome {
         self.failed.is_empty() && self.apart.is_empty()
     }
 
-    /// `faults`: the kinds there are; `command`: what runs one seed again.
+    /// `faults` are all kinds of faults, and `command` runs one seed again.
     pub fn print(&self, faults: &[&str], never_met: &[&str], command: &str) {
         #[allow(clippy::cast_precision_loss, reason = "a figure for people")]
         let hours = |micros: u64| micros as f64 / SECOND as f64 / 3_600.0;

@@ -61,14 +61,14 @@ pub enum ScheduledEvent {
     },
 }
 
-/// A machine: what outlives its processes.
+/// A machine, with the state that outlives its processes.
 pub struct Machine {
     pub host: Host,
     pub disk: SimDisk,
     pub wall: WallClock,
     /// Boxed: each step takes it out and puts it back.
     pub process: Option<Box<Process>>,
-    /// Stopped by a signal: what comes waits here.
+    /// The messages that wait while a signal has stopped the process.
     pub parked: Option<Vec<Message>>,
     /// Time at which the machine resumed after its last pause.
     pub woke_at: Option<Micros>,
@@ -80,7 +80,7 @@ pub struct Machine {
     pub is_filled: bool,
     /// The next failure of its disk is a power loss.
     pub crashes_inside: bool,
-    /// With its next acknowledgement its power goes.
+    /// The machine loses its power with its next acknowledgement.
     pub dies_at_ack: Option<u64>,
     /// The machine's data is gone, or is a copy: the others refuse it.
     pub is_outcast: bool,
@@ -116,7 +116,7 @@ pub struct DiskHistory {
     pub is_older: Option<DirectoryAge>,
     /// The knowledge of its peers that a process on this disk must have.
     pub peer_ages: PeerAges,
-    /// Bytes of it were damaged: who runs from it may have lost hints, and may answer that it cannot read.
+    /// Bytes of the disk were damaged. A node on it may have lost hints, and may answer that it cannot read.
     pub is_rotten: bool,
     /// The disk said of a write or a sync that it was done, and it was not.
     pub lied: bool,
@@ -162,11 +162,11 @@ pub struct World {
     queue: BTreeMap<(Micros, u64), ScheduledEvent>,
     scheduled: u64,
     boots: u64,
-    /// By request of a coordinator: the operation that it serves.
+    /// For each request of a coordinator: the operation that it serves.
     requests: Map<(u64, usize, u64), usize>,
     /// The operation that is being handed over now.
     pub handing_over: Option<usize>,
-    /// By node: the index of its machine.
+    /// The index of each node's machine.
     pub by_machine: Map<NodeId, usize>,
     pub moves: Moves,
     /// By process: what it heard, and what was known when it started.
@@ -176,7 +176,7 @@ pub struct World {
     pub losses: u64,
     /// Number of times that a crate said no.
     pub refusals: u64,
-    /// Until everything heals: what mailboxes hold, and how crates take turns.
+    /// The bound of mailboxes, and the order in which crates take turns. Both hold until everything heals.
     pub mailbox_max: Option<usize>,
     pub scheduling: Scheduling,
     /// Two machines that have each other's disks.

@@ -80,7 +80,8 @@ pub const MERGE_INPUTS_MAX: usize = 32;
 pub const OVERLAP_MAX_DEFAULT: usize = 12;
 /// The bound on overlapping SSTables with scalings that favour writes, and with windows.
 pub const OVERLAP_MAX: usize = 28;
-/// Disk space that all merges together may take beside their inputs: so many bytes and this fraction (1/10) of the data.
+/// Disk space that all merges together may take beside their inputs: this number of bytes and this fraction (1/10) of
+/// the data.
 pub const MERGE_EXTRA_BYTES: u64 = 1 << 30;
 pub const MERGE_EXTRA_SHARE: u64 = 10;
 /// Size at which a piece of a merge ends. Bounds the work that a stop loses and the data that is on disk twice.
@@ -128,7 +129,7 @@ pub const CLEAN_UP_SHARE: usize = 20;
 pub const PURGE_SHARE: u64 = 5;
 /// A merge reads a wide partition in pieces of this size from each input.
 pub const MERGE_READ_BYTES: usize = 256 << 10;
-/// A merge looks at the free disk space whenever it has written so many bytes.
+/// Bytes that a merge writes between two checks of the free disk space.
 pub const MERGE_SPACE_CHECK_BYTES: u64 = 8 << 20;
 
 /// Mailbox of a shard. A message may have many writes.

@@ -108,7 +108,7 @@ impl Image {
         }
     }
 
-    /// At least this long.
+    /// Extends the image to `len` bytes if it is shorter.
     pub(super) fn grow(&mut self, len: u64) {
         self.len = self.len.max(len);
     }

@@ -81,7 +81,7 @@ impl Process {
         let stored = self.wall();
         match self.handoff.service.commit(stored) {
             Ok(committed) => committed.answers.into_iter().for_each(|answer| self.answer_hint(answer, step)),
-            // The replies are dropped: what was written is unknown.
+            // The replies are dropped, because it is unknown what was written.
             Err(failure) => return fence(step, failure),
         }
         self.attempt(step, HintService::deliver);

@@ -46,7 +46,7 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-/// A message to a crate of one process: what its actor's mailbox takes, and what its timers say.
+/// A message to a crate of one process, from its actor's mailbox or from one of its timers.
 pub enum Message {
     // Storage.
     Apply {
@@ -347,7 +347,7 @@ pub enum Out {
     Fence {
         cause: String,
     },
-    /// For the oracle.
+    /// An event for the oracle.
     Observation(Observation),
 }
 
@@ -490,7 +490,7 @@ impl Post {
 pub struct Step<'a> {
     pub random: &'a mut Random,
     pub outs: &'a mut Vec<Out>,
-    /// To be handled after so long.
+    /// Messages to be handled later, each with its delay.
     pub later: &'a mut Vec<(Micros, Message)>,
 }
 

@@ -262,7 +262,8 @@ impl RowClients {
         world.losses == 0 && !world.plan.has_clock_faults() && world.machines.iter().all(is_sound)
     }
 
-    /// In the end, with an empty log and equal replicas: each batch has all its rows or none, all if it was acknowledged.
+    /// Checks that each batch has all its rows or none, and all if it was acknowledged. The log must be empty and the
+    /// replicas equal.
     pub fn judge_batches(&self, world: &mut World) {
         let Some((machine, _)) = world.running().next().filter(|_| RowClients::are_batches_judged(world)) else {
             return;

@@ -55,7 +55,7 @@ pub const MET_WITH_TYPES: [&str; 5] =
 
 /// Seconds under load beyond the first minute, at most. Rows cost more than keys, and meet in fewer operations.
 const MORE_SECONDS_MAX: u64 = 40;
-/// One seed in so many is calm (`Plan::is_calm`).
+/// Average number of seeds for each calm one (`Plan::is_calm`).
 const CALM_ONE_IN: u64 = 10;
 /// A segment of the commit log holds the repair of a whole partition.
 const SEGMENT_BYTES_MIN: u64 = 96 << 10;

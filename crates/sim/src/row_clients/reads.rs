@@ -50,7 +50,7 @@ struct OperationState<S> {
 pub(super) struct Reads {
     pages: BTreeMap<usize, OperationState<RowSelection>>,
     scans: BTreeMap<usize, OperationState<ScanSelection>>,
-    /// By client: the next page of its read, and of its scan.
+    /// The next page of each client's read, and of its scan.
     next_pages: BTreeMap<usize, (KeyId, RowSelection)>,
     next_scans: BTreeMap<usize, ScanSelection>,
     /// Keys that the checker has read to their end.

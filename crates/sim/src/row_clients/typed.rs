@@ -111,7 +111,7 @@ pub(super) struct Typed {
     /// By the boot id of a process.
     minters: BTreeMap<u64, Rc<RefCell<Minter>>>,
     history: History,
-    /// By the number of a change: its request.
+    /// The request of each change, by the change's number.
     requests: Vec<kula_crdt::Request>,
     /// Changes with an Idempotency-Key whose tries have failed.
     to_retry: VecDeque<usize>,

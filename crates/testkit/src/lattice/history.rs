@@ -22,7 +22,7 @@ pub enum Change {
     DeletePartition,
     PutStatic(CellId),
     DeleteStatic(CellId),
-    /// With an idempotency key, perhaps.
+    /// A put, with an idempotency key or without one.
     CausalPut(ClusteringKey, CellId, Option<u8>),
     CausalDelete(ClusteringKey, CellId),
 }
@@ -78,7 +78,7 @@ pub fn history(most: usize) -> BoxedStrategy<History> {
     vec(any, 1..=most).prop_map(History::mint).boxed()
 }
 
-/// Only those of LWW tables.
+/// Histories that have only the changes of LWW tables.
 pub fn lww_history(most: usize) -> BoxedStrategy<History> {
     vec(operation(lww_change()), 1..=most).prop_map(History::mint).boxed()
 }

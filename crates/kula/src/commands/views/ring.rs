@@ -138,7 +138,7 @@ fn bar(part: f64) -> String {
     bar
 }
 
-/// The part of a whole bar that so many eighths of a character are.
+/// The fraction of a whole bar that `eighths` eighths of a character make.
 fn part_of(eighths: usize) -> f64 {
     u32::try_from(eighths).map_or(1.0, f64::from) / u32::try_from(BAR * 8).map_or(1.0, f64::from)
 }
