@@ -7,7 +7,6 @@ use kula_operator::Operator;
 use std::{
     convert::Infallible,
     ffi::OsString,
-    io,
     os::{
         linux::net::SocketAddrExt,
         unix::{
@@ -69,10 +68,8 @@ impl Vitals {
         let memory = gauge("kula_process_resident_bytes", "Memory of the process that is in RAM");
         let files = gauge("kula_process_open_files", "Files and sockets that the process has open");
         let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
-        set(
-            &gauge("kula_process_files_max", "Files and sockets that the process may have open"),
-            limit.unwrap_or(u64::MAX),
-        );
+        let limit = limit.unwrap_or(u64::MAX);
+        set(&gauge("kula_process_files_max", "Files and sockets that the process may have open"), limit);
         let mut interval = 0_u64;
         loop {
             let is_serving = self.operator.is_serving();
@@ -83,16 +80,26 @@ impl Vitals {
                 set(&total, space.total_bytes);
             }
             resident_bytes().into_iter().for_each(|bytes| set(&memory, bytes));
-            if interval.is_multiple_of(FILES_ONE_IN) {
-                open_files().into_iter().for_each(|count| set(&files, count));
+            if interval.is_multiple_of(FILES_ONE_IN)
+                && let Some(left) = self.disk.files_left()
+            {
+                set(&files, limit.saturating_sub(left as u64));
             }
-            self.manager.notify(&match self.operator.refused_by().or_else(|| self.operator.waits_for()) {
-                _ if is_serving => "READY=1\nWATCHDOG=1\nSTATUS=serving".to_string(),
-                why => format!("WATCHDOG=1\nSTATUS={}", why.unwrap_or_else(|| "starting".into()).replace('\n', " ")),
-            });
+            if self.manager.0.is_some() {
+                self.manager.notify(&self.status(is_serving));
+            }
             interval += 1;
             tokio::time::sleep(EVERY).await;
         }
+    }
+
+    /// The sign of life for systemd, with the line that `systemctl status` shows.
+    fn status(&self, is_serving: bool) -> String {
+        if is_serving {
+            return "READY=1\nWATCHDOG=1\nSTATUS=serving".into();
+        }
+        let why = self.operator.refused_by().or_else(|| self.operator.waits_for());
+        format!("WATCHDOG=1\nSTATUS={}", why.unwrap_or_else(|| "starting".into()).replace('\n', " "))
     }
 }
 
@@ -104,9 +111,4 @@ fn set(gauge: &Gauge, value: u64) {
 fn resident_bytes() -> Option<u64> {
     let pages: u64 = std::fs::read_to_string("/proc/self/statm").ok()?.split(' ').nth(1)?.parse().ok()?;
     Some(pages * rustix::param::page_size() as u64)
-}
-
-#[allow(clippy::disallowed_methods, reason = "the kernel's account of the process, not a file of the database")]
-fn open_files() -> io::Result<u64> {
-    Ok(std::fs::read_dir("/proc/self/fd")?.count() as u64)
 }
