@@ -7,6 +7,7 @@
 
 use crate::{arrived::Arrived, limits, pace::Pace, source::Within};
 use kula_fault::{Mutant, planted};
+use kula_lattice::codec::{Input, decode_partition};
 use kula_placement::{Arrival, Ring};
 use kula_types::{Mono, NodeId};
 use kula_wire::verbs::streaming::{Cursor, Fetch, Fetched, FetchedRow};
@@ -172,7 +173,7 @@ impl Intake {
             Event::Ring(ring) if ring.version > self.ring.version => self.take_ring(ring),
             Event::Ring(_) | Event::Tick => {}
             Event::Fetched { ticket, answer } => self.fetched(now, ticket, answer, reaches, effects),
-            Event::Applied { ticket, is_durable } => self.applied(now, ticket, is_durable, effects),
+            Event::Applied { ticket, is_durable } => self.applied(now, ticket, is_durable, reaches),
             Event::Stored { is_durable } => {
                 if !is_durable {
                     self.store_again_at = now.after(limits::RETRY);
@@ -252,12 +253,12 @@ impl Intake {
 
     /// Continues partitions whose wait is over.
     fn resume(&mut self, now: Mono, effects: &mut Vec<Effect>) {
+        self.next_page = None;
         if self.ring.transfer.as_ref().is_some_and(|transfer| transfer.is_paused) {
             return;
         }
         let mut ended = Vec::new();
         let mut busy: usize = self.copies.values().map(Copying::storing_bytes).sum();
-        self.next_page = None;
         for (&partition, copying) in &mut self.copies {
             let Stage::Waiting { until, page } = &mut copying.stage else { continue };
             if *until > now {
@@ -346,9 +347,12 @@ impl Intake {
         self.resume(now, effects);
     }
 
-    fn applied(&mut self, now: Mono, ticket: Ticket, is_durable: bool, effects: &mut Vec<Effect>) {
-        let of_ticket = |copying: &&mut Copying| matches!(&copying.stage, Stage::Applying { ticket: asked, .. } if *asked == ticket);
-        let Some(copying) = self.copies.values_mut().find(of_ticket) else { return };
+    fn applied(&mut self, now: Mono, ticket: Ticket, is_durable: bool, reaches: &dyn Fn(NodeId) -> bool) {
+        let is_applying =
+            |copying: &Copying| matches!(&copying.stage, Stage::Applying { ticket: asked, .. } if *asked == ticket);
+        let Some((partition, copying)) = self.copies.iter_mut().find(|(_, copying)| is_applying(copying)) else {
+            return;
+        };
         let waiting = Stage::Waiting { until: now, page: None };
         let Stage::Applying { began, rows, next, .. } = std::mem::replace(&mut copying.stage, waiting) else { return };
         self.pace.ended(now, now.since(began));
@@ -356,14 +360,27 @@ impl Intake {
         if planted(Mutant::ArrivalNotDurable) {
             is_done = true;
         }
-        if !is_done {
-            copying.stage = Stage::Waiting { until: now.after(limits::RETRY), page: Some((rows, next)) };
-            self.cause = "this node could not store a page".into();
-            return;
+        if is_done {
+            return copying.pass(next);
         }
-        copying.pass(next);
-        self.resume(now, effects);
+        let until = now.after(limits::RETRY);
+        // Rows are decoded a second time only here, after a failure.
+        match copying.parts.front().map(|part| part.source).filter(|_| !rows.iter().all(is_readable)) {
+            Some(source) => {
+                copying.avoid(source, &self.wanted[partition], reaches);
+                copying.stage = Stage::Waiting { until, page: None };
+                self.cause = format!("{} sent a row that cannot be read", self.name_of(source));
+            }
+            None => {
+                copying.stage = Stage::Waiting { until, page: Some((rows, next)) };
+                self.cause = "this node could not store a page".into();
+            }
+        }
     }
+}
+
+fn is_readable(row: &FetchedRow) -> bool {
+    decode_partition(&mut Input::new(&row.partition.0)).is_ok()
 }
 
 fn bytes_of(rows: &[FetchedRow]) -> usize {
@@ -492,6 +509,16 @@ mod tests {
         let answer = Some(Fetched::Page { rows: Vec::new(), next: Some(after.clone()) });
         let (_, second) = asked(&step(&mut intake, 1_000, Event::Fetched { ticket, answer }));
         assert_eq!(second, Fetch { after: Some(after), ..first });
+    }
+
+    /// A wake-up that was due stayed due during the pause, so the actor woke itself without end.
+    #[test]
+    fn a_paused_transfer_waits_for_no_page() {
+        let ring = joining(3, 4);
+        let mut intake = Intake::new(node(4).id, Arc::new(ring.clone()), Arrived::default());
+        intake.next_page = Some(Mono::from_millis(900));
+        step(&mut intake, 1_000, Event::Ring(Arc::new(ring.with_pause(true).unwrap().unwrap())));
+        assert_eq!(intake.next_page(), None);
     }
 
     #[test]
