@@ -41,9 +41,9 @@ impl Operator {
     /// Whether this is the member that takes new nodes in, and there are some.
     pub(crate) fn has_newcomers_to_take(&self) -> bool {
         let ring = self.parts().ring.load();
-        let is_idle = ring.version > 0 && ring.transfer.is_none() && ring.staged.is_empty();
+        let is_idle = ring.version > 0 && ring.transfer.is_none();
         let first_up = ring.nodes.iter().map(|node| node.id).find(|node| self.is_up(*node));
-        is_idle && first_up == Some(self.parts().me) && !self.newcomers(&ring).is_empty()
+        is_idle && first_up == Some(self.parts().me) && plans_only_joins(&ring, &self.newcomers(&ring))
     }
 
     /// Takes new nodes into the ring if no member holds user data. Data that arrives meanwhile is safe: it
@@ -60,8 +60,11 @@ impl Operator {
                 return;
             }
         }
-        let version = self.parts().ring.load().version;
-        drop(self.change_ring(RingChange::BeginTransfer { version, accepts_loss: false }, limits::TAKE_TIMEOUT).await);
+        let ring = self.parts().ring.load();
+        if plans_only_joins(&ring, &self.newcomers(&ring)) {
+            let commit = RingChange::BeginTransfer { version: ring.version, accepts_loss: false };
+            drop(self.change_ring(commit, limits::TAKE_TIMEOUT).await);
+        }
     }
 
     /// The new node of this name.
@@ -77,10 +80,32 @@ impl Operator {
     }
 }
 
+/// Whether there are `newcomers`, and nothing is planned but their joins. An earlier attempt to take them may have
+/// planned those. Any other change is an operator's, who must see the plan before it is committed.
+fn plans_only_joins(ring: &Ring, newcomers: &[RingNode]) -> bool {
+    let is_join = |change: &StagedChange| matches!(change, StagedChange::Join { node } if newcomers.contains(node));
+    !newcomers.is_empty() && ring.staged.iter().all(is_join)
+}
+
 fn stands_for(refused: &RefusedPeer, old: &RingNode) -> Option<(NodeId, String)> {
     let member = match &refused.why {
         Refusal::StrangerAtMembersAddress { member, .. } | Refusal::StrangerWithMembersName { member } => member,
         _ => return None,
     };
     (*member == old.name).then_some((refused.node?, refused.address.clone()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::{id, ring};
+
+    #[test]
+    fn newcomers_are_taken_after_an_attempt_that_broke_off_but_not_beside_other_changes() {
+        let newcomers = [ring(4).nodes[3].clone()];
+        let planned = ring(3).with_staged(StagedChange::Join { node: newcomers[0].clone() }).unwrap();
+        assert!(plans_only_joins(&ring(3), &newcomers) && plans_only_joins(&planned, &newcomers));
+        assert!(!plans_only_joins(&planned, &[]));
+        assert!(!plans_only_joins(&planned.with_staged(StagedChange::Leave { node: id(1) }).unwrap(), &newcomers));
+    }
 }
