@@ -52,3 +52,5 @@ pub const RECEIVED_PER_SECOND: u64 = 30 << 20;
 
 /// Time for the members to report a table's highest timestamp before a truncate. Each shard scans its memory.
 pub const NEWEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// Token ranges that a sentence names. The plan's JSON has all of them.
+pub const RANGES_NAMED: usize = 4;

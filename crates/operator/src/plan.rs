@@ -2,7 +2,7 @@
 
 use crate::{Operator, OperatorError, error::of_ring, limits, view::health};
 use kula_actor::Reply;
-use kula_placement::{KeyspaceSettings, Phase, Replication, Ring, RingNode, StagedChange};
+use kula_placement::{KeyspaceSettings, Phase, Replication, Ring, RingNode, StagedChange, TokenRange};
 use kula_ring::{Commit, RingChange, RingError};
 use kula_types::{Name, NodeId};
 use kula_wire::verbs::status::{Health, NodeView};
@@ -93,6 +93,11 @@ pub struct PlanOutcome {
     pub copies_min: usize,
     /// Warnings to read before the commit.
     pub warnings: Vec<String>,
+    /// Token ranges in which writes at `quorum` may be missing afterwards, each as `[after, through]`.
+    pub unsure: Vec<[i64; 2]>,
+    /// Bytes that each node stores in addition, by name. A range that comes from several sources is stored once.
+    #[serde(skip)]
+    stored_bytes: BTreeMap<String, u64>,
     /// Warnings about disks that are too small for the data that they get. Any such warning forbids the commit.
     #[serde(skip)]
     small_disks: Vec<String>,
@@ -206,7 +211,7 @@ impl Operator {
         let (views, new) = futures::future::join(self.member_views(ring), self.views_at(joining)).await;
         let mut outcome = outcome(ring, &next, &loads(&views), |node| self.is_up(node));
         let free = views.iter().chain(&new).filter_map(|view| Some((next.name_of(view.node), view.free_bytes?)));
-        outcome.small_disks = small_disks(&outcome.moves, free);
+        outcome.small_disks = small_disks(&outcome.stored_bytes, free);
         outcome.warnings.extend(outcome.small_disks.iter().cloned());
         outcome
     }
@@ -267,24 +272,29 @@ impl Operator {
     /// Gives up all members that are down, if no majority of them is left. This node decides it alone.
     pub async fn recover(&self, recover: RecoverRing, timeout: Duration) -> Result<PlanView, OperatorError> {
         let ring = self.parts().ring.load();
-        let (here, lost): (Vec<&RingNode>, Vec<&RingNode>) = ring.nodes.iter().partition(|node| self.is_up(node.id));
-        let names = |nodes: &[&RingNode]| nodes.iter().map(|node| node.name.as_str()).collect::<Vec<_>>().join(", ");
-        if 2 * here.len() > ring.nodes.len() {
+        let members = ring.nodes.iter().map(|node| node.id).filter(|node| !ring.is_lost(*node));
+        let (here, lost): (BTreeSet<NodeId>, BTreeSet<NodeId>) = members.partition(|node| self.is_up(*node));
+        let names = |nodes: &BTreeSet<NodeId>| {
+            let names: BTreeSet<String> = nodes.iter().map(|node| ring.name_of(*node)).collect();
+            Vec::from_iter(names).join(", ")
+        };
+        let voters = ring.voters();
+        if 2 * voters.iter().filter(|node| here.contains(node)).count() > voters.len() {
             let why = format!("a majority of the members is up: {}", names(&here));
             return Err(OperatorError::PlanConflict { why, next: "kula plan remove NODE: gives one up".into() });
         }
         if !recover.accept_loss {
-            let only = partitions_without(&ring, &lost.iter().map(|node| node.id).collect());
+            let unsure = ring.without_majority(&lost, self.parts().me).and_then(|next| next.unsure_partitions());
+            let unsure = unsure.map_err(|error| of_ring(&error.into()))?;
             let why = format!(
-                "{} would be given up for good, and {} left. Writes that were acknowledged may be missing in {only} of {} \
-                 partitions. If one of them returns later, it serves nobody",
+                "{} would be given up for good, and {} left. Writes that were acknowledged may be missing in {}. If one \
+                 of them returns later, it serves nobody",
                 names(&lost),
                 names(&here),
-                ring.partitions
+                partitions_in_words(&ring, &unsure)
             );
             return Err(OperatorError::PlanConflict { why, next: "kula plan recover --accept-loss: does it".into() });
         }
-        let lost = lost.into_iter().map(|node| node.id).collect();
         self.change_ring(RingChange::Recover { lost }, timeout).await?;
         Ok(self.plan().await)
     }
@@ -311,7 +321,18 @@ impl Operator {
             let next = "kula plan show: the plan as it is now, with the version to commit".into();
             return Err(OperatorError::PlanConflict { why, next });
         }
-        let small_disks = if ring.version == version { self.outcome(&ring).await.small_disks } else { Vec::new() };
+        if ring.version < version {
+            return Ok(());
+        }
+        for change in &ring.staged {
+            if let StagedChange::Remove { node } | StagedChange::Replace { old: node, .. } = change
+                && self.is_up(*node)
+            {
+                let why = format!("{} is up again; only a node that is down is given up", ring.name_of(*node));
+                return Err(OperatorError::PlanConflict { why, next: "kula plan clear: drops the plan".into() });
+            }
+        }
+        let small_disks = self.outcome(&ring).await.small_disks;
         if small_disks.is_empty() {
             return Ok(());
         }
@@ -338,6 +359,12 @@ impl Operator {
             let found = ring.nodes.iter().find(|node| node.name == name);
             found.ok_or_else(|| OperatorError::UnknownNode { node: name.into() })
         };
+        let planned_join = |name: &str| {
+            ring.staged.iter().find_map(|change| match change {
+                StagedChange::Join { node } if node.name == name => Some(node.clone()),
+                _ => None,
+            })
+        };
         Ok(match change {
             PlanChange::Join { node } => StagedChange::Join { node: self.newcomer(&ring, &node)? },
             PlanChange::Leave { node } => {
@@ -362,7 +389,10 @@ impl Operator {
                 };
                 StagedChange::Replace { old: old.id, new }
             }
-            PlanChange::Weight { node, weight } => StagedChange::Weight { node: member(&node)?.id, weight },
+            PlanChange::Weight { node, weight } => match planned_join(&node) {
+                Some(joining) => StagedChange::Join { node: RingNode { weight, ..joining } },
+                None => StagedChange::Weight { node: member(&node)?.id, weight },
+            },
             PlanChange::Move { node, dc, rack } => {
                 let member = member(&node)?;
                 StagedChange::Move { node: member.id, dc: dc.unwrap_or_else(|| member.dc.clone()), rack }
@@ -374,9 +404,9 @@ impl Operator {
 }
 
 /// A sentence for each node that gets more bytes than its disk has `free`.
-fn small_disks(moves: &[PlannedMove], free: impl Iterator<Item = (String, u64)>) -> Vec<String> {
+fn small_disks(stored_bytes: &BTreeMap<String, u64>, free: impl Iterator<Item = (String, u64)>) -> Vec<String> {
     let sentence = |(node, free): (String, u64)| {
-        let gets: u64 = moves.iter().filter(|planned| planned.to == node).map(|planned| planned.bytes).sum();
+        let gets = stored_bytes.get(&node).copied().unwrap_or(0);
         let (gets_mib, free_mib) = (gets.div_ceil(1 << 20), free >> 20);
         (gets > free).then(|| format!("{node} gets {gets_mib} MiB, and its disk has room for {free_mib} MiB"))
     };
@@ -387,16 +417,20 @@ fn loads(views: &[NodeView]) -> BTreeMap<NodeId, u64> {
     views.iter().filter_map(|view| Some((view.node, view.load_bytes?))).collect()
 }
 
-/// Partitions that lost so many owners that a write at `quorum` may be on none of the remaining ones.
-fn partitions_without(ring: &Ring, lost: &BTreeSet<NodeId>) -> usize {
-    let replications = ring.replications();
-    let is_unsure = |partition: &u32| {
-        replications.iter().any(|settings| {
-            let owners = ring.preference_list(settings, ring.range_in(0, *partition).through).owners;
-            2 * owners.iter().filter(|owner| lost.contains(owner)).count() > owners.len()
-        })
-    };
-    (0..ring.partitions).filter(is_unsure).count()
+/// `2 of 256 partitions, tokens (-1, 72057594037927935], ..`
+fn partitions_in_words(ring: &Ring, partitions: &BTreeSet<u32>) -> String {
+    let mut words = format!("{} of {} partitions", partitions.len(), ring.partitions);
+    let ranges = ring.ranges_of(partitions);
+    if ranges.is_empty() || partitions.len() == ring.partitions as usize {
+        return words;
+    }
+    let in_words = |range: &TokenRange| format!("({}, {}]", range.after.0, range.through.0);
+    let named: Vec<String> = ranges.iter().take(limits::RANGES_NAMED).map(in_words).collect();
+    words += &format!(", tokens {}", named.join(", "));
+    if ranges.len() > named.len() {
+        words += &format!(" and {} more ranges", ranges.len() - named.len());
+    }
+    words
 }
 
 /// The effect of the step from `ring` to `next`. `loads` are the bytes on each member.
@@ -431,10 +465,17 @@ fn outcome(ring: &Ring, next: &Ring, loads: &BTreeMap<NodeId, u64>, is_up: impl 
         loads.get(&node).copied().unwrap_or(0).checked_div(held).unwrap_or(0)
     };
     let mut moves: BTreeMap<(NodeId, NodeId), BTreeSet<u32>> = BTreeMap::new();
+    let mut largest_copy = BTreeMap::<(NodeId, u32), u64>::new();
     for arrival in next.arrivals_left() {
         for source in arrival.sources().iter().take(arrival.need()) {
             moves.entry((*source, arrival.node)).or_default().insert(arrival.partition);
+            let largest = largest_copy.entry((arrival.node, arrival.partition)).or_default();
+            *largest = copy_bytes(*source).max(*largest);
         }
+    }
+    let mut stored_bytes = BTreeMap::<String, u64>::new();
+    for ((node, _), bytes) in largest_copy {
+        *stored_bytes.entry(name(node)).or_default() += bytes;
     }
     let mut received = BTreeMap::<NodeId, u64>::new();
     let mut moves: Vec<PlannedMove> = moves
@@ -450,8 +491,8 @@ fn outcome(ring: &Ring, next: &Ring, loads: &BTreeMap<NodeId, u64>, is_up: impl 
     let nodes = next.nodes.iter().map(|node| PlannedNode {
         name: node.name.clone(),
         becomes: match node.id {
+            id if transfer.leaving.contains(&id) || next.is_lost(id) => "leaves",
             id if transfer.joining.contains(&id) => "joins",
-            id if transfer.leaving.contains(&id) => "leaves",
             _ => "stays",
         },
         owns_before: ring.load(node.id),
@@ -483,8 +524,17 @@ fn outcome(ring: &Ring, next: &Ring, loads: &BTreeMap<NodeId, u64>, is_up: impl 
     if !down.is_empty() {
         warnings.push(format!("{} is not up: the partitions that it owns wait for it", down.join(", ")));
     }
-    if next.check_sources().is_err() {
-        warnings.push("too few owners are left to be sure of some keys: a commit needs --accept-loss".into());
+    if ring.transfer.as_ref().is_some_and(|under_way| under_way.is_abort != transfer.is_abort) {
+        warnings.push("the transfer under way is reversed, because it would bring data to a lost node".into());
+    }
+    let removed_later: Vec<String> = transfer.lost_staying().into_iter().map(name).collect();
+    if !removed_later.is_empty() {
+        warnings.push(format!("a second transfer follows by itself, and removes {}", removed_later.join(", ")));
+    }
+    let unsure = next.unsure_partitions().unwrap_or_default();
+    if !unsure.is_empty() {
+        let which = partitions_in_words(next, &unsure);
+        warnings.push(format!("too few owners are left to be sure of {which}: a commit needs --accept-loss"));
     }
     let mut nodes: Vec<PlannedNode> = nodes.collect();
     nodes.sort_by(|one, other| (one.name.len(), &one.name).cmp(&(other.name.len(), &other.name)));
@@ -495,6 +545,8 @@ fn outcome(ring: &Ring, next: &Ring, loads: &BTreeMap<NodeId, u64>, is_up: impl 
         moves,
         copies_min: if copies_min == usize::MAX { 0 } else { copies_min },
         warnings,
+        unsure: next.ranges_of(&unsure).iter().map(|range| [range.after.0, range.through.0]).collect(),
+        stored_bytes,
         small_disks: Vec::new(),
     }
 }
@@ -514,6 +566,33 @@ mod tests {
         assert_eq!((planned.bytes >> 20, planned.copies_min), (192, 2));
         assert_eq!(planned.warnings, ["n3 is not up: the partitions that it owns wait for it"]);
         let free = [("n1".to_owned(), 1 << 30), ("n2".to_owned(), 10 << 20)];
-        assert_eq!(small_disks(&planned.moves, free.into_iter()), ["n2 gets 64 MiB, and its disk has room for 10 MiB"]);
+        assert_eq!(
+            small_disks(&planned.stored_bytes, free.into_iter()),
+            ["n2 gets 64 MiB, and its disk has room for 10 MiB"]
+        );
+    }
+
+    /// Each partition had counted once for each of its two sources, so a disk of the right size was refused.
+    #[test]
+    fn a_successor_needs_room_for_one_copy() {
+        let old = ring(3);
+        let new = RingNode { id: id(7), name: "n7".into(), ..old.nodes[1].clone() };
+        let ring = old.with_staged(StagedChange::Replace { old: id(2), new }).unwrap();
+        let loads = [(id(1), 256 << 20), (id(3), 256 << 20)].into();
+        let planned = outcome(&ring, &ring.begin_transfer(false).unwrap(), &loads, |node| node != id(2));
+        assert_eq!((planned.bytes >> 20, planned.stored_bytes["n7"] >> 20), (512, 256));
+    }
+
+    #[test]
+    fn a_plan_names_the_ranges_whose_writes_may_be_missing() {
+        let remove = |ring: Ring, number| ring.with_staged(StagedChange::Remove { node: id(number) }).unwrap();
+        let ring = remove(remove(ring(5), 1), 2);
+        let next = ring.begin_transfer(true).unwrap();
+        let planned = outcome(&ring, &next, &BTreeMap::new(), |_| true);
+        let [after, through] = planned.unsure[0];
+        let owners = ring.preference_list(&KeyspaceSettings::default(), kula_types::Token(through)).owners;
+        assert!(owners.contains(&id(1)) && owners.contains(&id(2)));
+        let named = format!("of 256 partitions, tokens ({after}, {through}], ");
+        assert!(planned.warnings.iter().any(|warning| warning.contains(&named)), "{:?}", planned.warnings);
     }
 }

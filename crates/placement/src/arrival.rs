@@ -96,10 +96,23 @@ impl Ring {
 
     /// The nodes that must fetch a key with these owners. One may be named more than once.
     pub fn receivers(&self, sets: &OwnerSets) -> impl Iterator<Item = NodeId> {
-        self.successors(sets).into_iter().map(|successor| successor.node)
+        self.successors(sets).into_iter().map(|successor| successor.node).filter(|node| !self.is_lost(*node))
+    }
+
+    /// Whether data that has not moved yet would go to a lost member.
+    pub(crate) fn has_lost_receiver(&self) -> bool {
+        let unmoved = self.all_arrivals_in(|phase| (phase != Phase::New).then_some(0));
+        unmoved.iter().any(|arrival| self.is_lost(arrival.node))
     }
 
     fn arrivals_in(&self, since: impl Fn(Phase) -> Option<u64>) -> Vec<Arrival> {
+        let mut arrivals = self.all_arrivals_in(since);
+        arrivals.retain(|arrival| !self.is_lost(arrival.node));
+        arrivals
+    }
+
+    /// The arrivals in the phases for which `since` is Some, those at lost members included.
+    fn all_arrivals_in(&self, since: impl Fn(Phase) -> Option<u64>) -> Vec<Arrival> {
         let phases = self.transfer.iter().flat_map(|transfer| &transfer.phases);
         let mut arrivals = Vec::new();
         for (partition, phase) in (0u32..).zip(phases) {

@@ -48,6 +48,8 @@ struct TransferForm {
     joining: Vec<NodeId>,
     leaving: Vec<NodeId>,
     lost: Vec<NodeId>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_loss_final: bool,
     before: Vec<RingNode>,
 }
 
@@ -162,7 +164,19 @@ fn runs(versions: &[u64]) -> Vec<(u32, u64)> {
 
 impl From<Transfer> for TransferForm {
     fn from(transfer: Transfer) -> TransferForm {
-        let Transfer { begun, is_abort, is_paused, owners, phases, voters, joining, leaving, lost, before } = transfer;
+        let Transfer {
+            begun,
+            is_abort,
+            is_paused,
+            owners,
+            phases,
+            voters,
+            joining,
+            leaving,
+            lost,
+            is_loss_final,
+            before,
+        } = transfer;
         let mut runs: Vec<PhaseRun> = Vec::new();
         for phase in phases {
             match runs.last_mut() {
@@ -170,7 +184,19 @@ impl From<Transfer> for TransferForm {
                 Some(_) | None => runs.push(PhaseRun { count: 1, phase }),
             }
         }
-        TransferForm { begun, is_abort, is_paused, owners, phases: runs, voters, joining, leaving, lost, before }
+        TransferForm {
+            begun,
+            is_abort,
+            is_paused,
+            owners,
+            phases: runs,
+            voters,
+            joining,
+            leaving,
+            lost,
+            is_loss_final,
+            before,
+        }
     }
 }
 
@@ -178,13 +204,37 @@ impl TryFrom<TransferForm> for Transfer {
     type Error = RingFormError;
 
     fn try_from(form: TransferForm) -> Result<Transfer, RingFormError> {
-        let TransferForm { begun, is_abort, is_paused, owners, phases, voters, joining, leaving, lost, before } = form;
+        let TransferForm {
+            begun,
+            is_abort,
+            is_paused,
+            owners,
+            phases,
+            voters,
+            joining,
+            leaving,
+            lost,
+            is_loss_final,
+            before,
+        } = form;
         let count: u64 = phases.iter().map(|run| u64::from(run.count)).sum();
         if count > u64::from(limits::PARTITIONS_MAX) {
             return Err(RingFormError::Phases);
         }
         let phases = phases.into_iter().flat_map(|run| std::iter::repeat_n(run.phase, run.count as usize)).collect();
-        Ok(Transfer { begun, is_abort, is_paused, owners, phases, voters, joining, leaving, lost, before })
+        Ok(Transfer {
+            begun,
+            is_abort,
+            is_paused,
+            owners,
+            phases,
+            voters,
+            joining,
+            leaving,
+            lost,
+            is_loss_final,
+            before,
+        })
     }
 }
 

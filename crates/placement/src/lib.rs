@@ -7,6 +7,7 @@
 mod arrival;
 pub mod form;
 pub mod limits;
+mod lost;
 mod md5;
 mod murmur3;
 mod partitioner;

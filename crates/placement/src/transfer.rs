@@ -11,11 +11,7 @@ use crate::{
 };
 use kula_types::{Name, NodeId, Token};
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
-
-/// Versions that a recovered ring skips, because the lost majority may have decided rings that this member never saw.
-/// An hour of transfers uses fewer.
-const RECOVERED_VERSIONS: u64 = 100_000;
+use std::collections::BTreeMap;
 
 /// The owners that serve the keys of a partition during a transfer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -51,8 +47,10 @@ pub struct Transfer {
     pub joining: Vec<NodeId>,
     /// Members that are removed from the ring at the end.
     pub leaving: Vec<NodeId>,
-    /// Members of `leaving` whose data is lost: nobody waits for them.
+    /// Members whose data is lost: nobody waits for them. Those that are not `leaving` are removed by the next transfer.
     pub lost: Vec<NodeId>,
+    /// Whether the `lost` members may be owners of data that they never got. An abort then does not take them back.
+    pub is_loss_final: bool,
     /// Members whose data centre, rack or weight changes, as they were before.
     pub before: Vec<RingNode>,
 }
@@ -99,7 +97,9 @@ pub enum StagedChange {
 /// The reason why a change of members is refused. Nothing has changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransferError {
-    #[error("data is being moved since ring {begun}; a further change must wait for its end")]
+    #[error(
+        "data is being moved since ring {begun}; until it ends, only a plan that removes lost nodes can be committed"
+    )]
     UnderWay { begun: u64 },
     #[error("no data is being moved")]
     NoneUnderWay,
@@ -150,6 +150,11 @@ impl Transfer {
     pub fn is_moved(&self) -> bool {
         self.phases.iter().all(|phase| *phase == Phase::New)
     }
+
+    /// The lost members that are still in the ring after this transfer.
+    pub fn lost_staying(&self) -> Vec<NodeId> {
+        self.lost.iter().copied().filter(|node| !self.leaving.contains(node)).collect()
+    }
 }
 
 impl Ring {
@@ -159,11 +164,6 @@ impl Ring {
             Some(transfer) => transfer.voters.clone(),
             None => self.nodes.iter().map(|node| node.id).collect(),
         }
-    }
-
-    /// Whether the data of this member is lost, and another one takes its place.
-    pub fn is_lost(&self, node: NodeId) -> bool {
-        self.transfer.as_ref().is_some_and(|transfer| transfer.lost.contains(&node))
     }
 
     /// Phase of a token's partition; `Phase::Old` without a transfer.
@@ -176,10 +176,10 @@ impl Ring {
         phase.copied().unwrap_or(Phase::Old)
     }
 
-    /// The next ring, with one more change planned. The change replaces an earlier change of the same node.
+    /// The next ring, with one more change planned. Earlier changes that it contradicts are dropped.
     pub fn with_staged(&self, change: StagedChange) -> Result<Ring, TransferError> {
         let mut staged = self.staged.clone();
-        staged.retain(|other| other.subject() != change.subject());
+        staged.retain(|other| !change.replaces(other));
         staged.push(change);
         let next = Ring::new(RingFacts { staged, ..self.facts().next() })?;
         // An impossible change is refused now, not at the commit.
@@ -195,12 +195,28 @@ impl Ring {
     }
 
     /// The next ring, in which the planned changes are committed and their transfer begins. A transfer that moves no
-    /// data ends at once. Fails if data may be missing at the owners that are left, unless `accepts_loss`.
+    /// data ends at once. During a transfer only a plan of `StagedChange::Remove` can be committed; it changes that
+    /// transfer. Fails if data may be missing at the owners that are left, unless `accepts_loss`.
     pub fn begin_transfer(&self, accepts_loss: bool) -> Result<Ring, TransferError> {
-        if let Some(transfer) = &self.transfer {
-            return Err(TransferError::UnderWay { begun: transfer.begun });
+        let ring = match &self.transfer {
+            None => self.with_transfer(self.version + 1)?,
+            Some(transfer) => {
+                let removed = self.staged.iter().map(StagedChange::removed).collect::<Option<Vec<NodeId>>>();
+                let removed = removed.filter(|removed| !removed.is_empty());
+                self.with_lost(&removed.ok_or(TransferError::UnderWay { begun: transfer.begun })?)?
+            }
+        };
+        if accepts_loss {
+            return Ok(ring);
         }
-        let version = self.version + 1;
+        match ring.unsure_partitions()?.len() {
+            0 => Ok(ring),
+            partitions => Err(TransferError::TooFewSources { partitions }),
+        }
+    }
+
+    /// The ring of this version, in which the transfer of the planned changes begins.
+    pub(crate) fn with_transfer(&self, version: u64) -> Result<Ring, TransferError> {
         let Planned { base, nodes, keyspaces, lost } = self.planned()?;
         let target = base.with_nodes(nodes)?;
         let is_of = |ring: &Ring, node: &RingNode| ring.node(node.id).is_some();
@@ -229,16 +245,13 @@ impl Ring {
             joining: target.nodes.iter().filter(|node| !is_of(&base, node)).map(|node| node.id).collect(),
             leaving: leaving.map(|node| node.id).collect(),
             lost,
+            is_loss_final: false,
             before: base.nodes.iter().filter(is_changed).cloned().collect(),
         };
         let datacentres = target.datacentres.iter().map(present).collect();
         let facts = base.facts().next();
         let ring = Ring::new(RingFacts { version, nodes, datacentres, keyspaces, transfer: Some(transfer), ..facts })?;
-        let ring = ring.without_idle_moves()?;
-        if !accepts_loss {
-            ring.check_sources()?;
-        }
-        Ok(ring)
+        ring.without_idle_moves()?.ended_if_idle()
     }
 
     /// The members after the planned changes.
@@ -312,7 +325,7 @@ impl Ring {
         Ok(Ring::new(facts)?)
     }
 
-    /// Partitions that keep their owners in each keyspace have nothing to move. If there are no others the transfer is over.
+    /// Partitions that keep their owners in each keyspace have nothing to move, and are in `Phase::New` at once.
     fn without_idle_moves(self) -> Result<Ring, TransferError> {
         let replications = self.replications();
         let stays = |partition: &u32| {
@@ -326,28 +339,13 @@ impl Ring {
         let mut facts = self.facts().clone();
         let Some(transfer) = &mut facts.transfer else { return Err(TransferError::NoneUnderWay) };
         (0..self.partitions).filter(stays).for_each(|partition| transfer.phases[partition as usize] = Phase::New);
-        let is_over = transfer.is_moved() && transfer.leaving.is_empty();
-        let ring = Ring::new(facts)?;
-        if is_over { ring.with_transfer_ended(ring.version) } else { Ok(ring) }
+        Ok(Ring::new(facts)?)
     }
 
-    /// A ring of the remaining members, after so many are `lost` that no majority is left. The node `by` decides it
-    /// alone. The version skips any rings that the lost members decided last. Two members that recover at once make
-    /// different versions, and the higher one wins.
-    pub fn without_majority(&self, lost: &BTreeSet<NodeId>, by: NodeId) -> Result<Ring, TransferError> {
-        let staged = lost.iter().map(|node| StagedChange::Remove { node: *node }).collect();
-        let spread = u64::try_from(by.0.as_u128() % u128::from(RECOVERED_VERSIONS)).unwrap_or(0);
-        let version = self.version + RECOVERED_VERSIONS + spread;
-        Ring::new(RingFacts { version, staged, ..self.facts().clone() })?.begin_transfer(true)
-    }
-
-    /// Refuses a transfer after which acknowledged writes may be missing, because too many of their owners are lost.
-    pub fn check_sources(&self) -> Result<(), TransferError> {
-        let unsure = self.arrivals_left().into_iter().filter(|arrival| arrival.sources().len() < arrival.need());
-        match unsure.map(|arrival| arrival.partition).collect::<BTreeSet<u32>>().len() {
-            0 => Ok(()),
-            partitions => Err(TransferError::TooFewSources { partitions }),
-        }
+    /// This ring, with its transfer ended if nothing has to move and nobody has to leave.
+    pub(crate) fn ended_if_idle(self) -> Result<Ring, TransferError> {
+        let is_idle = self.transfer.as_ref().is_some_and(|transfer| transfer.is_moved() && transfer.leaving.is_empty());
+        if is_idle { self.with_transfer_ended(self.version) } else { Ok(self) }
     }
 
     /// The next ring, with these steps made; None if others made them first.
@@ -382,7 +380,8 @@ impl Ring {
         }
     }
 
-    fn with_transfer_ended(&self, version: u64) -> Result<Ring, TransferError> {
+    /// The ring of this version after the transfer. If lost members are left in it, their removal has begun.
+    pub(crate) fn with_transfer_ended(&self, version: u64) -> Result<Ring, TransferError> {
         let mut facts = RingFacts { version, ..self.facts().next() };
         let Some(transfer) = facts.transfer.take() else { return Err(TransferError::NoneUnderWay) };
         facts.nodes.retain(|node| !transfer.leaving.contains(&node.id));
@@ -394,7 +393,8 @@ impl Ring {
         for (dc, owners) in facts.datacentres.iter_mut().zip(&transfer.owners) {
             dc.owners = reindexed(owners, &self.nodes, &facts.nodes);
         }
-        Ok(Ring::new(facts)?)
+        let (ended, lost) = (Ring::new(facts)?, transfer.lost_staying());
+        if lost.is_empty() { Ok(ended) } else { ended.with_removal(&lost, version) }
     }
 
     /// The next ring, in which the transfer is paused or resumed; None if it is in that state already.
@@ -408,14 +408,26 @@ impl Ring {
     }
 
     /// The next ring, in which the transfer goes the other way. Partitions whose old owners still get all writes are back at
-    /// once; the others move back through the same phases.
+    /// once; the others move back through the same phases. Members that the plan gave up are members again, unless one
+    /// of their partitions has moved.
     pub fn with_abort(&self) -> Result<Ring, TransferError> {
-        let version = self.version + 1;
-        let mut facts = self.facts().next();
+        let reversed = self.reversed(self.version + 1)?;
+        let mut facts = reversed.facts().clone();
         let Some(transfer) = &mut facts.transfer else { return Err(TransferError::NoneUnderWay) };
-        if !transfer.lost.is_empty() && transfer.phases.contains(&Phase::New) {
+        let brings_lost_back = transfer.lost.iter().any(|node| transfer.joining.contains(node));
+        if reversed.has_lost_receiver() || (transfer.is_loss_final && brings_lost_back) {
             return Err(TransferError::LostNode);
         }
+        if !transfer.is_loss_final {
+            transfer.lost.clear();
+        }
+        Ring::new(facts)?.ended_if_idle()
+    }
+
+    /// The ring of this version, with old and new owners exchanged.
+    pub(crate) fn reversed(&self, version: u64) -> Result<Ring, TransferError> {
+        let mut facts = RingFacts { version, ..self.facts().next() };
+        let Some(transfer) = &mut facts.transfer else { return Err(TransferError::NoneUnderWay) };
         for (dc, owners) in facts.datacentres.iter_mut().zip(&mut transfer.owners) {
             std::mem::swap(&mut dc.owners, owners);
         }
@@ -440,7 +452,6 @@ impl Ring {
             }
         }
         std::mem::swap(&mut transfer.joining, &mut transfer.leaving);
-        transfer.lost.clear();
         (transfer.begun, transfer.is_abort, transfer.is_paused) = (version, !transfer.is_abort, false);
         Ring::new(facts)?.without_idle_moves()
     }
@@ -462,7 +473,18 @@ impl Ring {
 }
 
 impl StagedChange {
-    /// The subject of the change. Each subject has at most one planned change.
+    /// The member that this change gives up without a successor.
+    fn removed(&self) -> Option<NodeId> {
+        if let StagedChange::Remove { node } = self { Some(*node) } else { None }
+    }
+
+    /// Whether an earlier change is dropped for this one. Only a node's weight and its move are planned side by side.
+    fn replaces(&self, earlier: &StagedChange) -> bool {
+        use StagedChange::{Move, Weight};
+        let are_independent = matches!((self, earlier), (Weight { .. }, Move { .. }) | (Move { .. }, Weight { .. }));
+        self.subject() == earlier.subject() && !are_independent
+    }
+
     fn subject(&self) -> Subject<'_> {
         match self {
             StagedChange::Join { node } => Subject::Node(node.id),

@@ -57,7 +57,7 @@ fn owners(ring: &Ring, token: i64) -> BTreeSet<NodeId> {
 fn moved(ring: &Ring) -> Ring {
     match &ring.transfer {
         None => ring.clone(),
-        Some(transfer) if transfer.is_moved() => ring.with_end_of(transfer.begun).unwrap().unwrap(),
+        Some(transfer) if transfer.is_moved() => moved(&ring.with_end_of(transfer.begun).unwrap().unwrap()),
         Some(_) => moved(&stepped(ring, false)),
     }
 }
@@ -283,7 +283,49 @@ fn those_that_are_left_make_a_ring_without_the_lost_majority() {
     assert_eq!(end.nodes.iter().map(|node| node.id).collect::<Vec<_>>(), [id(2)]);
     assert_eq!(owners(&end, 7), [id(2)].into());
     let under_way = begun(&ring, [join(4)]);
-    assert!(matches!(under_way.without_majority(&[id(1), id(3)].into(), id(2)), Err(TransferError::UnderWay { .. })));
+    let end = moved(&under_way.without_majority(&[id(1), id(3)].into(), id(2)).unwrap());
+    assert_eq!(end.voters(), [id(2), id(4)]);
+    let end = moved(&under_way.without_majority(&[id(1), id(2), id(3)].into(), id(4)).unwrap());
+    assert_eq!(end.voters(), [id(4)]);
+}
+
+#[test]
+fn a_member_that_is_lost_during_a_transfer_is_lost_until_it_is_removed() {
+    let remove = |number| [StagedChange::Remove { node: id(number) }];
+    let under_way = staged(&begun(&ring(4, 32, 3), [join(5)]), remove(2)).begin_transfer(false).unwrap();
+    assert_eq!(under_way.voters(), [id(1), id(3), id(4)]);
+    assert!(under_way.arrivals().iter().all(|arrival| arrival.since == under_way.version));
+
+    let all_moved = staged(&stepped(&under_way, false), [join(6)]);
+    let removal = all_moved.with_end_of(all_moved.transfer.as_ref().unwrap().begun).unwrap().unwrap();
+    assert_eq!((removal.version, removal.is_lost(id(2))), (all_moved.version + 1, true));
+    assert_eq!(removal.staged, [join(6)]);
+    assert_eq!(removal.with_abort(), Err(TransferError::LostNode), "n2 may be an owner of data that it never got");
+    assert_eq!(moved(&removal).voters(), [id(1), id(3), id(4), id(5)]);
+    let stored = serde_json::to_string(&RingForm::from(&removal)).unwrap();
+    assert_eq!(Ring::try_from(serde_json::from_str::<RingForm>(&stored).unwrap()).unwrap(), removal);
+
+    let second = staged(&under_way, remove(3)).begin_transfer(false);
+    assert!(matches!(second, Err(TransferError::TooFewSources { .. })), "{second:?}");
+}
+
+/// The partitions that never move had counted as moved.
+#[test]
+fn a_replacement_can_be_aborted_until_a_partition_of_the_lost_node_has_moved() {
+    let old = ring(5, 32, 3);
+    let replacing = begun(&old, [StagedChange::Replace { old: id(2), new: node(7, 2) }]);
+    assert_eq!(moved(&replacing.with_abort().unwrap()).nodes, old.nodes);
+    assert_eq!(stepped(&replacing, false).with_abort(), Err(TransferError::LostNode));
+}
+
+#[test]
+fn a_weight_and_a_move_of_one_node_are_both_planned_until_it_is_to_leave() {
+    let moves = StagedChange::Move { node: id(3), dc: "dc1".into(), rack: "r9".into() };
+    let weight = |weight| StagedChange::Weight { node: id(3), weight };
+    let planned = staged(&ring(4, 32, 3), [weight(3), moves.clone(), weight(2)]);
+    assert_eq!(planned.staged, [moves, weight(2)]);
+    let leave = StagedChange::Leave { node: id(3) };
+    assert_eq!(staged(&planned, [leave.clone()]).staged, [leave]);
 }
 
 #[test]

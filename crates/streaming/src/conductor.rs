@@ -142,13 +142,14 @@ fn is_over(ring: &Ring, transfer: &Transfer, members: &BTreeMap<NodeId, MemberVi
     let told = |node: &NodeId| members.get(node).and_then(|view| view.progress.as_ref());
     let leaving = transfer.leaving.iter().filter(|node| !transfer.lost.contains(node));
     let has_delivered = |node: &NodeId| told(node).is_some_and(|told| told.hints.is_empty());
-    let owes = |view: &MemberView| {
-        let hints = view.progress.iter().flat_map(|told| &told.hints);
-        hints.into_iter().any(|(target, _)| transfer.leaving.contains(target))
+    // The last report of a lost member stays as it is for ever.
+    let owes = |(node, view): (&NodeId, &MemberView)| {
+        let mut hints = view.progress.iter().flat_map(|told| &told.hints);
+        !ring.is_lost(*node) && hints.any(|(target, _)| transfer.leaving.contains(target))
     };
     // An old owner may go, and a new one serve alone, only when all members know the new owners.
     let knows = |node: &NodeId| told(node).is_some_and(|told| told.ring_version >= ring.version);
-    leaving.clone().all(has_delivered) && leaving.clone().all(knows) && !members.values().any(owes)
+    leaving.clone().all(has_delivered) && leaving.clone().all(knows) && !members.iter().any(owes)
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! A model of the phases: the real rings, conductor and intake, around nodes whose data is a set of numbers.
 //!
-//! Rings reach nodes late, writes and pages are delayed and lost, nodes crash, and operators plan and abort at any moment.
+//! Rings reach nodes late, writes and pages are delayed and lost, nodes crash, and operators plan, abort and give members up.
 //! After each step no read at `quorum`, planned under any ring that some node has, may miss an acknowledged write. There
 //! are no hints and no repairs, which would hide a loss. The agreement on rings has its own model, in the crate `ring`.
 
@@ -12,6 +12,7 @@ use crate::{
     limits,
 };
 use kula_clock::Random;
+use kula_lattice::{Partition, codec::encode_partition};
 use kula_placement::{KeyspaceSettings, Replication, Ring, StagedChange};
 use kula_ring::RingChange;
 use kula_types::{Mono, NodeId, TableId, Token};
@@ -33,6 +34,7 @@ pub enum SourceFault {
     Damaged,
     KeysOutsideTheRange,
     NeverLeadsOn,
+    UnreadableRows,
 }
 
 pub struct Node {
@@ -202,9 +204,14 @@ impl Model {
 
     fn page(&self, from: NodeId, fetch: &Fetch) -> Fetched {
         let (source, table) = (&self.nodes[&from], TableId([1; 16]));
+        // A row's key is the number of its write. Its content is an empty partition, or no bytes if it is unreadable.
+        let mut content = Vec::new();
+        if source.fault != Some(SourceFault::UnreadableRows) {
+            encode_partition(&Partition::default(), &mut content);
+        }
         let row = |write: &usize, token: Token| {
-            let bytes = Blob(write.to_le_bytes().to_vec().into());
-            FetchedRow { table, token, key: bytes.clone(), partition: bytes }
+            let key = Blob(write.to_le_bytes().to_vec().into());
+            FetchedRow { table, token, key, partition: Blob(content.clone().into()) }
         };
         let rows = source.data.iter().map(|write| row(write, self.writes[*write].token));
         let cursor = Cursor { table, shard: 0, token: fetch.first, key: Blob(Vec::new().into()) };
@@ -215,7 +222,7 @@ impl Model {
                 Fetched::Page { rows: vec![row(&0, Token(fetch.last.0.wrapping_add(1)))], next: None }
             }
             Some(SourceFault::NeverLeadsOn) => Fetched::Page { rows: Vec::new(), next: Some(cursor) },
-            None => {
+            Some(SourceFault::UnreadableRows) | None => {
                 let rows = rows.filter(|row| (fetch.first..=fetch.last).contains(&row.token)).collect();
                 Fetched::Page { rows, next: None }
             }
@@ -236,6 +243,7 @@ impl Model {
                 self.step(at, Event::Fetched { ticket, answer });
             }
             Message::Intake { at, effect: Effect::Apply { ticket, rows } } => {
+                let fails = fails || rows.iter().any(|row| row.partition.0.is_empty());
                 let write = |row: &FetchedRow| usize::from_le_bytes(row.key.0[..].try_into().unwrap());
                 self.node(at).data.extend(rows.iter().filter(|_| !fails).map(write));
                 self.step(at, Event::Applied { ticket, is_durable: !fails });
@@ -316,11 +324,21 @@ impl Model {
         lost.into_iter().for_each(|id| self.lose(id));
     }
 
+    /// Loses a member in the middle of a transfer and gives it up, unless that would need `--accept-loss`.
+    pub fn give_up(&mut self, id: NodeId) -> bool {
+        let is_given_up = self.commit([StagedChange::Remove { node: id }]);
+        if is_given_up {
+            self.lose(id);
+        }
+        is_given_up
+    }
+
     fn random_step(&mut self, random: &mut Random) {
         let at = node(1 + random.below(NODES as usize) as u128).id;
         let Node { is_up, is_lost, .. } = self.nodes[&at];
         match random.below(200) {
             0..6 if self.ring.transfer.is_none() => self.plan(random),
+            0 if random.percent(30) => drop(self.give_up(at)),
             6 if random.percent(30) => self.abort(),
             7 if is_up => self.crash(at),
             8..100 if !self.under_way.is_empty() => {

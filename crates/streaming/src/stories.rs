@@ -98,7 +98,8 @@ fn the_successor_of_a_lost_node_gets_what_a_local_quorum_acknowledged() {
 
 #[test]
 fn a_range_that_its_source_cannot_give_comes_from_the_other_owners() {
-    for fault in [SourceFault::Damaged, SourceFault::KeysOutsideTheRange, SourceFault::NeverLeadsOn] {
+    use SourceFault::{Damaged, KeysOutsideTheRange, NeverLeadsOn, UnreadableRows};
+    for fault in [Damaged, KeysOutsideTheRange, NeverLeadsOn, UnreadableRows] {
         let mut model = Model::new(ring(4, 8, 3));
         write_around(&mut model, 1..=3);
         model.node(id(4)).fault = Some(fault);
@@ -132,4 +133,52 @@ fn a_member_that_is_down_holds_up_only_what_it_owns() {
         |partition| ring.owner_sets(ring.keyspaces.values().next().unwrap(), ring.range_in(0, partition).through);
     let left: Vec<bool> = left.map(|(partition, _)| owners(partition).before.contains(&id(2))).collect();
     assert!(left.len() > 64 && left.iter().all(|is_its| *is_its), "{left:?}");
+}
+
+/// Such a transfer never ended, and no other change of members could be committed.
+#[test]
+fn a_transfer_ends_whichever_member_is_lost_and_whenever() {
+    let plans = [
+        vec![join(6)],
+        vec![StagedChange::Leave { node: id(5) }],
+        vec![join(6), StagedChange::Leave { node: id(5) }, StagedChange::Weight { node: id(1), weight: 2 }],
+        vec![copies(4)],
+    ];
+    for (plan, rounds) in plans.iter().flat_map(|plan| (0..4).map(move |rounds| (plan, rounds))) {
+        for lost in 1..=6 {
+            // With so many partitions some have moved after two rounds, and others have not.
+            let mut model = Model::new(ring(5, 128, 3));
+            write_around(&mut model, [1 + lost % 5]);
+            assert!(model.commit(plan.clone()));
+            (0..rounds).for_each(|_| model.round());
+            if model.ring.node(id(lost)).is_none() {
+                continue;
+            }
+            assert!(model.give_up(id(lost)), "{plan:?}: n{lost} after {rounds} rounds");
+            assert!(model.settle(), "{plan:?}: n{lost} after {rounds} rounds");
+            assert!(model.ring.node(id(lost)).is_none());
+        }
+    }
+}
+
+#[test]
+fn the_only_copy_stays_where_it_is_if_its_new_owner_is_lost() {
+    let mut model = Model::new(ring(2, 8, 1));
+    model.write_all(|_| true);
+    assert!(model.commit([join(3)]));
+    model.round();
+    assert!(model.give_up(id(3)) && model.settle());
+    assert_eq!(model.node(id(1)).data.len() + model.node(id(2)).data.len(), 8);
+}
+
+#[test]
+fn a_successor_that_is_lost_too_is_given_up() {
+    let mut model = Model::new(ring(4, 128, 3));
+    write_around(&mut model, [1, 3]);
+    model.lose(id(2));
+    assert!(model.commit([replace(2, 7)]));
+    (0..2).for_each(|_| model.round());
+    assert!(model.ring.with_abort().is_err(), "some partitions of n2 have moved");
+    assert!(model.give_up(id(7)) && model.settle());
+    assert_eq!(model.ring.voters(), [id(1), id(3), id(4)]);
 }

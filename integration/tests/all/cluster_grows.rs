@@ -180,3 +180,88 @@ fn one_node_becomes_three_and_alone_again_has_the_writes_that_it_missed() {
     assert_all_there(&first, "/kv", "quorum", &missed);
     cluster.assert_calm();
 }
+
+/// Repeats a request to the plan until it fits: the members need a moment to see that a node is down.
+fn post_until_it_fits(client: &Client, path: &str, body: impl Fn() -> Value) {
+    wait_for(path, MOVED_MAX, || {
+        let answer = client.ask("POST", path, &[], body().to_string().as_bytes());
+        assert!([200, 409].contains(&answer.status), "{path}: {}", answer.text());
+        answer.status == 200
+    });
+}
+
+fn give_up(client: &Client, node: &str) {
+    post_until_it_fits(client, "/v1/plan", || json!({ "change": "remove", "node": node }));
+    post_until_it_fits(client, "/v1/plan/commit", || json!({ "version": plan(client)["version"] }));
+}
+
+fn members(client: &Client) -> Vec<String> {
+    let ring = client.get("/v1/ring").json();
+    let mut names: Vec<String> =
+        ring["nodes"].as_array().unwrap().iter().map(|node| node["name"].as_str().unwrap().into()).collect();
+    names.sort();
+    names
+}
+
+/// Each of these transfers had waited for ever, and had blocked every later change of members.
+// Promise: P2, P27
+#[test]
+fn transfers_end_although_a_newcomer_and_then_an_owner_are_lost_for_good() {
+    let Some(_) = binary() else { return };
+    let sandboxes = Sandboxes::new("cluster_loses_midway", 3);
+    let mut cluster = Cluster::start(&sandboxes);
+    cluster.node(1).make_table("t", "lww", "lww");
+    let live = [(**cluster.node(1)).clone(), (**cluster.node(3)).clone()];
+    let home = &sandboxes.home;
+    let spare = [4, 5].map(|number| home.member(&name(number), &home.address_of(number)));
+    let early = Load { coordinators: &live, tables: TABLES, tag: "early", deadline: Duration::from_secs(5) };
+    let (written, ()) = early.run(|| sleep(Duration::from_secs(1)));
+    early.assert_good(&written);
+
+    let lost = newcomer(&spare[0], 4, &sandboxes);
+    wait_for("n4 to wait", MOVED_MAX, || waits(&live[0], "n4"));
+    let planned = post(&live[0], "/v1/plan", &json!({ "change": "join", "node": "n4" }));
+    lost.kill();
+    post(&live[0], "/v1/plan/commit", &json!({ "version": planned["version"] }));
+    give_up(&live[0], "n4");
+    wait_moved(&live[0]);
+    assert_eq!(members(&live[0]), ["n1", "n2", "n3"]);
+
+    let mut joining = newcomer(&spare[1], 5, &sandboxes);
+    wait_for("n5 to wait", MOVED_MAX, || waits(&live[0], "n5"));
+    cluster.kill(2);
+    commit(&live[0], &[json!({ "change": "join", "node": "n5" })]);
+    give_up(&live[0], "n2");
+    wait_moved(&live[0]);
+    joining.wait_ready();
+    wait_moved(&joining);
+    assert_eq!(members(&live[0]), ["n1", "n3", "n5"]);
+    assert_all_there(&joining, "/v1/replica", "", &written.acknowledged);
+
+    let mut returned = newcomer(sandboxes.of(2), 2, &sandboxes);
+    assert!(!returned.wait().success() && sandboxes.of(2).log().contains("K0617"), "{}", sandboxes.of(2).log());
+}
+
+#[test]
+fn the_last_node_makes_a_ring_of_its_own_though_a_transfer_is_under_way() {
+    let Some(_) = binary() else { return };
+    let sandboxes = Sandboxes::new("cluster_recovers", 3);
+    let mut cluster = Cluster::start(&sandboxes);
+    cluster.node(1).make_table("t", "lww", "lww");
+    let first = (**cluster.node(1)).clone();
+    assert_eq!(first.at_level("all").put("/kv/t/lww/kept", "value").status, 204);
+    commit(&first, &[json!({ "change": "partitions", "partitions": 512 })]);
+    assert!(plan(&first)["transfer"].is_null(), "more partitions move no data");
+
+    // Without n3 the other owners never get what it holds.
+    let planned = post(&first, "/v1/plan", &json!({ "change": "leave", "node": "n3" }));
+    cluster.kill(3);
+    post(&first, "/v1/plan/commit", &json!({ "version": planned["version"] }));
+    cluster.kill(2);
+    let warns = || first.ask("POST", "/v1/plan/recover", &[], b"{}").text().contains("missing in 512 of 512");
+    wait_for("the loss to be named", MOVED_MAX, warns);
+    post_until_it_fits(&first, "/v1/plan/recover", || json!({ "accept_loss": true }));
+    wait_moved(&first);
+    assert_eq!(members(&first), ["n1"]);
+    assert_eq!(first.get("/kv/t/lww/kept").text(), "value");
+}

@@ -68,8 +68,12 @@ impl Machine {
     pub(super) fn removed(&mut self, version: u64, effects: &mut Vec<Effect>) {
         let leaving = self.ring.transfer.as_ref().map(|transfer| &transfer.leaving);
         let has_left = leaving.is_some_and(|leaving| leaving.contains(&self.me.id));
+        self.end(Removed { version, has_left }, effects);
+    }
+
+    fn end(&mut self, removed: Removed, effects: &mut Vec<Effect>) {
         self.fenced = true;
-        self.view.removed = Some(Removed { version, has_left });
+        self.view.removed = Some(removed);
         effects.push(Effect::View { view: self.view.clone() });
     }
 
@@ -85,6 +89,8 @@ impl Machine {
         };
         match adopt::check(&self.ring, self.me.id, &ring) {
             Ok(()) if self.fenced || self.storing.is_some() => (),
+            // A member that was given up may be named as the owner of data that it never got.
+            Ok(()) if ring.is_lost(self.me.id) => self.end(Removed { version: ring.version, has_left: false }, effects),
             Ok(()) => self.store(Arc::new(ring), Reason::Learned),
             Err(NotAdopted::NotNewer) => (),
             Err(why) => self.refuse(from, ring.version, why, effects),

@@ -1,0 +1,101 @@
+//! Members that are lost for good, also in the middle of a transfer (`docs/mechanism/streaming.md`).
+//!
+//! A ring holds two placements, so a transfer must end, forwards or backwards, before the next placement is made. It ends
+//! without waiting for a lost member. If that member is still an owner then, the result is as if it had died just after
+//! the transfer. It never serves again, because the ring that ends the transfer also begins its removal.
+
+use crate::{Phase, Ring, RingFacts, StagedChange, TokenRange, TransferError};
+use kula_types::NodeId;
+use std::collections::BTreeSet;
+
+/// Versions that a recovered ring skips, because the lost majority may have decided rings that this member never saw.
+/// An hour of transfers uses fewer.
+const RECOVERED_VERSIONS: u64 = 100_000;
+
+impl Ring {
+    /// Whether a transfer is under way and this member's data is lost.
+    pub fn is_lost(&self, node: NodeId) -> bool {
+        self.transfer.as_ref().is_some_and(|transfer| transfer.lost.contains(&node))
+    }
+
+    /// A ring of the remaining members, after so many are `lost` that no majority is left. The node `by` decides it
+    /// alone. The version skips any rings that the lost members decided last. Two members that recover at once make
+    /// different versions, and the higher one wins.
+    pub fn without_majority(&self, lost: &BTreeSet<NodeId>, by: NodeId) -> Result<Ring, TransferError> {
+        let spread = u64::try_from(by.0.as_u128() % u128::from(RECOVERED_VERSIONS)).unwrap_or(0);
+        let version = self.version + RECOVERED_VERSIONS + spread;
+        let skipped = Ring::new(RingFacts { version, staged: Vec::new(), ..self.facts().clone() })?;
+        let lost: Vec<NodeId> = lost.iter().copied().collect();
+        if self.transfer.is_some() { skipped.with_lost(&lost) } else { skipped.with_removal(&lost, version + 1) }
+    }
+
+    /// The partitions in which writes at `quorum` may be missing once the lost members are gone, because too many of
+    /// their owners are lost. Empty without a transfer.
+    pub fn unsure_partitions(&self) -> Result<BTreeSet<u32>, TransferError> {
+        let arrivals = self.arrivals_left().into_iter().filter(|arrival| arrival.sources().len() < arrival.need());
+        let mut unsure: BTreeSet<u32> = arrivals.map(|arrival| arrival.partition).collect();
+        if self.transfer.as_ref().is_some_and(|transfer| !transfer.lost_staying().is_empty()) {
+            unsure.extend(self.with_transfer_ended(self.version)?.unsure_partitions()?);
+        }
+        Ok(unsure)
+    }
+
+    /// The tokens of these partitions. Neighbouring partitions make one range.
+    pub fn ranges_of(&self, partitions: &BTreeSet<u32>) -> Vec<TokenRange> {
+        let mut ranges: Vec<TokenRange> = Vec::new();
+        for range in partitions.iter().map(|partition| self.range_in(0, *partition)) {
+            match ranges.last_mut() {
+                Some(last) if last.through == range.after => last.through = range.through,
+                Some(_) | None => ranges.push(range),
+            }
+        }
+        ranges
+    }
+
+    /// The next ring, in which the transfer under way no longer waits for the members `lost`. The transfer is reversed
+    /// if it would bring data to a lost member and the reverse would not.
+    pub(crate) fn with_lost(&self, lost: &[NodeId]) -> Result<Ring, TransferError> {
+        let version = self.version + 1;
+        let mut facts = RingFacts { staged: Vec::new(), ..self.facts().next() };
+        let Some(transfer) = &mut facts.transfer else { return Err(TransferError::NoneUnderWay) };
+        for &node in lost {
+            self.node(node).ok_or(TransferError::NotAMember { node })?;
+            if !transfer.lost.contains(&node) {
+                transfer.lost.push(node);
+            }
+        }
+        transfer.is_loss_final = true;
+        transfer.voters.retain(|node| !lost.contains(node));
+        if transfer.voters.is_empty() {
+            // Only joining members are left.
+            transfer.voters = self.nodes.iter().map(|node| node.id).filter(|id| !transfer.lost.contains(id)).collect();
+        }
+        // New owners choose their sources when a partition begins to move, so moving partitions begin again.
+        for (phase, owned_since) in transfer.phases.iter_mut().zip(&mut facts.owned_since) {
+            if let Phase::Both { since } = phase {
+                (*since, *owned_since) = (version, version);
+            }
+        }
+        let mut ring = Ring::new(facts)?;
+        if ring.has_lost_receiver() {
+            let reversed = ring.reversed(version)?;
+            if !reversed.has_lost_receiver() {
+                ring = reversed;
+            }
+        }
+        // A removal that cannot follow the transfer is refused now, not at its end.
+        ring.unsure_partitions()?;
+        ring.ended_if_idle()
+    }
+
+    /// The ring of this version, in which the removal of the members `lost` begins. Planned changes stay planned.
+    pub(crate) fn with_removal(&self, lost: &[NodeId], version: u64) -> Result<Ring, TransferError> {
+        let removals = lost.iter().map(|node| StagedChange::Remove { node: *node }).collect();
+        let begun = Ring::new(RingFacts { staged: removals, ..self.facts().clone() })?.with_transfer(version)?;
+        let mut facts = RingFacts { staged: self.staged.clone(), ..begun.facts().clone() };
+        if let Some(transfer) = &mut facts.transfer {
+            transfer.is_loss_final = true;
+        }
+        Ok(Ring::new(facts)?)
+    }
+}
