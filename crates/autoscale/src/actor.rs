@@ -232,8 +232,7 @@ fn seen(ring: &Ring, membership: &Membership, me: NodeId, now: Mono, began: Mono
         // Gossip has not heard of the member since this process began.
         None => Some(now.since(began)),
     };
-    let is_leaving = |id: &NodeId| ring.transfer.as_ref().is_some_and(|transfer| transfer.leaving.contains(id));
-    let stays = ring.nodes.iter().filter(|node| !is_leaving(&node.id));
+    let stays = ring.nodes.iter().filter(|node| !ring.is_leaving(node.id));
     let member = |node: &kula_placement::RingNode| Member { name: node.name.clone(), down_for: down_for(node.id) };
     let name = |id: &NodeId| ring.node(*id).map_or_else(|| id.to_string(), |node| node.name.clone());
     let step = |change: &StagedChange| match change {

@@ -36,12 +36,17 @@ pub fn route(ring: &Ring, schema: &Schema, target: NodeId, hint: &Hint) -> Route
     }
     let list = ring.preference_list(&settings, hint.token);
     let is_here = |node: &NodeId| !ring.is_lost(*node);
+    // A lost member that leaves has successors, and its hints wait for them. One that stays has none in this transfer,
+    // and the transfer cannot end while a leaving member keeps such a hint.
+    if ring.is_lost(target) && !ring.is_leaving(target) {
+        return Route::Owners(list.owners.into_iter().filter(is_here).collect());
+    }
     match list.sets {
         None if list.owners.contains(&target) => Route::Target,
         Some(sets) if sets.after.contains(&target) => Route::Target,
-        Some(sets) if sets.before.contains(&target) && is_here(&target) => {
-            Route::TargetAfter(sets.after.into_iter().filter(|node| !sets.before.contains(node)).collect())
-        }
+        Some(sets) if sets.before.contains(&target) && is_here(&target) => Route::TargetAfter(
+            sets.after.into_iter().filter(|node| !sets.before.contains(node) && is_here(node)).collect(),
+        ),
         None | Some(_) => Route::Owners(list.owners.into_iter().filter(is_here).collect()),
     }
 }

@@ -524,7 +524,7 @@ fn outcome(ring: &Ring, next: &Ring, loads: &BTreeMap<NodeId, u64>, is_up: impl 
     if !down.is_empty() {
         warnings.push(format!("{} is not up: the partitions that it owns wait for it", down.join(", ")));
     }
-    if ring.transfer.as_ref().is_some_and(|under_way| under_way.is_abort != transfer.is_abort) {
+    if ring.plan_reverses_transfer() {
         warnings.push("the transfer under way is reversed, because it would bring data to a lost node".into());
     }
     let removed_later: Vec<String> = transfer.lost_staying().into_iter().map(name).collect();

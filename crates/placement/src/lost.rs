@@ -55,6 +55,32 @@ impl Ring {
     /// The next ring, in which the transfer under way no longer waits for the members `lost`. The transfer is reversed
     /// if it would bring data to a lost member and the reverse would not.
     pub(crate) fn with_lost(&self, lost: &[NodeId]) -> Result<Ring, TransferError> {
+        let marked = self.with_marked_lost(lost)?;
+        let ring = marked.reversed_for_lost()?.unwrap_or(marked);
+        ring.check_removal()?;
+        ring.ended_if_idle()
+    }
+
+    /// Whether a commit of the planned removals would reverse the transfer under way.
+    pub fn plan_reverses_transfer(&self) -> bool {
+        let lost: Vec<NodeId> = self.staged.iter().filter_map(StagedChange::removed).collect();
+        matches!(self.with_marked_lost(&lost).and_then(|marked| marked.reversed_for_lost()), Ok(Some(_)))
+    }
+
+    /// Refuses a transfer that could not end, because the lost members could not be removed after it.
+    pub(crate) fn check_removal(&self) -> Result<(), TransferError> {
+        self.with_transfer_ended(self.version).map(drop)
+    }
+
+    /// This ring with its transfer reversed; None if that spares no lost member from getting data.
+    fn reversed_for_lost(&self) -> Result<Option<Ring>, TransferError> {
+        if !self.has_lost_receiver() {
+            return Ok(None);
+        }
+        Ok(Some(self.reversed(self.version)?).filter(|reversed| !reversed.has_lost_receiver()))
+    }
+
+    fn with_marked_lost(&self, lost: &[NodeId]) -> Result<Ring, TransferError> {
         let version = self.version + 1;
         let mut facts = RingFacts { staged: Vec::new(), ..self.facts().next() };
         let Some(transfer) = &mut facts.transfer else { return Err(TransferError::NoneUnderWay) };
@@ -76,16 +102,7 @@ impl Ring {
                 (*since, *owned_since) = (version, version);
             }
         }
-        let mut ring = Ring::new(facts)?;
-        if ring.has_lost_receiver() {
-            let reversed = ring.reversed(version)?;
-            if !reversed.has_lost_receiver() {
-                ring = reversed;
-            }
-        }
-        // A removal that cannot follow the transfer is refused now, not at its end.
-        ring.unsure_partitions()?;
-        ring.ended_if_idle()
+        Ok(Ring::new(facts)?)
     }
 
     /// The ring of this version, in which the removal of the members `lost` begins. Planned changes stay planned.

@@ -13,6 +13,9 @@ use kula_types::{Name, NodeId, Token};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
+/// End of the name that a lost member has while its successor has its real name.
+const REPLACED: &str = "-replaced";
+
 /// The owners that serve the keys of a partition during a transfer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -49,7 +52,7 @@ pub struct Transfer {
     pub leaving: Vec<NodeId>,
     /// Members whose data is lost: nobody waits for them. Those that are not `leaving` are removed by the next transfer.
     pub lost: Vec<NodeId>,
-    /// Whether the `lost` members may be owners of data that they never got. An abort then does not take them back.
+    /// Whether no abort can take the `lost` members back. One that was given up midway may own data that it never got.
     pub is_loss_final: bool,
     /// Members whose data centre, rack or weight changes, as they were before.
     pub before: Vec<RingNode>,
@@ -166,6 +169,11 @@ impl Ring {
         }
     }
 
+    /// Whether the transfer under way removes this member from the ring.
+    pub fn is_leaving(&self, node: NodeId) -> bool {
+        self.transfer.as_ref().is_some_and(|transfer| transfer.leaving.contains(&node))
+    }
+
     /// Phase of a token's partition; `Phase::Old` without a transfer.
     pub fn phase(&self, token: Token) -> Phase {
         if self.transfer.is_none() { Phase::Old } else { self.phase_of(self.partition(token)) }
@@ -223,7 +231,7 @@ impl Ring {
         let leaving = base.nodes.iter().filter(|node| !is_of(&target, node));
         // The successor of a lost node may have the same name.
         let renamed = |node: &RingNode| match target.nodes.iter().any(|other| other.name == node.name) {
-            true => RingNode { name: format!("{}-replaced", node.name), ..node.clone() },
+            true => RingNode { name: format!("{}{REPLACED}", node.name), ..node.clone() },
             false => node.clone(),
         };
         let mut nodes: Vec<RingNode> = target.nodes.iter().cloned().chain(leaving.clone().map(renamed)).collect();
@@ -385,6 +393,13 @@ impl Ring {
         let mut facts = RingFacts { version, ..self.facts().next() };
         let Some(transfer) = facts.transfer.take() else { return Err(TransferError::NoneUnderWay) };
         facts.nodes.retain(|node| !transfer.leaving.contains(&node.id));
+        // After an aborted replacement the successor leaves, and the member gets its name back.
+        let is_free = |name: &str| self.nodes.iter().any(|node| node.name == name && self.is_leaving(node.id));
+        for node in &mut facts.nodes {
+            if let Some(name) = node.name.strip_suffix(REPLACED).filter(|name| is_free(name)) {
+                node.name = name.to_owned();
+            }
+        }
         for settings in facts.keyspaces.values_mut() {
             if let Some(next) = settings.next.take() {
                 *settings = settings.clone().with_replication(next);
@@ -421,7 +436,9 @@ impl Ring {
         if !transfer.is_loss_final {
             transfer.lost.clear();
         }
-        Ring::new(facts)?.ended_if_idle()
+        let ring = Ring::new(facts)?;
+        ring.check_removal()?;
+        ring.ended_if_idle()
     }
 
     /// The ring of this version, with old and new owners exchanged.
@@ -474,7 +491,7 @@ impl Ring {
 
 impl StagedChange {
     /// The member that this change gives up without a successor.
-    fn removed(&self) -> Option<NodeId> {
+    pub(crate) fn removed(&self) -> Option<NodeId> {
         if let StagedChange::Remove { node } = self { Some(*node) } else { None }
     }
 

@@ -287,6 +287,8 @@ fn those_that_are_left_make_a_ring_without_the_lost_majority() {
     assert_eq!(end.voters(), [id(2), id(4)]);
     let end = moved(&under_way.without_majority(&[id(1), id(2), id(3)].into(), id(4)).unwrap());
     assert_eq!(end.voters(), [id(4)]);
+    let only_joined = under_way.without_majority(&[id(1), id(2), id(3)].into(), id(4)).unwrap();
+    assert_eq!(only_joined.with_abort(), Err(TransferError::NobodyLeft));
 }
 
 #[test]
@@ -313,7 +315,7 @@ fn a_member_that_is_lost_during_a_transfer_is_lost_until_it_is_removed() {
 #[test]
 fn a_replacement_can_be_aborted_until_a_partition_of_the_lost_node_has_moved() {
     let old = ring(5, 32, 3);
-    let replacing = begun(&old, [StagedChange::Replace { old: id(2), new: node(7, 2) }]);
+    let replacing = begun(&old, [StagedChange::Replace { old: id(2), new: RingNode { id: id(7), ..node(2, 2) } }]);
     assert_eq!(moved(&replacing.with_abort().unwrap()).nodes, old.nodes);
     assert_eq!(stepped(&replacing, false).with_abort(), Err(TransferError::LostNode));
 }
@@ -357,4 +359,12 @@ fn a_plan_with_more_nodes_than_gossip_knows_is_refused() {
     assert_eq!(full.with_staged(one_more.clone()).err(), refusal);
     assert_eq!(staged(&full, [StagedChange::Leave { node: id(4) }]).with_staged(one_more).err(), refusal);
     assert!(full.with_staged(StagedChange::Replace { old: id(4), new: idle(257) }).is_ok());
+}
+
+#[test]
+fn a_transfer_that_would_bring_data_to_a_lost_member_is_reversed() {
+    let leaving = begun(&ring(4, 32, 3), [StagedChange::Leave { node: id(4) }]);
+    let [receiver, source] = [1, 4].map(|number| staged(&leaving, [StagedChange::Remove { node: id(number) }]));
+    assert!(receiver.plan_reverses_transfer() && !source.plan_reverses_transfer());
+    assert_eq!(moved(&receiver.begin_transfer(false).unwrap()).voters(), [id(2), id(3), id(4)]);
 }

@@ -22,7 +22,7 @@ use crate::{
 use bytes::Bytes;
 use kula_disk::{DiskError, Operation};
 use kula_gossip::{FactKey, GossipEvent, RingFact};
-use kula_placement::{KeyspaceSettings, Partitioner, Ring, RingFacts, RingNode, Secret};
+use kula_placement::{KeyspaceSettings, Partitioner, Phase, Ring, RingFacts, RingNode, Secret, StagedChange};
 use kula_transport::SeedState;
 use kula_types::{ClusterId, Mono, NodeId};
 use kula_wire::verbs::ring::{Accept, Accepted, Ballot, Learn, Prepare, Prepared, PulledRing, Rejection, Vote};
@@ -504,4 +504,39 @@ fn past_the_bound_a_commit_is_refused_and_none_is_lost() {
     // One commit is being stored, as many as the bound allows wait, and two are refused.
     assert_eq!((effects.iter().filter(busy).count(), effects.iter().filter(done).count() as u64), (2, asked - 2));
     assert_eq!(machine.ring().version, 1 + asked - 2);
+}
+
+/// The ring in which n2 and n3 of three members leave, with nothing left to move, and the ring after it.
+fn two_leave() -> (Ring, Ring) {
+    let leave = |ring: Ring, number| ring.with_staged(StagedChange::Leave { node: node(number).id }).unwrap();
+    let mut facts = leave(leave(ring_of(3), 2), 3).begin_transfer(false).unwrap().facts().clone();
+    facts.transfer.as_mut().unwrap().phases.fill(Phase::New);
+    let moved = Ring::new(facts).unwrap();
+    let ended = moved.with_end_of(moved.version).unwrap().unwrap();
+    (moved, ended)
+}
+
+/// The leaving members had refused it, so n1 never found a majority for the end of the transfer.
+#[test]
+fn a_member_that_leaves_votes_for_the_ring_without_it() {
+    let (moved, ended) = two_leave();
+    let (mut machine, mut effects) = (machine(2, moved, join(1, 1, 0)), Vec::new());
+    let (from, ring) = (node(1).id, state::to_bytes(&ended).unwrap().into());
+    let accept =
+        Accept { cluster: ended.cluster, version: ended.version, ballot: Ballot { round: 1, node: from }, ring };
+    machine.step(Mono::default(), 0.0, Event::Accept { id: RequestId(1), from, accept }, &mut effects);
+    machine.step(Mono::default(), 0.0, Event::Stored { outcome: Ok(()) }, &mut effects);
+    let is_yes = |effect: &Effect| matches!(effect, Effect::Reply { reply: PeerReply::Accepted(Accepted::Yes), .. });
+    assert!(effects.iter().any(is_yes), "{effects:?}");
+}
+
+#[test]
+fn a_member_that_learns_that_it_was_given_up_ends_and_keeps_its_old_ring() {
+    let planned = ring_of(3).with_staged(StagedChange::Remove { node: node(2).id }).unwrap();
+    let ring = state::to_bytes(&planned.begin_transfer(false).unwrap()).unwrap();
+    let (mut machine, mut effects) = (machine(2, planned, join(1, 1, 0)), Vec::new());
+    machine.step(Mono::default(), 0.0, Event::Learn { from: node(1).id, ring }, &mut effects);
+    let removed = Some(crate::Removed { version: 3, has_left: false });
+    assert!(effects.iter().any(|effect| matches!(effect, Effect::View { view } if view.removed == removed)));
+    assert!(machine.to_store().is_none());
 }

@@ -67,7 +67,10 @@ pub fn next_change(
 ) -> Option<RingChange> {
     let transfer = ring.transfer.as_ref()?;
     let is_up = |node: &NodeId| *node == me || members.get(node).is_some_and(|view| !view.is_down);
-    if transfer.voters.iter().find(|node| is_up(node)) != Some(&me) {
+    // A member that leaves acts last: it ends with the ring that it proposes, perhaps before anybody has learned that ring.
+    let (leaving, staying): (Vec<&NodeId>, Vec<&NodeId>) = transfer.voters.iter().partition(|id| ring.is_leaving(**id));
+    let mut candidates = staying.into_iter().chain(&transfer.joining).chain(leaving);
+    if candidates.find(|node| is_up(node)) != Some(&me) {
         return None;
     }
     if transfer.is_moved() {
@@ -147,7 +150,7 @@ fn is_over(ring: &Ring, transfer: &Transfer, members: &BTreeMap<NodeId, MemberVi
         let mut hints = view.progress.iter().flat_map(|told| &told.hints);
         !ring.is_lost(*node) && hints.any(|(target, _)| transfer.leaving.contains(target))
     };
-    // An old owner may go, and a new one serve alone, only when all members know the new owners.
+    // A member that does not know the new owners yet may still store hints, so its report does not count.
     let knows = |node: &NodeId| told(node).is_some_and(|told| told.ring_version >= ring.version);
     leaving.clone().all(has_delivered) && leaving.clone().all(knows) && !members.iter().any(owes)
 }
@@ -156,6 +159,7 @@ fn is_over(ring: &Ring, transfer: &Transfer, members: &BTreeMap<NodeId, MemberVi
 mod tests {
     use super::*;
     use crate::fixture::{joining, node};
+    use kula_placement::StagedChange;
     use kula_wire::verbs::streaming::ArrivedRun;
 
     struct World {
@@ -228,6 +232,14 @@ mod tests {
         assert_eq!(world.next(1), None, "it waits for the node");
         world.members.get_mut(&node(4).id).unwrap().is_down = false;
         assert!(matches!(world.next(1), Some(RingChange::StepTransfer { .. })));
+    }
+
+    #[test]
+    fn a_member_that_stays_acts_before_one_that_leaves() {
+        let mut world = world();
+        let planned = crate::fixture::ring(4, 16, 3).with_staged(StagedChange::Leave { node: node(1).id });
+        world.ring = planned.unwrap().begin_transfer(false).unwrap();
+        assert_eq!([1, 2].map(|me| world.next(me).is_some()), [false, true]);
     }
 
     #[test]

@@ -265,3 +265,26 @@ fn the_last_node_makes_a_ring_of_its_own_though_a_transfer_is_under_way() {
     assert_eq!(members(&first), ["n1"]);
     assert_eq!(first.get("/kv/t/lww/kept").text(), "value");
 }
+
+/// The hint had waited for its lost target, the leaving node for the hint, and the target's removal for the leaving node.
+#[test]
+fn a_node_leaves_though_it_keeps_hints_for_a_member_that_is_given_up() {
+    let Some(_) = binary() else { return };
+    let sandboxes = Sandboxes::new("cluster_hints_for_lost", 3);
+    let mut cluster = Cluster::start(&sandboxes);
+    cluster.node(1).make_table("t", "lww", "lww");
+    let (first, home) = ((**cluster.node(1)).clone(), &sandboxes.home);
+    assert_eq!(first.at_level("all").put("/kv/t/lww/early", "value").status, 204);
+    let spare = home.member(&name(4), &home.address_of(4));
+    let mut joining = newcomer(&spare, 4, &sandboxes);
+    wait_for("n4 to wait", MOVED_MAX, || waits(&first, "n4"));
+    cluster.kill(2);
+    assert_eq!(cluster.node(3).put("/kv/t/lww/hinted", "value").status, 204);
+    wait_for("n3 to keep a hint", MOVED_MAX, || cluster.hints(3) > 0);
+    commit(&first, &[json!({ "change": "leave", "node": "n3" }), json!({ "change": "join", "node": "n4" })]);
+    give_up(&first, "n2");
+    wait_moved(&first);
+    joining.wait_ready();
+    assert_eq!(members(&first), ["n1", "n4"]);
+    assert_eq!(joining.get("/v1/replica/t/lww/hinted").text(), "value");
+}

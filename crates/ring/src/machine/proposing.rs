@@ -281,10 +281,13 @@ impl Machine {
             Stage::Accepting { ring, accepted } if accepted.len() >= majority => {
                 let ring = ring.clone();
                 proposal.stage = Stage::Deciding;
-                if ring.node(self.me.id).is_none() {
-                    // This node has left with this ring, and keeps the last one that it was in.
+                if ring.node(self.me.id).is_none() || ring.is_lost(self.me.id) {
+                    // This node ends with this ring, and keeps the last one in which it served.
                     self.send_to_all(&ring, effects);
                     self.finish(now, Ok(ring.clone()), effects);
+                    if ring.is_lost(self.me.id) {
+                        return self.given_up(ring.version, effects);
+                    }
                     return self.removed(ring.version, effects);
                 }
                 self.store(ring, Reason::Decided);

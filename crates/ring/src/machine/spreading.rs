@@ -66,9 +66,13 @@ impl Machine {
 
     /// Ends this node's membership, because the ring of this version does not contain it.
     pub(super) fn removed(&mut self, version: u64, effects: &mut Vec<Effect>) {
-        let leaving = self.ring.transfer.as_ref().map(|transfer| &transfer.leaving);
-        let has_left = leaving.is_some_and(|leaving| leaving.contains(&self.me.id));
-        self.end(Removed { version, has_left }, effects);
+        self.end(Removed { version, has_left: self.ring.is_leaving(self.me.id) }, effects);
+    }
+
+    /// Ends this node's membership, because the ring of this version names it as lost. The ring is not stored: it may
+    /// make this node the owner of data that it never got.
+    pub(super) fn given_up(&mut self, version: u64, effects: &mut Vec<Effect>) {
+        self.end(Removed { version, has_left: false }, effects);
     }
 
     fn end(&mut self, removed: Removed, effects: &mut Vec<Effect>) {
@@ -89,8 +93,7 @@ impl Machine {
         };
         match adopt::check(&self.ring, self.me.id, &ring) {
             Ok(()) if self.fenced || self.storing.is_some() => (),
-            // A member that was given up may be named as the owner of data that it never got.
-            Ok(()) if ring.is_lost(self.me.id) => self.end(Removed { version: ring.version, has_left: false }, effects),
+            Ok(()) if ring.is_lost(self.me.id) => self.given_up(ring.version, effects),
             Ok(()) => self.store(Arc::new(ring), Reason::Learned),
             Err(NotAdopted::NotNewer) => (),
             Err(why) => self.refuse(from, ring.version, why, effects),

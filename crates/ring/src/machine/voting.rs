@@ -1,8 +1,9 @@
 //! This member's votes on the proposals of others. Each vote is durable before it is sent.
 
 use super::{AfterVote, Effect, Machine, PeerReply, RequestId};
-use crate::{adopt, state};
+use crate::{NotAdopted, adopt, state};
 use kula_fault::{Site, buggify};
+use kula_placement::Ring;
 use kula_types::{ClusterId, NodeId};
 use kula_wire::verbs::ring::{Accept, Accepted, Ballot, Prepare, Prepared, Rejection};
 
@@ -81,11 +82,15 @@ impl Machine {
         (version < next).then(|| Rejection::Decided { ring: self.ring_bytes().into() })
     }
 
-    /// Whether the bytes are a ring that can follow the current one.
+    /// Whether the bytes are a ring that can follow the current one. A member that leaves votes on the ring without it:
+    /// the others may be no majority.
     fn could_be_next(&self, bytes: &[u8]) -> bool {
-        state::from_bytes(bytes).is_ok_and(|ring| {
-            ring.version == self.ring.version + 1 && adopt::check(&self.ring, self.me.id, &ring).is_ok()
-        })
+        let fits = |ring: &Ring| match adopt::check(&self.ring, self.me.id, ring) {
+            Ok(()) => true,
+            Err(NotAdopted::NotAMember { .. }) => self.ring.is_leaving(self.me.id),
+            Err(_) => false,
+        };
+        state::from_bytes(bytes).is_ok_and(|ring| ring.version == self.ring.version + 1 && fits(&ring))
     }
 }
 
