@@ -16,6 +16,10 @@ use std::{
     time::Duration,
 };
 
+/// With the system's allocator an eighth of a run is spent on allocation.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Whole clusters in one thread each, from seeds
 #[derive(Parser)]
 #[command(name = "cargo xtask sim", bin_name = "cargo xtask sim")]

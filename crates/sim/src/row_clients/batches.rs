@@ -22,6 +22,7 @@ use std::{
     cell::{Cell, RefCell},
     collections::{BTreeMap, BTreeSet},
     future::{Future, poll_fn},
+    ops::RangeInclusive,
     pin::Pin,
     rc::Rc,
     sync::Arc,
@@ -93,7 +94,7 @@ pub(super) struct Batches {
     sent: BTreeMap<usize, Sent>,
     /// Searches of the log under way.
     searches: usize,
-    /// Whether the last search read the whole log, and found no record.
+    /// Whether the last search read all its tokens, and found no record.
     is_log_empty: bool,
 }
 
@@ -151,16 +152,16 @@ impl RowClients {
         self.batches.sent.insert(operation, Sent { keys, is_acknowledged: false });
     }
 
-    /// Lets a node carry out the batches in the log, however young: their age only saves work.
-    pub fn search_log(&mut self, world: &mut World, machine: usize) {
+    /// Lets a node carry out the batches in these tokens of the log, however young: their age only saves work.
+    pub fn search_log(&mut self, world: &mut World, machine: usize, tokens: RangeInclusive<Token>) {
         let (request, table) = (self.own_request(machine, Consistency::Quorum), table(world, BATCH_LOG));
         let reply = self.reply(request.number, move |answer| CoordinatorAnswer::Log(machine, answer));
         self.batches.searches += 1;
         request.hand_over(world, None, |submitted, deadline| Event::ScanRows {
             scan: ScanRows {
                 table,
-                from: ScanPosition::From(Token::MIN),
-                through: Token::MAX,
+                from: ScanPosition::From(*tokens.start()),
+                through: *tokens.end(),
                 rows_max: usize::MAX,
                 rows_of_partition_max: usize::MAX,
                 bytes_max: usize::MAX,

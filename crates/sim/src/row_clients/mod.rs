@@ -109,7 +109,7 @@ impl RowClients {
             TableCommand::Scan => self.scan(world, request, client, random),
             TableCommand::Batch => self.batch(world, request, random),
             TableCommand::Typed => self.change_typed(world, machine, random),
-            TableCommand::Replay => self.search_log(world, machine),
+            TableCommand::Replay => self.search_log(world, machine, kula_types::Token::MIN..=kula_types::Token::MAX),
         }
         true
     }

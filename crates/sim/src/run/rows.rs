@@ -8,6 +8,12 @@ use crate::{
     world::World,
 };
 use kula_schema::BATCH_LOG_KEYSPACE;
+use kula_types::Token;
+use std::ops::RangeInclusive;
+
+/// Token ranges in which the batch log is searched at the end. A scan that has met no key fails as a whole, and in unkind
+/// seeds one message in twenty is refused even then. So a scan of the whole ring may never succeed (`--types --seed 9045`).
+const LOG_SLICES: u64 = 16;
 
 impl Simulation {
     /// The keyspace of the batch log. Rounds of the seal know the log by its name in production.
@@ -23,22 +29,34 @@ impl Simulation {
 
     pub(super) fn empty_batch_log(&mut self) {
         let Some(machine) = self.world.running().map(|(machine, _)| machine).next() else { return };
-        // Rounds wait for the records.
-        let is_wanted = |world: &World| world.plan.has_seals() || RowClients::are_batches_judged(world);
-        if !self.world.plan.has_rows() || !is_wanted(&self.world) {
+        if !self.world.plan.has_rows() {
             return;
         }
+        let slice_tokens = u64::MAX / LOG_SLICES + 1;
+        for first in (0..LOG_SLICES).map(|slice| slice * slice_tokens) {
+            let tokens = Token::from_unsigned(first)..=Token::from_unsigned(first + (slice_tokens - 1));
+            if !self.empty_log_slice(machine, tokens) && RowClients::are_batches_judged(&self.world) {
+                return self.world.oracle.violated("a healed cluster does not carry out the batches in its log".into());
+            }
+        }
+    }
+
+    /// Carries out the batches in these tokens of the log. False if records may be left there that the run needs gone.
+    fn empty_log_slice(&mut self, machine: usize, tokens: RangeInclusive<Token>) -> bool {
         for tries in 1..=SWEEP_TRIES {
-            self.row_clients.search_log(&mut self.world, machine);
+            // Rounds of the seal wait for the records.
+            let is_wanted = self.world.plan.has_seals() || RowClients::are_batches_judged(&self.world);
+            if !is_wanted || self.is_violated() {
+                return true;
+            }
+            self.row_clients.search_log(&mut self.world, machine, tokens.clone());
             self.await_row_clients();
-            if self.row_clients.is_log_empty() || self.is_violated() || !is_wanted(&self.world) {
-                return;
+            if self.row_clients.is_log_empty() {
+                return true;
             }
             self.until(self.world.now + tries * SWEEP_REST);
         }
-        if RowClients::are_batches_judged(&self.world) {
-            self.world.oracle.violated("a healed cluster does not carry out the batches in its log".into());
-        }
+        false
     }
 
     /// One partition after the other: the repairs of all at once would not fit a simulated memtable.

@@ -28,6 +28,13 @@ fn some_seeds_hold_every_promise() {
     }
 }
 
+/// One scan of the empty batch log asked so many replicas that one of them always refused.
+#[test]
+fn the_batch_log_is_emptied_though_replicas_go_on_refusing() {
+    let report = run(&Plan::with_types(9045), false);
+    assert!(report.violations.is_empty(), "{}", report.violations[0]);
+}
+
 #[test]
 fn one_seed_makes_one_history() {
     let story = || {
