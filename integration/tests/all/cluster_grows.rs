@@ -43,6 +43,17 @@ pub fn newcomer<'a>(sandbox: &'a Sandbox, number: usize, sandboxes: &Sandboxes) 
     Node::spawn(sandbox, sandbox.command(&arguments.iter().map(String::as_str).collect::<Vec<_>>()))
 }
 
+/// Writes a hundred keys into `t.lww`, and returns them with their values.
+fn write(client: &Client, tag: &str) -> BTreeMap<String, String> {
+    let write = |number| {
+        let key = format!("t/lww/{tag}-{number}");
+        let answer = client.ask("PUT", &format!("/kv/{key}"), &[("Kula-Deadline-Ms", "10000")], key.as_bytes());
+        assert_eq!(answer.status, 204, "{}", answer.text());
+        (key.clone(), key)
+    };
+    (0..100).map(write).collect()
+}
+
 pub fn waits(client: &Client, node: &str) -> bool {
     plan(client)["waiting"].as_array().unwrap().contains(&node.into())
 }
@@ -136,15 +147,6 @@ fn one_node_becomes_three_and_alone_again_has_the_writes_that_it_missed() {
     );
     assert_eq!(created.status, 201, "{}", created.text());
     cluster.node(1).make_table("t", "lww", "lww");
-    let write = |client: &Client, tag: &str| -> BTreeMap<String, String> {
-        let write = |number| {
-            let key = format!("t/lww/{tag}-{number}");
-            let answer = client.ask("PUT", &format!("/kv/{key}"), &[("Kula-Deadline-Ms", "10000")], key.as_bytes());
-            assert_eq!(answer.status, 204, "{}", answer.text());
-            (key.clone(), key)
-        };
-        (0..100).map(write).collect()
-    };
     let first = (**cluster.node(1)).clone();
     let early = write(&first, "early");
 
@@ -211,32 +213,30 @@ fn transfers_end_although_a_newcomer_and_then_an_owner_are_lost_for_good() {
     let sandboxes = Sandboxes::new("cluster_loses_midway", 3);
     let mut cluster = Cluster::start(&sandboxes);
     cluster.node(1).make_table("t", "lww", "lww");
-    let live = [(**cluster.node(1)).clone(), (**cluster.node(3)).clone()];
+    let first = (**cluster.node(1)).clone();
     let home = &sandboxes.home;
     let spare = [4, 5].map(|number| home.member(&name(number), &home.address_of(number)));
-    let early = Load { coordinators: &live, tables: TABLES, tag: "early", deadline: Duration::from_secs(5) };
-    let (written, ()) = early.run(|| sleep(Duration::from_secs(1)));
-    early.assert_good(&written);
+    let written = write(&first, "early");
 
     let lost = newcomer(&spare[0], 4, &sandboxes);
-    wait_for("n4 to wait", MOVED_MAX, || waits(&live[0], "n4"));
-    let planned = post(&live[0], "/v1/plan", &json!({ "change": "join", "node": "n4" }));
+    wait_for("n4 to wait", MOVED_MAX, || waits(&first, "n4"));
+    let planned = post(&first, "/v1/plan", &json!({ "change": "join", "node": "n4" }));
     lost.kill();
-    post(&live[0], "/v1/plan/commit", &json!({ "version": planned["version"] }));
-    give_up(&live[0], "n4");
-    wait_moved(&live[0]);
-    assert_eq!(members(&live[0]), ["n1", "n2", "n3"]);
+    post(&first, "/v1/plan/commit", &json!({ "version": planned["version"] }));
+    give_up(&first, "n4");
+    wait_moved(&first);
+    assert_eq!(members(&first), ["n1", "n2", "n3"]);
 
     let mut joining = newcomer(&spare[1], 5, &sandboxes);
-    wait_for("n5 to wait", MOVED_MAX, || waits(&live[0], "n5"));
+    wait_for("n5 to wait", MOVED_MAX, || waits(&first, "n5"));
     cluster.kill(2);
-    commit(&live[0], &[json!({ "change": "join", "node": "n5" })]);
-    give_up(&live[0], "n2");
-    wait_moved(&live[0]);
+    commit(&first, &[json!({ "change": "join", "node": "n5" })]);
+    give_up(&first, "n2");
+    wait_moved(&first);
     joining.wait_ready();
     wait_moved(&joining);
-    assert_eq!(members(&live[0]), ["n1", "n3", "n5"]);
-    assert_all_there(&joining, "/v1/replica", "", &written.acknowledged);
+    assert_eq!(members(&first), ["n1", "n3", "n5"]);
+    assert_all_there(&joining, "/v1/replica", "", &written);
 
     let mut returned = newcomer(sandboxes.of(2), 2, &sandboxes);
     assert!(!returned.wait().success() && sandboxes.of(2).log().contains("K0617"), "{}", sandboxes.of(2).log());

@@ -5,7 +5,6 @@ use crate::{
     oracle::KeyId,
     row_clients::RowClients,
     time::{MILLISECOND, SECOND},
-    world::World,
 };
 use kula_schema::BATCH_LOG_KEYSPACE;
 use kula_types::Token;
