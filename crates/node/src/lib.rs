@@ -145,7 +145,7 @@ async fn removed(membership: &JoinHandle) -> Removed {
 fn removal(Removed { version, has_left }: Removed) -> String {
     match has_left {
         true => format!("this node has left the cluster: ring {version} is without it, and its data is with others"),
-        false => format!("another node has taken this one's place: ring {version} is without it"),
+        false => format!("the members have given this node up, as of ring {version}"),
     }
 }
 

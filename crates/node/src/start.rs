@@ -50,7 +50,7 @@ pub enum StartError {
     #[error("signals cannot be received: {0}")]
     Signals(#[source] io::Error),
     /// The node was running, and its members took it for lost.
-    #[error("another node has taken this one's place: ring {version} is without it")]
+    #[error("the members have given this node up, as of ring {version}")]
     Removed { version: u64 },
     /// The node was running and had to end.
     #[error(transparent)]

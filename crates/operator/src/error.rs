@@ -5,6 +5,7 @@ use crate::codes::{self, Code};
 use kula_actor::{Lost, MailboxError};
 use kula_catalog::CatalogError;
 use kula_kv::KvError;
+use kula_placement::TransferError;
 use kula_replica::ReplicaError;
 use kula_ring::RingError;
 use kula_schema::ResolveError;
@@ -213,6 +214,10 @@ pub(crate) fn of_ring(error: &RingError) -> OperatorError {
             OperatorError::Conflict { why: error.to_string(), next: KEYSPACES.into() }
         }
         RingError::MovesData { what } => OperatorError::MovesData { what: what.clone() },
+        RingError::Transfer(why @ TransferError::TooFewSources { .. }) => OperatorError::PlanConflict {
+            why: why.to_string(),
+            next: "kula plan show: which writes may be missing; kula plan commit --accept-loss: goes on".into(),
+        },
         RingError::Transfer(why) => OperatorError::PlanConflict {
             why: why.to_string(),
             next: "kula plan show: what is planned and under way".into(),

@@ -127,6 +127,7 @@ pub struct TransferProgress {
     /// Ring version that began the transfer.
     pub begun: u64,
     pub is_abort: bool,
+    pub is_paused: bool,
     /// Number of partitions that have their new owners.
     pub partitions_done: usize,
     pub partitions: usize,
@@ -136,6 +137,8 @@ pub struct TransferProgress {
     pub leaving: Vec<String>,
     /// The reasons why the transfer waits, by node.
     pub causes: Vec<String>,
+    /// The members that are down and not given up.
+    pub down: Vec<String>,
 }
 
 impl Operator {
@@ -167,25 +170,31 @@ impl Operator {
             .map(|(node, told)| format!("{}: {}", name(node), told.cause))
             .collect();
         let away = view.members.iter().filter(|(node, member)| member.is_down && !transfer.lost.contains(node));
-        causes.extend(away.map(|(node, _)| format!("{} is down", name(node))));
+        let down: Vec<String> = away.map(|(node, _)| name(node)).collect();
+        causes.extend(down.iter().map(|node| format!("{node} is down")));
         if transfer.is_moved() {
             causes.push("hints of and for leaving nodes are delivered".into());
         }
         Some(TransferProgress {
             begun: transfer.begun,
             is_abort: transfer.is_abort,
+            is_paused: transfer.is_paused,
             partitions_done: transfer.phases.iter().filter(|phase| **phase == Phase::New).count(),
             partitions: transfer.phases.len(),
             bytes_done: told.map(|(_, told)| told.bytes).sum(),
             joining: transfer.joining.iter().map(name).collect(),
             leaving: transfer.leaving.iter().map(name).collect(),
             causes,
+            down,
         })
     }
 
     fn sentence(&self, ring: &Ring, change: &StagedChange) -> String {
         let name = |node: &NodeId| ring.name_of(*node);
         match change {
+            StagedChange::Join { node } if node.weight != 1 => {
+                format!("{} joins with weight {}", node.name, node.weight)
+            }
             StagedChange::Join { node } => format!("{} joins", node.name),
             StagedChange::Leave { node } => format!("{} leaves", name(node)),
             StagedChange::Replace { old, new } => format!("{} takes the place of {}", new.name, name(old)),
@@ -287,8 +296,8 @@ impl Operator {
             let unsure = ring.without_majority(&lost, self.parts().me).and_then(|next| next.unsure_partitions());
             let unsure = unsure.map_err(|error| of_ring(&error.into()))?;
             let why = format!(
-                "{} would be given up for good, and {} left. Writes that were acknowledged may be missing in {}. If one \
-                 of them returns later, it serves nobody",
+                "{} would be given up for good, and {} left. Writes that were acknowledged may be missing in {}. Make sure \
+                 that they stay off: until they reach a node that is left, they may acknowledge writes that nobody keeps",
                 names(&lost),
                 names(&here),
                 partitions_in_words(&ring, &unsure)
@@ -496,7 +505,7 @@ fn outcome(ring: &Ring, next: &Ring, loads: &BTreeMap<NodeId, u64>, is_up: impl 
             _ => "stays",
         },
         owns_before: ring.load(node.id),
-        owns_after: share(node.id),
+        owns_after: if next.is_lost(node.id) { 0.0 } else { share(node.id) },
     });
     let mut warnings = Vec::new();
     // A data centre with a single rack gets no warning, because no other placement is possible there.
@@ -535,6 +544,14 @@ fn outcome(ring: &Ring, next: &Ring, loads: &BTreeMap<NodeId, u64>, is_up: impl 
     if !unsure.is_empty() {
         let which = partitions_in_words(next, &unsure);
         warnings.push(format!("too few owners are left to be sure of {which}: a commit needs --accept-loss"));
+    }
+    let forfeited = next.forfeited_partitions();
+    if !forfeited.is_empty() {
+        let which = partitions_in_words(next, &forfeited);
+        warnings.push(format!(
+            "DATA ON HEALTHY NODES IS DROPPED: the transfer assigns {which} to a lost node. Save the keyspaces with few \
+             copies by kula export before the commit"
+        ));
     }
     let mut nodes: Vec<PlannedNode> = nodes.collect();
     nodes.sort_by(|one, other| (one.name.len(), &one.name).cmp(&(other.name.len(), &other.name)));

@@ -99,10 +99,11 @@ impl Ring {
         self.successors(sets).into_iter().map(|successor| successor.node).filter(|node| !self.is_lost(*node))
     }
 
-    /// Whether data that has not moved yet would go to a lost member.
-    pub(crate) fn has_lost_receiver(&self) -> bool {
-        let unmoved = self.all_arrivals_in(|phase| (phase != Phase::New).then_some(0));
-        unmoved.iter().any(|arrival| self.is_lost(arrival.node))
+    /// The data that has not moved yet and would go to a lost member.
+    pub(crate) fn arrivals_at_lost(&self) -> Vec<Arrival> {
+        let mut unmoved = self.all_arrivals_in(|phase| (phase != Phase::New).then_some(0));
+        unmoved.retain(|arrival| self.is_lost(arrival.node));
+        unmoved
     }
 
     fn arrivals_in(&self, since: impl Fn(Phase) -> Option<u64>) -> Vec<Arrival> {

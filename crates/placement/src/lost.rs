@@ -4,7 +4,7 @@
 //! without waiting for a lost member. If that member is still an owner then, the result is as if it had died just after
 //! the transfer. It never serves again, because the ring that ends the transfer also begins its removal.
 
-use crate::{Phase, Ring, RingFacts, StagedChange, TokenRange, TransferError};
+use crate::{Arrival, Phase, Ring, RingFacts, StagedChange, TokenRange, TransferError};
 use kula_types::NodeId;
 use std::collections::BTreeSet;
 
@@ -40,6 +40,19 @@ impl Ring {
         Ok(unsure)
     }
 
+    /// The unsure partitions whose writes are all on healthy members now. The transfer takes them from there to a lost
+    /// member, which happens only to keyspaces with one copy, or with several lost owners.
+    pub fn forfeited_partitions(&self) -> BTreeSet<u32> {
+        let are_too_few =
+            |owners: &[NodeId]| owners.iter().filter(|owner| !self.is_lost(**owner)).count() < owners.len().div_ceil(2);
+        let is_forfeited = |arrival: &&Arrival| {
+            let sets =
+                self.settings(&arrival.keyspace).map(|settings| self.owner_sets(settings, arrival.range.through));
+            sets.is_some_and(|sets| are_too_few(&sets.after) && !are_too_few(&sets.before))
+        };
+        self.arrivals_at_lost().iter().filter(is_forfeited).map(|arrival| arrival.partition).collect()
+    }
+
     /// The tokens of these partitions. Neighbouring partitions make one range.
     pub fn ranges_of(&self, partitions: &BTreeSet<u32>) -> Vec<TokenRange> {
         let mut ranges: Vec<TokenRange> = Vec::new();
@@ -52,8 +65,8 @@ impl Ring {
         ranges
     }
 
-    /// The next ring, in which the transfer under way no longer waits for the members `lost`. The transfer is reversed
-    /// if it would bring data to a lost member and the reverse would not.
+    /// The next ring, in which the transfer under way no longer waits for the members `lost`. The transfer is resumed if it
+    /// was paused, and reversed if that brings less data to lost members.
     pub(crate) fn with_lost(&self, lost: &[NodeId]) -> Result<Ring, TransferError> {
         let marked = self.with_marked_lost(lost)?;
         let ring = marked.reversed_for_lost()?.unwrap_or(marked);
@@ -72,12 +85,11 @@ impl Ring {
         self.with_transfer_ended(self.version).map(drop)
     }
 
-    /// This ring with its transfer reversed; None if that spares no lost member from getting data.
+    /// This ring with its transfer reversed; None if that does no less harm. The worst harm is a forfeited partition. The
+    /// lesser one is any data that goes to a lost member, because it has one copy less until that member is removed.
     fn reversed_for_lost(&self) -> Result<Option<Ring>, TransferError> {
-        if !self.has_lost_receiver() {
-            return Ok(None);
-        }
-        Ok(Some(self.reversed(self.version)?).filter(|reversed| !reversed.has_lost_receiver()))
+        let harm = |ring: &Ring| (ring.forfeited_partitions().len(), !ring.arrivals_at_lost().is_empty());
+        Ok(Some(self.reversed(self.version)?).filter(|reversed| harm(reversed) < harm(self)))
     }
 
     fn with_marked_lost(&self, lost: &[NodeId]) -> Result<Ring, TransferError> {
@@ -90,7 +102,7 @@ impl Ring {
                 transfer.lost.push(node);
             }
         }
-        transfer.is_loss_final = true;
+        (transfer.is_loss_final, transfer.is_paused) = (true, false);
         transfer.voters.retain(|node| !lost.contains(node));
         if transfer.voters.is_empty() {
             // Only joining members are left.

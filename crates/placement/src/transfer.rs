@@ -430,7 +430,7 @@ impl Ring {
         let mut facts = reversed.facts().clone();
         let Some(transfer) = &mut facts.transfer else { return Err(TransferError::NoneUnderWay) };
         let brings_lost_back = transfer.lost.iter().any(|node| transfer.joining.contains(node));
-        if reversed.has_lost_receiver() || (transfer.is_loss_final && brings_lost_back) {
+        if !reversed.arrivals_at_lost().is_empty() || (transfer.is_loss_final && brings_lost_back) {
             return Err(TransferError::LostNode);
         }
         if !transfer.is_loss_final {

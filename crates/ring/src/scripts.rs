@@ -540,3 +540,18 @@ fn a_member_that_learns_that_it_was_given_up_ends_and_keeps_its_old_ring() {
     assert!(effects.iter().any(|effect| matches!(effect, Effect::View { view } if view.removed == removed)));
     assert!(machine.to_store().is_none());
 }
+
+/// The operator's request had timed out behind the proposal, and had taken effect later.
+#[test]
+fn a_recovery_does_not_wait_for_a_proposal_that_finds_no_majority() {
+    let (mut machine, mut effects) = (machine(1, ring_of(3), join(1, 1, 0)), Vec::new());
+    let doomed = RingChange::SetKeyspace { name: "k".parse().unwrap(), settings: Default::default() };
+    let recovery = RingChange::Recover { lost: [node(2).id, node(3).id].into() };
+    for (id, change) in [(1, doomed), (2, recovery)] {
+        machine.step(Mono::default(), 0.0, Event::Commit { id: CommitId(id), change }, &mut effects);
+        while machine.to_store().is_some() {
+            machine.step(Mono::default(), 0.0, Event::Stored { outcome: Ok(()) }, &mut effects);
+        }
+    }
+    assert_eq!(machine.ring().voters(), [node(1).id]);
+}

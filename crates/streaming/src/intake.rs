@@ -205,6 +205,7 @@ impl Intake {
         }
         self.ring = ring;
         self.wanted.clear();
+        self.cause.clear();
         for arrival in self.ring.arrivals().into_iter().filter(|arrival| arrival.node == self.me) {
             self.wanted.entry(arrival.partition).or_default().push(arrival);
         }

@@ -96,6 +96,9 @@ fn progress(transfer: &Value) -> String {
     parts.extend(list(&transfer["joining"]).iter().filter_map(Value::as_str).map(|node| format!("{node} joins")));
     parts.extend(list(&transfer["leaving"]).iter().filter_map(Value::as_str).map(|node| format!("{node} leaves")));
     parts.extend(list(&transfer["causes"]).iter().filter_map(Value::as_str).map(str::to_string));
+    if transfer["is_paused"] == true {
+        parts.push(format!("paused: kula task resume ring-{}", transfer["begun"]));
+    }
     parts.join("  ")
 }
 
@@ -105,6 +108,9 @@ fn show(plan: &Value, global: &Global) {
     }
     if !plan["transfer"].is_null() {
         outln!("{}", progress(&plan["transfer"]));
+    }
+    for node in list(&plan["transfer"]["down"]).iter().filter_map(Value::as_str) {
+        outln!("if {node} never returns: kula plan remove {node}; or, if no majority is left, kula plan recover");
     }
     if !list(&plan["waiting"]).is_empty() {
         outln!("not in the ring: {}", words(&plan["waiting"], " "));

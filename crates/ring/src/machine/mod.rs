@@ -465,11 +465,14 @@ impl Machine {
             effects.push(Effect::Answer { id, answer: Err(RingError::Overloaded(full)) });
             return;
         }
-        self.waiting.push_back(WaitingChange {
-            by: Requester::Commit(id),
-            change,
-            deadline: now.after(limits::COMMIT_TIMEOUT),
-        });
+        let is_recovery = matches!(&change, RingChange::Recover { lost } if self.recovered(lost).is_ok());
+        let waiting = WaitingChange { by: Requester::Commit(id), change, deadline: now.after(limits::COMMIT_TIMEOUT) };
+        if !is_recovery {
+            return self.waiting.push_back(waiting);
+        }
+        // Without a majority every other change only waits for its deadline.
+        self.waiting.push_front(waiting);
+        self.expire_proposal(now);
     }
 
     /// Continues the current change, then begins waiting ones until one needs the disk or the other members.

@@ -101,6 +101,13 @@ impl Machine {
         None
     }
 
+    /// Lets the deadline of the current proposal pass now.
+    pub(super) fn expire_proposal(&mut self, now: Mono) {
+        if let Some(proposal) = &mut self.proposal {
+            proposal.deadline = now;
+        }
+    }
+
     fn round(&self, now: Mono) -> ProposalRound {
         let ballot = Ballot { round: self.round_highest.saturating_add(1), node: self.me.id };
         let until = now.after(limits::REQUEST_TIMEOUT);
