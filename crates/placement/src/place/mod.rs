@@ -75,6 +75,9 @@ fn place_sorted(nodes: &[&RingNode], partitions: usize, rf: usize, old: Option<O
     let targets = target::targets(&members, numbers.len(), rf, partitions);
     // If there are no more nodes than copies, each node has all keys, and a change of owners moves nothing.
     let old = old.filter(|_| nodes.len() > rf);
+    // In a ring of fewer nodes than copies each node holds all keys, so a fresh placement moves nothing to them. The search
+    // cannot start from that ring: no single change takes a replica away from such a node.
+    let old = old.filter(|old| old.nodes.iter().filter(|node| node.weight > 0).count() >= rf);
     let (mut owners, held) = match old {
         None => (vec![VACANT; partitions], Vec::new()),
         Some(old) => carry_over(nodes, old),

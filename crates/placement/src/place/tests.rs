@@ -377,3 +377,13 @@ fn measure() {
     }
     println!("{out}");
 }
+
+/// The first nodes had kept all keys: four times their share among twelve nodes.
+#[test]
+fn fewer_nodes_than_copies_grow_evenly_in_one_step() {
+    for (from, to) in [(1, 4), (1, 12), (2, 6)] {
+        let grown = Placed::fresh(cluster(from, 1, false, false), 256, 3).next(cluster(to, 1, false, false));
+        let (per_mille, _) = grown.worst();
+        assert!(per_mille <= 50, "{from} to {to} nodes: {per_mille} thousandths off");
+    }
+}
