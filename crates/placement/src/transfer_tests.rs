@@ -368,3 +368,29 @@ fn a_transfer_that_would_bring_data_to_a_lost_member_is_reversed() {
     assert!(receiver.plan_reverses_transfer() && !source.plan_reverses_transfer());
     assert_eq!(moved(&receiver.begin_transfer(false).unwrap()).voters(), [id(2), id(3), id(4)]);
 }
+
+/// The transfer had always gone on, and the plan had not said that it takes data from healthy members.
+#[test]
+fn single_copies_that_go_to_a_lost_member_are_as_few_as_possible_and_named() {
+    let members = (1..=4).map(|number| node(number, 0)).collect();
+    let leaving = begun(&ring(1, 64, 1).with_nodes(members).unwrap(), [StagedChange::Leave { node: id(4) }]);
+    let phases = leaving.transfer.as_ref().unwrap().phases.clone();
+    for (moved, is_reversed) in [(16, true), (48, false)] {
+        let steps =
+            (0..moved).zip(&phases).map(|(partition, from)| PhaseStep { partition, from: *from, is_back: false });
+        let midway = leaving.with_steps(&steps.collect::<Vec<_>>()).unwrap().unwrap();
+        let planned = staged(&midway, [StagedChange::Remove { node: id(1) }]);
+        assert_eq!(planned.plan_reverses_transfer(), is_reversed);
+
+        let given_up = planned.begin_transfer(true).unwrap();
+        let at_end = stepped(&stepped(&given_up, false), false);
+        // In `Phase::Both` the old owner, which has the data, comes first.
+        let is_at_lost = |ring: &Ring, partition| {
+            ring.owners(ring.keyspaces.values().next().unwrap(), ring.range_in(0, partition).through).owners[0] == id(1)
+        };
+        let forfeited: BTreeSet<u32> =
+            (0..64).filter(|partition| is_at_lost(&at_end, *partition) && !is_at_lost(&midway, *partition)).collect();
+        assert_eq!(given_up.forfeited_partitions(), forfeited);
+        assert!(!forfeited.is_empty() && forfeited.is_subset(&given_up.unsure_partitions().unwrap()));
+    }
+}

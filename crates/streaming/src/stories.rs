@@ -182,20 +182,3 @@ fn a_successor_that_is_lost_too_is_given_up() {
     assert!(model.give_up(id(7)) && model.settle());
     assert_eq!(model.ring.voters(), [id(1), id(3), id(4)]);
 }
-
-/// The lost member was a receiver in both directions for the keyspace with three copies. So the leave went on, and took
-/// the only copy of other keys from the healthy n4 to the lost member.
-#[test]
-fn a_lost_member_costs_only_the_single_copies_that_it_had() {
-    for lost in 1..=3 {
-        let one_rack = (1..=4).map(|number| RingNode { rack: "r".into(), ..node(number) });
-        let mut facts = ring_of(one_rack.collect(), 256, 1).facts().clone();
-        facts.keyspaces.insert("other".parse().unwrap(), Default::default());
-        let mut model = Model::new(kula_placement::Ring::new(facts).unwrap());
-        assert!(model.commit([StagedChange::Leave { node: id(4) }]));
-        (0..3).for_each(|_| model.round());
-        let planned = model.ring.with_staged(StagedChange::Remove { node: id(lost) }).unwrap();
-        assert!(planned.plan_reverses_transfer(), "n{lost}");
-        assert_eq!(planned.begin_transfer(true).unwrap().forfeited_partitions().len(), 0, "n{lost}");
-    }
-}
