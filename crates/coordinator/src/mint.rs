@@ -26,7 +26,7 @@ pub(crate) struct Minted {
     pub mid: Dot,
     /// The last sequence before it in the same ring partition.
     pub previous: u64,
-    /// The last sequence before it of the same key, or a later one of another key.
+    /// Upper bound of the key's previous sequence number. It is higher if another key shares the slot.
     pub key_previous: u64,
 }
 

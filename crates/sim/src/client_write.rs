@@ -5,7 +5,7 @@ use kula_kv::Change;
 use kula_types::{PartitionKey, TableId};
 use std::time::Duration;
 
-/// The parts that are the same in every try of a write.
+/// A client's write. A retry changes only the machine of its operation.
 #[derive(Clone)]
 pub struct ClientWrite<'a> {
     pub operation: Operation,

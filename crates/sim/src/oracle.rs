@@ -674,7 +674,7 @@ impl Oracle {
         Ok(())
     }
 
-    /// Checks at the end that each owner holds all that was ever durable somewhere, and nothing that was not sent.
+    /// Checks at the end that each owner holds what was acknowledged or is durable at an owner, and nothing unsent.
     pub fn end(&mut self, key: &KeyId, held: &[(usize, Partition)]) {
         self.checks += 1;
         let Some(state) = self.keys.get(key) else { return };

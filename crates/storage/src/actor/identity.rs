@@ -82,7 +82,7 @@ impl Actor for IdentityActor {
     }
 
     fn stopped(&mut self, _: &mut Self::Context) {
-        // A failure does no harm: the identity then keeps the log's position of the last tick.
+        // A failure does no harm: the identity then keeps the log's position of its last renewal, a second ago.
         drop(self.file.note_log());
     }
 }

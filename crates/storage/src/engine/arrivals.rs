@@ -7,8 +7,8 @@ use std::{mem, time::Duration};
 /// Steps kept for one partition. Old steps are merged first, so on a key that is written all the time, the resolution
 /// is about a quarter of a step's age.
 const STEPS_MAX: usize = 32;
-/// Shortest distance between steps that must be kept apart once they are older than any quick request.
-const STEPS_APART_MIN: Duration = Duration::from_millis(100);
+/// Age beyond which steps are merged first: no quick request began that long ago.
+const STEP_AGE_MAX: Duration = Duration::from_millis(100);
 /// Least time that a write takes.
 const SHORTEST_WRITE: Duration = Duration::from_micros(300);
 
@@ -67,7 +67,7 @@ impl Arrivals {
     fn merge_two(&mut self, now: Mono) {
         let closeness = |pair: &[Step]| {
             let (gap, age) = (pair[1].at.since(pair[0].at), now.since(pair[1].at));
-            if age > STEPS_APART_MIN { 0 } else { (gap.as_micros() << 20) / (age + SHORTEST_WRITE).as_micros() }
+            if age > STEP_AGE_MAX { 0 } else { (gap.as_micros() << 20) / (age + SHORTEST_WRITE).as_micros() }
         };
         let closest = (0..self.earlier.len() - 1).min_by_key(|first| closeness(&self.earlier[*first..]));
         if let Some(first) = closest {
