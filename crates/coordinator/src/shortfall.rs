@@ -15,9 +15,9 @@ pub(crate) struct Shortfall<'a> {
     pub need: u32,
     /// Nodes that served the request.
     pub acked: u32,
-    /// Nodes that were within reach when the request was planned.
+    /// Owners that were within reach when the request was planned, as the level counts them.
     pub alive: u32,
-    /// The refusals of the others.
+    /// The refusals of the others. They may outnumber `alive`: fallbacks, and both sets of owners of a moving key, refuse too.
     pub refusals: Vec<&'a ReplicaError>,
     /// Whether some owner may have the write. For reads always `No`.
     pub applied: Applied,
@@ -30,7 +30,7 @@ impl Shortfall<'_> {
         if damaged > 0 && self.applied == Applied::No {
             return CoordinatorError::Damaged { need: self.need, acked: self.acked, damaged, replicas: Vec::new() };
         }
-        if self.alive - self.count(|_| true) >= self.need {
+        if self.alive.saturating_sub(self.count(|_| true)) >= self.need {
             return self.timeout();
         }
         let foremost = self.refusals.iter().min_by_key(|refusal| rank(refusal));
@@ -82,7 +82,7 @@ impl Shortfall<'_> {
 
     /// Nodes within reach that did not turn out to be stopping or gone.
     fn there(&self) -> u32 {
-        self.alive - self.count(|error| matches!(error, ReplicaError::Closed | ReplicaError::Unreachable))
+        self.alive.saturating_sub(self.count(|error| matches!(error, ReplicaError::Closed | ReplicaError::Unreachable)))
     }
 
     fn count(&self, of: impl Fn(&ReplicaError) -> bool) -> u32 {
@@ -180,6 +180,15 @@ mod tests {
             };
         }
         panic!("no answer");
+    }
+
+    /// The difference had wrapped around, and a full disk was reported as a timeout.
+    #[test]
+    fn more_refusals_than_owners_name_their_cause() {
+        let (table, full) = (crate::fixture::table("default"), refusal("full"));
+        let (refusals, applied) = (vec![&full; 4], crate::error::Applied::No);
+        let error = super::Shortfall { table: &table, need: 2, acked: 0, alive: 3, refusals, applied }.error();
+        assert!(matches!(error, CoordinatorError::DiskFull { .. }), "{error:?}");
     }
 
     #[test]
