@@ -7,6 +7,7 @@
 use crate::{
     error::HandoffError,
     guests::{Epoch, GuestEpochs},
+    limits,
     machine::{Delivery, Window},
     record::Hint,
     step::{DeliveryEvent, Effect, Event, Ticket},
@@ -24,6 +25,8 @@ pub struct Dispatcher {
     deliveries: BTreeMap<NodeId, Delivery>,
     /// Hints that the next `settle` appends to the end of their logs. Bounded by the number of hints in flight.
     requeues: Vec<(NodeId, Ticket, Hint)>,
+    /// First ticket of a new delivery: past those of forgotten ones, so that their late answers match nothing.
+    first_ticket: Ticket,
     window: Window,
     rate: u64,
 }
@@ -67,7 +70,7 @@ pub type Kept = Vec<Result<(), HandoffError>>;
 
 impl Dispatcher {
     pub fn new(store: HintStore, window: Window, rate: u64) -> Self {
-        Dispatcher { store, deliveries: BTreeMap::new(), requeues: Vec::new(), window, rate }
+        Dispatcher { store, deliveries: BTreeMap::new(), requeues: Vec::new(), first_ticket: Ticket(0), window, rate }
     }
 
     /// Resumes delivery of the hints that were on disk at the start.
@@ -85,7 +88,23 @@ impl Dispatcher {
     /// Makes hints durable. The caller sends `Event::Kept` separately, after it has answered, so that no answer waits
     /// for delivery.
     pub fn keep(&mut self, hints: Vec<(NodeId, Hint)>) -> Result<Kept, LogFailure> {
+        let is_full = self.store.targets().count() >= limits::TARGETS_MAX;
+        if is_full && hints.iter().any(|(target, _)| self.store.target(*target).is_none()) {
+            self.forget_idle_targets()?;
+        }
         self.store.keep(hints)
+    }
+
+    /// Nodes come and go, so targets that are owed nothing must not use up the limit on logs.
+    fn forget_idle_targets(&mut self) -> Result<(), LogFailure> {
+        let targets: Vec<NodeId> = self.store.targets().map(|(target, _)| target).collect();
+        for target in targets {
+            if self.deliveries.get(&target).is_none_or(Delivery::is_idle) && self.store.forget(target)? {
+                let next = self.deliveries.remove(&target).map(|delivery| delivery.next_ticket());
+                self.first_ticket = next.map_or(self.first_ticket, |next| next.max(self.first_ticket));
+            }
+        }
+        Ok(())
     }
 
     /// Epoch for a guest whose hint was just kept. None if the disk has no room to store a new epoch.
@@ -113,11 +132,15 @@ impl Dispatcher {
         event: Event,
         orders: &mut Vec<Order>,
     ) -> Result<(), LogFailure> {
+        // An answer may come after its target was forgotten.
+        if self.store.target(target).is_none() {
+            return Ok(());
+        }
         let mut events = VecDeque::from([event]);
         let mut effects = Vec::new();
         while let Some(event) = events.pop_front() {
-            let (window, rate) = (self.window, self.rate);
-            let delivery = self.deliveries.entry(target).or_insert_with(|| Delivery::new(window, rate, now));
+            let new = || Delivery::new(self.window, self.rate, now).with_first_ticket(self.first_ticket);
+            let delivery = self.deliveries.entry(target).or_insert_with(new);
             delivery.step(now, event, &mut effects);
             for effect in mem::take(&mut effects) {
                 events.extend(self.perform(target, effect, orders)?);
@@ -178,7 +201,7 @@ impl Dispatcher {
         self.targets().into_iter().try_for_each(|target| self.drive(now, target, Event::Wake, orders))
     }
 
-    /// All targets for which hints were kept since the start, or found at the start.
+    /// The targets for which hints were kept since the start, or found at the start, and that are not forgotten.
     pub fn targets(&self) -> Vec<NodeId> {
         self.deliveries.keys().copied().collect()
     }

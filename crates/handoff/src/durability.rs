@@ -240,6 +240,53 @@ fn nodes_that_are_owed_nothing_keep_no_log_once_there_are_many() {
     assert!(store.keep(vec![(target(max), hint(0, 4))]).unwrap()[0].is_ok());
 }
 
+/// Only a restart had made room for the 257th target.
+#[test]
+fn a_running_node_keeps_hints_for_any_number_of_targets_one_after_the_other() {
+    let target = |number: u128| NodeId(uuid::Uuid::from_u128(number));
+    let max = crate::limits::TARGETS_MAX as u128;
+    let store = HintStore::open(Arc::new(SimDisk::new(1)), SIZES).unwrap();
+    let mut dispatcher = crate::dispatcher::Dispatcher::new(store, crate::machine::Window::default(), 1 << 20);
+    // These hints are too large for a record, so their logs stay empty.
+    dispatcher.keep((0..max).map(|number| (target(number), hint(0, 5_000))).collect()).unwrap();
+    assert_eq!(dispatcher.keep(vec![(target(7), hint(0, 4))]).unwrap(), [Ok(())]);
+    assert_eq!(dispatcher.keep(vec![(target(max), hint(0, 4))]).unwrap(), [Ok(())]);
+    let owed: Vec<_> = dispatcher.owed().map(|(target, owed)| (target, owed.count)).collect();
+    assert_eq!(owed, [(target(7), 1), (target(max), 1)]);
+}
+
+#[test]
+fn a_late_answer_for_a_forgotten_target_completes_no_later_hint() {
+    use crate::{
+        dispatcher::{Dispatcher, Order},
+        step::{Event, Outcome},
+    };
+    let target = |number: u128| NodeId(uuid::Uuid::from_u128(number));
+    let store = HintStore::open(Arc::new(SimDisk::new(1)), SIZES).unwrap();
+    let mut dispatcher = Dispatcher::new(store, crate::machine::Window::default(), 1 << 20);
+    let drive = |dispatcher: &mut Dispatcher, event| {
+        let mut orders = Vec::new();
+        dispatcher.drive(kula_types::Mono::default(), target(0), event, &mut orders).unwrap();
+        orders.into_iter().find_map(|order| if let Order::Send { ticket, .. } = order { Some(ticket) } else { None })
+    };
+    let send = |dispatcher: &mut Dispatcher| {
+        dispatcher.keep(vec![(target(0), hint(0, 4))]).unwrap();
+        drive(dispatcher, Event::Kept { count: 1 });
+        drive(dispatcher, Event::Reachable(true)).unwrap()
+    };
+    let ticket = send(&mut dispatcher);
+    let answer = || Event::Answered { ticket, outcome: Outcome::Applied };
+    drive(&mut dispatcher, answer());
+    for number in 1..=crate::limits::TARGETS_MAX as u128 {
+        dispatcher.keep(vec![(target(number), hint(0, 5_000))]).unwrap();
+    }
+    drive(&mut dispatcher, answer());
+    assert!(!dispatcher.is_known(target(0)));
+    send(&mut dispatcher);
+    drive(&mut dispatcher, answer());
+    assert_eq!(dispatcher.owed_to(target(0)).count, 1);
+}
+
 #[test]
 fn that_hints_were_not_kept_outlives_the_node_and_costs_no_sync_each() {
     let not_kept = |world: &mut World| world.dispatcher.not_kept().collect::<Vec<_>>();

@@ -131,6 +131,20 @@ impl Delivery {
         }
     }
 
+    /// This new delivery, with tickets from `first` on.
+    pub fn with_first_ticket(self, first: Ticket) -> Self {
+        Delivery { next_ticket: first.0, ..self }
+    }
+
+    pub fn next_ticket(&self) -> Ticket {
+        Ticket(self.next_ticket)
+    }
+
+    /// Whether no hint waits, and no run is under way.
+    pub fn is_idle(&self) -> bool {
+        self.run.is_none() && self.appended == 0 && !self.is_reading
+    }
+
     pub fn step(&mut self, now: Mono, event: Event, effects: &mut Vec<Effect>) {
         match event {
             Event::Kept { count } => {

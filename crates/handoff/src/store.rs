@@ -112,6 +112,14 @@ impl HintStore {
         }
     }
 
+    /// Deletes the log of a target that is owed nothing. Returns whether it did.
+    pub(crate) fn forget(&mut self, target: NodeId) -> Result<bool, LogFailure> {
+        match self.targets.entry(target) {
+            Entry::Occupied(log) if log.get().is_clean() => log.remove().forget().map(|()| true),
+            Entry::Occupied(_) | Entry::Vacant(_) => Ok(false),
+        }
+    }
+
     /// Hints that will never be delivered, by target.
     pub(crate) fn not_kept(&mut self) -> &mut NotKept {
         &mut self.not_kept
