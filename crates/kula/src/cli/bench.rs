@@ -245,6 +245,12 @@ pub struct BenchFaults {
 
 #[derive(Args, Debug)]
 pub struct BenchGrow {
+    /// Measure only the idle cluster, or only the one under load
+    #[arg(long, value_name = "PART")]
+    pub only: Option<GrowPart>,
+    /// The load while nodes join and leave, as a part of the peak that was measured
+    #[arg(long, value_name = "PERCENT", default_value_t = 50, value_parser = clap::value_parser!(u8).range(1..=100))]
+    pub load: u8,
     /// How long the load is measured before and after each change
     #[arg(long, value_name = "SPAN", default_value = "10s", value_parser = humantime::parse_duration)]
     pub span: Duration,
@@ -265,6 +271,12 @@ pub struct BenchGrow {
     /// Write the figures as JSON to this file
     #[arg(long, value_name = "FILE")]
     pub json: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum GrowPart {
+    Idle,
+    Loaded,
 }
 
 #[derive(Args, Debug)]

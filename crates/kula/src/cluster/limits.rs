@@ -32,5 +32,5 @@ pub const NAMED_MAX: Duration = Duration::from_secs(1);
 pub const MISSING_SHOWN_MAX: usize = 6;
 /// Time without any progress after which a change of the cluster's size is given up: a node that is down holds it up.
 pub const STANDSTILL_MAX: Duration = Duration::from_secs(60);
-/// Interval at which the progress of a transfer is looked at.
+/// Interval between two checks of a cluster that serves clients, as during a transfer.
 pub const TRANSFER_LOOK_EVERY: Duration = Duration::from_millis(250);

@@ -279,7 +279,9 @@ impl Cluster {
                 let last = named.and_then(|begun| log::complaint(&lines(begun.member, begun.log_from)));
                 return Err(ClusterError::NotReady { waited: most, missing, last });
             }
-            std::thread::sleep(limits::LOOK_EVERY);
+            // Each look makes every node ask every other one, which clients of a running cluster would feel.
+            let is_serving = begun.iter().any(|begun| begun.done == Done::RanAlready);
+            std::thread::sleep(if is_serving { limits::TRANSFER_LOOK_EVERY } else { limits::LOOK_EVERY });
         }
     }
 

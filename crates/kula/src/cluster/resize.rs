@@ -3,7 +3,7 @@
 use super::{
     Cluster, ClusterError, Member, certificates,
     health::NodeHealth,
-    limits::{DOWN_MAX, LOOK_EVERY, STANDSTILL_MAX, TRANSFER_LOOK_EVERY, UP_MAX},
+    limits::{DOWN_MAX, STANDSTILL_MAX, TRANSFER_LOOK_EVERY, UP_MAX},
     process::Process,
 };
 use crate::client::{Client, Failure};
@@ -122,7 +122,7 @@ impl Cluster {
                 }
                 Ok(_) | Err(_) => {}
             }
-            std::thread::sleep(LOOK_EVERY);
+            std::thread::sleep(TRANSFER_LOOK_EVERY);
         }
     }
 }

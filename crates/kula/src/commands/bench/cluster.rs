@@ -118,6 +118,17 @@ fn bytes(each: &[u64]) -> String {
     each.iter().map(|&count| print::bytes(count)).collect::<Vec<_>>().join(", ")
 }
 
+/// A counter of all nodes together.
+pub fn counter_sum(nodes: &[Client], counter: &str) -> anyhow::Result<u64> {
+    let of = |node: &Client| {
+        let metrics = node.expect("GET", "/metrics", &[], b"")?;
+        let metrics = String::from_utf8_lossy(&metrics.body);
+        let value = metrics.lines().find_map(|line| line.strip_prefix(counter)?.trim().parse::<u64>().ok());
+        value.with_context(|| format!("no metric {counter}"))
+    };
+    nodes.iter().map(of).sum()
+}
+
 /// Times from a node's death until the death was detected.
 #[derive(Clone, Copy)]
 struct SeenDown {

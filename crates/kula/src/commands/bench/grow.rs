@@ -1,22 +1,19 @@
-//! Nodes join and leave a cluster of three: first while it is idle, then at half of the load that it can take.
+//! Nodes join and leave a cluster of three: first while it is idle, then at a part of the load that it can take.
 
 use super::{
     cluster::OwnCluster,
     load::{Load, Mix, Shape, make_table},
+    moves,
     report::{Phase, page, write},
 };
 use crate::{
-    cli::{BenchGrow, Global},
-    cluster::{Cluster, Member, client},
-    print,
+    cli::{BenchGrow, Global, GrowPart},
+    cluster::{Cluster, Member},
 };
 use anyhow::Context;
-use kula_types::span::{micros, micros_text};
 use serde_json::{Value, json};
 use std::time::Duration;
-
-/// The part of the measured load at which nodes join and leave.
-const LOAD: f64 = 0.5;
+use tokio::runtime::Runtime;
 
 pub fn run(wanted: &BenchGrow, global: &Global) -> anyhow::Result<()> {
     let (mut own, _) = OwnCluster::start(3, &wanted.set)?;
@@ -34,20 +31,33 @@ pub fn run(wanted: &BenchGrow, global: &Global) -> anyhow::Result<()> {
         })
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let full = load(None)?;
-    runtime.block_on(full.fill())?;
+    runtime.block_on(load(None)?.fill())?;
 
-    let joined = own.of_size(4)?;
-    let idle_join = joined.up()?.took;
-    let newcomer_bytes = load_of(joined.members().last().context("a cluster has nodes")?)?;
-    own.replace(joined);
-    own.replace(resized(own.of_size(3)?)?);
+    let title = format!("3 nodes, {} keys of {} B", wanted.keys, wanted.value_bytes);
+    outln!("{title}");
+    let mut figures = json!({ "title": title });
+    if wanted.only != Some(GrowPart::Loaded) {
+        figures["idle"] = moves::measure(&mut own)?;
+    }
+    if wanted.only != Some(GrowPart::Idle) {
+        figures["loaded"] = under_load(&mut own, wanted, &runtime, load)?;
+    }
+    figures["doubling"] = moves::double_partitions(&own)?;
+    write(&figures, wanted.json.as_deref())
+}
 
+/// Two nodes join and leave again at a part of the peak. `load` makes a load of a rate, or without one a closed loop.
+fn under_load(
+    own: &mut OwnCluster,
+    wanted: &BenchGrow,
+    runtime: &Runtime,
+    load: impl Fn(Option<f64>) -> anyhow::Result<Load>,
+) -> anyhow::Result<Value> {
     let pids = own.pids();
-    let peak = runtime.block_on(full.phase(Mix::Mixed, wanted.span, &pids))?;
-    let half = load(Some(peak.per_second() * LOAD))?;
-    let before = runtime.block_on(half.measure(Mix::Mixed, wanted.span, &pids))?;
-    let mut phases = vec![named("peak", peak), named("half load", before)];
+    let peak = runtime.block_on(load(None)?.phase(Mix::Mixed, wanted.span, &pids))?;
+    let steady = load(Some(peak.per_second() * f64::from(wanted.load) / 100.0))?;
+    let before = runtime.block_on(steady.measure(Mix::Mixed, wanted.span, &pids))?;
+    let mut phases = vec![named("peak", peak), named("before", before)];
     for (size, name) in [(5, "3 to 5 nodes"), (3, "5 to 3 nodes")] {
         let cluster = own.of_size(size)?;
         let mut now_up = None;
@@ -55,31 +65,19 @@ pub fn run(wanted: &BenchGrow, global: &Global) -> anyhow::Result<()> {
             now_up = Some(tokio::task::spawn_blocking(|| resized(cluster)).await??);
             Ok(())
         };
-        let [during, after] = runtime.block_on(half.around(Mix::Mixed, wanted.span, change))?;
+        let [during, after] = runtime.block_on(steady.around(Mix::Mixed, wanted.span, change))?;
         own.replace(now_up.context("the cluster is up")?);
         phases.extend([named(name, during), named("afterwards", after)]);
     }
 
-    let title = format!(
-        "3 nodes, {} keys of {} B, half of the requests gets and half puts at QUORUM, {} connections",
-        wanted.keys, wanted.value_bytes, wanted.connections
-    );
-    outln!("{title}\n{}", page(&phases));
-    let rate = (u128::from(newcomer_bytes) * 1_000_000).checked_div(u128::from(micros(idle_join))).unwrap_or(0);
-    outln!(
-        "a fourth node joins the idle cluster: {} within {}, {}/s",
-        print::bytes(newcomer_bytes),
-        micros_text(micros(idle_join)),
-        print::bytes(u64::try_from(rate).unwrap_or(u64::MAX))
-    );
-    let p99 = |phase: &Phase| Duration::from_micros(phase.latency.value_at_quantile(0.99)).as_secs_f64();
-    let ratios = [2, 4].map(|at| p99(&phases[at]) / p99(&phases[1]));
-    outln!("p99 while nodes join: {:.2} of before; while they leave: {:.2}", ratios[0], ratios[1]);
-    let figures = json!({
-        "title": title, "idle_join_us": micros(idle_join), "newcomer_bytes": newcomer_bytes, "p99_of_before": ratios,
+    outln!("half gets and half puts at QUORUM, {} connections\n{}", wanted.connections, page(&phases));
+    let p99 = |at: usize| Duration::from_micros(phases[at].latency.value_at_quantile(0.99)).as_secs_f64();
+    let [joining, five, leaving] = [2, 3, 4].map(|at| p99(at) / p99(1));
+    outln!("p99 relative to before: {joining:.2} while nodes join, {five:.2} with five, {leaving:.2} while they leave");
+    Ok(json!({
+        "p99_of_before": { "joining": joining, "five_nodes": five, "leaving": leaving },
         "phases": phases.iter().map(Phase::json).collect::<Vec<_>>(),
-    });
-    write(&figures, wanted.json.as_deref())
+    }))
 }
 
 fn named(name: &str, phase: Phase) -> Phase {
@@ -90,13 +88,4 @@ fn named(name: &str, phase: Phase) -> Phase {
 fn resized(cluster: Cluster) -> anyhow::Result<Cluster> {
     cluster.up()?;
     Ok(cluster)
-}
-
-/// Bytes of data that the node holds.
-fn load_of(member: &Member) -> anyhow::Result<u64> {
-    let client = client(member);
-    let status: Value = client.expect("GET", "/v1/status", &[], b"")?.json(&client.at)?;
-    let nodes = status["nodes"].as_array().context("a status lists nodes")?;
-    let own = nodes.iter().find(|node| node["name"] == member.name.as_str()).context("a node knows itself")?;
-    own["load_bytes"].as_u64().context("a node knows its load")
 }

@@ -11,6 +11,7 @@ mod grow;
 mod http;
 mod load;
 mod meter;
+mod moves;
 mod overload;
 mod own_node;
 mod owners;

@@ -4,7 +4,7 @@
 //! exactly the keys that were written meanwhile.
 
 use super::{
-    cluster::OwnCluster,
+    cluster::{OwnCluster, counter_sum},
     load::{Load, Mix, Shape, make_table},
     report::{count, page},
 };
@@ -93,8 +93,8 @@ impl Stage<'_> {
 fn repair(nodes: &[Client]) -> anyhow::Result<Repaired> {
     let sums = || {
         anyhow::Ok([
-            sum(nodes, "kula_repair_differences_total")?,
-            sum(nodes, "kula_repair_bytes_total{kind=\"traffic\"}")?,
+            counter_sum(nodes, "kula_repair_differences_total")?,
+            counter_sum(nodes, "kula_repair_bytes_total{kind=\"traffic\"}")?,
         ])
     };
     let (before, began) = (sums()?, now());
@@ -113,17 +113,6 @@ fn repair(nodes: &[Client]) -> anyhow::Result<Repaired> {
         ensure!(began.elapsed() < REPAIR_MAX, "the repair has not ended within {REPAIR_MAX:?}");
         sleep(Duration::from_millis(50));
     }
-}
-
-/// A counter of all nodes together.
-fn sum(nodes: &[Client], counter: &str) -> anyhow::Result<u64> {
-    let of = |node: &Client| {
-        let metrics = node.expect("GET", "/metrics", &[], b"")?;
-        let metrics = String::from_utf8_lossy(&metrics.body);
-        let value = metrics.lines().find_map(|line| line.strip_prefix(counter)?.trim().parse::<u64>().ok());
-        value.with_context(|| format!("no metric {counter}"))
-    };
-    nodes.iter().map(of).sum()
 }
 
 fn row(what: &str, repaired: &Repaired, differing_keys: u64) -> Vec<String> {
