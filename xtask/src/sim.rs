@@ -50,6 +50,9 @@ pub struct Sim {
     /// The series of seeds whose clients have counters, sets and carts
     #[arg(long, conflicts_with_all = ["actors", "mutants", "rows"])]
     types: bool,
+    /// The series of seeds whose members join, leave and are lost, a quarter of them in two data centres. Also with --actors
+    #[arg(long, conflicts_with_all = ["mutants", "rows", "types"])]
+    members: bool,
     /// With rounds of the seal, so that tombstones are dropped
     #[arg(long, conflicts_with_all = ["actors", "mutants"])]
     seals: bool,
@@ -79,6 +82,7 @@ impl Sim {
             ("--ci", self.ci),
             ("--rows", self.rows),
             ("--types", self.types),
+            ("--members", self.members),
             ("--seals", self.seals),
         ];
         let only = self.only.iter().flat_map(|only| ["--only".to_owned(), only.clone()]);
@@ -92,6 +96,7 @@ impl Sim {
         let is_soak = self.minutes.is_some_and(|minutes| minutes >= SOAK_MINUTES)
             || self.seeds.is_some_and(|seeds| seeds >= SOAK_SEEDS);
         let name = match self {
+            Sim { members: true, .. } => None,
             Sim { actors: true, .. } => self.ci.then_some("sim-actors"),
             Sim { rows: true, .. } | Sim { types: true, .. } | Sim { seals: true, .. } | Sim { fifth: Some(_), .. } => {
                 None

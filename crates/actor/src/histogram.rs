@@ -1,9 +1,14 @@
 //! A histogram of durations in fixed memory. Each power of two has eight buckets, so values are exact to 12.5 %.
 //!
-//! One thread writes, with plain loads and stores; any thread copies the counts. A copy taken while a value is
-//! recorded may miss that value, never invents one.
+//! Any thread copies the counts. A copy taken while a value is recorded may miss that value, never invents one.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 /// Base-2 logarithm of the number of buckets for each power of two.
 const STEP_BITS: u32 = 3;
@@ -18,8 +23,28 @@ pub(crate) struct Histogram {
 
 /// A copy of its counts at one moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct HistogramCounts {
+pub struct HistogramCounts {
     buckets: Box<[u64]>,
+}
+
+/// A histogram that several threads write, for decisions within a node. Those of `Registry` are too coarse for that.
+#[derive(Clone)]
+pub struct Latencies(Arc<Histogram>);
+
+impl Default for Latencies {
+    fn default() -> Self {
+        Latencies(Arc::new(Histogram::new()))
+    }
+}
+
+impl Latencies {
+    pub fn record(&self, latency: Duration) {
+        self.0.buckets[bucket_of(u64::try_from(latency.as_nanos()).unwrap_or(u64::MAX))].fetch_add(1, Relaxed);
+    }
+
+    pub fn counts(&self) -> HistogramCounts {
+        self.0.counts()
+    }
 }
 
 impl Histogram {
@@ -27,7 +52,7 @@ impl Histogram {
         Histogram { buckets: std::array::from_fn(|_| AtomicU64::new(0)) }
     }
 
-    /// Only the one writing thread may call this.
+    /// Only one thread may call this, because it uses a plain load and store.
     pub fn record(&self, nanos: u64) {
         let bucket = &self.buckets[bucket_of(nanos)];
         bucket.store(bucket.load(Relaxed) + 1, Relaxed);
@@ -45,9 +70,18 @@ impl HistogramCounts {
         HistogramCounts { buckets: pairs.map(|(now, then)| now.saturating_sub(*then)).collect() }
     }
 
+    pub fn total(&self) -> u64 {
+        self.buckets.iter().sum()
+    }
+
+    /// Number of the recordings in buckets above that of `nanos`.
+    pub fn above(&self, nanos: u64) -> u64 {
+        self.buckets[bucket_of(nanos) + 1..].iter().sum()
+    }
+
     /// The upper edge, in nanoseconds, of the bucket that holds the given quantile (0 to 1); 0 if nothing was recorded.
     pub fn quantile(&self, quantile: f64) -> u64 {
-        let total: u64 = self.buckets.iter().sum();
+        let total = self.total();
         let mut seen = 0;
         for (index, count) in self.buckets.iter().enumerate() {
             seen += count;

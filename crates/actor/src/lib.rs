@@ -33,6 +33,7 @@ pub use child::{ChildSpec, Escalation, OnPanic, child, child_once, child_passing
 pub use config::{ActorConfig, Intensity, MailboxCapError, MailboxConfig};
 pub use context::KulaContext;
 pub use fan_in::FanIn;
+pub use histogram::{HistogramCounts, Latencies};
 pub use metrics::METRICS_CONTENT_TYPE;
 pub use nursery::{Nursery, NurseryError, NurseryRef};
 pub use observer::{Observer, ObserverConfig};

@@ -19,8 +19,8 @@ use crate::{
 };
 use actix::prelude::{Actor, AsyncContext, Handler, SpawnHandle};
 use kula_actor::{
-    ActorRef, ActorThread, ChildSpec, FanIn, KulaContext, Lost, MailboxConfig, MailboxError, OnPanic, Registry, Reply,
-    Subscriber, child, supervised,
+    ActorRef, ActorThread, ChildSpec, FanIn, KulaContext, Latencies, Lost, MailboxConfig, MailboxError, OnPanic,
+    Registry, Reply, Subscriber, child, supervised,
 };
 use kula_catalog::SchemaHandle;
 use kula_clock::{Clock, Entropy, Hlc};
@@ -90,6 +90,8 @@ pub struct Spawn {
     pub threads: Vec<ActorThread>,
     pub mailbox: MailboxConfig,
     pub config: CoordinatorConfig,
+    /// Gets the latency of each read and write, to which transfers yield.
+    pub latencies: Latencies,
     pub log: slog::Logger,
 }
 
@@ -134,10 +136,10 @@ struct Drain;
 /// Creates the actors at paths `coordinator/i`.
 pub fn spawn(spawn: Spawn, registry: &Registry) -> (Coordinators, Vec<ChildSpec>) {
     let Spawn { me, ring, schema, hlc, clock, entropy, replicas, peers, handoff, gossip, ring_actor, .. } = spawn;
-    let Spawn { threads, mailbox, config, log, .. } = spawn;
+    let Spawn { threads, mailbox, config, latencies, log, .. } = spawn;
     assert!(!threads.is_empty(), "a node has a coordinator");
     let siblings = Siblings::default();
-    let metrics = Metrics::new(registry, "coordinator/0");
+    let metrics = Metrics::new(registry, latencies.clone(), "coordinator/0");
     let each = |(index, thread): (usize, ActorThread)| {
         let path: Arc<str> = format!("coordinator/{index}").into();
         let parts = Parts {
@@ -152,7 +154,7 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> (Coordinators, Vec<ChildSpec>
             ring_actor: ring_actor.clone(),
             siblings: Arc::clone(&siblings),
             retry_budget: config.retry_budget,
-            metrics: Metrics::new(registry, &path),
+            metrics: Metrics::new(registry, latencies.clone(), &path),
             log: log.new(slog::o!("actor" => path.to_string())),
         };
         let (hlc, name) = (Arc::clone(&hlc), Arc::clone(&path));

@@ -5,6 +5,7 @@
 //! those of after, and the level must be met in both (`docs/mechanism/streaming.md`).
 
 use crate::error::CoordinatorError;
+use kula_fault::{Mutant, planted};
 use kula_placement::{KeyspaceSettings, PreferenceList, Ring};
 use kula_types::{Consistency, NodeId};
 use std::collections::BTreeMap;
@@ -47,10 +48,16 @@ impl Level {
         if let (Some(need), None) = (required(settings, consistency, list.owners.len())?, &list.sets) {
             return Ok(Level { need, sets: Vec::new() });
         }
-        let sets = match &list.sets {
+        let mut sets = match &list.sets {
             None => vec![&list.owners],
             Some(sets) => vec![&sets.before, &sets.after],
         };
+        if planted(Mutant::NewOwnersNotCounted) {
+            sets.truncate(1);
+        }
+        if planted(Mutant::OldOwnersNotCounted) {
+            sets.drain(..sets.len() - 1);
+        }
         let sets = sets.into_iter().map(|owners| demands(rule, owners));
         let sets = sets.collect::<Result<Vec<_>, _>>()?;
         let need = sets.iter().map(|demands| demands.iter().map(|demand| demand.need).sum()).max();
@@ -139,6 +146,12 @@ fn demands(rule: LevelRule<'_>, owners: &[NodeId]) -> Result<Vec<Demand>, Coordi
     let mut by_dc: BTreeMap<&str, Vec<NodeId>> = BTreeMap::new();
     owners.iter().for_each(|owner| by_dc.entry(dc_of(*owner)).or_default().push(*owner));
     let majority = |owners: Vec<NodeId>| Demand { need: count(owners.len()) / 2 + 1, owners };
+    if planted(Mutant::EachQuorumIsQuorum) && consistency == Consistency::EachQuorum {
+        return Ok(vec![majority(owners.to_vec())]);
+    }
+    if planted(Mutant::LocalLevelOfAnyDatacentre) && consistency == Consistency::LocalQuorum {
+        return Ok(vec![Demand { owners: owners.to_vec(), need: 2 }]);
+    }
     Ok(match consistency {
         Consistency::EachQuorum => by_dc.into_values().map(majority).collect(),
         level => {

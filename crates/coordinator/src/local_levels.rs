@@ -2,11 +2,12 @@
 
 use crate::{
     error::CoordinatorError,
-    fixture::{Coordinator, Double, answered, get, list, node, replied, two_datacentres},
+    fixture::{Coordinator, Double, answered, get, list, node, put, replied, two_datacentres},
     machine::{Effect, Event},
-    messages::{Read, Scan},
+    messages::{Read, Scan, Write},
 };
 use kula_lattice::Context;
+use kula_placement::{Mode, Ring};
 use kula_types::{Consistency, Key, NodeId, Timestamp};
 use std::{collections::BTreeSet, time::Duration};
 
@@ -77,8 +78,27 @@ fn a_scan_at_a_local_level_needs_no_other_data_centre() {
 fn a_scan_at_a_local_level_is_unavailable_where_the_data_centre_has_no_copy() {
     let mut facts = two_datacentres().facts().clone();
     facts.keyspaces.values_mut().for_each(|settings| settings.rf_by_dc = [("dc2".into(), 3)].into());
-    let mut coordinator = Coordinator::new(1, 0xa, 0, kula_placement::Ring::new(facts).unwrap());
+    let mut coordinator = Coordinator::new(1, 0xa, 0, Ring::new(facts).unwrap());
     let (_, effects) = coordinator.scan(Scan { consistency: Consistency::LocalOne, ..list("lww", 10) });
     let [Effect::AnswerScan { answer, .. }] = &effects[..] else { panic!("{effects:?}") };
     assert!(matches!(answer, Err(CoordinatorError::Unavailable { need: 1, alive: 0, .. })), "{answer:?}");
+}
+
+/// The first fallback of any data centre had stood in, so `local_quorum` could be met with one local copy.
+#[test]
+fn a_fallback_stands_in_the_data_centre_of_its_owner() {
+    let mut facts = two_datacentres().facts().clone();
+    // One copy in dc1 leaves two fallbacks there, which come first in the preference list.
+    for settings in facts.keyspaces.values_mut() {
+        (settings.mode, settings.rf_by_dc) = (Mode::Sloppy, [("dc1".into(), 1), ("dc2".into(), 2)].into());
+    }
+    let ring = Ring::new(facts).unwrap();
+    let write = || Write { consistency: Consistency::LocalQuorum, ..put("lww", "k", "v") };
+    let list = ring.preference_list(ring.keyspaces.values().next().unwrap(), ring.token(&write().key));
+    let (owner, near) = (list.owners[2], list.fallbacks[2]);
+    let me = (4..=6).find(|number| node(*number) != owner).unwrap();
+    let mut coordinator = Coordinator::new(me, 0xa, 0, ring.clone());
+    coordinator.unreachable = [owner].into();
+    let expected = BTreeSet::from([list.owners[0], list.owners[1], near]);
+    assert_eq!(asked(&coordinator.write(write()).1), expected);
 }

@@ -213,10 +213,11 @@ impl Machine {
 
     fn begin_write(&mut self, view: &View<'_>, write: Write, submitted: Mono, effects: &mut Vec<Effect>) {
         let times = Times::new(view.now, submitted, write.deadline);
-        match self.overload(times) {
-            Some(overload) => {
+        let leaving = view.ring.has_handed_over(view.me).then_some(crate::CoordinatorError::Stopping);
+        match leaving.or_else(|| self.overload(times).map(Into::into)) {
+            Some(refusal) => {
                 let operation = Operation::of(&write.change);
-                effects.push(Effect::refuse_write(operation, view.now, times, write.reply, overload.into()));
+                effects.push(Effect::refuse_write(operation, view.now, times, write.reply, refusal));
             }
             None => {
                 let request = self.next_request();

@@ -6,7 +6,7 @@ use crate::{
     events::{Effect, HintAnswer, Operation},
     messages::Timing,
 };
-use kula_actor::{Counter, Gauge, Histogram, Registry};
+use kula_actor::{Counter, Gauge, Histogram, Latencies, Registry};
 use kula_schema::Table;
 use kula_types::NodeId;
 use std::time::Duration;
@@ -14,6 +14,7 @@ use std::time::Duration;
 #[derive(Clone)]
 pub(crate) struct Metrics {
     operations: [OfOperation; OPERATIONS.len()],
+    latencies: Latencies,
     repaired: Counter,
     late: Counter,
     many_siblings: Counter,
@@ -53,7 +54,7 @@ const EDGES: [f64; 19] = [
 ];
 
 impl Metrics {
-    pub fn new(registry: &Registry, coordinator: &str) -> Self {
+    pub fn new(registry: &Registry, latencies: Latencies, coordinator: &str) -> Self {
         let operations = OPERATIONS.map(|operation| OfOperation {
             outcomes: OUTCOMES.map(|outcome| {
                 let labels = [("operation", operation), ("outcome", outcome)];
@@ -72,6 +73,7 @@ impl Metrics {
         };
         Metrics {
             operations,
+            latencies,
             registry: registry.clone(),
             remote_sends: registry.counter("kula_remote_sends", "Requests sent to other nodes' replicas", &[]),
             hints_asked: hints("asked"),
@@ -166,6 +168,10 @@ impl Metrics {
 
     fn answered(&self, operation: Operation, timing: &Timing, error: Option<&CoordinatorError>) {
         self.count_outcome(operation, outcome(error), timing.total);
+        // The time of a scan depends on its size more than on other work.
+        if !matches!(operation, Operation::Scan) {
+            self.latencies.record(timing.total);
+        }
     }
 
     fn count_outcome(&self, operation: Operation, outcome: usize, took: Duration) {

@@ -189,8 +189,8 @@ impl Plan {
         self
     }
 
-    /// Adds a fallback for each owner that `is_away`, as long as there are fallbacks within reach. Returns whether any
-    /// was added.
+    /// Adds a fallback for each owner that `is_away`, as long as there are fallbacks within reach, those of its data
+    /// centre first. Returns whether any was added.
     pub fn replace(&mut self, view: &View<'_>, is_away: impl Fn(&Owner) -> bool) -> bool {
         if self.fallbacks.is_empty() {
             return false;
@@ -199,7 +199,13 @@ impl Plan {
         let away = self.owners.iter().filter(|owner| owner.stands_for.is_none() && is_away(owner));
         let away: Vec<NodeId> = away.map(|owner| owner.node).filter(|owner| !self.has_guest(*owner, false)).collect();
         for owner in away {
-            let Some(next) = self.fallbacks.iter().position(|node| view.reaches(*node)) else { break };
+            let dc_of = |node: NodeId| view.ring.node(node).map(|node| &node.dc);
+            let near = self.fallbacks.iter().position(|node| dc_of(*node) == dc_of(owner) && view.reaches(*node));
+            // A level that counts by data centre promises copies there.
+            let is_by_dc =
+                matches!(self.consistency, Consistency::LocalOne | Consistency::LocalQuorum | Consistency::EachQuorum);
+            let far = || self.fallbacks.iter().position(|node| !is_by_dc && view.reaches(*node));
+            let Some(next) = near.or_else(far) else { continue };
             let node = self.fallbacks.remove(next);
             let attempt = self.first_attempt;
             self.owners.push(Owner { stands_for: Some(owner), attempt, ..Owner::new(node, true) });

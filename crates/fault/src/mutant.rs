@@ -109,6 +109,8 @@ list! {
         // ring, placement
         /// The node that replaces a lost one copies from only one other owner.
         LostOwnerCopiedFromOne,
+        /// If a key gets fewer owners, those that stay do not take what the others hold.
+        LeaversNotCopied,
         // streaming
         /// R17: a partition goes to its new owners before they have its data.
         MovedBeforeArrival,
@@ -147,6 +149,14 @@ list! {
         HintIsAck,
         /// Fallbacks count for owners that are away even in strict mode.
         GuestCountsInStrict,
+        /// R16: while a key moves, the level is met among its old owners only.
+        NewOwnersNotCounted,
+        /// R16: while a key moves, the level is met among its new owners only.
+        OldOwnersNotCounted,
+        /// Owners in other data centres count for `local_quorum`.
+        LocalLevelOfAnyDatacentre,
+        /// A majority of all owners is enough for `each_quorum`.
+        EachQuorumIsQuorum,
         /// An owner that answered two requests counts twice.
         AckCountedTwice,
         /// A lost answer counts as an acknowledgement.

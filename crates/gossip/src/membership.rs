@@ -98,6 +98,12 @@ impl PeerView {
         self.ring().map_or(0, |ring| ring.version)
     }
 
+    /// The newest form of the ring that the node reads; None if nothing is known of its ring yet.
+    pub fn ring_form(&self) -> Option<u8> {
+        let announced = self.facts.get(&FactKey::RING_FORM).and_then(|fact| fact.first().copied());
+        announced.or(self.ring().map(|_| 1))
+    }
+
     /// Whether the node announced the schema with this digest.
     pub fn has_schema(&self, digest: u128) -> bool {
         self.facts.get(&FactKey::SCHEMA).is_some_and(|fact| fact[..] == digest.to_le_bytes())

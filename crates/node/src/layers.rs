@@ -21,8 +21,8 @@
 use crate::{World, config::AuthSection};
 use kula_access::{Access, AccessConfig, Roles};
 use kula_actor::{
-    ActorRef, ActorThread, Backoff, ChildSpec, Intensity, MailboxConfig, Registry, Snapshot, Strategy, Subscriber,
-    Supervisor,
+    ActorRef, ActorThread, Backoff, ChildSpec, Intensity, Latencies, MailboxConfig, Registry, Snapshot, Strategy,
+    Subscriber, Supervisor,
 };
 use kula_catalog::{CatalogActor, SchemaHandle};
 use kula_clock::{ClusterClock, DirectoryAges, Entropy, EntropyError, Hlc};
@@ -57,6 +57,9 @@ pub struct Base {
     pub clock: Arc<ClusterClock>,
     pub entropy: Arc<dyn Entropy>,
     pub registry: Registry,
+    /// The latencies of clients' requests.
+    latencies: Latencies,
+    drain_requests: kula_streaming::DrainRequests,
     pub log: Logger,
     pub threads: crate::Threads,
     /// The thread for links, gossip and other actors that only exchange messages.
@@ -222,6 +225,8 @@ impl Base {
             clock: Arc::new(ClusterClock::new(clock, leased)),
             entropy,
             registry: Registry::new(),
+            latencies: Latencies::default(),
+            drain_requests: Arc::default(),
             log: log.clone(),
             talking: threads.start(),
             syncing: threads.start(),
@@ -439,6 +444,8 @@ pub fn streaming(
         replicas: data.replicas.clone(),
         handoff,
         registry: base.registry.clone(),
+        latencies: base.latencies.clone(),
+        drain_requests: base.drain_requests.clone(),
         log: base.log_of("streaming"),
     };
     let (actor, transfer, child) = kula_streaming::spawn(spawn, base.syncing.clone(), &base.registry)?;
@@ -493,10 +500,13 @@ pub fn coordination(base: &mut Base, control: &Control, data: &Data, parts: Coor
         threads: (0..coordinators).map(|_| base.threads.start()).collect(),
         mailbox,
         config,
+        latencies: base.latencies.clone(),
         log: base.log.clone(),
     };
     let (coordinators, children) = kula_coordinator::spawn(spawn, &base.registry);
     base.add(children);
+    let draining = coordinators.clone();
+    base.drain_requests.get_or_init(|| Box::new(move |reply| draining.drain(reply)));
     coordinators
 }
 

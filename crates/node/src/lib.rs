@@ -133,7 +133,7 @@ async fn until_stopped(
 }
 
 /// Ends once the members have removed this node from the ring.
-async fn removed(membership: &JoinHandle) -> Removed {
+pub async fn removed(membership: &JoinHandle) -> Removed {
     loop {
         if let Some(removed) = membership.load().removed {
             return removed;

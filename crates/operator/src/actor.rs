@@ -14,7 +14,7 @@ use kula_wire::{
     Service,
     verbs::{
         seal::{AskRounds, Rounds},
-        status::{AskIncomplete, AskNewest, AskView, IncompleteRanges, Newest, NodeView},
+        status::{AskIncomplete, AskNewest, AskPlainBytes, AskView, IncompleteRanges, Newest, NodeView},
         tasks::{AskSnapshots, AskTasks, RemoveSnapshot, StartTask, SteerTask},
     },
 };
@@ -65,6 +65,14 @@ impl OperatorActor {
             let answered = async move {
                 if let Ok(timestamp) = operator.own_newest(table, limits::NEWEST_TIMEOUT).await {
                     reply.send(Newest { timestamp });
+                }
+            };
+            ctx.spawn(answered.into_actor(self));
+        } else if inbound.read::<AskPlainBytes>().is_ok() {
+            let (operator, reply) = (self.operator.clone(), inbound.reply_of::<AskPlainBytes>());
+            let answered = async move {
+                if let Some(bytes) = operator.own_plain_bytes().await {
+                    reply.send(bytes);
                 }
             };
             ctx.spawn(answered.into_actor(self));

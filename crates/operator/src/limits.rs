@@ -47,8 +47,10 @@ pub const NEWCOMERS_EVERY: Duration = Duration::from_millis(500);
 /// Time for the ring to change when new nodes are taken in. A later attempt follows anyway.
 pub const TAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Bytes of moving data that a node stores in a second, for estimates.
-pub const RECEIVED_PER_SECOND: u64 = 30 << 20;
+/// Bytes of moving data that a node sends or stores in a second, for estimates.
+pub const MOVED_PER_SECOND: u64 = 30 << 20;
+/// Seconds that the steps of a transfer take beside its data, for estimates.
+pub const TRANSFER_STEPS_SECONDS: u64 = 3;
 
 /// Time for the members to report a table's highest timestamp before a truncate. Each shard scans its memory.
 pub const NEWEST_TIMEOUT: Duration = Duration::from_secs(5);

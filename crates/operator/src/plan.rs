@@ -2,10 +2,11 @@
 
 use crate::{Operator, OperatorError, error::of_ring, limits, view::health};
 use kula_actor::Reply;
-use kula_placement::{KeyspaceSettings, Phase, Replication, Ring, RingNode, StagedChange, TokenRange};
+use kula_gossip::{Membership, PeerView};
+use kula_placement::{KeyspaceSettings, Phase, Replication, Ring, RingNode, StagedChange, TokenRange, form::FORM};
 use kula_ring::{Commit, RingChange, RingError};
 use kula_types::{Name, NodeId};
-use kula_wire::verbs::status::{Health, NodeView};
+use kula_wire::verbs::status::{AskPlainBytes, Health, NodeView};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -87,7 +88,7 @@ pub struct PlanOutcome {
     /// Data that moves, by sender and receiver.
     pub moves: Vec<PlannedMove>,
     pub bytes: u64,
-    /// Estimate, from the data that moves to the busiest receiver.
+    /// Estimate, from the data that the busiest node sends or receives.
     pub seconds: u64,
     /// The fewest copies of any key that nodes within reach hold meanwhile.
     pub copies_min: usize,
@@ -217,18 +218,34 @@ impl Operator {
             Err(error) => return PlanOutcome { warnings: vec![error.to_string()], ..PlanOutcome::default() },
         };
         let joining = next.transfer.as_ref().map_or(&[][..], |transfer| &transfer.joining);
-        let (views, new) = futures::future::join(self.member_views(ring), self.views_at(joining)).await;
-        let mut outcome = outcome(ring, &next, &loads(&views), |node| self.is_up(node));
+        let (views, new, plain) =
+            futures::future::join3(self.member_views(ring), self.views_at(joining), self.plain_bytes()).await;
+        // Data moves uncompressed, and is compressed again on the receiver's disk.
+        let stored_bytes = outcome(ring, &next, &loads(&views), |_| true).stored_bytes;
+        let mut outcome = outcome(ring, &next, &plain, |node| self.is_up(node));
         let free = views.iter().chain(&new).filter_map(|view| Some((next.name_of(view.node), view.free_bytes?)));
-        outcome.small_disks = small_disks(&outcome.stored_bytes, free);
+        outcome.small_disks = small_disks(&stored_bytes, free);
         outcome.warnings.extend(outcome.small_disks.iter().cloned());
         outcome
     }
 
     /// Estimate of the bytes that the transfer under way has still to move.
     pub(crate) async fn bytes_to_move(&self, ring: &Ring) -> u64 {
-        let loads = self.loads(ring).await;
-        outcome(ring, ring, &loads, |node| self.is_up(node)).bytes
+        outcome(ring, ring, &self.plain_bytes().await, |node| self.is_up(node)).bytes
+    }
+
+    /// Bytes of data on each member that answers, without compression.
+    async fn plain_bytes(&self) -> BTreeMap<NodeId, u64> {
+        let others = self.ask_members(&AskPlainBytes, limits::VIEW_TIMEOUT);
+        let (others, own) = futures::future::join(others, self.own_plain_bytes()).await;
+        let others = others.into_iter().filter_map(|(node, answer)| Some((node, answer.ok()?)));
+        others.chain(own.map(|bytes| (self.parts().me, bytes))).collect()
+    }
+
+    /// This node's part of `plain_bytes`; None if a shard does not answer.
+    pub(crate) async fn own_plain_bytes(&self) -> Option<u64> {
+        let shards = self.parts().shard_statistics(limits::PART_TIMEOUT_OF_A_VIEW).await;
+        shards.into_iter().map(|shard| Some(shard?.plain_bytes)).sum()
     }
 
     pub(crate) fn is_up(&self, node: NodeId) -> bool {
@@ -356,6 +373,7 @@ impl Operator {
     }
 
     pub(crate) async fn change_ring(&self, change: RingChange, timeout: Duration) -> Result<(), OperatorError> {
+        check_releases(&self.parts().ring.load(), &change, &self.parts().gossip.membership().load())?;
         let (reply, answer) = Reply::pair();
         self.parts().ring_actor.tell(Commit { change, reply })?;
         let answer = tokio::time::timeout(timeout, answer).await.map_err(|_| OperatorError::TimedOut)?;
@@ -410,6 +428,29 @@ impl Operator {
             PlanChange::Clear => return Err(OperatorError::Internal { what: "a clearing is no change".into() }),
         })
     }
+}
+
+/// Refuses a plan if a member, or a node that joins, could not read the ring that holds it. A plan that gives a
+/// member up ignores those that are down, because they may be lost too.
+fn check_releases(ring: &Ring, change: &RingChange, membership: &Membership) -> Result<(), OperatorError> {
+    let RingChange::Stage(staged) = change else { return Ok(()) };
+    let (new, gives_up) = match staged {
+        StagedChange::Join { node } => (Some(node), false),
+        StagedChange::Replace { new, .. } => (Some(new), true),
+        StagedChange::Remove { .. } => (None, true),
+        _ => (None, false),
+    };
+    let is_old = |node: &&RingNode| {
+        let view = membership.get(node.id).filter(|view| !ring.is_lost(node.id) && (!gives_up || view.state.is_up()));
+        view.and_then(PeerView::ring_form).is_some_and(|form| form < FORM)
+    };
+    let old: Vec<&str> = ring.nodes.iter().chain(new).filter(is_old).map(|node| node.name.as_str()).collect();
+    if old.is_empty() {
+        return Ok(());
+    }
+    let names = old.join(", ");
+    let why = format!("a plan needs form {FORM} of the ring, and the release of {names} reads only older ones");
+    Err(OperatorError::PlanConflict { why, next: format!("start {names} with this release of kula, then plan again") })
 }
 
 /// A sentence for each node that gets more bytes than its disk has `free`.
@@ -486,16 +527,18 @@ fn outcome(ring: &Ring, next: &Ring, loads: &BTreeMap<NodeId, u64>, is_up: impl 
     for ((node, _), bytes) in largest_copy {
         *stored_bytes.entry(name(node)).or_default() += bytes;
     }
-    let mut received = BTreeMap::<NodeId, u64>::new();
+    let (mut sent, mut received) = (BTreeMap::<NodeId, u64>::new(), BTreeMap::<NodeId, u64>::new());
     let mut moves: Vec<PlannedMove> = moves
         .into_iter()
         .map(|((from, to), partitions)| {
             let bytes = copy_bytes(from) * partitions.len() as u64;
+            *sent.entry(from).or_default() += bytes;
             *received.entry(to).or_default() += bytes;
             PlannedMove { from: name(from), to: name(to), partitions: partitions.len(), bytes }
         })
         .collect();
     moves.sort_by(|one, other| (&one.from, &one.to).cmp(&(&other.from, &other.to)));
+    let busiest_bytes = sent.into_values().chain(received.into_values()).max().unwrap_or(0);
     let share = |node: NodeId| f64::from(owned_after.get(&node).copied().unwrap_or(0)) / f64::from(next.partitions);
     let nodes = next.nodes.iter().map(|node| PlannedNode {
         name: node.name.clone(),
@@ -558,7 +601,7 @@ fn outcome(ring: &Ring, next: &Ring, loads: &BTreeMap<NodeId, u64>, is_up: impl 
     PlanOutcome {
         nodes,
         bytes: moves.iter().map(|planned| planned.bytes).sum(),
-        seconds: received.values().max().copied().unwrap_or(0) / limits::RECEIVED_PER_SECOND + 1,
+        seconds: busiest_bytes / limits::MOVED_PER_SECOND + limits::TRANSFER_STEPS_SECONDS,
         moves,
         copies_min: if copies_min == usize::MAX { 0 } else { copies_min },
         warnings,
@@ -580,7 +623,7 @@ mod tests {
         let planned = outcome(&ring, &ring.begin_transfer(false).unwrap(), &loads, |node| node != id(3));
         let moves: Vec<(&str, &str)> = planned.moves.iter().map(|planned| (&*planned.from, &*planned.to)).collect();
         assert_eq!(moves, [("n4", "n1"), ("n4", "n2"), ("n4", "n3")]);
-        assert_eq!((planned.bytes >> 20, planned.copies_min), (192, 2));
+        assert_eq!((planned.bytes >> 20, planned.copies_min, planned.seconds), (192, 2, 9));
         assert_eq!(planned.warnings, ["n3 is not up: the partitions that it owns wait for it"]);
         let free = [("n1".to_owned(), 1 << 30), ("n2".to_owned(), 10 << 20)];
         assert_eq!(
@@ -611,5 +654,37 @@ mod tests {
         assert!(owners.contains(&id(1)) && owners.contains(&id(2)));
         let named = format!("of 256 partitions, tokens ({after}, {through}], ");
         assert!(planned.warnings.iter().any(|warning| warning.contains(&named)), "{:?}", planned.warnings);
+    }
+
+    #[test]
+    fn nothing_is_planned_while_a_member_could_not_read_it() {
+        use kula_gossip::{FactKey, RingFact};
+        use kula_wire::verbs::{gossip::About, link::Introduction};
+        let ring = ring(3);
+        let view = |node: &RingNode| {
+            let RingNode { id, name, address, dc, rack, weight } = node.clone();
+            let (cluster, cluster_name, life) = (Some(ring.cluster), ring.name.clone(), kula_types::Life(1));
+            let introduction = Introduction {
+                cluster,
+                cluster_name,
+                node: id,
+                life,
+                boot: 1,
+                name,
+                address,
+                ring_version: 1,
+                directory_age: None,
+            };
+            let mut view = PeerView::up(introduction, About { http_address: String::new(), dc, rack, weight });
+            view.facts.insert(FactKey::RING, RingFact { version: 1, cluster: ring.cluster }.to_bytes());
+            view.facts.extend((node.name != "n2").then(|| (FactKey::RING_FORM, vec![FORM].into())));
+            view.state = if node.name == "n2" { kula_gossip::State::Down } else { view.state };
+            (id, view)
+        };
+        let membership = Membership { me: id(1), cut_off: false, nodes: ring.nodes.iter().map(view).collect() };
+        let check = |change| check_releases(&ring, &RingChange::Stage(change), &membership);
+        let refusal = check(StagedChange::Leave { node: id(3) }).unwrap_err().to_string();
+        assert!(refusal.contains("the release of n2 reads only older ones"), "{refusal}");
+        assert!(check(StagedChange::Remove { node: id(3) }).is_ok());
     }
 }

@@ -52,7 +52,7 @@ impl OperatorParts {
     }
 
     /// The statistics of each shard; None for one that did not answer in time.
-    async fn shard_statistics(&self, timeout: Duration) -> Vec<Option<ShardStatistics>> {
+    pub(crate) async fn shard_statistics(&self, timeout: Duration) -> Vec<Option<ShardStatistics>> {
         let asked = self.storage.shards.iter().map(|shard| {
             let (reply, answer) = Reply::pair();
             // Forced past the mailbox's bound, because a full mailbox is the moment when an operator asks.

@@ -160,6 +160,9 @@ impl Ring {
                 successor.predecessor = gone.iter().position(fits).map(|at| gone.remove(at));
             }
         }
+        if planted(Mutant::LeaversNotCopied) {
+            gone.clear();
+        }
         for &node in after {
             successors.extend(gone.iter().map(|&old| Successor { node, predecessor: Some(old) }));
         }

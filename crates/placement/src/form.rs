@@ -12,6 +12,9 @@ use kula_types::{ClusterId, Name, NodeId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
+/// The newest form that this release reads. Form 2 added `staged` and `transfer`.
+pub const FORM: u8 = 2;
+
 /// A ring as it is stored. It has no `Debug`, because its secrets are in plain text.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -287,6 +287,14 @@ impl Ring {
         self.facts.owned_since.get(self.partition(token) as usize).copied().unwrap_or(self.version)
     }
 
+    /// The latest `owned_since` of the tokens `first` to `last`, both included.
+    pub fn all_owned_since(&self, first: Token, last: Token) -> u64 {
+        // The first partition begins with the lowest token, so the partitions of a span are in order.
+        let partitions = self.partition(first) as usize..=self.partition(last) as usize;
+        let since = self.facts.owned_since.get(partitions).and_then(|since| since.iter().max());
+        since.copied().unwrap_or(self.version)
+    }
+
     /// The preference list of a token. Its cost grows with the number of nodes.
     pub fn preference_list(&self, settings: &KeyspaceSettings, token: Token) -> PreferenceList {
         let mut list = self.owners(settings, token);

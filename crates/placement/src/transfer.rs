@@ -174,6 +174,12 @@ impl Ring {
         self.transfer.as_ref().is_some_and(|transfer| transfer.leaving.contains(&node))
     }
 
+    /// Whether this member leaves, and all data is with its new owners. From then on it coordinates no writes, because
+    /// it could not deliver their hints any more.
+    pub fn has_handed_over(&self, node: NodeId) -> bool {
+        self.transfer.as_ref().is_some_and(|transfer| transfer.leaving.contains(&node) && transfer.is_moved())
+    }
+
     /// Phase of a token's partition; `Phase::Old` without a transfer.
     pub fn phase(&self, token: Token) -> Phase {
         if self.transfer.is_none() { Phase::Old } else { self.phase_of(self.partition(token)) }

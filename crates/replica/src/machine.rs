@@ -276,25 +276,25 @@ fn check_table(schema: &Schema, table: TableId) -> Result<(), ReplicaError> {
     }
 }
 
-/// Accepts requests that were planned under a ring in which the key has the owners of today. Ranges and guests concern nodes
-/// that own none of the keys, so those need the very ring that is in force here.
+/// Accepts requests that were planned under a ring in which their keys have the owners of today.
 fn check_fence(ring: &Ring, fence: Fence, op: &Op) -> Result<(), ReplicaError> {
     if planted(Mutant::StaleRingServed) && fence.ring_version < ring.version {
         return Ok(());
     }
-    let token = match op {
-        Op::Apply { mutation, .. } => Mutation::token_of(mutation),
-        Op::Read { key, .. } => Some(ring.token(key)),
-        Op::KeepGuest { .. } | Op::ReadRange { .. } => None,
-    };
-    let (owned_since, planned_since) = match token {
-        Some(token) => (ring.owned_since(token), fence.since),
-        None => (ring.version, fence.ring_version),
+    let of_mutation = |bytes| Mutation::token_of(bytes).map_or(ring.version, |token| ring.owned_since(token));
+    let owned_since = match op {
+        Op::Apply { mutation, .. } => of_mutation(mutation),
+        Op::Read { key, .. } => ring.owned_since(ring.token(key)),
+        Op::ReadRange { after, through, .. } => ring.all_owned_since(after.token, *through),
+        // A ring from before the transfer may name a fallback that is leaving now, and would take the write with it.
+        Op::KeepGuest { mutation, .. } => {
+            of_mutation(mutation).max(ring.transfer.as_ref().map_or(0, |transfer| transfer.begun))
+        }
     };
     if fence.ring_version < owned_since {
         return Err(ReplicaError::StaleRing { have: ring.version });
     }
-    if planned_since > ring.version { Err(ReplicaError::Behind) } else { Ok(()) }
+    if fence.since > ring.version { Err(ReplicaError::Behind) } else { Ok(()) }
 }
 
 fn check_deadline(view: View<'_>, deadline: Mono) -> Result<(), ReplicaError> {

@@ -401,3 +401,38 @@ fn a_node_that_may_lack_a_fence_takes_only_streamed_data() {
     assert_eq!([Confirmed, New, Restored].map(|state| refused(&moved, state)), [0, 4, 4]);
     assert_eq!([Confirmed, New, Restored].map(|state| refused(&founded, state)), [0, 0, 4]);
 }
+
+/// Scans and guests were refused at each new ring, although the owners of their keys were the same.
+#[test]
+fn only_requests_for_keys_that_have_moved_need_the_newest_ring() {
+    let (first, schema) = (ring(), schema());
+    let moved = PartitionKey::copy_from(b"k");
+    let (token, mut facts) = (first.token(&moved), first.facts().next());
+    facts.owned_since[first.partition(token) as usize] = facts.version;
+    let ring = Ring::new(facts).unwrap();
+    let is_stale = |op| {
+        let (guests, schema_state) = (&GuestEpochs::default(), crate::SchemaState::Confirmed);
+        let view = View { now: Mono::default(), ring: &ring, schema: &schema.0, schema_state, guests };
+        let (fence, deadline, reply) = (Fence::of(first.version), Mono::from_millis(1), Reply::ignored());
+        let (requests, mut effects) = (vec![Request { from: None, fence, deadline, op, reply }], Effects::default());
+        Machine::new("replica/0".into(), 0, Arc::new(|_| 0)).step(view, ReplicaBatch { requests }, &mut effects);
+        matches!(effects.refused[..], [(_, ReplicaError::StaleRing { .. })])
+    };
+    let guest = |key| {
+        let Op::Apply { mutation, .. } = Line { words: vec!["write", "lww", key] }.op(&ring, &schema) else { panic!() };
+        Op::KeepGuest { owner: ring.nodes[0].id, mutation }
+    };
+    let partition_of = |key: &str| ring.partition(ring.token(&PartitionKey::copy_from(key.as_bytes())));
+    let other = ["a", "b", "c"].into_iter().find(|key| partition_of(key) != partition_of("k")).unwrap();
+    assert_eq!([guest("k"), guest(other)].map(is_stale), [true, false]);
+    let table = schema.0.resolve("kv", "lww").unwrap().id;
+    let range = |first, through| Op::ReadRange {
+        table,
+        after: DecoratedKey::before(first),
+        through,
+        partitions_max: 1,
+        bytes_max: 1,
+    };
+    let unmoved = ring.token(&PartitionKey::copy_from(other.as_bytes()));
+    assert_eq!([range(Token::MIN, Token::MAX), range(unmoved, unmoved)].map(is_stale), [true, false]);
+}

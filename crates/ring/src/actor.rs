@@ -14,7 +14,7 @@ use kula_actor::{
 };
 use kula_clock::{Clock, Entropy};
 use kula_disk::Disk;
-use kula_gossip::{Gossip, GossipEvent};
+use kula_gossip::{FactKey, Gossip, GossipEvent};
 use kula_placement::{Ring, RingNode, Secret};
 use kula_transport::{Inbound, InboundBatch, LinkEvent, Peers, UnknownVerb};
 use kula_types::{ClusterId, NodeId};
@@ -204,6 +204,8 @@ impl Actor for RingActor {
         if let Some(error) = self.unreadable.take() {
             return ctx.fence(error.to_string());
         }
+        // The form comes first, because a ring without it means form 1.
+        self.parts.gossip.announce(FactKey::RING_FORM, vec![kula_placement::form::FORM].into());
         let (key, value) = self.machine.announcement();
         self.parts.gossip.announce(key, value);
         self.tick(ctx);

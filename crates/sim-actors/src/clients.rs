@@ -11,10 +11,11 @@ use kula_clock::Clock;
 use kula_coordinator::Applied;
 use kula_kv::{Change, Found, KvError, Read, ReadAnswer, Scan, ScanAnswer, Target, Write, WriteAnswer};
 use kula_operator::{CreateTable, OperatorError, views::TableView};
-use kula_placement::ReadRepair;
+use kula_placement::{ReadRepair, Ring};
 use kula_schema::TableKind;
 use kula_sim::{
     client::error_text,
+    levels::{self, Demands},
     oracle::{Dated, Expectation, KeyId},
     plan::{Command, Operation},
     run::{BUCKET, KEYSPACE, REGISTERS, name_of},
@@ -23,7 +24,7 @@ use kula_sim::{
     world::AnswerQueue,
 };
 use kula_types::{Consistency, Key, Mono, PartitionKey, TableId, Timestamp};
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// The answer to a client. `None` inside: the process is gone, and whether the request was served is unknown.
 pub enum ClientAnswer {
@@ -45,7 +46,9 @@ struct OperationState {
     machine: usize,
     client: usize,
     key: Option<KeyId>,
+    level: Consistency,
     need: usize,
+    demands: Option<Demands>,
     expectation: Option<Expectation>,
     /// Keys that a scan must show.
     listed: Vec<Expectation>,
@@ -99,6 +102,9 @@ impl Clients {
             return cluster.count("operations: nobody there");
         }
         cluster.count("operations");
+        if let Command::Members(command) = operation.command {
+            return cluster.change_members(operation.machine, command);
+        }
         let (name, id, causal) = match operation.command {
             Command::Add { causal } | Command::Scan { causal, .. } | Command::CreateTable { causal } => {
                 named(cluster, causal)
@@ -168,16 +174,15 @@ impl Clients {
         key: Option<KeyId>,
     ) -> &mut OperationState {
         let machine = operation.machine;
-        let life = cluster.machines[machine].life.borrow();
-        let settings = life.as_ref().and_then(|life| {
-            let ring = life.handles.ring.peek();
-            ring.settings(&name_of(KEYSPACE)).map(|settings| (ring.rf_effective(settings), settings.read_repair))
-        });
-        let (rf, read_repair) = settings.unwrap_or((1, ReadRepair::Off));
-        let need = operation.level.required(rf).map_or(1, |need| usize::try_from(need).unwrap_or(1));
+        let ring = ring_of(cluster, machine);
+        let settings = ring.as_ref().and_then(|ring| ring.settings(&name_of(KEYSPACE)));
+        let read_repair = settings.map_or(ReadRepair::Off, |settings| settings.read_repair);
+        let need = ring.as_ref().map_or(1, |ring| levels::fewest_needed(ring, operation.level));
         let going = OperationState {
             machine,
             client: operation.client,
+            level: operation.level,
+            demands: key.as_ref().and_then(|key| demands(cluster, machine, key, operation.level)),
             key,
             need,
             expectation: None,
@@ -350,7 +355,8 @@ impl Clients {
     }
 
     fn judge(&mut self, cluster: &mut Cluster, index: usize, answer: &ClientAnswer, wall: i64) {
-        let Some(going) = self.going.get(&index) else { return };
+        let Some(going) = self.going.get_mut(&index) else { return };
+        going.follow_ring(cluster);
         let (machine, need) = (going.machine, going.need);
         match answer {
             ClientAnswer::Write(Ok(served)) => {
@@ -365,6 +371,7 @@ impl Clients {
                 // A node that has just gone has no ring to ask.
                 if !owners.is_empty() {
                     cluster.oracle.acked(index, &key, &owners, need, false);
+                    going.demands.iter().for_each(|demands| demands.judge_write(&mut cluster.oracle, index, &key));
                 }
                 judge_order(cluster, index, &key, dated, before);
                 if let Some(context) = &served.context {
@@ -403,7 +410,11 @@ impl Clients {
         };
         if let Some(expectation) = &going.expectation {
             let walls = going.walls(cluster, wall);
-            let judged = cluster.oracle.read(expectation, need, &served.found, walls, &operation_of);
+            let mut read = |of: &Expectation, need| cluster.oracle.read(of, need, &served.found, walls, &operation_of);
+            let judged = read(expectation, need).and_then(|()| match &going.demands {
+                Some(demands) => demands.judge_read(expectation, |of| read(of, of.ledgers.len())),
+                None => Ok(()),
+            });
             let is_quorum = 2 * need > expectation.ledgers.len();
             let held = if going.read_repair.is_blocking() && !expectation.is_void {
                 // The durable state there is now all that the owners hold.
@@ -466,7 +477,31 @@ fn judge_order(cluster: &mut Cluster, index: usize, key: &KeyId, dated: Dated, b
     }
 }
 
+fn ring_of(cluster: &Cluster, machine: usize) -> Option<Arc<Ring>> {
+    cluster.machines[machine].life.borrow().as_ref().map(|life| life.handles.ring.load())
+}
+
+/// The demands of a request that this machine's node plans now.
+fn demands(cluster: &Cluster, machine: usize, (_, key): &KeyId, level: Consistency) -> Option<Demands> {
+    let ring = ring_of(cluster, machine)?;
+    let request = levels::Request { ring: &ring, dc: &cluster.plan.hosts[machine].dc, key, level };
+    Demands::of(request, |node| cluster.by_node.get(node).copied())
+}
+
 impl OperationState {
+    /// Drops the expectations that a later ring has made uncertain, because the request may have been planned anew.
+    fn follow_ring(&mut self, cluster: &mut Cluster) {
+        let Some(ring) = ring_of(cluster, self.machine).filter(|_| cluster.plan.spares > 0) else { return };
+        self.need = self.need.min(levels::fewest_needed(&ring, self.level));
+        let now = self.key.as_ref().and_then(|key| demands(cluster, self.machine, key, self.level));
+        self.demands.take_if(|demands| Some(&*demands) != now.as_ref());
+        self.demands.iter().for_each(|demands| cluster.count(demands.event));
+        for expectation in self.expectation.iter_mut().chain(&mut self.listed) {
+            let owners = cluster.owners(self.machine, expectation.key.0, &expectation.key.1);
+            expectation.is_void |= !expectation.ledgers.iter().map(|(owner, _)| owner).eq(&owners);
+        }
+    }
+
     /// The node's time while the request was under way, at the least and at the most. `wall`: when it answered.
     fn walls(&self, cluster: &Cluster, wall: i64) -> (i64, i64) {
         let lasted = i64::try_from(cluster.now() - self.dated.began).unwrap_or(i64::MAX / 4);

@@ -15,6 +15,7 @@ use kula_disk::{
 };
 use kula_fault::inside;
 use kula_node::{StartError, config::Config};
+use kula_placement::Ring;
 use kula_sim::{
     disk_faults::DiskFaults,
     oracle::{KeyId, Oracle},
@@ -53,6 +54,10 @@ pub struct Condition {
     crashes_inside: bool,
     /// The machine's data is gone: the others refuse it.
     pub is_outcast: bool,
+    /// The machine's node has left the cluster, or is lost for good. It never starts again.
+    pub has_left: bool,
+    /// The last ring that the machine's node was seen with.
+    pub ring: Option<Arc<Ring>>,
 }
 
 pub struct Cluster {
@@ -72,6 +77,8 @@ pub struct Cluster {
     cuts: BTreeMap<(usize, usize), u32>,
     /// The index of each node's machine.
     pub by_node: BTreeMap<NodeId, usize>,
+    /// The latest ring that any node was seen with.
+    pub ring: Option<Arc<Ring>>,
     /// Number of times that data was lost of which somebody had been told.
     pub losses: u64,
 }
@@ -121,6 +128,9 @@ impl Cluster {
                     Ok(())
                 }
             });
+            if index >= addresses.len() - plan.spares {
+                sim.crash(*address);
+            }
             machines.push(machine);
         }
         Cluster {
@@ -138,6 +148,7 @@ impl Cluster {
             scheduled: 0,
             cuts: BTreeMap::new(),
             by_node: BTreeMap::new(),
+            ring: None,
             losses: 0,
         }
     }
@@ -197,6 +208,9 @@ impl Cluster {
             let ended = self.machines[machine].ended.take();
             if let Some(ended) = ended {
                 self.ended(machine, ended);
+            }
+            if self.plan.spares > 0 {
+                self.follow_ring(machine);
             }
         }
     }
@@ -288,7 +302,7 @@ impl Cluster {
     }
 
     /// The process is gone. `said`: its system lives, and closes its connections.
-    fn end(&mut self, machine: usize, said: bool) {
+    pub fn end(&mut self, machine: usize, said: bool) {
         let others: Vec<usize> = (0..self.machines.len()).filter(|other| *other != machine).collect();
         if !said {
             others.iter().for_each(|other| self.sim.partition_oneway(self.ip(machine), self.ip(*other)));
@@ -309,11 +323,11 @@ impl Cluster {
     }
 
     pub fn start(&mut self, machine: usize) {
-        if self.machines[machine].life.borrow().is_some() {
+        if self.machines[machine].life.borrow().is_some() || self.conditions[machine].has_left {
             return;
         }
         let of = Rc::clone(&self.machines[machine]);
-        if self.plan.is_judged && !self.conditions[machine].is_outcast {
+        if self.plan.is_judged && !self.conditions[machine].is_outcast && of.boots.get() > 0 {
             // The engine must find the records that were durable according to the log.
             let durable = self.disks.durable();
             self.look(&durable);
@@ -329,7 +343,11 @@ impl Cluster {
     pub fn check_image(&mut self, machine: usize, durable: &SimDisk, all: bool) -> Option<Image> {
         match Image::of(&self.machines[machine], durable) {
             Ok(image) => {
-                self.oracle.recovered(machine, all, |key| image.holds(key).map_err(|error| error.to_string()));
+                let given_up = self.keys_of_others(machine);
+                self.oracle.recovered(machine, all, |key| match given_up.contains(key) {
+                    true => Err("the node may have dropped it".into()),
+                    false => image.holds(key).map_err(|error| error.to_string()),
+                });
                 Some(image)
             }
             Err(error) => {
@@ -397,6 +415,9 @@ impl Cluster {
                 self.end(machine, false);
                 self.disks.replace(machine, SimDisk::new(self.random.next()));
                 self.conditions[machine].is_outcast = true;
+                self.conditions[machine].ring = None;
+                // A spare may be no member, and its new node would then be welcome.
+                self.conditions[machine].has_left |= machine >= self.machines.len() - self.plan.spares;
                 self.oracle.destroyed(machine);
                 self.ledger.forget(machine);
                 self.losses += 1;
@@ -500,14 +521,13 @@ fn config(plan: &Plan, index: usize, address: IpAddr, all: &[IpAddr]) -> Config 
     let host = &plan.hosts[index];
     let mut config = Config { cluster: "simulated".into(), storage: host.storage.clone(), ..Config::default() };
     config.node.name.clone_from(&host.name);
+    config.node.dc.clone_from(&host.dc);
     config.node.rack.clone_from(&host.rack);
     config.listen.address = address;
     config.listen.peer = PEER_PORT;
     config.join.expect = host.expect;
-    config.join.seeds = match all {
-        [_] => Vec::new(),
-        all => all.iter().take(3).map(|address| format!("{address}:{PEER_PORT}")).collect(),
-    };
+    let seeds = all.iter().take(host.seeds.len());
+    config.join.seeds = seeds.map(|address| format!("{address}:{PEER_PORT}")).collect();
     config.actors.coordinator.instances = Some(host.coordinators);
     config.actors.coordinator.mailbox.cap = plan.mailbox;
     // The ground truth is what is synced.

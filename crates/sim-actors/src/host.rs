@@ -20,6 +20,7 @@ use kula_ring::RingHandle;
 use std::{
     cell::{Cell, RefCell},
     collections::BTreeMap,
+    pin::pin,
     sync::{Arc, Mutex, PoisonError},
 };
 use tokio::sync::{Notify, mpsc};
@@ -97,7 +98,7 @@ pub struct Life {
 
 /// The end of a node by itself.
 pub enum Ended {
-    /// The node was told to stop, and drained.
+    /// The node was told to stop or is no member any more, and has drained.
     Stopped,
     NotStarted(StartError),
     Failed(StartError),
@@ -164,8 +165,9 @@ impl Machine {
         let readiness = assembled.readiness.clone();
         let stopping = stop.clone();
         self.life.replace(Some(Life { handles: handles.clone(), requests, stop }));
+        let membership = assembled.join.clone();
         let stop = async move {
-            stopping.notified().await;
+            futures::future::select(pin!(stopping.notified()), pin!(kula_node::removed(&membership))).await;
             readiness.set_stopping();
         };
         let serve = async move {

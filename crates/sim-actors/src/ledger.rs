@@ -72,7 +72,14 @@ impl Ledger {
             }
         }
         for (machine, records) in found {
-            records.iter().for_each(|record| oracle.applied(machine, record, false));
+            for record in records {
+                // A guest lies in a table of its own, and is judged once its owner has it.
+                let is_guest =
+                    Mutation::decode(&record).is_ok_and(|mutation| !oracle.tables.contains_key(&mutation.table));
+                if !is_guest {
+                    oracle.applied(machine, &record, false);
+                }
+            }
         }
         for (machine, disk) in passed {
             let keys: Vec<KeyId> = oracle.keys.keys().cloned().collect();

@@ -10,6 +10,7 @@ mod clock;
 mod cluster;
 mod host;
 mod ledger;
+mod members;
 mod net;
 mod nodes;
 pub mod plan;

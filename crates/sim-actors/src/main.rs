@@ -31,13 +31,32 @@ struct Arguments {
     /// Plant mistakes, and see which so many seeds find: many need level 1's faults
     #[arg(long, conflicts_with_all = ["seed", "ci"])]
     mutants: bool,
+    /// The series of seeds whose members join, leave and are lost, a quarter of them in two data centres
+    #[arg(long, conflicts_with = "mutants")]
+    members: bool,
     /// Seeds at a time
     #[arg(long, default_value_t = 2)]
     threads: usize,
 }
 
+impl Arguments {
+    fn plan(&self, seed: u64) -> Plan {
+        if self.members { Plan::with_members(seed) } else { Plan::of(seed) }
+    }
+}
+
 /// Seeds of a run in CI.
 const CI_SEEDS: u64 = 120;
+const CI_SEEDS_WITH_MEMBERS: u64 = 40;
+/// The events that those seeds with changes of members must have met.
+const WITH_MEMBERS: [&str; 6] = [
+    "members joined",
+    "nodes that left",
+    "members given up",
+    "rings with two data centres",
+    "levels judged in both sets of owners",
+    "levels judged by data centre",
+];
 /// Interval between the seeds that are run twice. Both runs must make the same history.
 const TWICE_ONE_IN: u64 = 10;
 /// The events that a run must have met besides every kind of fault.
@@ -65,7 +84,7 @@ fn main() -> ExitCode {
     match arguments.seed {
         _ if arguments.mutants => mutants(&arguments),
         Some(seed) => {
-            let report = run(Plan::of(seed), true);
+            let report = run(arguments.plan(seed), true);
             report.story.print();
             tell(&report);
             if report.violations.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
@@ -98,13 +117,19 @@ fn many(arguments: &Arguments) -> ExitCode {
         println!("the canary lives: this simulator finds nothing");
         return ExitCode::FAILURE;
     }
-    let seeds = if arguments.ci { CI_SEEDS } else { arguments.seeds };
+    let ci_seeds = if arguments.members { CI_SEEDS_WITH_MEMBERS } else { CI_SEEDS };
+    let seeds = if arguments.ci { ci_seeds } else { arguments.seeds };
     let (first, threads) = (arguments.first, arguments.threads);
     let suite = Suite { first, seeds, within: None, goal: None, twice_one_in: TWICE_ONE_IN, threads };
-    let outcome = suite.run(|seed| run(Plan::of(seed), false).into());
+    let outcome = suite.run(|seed| run(arguments.plan(seed), false).into());
     let wanted = What::NAMES.iter().chain(&SOMETIMES).copied();
-    let never = if arguments.ci { outcome.lacks(wanted, |site| site.is_in_an_actor()) } else { Vec::new() };
-    outcome.print(&What::NAMES, &never, "cargo xtask sim --actors");
+    let never = match (arguments.ci, arguments.members) {
+        (false, _) => Vec::new(),
+        (true, false) => outcome.lacks(wanted, |site| site.is_in_an_actor()),
+        (true, true) => outcome.lacks(WITH_MEMBERS.into_iter(), |_| false),
+    };
+    let series = if arguments.members { " --members" } else { "" };
+    outcome.print(&What::NAMES, &never, &format!("cargo xtask sim --actors{series}"));
     if outcome.is_good() && never.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 

@@ -17,6 +17,8 @@ pub struct Plan {
     pub hosts: Vec<Host>,
     pub read_repair: ReadRepair,
     pub rf: u32,
+    /// The last machines, which start later and are no members at first.
+    pub spares: usize,
     pub lasts: Micros,
     pub operations: Vec<Operation>,
     pub faults: Vec<Planned>,
@@ -83,7 +85,16 @@ const STOP_EVERY: Micros = 16 * SECOND;
 
 impl Plan {
     pub fn of(seed: u64) -> Plan {
-        let plan = Machines::with_fixed_members(seed);
+        Plan::of_level_1(Machines::with_fixed_members(seed))
+    }
+
+    /// The plan of a seed in the series whose members always change.
+    pub fn with_members(seed: u64) -> Plan {
+        Plan::of_level_1(Machines::with_members(seed))
+    }
+
+    fn of_level_1(plan: Machines) -> Plan {
+        let seed = plan.seed;
         let mut random = Random::new(seed ^ 0x6163_746f_7273);
         let lasts = plan.lasts.min(LASTS_MAX);
         let nodes = plan.hosts.len();
@@ -129,6 +140,7 @@ impl Plan {
             hosts: plan.hosts,
             read_repair: plan.read_repair,
             rf: plan.rf,
+            spares: plan.spares,
             lasts,
             operations,
             faults,
@@ -146,6 +158,7 @@ impl Plan {
         let host = |number: usize| Host {
             name: format!("n{number}"),
             rack: format!("r{number}"),
+            seeds: (1..=nodes.min(3)).filter(|_| nodes > 1).map(|seed| format!("n{seed}")).collect(),
             expect: u32::try_from(nodes).unwrap_or(u32::MAX),
             ..first.hosts[0].clone()
         };
@@ -167,7 +180,7 @@ impl Plan {
             What::Level1(kind) => kind.wrong_clock(),
             What::Stop { .. } => None,
         });
-        2 * wrong.collect::<BTreeSet<usize>>().len() < self.hosts.len()
+        2 * wrong.collect::<BTreeSet<usize>>().len() < self.hosts.len() - self.spares
     }
 }
 

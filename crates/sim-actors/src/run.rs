@@ -15,6 +15,7 @@ use kula_operator::{AlterKeyspace, CreateKeyspace, CreateTable, OperatorError};
 use kula_placement::ReadRepair;
 use kula_sim::{
     oracle::KeyId,
+    plan::MemberCommand,
     run::{BUCKET, KEYSPACE, REGISTERS},
     suite::SeedResult,
     time::{Micros, SECOND, mono},
@@ -102,6 +103,9 @@ impl Stage {
         if !self.form() {
             return;
         }
+        for machine in self.cluster.machines.len() - self.cluster.plan.spares..self.cluster.machines.len() {
+            self.cluster.schedule(0, ScheduledEvent::Start { machine });
+        }
         for index in 0..self.cluster.plan.operations.len() {
             let at = self.cluster.plan.operations[index].at;
             self.cluster.schedule(at, ScheduledEvent::Operation { index });
@@ -117,6 +121,7 @@ impl Stage {
         // Operations under way come to their end.
         self.until(self.cluster.now() + 10 * SECOND);
         self.cluster.heal();
+        self.end_transfers();
         if !self.is_violated() && self.drain() {
             self.sweep();
             self.compare();
@@ -181,7 +186,7 @@ impl Stage {
 
     /// All nodes find each other, form a ring, and agree on the tables of the clients.
     fn form(&mut self) -> bool {
-        let nodes = self.cluster.machines.len();
+        let nodes = self.cluster.machines.len() - self.cluster.plan.spares;
         if !self.until_so(FORMS_WITHIN, |cluster| cluster.ready().count() == nodes) {
             self.cluster.oracle.violated("the cluster does not form".into());
             return false;
@@ -201,9 +206,33 @@ impl Stage {
         true
     }
 
-    /// Everybody serves, and owes nobody a hint.
+    /// Waits until no data moves, and nodes that left have ended. The operator gives up members whose disks are gone.
+    fn end_transfers(&mut self) {
+        let is_over = |cluster: &Cluster| {
+            let has_left = |machine: &usize| cluster.conditions[*machine].has_left;
+            let mut left = (0..cluster.machines.len()).filter(has_left);
+            cluster.dead_member().is_none()
+                && cluster.ring.as_ref().is_none_or(|ring| ring.transfer.is_none())
+                && left.all(|machine| cluster.machines[machine].life.borrow().is_none())
+        };
+        let end = self.cluster.now() + DRAINS_WITHIN;
+        while !is_over(&self.cluster) && !self.is_violated() {
+            if self.cluster.now() >= end {
+                let transfer = self.cluster.ring.as_ref().and_then(|ring| ring.transfer.as_ref()).map(|it| it.begun);
+                let what = format!("a change of members does not end though all is well; transfer: {transfer:?}");
+                return self.cluster.oracle.violated(what);
+            }
+            let member = self.cluster.ready().next();
+            member.into_iter().for_each(|machine| self.cluster.change_members(machine, MemberCommand::GiveUp));
+            self.until_so(5 * SECOND, is_over);
+        }
+    }
+
+    /// Every member serves, and owes nobody a hint.
     fn drain(&mut self) -> bool {
-        let well = self.cluster.conditions.iter().filter(|condition| !condition.is_outcast).count();
+        let is_well =
+            |machine: &usize| !self.cluster.conditions[*machine].is_outcast && self.cluster.is_member(*machine);
+        let well = (0..self.cluster.machines.len()).filter(is_well).count();
         let outcast: Vec<String> = self
             .cluster
             .machines
@@ -218,7 +247,9 @@ impl Stage {
             owed.map(|hints| hints.count).sum()
         };
         let drained = self.until_so(DRAINS_WITHIN, |cluster| {
-            cluster.ready().count() == well && cluster.ready().all(|machine| owed(cluster, machine) == 0)
+            let is_done =
+                |machine: usize| owed(cluster, machine) == 0 && cluster.conditions[machine].ring == cluster.ring;
+            cluster.ready().count() == well && cluster.ready().all(is_done)
         });
         if !drained && !self.is_violated() {
             let left: Vec<String> = self
@@ -276,7 +307,7 @@ impl Stage {
     }
 
     fn has_outcast(&self) -> bool {
-        self.cluster.conditions.iter().any(|condition| condition.is_outcast)
+        self.cluster.conditions.iter().any(|condition| condition.is_outcast && !condition.has_left)
     }
 
     fn compare(&mut self) {

@@ -3,6 +3,7 @@
 use crate::{
     client_write::{ClientWrite, RetryableWrite},
     history::History,
+    levels::Demands,
     members,
     oracle::{Dated, Expectation, KeyId, Made},
     plan::{Command, Operation, Plan, TABLE_NAMES},
@@ -55,6 +56,7 @@ struct OperationState {
     answer: Option<ClientAnswer>,
     read_repair: ReadRepair,
     need: usize,
+    demands: Option<Demands>,
     /// The request that is tried again if its fate is unknown, and the number of tries left.
     again: Option<(RetryableWrite, usize)>,
     /// Number of mutations that were sent for it before its last try.
@@ -62,6 +64,15 @@ struct OperationState {
     dated: Dated,
     /// For a write to a register that the client did not date: the write that was acknowledged before it began.
     before: Option<(Key, usize)>,
+}
+
+impl OperationState {
+    /// The lowest and the highest time by which values may have expired for this operation.
+    fn walls(&self, world: &World) -> (i64, i64) {
+        let (now, ahead) = (world.time_at(self.machine), world.plan.time_ahead_max());
+        let once = if ahead > 0 { time::WallClock::default().at(world.now) + ahead } else { now };
+        (now.min(self.wall), now.max(self.wall).max(once))
+    }
 }
 
 pub struct Clients {
@@ -261,8 +272,8 @@ impl Clients {
         let wall = world.time_at(machine);
         let process = world.machines[machine].process.as_ref();
         let settings = process.and_then(|process| process.ring.settings(&name_of(KEYSPACE)).cloned());
-        let rf = process.zip(settings.as_ref()).map_or(1, |(process, settings)| process.ring.rf_effective(settings));
-        let need = level.required(rf).map_or(1, |need| usize::try_from(need).unwrap_or(1));
+        let need = world.fewest_needed(machine, level);
+        let demands = key.as_ref().and_then(|(_, key)| world.demands(machine, key, level));
         let read_repair = settings.map_or(ReadRepair::Off, |settings| settings.read_repair);
         let going = OperationState {
             machine,
@@ -277,6 +288,7 @@ impl Clients {
             answer: None,
             read_repair,
             need,
+            demands,
             again: None,
             sends_before: world.oracle.sends(index),
             // At level `any` a fallback alone may hold the write.
@@ -613,11 +625,12 @@ impl Clients {
 
     fn judge(&mut self, world: &mut World, index: usize, answer: &ClientAnswer) {
         let Some(going) = self.going.get(&index) else { return };
-        let (machine, need) = (going.machine, going.need);
-        let walls = {
-            let now = world.time_at(machine);
-            (now.min(going.wall), now.max(going.wall))
-        };
+        // The request may have been planned anew, under a later ring.
+        let (machine, need) = (going.machine, going.need.min(world.fewest_needed(going.machine, going.level)));
+        let demands = going.key.as_ref().and_then(|(_, key)| world.demands(machine, key, going.level));
+        let demands = going.demands.as_ref().filter(|_| going.demands == demands);
+        demands.into_iter().for_each(|demands| world.trace.count(demands.event));
+        let walls = going.walls(world);
         match answer {
             ClientAnswer::Write(Ok(response)) => {
                 world.trace.count("writes acknowledged");
@@ -633,6 +646,7 @@ impl Clients {
                 let is_written = world.oracle.sends(index) > going.sends_before;
                 if is_written {
                     world.oracle.acked(index, &key, &owners, need, guests_count);
+                    demands.into_iter().for_each(|demands| demands.judge_write(&mut world.oracle, index, &key));
                 }
                 // Two writes at fallbacks may have no node in common that compares their dates.
                 let (dated, before) = (going.dated, going.before);
@@ -643,8 +657,11 @@ impl Clients {
                 if let Some((again, _)) = &going.again {
                     self.repeatable.push((index, again.clone()));
                     // The memory of operations ends by the cluster's time, and fallbacks may have no node in common.
-                    // A delete with a context covers the same siblings each time.
+                    // Nor have the local quorums of two data centres. A delete with a context covers the same siblings
+                    // each time.
+                    let is_local = going.level.required(1).is_none() && going.level != Consistency::EachQuorum;
                     let is_certain = world.plan.mode == Mode::Strict && !world.plan.has_clock_faults();
+                    let is_certain = is_certain && !(is_local && world.plan.has_two_datacentres());
                     if is_certain && (again.change != Change::Delete || again.context.is_none()) {
                         world.oracle.done_once(index);
                     }
@@ -680,7 +697,12 @@ impl Clients {
                     (going.expectation.as_ref().filter(is_same), going.level == Consistency::Any)
                 {
                     let need = needed_to_show(world, need);
-                    let judged = world.oracle.read(expectation, need, &response.found, walls, &operation_of);
+                    let mut read =
+                        |of: &Expectation, need| world.oracle.read(of, need, &response.found, walls, &operation_of);
+                    let judged = read(expectation, need).and_then(|()| {
+                        demands
+                            .map_or(Ok(()), |demands| demands.judge_read(expectation, |of| read(of, of.ledgers.len())))
+                    });
                     let running: Vec<_> = expectation
                         .ledgers
                         .iter()
@@ -785,9 +807,8 @@ impl Clients {
         };
         world.trace.line(world.now, || format!("op {index}: {:?}, and on behind {:?}", keys(page), page.next));
         let Some(going) = self.going.get(&index) else { return };
-        let wall = world.time_at(going.machine);
-        let walls = (wall.min(going.wall), wall.max(going.wall));
-        let need = needed_to_show(world, going.need);
+        let walls = going.walls(world);
+        let need = needed_to_show(world, going.need.min(world.fewest_needed(going.machine, going.level)));
         let wrong = world.oracle.page(going.after.as_ref(), &going.listed, need, page, walls, &operation_of);
         for why in wrong {
             world.oracle.violated(format!("scan {index} at n{}: {why}", going.machine + 1));

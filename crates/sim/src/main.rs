@@ -3,7 +3,7 @@
 use clap::Parser;
 use kula_fault::Mutant;
 use kula_sim::{
-    Plan, Report,
+    Plan, Report, members,
     plan::FaultKind,
     row_clients, run, seals,
     shrink::shrink,
@@ -57,6 +57,9 @@ struct Arguments {
     /// The series of seeds whose clients change counters, a set and a cart
     #[arg(long, conflicts_with_all = ["mutants", "rows"])]
     types: bool,
+    /// The series of seeds whose members join, leave and are lost, a quarter of them in two data centres
+    #[arg(long, conflicts_with_all = ["mutants", "rows", "types"])]
+    members: bool,
     /// Every seed runs anti-entropy and rounds of the seal, so tombstones are purged
     #[arg(long, conflicts_with = "mutants")]
     seals: bool,
@@ -67,23 +70,21 @@ struct Arguments {
 
 impl Arguments {
     fn plan(&self, seed: u64) -> Plan {
-        let plan = match (self.rows, self.types) {
-            (true, _) => Plan::with_rows(seed),
-            (_, true) => Plan::with_types(seed),
-            _ => Plan::of(seed),
-        };
+        let plan = self.series().map_or(Plan::of as fn(u64) -> Plan, |series| series.plan)(seed);
         if self.seals { plan.with_seals() } else { plan }
+    }
+
+    /// The chosen series; None for the main one.
+    fn series(&self) -> Option<&'static Series> {
+        [(self.rows, &ROWS), (self.types, &TYPES), (self.members, &MEMBERS)]
+            .into_iter()
+            .find_map(|(is_chosen, series)| is_chosen.then_some(series))
     }
 
     /// The command that runs a seed of this series again.
     fn command(&self) -> String {
-        let flag = |is_set: bool, flag| if is_set { flag } else { "" };
-        format!(
-            "cargo xtask sim{}{}{}",
-            flag(self.rows, " --rows"),
-            flag(self.types, " --types"),
-            flag(self.seals, " --seals")
-        )
+        let seals = if self.seals { " --seals" } else { "" };
+        format!("cargo xtask sim{}{seals}", self.series().map_or("", |series| series.flag))
     }
 
     /// The events of the seal that a run lacks, if it was long enough to meet them.
@@ -92,13 +93,25 @@ impl Arguments {
     }
 }
 
+/// A series of seeds beside the main one.
+struct Series {
+    flag: &'static str,
+    plan: fn(u64) -> Plan,
+    /// Number of seeds in the bounded form. These are enough to meet all of `events`.
+    ci_seeds: u64,
+    events: &'static [&'static str],
+}
+
+static ROWS: Series = Series { flag: " --rows", plan: Plan::with_rows, ci_seeds: 40, events: &row_clients::MET };
+static TYPES: Series =
+    Series { flag: " --types", plan: Plan::with_types, ci_seeds: 40, events: &row_clients::MET_WITH_TYPES };
+static MEMBERS: Series = Series { flag: " --members", plan: Plan::with_members, ci_seeds: 300, events: &members::MET };
+
 /// The time that CI gives the run where its machine is quiet.
 const CI_WITHIN: Duration = Duration::from_secs(330);
 /// The goal of CI, and the time that reaching it may take: its machines are shared.
 const CI_GOAL: Goal = Goal { seeds: 1_000, loaded_hours: 100 };
 const CI_AT_MOST: Duration = Duration::from_secs(460);
-/// Number of seeds with rows in the bounded form. These are enough to meet everything in `row_clients::MET`.
-const CI_ROW_SEEDS: u64 = 40;
 /// Seeds with rounds that meet everything in `seals::MET`.
 const SEAL_SEEDS_MIN: u64 = 40;
 /// Interval between the seeds that are run twice. Both runs must make the same history.
@@ -109,10 +122,10 @@ fn main() -> ExitCode {
     if arguments.mutants {
         return mutants(&arguments);
     }
-    match arguments.seed {
-        Some(seed) => one(arguments.plan(seed), arguments.whole),
-        None if arguments.rows || arguments.types => many_with_rows(&arguments),
-        None => many(&arguments),
+    match (arguments.seed, arguments.series()) {
+        (Some(seed), _) => one(arguments.plan(seed), arguments.whole),
+        (None, Some(series)) => many_of(series, &arguments),
+        (None, None) => many(&arguments),
     }
 }
 
@@ -144,19 +157,18 @@ fn many(arguments: &Arguments) -> ExitCode {
     if outcome.is_good() && never.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-fn many_with_rows(arguments: &Arguments) -> ExitCode {
+fn many_of(series: &Series, arguments: &Arguments) -> ExitCode {
     std::panic::set_hook(Box::new(|_| ()));
     let within = arguments.minutes.map(|minutes| Duration::from_secs(60 * minutes));
     let seeds = match within {
         Some(_) => u64::MAX / 2,
-        None if arguments.ci => CI_ROW_SEEDS,
+        None if arguments.ci => series.ci_seeds,
         None => arguments.seeds,
     };
     let (first, threads) = (arguments.first, arguments.threads);
     let suite = Suite { first, seeds, within, goal: None, twice_one_in: TWICE_ONE_IN, threads };
     let outcome = suite.run(|seed| run(&arguments.plan(seed), false).into());
-    let wanted = if arguments.types { &row_clients::MET_WITH_TYPES[..] } else { &row_clients::MET };
-    let wanted = wanted.iter().copied().filter(|_| outcome.seeds >= CI_ROW_SEEDS);
+    let wanted = series.events.iter().copied().filter(|_| outcome.seeds >= series.ci_seeds);
     let never = [outcome.lacks(wanted, |_| false), arguments.unmet_of_seals(&outcome)].concat();
     outcome.print(&FaultKind::NAMES, &never, &arguments.command());
     if outcome.is_good() && never.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }

@@ -28,6 +28,11 @@ struct Owed {
 }
 
 impl Moves {
+    /// The latest ring that any node has.
+    pub fn ring(&self) -> Option<&Arc<Ring>> {
+        self.ring.as_ref()
+    }
+
     /// Expects nothing more of these keys: a disk has lost some of their data.
     pub fn forget(&mut self, keys: &[KeyId]) {
         self.owed.retain(|(key, _), _| !keys.contains(key));
@@ -39,7 +44,9 @@ pub fn ring_changed(world: &mut World, ring: &Arc<Ring>) {
     if world.moves.ring.as_ref().is_some_and(|known| known.version >= ring.version) {
         return;
     }
-    world.moves.ring = Some(Arc::clone(ring));
+    if let Some(before) = world.moves.ring.replace(Arc::clone(ring)) {
+        crate::members::events_between(&before, ring).for_each(|event| world.trace.count(event));
+    }
     let is_over =
         |(key, _): &(KeyId, NodeId), owed: &Owed| ring.phase(ring.token(&key.1)) != Phase::Both { since: owed.since };
     let over: BTreeMap<(KeyId, NodeId), Owed> = world.moves.owed.extract_if(.., |at, owed| is_over(at, owed)).collect();
@@ -102,9 +109,16 @@ fn lacking(world: &World, ring: &Ring, key: &KeyId, node: NodeId, owed: &Owed) -
     if world.running().any(|(_, process)| process.schema.table(key.0).is_none()) {
         return None;
     }
-    let owners = ring.preference_list(settings, ring.token(&key.1)).owners;
-    let is_owner = owners.contains(&node);
+    // A partition may also go back, be reversed, or begin again when a member is given up.
+    let is_same_transfer = ring.transfer.as_ref().is_some_and(|transfer| transfer.begun <= owed.since);
+    let token = ring.token(&key.1);
+    let has_moved = is_same_transfer && ring.phase(token) == Phase::New;
+    let is_owner = has_moved && ring.owners(settings, token).owners.contains(&node);
     let machine = *world.by_machine.get(&node)?;
+    // The node's disk may have lost the data since it reported it.
+    if world.machines[machine].is_outcast || world.machines[machine].wear.is_log_rotten {
+        return None;
+    }
     // A log that is synced by periods may lose what its node has said it holds.
     let is_periodic = world.plan.hosts.iter().any(|host| matches!(host.storage.sync, SyncMode::Periodic { .. }));
     let state = world.oracle.keys.get(key)?;

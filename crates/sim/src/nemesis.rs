@@ -204,6 +204,8 @@ impl World {
         let of = &mut self.machines[machine];
         of.disk = SimDisk::new(seed);
         (of.is_outcast, of.has_new_disk) = (true, true);
+        // A spare may be no member, and its new node would then be welcome.
+        of.has_left |= of.is_spare;
         self.oracle.destroyed(machine);
         self.forget_tables();
         self.losses += 1;

@@ -60,11 +60,12 @@ pub struct SentMutation {
 pub struct Ledger(BTreeMap<KeyId, Partition>);
 
 /// A read under way, with the contents of the owners' ledgers when it began.
+#[derive(Clone)]
 pub struct Expectation {
     pub key: KeyId,
     /// The ledger of each owner.
     pub ledgers: Vec<(usize, Partition)>,
-    promised: Partition,
+    pub(crate) promised: Partition,
     /// As in `KeyState`.
     pub sealed_tombstones: Partition,
     pub began: Micros,
@@ -576,6 +577,8 @@ impl Oracle {
                 after.as_ref().is_none_or(|after| at > *after) && next.as_ref().is_none_or(|next| at <= *next);
             // A key that is not listed is not there.
             let found = places.binary_search(&at).map_or(&Found::Nothing, |place| &page.entries[place].found);
+            // The key may have had fewer owners when the scan began.
+            let need = need.min(expectation.ledgers.len());
             if is_within && let Err(why) = self.read(expectation, need, found, walls, operations) {
                 wrong.push(format!("{}: {why}", shown(&expectation.key)));
             }

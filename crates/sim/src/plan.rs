@@ -4,6 +4,7 @@
 //! whether it still fails.
 
 mod hosts;
+mod members;
 
 use crate::{
     process::Host,
@@ -17,7 +18,7 @@ use kula_disk::sim::{Fault as DiskFault, SyncFault, Target};
 use kula_fault::Mutant;
 use kula_placement::{Mode, ReadRepair};
 use kula_types::Consistency;
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, ops::Range};
 
 /// The request that a client or an operator makes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -110,6 +111,8 @@ pub enum MemberCommand {
     Replace {
         machine: usize,
     },
+    /// The members whose disks were lost are removed, and their machines stay off.
+    GiveUp,
     /// Twice as many partitions.
     Partitions,
     Abort,
@@ -407,29 +410,50 @@ impl Mix {
     }
 }
 
-/// One seed in so many has changes of members.
+/// The seeds of a series that have changes of members.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum MemberChanges {
+    Never,
+    /// One in `MEMBERS_CHANGE_IN`, if its faults lose no data.
+    Sometimes,
+    /// All, also among lost disks and damage, and in two data centres.
+    Always,
+}
+
 const MEMBERS_CHANGE_IN: u64 = 3;
-/// Seconds under load beyond the first minute, at most.
-const MORE_SECONDS_MAX: u64 = 300;
+/// Seconds under load.
+const SECONDS: Range<u64> = 60..360;
+/// The same with `MemberChanges::Always`. A transfer takes a few seconds, and the time between two adds little.
+const SECONDS_WITH_MEMBERS: Range<u64> = 20..40;
+/// Factor by which the faults of those short runs are more frequent.
+const FAULTS_DENSER: u64 = 4;
 
 impl Plan {
     pub fn of(seed: u64) -> Plan {
-        Plan::drawn(seed, true, MORE_SECONDS_MAX)
+        Plan::drawn(seed, MemberChanges::Sometimes, SECONDS)
     }
 
     /// The plan of a seed without changes of members.
     pub fn with_fixed_members(seed: u64) -> Plan {
-        Plan::drawn(seed, false, MORE_SECONDS_MAX)
+        Plan::drawn(seed, MemberChanges::Never, SECONDS)
     }
 
-    pub(crate) fn drawn(seed: u64, may_members_change: bool, more_seconds_max: u64) -> Plan {
+    /// The plan of a seed in the series whose members always change.
+    pub fn with_members(seed: u64) -> Plan {
+        Plan::drawn(seed, MemberChanges::Always, SECONDS_WITH_MEMBERS)
+    }
+
+    pub(crate) fn drawn(seed: u64, changes: MemberChanges, seconds: Range<u64>) -> Plan {
         let mut random = Random::new(seed ^ 0x6b75_6c61_5f73_696d);
+        let is_always = changes == MemberChanges::Always;
+        let has_two_datacentres = is_always && members::has_two_datacentres(seed);
         let nodes = match random.below(20) {
+            number if has_two_datacentres => 3 + number % 4,
             0 => 1,
             1..4 => 5,
             _ => 3,
         };
-        let lasts = (60 + random.next() % more_seconds_max) * SECOND;
+        let lasts = (seconds.start + random.next() % (seconds.end - seconds.start)) * SECOND;
         let shape = match random.below(12) {
             0 | 1 => Shape::Tiny,
             2 => Shape::Blind,
@@ -460,6 +484,8 @@ impl Plan {
             15 => Mix { rot: true, process: true, net: true, disk: true, ..none },
             _ => Mix { process: true, net: true, clock: true, disk: true, loss: true, ..none },
         };
+        // Copies and older images of disks vote twice on the ring. `Plan::lose_a_disk` chooses the moment of a loss.
+        let mix = if is_always { Mix { copies: false, images: false, loss: false, ..mix } } else { mix };
         let read_repair = match random.below(5) {
             0 => ReadRepair::Off,
             1 => ReadRepair::Background,
@@ -472,27 +498,34 @@ impl Plan {
             // An acceptor that forgets its vote may help to decide twice: a ring changes only where no disk goes back.
             operations.retain(|operation| !matches!(operation.command, Command::Alter { .. }));
         }
-        let mut faults = faults(nodes, mix, lasts, &mut random);
+        let denser = if is_always { FAULTS_DENSER } else { 1 };
+        let mut faults = faults(nodes, mix, lasts * denser, &mut random);
+        faults.iter_mut().for_each(|fault| (fault.at, fault.lasts) = (fault.at / denser, fault.lasts / denser.min(2)));
         // Random numbers of its own, so that the other seeds stay what they are.
-        let mut members = Random::new(seed ^ 0x6d65_6d62_6572_7321);
+        let mut of_members = Random::new(seed ^ 0x6d65_6d62_6572_7321);
         let mut hosts = hosts;
-        let do_members_change = may_members_change && seed % MEMBERS_CHANGE_IN == 1 && mix.allows_members_to_change();
+        let do_members_change = match changes {
+            MemberChanges::Never => false,
+            MemberChanges::Sometimes => seed % MEMBERS_CHANGE_IN == 1 && mix.allows_members_to_change(),
+            MemberChanges::Always => true,
+        };
         let spares = if do_members_change {
-            let spares = 1 + members.below(2);
-            add_spares(&mut hosts, spares);
-            change_members((nodes, spares, lasts), &mut operations, &mut faults, &mut members);
+            let spares = 1 + of_members.below(2);
+            members::add_spares(&mut hosts, spares);
+            members::change_members((nodes, spares, lasts), &mut operations, &mut faults, &mut of_members);
             spares
         } else {
             0
         };
-        if may_members_change {
-            crate::members::replace_lost(&faults, &mut operations, &mut members);
+        if changes == MemberChanges::Sometimes {
+            members::replace_lost(&faults, &mut operations, &mut of_members);
         }
+        // Only with more nodes than copies has a key fallbacks.
+        let is_sloppy = if is_always { seed.is_multiple_of(5) } else { nodes > 3 && !seed.is_multiple_of(3) };
         let mut plan = Plan {
             seed,
             read_repair,
-            // Only with more nodes than copies has a key fallbacks.
-            mode: if nodes > 3 && !seed.is_multiple_of(3) { Mode::Sloppy } else { Mode::Strict },
+            mode: if is_sloppy { Mode::Sloppy } else { Mode::Strict },
             rf: 3,
             lasts,
             clients,
@@ -506,6 +539,13 @@ impl Plan {
             mutant: None,
         };
         plan.set_repair(seed % 2 == 1);
+        if has_two_datacentres {
+            plan.add_datacentre(mix.net, &mut of_members);
+        }
+        // Only one machine may lose data.
+        if is_always && nodes >= 3 && !mix.rot && of_members.percent(30) {
+            plan.lose_a_disk(&mut of_members);
+        }
         plan
     }
 
@@ -549,7 +589,13 @@ impl Plan {
 
     /// Whether fewer than half of the clocks are ever wrong.
     pub fn are_most_clocks_right(&self) -> bool {
-        2 * self.wrong_clocks().len() < self.hosts.len()
+        2 * self.wrong_clocks().len() < self.hosts.len() - self.spares
+    }
+
+    /// Microseconds by which the cluster's time may have been ahead. Values that had expired by then may be gone.
+    pub fn time_ahead_max(&self) -> i64 {
+        let jump = |fault: &Fault| if let FaultKind::ClockJump { by, .. } = fault.kind { by.max(0) } else { 0 };
+        if self.are_most_clocks_right() { 0 } else { self.faults.iter().map(jump).sum() }
     }
 
     /// Machines whose clocks are wrong at some time.
@@ -571,73 +617,6 @@ impl Plan {
 
 fn kept<T: Clone>(all: &[T], keeps: impl Fn(usize) -> bool) -> Vec<T> {
     all.iter().enumerate().filter(|(index, _)| keeps(*index)).map(|(_, one)| one.clone()).collect()
-}
-
-/// Machines that start later, with the first nodes as their seeds.
-fn add_spares(hosts: &mut Vec<Host>, spares: usize) {
-    let first = hosts[0].clone();
-    let seeds: Vec<String> = hosts.iter().take(3).map(|host| host.address.clone()).collect();
-    for index in (hosts.len()..).take(spares) {
-        let (name, address) = (format!("n{}", index + 1), format!("n{}:7000", index + 1));
-        let rack = format!("r{}", index % 3);
-        hosts.push(Host { name, address, rack, seeds: seeds.clone(), expect: 1, ..first.clone() });
-    }
-}
-
-/// Adds changes of members to the operations, sends some clients to the new ones, and lets those fail too.
-fn change_members(
-    (nodes, spares, lasts): (usize, usize, Micros),
-    operations: &mut Vec<Operation>,
-    faults: &mut Vec<Fault>,
-    random: &mut Random,
-) {
-    let all = nodes + spares;
-    let commands = 2 + random.below(5);
-    for number in 0..commands {
-        let at = lasts * (number as u64) / (commands as u64) + random.next() % (lasts / commands as u64);
-        let command = match random.below(8) {
-            _ if number == 0 => MemberCommand::Join { machine: nodes },
-            0..3 => MemberCommand::Join { machine: nodes + random.below(spares) },
-            3..5 => MemberCommand::Leave { machine: random.below(all) },
-            5 => MemberCommand::Weight {
-                machine: random.below(all),
-                weight: 1 + u32::try_from(random.below(3)).unwrap_or(0),
-            },
-            6 => MemberCommand::Partitions,
-            _ => MemberCommand::Abort,
-        };
-        let machine = random.below(nodes);
-        let (level, within) = (Consistency::Quorum, 5 * SECOND);
-        operations.push(Operation {
-            at,
-            client: 0,
-            machine,
-            command: Command::Members(command),
-            level,
-            within,
-            bytes: 0,
-        });
-    }
-    for operation in operations.iter_mut().filter(|operation| !matches!(operation.command, Command::Members(_))) {
-        if random.percent(100 * spares as u64 / all as u64) {
-            operation.machine = nodes + random.below(spares);
-        }
-    }
-    operations.sort_by_key(|operation| operation.at);
-    for fault in faults {
-        let (is_newcomers, newcomer) = (random.percent(30), nodes + random.below(spares));
-        if !is_newcomers {
-            continue;
-        }
-        if let FaultKind::Kill { machine }
-        | FaultKind::PowerLoss { machine, .. }
-        | FaultKind::PowerLossAtAck { machine, .. }
-        | FaultKind::Pause { machine }
-        | FaultKind::Isolate { machine } = &mut fault.kind
-        {
-            *machine = newcomer;
-        }
-    }
 }
 
 fn operations((nodes, clients, lasts): (usize, usize, Micros), shape: Shape, random: &mut Random) -> Vec<Operation> {

@@ -126,7 +126,7 @@ pub fn coordinator(error: &CoordinatorError) -> RefusalKind {
         | CoordinatorError::TimestampNotAllowed
         | CoordinatorError::TimestampUnit(_) => Never(SOUND),
         CoordinatorError::ReadAtAny => Sometimes("coordinator: ReadAtAny"),
-        CoordinatorError::Stopping => Never(STOPPING),
+        CoordinatorError::Stopping => Sometimes("coordinator: Stopping"),
     }
 }
 
@@ -214,7 +214,7 @@ pub fn handoff(error: &HandoffError) -> RefusalKind {
         HandoffError::DiskFull => Sometimes("handoff: DiskFull"),
         HandoffError::Overloaded { .. } => Sometimes("handoff: Overloaded"),
         HandoffError::TooLarge { .. } => Sometimes("handoff: TooLarge"),
-        HandoffError::TooManyTargets { .. } => Never("a ring here has five nodes at most"),
+        HandoffError::TooManyTargets { .. } => Never("a ring here has eight nodes at most"),
         HandoffError::Closed => Never(STOPPING),
         HandoffError::Config(_) | HandoffError::Disk(_) | HandoffError::NotOpened(_) => Never(START),
     }

@@ -8,6 +8,7 @@ mod seal;
 use crate::{
     account::RunRecords,
     client::{ClientAnswer, Clients},
+    members,
     oracle::KeyId,
     plan::Plan,
     process::{Message, Process},
@@ -133,6 +134,7 @@ impl Simulation {
         // Operations under way come to their end.
         self.until(self.world.now + 35 * SECOND);
         self.world.heal();
+        self.give_up_the_lost();
         self.make_whole();
         if !self.is_violated() && self.drain() {
             self.retry_typed();
@@ -260,6 +262,20 @@ impl Simulation {
         take(&answered).unwrap_or(Err(None))
     }
 
+    /// Where members change, the operator removes those whose disks are gone, because a transfer may wait for them.
+    fn give_up_the_lost(&mut self) {
+        let end = self.world.now + DRAINS_WITHIN;
+        while self.world.plan.spares > 0 && self.world.now < end && !self.is_violated() {
+            let Some(ring) = self.world.moves.ring().cloned() else { return };
+            if members::dead_member(&self.world, &ring).is_none() && ring.transfer.is_none() {
+                return;
+            }
+            let member = self.world.running().find(|(_, process)| process.ring == ring).map(|(machine, _)| machine);
+            member.into_iter().for_each(|machine| members::give_up(&mut self.world, machine));
+            self.until(self.world.now + 5 * SECOND);
+        }
+    }
+
     /// Everybody runs and has had its hints.
     fn drain(&mut self) -> bool {
         let is_moved = |world: &World| world.running().all(|(_, process)| process.ring.transfer.is_none());
@@ -380,7 +396,8 @@ impl Simulation {
         self.read_all_rows(machine, &of_rows);
         for chunk in keys.chunks(16) {
             let mut left: Vec<KeyId> = chunk.to_vec();
-            for tries in 1..=SWEEP_TRIES {
+            // Each owner may be unkind, and a key has up to twice as many in two data centres.
+            for tries in 1..=SWEEP_TRIES * if self.world.plan.has_two_datacentres() { 2 } else { 1 } {
                 let asked: Vec<(KeyId, usize)> =
                     left.iter().map(|key| (key.clone(), self.sweep_one(machine, key))).collect();
                 let end = self.world.now + 6 * SECOND;

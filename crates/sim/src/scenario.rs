@@ -210,6 +210,7 @@ impl Scenario {
                 repair: None,
                 name: format!("n{}", index + 1),
                 address: address(index),
+                dc: "dc1".into(),
                 rack: format!("r{}", index % 3),
                 seeds: if nodes == 1 { Vec::new() } else { (0..nodes.min(3)).map(address).collect() },
                 expect: u32::try_from(nodes).unwrap_or(1),

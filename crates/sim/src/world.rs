@@ -88,7 +88,7 @@ pub struct Machine {
     pub has_new_disk: bool,
     /// The machine starts after the cluster has formed, and joins or does not.
     pub is_spare: bool,
-    /// The machine's node has left the cluster.
+    /// The machine's node has left the cluster, or is lost for good. It never starts again.
     pub has_left: bool,
     pub past: Option<OlderImage>,
     /// A bit of a file that it needs to start is flipped.
@@ -541,7 +541,8 @@ impl World {
                 self.trace.count("links changed");
                 self.trace.line(self.now, || format!("n{name} {what}"));
             }
-            Observation::Linked { .. } if self.machines[process.machine].is_outcast => {
+            // A spare that has no ring yet does not know who belongs.
+            Observation::Linked { node, .. } if self.machines[process.machine].is_outcast && !self.is_waiting(node) => {
                 self.oracle.violated(format!("n{name} is welcome somewhere, and is a copy, or lost its disk"))
             }
             Observation::Linked { node, boot, directory_age } => self.linked(process, node, boot, directory_age),

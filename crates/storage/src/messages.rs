@@ -352,6 +352,8 @@ pub struct ShardStatistics {
     pub pending_bytes: u64,
     pub sstables: usize,
     pub sstable_bytes: u64,
+    /// Estimate of the bytes of memtables and SSTables as a transfer sends them: encoded, and not compressed.
+    pub plain_bytes: u64,
     /// Number of the schema's tables with data in this shard.
     pub tables: usize,
     /// Number of SSTables with a known damaged block, including files that are gone. Only a scrub finds all damage.

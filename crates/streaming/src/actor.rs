@@ -6,6 +6,7 @@ use crate::{
     arrived::Arrived,
     clean_up::Flushed,
     conductor::MemberView,
+    foreground::LatencyWatch,
     inbound::event_of,
     intake::{self, Ticket},
     limits,
@@ -15,8 +16,8 @@ use crate::{
 };
 use actix::prelude::{Actor, AsyncContext, Handler};
 use kula_actor::{
-    ActorRef, ActorThread, ChildSpec, KulaContext, Lost, MailboxConfig, Message, OnPanic, Registry, Reply, Snapshot,
-    Subscriber, child, supervised,
+    ActorRef, ActorThread, ChildSpec, KulaContext, Latencies, Lost, MailboxConfig, Message, OnPanic, Registry, Reply,
+    Snapshot, Subscriber, child, supervised,
 };
 use kula_catalog::SchemaHandle;
 use kula_clock::{Clock, Entropy};
@@ -28,13 +29,16 @@ use kula_replica::{Replicas, Request};
 use kula_ring::{Commit, Pull, RingActor, RingChanged, RingHandle};
 use kula_storage::{CleanUp, Flush, FlushReport, RangePage, ReadRange, StorageError, StorageHandles};
 use kula_transport::{InboundBatch, LinkState, Peers, TransportError};
-use kula_types::{Mono, NodeId, Token};
+use kula_types::{Mono, NodeId, Token, span::millis};
 use kula_wire::{
     Service, Verb,
-    verbs::streaming::{AskProgress, FetchFromPart, FetchWithin, Fetched, Progress},
+    verbs::streaming::{AskForeground, AskProgress, FetchFromPart, FetchWithin, Fetched, Foreground, Progress},
 };
 use slog::Logger;
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, OnceLock},
+};
 
 /// The members' progress in the current transfer, as reported to this node. Empty if there is no transfer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -53,6 +57,9 @@ pub struct TransferStart {
 
 pub type TransferHandle = Snapshot<TransferView>;
 
+/// Answers `true` once the node's open requests have ended. Coordinators are a layer above this crate, and set it later.
+pub type DrainRequests = Arc<OnceLock<Box<dyn Fn(Reply<bool>) + Send + Sync>>>;
+
 /// The parts of a node that streaming needs.
 #[derive(Clone)]
 pub struct Spawn {
@@ -68,7 +75,10 @@ pub struct Spawn {
     pub storage: StorageHandles,
     pub replicas: Replicas,
     pub handoff: Handoff,
+    pub drain_requests: DrainRequests,
     pub registry: Registry,
+    /// The latencies of this node's clients.
+    pub latencies: Latencies,
     pub log: Logger,
 }
 
@@ -77,6 +87,8 @@ pub struct StreamingActor {
     machine: Machine,
     membership: Snapshot<Membership>,
     hints: Snapshot<HintCounts>,
+    latency_watch: LatencyWatch,
+    foreground: Foreground,
     view: TransferHandle,
     start: Option<TransferStart>,
     /// Time of the next log line about the progress.
@@ -125,6 +137,8 @@ impl StreamingActor {
         let actor = kula_types::Actor::of(parts.me, parts.entropy.draw().unwrap_or_default());
         let (membership, hints) = (parts.gossip.membership(), parts.handoff.counts());
         StreamingActor {
+            latency_watch: LatencyWatch::new(parts.latencies.counts()),
+            foreground: Foreground::default(),
             parts,
             machine,
             membership,
@@ -145,6 +159,7 @@ impl StreamingActor {
             schema: &schema,
             ring_version: self.parts.ring.peek().version,
             hints: &hints,
+            foreground: self.foreground,
             reaches: &|node| matches!(peers.link_state(node), Some(LinkState::Up { .. })),
             is_down: &|node| membership.get(node).is_some_and(PeerView::is_away),
         };
@@ -193,8 +208,12 @@ impl StreamingActor {
         let left = transfer.phases.iter().filter(|phase| **phase != Phase::New).count();
         let own = self.machine.members().get(&self.parts.me).and_then(|view| view.progress.as_ref());
         let (bytes, cause) = own.map_or((0, ""), |own| (own.bytes, own.cause.as_str()));
+        let elapsed_ms = self.start.map_or(0, |start| millis(now.since(start.at)));
+        let bytes_s = bytes.saturating_mul(1_000).checked_div(elapsed_ms).unwrap_or(0);
+        let bytes_left = self.machine.bytes_left();
         slog::info!(self.parts.log, "data moves"; "event" => "transfer_progress", "begun" => transfer.begun,
-            "partitions_left" => left, "fetched_bytes" => bytes, "cause" => cause);
+            "partitions_left" => left, "fetched_bytes" => bytes, "total_bytes" => bytes_left.map(|rest| bytes + rest),
+            "bytes_s" => bytes_s, "left_s" => bytes_left.and_then(|rest| rest.checked_div(bytes_s)), "cause" => cause);
     }
 
     fn carry_out(&mut self, effect: Effect, ctx: &mut KulaContext<Self>) {
@@ -244,6 +263,14 @@ impl StreamingActor {
                 let deadline = self.parts.clock.mono().after(limits::PROGRESS_TIMEOUT);
                 self.parts.peers.ask(node, &AskProgress, deadline, reply);
             }
+            Effect::AskForeground { node } => {
+                let reply = back(ctx, |answer: Result<Result<Foreground, TransportError>, Lost>| {
+                    Event::Foreground(answer.ok().and_then(Result::ok))
+                });
+                let deadline = self.parts.clock.mono().after(limits::PROGRESS_TIMEOUT);
+                self.parts.peers.ask(node, &AskForeground, deadline, reply);
+            }
+            Effect::DrainRequests { begun } => self.drain_requests(begun, ctx),
             Effect::PullRing { from } => drop(self.parts.ring_actor.tell(Pull { from })),
             Effect::Commit { change } => {
                 let log = self.parts.log.clone();
@@ -268,6 +295,24 @@ impl StreamingActor {
                 // The bound is ignored, because this is sent once a transfer. The send fails only while the node stops.
                 drop(self.parts.storage.shards[usize::from(shard)].tell_forced(CleanUp { owned }));
             }
+        }
+    }
+
+    fn drain_requests(&self, begun: u64, ctx: &KulaContext<Self>) {
+        let counted = back(ctx, move |answer: Result<Option<NodeId>, Lost>| Event::RequestsDrained {
+            begun,
+            is_drained: answer.is_ok(),
+        });
+        let handoff = self.parts.handoff.clone();
+        // Hand-off publishes its counts before it answers. A dropped reply makes the next tick try again.
+        let ended = Reply::new(move |has_ended| {
+            if has_ended == Ok(true) {
+                handoff.find_owed(counted);
+            }
+        });
+        match self.parts.drain_requests.get() {
+            Some(drain) => drain(ended),
+            None => ended.send(true),
         }
     }
 
@@ -300,6 +345,7 @@ impl StreamingActor {
     }
 
     fn tick(&mut self, ctx: &mut KulaContext<Self>) {
+        self.foreground = self.latency_watch.tick(self.parts.latencies.counts(), self.start.is_some());
         self.run(Event::Tick, ctx);
         self.log_progress();
         ctx.run_later(limits::TICK, Self::tick);

@@ -1,75 +1,117 @@
 #![doc = include_str!("../../../docs/format/streaming.md")]
 
+use crate::source::Within;
 use kula_disk::{
     Disk, DiskError,
     atomic::{self, Format, StateError},
 };
 use kula_fault::{Mutant, planted};
-use kula_placement::{Phase, Ring};
-use kula_wire::verbs::streaming::ArrivedRun;
-use std::collections::BTreeMap;
+use kula_placement::{Phase, Ring, limits::PARTITIONS_MAX};
+use kula_types::NodeId;
+use kula_wire::verbs::streaming::{ArrivedRun, Fetch};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, VecDeque};
 
 pub const FILE: &str = "streaming.state";
-const FORMAT: Format = Format { magic: *b"KulaMove", version: 1 };
+const FORMAT: Format = Format { magic: *b"KulaMove", version: 2 };
 
-/// The partitions whose data this node has fetched, each with the ring version since which it gets all their writes.
+/// The data that this node has fetched and stored durably.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Arrived(BTreeMap<u32, u64>);
+pub struct Arrived {
+    /// Whole partitions, each with the ring version since which this node gets all its writes.
+    whole: BTreeMap<u32, u64>,
+    pub(crate) checkpoints: Vec<Checkpoint>,
+}
+
+/// The rest of a partition whose first pages are durable here.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Checkpoint {
+    pub partition: u32,
+    /// As in `Phase::Both`.
+    pub since: u64,
+    /// The parts that are left, the current one first.
+    pub parts: VecDeque<Part>,
+}
+
+/// A range of a keyspace at one source, from its next page on.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Part {
+    pub source: NodeId,
+    pub fetch: Fetch,
+    /// Set if the next page begins within the key that `fetch.after` names.
+    pub within: Option<Within>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Payload {
+    whole: Vec<ArrivedRun>,
+    checkpoints: Vec<Checkpoint>,
+}
 
 impl Arrived {
-    /// Loads the partitions that this node's last process had fetched. A damaged file costs only time: everything is
-    /// fetched again.
+    /// Loads what this node's last process had fetched. A damaged or older file costs only time: everything is fetched again.
     pub fn load(disk: &dyn Disk) -> Result<Arrived, StateError> {
         let payload = match atomic::read_atomic(disk, FILE, FORMAT) {
             Ok(payload) => payload,
-            Err(StateError::Damaged { .. }) => None,
+            Err(StateError::Damaged { .. } | StateError::Older { .. }) => None,
             Err(error) => return Err(error),
         };
-        let runs: Vec<(u32, u32, u64)> =
-            payload.and_then(|payload| serde_json::from_slice(&payload).ok()).unwrap_or_default();
-        let is_valid =
-            |(first, count, _): &(u32, u32, u64)| first.checked_add(*count).is_some_and(|end| end <= 1 << 16);
-        let partitions = |(first, count, since): (u32, u32, u64)| (first..first + count).map(move |at| (at, since));
-        Ok(Arrived(runs.into_iter().filter(is_valid).flat_map(partitions).collect()))
+        let Payload { whole, checkpoints } =
+            payload.and_then(|payload| kula_wire::decode(&payload).ok()).unwrap_or_default();
+        let is_valid = |run: &ArrivedRun| run.first.checked_add(run.count).is_some_and(|end| end <= PARTITIONS_MAX);
+        let partitions = |run: ArrivedRun| (run.first..run.first + run.count).map(move |at| (at, run.since));
+        Ok(Arrived { whole: whole.into_iter().filter(is_valid).flat_map(partitions).collect(), checkpoints })
     }
 
     pub fn store(&self, disk: &dyn Disk) -> Result<(), DiskError> {
-        let runs: Vec<(u32, u32, u64)> = self.runs().iter().map(|run| (run.first, run.count, run.since)).collect();
-        atomic::write_atomic(disk, FILE, FORMAT, &serde_json::to_vec(&runs).unwrap_or_default())
+        let encode = |checkpoints| kula_wire::encode(&Payload { whole: self.runs(), checkpoints });
+        // Checkpoints that are too large for the file are left out, which costs only time.
+        let payload = encode(self.checkpoints.clone()).or_else(|_| encode(Vec::new()));
+        atomic::write_atomic(disk, FILE, FORMAT, &payload.unwrap_or_default())
     }
 
     pub fn has(&self, partition: u32, since: u64) -> bool {
-        self.0.get(&partition) == Some(&since)
+        self.whole.get(&partition) == Some(&since)
     }
 
     pub fn insert(&mut self, partition: u32, since: u64) {
-        self.0.insert(partition, since);
+        self.whole.insert(partition, since);
     }
 
-    /// Forgets the arrivals of phases that are over. Returns whether there were any.
-    pub fn keep_current(&mut self, ring: &Ring) -> bool {
+    /// Forgets the whole partitions of phases that are over.
+    pub fn keep_current(&mut self, ring: &Ring) {
         let phases = ring.transfer.as_ref().map_or(&[][..], |transfer| &transfer.phases);
-        let before = self.0.len();
         if planted(Mutant::FirstAttemptBelieved) {
-            for (partition, fetched) in &mut self.0 {
+            for (partition, fetched) in &mut self.whole {
                 if let Some(Phase::Both { since }) = phases.get(*partition as usize) {
                     *fetched = *since;
                 }
             }
-            return false;
+            return;
         }
-        self.0.retain(|partition, since| phases.get(*partition as usize) == Some(&Phase::Both { since: *since }));
-        self.0.len() != before
+        self.whole.retain(|partition, since| phases.get(*partition as usize) == Some(&Phase::Both { since: *since }));
     }
 
     pub fn runs(&self) -> Vec<ArrivedRun> {
         let mut runs: Vec<ArrivedRun> = Vec::new();
-        for (&partition, &since) in &self.0 {
+        for (&partition, &since) in &self.whole {
             match runs.last_mut() {
                 Some(run) if run.since == since && run.first + run.count == partition => run.count += 1,
                 Some(_) | None => runs.push(ArrivedRun { first: partition, count: 1, since }),
             }
         }
         runs
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_file_of_an_earlier_release_does_not_stop_the_start() {
+        let disk = kula_disk::SimDisk::new(1);
+        atomic::write_atomic(&disk, FILE, Format { version: 1, ..FORMAT }, b"[[0,4,7]]").unwrap();
+        assert_eq!(Arrived::load(&disk).unwrap(), Arrived::default());
     }
 }

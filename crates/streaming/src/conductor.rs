@@ -3,7 +3,7 @@
 //! All members have the same rules and similar knowledge, so the first that is up acts, and another takes over if
 //! it dies. Two that act at once do no harm: a step is made only if its partition is still in the phase that was seen.
 
-use crate::limits;
+use crate::{intake::YIELDS, limits};
 use kula_fault::{Mutant, planted};
 use kula_placement::{Phase, PhaseStep, Ring, Transfer};
 use kula_ring::RingChange;
@@ -35,6 +35,19 @@ struct PartitionOwners {
     all: BTreeSet<NodeId>,
 }
 
+/// The partitions of one new owner in `Phase::Both`.
+#[derive(Default)]
+struct Share {
+    fetching: usize,
+    completed: usize,
+}
+
+impl Share {
+    fn has_room(&self) -> bool {
+        self.fetching < limits::FETCHES_MAX + 2 * self.completed
+    }
+}
+
 impl MovingOwners {
     pub fn of(ring: &Ring) -> MovingOwners {
         let Some(transfer) = &ring.transfer else { return MovingOwners::default() };
@@ -54,10 +67,59 @@ impl MovingOwners {
         };
         MovingOwners { partitions: moving.map(|(partition, _)| (partition, owners(partition))).collect() }
     }
+
+    /// The `ready` partitions that begin to move, while those of `ending` leave `Phase::Both`.
+    ///
+    /// Requests for a moving partition go to more owners, so it should not wait in that phase for its turn. A new owner
+    /// gets as many as it fetches at once, and twice as many again as it has just completed.
+    fn next_wave(
+        &self,
+        transfer: &Transfer,
+        ending: &[PhaseStep],
+        ready: Vec<PhaseStep>,
+        members: &BTreeMap<NodeId, MemberView>,
+        is_up: impl Fn(NodeId) -> bool,
+    ) -> Vec<PhaseStep> {
+        let waits = |owners: &PartitionOwners| !owners.all.iter().all(|node| is_up(*node));
+        let ending: BTreeMap<u32, &PhaseStep> = ending.iter().map(|step| (step.partition, step)).collect();
+        let is_moving = |partition: u32| matches!(transfer.phases[partition as usize], Phase::Both { .. });
+        let mut shares: BTreeMap<NodeId, Share> = BTreeMap::new();
+        let (mut fetching, mut waiting) = (0, 0);
+        for (partition, owners) in self.partitions.iter().filter(|(partition, _)| is_moving(**partition)) {
+            let new = owners.new.iter();
+            match ending.get(partition) {
+                Some(step) if step.is_back => {}
+                Some(_) => new.for_each(|node| shares.entry(*node).or_default().completed += 1),
+                None if waits(owners) => waiting += 1,
+                None => {
+                    fetching += 1;
+                    new.for_each(|node| shares.entry(*node).or_default().fetching += 1);
+                }
+            }
+        }
+        // Partitions that are stuck, as at a source with damage, must not use up the share of their new owner.
+        let is_stuck = |node: &NodeId| {
+            let progress = members.get(node).and_then(|view| view.progress.as_ref());
+            progress.is_some_and(|progress| !progress.cause.is_empty() && progress.cause != YIELDS)
+        };
+        let moving_max = limits::MOVING_MIN.max(transfer.phases.len() / 16);
+        let (held_up, mut wave): (Vec<PhaseStep>, Vec<PhaseStep>) =
+            ready.into_iter().partition(|step| waits(&self.partitions[&step.partition]));
+        wave.retain(|step| {
+            let new = &self.partitions[&step.partition].new;
+            let has_room = new.iter().all(|node| is_stuck(node) || shares.get(node).is_none_or(Share::has_room));
+            new.iter().filter(|_| has_room).for_each(|node| shares.entry(*node).or_default().fetching += 1);
+            has_room
+        });
+        wave.truncate(moving_max.saturating_sub(fetching));
+        // Partitions that wait for an owner that is down take no room from the others.
+        wave.extend(held_up.into_iter().take(moving_max.saturating_sub(fetching + waiting + wave.len())));
+        wave
+    }
 }
 
-/// The next change of the ring that the transfer needs, if `me` is the member that acts. `calm` is the time since the ring
-/// changed: members who disagree about a new owner must not move its partitions to and fro.
+/// The next change of the ring that the transfer needs, if `me` is the member that acts. `calm` is the time since the transfer
+/// began or a partition went back: members who disagree about a new owner must not move its partitions to and fro.
 pub fn next_change(
     ring: &Ring,
     moving_owners: &MovingOwners,
@@ -114,22 +176,10 @@ pub fn next_change(
         };
         Some(PhaseStep { partition, from, is_back })
     };
-    let (begin, mut steps): (Vec<PhaseStep>, Vec<PhaseStep>) =
+    let (ready, mut steps): (Vec<PhaseStep>, Vec<PhaseStep>) =
         moving_owners.partitions.iter().filter_map(step).partition(|step| step.from == Phase::Old);
-    // Writes to moving partitions go to more owners, so only some move at a time.
-    let is_moving = |partition: &&u32| matches!(transfer.phases[**partition as usize], Phase::Both { .. });
-    let moving = moving_owners.partitions.keys().filter(is_moving).count() - steps.len();
-    let moving_max = limits::MOVING_MIN.max(transfer.phases.len() / 16);
-    // Partitions that wait for an owner that is down do not count towards the limit.
-    let waits = |partition: &u32| !moving_owners.partitions[partition].all.iter().all(is_up);
-    let stays = |partition: &&u32| steps.iter().all(|step| step.partition != **partition);
-    let waiting =
-        moving_owners.partitions.keys().filter(is_moving).filter(|partition| waits(partition)).filter(stays).count();
-    let (held_up, mut begin): (Vec<PhaseStep>, Vec<PhaseStep>) =
-        begin.into_iter().partition(|step| waits(&step.partition));
-    begin.truncate(moving_max.saturating_sub(moving - waiting));
-    begin.extend(held_up.into_iter().take(moving_max.saturating_sub(moving + begin.len())));
-    steps.extend(begin);
+    let begun = moving_owners.next_wave(transfer, &steps, ready, members, |node| is_up(&node));
+    steps.extend(begun);
     (!steps.is_empty()).then_some(RingChange::StepTransfer { steps })
 }
 
@@ -257,5 +307,22 @@ mod tests {
         assert_eq!(world.next(1), None, "n2 keeps writes for it, which the owners of today lack");
         world.told(2).hints.clear();
         assert!(matches!(world.next(1), Some(RingChange::EndTransfer { .. })));
+    }
+
+    #[test]
+    fn a_slow_new_owner_has_few_partitions_in_both_sets_of_owners_and_a_quick_one_more() {
+        let mut world = world();
+        let planned = crate::fixture::ring(3, 128, 3).with_staged(StagedChange::Join { node: node(4) });
+        world.ring = planned.unwrap().begin_transfer(false).unwrap();
+        let moving_after_step = |world: &mut World| {
+            world.take(&world.next(1).unwrap());
+            world.ring.arrivals().len()
+        };
+        assert_eq!(moving_after_step(&mut world), 8);
+        assert_eq!(world.next(1), None, "n4 is busy with those");
+        world.arrive();
+        assert_eq!(moving_after_step(&mut world), 24);
+        world.told(4).cause = "n2 cannot read a part of it".into();
+        assert!(moving_after_step(&mut world) > 24, "other partitions go on");
     }
 }

@@ -2,13 +2,16 @@
 
 use crate::{machine::Event, source::Within};
 use kula_transport::Inbound;
-use kula_wire::verbs::streaming::{AskProgress, Fetch, FetchFromPart, FetchWithin};
+use kula_wire::verbs::streaming::{AskForeground, AskProgress, Fetch, FetchFromPart, FetchWithin};
 
 /// The event for a peer's request; None if the request cannot be read.
 pub fn event_of(inbound: Inbound) -> Option<Event> {
     if let Some((fetch, within)) = read_fetch(&inbound) {
         let from = inbound.from;
         return Some(Event::Asked { from, fetch, within, reply: inbound.reply_of::<Fetch>() });
+    }
+    if inbound.read::<AskForeground>().is_ok() {
+        return Some(Event::AskedForeground { reply: inbound.reply_of::<AskForeground>() });
     }
     inbound.read::<AskProgress>().ok()?;
     Some(Event::AskedProgress { reply: inbound.reply_of::<AskProgress>() })

@@ -2,20 +2,29 @@
 //!
 //! A partition is fetched page by page: a page is asked of a source, its rows are applied like any write, and when all are
 //! durable the next one follows. A partition has arrived once every page of each of its sources is durable here. After
-//! a crash an unfinished partition begins again with its first page; doing so twice is harmless, because apply is a join. A
-//! partition whose source is damaged or faulty begins again at other owners.
+//! a crash an unfinished partition goes on from its last checkpoint. A page that comes twice is harmless, because apply is a
+//! join. A partition whose source is damaged or faulty begins again at other owners.
 
-use crate::{arrived::Arrived, limits, pace::Pace, source::Within};
+use crate::{
+    arrived::{Arrived, Checkpoint, Part},
+    limits,
+    pace::Pace,
+    source::Within,
+    throttle::Throttle,
+};
 use kula_fault::{Mutant, planted};
 use kula_lattice::codec::{Input, decode_partition};
 use kula_placement::{Arrival, Ring};
 use kula_types::{Mono, NodeId};
-use kula_wire::verbs::streaming::{Cursor, Fetch, Fetched, FetchedRow};
+use kula_wire::verbs::streaming::{Cursor, Fetch, Fetched, FetchedRow, Foreground};
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     ops::RangeInclusive,
     sync::Arc,
 };
+
+/// The cause of a node that is slowed down, and has no partition that is stuck.
+pub(crate) const YIELDS: &str = "yields to clients, whose requests have become slower";
 
 /// Identifies a page that was asked for. Numbers are never reused, so late answers match nothing.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -39,6 +48,8 @@ pub enum Event {
     Stored {
         is_durable: bool,
     },
+    /// The clients' requests of all members in the last tick.
+    Foreground(Foreground),
     Tick,
 }
 
@@ -72,13 +83,18 @@ pub struct Intake {
     /// Earliest time of the next store, after the disk was full.
     store_again_at: Mono,
     stored: Mono,
+    /// Bytes that were applied since the last store.
+    unsaved_bytes: u64,
     pace: Pace,
+    throttle: Throttle,
     /// Earliest time at which the next page may be stored; None if no page waits for the pace.
     next_page: Option<Mono>,
     copies: BTreeMap<u32, Copying>,
     next_ticket: u64,
     /// Bytes fetched for the transfer under way, since this process started.
     bytes: u64,
+    /// Partitions that those bytes have completed.
+    completed: u64,
     /// The reason why the last page waits.
     cause: String,
 }
@@ -91,14 +107,8 @@ struct Copying {
     stage: Stage,
     /// Sources that could not read the partition, or sent something else.
     faulty: Vec<NodeId>,
-}
-
-/// A range of a keyspace at one source.
-struct Part {
-    source: NodeId,
-    fetch: Fetch,
-    /// As in `Next`.
-    within: Option<Within>,
+    /// Whether a page is durable, so that a checkpoint saves work.
+    has_begun: bool,
 }
 
 /// Start of the next page.
@@ -124,7 +134,11 @@ enum Stage {
 }
 
 impl Intake {
-    pub fn new(me: NodeId, ring: Arc<Ring>, arrived: Arrived) -> Intake {
+    pub fn new(me: NodeId, ring: Arc<Ring>, mut arrived: Arrived) -> Intake {
+        let resumed = |Checkpoint { partition, since, parts }| {
+            (partition, Copying { has_begun: true, ..Copying::new(since, parts) })
+        };
+        let copies = arrived.checkpoints.drain(..).map(resumed).collect();
         let mut intake = Intake {
             me,
             ring: Arc::clone(&ring),
@@ -134,11 +148,14 @@ impl Intake {
             storing: None,
             store_again_at: Mono::default(),
             stored: Mono::default(),
+            unsaved_bytes: 0,
             pace: Pace::new(),
+            throttle: Throttle::new(),
             next_page: None,
-            copies: BTreeMap::new(),
+            copies,
             next_ticket: 0,
             bytes: 0,
+            completed: 0,
             cause: String::new(),
         };
         intake.take_ring(ring);
@@ -162,9 +179,30 @@ impl Intake {
         self.bytes
     }
 
+    /// Estimate of the bytes that this node has still to fetch, from the partitions so far; None before the first one.
+    pub fn bytes_left(&self) -> Option<u64> {
+        let is_due = |arrival: &Arrival| arrival.node == self.me && !self.has(arrival.partition, arrival.since);
+        let due = self.ring.arrivals_left().into_iter().filter(is_due).map(|arrival| arrival.partition);
+        let left = due.collect::<BTreeSet<u32>>().len() as u64;
+        if left == 0 { Some(0) } else { self.bytes.saturating_mul(left).checked_div(self.completed) }
+    }
+
+    /// Whether all pages of a partition are durable here.
+    fn has(&self, partition: u32, since: u64) -> bool {
+        self.arrived.has(partition, since) || self.news.contains(&(partition, since))
+    }
+
     /// The reason why this node waits, as text for operators; empty if it does not wait.
     pub fn cause(&self) -> &str {
+        if self.cause.is_empty() && self.is_fetching() && self.throttle.is_yielding() {
+            return YIELDS;
+        }
         &self.cause
+    }
+
+    /// Whether partitions of this node are in `Phase::Both`.
+    pub fn is_fetching(&self) -> bool {
+        !self.wanted.is_empty()
     }
 
     /// `reaches` tells whether a node is considered reachable.
@@ -172,6 +210,7 @@ impl Intake {
         match event {
             Event::Ring(ring) if ring.version > self.ring.version => self.take_ring(ring),
             Event::Ring(_) | Event::Tick => {}
+            Event::Foreground(foreground) => self.throttle.adjust(foreground),
             Event::Fetched { ticket, answer } => self.fetched(now, ticket, answer, reaches, effects),
             Event::Applied { ticket, is_durable } => self.applied(now, ticket, is_durable, reaches),
             Event::Stored { is_durable } => {
@@ -188,20 +227,31 @@ impl Intake {
         }
         self.resume(now, effects);
         self.begin(now, reaches, effects);
-        let is_due = self.copies.is_empty() || now.since(self.stored) >= limits::STORE_EVERY;
-        if self.storing.is_none() && !self.news.is_empty() && now >= self.store_again_at && is_due {
-            self.stored = now;
-            let mut arrived = self.arrived.clone();
-            self.news.iter().for_each(|(partition, since)| arrived.insert(*partition, *since));
-            self.storing = Some(arrived.clone());
-            effects.push(Effect::Store(arrived));
+        self.store(now, effects);
+    }
+
+    /// Makes new arrivals durable, and the positions in unfinished partitions.
+    fn store(&mut self, now: Mono, effects: &mut Vec<Effect>) {
+        let has_arrivals =
+            !self.news.is_empty() && (self.copies.is_empty() || now.since(self.stored) >= limits::STORE_EVERY);
+        let is_due = has_arrivals || self.unsaved_bytes >= limits::CHECKPOINT_BYTES;
+        if !is_due || self.storing.is_some() || now < self.store_again_at {
+            return;
         }
+        (self.stored, self.unsaved_bytes) = (now, 0);
+        let mut arrived = self.arrived.clone();
+        self.news.iter().for_each(|(partition, since)| arrived.insert(*partition, *since));
+        self.storing = Some(arrived.clone());
+        for (&partition, copying) in self.copies.iter().filter(|(_, copying)| copying.has_begun) {
+            arrived.checkpoints.push(Checkpoint { partition, since: copying.since, parts: copying.parts.clone() });
+        }
+        effects.push(Effect::Store(arrived));
     }
 
     fn take_ring(&mut self, ring: Arc<Ring>) {
         let begun = |ring: &Ring| ring.transfer.as_ref().map(|transfer| transfer.begun);
         if begun(&self.ring) != begun(&ring) {
-            self.bytes = 0;
+            (self.bytes, self.completed, self.throttle) = (0, 0, Throttle::new());
         }
         self.ring = ring;
         self.wanted.clear();
@@ -218,9 +268,7 @@ impl Intake {
 
     /// Begins further partitions, as many as may be fetched at once.
     fn begin(&mut self, now: Mono, reaches: &dyn Fn(NodeId) -> bool, effects: &mut Vec<Effect>) {
-        let is_here =
-            |partition: u32, since: u64| self.arrived.has(partition, since) || self.news.contains(&(partition, since));
-        let due = self.wanted.iter().filter(|(partition, arrivals)| !is_here(**partition, arrivals[0].since));
+        let due = self.wanted.iter().filter(|(partition, arrivals)| !self.has(**partition, arrivals[0].since));
         let due: Vec<u32> = due.map(|(partition, _)| *partition).collect();
         if due.is_empty() {
             self.cause.clear();
@@ -236,11 +284,7 @@ impl Intake {
             }
             let arrivals = &self.wanted[&partition];
             match parts_of(arrivals, reaches, &[]) {
-                Ok(parts) => {
-                    let since = arrivals[0].since;
-                    let stage = Stage::Waiting { until: now, page: None };
-                    self.copies.insert(partition, Copying { since, parts, stage, faulty: Vec::new() });
-                }
+                Ok(parts) => drop(self.copies.insert(partition, Copying::new(arrivals[0].since, parts))),
                 // A partition whose sources are away holds up no other one.
                 Err(source) => self.cause = format!("waits for {}", self.name_of(source)),
             }
@@ -267,8 +311,11 @@ impl Intake {
             }
             if let Some((rows, _)) = page {
                 let bytes = bytes_of(rows);
-                match self.pace.begins(now, busy, bytes) {
-                    Some(begins) if begins <= now => busy += bytes,
+                match self.pace.begins(now, busy, bytes).map(|begins| begins.max(self.throttle.opens_at())) {
+                    Some(begins) if begins <= now => {
+                        busy += bytes;
+                        self.throttle.begun(now, bytes as u64);
+                    }
                     // This page goes on when another page ends, or when the pace allows it.
                     later => {
                         self.next_page = self.next_page.into_iter().chain(later).min();
@@ -297,6 +344,7 @@ impl Intake {
         for (partition, since) in ended {
             self.copies.remove(&partition);
             self.news.push((partition, since));
+            self.completed += 1;
         }
     }
 
@@ -362,6 +410,8 @@ impl Intake {
             is_done = true;
         }
         if is_done {
+            self.unsaved_bytes += bytes_of(&rows) as u64;
+            copying.has_begun = true;
             return copying.pass(next);
         }
         let until = now.after(limits::RETRY);
@@ -389,6 +439,11 @@ fn bytes_of(rows: &[FetchedRow]) -> usize {
 }
 
 impl Copying {
+    fn new(since: u64, parts: VecDeque<Part>) -> Copying {
+        let stage = Stage::Waiting { until: Mono::default(), page: None };
+        Copying { since, parts, stage, faulty: Vec::new(), has_begun: false }
+    }
+
     fn storing_bytes(&self) -> usize {
         if let Stage::Applying { rows, .. } = &self.stage { bytes_of(rows) } else { 0 }
     }
@@ -455,6 +510,8 @@ fn parts_of(
 mod tests {
     use super::*;
     use crate::fixture::{joining, node};
+    use kula_disk::SimDisk;
+    use kula_placement::PhaseStep;
     use kula_wire::Blob;
 
     fn step(intake: &mut Intake, now: u64, event: Event) -> Vec<Effect> {
@@ -531,12 +588,69 @@ mod tests {
         let partition = intake.arrived().runs()[0].first;
         let stepped = |ring: &Ring, is_back| {
             let from = ring.transfer.as_ref().unwrap().phases[partition as usize];
-            ring.with_steps(&[kula_placement::PhaseStep { partition, from, is_back }]).unwrap().unwrap()
+            ring.with_steps(&[PhaseStep { partition, from, is_back }]).unwrap().unwrap()
         };
         let back = stepped(&ring, true);
         step(&mut intake, 1_000, Event::Ring(Arc::new(back.clone())));
         assert!(intake.arrived().runs().is_empty());
         step(&mut intake, 1_000, Event::Ring(Arc::new(stepped(&back, false))));
         assert!(intake.arrived().runs().is_empty());
+    }
+
+    /// Fetches the pages of a mebibyte that the intake asks for, `pages` of them in each partition, until `is_killed` for the
+    /// number of pages that were sent. Returns that number.
+    fn fetch_pages(intake: &mut Intake, disk: &SimDisk, pages: u64, is_killed: impl Fn(u64) -> bool) -> u64 {
+        let (table, content) = (kula_types::TableId([7; 16]), Blob(vec![0; 1 << 20].into()));
+        let (mut events, mut sent) = (VecDeque::from([Event::Foreground(Foreground::default())]), 0);
+        let mut now = 0;
+        while let Some(event) = events.pop_front().filter(|_| !is_killed(sent)) {
+            now += 1;
+            events.extend(step(intake, now, event).into_iter().map(|effect| match effect {
+                Effect::Fetch { ticket, fetch, .. } => {
+                    sent += 1;
+                    let number = 1 + fetch.after.map_or(0, |after| after.token.0.abs_diff(fetch.first.0));
+                    let (token, key) = (kula_types::Token(fetch.first.0 + number.cast_signed()), Blob::default());
+                    let rows = vec![FetchedRow { table, token, key: key.clone(), partition: content.clone() }];
+                    let next = (number < pages).then_some(Cursor { table, shard: 0, token, key });
+                    Event::Fetched { ticket, answer: Some(Fetched::Page { rows, next }) }
+                }
+                Effect::Apply { ticket, .. } => Event::Applied { ticket, is_durable: true },
+                Effect::Store(arrived) => Event::Stored { is_durable: arrived.store(disk).is_ok() },
+            }));
+        }
+        sent
+    }
+
+    #[test]
+    fn each_of_ten_crashes_costs_less_than_64_mib_though_partitions_are_larger() {
+        const PAGES: u64 = 200;
+        let (ring, disk) = (Arc::new(joining(3, 4)), SimDisk::new(1));
+        let start = || Intake::new(node(4).id, Arc::clone(&ring), Arrived::load(&disk).unwrap());
+        let all = PAGES * start().wanted.len() as u64;
+        let mut random = kula_clock::Random::new(1);
+        for _ in 0..10 {
+            let left = |intake: &mut Intake| fetch_pages(intake, &SimDisk::new(2), PAGES, |_| false);
+            let (before, killed_at) = (left(&mut start()), 1 + random.next() % (all / 11));
+            let sent = fetch_pages(&mut start(), &disk, PAGES, |sent| sent >= killed_at);
+            let resent = sent + left(&mut start()) - before;
+            assert!(resent < 64, "{resent} MiB after {sent}");
+        }
+        let mut last = start();
+        fetch_pages(&mut last, &disk, PAGES, |_| false);
+        assert_eq!(last.bytes_left(), Some(0));
+    }
+
+    #[test]
+    fn a_checkpoint_counts_for_one_attempt_only() {
+        let (ring, disk) = (joining(3, 4), SimDisk::new(1));
+        let start = |ring: &Ring| Intake::new(node(4).id, Arc::new(ring.clone()), Arrived::load(&disk).unwrap());
+        fetch_pages(&mut start(&ring), &disk, 100, |sent| sent > 50);
+        assert!(!start(&ring).copies.is_empty());
+        let stepped = |ring: &Ring, is_back| {
+            let phases = (0..).zip(&ring.transfer.as_ref().unwrap().phases);
+            let steps: Vec<_> = phases.map(|(partition, &from)| PhaseStep { partition, from, is_back }).collect();
+            ring.with_steps(&steps).unwrap().unwrap()
+        };
+        assert!(start(&stepped(&stepped(&ring, true), false)).copies.is_empty());
     }
 }

@@ -11,6 +11,7 @@ pub mod clean_up;
 pub mod conductor;
 #[cfg(test)]
 mod fixture;
+mod foreground;
 mod inbound;
 pub mod intake;
 pub mod limits;
@@ -23,8 +24,11 @@ pub mod parts;
 pub mod source;
 #[cfg(test)]
 mod stories;
+mod throttle;
 
-pub use actor::{CleanUpExactly, Spawn, StreamingActor, TransferHandle, TransferStart, TransferView, spawn};
+pub use actor::{
+    CleanUpExactly, DrainRequests, Spawn, StreamingActor, TransferHandle, TransferStart, TransferView, spawn,
+};
 pub use apply::{MutationIds, own_request, requests};
 pub use inbound::event_of;
 pub use pace::Pace;

@@ -20,8 +20,19 @@ pub const PAUSE_MIN: Duration = Duration::from_millis(2);
 pub const PAUSE_MAX: Duration = Duration::from_millis(200);
 /// Interval over which the shortest time of a page is remembered. A value is kept for one to two intervals.
 pub const SHORTEST_OVER: Duration = Duration::from_secs(20);
+/// Bytes a second that a node stores however much clients suffer: a gigabyte takes half an hour.
+pub const RATE_MIN: u64 = 512 << 10;
+/// Rate from which on only `Pace` limits a transfer.
+pub const RATE_MAX: u64 = 1 << 30;
+/// Time over which the clients' 99th percentile is taken, and the fewest requests that have one.
+pub const BASELINE_SECONDS: u32 = 4;
+pub const BASELINE_REQUESTS_MIN: u64 = 100;
+/// Slow requests in one tick that are not taken for chance.
+pub const SLOW_REQUESTS_MIN: u64 = 3;
 /// Interval at which arrivals are made durable. Each store costs syncs.
 pub const STORE_EVERY: Duration = Duration::from_millis(200);
+/// Bytes that are applied between two checkpoints. After a crash these are fetched again, and the pages under way.
+pub const CHECKPOINT_BYTES: u64 = 16 << 20;
 /// Size from which a partition is sent in parts. Each part must fit one mutation.
 pub const PART_BYTES: usize = 8 << 20;
 /// Encoded size at which a page takes no further part. With its last part the page still fits a frame.
@@ -36,11 +47,11 @@ pub const TICK: Duration = Duration::from_millis(250);
 pub const PROGRESS_TIMEOUT: Duration = TICK.saturating_mul(4);
 /// Messages in the actor's mailbox: answers to the few requests under way, and those of other nodes.
 pub const MAILBOX: usize = 1_024;
-/// Partitions that may move at the same time; more where a ring has more than 1,024. The ring changes for each wave of them.
+/// Partitions that may move at the same time, to all new owners together; more where a ring has more than 1,024. The ring changes for each wave of them.
 pub const MOVING_MIN: usize = 64;
 /// Time from the commit until the first partitions move: members make links to the new nodes.
 pub const MEETS_WITHIN: Duration = Duration::from_millis(500);
-/// Time without a ring change after which partitions whose new owner was down may move again. Members may disagree
+/// Time after which partitions that went back, because their new owner was down, may move again. Members may disagree
 /// about a node for some seconds.
 pub const CALM_AFTER: Duration = Duration::from_secs(4);
 /// Interval at which the progress of a transfer is logged.

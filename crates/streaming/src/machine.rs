@@ -5,13 +5,14 @@ use crate::{
     arrived::Arrived,
     clean_up::{CleanUp, Flushed},
     conductor::{self, MemberView, MovingOwners},
+    foreground::sum,
     intake::{self, Intake, Ticket},
     limits,
     source::{Page, ShardRead, Within},
 };
 use kula_actor::Reply;
 use kula_handoff::HintCounts;
-use kula_placement::Ring;
+use kula_placement::{Phase, Ring};
 use kula_ring::RingChange;
 use kula_schema::Schema;
 use kula_storage::{
@@ -19,7 +20,7 @@ use kula_storage::{
     engine::{OwnedTokens, Sharding},
 };
 use kula_types::{Mono, NodeId};
-use kula_wire::verbs::streaming::{Fetch, Fetched, FetchedRow, Progress};
+use kula_wire::verbs::streaming::{Fetch, Fetched, FetchedRow, Foreground, Progress};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// Identifies a page that is gathered for another node.
@@ -35,6 +36,8 @@ pub struct View<'a> {
     pub ring_version: u64,
     /// Hints that this node keeps.
     pub hints: &'a HintCounts,
+    /// This node's clients in the last tick.
+    pub foreground: Foreground,
     /// Whether a node is considered reachable.
     pub reaches: &'a dyn Fn(NodeId) -> bool,
     /// Whether gossip declared a node down, or its data centre is cut off.
@@ -59,6 +62,12 @@ pub enum Event {
     AskedProgress {
         reply: Reply<Progress>,
     },
+    /// Another node asks how this node's clients fare.
+    AskedForeground {
+        reply: Reply<Foreground>,
+    },
+    /// The answer to `Effect::AskForeground`; None if there was none.
+    Foreground(Option<Foreground>),
     /// The answer to `Effect::Read`.
     Read {
         page: PageId,
@@ -73,6 +82,11 @@ pub enum Event {
     Reported {
         node: NodeId,
         progress: Option<Progress>,
+    },
+    /// The answer to `Effect::DrainRequests`: whether it was done.
+    RequestsDrained {
+        begun: u64,
+        is_drained: bool,
     },
     /// The answer to `Effect::Commit`.
     Committed,
@@ -112,6 +126,14 @@ pub enum Effect {
     AskProgress {
         node: NodeId,
     },
+    AskForeground {
+        node: NodeId,
+    },
+    /// Wait until this node's open requests have ended, and `View::hints` counts the hints that they made. `begun` names
+    /// the transfer.
+    DrainRequests {
+        begun: u64,
+    },
     /// Fetch the ring of a node that has a newer one.
     PullRing {
         from: NodeId,
@@ -139,8 +161,15 @@ pub struct Machine {
     /// Computed from the ring in force.
     moving_owners: MovingOwners,
     members: BTreeMap<NodeId, MemberView>,
+    /// Sum of the other members' answers to `Effect::AskForeground` since the last tick; None without any.
+    foreground: Option<Foreground>,
     /// Time of the last change of the ring.
     changed: Mono,
+    /// Time when the transfer began, or a partition last went back to its old owners.
+    set_back: Mono,
+    /// The transfer in which this node leaves and makes no more hints, by `Transfer::begun`.
+    drained: Option<u64>,
+    is_draining: bool,
     /// Whether a change of the ring was asked for and not answered yet.
     is_committing: bool,
     /// Ring version for which everything has settled: no write that was planned under an earlier one is on its way.
@@ -161,7 +190,11 @@ impl Machine {
             moving_owners: MovingOwners::of(&ring),
             intake: Intake::new(me, ring, arrived),
             members: BTreeMap::new(),
+            foreground: None,
             changed: Mono::default(),
+            set_back: Mono::default(),
+            drained: None,
+            is_draining: false,
             is_committing: false,
             settled: 0,
             settling: None,
@@ -177,6 +210,11 @@ impl Machine {
         &self.members
     }
 
+    /// As `Intake::bytes_left`.
+    pub fn bytes_left(&self) -> Option<u64> {
+        self.intake.bytes_left()
+    }
+
     /// Whether `Event::Tick` has something to do.
     pub fn needs_ticks(&self) -> bool {
         self.intake.ring().transfer.is_some() || self.clean_up.is_due()
@@ -186,6 +224,9 @@ impl Machine {
         match event {
             Event::Ring(ring) => {
                 self.changed = view.now;
+                if is_set_back(self.intake.ring(), &ring) {
+                    self.set_back = view.now;
+                }
                 self.clean_up.take_ring(self.intake.ring(), &ring);
                 self.intake(view, intake::Event::Ring(ring), effects);
                 self.moving_owners = MovingOwners::of(self.intake.ring());
@@ -205,6 +246,8 @@ impl Machine {
                 self.asked(view, &fetch, within, reply, effects);
             }
             Event::AskedProgress { reply } => reply.send(self.progress(view)),
+            Event::AskedForeground { reply } => reply.send(view.foreground),
+            Event::Foreground(answer) => self.foreground = self.foreground.into_iter().chain(answer).reduce(sum),
             Event::Read { page, outcome } => self.read(page, outcome, effects),
             Event::Settled { version, is_settled } => {
                 self.settling = None;
@@ -217,6 +260,9 @@ impl Machine {
                     member.progress = progress;
                 }
                 self.conduct(view, effects);
+            }
+            Event::RequestsDrained { begun, is_drained } => {
+                (self.drained, self.is_draining) = (is_drained.then_some(begun), false);
             }
             Event::Committed => self.is_committing = false,
             Event::Flushed(flushed) => self.clean_up.flushed(flushed, view.ring_version, effects),
@@ -240,19 +286,25 @@ impl Machine {
     }
 
     fn tick(&mut self, view: View<'_>, effects: &mut Vec<Effect>) {
-        self.intake(view, intake::Event::Tick, effects);
+        let foreground = self.foreground.take().map(|others| sum(others, view.foreground));
+        self.intake(view, foreground.map_or(intake::Event::Tick, intake::Event::Foreground), effects);
         let ring = Arc::clone(self.intake.ring());
-        if ring.transfer.is_none() {
+        let Some(transfer) = &ring.transfer else {
             // After a start and after a transfer, other work comes first. Another transfer may follow at once.
             if view.now.since(self.changed) >= limits::CALM_AFTER {
                 self.clean_up.tick(self.me, &ring, view.schema, effects);
             }
             return;
+        };
+        if ring.has_handed_over(self.me) && self.may_make_hints() && !self.is_draining {
+            self.is_draining = true;
+            effects.push(Effect::DrainRequests { begun: transfer.begun });
         }
         for node in ring.nodes.iter().map(|node| node.id) {
             self.members.entry(node).or_default().is_down = ring.is_lost(node) || (view.is_down)(node);
             if node != self.me && !ring.is_lost(node) {
                 effects.push(Effect::AskProgress { node });
+                effects.extend(self.intake.is_fetching().then_some(Effect::AskForeground { node }));
             }
         }
         self.conduct(view, effects);
@@ -265,7 +317,7 @@ impl Machine {
         }
         let own = self.progress(view);
         self.members.entry(self.me).or_default().progress = Some(own);
-        let calm = view.now.since(self.changed);
+        let calm = view.now.since(self.set_back);
         let next = conductor::next_change(self.intake.ring(), &self.moving_owners, self.me, &self.members, calm);
         if let Some(change) = next {
             self.is_committing = true;
@@ -273,12 +325,19 @@ impl Machine {
         }
     }
 
+    /// Whether this node leaves, and its requests may still make hints.
+    fn may_make_hints(&self) -> bool {
+        let transfer = self.intake.ring().transfer.as_ref();
+        transfer.is_some_and(|transfer| transfer.leaving.contains(&self.me) && self.drained != Some(transfer.begun))
+    }
+
     fn progress(&self, view: View<'_>) -> Progress {
+        let kept = view.hints.targets.iter().filter(|hints| hints.count > 0).map(|to| (to.target, to.count));
         Progress {
             ring_version: self.intake.ring().version,
             arrived: self.intake.arrived().runs(),
             bytes: self.intake.bytes(),
-            hints: view.hints.targets.iter().filter(|hints| hints.count > 0).map(|to| (to.target, to.count)).collect(),
+            hints: kept.chain(self.may_make_hints().then_some((self.me, 0))).collect(),
             cause: self.intake.cause().to_owned(),
         }
     }
@@ -335,6 +394,13 @@ impl Machine {
     }
 }
 
+/// Whether another transfer began between the two rings, or a partition went back to its old owners.
+fn is_set_back(before: &Ring, after: &Ring) -> bool {
+    let (Some(before), Some(after)) = (&before.transfer, &after.transfer) else { return true };
+    let went_back = |(before, after): (&Phase, &Phase)| *before != Phase::Old && *after == Phase::Old;
+    before.begun != after.begun || before.phases.iter().zip(&after.phases).any(went_back)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -353,6 +419,7 @@ mod tests {
                 ring_version: ring.version,
                 schema: &schema,
                 hints: &hints,
+                foreground: Foreground::default(),
                 reaches: &reaches,
                 is_down: &is_down,
             };
@@ -380,7 +447,15 @@ mod tests {
         let mut machine = Machine::new(node(1).id, Sharding::new(1, 0).unwrap(), Arc::clone(&ring), Arrived::default());
         let (schema, hints) = (Schema::default(), HintCounts::default());
         let (now, ring_version) = (Mono::from_millis(1), ring.version);
-        let view = View { now, ring_version, schema: &schema, hints: &hints, reaches: &|_| true, is_down: &|_| false };
+        let view = View {
+            now,
+            ring_version,
+            schema: &schema,
+            hints: &hints,
+            foreground: Foreground::default(),
+            reaches: &|_| true,
+            is_down: &|_| false,
+        };
         let pulls = [ring_version, ring_version + 1].map(|since| {
             let (first, last) = (kula_types::Token::MIN, kula_types::Token::MAX);
             let fetch = Fetch { since, keyspace: "kv".into(), first, last, after: None };

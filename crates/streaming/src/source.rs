@@ -14,10 +14,11 @@ use kula_wire::{
     Blob,
     verbs::streaming::{Cursor, Fetch, Fetched, FetchedRow, PartStart},
 };
+use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 
 /// The position at which a page begins within the partition that its cursor names.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Within {
     /// `from` of a `FetchWithin`.
     Row(Blob),
@@ -204,7 +205,7 @@ mod tests {
     fn assert_moves(stored: &Partition) {
         let mut intake = Intake::new(node(4).id, Arc::new(joining(3, 4)), Arrived::default());
         let (mut key, mut arrived) = (None, Partition::default());
-        let mut events = VecDeque::from([Event::Tick]);
+        let mut events = VecDeque::from([Event::Foreground(Default::default())]);
         for seconds in 1..200 {
             let (event, mut effects) = (events.pop_front().unwrap_or(Event::Tick), Vec::new());
             intake.step(Mono::from_millis(1_000 * seconds), event, &|_| true, &mut effects);

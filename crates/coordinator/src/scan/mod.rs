@@ -382,11 +382,13 @@ impl Scanning {
             partitions_max: wanted.min(limits::SCAN_PARTITIONS_MAX),
             bytes_max: limits::SCAN_BYTES_MAX / width,
         };
+        // A hedge may be sent before the scan is planned anew under a newer ring.
+        let since = turn.view.ring.all_owned_since(run.after.token, run.through).min(self.ring_version);
         turn.effects.push(Effect::Send {
             to: run.parts[spare].node,
             token: run.after.token,
             tag: Tag { request: turn.request, owner: question, attempt: 0 },
-            fence: Fence { ring_version: self.ring_version, since: self.ring_version },
+            fence: Fence { ring_version: self.ring_version, since },
             deadline: self.times.deadline,
             op,
         });

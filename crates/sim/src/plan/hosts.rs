@@ -64,6 +64,7 @@ pub(super) fn hosts(nodes: usize, shape: Shape, random: &mut Random) -> Vec<Host
         .map(|index| Host {
             name: format!("n{}", index + 1),
             address: address(index),
+            dc: "dc1".into(),
             rack: format!("r{}", index % 3),
             // Each list begins with another node, its own where it is a seed.
             seeds: if nodes == 1 {

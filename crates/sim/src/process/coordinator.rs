@@ -3,7 +3,7 @@
 use crate::refused;
 
 use super::{Message, Observation, Out, Process, Step, Timer};
-use kula_actor::Reply;
+use kula_actor::{FanIn, Reply};
 use kula_coordinator::machine::{Effect, Event, HintAnswer, ReplicaAnswer, Tag, View};
 use kula_handoff::{HandoffError, StoreHint};
 use kula_replica::{Op, Origin, OutcomeReply, Request, verbs};
@@ -30,6 +30,15 @@ impl Process {
         }
         if let Some(at) = wake_at {
             self.arm(Timer::Coordinator(index), at, step);
+        }
+    }
+
+    /// `Coordinators::drain`.
+    pub(super) fn drain_requests(&self, reply: Reply<bool>, step: &mut Step) {
+        let all = FanIn::new(reply);
+        for index in 0..self.coordinators.len() {
+            let event = Box::new(Event::Barrier { reply: all.reply(|()| true) });
+            step.later.push((0, Message::Coordinator { index, event }));
         }
     }
 

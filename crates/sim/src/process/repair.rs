@@ -55,13 +55,7 @@ impl Process {
             }
             Effect::Wake { after, reply } => step.later.push((micros(after), Message::RepairWoken { reply })),
             Effect::Store(state) => drop(incomplete::store(&self.storage.disk, &state)),
-            Effect::DrainRequests { reply } => {
-                let all = FanIn::new(reply);
-                for index in 0..self.coordinators.len() {
-                    let event = Box::new(kula_coordinator::machine::Event::Barrier { reply: all.reply(|()| true) });
-                    step.later.push((0, Message::Coordinator { index, event }));
-                }
-            }
+            Effect::DrainRequests { reply } => self.drain_requests(reply, step),
             Effect::SettleReplicas { reply } => {
                 let all = FanIn::new(reply);
                 for shard in 0..self.replicas.len() {

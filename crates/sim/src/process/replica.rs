@@ -62,7 +62,7 @@ impl Process {
 fn watched(request: Request, ring: &Ring, post: &Post) -> Request {
     let (Op::Apply { mutation, .. } | Op::KeepGuest { mutation, .. }) = &request.op else { return request };
     let is_guest = matches!(&request.op, Op::KeepGuest { .. });
-    let token = Mutation::token_of(mutation).filter(|_| !is_guest);
+    let token = Mutation::token_of(mutation);
     let have = token.map_or(ring.version, |token| ring.owned_since(token));
     let (mutation, post) = (mutation.clone(), post.clone());
     let Request { from, fence, deadline, op, reply } = request;

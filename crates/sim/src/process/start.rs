@@ -31,6 +31,7 @@ use std::{collections::BTreeMap, sync::Arc};
 pub struct Host {
     pub name: String,
     pub address: String,
+    pub dc: String,
     pub rack: String,
     pub seeds: Vec<String>,
     pub expect: u32,
@@ -72,7 +73,7 @@ pub fn start(
         id: identity.node,
         name: host.name.clone(),
         address: host.address.clone(),
-        dc: "dc1".into(),
+        dc: host.dc.clone(),
         rack: host.rack.clone(),
         weight: 1,
     };

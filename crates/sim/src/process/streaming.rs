@@ -19,7 +19,7 @@ use kula_transport::{Inbound, LinkState, Outbound, TransportError};
 use kula_types::{Actor, NodeId};
 use kula_wire::{
     Verb, decode, encode,
-    verbs::streaming::{AskProgress, FetchFromPart, FetchWithin},
+    verbs::streaming::{AskForeground, AskProgress, FetchFromPart, FetchWithin, Foreground},
 };
 use std::{sync::Arc, time::Duration};
 
@@ -49,6 +49,8 @@ impl Process {
             schema: &schema,
             ring_version: self.ring.version,
             hints: &hints,
+            // Latencies are not measured at this level: there are clients, and they fare well.
+            foreground: Foreground { requests: 1, slow: 0 },
             reaches: &|node| matches!(peers.link_state(node), Some(LinkState::Up { .. })),
             is_down: &|node| membership.get(node).is_some_and(PeerView::is_away),
         };
@@ -131,6 +133,16 @@ impl Process {
                 self.ask(node, &AskProgress, limits::PROGRESS_TIMEOUT, step, move |progress| {
                     post.message(Event::Reported { node, progress });
                 })
+            }
+            Effect::AskForeground { node } => {
+                self.ask(node, &AskForeground, limits::PROGRESS_TIMEOUT, step, move |answer| {
+                    post.message(Event::Foreground(answer))
+                });
+            }
+            Effect::DrainRequests { begun } => {
+                let reply =
+                    Reply::new(move |all| post.message(Event::RequestsDrained { begun, is_drained: all == Ok(true) }));
+                self.drain_requests(reply, step);
             }
             Effect::PullRing { from } => self.ring(Pull { from }.into(), step),
             Effect::Commit { change } => {

@@ -18,7 +18,6 @@ use crate::{
     plan::{Command, Operation, Plan},
     process::{Message, Queue},
     refused,
-    run::KEYSPACE,
     time::Micros,
     world::{AnswerQueue, World},
 };
@@ -182,9 +181,7 @@ impl Request {
 
     /// Owners that must answer, by the ring of the node that is asked.
     fn need(self, world: &World) -> usize {
-        let ring = world.machines[self.machine].process.as_ref().map(|process| &process.ring);
-        let rf = ring.and_then(|ring| Some(ring.rf_effective(ring.settings(&crate::run::name_of(KEYSPACE))?)));
-        self.level.required(rf.unwrap_or(1)).map_or(1, |need| usize::try_from(need).unwrap_or(1))
+        world.fewest_needed(self.machine, self.level)
     }
 
     /// Owners that are certain to take part. In sloppy mode, and at the level `any`, fallbacks may stand in for all.

@@ -2,7 +2,7 @@
 
 use super::{BATCH_LOG, EVENTS, TYPED};
 use crate::{
-    plan::{Command, Plan},
+    plan::{Command, MemberChanges, Plan},
     run::name_of,
     scheduler::Scheduling,
 };
@@ -10,6 +10,7 @@ use kula_clock::Random;
 use kula_fault::Mutant;
 use kula_schema::{NewColumn, NewColumns, TableDefinition, TableKind, TableOptions};
 use kula_values::{Order, Type};
+use std::ops::Range;
 
 /// The command of a client of rows. Its details are drawn from a seed when it happens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,8 +54,8 @@ pub const MET: [&str; 13] = [
 pub const MET_WITH_TYPES: [&str; 5] =
     ["typed changes acknowledged", "typed changes retried", "typed reads judged", "counters folded", "folds yielded"];
 
-/// Seconds under load beyond the first minute, at most. Rows cost more than keys, and meet in fewer operations.
-const MORE_SECONDS_MAX: u64 = 40;
+/// Seconds under load. Rows cost more than keys, and meet in fewer operations.
+const SECONDS: Range<u64> = 60..100;
 /// Average number of seeds for each calm one (`Plan::is_calm`).
 const CALM_ONE_IN: u64 = 10;
 /// A segment of the commit log holds the repair of a whole partition.
@@ -64,7 +65,8 @@ impl Plan {
     /// The plan of a seed whose clients read and write rows.
     pub fn with_rows(seed: u64) -> Plan {
         let is_calm = seed % CALM_ONE_IN == 2;
-        let mut plan = Plan::drawn(seed, !is_calm, MORE_SECONDS_MAX);
+        let changes = if is_calm { MemberChanges::Never } else { MemberChanges::Sometimes };
+        let mut plan = Plan::drawn(seed, changes, SECONDS);
         let mut random = Random::new(seed ^ 0x726f_7773);
         for operation in &mut plan.operations {
             if is_calm || !matches!(operation.command, Command::Members(_) | Command::Alter { .. }) {
@@ -149,6 +151,7 @@ pub fn plan_for(mutant: Mutant, seed: u64) -> Plan {
         | Mutant::FoldKeepsAdditions
         | Mutant::FoldForgetsTotal
         | Mutant::RemovalIgnoresContext => Plan::with_types(seed),
+        _ if crate::members::is_hunted_with_members(mutant) => Plan::with_members(seed),
         _ if is_hunted_with_rows(mutant) => Plan::with_rows(seed),
         _ => Plan::of(seed),
     }

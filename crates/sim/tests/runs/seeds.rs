@@ -35,6 +35,16 @@ fn the_batch_log_is_emptied_though_replicas_go_on_refusing() {
     assert!(report.violations.is_empty(), "{}", report.violations[0]);
 }
 
+/// A node left with a hint that it had made after its last report (450). After a change of a keyspace each wave of a
+/// transfer waited for four seconds (676, 813).
+#[test]
+fn transfers_end_in_time_and_leave_no_hint_behind() {
+    for seed in [450, 676, 813] {
+        let report = run(&Plan::with_members(seed), false);
+        assert!(report.violations.is_empty(), "cargo xtask sim --members --seed {seed}: {}", report.violations[0]);
+    }
+}
+
 #[test]
 fn one_seed_makes_one_history() {
     let story = || {

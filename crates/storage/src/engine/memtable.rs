@@ -29,6 +29,8 @@ type Partitions = BTreeMap<DecoratedKey, Box<Entry>>;
 pub struct Memtable {
     tables: BTreeMap<TableId, Partitions>,
     heap_bytes: usize,
+    /// Bytes of all records that were joined, also of those that later ones have replaced.
+    joined_bytes: usize,
     /// Upper bound for the siblings of each cell.
     siblings_max: Siblings,
     until: Option<Position>,
@@ -65,6 +67,7 @@ impl Memtable {
     pub fn join(&mut self, until: Position, mutation: Mutation, encoded_bytes: usize, now: Mono) {
         assert!(self.until.is_none_or(|last| last <= until), "the records of a shard enter in log order");
         self.until = Some(until);
+        self.joined_bytes = self.joined_bytes.saturating_add(encoded_bytes);
         let Mutation { table, token, key, mut delta, .. } = mutation;
         detach(&mut delta, encoded_bytes);
         // The key is copied, because it outlives this buffer once its values are overwritten.
@@ -140,6 +143,11 @@ impl Memtable {
 
     pub fn heap_bytes(&self) -> usize {
         self.heap_bytes
+    }
+
+    /// Estimate of the bytes of the encoded contents.
+    pub fn plain_bytes(&self) -> usize {
+        self.joined_bytes.min(self.heap_bytes)
     }
 
     /// Upper bound for the siblings that a cell has here.

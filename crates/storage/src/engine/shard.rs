@@ -755,7 +755,10 @@ impl Shard {
         let bytes = |count: usize| u64::try_from(count).unwrap_or(u64::MAX);
         let in_memory = self.active.tables().chain(self.frozen.iter().flat_map(|frozen| frozen.tables()));
         let tables: BTreeSet<TableId> = self.tables.keys().copied().chain(in_memory).collect();
+        let in_sstables: u64 = self.tables.values().flatten().map(|sstable| sstable.statistics().plain_bytes).sum();
+        let in_memtables = self.active.plain_bytes() + self.frozen.as_ref().map_or(0, |frozen| frozen.plain_bytes());
         ShardStatistics {
+            plain_bytes: in_sstables + bytes(in_memtables),
             memtable_bytes: bytes(self.active.heap_bytes()),
             frozen_bytes: bytes(self.frozen.as_ref().map_or(0, |frozen| frozen.heap_bytes())),
             pending_bytes: 0,

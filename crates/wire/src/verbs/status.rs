@@ -176,6 +176,17 @@ impl IncompleteRanges {
     }
 }
 
+/// Asks for the bytes of the receiver's data without compression, as a transfer sends them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AskPlainBytes;
+
+impl Verb for AskPlainBytes {
+    const CODE: u16 = 0x070a;
+    const NAME: &'static str = "ask_plain_bytes";
+    const LANE: Lane = Lane::Request;
+    type Answer = u64;
+}
+
 impl Verb for AskIncomplete {
     const CODE: u16 = 0x0708;
     const NAME: &'static str = "ask_incomplete";

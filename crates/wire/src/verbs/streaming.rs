@@ -120,7 +120,8 @@ pub struct Progress {
     pub arrived: Vec<ArrivedRun>,
     /// Bytes that the receiver has fetched in this transfer.
     pub bytes: u64,
-    /// Hints that the receiver keeps, by target. Targets without hints are left out.
+    /// Hints that the receiver keeps, by target. Targets without hints are left out. A leaving node also names itself,
+    /// until its last request has ended.
     #[serde(deserialize_with = "crate::list::grown")]
     pub hints: Vec<(NodeId, u64)>,
     /// The reason why the receiver waits, as text for operators; empty if it does not wait.
@@ -133,6 +134,18 @@ pub struct ArrivedRun {
     pub first: u32,
     pub count: u32,
     pub since: u64,
+}
+
+/// Asks how the receiver's clients have fared lately, so that the sender's transfer can yield to them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AskForeground;
+
+/// The clients' requests that a node has answered in its last quarter of a second.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Foreground {
+    pub requests: u64,
+    /// Those that took over a quarter longer than the 99th percentile before the transfer.
+    pub slow: u64,
 }
 
 impl Verb for Fetch {
@@ -161,4 +174,11 @@ impl Verb for FetchFromPart {
     const NAME: &'static str = "fetch_from_part";
     const LANE: Lane = Lane::Bulk;
     type Answer = Fetched;
+}
+
+impl Verb for AskForeground {
+    const CODE: u16 = 0x0805;
+    const NAME: &'static str = "ask_foreground";
+    const LANE: Lane = Lane::Urgent;
+    type Answer = Foreground;
 }

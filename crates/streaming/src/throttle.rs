@@ -1,0 +1,88 @@
+//! The rate at which a node stores fetched data while the cluster has clients. Pure.
+//!
+//! The rate begins low, grows while the clients of all members fare as before, and halves as soon as they suffer. Their
+//! latency is the signal, because a transfer also costs the sources and the network, which this node cannot see.
+
+use crate::{foreground::is_strained, limits};
+use kula_types::{Mono, span::millis};
+use kula_wire::verbs::streaming::Foreground;
+use std::time::Duration;
+
+#[derive(Debug)]
+pub(crate) struct Throttle {
+    bytes_s: u64,
+    /// Start of the last page, and its bytes. The next page waits until the rate has paid for them.
+    last: (Mono, u64),
+    /// Bytes since the last adjustment.
+    recent_bytes: u64,
+    is_yielding: bool,
+}
+
+impl Throttle {
+    pub fn new() -> Throttle {
+        Throttle { bytes_s: limits::RATE_MIN, last: (Mono::default(), 0), recent_bytes: 0, is_yielding: false }
+    }
+
+    /// Adjusts the rate to the requests of all members in the last tick.
+    pub fn adjust(&mut self, foreground: Foreground) {
+        let used_bytes_s = std::mem::take(&mut self.recent_bytes) * 1_000 / millis(limits::TICK);
+        self.is_yielding = is_strained(foreground);
+        let bytes_s = if foreground.requests == 0 {
+            limits::RATE_MAX
+        } else if self.is_yielding {
+            self.bytes_s.min(used_bytes_s) / 2
+        } else {
+            self.bytes_s + self.bytes_s / 8
+        };
+        self.bytes_s = bytes_s.clamp(limits::RATE_MIN, limits::RATE_MAX);
+    }
+
+    /// Earliest time of the next page.
+    pub fn opens_at(&self) -> Mono {
+        let (began, bytes) = self.last;
+        if self.bytes_s == limits::RATE_MAX {
+            return began;
+        }
+        began.after(Duration::from_micros(bytes * 1_000_000 / self.bytes_s))
+    }
+
+    pub fn begun(&mut self, now: Mono, bytes: u64) {
+        self.last = (now, bytes);
+        self.recent_bytes += bytes;
+    }
+
+    /// Whether the last adjustment lowered the rate.
+    pub fn is_yielding(&self) -> bool {
+        self.is_yielding
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rate_begins_low_grows_while_clients_fare_well_and_halves_when_they_suffer() {
+        let (mut throttle, mut now) = (Throttle::new(), Mono::default());
+        // KiB that are stored in the tick after this report, on a node that could store 64 MiB a second.
+        let mut after = |requests, slow| {
+            throttle.adjust(Foreground { requests, slow });
+            let (end, mut kib) = (now.after(limits::TICK), 0);
+            while now.max(throttle.opens_at()) < end {
+                throttle.begun(now.max(throttle.opens_at()), 16 << 10);
+                now = throttle.last.0.after(Duration::from_micros(250));
+                kib += 16;
+            }
+            now = end;
+            kib
+        };
+        assert!(after(1_000, 10) < 200);
+        assert_eq!((0..100).map(|_| after(1_000, 10)).last(), Some(16_000));
+        assert!((7_900..8_100).contains(&after(1_000, 50)));
+        assert!(
+            (0..20).map(|_| after(1_000, 50)).last().is_some_and(|kib| (112..=144).contains(&kib)),
+            "it never stops"
+        );
+        assert_eq!(after(0, 0), 16_000, "nobody is there to yield to");
+    }
+}
