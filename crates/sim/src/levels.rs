@@ -48,7 +48,7 @@ pub struct Request<'a> {
 }
 
 impl Demands {
-    /// None if any `fewest_needed` owners are enough, or if fallbacks may count.
+    /// The demands of a request; None if any `fewest_needed` owners are enough, or if fallbacks may count.
     pub fn of(request: Request<'_>, machine_of: impl Fn(&NodeId) -> Option<usize>) -> Option<Demands> {
         let Request { ring, dc, key, level } = request;
         let settings = ring.settings(&name_of(KEYSPACE)).filter(|settings| settings.mode == Mode::Strict)?;

@@ -144,7 +144,7 @@ pub struct AskForeground;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Foreground {
     pub requests: u64,
-    /// Those that took over a quarter longer than the 99th percentile before the transfer.
+    /// Requests that took over a quarter longer than the 99th percentile before the transfer.
     pub slow: u64,
 }
 
