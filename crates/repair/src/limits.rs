@@ -35,6 +35,8 @@ pub const FAILURES_MAX: u32 = 5;
 pub const WAITS_MAX: u32 = 50;
 /// Requests that a peer can cause beyond what this node's own data explains. Ends a comparison with a tree that has no end.
 pub const IDLE_STEPS_MAX: u64 = 1_000;
+/// Further requests for ranges that one side cannot read: enough to divide the whole ring into its 4,096 narrowest ranges.
+pub const UNREADABLE_STEPS_MAX: u64 = 4 * 4_096;
 /// Ranges in one request.
 pub const RANGES_MAX: usize = 64;
 /// Times that a range is halved when its hashes differ: it has up to four children. More would waste bytes, fewer round trips.

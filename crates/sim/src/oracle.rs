@@ -131,6 +131,8 @@ pub struct Oracle {
     pub dated_by_clients: BTreeSet<KeyId>,
     /// The acknowledged writes of each register.
     acknowledged: BTreeMap<KeyId, Vec<Acknowledged>>,
+    /// Operations that were sent before a machine last lost data. Their acknowledgements may arrive after that loss.
+    sent_before_loss: BTreeSet<usize>,
     /// For each operation: the number of times that a coordinator sent a mutation for it.
     sends: BTreeMap<usize, u64>,
     /// For each operation: the id of the mutation that was sent last.
@@ -261,6 +263,7 @@ impl Oracle {
             (state.promised, state.acknowledged) = (Partition::default(), Partition::default());
         }
         self.acknowledged.clear();
+        self.sent_before_loss = self.sends.keys().copied().collect();
         self.done_once.clear();
     }
 
@@ -484,15 +487,11 @@ impl Oracle {
             );
             return self.violated(what);
         }
-        let sent = state.mutations.iter().filter(|sent| sent.operation == operation);
-        if let (Some(sent), None) = {
-            let mut sent = sent;
-            (sent.next(), sent.next())
-        } {
-            let delta = sent.delta.clone();
-            if let Some(state) = self.keys.get_mut(key) {
-                state.acknowledged.join(delta);
-            }
+        let mut sent = state.mutations.iter().filter(|sent| sent.operation == operation);
+        let (Some(SentMutation { delta, .. }), None) = (sent.next(), sent.next()) else { return };
+        if !self.sent_before_loss.contains(&operation) {
+            let delta = delta.clone();
+            self.keys.entry(key.clone()).or_default().acknowledged.join(delta);
         }
     }
 

@@ -398,8 +398,7 @@ impl Simulation {
             let mut left: Vec<KeyId> = chunk.to_vec();
             // Each owner may be unkind, and a key has up to twice as many in two data centres.
             for tries in 1..=SWEEP_TRIES * if self.world.plan.has_two_datacentres() { 2 } else { 1 } {
-                let asked: Vec<(KeyId, usize)> =
-                    left.iter().map(|key| (key.clone(), self.sweep_one(machine, key))).collect();
+                let asked: Vec<(KeyId, usize)> = left.iter().flat_map(|key| self.sweep_one(machine, key)).collect();
                 let end = self.world.now + 6 * SECOND;
                 while self.world.now < end
                     && !self.is_violated()
@@ -412,6 +411,7 @@ impl Simulation {
                     _ => false,
                 };
                 left = asked.iter().filter(|one| !is_healed(one)).map(|(key, _)| key.clone()).collect();
+                left.dedup();
                 if left.is_empty() || self.is_violated() {
                     break;
                 }
@@ -433,21 +433,28 @@ impl Simulation {
         self.world.oracle.keys.keys().filter(|(table, _)| schema.table(*table).is_some()).cloned().collect()
     }
 
-    fn sweep_one(&mut self, machine: usize, key: &KeyId) -> usize {
+    /// Begins the last reads of a key. A quorum leaves owners out, so there each owner that is left coordinates a read: it
+    /// asks itself, and the quorums overlap.
+    fn sweep_one(&mut self, machine: usize, key: &KeyId) -> Vec<(KeyId, usize)> {
         let level = self.sweep_level(machine, key);
-        self.clients.sweep(&mut self.world, machine, key, level)
+        let mut coordinators = vec![machine];
+        if level != Consistency::All {
+            let owners = self.world.owners(machine, key.0, &key.1).into_iter();
+            coordinators.extend(owners.filter(|owner| *owner != machine && self.can_read(*owner, key)));
+        }
+        coordinators.into_iter().map(|at| (key.clone(), self.clients.sweep(&mut self.world, at, key, level))).collect()
+    }
+
+    fn can_read(&self, machine: usize, key: &KeyId) -> bool {
+        let of = &self.world.machines[machine];
+        let is_readable = |process: &Process| process.holds(key.0, &key.1).is_ok();
+        !of.is_outcast && (!of.wear.is_rotten || of.process.as_deref().is_some_and(is_readable))
     }
 
     /// All owners; where one is lost for good, or cannot read what it has, those that are left.
     fn sweep_level(&self, machine: usize, key: &KeyId) -> Consistency {
         let owners = self.world.owners(machine, key.0, &key.1);
-        let reads = |owner: &usize| {
-            let of = &self.world.machines[*owner];
-            !of.is_outcast
-                && (!of.wear.is_rotten
-                    || of.process.as_ref().is_some_and(|process| process.holds(key.0, &key.1).is_ok()))
-        };
-        if owners.iter().all(reads) { Consistency::All } else { Consistency::Quorum }
+        if owners.iter().all(|owner| self.can_read(*owner, key)) { Consistency::All } else { Consistency::Quorum }
     }
 
     /// Of one machine, whose disk was never at fault.

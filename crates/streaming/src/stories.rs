@@ -53,6 +53,25 @@ fn two_dead_nodes_are_replaced_by_one_plan_unless_writes_may_be_missing() {
     assert!(!Model::new(ring(3, 8, 3)).commit([replace(2, 6), replace(3, 7)]), "this needs --accept-loss");
 }
 
+/// scylladb#26512: a move away from a node that was down was turned back, and writes at `quorum` failed meanwhile, because
+/// they still needed the new owner.
+#[test]
+fn writes_go_on_while_a_move_from_a_dead_source_is_aborted() {
+    let mut model = Model::new(ring(3, 8, 3));
+    assert!(model.commit([join(4)]));
+    model.round();
+    model.crash(id(3));
+    assert_eq!(model.write_all(|_| true), 8);
+    model.abort();
+    model.fetch();
+    for _ in 0..3 {
+        assert_eq!(model.write_all(|owner| owner != id(4)), 8);
+        model.round();
+    }
+    model.node(id(3)).is_up = true;
+    assert!(model.settle());
+}
+
 /// CASSANDRA-16290: a node began to leave, stopped, and began again. Ranges that had been sent the first time were
 /// skipped, and with them the writes of the meantime.
 #[test]

@@ -44,6 +44,8 @@ pub struct Exchange<'a> {
     has_just_skipped: bool,
     /// Steps that the peer may still cause (`limits::IDLE_STEPS_MAX`).
     credit: u64,
+    /// Steps that ranges which one side cannot read may still add to the credit (`limits::UNREADABLE_STEPS_MAX`).
+    unreadable_credit: u64,
     /// Tokens that could not be compared, and the first reason.
     pub skipped: TokenSet,
     pub failure: Option<CompareError>,
@@ -79,6 +81,7 @@ impl<'a> Exchange<'a> {
             waits: 0,
             has_just_skipped: false,
             credit: limits::IDLE_STEPS_MAX,
+            unreadable_credit: limits::UNREADABLE_STEPS_MAX,
             skipped: TokenSet::default(),
             failure: None,
             totals: Totals::default(),
@@ -168,6 +171,7 @@ impl<'a> Exchange<'a> {
 
     /// Narrows down the part of a range that this node cannot read.
     fn divide_or_skip_first(&mut self, stage: Stage) {
+        self.earn_for_unreadable();
         let is_wide = |tokens: &mut TokenSpan| !leaves::is_narrow(*tokens);
         let wide = match stage {
             Stage::Roots => self.roots.pop_front_if(is_wide),
@@ -205,6 +209,14 @@ impl<'a> Exchange<'a> {
     /// Allows further steps, because this node's own data has shown that there is something to compare.
     fn earn(&mut self, steps: u64) {
         self.credit = self.credit.saturating_add(steps);
+    }
+
+    /// Allows a further step for a range that cannot be read. One damaged block of a small table spans thousands of them.
+    fn earn_for_unreadable(&mut self) {
+        if let Some(left) = self.unreadable_credit.checked_sub(1) {
+            self.unreadable_credit = left;
+            self.earn(1);
+        }
     }
 
     async fn ask<T, V: Verb<Answer = Result<T, Refused>>>(&mut self, verb: &V) -> Result<T, CompareError> {

@@ -70,7 +70,10 @@ impl Exchange<'_> {
         replace_front(if are_roots { &mut self.roots } else { &mut self.children }, hashes.len(), rests);
         replace_front(&mut self.children, 0, children);
         self.listings.extend(listings);
-        unknown.into_iter().for_each(|tokens| self.skip(tokens, CompareError::Unknown));
+        for tokens in unknown {
+            self.skip(tokens, CompareError::Unknown);
+            self.earn_for_unreadable();
+        }
         self.totals.keys += if are_roots { keys } else { 0 };
         self.earn(keys);
         Ok(())

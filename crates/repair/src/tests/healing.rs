@@ -142,3 +142,14 @@ fn a_block_that_is_not_isolated_holds_up_no_other_keys() {
         assert!(repaired > 900, "{repaired}");
     }
 }
+
+// Found by `sim --members --seed 304379`.
+#[test]
+fn a_damaged_block_that_spans_most_of_the_ring_is_not_blamed_on_the_peer() {
+    for damaged in [0, 1] {
+        let mut cluster = Cluster::new(2, 2);
+        fill(&mut cluster, &[0, 1], 6);
+        damage(&mut cluster, damaged, 50);
+        assert_eq!(cluster.repair(0).unfinished, [("n2".to_string(), CompareError::Unknown)]);
+    }
+}
