@@ -4,6 +4,7 @@
 //! left.
 
 pub mod atomic;
+mod descriptor;
 mod error;
 pub mod limits;
 pub mod log;

@@ -16,3 +16,7 @@ pub(crate) const LOG_WINDOW_BYTES: usize = 1 << 20;
 pub(crate) const LOG_BUFFER_KEPT_BYTES: usize = 4 << 20;
 /// Bytes written at a time where the file system cannot allocate without writing.
 pub(crate) const ZERO_FILL_BYTES: usize = 256 << 10;
+/// Size from which a deleted file is closed on another thread.
+pub(crate) const CLOSED_ELSEWHERE_BYTES: i64 = 1 << 20;
+/// Deleted files that wait to be closed. Each still holds a file descriptor.
+pub(crate) const CLOSES_QUEUED_MAX: usize = 32;

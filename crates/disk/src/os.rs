@@ -4,7 +4,9 @@
 //! after signals and short reads or writes, so callers see complete calls or an error.
 
 use crate::{
-    Access, Disk, DiskError, DiskLock, File, Operation, Space, limits,
+    Access, Disk, DiskError, DiskLock, File, Operation, Space,
+    descriptor::Descriptor,
+    limits,
     name::{check_dir, check_name},
 };
 use rustix::{
@@ -93,7 +95,7 @@ impl OsDisk {
     fn open_uncached(&self, name: &str) -> Result<OsFile, DiskError> {
         let error = failed(Operation::Open, name);
         let direct = self.open_file(name, OFlags::RDONLY | OFlags::DIRECT).and_then(|file| {
-            let file = OsFile { file, name: name.to_owned(), is_direct: true };
+            let file = OsFile { file: file.into(), name: name.to_owned(), is_direct: true };
             // Some file systems take the flag and refuse the first read.
             file.read_direct(&mut [0], 0).map(|_| file)
         });
@@ -104,7 +106,7 @@ impl OsDisk {
         }
         let file = self.open_file(name, OFlags::RDONLY).map_err(&error)?;
         fs::fadvise(&file, 0, None::<NonZeroU64>, Advice::DontNeed).map_err(error)?;
-        Ok(OsFile { file, name: name.to_owned(), is_direct: false })
+        Ok(OsFile { file: file.into(), name: name.to_owned(), is_direct: false })
     }
 }
 
@@ -117,7 +119,7 @@ impl Disk for OsDisk {
         check_name(name)?;
         let flags = OFlags::CREATE | OFlags::EXCL | OFlags::RDWR;
         let file = self.open_file(name, flags).map_err(failed(Operation::Create, name))?;
-        Ok(Box::new(OsFile { file, name: name.to_owned(), is_direct: false }))
+        Ok(Box::new(OsFile { file: file.into(), name: name.to_owned(), is_direct: false }))
     }
 
     fn open(&self, name: &str, access: Access) -> Result<Box<dyn File>, DiskError> {
@@ -128,7 +130,7 @@ impl Disk for OsDisk {
             Access::ReadUncached => return Ok(Box::new(self.open_uncached(name)?)),
         };
         let file = self.open_file(name, flags).map_err(failed(Operation::Open, name))?;
-        Ok(Box::new(OsFile { file, name: name.to_owned(), is_direct: false }))
+        Ok(Box::new(OsFile { file: file.into(), name: name.to_owned(), is_direct: false }))
     }
 
     fn rename(&self, from: &str, to: &str) -> Result<(), DiskError> {
@@ -268,7 +270,7 @@ impl DiskLock for OsLock {}
 
 #[derive(Debug)]
 struct OsFile {
-    file: OwnedFd,
+    file: Descriptor,
     name: String,
     is_direct: bool,
 }
@@ -342,7 +344,8 @@ impl File for OsFile {
             Ok(read) if read == wanted => Ok(Some(read)),
             // The rest lies beyond the end of the file, or not in memory.
             Ok(_) | Err(Errno::AGAIN) => Ok(None),
-            Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL) => self.read_at(buffer, offset).map(Some),
+            // The file system cannot tell whether a read would wait.
+            Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL) => Ok(None),
             Err(errno) => Err(self.failed(Operation::Read)(errno)),
         }
     }

@@ -77,7 +77,7 @@ pub trait File: Send + Sync + fmt::Debug {
     fn name(&self) -> &str;
     /// Fills `buffer` from `offset`; fewer bytes come only at the end of the file.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> Result<usize, DiskError>;
-    /// As `read_at`, but returns None if it would have to wait for the device. A file system that cannot tell waits.
+    /// As `read_at`, but returns None if it would have to wait for the device. So does a file system that cannot tell.
     fn read_cached_at(&self, buffer: &mut [u8], offset: u64) -> Result<Option<usize>, DiskError>;
     /// As `read_at`; a file that ends too early is `DiskError::UnexpectedEnd`.
     fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> Result<(), DiskError> {

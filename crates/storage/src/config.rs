@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct StorageConfig {
-    /// Number of shards; one for each core if absent. It is fixed when the data directory is made, and another number
+    /// Number of shards; if absent, a node takes `node.threads`, and storage alone one for each core.
+    /// It is fixed when the data directory is made, and another number
     /// is an error later.
     pub shards: Option<u16>,
     /// Bytes of the memtables of all shards together.

@@ -57,6 +57,10 @@ pub const FLUSH_RETRY_MIN: Duration = Duration::from_millis(250);
 pub const FLUSH_RETRY_MAX: Duration = Duration::from_secs(10);
 /// Interval at which an idle log seals its last batch and prepares its spare segment.
 pub const LOG_SETTLE: Duration = Duration::from_millis(250);
+/// Time without a write after which the log deletes the spare segments that it kept for a steady load.
+pub const LOG_IDLE: Duration = Duration::from_secs(5);
+/// Spare segments of the log take at most this part (1/16) of the free disk space.
+pub const SPARES_SHARE_MAX: u64 = 16;
 /// Interval at which the identity actor checks whether the clock's lease must be renewed.
 pub const LEASE_CHECK: Duration = Duration::from_millis(250);
 

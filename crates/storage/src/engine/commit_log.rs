@@ -298,14 +298,14 @@ impl CommitLog {
         self.log.prepare_spare()
     }
 
-    /// Notes that all records of `shard` before `position` are in durable tables. The next `release` deletes segments.
+    /// Notes that all records of `shard` before `position` are in durable tables. The next `release` retires segments.
     pub fn flushed(&mut self, shard: u16, position: Position) {
         let held = &mut self.shards[usize::from(shard)];
         held.first = if held.end <= position { None } else { held.first.map(|first| first.max(position)) };
         while held.batches.pop_front_if(|batch| *batch < position).is_some() {}
     }
 
-    /// Deletes the segments that no shard needs. Call it only after the replay of the whole log.
+    /// Retires the segments that no shard needs. Call it only after the replay of the whole log.
     pub fn release(&mut self) -> Result<(), LogError> {
         self.note_extent();
         let mut needed = self.shards.iter().filter_map(|held| held.first).min();
@@ -327,9 +327,24 @@ impl CommitLog {
         self.space
     }
 
-    /// Deletes all spare segments but one while disk space is tight.
+    /// Sets the number of retired segments that are kept for reuse. A log that is being written keeps all that it will fill
+    /// again: deleting one holds up writes for tens of milliseconds, and a reused one syncs in half the time.
     fn keep_suitable_spares(&mut self) -> Result<(), LogError> {
-        self.log.keep_spares(if self.space.is_tight { 1 } else { LOG_SPARES_DEFAULT })
+        if self.space.is_tight {
+            return self.log.keep_spares(1);
+        }
+        let within_disk = self.space.free_bytes.saturating_add(self.log.spare_bytes()) / limits::SPARES_SHARE_MAX;
+        let spares = usize::try_from(within_disk.min(self.total / 2) / self.segment).unwrap_or(usize::MAX);
+        self.log.keep_spares(spares.max(LOG_SPARES_DEFAULT))
+    }
+
+    /// Deletes up to `count` of the spare segments that an idle log does not need.
+    pub fn drop_spares(&mut self, count: usize) -> Result<(), LogError> {
+        let spares = usize::try_from(self.log.spare_bytes() / self.segment).unwrap_or(usize::MAX);
+        if spares <= LOG_SPARES_DEFAULT {
+            return Ok(());
+        }
+        self.log.keep_spares(spares.saturating_sub(count).max(LOG_SPARES_DEFAULT))
     }
 
     pub fn space(&self) -> SpaceStatus {
@@ -508,5 +523,22 @@ mod tests {
         log.flushed(1, end);
         log.release().unwrap();
         assert!(log.shards_to_flush().is_empty() && !log.is_full());
+    }
+
+    #[test]
+    fn a_flush_deletes_no_segment_that_the_log_will_fill_again_and_an_idle_log_gives_them_up_one_by_one() {
+        let disk = SimDisk::new(2);
+        let segments = || disk.files().into_iter().filter(|(_, bytes)| *bytes == 12 << 10).count();
+        let (mut log, _) = open(&disk, 2 << 20, &[Position::START]);
+        let end = (0..50).map(|_| append(&mut log, 0, 5)).last().unwrap();
+        log.settle().unwrap();
+        let before = segments();
+        log.flushed(0, end);
+        log.release().unwrap();
+        assert!(before > 20 && segments() == before, "{before} became {}", segments());
+        log.drop_spares(1).unwrap();
+        assert_eq!(segments(), before - 1);
+        log.drop_spares(usize::MAX).unwrap();
+        assert_eq!(segments(), 1 + LOG_SPARES_DEFAULT);
     }
 }

@@ -89,6 +89,7 @@ pub struct CommitLogMachine {
     /// Bytes written since the free disk space was last measured.
     unseen_bytes: u64,
     last_sync: Mono,
+    last_write: Mono,
     /// Nothing was written since the last `Settle`.
     is_settled: bool,
     /// A write or sync failed. The contents of the log are unknown since, so every event is ignored.
@@ -123,6 +124,7 @@ impl CommitLogMachine {
             has_unsynced: false,
             unseen_bytes: 0,
             last_sync: now,
+            last_write: now,
             is_settled: false,
             has_failed: false,
         }
@@ -144,7 +146,7 @@ impl CommitLogMachine {
             CommitLogEvent::Append { shard, encoded } => self.append(now, shard, encoded, effects),
             CommitLogEvent::Write => self.write(now, effects),
             CommitLogEvent::Sync => self.sync(now, effects),
-            CommitLogEvent::Settle => self.settle(effects),
+            CommitLogEvent::Settle => self.settle(now, effects),
             CommitLogEvent::Flushed { shard, until } => self.flushed(shard, until, effects),
             CommitLogEvent::Drain { reply } => self.drain(now, reply, effects),
         };
@@ -194,6 +196,7 @@ impl CommitLogMachine {
         if self.gathered_bytes == 0 {
             return Ok(());
         }
+        self.last_write = now;
         let outcome = self.write_gathered()?;
         let is_written = outcome.is_ok();
         self.unseen_bytes += u64::try_from(self.gathered_bytes).unwrap_or(u64::MAX);
@@ -271,12 +274,16 @@ impl CommitLogMachine {
         self.ask_to_flush(effects);
     }
 
-    fn settle(&mut self, effects: &mut Vec<CommitLogEffect>) -> Result<(), LogError> {
+    fn settle(&mut self, now: Mono, effects: &mut Vec<CommitLogEffect>) -> Result<(), LogError> {
         self.look_at_disk(effects);
-        if mem::replace(&mut self.is_settled, true) {
-            return Ok(());
-        }
-        match self.log.settle() {
+        let settled = if !mem::replace(&mut self.is_settled, true) {
+            self.log.settle()
+        } else if now.since(self.last_write) >= limits::LOG_IDLE || self.log.space().is_tight {
+            self.log.drop_spares(1)
+        } else {
+            Ok(())
+        };
+        match settled {
             Err(cause @ LogError::Full { .. }) => effects.push(CommitLogEffect::NoSpare { cause }),
             settled => settled?,
         }
@@ -296,7 +303,8 @@ impl CommitLogMachine {
     fn drain(&mut self, now: Mono, reply: Reply<()>, effects: &mut Vec<CommitLogEffect>) -> Result<(), LogError> {
         self.write(now, effects)?;
         self.sync(now, effects)?;
-        self.settle(effects)?;
+        self.settle(now, effects)?;
+        self.log.drop_spares(usize::MAX)?;
         effects.push(CommitLogEffect::Drained { reply });
         Ok(())
     }
