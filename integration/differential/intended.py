@@ -1,37 +1,79 @@
 """The differences that `docs/cql.md` lists as intended. Each rule is as narrow as the answers allow."""
 
 import re
+import struct
 from dataclasses import replace
+from math import isnan
+
+from protocol import UNSET, elements
 
 SERVER_ERROR, FUNCTION_FAILURE, INVALID = 0x0000, 0x1400, 0x2200
-DECIMAL, DOUBLE, FLOAT, VARINT, TIMEUUID = "0x6", "0x7", "0x8", "0xe", "0xf"
+OUTCOME_UNKNOWN = 0x1100, 0x1500  # a write's timeout and failure
+DECIMAL, DOUBLE, FLOAT, VARINT, TIMEUUID, DATE = "0x6", "0x7", "0x8", "0xe", "0xf", "0x11"
+EPOCH_DAY = 2**31
 
 
 def intended(statement, kula, cassandra):
     """The name of the intended difference between two answers; None if there is none."""
     if kula.error != cassandra.error:
         return of_errors(statement, kula, cassandra)
-    if kula.key_markers != cassandra.key_markers:
-        if not re.search(r"BATCH| IN |FILTERING", statement.text):
-            return None
-        kula = replace(kula, key_markers=cassandra.key_markers)
+    # One answer may have several differences, so each rule takes away its own and leaves the rest.
+    for name, rule in RULES.items():
+        kula, cassandra = rule(statement, kula, cassandra)
         if kula == cassandra:
-            return "routing of statements without a single partition"
-    unescaped = [(name.replace("''", "'"), type) for name, type in kula.columns]
-    if replace(kula, columns=unescaped) == cassandra:
-        return "quotes in the name of a column"
-    timeuuids = [(name, TIMEUUID if type == "LegacyTimeUUIDType" else type) for name, type in cassandra.columns]
-    if replace(cassandra, columns=timeuuids) == kula:
-        return "the least and greatest timeuuid is a timeuuid"
+            return name
+    return None
+
+
+def routing(statement, kula, cassandra):
+    if re.search(r"BATCH| IN |FILTERING", statement.text):
+        kula = replace(kula, key_markers=cassandra.key_markers)
+    return kula, cassandra
+
+
+def of_names(is_intended):
+    """A rule about the names of columns. `is_intended` takes Kula's name and Cassandra's."""
+    def rule(_, kula, cassandra):
+        if len(kula.columns) != len(cassandra.columns):
+            return kula, cassandra
+        pairs = zip(kula.columns, cassandra.columns)
+        columns = [(other if is_intended(name, other) else name, type) for (name, type), (other, _) in pairs]
+        return replace(kula, columns=columns), cassandra
+
+    return rule
+
+
+def timeuuids(_, kula, cassandra):
+    columns = [(name, TIMEUUID if type == "LegacyTimeUUIDType" else type) for name, type in cassandra.columns]
+    return kula, replace(cassandra, columns=columns)
+
+
+def tuples(statement, kula, cassandra):
     is_about_schema = re.search("DESCRIBE|system_schema", statement.text)
     if is_about_schema and "tuple<" in str(kula.rows) and thawed(kula) == thawed(cassandra):
-        return "a tuple is shown without frozen<>"
-    if replace(kula, rows=cassandra.rows) == cassandra and len(kula.rows) == len(cassandra.rows):
-        pairs = zip(kula.rows, cassandra.rows)
-        columns = {kula.columns[at] for a, b in pairs for at in range(len(a)) if a[at] != b[at]}
-        if all(has_other_digits(*column) for column in columns):
-            return "digits of computed numbers"
-    return None
+        kula = replace(kula, rows=cassandra.rows)
+    return kula, cassandra
+
+
+def token_range(statement, kula, cassandra):
+    has_range_and_key = re.search(r"WHERE token\(.* >=? .* AND token\(.* <=? .* AND p\d+r* (=|IN) ", statement.text)
+    if has_range_and_key and not kula.rows:
+        cassandra = replace(cassandra, rows=[])
+    return kula, cassandra
+
+
+def of_values(is_intended):
+    """A rule about single values. `is_intended` takes a column's name and type, Kula's value and Cassandra's."""
+    def rule(_, kula, cassandra):
+        if kula.columns != cassandra.columns or len(kula.rows) != len(cassandra.rows):
+            return kula, cassandra
+        rows = [
+            [b if a and b and a != b and is_intended(*column, a, b) else a for column, a, b in zip(kula.columns, *pair)]
+            for pair in zip(kula.rows, cassandra.rows)
+        ]
+        return replace(kula, rows=rows), cassandra
+
+    return rule
 
 
 def of_errors(statement, kula, cassandra):
@@ -39,6 +81,11 @@ def of_errors(statement, kula, cassandra):
         return "Cassandra fails with an exception"
     if kula.error == INVALID and cassandra.error == FUNCTION_FAILURE:
         return "a function that fails is an invalid request"
+    if "has type blob, and tinyint is needed" in kula.message and cassandra.error in (None, *OUTCOME_UNKNOWN):
+        return "a blob is no tinyint"
+    if kula.error == INVALID and cassandra.error in OUTCOME_UNKNOWN:
+        if "part of the key and cannot be null" in kula.message and re.search("DELETE FROM [^;]*[<>]", statement.text):
+            return "a bound is never null"
     if kula.error == INVALID and cassandra.error is None:
         if re.search("the result does not fit its type|the result is no number", kula.message):
             return "a number that does not fit is refused"
@@ -48,16 +95,26 @@ def of_errors(statement, kula, cassandra):
             return "ORDER BY with IN"
         if re.search("cannot be (null|unset)", kula.message) and re.search("[<>]", statement.text):
             return "a bound is never null"
-        if re.search("cannot be null|needs = or IN", kula.message) and names_nothing(statement):
+        if "cannot be null" in kula.message and "FILTERING" in statement.text and has_null_in_list(statement):
+            return "a filter's IN has no null"
+        if re.search("cannot be (null|unset)|needs = or IN", kula.message) and names_nothing(statement):
             return "values of a statement that names no row"
+        if "the key of an element" in kula.message and "DELETE" in statement.text and UNSET in statement.values:
+            return "an element to delete is never unset"
         if "token: a partition key is not empty" in kula.message:
             return "an empty key has no token"
+        if "the key: a partition key is not empty" in kula.message and has_two_bounds(statement) and not cassandra.rows:
+            return "values of a statement that names no row"
     if kula.error is None and re.search("(null|unset) value", cassandra.message) and names_nothing(statement):
         return "values of a statement that names no row"
     if kula.error is None and re.search(r"(argument|non-collection column) c\d", cassandra.message):
         return "functions and CONTAINS take descending columns"
     if kula.error is None and "system.cast_as" in cassandra.message and re.search(r"cast\(c\d", statement.text):
         return "functions and CONTAINS take descending columns"
+    if kula.error is None and re.fullmatch(r"c\d+r* cannot be cast to blob", cassandra.message):
+        return "functions and CONTAINS take descending columns"
+    if kula.error is None and re.match("Invalid (null|unset) value for (element|slice) selection", cassandra.message):
+        return "the element at null is null"
     if kula.error is None and "Cannot page queries with both ORDER BY" in cassandra.message:
         return "ORDER BY with IN"
     if kula.error is None and "DISTINCT" in cassandra.message and re.search(" IN .* ORDER BY", statement.text):
@@ -69,11 +126,49 @@ def thawed(answer):
     return re.sub("frozen<|>", "", str((answer.columns, answer.rows)))
 
 
+def has_two_bounds(statement):
+    return statement.text.startswith("SELECT") and re.search(" >=? .* <=? ", statement.text)
+
+
 def names_nothing(statement):
     return "IN ()" in statement.text or "IN ?" in statement.text and bytes(4) in statement.values
 
 
-def has_other_digits(name, type):
+def has_doubled_quotes(kula, cassandra):
+    return re.sub(r"(?<=\w)''(?=\w)", "'", kula) == cassandra
+
+
+def is_cast_to_own_type(kula, cassandra):
+    return re.fullmatch(r"c\d+r*", kula) and cassandra.startswith(f"cast({kula} as ")
+
+
+def has_empty_for_null(name, type, kula, cassandra):
+    is_list_of_dates = name.startswith(("ttl(", "writetime(")) and type.startswith("list")
+    return is_list_of_dates and [value or None for value in elements(kula)] == elements(cassandra)
+
+
+def is_day_before(name, type, kula, cassandra):
+    day, other = int.from_bytes(kula, "big"), int.from_bytes(cassandra, "big")
+    is_converted = type == DATE and name.startswith(("system.to_date(", "cast("))
+    return is_converted and day < EPOCH_DAY and other == day + 1
+
+
+def has_other_nan(name, type, *values):
+    if type not in (DOUBLE, FLOAT) or not name.startswith(("system.sum(", "system.avg(")):
+        return False
+    return all(isnan(struct.unpack(">d" if type == DOUBLE else ">f", value)[0]) for value in values)
+
+
+def has_null_in_list(statement):
+    for match in re.finditer(r" IN \((.*?)\)(?= AND | ORDER | PER | LIMIT | ALLOW )", statement.text):
+        first = statement.text.count("?", 0, match.start())
+        values = statement.values[first : first + match[1].count("?")]
+        if "null" in match[1].split(", ") or None in values or UNSET in values:
+            return True
+    return False
+
+
+def has_other_digits(name, type, *_):
     if name.startswith("system.avg("):
         return type in (DECIMAL, VARINT)
     if name.startswith("system.sum("):
@@ -81,3 +176,17 @@ def has_other_digits(name, type):
     if name.startswith("system.round("):
         return type in (DECIMAL, DOUBLE, FLOAT)
     return type == DECIMAL and re.search("^-| [-+*/%] ", name)
+
+
+RULES = {
+    "routing of statements without a single partition": routing,
+    "quotes in the name of a column": of_names(has_doubled_quotes),
+    "functions and CONTAINS take descending columns": of_names(is_cast_to_own_type),
+    "the least and greatest timeuuid is a timeuuid": timeuuids,
+    "a tuple is shown without frozen<>": tuples,
+    "a range of tokens does not wrap around": token_range,
+    "a list of dates or TTLs has empty values for nulls": of_values(has_empty_for_null),
+    "a time before 1970 has its own day": of_values(is_day_before),
+    "the sign of a sum that is NaN": of_values(has_other_nan),
+    "digits of computed numbers": of_values(has_other_digits),
+}

@@ -9,13 +9,16 @@ from math import ceil
 from pathlib import Path
 from random import Random
 
-from intended import intended
-from protocol import Connection
+from intended import OUTCOME_UNKNOWN, intended
+from protocol import Connection, elements, list_of
 from statements import TTL_STEP_SECONDS, Table
 from values import USER_TYPE
 
 STATEMENTS_PER_TABLE = 250
 TABLES_AT_ONCE = 8
+# Tables are dropped together, since Cassandra flushes all memtables at each DROP. More of them would overfill
+# its cache of prepared statements.
+TABLES_PER_KEYSPACE = 32
 KEYSPACE = "CREATE KEYSPACE differential WITH replication = {'class': 'SimpleStrategy', 'replication_factor': %d}"
 
 
@@ -26,17 +29,9 @@ def round_ttls(answer):
 
     for index, (name, type) in enumerate(answer.columns):
         for row in answer.rows if name.startswith("ttl(") else ():
-            # A list has its length first, then a length before each element.
             value = row[index]
-            if value and type.startswith("list"):
-                parts, rest = [], value[4:]
-                while rest:
-                    is_null = rest[0] == 0xFF
-                    parts.append(b"null" if is_null else rounded(rest[4:8]))
-                    rest = rest[4 if is_null else 8 :]
-                row[index] = b"".join(parts)
-            else:
-                row[index] = rounded(value)
+            is_list = value and type.startswith("list")
+            row[index] = list_of(map(rounded, elements(value))) if is_list else rounded(value)
     return answer
 
 
@@ -47,13 +42,14 @@ def shown(value):
 
 
 def report(kula, cassandra):
-    """The first part in which two answers differ."""
+    """The parts in which two answers differ."""
     if kula.error != cassandra.error:
-        part, sides = "error", [f"{a.error:#06x} {a.message}" if a.error is not None else "none" for a in (kula, cassandra)]
+        parts = {"error": ["none" if a.error is None else f"{a.error:#06x} {a.message}" for a in (kula, cassandra)]}
     else:
-        part = next(f.name for f in fields(kula) if f.compare and getattr(kula, f.name) != getattr(cassandra, f.name))
-        sides = [shown(getattr(answer, part)) for answer in (kula, cassandra)]
-    return f"  {part} of Kula:      {sides[0][:1500]}\n  {part} of Cassandra: {sides[1][:1500]}"
+        parts = {f.name: [shown(getattr(a, f.name)) for a in (kula, cassandra)] for f in fields(kula) if f.compare}
+    different = [(part, a[:1500], b[:1500]) for part, (a, b) in parts.items() if a != b]
+    lines = [f"  {part} of Kula:      {a}\n  {part} of Cassandra: {b}" for part, a, b in different]
+    return "\n".join(lines)
 
 
 def run_table(addresses, seed, transcripts):
@@ -78,11 +74,9 @@ def run_table(addresses, seed, transcripts):
             print(f"seed {seed}: {definition}\n  {transcript[-1]}\n{report(kula, cassandra)}\n\n", end="", flush=True)
             (transcripts / f"{seed}.cql").write_text("\n".join(transcript) + "\n", encoding="utf-8")
         is_read = statement.text.startswith(("SELECT", "DESCRIBE"))
-        is_run_by_one = (kula.error is None) != (cassandra.error is None)
+        is_run_by_one = (kula.error is None) != (cassandra.error is None) or cassandra.error in OUTCOME_UNKNOWN
         if is_run_by_one and not is_read or not reason and statement.text == f"SELECT * FROM {table.name}":
             break
-    for server in servers:
-        demand(server, f"DROP TABLE {table.name}")
     return tally
 
 
@@ -91,6 +85,12 @@ def demand(server, *texts):
         answer = server.run(text)
         if answer.error is not None:
             sys.exit(f"{server.socket.getpeername()} refused {text}: {answer.message}")
+
+
+def renew_keyspace(addresses):
+    for server in map(Connection, addresses):
+        copies = 1 + min(2, len(server.run("SELECT peer FROM system.peers").rows))
+        demand(server, "DROP KEYSPACE IF EXISTS differential", KEYSPACE % copies, "USE differential", USER_TYPE)
 
 
 def main():
@@ -103,13 +103,16 @@ def main():
     arguments = parser.parse_args()
     arguments.transcripts.mkdir(parents=True, exist_ok=True)
     addresses = arguments.kula, arguments.beside
-    for server in map(Connection, addresses):
-        copies = 1 + min(2, len(server.run("SELECT peer FROM system.peers").rows))
-        demand(server, "DROP KEYSPACE IF EXISTS differential", KEYSPACE % copies, "USE differential", USER_TYPE)
-    seeds = range(arguments.seed, arguments.seed + ceil(arguments.statements / STATEMENTS_PER_TABLE))
+    tally, next_seed = Counter(), arguments.seed
     with ThreadPoolExecutor(TABLES_AT_ONCE) as pool:
-        tally = sum(pool.map(lambda seed: run_table(addresses, seed, arguments.transcripts), seeds), Counter())
-    print(f"{tally.total()} statements, seeds {seeds[0]} to {seeds[-1]}")
+        # Some tables end early, so further seeds make up for their statements.
+        while tally.total() < arguments.statements:
+            missing = ceil((arguments.statements - tally.total()) / STATEMENTS_PER_TABLE)
+            seeds = range(next_seed, next_seed + min(missing, TABLES_PER_KEYSPACE))
+            renew_keyspace(addresses)
+            tally = sum(pool.map(lambda seed: run_table(addresses, seed, arguments.transcripts), seeds), tally)
+            next_seed = seeds.stop
+    print(f"{tally.total()} statements, seeds {arguments.seed} to {next_seed - 1}")
     for outcome, count in tally.most_common():
         print(f"{count:8} {outcome}")
     if tally["DIFFERENT"]:

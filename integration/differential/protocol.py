@@ -10,6 +10,7 @@ UNPREPARED = 0x2500
 ROWS, PREPARED, SCHEMA_CHANGE = 2, 4, 5
 UNSET = "unset"
 PAGES_MAX = 10_000
+PREPARE_ATTEMPTS = 20
 
 
 @dataclass
@@ -86,6 +87,16 @@ def sized(value):
     return struct.pack(">i", -1 if value is None else -2)
 
 
+def elements(value):
+    reader = Reader(value)
+    return [reader.value() for _ in range(reader.int())]
+
+
+def list_of(values):
+    parts = [sized(value) for value in values]
+    return struct.pack(">i", len(parts)) + b"".join(parts)
+
+
 class Refused(Exception):
     pass
 
@@ -115,18 +126,23 @@ class Connection:
         """Runs a statement to its last page. A statement with values is prepared first."""
         answer = Answer()
         try:
-            if not values:
+            if values:
+                self.execute(answer, text, values, timestamp, page_rows)
+            else:
                 self.pages(answer, QUERY, sized(text.encode()), values, timestamp, page_rows)
-                return answer
-            try:
-                self.pages(answer, EXECUTE, self.prepare(answer, text), values, timestamp, page_rows)
-            except Refused as refusal:
-                if refusal.args[0] != UNPREPARED:
-                    raise
-                self.pages(answer, EXECUTE, self.prepare(answer, text), values, timestamp, page_rows)
             return answer
         except Refused as refusal:
             return Answer(*refusal.args)
+
+    def execute(self, answer, text, *parameters):
+        # A full cache in Cassandra may evict a statement as soon as it is prepared.
+        for attempt in range(1, PREPARE_ATTEMPTS + 1):
+            answer.rows = []
+            try:
+                return self.pages(answer, EXECUTE, self.prepare(answer, text), *parameters)
+            except Refused as refusal:
+                if refusal.args[0] != UNPREPARED or attempt == PREPARE_ATTEMPTS:
+                    raise
 
     def prepare(self, answer, text):
         reader = self.request(PREPARE, sized(text.encode()))

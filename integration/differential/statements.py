@@ -8,6 +8,7 @@ from values import BIGINT, COLLECTIONS, FIELDS, INT, NATIVES, NULL, NUMBERS, Typ
 
 SLICES = "<", "<=", ">", ">="
 TTL_STEP_SECONDS = 100_000
+IN_SHARE = 0.12
 
 
 @dataclass
@@ -15,6 +16,8 @@ class Column:
     name: str
     type: Type
     usual: list  # values that most statements take, so that they meet each other's rows
+    has_deleted_elements: bool = False
+    last_put: int = 0  # the number of the last statement that appended to this list or set one of its positions
 
 
 @dataclass
@@ -79,7 +82,9 @@ class Table:
         weights = {self.write: 45, self.batch: 4, self.select: 42, self.everything: 8, self.alter: 0.4, self.about: 0.6}
         text = self.random.choices(list(weights), list(weights.values()))[0]()
         self.past.append(self.timestamp)
-        return Statement(text, self.values, self.timestamp, self.random.choice([None, 1, 2, 3, 5000]))
+        page_rows = self.random.choice([None, 1, 2, 3, 5000])
+        # Cassandra refuses the next page of a DESCRIBE after any change of the schema, such as that of another seed.
+        return Statement(text, self.values, self.timestamp, None if text.startswith("DESCRIBE") else page_rows)
 
     # Terms. A statement is built from left to right, since its markers are in that order.
 
@@ -105,7 +110,7 @@ class Table:
 
     # Relations.
 
-    def equal(self, column, in_share=0.12):
+    def equal(self, column, in_share=IN_SHARE):
         if not self.chance(in_share):
             return f"{column.name} = {self.of(column)}"
         count = self.random.choice([0, 1, 2, 2, 3, 3])
@@ -119,8 +124,10 @@ class Table:
         low, high = self.random.choice(SLICES[2:]), self.random.choice(SLICES[:2])
         return self.random.choice([[low], [high], [low, high]])
 
-    def key(self, clustering_count):
-        return [self.equal(column) for column in self.partition + self.clustering[:clustering_count]]
+    def key(self, clustering_count, is_one_row=False):
+        relations = [self.equal(column) for column in self.partition]
+        in_share = 0 if is_one_row else IN_SHARE
+        return relations + [self.equal(column, in_share) for column in self.clustering[:clustering_count]]
 
     def rows(self):
         """Relations for a prefix of the clustering key, and perhaps a slice of what follows."""
@@ -139,11 +146,13 @@ class Table:
     def filter(self):
         column = self.random.choice(self.columns if self.chance(0.5) else self.statics + self.regulars)
         type = column.type
-        if type.name == "map" and self.chance(0.5):
+        # Cassandra's filters find the deleted elements of a static collection.
+        is_searchable = not (column in self.statics and column.has_deleted_elements)
+        if type.name == "map" and is_searchable and self.chance(0.5):
             if self.chance(0.5):
                 return f"{column.name} CONTAINS KEY {self.term(type.parts[0])}"
             return f"{column.name}[{self.term(type.parts[0])}] = {self.term(type.parts[1])}"
-        if type.name in COLLECTIONS and self.chance(0.8):
+        if type.name in COLLECTIONS and is_searchable and self.chance(0.8):
             return f"{column.name} CONTAINS {self.term(type.parts[-1])}"
         if self.chance(0.5):
             return self.equal(column, in_share=0.25)
@@ -159,18 +168,20 @@ class Table:
 
     # Writes.
 
-    def earlier(self):
+    def earlier(self, columns):
         """A date among those of the last statements that no other write has, nor the one just before it."""
         index = self.random.randrange(max(0, len(self.past) - 30), len(self.past))
+        # A list that is replaced with a date before that of one of its elements has another order in Cassandra.
+        index = min(max([index] + [column.last_put for column in columns]), len(self.past) - 1)
         self.past[index] += 2
         return number(BIGINT, self.past[index])
 
-    def using(self, has_ttl=True, has_timestamp=True):
+    def using(self, columns=(), has_ttl=True, has_timestamp=True):
         options = []
         if has_ttl and self.chance(0.2):
             options.append(f"TTL {self.show(number(INT, self.random.choice([0, 1, 2, 3]) * TTL_STEP_SECONDS))}")
         if has_timestamp and self.past and self.chance(0.2):
-            options.append(f"TIMESTAMP {self.show(self.earlier())}")
+            options.append(f"TIMESTAMP {self.show(self.earlier(columns))}")
         return clause(" USING ", " AND ", options)
 
     def targets(self):
@@ -183,7 +194,8 @@ class Table:
         columns, count = self.targets() if self.chance(0.9) else ([], len(self.clustering))
         key = self.partition + self.clustering[:count]
         values = [self.of(column) for column in key] + [self.of(column, null_share=0.1) for column in columns]
-        return f"INSERT INTO {self.name} ({names(key + columns)}) VALUES ({', '.join(values)}){self.using(**using)}"
+        head = f"INSERT INTO {self.name} ({names(key + columns)}) VALUES ({', '.join(values)})"
+        return head + self.using(columns, **using)
 
     def element(self, column):
         type = column.type
@@ -201,18 +213,27 @@ class Table:
         if not self.has_elements(column) or self.chance(0.2):
             return f"{name} = {self.of(column, null_share=0.1)}"
         if type.name == "user" or type.name != "set" and self.chance(0.25):
+            if type.name == "list":
+                column.last_put = len(self.past)
             element, type = self.element(column)
-            return f"{element} = {self.term(type, null_share=0.15)}"
+            value = self.term(type, null_share=0.15)
+            column.has_deleted_elements |= value == "null" or value == "?" and self.values[-1] is None
+            return f"{element} = {value}"
         if self.chance(0.3):
+            column.has_deleted_elements = True
             return f"{name} = {name} - {self.term(Type('set', type.parts[:1])) if type.name == 'map' else self.of(column)}"
         if type.name == "list" and self.chance(0.4):
             return f"{name} = {self.of(column)} + {name}"
+        if type.name == "list":
+            column.last_put = len(self.past)
         return f"{name} = {name} + {self.of(column)}" if self.chance(0.8) else f"{name} += {self.of(column)}"
 
     def update(self, **using):
         columns, count = self.targets()
-        head = f"UPDATE {self.name}{self.using(**using)} SET {', '.join(map(self.assignment, columns))}"
-        return head + self.where(self.key(count))
+        head = f"UPDATE {self.name}{self.using(columns, **using)} SET {', '.join(map(self.assignment, columns))}"
+        # Cassandra adds the elements of a static list once for each row that IN names.
+        lists = [c for c in columns if c in self.statics and c.type.name == "list" and not c.type.is_frozen]
+        return head + self.where(self.key(count, is_one_row=bool(lists)))
 
     def delete(self, **using):
         if self.chance(0.5):
@@ -220,6 +241,8 @@ class Table:
             return head + self.where(self.key(0) + self.rows())
         columns, count = self.targets()
         targets = [self.element(c)[0] if self.has_elements(c) and self.chance(0.6) else c.name for c in columns]
+        for column, target in zip(columns, targets):
+            column.has_deleted_elements |= target != column.name
         head = f"DELETE {', '.join(targets)} FROM {self.name}{self.using(has_ttl=False, **using)}"
         return head + self.where(self.key(count))
 
@@ -228,7 +251,7 @@ class Table:
 
     def batch(self):
         head = f"BEGIN {self.random.choice(['', 'UNLOGGED '])}BATCH"
-        using = self.using(has_ttl=False)
+        using = self.using(self.columns, has_ttl=False)
         writes = [self.write(has_timestamp=not using) for _ in range(self.random.randint(1, 4))]
         return f"{head}{using} {'; '.join(writes)} APPLY BATCH"
 

@@ -14,7 +14,7 @@ pub enum ActorThread {
 
 impl ActorThread {
     /// Makes a future on the thread and runs it there. False if the thread has ended; `make` is dropped then.
-    pub(crate) fn spawn<F: Future<Output = ()> + 'static>(&self, make: impl FnOnce() -> F + Send + 'static) -> bool {
+    pub fn spawn<F: Future<Output = ()> + 'static>(&self, make: impl FnOnce() -> F + Send + 'static) -> bool {
         let start = move || drop(tokio::task::spawn_local(make()));
         match self {
             ActorThread::Local => {

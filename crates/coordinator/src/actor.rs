@@ -86,7 +86,7 @@ pub struct Spawn {
     pub gossip: Gossip,
     /// Fetches a newer ring from a node that has it.
     pub ring_actor: ActorRef<RingActor>,
-    /// One thread for each coordinator.
+    /// The thread of each coordinator.
     pub threads: Vec<ActorThread>,
     pub mailbox: MailboxConfig,
     pub config: CoordinatorConfig,
@@ -99,6 +99,7 @@ pub struct Spawn {
 #[derive(Clone)]
 pub struct Coordinators {
     handles: Arc<[ActorRef<CoordinatorActor>]>,
+    replicas: Replicas,
     ring: RingHandle,
     schema: SchemaHandle,
     clock: Arc<dyn Clock>,
@@ -182,7 +183,7 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> (Coordinators, Vec<ChildSpec>
     gossip.subscribe(Subscriber::from(&handles[0]));
     let handles: Arc<[_]> = handles.into();
     assert!(siblings.set(Arc::clone(&handles)).is_ok(), "set once");
-    (Coordinators { handles, ring, schema, clock, config, metrics }, specs)
+    (Coordinators { handles, replicas, ring, schema, clock, config, metrics }, specs)
 }
 
 impl Coordinators {
@@ -268,8 +269,16 @@ impl Coordinators {
         &self.handles[index_of(u64::from(submitted.0.subsec_nanos()), self.handles.len())]
     }
 
+    /// The coordinator of a key. With one for each shard it is the one on the thread of the key's shard.
     fn handle_of(&self, key: &kula_types::PartitionKey) -> &ActorRef<CoordinatorActor> {
-        &self.handles[coordinator_of(self.ring.peek().token(key), self.handles.len())]
+        if let [only] = &*self.handles {
+            return only;
+        }
+        let token = self.ring.peek().token(key);
+        if self.handles.len() == self.replicas.count() {
+            return &self.handles[self.replicas.index_of(token)];
+        }
+        &self.handles[coordinator_of(token, self.handles.len())]
     }
 }
 

@@ -177,7 +177,7 @@ pub(crate) fn width(conditions: &[Condition]) -> usize {
 /// Every combination of the values that the conditions allow.
 pub(crate) fn combinations(conditions: &[Condition], context: Context) -> Result<Vec<Vec<Bytes>>, Refusal> {
     let mut combinations: Vec<Vec<Bytes>> = vec![Vec::new()];
-    for condition in conditions {
+    for (at, condition) in conditions.iter().enumerate() {
         let values = condition.values(context)?;
         check_count(combinations.len().saturating_mul(values.len()))?;
         let bytes = |all: &[Vec<Bytes>]| all.iter().flatten().map(Bytes::len).sum::<usize>();
@@ -185,7 +185,7 @@ pub(crate) fn combinations(conditions: &[Condition], context: Context) -> Result
         let longer = |start: &Vec<Bytes>| {
             values.iter().map(|values| start.iter().chain(values).cloned().collect()).collect::<Vec<Vec<Bytes>>>()
         };
-        combinations = combinations.iter().flat_map(longer).collect();
+        combinations = if at == 0 { values } else { combinations.iter().flat_map(longer).collect() };
     }
     Ok(combinations)
 }

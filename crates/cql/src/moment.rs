@@ -9,8 +9,10 @@ use uuid::Uuid;
 const EPOCH_TICKS: i128 = 0x01B2_1DD2_1381_4000;
 /// The time of a UUID of version 1 has 60 bits.
 const TICKS_MAX: i128 = (1 << 60) - 1;
+/// The time that separates the ids of prepended list elements from those of appended ones.
+const YEAR_2010_TICKS: i128 = 1_262_304_000 * 10_000_000;
 
-/// Each UUID that is made differs from all others, of this request and of any other one.
+/// Each UUID that is made differs from all others, of this request and of any other one; but see `replacing_timeuuid`.
 #[derive(Debug)]
 pub struct Moment {
     /// The cluster's time.
@@ -19,11 +21,20 @@ pub struct Moment {
     /// 128 random bits.
     random: u128,
     made: Cell<u32>,
+    /// The date that a driver has sent with the request, and sends again with a retry.
+    requested: Option<Timestamp>,
+    /// Number of the ids that were made from `requested`.
+    repeatable_made: Cell<u32>,
 }
 
 impl Moment {
     pub fn new(now: Timestamp, random: u128, partitioner: Partitioner) -> Moment {
-        Moment { now, partitioner, random, made: Cell::new(0) }
+        Moment { now, partitioner, random, made: Cell::new(0), requested: None, repeatable_made: Cell::new(0) }
+    }
+
+    /// The same for a request to which a driver has given this date.
+    pub fn requested_at(self, requested: Option<Timestamp>) -> Moment {
+        Moment { requested, ..self }
     }
 
     /// Milliseconds since 1970.
@@ -54,8 +65,18 @@ impl Moment {
     /// are less. Within a request, later ones are greater. Elements that are put in front of a list have such ids, as in
     /// Cassandra.
     pub(crate) fn mirrored_timeuuid(&self) -> Uuid {
-        const YEAR_2010_TICKS: i128 = 1_262_304_000 * 10_000_000;
         self.timeuuid_at(2 * YEAR_2010_TICKS - i128::from(self.now.micros()) * 10 + i128::from(self.next()))
+    }
+
+    /// The id of an element of a list that replaces the one before. A driver's retry gets the same ids, or coordinators would
+    /// take it for a new write and date it above later ones. The ids lie between those of prepended and of appended elements.
+    pub(crate) fn replacing_timeuuid(&self) -> Uuid {
+        // A request that has made a random id differs from its retry anyway, and its elements must keep their order.
+        let Some(requested) = self.requested.filter(|_| self.made.get() == 0) else { return self.timeuuid() };
+        let number = self.repeatable_made.replace(self.repeatable_made.get().wrapping_add(1));
+        let [first, rest @ ..] = requested.micros().to_be_bytes();
+        let [b, c, d, e, f, g, h] = rest;
+        timeuuid(YEAR_2010_TICKS + i128::from(number), [first & 0x3F | 0x80, b, c, d, e, f, g, h])
     }
 
     /// `ticks` count from 1970.
@@ -104,5 +125,16 @@ mod tests {
             [later.mirrored_timeuuid(), later.mirrored_timeuuid(), earlier.mirrored_timeuuid(), earlier.timeuuid()];
         let is_less = |pair: &[Uuid]| compare(&Native::Timeuuid.into(), pair[0].as_bytes(), pair[1].as_bytes()).is_lt();
         assert!(ids.windows(2).all(is_less), "{ids:?}");
+    }
+
+    #[test]
+    fn a_retry_replaces_a_list_with_the_same_ids_between_prepended_and_appended_ones() {
+        let date = |micros: i64| Timestamp::from_micros(1_700_000_000_000_000 + micros).unwrap();
+        let at = |micros, random| Moment::new(date(micros), random, Partitioner::Murmur3).requested_at(Some(date(0)));
+        let replacing = |moment: Moment| [moment.replacing_timeuuid(), moment.replacing_timeuuid()];
+        let [first, second] = replacing(at(5, 7));
+        assert_eq!(replacing(at(900, 8)), [first, second]);
+        let ids = [at(6, 9).mirrored_timeuuid(), first, second, at(6, 9).timeuuid()];
+        assert!(ids.is_sorted_by(|a, b| compare(&Native::Timeuuid.into(), a.as_bytes(), b.as_bytes()).is_lt()));
     }
 }

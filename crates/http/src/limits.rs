@@ -18,7 +18,7 @@ pub const CONNECTIONS_PER_CLIENT_DEFAULT: usize = 256;
 pub const CONNECTIONS_RESERVE: usize = 64;
 /// Shortest interval between log lines about refused connections.
 pub const CONNECTIONS_WARNING_EVERY: Duration = Duration::from_secs(10);
-/// Accepted connections of one worker that have no slot yet.
+/// Accepted connections of one thread that have no slot yet.
 pub const CONNECTIONS_ARRIVING: usize = 16;
 /// Connections that wait to be accepted.
 pub const BACKLOG: i32 = 1_024;
@@ -32,8 +32,8 @@ pub const ANSWER_PIECE_BYTES: usize = 64 << 10;
 pub const ANSWERS_BYTES_PER_CLIENT: u32 = ANSWERS_BYTES_MAX / 2;
 /// Bytes of all larger responses under way: 32 of the largest values, or two of the largest batches.
 pub const ANSWERS_BYTES_MAX: u32 = 256 << 20;
-/// Most worker threads. Further cores are more useful to shards.
-pub const WORKERS_MAX: usize = 64;
+/// Wait after a failed accept, as when the process has no file descriptor left.
+pub const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 /// Longest pause within a body.
 pub const BODY_GAP_MAX: Duration = Duration::from_secs(5);
 /// Time for which a body may be slower than `BODY_BYTES_PER_SECOND_MIN`.

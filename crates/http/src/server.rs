@@ -1,4 +1,4 @@
-//! The HTTP server, which runs on actix's workers.
+//! The HTTP server. Its connections are served on the node's request threads, beside the actors that they talk to.
 
 use crate::{
     HostNames, HttpError, NodeHandles,
@@ -10,10 +10,9 @@ use crate::{
     turns::OneByOne,
 };
 use actix_http::{HttpService, error::DispatchError};
-use actix_server::{Server, ServerHandle};
-use actix_service::{ServiceFactoryExt, fn_service, map_config};
+use actix_service::{Service, ServiceFactory, ServiceFactoryExt, fn_service, map_config};
 use actix_web::{App, dev::AppConfig, rt::net::TcpStream, web};
-use futures::FutureExt;
+use kula_actor::ActorThread;
 use kula_clock::Clock;
 use kula_net::Socket;
 use kula_tls::{ClientCertificate, NodeTls};
@@ -24,14 +23,19 @@ use std::{
     sync::Arc,
     time::Duration,
 };
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore, mpsc},
+    task::JoinSet,
+};
+use tokio_util::sync::CancellationToken;
 
 /// The address and the bounds of the server.
 #[derive(Clone, Debug)]
 pub struct HttpConfig {
     /// Port 0 takes a free one; `HttpServer::address` says which.
     pub address: SocketAddr,
-    /// Threads that serve connections, 1 to `limits::WORKERS_MAX`.
-    pub workers: usize,
+    /// Threads that take the connections in turn; at least one.
+    pub threads: Vec<ActorThread>,
     /// Most open connections, at most `limits::CONNECTIONS_MAX`, because the disk needs file descriptors too. The
     /// reserve is in addition.
     pub connections: usize,
@@ -50,8 +54,15 @@ pub struct HttpServer {
     /// The address on which the server listens.
     pub address: SocketAddr,
     endpoint: web::Data<Endpoint>,
-    handle: ServerHandle,
-    ended: actix_web::rt::task::JoinHandle<io::Result<()>>,
+    stopping: CancellationToken,
+    /// Closed once every worker has ended.
+    workers_ended: mpsc::Receiver<()>,
+}
+
+/// A socket on its way to a worker, with its place among the open ones.
+struct Accepted {
+    stream: std::net::TcpStream,
+    place: OwnedSemaphorePermit,
 }
 
 /// A connection as the HTTP library reads it.
@@ -88,69 +99,136 @@ impl Acceptor {
     }
 }
 
-/// Opens the port and serves on threads of its own. Must be called inside an actix `System`. Until `HttpServer::admit`
-/// is called, every request for data is answered that the node is starting.
+/// Opens the port and serves on `config.threads`. Until `HttpServer::admit` is called, every request for data is answered
+/// that the node is starting.
 pub fn open(config: &HttpConfig, clock: Arc<dyn Clock>, log: slog::Logger) -> Result<HttpServer, HttpError> {
-    let workers = config.workers.clamp(1, limits::WORKERS_MAX);
+    let refused = |source| refused(config.address, source);
+    let listener = listen(config.address).map_err(refused)?;
+    let address = listener.local_addr().map_err(refused)?;
     let endpoint = web::Data::new(Endpoint::new(config.hosts.clone(), clock, log.clone()));
     let bounds = Bounds {
         all: config.connections.clamp(1, limits::CONNECTIONS_MAX),
         per_client: Some(config.connections_per_client).filter(|max| *max > 0),
         reserve: limits::CONNECTIONS_RESERVE,
     };
-    // Higher than the number of connections with a slot, so that the workers never stop accepting: a refused client
-    // must learn why.
-    let of_a_worker = (bounds.all + bounds.reserve).div_ceil(workers) + limits::CONNECTIONS_ARRIVING;
+    // More than the connections with a slot, so that the server never stops accepting: a refused client must learn why.
+    let places = bounds.all + bounds.reserve + config.threads.len() * limits::CONNECTIONS_ARRIVING;
     let slots = ConnectionSlots::new(bounds);
     let acceptor = Acceptor { slots, tls: config.tls.clone(), answer_gap: config.answer_gap, log: log.clone() };
-    let builder = Server::build()
-        .workers(workers)
-        .max_concurrent_connections(of_a_worker)
-        .shutdown_timeout(limits::STOP_TIME_MAX.as_secs())
-        .disable_signals();
-    let stopping = builder.graceful_shutdown_signal();
-    // The service is that of actix-web's own server, with `OneByOne` and `AdmittedStream` around each connection.
-    let shared = endpoint.clone();
-    let service = move || {
-        let app = App::new().app_data(shared.clone()).default_service(web::to(endpoint::serve));
-        let stopping = stopping.clone();
-        let http = HttpService::build()
-            .graceful_shutdown_signal(move || {
-                let stopping = stopping.clone();
-                async move { stopping.notified().await }
-            })
-            .keep_alive(limits::IDLE_TIME_MAX)
-            .client_request_timeout(limits::HEAD_TIME_MAX)
-            .client_disconnect_timeout(Duration::from_secs(1))
-            .on_connect_ext(|connection: &Connection, data| {
-                data.insert(connection.inner().turns());
-                data.insert(connection.held());
-                if let Some(certificate) = connection.certificate() {
-                    data.insert::<ClientCertificate>(certificate.clone());
-                }
-            })
-            .h1(map_config(app, |_| AppConfig::default()));
-        let acceptor = Rc::new(acceptor.clone());
-        let connect = fn_service(move |stream: TcpStream| acceptor.clone().accept(stream));
-        connect.and_then(http)
+    let stopping = CancellationToken::new();
+    let (running, workers_ended) = mpsc::channel(1);
+    let start_worker = |thread: &ActorThread| {
+        let (worker, sockets) = mpsc::channel(places);
+        let (acceptor, endpoint, stopping, running) =
+            (acceptor.clone(), endpoint.clone(), stopping.clone(), running.clone());
+        thread.spawn(move || async move {
+            serve_connections(service(acceptor, endpoint, stopping), sockets).await;
+            drop(running);
+        });
+        worker
     };
-    let refused = |source| refused(config.address, source);
-    let listener = listen(config.address).map_err(refused)?;
-    let address = listener.local_addr().map_err(refused)?;
-    let mut server = builder.listen("http", listener, service).map_err(refused)?.run();
-    // The first poll starts the workers, which then serve while this thread is busy with the start of the node.
-    if let Some(Err(source)) = (&mut server).now_or_never() {
-        return Err(refused(source));
-    }
-    let handle = server.handle();
+    let workers: Vec<_> = config.threads.iter().map(start_worker).collect();
+    let (own_stopping, own_log) = (stopping.clone(), log.clone());
+    config.threads[0].spawn(move || async move {
+        let accepting = accept_connections(listener, &workers, places, &own_log);
+        if let Some(Err(error)) = own_stopping.run_until_cancelled(accepting).await {
+            slog::crit!(own_log, "http accepts no connections: {error}"; "event" => "accept_failed");
+        }
+    });
     slog::info!(log, "http listens on {address}"; "event" => "http_listening", "address" => address.to_string());
-    Ok(HttpServer { address, endpoint, handle, ended: actix_web::rt::spawn(server) })
+    Ok(HttpServer { address, endpoint, stopping, workers_ended })
+}
+
+/// The service of actix-web's own server, with `OneByOne` and `AdmittedStream` around each connection.
+fn service(
+    acceptor: Acceptor,
+    endpoint: web::Data<Endpoint>,
+    stopping: CancellationToken,
+) -> impl ServiceFactory<TcpStream, Config = (), Response = (), Error = DispatchError, InitError = ()> {
+    let app = App::new().app_data(endpoint).default_service(web::to(endpoint::serve));
+    let http = HttpService::build()
+        .graceful_shutdown_signal(move || stopping.clone().cancelled_owned())
+        .keep_alive(limits::IDLE_TIME_MAX)
+        .client_request_timeout(limits::HEAD_TIME_MAX)
+        .client_disconnect_timeout(Duration::from_secs(1))
+        .on_connect_ext(|connection: &Connection, data| {
+            data.insert(connection.inner().turns());
+            data.insert(connection.held());
+            if let Some(certificate) = connection.certificate() {
+                data.insert::<ClientCertificate>(certificate.clone());
+            }
+        })
+        .h1(map_config(app, |_| AppConfig::default()));
+    let acceptor = Rc::new(acceptor);
+    fn_service(move |stream: TcpStream| acceptor.clone().accept(stream)).and_then(http)
+}
+
+/// Deals out new sockets to the workers, while fewer than `places` are open.
+async fn accept_connections(
+    listener: TcpListener,
+    workers: &[mpsc::Sender<Accepted>],
+    places: usize,
+    log: &slog::Logger,
+) -> io::Result<()> {
+    let listener = tokio::net::TcpListener::from_std(listener)?;
+    let places = Arc::new(Semaphore::new(places));
+    let mut has_warned = false;
+    for worker in workers.iter().cycle() {
+        let place = places.clone().acquire_owned().await.map_err(io::Error::other)?;
+        match listener.accept().await.and_then(|(stream, _)| stream.into_std()) {
+            Ok(stream) => {
+                has_warned = false;
+                // The channel has room for all places, so this fails only while the node stops.
+                drop(worker.try_send(Accepted { stream, place }));
+            }
+            Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
+            Err(error) => {
+                if !std::mem::replace(&mut has_warned, true) {
+                    slog::warn!(log, "a connection cannot be accepted: {error}"; "event" => "accept_failed");
+                }
+                tokio::time::sleep(limits::ACCEPT_RETRY).await;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Serves the connections of one thread until no more come. Then the open ones have `limits::STOP_TIME_MAX` to end.
+async fn serve_connections<F>(factory: F, mut sockets: mpsc::Receiver<Accepted>)
+where
+    F: ServiceFactory<TcpStream, Config = (), Service: Service<TcpStream, Future: 'static>>,
+{
+    let Ok(service) = factory.new_service(()).await else {
+        unreachable!("no part of the service has a fallible start")
+    };
+    let mut connections = JoinSet::new();
+    loop {
+        tokio::select! {
+            biased;
+            Some(_ended) = connections.join_next() => {}
+            accepted = sockets.recv() => {
+                let Some(Accepted { stream, place }) = accepted else { break };
+                // Fails only if the kernel watches no more sockets. The client sees its connection closed.
+                let Ok(stream) = TcpStream::from_std(stream) else { continue };
+                let connection = service.call(stream);
+                connections.spawn_local(async move {
+                    drop(connection.await);
+                    drop(place);
+                });
+            }
+        }
+    }
+    let all_ended = async { while connections.join_next().await.is_some() {} };
+    if tokio::time::timeout(limits::STOP_TIME_MAX, all_ended).await.is_err() {
+        connections.shutdown().await;
+    }
 }
 
 fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     let listener = TcpListener::bind(address)?;
     // The default backlog of the standard library is too short for many clients that reconnect at once.
     rustix::net::listen(&listener, limits::BACKLOG)?;
+    listener.set_nonblocking(true)?;
     Ok(listener)
 }
 
@@ -177,18 +255,10 @@ impl HttpServer {
     }
 
     /// Accepts no new connections and waits for open requests, at most for `limits::STOP_TIME_MAX`. Then cuts the rest.
-    pub async fn stop(self) {
-        let timeout = limits::STOP_TIME_MAX + Duration::from_secs(1);
-        if tokio::time::timeout(timeout, self.handle.stop(true)).await.is_err() {
-            self.handle.stop(false).await;
-        }
-    }
-
-    /// Waits until the server ends by itself, which happens only after a serious failure.
-    pub async fn ended(&mut self) -> io::Result<()> {
-        match (&mut self.ended).await {
-            Ok(result) => result,
-            Err(error) => Err(io::Error::other(error)),
-        }
+    pub async fn stop(mut self) {
+        self.stopping.cancel();
+        // A thread that hangs must not keep the node from stopping.
+        let ended = tokio::time::timeout(limits::STOP_TIME_MAX + Duration::from_secs(1), self.workers_ended.recv());
+        let _is_late = ended.await.is_err();
     }
 }

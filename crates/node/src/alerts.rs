@@ -11,7 +11,8 @@ use std::{
 };
 
 /// `deploy/prometheus/alerts.yml` has a rule for each.
-const EVENTS: [&str; 26] = [
+const EVENTS: [&str; 27] = [
+    "accept_failed",
     "actor_failed",
     "anti_entropy_repaired",
     "anti_entropy_unfinished",

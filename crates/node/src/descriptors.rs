@@ -8,12 +8,11 @@ use kula_cql::connection::limits as cql_limits;
 use kula_http::limits;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use slog::Logger;
-use std::thread::available_parallelism;
 
-/// Descriptors of an empty node, with room for some tables and connections, plus those of the threads of each core.
+/// Descriptors of an empty node, with room for some tables and connections, plus those of each request thread.
 /// With fewer the runtime panics when it cannot open one.
 const NEEDED: u64 = 192;
-const NEEDED_PER_CORE: u64 = 16;
+const NEEDED_PER_THREAD: u64 = 16;
 
 /// Most connections of each front end.
 #[derive(Clone, Copy, Debug)]
@@ -23,7 +22,7 @@ pub struct Connections {
 }
 
 /// Raises the soft limit to the hard limit and logs the result.
-pub fn raise(log: &Logger) -> Result<Connections, StartError> {
+pub fn raise(request_threads: usize, log: &Logger) -> Result<Connections, StartError> {
     let before = getrlimit(Resource::Nofile);
     if before.current != before.maximum {
         let wanted = Rlimit { current: before.maximum, maximum: before.maximum };
@@ -32,9 +31,9 @@ pub fn raise(log: &Logger) -> Result<Connections, StartError> {
         }
     }
     let limit = getrlimit(Resource::Nofile).current;
-    let cores = available_parallelism().map_or(1, |cores| cores.get() as u64);
-    if let Some(limit) = limit.filter(|limit| *limit < needed(cores)) {
-        return Err(StartError::Descriptors { limit, needed: needed(cores) });
+    let needed = NEEDED + NEEDED_PER_THREAD * request_threads as u64;
+    if let Some(limit) = limit.filter(|limit| *limit < needed) {
+        return Err(StartError::Descriptors { limit, needed });
     }
     let connections = connections(limit);
     let shown = limit.map_or("unlimited".to_string(), |limit| limit.to_string());
@@ -45,10 +44,6 @@ pub fn raise(log: &Logger) -> Result<Connections, StartError> {
         slog::info!(log, "open files"; "event" => "descriptors", "limit" => shown, "connections" => connections);
     }
     Ok(Connections { http: connections, cql: cql_connections(limit) })
-}
-
-fn needed(cores: u64) -> u64 {
-    NEEDED + NEEDED_PER_CORE * cores
 }
 
 /// Most connections: with the front end's reserve at most half of the descriptors. The other half is for logs, tables
@@ -78,7 +73,7 @@ mod tests {
 
     #[test]
     fn the_soft_limit_is_raised_to_the_hard_one() {
-        raise(&Logger::root(slog::Discard, slog::o!())).unwrap();
+        raise(2, &Logger::root(slog::Discard, slog::o!())).unwrap();
         let limit = getrlimit(Resource::Nofile);
         assert_eq!(limit.current, limit.maximum);
     }

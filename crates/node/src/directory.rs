@@ -68,7 +68,11 @@ pub(crate) fn open_storage(
             kula_repair::incomplete::before_accepting_loss(&**disk).map_err(StorageError::from)?;
         }
     }
-    Ok(kula_storage::open(disk.clone(), &config.storage, &**clock, loss)?)
+    let mut storage = config.storage.clone();
+    if storage.shards.is_none() && !kula_storage::has_identity(&**disk)? {
+        storage.shards = u16::try_from(config.node.threads).ok();
+    }
+    Ok(kula_storage::open(disk.clone(), &storage, &**clock, loss)?)
 }
 
 /// Loads the ranges that count for no read, and tells the shards.

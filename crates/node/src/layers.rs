@@ -11,7 +11,7 @@
 //! repair         anti-entropy
 //! streaming      data on its way to new owners
 //! handoff        hints
-//! data           storage and replicas, a thread each shard
+//! data           storage and replicas
 //! control        ring and schema
 //! gossip         who is there and who is alive
 //! network        links to peers
@@ -62,7 +62,7 @@ pub struct Base {
     drain_requests: kula_streaming::DrainRequests,
     pub log: Logger,
     pub threads: crate::Threads,
-    /// The thread for links, gossip and other actors that only exchange messages.
+    /// The thread for gossip and other actors that only exchange messages.
     pub talking: ActorThread,
     /// The thread for actors that sync small files: ring, schema, identity.
     pub syncing: ActorThread,
@@ -189,8 +189,6 @@ pub struct CqlParts {
     pub listener: Box<dyn Listener>,
     pub port: u16,
     pub bounds: Bounds,
-    /// Threads that serve connections.
-    pub workers: usize,
 }
 
 impl NetworkParts {
@@ -293,7 +291,7 @@ pub fn network(base: &mut Base, parts: NetworkParts) -> Peers {
         clock: base.clock.clone(),
         ages,
         roll: base.roll(),
-        threads: vec![base.talking.clone()],
+        threads: base.threads.for_requests().to_vec(),
         log: base.log_of("transport"),
     };
     let (peers, children) = kula_transport::spawn(spawn, &base.registry);
@@ -369,7 +367,7 @@ pub fn alone(base: &mut Base, listener: Box<dyn Listener>, parts: ControlParts) 
 /// Creates storage, and the replicas that serve it to this node and its peers.
 pub fn data(base: &mut Base, peers: &Peers, control: &Control, handoff: Handoff, mut opened: OpenedStorage) -> Data {
     opened.engine.set_tables(&Arc::new(control.schema.load().table_settings()));
-    let shards: Vec<ActorThread> = (0..opened.identity().shards).map(|_| base.threads.start()).collect();
+    let shards = base.threads.deal_out(opened.identity().shards.into());
     let threads = StorageThreads {
         shards: shards.clone(),
         commit_log: base.threads.start(),
@@ -386,7 +384,7 @@ pub fn data(base: &mut Base, peers: &Peers, control: &Control, handoff: Handoff,
         clock: base.clock.clone(),
         storage: storage.clone(),
         peers: peers.clone(),
-        inbound: base.talking.clone(),
+        inbound: shards[0].clone(),
         ring_actor: control.ring_actor.clone(),
         catalog_actor: control.catalog.clone(),
         handoff,
@@ -497,7 +495,7 @@ pub fn coordination(base: &mut Base, control: &Control, data: &Data, parts: Coor
         handoff,
         gossip,
         ring_actor: control.ring_actor.clone(),
-        threads: (0..coordinators).map(|_| base.threads.start()).collect(),
+        threads: base.threads.deal_out(coordinators),
         mailbox,
         config,
         latencies: base.latencies.clone(),
@@ -589,7 +587,7 @@ pub fn cql(
     control: &Control,
     parts: CqlParts,
 ) -> Result<(), EntropyError> {
-    let CqlParts { me, coordinators, crdts, operator, access, listener, port, bounds, workers } = parts;
+    let CqlParts { me, coordinators, crdts, operator, access, listener, port, bounds } = parts;
     let parts = kula_cql::service::Parts {
         me,
         coordinators,
@@ -601,7 +599,7 @@ pub fn cql(
         entropy: base.entropy.clone(),
         log: base.log_of("cql"),
     };
-    let threads = (0..workers).map(|_| base.threads.start()).collect();
+    let threads = base.threads.for_requests().to_vec();
     let spawn = kula_cql::service::Spawn { parts, listener, port, tls: base.tls.clone(), bounds, threads };
     let (cluster, children) = kula_cql::service::spawn(spawn, &base.registry)?;
     peers.listen(Subscriber::from(&cluster));

@@ -49,7 +49,7 @@ pub fn run(layers: &ConfigLayers, options: &StartOptions) -> Result<(), StartErr
     let log = &loaded.config.log;
     let logging = logging::start(log.format, log.level, loaded.config.node.name.as_str());
     // The runtime opens files too.
-    let connections = descriptors::raise(&actor_log(&logging.log, "node"))?;
+    let connections = descriptors::raise(loaded.config.node.threads, &actor_log(&logging.log, "node"))?;
     let system = actix_rt::System::new();
     let stop = signals::watch(actor_log(&logging.log, "node"), logging.last_words()).map_err(StartError::Signals)?;
     system.block_on(until_stopped(&loaded, options, connections, &stop, &logging))
@@ -70,7 +70,7 @@ async fn until_stopped(
     Port::Peer.check(config, &*world.net).await?;
     let http = HttpConfig {
         address: SocketAddr::new(config.listen.address, config.listen.http),
-        workers: config.listen.http_workers,
+        threads: world.threads.for_requests().to_vec(),
         connections: connections.http,
         connections_per_client: config.listen.connections_per_client,
         answer_gap: kula_http::limits::ANSWER_GAP_MAX,

@@ -68,7 +68,7 @@ pub fn start(format: LogFormat, level: LogLevel, node: &str) -> Logging {
     let dependencies = Logger::root(Dependencies(log.clone()).fuse(), o!("actor" => "dependency"));
     let scope = slog_scope::set_global_logger(dependencies);
     if slog_stdlog::init_with_level(log_level(level)).is_ok() {
-        // The logger stays set for ever, because threads of the HTTP library may still log after a refused start.
+        // The logger stays set for ever, because request threads may still log after a refused start.
         scope.cancel_reset();
     }
     Logging { log, events, waiting: LogFlushGuard(Arc::new(Mutex::new(Some(guard)))) }
@@ -310,7 +310,7 @@ mod tests {
         };
         assert_eq!(said(Level::Info, "actix_http::h1::dispatcher"), None);
         assert_eq!(said(Level::Debug, "actix_http::h1::dispatcher"), Some("DEBUG".into()));
-        assert_eq!(said(Level::Info, "actix_server::accept"), Some("ERROR".into()));
+        assert_eq!(said(Level::Info, "rustls::server"), Some("ERROR".into()));
     }
 
     #[test]

@@ -2,21 +2,21 @@
 //!
 //! ```text
 //! node ─┬─ observer
-//!       ├─ transport/…                    a link and sessions a peer, on one thread
+//!       ├─ transport/…                    a link and sessions a peer, on the request threads
 //!       ├─ gossip · membership            membership tells transport and gossip who belongs
 //!       ├─ certificates                   under TLS: loads new files, a thread
 //!       ├─ ring · catalog                 on one thread: they sync small files
 //!       ├─ storage/identity               beside ring and catalog: it syncs a small file
-//!       ├─ storage/commitlog · flush · compaction · reader/0..3 · shard/0..n      a thread each
-//!       ├─ replica/0..n                   beside its shard
+//!       ├─ storage/commitlog · flush · compaction · reader/0..3      a thread each: they block
+//!       ├─ storage/shard/0..n · replica/0..n      one of each on each request thread
 //!       ├─ handoff                        a thread: it syncs hints
 //!       ├─ streaming                      beside ring and catalog: data on its way to new owners
 //!       ├─ repair                         a thread of low priority: it hashes data
 //!       ├─ operator · tasks               other nodes' questions for the status; operators' long jobs
 //!       ├─ access · access/passwords      roles, beside ring and catalog; with roles on, a thread that hashes passwords
 //!       ├─ added/…                        actors of `extensions`, on one thread; a panic never ends the node
-//!       ├─ coordinator/0..n               a thread each; restarts, the others fence
-//!       └─ cql/cluster · cql/worker/0..n  drivers' connections, a thread for each worker
+//!       ├─ coordinator/0..n               one on each request thread; restarts, the others fence
+//!       └─ cql/cluster · cql/worker/0..n  drivers' connections, a worker on each request thread
 //! ```
 
 use crate::{
@@ -318,7 +318,6 @@ async fn cql(
         listener,
         port: number,
         bounds: Bounds { all: connections, per_client },
-        workers: config.coordinators(),
     };
     layers::cql(base, &cluster.peers, &cluster.gossip, &cluster.control, parts).map_err(|_| RingError::Entropy)?;
     Ok(Some(number))

@@ -22,7 +22,8 @@ impl World {
     pub fn system(config: &Config) -> Result<World, StartError> {
         let clock = Arc::new(SystemClock::new());
         let disk = Arc::new(OsDisk::open_or_create(&config.node.data).map_err(StartError::Directory)?);
-        Ok(World { disk, net: Arc::new(OsNet), clock, entropy: Arc::new(SystemEntropy), threads: Threads::own() })
+        let threads = Threads::own(config.node.threads);
+        Ok(World { disk, net: Arc::new(OsNet), clock, entropy: Arc::new(SystemEntropy), threads })
     }
 }
 
@@ -30,23 +31,40 @@ impl World {
 const BACKGROUND_NICENESS: i32 = 10;
 
 /// The threads on which actors run.
+///
+/// Every actor that a request passes and that never blocks runs on one of the *request threads*, of which there is one for
+/// each core: front ends, coordinators, links, replicas and shards. A message between two actors of one thread needs no
+/// system call and no context switch (ADR 0021).
 pub struct Threads {
-    /// The threads; None if all actors run on the thread of their supervisor.
+    /// All threads; None if all actors run on the thread of their supervisor.
     arbiters: Option<Vec<Arbiter>>,
+    for_requests: Vec<ActorThread>,
 }
 
 impl Threads {
-    /// One thread for each place. Needs an actix `System`.
-    pub fn own() -> Threads {
-        Threads { arbiters: Some(Vec::new()) }
+    /// Starts this many request threads, at least one; other threads are started on demand. Needs an actix `System`.
+    pub fn own(request_threads: usize) -> Threads {
+        let mut threads = Threads { arbiters: Some(Vec::new()), for_requests: Vec::new() };
+        threads.for_requests = (0..request_threads.max(1)).map(|_| threads.start()).collect();
+        threads
     }
 
     /// One thread for all actors. Needs a `LocalSet` and no `System`.
     pub fn shared() -> Threads {
-        Threads { arbiters: None }
+        Threads { arbiters: None, for_requests: vec![ActorThread::Local] }
     }
 
-    /// Starts a thread for an actor that may block or is often busy.
+    /// The request threads.
+    pub fn for_requests(&self) -> &[ActorThread] {
+        &self.for_requests
+    }
+
+    /// The threads of this many instances of an actor. Instances with the same index share a request thread.
+    pub(crate) fn deal_out(&self, instances: usize) -> Vec<ActorThread> {
+        self.for_requests.iter().cycle().take(instances).cloned().collect()
+    }
+
+    /// Starts a thread for an actor that may block, or whose steps are long.
     pub(crate) fn start(&mut self) -> ActorThread {
         let Some(arbiters) = &mut self.arbiters else { return ActorThread::Local };
         let arbiter = Arbiter::new();

@@ -9,7 +9,7 @@ pub(crate) struct Canonical(Vec<u8>);
 impl Canonical {
     /// `domain` names the kind of object, so that a keyspace and a table never get the same id.
     pub(crate) fn of(domain: &str) -> Self {
-        Canonical(Vec::new()).text(domain)
+        Canonical(Vec::with_capacity(128)).text(domain)
     }
 
     pub(crate) fn number(mut self, number: u64) -> Self {

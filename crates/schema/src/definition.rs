@@ -1,11 +1,8 @@
 //! A user's definition of a new table, and the rules for its columns.
 
 use crate::{
-    Column, ColumnKind, KeyColumn, Schema, Table, TableKind, TableOptions,
-    ids::{Shape, code_of_column_kind},
-    limits,
-    options::OptionRegisters,
-    schema::Keyspace,
+    Column, ColumnKind, KeyColumn, Schema, Table, TableKind, TableOptions, ids::Shape, limits,
+    options::OptionRegisters, schema::Keyspace,
 };
 use kula_types::{Name, TableId, Timestamp};
 use kula_values::{Identifier, Native, Order, Type};
@@ -225,10 +222,7 @@ impl NewColumns {
     /// A hash of the columns that does not depend on the order of those outside of the key.
     fn shape(&self) -> Shape {
         let clustering = self.clustering.iter().map(|(column, _)| column);
-        let key = self.partition_key.iter().chain(clustering).map(|column| (column.name.as_str(), &column.ty, 0));
-        let mut others: Vec<_> =
-            self.others().map(|(column, kind)| (column.name.as_str(), &column.ty, code_of_column_kind(kind))).collect();
-        others.sort_unstable();
-        Shape::of(key.chain(others))
+        let key = self.partition_key.iter().chain(clustering).map(|column| (column.name.as_str(), &column.ty));
+        Shape::of_table(key, self.others().map(|(column, kind)| (column.name.as_str(), &column.ty, kind)))
     }
 }

@@ -54,7 +54,17 @@ impl Table {
 }
 
 impl Shape {
-    pub(crate) fn of<'a>(columns: impl Iterator<Item = (&'a str, &'a Type, u64)>) -> Shape {
+    /// `key` are the columns of the primary key in their order; `others` may come in any.
+    pub(crate) fn of_table<'a>(
+        key: impl Iterator<Item = (&'a str, &'a Type)>,
+        others: impl Iterator<Item = (&'a str, &'a Type, ColumnKind)>,
+    ) -> Shape {
+        let mut others: Vec<_> = others.map(|(name, ty, kind)| (name, ty, code_of_column_kind(kind))).collect();
+        others.sort_unstable();
+        Shape::of(key.map(|(name, ty)| (name, ty, 0)).chain(others))
+    }
+
+    fn of<'a>(columns: impl Iterator<Item = (&'a str, &'a Type, u64)>) -> Shape {
         let column = |hash: Canonical, (name, ty, kind)| hash_type(hash.text(name), ty).number(kind);
         Shape(columns.fold(Canonical::of("kula.shape"), column).hash_128())
     }

@@ -75,6 +75,8 @@ pub struct Schema {
     pub(crate) types: BTreeMap<TypeId, TypeFact>,
     /// Derived from the facts by `index`, after every change.
     names: BTreeMap<String, Tables>,
+    /// The tables that are not dropped, alone or with their keyspace. Derived as `names` is, because every request asks.
+    alive: BTreeMap<TableId, Arc<Table>>,
 }
 
 /// A keyspace, with its tables and user types by the names under which they are shown.
@@ -148,7 +150,7 @@ impl Schema {
         keyspaces: BTreeMap<KeyspaceId, KeyspaceFact>,
         tables: BTreeMap<TableId, TableFact>,
     ) -> Schema {
-        let mut schema = Schema { keyspaces, tables, types: BTreeMap::new(), names: BTreeMap::new() };
+        let mut schema = Schema { keyspaces, tables, ..Schema::default() };
         schema.index();
         schema
     }
@@ -180,10 +182,7 @@ impl Schema {
 
     /// The table with this id, if it is known and not dropped.
     pub fn table(&self, id: TableId) -> Option<&Arc<Table>> {
-        match self.tables.get(&id)? {
-            TableFact::Alive(table) if self.is_alive(table.keyspace_id()) => Some(table),
-            _ => None,
-        }
+        self.alive.get(&id)
     }
 
     /// Every table that was dropped, alone or with its keyspace.
@@ -280,10 +279,6 @@ impl Schema {
         self.keyspaces.len() + self.tables.len() + self.types.len()
     }
 
-    fn is_alive(&self, keyspace: KeyspaceId) -> bool {
-        self.keyspaces.get(&keyspace).is_some_and(|fact| !fact.dropped)
-    }
-
     /// Derives the names from the facts.
     fn index(&mut self) {
         let alive = |fact: &KeyspaceFact| (!fact.dropped).then(|| fact.keyspace.clone());
@@ -297,8 +292,10 @@ impl Schema {
                 tables.entry(table.keyspace_id()).or_default().push(table.clone());
             }
         }
+        self.alive.clear();
         for (id, tables) in tables {
             if let Some(keyspace) = by_id.get_mut(&id) {
+                self.alive.extend(tables.iter().map(|table| (table.id, table.clone())));
                 keyspace.tables = named(tables, |table| (table.name.as_str(), table.created, table.id.0));
             }
         }

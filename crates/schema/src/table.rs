@@ -197,6 +197,17 @@ impl Table {
         self.truncated.map(Key::delete_at)
     }
 
+    /// Whether no client can know other columns under this table's name: it is the first of its name, and none of its
+    /// columns was added, dropped or renamed.
+    pub fn columns_never_changed(&self) -> bool {
+        if self.generation > 0 || self.keyspace_generation > 0 || self.has_dropped_columns() {
+            return false;
+        }
+        let key = self.partition_key.iter().chain(&self.clustering).map(|column| (column.name.as_str(), &column.ty));
+        let others = self.columns.iter().map(|column| (column.name.as_str(), &column.ty, column.kind));
+        self.shape == Some(Shape::of_table(key, others))
+    }
+
     /// The id of the table's keyspace.
     pub fn keyspace_id(&self) -> KeyspaceId {
         KeyspaceId::of(&self.keyspace, self.keyspace_generation)

@@ -1,7 +1,8 @@
 //! CQL on three real nodes: what drivers rely on beyond single statements.
 
 use crate::{
-    cluster::{Cluster, Sandboxes, wait_for},
+    cluster::{Cluster, Sandboxes, name, wait_for},
+    cluster_grows::newcomer,
     harness::binary,
 };
 use bytes::Bytes;
@@ -10,7 +11,8 @@ use kula_cql::{
     client::{Blocking, ClientError, Config, Options},
     protocol::{
         BatchKind, Consistency, ErrorKind, Event, EventKind, Message, Operation, QueryParameters, QueryResult, Request,
-        RequestOptions, SchemaChangeKind, SchemaTarget, StatementRequest, StatusChange, Values, Version, WriteKind,
+        RequestOptions, SchemaChangeKind, SchemaTarget, StatementRequest, StatusChange, TopologyChange, Values,
+        Version, WriteKind,
     },
 };
 use kula_types::Timestamp;
@@ -68,7 +70,7 @@ fn pages_and_prepared_statements_go_on_at_another_node_and_after_restarts() {
 fn after_an_alter_every_connection_of_either_version_learns_the_new_columns() {
     let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cql_alter", 1);
-    let _cluster = Cluster::start(&sandboxes);
+    let mut cluster = Cluster::start(&sandboxes);
     let new = sandboxes.cql(1, CLIENT);
     let old = [(); 2].map(|()| sandboxes.cql(1, Config { version: Version::V4, ..CLIENT }));
     create_table(&new, 1);
@@ -101,8 +103,86 @@ fn after_an_alter_every_connection_of_either_version_learns_the_new_columns() {
         assert_eq!(cql.prepare(SELECT).unwrap().id(), select.id());
         assert_eq!(execute_skipping(cql), Ok(5));
     }
+
+    // A node that restarts cannot know which columns a client has, though another client has prepared the statement there.
+    new.query("ALTER TABLE shop.t ADD later int").unwrap();
+    cluster.kill(1);
+    cluster.restart(1);
+    let (new, old) = (sandboxes.cql(1, CLIENT), sandboxes.cql(1, Config { version: Version::V4, ..CLIENT }));
+    new.prepare(SELECT).unwrap();
+    assert_eq!(execute_skipping(&old), Err(ErrorKind::Unprepared { id: select.id().clone() }));
+    old.prepare(SELECT).unwrap();
+    assert_eq!(execute_skipping(&old), Ok(6));
+
+    (0..2).for_each(|c| drop(new.query(&format!("INSERT INTO shop.t (k, c) VALUES (1, {c})")).unwrap()));
+    let page = |paging_state| {
+        let options = Options { page_rows: Some(1), paging_state, ..Options::default() };
+        new.run(async |client| client.query(SELECT, &options).await)
+    };
+    let state = page(None).unwrap().paging_state();
     new.query("DROP TABLE shop.t").unwrap();
     assert_eq!(kind(new.execute(&select, &[])), ErrorKind::Invalid);
+    assert_eq!(kind(page(state.clone())), ErrorKind::Invalid, "the table of a running page is gone");
+    new.query("CREATE TABLE shop.t (k int, c int, PRIMARY KEY (k, c))").unwrap();
+    assert_eq!(kind(page(state)), ErrorKind::Invalid, "another table has its name");
+}
+
+#[test]
+fn a_drivers_retry_does_not_undo_a_later_write_and_a_request_may_bring_its_keyspace_and_time() {
+    let Some(_) = binary() else { return };
+    let sandboxes = Sandboxes::new("cql_retry", 1);
+    let _cluster = Cluster::start(&sandboxes);
+    let cql = sandboxes.cql(1, CLIENT);
+    create_table(&cql, 1);
+    let now_millis: i64 = cql.rows("SELECT to_unix_timestamp(now()) FROM system.local").unwrap()[0][0].parse().unwrap();
+    let write_at = |after_micros: i64, text: &str| {
+        let options = Options { timestamp_micros: Some(now_millis * 1_000 + after_micros), ..Options::default() };
+        cql.run(async |client| client.query(text, &options).await).unwrap();
+    };
+    let insert = "INSERT INTO shop.t (k, c, v, l) VALUES (1, 1, 'old', [2, 3]) USING TTL 1000";
+    write_at(0, insert);
+    write_at(1_000, "UPDATE shop.t USING TTL 1000 SET v = 'new', l = [1] + l, l = l + [4] WHERE k = 1 AND c = 1");
+    write_at(0, insert);
+    assert_eq!(cql.rows("SELECT v, l FROM shop.t").unwrap(), [["new", "[1, 2, 3, 4]"]]);
+    assert_eq!(kind(cql.query("UPDATE shop.t SET l = [1], l = l + [4] WHERE k = 1 AND c = 1")), ErrorKind::Invalid);
+
+    let rows_after = |seconds: i64| {
+        let now_seconds = i32::try_from(now_millis / 1_000 + seconds).ok();
+        let options =
+            RequestOptions { keyspace: Some("shop".into()), now_seconds, ..RequestOptions::new(Consistency::One) };
+        let (values, paging_state) = (Values::default(), None);
+        let parameters = QueryParameters { options, values, skips_metadata: false, page_size: None, paging_state };
+        let operation = Operation::Query { text: "SELECT v FROM t".into(), parameters };
+        let request = Request::Statement(StatementRequest { is_traced: false, operation });
+        match cql.run(async |client| client.request(request).await).unwrap().message {
+            Message::Result(QueryResult::Rows(rows)) => rows.len(),
+            other => panic!("{other:?}"),
+        }
+    };
+    assert_eq!([rows_after(900), rows_after(1_100)], [1, 0]);
+}
+
+#[test]
+fn drivers_hear_of_a_node_that_joins_and_leaves() {
+    let Some(_) = binary() else { return };
+    let sandboxes = Sandboxes::new("cql_topology", 1);
+    let cluster = Cluster::start(&sandboxes);
+    let cql = sandboxes.cql(1, CLIENT);
+    cql.run(async |client| client.register([EventKind::Topology].into_iter().collect()).await).unwrap();
+    let hear = || cql.run(async |client| client.next_event().await).unwrap();
+    let spare = sandboxes.home.member(&name(2), &sandboxes.home.address_of(2));
+    let node = format!("{}:9042", spare.address).parse().unwrap();
+
+    // A cluster without data takes a new node at once.
+    let _second = newcomer(&spare, 2, &sandboxes);
+    assert_eq!(hear(), Event::Topology { change: TopologyChange::NewNode, node });
+    wait_for("the leave to begin", SOON, || {
+        cluster.node(1).kula(&["plan", "leave", "n2"]);
+        let plan = cluster.node(1).kula(&["--output", "json", "plan", "show"]).stdout;
+        let version = serde_json::from_slice::<serde_json::Value>(&plan).unwrap()["version"].to_string();
+        cluster.node(1).kula(&["plan", "commit", "--version", &version]).status.success()
+    });
+    assert_eq!(hear(), Event::Topology { change: TopologyChange::RemovedNode, node });
 }
 
 #[test]

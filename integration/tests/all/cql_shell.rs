@@ -140,6 +140,16 @@ fn at_a_terminal_pages_come_on_request_and_the_shell_outlives_errors_and_its_nod
     let _node = Node::start(&sandbox, &[]);
     person.types("tracing on\n").sees(&["tracing is ON", "cql:shop> "]);
     person.types("SELECT count FROM stock LIMIT 1;\n").sees(&["again", "12", "(1 row)", "ACTIVITY", "cql:shop> "]);
+    person.types("CREATE ROLE ada WITH PASSWORD = 'secret';\n").sees(&["error K", "cql:shop> "]);
+    person.types("SELECT *\n").sees(&["...> "]);
+    person.types("\x03").sees(&["cql:shop> "]);
+    person.types("SELECT item FROM sh\tst\t WHERE shel\t = 1 LIM\t 1;\n").sees(&["eggs", "(1 row)", "cql:shop> "]);
     person.types("exit\n");
     assert!(person.shell.wait().unwrap().success());
+
+    let history = fs::read_to_string(sandbox.directory.join(".kula_cql_history")).unwrap();
+    assert!(history.contains("FROM shop.stock WHERE shelf = 1 LIMIT 1;") && !history.contains("secret"), "{history}");
+    let mut person = Person::new(&sandbox);
+    person.sees(&["cql> "]);
+    person.types("\x1b[A\x1b[A\n").sees(&["eggs", "(1 row)"]);
 }

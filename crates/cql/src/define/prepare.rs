@@ -118,7 +118,10 @@ fn new_table(create: &CreateTable) -> Result<NewTable, Refusal> {
             Some((column, ColumnKind::Regular)) => Ok(column),
             Some((_, ColumnKind::Static)) => Err(refused("cannot be static")),
             None if create.columns.iter().any(|column| column.name == *name) => Err(refused("stands there twice")),
-            None => Err(refused("is not defined")),
+            None => {
+                let defined = create.columns.iter().map(|column| &*column.name.text);
+                Err(Refusal::at(name.at, Reason::unknown("column", &name.text, defined)))
+            }
         }
     };
     let partition_key = create.partition_key.iter().map(&mut take).collect::<Result<_, _>>()?;

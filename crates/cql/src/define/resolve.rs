@@ -5,7 +5,7 @@ use crate::refusal::Reason;
 use kula_operator::SchemaCommand;
 use kula_schema::{ColumnKind, NewColumn, NewColumns, Schema, Table, TableChange, TableDefinition, TableKind};
 use kula_types::{Name, Timestamp};
-use kula_values::{Field, Identifier, Type};
+use kula_values::{Field, Identifier, Native, Type, TypeError};
 
 /// A command that the schema takes, unless it changes meanwhile.
 #[derive(Debug)]
@@ -80,7 +80,14 @@ impl Plan {
         let find = |keyspace: Option<&str>, name: &str| {
             schema.user_type(keyspace.unwrap_or(self.keyspace.as_str()), name).cloned()
         };
-        Ok(NewColumn { name: name.clone(), ty: Type::parse(ty, &find)? })
+        match Type::parse(ty, &find) {
+            Ok(ty) => Ok(NewColumn { name: name.clone(), ty }),
+            Err(TypeError::Unknown { name }) => {
+                let of_users = schema.types_of(self.keyspace.as_str()).map(|ty| ty.name.as_str());
+                Err(Reason::unknown("type", &name, of_users.chain(Native::ALL.map(Native::name))))
+            }
+            Err(error) => Err(error.into()),
+        }
     }
 
     fn create_table(&self, schema: &Schema, name: &Name, table: &NewTable) -> Result<Option<Resolved>, Reason> {
@@ -131,9 +138,12 @@ impl Plan {
         alteration: &Alteration,
     ) -> Result<Option<TableChange>, Reason> {
         let others = table.shown_columns();
-        let has = |name: &Identifier| {
-            let mut key = table.partition_key.iter().chain(&table.clustering);
-            others.contains_key(name) || key.any(|column| column.name == *name)
+        let key = table.partition_key.iter().chain(&table.clustering).map(|column| &column.name);
+        let known: Vec<&Identifier> = key.chain(others.keys()).collect();
+        let has = |name: &Identifier| known.contains(&name);
+        let is_present = |name: &Identifier, if_exists: bool| match has(name) {
+            false if !if_exists => Err(Reason::unknown("column", name.as_str(), known.iter().map(|it| it.as_str()))),
+            is_present => Ok(is_present),
         };
         Ok(match alteration {
             Alteration::Options(options) => Some(TableChange::Options(options.clone())),
@@ -143,12 +153,11 @@ impl Plan {
                 unless_empty(new.collect::<Result<_, Reason>>()?).map(TableChange::AddColumns)
             }
             Alteration::Drop { if_exists, columns } => {
-                let present = columns.iter().filter(|name| !*if_exists || has(name));
-                unless_empty(present.cloned().collect()).map(TableChange::DropColumns)
+                unless_empty(try_filter(columns, |name| is_present(name, *if_exists))?).map(TableChange::DropColumns)
             }
             Alteration::Rename { if_exists, columns } => {
-                let present = columns.iter().filter(|(from, _)| !*if_exists || has(from));
-                unless_empty(present.cloned().collect()).map(TableChange::RenameColumns)
+                let present = try_filter(columns, |(from, _)| is_present(from, *if_exists))?;
+                unless_empty(present).map(TableChange::RenameColumns)
             }
         })
     }
@@ -171,6 +180,10 @@ impl Plan {
         schema.drop_type(&self.keyspace, name).map_err(impossible)?;
         Ok(Some(SchemaCommand::DropType { keyspace: self.keyspace.clone(), name: name.clone() }.into()))
     }
+}
+
+fn try_filter<T: Clone>(items: &[T], keeps: impl Fn(&T) -> Result<bool, Reason>) -> Result<Vec<T>, Reason> {
+    items.iter().filter_map(|item| keeps(item).map(|keeps| keeps.then(|| item.clone())).transpose()).collect()
 }
 
 fn unless_empty<T>(items: Vec<T>) -> Option<Vec<T>> {

@@ -208,7 +208,7 @@ impl Assignment {
             None => out.push(CellChange::ReplaceElements { column }),
             Some(value) => {
                 out.push(CellChange::ReplaceElements { column });
-                self.put(elements(&self.ty, &value, || context.moment.timeuuid())?, out);
+                self.put(elements(&self.ty, &value, || context.moment.replacing_timeuuid())?, out);
             }
         }
         Ok(())
@@ -216,17 +216,20 @@ impl Assignment {
 
     /// `ty` is the type of `value`: a list, or a set of elements or keys.
     fn remove(&self, ty: &Type, value: &Bytes, list: &[Element], out: &mut Vec<CellChange>) -> Result<(), ValueError> {
-        for part in parts(ty, value)? {
-            let part = part?;
-            let part_value = part.value.unwrap_or_default();
-            match &self.ty {
-                Type::List(element) => {
-                    let equal = list.iter().filter(|one| compare(element, &one.value, part_value).is_eq());
-                    out.extend(equal.map(|one| self.cell(one.path.clone(), None)));
-                }
-                _ => out.push(self.cell(key_path(part.ty, part_value)?, None)),
+        let Type::List(element) = &self.ty else {
+            for part in parts(ty, value)? {
+                let part = part?;
+                out.push(self.cell(key_path(part.ty, part.value.unwrap_or_default())?, None));
             }
-        }
+            return Ok(());
+        };
+        // Sorted, because both lists may be long and full of equal values.
+        let mut unwanted = parts(ty, value)?
+            .map(|part| Ok(part?.value.unwrap_or_default()))
+            .collect::<Result<Vec<_>, ValueError>>()?;
+        unwanted.sort_by(|one, other| compare(element, one, other));
+        let is_unwanted = |held: &&Element| unwanted.binary_search_by(|one| compare(element, one, &held.value)).is_ok();
+        out.extend(list.iter().filter(is_unwanted).map(|held| self.cell(held.path.clone(), None)));
         Ok(())
     }
 

@@ -185,7 +185,8 @@ impl Step {
             check_count(keys.len().saturating_mul(actions.len()))?;
             for action in &actions {
                 let bytes = size(action) + key.as_bytes().len();
-                let too_many = Reason::TooMany { what: "bytes of a write", max: MUTATION_BYTES_MAX, found: bytes };
+                let found = MUTATION_BYTES_MAX.saturating_sub(*bytes_left) + bytes;
+                let too_many = Reason::TooMany { what: "bytes of a write", max: MUTATION_BYTES_MAX, found };
                 *bytes_left = bytes_left.checked_sub(bytes).ok_or(too_many)?;
             }
             if !actions.is_empty() {

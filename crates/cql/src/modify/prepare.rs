@@ -163,8 +163,15 @@ fn update<'t>(preparer: &mut Preparer, update: &'t Update<'t>) -> Result<Clauses
     let mut assignments = Vec::with_capacity(update.assignments.len());
     for syntax::Assignment { column, change } in &update.assignments {
         let definition = &table.columns[table.find(column)?];
-        let is_whole = !matches!(change, syntax::Change::SetElement { .. } | syntax::Change::SetField { .. });
-        if is_whole && update.assignments.iter().filter(|other| other.column.text == column.text).count() > 1 {
+        // Changes of different kinds go together, as in `tags = tags + {'a'}, tags = tags - {'b'}`. Each kind stands once,
+        // because each may touch every element.
+        let is_whole = matches!(change, syntax::Change::Set(_)) || !definition.ty.is_multi_cell();
+        let clashes = |other: &&syntax::Assignment| {
+            other.column.text == column.text
+                && (is_whole || std::mem::discriminant(&other.change) == std::mem::discriminant(change))
+        };
+        let is_of_one_part = matches!(change, syntax::Change::SetElement { .. } | syntax::Change::SetField { .. });
+        if !is_of_one_part && update.assignments.iter().filter(clashes).count() > 1 {
             return Err(twice(column));
         }
         let assignment = Assignment::of_change(preparer, definition, change);

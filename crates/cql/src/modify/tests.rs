@@ -361,6 +361,16 @@ fn a_list_of_keys_may_come_as_one_value_and_products_are_bounded() {
 }
 
 #[test]
+fn a_removal_from_a_list_makes_one_tombstone_for_each_element_however_often_its_value_is_named() {
+    let zeros = format!("[{}]", ["0"; 2_000].join(","));
+    let update = |change: &str| format!("UPDATE people SET name = 'ada', visits = {change} WHERE id = 1");
+    let kept = Store::default().run(&update("[1]")).rows("people");
+    let both = format!("visits + {zeros}, visits = [1] + visits");
+    assert_eq!(Store::default().run(&update(&both)).run(&update(&format!("visits - {zeros}"))).rows("people"), kept);
+    assert!(planned(&update("visits - [0], visits = visits - [1]")).is_err());
+}
+
+#[test]
 fn the_keys_of_a_batch_count_towards_its_size() {
     let text = format!("DELETE FROM orders WHERE customer = '{}'", "x".repeat(60_000));
     let delete = writes(&text, &Lists::default()).unwrap();

@@ -4,7 +4,7 @@ use crate::{
     definitions::{Column, ColumnLocation, Definitions, Source, Table},
     system::{ColumnRole, SystemTable, system_tables},
 };
-use kula_schema::Schema;
+use kula_schema::{Schema, SchemaDigest};
 use kula_values::{KeyColumn, Order};
 use std::sync::{Arc, LazyLock};
 
@@ -13,6 +13,8 @@ static VIRTUAL_TABLES: LazyLock<Vec<Arc<Table>>> =
 
 pub struct Names {
     pub schema: Arc<Schema>,
+    /// Hashed once, because every read of a system table needs it.
+    pub digest: SchemaDigest,
     pub definitions: Definitions,
     /// Counts the schemas that this process has served, from 1.
     pub generation: u64,
@@ -23,7 +25,7 @@ impl Names {
     pub fn new(schema: Arc<Schema>, generation: u64) -> Names {
         let mut definitions = Definitions::of(&schema);
         VIRTUAL_TABLES.iter().cloned().for_each(|table| definitions.add_missing(table));
-        Names { schema, definitions, generation }
+        Names { digest: schema.digest(), schema, definitions, generation }
     }
 }
 

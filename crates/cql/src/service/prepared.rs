@@ -20,7 +20,7 @@ pub struct PreparedStatement {
     pub statement: Statement,
     /// Identifies the columns of the result (`RowsMetadata::id`).
     pub columns_id: Bytes,
-    /// `Names::generation` under which the columns of the result last changed; 0 if they never did.
+    /// `Names::generation` under which the columns of the result last changed, or may have; 0 if they never did.
     pub columns_changed: u64,
     is_used: AtomicBool,
 }
@@ -62,7 +62,8 @@ impl PreparedStatements {
                 self.make_room(weight(&statement));
                 self.order.push_back(id);
                 self.bytes += weight(&statement);
-                0
+                // A client may have prepared it before this node restarted, or before it was dropped from here.
+                if statement.may_have_had_other_columns() { statement.generation } else { 0 }
             }
         };
         let prepared = Arc::new(PreparedStatement { statement, columns_id, columns_changed, is_used: false.into() });

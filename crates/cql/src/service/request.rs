@@ -306,7 +306,8 @@ impl Request {
         values: &Values,
         cluster: Cluster<'_>,
     ) -> Result<Vec<PartitionWrite>, ErrorMessage> {
-        write::changes(cluster, statement, plan, &bind(statement, values)?, &self.moment(cluster.now)).await
+        let moment = self.moment(cluster.now).requested_at(cluster.date);
+        write::changes(cluster, statement, plan, &bind(statement, values)?, &moment).await
     }
 
     /// A batch whose statements come one by one. All are checked before the first is written.
@@ -322,7 +323,7 @@ impl Request {
         }
         let cluster = self.cluster(&options)?;
         // One moment, so that elements which the statements append to a list keep their order.
-        let moment = self.moment(cluster.now);
+        let moment = self.moment(cluster.now).requested_at(cluster.date);
         let mut writes = modify::Writes::default();
         for protocol::BatchStatement { statement, values } in statements {
             let (written, prepared);

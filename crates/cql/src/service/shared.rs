@@ -153,13 +153,12 @@ impl Shared {
     /// Calls `read` with what this node knows of its cluster.
     pub fn with_view<T>(&self, read: impl FnOnce(&ClusterView) -> T) -> T {
         let Parts { me, coordinators, gossip, .. } = &self.parts;
-        let (ring, schema, addresses) =
-            (coordinators.ring().load(), coordinators.schema().load(), self.addresses.load());
-        let schema_versions = topology::schema_versions(&ring, &gossip.membership().load(), schema.digest());
+        let (ring, names, addresses) = (coordinators.ring().load(), self.names(), self.addresses.load());
+        let schema_versions = topology::schema_versions(&ring, &gossip.membership().load(), names.digest);
         read(&ClusterView {
             me: *me,
             ring: &ring,
-            schema: &schema,
+            schema: &names.schema,
             addresses: &addresses,
             schema_versions: &schema_versions,
             has_roles: self.parts.access.is_some(),

@@ -2,7 +2,9 @@
 
 use super::{failure, names::Names};
 use crate::{
-    define, describe,
+    define,
+    definitions::Source,
+    describe,
     markers::Markers,
     modify,
     protocol::{Column, ErrorMessage, Prepared, RowsMetadata, Version, put_type},
@@ -94,6 +96,12 @@ impl Statement {
                 RowsMetadata::default()
             }
         }
+    }
+
+    /// Whether the result may have had other columns under an earlier schema.
+    pub fn may_have_had_other_columns(&self) -> bool {
+        let Plan::Select(plan) = &self.plan else { return false };
+        matches!(&plan.table.source, Source::Rows(table) if !table.columns_never_changed())
     }
 
     /// The answer to PREPARE.

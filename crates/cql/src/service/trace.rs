@@ -76,9 +76,10 @@ impl Trace {
             Err(failure) => (format!("failed: {failure}"), &[][..]),
         };
         let elapsed = self.elapsed();
-        for ReplicaReport { node, name, outcome, wait, repaired, .. } in replicas {
+        for ReplicaReport { node, name, outcome, wait, digest, repaired } in replicas {
             let repaired = if *repaired { ", repaired" } else { "" };
-            self.push(*node, elapsed, format!("{name}: {}{repaired}, {wait:?}", outcome.words()));
+            let digest = digest.map_or(String::new(), |digest| format!(" {:016x}", digest.0 >> 64));
+            self.push(*node, elapsed, format!("{name}: {}{digest}{repaired}, {wait:?}", outcome.words()));
         }
         self.push(self.shared.parts.me, elapsed, format!("{what} of {}.{} {summary}", table.keyspace, table.name));
     }

@@ -21,7 +21,7 @@ impl ClusterView<'_> {
             ("system_virtual_schema", "keyspaces") => virtual_keyspaces(self.has_roles),
             ("system_virtual_schema", "tables") => virtual_tables(),
             ("system_virtual_schema", "columns") => virtual_columns(),
-            // There are no functions, indexes, triggers, views and traces.
+            // There are no estimates, functions, indexes, triggers, views and traces.
             _ => Vec::new(),
         })
     }

@@ -48,7 +48,7 @@ macro_rules! table_options {
     };
 }
 
-const DEFINITIONS: [Definition; 17] = [
+const DEFINITIONS: [Definition; 19] = [
     (
         "system.local",
         "key text",
@@ -71,6 +71,18 @@ const DEFINITIONS: [Definition; 17] = [
         "peer_port int",
         "data_center text; host_id uuid; native_address inet; native_port int; preferred_ip inet; \
          preferred_port int; rack text; release_version text; schema_version uuid; tokens set<text>",
+    ),
+    (
+        "system.size_estimates",
+        "keyspace_name text",
+        "table_name text; range_start text; range_end text",
+        "mean_partition_size bigint; partitions_count bigint",
+    ),
+    (
+        "system.table_estimates",
+        "keyspace_name text",
+        "table_name text; range_type text; range_start text; range_end text",
+        "mean_partition_size bigint; partitions_count bigint",
     ),
     (
         "system_schema.aggregates",

@@ -130,7 +130,7 @@ mod tests {
         fixture::{Cluster, cluster, id, node, shown},
         system_table,
     };
-    use kula_placement::KeyspaceSettings;
+    use kula_placement::{KeyspaceSettings, Ring, RingContextKey, Secret};
     use kula_types::NodeId;
     use kula_values::parts;
     use proptest::prelude::*;
@@ -146,6 +146,16 @@ mod tests {
             of("peers_v2", &view.peers_v2().unwrap()[0]),
         ];
         insta::assert_snapshot!(rows.join("\n"));
+    }
+
+    #[test]
+    fn with_md5_tokens_drivers_are_told_a_partitioner_that_none_knows() {
+        let mut cluster = cluster(vec![node(1, 1)], 8);
+        let key = RingContextKey { id: 1, secret: Secret::new([7; 32]), retired: None };
+        cluster.ring =
+            Ring::first(cluster.ring.cluster, "md5".into(), Partitioner::Md5, 8, vec![node(1, 1)], key).unwrap();
+        let local = shown(system_table("system", "local").unwrap(), &cluster.view().local().unwrap());
+        assert!(local.contains("kula.Md5Partitioner") && !local.contains("org.apache"), "{local}");
     }
 
     #[test]

@@ -288,7 +288,7 @@ impl Preparer<'_> {
             TermKind::Tuple(parts) if parts.len() == 1 => self.draft(&parts[0], label),
             TermKind::List(parts) | TermKind::Set(parts) if parts.is_empty() => Ok(Draft::Open { term, natural }),
             TermKind::Map(_) | TermKind::UserType(_) => Ok(Draft::Open { term, natural }),
-            _ if natural.is_some() => Ok(Draft::Open { term, natural }),
+            _ if natural.is_some() || is_literal(term) => Ok(Draft::Open { term, natural }),
             _ => Ok(Draft::Typed(self.untyped(term, label)?)),
         }
     }
@@ -353,6 +353,15 @@ fn natural(term: &syntax::Term) -> Option<Type> {
             Type::tuple(terms.iter().map(natural).collect::<Option<Vec<_>>>()?).ok()
         }
         _ => None,
+    }
+}
+
+/// Whether a term takes the type of its target in all its parts. `(null, 1)` does, and has no natural type.
+fn is_literal(term: &syntax::Term) -> bool {
+    match &term.kind {
+        TermKind::Constant(_) | TermKind::Null | TermKind::Marker(_) | TermKind::Map(_) | TermKind::UserType(_) => true,
+        TermKind::List(parts) | TermKind::Set(parts) | TermKind::Tuple(parts) => parts.iter().all(is_literal),
+        _ => false,
     }
 }
 

@@ -3,6 +3,7 @@
 
 use super::{Context, Label, NoInputs, Preparer, Term};
 use crate::{
+    definitions::Definitions,
     fixture,
     markers::{Datum, Markers},
     protocol::{BoundValue, Values},
@@ -88,6 +89,22 @@ fn markers_are_named_after_what_they_are_for() {
     assert_eq!(names("address", "{zip: ?}"), ["c.zip int"]);
     assert_eq!(names("bigint", "token(?)"), ["arg0(system.token) text"]);
     assert_eq!(names("int", "? + 1"), ["value int"]);
+}
+
+#[test]
+fn a_literal_without_a_natural_type_takes_that_of_the_argument() {
+    let create = "CREATE TABLE pairs (key frozen<list<frozen<tuple<int, text>>>> PRIMARY KEY, note text)";
+    let definitions = Definitions::of(&fixture::schema(&[create]));
+    let scope = fixture::scope(&definitions);
+    let table = &definitions.keyspace("shop").unwrap().tables["pairs"];
+    for key in ["[(null, 'a')]", "[(1, null)]", "[(?, 'a')]", "[?]"] {
+        let mut markers = Markers::default();
+        let token = with_value(&format!("INSERT INTO t (c) VALUES (token({key}))"), |term| {
+            let mut preparer = Preparer { scope, table, markers: &mut markers, inputs: &mut NoInputs };
+            preparer.untyped(term, &Label::Name("c"))
+        });
+        assert!(token.is_ok(), "{key}: {token:?}");
+    }
 }
 
 #[test]

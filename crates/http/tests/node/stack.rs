@@ -230,7 +230,7 @@ async fn wire(disk: Arc<dyn Disk>, wiring: Wiring) -> Wired {
     let hosts = HostNames { known: vec!["n1".into()], any: false };
     let config = HttpConfig {
         address,
-        workers: 1,
+        threads: base.threads.for_requests().to_vec(),
         connections: 1_024,
         connections_per_client: CONNECTIONS_PER_CLIENT,
         answer_gap: Duration::from_secs(3),

@@ -176,6 +176,15 @@ pub struct BenchCql {
     /// How many idle connections
     #[arg(long, value_name = "CONNECTIONS", default_value_t = 5_000)]
     pub idle: usize,
+    /// How many tables there are when a driver connects
+    #[arg(long, default_value_t = 1_000)]
+    pub tables: u64,
+    /// Then the same puts and gets at running nodes of Cassandra, in a keyspace kula_bench that is dropped afterwards
+    #[arg(long, value_name = "HOST:PORT,..", value_delimiter = ',')]
+    pub beside: Vec<String>,
+    /// The processes of those nodes, whose CPU is measured
+    #[arg(long, value_name = "PID,..", value_delimiter = ',', requires = "beside")]
+    pub beside_pids: Vec<u32>,
     /// Set a configuration key at every node, as in --set storage.sync.mode=periodic
     #[arg(long = "set", value_name = "SECTION.KEY=VALUE")]
     pub set: Vec<String>,
@@ -198,6 +207,8 @@ pub enum CqlPart {
     Parse,
     /// Memory of a node for idle connections
     Idle,
+    /// CREATE TABLE, and the queries of a driver that connects
+    Schema,
 }
 
 impl BenchCql {

@@ -211,7 +211,7 @@ impl Cluster {
                 None => {
                     let mut words = self.plan.command(member, &self.members, self.launched);
                     words.extend(self.accepts_loss.then(|| "--accept-loss".into()));
-                    (process::spawn(member, &words)?, Done::Started)
+                    (process::spawn(member, &words, self.plan.nodes)?, Done::Started)
                 }
                 Some(process) if process.state() == State::Paused => {
                     process.signal(Signal::CONT, member)?;

@@ -110,15 +110,21 @@ impl Process {
     }
 }
 
+/// The variable of `node.threads`.
+const THREADS: &str = "KULA_NODE_THREADS";
+
 /// Starts `member` in the background with these words and writes its pid. It lives on when this process and its terminal
-/// go: it takes a session of its own, reads nothing, and writes to its log.
-pub fn spawn(member: &Member, words: &[String]) -> Result<Process, ClusterError> {
+/// go: it takes a session of its own, reads nothing, and writes to its log. It gets its share of the machine's cores
+/// among `nodes` nodes and their clients, unless `node.threads` is set.
+pub fn spawn(member: &Member, words: &[String], nodes: u32) -> Result<Process, ClusterError> {
     let refused = |source| ClusterError::Spawn { node: member.name.clone(), source };
     make_directory(&member.directory)?;
     let log = File::options().create(true).append(true).open(member.log());
     let log = log.map_err(ClusterError::file(format!("open {}", member.log().display())))?;
     let program = std::env::current_exe().map_err(refused)?;
+    let share = (kula_node::config::cores() / (nodes as usize + 1)).clamp(1, 64);
     let child = process::Command::new(program)
+        .env(THREADS, std::env::var_os(THREADS).unwrap_or_else(|| share.to_string().into()))
         .args(words)
         .env_remove(crate::credentials::PASSWORD)
         .current_dir(&member.directory)

@@ -59,6 +59,11 @@ pub const KEYS: &[Key] = &[
     text("node.rack", "rack1", "The rack this node stands in."),
     number("node.weight", "1", "How much of the ring this node owns, relative to the others: 1 to 1000."),
     text("node.data", "./kula-data", "The data directory. One running node owns it."),
+    number(
+        "node.threads",
+        "",
+        "Threads that serve requests, 1 to 64; as many as cores. Nodes on one machine should share them out.",
+    ),
     text(
         "listen.address",
         "127.0.0.1",
@@ -72,7 +77,6 @@ pub const KEYS: &[Key] = &[
     number("listen.peer", "7000", "The port that the cluster's other nodes speak to; 0 takes a free one."),
     number("listen.http", "7080", "The HTTP port; 0 takes a free one and logs it."),
     number("listen.cql", "9042", "The port for CQL drivers, the same at all nodes; 0 takes a free one and logs it."),
-    number("listen.http_workers", "", "Threads that serve HTTP; as many as cores unless told otherwise, 1 to 64."),
     list(
         "listen.http_hosts",
         "",
@@ -106,11 +110,7 @@ pub const KEYS: &[Key] = &[
         "off",
         "How often a round lets old tombstones go; clients' own timestamps must be younger. off, or 1s to 720h.",
     ),
-    number(
-        "storage.shards",
-        "",
-        "Storage shards, one thread each; as many as cores; fixed when the directory is made.",
-    ),
+    number("storage.shards", "", "Storage shards; as many as node.threads; fixed when the directory is made."),
     number("storage.memtable_heap", "268435456", "Bytes of memory that the memtables of all shards may take together."),
     number(
         "storage.memtable_cleanup_threshold",
@@ -147,7 +147,7 @@ pub const KEYS: &[Key] = &[
         "10%",
         "Share of the reads that may ask one more owner because an answer takes long: 0% to 100%.",
     ),
-    number("actors.coordinator.instances", "", "Coordinators, one thread each; as many as cores."),
+    number("actors.coordinator.instances", "", "Coordinators; as many as node.threads."),
     number("actors.coordinator.mailbox", "1024", "Messages a coordinator's mailbox holds before it sheds."),
     number("actors.coordinator.restart.max", "5", "Restarts within the window before the node gives up."),
     text("actors.coordinator.restart.within", "30s", "The window that restarts are counted in."),

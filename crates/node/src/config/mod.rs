@@ -47,6 +47,8 @@ pub struct NodeSection {
     pub rack: String,
     pub weight: u32,
     pub data: PathBuf,
+    /// Threads that serve requests (`Threads`).
+    pub threads: usize,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -59,7 +61,6 @@ pub struct ListenSection {
     pub peer: u16,
     pub http: u16,
     pub cql: u16,
-    pub http_workers: usize,
     /// Host names under which clients reach the HTTP port, in addition to the node's own.
     pub http_hosts: Vec<String>,
     /// Most connections from one address; 0 for no bound.
@@ -156,7 +157,7 @@ fn framed(shown: &str) -> String {
 }
 
 /// Number of threads that the machine can run at the same time; at least one.
-fn cores() -> usize {
+pub fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, std::num::NonZero::get)
 }
 
@@ -184,7 +185,14 @@ impl Default for Config {
 
 impl Default for NodeSection {
     fn default() -> Self {
-        NodeSection { name: "n1".into(), dc: "dc1".into(), rack: "rack1".into(), weight: 1, data: "./kula-data".into() }
+        NodeSection {
+            name: "n1".into(),
+            dc: "dc1".into(),
+            rack: "rack1".into(),
+            weight: 1,
+            data: "./kula-data".into(),
+            threads: cores().min(64),
+        }
     }
 }
 
@@ -196,7 +204,6 @@ impl Default for ListenSection {
             peer: 7000,
             http: 7080,
             cql: 9042,
-            http_workers: cores().min(64),
             http_hosts: Vec::new(),
             connections_per_client: kula_http::limits::CONNECTIONS_PER_CLIENT_DEFAULT,
         }
@@ -222,9 +229,9 @@ impl Default for LogSection {
 }
 
 impl Config {
-    /// Number of coordinators; by default one for each core.
+    /// Number of coordinators; by default one for each request thread.
     pub fn coordinators(&self) -> usize {
-        self.actors.coordinator.instances.unwrap_or_else(|| cores().min(64))
+        self.actors.coordinator.instances.unwrap_or(self.node.threads)
     }
 
     /// Checks the bounds that the types do not express.
@@ -249,8 +256,8 @@ impl Config {
                 return out(key, &value.escape_debug(), "1 to 48 printable characters");
             }
         }
-        if !(1..=64).contains(&self.listen.http_workers) {
-            return out("listen.http_workers", &self.listen.http_workers, "1 to 64");
+        if !(1..=64).contains(&self.node.threads) {
+            return out("node.threads", &self.node.threads, "1 to 64");
         }
         if !(1..=64).contains(&self.coordinators()) {
             return out("actors.coordinator.instances", &self.coordinators(), "1 to 64");

@@ -29,12 +29,30 @@ use std::{
     time::Duration,
 };
 
-const SCHEMA: [&str; 4] = [
-    "CREATE KEYSPACE bench WITH replication = {'class': 'NetworkTopologyStrategy', 'replication_factor': 3}",
-    "CREATE TABLE bench.blobs (id bigint PRIMARY KEY, payload blob)",
-    "CREATE TABLE bench.wide (id int, place bigint, note text, PRIMARY KEY (id, place))",
-    "CREATE TABLE bench.small (id bigint PRIMARY KEY, note text)",
+const TABLES: [&str; 3] = [
+    "CREATE TABLE kula_bench.blobs (id bigint PRIMARY KEY, payload blob)",
+    "CREATE TABLE kula_bench.wide (id int, place bigint, note text, PRIMARY KEY (id, place))",
+    "CREATE TABLE kula_bench.small (id bigint PRIMARY KEY, note text)",
 ];
+/// The tables that the driver for Python reads whole when it connects.
+const DRIVERS_READ: [&str; 14] = [
+    "system.local",
+    "system.peers_v2",
+    "system_schema.keyspaces",
+    "system_schema.tables",
+    "system_schema.columns",
+    "system_schema.types",
+    "system_schema.functions",
+    "system_schema.aggregates",
+    "system_schema.triggers",
+    "system_schema.indexes",
+    "system_schema.views",
+    "system_virtual_schema.keyspaces",
+    "system_virtual_schema.tables",
+    "system_virtual_schema.columns",
+];
+/// Load before each phase at a peer: the time that a Java virtual machine needs to compile its hot paths.
+const PEER_WARM_UP: Duration = Duration::from_secs(20);
 const NOTE: &[u8] = b"a small row's note";
 /// Rows of one read of the wide partition, and of one batch that fills it.
 const SLICE_ROWS: u64 = 100;
@@ -51,6 +69,7 @@ struct Load<'a> {
     clients: Vec<Client>,
     pids: Vec<u32>,
     options: Options,
+    warm_up: Duration,
 }
 
 /// Resident memory of a node before and with idle connections.
@@ -72,13 +91,40 @@ pub fn run(wanted: &BenchCql) -> anyhow::Result<()> {
     let pids = own.pids();
     let idle = wanted.has(CqlPart::Idle).then(|| runtime.block_on(idle(&addresses[0], pids[0], wanted.idle)));
     let idle = idle.transpose()?;
-    let phases = runtime.block_on(async { Load::open(wanted, &addresses, pids).await?.phases().await })?;
+    let phases = runtime.block_on(async {
+        let load = Load::open(wanted, &addresses, pids).await?;
+        anyhow::Ok([load.single_rows().await?, load.others(&addresses[0]).await?])
+    })?;
     drop(own);
+    let beside = if wanted.beside.is_empty() { Vec::new() } else { runtime.block_on(at_peer(wanted))? };
     let checked = wanted.has(CqlPart::Parse).then(|| statements::per_second(wanted.span)).transpose()?;
-    report(wanted, &phases, idle, checked)
+    report(wanted, &phases.into_iter().flatten().collect::<Vec<_>>(), &beside, idle, checked)
 }
 
-fn report(wanted: &BenchCql, phases: &[Phase], idle: Option<Idle>, checked: Option<f64>) -> anyhow::Result<()> {
+/// Puts and gets at the nodes of `--beside`.
+async fn at_peer(wanted: &BenchCql) -> anyhow::Result<Vec<Phase>> {
+    let load = Load { warm_up: PEER_WARM_UP, ..Load::open(wanted, &wanted.beside, wanted.beside_pids.clone()).await? };
+    let phases = load.single_rows().await;
+    load.clients[0].query("DROP KEYSPACE kula_bench", &load.options).await.context("kula_bench is not dropped")?;
+    phases
+}
+
+/// Prints a phase of Kula relative to the same phase of the peer.
+fn compare(ours: &Phase, theirs: &Phase) {
+    let rate = ours.per_second() / theirs.per_second();
+    let p99 = count(ours.latency.value_at_quantile(0.99)) / count(theirs.latency.value_at_quantile(0.99));
+    let cpu = ours.node_cpu_us().zip(theirs.node_cpu_us());
+    let cpu = cpu.map_or(String::new(), |(ours, theirs)| format!(", CPU of the nodes {:.2}", ours / theirs));
+    outln!("{}, Kula relative to the peer: rate {rate:.2}, p99 {p99:.2}{cpu}", ours.name);
+}
+
+fn report(
+    wanted: &BenchCql,
+    phases: &[Phase],
+    beside: &[Phase],
+    idle: Option<Idle>,
+    checked: Option<f64>,
+) -> anyhow::Result<()> {
     let BenchCql { nodes, in_flight, connections, value_bytes, keys, wide_rows, .. } = wanted;
     let title = format!(
         "CQL, {}, prepared, {in_flight} in flight on {connections} connections a node, {value_bytes} B values, \
@@ -86,9 +132,16 @@ fn report(wanted: &BenchCql, phases: &[Phase], idle: Option<Idle>, checked: Opti
         nodes_word(*nodes)
     );
     outln!("{title}\n{}", page(phases));
+    if !beside.is_empty() {
+        outln!("the same at {}\n{}", wanted.beside.join(", "), page(beside));
+        phases.iter().zip(beside).for_each(|(ours, theirs)| compare(ours, theirs));
+    }
     let rate = |name: &str| phases.iter().find(|phase| phase.name == name).map(Phase::per_second);
     if rate("slice").is_some() {
         outln!("slice: {SLICE_ROWS} rows out of a partition of {wide_rows}, one read at a time");
+    }
+    if rate("connect").is_some() {
+        outln!("create: CREATE TABLE; connect: a new connection reads all about {} such tables", wanted.tables);
     }
     let scanned = rate("scan").map(|scans| scans * count(*keys));
     if let Some(rows) = scanned {
@@ -102,9 +155,10 @@ fn report(wanted: &BenchCql, phases: &[Phase], idle: Option<Idle>, checked: Opti
         outln!("{} idle connections: {more} more memory of the node, {all} in all", wanted.idle);
         json!({ "connections": wanted.idle, "resident_bytes_before": before_bytes, "resident_bytes": with_bytes })
     });
-    let phases: Vec<Value> = phases.iter().map(Phase::json).collect();
-    let figures =
-        json!({ "title": title, "phases": phases, "scan_rows_s": scanned, "statements_s": checked, "idle": idle });
+    let [phases, beside] = [phases, beside].map(|phases| phases.iter().map(Phase::json).collect::<Vec<Value>>());
+    let figures = json!({
+        "title": title, "phases": phases, "beside": beside, "scan_rows_s": scanned, "statements_s": checked, "idle": idle,
+    });
     write(&figures, wanted.json.as_deref())
 }
 
@@ -128,16 +182,20 @@ impl<'a> Load<'a> {
         for address in addresses.iter().cycle().take(addresses.len() * wanted.connections) {
             clients.push(Client::connect(address, Config::default()).await?);
         }
-        for statement in SCHEMA {
-            clients[0].query(statement, &options).await.context(statement)?;
+        let replication =
+            format!("'class': 'NetworkTopologyStrategy', 'replication_factor': {}", addresses.len().min(3));
+        let keyspace = format!("CREATE KEYSPACE kula_bench WITH replication = {{{replication}}}");
+        for statement in [keyspace.as_str()].into_iter().chain(TABLES) {
+            clients[0].query(statement, &options).await.with_context(|| statement.to_string())?;
         }
-        Ok(Load { wanted, clients, pids, options })
+        Ok(Load { wanted, clients, pids, options, warm_up: WARM_UP.min(wanted.span / 4) })
     }
 
-    async fn phases(&self) -> anyhow::Result<Vec<Phase>> {
+    /// Puts and gets, as far as they are wanted.
+    async fn single_rows(&self) -> anyhow::Result<Vec<Phase>> {
         let BenchCql { keys, in_flight, .. } = *self.wanted;
         let payload = value(self.wanted.value_bytes);
-        let insert = self.prepare("INSERT INTO bench.blobs (id, payload) VALUES (?, ?)").await?;
+        let insert = self.prepare("INSERT INTO kula_bench.blobs (id, payload) VALUES (?, ?)").await?;
         let put = async |client: &Client, id: u64| self.put(client, &insert, id, &payload).await;
         let mut phases = Vec::new();
         if self.wanted.has(CqlPart::Put) {
@@ -145,29 +203,62 @@ impl<'a> Load<'a> {
         }
         if self.wanted.has(CqlPart::Get) {
             self.fill(keys, in_flight, put).await?;
-            let select = self.prepare("SELECT payload FROM bench.blobs WHERE id = ?").await?;
+            let select = self.prepare("SELECT payload FROM kula_bench.blobs WHERE id = ?").await?;
             let get = async |client: &Client, random: u64| self.read(client, &select, random % keys, 1).await;
             phases.push(self.phase("get", in_flight, get).await?);
         }
+        Ok(phases)
+    }
+
+    async fn others(&self, address: &str) -> anyhow::Result<Vec<Phase>> {
+        let mut phases = Vec::new();
         if self.wanted.has(CqlPart::Slice) {
             phases.push(self.slices().await?);
         }
         if self.wanted.has(CqlPart::Scan) {
             phases.push(self.scans().await?);
         }
+        if self.wanted.has(CqlPart::Schema) {
+            phases.extend([self.creates().await?, self.connects(address).await?]);
+        }
         Ok(phases)
+    }
+
+    /// Creates `--tables` tables, one after the other.
+    async fn creates(&self) -> anyhow::Result<Phase> {
+        let (mut latency, nodes_before, began) = (histogram()?, accounts(&self.pids)?, now());
+        for number in 0..self.wanted.tables {
+            let columns = "id uuid, at timestamp, owner text, amount decimal, tags set<text>, PRIMARY KEY (id, at)";
+            let (create, asked) = (format!("CREATE TABLE kula_bench.t{number} ({columns})"), now());
+            self.clients[0].query(&create, &self.options).await.with_context(|| create.clone())?;
+            latency.saturating_record(micros(asked.elapsed()));
+        }
+        let (node, wall, errors) = (nodes_before.zip(accounts(&self.pids)?), began.elapsed(), BTreeMap::new());
+        Ok(Phase { name: "create".into(), operations: latency.len(), errors, wall, latency, node, client: None })
+    }
+
+    async fn connects(&self, address: &str) -> anyhow::Result<Phase> {
+        let whole = Options { page_rows: None, ..self.options.clone() };
+        let connect = async |_: &Client, _| {
+            let client = Client::connect(address, Config::default()).await?;
+            for table in DRIVERS_READ {
+                client.query(&format!("SELECT * FROM {table}"), &whole).await?;
+            }
+            Ok(())
+        };
+        self.phase("connect", 1, connect).await
     }
 
     async fn slices(&self) -> anyhow::Result<Phase> {
         let rows = self.wanted.wide_rows;
-        let insert = self.prepare("INSERT INTO bench.wide (id, place, note) VALUES (0, ?, ?)").await?;
+        let insert = self.prepare("INSERT INTO kula_bench.wide (id, place, note) VALUES (0, ?, ?)").await?;
         let batch = async |client: &Client, number: u64| {
             let places = number * SLICE_ROWS..rows.min((number + 1) * SLICE_ROWS);
             let entries: Vec<_> = places.map(|place| (&insert, values(&[&place.to_be_bytes(), NOTE]))).collect();
             Ok(client.batch(BatchKind::Unlogged, &entries, &self.options).await.map(drop)?)
         };
         self.fill(rows.div_ceil(SLICE_ROWS), BATCHES_IN_FLIGHT, batch).await?;
-        let select = format!("SELECT place, note FROM bench.wide WHERE id = 0 AND place >= ? LIMIT {SLICE_ROWS}");
+        let select = format!("SELECT place, note FROM kula_bench.wide WHERE id = 0 AND place >= ? LIMIT {SLICE_ROWS}");
         let (select, starts) = (self.prepare(&select).await?, rows - SLICE_ROWS + 1);
         self.phase("slice", 1, async |client, random| self.read(client, &select, random % starts, SLICE_ROWS).await)
             .await
@@ -176,9 +267,9 @@ impl<'a> Load<'a> {
     /// One operation reads the whole table.
     async fn scans(&self) -> anyhow::Result<Phase> {
         let BenchCql { keys, in_flight, .. } = *self.wanted;
-        let insert = self.prepare("INSERT INTO bench.small (id, note) VALUES (?, ?)").await?;
+        let insert = self.prepare("INSERT INTO kula_bench.small (id, note) VALUES (?, ?)").await?;
         self.fill(keys, in_flight, async |client, id| self.put(client, &insert, id, NOTE).await).await?;
-        let select = self.prepare("SELECT id, note FROM bench.small").await?;
+        let select = self.prepare("SELECT id, note FROM kula_bench.small").await?;
         let scan = async |client: &Client, _| {
             let (mut options, mut rows) = (self.options.clone(), 0);
             loop {
@@ -226,7 +317,7 @@ impl<'a> Load<'a> {
         operation: impl AsyncFn(&Client, u64) -> anyhow::Result<()>,
     ) -> anyhow::Result<Phase> {
         let (latency, errors) = (RefCell::new(histogram()?), RefCell::new(BTreeMap::new()));
-        let (random, until) = (RefCell::new(Random::new(1)), Cell::new(now() + WARM_UP.min(self.wanted.span / 4)));
+        let (random, until) = (RefCell::new(Random::new(1)), Cell::new(now() + self.warm_up));
         let worker = async |client: &Client| {
             while now() < until.get() {
                 let (number, began) = (random.borrow_mut().next(), now());

@@ -1,5 +1,6 @@
 //! `kula cql`: statements from a terminal, a file or a pipe, sent to one node (`docs/cql.md`).
 
+mod complete;
 mod failure;
 mod page;
 mod script;
@@ -88,9 +89,14 @@ fn converse(address: &str, global: &Global) -> Result<(), Failure> {
     loop {
         let statements = match terminal.read(&session, script.pending())? {
             Typed::Line(line) => script.push(&format!("{line}\n")),
+            Typed::Interrupt => {
+                script = Script::default();
+                continue;
+            }
             Typed::End => return Ok(()),
         };
         for statement in statements.map_err(tell).unwrap_or_default() {
+            terminal.remember(&statement.text);
             match session.run(&statement, Some(&mut terminal)).map_err(tell) {
                 Ok(Flow::Exit) => return Ok(()),
                 Ok(Flow::Next) => {}

@@ -20,7 +20,7 @@ use kula_cql::{
 use kula_tls::Credentials;
 use kula_types::span::micros_text;
 use kula_values::{Quoted, ValueError};
-use std::time::Duration;
+use std::{rc::Rc, time::Duration};
 
 /// Wait beyond `--timeout`, so that a node's own answer at its deadline arrives.
 const GRACE: Duration = Duration::from_secs(2);
@@ -41,7 +41,8 @@ pub struct Session<'a> {
     credentials: Credentials,
     /// The name of the file that the statements come from.
     source: Option<&'a str>,
-    cql: Blocking,
+    /// Shared with the completion of names.
+    pub cql: Rc<Blocking>,
     settings: Settings,
     /// The keyspace of the last `USE`.
     pub keyspace: Option<String>,
@@ -50,7 +51,7 @@ pub struct Session<'a> {
 impl<'a> Session<'a> {
     pub fn open(address: &'a str, global: &'a Global, source: Option<&'a str>) -> Result<Self, Failure> {
         let credentials = global.credentials()?;
-        let cql = connect(address, global, &credentials).map_err(|error| CqlFailure::new(&error))?;
+        let cql = Rc::new(connect(address, global, &credentials).map_err(|error| CqlFailure::new(&error))?);
         Ok(Session { address, global, credentials, source, cql, settings: Settings::default(), keyspace: None })
     }
 
@@ -92,7 +93,7 @@ impl<'a> Session<'a> {
         if is_closed {
             let cql = connect(self.address, self.global, &self.credentials)?;
             let keyspace = self.keyspace.take();
-            self.cql = cql;
+            self.cql = Rc::new(cql);
             errln!("note: connected to {} again", self.address);
             if let Some(keyspace) = &keyspace {
                 self.cql.query(&format!("USE {}", Quoted(keyspace)))?;

@@ -15,6 +15,8 @@ EXPAND [AUTO|ON|OFF]    each value on a line of its own; AUTO: if rows are wider
 TRACING [ON|OFF]        show how each statement went
 HELP, EXIT              Ctrl-D ends the shell too
 
+Tab completes keywords and names, Up and Ctrl-R find earlier statements, Ctrl-C drops what was typed.
+
 More: docs/cql.md";
 
 /// First words of the shell's commands.
