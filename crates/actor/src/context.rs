@@ -31,6 +31,8 @@ pub struct KulaContext<A: Actor<Context = KulaContext<A>>> {
     factory: Factory<A>,
     /// Number of messages that may still be handled in this poll.
     turns_left: u32,
+    /// Start of this poll.
+    turn_began: Instant,
     after_drain: Option<DrainHook<A>>,
     fenced: Option<String>,
     /// A counter for each message type. They are few, so a scan is faster than a map.
@@ -46,6 +48,7 @@ impl<A: Actor<Context = KulaContext<A>>> KulaContext<A> {
             handle,
             factory,
             turns_left: limits::HANDLED_PER_POLL,
+            turn_began: Instant::now(),
             after_drain: None,
             fenced: None,
             counts: Vec::new(),
@@ -70,7 +73,7 @@ impl<A: Actor<Context = KulaContext<A>>> KulaContext<A> {
     }
 
     /// Runs `hook` once at the end of the current batch: when no message waits any more, or after
-    /// `limits::HANDLED_PER_POLL` messages. Useful for a group commit. A second call in the same batch replaces the
+    /// `limits::HANDLED_PER_POLL` messages or `limits::TURN_MAX`. Useful for a group commit. A second call in the same batch replaces the
     /// hook. The hook must not register itself again, and does not run if the actor stops, fences or restarts first.
     pub fn after_drain(&mut self, hook: fn(&mut A, &mut KulaContext<A>)) {
         if self.after_drain.replace(hook).is_none() {
@@ -84,7 +87,11 @@ impl<A: Actor<Context = KulaContext<A>>> KulaContext<A> {
         (self.factory)()
     }
 
-    /// Resets the number of messages for the next poll. Returns whether the last poll used all of its number.
+    pub(crate) fn begin_turn(&mut self, now: Instant) {
+        self.turn_began = now;
+    }
+
+    /// Resets the number of messages for the next poll. Returns whether the last poll used up its number or its time.
     pub(crate) fn refill(&mut self) -> bool {
         std::mem::replace(&mut self.turns_left, limits::HANDLED_PER_POLL) == 0
     }
@@ -221,6 +228,9 @@ where
             return;
         }
         <A as Handler<M>>::handle(actor, message, ctx).handle(ctx, asker);
+        if ctx.turn_began.elapsed() >= limits::TURN_MAX {
+            ctx.turns_left = 0;
+        }
     }
 }
 

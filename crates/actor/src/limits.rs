@@ -9,6 +9,8 @@ pub const MAILBOX_CAP_MAX: usize = 1 << 20;
 /// Messages that an actor handles before other actors of the thread run. Also the largest batch of
 /// `KulaContext::after_drain`.
 pub const HANDLED_PER_POLL: u32 = 256;
+/// Time after which an actor takes no further message before other actors and the sockets of the thread had their turn.
+pub const TURN_MAX: Duration = Duration::from_millis(10);
 /// One message in this many is timed, because reading the clock twice costs more than the rest of the meter.
 pub const SAMPLE_ONE_IN: u64 = 16;
 /// Restarts of one supervisor's children within `RESTARTS_WITHIN`; one more escalates.

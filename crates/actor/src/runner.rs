@@ -38,6 +38,8 @@ pub(crate) struct Runner<A: Actor<Context = KulaContext<A>> + Supervised> {
 enum Next {
     Ordered(Option<Order>),
     Ended(Exit),
+    /// The actor has used up its turn, and may have more messages.
+    TurnOver,
 }
 
 impl<A: Actor<Context = KulaContext<A>> + Supervised> Runner<A> {
@@ -57,6 +59,8 @@ impl<A: Actor<Context = KulaContext<A>> + Supervised> Runner<A> {
         loop {
             match poll_fn(|cx| self.poll_next(cx)).await {
                 Next::Ended(exit) => self.report(exit),
+                // Unlike a plain wake, this lets the runtime look at its sockets and timers first.
+                Next::TurnOver => tokio::task::yield_now().await,
                 Next::Ordered(Some(Order::Start { generation, done })) => self.start(generation, done),
                 Next::Ordered(Some(Order::Halt { done })) => {
                     self.body.end_life(true);
@@ -79,7 +83,7 @@ impl<A: Actor<Context = KulaContext<A>> + Supervised> Runner<A> {
         if let Some(done) = self.starting.take() {
             done.send(());
         }
-        life.map(Next::Ended)
+        life
     }
 
     fn start(&mut self, generation: u64, done: Reply<()>) {
@@ -196,23 +200,20 @@ impl<A: Actor<Context = KulaContext<A>> + Supervised> Generation<A> {
 
 impl<A: Actor<Context = KulaContext<A>>> Generation<A> {
     /// Polls the actor: at most `limits::HANDLED_PER_POLL` messages, then its futures.
-    fn poll_life(&mut self, cx: &mut Context<'_>) -> Poll<Exit> {
+    fn poll_life(&mut self, cx: &mut Context<'_>) -> Poll<Next> {
         let Stage::Born(life) = &mut self.stage else { return Poll::Pending };
         if !self.alive {
             return Poll::Pending;
         }
         let stats = self.handle.stats();
         let began = stats.poll_begins();
+        life.ctx().begin_turn(began);
         let outcome = catch_unwind(AssertUnwindSafe(|| life.as_mut().poll(cx)));
         stats.poll_ends(began);
         let more = life.ctx().refill();
         let exit = match outcome {
-            Ok(Poll::Pending) => {
-                if more {
-                    cx.waker().wake_by_ref();
-                }
-                return Poll::Pending;
-            }
+            Ok(Poll::Pending) if more => return Poll::Ready(Next::TurnOver),
+            Ok(Poll::Pending) => return Poll::Pending,
             Ok(Poll::Ready(())) => life.ctx().take_fence().map_or(Exit::Stopped, |cause| {
                 Exit::Over(Escalation::Fenced { path: Arc::clone(self.handle.path()), cause })
             }),
@@ -221,7 +222,7 @@ impl<A: Actor<Context = KulaContext<A>>> Generation<A> {
         self.alive = false;
         // Otherwise a drop would run the stop hooks of an actor that panicked.
         life.ctx().terminate();
-        Poll::Ready(exit)
+        Poll::Ready(Next::Ended(exit))
     }
 
     /// Ends the running generation, if there is one.

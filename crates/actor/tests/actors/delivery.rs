@@ -183,6 +183,22 @@ fn a_full_mailbox_does_not_starve_its_siblings() {
     });
 }
 
+/// A shard that read a wide partition kept the links of its thread from their sockets for minutes.
+#[test]
+fn slow_messages_do_not_keep_the_thread_from_its_timers_and_sockets() {
+    in_system(async {
+        let (handle, spec) = worker(&Registry::new(), "slow", &Story::default());
+        let mut root = supervisor("root", Strategy::OneForOne);
+        root.add(spec);
+        let tree = Tree::run(root);
+        handle.ask(Add(0)).await.unwrap();
+        (0..40).for_each(|_| handle.tell(Toil(limits::TURN_MAX)).unwrap());
+        tokio::time::sleep(limits::TURN_MAX).await;
+        assert!(handle.stats().depth() > 0, "the timer fired only when the mailbox was empty");
+        tree.stop().await.unwrap();
+    });
+}
+
 #[test]
 fn an_answer_comes_back_across_threads() {
     in_system(async {

@@ -251,3 +251,16 @@ fn quiet() {
 pub async fn settle() {
     tokio::time::sleep(Duration::from_millis(200)).await;
 }
+
+/// Holds the worker's thread for this time.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct Toil(pub std::time::Duration);
+
+impl Handler<Toil> for Worker {
+    type Result = ();
+
+    fn handle(&mut self, Toil(span): Toil, _: &mut Self::Context) {
+        std::thread::sleep(span);
+    }
+}

@@ -51,10 +51,9 @@ pub struct RangeRead {
 
 /// A read of the next part of a wide partition.
 pub struct PartRead {
-    pub(super) key: DecoratedKey,
     /// The rest of the partition.
     pub(super) slice: Slice,
-    pub(super) step: ReadStep,
+    pub(super) read: SliceRead,
 }
 
 /// A read that answers a `ReadRange`.
@@ -76,7 +75,7 @@ impl PageRead {
 impl PartRead {
     /// Reads the part. May wait for the device.
     pub fn run(self) -> Result<RangePage, StorageError> {
-        Ok(RangePage::of_part(self.key, &self.slice, self.step.finish()?))
+        Ok(RangePage::of_part(self.read.key.clone(), &self.slice, self.read.run()?))
     }
 }
 

@@ -195,17 +195,6 @@ impl Shard {
         if let Some(unknown) = self.first_unknown(table, TokenSpan { first: key.token, last: key.token }) {
             return Err(unknown.error);
         }
-        self.begin_read_of_stored(table, key, slice, limit)
-    }
-
-    /// Like `begin_read`, also where the shard is incomplete.
-    fn begin_read_of_stored(
-        &self,
-        table: TableId,
-        key: &DecoratedKey,
-        slice: &Slice,
-        limit: SliceLimit,
-    ) -> Result<ReadStep, StorageError> {
         let mut found = self.in_memory(table, key, slice, limit);
         let sstables = join_sstables(&mut found, self.sstables(table), key, limit, false)
             .map_err(|error| StorageError::of_sstable(self.index, table, error))?;
@@ -273,11 +262,14 @@ impl Shard {
     ) -> Result<PartRead, StorageError> {
         let slice = Slice { from: Bound::Included(from), to: Bound::Unbounded };
         let limit = SliceLimit { rows: limits::SLICE_ROWS_MAX, bytes: self.wide_bytes(), is_reverse: false };
-        let step = match incomplete {
-            IncompleteReads::Refused => self.begin_read(table, &key, &slice, limit)?,
-            IncompleteReads::Served => self.begin_read_of_stored(table, &key, &slice, limit)?,
-        };
-        Ok(PartRead { key, slice, step })
+        let unknown = self.first_unknown(table, TokenSpan { first: key.token, last: key.token });
+        if let Some(unknown) = unknown.filter(|_| matches!(incomplete, IncompleteReads::Refused)) {
+            return Err(unknown.error);
+        }
+        // Even cached SSTables are left to a reader: decoding a part from each of many would hold up the shard's thread.
+        let (found, sstables) = (self.in_memory(table, &key, &slice, limit), self.sstables(table).to_vec());
+        let purge = self.settings.read_purge(table);
+        Ok(PartRead { slice, read: SliceRead { shard: self.index, table, key, limit, found, sstables, purge } })
     }
 
     fn wide_bytes(&self) -> usize {
