@@ -10,7 +10,7 @@ use std::{
     thread,
 };
 
-/// The queue of the thread that closes deleted files. It is disconnected if the system had no thread to spare.
+/// The queue of the thread that closes deleted files; disconnected if the system had no thread to spare.
 static CLOSER: LazyLock<mpsc::SyncSender<OwnedFd>> = LazyLock::new(|| {
     let (queue, files) = mpsc::sync_channel(limits::CLOSES_QUEUED_MAX);
     drop(thread::Builder::new().name("close".into()).spawn(move || files.into_iter().for_each(drop)));

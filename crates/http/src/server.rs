@@ -1,4 +1,4 @@
-//! The HTTP server. Its connections are served on the node's request threads, beside the actors that they talk to.
+//! The HTTP server, whose connections are served on the node's request threads, beside the actors that they talk to.
 
 use crate::{
     HostNames, HttpError, NodeHandles,

@@ -9,8 +9,7 @@ use serde::{Deserialize, Serialize};
 #[serde(default, deny_unknown_fields)]
 pub struct StorageConfig {
     /// Number of shards; if absent, a node takes `node.threads`, and storage alone one for each core.
-    /// It is fixed when the data directory is made, and another number
-    /// is an error later.
+    /// The number is fixed when the data directory is made, and another one is an error later.
     pub shards: Option<u16>,
     /// Bytes of the memtables of all shards together.
     pub memtable_heap: u64,

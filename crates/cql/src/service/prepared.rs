@@ -62,7 +62,7 @@ impl PreparedStatements {
                 self.make_room(weight(&statement));
                 self.order.push_back(id);
                 self.bytes += weight(&statement);
-                // A client may have prepared it before this node restarted, or before it was dropped from here.
+                // A client may have prepared the statement before this node restarted or evicted it.
                 if statement.may_have_had_other_columns() { statement.generation } else { 0 }
             }
         };

@@ -328,7 +328,7 @@ impl CommitLog {
     }
 
     /// Sets the number of retired segments that are kept for reuse. A log that is being written keeps all that it will fill
-    /// again: deleting one holds up writes for tens of milliseconds, and a reused one syncs in half the time.
+    /// again: deleting one holds up writes for tens of milliseconds, and a reused one syncs faster.
     fn keep_suitable_spares(&mut self) -> Result<(), LogError> {
         if self.space.is_tight {
             return self.log.keep_spares(1);
