@@ -65,6 +65,7 @@ pub(crate) fn open_storage(
         kula_storage::remake_identity(&**disk, sole, clock.wall().saturating_add(kula_clock::limits::LEASE))?;
         if kula_storage::has_identity(&**disk)? {
             kula_storage::check_unlocked(&**disk)?;
+            kula_ring::mark_votes_lost(&**disk)?;
             kula_repair::incomplete::before_accepting_loss(&**disk).map_err(StorageError::from)?;
         }
     }

@@ -305,7 +305,9 @@ impl Operator {
             Vec::from_iter(names).join(", ")
         };
         let voters = ring.voters();
-        if 2 * voters.iter().filter(|node| here.contains(node)).count() > voters.len() {
+        let after_loss = &self.parts().join.load().after_loss;
+        let counted = voters.iter().filter(|node| here.contains(node) && !after_loss.contains(node)).count();
+        if lost.is_empty() || 2 * counted > voters.len() {
             let why = format!("a majority of the members is up: {}", names(&here));
             return Err(OperatorError::PlanConflict { why, next: "kula plan remove NODE: gives one up".into() });
         }

@@ -21,6 +21,8 @@ pub enum RingChange {
     DropKeyspace { name: Name, version: u64 },
     /// Sets a member's name and address. The member itself proposes it.
     UpdateMember { node: NodeId, name: String, address: String },
+    /// Makes the next version, with nothing changed. A member that has lost votes proposes it, and counts again afterwards.
+    Renew,
     /// Plans a change of members.
     Stage(StagedChange),
     /// Drops all planned changes.
@@ -63,6 +65,7 @@ impl RingChange {
                 keyspaces.retain(|known, _| known != name || ring.version > *version);
             }
             RingChange::UpdateMember { node, name, address } => return with_facts(ring, *node, name, address),
+            RingChange::Renew => return Ok(Some(Ring::new(ring.facts().next())?)),
             RingChange::Stage(change) if ring.staged.contains(change) => return Ok(None),
             RingChange::Stage(change) => return Ok(Some(ring.with_staged(change.clone())?)),
             RingChange::ClearStaged if ring.staged.is_empty() => return Ok(None),

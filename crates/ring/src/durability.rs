@@ -321,3 +321,20 @@ fn promises_that_cannot_be_read_or_are_ahead_stop_the_start() {
     ballots::store(&disk, &Acceptor::of(7)).unwrap();
     assert!(matches!(state::open(&disk, bound_to(&ring, 1)), Err(RingError::BallotsAhead { version: 7, ring: 1 })));
 }
+
+#[test]
+fn the_mark_of_lost_votes_outlives_damage_other_rings_and_a_power_loss() {
+    let disk = SimDisk::new(1);
+    state::store(&disk, &ring_of(3)).unwrap();
+    ballots::store(&disk, &Acceptor { promised: Some(ballot(1, 2)), ..Acceptor::of(2) }).unwrap();
+    let damaged = disk.crash(Survivors::None);
+    (0..2).for_each(|copy| flip_in_copy(&damaged, ballots::FILE, copy, 30));
+    for (disk, promised) in [(disk, Some(ballot(1, 2))), (damaged, None)] {
+        ballots::mark_votes_lost(&disk).unwrap();
+        let disk = disk.crash(Survivors::None);
+        assert_eq!(ballots::load(&disk, 1).unwrap().promised, promised);
+        for ring_version in [0, 1, 9] {
+            assert_eq!(ballots::load(&disk, ring_version).unwrap().lost_votes, Some(crate::LostVotes::OfAnyVersion));
+        }
+    }
+}

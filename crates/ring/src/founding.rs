@@ -78,6 +78,8 @@ pub struct JoinView {
     pub expect: u32,
     /// Set once the members have removed this node from the ring.
     pub removed: Option<Removed>,
+    /// The members that are known to count for no majority, because they may have lost votes.
+    pub after_loss: std::collections::BTreeSet<NodeId>,
 }
 
 /// The end of this node's membership. The node must stop.

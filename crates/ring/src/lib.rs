@@ -30,11 +30,11 @@ mod peer_messages;
 mod scripts;
 mod state;
 
-pub use acceptor::Acceptor;
+pub use acceptor::{Acceptor, LostVotes};
 pub use actor::{RingActor, Spawn, draw, spawn};
 pub use admission::admission;
 pub use adopt::NotAdopted;
-pub use ballots::load as load_ballots;
+pub use ballots::{load as load_ballots, mark_votes_lost};
 pub use change::{RingChange, moves_data};
 pub use error::RingError;
 pub use founding::{ClusterView, Join, JoinView, Link, LinkStatus, NodeView, Removed};

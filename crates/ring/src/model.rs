@@ -1,12 +1,13 @@
 //! A seeded model of several members and proposers. Messages are lost, duplicated and reordered, and members crash at
-//! any moment, before or after a write became durable. Then the faults end, and the members must agree again.
+//! any moment, before or after a write became durable. In half of the seeds one member keeps getting older copies of its
+//! files back. Then the faults end, and the members must agree again.
 //!
 //! Invariants: each version has one ring; each ring is the one before with one change; the last ring contains every
 //! acknowledged change, and no change that was refused with "nothing has changed".
 
 use crate::{
-    Acceptor, ClusterView, CommitId, Effect, Event, Join, Machine, MachineInit, NodeView, PeerMessage, PeerReply,
-    RequestId, RingChange, RingError, ToStore, limits,
+    Acceptor, ClusterView, CommitId, Effect, Event, Join, LostVotes, Machine, MachineInit, NodeView, PeerMessage,
+    PeerReply, RequestId, RingChange, RingError, ToStore, limits,
     scripts::{drawn, join, node},
 };
 use kula_disk::{DiskError, Operation};
@@ -25,6 +26,8 @@ struct Member {
     /// Number of starts. A message to an earlier process is not delivered.
     boot: u64,
     durable: (Arc<Ring>, Acceptor),
+    /// An earlier state of `durable`.
+    backup: (Arc<Ring>, Acceptor),
 }
 
 /// A message on its way to a member.
@@ -51,6 +54,7 @@ struct World {
     mail: BTreeMap<(Mono, u64), (usize, Option<u64>, Packet)>,
     numbers: u64,
     faults: bool,
+    has_restores: bool,
     rings: BTreeMap<u64, Arc<Ring>>,
     /// The keyspace that each commit creates.
     wanted: BTreeMap<CommitId, Name>,
@@ -82,7 +86,8 @@ impl World {
         let nodes = (1..=size as u128).map(node).collect();
         let ring = Ring::first(drawn().cluster, "test".into(), Partitioner::Murmur3, 8, nodes, key).unwrap();
         let ring = Arc::new(ring);
-        let member = |_| Member { machine: None, boot: 0, durable: (ring.clone(), Acceptor::of(2)) };
+        let durable = (ring.clone(), Acceptor::of(2));
+        let member = |_| Member { machine: None, boot: 0, durable: durable.clone(), backup: durable.clone() };
         let mut world = World {
             random: Random::new(seed),
             now: Mono::default(),
@@ -90,6 +95,7 @@ impl World {
             mail: BTreeMap::new(),
             numbers: 0,
             faults: true,
+            has_restores: seed % 2 == 1,
             rings: BTreeMap::from([(1, ring)]),
             wanted: BTreeMap::new(),
             acknowledged: BTreeSet::new(),
@@ -131,7 +137,8 @@ impl World {
         let (ring, acceptor) = member.durable.clone();
         let (me, join, boot) = (node(at as u128 + 1), waits_for_nothing(), member.boot);
         // `ballots::load` does the same.
-        let acceptor = if acceptor.version == ring.version + 1 { acceptor } else { Acceptor::of(ring.version + 1) };
+        let acceptor =
+            if acceptor.version == ring.version + 1 { acceptor } else { acceptor.succeeded_by(ring.version + 1) };
         member.machine = Some(Machine::new(MachineInit { me, join, drawn: drawn(), ring, acceptor }));
         self.post(at, Some(boot), Duration::ZERO, Packet::Tick);
     }
@@ -141,13 +148,21 @@ impl World {
         self.members[at].machine = None;
     }
 
+    /// Starts a member from its backup, with the loss accepted.
+    fn restore(&mut self, at: usize) {
+        let member = &mut self.members[at];
+        member.durable = member.backup.clone();
+        member.durable.1.lost_votes = Some(LostVotes::OfAnyVersion);
+        self.start(at);
+    }
+
     fn step(&mut self, at: usize, event: Event) {
         self.step_for(at, None, event);
     }
 
     /// Handles an event. Replies go to `asker`.
     fn step_for(&mut self, at: usize, sender: RequestSender, event: Event) {
-        let roll = self.random.below(1000) as f64 / 1000.0;
+        let roll = self.random.below(1_000_000) as f64 / 1e6;
         let Some(machine) = &mut self.members[at].machine else { return };
         let mut effects = Vec::new();
         machine.step(self.now, roll, event, &mut effects);
@@ -213,7 +228,8 @@ impl World {
         if let Some(before) = ring.version.checked_sub(1).filter(|version| *version > 0) {
             let before = self.rings.get(&before).expect("the version before was in force somewhere");
             let new = ring.keyspaces.iter().filter(|(name, _)| !before.keyspaces.contains_key(*name)).count();
-            assert_eq!((new, ring.keyspaces.len()), (1, before.keyspaces.len() + 1), "one change a version");
+            assert_eq!(ring.keyspaces.len(), before.keyspaces.len() + new, "a keyspace is gone");
+            assert!(new == 1 || (new == 0 && self.has_restores), "one change a version");
         }
     }
 
@@ -337,6 +353,13 @@ impl World {
         for _ in 0..40 {
             let until = self.now.after(ms(&mut self.random, 800));
             self.run_until(until);
+            if self.has_restores {
+                match self.random.below(8) {
+                    0 => self.members[0].backup = self.members[0].durable.clone(),
+                    1 | 2 => self.restore(0),
+                    _ => {}
+                }
+            }
             let at = self.random.below(self.members.len());
             match self.random.below(10) {
                 0 => self.crash(at),
@@ -388,6 +411,14 @@ fn run(seed: u64, met: &mut Coverage) {
     world.fault_phase();
     world.heal();
     world.all_commit();
+    // A restored member counts again: the others need it now.
+    let minority = (world.members.len() - 1) / 2;
+    (1..=minority).for_each(|at| world.crash(at));
+    let acknowledged = world.acknowledged.len();
+    world.commit(0);
+    world.run_until(world.now.after(limits::COMMIT_TIMEOUT));
+    assert_eq!(world.acknowledged.len(), acknowledged + 1, "the smallest majority decides");
+    world.heal();
     world.run_until(world.now.after(Duration::from_secs(3)));
     let rings = world.in_force();
     let last = world.rings.values().next_back().unwrap();
@@ -411,4 +442,50 @@ fn no_version_is_decided_twice_nothing_acknowledged_is_lost_and_it_heals() {
         assert!(ran.is_ok(), "seed {seed}");
     }
     assert!(met.versions > 500 && met.crashes > 300 && met.unknown > 5 && met.refused > 20, "{met:?}");
+}
+
+/// n1 and n2 decide a version that n3 does not hear of. Then n2 is away, and n1 comes back without its vote.
+#[test]
+fn a_member_that_lost_its_vote_does_not_help_to_decide_the_version_again() {
+    let mut world = World::new(1, 3);
+    world.faults = false;
+    world.crash(2);
+    world.commit(1);
+    world.run_until(world.now.after(limits::COMMIT_TIMEOUT));
+    assert_eq!(world.acknowledged.len(), 1);
+
+    world.crash(1);
+    world.restore(0);
+    world.start(2);
+    world.commit(2);
+    world.run_until(world.now.after(2 * limits::COMMIT_TIMEOUT));
+    assert_eq!((world.acknowledged.len(), world.refused.len()), (1, 1));
+
+    world.heal();
+    world.all_commit();
+}
+
+#[test]
+fn members_that_all_lost_their_votes_decide_when_all_are_there() {
+    let mut world = World::new(1, 3);
+    (0..3).for_each(|at| world.restore(at));
+    world.heal();
+    world.crash(2);
+    world.commit(0);
+    world.run_until(world.now.after(limits::COMMIT_TIMEOUT));
+    assert_eq!(world.acknowledged.len(), 1);
+}
+
+#[test]
+fn with_two_of_five_restored_and_one_gone_a_restored_member_can_recover() {
+    let mut world = World::new(1, 5);
+    world.faults = false;
+    world.crash(4);
+    (0..2).for_each(|at| world.restore(at));
+    world.run_until(world.now.after(2 * limits::COMMIT_TIMEOUT));
+    assert_eq!(world.rings.len(), 1, "two members are no majority");
+    let machine = world.members[0].machine.as_mut().unwrap();
+    let change = RingChange::Recover { lost: [id(4)].into() };
+    machine.step(world.now, 0.5, Event::Commit { id: CommitId(0), change }, &mut Vec::new());
+    assert!(matches!(machine.to_store(), Some(ToStore::Ring(ring)) if ring.is_lost(id(4))));
 }

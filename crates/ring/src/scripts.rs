@@ -319,6 +319,8 @@ fn reply_line(answer: &PeerReply) -> String {
         PeerReply::Prepared(Prepared::Promised { vote }) => format!("promised, {}", shown_vote(vote.as_ref())),
         PeerReply::Prepared(Prepared::No(no)) | PeerReply::Accepted(Accepted::No(no)) => objection(no),
         PeerReply::Accepted(Accepted::Yes) => "accepted".into(),
+        PeerReply::Prepared(Prepared::PromisedAfterLoss { .. }) => "promised after a loss".into(),
+        PeerReply::Accepted(Accepted::YesAfterLoss) => "accepted after a loss".into(),
         PeerReply::Pulled(PulledRing::Nothing) => "nothing newer".into(),
         PeerReply::Pulled(PulledRing::Newer { ring }) => shown_bytes(&ring.0),
         PeerReply::Pulled(PulledRing::NotAMember { version, members, .. }) => {

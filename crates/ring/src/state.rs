@@ -75,22 +75,19 @@ pub fn open(disk: &dyn Disk, options: OpenOptions) -> Result<Ring, RingError> {
     Ok(next)
 }
 
-/// Removes the files that caused an error of `open`, after an operator accepted their loss. This node's votes are
-/// removed together with its ring. Returns false, and removes nothing, if the error has another cause.
+/// Removes the file that caused an error of `open`, after an operator accepted its loss and `mark_votes_lost` has run.
+/// Returns false, and removes nothing, if the error has another cause.
 pub fn give_up(disk: &dyn Disk, error: &RingError) -> Result<bool, RingError> {
-    let files: &[&str] = match error {
-        RingError::Unreadable(StateError::Damaged { name, .. }) if name == ballots::FILE => &[ballots::FILE],
-        RingError::BallotsAhead { .. } => &[ballots::FILE],
-        RingError::Unreadable(StateError::Damaged { .. }) | RingError::Missing { .. } => &[FILE, ballots::FILE],
+    let file = match error {
+        RingError::Unreadable(StateError::Damaged { name, .. }) if name == ballots::FILE => ballots::FILE,
+        RingError::BallotsAhead { .. } => ballots::FILE,
+        RingError::Unreadable(StateError::Damaged { .. }) | RingError::Missing { .. } => FILE,
         _ => return Ok(false),
     };
-    for file in files {
-        match disk.unlink(file) {
-            Err(error) if !error.is_not_found() => return Err(error.into()),
-            Ok(()) | Err(_) => {}
-        }
+    match disk.unlink(file) {
+        Err(error) if !error.is_not_found() => Err(error.into()),
+        Ok(()) | Err(_) => Ok(true),
     }
-    Ok(true)
 }
 
 /// Ring 1 with these members and the built-in keyspace.

@@ -29,7 +29,7 @@ mod tests {
         let vote =
             |round: u64, ring: &'static [u8]| Vote { ballot: ballot(round), ring: Blob(Bytes::from_static(ring)) };
         let acceptor =
-            |promised: u64, vote: Option<Vote>| Acceptor { version: 4, promised: Some(ballot(promised)), vote };
+            |promised: u64, vote: Option<Vote>| Acceptor { promised: Some(ballot(promised)), vote, ..Acceptor::of(4) };
         let announced = acceptor(23, Some(vote(20, b"a")));
         for lawful in [announced.clone(), acceptor(25, Some(vote(20, b"a"))), acceptor(25, Some(vote(25, b"b")))] {
             assert!(covers(&lawful, &announced), "{lawful:?}");

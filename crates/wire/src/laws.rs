@@ -525,6 +525,8 @@ fn the_bytes_of_the_ring_and_the_catalogue() {
     golden(&mut out, "prepared", &Prepared::Promised { vote: Some(Vote { ballot, ring: ring.clone() }) });
     golden(&mut out, "accept", &Accept { cluster, version: 4, ballot, ring: ring.clone() });
     golden(&mut out, "accepted", &Accepted::Yes);
+    golden(&mut out, "prepared", &Prepared::PromisedAfterLoss { vote: None });
+    golden(&mut out, "accepted", &Accepted::YesAfterLoss);
     let objections = [
         Rejection::Promised { ballot },
         Rejection::Decided { ring: ring.clone() },

@@ -75,32 +75,33 @@ impl Machine {
     }
 
     pub(super) fn show(&mut self, sentence: String, effects: &mut Vec<Effect>) {
-        let view = JoinView { sentence, visible: self.visible(), expect: self.join.expect, removed: self.view.removed };
+        let view = JoinView { sentence, visible: self.visible(), after_loss: self.after_loss(), ..self.view };
         if view != self.view {
             self.view = view.clone();
             effects.push(Effect::View { view });
         }
     }
 
-    /// Proposes this node's name and address, if they differ from the ring's.
+    /// Proposes what this member needs for itself: the end of its lost votes, or its new name and address.
     pub(super) fn update_myself(&mut self, now: Mono) {
-        let right = |node: &RingNode| node.name == self.me.name && node.address == self.me.address;
-        let busy = self.proposal.is_some() || !self.waiting.is_empty();
-        if busy
-            || self.ring.nodes.len() == 1
-            || now < self.next_self_update
-            || self.ring.node(self.me.id).is_none_or(right)
-        {
+        let is_busy = self.proposal.is_some() || !self.waiting.is_empty();
+        if is_busy || self.ring.nodes.len() == 1 || now < self.next_self_update {
             return;
         }
+        let Some(change) = self.own_change() else { return };
         self.next_self_update = now.after(limits::SELF_UPDATE_EVERY);
+        let deadline = now.after(limits::COMMIT_TIMEOUT);
+        self.waiting.push_back(WaitingChange { by: Requester::Myself, change, deadline });
+    }
+
+    fn own_change(&self) -> Option<RingChange> {
+        let member = self.ring.node(self.me.id)?;
+        // A sole voter would decide alone, and its ring may be an old copy.
+        if self.acceptor.has_lost_votes() && !self.is_sole_voter() {
+            return Some(RingChange::Renew);
+        }
         let RingNode { id: node, name, address, .. } = self.me.clone();
-        let change = RingChange::UpdateMember { node, name, address };
-        self.waiting.push_back(WaitingChange {
-            by: Requester::Myself,
-            change,
-            deadline: now.after(limits::COMMIT_TIMEOUT),
-        });
+        (member.name != name || member.address != address).then_some(RingChange::UpdateMember { node, name, address })
     }
 
     pub(super) fn compare_configuration(&self, effects: &mut Vec<Effect>) {

@@ -175,6 +175,11 @@ pub enum Notice {
     MovesData(RingError),
     #[error("this node's name and address are not in its ring yet: {0}")]
     NotUpdated(RingError),
+    #[error(
+        "this node has accepted a loss, and counts for no majority until its own proposal of a ring is decided: {0}. \
+         If a member is gone for good, run kula plan recover at this node"
+    )]
+    VotesLost(RingError),
     #[error("a newer ring could not be stored: {0}")]
     NotKept(RingError),
     #[error("the first ring could not be formed: {0}")]
@@ -203,6 +208,8 @@ pub struct Machine {
     acceptor: Acceptor,
     /// Highest Paxos round seen for that version.
     round_highest: u64,
+    /// Members that have answered with the mark of lost votes for that version.
+    peers_after_loss: BTreeSet<NodeId>,
     proposal: Option<Proposal>,
     waiting: VecDeque<WaitingChange>,
     storing: Option<Storing>,
@@ -266,6 +273,7 @@ impl Machine {
             drawn,
             ring,
             acceptor,
+            peers_after_loss: BTreeSet::new(),
             proposal: None,
             waiting: VecDeque::new(),
             storing: None,
@@ -350,6 +358,11 @@ impl Machine {
         self.ring.voters().len() / 2 + 1
     }
 
+    /// The members that are known to count for no majority, because they may have lost votes.
+    fn after_loss(&self) -> BTreeSet<NodeId> {
+        self.peers_after_loss.iter().copied().chain(self.acceptor.has_lost_votes().then_some(self.me.id)).collect()
+    }
+
     /// The other voting members.
     fn others(&self) -> Vec<NodeId> {
         self.ring.voters().into_iter().filter(|id| *id != self.me.id).collect()
@@ -373,6 +386,9 @@ impl Machine {
             self.found(now, effects);
         } else {
             self.update_myself(now);
+            if self.view.after_loss != self.after_loss() {
+                self.show(String::new(), effects);
+            }
         }
     }
 
@@ -420,7 +436,8 @@ impl Machine {
         assert!(ring.version > self.ring.version, "versions only grow");
         let first = self.ring.is_none();
         self.ring = ring.clone();
-        self.acceptor = Acceptor::of(ring.version + 1);
+        self.acceptor = self.acceptor.succeeded_by(ring.version + 1);
+        self.peers_after_loss.clear();
         self.round_highest = 0;
         effects.push(Effect::Publish { ring: ring.clone() });
         let (key, value) = self.announcement();
@@ -483,7 +500,7 @@ impl Machine {
             && let Some(next) = self.waiting.pop_front()
         {
             let by = next.by;
-            if let Some(answer) = self.begin(now, next, effects) {
+            if let Some(answer) = self.begin(now, roll, next, effects) {
                 self.answer(by, now, answer, effects);
             }
         }
@@ -493,6 +510,7 @@ impl Machine {
     fn begin(
         &mut self,
         now: Mono,
+        roll: f64,
         WaitingChange { by, change, deadline }: WaitingChange,
         effects: &mut Vec<Effect>,
     ) -> Option<Result<Arc<Ring>, RingError>> {
@@ -523,7 +541,7 @@ impl Machine {
             }
             // Even a change that makes no difference to this node's ring is proposed, because that ring may be out of
             // date.
-            (_, by, _) => self.propose(now, WaitingChange { by, change, deadline }, effects),
+            (_, by, _) => self.propose(now, roll, WaitingChange { by, change, deadline }, effects),
         }
     }
 
@@ -531,8 +549,10 @@ impl Machine {
     fn recovered(&self, lost: &BTreeSet<NodeId>) -> Result<Ring, RingError> {
         let is_up = |id: &NodeId| self.cluster_view.nodes.iter().any(|known| known.node.id == *id && known.up);
         let voters = self.ring.voters();
-        let left = voters.iter().filter(|id| !lost.contains(id)).count();
-        let is_lost = !lost.contains(&self.me.id) && !lost.iter().any(is_up) && left < self.majority();
+        let after_loss = self.after_loss();
+        let counts = |id: &&NodeId| !lost.contains(id) && !after_loss.contains(id);
+        let has_majority = voters.iter().filter(counts).count() >= self.majority();
+        let is_lost = !has_majority && !lost.is_empty() && !lost.contains(&self.me.id) && !lost.iter().any(is_up);
         if !is_lost {
             return Err(RingError::MajorityLeft);
         }
@@ -543,6 +563,9 @@ impl Machine {
         match (by, answer) {
             (Requester::Commit(id), answer) => effects.push(Effect::Answer { id, answer }),
             (Requester::Myself, Ok(_)) => (),
+            (Requester::Myself, Err(error)) if self.acceptor.has_lost_votes() => {
+                effects.push(Effect::Notice { notice: Notice::VotesLost(error) });
+            }
             (Requester::Myself, Err(error)) => {
                 if matches!(error, RingError::Refused(_)) {
                     self.next_self_update = now.after(limits::SELF_UPDATE_REFUSED);

@@ -4,10 +4,11 @@
 //! before, if any. Then the proposer asks all members to accept the reported ring with the highest ballot, or its own
 //! ring if none was reported. A proposer that had to complete another node's ring tries its own change again for the
 //! next version. After a conflict with another proposer there is a random wait. A change that makes no difference is
-//! answered after the first phase, which shows that no member of a majority has a newer ring.
+//! answered after the first phase, which shows that no member of a majority has a newer ring. Members that have lost votes count
+//! differently (`ProposalRound::is_quorum`).
 
 use super::{AfterVote, CommitId, Effect, Machine, PeerMessage, Reason, WaitingChange};
-use crate::{RingChange, RingError, limits, state};
+use crate::{LostVotes, RingChange, RingError, limits, state};
 use kula_placement::Ring;
 use kula_types::{Mono, NodeId};
 use kula_wire::verbs::ring::{Accept, Accepted, Ballot, Prepare, Prepared, Rejection, Vote};
@@ -27,7 +28,7 @@ pub(super) struct AnswerHeader {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Requester {
     Commit(CommitId),
-    /// This node itself, for its name and address.
+    /// This node itself (`Machine::update_myself`).
     Myself,
 }
 
@@ -80,6 +81,17 @@ struct ProposalRound {
     failed: BTreeSet<NodeId>,
     /// Members that were behind and have been sent the current ring.
     updated: BTreeSet<NodeId>,
+    /// Members that may have lost earlier promises and votes, this node included.
+    after_loss: BTreeSet<NodeId>,
+}
+
+impl ProposalRound {
+    /// Whether these members decide a phase: a majority of the voters that have lost no votes, or all voters. Either shares a
+    /// member with every earlier majority, and that member remembers its vote unless all of them have lost theirs.
+    fn is_quorum<'a>(&self, members: impl Iterator<Item = &'a NodeId> + Clone, voters: usize) -> bool {
+        members.clone().count() == voters
+            || members.filter(|member| !self.after_loss.contains(member)).count() > voters / 2
+    }
 }
 
 impl Machine {
@@ -87,6 +99,7 @@ impl Machine {
     pub(super) fn propose(
         &mut self,
         now: Mono,
+        roll: f64,
         WaitingChange { by, change, deadline }: WaitingChange,
         effects: &mut Vec<Effect>,
     ) -> Option<Result<Arc<Ring>, RingError>> {
@@ -94,10 +107,10 @@ impl Machine {
             return Some(Err(RingError::Contested));
         }
         effects.push(Effect::Wake { after: deadline.since(now) });
-        let round = self.round(now);
+        let round = self.round(now, roll);
         self.proposal =
             Some(Proposal { by, change, deadline, attempts: 0, stage: Stage::Due, round, ours: None, answered: 0 });
-        self.attempt(now);
+        self.attempt(now, roll);
         None
     }
 
@@ -108,11 +121,19 @@ impl Machine {
         }
     }
 
-    fn round(&self, now: Mono) -> ProposalRound {
-        let ballot = Ballot { round: self.round_highest.saturating_add(1), node: self.me.id };
-        let until = now.after(limits::REQUEST_TIMEOUT);
-        let answered = self.is_voter().then_some(self.me.id).into_iter().collect();
-        ProposalRound { ballot, until, answered, failed: BTreeSet::new(), updated: BTreeSet::new() }
+    fn round(&self, now: Mono, roll: f64) -> ProposalRound {
+        let has_lost_votes = self.acceptor.has_lost_votes();
+        // A node that has forgotten its own ballots skips a random number of rounds, so that it uses none of them again.
+        #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the product lies within u32")]
+        let skipped = if has_lost_votes { (roll.clamp(0.0, 1.0) * f64::from(u32::MAX)) as u64 } else { 0 };
+        ProposalRound {
+            ballot: Ballot { round: self.round_highest.saturating_add(1 + skipped), node: self.me.id },
+            until: now.after(limits::REQUEST_TIMEOUT),
+            answered: self.is_voter().then_some(self.me.id).into_iter().collect(),
+            failed: BTreeSet::new(),
+            updated: BTreeSet::new(),
+            after_loss: has_lost_votes.then_some(self.me.id).into_iter().collect(),
+        }
     }
 
     /// Continues the current proposal: the next attempt, a timeout, or its end.
@@ -121,8 +142,8 @@ impl Machine {
         let is_late = now >= proposal.round.until;
         match proposal.stage {
             _ if self.fenced || now >= proposal.deadline => self.give_up(now, effects),
-            Stage::Due => self.attempt(now),
-            Stage::BackingOff { until } if now >= until => self.attempt(now),
+            Stage::Due => self.attempt(now, roll),
+            Stage::BackingOff { until } if now >= until => self.attempt(now, roll),
             Stage::Preparing { .. } | Stage::Accepting { .. } if is_late => self.back_off(now, roll, effects),
             Stage::Preparing { .. } | Stage::Accepting { .. } | Stage::BackingOff { .. } => (),
             Stage::Promising | Stage::Voting { .. } | Stage::Deciding => panic!("the disk has not answered"),
@@ -130,8 +151,8 @@ impl Machine {
     }
 
     /// Begins an attempt by storing this node's own promise, so that no ballot is ever used twice.
-    fn attempt(&mut self, now: Mono) {
-        let round = self.round(now);
+    fn attempt(&mut self, now: Mono, roll: f64) {
+        let round = self.round(now, roll);
         let Ok(acceptor) = self.acceptor.prepare(round.ballot) else {
             panic!("a ballot of a round above all that were met is above all promises")
         };
@@ -198,9 +219,13 @@ impl Machine {
             return;
         }
         let Some(Proposal { stage: Stage::Preparing { promised }, round, .. }) = &mut self.proposal else { return };
+        if let Some(Prepared::PromisedAfterLoss { .. }) = answer {
+            round.after_loss.insert(from);
+            self.peers_after_loss.insert(from);
+        }
         match answer {
             None => drop(round.failed.insert(from)),
-            Some(Prepared::Promised { vote }) => {
+            Some(Prepared::Promised { vote } | Prepared::PromisedAfterLoss { vote }) => {
                 round.answered.insert(from);
                 promised.insert(from, vote);
             }
@@ -225,9 +250,13 @@ impl Machine {
             return;
         }
         let Some(Proposal { stage: Stage::Accepting { accepted, .. }, round, .. }) = &mut self.proposal else { return };
+        if answer == Some(Accepted::YesAfterLoss) {
+            round.after_loss.insert(from);
+            self.peers_after_loss.insert(from);
+        }
         match answer {
             None => drop(round.failed.insert(from)),
-            Some(Accepted::Yes) => {
+            Some(Accepted::Yes | Accepted::YesAfterLoss) => {
                 round.answered.insert(from);
                 accepted.insert(from);
             }
@@ -275,17 +304,18 @@ impl Machine {
         if self.storing.is_some() {
             return;
         }
-        let (majority, members) = (self.majority(), self.ring.voters().len());
+        let voters = self.ring.voters();
         let Some(proposal) = &mut self.proposal else { return };
-        proposal.answered = proposal.answered.max(proposal.round.answered.len());
-        let is_hopeless = members - proposal.round.failed.len() < majority;
+        let round = &proposal.round;
+        proposal.answered = proposal.answered.max(round.answered.difference(&round.after_loss).count());
+        let is_hopeless = !round.is_quorum(voters.iter().filter(|voter| !round.failed.contains(voter)), voters.len());
         match &proposal.stage {
-            Stage::Preparing { promised } if promised.len() >= majority => {
+            Stage::Preparing { promised } if round.is_quorum(promised.keys(), voters.len()) => {
                 let votes = promised.values().flatten();
                 let last = votes.max_by_key(|vote| vote.ballot).cloned();
                 self.choose(now, roll, last, effects);
             }
-            Stage::Accepting { ring, accepted } if accepted.len() >= majority => {
+            Stage::Accepting { ring, accepted } if round.is_quorum(accepted.iter(), voters.len()) => {
                 let ring = ring.clone();
                 proposal.stage = Stage::Deciding;
                 if ring.node(self.me.id).is_none() || ring.is_lost(self.me.id) {
@@ -330,7 +360,11 @@ impl Machine {
             Err(error) => return self.finish(now, Err(error), effects),
         };
         match self.acceptor.accept(proposal.round.ballot, bytes) {
-            Ok(acceptor) => {
+            Ok(mut acceptor) => {
+                // No member of a quorum has voted on this version, so no later one has been put to the vote.
+                if own && acceptor.has_lost_votes() {
+                    acceptor.lost_votes = Some(LostVotes::OfThisVersion);
+                }
                 proposal.stage = Stage::Voting { own };
                 self.store_ballots(acceptor, AfterVote::AskToAccept(Arc::new(ring)));
             }
@@ -370,6 +404,7 @@ impl Machine {
                 Some(Err(RingError::Undecided { need: self.majority(), answered: proposal.answered }))
             }
             (_, Err(error)) => Some(Err(error)),
+            _ if proposal.change == RingChange::Renew && !self.acceptor.has_lost_votes() => Some(Ok(self.ring.clone())),
             (_, Ok(_)) => None,
         };
         match answer {

@@ -27,7 +27,12 @@ impl Machine {
                 return;
             }
         };
-        let reply = PeerReply::Prepared(Prepared::Promised { vote: acceptor.vote.clone() });
+        let vote = acceptor.vote.clone();
+        let promise = match acceptor.lost_votes {
+            None => Prepared::Promised { vote },
+            Some(_) => Prepared::PromisedAfterLoss { vote },
+        };
+        let reply = PeerReply::Prepared(promise);
         // The same promise is durable already.
         if acceptor == self.acceptor {
             effects.push(Effect::Reply { id, reply });
@@ -43,13 +48,11 @@ impl Machine {
             None if !self.could_be_next(&ring.0) => Err(Rejection::Stranger),
             None => self.acceptor.accept(ballot, ring.0).map_err(|ballot| Rejection::Promised { ballot }),
         };
+        let reply =
+            PeerReply::Accepted(if self.acceptor.has_lost_votes() { Accepted::YesAfterLoss } else { Accepted::Yes });
         match outcome {
-            Ok(acceptor) if acceptor == self.acceptor => {
-                effects.push(Effect::Reply { id, reply: PeerReply::Accepted(Accepted::Yes) });
-            }
-            Ok(acceptor) => {
-                self.store_ballots(acceptor, AfterVote::Reply(id, PeerReply::Accepted(Accepted::Yes)));
-            }
+            Ok(acceptor) if acceptor == self.acceptor => effects.push(Effect::Reply { id, reply }),
+            Ok(acceptor) => self.store_ballots(acceptor, AfterVote::Reply(id, reply)),
             Err(objection) => {
                 effects.push(Effect::Reply { id, reply: PeerReply::Accepted(Accepted::No(objection)) });
             }

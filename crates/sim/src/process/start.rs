@@ -63,6 +63,9 @@ pub fn start(
     loss: Loss,
 ) -> Result<Process, StartFailure> {
     let shared: Arc<dyn kula_disk::Disk> = Arc::new(disk.clone());
+    if loss == Loss::Accept {
+        kula_ring::mark_votes_lost(disk).map_err(StartFailure::Ring)?;
+    }
     if loss == Loss::Accept && host.repair.is_some() {
         incomplete::before_accepting_loss(disk).map_err(|error| StartFailure::Ring(StateError::from(error).into()))?;
     }

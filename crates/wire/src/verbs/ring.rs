@@ -42,6 +42,10 @@ pub enum Prepared {
         vote: Option<Vote>,
     },
     No(Rejection),
+    /// As `Promised`, from a member that may have lost earlier promises and votes. It counts only if all members take part.
+    PromisedAfterLoss {
+        vote: Option<Vote>,
+    },
 }
 
 /// Asks to accept a ring as this version (phase 2).
@@ -59,6 +63,8 @@ pub enum Accepted {
     /// The vote is durable.
     Yes,
     No(Rejection),
+    /// As `Yes`, from a member that may have lost earlier promises and votes. It counts only if all members take part.
+    YesAfterLoss,
 }
 
 /// The reason why a member refuses a request.
