@@ -48,7 +48,7 @@ pub struct Sim {
     #[arg(long, conflicts_with_all = ["actors", "mutants"])]
     rows: bool,
     /// The series of seeds whose clients have counters, sets and carts
-    #[arg(long, conflicts_with_all = ["actors", "mutants", "rows"])]
+    #[arg(long, conflicts_with_all = ["actors", "mutants"])]
     types: bool,
     /// The series of seeds whose members join, leave and are lost, a quarter of them in two data centres. Also with --actors
     #[arg(long, conflicts_with_all = ["mutants", "rows", "types"])]

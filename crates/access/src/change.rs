@@ -95,6 +95,7 @@ impl Change {
                 let is_own = role == by.name();
                 let is_password_only =
                     options.login.is_none() && options.superuser.is_none() && options.limits.is_empty();
+                require(!is_password_only || options.password.is_some(), "the change names nothing to alter")?;
                 if !(is_own && is_password_only) {
                     by.decide(Permission::Alter, Resource::Role(role.as_str()))?;
                 }

@@ -9,8 +9,10 @@ use std::{
     hash::{DefaultHasher, Hash, Hasher},
 };
 
-/// Entries that are kept.
+/// Commands that are kept.
 pub const ENTRIES_MAX: usize = 1_000;
+/// Refusals that are kept beside them. Anybody can cause those, so they must not displace commands.
+pub const REFUSALS_MAX: usize = 500;
 /// Bytes of any text in an entry. A longer text is cut on the node that records it, and refused from peers.
 pub const TEXT_BYTES_MAX: usize = 256;
 
@@ -20,13 +22,19 @@ pub struct Log {
 }
 
 impl Log {
-    /// Takes what is new of these entries and keeps the newest `ENTRIES_MAX` of all. Entries with texts out of bounds are left out.
+    /// Takes what is new of these entries and keeps the newest commands and refusals of all. Entries with texts out of bounds are left out.
     pub fn join(&mut self, entries: impl IntoIterator<Item = Entry>) {
         let sound = entries.into_iter().filter(Entry::is_sound);
         self.entries.extend(sound.map(|entry| (entry.id, entry)));
-        while self.entries.len() > ENTRIES_MAX {
-            self.entries.pop_first();
-        }
+        self.keep_newest(ENTRIES_MAX, |entry| !entry.is_refusal());
+        self.keep_newest(REFUSALS_MAX, Entry::is_refusal);
+    }
+
+    fn keep_newest(&mut self, count: usize, is_counted: impl Fn(&Entry) -> bool) {
+        let Some(too_old) = self.newest().filter(|entry| is_counted(entry)).nth(count).map(|entry| entry.id) else {
+            return;
+        };
+        self.entries.retain(|id, entry| *id > too_old || !is_counted(entry));
     }
 
     /// A hash of the entries' ids. Two logs that hold the same entries have the same digest.
@@ -49,6 +57,10 @@ impl Log {
 }
 
 impl Entry {
+    fn is_refusal(&self) -> bool {
+        (400..500).contains(&self.status)
+    }
+
     fn is_sound(&self) -> bool {
         let texts = [
             Some(&self.node),
@@ -97,6 +109,13 @@ mod tests {
         let log = log(0..3_000);
         assert_eq!(log.newest().count(), ENTRIES_MAX);
         assert_eq!((log.newest().next(), log.newest().last()), (Some(&entry(2_999)), Some(&entry(2_000))));
+    }
+
+    #[test]
+    fn a_flood_of_refusals_displaces_no_command() {
+        let mut log = log(0..10);
+        log.join((10..5_000).map(|number| Entry { status: 401, ..entry(number) }));
+        assert_eq!((log.newest().count(), log.newest().last()), (10 + REFUSALS_MAX, Some(&entry(0))));
     }
 
     #[test]

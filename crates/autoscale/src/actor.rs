@@ -275,7 +275,9 @@ async fn commit(operator: &Operator, steps: &[Step]) -> Result<(), OperatorError
         version = Some(operator.plan_change(change, limits::PLAN_TIMEOUT).await?.version);
     }
     let Some(version) = version else { return Ok(()) };
-    operator.commit_plan(CommitPlan { version, accept_loss: false }, limits::PLAN_TIMEOUT).await.map(drop)
+    operator.commit_plan(CommitPlan { version, accept_loss: false }, limits::PLAN_TIMEOUT).await?;
+    operator.report_own(format!("the autoscaler commits the plan of ring {version}"));
+    Ok(())
 }
 
 fn sentence(error: &OperatorError) -> String {

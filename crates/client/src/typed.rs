@@ -43,7 +43,8 @@ pub type Map = Typed<serde_json::Map<String, Value>>;
 #[derive(Clone, Debug, Deserialize)]
 pub struct Page<T> {
     pub value: T,
-    /// A removal with this context takes what the page shows, and nothing that was added since.
+    /// A removal with this context takes nothing that was added since. It takes what the page shows, and the elements of
+    /// other pages that were added by the same operations.
     pub context: Context,
     /// `after` of the next page; None if this is the last one.
     pub next: Option<String>,

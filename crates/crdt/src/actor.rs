@@ -2,8 +2,9 @@
 
 use crate::{
     cluster::{CellAt, Target},
-    fold::{FoldOutcome, fold},
-    handle::{Crdts, Node, TimedCluster},
+    error::CrdtError,
+    fold::{FoldOutcome, fold, fold_if_idle},
+    handle::{Crdts, Shared, TimedCluster},
     limits,
     mint::Minter,
 };
@@ -11,7 +12,10 @@ use actix::prelude::{Actor, ActorFutureExt, AsyncContext, Handler, WrapFuture};
 use kula_actor::{ActorThread, ChildSpec, Counter, KulaContext, MailboxConfig, OnPanic, Registry, child, supervised};
 use kula_coordinator::Coordinators;
 use kula_types::{PartitionKey, Set, TableId};
-use std::sync::{Arc, Mutex};
+use std::{
+    collections::VecDeque,
+    sync::{Arc, Mutex},
+};
 
 pub struct Spawn {
     pub coordinators: Coordinators,
@@ -21,12 +25,26 @@ pub struct Spawn {
     pub log: slog::Logger,
 }
 
-pub(crate) struct FolderActor {
-    node: Node,
-    /// The counters that are being folded, at most `limits::FOLDS_MAX`.
-    folding: Set<(TableId, PartitionKey, CellAt)>,
+pub(crate) struct FoldActor {
+    shared: Shared,
+    waiting: VecDeque<Fold>,
+    /// The counters that wait or are being folded, and the sum of their `Fold::bytes`.
+    counters: Set<CounterId>,
+    bytes: usize,
+    /// Timers that will look at a counter again.
+    second_looks: usize,
     metrics: Metrics,
     log: slog::Logger,
+}
+
+type CounterId = (TableId, PartitionKey, CellAt);
+
+#[derive(Clone)]
+struct Fold {
+    target: Target,
+    at: CellAt,
+    /// Whether the counter is folded only if its additions have ended. Such a fold takes the additions that came after the last one.
+    is_second_look: bool,
 }
 
 #[derive(Clone)]
@@ -38,58 +56,105 @@ struct Metrics {
 
 #[derive(actix::Message)]
 #[rtype(result = "()")]
-pub(crate) struct FoldCounter {
+pub(crate) struct FoldCounters {
     pub target: Target,
-    pub at: CellAt,
+    pub counters: Vec<CellAt>,
 }
 
 /// Creates the actor at the path `crdt`.
 pub fn spawn(Spawn { coordinators, actor, thread, log }: Spawn, registry: &Registry) -> (Crdts, ChildSpec) {
-    let node = Node { coordinators, minter: Arc::new(Mutex::new(Minter::new(actor))) };
+    let shared = Shared { coordinators, minter: Arc::new(Mutex::new(Minter::new(actor))) };
     let help = "Folds of counters that this node has begun, by how they ended";
     let count = |outcome| registry.counter("kula_counter_folds", help, &[("outcome", outcome)]);
     let metrics = Metrics { folded: count("folded"), yielded: count("yielded"), failed: count("failed") };
-    let shared = node.clone();
-    let factory = move || FolderActor {
-        node: shared.clone(),
-        folding: Set::default(),
+    let of_actor = shared.clone();
+    let factory = move || FoldActor {
+        shared: of_actor.clone(),
+        waiting: VecDeque::new(),
+        counters: Set::default(),
+        bytes: 0,
+        second_looks: 0,
         metrics: metrics.clone(),
         log: log.clone(),
     };
     let (folder, spec) = child(registry, "crdt", MailboxConfig::default(), OnPanic::Restart, thread, factory);
-    (Crdts { node, folder }, spec)
+    (Crdts { shared, folder }, spec)
 }
 
-impl Actor for FolderActor {
+impl Actor for FoldActor {
     type Context = KulaContext<Self>;
 }
 
-supervised!(FolderActor);
+supervised!(FoldActor);
 
-impl Handler<FoldCounter> for FolderActor {
+impl Handler<FoldCounters> for FoldActor {
     type Result = ();
 
-    fn handle(&mut self, FoldCounter { target, at }: FoldCounter, ctx: &mut Self::Context) {
-        let counter = (target.table.id, target.key.clone(), at.clone());
-        if self.folding.len() >= limits::FOLDS_MAX || !self.folding.insert(counter.clone()) {
-            return;
+    fn handle(&mut self, FoldCounters { target, counters }: FoldCounters, ctx: &mut Self::Context) {
+        for at in counters {
+            self.enqueue(Fold { target: target.clone(), at, is_second_look: false }, ctx);
         }
-        let node = self.node.clone();
-        let folding = async move {
-            let deadline = node.coordinators.clock().mono().after(limits::FOLD_TIMEOUT);
-            fold(&TimedCluster { node: &node, deadline }, &target, &at).await
+    }
+}
+
+impl Fold {
+    fn id(&self) -> CounterId {
+        (self.target.table.id, self.target.key.clone(), self.at.clone())
+    }
+
+    fn bytes(&self) -> usize {
+        2 * size_of::<Fold>()
+            + self.at.row.as_ref().map_or(0, |row| row.as_bytes().len())
+            + self.target.key.as_bytes().len()
+    }
+
+    async fn run(self, shared: Shared) -> Result<FoldOutcome, CrdtError> {
+        let deadline = shared.coordinators.clock().mono().after(limits::FOLD_TIMEOUT);
+        let cluster = TimedCluster { shared: &shared, deadline };
+        if self.is_second_look {
+            fold_if_idle(&cluster, &self.target, &self.at).await
+        } else {
+            fold(&cluster, &self.target, &self.at).await
+        }
+    }
+}
+
+impl FoldActor {
+    fn enqueue(&mut self, fold: Fold, ctx: &mut KulaContext<Self>) {
+        if self.bytes + fold.bytes() <= limits::FOLDS_BYTES_MAX && self.counters.insert(fold.id()) {
+            self.bytes += fold.bytes();
+            self.waiting.push_back(fold);
+            self.begin_next(ctx);
+        }
+    }
+
+    fn begin_next(&mut self, ctx: &mut KulaContext<Self>) {
+        let running = self.counters.len() - self.waiting.len();
+        let Some(fold) = self.waiting.pop_front_if(|_| running < limits::FOLDS_MAX) else { return };
+        let folding = fold.clone().run(self.shared.clone());
+        ctx.spawn(folding.into_actor(self).map(|outcome, actor, ctx| actor.ended(fold, outcome, ctx)));
+    }
+
+    fn ended(&mut self, fold: Fold, outcome: Result<FoldOutcome, CrdtError>, ctx: &mut KulaContext<Self>) {
+        self.counters.remove(&fold.id());
+        self.bytes -= fold.bytes();
+        self.begin_next(ctx);
+        match outcome {
+            Ok(FoldOutcome::NotNeeded) => return,
+            Ok(FoldOutcome::Folded { .. }) => self.metrics.folded.inc(),
+            Ok(FoldOutcome::Yielded) => self.metrics.yielded.inc(),
+            Ok(FoldOutcome::NoQuorum) => self.metrics.failed.inc(),
+            Err(error) => {
+                slog::debug!(self.log, "a counter was not folded: {error}");
+                self.metrics.failed.inc()
+            }
         };
-        ctx.spawn(folding.into_actor(self).map(move |outcome, actor, _| {
-            actor.folding.remove(&counter);
-            match outcome {
-                Ok(FoldOutcome::Folded { .. }) => actor.metrics.folded.inc(),
-                Ok(FoldOutcome::NotNeeded | FoldOutcome::Yielded) => actor.metrics.yielded.inc(),
-                Ok(FoldOutcome::NoQuorum) => actor.metrics.failed.inc(),
-                Err(error) => {
-                    slog::debug!(actor.log, "a counter was not folded: {error}");
-                    actor.metrics.failed.inc()
-                }
-            };
-        }));
+        if !fold.is_second_look && self.second_looks < limits::SECOND_LOOKS_MAX {
+            self.second_looks += 1;
+            ctx.run_later(2 * limits::FOLD_IDLE, |actor, ctx| {
+                actor.second_looks -= 1;
+                actor.enqueue(Fold { is_second_look: true, ..fold }, ctx);
+            });
+        }
     }
 }

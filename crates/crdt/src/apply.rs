@@ -5,7 +5,7 @@
 use crate::{
     cluster::{CellAt, Cluster, Target, cells},
     context::{Context, shown_dots},
-    error::CrdtError,
+    error::{CrdtError, check_limit},
     limits,
     mint::Minter,
     operation::{Operation, Removal},
@@ -22,7 +22,7 @@ use kula_lattice::{
 use kula_schema::Table;
 use kula_types::{Consistency, Dot, Key, Timestamp};
 use std::{collections::BTreeMap, sync::Arc};
-use xxhash_rust::xxh3::xxh3_64;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 #[derive(Clone, Debug)]
 pub struct Request {
@@ -51,7 +51,7 @@ struct Change {
     reset: Option<Total>,
     effect: Option<Effect>,
     /// The dots that the cell had seen when it was read for the removal.
-    found: Option<Dots>,
+    as_read: Option<Dots>,
 }
 
 type Changes = BTreeMap<CellAt, Change>;
@@ -102,6 +102,8 @@ impl<C: Cluster> Applying<'_, C> {
         if planted(Mutant::RemovalIgnoresContext) {
             context = None;
         }
+        let copied_runs = removals.len() * context.map_or(0, |context| context.dots.len());
+        check_limit("removed elements times intervals of the context", copied_runs, limits::REMOVED_RUNS_MAX)?;
         let added = |(at, effect)| (at, Change { effect: Some(effect), ..Change::default() });
         let mut changes: Changes = additions.into_iter().map(added).collect();
         for removal in removals {
@@ -115,12 +117,11 @@ impl<C: Cluster> Applying<'_, C> {
             }
         }
         let minted = self.mint(changes);
-        let is_fold_due = xxh3_64(&minted.dot.seq().to_le_bytes()).is_multiple_of(limits::FOLD_ONE_IN);
-        let counters = minted.cells.iter().filter(|cell| is_fold_due && cell.at.kind() == Some(EntryCell::Counter));
-        let to_fold = counters.map(|cell| cell.at.clone()).take(limits::FOLDS_MAX).collect();
+        let to_fold =
+            minted.cells.iter().map(|cell| &cell.at).filter(|at| is_fold_due(at, minted.dot)).cloned().collect();
         let delta = match op_id {
             // A try that finds nothing to remove is announced too: its retry must not take what is added meanwhile.
-            Some(op_id) => self.once(minted, op_id, context.is_some()).await?,
+            Some(op_id) => self.announced_delta(minted, op_id, context.is_some()).await?,
             None => first_try(minted),
         };
         if delta.partition.is_empty() {
@@ -147,15 +148,16 @@ impl<C: Cluster> Applying<'_, C> {
             }
             let RowsAnswer { next, acked, rf, replicas, timing, .. } = page;
             self.read_from = Some(WriteAnswer { acked, rf, replicas, timing, ..WriteAnswer::default() });
-            let Some(next) = next else { return Ok(()) };
-            selection.from = Some(next);
             // A cell that the operation also adds to may hold the addition of an earlier try, so it waits for the announcement.
-            let part: Changes = changes.extract_if(.., |_, change| change.effect.is_none()).collect();
-            if !part.is_empty() {
-                let delta = first_try(self.mint(part));
+            let is_removal = |change: &Change| change.effect.is_none();
+            let removals = changes.values().filter(|change| is_removal(change)).count();
+            if removals >= limits::REMOVED_AT_ONCE || (removals > 0 && next.is_some()) {
+                let delta = first_try(self.mint(changes.extract_if(.., |_, change| is_removal(change)).collect()));
                 self.cluster.write(&self.target, delta, self.level).await?;
                 self.has_written = true;
             }
+            let Some(next) = next else { return Ok(()) };
+            selection.from = Some(next);
         }
     }
 
@@ -185,8 +187,8 @@ impl<C: Cluster> Applying<'_, C> {
     }
 
     /// Announces the try, and makes its delta from what is known of other tries.
-    async fn once(&self, minted: Minted, op_id: OpId, has_context: bool) -> Result<Delta, CrdtError> {
-        // The marker has expired from the start: only the record matters that owners make of it.
+    async fn announced_delta(&self, minted: Minted, op_id: OpId, has_context: bool) -> Result<Delta, CrdtError> {
+        // Owners record the try when they store the marker. The marker itself is born expired, so no reader sees it.
         let marker = idempotency::marker(Key::of(minted.date, minted.dot), Some(minted.date), Some(op_id));
         let statics = Some(Box::new(Row { marker: Some(marker), ..Row::default() }));
         let announcement =
@@ -199,7 +201,7 @@ impl<C: Cluster> Applying<'_, C> {
         match others.iter().map(|other| other.ts()).min() {
             None => Ok(first_try(minted)),
             Some(first) => {
-                let minted = if has_context { minted } else { minted.sparing_later(first)? };
+                let minted = if has_context { minted } else { minted.without_removals_after(first)? };
                 self.retry(minted, op_id, others.iter().filter_map(|other| other.dot()).collect(), first).await
             }
         }
@@ -222,13 +224,15 @@ impl<C: Cluster> Applying<'_, C> {
         let (mut partition, mut kind) = (Partition::default(), DeltaKind::New);
         for (mut cell, mut dots) in cells.into_iter().zip(stored) {
             // The removal must not take the first try's own addition, even if only its read has seen that.
-            dots.join(cell.change.found.take().unwrap_or_default());
+            dots.join(cell.change.as_read.take().unwrap_or_default());
             if rivals.iter().any(|rival| dots.seen.contains(*rival)) {
                 kind = DeltaKind::WithState(self.table.seal.version());
                 cell.at.put(dots, &mut partition);
             } else if is_sealed {
                 return Err(CrdtError::RetryTooLate { first });
             } else {
+                // A newer context may name a first try that the read has missed. The retry yields to that try, so the try is not removed.
+                cell.change.removed = cell.change.removed.without(rivals.iter().map(|rival| (*rival, rival.seq() - 1)));
                 let dots = cell.dots(dot, date, |effect| Entry::Retry { op_id, rivals: rivals.clone(), effect });
                 cell.at.put(dots, &mut partition);
             }
@@ -237,9 +241,15 @@ impl<C: Cluster> Applying<'_, C> {
     }
 }
 
+/// Whether this addition is the one in `FOLD_ONE_IN` that starts a fold. Each counter of an operation draws for itself.
+fn is_fold_due(at: &CellAt, dot: Dot) -> bool {
+    let row = at.row.as_ref().map_or(&[][..], |row| row.as_bytes());
+    at.kind() == Some(EntryCell::Counter) && xxh3_64_with_seed(row, dot.seq()).is_multiple_of(limits::FOLD_ONE_IN)
+}
+
 /// The change that removes what the context, or without one the read, has seen of a cell. None if that is nothing.
 fn removal(at: &CellAt, dots: &Dots, context: Option<&Context>) -> Result<Option<Change>, CrdtError> {
-    let mut change = Change { found: Some(dots.clone()), ..Change::default() };
+    let mut change = Change { as_read: Some(dots.clone()), ..Change::default() };
     if at.kind() == Some(EntryCell::Counter) {
         let tally = Tally::of(dots)?;
         let seen = context.map_or(Some(tally.total), |context| context.total_of(at));
@@ -273,9 +283,9 @@ fn first_try(Minted { dot, date, cells }: Minted) -> Delta {
 
 impl Minted {
     /// The try with removals of only what was there at the time `first`, when the operation was first tried.
-    fn sparing_later(mut self, first: Timestamp) -> Result<Minted, CrdtError> {
+    fn without_removals_after(mut self, first: Timestamp) -> Result<Minted, CrdtError> {
         for MintedCell { at, change, .. } in &mut self.cells {
-            let Some(mut earlier) = change.found.clone() else { continue };
+            let Some(mut earlier) = change.as_read.clone() else { continue };
             // A total cannot be taken apart, so all that it has counts as earlier.
             earlier
                 .forget(|_, live| live.hlc > first && matches!(live.entry(), Ok(Entry::Sole(_) | Entry::Retry { .. })));

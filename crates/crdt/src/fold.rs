@@ -39,10 +39,23 @@ struct Folding<'a, C> {
     table: Arc<Table>,
 }
 
-/// Whether a reader of this counter should have it folded: additions no longer come, which would.
+/// Whether the counter has many entries and no recent addition. No addition will start the fold of such a counter.
 pub(crate) fn is_left_unfolded(dots: &Dots, now: Timestamp) -> bool {
     dots.live.len() >= limits::FOLD_ENTRIES_MIN
         && dots.live.values().all(|live| live.hlc.saturating_add(limits::FOLD_IDLE) < now)
+}
+
+/// Folds a counter whose additions have ended.
+pub(crate) async fn fold_if_idle(
+    cluster: &impl Cluster,
+    target: &Target,
+    at: &CellAt,
+) -> Result<FoldOutcome, CrdtError> {
+    let read = cluster.read(target, at.selection(), Consistency::Quorum).await?;
+    if at.dots_in(&read.partition).is_some_and(|dots| is_left_unfolded(dots, cluster.now())) {
+        return fold(cluster, target, at).await;
+    }
+    Ok(FoldOutcome::NotNeeded)
 }
 
 /// Folds a counter, if a quorum of its owners answers. A fold that fails or is dropped at any point changes no value.

@@ -1,7 +1,7 @@
 //! The handle through which front ends read and change typed values. Its requests run on the caller's thread.
 
 use crate::{
-    actor::{FoldCounter, FolderActor},
+    actor::{FoldActor, FoldCounters},
     apply::{Request, apply},
     cluster::{CellAt, Cluster, Target, cells},
     context::Context,
@@ -30,13 +30,13 @@ use std::{
 /// The typed values of the cluster, through the coordinators of this node.
 #[derive(Clone)]
 pub struct Crdts {
-    pub(crate) node: Node,
-    pub(crate) folder: ActorRef<FolderActor>,
+    pub(crate) shared: Shared,
+    pub(crate) folder: ActorRef<FoldActor>,
 }
 
 /// The parts that requests and folds share.
 #[derive(Clone)]
-pub(crate) struct Node {
+pub(crate) struct Shared {
     pub coordinators: Coordinators,
     /// Locked for one mint, and never across an await.
     pub minter: Arc<Mutex<Minter>>,
@@ -83,14 +83,15 @@ pub struct Listed {
 
 /// A node's coordinators, for requests with one deadline.
 pub(crate) struct TimedCluster<'a> {
-    pub node: &'a Node,
+    pub shared: &'a Shared,
     pub deadline: Mono,
 }
 
 impl Crdts {
     /// The table of this name. Fails unless it is typed.
     pub fn table(&self, keyspace: &str, table: &str) -> Result<Arc<Table>, CrdtError> {
-        let table = self.node.coordinators.schema().peek().resolve(keyspace, table).map_err(CoordinatorError::from)?;
+        let table =
+            self.shared.coordinators.schema().peek().resolve(keyspace, table).map_err(CoordinatorError::from)?;
         type_of(&table).map(|_| table)
     }
 
@@ -103,18 +104,18 @@ impl Crdts {
         idempotency_key: Option<&[u8]>,
         Options { level, deadline }: Options,
     ) -> Result<WriteAnswer, CrdtError> {
-        let cluster = TimedCluster { node: &self.node, deadline };
-        let keys = || good_keys(&self.node.coordinators.ring().peek(), cluster.now());
+        let cluster = TimedCluster { shared: &self.shared, deadline };
+        let keys = || good_keys(&self.shared.coordinators.ring().peek(), cluster.now());
         let context = context.map(|text| Context::open(text, &target, &keys())).transpose()?;
         let op_id = idempotency_key.map(|key| operation.id(&target.table, key));
-        let first = operation.added_cells().find(|at| at.kind() == Some(EntryCell::Counter)).cloned();
+        let counters = operation.added_cells().filter(|at| at.kind() == Some(EntryCell::Counter)).cloned().collect();
         let written = apply(&cluster, Request { target: target.clone(), operation, context, op_id, level }).await;
-        if let (Err(CrdtError::TooManyAdditions { .. }), Some(at)) = (&written, first) {
-            // A full counter takes no addition that could start its fold.
-            self.fold(&target, at);
+        if let Err(CrdtError::TooManyAdditions { .. }) = &written {
+            // A full counter takes no addition that could start its fold, and the refusal does not say which one it is.
+            self.fold(&target, counters);
         }
         let written = written?;
-        written.to_fold.into_iter().for_each(|at| self.fold(&target, at));
+        self.fold(&target, written.to_fold);
         Ok(written.answer)
     }
 
@@ -127,7 +128,7 @@ impl Crdts {
     ) -> Result<ValueAnswer, CrdtError> {
         let read = self.read_rows(target, query, options).await?;
         let page = value::page(&target.table, &read.partition, read.next.as_ref())?;
-        let context = page.context.seal(target, &key_in_force(&self.node.coordinators.ring().peek()));
+        let context = page.context.seal(target, &key_in_force(&self.shared.coordinators.ring().peek()));
         self.fold_what_was_read(target, &read.partition, read.visible_at);
         Ok(ValueAnswer { page, context, read })
     }
@@ -140,7 +141,7 @@ impl Crdts {
         options: Options,
     ) -> Result<(Vec<Value>, RowsAnswer), CrdtError> {
         let read = self.read_rows(target, query, options).await?;
-        let nodes = kula_kv::Coordinators::of(&self.node.coordinators.ring().peek());
+        let nodes = kula_kv::Coordinators::of(&self.shared.coordinators.ring().peek());
         Ok((value::entries(&target.table, &read.partition, &nodes)?, read))
     }
 
@@ -150,7 +151,7 @@ impl Crdts {
         query: PageQuery<'_>,
         options: Options,
     ) -> Result<RowsAnswer, CrdtError> {
-        let cluster = TimedCluster { node: &self.node, deadline: options.deadline };
+        let cluster = TimedCluster { shared: &self.shared, deadline: options.deadline };
         Ok(cluster.read(target, value::selection(query.after, query.limit), options.level).await?)
     }
 
@@ -163,7 +164,7 @@ impl Crdts {
         Options { level, deadline }: Options,
     ) -> Result<Listing, CrdtError> {
         let answer = ask(|reply| {
-            self.node.coordinators.scan_rows(ScanRows {
+            self.shared.coordinators.scan_rows(ScanRows {
                 table: Arc::clone(table),
                 from: after.map_or(ScanPosition::From(Token::MIN), ScanPosition::After),
                 through: Token::MAX,
@@ -189,7 +190,7 @@ impl Crdts {
         if let Some((key, _)) =
             rest.as_ref().filter(|(key, _)| answer.entries.last().is_none_or(|last| last.key != *key))
         {
-            let token = self.node.coordinators.ring().peek().token(key);
+            let token = self.shared.coordinators.ring().peek().token(key);
             answer.entries.push(kula_coordinator::ScanEntry {
                 key: key.clone(),
                 token,
@@ -207,15 +208,17 @@ impl Crdts {
         Ok(Listing { values, next })
     }
 
-    /// Has those counters in the rows folded that no further addition will.
+    /// Starts the folds of the idle counters among these rows.
     pub fn fold_what_was_read(&self, target: &Target, rows: &Partition, now: Timestamp) {
         let due = cells(rows).filter(|(at, dots)| at.kind() == Some(EntryCell::Counter) && is_left_unfolded(dots, now));
-        due.take(limits::FOLDS_MAX).for_each(|(at, _)| self.fold(target, at));
+        self.fold(target, due.map(|(at, _)| at).collect());
     }
 
-    fn fold(&self, target: &Target, at: CellAt) {
-        // If the mailbox is full, a later addition or read asks again.
-        drop(self.folder.tell(FoldCounter { target: target.clone(), at }));
+    fn fold(&self, target: &Target, counters: Vec<CellAt>) {
+        if !counters.is_empty() {
+            // If the mailbox is full, a later addition or read asks again.
+            drop(self.folder.tell(FoldCounters { target: target.clone(), counters }));
+        }
     }
 }
 
@@ -234,8 +237,10 @@ impl Cluster for TimedCluster<'_> {
         consistency: Consistency,
     ) -> Result<RowsAnswer, CoordinatorError> {
         let (Target { table, key }, deadline) = (target.clone(), self.deadline);
-        ask(|reply| self.node.coordinators.read_rows(ReadRows { table, key, selection, consistency, deadline, reply }))
-            .await
+        ask(|reply| {
+            self.shared.coordinators.read_rows(ReadRows { table, key, selection, consistency, deadline, reply })
+        })
+        .await
     }
 
     async fn write(
@@ -247,18 +252,18 @@ impl Cluster for TimedCluster<'_> {
         let (Target { table, key }, deadline) = (target.clone(), self.deadline);
         let (change, context, timestamp, ttl, op_id) = (Change::Delta(Box::new(delta)), None, None, None, None);
         let write = |reply| Write { table, key, change, context, timestamp, ttl, op_id, consistency, deadline, reply };
-        ask(|reply| self.node.coordinators.write(write(reply))).await
+        ask(|reply| self.shared.coordinators.write(write(reply))).await
     }
 
     fn current(&self, table: &Arc<Table>) -> Arc<Table> {
-        Arc::clone(self.node.coordinators.schema().peek().table(table.id).unwrap_or(table))
+        Arc::clone(self.shared.coordinators.schema().peek().table(table.id).unwrap_or(table))
     }
 
     fn now(&self) -> Timestamp {
-        self.node.coordinators.clock().wall()
+        self.shared.coordinators.clock().wall()
     }
 
     fn with_minter<T>(&self, mint: impl FnOnce(&mut Minter) -> T) -> T {
-        mint(&mut self.node.minter.lock().unwrap_or_else(PoisonError::into_inner))
+        mint(&mut self.shared.minter.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }

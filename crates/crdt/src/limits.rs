@@ -19,6 +19,8 @@ pub const PAGE_ELEMENTS_MAX: usize = 10_000;
 pub(crate) const PAGE_BYTES_MAX: usize = 4 << 20;
 /// Cells of a large removal that are written as one mutation.
 pub(crate) const REMOVED_AT_ONCE: usize = 4_096;
+/// Intervals of a context times the elements that are removed with it. Each element gets a copy: 8 MiB in all.
+pub(crate) const REMOVED_RUNS_MAX: usize = 1 << 18;
 /// Reads that one retry has under way.
 pub(crate) const READS_AT_ONCE: usize = 32;
 /// Slots in which a minter remembers its last dots: 512 KiB. A collision costs a few bytes in a cell's `seen`.
@@ -34,7 +36,11 @@ pub(crate) const FOLD_IDLE: Duration = Duration::from_secs(1);
 pub(crate) const PROPOSAL_RESPECTED: Duration = Duration::from_millis(250);
 /// Proposals of one fold. Each but the first follows a collision, which ends the other folds.
 pub(crate) const FOLD_PROPOSALS_MAX: usize = 3;
-/// Folds that a node has under way. Further ones are left to later additions.
+/// Folds that a node has under way. Further ones wait.
 pub(crate) const FOLDS_MAX: usize = 32;
+/// Memory of the folds that wait or run: room for all counters of the largest operation. Others are left to later additions.
+pub(crate) const FOLDS_BYTES_MAX: usize = 16 << 20;
+/// Counters that are looked at once more after their fold, in case their additions have ended. Others wait for a read.
+pub(crate) const SECOND_LOOKS_MAX: usize = 256;
 /// Time for one fold.
 pub(crate) const FOLD_TIMEOUT: Duration = Duration::from_secs(5);

@@ -31,9 +31,10 @@ use actix_web::{
     },
     web::{Data, Payload},
 };
-use kula_access::Access;
+use kula_access::{Access, RoleName};
 use kula_clock::Clock;
 use kula_operator::codes;
+use kula_tls::ClientCertificate;
 use kula_types::Mono;
 use std::{
     cell::OnceCell,
@@ -80,20 +81,23 @@ impl Endpoint {
         let route = Route::of(request.method(), request.uri().path());
         // A load balancer's probe may use any host name, because it learns nothing about the data.
         let is_probe = matches!(route, Ok(Route::Live | Route::Ready));
-        held.admit(is_probe || matches!(route, Ok(Route::Status)))?;
+        // Strangers can take all ordinary slots, and the operator must still get through.
+        let is_operator = request.conn_data::<ClientCertificate>().is_some_and(|it| *it.name == *RoleName::OPERATOR);
+        held.admit(is_probe || is_operator || matches!(route, Ok(Route::Status)))?;
         if !is_probe {
             self.hosts.check(request.method(), head.sender)?;
         }
         match self.front.get() {
             Some(front) => {
                 let (route, method) = (route?, request.method());
+                let need = Need::of(&route, method);
                 if let Some(access) = &front.access {
-                    authorize(access, request, &route, caller).await?;
+                    authorize(access, request, need, caller).await?;
                 }
                 let query = request.uri().query().unwrap_or("");
                 let creates = *method == Method::PUT || matches!(route, Route::Tables { .. } | Route::Batch { .. });
-                let request = Request { method, query, head, payload, share: held.share(), caller: caller.get() };
-                let answer = dispatch(front, route, request).await;
+                let request = Request { method, query, head, payload, share: held.share(), caller: caller.get(), need };
+                let answer = dispatch(front, route.clone(), request).await;
                 answer.map_err(|problem| if creates { problem } else { problem.of_what_exists() })
             }
             None if matches!(route, Ok(Route::Live)) => Ok(answer::text(LIVE)),
@@ -118,10 +122,9 @@ impl Endpoint {
 async fn authorize(
     access: &Access,
     request: &HttpRequest,
-    route: &Route<'_>,
+    need: Need<'_>,
     caller: &OnceCell<Caller>,
 ) -> Result<(), Problem> {
-    let need = Need::of(route, request.method());
     if need == Need::Nothing {
         return Ok(());
     }

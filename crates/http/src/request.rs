@@ -4,7 +4,8 @@ use crate::{
     body::{self, SizeLimit},
     caller::Caller,
     head::Head,
-    refusal::Refusal,
+    permission::Need,
+    problem::Problem,
     share::Share,
 };
 use actix_web::{http::Method, web::Payload};
@@ -22,20 +23,25 @@ pub struct Request<'a> {
     pub share: &'a Share,
     /// The client's role; `None` at a node without roles.
     pub caller: Option<&'a Caller>,
+    /// The route's condition for that role.
+    pub need: Need<'a>,
 }
 
 impl Request<'_> {
-    /// The whole body.
-    pub async fn body(&mut self, limit: SizeLimit, clock: &dyn Clock) -> Result<Bytes, Refusal> {
+    /// The whole body. A client may take a minute to send it, so its permission is checked once more afterwards.
+    pub async fn body(&mut self, limit: SizeLimit, clock: &dyn Clock) -> Result<Bytes, Problem> {
         let body = body::read(self.payload, self.head.content_length, limit, clock).await?;
         if let Some(caller) = self.caller {
             caller.charge(body.len());
         }
+        if let Need::Permission(permission, resource) = self.need {
+            self.need(permission, resource)?;
+        }
         Ok(body)
     }
 
-    /// Refuses a role that lacks the permission.
+    /// Refuses a role that lacks the permission now.
     pub fn need(&self, permission: Permission, resource: Resource<&str>) -> Result<(), AccessError> {
-        self.caller.map_or(Ok(()), |caller| caller.principal.decide(permission, resource))
+        self.caller.map_or(Ok(()), |caller| caller.access.resume(&caller.principal)?.decide(permission, resource))
     }
 }

@@ -143,7 +143,10 @@ pub async fn history(
 ) -> Result<HttpResponse, Problem> {
     let named = Named::parse(front, table, key, request.query)?;
     let (entries, read) = front.crdts.history(&named.target, named.page(), read_options(front, request.head)).await?;
-    let body = json!({"type": named.target.table.kind.as_str(), "entries": entries, "more": read.next.is_some()});
+    let mut stored = Vec::new();
+    kula_lattice::codec::encode_partition(&read.partition, &mut stored);
+    let kind = named.target.table.kind.as_str();
+    let body = json!({"type": kind, "entries": entries, "bytes": stored.len(), "more": read.next.is_some()});
     Ok(with_replicas(answer::json(&body), &read))
 }
 

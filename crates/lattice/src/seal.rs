@@ -25,6 +25,12 @@ impl Partition {
         floors.any(|floor| is_below(floor, horizon)) || rows.any(|row| row.reaches_below(horizon))
     }
 
+    /// Whether some later seal may purge a part: a floor, a value with a lifetime, or a dead dot.
+    pub fn may_be_purged(&self) -> bool {
+        let mut rows = self.statics.as_deref().into_iter().chain(self.rows.values());
+        self.floor.is_some() || self.ranges.iter().any(|(_, floor)| floor.is_some()) || rows.any(Row::may_be_purged)
+    }
+
     /// Drops the floors, expired values and dead dots below `sealed`, with all that they hide.
     ///
     /// `self` must be the join of everything that this node holds of these rows from before the seal: a value that is left
@@ -70,6 +76,13 @@ impl Row {
         let marker = self.marker.as_ref().map(|marker| marker.key);
         let mut keys = self.floor.into_iter().chain(marker).chain(self.collections.values().copied());
         keys.any(|key| is_below(key, horizon)) || self.cells.values().any(|cell| cell.reaches_below(horizon))
+    }
+
+    fn may_be_purged(&self) -> bool {
+        self.floor.is_some()
+            || self.marker.as_ref().is_some_and(|marker| marker.exp.is_some())
+            || self.collections.values().next().is_some()
+            || self.cells.values().any(Cell::may_be_purged)
     }
 
     /// `Partition::purge` for a row that `Row::compact` has freed of all that floors hide.
@@ -119,6 +132,14 @@ impl Cell {
         self.dots.iter().flat_map(|dots| dots.live.values()).any(|live| live.hlc > sealed.date || is_retry(live))
     }
 
+    fn may_be_purged(&self) -> bool {
+        let is_purgeable =
+            |dots: &Dots| dots.live.values().any(|live| live.exp.is_some()) || dots.seen != dots.seen_of_live();
+        self.floor.is_some()
+            || self.lww.as_ref().is_some_and(|lww| lww.exp.is_some())
+            || self.dots.as_deref().is_some_and(is_purgeable)
+    }
+
     fn purge(&mut self, sealed: Horizon) {
         self.lww.take_if(|lww| lww.is_purged(sealed));
         if self.has_later_dots(sealed) {
@@ -127,8 +148,7 @@ impl Cell {
         self.floor.take_if(|floor| is_below(*floor, sealed));
         if let Some(dots) = &mut self.dots {
             dots.live.retain(|_, live| !has_expired(live.exp, sealed));
-            dots.seen = Seen::new();
-            dots.live.iter().for_each(|(dot, live)| dots.seen.insert(*dot, live.prev));
+            dots.seen = dots.seen_of_live();
         }
         self.dots.take_if(|dots| dots.is_empty());
     }
@@ -142,6 +162,14 @@ impl Cell {
             }
         }
         Cell { floor: stale_key(self.lww.as_ref(), whole.lww.as_ref(), sealed), dots: Some(Box::new(dead)), lww: None }
+    }
+}
+
+impl Dots {
+    fn seen_of_live(&self) -> Seen {
+        let mut seen = Seen::new();
+        self.live.iter().for_each(|(dot, live)| seen.insert(*dot, live.prev));
+        seen
     }
 }
 

@@ -477,6 +477,8 @@ pub fn repair(base: &mut Base, peers: &Peers, control: &Control, data: &Data, pa
     };
     let (repair, child) = kula_repair::spawn(spawn, base.threads.start_in_background(), &base.registry);
     base.add([child]);
+    let subscribed = control.ring_actor.tell(kula_ring::Subscribe(Subscriber::from(&repair.actor)));
+    assert!(subscribed.is_ok(), "a ring that does not run yet takes a message");
     repair
 }
 

@@ -8,7 +8,7 @@ use crate::{
 };
 use slog::{Drain, KV, Level, Logger, OwnedKVList, Record, o};
 use std::{
-    fmt::{self, Write as _},
+    fmt,
     io::{self, IsTerminal, Write},
     sync::{Arc, Mutex, PoisonError},
 };
@@ -171,19 +171,25 @@ fn term_line(record: &Record, pairs: &Pairs, colour: bool, rfc3339: &str) -> Str
     if !pairs.actor.is_empty() {
         line.push(' ');
     }
-    // Writing to a String does not fail.
-    line.write_fmt(*record.msg()).ok();
+    push_escaped(&mut line, &record.msg().to_string());
     // The message of a mailbox line already contains the values of its keys.
     if pairs.event != "mailbox" {
         for (key, value) in &pairs.rest {
             line.push_str("  ");
             line.push_str(key);
             line.push(' ');
-            line.push_str(value);
+            push_escaped(&mut line, value);
         }
     }
     line.push('\n');
     line
+}
+
+/// Peers and clients choose some of the texts, so none may begin a line or control the terminal.
+fn push_escaped(line: &mut String, text: &str) {
+    for character in text.chars() {
+        if character.is_control() { line.extend(character.escape_default()) } else { line.push(character) }
+    }
 }
 
 /// The keys of a line: the three with a fixed place, and the others in the order in which they were written.

@@ -63,7 +63,9 @@ impl Operator {
         let ring = self.parts().ring.load();
         if plans_only_joins(&ring, &self.newcomers(&ring)) {
             let commit = RingChange::BeginTransfer { version: ring.version, accepts_loss: false };
-            drop(self.change_ring(commit, limits::TAKE_TIMEOUT).await);
+            if self.change_ring(commit, limits::TAKE_TIMEOUT).await.is_ok() {
+                self.report_own(format!("join.auto_commit commits the plan of ring {}", ring.version));
+            }
         }
     }
 

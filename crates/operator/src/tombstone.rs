@@ -5,6 +5,7 @@ use kula_clock::Clock;
 use kula_kv::{Target, row};
 use kula_lattice::{Partition, Slice, limits::STUB_AFTER};
 use kula_placement::Ring;
+use kula_repair::limits::CLOCK_STEADY_MAX;
 use kula_replica::{Fence, Op, Wanted};
 use kula_schema::Table;
 use kula_types::{Horizon, Mono, Timestamp};
@@ -31,7 +32,7 @@ impl Operator {
         let table = schema.resolve(&target.keyspace, &target.table)?;
         let is_kept = self.keeps_tombstone(&ring, &table, target, deadline).await;
         let why = if is_kept == Some(false) {
-            "no tombstone is kept: there is none, or it is sealed and goes with the next merge (`kula compact`)".into()
+            "no tombstone waits for a round. If the key had one, reads leave it out, and the next merge drops it from disk".into()
         } else if !kula_repair::is_in_rounds(&ring, &schema, &table) {
             "the table is in no round: anti_entropy is off in its keyspace, or it is the batch log".into()
         } else {
@@ -82,11 +83,17 @@ fn in_words(rounds: Option<Rounds>, ring: &Ring, leader: &str, sealed: Option<Ho
     if let Some(blocked) = blocked {
         return format!("the round waits: {}", kula_repair::describe(blocked, ring));
     }
-    let next = sealed.map_or("is under way".into(), |sealed| {
-        format!("is due at {}", sealed.date.saturating_add(2 * interval).to_rfc3339())
-    });
     let age = kula_types::span::text(interval);
-    format!("a round seals what is older than {age}, and siblings that were written before it; the next one {next}")
+    let next = sealed.map_or_else(
+        || {
+            format!(
+                "the first begins when {leader} has run for {}",
+                kula_types::span::text(interval.min(CLOCK_STEADY_MAX))
+            )
+        },
+        |sealed| format!("the next is due at {}", sealed.date.saturating_add(2 * interval).to_rfc3339()),
+    );
+    format!("tombstones wait for a round, which comes every {age}, and are gone after two at most; {next}")
 }
 
 #[cfg(test)]

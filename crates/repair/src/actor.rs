@@ -16,7 +16,7 @@ use kula_clock::{Clock, Entropy};
 use kula_disk::Disk;
 use kula_handoff::{Handoff, HintCounts};
 use kula_replica::Replicas;
-use kula_ring::RingHandle;
+use kula_ring::{RingChanged, RingHandle};
 use kula_storage::{StorageHandles, engine::Incomplete};
 use kula_streaming::{CleanUpExactly, StreamingActor};
 use kula_transport::{InboundBatch, LinkState, Peers};
@@ -225,6 +225,9 @@ impl RepairActor {
 
     fn tick(&mut self, ctx: &mut KulaContext<Self>) {
         self.run(Event::Tick, ctx);
+        let sealed = self.parts.schema.peek().tables().filter_map(|table| table.seal.sealed).max();
+        let age_us = sealed.map_or(0, |sealed| self.parts.clock.wall().micros() - sealed.date.micros());
+        self.metrics.seal_age.set(age_us / 1_000_000);
         ctx.run_later(limits::TICK, Self::tick);
     }
 }
@@ -244,6 +247,16 @@ impl Handler<Woken> for RepairActor {
 
     fn handle(&mut self, Woken: Woken, ctx: &mut Self::Context) {
         self.run(Event::Woken, ctx);
+    }
+}
+
+impl Handler<RingChanged> for RepairActor {
+    type Result = ();
+
+    fn handle(&mut self, RingChanged(ring): RingChanged, ctx: &mut Self::Context) {
+        if ring.version == 1 {
+            self.run(Event::Founded, ctx);
+        }
     }
 }
 

@@ -12,8 +12,8 @@ pub struct RepairConfig {
     pub interval: Duration,
     /// Bytes a second that all comparisons together read on this node, as they are in memory. At least 1 MiB.
     pub budget: u64,
-    /// Time from one round of the seal to the next, and the age of its horizon: a second to 30 days. None: this node leads no
-    /// rounds.
+    /// Time from one round of the seal to the next, and the age of its horizon: a second to 30 days. None: this node neither leads
+    /// rounds nor takes part in them.
     #[serde(with = "kula_types::span::or_off")]
     pub seal_interval: Option<Duration>,
 }

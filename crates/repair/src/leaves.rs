@@ -38,10 +38,13 @@ pub struct Cutter {
     open_bytes: usize,
 }
 
-struct Hashed {
-    token: Token,
-    hash: u128,
-    bytes: usize,
+/// A partition as a leaf counts it.
+pub struct Hashed {
+    pub token: Token,
+    pub hash: u128,
+    /// Size in memory.
+    pub bytes: usize,
+    pub may_be_purged: bool,
 }
 
 impl Cutter {
@@ -49,11 +52,12 @@ impl Cutter {
         Cutter { leaf_bytes, leaves: Vec::new(), first, open: VecDeque::new(), open_bytes: 0 }
     }
 
-    pub fn add(&mut self, token: Token, hash: u128, bytes: usize) {
+    pub fn add(&mut self, hashed: Hashed) {
+        let Hashed { token, bytes, .. } = hashed;
         while self.open_bytes + bytes > self.leaf_bytes && self.open.front().is_some_and(|first| first.token < token) {
             self.close(Token(roundest(self.first, token).0 - 1));
         }
-        self.open.push_back(Hashed { token, hash, bytes });
+        self.open.push_back(hashed);
         self.open_bytes += bytes;
     }
 
@@ -69,12 +73,14 @@ impl Cutter {
     }
 
     fn close(&mut self, last: Token) {
-        let mut sum = RangeHash::default();
-        while let Some(Hashed { hash, bytes, .. }) = self.open.pop_front_if(|hashed| hashed.token <= last) {
-            sum += RangeHash { hash, keys: 1 };
-            self.open_bytes -= bytes;
+        let mut leaf =
+            Leaf { tokens: TokenSpan { first: self.first, last }, sum: RangeHash::default(), may_be_purged: false };
+        while let Some(hashed) = self.open.pop_front_if(|hashed| hashed.token <= last) {
+            leaf.sum += RangeHash { hash: hashed.hash, keys: 1 };
+            leaf.may_be_purged |= hashed.may_be_purged;
+            self.open_bytes -= hashed.bytes;
         }
-        self.leaves.push(Leaf { tokens: TokenSpan { first: self.first, last }, sum });
+        self.leaves.push(leaf);
         self.first = Token(last.0.saturating_add(1));
     }
 }
@@ -100,12 +106,15 @@ mod tests {
         ) {
             partitions.sort_unstable();
             let mut cutter = Cutter::new(Token::MIN, 100);
-            partitions.iter().for_each(|(token, bytes)| cutter.add(Token(*token), *bytes as u128, *bytes));
+            for &(token, bytes) in &partitions {
+                cutter.add(Hashed { token: Token(token), hash: bytes as u128, bytes, may_be_purged: bytes < 20 });
+            }
             let leaves = cutter.finish(Token::MAX);
             prop_assert!(tile(leaves.iter().map(|leaf| leaf.tokens), TokenSpan::ALL));
-            for Leaf { tokens, sum } in leaves {
+            for Leaf { tokens, sum, may_be_purged } in leaves {
                 let within: Vec<_> = partitions.iter().filter(|(token, _)| tokens.contains(Token(*token))).collect();
                 prop_assert_eq!(sum.hash, within.iter().map(|(_, bytes)| *bytes as u128).sum::<u128>());
+                prop_assert_eq!(may_be_purged, within.iter().any(|(_, bytes)| *bytes < 20));
                 prop_assert!(sum.hash <= 100 || within.iter().all(|(token, _)| *token == within[0].0));
             }
         }

@@ -4,6 +4,9 @@ use std::time::Duration;
 
 /// Default of `repair.interval`.
 pub const INTERVAL_DEFAULT: Duration = Duration::from_secs(600);
+/// Longest time for which the leader's clock must have run without a jump before a round: enough for NTP to correct a
+/// machine that booted with a wrong time.
+pub const CLOCK_STEADY_MAX: Duration = Duration::from_secs(900);
 /// Default of `repair.budget`, in bytes a second: some tenth of a core for values of a kilobyte.
 pub const BUDGET_DEFAULT: u64 = 32 << 20;
 /// Lowest `repair.budget`. At this rate `SERVED_MAX` answers still arrive within `ASK_TIMEOUT`.

@@ -2,7 +2,7 @@
 
 use crate::{
     effect::Effect,
-    leaves::{self, Cutter},
+    leaves::{self, Cutter, Hashed},
     limits,
     node::Node,
 };
@@ -223,12 +223,16 @@ impl Local<'_> {
                     last = Cutter::end_between(read, key.token);
                     break 'pages;
                 }
+                // A wide partition is hashed in parts, of which only digests are seen here.
+                let may_be_purged = partition.as_ref().is_none_or(Partition::may_be_purged);
                 let hashed = match partition {
                     Some(partition) => self.hash_whole(&partition),
                     None => self.hash_wide(key.clone()).await?,
                 };
                 budget.spend(hashed.bytes);
-                hashed.of(&key).into_iter().for_each(|hash| cutter.add(key.token, hash, hashed.bytes));
+                if let Some(hash) = hashed.of(&key) {
+                    cutter.add(Hashed { token: key.token, hash, bytes: hashed.bytes, may_be_purged });
+                }
                 read = Some(key.token);
             }
             budget.spend(purged_bytes);

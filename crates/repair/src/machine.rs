@@ -10,7 +10,7 @@ use crate::{
     node::Node,
     pass::{self, Pass},
     schedule::{DuePass, Schedule},
-    seal::{self, Comparison},
+    seal::{self, ClockWatch, Comparison},
     serve,
 };
 use futures::{
@@ -70,6 +70,8 @@ pub enum Event {
     Run(RunRepair),
     Steer(Steer),
     Heal(Heal),
+    /// This node is a member of the first ring. No round has run without it, so its schema needs no confirmation.
+    Founded,
 }
 
 /// The result of a task.
@@ -127,6 +129,7 @@ pub struct Machine {
     published: IncompleteRanges,
     catching_up: TaskSlot,
     sealing: TaskSlot,
+    clock_watch: ClockWatch,
     /// Beginning of the last comparison with all peers that left nothing out.
     caught_up_since: Option<Mono>,
     missed: BTreeMap<NodeId, Missed>,
@@ -172,6 +175,7 @@ impl Machine {
             published: IncompleteRanges::default(),
             catching_up: TaskSlot::default(),
             sealing: TaskSlot::default(),
+            clock_watch: ClockWatch::default(),
             caught_up_since: None,
             missed: BTreeMap::new(),
             accepts_alone: init.accepts_alone && init.ring.nodes.len() == 1,
@@ -205,6 +209,10 @@ impl Machine {
         match event {
             Event::Tick => self.tick(view),
             Event::Woken => {}
+            Event::Founded if self.schema_state() == SchemaState::New => {
+                self.node.schema_state.set(SchemaState::Confirmed)
+            }
+            Event::Founded => {}
             Event::Inbound(inbound) => self.serve(inbound),
             Event::Run(RunRepair { table, progress, reply }) => {
                 let steer = self.steer.clone();
@@ -279,7 +287,8 @@ impl Machine {
 
     fn begin_round(&mut self, now: Mono) {
         let Some(interval) = self.node.config.seal_interval else { return };
-        if seal::is_due(&self.node, interval) && self.sealing.begin(now) {
+        let is_steady = self.clock_watch.is_steady(now, self.node.wall.get(), interval);
+        if is_steady && seal::is_due(&self.node, interval) && self.sealing.begin(now) {
             self.spawn(async move |node| {
                 if let Err(blocked) = seal::lead(node, interval).await {
                     node.note(Note::SealBlocked(blocked));

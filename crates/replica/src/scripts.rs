@@ -346,7 +346,7 @@ fn under(seal: kula_types::Seal, op: Op) -> Effects {
     effects
 }
 
-// Promise: P7
+// Promise: P7, R20, R22
 #[test]
 fn below_a_fence_only_state_that_was_read_under_it_is_applied() {
     use kula_types::{Horizon, Seal, SealVersion};

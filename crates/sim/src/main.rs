@@ -54,13 +54,13 @@ struct Arguments {
     /// The series of seeds whose clients have rows, pages and batches in place of keys and values
     #[arg(long, conflicts_with = "mutants")]
     rows: bool,
-    /// The series of seeds whose clients change counters, a set and a cart
-    #[arg(long, conflicts_with_all = ["mutants", "rows"])]
+    /// The series of seeds whose clients change counters, a set, a cart and flags; with --rows, half of each
+    #[arg(long, conflicts_with = "mutants")]
     types: bool,
     /// The series of seeds whose members join, leave and are lost, a quarter of them in two data centres
     #[arg(long, conflicts_with_all = ["mutants", "rows", "types"])]
     members: bool,
-    /// Every seed runs anti-entropy and rounds of the seal, so tombstones are purged
+    /// Every seed runs anti-entropy and rounds of the seal. Without this, half of the seeds of --rows, --types and --members do
     #[arg(long, conflicts_with = "mutants")]
     seals: bool,
     /// Seeds at a time
@@ -71,12 +71,17 @@ struct Arguments {
 impl Arguments {
     fn plan(&self, seed: u64) -> Plan {
         let plan = self.series().map_or(Plan::of as fn(u64) -> Plan, |series| series.plan)(seed);
-        if self.seals { plan.with_seals() } else { plan }
+        if self.seals || (self.has_rounds_in_half() && plan.has_repair()) { plan.with_seals() } else { plan }
+    }
+
+    /// Whether the seeds with anti-entropy run rounds too. The long seeds of the main series would take twice the time with them.
+    fn has_rounds_in_half(&self) -> bool {
+        self.series().is_some()
     }
 
     /// The chosen series; None for the main one.
     fn series(&self) -> Option<&'static Series> {
-        [(self.rows, &ROWS), (self.types, &TYPES), (self.members, &MEMBERS)]
+        [(self.rows && self.types, &ROWS_AND_TYPES), (self.rows, &ROWS), (self.types, &TYPES), (self.members, &MEMBERS)]
             .into_iter()
             .find_map(|(is_chosen, series)| is_chosen.then_some(series))
     }
@@ -89,7 +94,12 @@ impl Arguments {
 
     /// The events of the seal that a run lacks, if it was long enough to meet them.
     fn unmet_of_seals(&self, outcome: &Outcome) -> Vec<&'static str> {
-        outcome.lacks(seals::MET.into_iter().filter(|_| self.seals && outcome.seeds >= SEAL_SEEDS_MIN), |_| false)
+        let half = if self.has_rounds_in_half() { outcome.seeds / 2 } else { 0 };
+        let seeds_with_rounds = if self.seals { outcome.seeds } else { half };
+        // Clients of typed values give no dates of their own.
+        let can_occur = |event: &&str| !(self.types && *event == seals::OWN_DATE_REFUSED);
+        outcome
+            .lacks(seals::MET.into_iter().filter(can_occur).filter(|_| seeds_with_rounds >= SEAL_SEEDS_MIN), |_| false)
     }
 }
 
@@ -105,6 +115,8 @@ struct Series {
 static ROWS: Series = Series { flag: " --rows", plan: Plan::with_rows, ci_seeds: 40, events: &row_clients::MET };
 static TYPES: Series =
     Series { flag: " --types", plan: Plan::with_types, ci_seeds: 40, events: &row_clients::MET_WITH_TYPES };
+static ROWS_AND_TYPES: Series =
+    Series { flag: " --rows --types", plan: Plan::with_rows_and_types, ci_seeds: 80, events: &row_clients::MET };
 static MEMBERS: Series = Series { flag: " --members", plan: Plan::with_members, ci_seeds: 300, events: &members::MET };
 
 /// The time that CI gives the run where its machine is quiet.

@@ -184,6 +184,7 @@ impl World {
         let of = &mut self.machines[machine];
         let Some(parked) = of.parked.take() else { return };
         of.woke_at = Some(now);
+        of.scheduler.hold_until(now + parked.len() as Micros);
         let Some(process) = of.process.as_ref().map(|process| process.id) else { return };
         for (after, message) in (1..).zip(parked) {
             // In the order in which it would have taken them.

@@ -36,7 +36,7 @@ pub struct KeyState {
     /// For each machine: the state that its replica has reported as durable.
     pub ledgers: BTreeMap<usize, Partition>,
     /// The ledgers, including the data that a fault has destroyed since.
-    ever: BTreeMap<usize, Partition>,
+    pub(crate) ever: BTreeMap<usize, Partition>,
     /// The content that blocking reads of a quorum have shown: no later one may show less.
     promised: Partition,
     /// The content of acknowledged writes: the current owners must hold it.
@@ -515,10 +515,7 @@ impl Oracle {
 
     /// Whether the machine's replica ever said so.
     pub fn said(&self, machine: usize, key: &KeyId, delta: &Partition) -> bool {
-        let ever = self.keys.get(key).and_then(|state| state.ever.get(&machine)).cloned().unwrap_or_default();
-        let mut both = ever.clone();
-        both.join(delta.clone());
-        both == ever
+        self.keys.get(key).is_some_and(|state| state.was_said(machine, delta))
     }
 
     /// The latest that a register's write must come after which begins now and lets the cluster date it.

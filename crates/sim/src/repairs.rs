@@ -10,8 +10,8 @@ impl Plan {
     /// Turns anti-entropy on, with an interval of a few seconds. Without it the other mechanisms must suffice, and it hides
     /// none of their mistakes.
     pub(crate) fn set_repair(&mut self, is_on: bool) {
-        let config =
-            RepairConfig { interval: Duration::from_secs(3 + self.seed / 2 % 8 * 3), ..RepairConfig::default() };
+        let interval = Duration::from_secs(3 + self.seed / 2 % 8 * 3);
+        let config = RepairConfig { interval, seal_interval: None, ..RepairConfig::default() };
         self.hosts.iter_mut().for_each(|host| host.repair = is_on.then_some(config));
     }
 

@@ -433,16 +433,21 @@ impl Simulation {
         self.world.oracle.keys.keys().filter(|(table, _)| schema.table(*table).is_some()).cloned().collect()
     }
 
-    /// Begins the last reads of a key. A quorum leaves owners out, so there each owner that is left coordinates a read: it
-    /// asks itself, and the quorums overlap.
+    /// Begins the last reads of a key.
     fn sweep_one(&mut self, machine: usize, key: &KeyId) -> Vec<(KeyId, usize)> {
-        let level = self.sweep_level(machine, key);
+        let (level, coordinators) = (self.sweep_level(machine, key), self.sweepers(machine, key));
+        coordinators.into_iter().map(|at| (key.clone(), self.clients.sweep(&mut self.world, at, key, level))).collect()
+    }
+
+    /// The coordinators of a key's last reads. A quorum leaves owners out, so there each owner that is left coordinates a
+    /// read: it asks itself, and the quorums overlap.
+    fn sweepers(&self, machine: usize, key: &KeyId) -> Vec<usize> {
         let mut coordinators = vec![machine];
-        if level != Consistency::All {
+        if self.sweep_level(machine, key) != Consistency::All {
             let owners = self.world.owners(machine, key.0, &key.1).into_iter();
             coordinators.extend(owners.filter(|owner| *owner != machine && self.can_read(*owner, key)));
         }
-        coordinators.into_iter().map(|at| (key.clone(), self.clients.sweep(&mut self.world, at, key, level))).collect()
+        coordinators
     }
 
     fn can_read(&self, machine: usize, key: &KeyId) -> bool {

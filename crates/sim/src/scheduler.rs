@@ -70,6 +70,11 @@ impl MailboxScheduler {
         mailbox.last
     }
 
+    /// Keeps new messages behind those that are handed to a resumed process until this time (`--members --seed 503079`).
+    pub fn hold_until(&mut self, time: Micros) {
+        self.boxes.values_mut().for_each(|mailbox| mailbox.last = mailbox.last.max(time));
+    }
+
     pub fn taken(&mut self, queue: Queue) {
         if let Some(mailbox) = self.boxes.get_mut(&queue) {
             mailbox.waiting = mailbox.waiting.saturating_sub(1);

@@ -22,8 +22,9 @@ pub const MET: [&str; 5] = [
     "runs sealed to their end",
     "keys read without their tombstones",
     "tombstones purged from disk",
-    "coordinator: BelowSeal",
+    OWN_DATE_REFUSED,
 ];
+pub const OWN_DATE_REFUSED: &str = "coordinator: BelowSeal";
 
 /// The oracle's knowledge of seals.
 #[derive(Default)]

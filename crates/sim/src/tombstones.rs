@@ -6,11 +6,11 @@
 use crate::oracle::{KeyState, holds_the_same, normal};
 use bytes::Bytes;
 use kula_lattice::{
-    Cell, Join, Partition, RangeFloors, Row,
+    Cell, Join, Live, Partition, RangeFloors, Row,
     entry::{Entry, EntryCell},
     limits::STUB_AFTER,
 };
-use kula_types::{ClusteringKey, Horizon, Key, Timestamp, span::signed_micros};
+use kula_types::{ClusteringKey, Dot, Horizon, Key, Timestamp, span::signed_micros};
 use std::ops::Bound;
 
 impl KeyState {
@@ -22,6 +22,14 @@ impl KeyState {
     /// As `includes`, apart from the bytes of values that expire.
     pub fn includes_unexpired(&self, held: &Partition, part: &Partition) -> bool {
         holds_the_same(&joined(held, part), held) || self.includes_under_seal(held, part)
+    }
+
+    /// Whether the machine's replica ever said that it has this delta. A retry from below the seal is not sent again, so an
+    /// owner that joined since has only what a transfer left of it (`--rows --types --seed 900157`).
+    pub fn was_said(&self, machine: usize, delta: &Partition) -> bool {
+        let ever = self.ever.get(&machine).cloned().unwrap_or_default();
+        let is_sealed = self.sealed.is_some_and(|sealed| delta.reaches_below(sealed));
+        joined(&ever, delta) == ever || (is_sealed && self.includes_unexpired(&ever, delta))
     }
 
     fn includes_under_seal(&self, held: &Partition, part: &Partition) -> bool {
@@ -102,15 +110,23 @@ fn keep_cell_tombstones(cell: &mut Cell, horizon: Horizon) {
         (cell.floor, cell.dots) = (None, None);
         return;
     }
-    let lasting = dots.live.iter().filter(|(dot, live)| !has_ended(live.key(**dot), live.exp, horizon));
+    let lasting = dots.live.iter().filter(|(dot, live)| !has_sibling_ended(**dot, live, horizon));
     dots.seen = dots.seen.without(lasting.map(|(dot, live)| (*dot, live.prev)));
-    dots.live.retain(|dot, live| has_ended(live.key(*dot), live.exp, horizon));
+    dots.live.retain(|dot, live| has_sibling_ended(*dot, live, horizon));
 }
 
 /// Whether a value is below the horizon, and expired long enough before it to be purged.
 fn has_ended(key: Key, exp: Option<Timestamp>, horizon: Horizon) -> bool {
-    let margin = signed_micros(STUB_AFTER);
-    key.ts() <= horizon.date && exp.is_some_and(|exp| exp.micros().saturating_add(margin) <= horizon.date.micros())
+    key.ts() <= horizon.date && has_expired(exp, horizon)
+}
+
+/// The same for a sibling, which is below the horizon by its epoch, whatever its date (`--seals --seed 700124`).
+fn has_sibling_ended(dot: Dot, live: &Live, horizon: Horizon) -> bool {
+    dot.epoch() < horizon.epoch && has_expired(live.exp, horizon)
+}
+
+fn has_expired(exp: Option<Timestamp>, horizon: Horizon) -> bool {
+    exp.is_some_and(|exp| exp.micros().saturating_add(signed_micros(STUB_AFTER)) <= horizon.date.micros())
 }
 
 /// Number of markers, registers and siblings that a seal at `horizon` must leave.
@@ -119,7 +135,7 @@ fn lasting_values(partition: &Partition, horizon: Horizon) -> usize {
         let registers = row.marker.iter().chain(row.cells.values().filter_map(|cell| cell.lww.as_ref()));
         let siblings = row.cells.values().filter_map(|cell| cell.dots.as_ref()).flat_map(|dots| dots.live.iter());
         registers.filter(|lww| !has_ended(lww.key, lww.exp, horizon)).count()
-            + siblings.filter(|(dot, live)| !has_ended(live.key(**dot), live.exp, horizon)).count()
+            + siblings.filter(|(dot, live)| !has_sibling_ended(**dot, live, horizon)).count()
     };
     partition.rows.values().chain(partition.statics.as_deref()).map(of_row).sum()
 }
@@ -129,7 +145,7 @@ mod tests {
     use super::*;
     use crate::{oracle::SentMutation, time::stamp};
     use kula_lattice::CellId;
-    use kula_types::{Actor, ColumnId, Dot};
+    use kula_types::{Actor, ColumnId};
 
     fn mid() -> Dot {
         Dot::new(Actor(1), 0, 1).unwrap()

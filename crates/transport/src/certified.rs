@@ -28,6 +28,12 @@ pub(crate) fn check_member(admission: &Admission, certified: &str, peer: NodeId)
     member.map_or(Ok(()), |member| same_name(certified, &member.name))
 }
 
+/// Whether a refusal from the holder of this certificate is believed. One that says that this node's directory went back takes
+/// it out of service, so only members may give it.
+pub(crate) fn may_refuse(admission: &Admission, certified: &str) -> bool {
+    admission.cluster.is_none() || admission.members.values().any(|member| member.name == certified)
+}
+
 fn same_name(certified: &str, claimed: &str) -> Result<(), Disconnect> {
     if certified == claimed {
         return Ok(());
@@ -105,5 +111,10 @@ mod tests {
         for (admission, peer) in [(&ring, id(1)), (&none, id(9))] {
             assert!((0..=u16::MAX).all(|verb| may_receive(admission, peer, verb) && may_send(admission, peer, verb)));
         }
+    }
+
+    #[test]
+    fn only_a_member_is_believed_when_it_refuses() {
+        assert!(may_refuse(&admission(), "n1") && !may_refuse(&admission(), "n2"));
     }
 }

@@ -138,6 +138,11 @@ impl Shared {
         name.get().map_or(Ok(()), |name| certified::check_member(&self.admission.peek(), name, peer))
     }
 
+    /// Whether a refusal from this peer counts. Without TLS every one does.
+    pub fn may_refuse(&self, name: &PeerName) -> bool {
+        self.tls.is_none() || certified::may_refuse(&self.admission.peek(), name.get().unwrap_or_default())
+    }
+
     /// Whether a peer's message is passed to its crate. An error ends the session.
     pub fn may_receive(&self, name: &PeerName, peer: NodeId, verb: u16) -> Result<bool, Disconnect> {
         // In this order, an id that becomes a member's in between is refused by one of the two.

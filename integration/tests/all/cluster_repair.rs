@@ -4,6 +4,7 @@
 use crate::{
     cluster::{Cluster, Sandboxes, wait_for},
     harness::{Client, binary},
+    load::{Load, assert_all_there},
 };
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::{fs, path::PathBuf, time::Duration};
@@ -69,6 +70,57 @@ fn overwrite(file: &std::path::Path, offset: u64) {
     fs::OpenOptions::new().write(true).open(file).unwrap().write_all_at(&[0xa5; 64], offset).unwrap();
 }
 
+fn damage_largest_table(sandboxes: &Sandboxes, number: usize, percent: u64) {
+    let tables = files(sandboxes, number, "shard-000", "-Data.db");
+    let largest = tables.iter().max_by_key(|file| file.metadata().unwrap().len()).unwrap();
+    overwrite(largest, largest.metadata().unwrap().len() * percent / 100);
+}
+
+// Promise: P8, P10, P13
+#[test]
+fn under_load_damaged_tables_a_cut_log_and_a_minute_without_hints_all_heal() {
+    let Some(_) = binary() else { return };
+    let sandboxes = Sandboxes::new("cluster_repair_load", 3);
+    let settings = ["--set", "storage.shards=1", "--set", "storage.cache=0", "--set", "hints.max_bytes=0"];
+    let mut cluster = Cluster::start_with(&sandboxes, &settings);
+    cluster.node(1).make_table("shop", "orders", "lww");
+    write(cluster.node(1), "all");
+    let clients = cluster.clients();
+    let load =
+        Load { coordinators: &clients[..2], tables: &["shop/orders"], tag: "load", deadline: Duration::from_secs(5) };
+    let (outcome, ()) = load.run(|| {
+        for damaged in [&[(1, 50)][..], &[(2, 20), (3, 80)]] {
+            task(cluster.node(1), &["compact"]);
+            damaged.iter().for_each(|(number, percent)| damage_largest_table(&sandboxes, *number, *percent));
+            task(cluster.node(1), &["scrub"]);
+            cluster.wait_complete();
+        }
+
+        cluster.kill(3);
+        for segment in files(&sandboxes, 3, "commitlog", "") {
+            fs::OpenOptions::new().write(true).open(segment).unwrap().set_len(4_096).unwrap();
+        }
+        cluster.spawn_with(3, &["--accept-loss"]);
+        cluster.wait_ready(3);
+        wait_for("n3 to be whole", 2 * HEALS_WITHIN, || missing(cluster.node(3), false) == 0);
+
+        cluster.kill(3);
+        std::thread::sleep(Duration::from_secs(60));
+    });
+    assert!(outcome.wrong.is_empty() && outcome.acknowledged.len() > 1_000, "{:?}", outcome.wrong);
+
+    cluster.restart(3);
+    cluster.wait_whole();
+    // The test promises no speed here: it shares the machine with others.
+    let took = wait_for("n3 to catch up", 4 * HEALS_WITHIN, || {
+        (1..=2).all(|number| !cluster.sentence(number).contains("could not be kept"))
+    });
+    println!("n3 has caught up with {} writes after {took:?}", outcome.acknowledged.len());
+    assert_all_there(cluster.node(3), "/v1/replica", "", &outcome.acknowledged);
+    (1..=3).for_each(|number| assert_eq!(missing(cluster.node(number), false), 0));
+    cluster.assert_calm();
+}
+
 // Promise: P8
 #[test]
 fn a_node_that_was_away_without_hints_catches_up_though_nobody_reads() {
@@ -121,11 +173,7 @@ fn overwritten_blocks_come_back_on_one_node_and_then_on_two() {
     cluster.node(1).make_table("shop", "orders", "lww");
     write(cluster.node(1), "all");
     task(cluster.node(1), &["compact"]);
-    let damage = |number: usize, percent: u64| {
-        let tables = files(&sandboxes, number, "shard-000", "-Data.db");
-        let largest = tables.iter().max_by_key(|file| file.metadata().unwrap().len()).unwrap();
-        overwrite(largest, largest.metadata().unwrap().len() * percent / 100);
-    };
+    let damage = |number, percent| damage_largest_table(&sandboxes, number, percent);
     damage(1, 50);
     assert!(missing(cluster.node(1), false) > 0);
     let took = wait_for("n1 to heal by itself", HEALS_WITHIN, || {

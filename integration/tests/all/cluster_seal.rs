@@ -5,7 +5,13 @@ use crate::{
     harness::{Client, Node, Sandbox, binary},
     storage_tasks::run_task,
 };
-use std::{fs, thread, time::Duration};
+use std::{
+    fs,
+    io::Write,
+    process::{Command, Stdio},
+    thread,
+    time::Duration,
+};
 
 /// Without compression a key can be searched for in the files.
 const SETTINGS: &[&str] = &["--set", "repair.seal_interval=1s", "--set", "storage.compression=none"];
@@ -127,4 +133,23 @@ fn a_single_node_keeps_tombstones_until_it_runs_rounds_and_then_refuses_older_da
     let late = node.ask("PUT", "/kv/shop/lww/0-deleted", &[("Kula-Timestamp", "1700000000000000")], b"value");
     assert_eq!(late.problem(), (400, "K0127".into()));
     assert_own_copy_is_right(&node);
+}
+
+#[test]
+fn an_import_goes_on_after_the_seal_has_passed_its_beginning() {
+    let Some(kula) = binary() else { return };
+    let sandbox = Sandbox::new("cluster_seal_import");
+    let node = Node::start(&sandbox, SETTINGS);
+    node.make_table("shop", "lww", "lww");
+    let arguments = ["--at", &node.url(), "import", "-", "-t", "shop.lww", "--format", "jsonl", "--key", "id"];
+    let mut import = Command::new(kula).args(arguments).stdin(Stdio::piped()).spawn().unwrap();
+    let mut input = import.stdin.take().unwrap();
+    (0..5_000).for_each(|number| writeln!(input, r#"{{"id":"k{number}","version":"first"}}"#).unwrap());
+    wait_for("the import to begin", SEALS_WITHIN, || node.get("/kv/shop/lww/k0").status == 200);
+    write(&node, "DELETE", "shop/lww/other", "all");
+    wait_for("the seal to pass", SEALS_WITHIN, || node.get("/v1/tombstone/shop/lww/other").json()["is_kept"] == false);
+    writeln!(input, r#"{{"id":"k0","version":"second"}}"#).unwrap();
+    drop(input);
+    assert!(import.wait().unwrap().success());
+    assert!(node.get("/kv/shop/lww/k0").text().contains("second"));
 }

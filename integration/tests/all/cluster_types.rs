@@ -166,7 +166,9 @@ fn commands_and_both_clients_know_the_types_and_an_export_is_imported_again() {
         "{\"name\":{\"register\":\"Ada\"},\"visits\":{\"counter\":2}}\n"
     );
     assert!(run(&node, &["history", "42", "-t", "t.cart"]).contains("add 3"));
-    for kind in ["set", "map", "cart"] {
+    run(&node, &["update", "n", r#"{"add":-3}"#, "-t", "t.counter"]);
+    run(&node, &["update", "f", r#"{"set":true}"#, "-t", "t.flag"]);
+    for kind in ["set", "map", "cart", "counter", "flag"] {
         let (file, copy) = (sandbox.directory.join(format!("{kind}.jsonl")), format!("t.{kind}_copy"));
         run(&node, &["export", file.to_str().unwrap(), "-t", &format!("t.{kind}")]);
         run(&node, &["table", "create", &copy, "--type", kind]);
@@ -179,9 +181,10 @@ fn commands_and_both_clients_know_the_types_and_an_export_is_imported_again() {
 }
 
 /// Adds 1 to a counter `ADDITIONS` times through all nodes in turn, each time until it is acknowledged. `meanwhile` gets a
-/// function that waits until a share of the additions is made; the last tenth is made after it has returned.
+/// function that waits until a percentage of the additions is made, and allows a quarter of them more, so that additions are
+/// under way during each fault. The last tenth is made after `meanwhile` has returned.
 fn count(nodes: &[Client], meanwhile: impl FnOnce(&dyn Fn(i64))) {
-    let (next, allowed) = (AtomicI64::new(0), AtomicI64::new(ADDITIONS * 9 / 10));
+    let (next, allowed) = (AtomicI64::new(0), AtomicI64::new(0));
     let write = || {
         while let number @ ..ADDITIONS = next.fetch_add(1, SeqCst) {
             wait_for("the faults to end", ADDED_WITHIN, || number < allowed.load(SeqCst));
@@ -204,7 +207,9 @@ fn count(nodes: &[Client], meanwhile: impl FnOnce(&dyn Fn(i64))) {
     thread::scope(|scope| {
         (0..WRITERS).for_each(|_| drop(scope.spawn(write)));
         meanwhile(&|percent| {
+            allowed.fetch_max(ADDITIONS * percent / 100, SeqCst);
             wait_for("more additions", ADDED_WITHIN, || next.load(SeqCst) >= ADDITIONS * percent / 100);
+            allowed.store(ADDITIONS * (percent + 25).min(90) / 100, SeqCst);
         });
         allowed.store(ADDITIONS, SeqCst);
     });
@@ -248,10 +253,12 @@ fn ten_thousand_additions_count_once_each_while_a_node_joins_and_one_is_replaced
         cluster.spawn(2);
         let is_noticed = || plan(&nodes[0])["replaceable"] == json!(["n2"]) && cluster.sees(1, 2, "down");
         wait_for("the new directory to be noticed", ADDED_WITHIN, is_noticed);
+        made(30);
         commit(&nodes[0], &[json!({"change": "replace", "node": "n2"})]);
         wait_moved(&nodes[0]);
         cluster.wait_ready(2);
         wait_for("n4 to wait", ADDED_WITHIN, || waits(&nodes[0], "n4"));
+        made(60);
         commit(&nodes[0], &[json!({"change": "join", "node": "n4"})]);
         wait_moved(&nodes[0]);
     });

@@ -4,7 +4,7 @@
 use crate::{
     cluster::wait_for,
     harness::binary,
-    tls::{Secure, fails_with, run, succeeds},
+    tls::{Secure, fails_with, installed, run, succeeds},
 };
 use kula_cql::{
     client::{Blocking, ClientError, Config},
@@ -220,4 +220,36 @@ fn a_creation_that_runs_out_of_time_gives_no_permissions_on_what_was_there_befor
     assert_ne!(run(&mut as_ann(&cluster, 1, &secret, "table create kv.default --timeout 50ms")).0, Some(0));
     succeeds(&mut cluster.local("cluster resume n3"));
     fails_with(&mut as_ann(&cluster, 1, &secret, "get k"), &["K0152"]);
+}
+
+/// The request is let in with its head, and its body ends after the change of the role.
+// Promise: P21
+#[test]
+fn a_slow_body_outlasts_neither_a_revocation_nor_a_new_password() {
+    let (Some(_), Some(_)) = (binary(), installed("curl")) else { return };
+    let cluster = Secure::up("roles_slow_body", 1);
+    let (stolen, new) = (password("stolen"), password("new"));
+    set_password(&cluster, "create ann", &stolen);
+    succeeds(&mut cluster.kula("grant MODIFY on kv to ann"));
+    // The node remembers the password from here on, so the next logins take no time.
+    succeeds(&mut as_ann(&cluster, 1, &stolen, "role show ann"));
+    let status_of = |method: &str, path: &str, body: &str, meanwhile: &dyn Fn()| {
+        let words = "-s --noproxy * --cacert ca.crt -o /dev/null -w %{http_code} -H Content-Type:application/json -T -";
+        let mut curl = Command::new("curl");
+        curl.args(words.split(' ')).args(["-X", method, "-u", &format!("ann:{stolen}"), &(cluster.url(1) + path)]);
+        let mut curl = curl.current_dir(cluster.certs()).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+        std::thread::sleep(Duration::from_secs(1));
+        meanwhile();
+        // A slow machine may refuse the head already, which closes the pipe.
+        curl.stdin.take().unwrap().write_all(body.as_bytes()).ok();
+        String::from_utf8(curl.wait_with_output().unwrap().stdout).unwrap()
+    };
+    let revoke = || drop(succeeds(&mut cluster.kula("revoke MODIFY on keyspace kv from ann")));
+    assert_eq!(status_of("PUT", "/kv/kv/default/k", "value", &revoke), "403");
+    let own_password = format!(r#"{{"password":"{stolen}"}}"#);
+    assert!(
+        status_of("PATCH", "/v1/roles/ann", &own_password, &|| set_password(&cluster, "alter ann", &new))
+            .starts_with('4')
+    );
+    succeeds(&mut as_ann(&cluster, 1, &new, "role show ann"));
 }

@@ -61,7 +61,7 @@ pub fn fails_with(command: &mut Command, words: &[&str]) {
     assert!(code != Some(0) && words.iter().all(|word| said.contains(word)), "{command:?}: {said}");
 }
 
-fn installed(program: &str) -> Option<Command> {
+pub fn installed(program: &str) -> Option<Command> {
     let is_there = Command::new(program).arg("--help").output().is_ok();
     if !is_there {
         skip(&format!("{program} is missing"));

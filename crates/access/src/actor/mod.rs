@@ -159,7 +159,8 @@ impl AccessActor {
             )));
         }
         let (rights, schema) = (self.parts.published.rights.load(), self.parts.schema.load());
-        let by = rights.current(by)?;
+        let (at_login, by) = (by, rights.current(by)?);
+        change.check_connection(at_login, by)?;
         change.check(by, &rights)?;
         let mut roles = self.state.roles.clone();
         let (me, now) = (self.parts.peers.me().node, self.parts.clock.wall());

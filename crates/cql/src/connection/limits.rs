@@ -46,3 +46,6 @@ pub const ACCEPTS_PER_POLL: usize = 16;
 pub const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 const _: () = assert!(crate::protocol::limits::REQUEST_BYTES_MAX <= REQUEST_BYTES_PER_CLIENT);
+/// Cut connections that get a line at level info within a window. `kula_cql_cuts_total` counts all.
+pub const CUTS_LOGGED_MAX: u32 = 20;
+pub const CUTS_WINDOW: Duration = Duration::from_secs(10);

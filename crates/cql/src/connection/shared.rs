@@ -2,6 +2,7 @@
 
 use super::{
     disconnect::Disconnect,
+    limits,
     outbox::Outbox,
     service::Service,
     slots::{Slot, Slots},
@@ -20,7 +21,7 @@ use std::{
         atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
 };
-use tokio::sync::Notify;
+use tokio::{sync::Notify, time::Instant};
 
 pub struct Shared {
     /// Polled by one worker at a time, so that each accepted socket belongs to the thread that serves it.
@@ -37,6 +38,25 @@ pub struct Shared {
     open_count: Gauge,
     is_stopping: AtomicBool,
     all_ended: Notify,
+    cuts_logged: Mutex<LoggedCuts>,
+}
+
+/// Bounds the lines about cut connections. Strangers can cause any number, and a full queue of the log drops audit lines too.
+#[derive(Default)]
+struct LoggedCuts {
+    /// End of the current window; None before the first line.
+    until: Option<Instant>,
+    count: u32,
+}
+
+impl LoggedCuts {
+    fn admits(&mut self, now: Instant) -> bool {
+        if self.until.is_none_or(|until| now >= until) {
+            *self = LoggedCuts { until: Some(now + limits::CUTS_WINDOW), count: 0 };
+        }
+        self.count = self.count.saturating_add(1);
+        self.count <= limits::CUTS_LOGGED_MAX
+    }
 }
 
 /// The registration of one connection, which holds its slot until it is dropped.
@@ -67,6 +87,7 @@ impl Shared {
             registry,
             is_stopping: AtomicBool::new(false),
             all_ended: Notify::new(),
+            cuts_logged: Mutex::default(),
         }
     }
 
@@ -102,7 +123,7 @@ impl Shared {
     pub fn ended(&self, from: &str, why: &Disconnect) {
         let help = "Connections of CQL clients that ended, by reason";
         self.registry.counter("kula_cql_cuts", help, &[("why", why.word())]).inc();
-        if why.is_ordinary() {
+        if why.is_ordinary() || !lock(&self.cuts_logged).admits(Instant::now()) {
             debug!(self.log, "a connection ended"; "event" => "connection_down", "from" => from, "why" => %why);
         } else {
             info!(self.log, "a connection was cut"; "event" => "connection_cut", "from" => from, "why" => %why);

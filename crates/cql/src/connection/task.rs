@@ -96,7 +96,8 @@ impl ConnectionTask {
         let now = Instant::now();
         ConnectionTask {
             socket,
-            decoder: EnvelopeDecoder::of_requests(REQUEST_BYTES_MAX),
+            // A client that has not logged in must not make the node keep or decompress large requests.
+            decoder: EnvelopeDecoder::of_requests(limits::SMALL_BYTES),
             encoder: EnvelopeEncoder::default(),
             output: BytesMut::new(),
             sending: Vec::new(),
@@ -188,6 +189,9 @@ impl ConnectionTask {
 
     fn take_messages(&mut self) {
         while self.may_read() && self.parting.is_none() {
+            if self.machine.is_ready() {
+                self.decoder.raise_bound(REQUEST_BYTES_MAX);
+            }
             match self.decoder.next_envelope() {
                 Ok(Some(decoded)) => {
                     self.times.message_began = None;

@@ -81,6 +81,11 @@ impl EnvelopeDecoder {
         self.framing = framing;
     }
 
+    /// Takes larger bodies from now on.
+    pub fn raise_bound(&mut self, body_bytes_max: usize) {
+        self.body_bytes_max = self.body_bytes_max.max(body_bytes_max);
+    }
+
     pub fn extend(&mut self, bytes: &[u8]) {
         self.received.extend_from_slice(bytes);
     }

@@ -62,6 +62,10 @@ impl Request {
         match self.shared().parts.access.as_ref().map(|access| Caller::admit(access, role, &operation)).transpose() {
             Ok(caller) => self.caller = caller,
             Err(error) => {
+                if let AccessError::NoLogin { role } = &error {
+                    let origin = Origin { role: Some(role), ..self.origin() };
+                    origin.report(Some(error.code()), || "a request of a role that cannot log in any more".into());
+                }
                 let error = caller::refused(&error);
                 self.shared().metrics.count_error(error.kind.code());
                 return error.into();
@@ -218,7 +222,8 @@ impl Request {
         let Caller { access, principal, .. } = self.caller.as_ref().ok_or(AccessError::Off)?;
         let (change, is_conditional) = match plan {
             roles::Plan::List(listing) => {
-                return listing.rows(&access.rights(), principal, columns).map(QueryResult::Rows);
+                let rows = listing.rows(&access.rights(), principal, columns).map(QueryResult::Rows);
+                return rows.inspect_err(|error| self.origin().report(Some(error.code()), || "LIST".into()));
             }
             roles::Plan::Change { change, is_conditional } => (change, *is_conditional),
         };

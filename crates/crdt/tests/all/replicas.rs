@@ -70,6 +70,12 @@ impl Replicas {
         joined
     }
 
+    /// Gives each replica the records of all tries, as an announcement at a quorum does.
+    pub fn spread_tries(&self) {
+        let tries: BTreeSet<_> = self.all.borrow().iter().flat_map(|replica| replica.tries.clone()).collect();
+        self.all.borrow_mut().iter_mut().for_each(|replica| replica.tries = tries.clone());
+    }
+
     pub fn value(&self, state: &Partition) -> Value {
         kula_crdt::page(&self.target.table, &state.clone().normal(None), None).unwrap().value
     }

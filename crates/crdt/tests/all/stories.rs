@@ -171,3 +171,40 @@ fn operations_that_do_not_fit_are_refused_by_name() {
     assert_eq!(refusal(TableKind::Map, nested(9)).to_string(), "levels of maps: at most 8, and here 9");
     assert!(Replicas::new(TableKind::Map, 1).node(None).request(&nested(8), None, None).is_ok());
 }
+
+#[test]
+fn a_retry_with_a_newer_context_does_not_remove_a_first_try_that_its_own_read_misses() {
+    let (replicas, first, second) = apart(TableKind::Cart, json!({"add": {"milk": 5}}));
+    let again = json!({"add": {"milk": 1}, "remove": ["milk"]});
+    let request = first.request(&again, Some(first.get().context), Some("key")).unwrap();
+    block_on(apply(&first, request)).unwrap();
+    replicas.spread_tries();
+    let retry = second.request(&again, Some(first.get().context), Some("key")).unwrap();
+    block_on(apply(&second, retry)).unwrap();
+    assert_eq!(replicas.value(&replicas.heal()), json!({"milk": 1}));
+}
+
+#[test]
+fn every_counter_of_a_large_operation_gets_its_folds() {
+    let node = Replicas::new(TableKind::Map, 1).node(Some(0));
+    let counters: serde_json::Map<_, _> =
+        (0..40).map(|it| (format!("n{it}"), json!({"counter": {"add": 1}}))).collect();
+    let request = node.request(&json!({"update": counters}), None, None).unwrap();
+    let mut due = std::collections::BTreeSet::new();
+    for _ in 0..1_000 {
+        node.replicas.all.take();
+        due.extend(block_on(apply(&node, request.clone())).unwrap().to_fold);
+    }
+    assert_eq!(due.len(), 40);
+}
+
+#[test]
+fn a_removal_of_many_fields_is_written_in_parts() {
+    let node = Replicas::new(TableKind::Map, 1).node(Some(0));
+    let (names, elements): (Vec<_>, Vec<_>) =
+        (["a", "b", "c", "d"].into(), (0..3_000).map(|it| it.to_string()).collect());
+    names.iter().for_each(|name| node.change(json!({"update": {*name: {"set": {"add": elements}}}}), None));
+    node.change(json!({"remove": names}), None);
+    assert_eq!(node.get().value, json!({}));
+    assert!(node.replicas.sent.borrow().iter().all(|delta| delta.rows.len() < 2 * 4_096));
+}

@@ -222,6 +222,12 @@ pub struct BenchRepair {
     /// How many keys of a kilobyte each of three nodes has
     #[arg(long, default_value_t = 1_000_000)]
     pub keys: u64,
+    /// How many of them one node lacks in the last repair; all by default
+    #[arg(long)]
+    pub behind: Option<u64>,
+    /// Rows of the partition in which one row differs
+    #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(1..))]
+    pub wide_rows: u64,
     /// How long requests are measured before the repair
     #[arg(long, value_name = "SPAN", default_value = "5s", value_parser = humantime::parse_duration)]
     pub span: Duration,

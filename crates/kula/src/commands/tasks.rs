@@ -35,7 +35,7 @@ pub fn scrub(Scrub { on, accept_loss }: &Scrub, global: &Global) -> Result<Verdi
     // A scrub that failed may have given up nothing.
     if *accept_loss && begun != Verdict::Error {
         errln!(
-            "note: writes that only the ranges given up had are lost, and a read at QUORUM may miss what one replica has"
+            "note: if ranges were damaged or incomplete, writes that only they had are lost, and a read at QUORUM may miss others"
         );
         errln!("  next: kula repair: brings each owner what the others have");
     }

@@ -57,6 +57,13 @@ proptest! {
     #![proptest_config(property())]
 
     #[test]
+    fn a_partition_that_says_it_cannot_be_purged_is_the_same_under_every_seal(state in partition(), sealed in horizon()) {
+        for part in writes_of(&state).into_iter().chain([state]).filter(|part| !part.may_be_purged()) {
+            prop_assert_eq!(purged(part.clone(), None, sealed).normal(None), part.normal(None));
+        }
+    }
+
+    #[test]
     fn a_purge_changes_no_view_and_a_second_one_nothing(state in partition(), floor in table_floor(), sealed in horizon()) {
         let once = purged(state.clone(), floor, sealed);
         for now in [sealed.date, Timestamp::MAX] {
@@ -97,4 +104,33 @@ proptest! {
             prop_assert!(write.tombstones_for_stale(&Partition::default(), sealed).is_empty());
         }
     }
+}
+
+/// Six coordinators take turns, and a round passes every 10,000 writes.
+#[test]
+fn a_key_that_was_overwritten_a_million_times_keeps_less_than_a_kibibyte_two_rounds_later() {
+    use kula_lattice::{Body, CellId, Dots, Live, codec::encode_partition};
+    use kula_types::{Actor, ClusteringKey, ColumnId, Dot};
+    let (mut stored, mut last_seqs) = (Dots::default(), [0; 6]);
+    for write in 0..1_000_000_u32 {
+        let coordinator = write as usize % last_seqs.len();
+        let prev = last_seqs[coordinator];
+        // Writes of other keys lie in between.
+        last_seqs[coordinator] += 3;
+        let dot = Dot::new(Actor(coordinator as u64), write / 10_000, last_seqs[coordinator]).unwrap();
+        let body = Body::Full("value".into());
+        let mut delta = Dots::one(dot, Live { hlc: Timestamp::MIN, op_id: None, exp: None, body, prev });
+        stored.live.iter().for_each(|(dot, live)| delta.seen.insert(*dot, live.prev));
+        stored.join(delta);
+    }
+    let cell = Cell { dots: Some(Box::new(stored)), ..Cell::default() };
+    let state = Partition::of_cell(ClusteringKey::default(), CellId::simple(ColumnId(7)), cell);
+    let bytes = |state: &Partition| {
+        let mut encoded = Vec::new();
+        encode_partition(state, &mut encoded);
+        encoded.len()
+    };
+    let (before, after) = (bytes(&state), bytes(&purged(state, None, Horizon { epoch: 100, date: Timestamp::MIN })));
+    println!("{before} bytes before the seal, {after} after it");
+    assert!(before > 1_024 && after <= 1_024);
 }

@@ -13,7 +13,7 @@
 //! and then the others are put beside it, without a context. The record is acknowledged after the last step, so a resumed
 //! import begins with the first one again.
 
-use super::{failures::Failures, lifetimes::Lifetimes, window::Window};
+use super::{dates::Dates, failures::Failures, lifetimes::Lifetimes, window::Window};
 use crate::{
     Record, Sibling, TransferError,
     limits::{BATCH_BYTES_MAX, BATCH_CAUSAL_MAX, BATCH_RECORDS_MAX, BATCH_TIMEOUT, RETRY_FIRST, RETRY_MOST},
@@ -69,6 +69,9 @@ impl QueuedRecord {
     }
 }
 
+/// The code of a write whose timestamp lies below the table's seal.
+const BELOW_SEAL: &str = "K0127";
+
 /// The way of records into their table.
 pub enum Target<'a> {
     Values(Box<ValueWriter>),
@@ -110,8 +113,8 @@ pub struct Lanes<'a> {
     pub consistency: Consistency,
     /// Whether present values are read first and then replaced, as in a bucket.
     pub reads_first: bool,
-    /// The timestamp of the file's first record in microseconds, for an LWW table.
-    pub begun_at: Option<i64>,
+    /// The timestamps of the records, for an LWW table.
+    pub dates: Option<Dates>,
     /// A random text for this run, so that its idempotency keys are unique.
     pub run: String,
     pub file: &'a str,
@@ -250,7 +253,7 @@ impl Lanes<'_> {
 
     fn put(&self, record: &QueuedRecord, step: usize, context: Option<&Context>) -> Put {
         let QueuedValue { value, content_type, ttl } = &record.values[step];
-        let timestamp = self.begun_at.map(|begun_at| timestamp(begun_at, record.number));
+        let timestamp = self.dates.as_ref().map(|dates| dates.of(record.number));
         let takes_key = timestamp.is_none() && self.consistency.is_majority();
         let write = Write {
             context: context.cloned().unwrap_or_default(),
@@ -264,7 +267,7 @@ impl Lanes<'_> {
 
     /// A row takes two dates: one for its delete, one for its insert.
     fn row_put<'r>(&self, record: &'r QueuedRecord) -> RowPut<'r> {
-        let deleted = timestamp(self.begun_at.unwrap_or_default(), record.number.saturating_mul(2));
+        let deleted = self.dates.as_ref().map_or(Timestamp::MIN, |dates| dates.of(record.number.saturating_mul(2)));
         RowPut { json: &record.values[0].value, micros: deleted.micros() }
     }
 
@@ -272,6 +275,13 @@ impl Lanes<'_> {
     fn temporary(&self, error: ClientError, record: &QueuedRecord) -> Result<ClientError, TransferError> {
         match error {
             error if is_temporary(&error) => Ok(error),
+            ClientError::Problem(problem)
+                if let Some(dates) = self.dates.as_ref().filter(|_| problem.code == BELOW_SEAL) =>
+            {
+                let dates_per_record = if matches!(self.target, Target::Rows(_)) { 2 } else { 1 };
+                dates.raise(record.number.saturating_mul(dates_per_record));
+                Ok(ClientError::Problem(problem))
+            }
             ClientError::Problem(problem) => {
                 Err(TransferError::Refused { file: self.file.to_string(), line: record.line, problem })
             }
@@ -333,17 +343,6 @@ fn retry_after(error: &ClientError) -> Duration {
     }
 }
 
-/// The timestamp of a record: the start of the import plus the record's number in microseconds. So a record that is
-/// sent twice is the same write, and of two with the same key the later one in the file wins, whatever the order in
-/// which answers, retries and hints arrive.
-///
-/// The start is the cluster's time, which a node provides. With the importing machine's own clock, the records could
-/// lose to older values or win over later writes.
-fn timestamp(begun_at: i64, number: u64) -> Timestamp {
-    let micros = begun_at.saturating_add(i64::try_from(number).unwrap_or(i64::MAX));
-    Timestamp::from_micros(micros).unwrap_or(Timestamp::MIN)
-}
-
 /// The wait before a retry: doubled each time, plus up to a half at random, so that lanes do not all come back at once.
 fn wait(tries: u32) -> Duration {
     use rand::RngExt as _;
@@ -403,7 +402,7 @@ mod tests {
 
     #[test]
     fn timestamps_rise_with_the_file() {
-        assert_eq!(timestamp(5, 2).micros(), 7);
-        assert_eq!(timestamp(i64::MAX, 1), Timestamp::MAX);
+        assert_eq!(Dates::new(5).of(2).micros(), 7);
+        assert_eq!(Dates::new(i64::MAX).of(1), Timestamp::MAX);
     }
 }

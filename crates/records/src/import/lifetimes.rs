@@ -17,17 +17,17 @@ impl Lifetimes {
         Lifetimes { begun_at, since: now() }
     }
 
-    fn now(&self) -> i64 {
+    pub fn now_us(&self) -> i64 {
         self.begun_at.saturating_add(signed_micros(self.since.elapsed()))
     }
 
     pub fn is_over(&self, expires: Option<Timestamp>) -> bool {
-        expires.is_some_and(|expires| expires.micros() <= self.now())
+        expires.is_some_and(|expires| expires.micros() <= self.now_us())
     }
 
     /// Seconds until a value expires, rounded up; at least one.
     pub fn left(&self, expires: Timestamp) -> u64 {
-        seconds(expires.micros().saturating_sub(self.now()))
+        seconds(expires.micros().saturating_sub(self.now_us()))
     }
 }
 

@@ -9,6 +9,7 @@
 //!
 //! The window's records, one part of the ledger and a few requests are in memory; `limits` bounds all of them.
 
+mod dates;
 mod failures;
 mod lanes;
 mod lifetimes;
@@ -28,6 +29,7 @@ use crate::{
     rows::RowWriter,
     verify,
 };
+use dates::Dates;
 use failures::Failures;
 use kula_client::Retry;
 use kula_clock::stopwatch::now;
@@ -271,7 +273,7 @@ impl<'a> Import<'a> {
             failures: &failures,
             consistency: self.consistency,
             reads_first: is_causal && !self.blind,
-            begun_at: (!is_causal).then_some(begun.begun_at),
+            dates: (!is_causal).then(|| Dates::new(begun.begun_at)),
             run: format!("{:016x}", rand::random::<u64>()),
             file: self.source.name(),
             can_resume: state_file.works(),

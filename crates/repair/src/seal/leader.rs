@@ -6,10 +6,10 @@ use futures::future::join_all;
 use kula_fault::{Mutant, planted};
 use kula_types::{NodeId, Seal, TableId, Timestamp};
 use kula_wire::verbs::seal::{Blocked, Blocker, DoStep, LossCounter, SealRound, Step};
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
-/// Whether this node leads, and the last sealed round began an interval ago. The dates in the schema decide, so restarts of
-/// the leader do not put rounds off.
+/// Whether this node leads, and the last sealed round began an interval ago. The dates in the schema decide, so a restart
+/// of the leader does not begin the interval anew.
 pub fn is_due(node: &Node, interval: Duration) -> bool {
     let leads = leader(&node.ring()) == Some(node.me);
     let last = node.schema().tables().filter_map(|table| table.seal.sealed).max();
@@ -20,7 +20,7 @@ pub fn is_due(node: &Node, interval: Duration) -> bool {
 pub async fn lead(node: &Node, interval: Duration) -> Result<(), Blocked> {
     let Some(round) = next_round(node, node.wall.get().saturating_sub(interval)) else { return Ok(()) };
     let (horizon, members) = (Some(round.horizon), node.ring().nodes.iter().map(|member| member.id).collect());
-    let mut leader = Leader { node, round, members, loss_counters: Vec::new() };
+    let mut leader = Leader { node, round, members, loss_counters: BTreeMap::new() };
 
     leader.on_all(Step::Check).await?;
     leader.publish(Seal { opened: horizon, ..Seal::default() }).await?;
@@ -55,7 +55,7 @@ struct Leader<'a> {
     round: SealRound,
     members: Vec<NodeId>,
     /// By member: its answer to the first step.
-    loss_counters: Vec<LossCounter>,
+    loss_counters: BTreeMap<NodeId, LossCounter>,
 }
 
 impl Leader<'_> {
@@ -64,22 +64,26 @@ impl Leader<'_> {
         if is_stored { Ok(()) } else { Err(Blocked { member: self.node.me, by: Blocker::Busy }) }
     }
 
-    /// Has every member do a step. Members that are only not ready yet are asked again, for as long as it takes.
+    /// Has every member do a step. Members that are only not ready yet are asked again, for as long as it takes. A link that
+    /// breaks gets a few tries, because it would otherwise end a round of hours.
     async fn on_all(&mut self, step: Step) -> Result<(), Blocked> {
-        let (mut left, mut wait) = ((0..self.members.len()).collect::<Vec<usize>>(), limits::RETRY);
+        let (mut left, mut wait, mut silent_tries) = (self.members.clone(), limits::RETRY, 0);
         loop {
-            let answers = join_all(left.iter().map(|index| self.ask(self.members[*index], step))).await;
+            let answers = join_all(left.iter().map(|member| self.ask(*member, step))).await;
+            silent_tries = if answers.contains(&Err(Blocker::Unreachable)) { silent_tries + 1 } else { 0 };
+            let is_fatal = |by| match by {
+                Blocker::Unreachable => silent_tries > limits::FAILURES_MAX,
+                _ => step == Step::Check || !passes(by),
+            };
             let mut first_blocked = None;
-            for (index, answer) in std::mem::take(&mut left).into_iter().zip(answers) {
-                let member = self.members[index];
+            for (member, answer) in std::mem::take(&mut left).into_iter().zip(answers) {
                 match answer {
-                    Ok(loss_counter) if step == Step::Check => self.loss_counters.push(loss_counter),
-                    Ok(loss_counter) if loss_counter == self.loss_counters[index] => {}
+                    Ok(loss_counter) if *self.loss_counters.entry(member).or_insert(loss_counter) == loss_counter => {}
                     Ok(_) => return Err(Blocked { member, by: Blocker::MayHaveLostData }),
-                    Err(by) if step == Step::Check || !passes(by) => return Err(Blocked { member, by }),
+                    Err(by) if is_fatal(by) => return Err(Blocked { member, by }),
                     Err(by) => {
                         first_blocked.get_or_insert(Blocked { member, by });
-                        left.push(index);
+                        left.push(member);
                     }
                 }
             }
@@ -117,6 +121,7 @@ fn passes(blocker: Blocker) -> bool {
         | Blocker::DateAhead
         | Blocker::Incomplete
         | Blocker::ForeignData
+        | Blocker::RoundsOff
         | Blocker::MayHaveLostData => false,
     }
 }

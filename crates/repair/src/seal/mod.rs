@@ -3,9 +3,11 @@
 //! One member leads (`leader.rs`): it publishes the phases through the schema, and between them has every member do the same
 //! step (`member.rs`).
 
+mod clock_watch;
 mod leader;
 mod member;
 
+pub use clock_watch::ClockWatch;
 pub use leader::{is_due, lead};
 pub use member::{Comparison, do_step};
 
@@ -59,6 +61,7 @@ pub fn describe(Blocked { member, by }: Blocked, ring: &Ring) -> String {
         Blocker::Comparing => "is comparing its data".into(),
         Blocker::ComparisonFailed { peer } => format!("could not compare everything with {}", ring.name_of(peer)),
         Blocker::Busy => "is busy".into(),
+        Blocker::RoundsOff => "has repair.seal_interval off".into(),
     };
     format!("{} {why}", ring.name_of(member))
 }

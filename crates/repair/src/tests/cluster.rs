@@ -60,12 +60,14 @@ pub struct Member {
 }
 
 pub struct Cluster {
+    /// The error of all wall clocks.
+    pub clock_ahead: Duration,
     pub members: Vec<Member>,
     pub ring: Arc<Ring>,
     pub schema: Arc<Schema>,
-    config: RepairConfig,
+    pub config: RepairConfig,
     pub table: TableId,
-    now: Mono,
+    pub now: Mono,
     next_tick: Mono,
     effects: VecDeque<(usize, Effect)>,
     timers: BTreeMap<(Mono, usize), Reply<()>>,
@@ -106,7 +108,7 @@ fn ring(members: usize, rf: u32) -> Ring {
 impl Cluster {
     /// The members have one, two and three shards in turn, so no two cut their leaves alike.
     pub fn new(members: usize, rf: u32) -> Cluster {
-        Cluster::with_config(members, rf, RepairConfig::default())
+        Cluster::with_config(members, rf, RepairConfig { seal_interval: None, ..RepairConfig::default() })
     }
 
     pub fn with_config(members: usize, rf: u32, config: RepairConfig) -> Cluster {
@@ -122,6 +124,7 @@ impl Cluster {
             effects: VecDeque::new(),
             timers: BTreeMap::new(),
             written: 0,
+            clock_ahead: Duration::ZERO,
         };
         for member in 0..members {
             let started = cluster.start(member, SimDisk::new(member as u64), Incomplete::default());
@@ -181,6 +184,12 @@ impl Cluster {
         let started = self.start(member, disk, incomplete);
         self.members.insert(member, started);
         self.tell_shards(member);
+    }
+
+    pub fn advance_seals(&mut self, tables: &[TableId], seal: kula_types::Seal) {
+        let delta = self.schema.advance_seals(tables, seal);
+        Arc::make_mut(&mut self.schema).join(delta);
+        (0..self.members.len()).for_each(|member| self.tell_shards(member));
     }
 
     fn tell_shards(&mut self, member: usize) {
@@ -271,7 +280,7 @@ impl Cluster {
         let linked_since = |node| (up.contains(&node) && up.contains(&id(member))).then_some(Mono::default());
         let (now, ring, schema) = (self.now, &self.ring, &self.schema);
         let mut effects = Vec::new();
-        let wall = at(1).saturating_add(now.0);
+        let wall = at(1).saturating_add(now.0 + self.clock_ahead);
         machine.step(View { now, wall, ring, schema, hints, linked_since: &linked_since }, event, &mut effects);
         self.effects.extend(effects.into_iter().map(|effect| (member, effect)));
     }
@@ -319,9 +328,7 @@ impl Cluster {
             Effect::FindOwed { reply } => reply.send(self.members[member].owed),
             Effect::CleanUp => self.members[member].is_cleaning_up = true,
             Effect::AdvanceSeals(advance) => {
-                let delta = self.schema.advance_seals(&advance.tables, advance.seal);
-                Arc::make_mut(&mut self.schema).join(delta);
-                (0..self.members.len()).for_each(|member| self.tell_shards(member));
+                self.advance_seals(&advance.tables, advance.seal);
                 advance.reply.send(Ok(()));
             }
             Effect::Note(note) => self.members[member].notes.push(note),

@@ -17,7 +17,7 @@ use std::{cell::RefCell, rc::Rc, time::Duration};
 
 const INTERVAL: Duration = Duration::from_secs(2);
 /// Time for some rounds, and too short for a comparison in the background.
-const WHILE: Duration = Duration::from_secs(8);
+const WHILE: Duration = Duration::from_secs(9);
 
 fn cluster(members: usize, rf: u32) -> Cluster {
     Cluster::with_config(members, rf, RepairConfig { seal_interval: Some(INTERVAL), ..RepairConfig::default() })
@@ -40,6 +40,7 @@ fn shows(cluster: &Cluster, member: usize, key: u32) -> bool {
     cluster.read(member, key).unwrap().has_values()
 }
 
+// Promise: R19
 #[test]
 fn a_round_brings_a_delete_to_every_owner_before_it_seals() {
     let mut cluster = cluster(3, 3);
@@ -95,6 +96,7 @@ fn a_round_waits_for_hints_before_and_after_it_waits_for_batches() {
     assert_eq!(steps.borrow()[2..5], [Step::DrainHints, Step::DrainBatches, Step::DrainHints]);
 }
 
+// Promise: R25
 #[test]
 fn a_member_that_restarts_ends_the_round() {
     let mut cluster = cluster(3, 3);
@@ -172,7 +174,9 @@ fn after_a_damaged_block_is_given_up_a_value_that_it_held_is_kept_by_its_last_ow
     cluster.members[1].flush();
     cluster.restart(1, Incomplete::Everything);
     super::healing::damage(&mut cluster, 0, 50);
-    assert!((0..500).any(|key| cluster.read(0, key).is_err()));
+    // Leaves outlast a seal, so no comparison reads the block. A client's read finds the damage.
+    let error = (0..500).find_map(|key| cluster.read(0, key).err()).unwrap();
+    cluster.members[0].shards[0].met(&error);
     cluster.run_for(WHILE);
     assert!(seal(&cluster).agreed().is_some());
     assert!(cluster.heal(0, true).has_damage);
@@ -191,4 +195,92 @@ fn damage_in_the_records_of_idempotency_keys_holds_up_no_round() {
     cluster.run_for(WHILE);
     assert_eq!(cluster.members[0].shards[0].statistics().damaged_sstables, 1);
     assert!(seal(&cluster).sealed.is_some(), "{:?}", blocked(&cluster));
+}
+
+#[test]
+fn a_tombstone_is_gone_within_two_intervals_whenever_it_was_written() {
+    let mut cluster = cluster(3, 3);
+    cluster.run_for(WHILE);
+    for key in 0..8 {
+        cluster.run_for(INTERVAL / 8);
+        let now = at(1).saturating_add(cluster.now.0);
+        cluster.write(&[key as usize % 3], key, Partition { floor: Some(Key::delete_at(now)), ..Partition::default() });
+        // A round begins at a tick.
+        cluster.run_for(2 * (INTERVAL + crate::limits::TICK));
+        assert!(seal(&cluster).sealed.is_some_and(|sealed| sealed.date >= now));
+        assert!((0..3).all(|member| cluster.read(member, key).unwrap().is_empty()));
+    }
+}
+
+#[test]
+fn a_seal_reads_no_data_again_that_has_no_tombstones() {
+    let mut cluster = cluster(2, 2);
+    super::fill(&mut cluster, &[0, 1], 500);
+    cluster.run_for(WHILE);
+    let (epoch, read_keys) = (seal(&cluster).epoch(), cluster.members[1].read_keys);
+    cluster.run_for(WHILE);
+    assert!(seal(&cluster).epoch() > epoch && read_keys >= 500);
+    assert_eq!(cluster.members[1].read_keys, read_keys);
+}
+
+#[test]
+fn a_clock_that_is_a_year_ahead_for_a_moment_opens_no_round_on_a_single_node() {
+    let mut cluster = cluster(1, 1);
+    cluster.run_for(WHILE);
+    cluster.clock_ahead = Duration::from_secs(365 * 86_400);
+    cluster.run_for(INTERVAL - Duration::from_millis(1));
+    cluster.clock_ahead = Duration::ZERO;
+    let epoch = seal(&cluster).epoch();
+    cluster.run_for(WHILE);
+    let opened = seal(&cluster).opened.unwrap();
+    assert!(opened.epoch > epoch && opened.date < at(1).saturating_add(cluster.now.0), "{opened:?}");
+}
+
+#[test]
+fn a_member_with_rounds_off_holds_them_up() {
+    let mut cluster = cluster(3, 3);
+    cluster.config.seal_interval = None;
+    cluster.restart(2, Incomplete::default());
+    cluster.run_for(WHILE);
+    assert_eq!(seal(&cluster), Seal::default());
+    assert_eq!(describe(blocked(&cluster)[0], &cluster.ring), "n3 has repair.seal_interval off");
+}
+
+/// Another leader, whose ring differed, has opened a later round while this one waited.
+#[test]
+fn of_two_open_rounds_the_earlier_one_ends_without_a_seal() {
+    let mut cluster = cluster(3, 3);
+    cluster.members[1].owed = Some(id(2));
+    cluster.run_for(WHILE);
+    let later = Seal { opened: seal(&cluster).next_horizon(at(2)), ..Seal::default() };
+    cluster.advance_seals(&[cluster.table], later);
+    cluster.members[1].owed = None;
+    cluster.run_for(WHILE);
+    assert!(blocked(&cluster).iter().any(|blocked| blocked.by == Blocker::OtherRound));
+    let first = cluster.members[0].notes.iter().find(|note| matches!(note, Note::Sealed { .. }));
+    assert!(matches!(first, Some(Note::Sealed { horizon }) if horizon.epoch == 3), "{first:?}");
+}
+
+/// No stream can begin before a purge and end after it, because a transfer is another ring.
+#[test]
+fn another_ring_ends_an_open_round() {
+    let mut cluster = cluster(3, 3);
+    cluster.members[1].owed = Some(id(2));
+    cluster.run_for(WHILE);
+    cluster.ring = std::sync::Arc::new(kula_placement::Ring::new(cluster.ring.facts().next()).unwrap());
+    cluster.run_for(WHILE);
+    assert!(blocked(&cluster).iter().any(|blocked| blocked.by == Blocker::OtherRing));
+    assert_eq!(seal(&cluster).fenced, None);
+}
+
+#[test]
+fn a_link_that_breaks_for_a_moment_does_not_end_the_round() {
+    let mut cluster = cluster(3, 3);
+    cluster.members[1].owed = Some(id(2));
+    cluster.run_for(WHILE);
+    cluster.members[1].is_up = false;
+    cluster.run_for(2 * crate::limits::SEAL_POLL_MAX);
+    (cluster.members[1].is_up, cluster.members[1].owed) = (true, None);
+    cluster.run_for(WHILE);
+    assert!(cluster.members[0].notes.iter().any(|note| matches!(note, Note::Sealed { horizon } if horizon.epoch == 1)));
 }

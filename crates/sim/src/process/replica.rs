@@ -5,16 +5,18 @@ use kula_actor::Reply;
 use kula_lattice::Mutation;
 use kula_placement::Ring;
 use kula_replica::{
-    GuestWrite, Op, Outcome, ReplicaBatch, ReplicaError, Request,
+    GuestWrite, Op, Origin, Outcome, ReplicaBatch, ReplicaError, Request,
     machine::{Effects, View},
     range, verbs,
 };
+use kula_schema::Schema;
 use kula_transport::Inbound;
 use std::sync::Arc;
 
 impl Process {
     pub(super) fn replica(&mut self, shard: usize, batch: ReplicaBatch, step: &mut Step) {
-        let requests = batch.requests.into_iter().map(|request| watched(request, &self.ring, &self.post)).collect();
+        let requests =
+            batch.requests.into_iter().map(|request| watched(request, &self.ring, &self.schema, &self.post)).collect();
         let (ring, schema) = (Arc::clone(&self.ring), Arc::clone(&self.schema));
         let guests = self.handoff.service.dispatcher.guests().clone();
         let schema_state = self.repair.as_ref().map(|repair| repair.schema_state()).unwrap_or_default();
@@ -58,8 +60,21 @@ impl Process {
     }
 }
 
+/// A hint below the fence is acknowledged and not stored. That of a fold, which carries old entries, can be one at any time
+/// (`--types --seals --seed 700033`).
+fn is_dropped_hint(op: &Op, schema: &Schema) -> bool {
+    let Op::Apply { mutation, origin: Origin::Hint } = op else { return false };
+    Mutation::decode(mutation).is_ok_and(|hint| {
+        let fenced = schema.table(hint.table).and_then(|table| table.seal.fenced);
+        fenced.is_some_and(|fenced| hint.delta.reaches_below(fenced))
+    })
+}
+
 /// Tells the oracle the answer to an apply before anybody else hears of it.
-fn watched(request: Request, ring: &Ring, post: &Post) -> Request {
+fn watched(request: Request, ring: &Ring, schema: &Schema, post: &Post) -> Request {
+    if is_dropped_hint(&request.op, schema) {
+        return request;
+    }
     let (Op::Apply { mutation, .. } | Op::KeepGuest { mutation, .. }) = &request.op else { return request };
     let is_guest = matches!(&request.op, Op::KeepGuest { .. });
     let token = Mutation::token_of(mutation);

@@ -103,6 +103,11 @@ impl Process {
             match effect {
                 Effect::Publish { ring } => {
                     step.outs.push(Out::Observation(Observation::RingChanged { ring: Arc::clone(&ring) }));
+                    let is_new =
+                        self.repair.as_ref().is_some_and(|it| it.schema_state() == kula_replica::SchemaState::New);
+                    if is_new && ring.version == 1 {
+                        step.later.push((0, kula_repair::machine::Event::Founded.into()));
+                    }
                     self.ring = ring;
                     step.later.push((0, Message::Members));
                     step.later.push((0, kula_streaming::machine::Event::Ring(Arc::clone(&self.ring)).into()));

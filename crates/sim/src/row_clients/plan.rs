@@ -90,13 +90,24 @@ impl Plan {
 
     /// The plan of a seed whose clients change and read a typed value.
     pub fn with_types(seed: u64) -> Plan {
-        let mut plan = Plan::with_rows(seed);
-        for operation in &mut plan.operations {
-            if let Command::Table { command, .. } = &mut operation.command {
+        Plan::with_rows(seed).typed_where(|_| true)
+    }
+
+    /// The plan of a seed in which half of the operations are on rows, and half on a typed value.
+    pub fn with_rows_and_types(seed: u64) -> Plan {
+        Plan::with_rows(seed).typed_where(|seed| seed % 2 == 1)
+    }
+
+    /// Turns the commands on rows into typed ones, where `is_typed` says so of the command's own seed.
+    fn typed_where(mut self, is_typed: impl Fn(u64) -> bool) -> Plan {
+        for operation in &mut self.operations {
+            if let Command::Table { command, seed } = &mut operation.command
+                && is_typed(*seed)
+            {
                 *command = TableCommand::Typed;
             }
         }
-        plan
+        self
     }
 
     pub fn has_types(&self) -> bool {

@@ -1,4 +1,4 @@
-//! Clients of a map with counters, a set and a cart, by `kula_crdt` itself: its futures are polled here, and their reads and
+//! Clients of a map with counters, a set, a cart and flags, by `kula_crdt` itself: its futures are polled here, and their reads and
 //! writes go to coordinators. `typed_oracle` judges what they read.
 
 use super::{

@@ -7,8 +7,8 @@ use kula_types::Consistency;
 use serde_json::{Value, json};
 
 pub const COUNTERS: usize = 2;
-/// A set and a cart.
-pub const COLLECTIONS: usize = 2;
+/// A set, a cart, and a map with a flag for each element.
+pub const COLLECTIONS: usize = 3;
 pub const ELEMENTS: usize = 3;
 /// Additions that a read may or may not show, up to which every subset of them is tried.
 const OPTIONAL_MAX: usize = 14;
@@ -50,9 +50,14 @@ pub struct History(Vec<Begun>);
 
 impl Change {
     pub fn json(&self) -> Value {
+        let flag = |element: usize, is_set: bool| {
+            ("c2".into(), json!({"map": {"update": {element.to_string(): {"flag": {"set": is_set}}}}}))
+        };
         let (name, change) = match *self {
             Change::Count { counter, amount } => (format!("n{counter}"), json!({"counter": {"add": amount}})),
             Change::Add { collection: 0, element } => ("c0".into(), json!({"set": {"add": [element.to_string()]}})),
+            Change::Add { collection: 2, element } => flag(element, true),
+            Change::Remove { collection: 2, element, .. } => flag(element, false),
             Change::Add { element, .. } => ("c1".into(), json!({"cart": {"add": {element.to_string(): 1}}})),
             Change::Remove { collection, element, .. } => {
                 let ty = if collection == 0 { "set" } else { "cart" };
@@ -104,8 +109,9 @@ impl History {
         }
         for (collection, element) in (0..COLLECTIONS).flat_map(|one| (0..ELEMENTS).map(move |other| (one, other))) {
             let (field, name) = (&value[format!("c{collection}")], element.to_string());
-            let is_shown =
-                field["cart"][&name].is_i64() || field["set"].as_array().is_some_and(|set| set.contains(&json!(name)));
+            let is_shown = field["cart"][&name].is_i64()
+                || field["map"][&name]["flag"] == true
+                || field["set"].as_array().is_some_and(|set| set.contains(&json!(name)));
             if self.expected((collection, element), read, is_final) == Some(!is_shown) {
                 return Err(format!(
                     "{} element {element} of c{collection}",

@@ -60,7 +60,8 @@ impl Simulation {
 
     /// One partition after the other: the repairs of all at once would not fit a simulated memtable.
     pub(super) fn read_all_rows(&mut self, machine: usize, keys: &[KeyId]) {
-        for key in keys {
+        let reads = keys.iter().flat_map(|key| self.sweepers(machine, key).into_iter().map(move |at| (key, at)));
+        for (key, machine) in reads.collect::<Vec<_>>() {
             let is_swept = (0..SWEEP_TRIES).any(|tries| {
                 self.until(self.world.now + tries * SWEEP_REST);
                 let level = self.sweep_level(machine, key);

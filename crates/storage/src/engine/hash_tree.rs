@@ -18,8 +18,8 @@ use std::{
 
 const MAGIC: [u8; 8] = *b"KulaTree";
 /// The version also changes with the way in which partitions are hashed.
-const VERSION: u32 = 2;
-const LEAF_BYTES: usize = 40;
+const VERSION: u32 = 3;
+const LEAF_BYTES: usize = 41;
 /// Stands for a table that was never truncated, or never sealed. It is no valid timestamp.
 const NEVER: i64 = i64::MIN;
 
@@ -36,6 +36,8 @@ pub struct RangeHash {
 pub struct Leaf {
     pub tokens: TokenSpan,
     pub sum: RangeHash,
+    /// Whether a later seal may change the hash. Other leaves outlast seals, so data without deletes is not read again.
+    pub may_be_purged: bool,
 }
 
 /// Identifies a range that is being read for its leaves.
@@ -101,6 +103,7 @@ struct LeafRest {
     last: Token,
     keys: u64,
     hash: u128,
+    may_be_purged: bool,
 }
 
 #[derive(Debug)]
@@ -163,10 +166,15 @@ impl HashTrees {
         self.claims.retain(|claim| claim.table != table);
     }
 
-    /// Drops the trees, with their claims, that were made under another seal than their table has now.
-    pub fn retain_sealed(&mut self, sealed: impl Fn(TableId) -> Option<Horizon>) {
-        self.trees.retain(|table, tree| tree.sealed == sealed(*table));
-        self.claims.retain(|claim| self.trees.contains_key(&claim.table));
+    /// Brings the trees to the seals that their tables have now. A higher seal removes the leaves that it may purge, and a
+    /// lower one all. Either ends the tree's claims.
+    pub fn set_seals(&mut self, sealed: impl Fn(TableId) -> Option<Horizon>) {
+        for (table, tree) in self.trees.iter_mut().filter(|(table, tree)| tree.sealed != sealed(**table)) {
+            let is_higher = sealed(*table) > tree.sealed;
+            tree.leaves.retain(|_, leaf| is_higher && !leaf.may_be_purged);
+            tree.sealed = sealed(*table);
+            self.claims.retain(|claim| claim.table != *table);
+        }
     }
 
     pub fn step(&mut self, read: TreeRead) -> TreeStep {
@@ -210,12 +218,15 @@ impl HashTrees {
             return self.make_room();
         }
         let Some(tree) = self.trees.get_mut(&claim.table) else { return };
-        for Leaf { tokens, sum } in leaves {
+        for &Leaf { tokens, sum, may_be_purged } in leaves {
             let is_written = claim.written.range(tokens.first..=tokens.last).next().is_some();
             // Another reader may have handed in the same range.
             let is_taken = tree.leaves.range(..=tokens.last).next_back().is_some_and(|(_, it)| it.last >= tokens.first);
             if !is_written && !is_taken && claim.tokens.contains(tokens.first) && claim.tokens.contains(tokens.last) {
-                tree.leaves.insert(tokens.first, LeafRest { last: tokens.last, keys: sum.keys, hash: sum.hash });
+                tree.leaves.insert(
+                    tokens.first,
+                    LeafRest { last: tokens.last, keys: sum.keys, hash: sum.hash, may_be_purged },
+                );
             }
         }
     }
@@ -243,11 +254,12 @@ impl HashTrees {
             bytes.extend(tree.sealed.map_or(0, |sealed| sealed.epoch).to_le_bytes());
             bytes.extend(tree.sealed.map_or(NEVER, |sealed| sealed.date.micros()).to_le_bytes());
             bytes.extend((tree.leaves.len() as u64).to_le_bytes());
-            for (first, LeafRest { last, keys, hash }) in &tree.leaves {
+            for (first, LeafRest { last, keys, hash, may_be_purged }) in &tree.leaves {
                 bytes.extend(first.0.to_le_bytes());
                 bytes.extend(last.0.to_le_bytes());
                 bytes.extend(keys.to_le_bytes());
                 bytes.extend(hash.to_le_bytes());
+                bytes.push(u8::from(*may_be_purged));
             }
         }
         bytes.extend(crc32c::crc32c(&bytes).to_le_bytes());
@@ -302,7 +314,8 @@ impl Tree {
                 return Ok(None);
             }
             let (keys, hash) = (fields.u64()?, u128::from_le_bytes(fields.array()?));
-            tree.leaves.insert(first, LeafRest { last, keys, hash });
+            let may_be_purged = fields.array::<1>()? != [0];
+            tree.leaves.insert(first, LeafRest { last, keys, hash, may_be_purged });
         }
         Ok(Some(tree))
     }
@@ -322,11 +335,15 @@ mod tests {
         TreeRead { table: TABLE, truncated: None, sealed: None, tokens, keeps, incomplete: IncompleteReads::Refused }
     }
 
-    /// Claims the tokens 0 to 39, lets `meanwhile` happen, and hands in four leaves of one key each.
+    /// Claims the tokens 0 to 39, lets `meanwhile` happen, and hands in four leaves of one key each. The last one has a tombstone.
     fn fill(trees: &mut HashTrees, meanwhile: impl FnOnce(&mut HashTrees)) {
         let TreeStep::Marked { claim: Some(claim), .. } = trees.step(read(span(0, 39), true)) else { panic!() };
         meanwhile(trees);
-        let leaf = |at: i64| Leaf { tokens: span(at * 10, at * 10 + 9), sum: RangeHash { hash: u128::MAX, keys: 1 } };
+        let leaf = |at: i64| Leaf {
+            tokens: span(at * 10, at * 10 + 9),
+            sum: RangeHash { hash: u128::MAX, keys: 1 },
+            may_be_purged: at == 3,
+        };
         trees.keep(claim, &[0, 1, 2, 3].map(leaf));
     }
 
@@ -369,19 +386,19 @@ mod tests {
     }
 
     #[test]
-    fn a_seal_drops_the_tree_and_its_claims_and_is_stored_with_the_next_tree() {
+    fn a_seal_ends_the_claims_and_is_stored_with_the_next_tree() {
         let sealed = Some(Horizon { epoch: 3, date: Timestamp::MIN });
         let under_seal = TreeRead { sealed, ..read(span(0, 39), true) };
         let mut trees = HashTrees::default();
         fill(&mut trees, |trees| {
-            trees.retain_sealed(|_| sealed);
+            trees.set_seals(|_| sealed);
             trees.step(TreeRead { keeps: false, ..under_seal });
         });
         assert_eq!(trees.leaves(), 0);
         let TreeStep::Marked { claim: Some(claim), .. } = trees.step(under_seal) else { panic!() };
-        trees.keep(claim, &[Leaf { tokens: span(0, 39), sum: RangeHash::default() }]);
+        trees.keep(claim, &[Leaf { tokens: span(0, 39), sum: RangeHash::default(), may_be_purged: true }]);
         let mut stored = HashTrees::decode(&trees.encode(7), 7, 4).unwrap();
-        stored.retain_sealed(|_| sealed);
+        stored.set_seals(|_| sealed);
         assert_eq!(stored.step(under_seal), known(39, 0));
         assert_eq!(stored.step(read(span(0, 39), false)), marked(39));
     }
@@ -405,5 +422,17 @@ mod tests {
             damaged[at] ^= 1;
             assert!(HashTrees::decode(&damaged, 7, 4).is_none() && HashTrees::decode(&bytes[..at], 7, 4).is_none());
         }
+    }
+
+    #[test]
+    fn a_higher_seal_marks_only_the_leaves_with_tombstones_and_a_lower_one_all() {
+        let sealed = Some(Horizon { epoch: 3, date: Timestamp::MIN });
+        let mut trees = HashTrees::default();
+        fill(&mut trees, |_| ());
+        let mut trees = HashTrees::decode(&trees.encode(7), 7, 4).unwrap();
+        trees.set_seals(|_| sealed);
+        assert_eq!(trees.step(TreeRead { sealed, ..read(span(0, 39), false) }), known(29, 3));
+        trees.set_seals(|_| None);
+        assert_eq!(trees.leaves(), 0);
     }
 }

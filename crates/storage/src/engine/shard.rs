@@ -598,7 +598,7 @@ impl Shard {
     /// format until they are merged.
     pub fn set_tables(&mut self, tables: Arc<BTreeMap<TableId, TableSettings>>) {
         self.settings.set(tables);
-        self.trees.retain_sealed(|table| self.settings.of(table).sealed);
+        self.trees.set_seals(|table| self.settings.of(table).sealed);
     }
 
     /// Largest number of live SSTables that share a token.

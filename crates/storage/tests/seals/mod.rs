@@ -111,6 +111,7 @@ fn a_queue_shrinks_to_nothing_without_a_command() {
     }
 }
 
+// Promise: R23
 #[test]
 fn a_tombstone_stays_while_its_value_is_outside_of_the_merge() {
     let disk = SimDisk::new(1);
@@ -182,6 +183,7 @@ fn a_tombstone_of_healing_goes_only_together_with_the_stale_value() {
     assert_eq!((stored(&disk, 7), storage.purged), (Partition::default(), 1));
 }
 
+// Promise: R24
 #[test]
 fn a_merged_sstable_that_returns_after_a_purge_does_not_serve_again() {
     let disk = SimDisk::new(1);
@@ -206,7 +208,7 @@ fn a_leaf_is_kept_only_under_the_seal_that_its_data_was_read_under() {
     let shard = &mut opened.engine.shards[0];
     let (tokens, incomplete) = (TokenSpan::ALL, IncompleteReads::Refused);
     let read = |sealed| TreeRead { table: TABLE, truncated: None, sealed, tokens, keeps: true, incomplete };
-    let leaves = [Leaf { tokens, sum: RangeHash::default() }];
+    let leaves = [Leaf { tokens, sum: RangeHash::default(), may_be_purged: true }];
     assert!(matches!(shard.read_tree(read(horizon(1, 10))), TreeStep::Marked { claim: None, .. }));
     let TreeStep::Marked { claim: Some(claim), .. } = shard.read_tree(read(None)) else { panic!() };
     shard.set_tables(settings(horizon(1, 10)));

@@ -134,6 +134,7 @@ impl Run {
     }
 }
 
+// Promise: R23
 #[test]
 fn any_order_of_writes_flushes_seals_merges_and_crashes_shows_the_same_rows() {
     let mut purged = 0;

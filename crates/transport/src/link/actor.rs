@@ -233,9 +233,14 @@ impl LinkActor {
     }
 
     fn judge(&mut self, body: &[u8]) {
-        if let Ok(Ok(Welcome { introduction, .. })) = decode::<Result<Welcome, Refusal>>(body)
-            && let Err(why) = self.shared.check_certified(&self.certified, &introduction)
-        {
+        let certified = match decode::<Result<Welcome, Refusal>>(body) {
+            Ok(Ok(Welcome { introduction, .. })) => self.shared.check_certified(&self.certified, &introduction),
+            Ok(Err(refusal)) if !self.shared.may_refuse(&self.certified) => {
+                Err(Disconnect::Garbage(format!("a node that is no member refuses: {refusal}")))
+            }
+            Ok(Err(_)) | Err(_) => Ok(()),
+        };
+        if let Err(why) = certified {
             return self.step(Event::Broken(why));
         }
         let now = self.shared.clock.mono();

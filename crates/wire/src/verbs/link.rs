@@ -123,10 +123,10 @@ fn missing(claimed: DirectoryAge, known: DirectoryAge) -> String {
 }
 
 impl Introduction {
-    /// Whether the texts are not empty and within their bounds.
+    /// Whether the texts are not empty, within their bounds, and free of control characters.
     pub fn is_sound(&self) -> bool {
         let texts = [&self.cluster_name, &self.name, &self.address];
-        texts.iter().all(|text| (1..=TEXT_BYTES_MAX).contains(&text.len()))
+        texts.iter().all(|text| (1..=TEXT_BYTES_MAX).contains(&text.len()) && !text.contains(char::is_control))
     }
 }
 

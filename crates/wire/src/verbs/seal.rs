@@ -67,6 +67,8 @@ pub enum Blocker {
     },
     /// The member is busy, or its storage did not answer.
     Busy,
+    /// The member has `repair.seal_interval` off, so after a loss it would not wait for the fences.
+    RoundsOff,
 }
 
 /// The first thing in the way of a round.

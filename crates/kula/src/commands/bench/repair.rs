@@ -1,26 +1,37 @@
-//! Anti-entropy on three nodes: with new hash trees, with nothing to mend, with a thousandth of the keys, and with all of them.
+//! Anti-entropy on three nodes: with new hash trees, with nothing to mend, with a thousandth of the keys, with one row of a wide
+//! partition, and with many keys beside a load.
 //!
 //! The keyspace has no hints, no read repair and no comparisons in the background, so a node that was killed differs by
 //! exactly the keys that were written meanwhile.
 
 use super::{
     cluster::{OwnCluster, counter_sum},
-    load::{Load, Mix, Shape, make_table},
+    load::{Load, Mix, Shape, accounts, make_table},
     report::{count, page},
 };
 use crate::{
     cli::{BenchRepair, Global},
     client::Client,
     cluster::{Member, client},
+    commands::cql::PORT,
     print,
 };
-use anyhow::{Context, anyhow, bail, ensure};
+use anyhow::{Context, bail, ensure};
+use futures::{StreamExt, TryStreamExt, stream};
 use kula_clock::stopwatch::now;
+use kula_cql::{
+    client::{Client as CqlClient, Config, Options},
+    protocol::{BatchKind, BoundValue, Values},
+};
 use serde_json::{Value, json};
 use std::{thread::sleep, time::Duration};
 use tokio::runtime::Runtime;
 
 const TABLE: &str = "repaired.lww";
+const WIDE_TABLE: &str = "repaired.wide";
+/// Rows of the wide partition in one batch, and batches under way.
+const BATCH_ROWS: u64 = 500;
+const BATCHES_IN_FLIGHT: usize = 4;
 const VALUE_BYTES: usize = 1_024;
 /// The longest that one repair may take.
 const REPAIR_MAX: Duration = Duration::from_secs(1_800);
@@ -36,6 +47,8 @@ struct Repaired {
     took: Duration,
     differences: u64,
     traffic_bytes: u64,
+    /// CPU time of all nodes.
+    cpu: Duration,
 }
 
 pub fn run(wanted: &BenchRepair, global: &Global) -> anyhow::Result<()> {
@@ -45,26 +58,38 @@ pub fn run(wanted: &BenchRepair, global: &Global) -> anyhow::Result<()> {
     let keyspace = json!({ "name": "repaired", "hinted_handoff": false, "read_repair": "off", "anti_entropy": false });
     clients[0].post_json("/v1/keyspaces", &keyspace)?;
     stage.fill(TABLE, wanted.keys, None)?;
-    let mut rows = vec![row("trees are built", &repair(&clients)?, 0)];
+    let repair = |table| repair(&clients, &stage.own.pids(), table);
+    let mut rows = vec![row("trees are built", &repair(TABLE)?, 0)];
     // The first repair may have mended writes that only a quorum took, and so marked their leaves.
-    repair(&clients)?;
-    rows.push(row("nothing differs", &repair(&clients)?, 0));
+    repair(TABLE)?;
+    rows.push(row("nothing differs", &repair(TABLE)?, 0));
+    let leaves = counter_sum(&clients[..1], "kula_repair_tree_leaves")?;
     let few = wanted.keys.div_ceil(1_000);
-    stage.write_while_one_is_killed(few)?;
-    rows.push(row("a thousandth differs", &repair(&clients)?, few));
+    stage.while_one_is_killed(|| stage.fill(TABLE, few, None).map(drop))?;
+    rows.push(row("a thousandth differs", &repair(TABLE)?, few));
 
-    stage.write_while_one_is_killed(wanted.keys)?;
+    stage.runtime.block_on(stage.write_rows(0..wanted.wide_rows, b"old"))?;
+    repair(WIDE_TABLE)?;
+    let middle = wanted.wide_rows / 2;
+    stage.while_one_is_killed(|| stage.runtime.block_on(stage.write_rows(middle..middle + 1, b"new")))?;
+    rows.push(row(&format!("one row of {} differs", wanted.wide_rows), &repair(WIDE_TABLE)?, 0));
+
+    let behind = wanted.behind.unwrap_or(wanted.keys);
+    stage.while_one_is_killed(|| stage.fill(TABLE, behind, None).map(drop))?;
     let load = stage.fill("foreground.lww", 10_000.min(wanted.keys), Some(wanted.rate))?;
-    let mut before = stage.runtime.block_on(load.measure(Mix::Put, wanted.span, &[]))?;
-    let (all, mut during) = std::thread::scope(|scope| {
-        let repairing = scope.spawn(|| repair(&clients));
-        let during = stage.runtime.block_on(load.phase(Mix::Put, wanted.span, &[]));
-        anyhow::Ok((repairing.join().map_err(|_| anyhow!("the watch broke off"))??, during?))
-    })?;
-    rows.push(row("everything differs", &all, wanted.keys));
+    let mut before = stage.runtime.block_on(load.phase(Mix::Put, wanted.span, &[]))?;
+    let (nodes, pids): (Vec<Client>, _) = (stage.own.members().iter().map(client).collect(), stage.own.pids());
+    let repairing = async {
+        let repaired = tokio::task::spawn_blocking(move || self::repair(&nodes, &pids, TABLE)).await??;
+        rows.push(row(&format!("{behind} keys differ"), &repaired, behind));
+        Ok(())
+    };
+    let [mut during, _] = stage.runtime.block_on(load.around(Mix::Put, Duration::ZERO, repairing))?;
     (before.name, during.name) = ("puts before".into(), "puts beside the last repair".into());
     outln!("3 nodes, 3 copies, {} keys of {VALUE_BYTES} B; one node is behind", wanted.keys);
-    outln!("{}", print::table(&["REPAIR", "SECONDS", "DIFFERENCES", "BYTES SENT", "SENT / DIFFERING"], rows));
+    let titles = ["REPAIR", "SECONDS", "CPU SECONDS", "DIFFERENCES", "BYTES SENT", "SENT / DIFFERING"];
+    outln!("{}", print::table(&titles, rows));
+    outln!("leaves of one node's trees: {leaves}");
     outln!("{}", page(&[before, during]));
     Ok(())
 }
@@ -81,24 +106,41 @@ impl Stage<'_> {
         Ok(load)
     }
 
-    fn write_while_one_is_killed(&self, keys: u64) -> anyhow::Result<()> {
+    /// Writes rows of one partition through the first node.
+    async fn write_rows(&self, places: std::ops::Range<u64>, note: &[u8]) -> anyhow::Result<()> {
+        let (address, options) = (format!("{}:{PORT}", self.own.members()[0].http.ip()), Options::default());
+        let client = CqlClient::connect(&address, Config::default()).await?;
+        let columns = "id int, place bigint, note blob, PRIMARY KEY (id, place)";
+        client.query(&format!("CREATE TABLE IF NOT EXISTS {WIDE_TABLE} ({columns})"), &options).await?;
+        let insert = client.prepare(&format!("INSERT INTO {WIDE_TABLE} (id, place, note) VALUES (0, ?, ?)")).await?;
+        let batch = async |first: u64| {
+            let row = |place: u64| Values::of([BoundValue::Bytes(&place.to_be_bytes()), BoundValue::Bytes(note)]);
+            let rows: Vec<_> = (first..places.end.min(first + BATCH_ROWS)).map(|place| (&insert, row(place))).collect();
+            client.batch(BatchKind::Unlogged, &rows, &options).await.map(drop)
+        };
+        let firsts = places.clone().step_by(usize::try_from(BATCH_ROWS)?);
+        Ok(stream::iter(firsts).map(batch).buffer_unordered(BATCHES_IN_FLIGHT).try_collect().await?)
+    }
+
+    fn while_one_is_killed(&self, write: impl FnOnce() -> anyhow::Result<()>) -> anyhow::Result<()> {
         let cluster = self.own.cluster()?;
         cluster.kill(cluster.members().last().context("a cluster without members")?)?;
-        self.fill(TABLE, keys, None)?;
+        write()?;
         cluster.up()?;
         Ok(())
     }
 }
 
-fn repair(nodes: &[Client]) -> anyhow::Result<Repaired> {
+fn repair(nodes: &[Client], pids: &[u32], table: &str) -> anyhow::Result<Repaired> {
+    let cpu = || anyhow::Ok(accounts(pids)?.unwrap_or_default().cpu);
     let sums = || {
         anyhow::Ok([
             counter_sum(nodes, "kula_repair_differences_total")?,
             counter_sum(nodes, "kula_repair_bytes_total{kind=\"traffic\"}")?,
         ])
     };
-    let (before, began) = (sums()?, now());
-    let started = nodes[0].post_json("/v1/tasks", &json!({ "kind": "repair", "table": TABLE }))?;
+    let (before, cpu_before, began) = (sums()?, cpu()?, now());
+    let started = nodes[0].post_json("/v1/tasks", &json!({ "kind": "repair", "table": table }))?;
     loop {
         let all = nodes[0].expect("GET", "/v1/tasks", &[], b"")?.json(&nodes[0].at)?;
         let tasks: Vec<&Value> =
@@ -107,8 +149,8 @@ fn repair(nodes: &[Client]) -> anyhow::Result<Repaired> {
             bail!("the repair failed at {}: {}", failed["node"], failed["cause"]);
         }
         if tasks.len() == nodes.len() && tasks.iter().all(|task| task["state"] == "done") {
-            let (took, after) = (began.elapsed(), sums()?);
-            return Ok(Repaired { took, differences: after[0] - before[0], traffic_bytes: after[1] - before[1] });
+            let (took, cpu, after) = (began.elapsed(), cpu()? - cpu_before, sums()?);
+            return Ok(Repaired { took, differences: after[0] - before[0], traffic_bytes: after[1] - before[1], cpu });
         }
         ensure!(began.elapsed() < REPAIR_MAX, "the repair has not ended within {REPAIR_MAX:?}");
         sleep(Duration::from_millis(50));
@@ -116,8 +158,9 @@ fn repair(nodes: &[Client]) -> anyhow::Result<Repaired> {
 }
 
 fn row(what: &str, repaired: &Repaired, differing_keys: u64) -> Vec<String> {
-    let Repaired { took, differences, traffic_bytes } = repaired;
+    let Repaired { took, differences, traffic_bytes, cpu } = repaired;
     let ratio = count(*traffic_bytes) / count(differing_keys * VALUE_BYTES as u64);
     let ratio = if differing_keys == 0 { "-".into() } else { format!("{ratio:.2}") };
-    vec![what.into(), format!("{:.2}", took.as_secs_f64()), differences.to_string(), traffic_bytes.to_string(), ratio]
+    let seconds = |span: &Duration| format!("{:.2}", span.as_secs_f64());
+    vec![what.into(), seconds(took), seconds(cpu), differences.to_string(), traffic_bytes.to_string(), ratio]
 }

@@ -13,28 +13,67 @@ use crate::{
     client::Client as Admin,
     cluster::Member,
 };
-use anyhow::{anyhow, ensure};
+use anyhow::{Context, ensure};
 use futures::{StreamExt, TryStreamExt, stream};
 use kula_client::{Client, Consistency, Table, Write};
 use kula_clock::stopwatch::now;
-use serde_json::json;
+use serde_json::{Value, json};
+use std::time::Duration;
 
 /// Elements that one operation adds while the large set is filled.
 const ELEMENTS_AT_ONCE: u64 = 5_000;
 /// Reads of the busy counter, of which the median is shown.
 const READS: usize = 101;
+/// Longest wait for one round of the seal.
+const SEAL_WAIT_MAX: Duration = Duration::from_secs(120);
 
 pub fn run(wanted: &BenchTypes, global: &Global) -> anyhow::Result<()> {
-    let (own, _) = OwnCluster::start(3, &[])?;
-    let (pids, nodes) = (own.pids(), own.members().iter().map(Member::url).collect::<Vec<_>>());
-    make_table(&nodes[0], "bench.lww", global)?;
-    let admin = Admin::with_timeout(&nodes[0], std::time::Duration::from_secs(30), Default::default());
-    for kind in ["counter", "set"] {
-        admin
-            .post_json("/v1/keyspaces/bench/tables", &json!({"name": kind, "kind": kind}))
-            .map_err(|why| anyhow!("{why:?}"))?;
+    let phases: Vec<_> = rates(wanted, global)?.iter().map(Phase::json).collect();
+    write(&json!({"phases": phases, "counter": busy_counter(wanted, global)?}), wanted.json.as_deref())
+}
+
+/// Three nodes with the tables of this bench.
+struct Stage {
+    own: OwnCluster,
+    admin: Admin,
+    client: Client,
+}
+
+impl Stage {
+    fn start(set: &[String], global: &Global) -> anyhow::Result<Stage> {
+        let (own, _) = OwnCluster::start(3, set)?;
+        let nodes: Vec<_> = own.members().iter().map(Member::url).collect();
+        make_table(&nodes[0], "bench.lww", global)?;
+        let admin = Admin::with_timeout(&nodes[0], Duration::from_secs(30), Default::default());
+        for kind in ["counter", "set"] {
+            admin.post_json("/v1/keyspaces/bench/tables", &json!({"name": kind, "kind": kind}))?;
+        }
+        Ok(Stage { own, admin, client: Client::new(&nodes)? })
     }
-    let client = Client::new(&nodes)?;
+
+    fn get(&self, path: &str) -> anyhow::Result<Value> {
+        Ok(self.admin.expect("GET", path, &[], b"")?.json(&self.admin.at)?)
+    }
+
+    /// The size of the busy counter as it is stored. This read starts no fold.
+    fn counter_bytes(&self) -> anyhow::Result<u64> {
+        self.get("/v1/history/bench/counter/busy")?["bytes"].as_u64().context("the history has no size")
+    }
+
+    fn await_next_seal(&self) -> anyhow::Result<()> {
+        let sealed_until = || anyhow::Ok(self.get("/v1/tombstone/bench/counter/busy")?["sealed_until"].take());
+        let (before, began) = (sealed_until()?, now());
+        while sealed_until()? == before {
+            ensure!(began.elapsed() < SEAL_WAIT_MAX, "no round has ended within {SEAL_WAIT_MAX:?}");
+            std::thread::sleep(Duration::from_millis(100));
+        }
+        Ok(())
+    }
+}
+
+fn rates(wanted: &BenchTypes, global: &Global) -> anyhow::Result<Vec<Phase>> {
+    let Stage { own, client, .. } = Stage::start(&[], global)?;
+    let pids = own.pids();
     let [values, counters, sets] =
         [client.table("bench.lww")?, client.table("bench.counter")?, client.table("bench.set")?];
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -51,8 +90,11 @@ pub fn run(wanted: &BenchTypes, global: &Global) -> anyhow::Result<()> {
         phases.push(runtime.block_on(measure(&format!("add{suffix}"), shape, add))?);
     }
     runtime.block_on(fill(&sets, wanted.elements))?;
-    for name in ["empty set", "large set"] {
-        let add = async |random: u64| sets.set(name).add(&format!("{random:016x}")).await;
+    for (name, is_large) in [("empty set", false), ("large set", true)] {
+        let add = async |random: u64| {
+            let element = format!("{random:016x}");
+            sets.set(if is_large { name } else { &element }).add(&element).await
+        };
         phases.push(runtime.block_on(measure(name, shape, add))?);
     }
     let rate = |add: usize| phases[add].operations as f64 / phases[add - 1].operations.max(1) as f64;
@@ -60,18 +102,25 @@ pub fn run(wanted: &BenchTypes, global: &Global) -> anyhow::Result<()> {
     outln!("3 nodes, {} at once, {} keys, closed loop\n{}", wanted.connections, wanted.keys, page(&phases));
     outln!("additions / puts: {:.2}; with an Idempotency-Key: {:.2}", rate(1), rate(3));
     outln!("node CPU of adding to a set of {} / to an empty one: {cpu:.2}", wanted.elements);
+    Ok(phases)
+}
 
+/// One counter gets all additions, in a cluster of its own whose rounds of the seal are short.
+fn busy_counter(wanted: &BenchTypes, global: &Global) -> anyhow::Result<Value> {
+    let stage = Stage::start(&["repair.seal_interval=3s".into()], global)?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let counters = stage.client.table("bench.counter")?.at("two".parse()?);
     let seconds = runtime.block_on(count(&counters, wanted))?;
-    let history =
-        admin.expect("GET", "/v1/history/bench/counter/busy", &[], b"").and_then(|answer| answer.json(&admin.at));
-    let entries = history.map_err(|why| anyhow!("{why:?}"))?["entries"].as_array().map_or(0, Vec::len);
+    let bytes = stage.counter_bytes()?;
     let read_ms = runtime.block_on(median_read_ms(&counters, wanted.additions))?;
+    stage.await_next_seal()?;
+    stage.await_next_seal()?;
+    let sealed_bytes = stage.counter_bytes()?;
     outln!(
-        "one counter: {} additions in {seconds:.1} s leave {entries} entries, read in {read_ms:.2} ms",
+        "one counter after {} additions in {seconds:.1} s: {bytes} B, read in {read_ms:.2} ms; two seals later {sealed_bytes} B",
         wanted.additions
     );
-    let phases: Vec<_> = phases.iter().map(Phase::json).collect();
-    write(&json!({"phases": phases, "counter_entries": entries, "counter_read_ms": read_ms}), wanted.json.as_deref())
+    Ok(json!({"bytes": bytes, "read_ms": read_ms, "sealed_bytes": sealed_bytes}))
 }
 
 async fn fill(sets: &Table, elements: u64) -> anyhow::Result<()> {

@@ -17,7 +17,7 @@ pub fn tombstone(table: &str, key: &str, global: &Global) -> Result<Verdict, Fai
         Output::Json => outln!("{view}"),
         Output::Human => {
             outln!("{}", view["why"].as_str().unwrap_or_default());
-            outln!("sealed until: {}", view["sealed_until"].as_str().unwrap_or("no round has ended yet"));
+            outln!("horizon of the last round: {}", view["sealed_until"].as_str().unwrap_or("no round has ended yet"));
         }
     }
     Ok(Verdict::Ok)

@@ -1,0 +1,32 @@
+//! The timestamps of an import's records: its start plus the record's number in microseconds.
+//!
+//! So a record that is sent twice is the same write, and of two with the same key the later one in the file wins, whatever
+//! the order in which answers, retries and hints arrive. The start is the cluster's time, which a node provides. With the
+//! importing machine's own clock, the records could lose to older values or win over later writes.
+
+use super::lifetimes::Lifetimes;
+use kula_types::Timestamp;
+use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
+
+pub struct Dates {
+    /// The timestamp of number 0. It only rises.
+    first_us: AtomicI64,
+    /// Carries the cluster's time on.
+    lifetimes: Lifetimes,
+}
+
+impl Dates {
+    /// `begun_at` is the cluster's time now, in microseconds.
+    pub fn new(begun_at: i64) -> Dates {
+        Dates { first_us: AtomicI64::new(begun_at), lifetimes: Lifetimes::new(begun_at) }
+    }
+
+    pub fn of(&self, number: u64) -> Timestamp {
+        Timestamp::from_micros(self.first_us.load(Relaxed).saturating_add_unsigned(number)).unwrap_or(Timestamp::MIN)
+    }
+
+    /// Moves all dates up, so that `number` is dated now. An import that outlasts a round of the seal needs this.
+    pub fn raise(&self, number: u64) {
+        self.first_us.fetch_max(self.lifetimes.now_us().saturating_sub_unsigned(number), Relaxed);
+    }
+}
