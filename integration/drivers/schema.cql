@@ -33,4 +33,6 @@ INSERT INTO shop.types (
 CREATE TABLE shop.orders (customer text, item int, note text, PRIMARY KEY (customer, item))
     WITH CLUSTERING ORDER BY (item DESC);
 
+CREATE TABLE shop.visits (page text PRIMARY KEY, n counter);
+
 CREATE TABLE shop.load (id int PRIMARY KEY);

@@ -24,11 +24,13 @@ pub struct Cluster {
     pub binary: PathBuf,
     pub directory: PathBuf,
     base: Ipv4Addr,
+    /// The directory of the operator's certificate; None without TLS and roles.
+    pub certs: Option<PathBuf>,
 }
 
 impl Nodes {
-    /// Starts `count` empty nodes in `directory`.
-    pub fn start(&self, root: &Path, directory: PathBuf, count: u32) -> anyhow::Result<Cluster> {
+    /// Starts `count` empty nodes in `directory`; with TLS and roles if `is_secure`.
+    pub fn start(&self, root: &Path, directory: PathBuf, count: u32, is_secure: bool) -> anyhow::Result<Cluster> {
         let binary = match &self.kula {
             Some(binary) => binary.canonicalize().with_context(|| format!("there is no {}", binary.display()))?,
             None => {
@@ -36,13 +38,16 @@ impl Nodes {
                 root.join("target/release/kula")
             }
         };
-        let cluster = Cluster { binary, directory, base: self.base };
+        let cluster = Cluster { binary, certs: is_secure.then(|| directory.join("certs")), directory, base: self.base };
         if cluster.directory.join("cluster.toml").exists() {
             cluster.control(&["down", "--wipe"])?;
         }
         // A busy machine must not turn into failed requests.
         let timeouts = ["--set", "coordinator.write_timeout=20s", "--set", "coordinator.read_timeout=20s"];
-        cluster.control(&[&["up", &count.to_string(), "--base", &self.base.to_string()], &timeouts[..]].concat())?;
+        let secure: &[&str] = if is_secure { &["--secure"] } else { &[] };
+        cluster.control(
+            &[&["up", &count.to_string(), "--base", &self.base.to_string()], &timeouts[..], secure].concat(),
+        )?;
         Ok(cluster)
     }
 }
@@ -55,17 +60,24 @@ impl Cluster {
 
     /// Runs `kula cluster ARGUMENTS` for these nodes.
     pub fn control(&self, arguments: &[&str]) -> anyhow::Result<()> {
-        self.kula(&[&["cluster"], arguments, &["--dir", &self.directory.to_string_lossy()]].concat()).map(drop)
+        let directory = self.directory.to_string_lossy();
+        run(&mut Command::new(&self.binary), &[&["cluster"], arguments, &["--dir", &directory]].concat()).map(drop)
     }
 
     /// Runs `kula ARGUMENTS` against the first node, and returns its standard output.
     pub fn kula(&self, arguments: &[&str]) -> anyhow::Result<String> {
+        let scheme = if self.certs.is_some() { "https" } else { "http" };
         let mut command = Command::new(&self.binary);
-        command.env("KULA_AT", format!("http://{}:7080", self.address(1))).args(arguments).stderr(Stdio::inherit());
-        let output = command.output().context("kula did not start")?;
-        ensure!(output.status.success(), "kula {} ended with {}", arguments.join(" "), output.status);
-        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+        command.env("KULA_AT", format!("{scheme}://{}:7080", self.address(1)));
+        run(command.envs(self.certs.iter().map(|certs| ("KULA_CERTS", certs))), arguments)
     }
+}
+
+fn run(command: &mut Command, arguments: &[&str]) -> anyhow::Result<String> {
+    command.args(arguments).stderr(Stdio::inherit());
+    let output = command.output().context("kula did not start")?;
+    ensure!(output.status.success(), "kula {} ended with {}", arguments.join(" "), output.status);
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 impl Drop for Cluster {

@@ -26,7 +26,7 @@ pub struct Differential {
 impl Differential {
     pub fn run(&self, root: &Path) -> anyhow::Result<()> {
         let folder = root.join("target/differential");
-        let cluster = self.nodes.start(root, folder.join("cluster"), self.node_count)?;
+        let cluster = self.nodes.start(root, folder.join("cluster"), self.node_count, false)?;
         let status = Command::new("python3")
             .arg("-B")
             .arg(root.join("integration/differential/main.py"))

@@ -9,11 +9,17 @@ use std::{path::Path, process::Command};
 const SECONDS_MAX: &str = "900";
 /// Number of keys whose owner each client must find.
 const PLACED_KEYS: u32 = 20;
+/// The login of the clients in a secure cluster.
+const ROLE: &str = "app";
+const PASSWORD: &str = "only for this test";
 
 #[derive(Args)]
 pub struct Drivers {
     /// Only these [default: all]
     names: Vec<Driver>,
+    /// With TLS, and as a role that logs in by its password
+    #[arg(long)]
+    secure: bool,
     #[command(flatten)]
     nodes: Nodes,
 }
@@ -50,6 +56,7 @@ impl Driver {
             Driver::Node => &["node", "npm"],
             Driver::Gocql1 | Driver::Gocql2 => &["go"],
             Driver::Java => &["javac", "mvn"],
+            Driver::Rust if !has_openssl() => return Some("OpenSSL with its headers"),
             Driver::Rust => &["cargo"],
         };
         let path = std::env::var_os("PATH").unwrap_or_default();
@@ -57,10 +64,17 @@ impl Driver {
     }
 }
 
+fn has_openssl() -> bool {
+    Command::new("pkg-config").args(["--exists", "openssl"]).status().is_ok_and(|status| status.success())
+}
+
 impl Drivers {
     pub fn run(&self, root: &Path) -> anyhow::Result<()> {
-        let cluster = self.nodes.start(root, root.join("target/drivers/cluster"), 3)?;
+        let cluster = self.nodes.start(root, root.join("target/drivers/cluster"), 3, self.secure)?;
         store_owners(&cluster)?;
+        if self.secure {
+            make_role(&cluster)?;
+        }
         let drivers = if self.names.is_empty() { Driver::value_variants() } else { &self.names };
         let mut failed = Vec::new();
         for &driver in drivers {
@@ -96,6 +110,12 @@ fn store_owners(cluster: &Cluster) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Makes the clients' role. It may write only in the keyspaces that it creates.
+fn make_role(cluster: &Cluster) -> anyhow::Result<()> {
+    cluster.kula(&["cql", "-e", &format!("CREATE ROLE {ROLE} WITH LOGIN = true AND PASSWORD = '{PASSWORD}'")])?;
+    cluster.kula(&["grant", "CREATE,DROP,SELECT", "on", "all", "keyspaces", "to", ROLE]).map(drop)
+}
+
 fn passes(driver: Driver, root: &Path, cluster: &Cluster) -> anyhow::Result<bool> {
     let status = Command::new("timeout")
         .arg(SECONDS_MAX)
@@ -107,6 +127,8 @@ fn passes(driver: Driver, root: &Path, cluster: &Cluster) -> anyhow::Result<bool
         .env("KILL_NODE", r#""$KULA" cluster kill n1 --dir "$CLUSTER" >/dev/null"#)
         .env("KULA", &cluster.binary)
         .env("CLUSTER", &cluster.directory)
+        .envs(cluster.certs.iter().map(|certs| ("CA", certs.join("ca.crt"))))
+        .envs([("ROLE", ROLE), ("PASSWORD", PASSWORD)])
         .status();
     Ok(status.context("timeout did not start")?.success())
 }

@@ -53,6 +53,9 @@ pub struct Sim {
     /// The series of seeds whose members join, leave and are lost, a quarter of them in two data centres. Also with --actors
     #[arg(long, conflicts_with_all = ["mutants", "rows", "types"])]
     members: bool,
+    /// With --actors: the series of seeds with TLS and roles, strangers and revocations
+    #[arg(long, requires = "actors", conflicts_with_all = ["mutants", "members"])]
+    secure: bool,
     /// With rounds of the seal, so that tombstones are dropped
     #[arg(long, conflicts_with_all = ["actors", "mutants"])]
     seals: bool,
@@ -83,6 +86,7 @@ impl Sim {
             ("--rows", self.rows),
             ("--types", self.types),
             ("--members", self.members),
+            ("--secure", self.secure),
             ("--seals", self.seals),
         ];
         let only = self.only.iter().flat_map(|only| ["--only".to_owned(), only.clone()]);
@@ -96,7 +100,7 @@ impl Sim {
         let is_soak = self.minutes.is_some_and(|minutes| minutes >= SOAK_MINUTES)
             || self.seeds.is_some_and(|seeds| seeds >= SOAK_SEEDS);
         let name = match self {
-            Sim { members: true, .. } => None,
+            Sim { members: true, .. } | Sim { secure: true, .. } => None,
             Sim { actors: true, .. } => self.ci.then_some("sim-actors"),
             Sim { rows: true, .. } | Sim { types: true, .. } | Sim { seals: true, .. } | Sim { fifth: Some(_), .. } => {
                 None

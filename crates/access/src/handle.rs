@@ -163,6 +163,18 @@ impl Access {
         }
     }
 
+    /// Reports a TLS handshake that failed for a certificate, as a refused login. `trace` makes a trace id.
+    pub fn report_refused_certificate(&self, code: &'static str, client: IpAddr, trace: impl FnOnce() -> String) {
+        self.report_refusal(|| CommandDone {
+            command: "TLS handshake".into(),
+            status: 401,
+            code: Some(code),
+            from: Some(client.to_string()),
+            role: None,
+            trace: Some(trace()),
+        });
+    }
+
     /// Reports a refused login, request or command to the audit. In a flood it is only counted, and `done` is not called.
     pub fn report_refusal(&self, done: impl FnOnce() -> CommandDone) {
         let audit = &self.0.audit;

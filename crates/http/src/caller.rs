@@ -66,7 +66,10 @@ fn credentials(decoded: &[u8]) -> Option<Credentials<'_>> {
 
 /// A 401 also names the permission that the request will need.
 fn refused_login(error: AccessError, need: Need<'_>) -> Problem {
+    // Otherwise a stranger could leave thousands of guesses in the socket, and have them checked after it has gone.
+    let close = matches!(error, AccessError::WrongPassword { .. } | AccessError::Overloaded(_));
     let mut problem = Problem::from(error);
+    problem.close = close;
     if let (Some(401), Need::Permission(permission, resource) | Need::InHandler(permission, resource)) =
         (problem.code.status, need)
     {
@@ -107,6 +110,32 @@ impl From<AccessError> for Problem {
             | AccessError::Disk { .. }
             | AccessError::Lost
             | AccessError::Off => problem,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::{collection::vec, prelude::*};
+
+    proptest! {
+        // Promise: P19
+        #[test]
+        fn a_header_of_any_bytes_is_a_login_only_as_rfc_7617_has_it(
+            scheme in "Basic |basic  |Bearer |Basic|",
+            login in vec(prop_oneof![Just(b':'), Just(b'a'), any::<u8>()], 0..12),
+            tail in prop_oneof![3 => Just(Vec::new()), 1 => vec(32u8.., 0..4)],
+        ) {
+            let bytes = [scheme.as_bytes(), STANDARD.encode(&login).as_bytes(), &tail].concat();
+            let decoded = HeaderValue::from_bytes(&bytes).ok().as_ref().and_then(basic);
+            if tail.is_empty() {
+                prop_assert_eq!(decoded.as_ref(), scheme.to_lowercase().starts_with("basic ").then_some(&login));
+            }
+            if let Some(Credentials::Password { role, password }) = decoded.as_deref().and_then(credentials) {
+                prop_assert!(!role.contains(':'));
+                prop_assert_eq!(Some([role.as_bytes(), b":", password].concat()), decoded.clone());
+            }
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The slots of a server's connections, shared by all workers, and the stream that holds one.
 
 use crate::{
-    connections::{Bounds, ConnectionSlot, Connections, Full},
+    connections::{Bounds, ConnectionSlot, Connections, Entry, Full},
     refusal::Refusal,
     share::Share,
 };
@@ -26,7 +26,7 @@ struct Table {
     is_bounded: bool,
     /// Clients with at least one connection.
     clients: Map<IpAddr, Client>,
-    /// By number in the reserve: the channel that tells a connection to end.
+    /// By number of an anonymous or reserved connection: the channel that tells a connection to end.
     cuts: Map<u64, oneshot::Sender<()>>,
 }
 
@@ -40,6 +40,7 @@ pub struct HeldSlot {
     slots: Arc<ConnectionSlots>,
     client: IpAddr,
     slot: Cell<ConnectionSlot>,
+    has_logged_in: Cell<bool>,
     share: Arc<Share>,
 }
 
@@ -69,13 +70,10 @@ impl ConnectionSlots {
         let client = client.to_canonical();
         let mut table = self.table();
         let entry = table.connections.enter(client);
-        if let Some(cut) = entry.cut.and_then(|number| table.cuts.remove(&number)) {
-            // Fails only if the connection is ending already.
-            cut.send(()).ok();
-        }
+        table.cut(entry.cut);
         let cut = match entry.slot {
             ConnectionSlot::Ordinary => None,
-            ConnectionSlot::Reserved(number) => {
+            ConnectionSlot::Anonymous(number) | ConnectionSlot::Reserved(number) => {
                 let (cut, is_cut) = oneshot::channel();
                 table.cuts.insert(number, cut);
                 Some(is_cut)
@@ -83,7 +81,13 @@ impl ConnectionSlots {
         };
         let share = table.share_of(client);
         drop(table);
-        let held = HeldSlot { slots: self.clone(), client, slot: Cell::new(entry.slot), share };
+        let held = HeldSlot {
+            slots: self.clone(),
+            client,
+            slot: Cell::new(entry.slot),
+            has_logged_in: Cell::new(false),
+            share,
+        };
         AdmittedStream { inner, certificate: None, held: SlotGuard(Rc::new(held)), cut }
     }
 
@@ -93,6 +97,13 @@ impl ConnectionSlots {
 }
 
 impl Table {
+    fn cut(&mut self, number: Option<u64>) {
+        if let Some(cut) = number.and_then(|number| self.cuts.remove(&number)) {
+            // Fails only if the connection is ending already.
+            cut.send(()).ok();
+        }
+    }
+
     /// Counts one more connection of this client.
     fn share_of(&mut self, client: IpAddr) -> Arc<Share> {
         let new = || if self.is_bounded { Share::new() } else { Share::unbounded() };
@@ -122,31 +133,59 @@ impl HeldSlot {
         let ConnectionSlot::Reserved(number) = self.slot.get() else { return Ok(()) };
         let mut table = self.slots.table();
         match table.connections.promote(number) {
-            Ok(()) => {
-                table.cuts.remove(&number);
-                self.slot.set(ConnectionSlot::Ordinary);
+            Ok(slot) => {
+                if slot == ConnectionSlot::Ordinary {
+                    table.cuts.remove(&number);
+                }
+                self.slot.set(slot);
                 Ok(())
             }
             Err(_) if is_spared => {
                 table.connections.serve(number);
                 Ok(())
             }
-            Err(Full::Client { max }) => Err(Refusal::ClientConnections { max }),
-            Err(Full::All { max }) => Err(Refusal::Connections { max }),
+            Err(full) => Err(full.into()),
         }
+    }
+
+    /// Makes the slot one that is never cut, because its client has logged in. Fails if all others have logged in too.
+    pub fn log_in(&self) -> Result<(), Refusal> {
+        let (ConnectionSlot::Anonymous(number) | ConnectionSlot::Reserved(number)) = self.slot.get() else {
+            return Ok(());
+        };
+        let mut table = self.slots.table();
+        let Entry { slot, cut } = table.connections.log_in(self.client, self.slot.get())?;
+        table.cut(cut);
+        table.cuts.remove(&number);
+        self.slot.set(slot);
+        self.has_logged_in.set(true);
+        Ok(())
+    }
+
+    pub fn has_logged_in(&self) -> bool {
+        self.has_logged_in.get()
     }
 
     /// Whether the connection is in the reserve and carries one request only.
     pub fn is_reserved(&self) -> bool {
-        self.slot.get() != ConnectionSlot::Ordinary
+        matches!(self.slot.get(), ConnectionSlot::Reserved(_))
     }
 
     fn leave(&self) {
         let mut table = self.slots.table();
         table.leave(self.client);
         table.connections.leave(self.client, self.slot.get());
-        if let ConnectionSlot::Reserved(number) = self.slot.get() {
+        if let ConnectionSlot::Anonymous(number) | ConnectionSlot::Reserved(number) = self.slot.get() {
             table.cuts.remove(&number);
+        }
+    }
+}
+
+impl From<Full> for Refusal {
+    fn from(full: Full) -> Refusal {
+        match full {
+            Full::Client { max } => Refusal::ClientConnections { max },
+            Full::All { max } => Refusal::Connections { max },
         }
     }
 }
@@ -224,7 +263,7 @@ mod tests {
 
     #[test]
     fn a_client_is_one_over_all_its_connections_and_forgotten_with_the_last() {
-        let slots = ConnectionSlots::new(Bounds { all: 9, per_client: Some(1), reserve: 1 });
+        let slots = ConnectionSlots::new(Bounds { all: 9, per_client: Some(1), reserve: 1, has_logins: false });
         let client = IpAddr::from([10, 0, 0, 1]);
         let (first, second) = (slots.enter(client, ()), slots.enter(client, ()));
         assert!(std::ptr::eq(first.held().share(), second.held().share()));

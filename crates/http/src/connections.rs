@@ -2,11 +2,11 @@
 //!
 //! A connection past a bound goes to the *reserve*, where only health and status are answered and every other request
 //! learns why it is refused. When the reserve is full, a new connection replaces one of the client that has most there.
-//! So a client that asks at once gets an answer, however many connections others open. Pure: `connection_slots` cuts
-//! and counts.
+//! So a client that asks at once gets an answer, however many connections others open. At a node with roles, a client
+//! that logs in takes the slot of a connection that has not. Pure: `connection_slots` cuts and counts.
 
 use kula_types::Map;
-use std::{cmp::Reverse, net::IpAddr};
+use std::{cmp::Reverse, collections::BTreeMap, net::IpAddr};
 
 /// Most connections at once.
 #[derive(Clone, Copy, Debug)]
@@ -16,6 +16,8 @@ pub struct Bounds {
     pub per_client: Option<usize>,
     /// Connections in the reserve, in addition to `all`.
     pub reserve: usize,
+    /// Whether clients log in, so that connections are anonymous at first.
+    pub has_logins: bool,
 }
 
 /// The bound that a connection exceeds.
@@ -28,15 +30,17 @@ pub enum Full {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConnectionSlot {
     Ordinary,
+    /// An ordinary slot whose client has not logged in yet, under this number.
+    Anonymous(u64),
     /// The connection is in the reserve, under this number.
     Reserved(u64),
 }
 
-/// A new connection's slot.
+/// A connection's new slot.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Entry {
     pub slot: ConnectionSlot,
-    /// Number of the reserve's connection that must be cut to make room.
+    /// Number of the connection that must be cut to make room.
     pub cut: Option<u64>,
 }
 
@@ -45,6 +49,8 @@ pub struct Connections {
     /// Ordinary connections of each client. Invariant: none has 0, and their sum is `ordinary`.
     clients: Map<IpAddr, usize>,
     ordinary: usize,
+    /// The clients of the anonymous connections, by number and so oldest first. They count as ordinary ones.
+    anonymous: BTreeMap<u64, IpAddr>,
     /// Connections in the reserve, oldest first.
     reserve: Vec<Reserved>,
     next_number: u64,
@@ -60,27 +66,59 @@ struct Reserved {
 impl Connections {
     pub fn new(bounds: Bounds) -> Self {
         assert!(bounds.all > 0 && bounds.reserve > 0 && bounds.per_client != Some(0));
-        Connections { bounds, clients: Map::default(), ordinary: 0, reserve: Vec::new(), next_number: 0 }
+        let (clients, anonymous) = (Map::default(), BTreeMap::new());
+        Connections { bounds, clients, ordinary: 0, anonymous, reserve: Vec::new(), next_number: 0 }
     }
 
     pub fn enter(&mut self, client: IpAddr) -> Entry {
-        if self.take_ordinary(client).is_ok() {
+        let has_room = self.take_ordinary(client).is_ok();
+        if has_room && !self.bounds.has_logins {
             return Entry { slot: ConnectionSlot::Ordinary, cut: None };
         }
-        let cut = if self.reserve.len() < self.bounds.reserve { None } else { self.crowd_out() };
         let number = self.next_number;
         self.next_number += 1;
+        if has_room {
+            self.anonymous.insert(number, client);
+            return Entry { slot: ConnectionSlot::Anonymous(number), cut: None };
+        }
+        let cut = if self.reserve.len() < self.bounds.reserve { None } else { self.crowd_out() };
         self.reserve.push(Reserved { number, client, is_served: false });
         Entry { slot: ConnectionSlot::Reserved(number), cut }
     }
 
     /// Moves a connection from the reserve to an ordinary slot, if there is room now.
-    pub fn promote(&mut self, number: u64) -> Result<(), Full> {
+    pub fn promote(&mut self, number: u64) -> Result<ConnectionSlot, Full> {
         // A connection that is being cut has no slot any more, and its answer does not arrive.
         let Some(index) = self.index_of(number) else { return Err(Full::All { max: self.bounds.all }) };
         self.take_ordinary(self.reserve[index].client)?;
-        self.reserve.remove(index);
-        Ok(())
+        let client = self.reserve.remove(index).client;
+        if !self.bounds.has_logins {
+            return Ok(ConnectionSlot::Ordinary);
+        }
+        self.anonymous.insert(number, client);
+        Ok(ConnectionSlot::Anonymous(number))
+    }
+
+    /// Gives a connection whose client has logged in a slot that it keeps. If there is no room, that is the slot of the oldest
+    /// anonymous connection: of the same address if that address is at its bound.
+    pub fn log_in(&mut self, client: IpAddr, slot: ConnectionSlot) -> Result<Entry, Full> {
+        let (mut cut, all_full) = (None, Full::All { max: self.bounds.all });
+        match slot {
+            ConnectionSlot::Ordinary => {}
+            ConnectionSlot::Anonymous(number) => drop(self.anonymous.remove(&number).ok_or(all_full)?),
+            ConnectionSlot::Reserved(number) => {
+                let index = self.index_of(number).ok_or(all_full)?;
+                if let Err(full) = self.take_ordinary(client) {
+                    let makes_room = |(_, other): &(&u64, &IpAddr)| full == all_full || **other == client;
+                    let (&oldest, &other) = self.anonymous.iter().find(makes_room).ok_or(full)?;
+                    self.leave(other, ConnectionSlot::Anonymous(oldest));
+                    self.take_ordinary(client)?;
+                    cut = Some(oldest);
+                }
+                self.reserve.remove(index);
+            }
+        }
+        Ok(Entry { slot: ConnectionSlot::Ordinary, cut })
     }
 
     /// Records that a connection of the reserve has asked for health or status. Others are cut before it.
@@ -99,6 +137,12 @@ impl Connections {
                     self.clients.insert(client, held - 1);
                 }
                 self.ordinary -= 1;
+            }
+            // A connection that was cut has left already.
+            ConnectionSlot::Anonymous(number) => {
+                if self.anonymous.remove(&number).is_some() {
+                    self.leave(client, ConnectionSlot::Ordinary);
+                }
             }
             ConnectionSlot::Reserved(number) => self.reserve.retain(|reserved| reserved.number != number),
         }
@@ -147,7 +191,7 @@ mod tests {
     }
 
     fn connections(all: usize, per_client: Option<usize>, reserve: usize) -> Connections {
-        Connections::new(Bounds { all, per_client, reserve })
+        Connections::new(Bounds { all, per_client, reserve, has_logins: false })
     }
 
     // Promise: P24
@@ -161,7 +205,10 @@ mod tests {
         assert_eq!(connections.promote(0), Err(Full::Client { max: 2 }));
         assert_eq!(connections.promote(1), Err(Full::All { max: 4 }));
         connections.leave(client(1), ConnectionSlot::Ordinary);
-        assert_eq!((connections.promote(1), connections.promote(0)), (Ok(()), Err(Full::All { max: 4 })));
+        assert_eq!(
+            (connections.promote(1), connections.promote(0)),
+            (Ok(ConnectionSlot::Ordinary), Err(Full::All { max: 4 }))
+        );
         connections.leave(client(1), ConnectionSlot::Reserved(0));
         for number in [1, 2, 3, 3] {
             connections.leave(client(number), ConnectionSlot::Ordinary);
@@ -190,5 +237,20 @@ mod tests {
         assert_eq!(connections.enter(client(4)), reserved(5, Some(1)), "all are served: the oldest");
         connections.leave(client(2), ConnectionSlot::Reserved(0));
         assert_eq!(connections.reserve.len(), 3, "one that was cut leaves nothing");
+    }
+
+    // Promise: P24
+    #[test]
+    fn a_client_that_logs_in_takes_the_slot_of_the_oldest_connection_that_has_not() {
+        let mut connections = Connections::new(Bounds { all: 4, per_client: Some(2), reserve: 9, has_logins: true });
+        let slots = [1, 1, 2, 2, 3, 2, 3, 4].map(|number| connections.enter(client(number)).slot);
+        let mut cut_by_login = |at: usize, number| connections.log_in(client(number), slots[at]).map(|entry| entry.cut);
+        assert_eq!(cut_by_login(0, 1), Ok(None));
+        assert_eq!(cut_by_login(5, 2), Ok(Some(2)), "an address at its bound makes room itself");
+        assert_eq!([cut_by_login(4, 3), cut_by_login(6, 3)], [Ok(Some(1)), Ok(Some(3))]);
+        assert_eq!(cut_by_login(7, 4), Err(Full::All { max: 4 }), "all others have logged in");
+        assert!(cut_by_login(1, 1).is_err(), "it was cut");
+        connections.leave(client(1), slots[1]);
+        assert_eq!((connections.ordinary, connections.clients[&client(1)]), (4, 1));
     }
 }

@@ -34,10 +34,11 @@ use actix_web::{
 use kula_access::{Access, RoleName};
 use kula_clock::Clock;
 use kula_operator::codes;
-use kula_tls::ClientCertificate;
+use kula_tls::{ClientCertificate, HandshakeError};
 use kula_types::Mono;
 use std::{
     cell::OnceCell,
+    net::IpAddr,
     rc::Rc,
     sync::{Arc, Mutex, OnceLock, PoisonError},
 };
@@ -81,9 +82,14 @@ impl Endpoint {
         let route = Route::of(request.method(), request.uri().path());
         // A load balancer's probe may use any host name, because it learns nothing about the data.
         let is_probe = matches!(route, Ok(Route::Live | Route::Ready));
-        // Strangers can take all ordinary slots, and the operator must still get through.
+        // Other roles can take all ordinary slots, and the operator must still get through.
         let is_operator = request.conn_data::<ClientCertificate>().is_some_and(|it| *it.name == *RoleName::OPERATOR);
-        held.admit(is_probe || is_operator || matches!(route, Ok(Route::Status)))?;
+        let is_spared = is_probe || is_operator || matches!(route, Ok(Route::Status));
+        let admitted = held.admit(is_spared);
+        // A login may still get a slot.
+        if self.front.get().is_none_or(|front| front.access.is_none()) {
+            admitted.clone()?;
+        }
         if !is_probe {
             self.hosts.check(request.method(), head.sender)?;
         }
@@ -93,6 +99,10 @@ impl Endpoint {
                 let need = Need::of(&route, method);
                 if let Some(access) = &front.access {
                     authorize(access, request, need, caller).await?;
+                    let has_slot = if caller.get().is_some() { held.log_in() } else { admitted };
+                    if !is_spared {
+                        has_slot?;
+                    }
                 }
                 let query = request.uri().query().unwrap_or("");
                 let creates = *method == Method::PUT || matches!(route, Route::Tables { .. } | Route::Batch { .. });
@@ -102,6 +112,16 @@ impl Endpoint {
             }
             None if matches!(route, Ok(Route::Live)) => Ok(answer::text(LIVE)),
             None => Err(Refusal::Replaying { seconds: self.clock.mono().since(self.opened).as_secs() }.into()),
+        }
+    }
+
+    /// Reports a certificate that was refused to the audit.
+    pub fn handshake_failed(&self, error: &HandshakeError, client: IpAddr) {
+        let Some((front, access)) = self.front.get().and_then(|front| Some((front, front.access.as_ref()?))) else {
+            return;
+        };
+        if let HandshakeError::Certificate { code, .. } = error {
+            access.report_refused_certificate(code, client, || front.trace(None));
         }
     }
 
@@ -181,11 +201,14 @@ pub async fn serve(request: HttpRequest, mut payload: Payload, endpoint: Data<En
         response.headers_mut().remove(KULA_CONTEXT);
     }
     record.answered(response.status().as_u16());
-    if let Some(caller) = record.caller.take() {
+    let caller = record.caller.take();
+    // Otherwise a role that was dropped could keep its slots with requests that need no login.
+    let has_lost_login = caller.is_none() && held.has_logged_in();
+    if let Some(caller) = caller {
         finish_for(&caller, &mut response);
     }
     let announced = head.as_ref().ok().and_then(|head| head.content_length);
-    if is_broken || !body::settle(&mut payload, announced).await || held.is_reserved() {
+    if is_broken || !body::settle(&mut payload, announced).await || held.is_reserved() || has_lost_login {
         response.head_mut().set_connection_type(ConnectionType::Close);
     } else if let Some(turns) = request.conn_data::<Rc<Turns>>() {
         turns.answered();

@@ -41,6 +41,8 @@ pub struct HttpConfig {
     pub connections: usize,
     /// Most connections from one address; 0 for no bound, as a proxy needs it.
     pub connections_per_client: usize,
+    /// Whether clients log in. One that does may then take the slot of a connection that has not.
+    pub has_logins: bool,
     /// Time after which a client that reads nothing of its response is cut; `limits::ANSWER_GAP_MAX` in production.
     pub answer_gap: Duration,
     /// The names under which clients reach the node.
@@ -72,6 +74,7 @@ type Connection = AdmittedStream<OneByOne<Socket>>;
 #[derive(Clone)]
 struct Acceptor {
     slots: Arc<ConnectionSlots>,
+    endpoint: web::Data<Endpoint>,
     tls: Option<NodeTls>,
     answer_gap: Duration,
     log: slog::Logger,
@@ -93,6 +96,7 @@ impl Acceptor {
         let Secured { socket, certificate } = secured.map_err(|error| {
             slog::debug!(self.log, "a handshake failed: {error}";
                 "event" => "handshake_failed", "from" => %client, "code" => error.code());
+            self.endpoint.handshake_failed(&error, client);
             io::Error::from(error)
         })?;
         Ok((slot.with(OneByOne::new(socket), certificate), peer))
@@ -110,19 +114,20 @@ pub fn open(config: &HttpConfig, clock: Arc<dyn Clock>, log: slog::Logger) -> Re
         all: config.connections.clamp(1, limits::CONNECTIONS_MAX),
         per_client: Some(config.connections_per_client).filter(|max| *max > 0),
         reserve: limits::CONNECTIONS_RESERVE,
+        has_logins: config.has_logins,
     };
     // More than the connections with a slot, so that the server never stops accepting: a refused client must learn why.
     let places = bounds.all + bounds.reserve + config.threads.len() * limits::CONNECTIONS_ARRIVING;
     let slots = ConnectionSlots::new(bounds);
-    let acceptor = Acceptor { slots, tls: config.tls.clone(), answer_gap: config.answer_gap, log: log.clone() };
+    let (tls, answer_gap) = (config.tls.clone(), config.answer_gap);
+    let acceptor = Acceptor { slots, endpoint: endpoint.clone(), tls, answer_gap, log: log.clone() };
     let stopping = CancellationToken::new();
     let (running, workers_ended) = mpsc::channel(1);
     let start_worker = |thread: &ActorThread| {
         let (worker, sockets) = mpsc::channel(places);
-        let (acceptor, endpoint, stopping, running) =
-            (acceptor.clone(), endpoint.clone(), stopping.clone(), running.clone());
+        let (acceptor, stopping, running) = (acceptor.clone(), stopping.clone(), running.clone());
         thread.spawn(move || async move {
-            serve_connections(service(acceptor, endpoint, stopping), sockets).await;
+            serve_connections(service(acceptor, stopping), sockets).await;
             drop(running);
         });
         worker
@@ -142,10 +147,9 @@ pub fn open(config: &HttpConfig, clock: Arc<dyn Clock>, log: slog::Logger) -> Re
 /// The service of actix-web's own server, with `OneByOne` and `AdmittedStream` around each connection.
 fn service(
     acceptor: Acceptor,
-    endpoint: web::Data<Endpoint>,
     stopping: CancellationToken,
 ) -> impl ServiceFactory<TcpStream, Config = (), Response = (), Error = DispatchError, InitError = ()> {
-    let app = App::new().app_data(endpoint).default_service(web::to(endpoint::serve));
+    let app = App::new().app_data(acceptor.endpoint.clone()).default_service(web::to(endpoint::serve));
     let http = HttpService::build()
         .graceful_shutdown_signal(move || stopping.clone().cancelled_owned())
         .keep_alive(limits::IDLE_TIME_MAX)

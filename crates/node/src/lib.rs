@@ -73,6 +73,7 @@ async fn until_stopped(
         threads: world.threads.for_requests().to_vec(),
         connections: connections.http,
         connections_per_client: config.listen.connections_per_client,
+        has_logins: config.auth.roles,
         answer_gap: kula_http::limits::ANSWER_GAP_MAX,
         hosts: hosts::names(config),
         tls: options.tls.clone(),

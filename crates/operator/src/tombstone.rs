@@ -1,6 +1,7 @@
 //! Explains why a key's tombstones are still kept (`docs/mechanism/seal.md`).
 
 use crate::{Operator, OperatorError, limits};
+use kula_actor::Reply;
 use kula_clock::Clock;
 use kula_kv::{Target, row};
 use kula_lattice::{Partition, Slice, limits::STUB_AFTER};
@@ -8,7 +9,8 @@ use kula_placement::Ring;
 use kula_repair::limits::CLOCK_STEADY_MAX;
 use kula_replica::{Fence, Op, Wanted};
 use kula_schema::Table;
-use kula_types::{Horizon, Mono, Timestamp};
+use kula_storage::{FindSstables, engine::sstable::FileId};
+use kula_types::{DecoratedKey, Horizon, Mono, Timestamp};
 use kula_wire::verbs::seal::{AskRounds, Rounds};
 use serde::Serialize;
 use std::time::Duration;
@@ -30,9 +32,10 @@ impl Operator {
     pub async fn tombstone(&self, target: Target, deadline: Mono) -> Result<TombstoneView, OperatorError> {
         let (ring, schema) = (self.parts().ring.load(), self.parts().schema.load());
         let table = schema.resolve(&target.keyspace, &target.table)?;
-        let is_kept = self.keeps_tombstone(&ring, &table, target, deadline).await;
-        let why = if is_kept == Some(false) {
-            "no tombstone waits for a round. If the key had one, reads leave it out, and the next merge drops it from disk".into()
+        let key = row::stored_key(&table, target.key).ok().map(|key| DecoratedKey::new(ring.token(&key), key));
+        let is_kept = self.keeps_tombstone(&ring, &table, key.clone(), deadline).await;
+        let why = if let Some(key) = key.filter(|_| is_kept == Some(false)) {
+            on_disk_in_words(&table, &self.sstables_with(&table, key, deadline).await?)
         } else if !kula_repair::is_in_rounds(&ring, &schema, &table) {
             "the table is in no round: anti_entropy is off in its keyspace, or it is the batch log".into()
         } else {
@@ -42,13 +45,31 @@ impl Operator {
     }
 
     /// Rounds cover whole tables, so what they wait for can be told even where the key cannot be read.
-    async fn keeps_tombstone(&self, ring: &Ring, table: &Table, target: Target, deadline: Mono) -> Option<bool> {
-        let key = row::stored_key(table, target.key).ok()?;
+    async fn keeps_tombstone(
+        &self,
+        ring: &Ring,
+        table: &Table,
+        key: Option<DecoratedKey>,
+        deadline: Mono,
+    ) -> Option<bool> {
+        let (DecoratedKey { token, key }, now) = (key?, self.parts().clock.wall());
         self.check_owner(ring, table, &key).ok()?;
-        let (token, now) = (ring.token(&key), self.parts().clock.wall());
         let read = Op::Read { of_guests: false, table: table.id, key, slice: Slice::all(), wanted: Wanted::Data, now };
         let partition = self.read_own(token, Fence::of(ring.version), read, deadline).await.ok()?;
         Some(has_tombstone(partition, table, now))
+    }
+
+    async fn sstables_with(
+        &self,
+        table: &Table,
+        key: DecoratedKey,
+        deadline: Mono,
+    ) -> Result<Vec<FileId>, OperatorError> {
+        let (parts, (reply, answer)) = (self.parts(), Reply::pair());
+        let shard = usize::from(parts.storage.sharding().shard_of(key.token));
+        parts.storage.shards[shard].tell(FindSstables { table: table.id, key, reply })?;
+        let timeout = deadline.since(parts.clock.mono());
+        Ok(tokio::time::timeout(timeout, answer).await.map_err(|_| OperatorError::TimedOut)??)
     }
 
     async fn rounds_in_words(&self, ring: &Ring, table: &Table) -> String {
@@ -70,6 +91,21 @@ fn has_tombstone(partition: Partition, table: &Table, now: Timestamp) -> bool {
     let mut purged = normal.clone();
     purged.purge(table.floor(), Horizon { epoch: u32::MAX, date: now.saturating_add(STUB_AFTER) });
     purged != normal
+}
+
+/// The fate of a sealed tombstone of a key that these SSTables may have.
+fn on_disk_in_words(table: &Table, sstables: &[FileId]) -> String {
+    let start = "no tombstone waits for a round";
+    let fate = match sstables {
+        [] => return format!("{start}, and no SSTable of this node has the key"),
+        [sstable] => format!("the next merge of SSTable {sstable} drops it"),
+        overlapping => {
+            let names: Vec<String> = overlapping.iter().map(FileId::to_string).collect();
+            format!("it stays on disk until one merge has the SSTables that overlap at this key: {}", names.join(", "))
+        }
+    };
+    let command = format!("kula compact {}.{}", table.keyspace, table.name);
+    format!("{start}. If the key had one, reads leave it out, and {fate}; {command} merges now")
 }
 
 /// `rounds` is None if the leader did not answer.
@@ -114,5 +150,13 @@ mod tests {
         assert!(has_tombstone(of(Cell::delete(at(60_000_000))), &table, at(9)), "dated ahead");
         table.truncated = Some(at(5));
         assert!(!has_tombstone(Partition { floor: table.floor(), ..Partition::default() }, &table, at(9)));
+    }
+
+    #[test]
+    fn a_sealed_tombstone_waits_for_the_sstables_that_overlap_at_its_key() {
+        let (table, files) = (Schema::first().resolve("kv", "default").unwrap(), [FileId([1; 16]), FileId([2; 16])]);
+        let words = on_disk_in_words(&table, &files);
+        assert!(words.contains(&format!("overlap at this key: {}, {};", files[0], files[1])), "{words}");
+        assert!(!on_disk_in_words(&table, &files[..1]).contains("overlap"));
     }
 }

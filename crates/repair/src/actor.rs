@@ -225,7 +225,7 @@ impl RepairActor {
 
     fn tick(&mut self, ctx: &mut KulaContext<Self>) {
         self.run(Event::Tick, ctx);
-        let sealed = self.parts.schema.peek().tables().filter_map(|table| table.seal.sealed).max();
+        let sealed = seal::last_sealed(&self.parts.schema.peek());
         let age_us = sealed.map_or(0, |sealed| self.parts.clock.wall().micros() - sealed.date.micros());
         self.metrics.seal_age.set(age_us / 1_000_000);
         ctx.run_later(limits::TICK, Self::tick);

@@ -3,6 +3,7 @@
 //! Both cut at the *roundest* token, the one with the most trailing zero bits. So a child is made of whole leaves, or lies
 //! within one, whichever node has cut them.
 
+use crate::limits;
 use kula_storage::engine::{Leaf, RangeHash, sstable::TokenSpan};
 use kula_types::Token;
 use std::collections::VecDeque;
@@ -21,6 +22,14 @@ pub fn children(tokens: TokenSpan, times: u32) -> Vec<TokenSpan> {
     let cut = roundest(tokens.first, tokens.last);
     let halves = [TokenSpan { last: Token(cut.0 - 1), ..tokens }, TokenSpan { first: cut, ..tokens }];
     halves.into_iter().flat_map(|half| children(half, times - 1)).collect()
+}
+
+/// Divides a range into sectors of at most 1/32 of the ring, in ascending order.
+pub fn sectors(tokens: TokenSpan) -> Vec<TokenSpan> {
+    if tokens.last.0.abs_diff(tokens.first.0) <= u64::MAX >> limits::SECTOR_HALVINGS {
+        return vec![tokens];
+    }
+    children(tokens, 1).into_iter().flat_map(sectors).collect()
 }
 
 /// Whether a range is so small, at most 1/4,096 of the ring, that it is left out as a whole if a part of it cannot be read.
@@ -123,6 +132,7 @@ mod tests {
         fn children_tile_their_parent(one: i64, other: i64) {
             let parent = TokenSpan { first: Token(one.min(other)), last: Token(one.max(other)) };
             prop_assert!(tile(children(parent, 2).into_iter(), parent));
+            prop_assert!(tile(sectors(parent).into_iter(), parent) && sectors(parent).len() <= 32);
         }
     }
 }

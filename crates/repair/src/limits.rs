@@ -46,6 +46,20 @@ pub const RANGES_MAX: usize = 64;
 pub const HALVINGS: u32 = 2;
 /// Number of partitions up to which a range is listed and not divided further.
 pub const LISTED_KEYS: u64 = 4;
+/// `LISTED_KEYS` for an answer in which nearly all ranges differ. Their children would differ too, and each level reads the data again.
+pub const DENSE_LISTED_KEYS: u64 = 128;
+/// Fewest ranges of an answer, and the share of them in percent that must differ, for `DENSE_LISTED_KEYS` to apply.
+pub const DENSE_RANGES_MIN: usize = 8;
+pub const DENSE_PERCENT: usize = 90;
+/// Times that the ring is halved into *sectors*, which each pair of owners takes in an order of its own.
+pub const SECTOR_HALVINGS: u32 = 5;
+/// Keys from which a root that differs is divided into sectors.
+pub const SECTORS_FROM_KEYS: u64 = 4_096;
+/// Reads of rows that are under way at once, because on a busy node each wake-up of the repair thread waits for a core. Their
+/// sizes are not known before, so a request may hold this many values of the largest size.
+pub const READS_AT_ONCE: usize = 8;
+/// Time for which rows are read one by one after a read has passed `ROWS_BYTES`. Large rows are thus seldom read in vain.
+pub const SINGLE_READS_FOR: Duration = Duration::from_secs(60);
 /// Bytes that are read for one answer with hashes, as they are in memory. A wide partition is always read to its end.
 pub const READ_BYTES_MAX: usize = 4 << 20;
 /// Partitions and bytes of one read of a shard, which holds up a client's read for about a millisecond.

@@ -6,6 +6,7 @@ use crate::{
     limits,
     node::Node,
 };
+use futures::future::try_join_all;
 use kula_lattice::{Partition, RowDigest, RowDigests, Slice};
 use kula_storage::{
     RangePage, ReadRange, RepairRequest, StorageError,
@@ -331,6 +332,28 @@ impl Local<'_> {
             }
         }
         Ok(dates)
+    }
+
+    /// The beginnings of the first ranges: at least one, and more until they take `bytes_max` of memory.
+    pub async fn parts(&self, mut ranges: &[Rows], bytes_max: usize) -> Result<Vec<Part>, Refused> {
+        let (mut parts, mut bytes, mut largest_bytes) = (Vec::new(), 0, None);
+        while !ranges.is_empty() && bytes < bytes_max {
+            // The sizes so far keep large rows from being read ahead in vain.
+            let may_read_ahead = self.node.now.get() >= self.node.single_reads_until.get();
+            let fitting =
+                largest_bytes.filter(|_| may_read_ahead).map_or(1, |largest: usize| (bytes_max - bytes) / largest);
+            let (some, rest) = ranges.split_at(fitting.clamp(1, limits::READS_AT_ONCE).min(ranges.len()));
+            for part in try_join_all(some.iter().map(|rows| self.part(rows))).await? {
+                let part_bytes = bytes_in_memory(&part.partition);
+                (bytes, largest_bytes) = (bytes + part_bytes, largest_bytes.max(Some(part_bytes)));
+                if part_bytes > limits::ROWS_BYTES {
+                    self.node.single_reads_until.set(self.node.now.get().after(limits::SINGLE_READS_FOR));
+                }
+                parts.push(part);
+            }
+            ranges = rest;
+        }
+        Ok(parts)
     }
 
     pub async fn part(&self, rows: &Rows) -> Result<Part, Refused> {

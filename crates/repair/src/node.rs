@@ -55,6 +55,8 @@ pub struct Node {
     pub loss_counter: Cell<LossCounter>,
     pub comparison: RefCell<Comparison>,
     pub effects: RefCell<Vec<Effect>>,
+    /// End of `limits::SINGLE_READS_FOR`.
+    pub single_reads_until: Cell<Mono>,
     /// Time until which the budget for reads is used up.
     spent_until: Cell<Mono>,
     /// By node that stores rows, this one included: how fast it takes them.
@@ -102,6 +104,7 @@ impl Node {
             loss_counter: Cell::new(LossCounter { process: actor.0, losses: 0 }),
             comparison: RefCell::default(),
             effects: RefCell::default(),
+            single_reads_until: Cell::new(now),
             spent_until: Cell::new(now),
             paces: RefCell::default(),
             actor,

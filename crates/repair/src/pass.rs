@@ -102,16 +102,20 @@ async fn drive(
     control: Option<&Control<'_>>,
     shown_bytes: &mut u64,
 ) -> Result<(), CompareError> {
+    let bytes_of = |tokens: TokenSet, table_bytes| -> u64 {
+        tokens.spans().iter().map(|span| TokenSpan::ALL.share(table_bytes, *span)).sum()
+    };
+    let asked_bytes = control.map_or(0, |control| bytes_of(exchange.left(), control.table_bytes));
+    let shown_before = *shown_bytes;
     while !exchange.is_done() {
         match control.map_or(Steer::Resume, |control| control.steer.get()) {
             Steer::Resume => exchange.step().await?,
             Steer::Pause => node.sleep(limits::RETRY).await,
             Steer::Cancel => return Err(CompareError::Cancelled),
         }
-        if let Some((control, next)) = control.zip(control.and_then(|_| exchange.left().spans().first().copied())) {
-            let left_bytes =
-                TokenSpan::ALL.share(control.table_bytes, TokenSpan { first: next.first, ..TokenSpan::ALL });
-            let done_bytes = (control.table_bytes - left_bytes).max(*shown_bytes);
+        if let Some(control) = control {
+            let compared_bytes = asked_bytes.saturating_sub(bytes_of(exchange.left(), control.table_bytes));
+            let done_bytes = (shown_before + compared_bytes).clamp(*shown_bytes, control.table_bytes);
             control.progress.advance(done_bytes - std::mem::replace(shown_bytes, done_bytes));
         }
     }

@@ -108,8 +108,8 @@ pub async fn hash_rows(node: &Node, request: HashRows) -> Result<ChunkHashes, Re
 pub async fn fetch_rows(node: &Node, request: FetchRows) -> Result<FetchedRanges, Refused> {
     within(node, request.scope, async |local| {
         let (mut ranges, mut bytes) = (Vec::new(), 0);
-        for range in request.ranges.into_iter().take(limits::RANGES_MAX) {
-            let Part { partition, rest } = local.part(&rows_of(node, range)?).await?;
+        let asked = request.ranges.into_iter().take(limits::RANGES_MAX).map(|range| rows_of(node, range));
+        for Part { partition, rest } in local.parts(&asked.collect::<Result<Vec<_>, _>>()?, limits::ROWS_BYTES).await? {
             let parts = if partition.is_empty() {
                 Vec::new()
             } else {

@@ -1,11 +1,14 @@
 //! The cluster as the world sees it: hosts in turmoil, what is going to happen to them, and what became of them.
 
 use crate::{
+    certificates,
     clock::Wall,
     host::{Disks, Ended, Machine, Placed},
     ledger::{Image, Ledger},
     plan::{Plan, What},
+    security::SecurityOracle,
     story::Story,
+    stranger,
 };
 use kula_actor::Escalation;
 use kula_clock::{ClusterClock, Random};
@@ -34,7 +37,7 @@ use std::{
 
 /// One step of turmoil.
 const TICK: Duration = Duration::from_millis(1);
-const PEER_PORT: u16 = 7000;
+pub const PEER_PORT: u16 = 7000;
 /// The message of an actor that was made to panic.
 const PLANTED: &str = "a planted panic";
 /// A plan is bounded by its own phases; this only keeps turmoil quiet.
@@ -67,6 +70,7 @@ pub struct Cluster {
     pub disks: Disks,
     pub plan: Plan,
     pub oracle: Oracle,
+    pub security: SecurityOracle,
     pub ledger: Ledger,
     pub story: Story,
     pub counts: BTreeMap<&'static str, u64>,
@@ -106,6 +110,7 @@ impl Cluster {
                 index,
                 name: plan.hosts[index].name.clone(),
                 config: config(&plan, index, *address, &addresses),
+                tls: plan.security.filter(|it| it.has_tls).map(|_| certificates::of_node(&plan.hosts[index].name)),
                 seed: random.next(),
                 wall: Wall::default(),
                 disks: disks.clone(),
@@ -133,8 +138,14 @@ impl Cluster {
             }
             machines.push(machine);
         }
+        let security = SecurityOracle::default();
+        if let Some(settings) = plan.security {
+            let stranger = security.stranger.clone();
+            sim.host(stranger::NAME, move || stranger.clone().live(settings.has_tls));
+        }
         Cluster {
             sim,
+            security,
             conditions: machines.iter().map(|_| Condition::default()).collect(),
             ledger: Ledger::new(machines.len()),
             machines,
@@ -212,6 +223,9 @@ impl Cluster {
             if self.plan.spares > 0 {
                 self.follow_ring(machine);
             }
+        }
+        if self.plan.security.is_some() {
+            self.judge_security();
         }
     }
 
@@ -372,6 +386,10 @@ impl Cluster {
                 }
             }
             What::Stop { machine } => self.start(machine),
+            What::Revoke { machine, role } if begins => self.revoke(machine, role),
+            What::Revoke { .. } => {}
+            What::Stranger { machine, disguise } if begins => self.send_stranger(index, machine, disguise),
+            What::Stranger { .. } => drop(self.security.stranger.targets.borrow_mut().remove(&index)),
             What::Level1(kind) if begins => self.begin(index, &kind),
             What::Level1(kind) => self.finish(index, &kind),
         }
@@ -480,6 +498,7 @@ impl Cluster {
     pub fn heal(&mut self) {
         self.line(|| "nemesis: everything heals".into());
         self.queue.retain(|_, happening| !matches!(happening, ScheduledEvent::Fault { .. }));
+        self.security.stranger.targets.borrow_mut().clear();
         let cut: Vec<(usize, usize)> = self.cuts.keys().copied().collect();
         for (from, to) in cut {
             self.cuts.remove(&(from, to));
@@ -530,6 +549,8 @@ fn config(plan: &Plan, index: usize, address: IpAddr, all: &[IpAddr]) -> Config 
     config.join.seeds = seeds.map(|address| format!("{address}:{PEER_PORT}")).collect();
     config.actors.coordinator.instances = Some(host.coordinators);
     config.actors.coordinator.mailbox.cap = plan.mailbox;
+    config.auth.roles = plan.security.is_some();
+    config.auth.serve_when_cut_off = plan.security.is_some_and(|security| security.serves_when_cut_off);
     // The ground truth is what is synced.
     config.storage.sync = kula_storage::SyncMode::Group {};
     config

@@ -6,6 +6,7 @@ use crate::{
     story::Story,
 };
 use futures::future::LocalBoxFuture;
+use kula_access::Access;
 use kula_catalog::SchemaHandle;
 use kula_clock::SeededEntropy;
 use kula_disk::{SimDisk, Survivors};
@@ -17,6 +18,7 @@ use kula_node::{
 };
 use kula_operator::Operator;
 use kula_ring::RingHandle;
+use kula_tls::NodeTls;
 use std::{
     cell::{Cell, RefCell},
     collections::BTreeMap,
@@ -85,6 +87,7 @@ pub struct Handles {
     pub keys: KeyValues,
     pub operator: Operator,
     pub routes: Routes,
+    pub access: Option<Access>,
     pub ring: RingHandle,
     pub schema: SchemaHandle,
 }
@@ -108,6 +111,7 @@ pub struct Machine {
     pub index: usize,
     pub name: String,
     pub config: Config,
+    pub tls: Option<NodeTls>,
     pub seed: u64,
     pub wall: Wall,
     pub disks: Disks,
@@ -141,7 +145,8 @@ impl Machine {
         };
         let loaded = Loaded { config: self.config.clone(), origins: BTreeMap::new() };
         let log = self.story.logger(&self.name);
-        let ended = match assemble(&loaded, &StartOptions::default(), world, &log).await {
+        let options = StartOptions { tls: self.tls.clone(), ..StartOptions::default() };
+        let ended = match assemble(&loaded, &options, world, &log).await {
             Ok(assembled) => match self.run(assembled).await {
                 Ok(()) => Ended::Stopped,
                 Err(error) => Ended::Failed(error),
@@ -159,6 +164,7 @@ impl Machine {
             keys: assembled.keys.clone(),
             operator: assembled.operator.clone(),
             routes: assembled.routes.clone(),
+            access: assembled.access.clone(),
             ring: assembled.ring.clone(),
             schema: assembled.schema.clone(),
         };

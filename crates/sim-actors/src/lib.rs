@@ -5,6 +5,7 @@
 //! violation points at its wiring, its mailboxes or its supervision. The generator and the oracle are those of
 //! `kula-sim`; the ground truth is what a power loss would leave of each disk, at the moment of each answer.
 
+mod certificates;
 mod clients;
 mod clock;
 mod cluster;
@@ -15,7 +16,9 @@ mod net;
 mod nodes;
 pub mod plan;
 mod run;
+mod security;
 mod story;
+mod stranger;
 
 pub use nodes::{Nodes, PutOptions};
 pub use plan::Plan;

@@ -34,20 +34,42 @@ struct Arguments {
     /// The series of seeds whose members join, leave and are lost, a quarter of them in two data centres
     #[arg(long, conflicts_with = "mutants")]
     members: bool,
+    /// The series of seeds with TLS and roles, strangers and revocations
+    #[arg(long, conflicts_with_all = ["mutants", "members"])]
+    secure: bool,
     /// Seeds at a time
     #[arg(long, default_value_t = 2)]
     threads: usize,
 }
 
+/// A kind of plans.
+struct Series {
+    flag: &'static str,
+    plan: fn(u64) -> Plan,
+    /// Seeds of a run in CI, and the events that they must have met.
+    ci_seeds: u64,
+    events: &'static [&'static str],
+}
+
 impl Arguments {
-    fn plan(&self, seed: u64) -> Plan {
-        if self.members { Plan::with_members(seed) } else { Plan::of(seed) }
+    fn series(&self) -> Series {
+        if self.members {
+            return Series { flag: " --members", plan: Plan::with_members, ci_seeds: 40, events: &WITH_MEMBERS };
+        }
+        if self.secure {
+            return Series { flag: " --secure", plan: Plan::secure, ci_seeds: 24, events: &SECURE };
+        }
+        Series { flag: "", plan: Plan::of, ci_seeds: 120, events: &SOMETIMES }
     }
 }
 
-/// Seeds of a run in CI.
-const CI_SEEDS: u64 = 120;
-const CI_SEEDS_WITH_MEMBERS: u64 = 40;
+/// The events that the seeds with TLS and roles must have met.
+const SECURE: [&str; 4] = [
+    "strangers turned away",
+    "non-members refused",
+    "revocations confirmed",
+    "nodes that stopped trusting their roles",
+];
 /// The events that those seeds with changes of members must have met.
 const WITH_MEMBERS: [&str; 6] = [
     "members joined",
@@ -84,7 +106,7 @@ fn main() -> ExitCode {
     match arguments.seed {
         _ if arguments.mutants => mutants(&arguments),
         Some(seed) => {
-            let report = run(arguments.plan(seed), true);
+            let report = run((arguments.series().plan)(seed), true);
             report.story.print();
             tell(&report);
             if report.violations.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
@@ -117,19 +139,16 @@ fn many(arguments: &Arguments) -> ExitCode {
         println!("the canary lives: this simulator finds nothing");
         return ExitCode::FAILURE;
     }
-    let ci_seeds = if arguments.members { CI_SEEDS_WITH_MEMBERS } else { CI_SEEDS };
+    let Series { flag, plan, ci_seeds, events } = arguments.series();
     let seeds = if arguments.ci { ci_seeds } else { arguments.seeds };
     let (first, threads) = (arguments.first, arguments.threads);
     let suite = Suite { first, seeds, within: None, goal: None, twice_one_in: TWICE_ONE_IN, threads };
-    let outcome = suite.run(|seed| run(arguments.plan(seed), false).into());
-    let wanted = What::NAMES.iter().chain(&SOMETIMES).copied();
-    let never = match (arguments.ci, arguments.members) {
-        (false, _) => Vec::new(),
-        (true, false) => outcome.lacks(wanted, |site| site.is_in_an_actor()),
-        (true, true) => outcome.lacks(WITH_MEMBERS.into_iter(), |_| false),
-    };
-    let series = if arguments.members { " --members" } else { "" };
-    outcome.print(&What::NAMES, &never, &format!("cargo xtask sim --actors{series}"));
+    let outcome = suite.run(|seed| run(plan(seed), false).into());
+    // Only the main series has enough seeds to meet every fault and every unkind moment.
+    let is_main = flag.is_empty();
+    let wanted = events.iter().chain(What::NAMES.iter().filter(|_| is_main)).copied();
+    let never = if arguments.ci { outcome.lacks(wanted, |site| is_main && site.is_in_an_actor()) } else { Vec::new() };
+    outcome.print(&What::NAMES, &never, &format!("cargo xtask sim --actors{flag}"));
     if outcome.is_good() && never.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 

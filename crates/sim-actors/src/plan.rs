@@ -32,6 +32,25 @@ pub struct Plan {
     pub is_canary: bool,
     /// A mistake that all nodes make.
     pub mutant: Option<Mutant>,
+    /// None if the nodes have neither TLS nor roles.
+    pub security: Option<Security>,
+}
+
+/// The settings of nodes with roles. Tests change them to see that the oracle notices.
+#[derive(Clone, Copy)]
+pub struct Security {
+    pub has_tls: bool,
+    pub serves_when_cut_off: bool,
+}
+
+/// The credentials with which a stranger comes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Disguise {
+    NoCertificate,
+    /// A valid certificate of a node that is not in the ring.
+    NonMember,
+    /// That certificate, with the id of a member.
+    Impostor,
 }
 
 pub struct Planned {
@@ -47,6 +66,16 @@ pub enum What {
     Stop {
         machine: usize,
     },
+    /// An operator shuts a role out, through this machine.
+    Revoke {
+        machine: usize,
+        role: usize,
+    },
+    /// A stranger visits this machine's peer port.
+    Stranger {
+        machine: usize,
+        disguise: Disguise,
+    },
 }
 
 impl What {
@@ -54,6 +83,8 @@ impl What {
         match self {
             What::Level1(kind) => kind.name(),
             What::Stop { .. } => "orderly stop",
+            What::Revoke { .. } => "revoked role",
+            What::Stranger { .. } => "stranger",
         }
     }
 
@@ -82,6 +113,8 @@ impl What {
 const LASTS_MAX: Micros = 40 * SECOND;
 /// Average time between two orderly stops.
 const STOP_EVERY: Micros = 16 * SECOND;
+/// Roles that a secure plan revokes.
+pub(crate) const REVOKED_ROLES: usize = 6;
 
 impl Plan {
     pub fn of(seed: u64) -> Plan {
@@ -91,6 +124,29 @@ impl Plan {
     /// The plan of a seed in the series whose members always change.
     pub fn with_members(seed: u64) -> Plan {
         Plan::of_level_1(Machines::with_members(seed))
+    }
+
+    /// The plan of a seed in the series with TLS and roles, which adds strangers and revocations to the faults. In every
+    /// third seed one node is cut off throughout, and so outlasts the time that a revocation may take.
+    pub fn secure(seed: u64) -> Plan {
+        let (mut plan, mut random) = (Plan::of(seed), Random::new(seed ^ 0x7365_6375_7265));
+        let nodes = plan.hosts.len();
+        (plan.lasts, plan.security) = (LASTS_MAX, Some(Security { has_tls: true, serves_when_cut_off: false }));
+        if seed.is_multiple_of(3) {
+            let what = What::Level1(FaultKind::Isolate { machine: random.below(nodes) });
+            plan.faults.push(Planned { at: 0, lasts: LASTS_MAX, what });
+        }
+        for role in 0..REVOKED_ROLES {
+            let within = if role < REVOKED_ROLES / 2 { 3 * SECOND } else { LASTS_MAX };
+            let what = What::Revoke { machine: random.below(nodes), role };
+            plan.faults.push(Planned { at: random.next() % within, lasts: 0, what });
+        }
+        for disguise in [Disguise::NoCertificate, Disguise::NonMember, Disguise::NonMember, Disguise::Impostor] {
+            let what = What::Stranger { machine: random.below(nodes), disguise };
+            plan.faults.push(Planned { at: random.next() % (LASTS_MAX / 2), lasts: LASTS_MAX / 2, what });
+        }
+        plan.faults.sort_by_key(|fault| fault.at);
+        plan
     }
 
     fn of_level_1(plan: Machines) -> Plan {
@@ -149,6 +205,7 @@ impl Plan {
             is_judged: true,
             is_canary: false,
             mutant: None,
+            security: None,
         }
     }
 
@@ -178,7 +235,7 @@ impl Plan {
     pub fn are_most_clocks_right(&self) -> bool {
         let wrong = self.faults.iter().filter_map(|fault| match &fault.what {
             What::Level1(kind) => kind.wrong_clock(),
-            What::Stop { .. } => None,
+            What::Stop { .. } | What::Revoke { .. } | What::Stranger { .. } => None,
         });
         2 * wrong.collect::<BTreeSet<usize>>().len() < self.hosts.len() - self.spares
     }

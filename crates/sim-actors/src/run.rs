@@ -6,6 +6,7 @@ use crate::{
     cluster::{Cluster, ScheduledEvent},
     host::{Handles, Request},
     plan::Plan,
+    security,
     story::Story,
 };
 use futures::future::LocalBoxFuture;
@@ -125,6 +126,15 @@ impl Stage {
         if !self.is_violated() && self.drain() {
             self.sweep();
             self.compare();
+            self.await_roles();
+        }
+    }
+
+    /// After the heal every node trusts its roles again, unless lost disks have left too few members.
+    fn await_roles(&mut self) {
+        let is_due = self.cluster.plan.security.is_some() && !self.has_outcast();
+        if is_due && !self.until_so(security::REVOKED_WITHIN, Cluster::all_trust_their_roles) && !self.is_violated() {
+            self.cluster.oracle.violated("a healed cluster refuses a role that was never revoked".into());
         }
     }
 
@@ -196,6 +206,15 @@ impl Stage {
         if !matches!(made, Some(Ok(()))) {
             self.cluster.oracle.violated(format!("a sound cluster does not make tables: {made:?}"));
             return false;
+        }
+        if self.cluster.plan.security.is_some() {
+            let made = self.ask(0, |handles| Box::pin(async move { security::make_roles(&handles).await }));
+            if !matches!(made, Some(Ok(()))) {
+                self.cluster.oracle.violated(format!("a sound cluster does not make roles: {made:?}"));
+                return false;
+            }
+            // Impostors need the members' ids.
+            self.cluster.look(&self.cluster.disks.durable());
         }
         let life = self.cluster.machines[0].life.borrow();
         let schema = life.as_ref().map(|life| life.handles.schema.load());

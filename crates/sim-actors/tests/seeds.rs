@@ -1,6 +1,10 @@
 //! A few seeds of whole nodes; `cargo xtask sim --actors` runs many.
 
-use kula_sim_actors::{Plan, plan::What, run};
+use kula_sim_actors::{
+    Plan,
+    plan::{Security, What},
+    run,
+};
 
 // Promise: P1, P2, P3, P8, P12
 #[test]
@@ -27,4 +31,16 @@ fn plans_bring_what_only_whole_nodes_have() {
     let stops = |plan: &&Plan| plan.faults.iter().any(|fault| matches!(fault.what, What::Stop { .. }));
     assert!(plans.iter().filter(stops).count() > 10);
     assert!(plans.iter().any(|plan| plan.mailbox == 2) && plans.iter().any(|plan| plan.mailbox > 2));
+}
+
+// Promise: P20, P21
+#[test]
+fn strangers_and_revoked_roles_are_refused_and_the_oracle_notices_if_they_are_not() {
+    let violations = |has_tls, serves_when_cut_off| {
+        let security = Some(Security { has_tls, serves_when_cut_off });
+        run(Plan { security, operations: Vec::new(), ..Plan::secure(3) }, false).violations.concat()
+    };
+    assert_eq!(violations(true, false), "");
+    assert!(violations(false, false).contains(" answers the "));
+    assert!(violations(true, true).contains("more than 30 s after its revocation"));
 }

@@ -48,6 +48,8 @@ pub struct KeyState {
     pub sealed: Option<Horizon>,
     /// The tombstones that an owner had when a seal passed them: no owner may show what they hide, purged or not.
     pub sealed_tombstones: Partition,
+    /// The mutations whose records a read repair has brought to another owner.
+    pub recorded_by_repair: BTreeSet<Dot>,
 }
 
 pub struct SentMutation {
@@ -339,6 +341,8 @@ impl Oracle {
     /// A machine may drop what it has of these keys.
     pub fn gave_up(&mut self, machine: usize, keys: &BTreeSet<KeyId>) {
         self.recent.retain(|recent| recent.machine != machine || !keys.contains(&recent.key));
+        // The machine may get a key back from an owner that never had the hinted write (`--rows --types --seed 1001134`).
+        self.hints.retain(|(_, target, key, _)| *target != machine || !keys.contains(key));
         if let Some(dirty) = self.dirty.get_mut(&machine) {
             dirty.retain(|key| !keys.contains(key));
         }

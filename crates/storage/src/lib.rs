@@ -26,10 +26,10 @@ pub use error::StorageError;
 pub use identity::{Identity, IdentityFile, check_unlocked, has_identity, remake_identity};
 pub use kula_types::Compression;
 pub use messages::{
-    Apply, ApplyOp, BindCluster, CleanUp, Command, CommandEnd, Drain, DropTables, ExtendLease, Flush, FlushReport,
-    GetIdentity, GetNewest, Inspect, Inspected, RangePage, Read, ReadOp, ReadRange, RepairRequest, RunCommand,
-    ScrubReport, SealSnapshot, SetTables, Settle, ShardStatistics, SnapshotPart, Statistics, Steer, SteerCommand,
-    TakeSnapshot, WritesChecked,
+    Apply, ApplyOp, BindCluster, CleanUp, Command, CommandEnd, Drain, DropTables, ExtendLease, FindSstables, Flush,
+    FlushReport, GetIdentity, GetNewest, Inspect, Inspected, RangePage, Read, ReadOp, ReadRange, RepairRequest,
+    RunCommand, ScrubReport, SealSnapshot, SetTables, Settle, ShardStatistics, SnapshotPart, Statistics, Steer,
+    SteerCommand, TakeSnapshot, WritesChecked,
 };
 pub use open::{OpenedStorage, open, renew_identity};
 pub use progress::{Progress, ProgressReport};

@@ -336,6 +336,15 @@ pub struct GetNewest {
     pub reply: Reply<Option<Timestamp>>,
 }
 
+/// Returns the SSTables whose filters say that they may have a key.
+#[derive(Debug, kula_actor::Message)]
+#[rtype(result = "()")]
+pub struct FindSstables {
+    pub table: TableId,
+    pub key: DecoratedKey,
+    pub reply: Reply<Vec<crate::engine::sstable::FileId>>,
+}
+
 /// Sizes of a shard.
 #[derive(Debug)]
 pub struct Statistics {

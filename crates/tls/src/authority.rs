@@ -142,7 +142,7 @@ impl Authority {
             return Err(CertificateError::Refused { why, next });
         }
         let unsigned = |error: rcgen::Error| CertificateError::file(directory, error);
-        let key = KeyPair::generate().map_err(unsigned)?;
+        let key = new_key().map_err(unsigned)?;
         let certificate = authority_params(&key, now).self_signed(&key).map_err(unsigned)?;
         files::write(&directory.join(CA_KEY), &key.serialize_pem())?;
         files::write(&directory.join(CA), &certificate.pem())?;
@@ -193,7 +193,7 @@ impl Authority {
             Subject::Node { .. } => vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth],
             Subject::Client { .. } => vec![ExtendedKeyUsagePurpose::ClientAuth],
         };
-        let key = KeyPair::generate().map_err(unsigned)?;
+        let key = new_key().map_err(unsigned)?;
         let certificate = params.signed_by(&key, &self.issuer).map_err(unsigned)?;
         files::make_directory(&directory)?;
         files::write(&directory.join(CA), &files::pem(&self.trusted))?;
@@ -220,7 +220,7 @@ impl Authority {
 
     fn replace_key(self) -> Result<Authority, CertificateError> {
         let unsigned = |error: rcgen::Error| CertificateError::file(&self.directory, error);
-        let key = KeyPair::generate().map_err(unsigned)?;
+        let key = new_key().map_err(unsigned)?;
         let params = authority_params(&key, self.now);
         let new = params.self_signed(&key).map_err(unsigned)?;
         let cross = params.signed_by(&key, &self.issuer).map_err(unsigned)?;
@@ -288,6 +288,11 @@ fn check_lifetime(lifetime: Duration) -> Result<(), CertificateError> {
     }
     let why = "a certificate is valid for at least a second and at most 3650 days".into();
     Err(CertificateError::Refused { why, next: "choose another span, as in --valid-for 90d" })
+}
+
+/// An ECDSA key on P-256. The library's default is P-384, with which a handshake takes ten times as long.
+fn new_key() -> Result<KeyPair, rcgen::Error> {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
 }
 
 fn authority_params(key: &KeyPair, now: SystemTime) -> CertificateParams {

@@ -84,9 +84,12 @@ pub enum HandshakeError {
     Plain,
     #[error("the TLS handshake was not finished in time (K0627)")]
     Late,
-    /// One side refuses the certificate of the other.
+    /// This side refuses the certificate of the other.
     #[error("{why} ({code})")]
     Certificate { why: String, code: &'static str },
+    /// The other side refuses this side's certificate.
+    #[error("{why} ({code})")]
+    Distrusted { why: &'static str, code: &'static str },
     /// The connection broke, or the sides share no version or cipher.
     #[error("the TLS handshake failed: {0} (K0627)")]
     Failed(String),
@@ -116,7 +119,7 @@ impl HandshakeError {
         match self {
             HandshakeError::Plain => "K1012",
             HandshakeError::Late | HandshakeError::Failed(_) => "K0627",
-            HandshakeError::Certificate { code, .. } => code,
+            HandshakeError::Certificate { code, .. } | HandshakeError::Distrusted { code, .. } => code,
         }
     }
 }
@@ -124,6 +127,7 @@ impl HandshakeError {
 impl From<&rustls::Error> for HandshakeError {
     fn from(error: &rustls::Error) -> Self {
         let refused = |code, why: &str| HandshakeError::Certificate { why: why.into(), code };
+        let distrusted = |code, why| HandshakeError::Distrusted { why, code };
         match error {
             rustls::Error::InvalidMessage(rustls::InvalidMessage::InvalidContentType) => HandshakeError::Plain,
             rustls::Error::InvalidCertificate(invalid) => {
@@ -145,12 +149,13 @@ impl From<&rustls::Error> for HandshakeError {
                 refused(code, &format!("the other side's certificate is refused: {why}"))
             }
             rustls::Error::NoCertificatesPresented => refused("K0622", "the other side has no certificate"),
-            rustls::Error::AlertReceived(AlertDescription::CertificateExpired) => {
-                refused("K0619", "by the other side's clock, this side's certificate has expired or is not valid yet")
-            }
+            rustls::Error::AlertReceived(AlertDescription::CertificateExpired) => distrusted(
+                "K0619",
+                "by the other side's clock, this side's certificate has expired or is not valid yet",
+            ),
             rustls::Error::AlertReceived(
                 AlertDescription::UnknownCA | AlertDescription::BadCertificate | AlertDescription::DecryptError,
-            ) => refused("K0622", "the other side does not trust this side's certificate"),
+            ) => distrusted("K0622", "the other side does not trust this side's certificate"),
             other => HandshakeError::Failed(other.to_string()),
         }
     }

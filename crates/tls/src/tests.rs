@@ -245,3 +245,13 @@ fn the_authority_refuses_to_be_replaced_and_names_that_are_paths() {
     let with_port = Subject::Node { name: "n3".into(), hosts: vec!["db3:7000".into()] };
     assert_eq!(certs.authority().issue(with_port).unwrap_err().code(), "K0626");
 }
+
+#[test]
+fn keys_are_on_the_curve_p256() {
+    let certs = Certs::new("curve");
+    for file in [certs.0.join("ca.crt"), certs.0.join("client.crt"), certs.of("n1").join("node.crt")] {
+        let certificate = files::PemFile::read(file).unwrap().certificates().unwrap().remove(0);
+        // An uncompressed point: a tag, and two coordinates of 32 bytes.
+        assert_eq!(certificate::Certificate::parse(&certificate).unwrap().public_key.len(), 65);
+    }
+}

@@ -9,6 +9,7 @@
 #![allow(clippy::unwrap_used, reason = "a helper of a test may fail the test")]
 #![allow(clippy::cast_possible_truncation, reason = "a fuzzer picks places and lengths: any bits will do")]
 
+mod certificates;
 mod context;
 mod cql;
 mod cql_syntax;

@@ -74,6 +74,8 @@ fn of_values(input: &Input, meter: &Meter) -> bool {
         catalog::PullSchema,
         catalog::PulledSchema,
         status::NodeView,
+        kula_wire::verbs::access::CompareRoles,
+        kula_wire::verbs::access::ComparedRoles,
     )
 }
 

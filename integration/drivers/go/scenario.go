@@ -2,6 +2,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"math/big"
 	"net"
@@ -134,6 +135,21 @@ func alter(session *gocql.Session) {
 	expect(map[string]any{"customer": "bob", "item": 1, "amount": 7, "note": "new"})
 }
 
+func counters(session *gocql.Session) {
+	for _, amount := range []int64{5, -2} {
+		check(session.Query("UPDATE shop.visits SET n = n + ? WHERE page = ?", amount, "home").Exec())
+	}
+	var sum int64
+	check(session.Query("SELECT n FROM shop.visits WHERE page = ?", "home").Scan(&sum))
+	same(sum, int64(3))
+}
+
+func roles(session *gocql.Session) {
+	var refusal gocql.RequestError
+	same(errors.As(session.Query("TRUNCATE placed.owners").Exec(), &refusal), true)
+	same(refusal.Code(), gocql.ErrCodeUnauthorized)
+}
+
 func owners(session *gocql.Session) {
 	// The driver opens its connections in the background, and asks any node while the owner has none.
 	asked := map[string]bool{}
@@ -184,6 +200,11 @@ func main() {
 	cluster.Timeout = 30 * time.Second
 	cluster.PoolConfig.HostSelectionPolicy = gocql.TokenAwareHostPolicy(gocql.RoundRobinHostPolicy())
 	cluster.RetryPolicy = &gocql.SimpleRetryPolicy{NumRetries: 3}
+	authority := os.Getenv("CA")
+	if authority != "" {
+		cluster.SslOpts = &gocql.SslOptions{CaPath: authority, EnableHostVerification: true}
+		cluster.Authenticator = gocql.PasswordAuthenticator{Username: os.Getenv("ROLE"), Password: os.Getenv("PASSWORD")}
+	}
 	session := must(cluster.CreateSession())
 	defer session.Close()
 	run := func(name string, step func(*gocql.Session)) {
@@ -194,6 +215,10 @@ func main() {
 	run("types", types)
 	run("batches and pages", batchesAndPages)
 	run("alter", alter)
+	run("counters", counters)
+	if authority != "" {
+		run("roles", roles)
+	}
 	run("owners", owners)
 	run("node loss", nodeLoss)
 }

@@ -1,20 +1,25 @@
 import com.datastax.oss.driver.api.core.CqlSession;
+import com.datastax.oss.driver.api.core.CqlSessionBuilder;
 import com.datastax.oss.driver.api.core.config.DefaultDriverOption;
 import com.datastax.oss.driver.api.core.config.DriverConfigLoader;
 import com.datastax.oss.driver.api.core.cql.*;
 import com.datastax.oss.driver.api.core.data.*;
 import com.datastax.oss.driver.api.core.metadata.Node;
 import com.datastax.oss.driver.api.core.metadata.schema.*;
+import com.datastax.oss.driver.api.core.servererrors.UnauthorizedException;
 import com.datastax.oss.driver.api.core.type.DataTypes;
 import java.math.*;
 import java.net.*;
 import java.nio.ByteBuffer;
 import java.nio.file.*;
+import java.security.KeyStore;
+import java.security.cert.CertificateFactory;
 import java.time.*;
 import java.util.*;
 import java.util.concurrent.*;
 import java.util.concurrent.atomic.*;
 import java.util.stream.IntStream;
+import javax.net.ssl.*;
 
 /** The Java driver 4 (protocol 5) goes through the scenario of ../README.md. */
 public class Scenario {
@@ -95,6 +100,21 @@ public class Scenario {
         }
     }
 
+    static void counters() {
+        PreparedStatement add = session.prepare("UPDATE shop.visits SET n = n + ? WHERE page = ?");
+        session.execute(BatchStatement.newInstance(BatchType.COUNTER, add.bind(5L, "home"), add.bind(-2L, "home")));
+        same(session.execute("SELECT n FROM shop.visits").one().getLong(0), 3L);
+    }
+
+    static void roles() {
+        try {
+            session.execute("TRUNCATE placed.owners");
+        } catch (UnauthorizedException expected) {
+            return;
+        }
+        throw new AssertionError("the role may truncate placed.owners");
+    }
+
     static void owners() {
         PreparedStatement select = session.prepare("SELECT value FROM placed.owners WHERE key = ?");
         for (int key = 0; key < 20; key++) {
@@ -131,15 +151,30 @@ public class Scenario {
         System.out.println("ok " + name);
     }
 
+    static CqlSessionBuilder secured(CqlSessionBuilder builder, String authority) throws Exception {
+        if (authority == null) return builder;
+        KeyStore trusted = KeyStore.getInstance(KeyStore.getDefaultType());
+        trusted.load(null);
+        var file = Files.newInputStream(Path.of(authority));
+        trusted.setCertificateEntry("kula", CertificateFactory.getInstance("X.509").generateCertificate(file));
+        TrustManagerFactory trust = TrustManagerFactory.getInstance(TrustManagerFactory.getDefaultAlgorithm());
+        trust.init(trusted);
+        SSLContext context = SSLContext.getInstance("TLS");
+        context.init(null, trust.getTrustManagers(), null);
+        return builder.withSslContext(context).withAuthCredentials(System.getenv("ROLE"), System.getenv("PASSWORD"));
+    }
+
     public static void main(String[] arguments) throws Exception {
         Duration timeout = Duration.ofSeconds(30);
         DriverConfigLoader config = DriverConfigLoader.programmaticBuilder()
                 .withString(DefaultDriverOption.REQUEST_CONSISTENCY, "QUORUM")
                 .withDuration(DefaultDriverOption.REQUEST_TIMEOUT, timeout)
+                .withDuration(DefaultDriverOption.CONNECTION_INIT_QUERY_TIMEOUT, timeout)
                 .withDuration(DefaultDriverOption.METADATA_SCHEMA_REQUEST_TIMEOUT, timeout)
                 .withDuration(DefaultDriverOption.METADATA_SCHEMA_WINDOW, Duration.ofMillis(50))
                 .build();
-        try (CqlSession opened = CqlSession.builder()
+        String authority = System.getenv("CA");
+        try (CqlSession opened = secured(CqlSession.builder(), authority)
                 .addContactPoint(new InetSocketAddress(System.getenv("CONTACT"), 9042))
                 .withLocalDatacenter("dc1")
                 .withConfigLoader(config)
@@ -149,6 +184,8 @@ public class Scenario {
             run("types", Scenario::types);
             run("batches and pages", Scenario::batchesAndPages);
             run("alter", Scenario::alter);
+            run("counters", Scenario::counters);
+            if (authority != null) run("roles", Scenario::roles);
             run("owners", Scenario::owners);
             run("node loss", Scenario::nodeLoss);
         }

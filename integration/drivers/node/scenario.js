@@ -35,7 +35,9 @@ const VALUES = {
   a_vector: new types.Vector([0.5, -2]),
 };
 
+const { CA, ROLE, PASSWORD } = process.env;
 const client = new Client({
+  ...(CA && { sslOptions: { ca: [readFileSync(CA)], rejectUnauthorized: true }, credentials: { username: ROLE, password: PASSWORD } }),
   contactPoints: [process.env.CONTACT],
   localDataCenter: 'dc1',
   queryOptions: { consistency: types.consistencies.quorum, prepare: true },
@@ -84,6 +86,15 @@ async function alter() {
   for (const host of client.hosts.values()) assert.equal((await select(host)).amount, 7);
 }
 
+async function counters() {
+  for (const amount of [5, -2]) await client.execute('UPDATE shop.visits SET n = n + ? WHERE page = ?', [amount, 'home']);
+  assert.equal((await client.execute('SELECT n FROM shop.visits')).first().n.toNumber(), 3);
+}
+
+async function roles() {
+  await assert.rejects(client.execute('TRUNCATE placed.owners'), { code: types.responseErrorCodes.unauthorized });
+}
+
 async function owners() {
   for (let key = 0; key < 20; key++) {
     const result = await client.execute('SELECT value FROM placed.owners WHERE key = ?', [Buffer.from(`k${key}`)]);
@@ -111,7 +122,7 @@ async function nodeLoss() {
 
 async function main() {
   await client.connect();
-  for (const step of [schema, everyType, batchesAndPages, alter, owners, nodeLoss]) {
+  for (const step of [schema, everyType, batchesAndPages, alter, counters, ...(CA ? [roles] : []), owners, nodeLoss]) {
     await step();
     console.log('ok', step.name);
   }

@@ -1,6 +1,7 @@
 """The Python driver (protocol 5, lz4) goes through the scenario of ../README.md."""
 
 import os
+import ssl
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime
@@ -10,12 +11,13 @@ from pathlib import Path
 from threading import Event, Semaphore
 from uuid import UUID
 
-from cassandra import AlreadyExists, ConsistencyLevel, InvalidRequest
+from cassandra import AlreadyExists, ConsistencyLevel, InvalidRequest, Unauthorized
+from cassandra.auth import PlainTextAuthProvider
 from cassandra.cluster import EXEC_PROFILE_DEFAULT, Cluster, ExecutionProfile
 from cassandra.metadata import Murmur3Token
 from cassandra.policies import DCAwareRoundRobinPolicy, TokenAwarePolicy
 from cassandra.protocol import SyntaxException
-from cassandra.query import BatchStatement, SimpleStatement
+from cassandra.query import BatchStatement, BatchType, SimpleStatement
 from cassandra.util import Date, Duration, Time
 
 VALUES = {
@@ -87,11 +89,20 @@ def alter(session):
         same(session.execute(select, ["bob"], host=host).one().amount, 7)
 
 
+def counters(session):
+    add = session.prepare("UPDATE shop.visits SET n = n + ? WHERE page = ?")
+    session.execute(add, [5, "home"])
+    session.execute(BatchStatement(BatchType.COUNTER).add(add, [-2, "home"]).add(add, [1, "cart"]))
+    same(dict(session.execute("SELECT page, n FROM shop.visits")), {"home": 3, "cart": 1})
+
+
 def errors(session):
+    forbidden = [("TRUNCATE placed.owners", Unauthorized)] if "CA" in os.environ else []
     for statement, error in [
         ("SELEC 1", SyntaxException),
         ("SELECT * FROM shop.nothing", InvalidRequest),
         ("CREATE TABLE shop.load (id int PRIMARY KEY)", AlreadyExists),
+        *forbidden,
     ]:
         try:
             session.execute(statement)
@@ -135,17 +146,24 @@ def node_loss(session):
     same(session.execute("SELECT count(*) FROM shop.load").one().count, next(ids))
 
 
+def security():
+    if "CA" not in os.environ:
+        return {}
+    context = ssl.create_default_context(cafile=os.environ["CA"])
+    return {"ssl_context": context, "auth_provider": PlainTextAuthProvider(os.environ["ROLE"], os.environ["PASSWORD"])}
+
+
 def main():
     profile = ExecutionProfile(
         load_balancing_policy=TokenAwarePolicy(DCAwareRoundRobinPolicy("dc1")),
         consistency_level=ConsistencyLevel.QUORUM,
         request_timeout=30,
     )
-    profiles = {EXEC_PROFILE_DEFAULT: profile}
-    with Cluster([os.environ["CONTACT"]], execution_profiles=profiles, control_connection_timeout=30) as cluster:
+    options = {"execution_profiles": {EXEC_PROFILE_DEFAULT: profile}, "control_connection_timeout": 30, **security()}
+    with Cluster([os.environ["CONTACT"]], connect_timeout=30, **options) as cluster:
         session = cluster.connect(wait_for_all_pools=True)
         same(cluster.protocol_version, 5)
-        for step in schema, types, batches_and_pages, alter, errors, owners, node_loss:
+        for step in schema, types, batches_and_pages, alter, counters, errors, owners, node_loss:
             step(session)
             print("ok", step.__name__, flush=True)
 

@@ -4,17 +4,18 @@ use crate::{
     cluster::{Cluster, Sandboxes, name, wait_for},
     harness::{Client, binary},
     load::{Load, assert_all_there},
+    tls::{Secure, run},
 };
 use rustix::process::{Pid, Signal, kill_process};
-use std::{collections::BTreeMap, fs, time::Duration};
+use std::{collections::BTreeMap, fs, path::Path, time::Duration};
 
 /// The nodes that the autoscaler starts beside the first three. They outlive their parent, so the test ends them.
-struct Provisioned<'a>(&'a Sandboxes);
+struct Provisioned<'a>(&'a Path);
 
 impl Provisioned<'_> {
     fn running(&self) -> Vec<Pid> {
         let pid_of = |number: usize| {
-            let directory = self.0.home.directory.join(name(number));
+            let directory = self.0.join(name(number));
             let pid: i32 = fs::read_to_string(directory.join("pid")).ok()?.trim().parse().ok()?;
             // The number may belong to another process by now.
             let command = fs::read_to_string(format!("/proc/{pid}/cmdline")).ok()?;
@@ -56,7 +57,7 @@ fn wait_for_members(client: &Client, count: usize, within: Duration) {
 fn a_cluster_below_its_fewest_nodes_starts_a_process_and_gives_it_its_share() {
     let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cluster_autoscale", 3);
-    let provisioned = Provisioned(&sandboxes);
+    let provisioned = Provisioned(&sandboxes.home.directory);
     let cluster = start(&sandboxes, &["min_nodes=4"]);
     let written: BTreeMap<String, String> = (0..50).map(|number| (format!("t/lww/{number}"), "v".into())).collect();
     for (key, value) in &written {
@@ -73,11 +74,22 @@ fn a_cluster_below_its_fewest_nodes_starts_a_process_and_gives_it_its_share() {
 }
 
 #[test]
+fn a_process_that_is_added_to_a_secure_cluster_gets_its_certificate() {
+    let Some(_) = binary() else { return };
+    let secure =
+        Secure::up_with("cluster_autoscale_secure", 3, &["autoscale.provisioner=process", "autoscale.min_nodes=4"]);
+    let directory = secure.0.directory.join("kula-cluster");
+    let _provisioned = Provisioned(&directory);
+    let put = format!("--at {} --certs kula-cluster/certs put k v -c all", secure.url(4));
+    wait_for("n4 to serve", Duration::from_secs(120), || run(&mut secure.local(&put)).0 == Some(0));
+}
+
+#[test]
 #[ignore = "takes about seven minutes, because the autoscaler decides from whole minutes"]
 fn load_makes_six_processes_of_three_and_its_end_three_again() {
     let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cluster_autoscale_trace", 3);
-    let provisioned = Provisioned(&sandboxes);
+    let provisioned = Provisioned(&sandboxes.home.directory);
     let cluster = start(&sandboxes, &["max_nodes=6", "targets.operations=5", "window=1m", "rest=1m"]);
     let (first, within) = (cluster.clients(), Duration::from_secs(900));
     let load = Load { coordinators: &first, tables: &["t/lww"], tag: "rush", deadline: Duration::from_secs(5) };

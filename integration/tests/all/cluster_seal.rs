@@ -129,6 +129,8 @@ fn a_single_node_keeps_tombstones_until_it_runs_rounds_and_then_refuses_older_da
         !is_on_disk(&sandbox, "deleted")
     });
     assert!(is_on_disk(&sandbox, "stays"));
+    let why = node.get("/v1/tombstone/shop/lww/0-stays").json()["why"].to_string();
+    assert!(why.contains("the next merge of SSTable"), "{why}");
     // The purged tombstone would have hidden this write.
     let late = node.ask("PUT", "/kv/shop/lww/0-deleted", &[("Kula-Timestamp", "1700000000000000")], b"value");
     assert_eq!(late.problem(), (400, "K0127".into()));

@@ -39,6 +39,7 @@ mod logs;
 mod namespaces;
 mod overload;
 mod roles;
+mod scylla_bench;
 mod start;
 mod start_and_stop;
 mod storage_tasks;

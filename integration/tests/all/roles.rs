@@ -253,3 +253,56 @@ fn a_slow_body_outlasts_neither_a_revocation_nor_a_new_password() {
     );
     succeeds(&mut as_ann(&cluster, 1, &new, "role show ann"));
 }
+
+// Promise: P21
+#[test]
+fn no_output_of_a_run_has_a_password_a_private_key_or_a_context() {
+    let (Some(_), Some(_)) = (binary(), installed("curl")) else { return };
+    let cluster = Secure::up_with("roles_secrets", 2, &["log.level=debug"]);
+    let secret = password("ann");
+    set_password(&cluster, "create ann --superuser", &secret);
+    let curl = |path: &str, words: &[&str]| {
+        let mut curl = Command::new("curl");
+        curl.args("-sS --noproxy * --cacert ca.crt --cert client.crt --key client.key".split(' ')).args(words);
+        succeeds(curl.arg(cluster.url(1) + path).current_dir(cluster.certs()))
+    };
+    succeeds(&mut as_ann(&cluster, 1, &secret, "put k v"));
+    let context = curl("/kv/kv/default/k", &["-o", "/dev/null", "-w", "%header{kula-context}"]);
+    assert!(context.len() > 16 && !context.contains('%'), "{context}");
+
+    let (wrong, with_context) = (password("wrong"), format!("Kula-Context: {context}"));
+    let mut outputs = vec![
+        curl("/kv/kv/default/other", &["-X", "PUT", "-d", "v", "-H", &with_context]),
+        curl("/kv/kv/default/k", &["-X", "PUT", "-d", "v", "-H", &format!("{with_context}!")]),
+        curl("/kv/kv/default/k", &["-X", "PUT", "-d", "v", "-H", &with_context]),
+        curl("/v1/roles", &["-d", &format!(r#"{{"name":"bob","password":"{wrong}","login":"{wrong}"}}"#)]),
+        curl("/v1/roles", &["-d", &format!(r#"{{"name":"bob","password":"{wrong}"#)]),
+        run(&mut as_ann(&cluster, 2, &wrong, "get k")).1,
+        run(as_ann(&cluster, 2, &wrong, "cql -e").arg("LIST ROLES")).1,
+    ];
+    let ann = cql(&cluster, Some(("ann", &secret)), Version::V5).unwrap();
+    for statement in
+        [format!("CREATE ROLE bob WITH PASSWORD '{wrong}'"), format!("ALTER ROLE nobody WITH PASSWORD = '{wrong}'")]
+    {
+        outputs.push(ann.query(&statement).map(drop).unwrap_err().to_string());
+    }
+    for view in ["config", "status", "ring", "actors", "audit", "roles", "roles/ann", "plan", "tasks", "hints"] {
+        outputs.push(curl(&format!("/v1/{view}"), &["--fail"]));
+    }
+    outputs.push(curl("/metrics", &["--fail"]));
+    for number in 1..=2 {
+        let pid = fs::read_to_string(cluster.0.directory.join(format!("kula-cluster/n{number}/pid"))).unwrap();
+        outputs.push(fs::read_to_string(format!("/proc/{}/cmdline", pid.trim())).unwrap());
+    }
+    succeeds(&mut cluster.local("cluster down"));
+    outputs.extend([1, 2].map(|number| cluster.log(number)));
+
+    let keys =
+        ["ca.key", "client.key", "nodes/n1/node.key"].map(|key| fs::read_to_string(cluster.certs().join(key)).unwrap());
+    // The second line of a key's PEM has secret bytes, and nothing that all keys share.
+    let secrets = keys.iter().map(|key| key.lines().nth(2).unwrap()).chain([MARK, &context]);
+    for secret in secrets {
+        let found = outputs.iter().flat_map(|output| output.lines()).find(|line| line.contains(secret));
+        assert_eq!(found, None);
+    }
+}

@@ -78,9 +78,15 @@ pub struct Secure(pub Sandbox);
 
 impl Secure {
     pub fn up(test: &str, nodes: usize) -> Secure {
+        Secure::up_with(test, nodes, &[])
+    }
+
+    /// `settings` are `KEY=VALUE` for every node.
+    pub fn up_with(test: &str, nodes: usize, settings: &[&str]) -> Secure {
         let secure = Secure(Sandbox::new(test));
         let base = secure.0.address_of(0);
-        succeeds(&mut secure.local(&format!("cluster up {nodes} --secure --base {base} --set cluster={CLUSTER}")));
+        let mut up = secure.local(&format!("cluster up {nodes} --secure --base {base} --set cluster={CLUSTER}"));
+        succeeds(up.args(settings.iter().flat_map(|setting| ["--set", setting])));
         secure
     }
 
@@ -327,6 +333,11 @@ fn a_stranger_learns_nothing_and_a_non_member_only_the_version_of_the_ring() {
 fn handshakes_that_are_never_finished_keep_nobody_out_and_end() {
     let Some(_) = binary() else { return };
     let secure = Secure::up("tls_handshakes", 1);
+    for line in
+        ["role create ann --login", "grant MODIFY on kv to ann", "grant SELECT on kv to ann", "cert issue client ann"]
+    {
+        succeeds(&mut secure.kula(line));
+    }
     let begin = |port: u16| {
         let mut stream = TcpStream::connect((secure.0.address.as_str(), port)).unwrap();
         // The head of a record, without the hello that it announces. The node may have cut the connection already.
@@ -338,6 +349,7 @@ fn handshakes_that_are_never_finished_keep_nobody_out_and_end() {
     let ports = [(7080, 330), (7000, 80), (9042, 20)];
     let begun: Vec<TcpStream> =
         ports.iter().flat_map(|&(port, count)| (0..count).map(move |_| port)).map(begin).collect();
+    succeeds(&mut secure.local(&format!("--at {} --certs kula-cluster/certs/clients/ann put k v", secure.url(1))));
     succeeds(&mut secure.kula("status"));
     for mut stream in begun {
         let ended = std::io::copy(&mut stream, &mut std::io::sink());
@@ -409,4 +421,39 @@ fn the_authority_and_all_certificates_are_rotated_three_times_under_load_without
     assert!(secure.log(3).contains("certificate_expires"));
     issue("--valid-for 31d");
     wait_for("the end of the warnings", TIMEOUT, || warnings() == 0);
+}
+
+/// The files are those that `docs/security.md` asks of a company's CA: RSA and Ed25519 keys below an intermediate authority.
+#[test]
+fn certificates_of_a_company_ca_work_and_others_of_its_root_are_refused_and_audited() {
+    let (Some(_), Some(_)) = (binary(), installed("openssl")) else { return };
+    let home = Sandbox::new("tls_company");
+    let script = r#"
+        issue() { # file, common name, key, issuer or -, further options
+            [ "$4" = - ] || set -- "$@" -CA "$4.crt" -CAkey "$4.key"
+            openssl req -x509 -config /dev/null -noenc -days 90 -keyout "$1.key" -out "$1.crt" -subj "/O=Example/CN=$2" \
+                -newkey "$3" "${@:5}"
+        }
+        mkdir node operator outsider
+        issue root root rsa:2048 - -addext basicConstraints=critical,CA:true
+        issue ca kula-prod rsa:2048 root -addext basicConstraints=critical,CA:true
+        issue node/node n1 rsa:2048 ca -addext extendedKeyUsage=serverAuth,clientAuth -addext "subjectAltName=IP:$0"
+        issue operator/client operator ed25519 ca -addext extendedKeyUsage=clientAuth
+        issue outsider/client operator ed25519 root -addext extendedKeyUsage=clientAuth
+        for holder in node operator outsider; do cp ca.crt $holder; done
+    "#;
+    succeeds(Command::new("bash").args(["-euc", script, &home.address]).current_dir(&home.directory));
+    let certs = home.directory.join("node").display().to_string();
+    let _node = Node::spawn(&home, home.command(&["--name", "n1", "--certs", &certs, "--set", "auth.roles=true"]));
+    let ask =
+        |holder, line| kula(&home.directory, &format!("--at https://{}:7080 --certs {holder} {line}", home.address));
+    wait_for("a put of the operator", TIMEOUT, || run(&mut ask("operator", "put k v")).0 == Some(0));
+    succeeds(ask("operator", "cql -e").arg("LIST ROLES"));
+    fails_with(&mut ask("outsider", "get k"), &["K0622"]);
+    let audited =
+        || home.log().lines().filter(|line| line.contains("TLS handshake") && line.contains("\"audit\"")).count();
+    wait_for("the audit of HTTP", TIMEOUT, || audited() > 0);
+    let before = audited();
+    assert_ne!(run(ask("outsider", "cql -e").arg("LIST ROLES")).0, Some(0));
+    wait_for("the audit of CQL", TIMEOUT, || audited() > before);
 }

@@ -5,7 +5,10 @@ use crate::protocol::{Response, StatementRequest, Version};
 use bytes::Bytes;
 use kula_actor::Reply;
 use kula_tls::ClientCertificate;
-use std::{net::SocketAddr, sync::Arc};
+use std::{
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+};
 
 /// Answers the requests of all connections.
 pub trait Service: Send + Sync + 'static {
@@ -17,6 +20,9 @@ pub trait Service: Send + Sync + 'static {
     fn requests_max(&self) -> usize {
         STREAMS_MAX
     }
+
+    /// Takes note of a handshake that failed for a certificate, with the error's code.
+    fn certificate_refused(&self, _code: &'static str, _client: IpAddr) {}
 }
 
 /// Answers the requests of one connection, and may remember things about it.

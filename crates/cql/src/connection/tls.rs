@@ -9,7 +9,11 @@ use tokio::{io::AsyncReadExt, time::timeout};
 /// Does the handshake, if the port speaks TLS. A client without TLS is told what to do instead.
 pub async fn secure(tls: Option<&NodeTls>, accepted: Accepted) -> Result<Accepted, Disconnect> {
     let Some(tls) = tls else { return Ok(accepted) };
-    match tls.accept_client(accepted.socket).await? {
+    let handshake = tls.accept_client(accepted.socket).await;
+    if let Err(HandshakeError::Certificate { code, .. }) = &handshake {
+        accepted.service.certificate_refused(code, accepted.client.ip());
+    }
+    match handshake? {
         ClientHandshake::Done { socket, certificate } => Ok(Accepted { socket, certificate, ..accepted }),
         ClientHandshake::Plain { socket, first } => {
             refuse_plain(socket, first).await;

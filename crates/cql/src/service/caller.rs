@@ -59,16 +59,17 @@ impl Caller {
     }
 }
 
-/// Checks the token of `PasswordAuthenticator`, which is that of SASL PLAIN (RFC 4616).
+/// Checks the token of `PasswordAuthenticator`.
 pub async fn log_in(access: &Access, token: &[u8], client: IpAddr) -> Result<Arc<Principal>, AccessError> {
+    access.log_in(credentials(token).ok_or(AccessError::LoginNeeded)?, client).await
+}
+
+/// Reads a token of SASL PLAIN (RFC 4616). None if it is malformed, or asks to act as another role.
+fn credentials(token: &[u8]) -> Option<Credentials<'_>> {
     let mut parts = token.splitn(3, |byte| *byte == 0);
-    let (Some(acts_as), Some(role), Some(password)) = (parts.next(), parts.next(), parts.next()) else {
-        return Err(AccessError::LoginNeeded);
-    };
-    // No role may act as another one.
-    let role =
-        str::from_utf8(role).ok().filter(|_| acts_as.is_empty() || acts_as == role).ok_or(AccessError::LoginNeeded)?;
-    access.log_in(Credentials::Password { role, password }, client).await
+    let (acts_as, role, password) = (parts.next()?, parts.next()?, parts.next()?);
+    let role = str::from_utf8(role).ok().filter(|_| acts_as.is_empty() || acts_as == role)?;
+    Some(Credentials::Password { role, password })
 }
 
 impl Origin<'_> {
@@ -121,5 +122,30 @@ fn request_bytes(operation: &Operation) -> usize {
                 |statement: &StatementId| if let StatementId::Text(text) = statement { text.len() } else { 0 };
             batch.statements.iter().map(|one| text_bytes(&one.statement) + one.values.bytes()).sum()
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::{collection::vec, prelude::*};
+
+    proptest! {
+        // Promise: P19
+        #[test]
+        fn a_token_of_any_bytes_names_its_own_role_or_none(
+            token in vec(prop_oneof![Just(0), Just(b'a'), any::<u8>()], 0..12),
+        ) {
+            if let Some(Credentials::Password { role, password }) = credentials(&token) {
+                let login = [&[0], role.as_bytes(), &[0], password].concat();
+                prop_assert!(token == login || token == [role.as_bytes(), &login].concat());
+            }
+        }
+    }
+
+    #[test]
+    fn no_role_acts_as_another() {
+        assert!(credentials(b"\0ann\0x").is_some() && credentials(b"ann\0ann\0x").is_some());
+        assert!(credentials(b"operator\0ann\0x").is_none());
     }
 }

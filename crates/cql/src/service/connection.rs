@@ -48,6 +48,12 @@ impl Service for StatementService {
     fn requests_max(&self) -> usize {
         limits::REQUESTS_PER_CONNECTION
     }
+
+    fn certificate_refused(&self, code: &'static str, client: std::net::IpAddr) {
+        if let Some(access) = &self.0.parts.access {
+            access.report_refused_certificate(code, client, || format!("{:032x}", self.0.random()));
+        }
+    }
 }
 
 impl RequestHandler for Handler {

@@ -208,6 +208,54 @@ fn a_role_past_its_limit_is_told_to_wait_and_others_are_served() {
     }
 }
 
+// Promise: P25
+#[test]
+fn a_wrong_password_ends_its_connection_and_the_guesses_behind_it() {
+    let node = start();
+    let guess = format!("GET /v1/ring HTTP/1.1\r\nHost: n1\r\nAuthorization: {}\r\n\r\n", basic("ann", "wrong"));
+    let mut client = Client::to(node.address);
+    client.send(guess.repeat(3).as_bytes()).unwrap();
+    assert_eq!(String::from_utf8_lossy(&client.drain()).matches("HTTP/1.1 401").count(), 1);
+}
+
+// Promise: P25
+#[test]
+fn a_known_client_is_served_while_wrong_passwords_wait_for_their_checks() {
+    let node = start();
+    assert_eq!(ask(&node, "ann", "GET", "/v1/ring", "").status, 200);
+    let guess = |number: usize| {
+        let (mut client, login) = (Client::to(node.address), basic("ann", &number.to_string()));
+        client.send(format!("GET /v1/ring HTTP/1.1\r\nHost: n1\r\nAuthorization: {login}\r\n\r\n").as_bytes()).unwrap();
+        client
+    };
+    let mut guesses: Vec<Client> = (0..crate::stack::CONNECTIONS_PER_CLIENT - 2).map(guess).collect();
+    assert_eq!(ask(&node, "ann", "GET", "/v1/ring", "").status, 200);
+    let answers: Vec<String> = guesses.iter_mut().map(|client| client.answer(true).unwrap().problem()).collect();
+    assert!(answers.iter().all(|answer| answer.ends_with("K0151") || answer.ends_with("K0351")), "{answers:?}");
+}
+
+// Promise: P24
+#[test]
+fn connections_that_never_log_in_keep_no_role_out() {
+    let node = start();
+    let stranger = |_| {
+        let mut client = Client::to(node.address);
+        assert_eq!(client.ask("GET", "/healthz/live", &[], b"").status, 200);
+        client
+    };
+    let mut strangers: Vec<Client> = (0..crate::stack::CONNECTIONS_PER_CLIENT).map(stranger).collect();
+    let (mut root, login) = (Client::to(node.address), basic("root", "secret:root"));
+    for _ in 0..2 {
+        assert_eq!(root.ask("PUT", "/kv/kv/default/k", &[("Authorization", &login)], b"v").status, 204);
+    }
+    assert!(strangers.remove(0).drain().is_empty(), "the oldest made room");
+    assert_eq!(
+        root.ask("GET", "/healthz/live", &[], b"").header("Connection"),
+        Some("close"),
+        "its slot needs a login"
+    );
+}
+
 #[test]
 fn a_browser_that_remembers_a_password_serves_no_foreign_page() {
     let node = start();

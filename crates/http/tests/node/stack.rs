@@ -233,6 +233,7 @@ async fn wire(disk: Arc<dyn Disk>, wiring: Wiring) -> Wired {
         threads: base.threads.for_requests().to_vec(),
         connections: 1_024,
         connections_per_client: CONNECTIONS_PER_CLIENT,
+        has_logins: has_roles,
         answer_gap: Duration::from_secs(3),
         hosts,
         tls: None,

@@ -33,6 +33,8 @@ pub enum BenchKind {
     Repair(BenchRepair),
     /// Counters and sets on a cluster of its own: additions beside puts, one busy counter, a large set
     Types(BenchTypes),
+    /// The cost of a login, and what clients notice of floods of wrong passwords and of unfinished TLS handshakes
+    Security(BenchSecurity),
     /// How fast the commit log is replayed
     Replay(BenchReplay),
     /// How long a start takes, and what an idle node weighs
@@ -234,6 +236,22 @@ pub struct BenchRepair {
     /// Requests a second beside the repair, sent on schedule
     #[arg(long, value_name = "PER_SECOND", default_value_t = 1_000.0)]
     pub rate: f64,
+}
+
+#[derive(Args, Debug)]
+pub struct BenchSecurity {
+    /// How long each phase runs
+    #[arg(long, value_name = "SPAN", default_value = "10s", value_parser = humantime::parse_duration)]
+    pub span: Duration,
+    /// Requests a second of the client that has logged in, sent on schedule
+    #[arg(long, value_name = "PER_SECOND", default_value_t = 2_000.0)]
+    pub rate: f64,
+    /// Wrong passwords a second
+    #[arg(long, value_name = "PER_SECOND", default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..))]
+    pub passwords: u32,
+    /// TLS handshakes that are begun and never finished; those that the node ends are begun again
+    #[arg(long, default_value_t = 2_000)]
+    pub handshakes: usize,
 }
 
 #[derive(Args, Debug)]

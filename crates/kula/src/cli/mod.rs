@@ -16,7 +16,7 @@ mod versions;
 pub use autoscale::Autoscale;
 pub use bench::{
     Bench, BenchClient, BenchCluster, BenchCql, BenchFaults, BenchGrow, BenchHttp, BenchKind, BenchOverload,
-    BenchOwners, BenchProcess, BenchRepair, BenchReplay, BenchStart, BenchTypes, CqlPart, GrowPart,
+    BenchOwners, BenchProcess, BenchRepair, BenchReplay, BenchSecurity, BenchStart, BenchTypes, CqlPart, GrowPart,
 };
 pub use cert::{CERTS, Cert, CertCommand, Holder, RotationStep};
 pub use cluster::{Cluster, ClusterCommand, DIRECTORY};

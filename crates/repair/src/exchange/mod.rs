@@ -23,7 +23,7 @@ use kula_wire::{
     Verb,
     verbs::repair::{Refused, Scope},
 };
-use queue::{Chunked, replace_front};
+use queue::{Chunked, in_order_of_pair, replace_front};
 use std::collections::VecDeque;
 
 pub struct Exchange<'a> {
@@ -37,6 +37,8 @@ pub struct Exchange<'a> {
     transfers: VecDeque<Rows>,
     /// Ranges in the next request. Falls to one after a failure, which finds the range that causes it.
     batch: usize,
+    /// Most roots in the next request: twice as many as the last answer covered. An answer that needs reading covers few.
+    roots_max: usize,
     /// Steps that failed in a row, and that had to wait in a row.
     failures: u32,
     waits: u32,
@@ -71,12 +73,13 @@ impl<'a> Exchange<'a> {
             local: Local { node, scope, incomplete },
             peer,
             direction,
-            roots: tokens.spans().iter().copied().collect(),
+            roots: in_order_of_pair(node.me, peer, tokens.spans().iter().copied()).into(),
             children: VecDeque::new(),
             listings: VecDeque::new(),
             chunks: VecDeque::new(),
             transfers: VecDeque::new(),
             batch: limits::RANGES_MAX,
+            roots_max: limits::RANGES_MAX,
             failures: 0,
             waits: 0,
             has_just_skipped: false,

@@ -3,7 +3,7 @@
 use super::{
     Exchange,
     direction::Direction,
-    queue::{Chunked, check_count, replace_front},
+    queue::{Chunked, check_count, in_order_of_pair, replace_front},
 };
 use crate::{
     CompareError, leaves, limits,
@@ -30,6 +30,22 @@ struct Sides {
     theirs: Listed,
 }
 
+/// A range whose hashes differ.
+struct Differing {
+    tokens: TokenSpan,
+    my_keys: u64,
+    their_keys: u64,
+}
+
+impl Differing {
+    /// Whether a list of its keys is cheaper than the hashes of its children. `is_dense`: nearly all ranges beside it differ.
+    fn is_listed(&self, is_dense: bool) -> bool {
+        self.my_keys.min(self.their_keys) <= limits::LISTED_KEYS
+            || self.tokens.first == self.tokens.last
+            || (is_dense && self.my_keys.max(self.their_keys) <= limits::DENSE_LISTED_KEYS)
+    }
+}
+
 impl From<Option<u128>> for Listed {
     fn from(hash: Option<u128>) -> Listed {
         hash.map_or(Listed::Wide, Listed::Hash)
@@ -40,11 +56,12 @@ impl Exchange<'_> {
     /// Compares the hashes of the first roots or children. A range that differs is divided, or listed if it has few keys.
     pub(super) async fn compare_ranges(&mut self, are_roots: bool) -> Result<(), CompareError> {
         let queue = if are_roots { &self.roots } else { &self.children };
-        let asked: Vec<TokenSpan> = queue.iter().take(self.batch).copied().collect();
+        let count = if are_roots { self.batch.min(self.roots_max) } else { self.batch };
+        let asked: Vec<TokenSpan> = queue.iter().take(count).copied().collect();
         let ranges = asked.iter().map(|&TokenSpan { first, last }| Tokens { first, last }).collect();
         let hashes = self.ask(&HashRanges { scope: self.local.scope, ranges, are_roots }).await?.hashes;
         check_count(hashes.len(), asked.len())?;
-        let (mut rests, mut children, mut listings, mut unknown) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        let (mut rests, mut differing, mut unknown) = (Vec::new(), Vec::new(), Vec::new());
         let mut keys = 0;
         for (range, theirs) in asked.iter().zip(&hashes) {
             if theirs.through.is_some_and(|through| through < range.first || through >= range.last) {
@@ -58,14 +75,29 @@ impl Exchange<'_> {
             };
             let mine = self.local.hash_all(tokens, are_roots).await?;
             keys += mine.keys;
-            if mine.hash == hash {
-                continue;
+            if mine.hash != hash {
+                differing.push(Differing { tokens, my_keys: mine.keys, their_keys: theirs.keys });
             }
-            if mine.keys.min(theirs.keys) <= limits::LISTED_KEYS || tokens.first == tokens.last {
-                listings.push(Keys { after: DecoratedKey::before(tokens.first), last: tokens.last });
+        }
+        let is_dense =
+            hashes.len() >= limits::DENSE_RANGES_MIN && differing.len() * 100 >= hashes.len() * limits::DENSE_PERCENT;
+        let (mut children, mut listings) = (Vec::new(), Vec::new());
+        for range in differing {
+            if are_roots && range.my_keys.max(range.their_keys) >= limits::SECTORS_FROM_KEYS {
+                children.extend(in_order_of_pair(
+                    self.local.node.me,
+                    self.peer,
+                    leaves::sectors(range.tokens).into_iter(),
+                ));
+            } else if range.is_listed(is_dense) {
+                listings.push(Keys { after: DecoratedKey::before(range.tokens.first), last: range.tokens.last });
             } else {
-                children.extend(leaves::children(tokens, limits::HALVINGS));
+                children.extend(leaves::children(range.tokens, limits::HALVINGS));
             }
+        }
+        if are_roots {
+            self.roots_max = 2 * hashes.len();
+            rests = in_order_of_pair(self.local.node.me, self.peer, rests.into_iter().flat_map(leaves::sectors));
         }
         replace_front(if are_roots { &mut self.roots } else { &mut self.children }, hashes.len(), rests);
         replace_front(&mut self.children, 0, children);

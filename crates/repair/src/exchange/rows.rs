@@ -73,9 +73,20 @@ impl Exchange<'_> {
         check_count(fetched.ranges.len(), asked.len())?;
         let (mut for_me, mut for_them, mut rests) = (Vec::new(), Vec::new(), Vec::new());
         let (mut done, mut differences) = (0, 0);
-        for (rows, range) in asked.into_iter().zip(fetched.ranges) {
-            let theirs = self.assemble(&rows, range).await?;
-            let mine = self.local.part(&Rows { to: theirs.rest.clone().or(rows.to.clone()), ..rows.clone() }).await?;
+        let (mut of_peer, mut covered) = (Vec::new(), Vec::new());
+        for (rows, range) in asked.iter().zip(fetched.ranges) {
+            let theirs = self.assemble(rows, range).await?;
+            covered.push(Rows { to: theirs.rest.clone().or(rows.to.clone()), ..rows.clone() });
+            let is_large = theirs.partition.heap_bytes() > limits::PART_BYTES;
+            of_peer.push(theirs);
+            // A peer could otherwise make this node hold many rows of `limits::SPLIT_BYTES_MAX`.
+            if is_large {
+                break;
+            }
+        }
+        // Twice the peer's bound, so that fetched rows are seldom left over.
+        let own = self.local.parts(&covered, 2 * limits::ROWS_BYTES).await?;
+        for ((rows, theirs), mine) in asked.into_iter().zip(of_peer).zip(own) {
             let rest = mine.rest.or(theirs.rest);
             let (mine, theirs) = (mine.partition, theirs.partition.clip(&rows.slice_before(rest.as_ref())));
             let theirs = theirs.normal(floor);
@@ -94,9 +105,6 @@ impl Exchange<'_> {
             for_them.extend(they_lack.into_iter().flat_map(|delta| node.mutations(scope.table, &rows.key, delta)));
             rests.extend(rest.map(|from| Rows { from, ..rows }));
             done += 1;
-            if bytes_of(&for_them) >= limits::ROWS_BYTES as u64 {
-                break;
-            }
         }
         self.store(for_me, for_them).await?;
         replace_front(&mut self.transfers, done, rests);

@@ -1,6 +1,6 @@
 //! The leader's part of a round. A leader that dies leaves nothing to undo: the next round has a higher horizon.
 
-use super::{do_step, is_in_rounds, leader};
+use super::{do_step, is_in_rounds, last_sealed, leader};
 use crate::{effect::Note, limits, node::Node};
 use futures::future::join_all;
 use kula_fault::{Mutant, planted};
@@ -12,7 +12,7 @@ use std::{collections::BTreeMap, time::Duration};
 /// of the leader does not begin the interval anew.
 pub fn is_due(node: &Node, interval: Duration) -> bool {
     let leads = leader(&node.ring()) == Some(node.me);
-    let last = node.schema().tables().filter_map(|table| table.seal.sealed).max();
+    let last = last_sealed(&node.schema());
     leads && last.is_none_or(|last| last.date.saturating_add(2 * interval) <= node.wall.get())
 }
 
@@ -71,10 +71,7 @@ impl Leader<'_> {
         loop {
             let answers = join_all(left.iter().map(|member| self.ask(*member, step))).await;
             silent_tries = if answers.contains(&Err(Blocker::Unreachable)) { silent_tries + 1 } else { 0 };
-            let is_fatal = |by| match by {
-                Blocker::Unreachable => silent_tries > limits::FAILURES_MAX,
-                _ => step == Step::Check || !passes(by),
-            };
+            let is_fatal = |by| ends_round(by, step, silent_tries);
             let mut first_blocked = None;
             for (member, answer) in std::mem::take(&mut left).into_iter().zip(answers) {
                 match answer {
@@ -105,23 +102,23 @@ impl Leader<'_> {
     }
 }
 
-/// Whether the round can go on once the cause has passed.
-fn passes(blocker: Blocker) -> bool {
+/// Whether a member's answer to a step ends the round. Otherwise the member is asked again.
+fn ends_round(blocker: Blocker, step: Step, silent_tries: u32) -> bool {
     match blocker {
+        Blocker::Unreachable => silent_tries > limits::FAILURES_MAX,
         Blocker::SchemaBehind
         | Blocker::Requests
         | Blocker::Batches
         | Blocker::Hints { .. }
         | Blocker::Comparing
         | Blocker::ComparisonFailed { .. }
-        | Blocker::Busy => true,
-        Blocker::Unreachable
-        | Blocker::OtherRing
+        | Blocker::Busy => step == Step::Check,
+        Blocker::OtherRing
         | Blocker::OtherRound
         | Blocker::DateAhead
         | Blocker::Incomplete
         | Blocker::ForeignData
         | Blocker::RoundsOff
-        | Blocker::MayHaveLostData => false,
+        | Blocker::MayHaveLostData => true,
     }
 }

@@ -16,12 +16,17 @@ use kula_placement::Ring;
 use kula_replica::SchemaState;
 use kula_schema::{Schema, Table};
 use kula_storage::engine::Incomplete;
-use kula_types::NodeId;
+use kula_types::{Horizon, NodeId};
 use kula_wire::verbs::seal::{Blocked, Blocker};
 
 /// The member that leads the rounds.
 pub fn leader(ring: &Ring) -> Option<NodeId> {
     ring.nodes.iter().map(|member| member.id).min()
+}
+
+/// The horizon of the latest round that has ended; None before the first.
+pub fn last_sealed(schema: &Schema) -> Option<Horizon> {
+    schema.tables().filter_map(|table| table.seal.sealed).max()
 }
 
 /// The state of the schema with which a node starts. An ordinary restart keeps all fences, so it needs no other member.

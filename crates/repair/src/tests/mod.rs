@@ -82,6 +82,29 @@ fn a_thousandth_that_differs_costs_less_than_three_times_its_bytes() {
 }
 
 #[test]
+fn a_node_that_is_behind_in_all_keys_gets_most_of_them_from_one_owner_only() {
+    const KEYS: u32 = 8_000;
+    for has_old_values in [true, false] {
+        let mut cluster = Cluster::new(3, 3);
+        fill(&mut cluster, &[2], if has_old_values { KEYS } else { 0 });
+        (0..KEYS).for_each(|key| cluster.write(&[0, 1], key, value(2)));
+        cluster.run_for(Duration::from_secs(40));
+        assert!((0..KEYS).all(|key| cluster.read(2, key).unwrap() == value(2)));
+        let mended = cluster.totals(0).differences + cluster.totals(1).differences;
+        assert!(mended < u64::from(KEYS) * 5 / 4, "{mended} rows were sent; old values: {has_old_values}");
+    }
+}
+
+#[test]
+fn large_rows_among_small_ones_are_not_read_ahead_again_and_again() {
+    let mut cluster = Cluster::new(2, 2);
+    (0..200).for_each(|key| cluster.write(&[1], key, put(ClusteringKey::default(), 1, [100, 200_000][key % 2])));
+    assert_eq!(cluster.repair(0).totals.differences, 200);
+    // Each key is read for its hash, for a list and for its rows.
+    assert!(cluster.members[1].read_keys < 4 * 200, "{} keys were read", cluster.members[1].read_keys);
+}
+
+#[test]
 fn only_marked_leaves_are_read_again_also_after_a_restart() {
     let mut cluster = Cluster::new(2, 2);
     // Values that do not compress, because trees are stored only beside enough data.

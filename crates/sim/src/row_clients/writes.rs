@@ -114,6 +114,12 @@ impl OperationState {
     fn may_be_raised(&self) -> bool {
         !self.wanted.has_own_dates() && (!self.wanted.is_of_driver() || 2 * self.owners_met > self.owners)
     }
+
+    /// Whether a round has passed the driver's time, at a level that cannot find an earlier try (`docs/mechanism/write.md`).
+    fn is_dated_by_the_cluster(&self, world: &World) -> bool {
+        let opened = world.oracle.seals.of(self.wanted.write.table.id).opened.map(|horizon| horizon.date);
+        !self.may_be_raised() && matches!(self.wanted.date, Some(ClientDate::OfRequest(date)) if Some(date) <= opened)
+    }
 }
 
 impl RowClients {
@@ -219,25 +225,28 @@ impl RowClients {
         }
         let last = world.oracle.last_sent.get(&number);
         let last = mutations_of(world, &key, number).find(|sent| Some(&sent.mid) == last);
+        let is_date_final = last.is_some_and(|sent| world.oracle.keys[&key].recorded_by_repair.contains(&sent.mid));
         let Some(delta) = last.map(|sent| sent.delta.clone()) else {
             return world.oracle.violated(format!("write {number} was acknowledged, and never sent"));
         };
         match going.kind {
+            Try::Repeated(_) if going.is_dated_by_the_cluster(world) => {}
             Try::Repeated(latest) if latest_date(world, &key, number) > latest => {
                 world
                     .oracle
                     .violated(format!("write {number} was acknowledged, and is written anew with a later date"));
             }
-            Try::First => self.follow(world, going, delta),
+            Try::First => self.follow(world, going, delta, is_date_final),
             Try::Repeated(_) | Try::Second | Try::FarAhead => {}
         }
     }
 
     /// A write takes effect over all that were acknowledged before it began, by an owner that it has in common with them.
-    fn follow(&mut self, world: &mut World, going: OperationState, delta: Partition) {
+    /// `is_date_final`: a read has shown and repaired it before its answer ("What remains" in `docs/mechanism/write.md`).
+    fn follow(&mut self, world: &mut World, going: OperationState, delta: Partition, is_date_final: bool) {
         let (operation, owners_met) = (going.request.number, going.owners_met);
         let acknowledged = self.writes.acknowledged.entry(going.wanted.key()).or_default();
-        let before = acknowledged.iter().take(going.after).filter(|_| going.may_be_raised());
+        let before = acknowledged.iter().take(going.after).filter(|_| going.may_be_raised() && !is_date_final);
         for earlier in before.filter(|earlier| earlier.owners_met + owners_met > going.owners) {
             if let Some(why) = model::lost_to(&delta, &earlier.delta) {
                 let earlier = earlier.operation;
@@ -249,6 +258,16 @@ impl RowClients {
         if going.wanted.is_of_driver() && going.may_be_raised() && !world.plan.has_clock_faults() {
             self.writes.repeatable.push((going.request, going.wanted));
         }
+    }
+}
+
+/// Notes the writes whose records a read repair brings along.
+pub fn repaired(world: &mut World, mutation: &bytes::Bytes) {
+    let Ok(repair) = kula_lattice::Mutation::decode(mutation) else { return };
+    if let (Some(records), Some(state)) =
+        (repair.records(), world.oracle.keys.get_mut(&(repair.table, repair.key.clone())))
+    {
+        state.recorded_by_repair.extend(records.delta.rows.values().filter_map(|row| row.marker.as_ref()?.key.dot()));
     }
 }
 

@@ -9,8 +9,8 @@ use super::{
     worker::{Free, JobEnded, ReadEnded, RunJob, RunRead},
 };
 use crate::{
-    Apply, CleanUp, Drain, DropTables, Flush, GetNewest, Read, ReadRange, RepairRequest, RunCommand, SetTables, Settle,
-    Statistics, SteerCommand, StorageError, TakeSnapshot, WritesChecked,
+    Apply, CleanUp, Drain, DropTables, FindSstables, Flush, GetNewest, Read, ReadRange, RepairRequest, RunCommand,
+    SetTables, Settle, Statistics, SteerCommand, StorageError, TakeSnapshot, WritesChecked,
     engine::{Job, LossSearch, SpaceStatus},
     limits,
     machine::{Effect, ShardMachine, WaitingRead},
@@ -473,6 +473,14 @@ impl Handler<GetNewest> for ShardActor {
 
     fn handle(&mut self, GetNewest { table, reply }: GetNewest, _ctx: &mut Self::Context) {
         reply.send(self.machine.newest(table));
+    }
+}
+
+impl Handler<FindSstables> for ShardActor {
+    type Result = ();
+
+    fn handle(&mut self, FindSstables { table, key, reply }: FindSstables, _ctx: &mut Self::Context) {
+        reply.send(self.machine.shard().sstables_with(table, &key));
     }
 }
 

@@ -612,6 +612,11 @@ impl Shard {
         truncated.is_some() && sstable.highest_timestamp() <= truncated && !sstable.has_causal()
     }
 
+    /// The SSTables whose filters say that they may have the key.
+    pub fn sstables_with(&self, table: TableId, key: &DecoratedKey) -> Vec<super::sstable::FileId> {
+        self.sstables(table).iter().filter(|sstable| sstable.may_contain(key)).map(|it| it.meta().file).collect()
+    }
+
     /// The highest timestamp of a table's data. Looks at each of the table's partitions in memory.
     pub fn newest(&self, table: TableId) -> Option<Timestamp> {
         let on_disk = self.sstables(table).iter().map(|sstable| sstable.highest_timestamp());

@@ -1,11 +1,13 @@
 //! The Rust driver `scylla` (protocol 4, lz4) goes through the scenario of `integration/drivers/README.md`.
 
 use futures::{TryStreamExt, future::try_join_all};
+use openssl::ssl::{SslContextBuilder, SslMethod, SslVerifyMode};
 use scylla::{
+    errors::{DbError, ExecutionError, RequestAttemptError},
     client::{session::Session, session_builder::SessionBuilder},
     frame::Compression,
     statement::{Statement, batch::Batch},
-    value::{CqlDate, CqlDecimal, CqlDuration, CqlTime, CqlTimestamp, CqlValue, CqlVarint, Row},
+    value::{Counter, CqlDate, CqlDecimal, CqlDuration, CqlTime, CqlTimestamp, CqlValue, CqlVarint, Row},
 };
 use std::{cell::Cell, env, time::Duration};
 
@@ -92,6 +94,23 @@ async fn alter(session: &Session) -> Outcome {
     Ok(())
 }
 
+async fn counters(session: &Session) -> Outcome {
+    let add = session.prepare("UPDATE shop.visits SET n = n + ? WHERE page = ?").await?;
+    for amount in [5, -2] {
+        session.execute_unpaged(&add, (Counter(amount), "home")).await?;
+    }
+    let rows = session.query_unpaged("SELECT n FROM shop.visits", ()).await?.into_rows_result()?;
+    assert_eq!(rows.single_row::<(Counter,)>()?, (Counter(3),));
+    Ok(())
+}
+
+async fn roles(session: &Session) {
+    let refusal = session.query_unpaged("TRUNCATE placed.owners", ()).await.unwrap_err();
+    let is_unauthorized =
+        matches!(refusal, ExecutionError::LastAttemptError(RequestAttemptError::DbError(DbError::Unauthorized, _)));
+    assert!(is_unauthorized, "{refusal}");
+}
+
 async fn owners(session: &Session) -> Outcome {
     let select = session.prepare("SELECT value FROM placed.owners WHERE key = ?").await?;
     for key in 0..20 {
@@ -133,12 +152,24 @@ async fn node_loss(session: &Session) -> Outcome {
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Outcome {
-    let builder = SessionBuilder::new().known_node(env::var("CONTACT")?).compression(Some(Compression::Lz4));
+    let mut builder = SessionBuilder::new().known_node(env::var("CONTACT")?).compression(Some(Compression::Lz4));
+    let authority = env::var("CA").ok();
+    if let Some(authority) = &authority {
+        let mut tls = SslContextBuilder::new(SslMethod::tls())?;
+        tls.set_ca_file(authority)?;
+        tls.set_verify(SslVerifyMode::PEER);
+        builder = builder.tls_context(Some(tls.build())).user(env::var("ROLE")?, env::var("PASSWORD")?);
+    }
     let session = builder.build().await?;
     schema(&session).await.inspect(|()| println!("ok schema"))?;
     types(&session).await.inspect(|()| println!("ok types"))?;
     batches_and_pages(&session).await.inspect(|()| println!("ok batches and pages"))?;
     alter(&session).await.inspect(|()| println!("ok alter"))?;
+    counters(&session).await.inspect(|()| println!("ok counters"))?;
+    if authority.is_some() {
+        roles(&session).await;
+        println!("ok roles");
+    }
     owners(&session).await.inspect(|()| println!("ok owners"))?;
     node_loss(&session).await.inspect(|()| println!("ok node loss"))
 }

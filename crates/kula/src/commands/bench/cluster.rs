@@ -149,7 +149,7 @@ impl OwnCluster {
         OwnCluster::start_with(nodes, set, false)
     }
 
-    fn start_with(nodes: u32, set: &[String], secure: bool) -> anyhow::Result<(Self, Up)> {
+    pub fn start_with(nodes: u32, set: &[String], secure: bool) -> anyhow::Result<(Self, Up)> {
         let first = u8::try_from(std::process::id() % 250).unwrap_or(0);
         let mut refused = None;
         // Other clusters of a bench, or anything else, may stand on some of these addresses.

@@ -34,7 +34,7 @@ const REDIAL_AFTER: Duration = Duration::from_millis(10);
 /// An answer that takes longer will not come: a node answers within its deadline of 5 s.
 const ANSWER_MAX: Duration = Duration::from_secs(7);
 /// The longest that the event of `Load::around` may take.
-pub const EVENT_MAX: Duration = Duration::from_secs(600);
+pub const EVENT_MAX: Duration = Duration::from_secs(1_800);
 
 /// The kinds of requests in a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

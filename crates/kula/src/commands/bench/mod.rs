@@ -10,6 +10,7 @@ mod faults;
 mod grow;
 mod http;
 mod load;
+mod login;
 mod meter;
 mod moves;
 mod overload;
@@ -19,6 +20,7 @@ mod process;
 mod repair;
 mod replay;
 mod report;
+mod security;
 mod start;
 mod statements;
 mod types;
@@ -43,6 +45,7 @@ pub fn run(bench: &Bench, global: &Global) -> Result<Verdict, Failure> {
         BenchKind::Repair(wanted) => repair::run(wanted, global),
         BenchKind::Replay(wanted) => replay::run(wanted),
         BenchKind::Types(wanted) => types::run(wanted, global),
+        BenchKind::Security(wanted) => security::run(wanted, global),
         BenchKind::Start(wanted) => start::run(wanted),
     }
     .map_err(Failure::Local)?;

@@ -19,7 +19,7 @@ use kula_types::{Consistency, Mono, PartitionKey, span::micros};
 use std::{
     cell::{Cell, RefCell},
     collections::BTreeMap,
-    path::Path,
+    sync::Arc,
     time::Duration,
 };
 
@@ -30,37 +30,41 @@ const WARM_UP: Duration = Duration::from_secs(1);
 
 pub fn run(wanted: &BenchProcess) -> anyhow::Result<()> {
     ensure!(wanted.writers > 0, "--writers is at least 1");
-    let directory = directory();
-    let measured = actix_rt::System::new().block_on(measure(wanted, &directory));
-    remove(&directory);
+    let measured = beside_node(&[], async |node| {
+        make_table(&node.operator).await?;
+        load_for(&node.keys, &*node.clock, wanted, WARM_UP).await?;
+        load_for(&node.keys, &*node.clock, wanted, wanted.span).await
+    });
     let title = format!("in process, {} writers, {} B values, LWW, durable", wanted.writers, wanted.value_bytes);
     show(&title, &[measured?], wanted.json.as_deref())
 }
 
-async fn measure(wanted: &BenchProcess, directory: &Path) -> anyhow::Result<Phase> {
+/// The handles of a node in this process.
+pub struct Handles {
+    pub keys: KeyValues,
+    pub operator: kula_operator::Operator,
+    pub access: Option<kula_access::Access>,
+    pub clock: Arc<kula_clock::ClusterClock>,
+}
+
+/// Runs `work` beside a new node in this process. `set` has further keys of its configuration, with their values.
+pub fn beside_node<T>(set: &[(&str, &str)], work: impl AsyncFnOnce(Handles) -> anyhow::Result<T>) -> anyhow::Result<T> {
+    let directory = directory();
     let data = directory.display().to_string();
-    let flags = vec![
-        ("node.data".to_string(), data),
-        ("listen.peer".to_string(), "0".to_string()),
-        ("log.mailbox_every".to_string(), "0s".to_string()),
-    ];
-    let loaded = load(&Layers { flags, ..Layers::default() }).map_err(anyhow::Error::msg)?;
-    let log = slog::Logger::root(slog::Discard, slog::o!());
-    let world = World::system(&loaded.config)?;
-    let assembled = kula_node::assemble(&loaded, &StartOptions::default(), world, &log).await?;
-    let keys = assembled.keys.clone();
-    let (clock, operator) = (assembled.clock.clone(), assembled.operator.clone());
-    let mut phase = None;
-    let work = async {
-        let result = async {
-            make_table(&operator).await?;
-            load_for(&keys, &*clock, wanted, WARM_UP).await?;
-            load_for(&keys, &*clock, wanted, wanted.span).await
-        };
-        phase = Some(result.await);
-    };
-    assembled.supervise(|| (), work).await.context("the node ended")?;
-    phase.context("the node ended before the bench")?
+    let own = [("node.data", data.as_str()), ("listen.peer", "0"), ("listen.cql", "0"), ("log.mailbox_every", "0s")];
+    let flags = own.iter().chain(set).map(|(key, value)| (key.to_string(), value.to_string())).collect();
+    let measured = actix_rt::System::new().block_on(async {
+        let loaded = load(&Layers { flags, ..Layers::default() }).map_err(anyhow::Error::msg)?;
+        let (world, log) = (World::system(&loaded.config)?, slog::Logger::root(slog::Discard, slog::o!()));
+        let node = kula_node::assemble(&loaded, &StartOptions::default(), world, &log).await?;
+        let (keys, operator) = (node.keys.clone(), node.operator.clone());
+        let handles = Handles { keys, operator, access: node.access.clone(), clock: node.clock.clone() };
+        let mut measured = None;
+        node.supervise(|| (), async { measured = Some(work(handles).await) }).await.context("the node ended")?;
+        measured.context("the node ended before the bench")?
+    });
+    remove(&directory);
+    measured
 }
 
 async fn make_table(operator: &kula_operator::Operator) -> anyhow::Result<()> {

@@ -38,6 +38,9 @@ const REPAIR_MAX: Duration = Duration::from_secs(1_800);
 
 struct Stage<'a> {
     own: OwnCluster,
+    /// The members by rising id. The last one falls behind, which is the costly case: both others lead a comparison with it,
+    /// and fetch its old rows before they send the new ones.
+    members: Vec<Member>,
     runtime: Runtime,
     global: &'a Global,
 }
@@ -53,7 +56,8 @@ struct Repaired {
 
 pub fn run(wanted: &BenchRepair, global: &Global) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let stage = Stage { own: OwnCluster::start(3, &[])?.0, runtime, global };
+    let own = OwnCluster::start(3, &[])?.0;
+    let stage = Stage { members: by_rising_id(own.members())?, own, runtime, global };
     let clients: Vec<Client> = stage.own.members().iter().map(client).collect();
     let keyspace = json!({ "name": "repaired", "hinted_handoff": false, "read_repair": "off", "anti_entropy": false });
     clients[0].post_json("/v1/keyspaces", &keyspace)?;
@@ -94,21 +98,29 @@ pub fn run(wanted: &BenchRepair, global: &Global) -> anyhow::Result<()> {
     Ok(())
 }
 
+fn by_rising_id(mut members: Vec<Member>) -> anyhow::Result<Vec<Member>> {
+    let first = client(&members[0]);
+    let status = first.expect("GET", "/v1/status", &[], b"")?.json(&first.at)?;
+    let id_of = |name: &str| status["nodes"].as_array()?.iter().find(|node| node["name"] == name)?["id"].as_str();
+    members.sort_by_key(|member| id_of(&member.name));
+    Ok(members)
+}
+
 impl Stage<'_> {
     /// Writes every key through the first two nodes.
     fn fill(&self, table: &str, keys: u64, rate: Option<f64>) -> anyhow::Result<Load> {
-        let nodes: Vec<String> = self.own.members().iter().take(2).map(Member::url).collect();
+        let nodes: Vec<String> = self.members.iter().take(2).map(Member::url).collect();
         make_table(&nodes[0], table, self.global)?;
-        let (table, consistency) = (table.into(), "quorum".into());
-        let load =
-            Load::new(&Shape { nodes, table, consistency, connections: 64, keys, value_bytes: VALUE_BYTES, rate })?;
+        // More connections share each sync, which shortens the filling.
+        let (table, consistency, connections) = (table.into(), "quorum".into(), if rate.is_some() { 64 } else { 400 });
+        let load = Load::new(&Shape { nodes, table, consistency, connections, keys, value_bytes: VALUE_BYTES, rate })?;
         self.runtime.block_on(load.fill())?;
         Ok(load)
     }
 
     /// Writes rows of one partition through the first node.
     async fn write_rows(&self, places: std::ops::Range<u64>, note: &[u8]) -> anyhow::Result<()> {
-        let (address, options) = (format!("{}:{PORT}", self.own.members()[0].http.ip()), Options::default());
+        let (address, options) = (format!("{}:{PORT}", self.members[0].http.ip()), Options::default());
         let client = CqlClient::connect(&address, Config::default()).await?;
         let columns = "id int, place bigint, note blob, PRIMARY KEY (id, place)";
         client.query(&format!("CREATE TABLE IF NOT EXISTS {WIDE_TABLE} ({columns})"), &options).await?;
@@ -124,7 +136,7 @@ impl Stage<'_> {
 
     fn while_one_is_killed(&self, write: impl FnOnce() -> anyhow::Result<()>) -> anyhow::Result<()> {
         let cluster = self.own.cluster()?;
-        cluster.kill(cluster.members().last().context("a cluster without members")?)?;
+        cluster.kill(self.members.last().context("a cluster without members")?)?;
         write()?;
         cluster.up()?;
         Ok(())
