@@ -29,6 +29,7 @@ import http.client
 import json
 import os
 import random
+import socket
 import ssl
 import threading
 import time
@@ -61,6 +62,8 @@ class Problem(KulaError):
 
     def __init__(self, details):
         message = f"{details['code']} {details.get('title')}: {details.get('detail')}"
+        if details.get("hint"):
+            message += f" (next: {details['hint']})"
         super().__init__(message, details.get("applied", "unknown"))
         self.code = details["code"]
         self.status = details.get("status")
@@ -99,8 +102,14 @@ class Kula:
         `certs` is a directory with ca.crt, for https. Without a `user`, its client.crt and client.key are the login.
         """
         scheme = "https://" if certs else "http://"
+        if not certs and any(address.startswith("https://") for address in addresses):
+            raise ValueError("https needs `certs`, a directory with the cluster's ca.crt; also with a password")
         if not addresses or not all(address.startswith(scheme) for address in addresses):
-            raise ValueError("addresses look like http://127.0.0.1:7080, or with `certs` like https://127.0.0.1:7080")
+            raise ValueError(f"{'with' if certs else 'without'} `certs`, addresses look like {scheme}127.0.0.1:7080")
+        if password and not user:
+            raise ValueError("a `password` needs its `user`")
+        if certs and not os.path.isfile(os.path.join(certs, "ca.crt")):
+            raise ValueError(f"`certs` is a directory with ca.crt, and {certs} has none (K0618)")
         self.nodes = [address[len(scheme):].rstrip("/") for address in addresses]
         self._certs = certs
         self._login = {"Authorization": "Basic " + base64.b64encode(f"{user}:{password}".encode()).decode()} if user else {}
@@ -195,7 +204,7 @@ class Kula:
             except (OSError, http.client.HTTPException) as failure:
                 self._silent_until[node] = time.monotonic() + SILENT_S
                 is_plain = getattr(failure, "reason", None) in ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE")
-                is_unsent = isinstance(failure, (ConnectionRefusedError, ssl.SSLCertVerificationError))
+                is_unsent = isinstance(failure, (ConnectionRefusedError, socket.gaierror, ssl.SSLCertVerificationError))
                 if method != "GET" and not is_unsent:
                     applied = "unknown"
                 if is_plain:

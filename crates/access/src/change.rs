@@ -130,6 +130,21 @@ impl Change {
         require(!sets_own || now.has_password_of(at_login), why)
     }
 
+    /// A warning if this is a revocation, and the role has some of what it names by another grant. `after` has the change.
+    pub fn remainder(&self, after: &Rights) -> Option<String> {
+        let Change::Revoke { privilege, role } = self else { return None };
+        let holder = after.get(role.as_str())?;
+        let remains = match privilege {
+            Privilege::Permissions { permissions, on } => {
+                permissions.iter().any(|one| holder.holds(one, on.borrowed()))
+            }
+            Privilege::Role(other) => holder.has_role(other.as_str()),
+        };
+        remains.then(|| {
+            format!("{role} still has this through a wider grant or another role; kula role show {role}: which")
+        })
+    }
+
     /// Makes a change that has passed `check`. After an error `roles` is as before.
     pub fn apply(&self, roles: &mut Roles, context: ChangeContext<'_>) -> Result<(), AccessError> {
         let ChangeContext { me, now, schema, by, .. } = context;

@@ -145,6 +145,15 @@ impl Access {
         tokio::time::timeout(longest, answer).await.ok().and_then(Result::ok).unwrap_or(Err(AccessError::Lost))
     }
 
+    /// Refuses a creation at a node whose schema may be out of date. The name may be taken already, and the creator
+    /// would get all permissions on what somebody else has stored under it.
+    pub async fn check_creation(&self, by: &Principal) -> Result<(), AccessError> {
+        if by.is_superuser || self.0.audit.operator.has_schema_of_majority().await {
+            return Ok(());
+        }
+        Err(AccessError::Stale)
+    }
+
     /// Gives the creator of a keyspace or table all permissions on it, as Cassandra does.
     pub async fn created(
         &self,

@@ -2,6 +2,10 @@
 
 use std::time::Duration;
 
+/// Lines about cut connections that one port may log within a window. Its metrics count all.
+pub const STRANGER_LINES_MAX: u32 = 20;
+pub const STRANGER_LINES_WINDOW: Duration = Duration::from_secs(10);
+
 /// Default mailbox bound: one millisecond of work, if each message takes one microsecond.
 pub const MAILBOX_CAP_DEFAULT: usize = 1_024;
 /// The largest mailbox a configuration may ask for: more would only hide that the actor cannot keep up.

@@ -11,6 +11,8 @@ use std::{
 
 /// Commands that are kept.
 pub const ENTRIES_MAX: usize = 1_000;
+/// Commands that are kept of each role but `operator`. Every role can change its own password any number of times.
+pub const ROLE_ENTRIES_MAX: usize = 250;
 /// Refusals that are kept beside them. Anybody can cause those, so they must not displace commands.
 pub const REFUSALS_MAX: usize = 500;
 /// Bytes of any text in an entry. A longer text is cut on the node that records it, and refused from peers.
@@ -26,8 +28,25 @@ impl Log {
     pub fn join(&mut self, entries: impl IntoIterator<Item = Entry>) {
         let sound = entries.into_iter().filter(Entry::is_sound);
         self.entries.extend(sound.map(|entry| (entry.id, entry)));
+        self.keep_newest_of_each_role();
         self.keep_newest(ENTRIES_MAX, |entry| !entry.is_refusal());
         self.keep_newest(REFUSALS_MAX, Entry::is_refusal);
+    }
+
+    fn keep_newest_of_each_role(&mut self) {
+        let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+        let mut too_old = Vec::new();
+        for entry in self.newest().filter(|entry| !entry.is_refusal()) {
+            let Some(role) = entry.role.as_deref().filter(|role| *role != "operator") else { continue };
+            let count = counts.entry(role).or_default();
+            *count += 1;
+            if *count > ROLE_ENTRIES_MAX {
+                too_old.push(entry.id);
+            }
+        }
+        for id in too_old {
+            self.entries.remove(&id);
+        }
     }
 
     fn keep_newest(&mut self, count: usize, is_counted: impl Fn(&Entry) -> bool) {
@@ -116,6 +135,13 @@ mod tests {
         let mut log = log(0..10);
         log.join((10..5_000).map(|number| Entry { status: 401, ..entry(number) }));
         assert_eq!((log.newest().count(), log.newest().last()), (10 + REFUSALS_MAX, Some(&entry(0))));
+    }
+
+    #[test]
+    fn one_role_cannot_displace_the_commands_of_others() {
+        let mut log = log(0..10);
+        log.join((10..5_000).map(|number| Entry { role: Some("ann".into()), ..entry(number) }));
+        assert_eq!((log.newest().count(), log.newest().last()), (10 + ROLE_ENTRIES_MAX, Some(&entry(0))));
     }
 
     #[test]

@@ -60,6 +60,7 @@ pub async fn create_keyspace(front: &Front, mut request: Request<'_>) -> Result<
     front.open()?;
     let command: CreateKeyspace = read_command(front, &mut request).await?;
     let name = command.name.clone();
+    check_creator(&request).await?;
     let made = front.operator.create_keyspace(command, request.head.change_timeout).await;
     answer_creator(made, Resource::Keyspace(&name), &request).await
 }
@@ -112,8 +113,14 @@ pub async fn create_table(front: &Front, keyspace: &str, mut request: Request<'_
     front.open()?;
     let command: CreateTable = read_command(front, &mut request).await?;
     let name = command.name.clone();
+    check_creator(&request).await?;
     let made = front.operator.create_table(keyspace, command, request.head.change_timeout).await;
     answer_creator(made, Resource::Table { keyspace, table: &name }, &request).await
+}
+
+async fn check_creator(request: &Request<'_>) -> Result<(), Problem> {
+    let Some(Caller { access, principal, .. }) = request.caller else { return Ok(()) };
+    Ok(access.check_creation(principal).await?)
 }
 
 /// Gives a role the permissions on what it has created, also if some nodes lack that yet.

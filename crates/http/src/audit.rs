@@ -69,7 +69,10 @@ impl<'a> AuditRecord<'a> {
 
 impl Drop for AuditRecord<'_> {
     fn drop(&mut self) {
-        self.report(Outcome { status: 504, code: Some(&codes::ANSWER_LOST), role: None, trace: self.trace });
+        // Every role may begin a change of roles, because its body decides what it needs. Without the body it is a refusal.
+        let is_unread = self.caller.get().is_none_or(|caller| caller.command.get().is_none());
+        let status = if is_unread && self.request.uri().path().starts_with("/v1/roles") { 408 } else { 504 };
+        self.report(Outcome { status, code: Some(&codes::ANSWER_LOST), role: None, trace: self.trace });
     }
 }
 

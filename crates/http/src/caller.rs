@@ -74,7 +74,9 @@ fn refused_login(error: AccessError, need: Need<'_>) -> Problem {
         (problem.code.status, need)
     {
         problem.detail += &format!("; the request needs {permission} on {resource}");
-        problem.hint += &format!("; kula grant {permission} on {resource} to ROLE: permits it");
+        if !close {
+            problem.hint += &format!("; kula grant {permission} on {resource} to ROLE: permits it");
+        }
         return lacking(problem, permission, resource);
     }
     problem

@@ -203,7 +203,8 @@ pub async fn serve(request: HttpRequest, mut payload: Payload, endpoint: Data<En
     record.answered(response.status().as_u16());
     let caller = record.caller.take();
     // Otherwise a role that was dropped could keep its slots with requests that need no login.
-    let has_lost_login = caller.is_none() && held.has_logged_in();
+    let is_limited = response.status() == actix_web::http::StatusCode::TOO_MANY_REQUESTS;
+    let has_lost_login = caller.is_none() && held.has_logged_in() && !is_limited;
     if let Some(caller) = caller {
         finish_for(&caller, &mut response);
     }

@@ -89,8 +89,12 @@ async fn make(front: &Front, request: &Request<'_>, change: Change) -> Result<Ht
     let Caller { access, principal, address, command, .. } = caller(request)?;
     command.get_or_init(|| change.to_string());
     front.open()?;
-    access.change(principal, change, *address, request.head.change_timeout).await?;
-    Ok(HttpResponse::NoContent().finish())
+    access.change(principal, change.clone(), *address, request.head.change_timeout).await?;
+    let mut response = HttpResponse::NoContent();
+    if let Some(warning) = change.remainder(&access.rights()) {
+        response.insert_header(("Kula-Warning", warning));
+    }
+    Ok(response.finish())
 }
 
 /// Unlike other refusals of JSON, this one quotes nothing of the body, which may hold a password.

@@ -191,8 +191,12 @@ const ANSWER_BYTES_MAX: u64 = 768 << 20;
 impl Client {
     pub fn new(global: &Global) -> Result<Self, Failure> {
         let at = global.at.trim_end_matches('/').to_string();
+        if at.contains('@') {
+            return Err(Failure::Usage("--at takes no password; use --user, and KULA_PASSWORD".into()));
+        }
         if !at.starts_with("http://") && !at.starts_with("https://") {
-            return Err(Failure::Usage(format!("--at takes a URL like http://127.0.0.1:7080, not {at:?}")));
+            let example = if global.certs_of_client().is_some() { crate::cli::AT_WITH_TLS } else { crate::cli::AT };
+            return Err(Failure::Usage(format!("--at takes a URL like {example}, not {at:?}")));
         }
         if !names_a_node(&at) {
             return Err(Failure::Usage(format!("--at has a host and a port from 1 to 65535, {at:?} has not")));

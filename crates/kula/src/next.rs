@@ -36,6 +36,8 @@ const OF_A_NODE: &[&str] = &[
     "flush",
     "snapshot",
     "scrub",
+    "repair",
+    "plan",
     "task",
     "autoscale",
 ];
@@ -76,16 +78,13 @@ impl<'a> Invocation<'a> {
     }
 
     /// The options with which the next command reaches the same node as the same role; None if it needs none.
-    /// `verb` is its first word.
-    fn at(&self, verb: &str) -> Option<String> {
+    fn at(&self) -> Option<String> {
         let Global { at, certs, user, .. } = self.global;
         let default = if self.global.certs_of_client().is_some() { AT_WITH_TLS } else { AT };
         let is_found = at == default || std::env::var_os("KULA_AT").is_some_and(|known| known == at.as_str());
         let at = (!is_found).then(|| format!("--at {at}"));
         let certs = certs.as_ref().map(|certs| format!("--certs {}", word(&certs.to_string_lossy())));
-        // A role that lacks a password or a permission cannot give it to itself.
-        let user =
-            user.as_ref().filter(|_| !matches!(verb, "role" | "grant")).map(|user| format!("--user {}", word(user)));
+        let user = user.as_ref().map(|user| format!("--user {}", word(user)));
         [at, certs, user].into_iter().flatten().reduce(|all, option| format!("{all} {option}"))
     }
 
@@ -107,7 +106,11 @@ impl<'a> Invocation<'a> {
 /// The next step, if there is one.
 pub fn after(failure: &Failure, asked: &Invocation<'_>) -> Option<String> {
     let next = match failure {
+        Failure::Problem(problem) if let Some(next) = for_the_operator(problem) => return Some(next),
         Failure::Problem(problem) => of_problem(problem, asked),
+        Failure::Unreachable { at, .. } if ![AT, AT_WITH_TLS].contains(&at.as_str()) => {
+            "kula node: must run on the host of --at, whose port is that of HTTP (7080 by default)".into()
+        }
         Failure::Unreachable { .. } if is_there(DIRECTORY) => {
             "kula cluster up: starts the nodes that are not running; or --at names another node".into()
         }
@@ -135,6 +138,12 @@ pub fn after(failure: &Failure, asked: &Invocation<'_>) -> Option<String> {
     Some(typed(&next, asked)).filter(|next| !next.is_empty())
 }
 
+/// The step after a refusal by roles. It is given without the refused client's credentials, with which it would fail too.
+fn for_the_operator(problem: &Value) -> Option<String> {
+    let hint = problem["hint"].as_str().filter(|_| matches!(problem["status"].as_u64(), Some(401 | 403)))?;
+    (hint.contains("kula grant ") || hint.contains("kula role ")).then(|| format!("{hint}; ask the operator to run it"))
+}
+
 fn of_problem(problem: &Value, asked: &Invocation<'_>) -> String {
     // These commands read before they write, so the node does not know that a new table would help.
     if matches!(asked.command, Some(Command::Put(_) | Command::Import(_)))
@@ -146,6 +155,9 @@ fn of_problem(problem: &Value, asked: &Invocation<'_>) -> String {
     let Some(keyed) = asked.keyed() else { return hint };
     let get = on_key("get", &[&keyed.key], &keyed.table, &[]);
     match problem["code"].as_str() {
+        Some("K0128") if hint.starts_with("use /crdt/") => {
+            format!("kula update --help: how a value of {} is changed", keyed.table)
+        }
         Some("K0104") => "the same command with -c quorum, or with another of these levels".into(),
         Some("K0106" | "K0107" | "K0108" | "K0109") => format!("{get}: its answer ends with the context to use"),
         Some("K0302" | "K0308") if matches!(asked.command, Some(Command::Get(_) | Command::History(_))) => {
@@ -209,7 +221,7 @@ pub fn typed(next: &str, asked: &Invocation<'_>) -> String {
     let mut typed = next.to_string();
     for found in commands(next).into_iter().rev() {
         let word = next[found.start..found.end].split(' ').nth(1).unwrap_or_default();
-        let more = match (asked.at(word), asked.directory()) {
+        let more = match (asked.at(), asked.directory()) {
             (Some(at), _) if OF_A_NODE.contains(&word) => format!("kula {at}"),
             (_, Some(directory)) if word == "cluster" => command(&["cluster", "--dir", &directory.to_string_lossy()]),
             _ => continue,
@@ -253,7 +265,16 @@ mod tests {
             Arguments::try_parse_from("kula --at https://h:1 --certs c --user ann get k".split(' ')).unwrap();
         let asked = Invocation::of(&arguments, "get");
         assert_eq!(typed("kula status", &asked), "kula --at https://h:1 --certs c --user ann status");
-        assert_eq!(asked.at("grant").as_deref(), Some("--at https://h:1 --certs c"));
+    }
+
+    #[test]
+    fn a_refused_client_is_not_told_to_grant_itself_the_permission() {
+        let refusal = json!({ "status": 403, "code": "K0152", "hint": "kula grant MONITOR on everything to ann" });
+        let advice = advice_for("kula --certs clients/ann status", &Failure::Problem(refusal));
+        assert!(
+            advice.ends_with("next: kula grant MONITOR on everything to ann; ask the operator to run it"),
+            "{advice}"
+        );
     }
 
     #[test]

@@ -104,7 +104,8 @@ impl CertificatesActor {
         let expires = self.tls.expires();
         let is_soon = expires <= now + EXPIRES_SOON;
         self.expires_soon.set(is_soon.into());
-        if is_soon && self.warned.is_none_or(|warned| warned + WARN_EVERY <= now) {
+        let is_due = |warned| warned + WARN_EVERY <= now || (warned < expires && expires <= now);
+        if is_soon && self.warned.is_none_or(is_due) {
             self.warned = Some(now);
             warn!(self.log, "this node's certificate is valid until {}; kula cert rotate renews it", date(expires);
                 "event" => "certificate_expires", "expires" => date(expires), "code" => codes::CERTIFICATE_EXPIRES_SOON.code);

@@ -7,8 +7,7 @@ use std::time::{Duration, SystemTime};
 /// One sentence for each node whose certificate has expired or expires soon.
 pub(crate) fn warnings(membership: &Membership, now: SystemTime) -> Vec<String> {
     let warning = |view: &PeerView| {
-        let seconds = u64::from_le_bytes(view.facts.get(&FactKey::CERTIFICATE)?[..].try_into().ok()?);
-        let expires = SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(seconds))?;
+        let expires = expires(view)?;
         let (name, verb) = (view.introduction.name.escape_debug(), if expires < now { "expired" } else { "expires" });
         (expires <= now + EXPIRES_SOON).then(|| {
             format!("the certificate of {name} {verb} at {}; kula cert rotate renews it (K0625)", date(expires))
@@ -17,4 +16,14 @@ pub(crate) fn warnings(membership: &Membership, now: SystemTime) -> Vec<String> 
     let mut warnings: Vec<String> = membership.nodes.values().filter(|view| !view.left).filter_map(warning).collect();
     warnings.sort();
     warnings
+}
+
+/// Whether a node's certificate has expired. Its open links hide that, and none of them can be made again.
+pub(crate) fn has_expired(membership: &Membership, now: SystemTime) -> bool {
+    membership.nodes.values().filter(|view| !view.left).filter_map(expires).any(|expires| expires < now)
+}
+
+fn expires(view: &PeerView) -> Option<SystemTime> {
+    let seconds = u64::from_le_bytes(view.facts.get(&FactKey::CERTIFICATE)?[..].try_into().ok()?);
+    SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(seconds))
 }

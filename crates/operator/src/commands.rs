@@ -153,6 +153,11 @@ pub(crate) fn check_not_reserved(keyspace: &Name) -> Result<(), OperatorError> {
     Ok(())
 }
 
+/// Traces may be dropped, and nodes create their tables anew. The batch log may hold the last copy of a write.
+pub(crate) fn check_may_be_dropped(keyspace: &Name) -> Result<(), OperatorError> {
+    if keyspace.as_str() == "system_traces" { Ok(()) } else { check_not_reserved(keyspace) }
+}
+
 fn checked_name(name: &str) -> Result<Name, OperatorError> {
     Name::unquoted(name).map_err(OperatorError::Name)
 }

@@ -6,6 +6,9 @@ use std::time::Duration;
 pub const PART_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time for which a status waits for the view of another node. A person waits for the slowest one.
 pub const VIEW_TIMEOUT: Duration = Duration::from_millis(500);
+/// Time in which a majority must show this node's schema before a role creates something, and the pause between two looks.
+pub const SCHEMA_MAJORITY_TIMEOUT: Duration = Duration::from_secs(3);
+pub const SCHEMA_MAJORITY_PAUSE: Duration = Duration::from_millis(50);
 /// Time for the parts of this node when another node asks for its view. The answer must arrive within `VIEW_TIMEOUT`.
 pub const PART_TIMEOUT_OF_A_VIEW: Duration = Duration::from_millis(350);
 /// Nodes that may wait for the view that is being made: more than a ring has. Further ones get no answer.

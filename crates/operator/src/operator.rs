@@ -3,7 +3,7 @@
 
 use crate::{
     CommandDone, OperatorError, Readiness,
-    commands::{AlterKeyspace, AlterTable, CreateKeyspace, CreateTable, check_not_reserved},
+    commands::{AlterKeyspace, AlterTable, CreateKeyspace, CreateTable, check_may_be_dropped, check_not_reserved},
     limits,
     stored::shown_cell,
     survey::{Survey, ViewAnswer},
@@ -168,7 +168,14 @@ impl Operator {
             tasks,
             incomplete,
         };
-        Status { warnings: crate::certificates::warnings(&membership, kula_tls::now()), ..survey.status() }
+        let now = kula_tls::now();
+        let status = Status { warnings: crate::certificates::warnings(&membership, now), ..survey.status() };
+        if status.verdict == crate::Level::Ok && crate::certificates::has_expired(&membership, now) {
+            let sentence = "a node's certificate has expired: it is cut off once its links break".into();
+            let code = Some(crate::codes::CERTIFICATE_EXPIRED.code);
+            return Status { verdict: crate::Level::Degraded, sentence, code, ..status };
+        }
+        status
     }
 
     /// The running long tasks, by node. Nodes that do not answer within the time of a status are missing.
@@ -439,6 +446,7 @@ impl Operator {
     /// Drops a keyspace with its tables. Answers as `create_keyspace`.
     pub async fn drop_keyspace(&self, keyspace: &str, timeout: Duration) -> Result<(), OperatorError> {
         let name = self.keyspace_name(keyspace)?;
+        check_may_be_dropped(&name)?;
         let command = |catalog: &Catalog, reply| catalog.tell(DropKeyspace { name: name.clone(), reply });
         self.change(command, |schema| schema.keyspace(name.as_str()).is_none(), timeout).await
     }
@@ -488,6 +496,7 @@ impl Operator {
     /// Drops a table. Answers as `create_table`.
     pub async fn drop_table(&self, keyspace: &str, table: &str, timeout: Duration) -> Result<(), OperatorError> {
         let (keyspace, name) = self.table_name::<kula_schema::ShownName>(keyspace, table)?;
+        check_may_be_dropped(&keyspace)?;
         let command = |catalog: &Catalog, reply| {
             catalog.tell(DropTable { keyspace: keyspace.clone(), name: name.clone(), reply })
         };

@@ -29,6 +29,24 @@ impl Operator {
         Catalog { schema: self.parts().schema.load(), ring: self.parts().ring.load() }
     }
 
+    /// Whether more than half of the members have this node's schema. Changes that are under way are waited for.
+    pub async fn has_schema_of_majority(&self) -> bool {
+        let until = self.clock().mono().after(limits::SCHEMA_MAJORITY_TIMEOUT);
+        loop {
+            let (ring, membership) = (self.parts().ring.load(), self.parts().gossip.membership().load());
+            let others = self.views_of(&ring, &membership).await;
+            let own = self.own_view(limits::PART_TIMEOUT).await.schema;
+            let agreeing = 1 + others.iter().filter(|view| view.schema == own).count();
+            if 2 * agreeing > ring.nodes.len() {
+                return true;
+            }
+            if self.clock().mono() >= until {
+                return false;
+            }
+            tokio::time::sleep(limits::SCHEMA_MAJORITY_PAUSE).await;
+        }
+    }
+
     /// Makes a change. Answers when it is durable here and every live node has it.
     ///
     /// A replication that gives keys to other owners is planned and committed at once; its data moves after the answer.

@@ -62,11 +62,17 @@ impl CertificateError {
             CertificateError::File { .. } => "check the directory after --certs; kula cert init: creates one".into(),
             CertificateError::Expired { .. } => "if the clock is right, kula cert rotate: renews it".into(),
             CertificateError::NotYetValid { .. } => "set this machine's clock right, or wait until then".into(),
-            CertificateError::OtherNode { node, .. } | CertificateError::NotOfANode { node, .. } => {
+            CertificateError::OtherNode { named, node, .. } => {
+                let named = named.escape_debug();
+                format!("start it with --name {named}; or kula cert issue node {node}: creates this node's own")
+            }
+            CertificateError::NotOfANode { node, .. } => {
                 format!("kula cert issue node {node}: creates this node's own")
             }
-            CertificateError::OtherHost { node, host, .. } => {
-                format!("kula cert issue node {node} --host {host}: creates one that names it")
+            CertificateError::OtherHost { named, node, host, .. } => {
+                // A new certificate has only the hosts that its command names.
+                let kept: String = named.iter().map(|kept| format!(" --host {}", kept.escape_debug())).collect();
+                format!("kula cert issue node {node} --host {host}{kept}: creates one that names it")
             }
             CertificateError::OtherAuthority { .. } | CertificateError::KeyMismatch { .. } => {
                 "copy all three files of this directory again, from where they were issued".into()

@@ -6,7 +6,7 @@ use std::time::Duration;
 pub const PEERS_MAX: usize = 256;
 /// Inbound connections: two for each peer, for the moment when a new one replaces an old one.
 pub const SESSIONS_MAX: usize = 2 * PEERS_MAX;
-/// Inbound connections without a finished handshake. A further one replaces the oldest.
+/// Inbound connections without a finished handshake. A further one replaces the oldest of the host with most.
 pub const HANDSHAKING_MAX: usize = 64;
 /// Children of the nursery. Twice the sessions, because an ended session counts until its task is gone.
 pub const NURSERY_CAP: usize = PEERS_MAX + 2 * SESSIONS_MAX;

@@ -16,7 +16,7 @@ use crate::{
 };
 use futures::FutureExt;
 use kula_actor::{ActorRef, ActorThread, Backoff, NurseryRef, Registry, Snapshot, Subscriber};
-use kula_clock::{ClusterClock, DirectoryAges};
+use kula_clock::{Clock, ClusterClock, DirectoryAges};
 use kula_net::Net;
 use kula_tls::{NodeTls, PeerName};
 use kula_types::{Map, NodeId};
@@ -52,6 +52,7 @@ pub(crate) struct Shared {
     services: Snapshot<Map<Service, Subscriber<InboundBatch>>>,
     listeners: Mutex<Vec<Subscriber<LinkEvent>>>,
     slots: Mutex<Slots>,
+    stranger_lines: Mutex<kula_actor::LineBudget>,
     refusals: Mutex<Refusals>,
 }
 
@@ -94,6 +95,7 @@ impl Shared {
             services: Snapshot::new(Arc::default()),
             listeners: Mutex::default(),
             slots: Mutex::default(),
+            stranger_lines: Mutex::default(),
             refusals: Mutex::default(),
         }
     }
@@ -197,9 +199,14 @@ impl Shared {
         self.registry.counter("kula_transport_cuts", help, &[("side", side), ("why", why.word())]).inc();
     }
 
-    /// A slot for a new session, or None if there are too many.
-    pub fn take_slot(self: &Arc<Self>) -> Option<Slot> {
-        let (number, eviction) = lock(&self.slots).take()?;
+    /// Whether the cut of a connection that never introduced itself gets a line at level info.
+    pub fn logs_stranger(&self) -> bool {
+        lock(&self.stranger_lines).admits(self.clock.mono())
+    }
+
+    /// A slot for a new session with the address `from`, or None if there are too many.
+    pub fn take_slot(self: &Arc<Self>, from: &str) -> Option<Slot> {
+        let (number, eviction) = lock(&self.slots).take(from.rsplit_once(':').map_or(from, |(host, _)| host))?;
         Some(Slot { number, eviction: Some(eviction), shared: Arc::clone(self) })
     }
 

@@ -8,7 +8,7 @@ use crate::{
 };
 use kula_cql::{
     client::{Blocking, ClientError, Config},
-    protocol::{BatchKind, ErrorKind, Version},
+    protocol::{BatchKind, ErrorKind, Message, Request, Version},
 };
 use kula_tls::{Credentials, Login};
 use serde_json::Value;
@@ -220,6 +220,44 @@ fn a_creation_that_runs_out_of_time_gives_no_permissions_on_what_was_there_befor
     assert_ne!(run(&mut as_ann(&cluster, 1, &secret, "table create kv.default --timeout 50ms")).0, Some(0));
     succeeds(&mut cluster.local("cluster resume n3"));
     fails_with(&mut as_ann(&cluster, 1, &secret, "get k"), &["K0152"]);
+}
+
+#[test]
+fn a_role_creates_no_table_at_a_node_that_may_not_know_all_tables() {
+    let Some(_) = binary() else { return };
+    let cluster = Secure::up("roles_minority", 3);
+    set_password(&cluster, "create ann", &password("ann"));
+    succeeds(&mut cluster.kula("grant CREATE on keyspace kv to ann"));
+    let ann = cql(&cluster, Some(("ann", &password("ann"))), Version::V5).unwrap();
+    ann.query("CREATE TABLE kv.early (k int PRIMARY KEY)").unwrap();
+
+    succeeds(&mut cluster.local("cluster kill n2"));
+    succeeds(&mut cluster.local("cluster kill n3"));
+    refused(ann.query("CREATE TABLE kv.late (k int PRIMARY KEY)"), ErrorKind::Bootstrapping, "K0352");
+    fails_with(&mut as_ann(&cluster, 1, &password("ann"), "table create kv.late"), &["K0352"]);
+    assert!(!succeeds(&mut cluster.kula("table list")).contains("late"));
+}
+
+#[test]
+fn traces_need_a_permission_a_vain_revocation_warns_and_a_dropped_role_loses_its_connection() {
+    let Some(_) = binary() else { return };
+    let cluster = Secure::up("roles_small", 1);
+    set_password(&cluster, "create ann", &password("ann"));
+    let mut ann = cql(&cluster, Some(("ann", &password("ann"))), Version::V5).unwrap();
+    ann.options.is_traced = true;
+    let answer = ann.query("SELECT key FROM system.local").unwrap();
+    assert!(answer.tracing_id.is_none() && answer.warnings[0].contains("not traced"), "{:?}", answer.warnings);
+    succeeds(&mut cluster.kula("grant SELECT on all keyspaces to ann"));
+    assert!(ann.query("SELECT key FROM system.local").unwrap().tracing_id.is_some());
+
+    let (code, said) = run(&mut cluster.kula("revoke SELECT on table kv.default from ann"));
+    assert!(code == Some(0) && said.contains("warning: ann still has this"), "{said}");
+
+    let heartbeat = || ann.run(async |client| client.request(Request::Options).await.map(|answer| answer.message));
+    assert!(matches!(heartbeat(), Ok(Message::Supported(_))));
+    succeeds(&mut cluster.kula("role drop ann --yes"));
+    assert!(!matches!(heartbeat(), Ok(Message::Supported(_))));
+    wait_for("the end of the connection", TIMEOUT, || ann.run(async |client| client.is_closed()));
 }
 
 /// The request is let in with its head, and its body ends after the change of the role.

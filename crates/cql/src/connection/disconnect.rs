@@ -23,6 +23,8 @@ pub enum Disconnect {
     Deaf,
     #[error("the client was silent for too long")]
     Idle,
+    #[error("its role cannot log in any more")]
+    LoginLost,
     #[error("the node is stopping")]
     Stopping,
 }
@@ -40,6 +42,7 @@ impl Disconnect {
             Disconnect::MessageLate => "message_late",
             Disconnect::Deaf => "deaf",
             Disconnect::Idle => "idle",
+            Disconnect::LoginLost => "login_lost",
             Disconnect::Stopping => "stopping",
         }
     }
@@ -52,7 +55,11 @@ impl Disconnect {
             Disconnect::Handshake(error) => matches!(error, HandshakeError::Failed(_)),
             // Drivers try versions that only others speak.
             Disconnect::Garbage(error) => matches!(error, FramingError::Version { .. }),
-            Disconnect::Refused | Disconnect::StartupLate | Disconnect::MessageLate | Disconnect::Deaf => false,
+            Disconnect::Refused
+            | Disconnect::StartupLate
+            | Disconnect::MessageLate
+            | Disconnect::Deaf
+            | Disconnect::LoginLost => false,
         }
     }
 }

@@ -8,6 +8,8 @@ pub const CONNECTIONS_MAX: usize = 8_192;
 pub const REFUSING_MAX: usize = 64;
 /// Requests of one connection without an answer: as many as there are numbers for streams.
 pub const STREAMS_MAX: usize = 1 << 15;
+/// Messages before the first statement may be sent. Drivers need five; each answer takes memory until it is read.
+pub const STARTUP_MESSAGES_MAX: u32 = 32;
 /// Time for the first messages, up to STARTUP and the login.
 pub const STARTUP_TIME_MAX: Duration = Duration::from_secs(10);
 /// Longest pause within a message.
@@ -46,6 +48,3 @@ pub const ACCEPTS_PER_POLL: usize = 16;
 pub const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 const _: () = assert!(crate::protocol::limits::REQUEST_BYTES_MAX <= REQUEST_BYTES_PER_CLIENT);
-/// Cut connections that get a line at level info within a window. `kula_cql_cuts_total` counts all.
-pub const CUTS_LOGGED_MAX: u32 = 20;
-pub const CUTS_WINDOW: Duration = Duration::from_secs(10);

@@ -3,7 +3,7 @@
 //! A client may ask for the options, then starts with a version and a compression, and from then on sends statements.
 //! At a node with roles it logs in between, unless its certificate names a role.
 
-use super::service::Session;
+use super::{limits::STARTUP_MESSAGES_MAX, service::Session};
 use crate::protocol::{
     Compression, Decoded, Envelope, ErrorKind, EventKinds, Framing, FramingError, Message, QueryResult, Request,
     Response, StatementRequest, Version,
@@ -47,12 +47,14 @@ enum State {
 pub struct Machine {
     state: State,
     session: Session,
+    /// Messages that arrived before the connection was ready.
+    startup_messages: u32,
 }
 
 impl Machine {
     /// `refusal` says why the connection is refused, if it is.
     pub fn new(session: Session, refusal: Option<String>) -> Self {
-        Machine { state: refusal.map_or(State::New, State::Refusing), session }
+        Machine { state: refusal.map_or(State::New, State::Refusing), session, startup_messages: 0 }
     }
 
     pub fn session(&self) -> &Session {
@@ -90,6 +92,11 @@ impl Machine {
     fn react(&mut self, decoded: Decoded, version: Version) -> Reaction {
         if let State::Refusing(why) = &self.state {
             return Reaction::Part(Response::error(ErrorKind::Overloaded, why.as_str()));
+        }
+        self.startup_messages += u32::from(!self.is_ready());
+        if self.startup_messages > STARTUP_MESSAGES_MAX {
+            let text = format!("a connection starts and logs in within {STARTUP_MESSAGES_MAX} messages");
+            return Reaction::Part(Response::error(ErrorKind::Protocol, text));
         }
         if version != self.session.version {
             let text = format!("the connection began with version {} of the protocol", self.session.version.number());
@@ -219,5 +226,14 @@ mod tests {
         }
         assert_eq!(is_served(&mut machine), (true, true));
         assert!(!is_checked(&mut machine), "a connection keeps its role");
+    }
+
+    #[test]
+    fn a_client_that_never_starts_gets_few_answers() {
+        let mut machine = Machine::new(Session::new("10.0.0.1:1".parse().unwrap()), None);
+        for _ in 0..STARTUP_MESSAGES_MAX {
+            assert!(matches!(hear(&mut machine, Request::Options), Reaction::Respond(_)));
+        }
+        assert!(matches!(hear(&mut machine, Request::Options), Reaction::Part(_)));
     }
 }

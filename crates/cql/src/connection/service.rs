@@ -39,6 +39,11 @@ pub trait RequestHandler {
     /// Begins to check the token of an AUTH_RESPONSE, as `answer` begins a request. The answer is AUTH_SUCCESS or an
     /// error. Called only if a password is needed.
     fn log_in(&mut self, _token: Bytes, _session: &Session, _reply: Reply<Response>) {}
+
+    /// Whether the client has logged in as a role that cannot do so any more.
+    fn has_lost_login(&self) -> bool {
+        false
+    }
 }
 
 /// The facts about one connection.

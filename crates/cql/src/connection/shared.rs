@@ -2,17 +2,16 @@
 
 use super::{
     disconnect::Disconnect,
-    limits,
     outbox::Outbox,
     service::Service,
     slots::{Slot, Slots},
     task::Accepted,
 };
 use crate::protocol::Event;
-use kula_actor::{Gauge, Registry};
+use kula_actor::{Gauge, LineBudget, Registry};
 use kula_net::{Listener, Socket};
 use kula_tls::NodeTls;
-use kula_types::Map;
+use kula_types::{Map, Mono};
 use slog::{Logger, debug, info, warn};
 use std::{
     net::{Ipv4Addr, SocketAddr},
@@ -38,25 +37,9 @@ pub struct Shared {
     open_count: Gauge,
     is_stopping: AtomicBool,
     all_ended: Notify,
-    cuts_logged: Mutex<LoggedCuts>,
-}
-
-/// Bounds the lines about cut connections. Strangers can cause any number, and a full queue of the log drops audit lines too.
-#[derive(Default)]
-struct LoggedCuts {
-    /// End of the current window; None before the first line.
-    until: Option<Instant>,
-    count: u32,
-}
-
-impl LoggedCuts {
-    fn admits(&mut self, now: Instant) -> bool {
-        if self.until.is_none_or(|until| now >= until) {
-            *self = LoggedCuts { until: Some(now + limits::CUTS_WINDOW), count: 0 };
-        }
-        self.count = self.count.saturating_add(1);
-        self.count <= limits::CUTS_LOGGED_MAX
-    }
+    cuts_logged: Mutex<LineBudget>,
+    /// Origin of the times that `cuts_logged` gets.
+    opened: Instant,
 }
 
 /// The registration of one connection, which holds its slot until it is dropped.
@@ -88,6 +71,7 @@ impl Shared {
             is_stopping: AtomicBool::new(false),
             all_ended: Notify::new(),
             cuts_logged: Mutex::default(),
+            opened: Instant::now(),
         }
     }
 
@@ -123,7 +107,7 @@ impl Shared {
     pub fn ended(&self, from: &str, why: &Disconnect) {
         let help = "Connections of CQL clients that ended, by reason";
         self.registry.counter("kula_cql_cuts", help, &[("why", why.word())]).inc();
-        if why.is_ordinary() || !lock(&self.cuts_logged).admits(Instant::now()) {
+        if why.is_ordinary() || !lock(&self.cuts_logged).admits(Mono(self.opened.elapsed())) {
             debug!(self.log, "a connection ended"; "event" => "connection_down", "from" => from, "why" => %why);
         } else {
             info!(self.log, "a connection was cut"; "event" => "connection_cut", "from" => from, "why" => %why);

@@ -220,6 +220,12 @@ impl ConnectionTask {
         };
         let (stream, reaction) = self.machine.hear(decoded);
         match reaction {
+            // Statements are refused by the handler. Heartbeats would keep the connection's slot for ever.
+            Reaction::Respond(_) | Reaction::Register(_) if self.has_lost_login() => {
+                let text = "the role of this connection cannot log in any more";
+                self.respond(stream, &Response::error(ErrorKind::Unauthorized, text));
+                self.part(Disconnect::LoginLost);
+            }
             Reaction::Respond(response) => self.respond(stream, &response),
             Reaction::Start(framing) => {
                 let needs_password = self.handler.insert(self.service.open()).needs_password(self.machine.session());
@@ -248,6 +254,10 @@ impl ConnectionTask {
                 self.part(Disconnect::Refused);
             }
         }
+    }
+
+    fn has_lost_login(&self) -> bool {
+        self.handler.as_ref().is_some_and(|handler| handler.has_lost_login())
     }
 
     fn serve(&mut self, stream: i16, request: StatementRequest, bytes: usize, permit: Option<OwnedSemaphorePermit>) {
@@ -332,6 +342,10 @@ impl ConnectionTask {
                 }
             }
             let Some(Outgoing { stream, response, permit }) = self.answers.pop_front() else { break };
+            // An event names keyspaces, tables and nodes.
+            if stream.is_none() && self.has_lost_login() {
+                return Err(Disconnect::LoginLost);
+            }
             self.serving -= usize::from(stream.is_some());
             self.machine.answered(&response);
             self.respond(stream.unwrap_or_default(), &response);
@@ -395,11 +409,11 @@ impl ConnectionTask {
         if let (Some(parted), Some(why)) = (parted, &self.parting) {
             return (parted + limits::PARTING_TIME_MAX, why.clone());
         }
-        if let Some(stalled) = stalled {
-            return (stalled + limits::ANSWER_GAP_MAX, Disconnect::Deaf);
-        }
         if !self.machine.is_ready() {
             return (opened + limits::STARTUP_TIME_MAX, Disconnect::StartupLate);
+        }
+        if let Some(stalled) = stalled {
+            return (stalled + limits::ANSWER_GAP_MAX, Disconnect::Deaf);
         }
         match message_began {
             Some(began) if self.may_read() => {

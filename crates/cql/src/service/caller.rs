@@ -39,6 +39,11 @@ impl Caller {
         self.access.charge(&self.permit, bytes);
     }
 
+    /// Only a role that may read traces has them stored, because each one is a write that is kept for a day.
+    pub fn authorize_tracing(&self) -> Result<(), AccessError> {
+        self.principal.decide(Permission::Select, Resource::Keyspace(crate::system::TRACES))
+    }
+
     /// Refuses a plan for which the role lacks a permission. Called for each execution and each page, because all roles
     /// share the prepared statements, and a permission may be revoked at any time.
     pub fn authorize(&self, plan: &Plan) -> Result<(), AccessError> {

@@ -71,6 +71,11 @@ impl RequestHandler for Handler {
         role.map(|role| self.0.role.set(role)).is_none()
     }
 
+    fn has_lost_login(&self) -> bool {
+        let (Some(access), Some(role)) = (&self.0.shared.parts.access, self.0.role.get()) else { return false };
+        access.rights().current(role).is_err()
+    }
+
     fn log_in(&mut self, token: Bytes, session: &Session, reply: Reply<Response>) {
         let (connection, address) = (self.0.clone(), session.client.ip());
         tokio::task::spawn_local(async move {

@@ -32,7 +32,7 @@ use crate::{
 };
 use bytes::Bytes;
 use bytestring::ByteString;
-use kula_access::AccessError;
+use kula_access::{AccessError, Permission};
 use kula_operator::codes;
 use kula_types::Timestamp;
 use std::{cell::RefCell, net::SocketAddr, rc::Rc, sync::Arc};
@@ -70,6 +70,12 @@ impl Request {
                 self.shared().metrics.count_error(error.kind.code());
                 return error.into();
             }
+        }
+        if self.trace.is_some()
+            && let Some(Err(error)) = self.caller.as_ref().map(Caller::authorize_tracing)
+        {
+            self.trace = None;
+            self.warnings.borrow_mut().push(format!("the request is not traced: {error}"));
         }
         let shared = self.shared();
         let mut response = match self.serve(operation).await {
@@ -208,6 +214,11 @@ impl Request {
 
     async fn define(&self, plan: &define::Plan) -> Result<QueryResult, ErrorMessage> {
         let report = |code| self.origin().report(code, || plan.summary());
+        if let Some(Caller { access, principal, .. }) =
+            self.caller.as_ref().filter(|_| plan.permission() == Permission::Create)
+        {
+            access.check_creation(principal).await.map_err(|error| caller::refused(&error))?;
+        }
         let outcome = plan.carry_out(&self.shared().parts.operator, report).await?;
         if let (Some(Caller { access, principal, .. }), Some(resource)) = (&self.caller, outcome.created())
             && let Err(error) = access.created(principal, resource, self.client.ip()).await
@@ -234,6 +245,9 @@ impl Request {
             refusal => refusal,
         };
         self.origin().report(outcome.as_ref().err().map(AccessError::code), || change.to_string());
+        if outcome.is_ok() {
+            self.warnings.borrow_mut().extend(change.remainder(&access.rights()));
+        }
         match outcome {
             Err(error) if !(is_conditional && roles::is_unmet_condition(&error)) => Err(error),
             Ok(()) | Err(_) => Ok(QueryResult::Void),

@@ -73,7 +73,12 @@ fn send(Grant { words }: &Grant, verb: &str, direction: &str, global: &Global) -
         }
         _ => return Err(usage()),
     };
-    Client::new(global)?.expect("POST", &format!("{}/{verb}", path(role)?), JSON, body.to_string().as_bytes()).map(drop)
+    let route = format!("{}/{verb}", path(role)?);
+    let answer = Client::new(global)?.expect("POST", &route, JSON, body.to_string().as_bytes())?;
+    if let Some(warning) = answer.header("Kula-Warning") {
+        errln!("warning: {warning}");
+    }
+    Ok(())
 }
 
 fn path(name: &str) -> Result<String, Failure> {

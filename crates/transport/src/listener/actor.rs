@@ -70,7 +70,7 @@ impl ListenerActor {
     fn take(&mut self, socket: kula_net::Socket, from: String) {
         let help = "Connections from nodes that were hung up on because there were too many";
         let shed = self.shared.registry.counter("kula_transport_hung_up", help, &[]);
-        let Some(slot) = self.shared.take_slot() else {
+        let Some(slot) = self.shared.take_slot(&from) else {
             debug!(self.shared.log, "too many connections"; "event" => "hung_up", "from" => from);
             shed.inc();
             return;

@@ -299,12 +299,10 @@ impl SessionActor {
 
     fn cut(&mut self, why: &Disconnect) {
         self.shared.count_cut("in", why);
-        match why {
-            Disconnect::Closed => {
-                debug!(self.shared.log, "a connection ended"; "event" => "session_down", "from" => &self.from)
-            }
-            _ => info!(self.shared.log, "a connection was cut";
-                "event" => "session_cut", "from" => &self.from, "why" => %why),
+        if matches!(why, Disconnect::Closed) || (self.registration.is_none() && !self.shared.logs_stranger()) {
+            debug!(self.shared.log, "a connection ended"; "event" => "session_down", "from" => &self.from);
+        } else {
+            info!(self.shared.log, "a connection was cut"; "event" => "session_cut", "from" => &self.from, "why" => %why);
         }
     }
 }

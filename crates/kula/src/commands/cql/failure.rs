@@ -40,10 +40,13 @@ impl CqlFailure {
         match error {
             // Only a failed handshake has a code.
             ClientError::Unreachable { why, .. } if without_code(why).1.is_some() => {
-                let next =
-                    "--certs names the cluster's present files if the node has TLS, and is left out if it has none";
                 let whole = error.to_string();
                 let (text, code) = without_code(&whole);
+                let next = match code.map(|code| code.code) {
+                    Some("K1012") => "the same command with an --at that begins with http://, and without --certs",
+                    Some("K0621") => "name the node by a host that stands in its certificate",
+                    _ => "check that --certs names the present files of this cluster",
+                };
                 CqlFailure { message: escaped(text), ..failure(code, Verdict::Error, Some(next)) }
             }
             ClientError::Unreachable { .. } | ClientError::Closed => {
