@@ -34,7 +34,8 @@ impl Nodes {
         let binary = match &self.kula {
             Some(binary) => binary.canonicalize().with_context(|| format!("there is no {}", binary.display()))?,
             None => {
-                crate::cargo(root, &["build", "--release", "--locked", "-p", "kula"], &[])?;
+                let built = Command::new(root.join("deploy/build")).status().context("deploy/build did not start")?;
+                anyhow::ensure!(built.success(), "deploy/build ended with {built}");
                 root.join("target/release/kula")
             }
         };

@@ -133,6 +133,7 @@ fn shown_change(change: &RingChange) -> String {
         RingChange::DropKeyspace { name, version } => format!("forget {name}, up to ring {version}"),
         RingChange::UpdateMember { .. }
         | RingChange::Renew
+        | RingChange::RaiseFormat { .. }
         | RingChange::Stage(_)
         | RingChange::ClearStaged
         | RingChange::BeginTransfer { .. }
@@ -301,6 +302,7 @@ pub(crate) fn changed(ring: &Ring, change: RingChange) -> Ring {
         RingChange::DropKeyspace { name, .. } => facts.keyspaces.retain(|known, _| *known != name),
         RingChange::UpdateMember { .. }
         | RingChange::Renew
+        | RingChange::RaiseFormat { .. }
         | RingChange::Stage(_)
         | RingChange::ClearStaged
         | RingChange::BeginTransfer { .. }

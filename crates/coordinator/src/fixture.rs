@@ -98,6 +98,7 @@ pub(crate) fn ring_of(version: u64, nodes: usize, settings: KeyspaceSettings) ->
         staged: Vec::new(),
         transfer: None,
         owned_since: Vec::new(),
+        format: kula_placement::form::FORMAT_NEWEST,
     })
     .unwrap()
 }

@@ -98,9 +98,9 @@ impl PeerView {
         self.ring().map_or(0, |ring| ring.version)
     }
 
-    /// The newest form of the ring that the node reads; None if nothing is known of its ring yet.
-    pub fn ring_form(&self) -> Option<u8> {
-        let announced = self.facts.get(&FactKey::RING_FORM).and_then(|fact| fact.first().copied());
+    /// The newest cluster format that the node's release knows; None if nothing is known of its ring yet.
+    pub fn format_newest(&self) -> Option<u8> {
+        let announced = self.facts.get(&FactKey::FORMAT).and_then(|fact| fact.first().copied());
         announced.or(self.ring().map(|_| 1))
     }
 

@@ -21,8 +21,8 @@ impl FactKey {
     pub const CQL: FactKey = FactKey(5);
     /// The end of a node's certificate in seconds since 1970, 8 bytes, little endian. Absent without TLS.
     pub const CERTIFICATE: FactKey = FactKey(7);
-    /// The newest form of the ring that a node reads, 1 byte. Absent for form 1.
-    pub const RING_FORM: FactKey = FactKey(8);
+    /// The newest cluster format that a node's release knows, 1 byte. Absent for format 1.
+    pub const FORMAT: FactKey = FactKey(8);
 }
 
 /// The ring that a node holds.

@@ -102,3 +102,63 @@ impl Route {
         FirstStep::PassOn { hints, own }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use kula_lattice::Partition;
+    use kula_placement::{Partitioner, PhaseStep, RingContextKey, RingNode, Secret, StagedChange};
+    use kula_types::{Actor, ClusterId, Dot, PartitionKey, Timestamp};
+    use uuid::Uuid;
+
+    fn four_members() -> Ring {
+        let node = |number: u128| {
+            let (id, name) = (NodeId(Uuid::from_u128(number)), format!("n{number}"));
+            RingNode { id, address: format!("{name}:7000"), name, dc: "dc1".into(), rack: "r1".into(), weight: 1 }
+        };
+        let key = RingContextKey { id: 1, secret: Secret::new([1; 32]), retired: None };
+        let ring = Ring::first(
+            ClusterId(Uuid::nil()),
+            "test".into(),
+            Partitioner::Murmur3,
+            8,
+            (1..=4).map(node).collect(),
+            key,
+        );
+        let mut facts = ring.unwrap().facts().clone();
+        facts.keyspaces.insert("kv".parse().unwrap(), Default::default());
+        Ring::new(facts).unwrap()
+    }
+
+    /// scylladb#20558, as pull request 20488 describes it: a hint went only to a node that was leaving, after that node's
+    /// data had been streamed, and so the successor never got the write.
+    #[test]
+    fn a_hint_for_a_leaving_node_is_not_done_before_its_successor_has_it() {
+        let (ring, schema, key) = (four_members(), Schema::first(), PartitionKey::new("cart".into()).unwrap());
+        let (table, token, mid) =
+            (schema.tables().next().unwrap().id, ring.token(&key), Dot::new(Actor(1), 0, 1).unwrap());
+        let mutation = Mutation { table, token, key, mid, previous: 0, delta: Partition::default() }.encode();
+        let hint = Hint { token, stored: Timestamp::from_micros(1).unwrap(), mutation };
+        let owners = ring.owners(&Default::default(), token).owners;
+        let (leaver, keeper) = (owners[0], owners[1]);
+        let successor = ring.nodes.iter().map(|node| node.id).find(|node| !owners.contains(node)).unwrap();
+        let next_phase = |ring: &Ring| {
+            let step = PhaseStep { partition: ring.partition(token), from: ring.phase(token), is_back: false };
+            ring.with_steps(&[step]).unwrap().unwrap()
+        };
+
+        let begun = ring.with_staged(StagedChange::Leave { node: leaver }).unwrap().begin_transfer(false).unwrap();
+        let moving = next_phase(&begun);
+        let (sender, next) = std::sync::mpsc::sync_channel(1);
+        let first =
+            route(&moving, &schema, leaver, &hint).begin(keeper, hint.clone(), move |step| sender.send(step).unwrap());
+        let FirstStep::PassOn { hints, own: None } = first else { panic!("the hint went to the leaving node alone") };
+        assert_eq!(hints.iter().map(|hint| hint.target).collect::<Vec<_>>(), [successor]);
+        // The successor's copy is not stored, so the hint must stay.
+        drop(hints);
+        assert!(matches!(next.try_recv(), Ok(NextStep::Conclude(Outcome::NotNow(_)))));
+
+        let Route::Owners(after) = route(&next_phase(&moving), &schema, leaver, &hint) else { panic!("not rerouted") };
+        assert!(after.contains(&successor) && !after.contains(&leaver));
+    }
+}

@@ -173,6 +173,11 @@ pub async fn abort_plan(front: &Front, head: &Head<'_>) -> Result<HttpResponse, 
     Ok(answer::json(&front.operator.abort_plan(head.change_timeout).await?))
 }
 
+pub async fn finalize_upgrade(front: &Front, head: &Head<'_>) -> Result<HttpResponse, Problem> {
+    front.open()?;
+    Ok(answer::json(&front.operator.finalize_upgrade(head.change_timeout).await?))
+}
+
 pub async fn recover_ring(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
     front.open()?;
     let recover: RecoverRing = read_command(front, &mut request).await?;

@@ -261,6 +261,8 @@ async fn dispatch(front: &Front, route: Route<'_>, request: Request<'_>) -> Resu
         Route::Tasks if *method == Method::POST => admin::start_task(front, request).await,
         Route::Tasks => Ok(answer::json(&front.operator.tasks().await)),
         Route::Task { task, steer } => admin::steer_task(front, &task, steer).await,
+        Route::Upgrade => Ok(answer::json(&front.operator.upgrade())),
+        Route::FinalizeUpgrade => admin::finalize_upgrade(front, request.head).await,
         Route::Plan if *method == Method::POST => admin::plan_change(front, request).await,
         Route::Plan => Ok(answer::json(&front.operator.plan().await)),
         Route::CommitPlan => admin::commit_plan(front, request).await,

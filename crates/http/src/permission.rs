@@ -49,6 +49,8 @@ impl<'a> Need<'a> {
             | Route::Plan
             | Route::CommitPlan
             | Route::AbortPlan
+            | Route::Upgrade
+            | Route::FinalizeUpgrade
             | Route::RecoverRing
             | Route::Snapshots
             | Route::Snapshot { .. }

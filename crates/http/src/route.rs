@@ -60,6 +60,8 @@ pub enum Route<'a> {
         task: Cow<'a, str>,
         steer: Steer,
     },
+    Upgrade,
+    FinalizeUpgrade,
     /// Planned changes of members.
     Plan,
     CommitPlan,
@@ -118,6 +120,7 @@ impl Route<'_> {
             Route::Batch { .. }
             | Route::Tables { .. }
             | Route::Task { .. }
+            | Route::FinalizeUpgrade
             | Route::CommitPlan
             | Route::AbortPlan
             | Route::Grant { .. }
@@ -135,6 +138,7 @@ impl Route<'_> {
             | Route::Ring
             | Route::Actors
             | Route::Snapshots
+            | Route::Upgrade
             | Route::Hints
             | Route::Config
             | Route::Time
@@ -223,6 +227,8 @@ fn path_of(path: &str) -> Option<Route<'_>> {
         "/v1/ring" => Route::Ring,
         "/v1/actors" => Route::Actors,
         "/v1/tasks" => Route::Tasks,
+        "/v1/upgrade" => Route::Upgrade,
+        "/v1/upgrade/finalize" => Route::FinalizeUpgrade,
         "/v1/plan" => Route::Plan,
         "/v1/plan/commit" => Route::CommitPlan,
         "/v1/plan/abort" => Route::AbortPlan,

@@ -232,6 +232,9 @@ impl From<OperatorError> for Problem {
             OperatorError::TableExists { keyspace, table } => about(&format!("kula table show {keyspace}.{table}")),
             OperatorError::Conflict { next, .. } => about(&next),
             OperatorError::PlanConflict { next, .. } => about(&next),
+            OperatorError::UpgradeUnfinished { .. } => {
+                about("start these nodes with the new release; kula upgrade status: what each runs")
+            }
             OperatorError::Name(_) => about("choose a name of 1 to 48 of a-z, 0-9 and _"),
             OperatorError::Setting { name: name @ "table", .. } => {
                 about("kula table list: what exists").fact("setting", name)

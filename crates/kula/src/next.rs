@@ -38,6 +38,7 @@ const OF_A_NODE: &[&str] = &[
     "scrub",
     "repair",
     "plan",
+    "upgrade",
     "task",
     "autoscale",
 ];

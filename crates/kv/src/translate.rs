@@ -327,6 +327,7 @@ mod tests {
             staged: Vec::new(),
             transfer: None,
             owned_since: Vec::new(),
+            format: kula_placement::form::FORMAT_NEWEST,
         })
         .unwrap()
     }

@@ -125,6 +125,7 @@ codes! {
     TASK_OVER = "K0411", Some(409), "task-over", "The task is over";
     NO_SUCH_SNAPSHOT = "K0412", Some(404), "no-such-snapshot", "No such snapshot";
     PLAN_CONFLICT = "K0413", Some(409), "plan-conflict", "The plan does not fit";
+    UPGRADE_UNFINISHED = "K0414", Some(409), "upgrade-unfinished", "Not every node runs the new release";
     NO_SUCH_ROLE = "K0450", Some(404), "no-such-role", "No such role";
     ROLE_EXISTS = "K0451", Some(409), "role-exists", "The role exists already";
     ROLES_NOT_EVERYWHERE = "K0452", Some(504), "roles-not-everywhere", "Roles changed here, not yet everywhere";

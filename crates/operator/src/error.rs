@@ -47,6 +47,9 @@ pub enum OperatorError {
         /// The next step.
         next: String,
     },
+    /// Some nodes may not read the newest format; `obstacles` has a clause for each.
+    #[error("the cluster cannot have format {format} yet: {}", obstacles.join("; "))]
+    UpgradeUnfinished { format: u8, obstacles: Vec<String> },
     #[error(transparent)]
     Name(NameError),
     /// The key does not fit a table with columns.
@@ -114,6 +117,7 @@ impl OperatorError {
             OperatorError::TableExists { .. } => &codes::TABLE_EXISTS,
             OperatorError::Conflict { .. } => &codes::SCHEMA_CONFLICT,
             OperatorError::PlanConflict { .. } => &codes::PLAN_CONFLICT,
+            OperatorError::UpgradeUnfinished { .. } => &codes::UPGRADE_UNFINISHED,
             OperatorError::Name(_) => &codes::NAME,
             OperatorError::Key(error) if matches!(**error, KvError::NeedsCql { .. }) => &codes::NEEDS_CQL,
             OperatorError::Key(_) => &codes::KEY_ENCODING,

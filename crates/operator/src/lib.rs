@@ -27,6 +27,7 @@ mod stories;
 mod survey;
 mod tasks;
 mod tombstone;
+mod upgrade;
 mod verdict;
 mod view;
 pub mod views;
@@ -42,6 +43,7 @@ pub use readiness::{Readiness, Stage};
 pub use schema_changes::Catalog;
 pub use tasks::{MissingNode, SnapshotView, Snapshots, StartTask, StartedTask, TaskView, Tasks};
 pub use tombstone::TombstoneView;
+pub use upgrade::{NodeFormat, UpgradeView};
 pub use verdict::Level;
 
 /// A change for `Operator::change_schema`.

@@ -3,7 +3,7 @@
 use crate::{Operator, OperatorError, error::of_ring, limits, view::health};
 use kula_actor::Reply;
 use kula_gossip::{Membership, PeerView};
-use kula_placement::{KeyspaceSettings, Phase, Replication, Ring, RingNode, StagedChange, TokenRange, form::FORM};
+use kula_placement::{KeyspaceSettings, Phase, Replication, Ring, RingNode, StagedChange, TokenRange};
 use kula_ring::{Commit, RingChange, RingError};
 use kula_types::{Name, NodeId};
 use kula_wire::verbs::status::{AskPlainBytes, Health, NodeView};
@@ -444,14 +444,14 @@ fn check_releases(ring: &Ring, change: &RingChange, membership: &Membership) -> 
     };
     let is_old = |node: &&RingNode| {
         let view = membership.get(node.id).filter(|view| !ring.is_lost(node.id) && (!gives_up || view.state.is_up()));
-        view.and_then(PeerView::ring_form).is_some_and(|form| form < FORM)
+        view.and_then(PeerView::format_newest).is_some_and(|format| format < ring.format)
     };
     let old: Vec<&str> = ring.nodes.iter().chain(new).filter(is_old).map(|node| node.name.as_str()).collect();
     if old.is_empty() {
         return Ok(());
     }
     let names = old.join(", ");
-    let why = format!("a plan needs form {FORM} of the ring, and the release of {names} reads only older ones");
+    let why = format!("the cluster has format {}, and the release of {names} reads only older ones", ring.format);
     Err(OperatorError::PlanConflict { why, next: format!("start {names} with this release of kula, then plan again") })
 }
 
@@ -679,7 +679,7 @@ mod tests {
             };
             let mut view = PeerView::up(introduction, About { http_address: String::new(), dc, rack, weight });
             view.facts.insert(FactKey::RING, RingFact { version: 1, cluster: ring.cluster }.to_bytes());
-            view.facts.extend((node.name != "n2").then(|| (FactKey::RING_FORM, vec![FORM].into())));
+            view.facts.extend((node.name != "n2").then(|| (FactKey::FORMAT, vec![ring.format].into())));
             view.state = if node.name == "n2" { kula_gossip::State::Down } else { view.state };
             (id, view)
         };

@@ -12,8 +12,11 @@ use kula_types::{ClusterId, Name, NodeId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The newest form that this release reads. Form 2 added `staged` and `transfer`.
-pub const FORM: u8 = 2;
+/// The newest cluster format that this release knows (`docs/upgrade.md`). Format 2 added `staged` and `transfer` to the
+/// ring, and format 3 the field `format` itself.
+pub const FORMAT_NEWEST: u8 = 3;
+/// The format of a ring that names none.
+pub const FORMAT_IMPLIED: u8 = 2;
 
 /// A ring as it is stored. It has no `Debug`, because its secrets are in plain text.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,6 +39,8 @@ pub struct RingForm {
     /// Runs of partitions: how many, and the version.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     owned_since: Vec<(u32, u64)>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    format: Option<u8>,
 }
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -121,6 +126,7 @@ impl From<&Ring> for RingForm {
             staged: facts.staged,
             transfer: facts.transfer.map(TransferForm::from),
             owned_since: runs(&facts.owned_since),
+            format: (facts.format != FORMAT_IMPLIED).then_some(facts.format),
         }
     }
 }
@@ -150,6 +156,7 @@ impl TryFrom<RingForm> for Ring {
             staged: form.staged,
             transfer: form.transfer.map(Transfer::try_from).transpose()?,
             owned_since: since.collect(),
+            format: form.format.unwrap_or(FORMAT_IMPLIED),
         })?)
     }
 }

@@ -5,7 +5,12 @@
 
 use crate::{
     KeyspaceSettings, OldPlacement, OwnerSets, Partitioner, Partitions, PartitionsError, Phase, PlacementError, Secret,
-    SettingsError, StagedChange, Strategy, Transfer, limits, partitions::TokenRange, place, walk::Circle,
+    SettingsError, StagedChange, Strategy, Transfer,
+    form::{FORMAT_IMPLIED, FORMAT_NEWEST},
+    limits,
+    partitions::TokenRange,
+    place,
+    walk::Circle,
 };
 use kula_types::{ClusterId, Name, NodeId, PartitionKey, Timestamp, Token};
 use serde::{Deserialize, Serialize};
@@ -72,6 +77,8 @@ pub struct RingFacts {
     /// By partition of the first data centre: the version since which its keys have the owners that they have. Empty if all
     /// have them since this version.
     pub owned_since: Vec<u64>,
+    /// The cluster format: no member writes bytes that a release of this format cannot read. It never falls.
+    pub format: u8,
 }
 
 /// Errors in the contents of a ring.
@@ -79,6 +86,8 @@ pub struct RingFacts {
 pub enum RingValueError {
     #[error("ring versions begin with 1")]
     VersionZero,
+    #[error("the cluster has format {0}, and this release knows {FORMAT_IMPLIED} to {FORMAT_NEWEST}")]
+    Format(u8),
     #[error(transparent)]
     Partitions(#[from] PartitionsError),
     #[error("keyspace {keyspace}: {source}")]
@@ -184,6 +193,7 @@ impl Ring {
             staged: Vec::new(),
             transfer: None,
             owned_since: Vec::new(),
+            format: FORMAT_IMPLIED,
         };
         Ring { facts, partitions: Partitions::DEFAULT, circles: Vec::new(), circles_after: Vec::new() }
     }
@@ -461,6 +471,9 @@ fn strategy_in(settings: &KeyspaceSettings, phase: Phase) -> Strategy {
 fn check_settings(facts: &RingFacts) -> Result<(), RingValueError> {
     if facts.version == 0 {
         return Err(RingValueError::VersionZero);
+    }
+    if !(FORMAT_IMPLIED..=FORMAT_NEWEST).contains(&facts.format) {
+        return Err(RingValueError::Format(facts.format));
     }
     let is_whole = facts.owned_since.is_empty() || facts.owned_since.len() == facts.partitions as usize;
     if !is_whole || facts.owned_since.iter().any(|since| *since > facts.version) {

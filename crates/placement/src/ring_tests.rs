@@ -32,6 +32,7 @@ fn facts(nodes: Vec<RingNode>, datacentres: Vec<Datacentre>, partitions: u32) ->
         staged: Vec::new(),
         transfer: None,
         owned_since: Vec::new(),
+        format: crate::form::FORMAT_IMPLIED,
     }
 }
 

@@ -204,8 +204,8 @@ impl Actor for RingActor {
         if let Some(error) = self.unreadable.take() {
             return ctx.fence(error.to_string());
         }
-        // The form comes first, because a ring without it means form 1.
-        self.parts.gossip.announce(FactKey::RING_FORM, vec![kula_placement::form::FORM].into());
+        // The format comes first, because a ring without it means format 1.
+        self.parts.gossip.announce(FactKey::FORMAT, vec![kula_placement::form::FORMAT_NEWEST].into());
         let (key, value) = self.machine.announcement();
         self.parts.gossip.announce(key, value);
         self.tick(ctx);

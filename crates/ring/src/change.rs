@@ -23,6 +23,8 @@ pub enum RingChange {
     UpdateMember { node: NodeId, name: String, address: String },
     /// Makes the next version, with nothing changed. A member that has lost votes proposes it, and counts again afterwards.
     Renew,
+    /// Raises the cluster format, if the ring is still the one with this version, whose members all know that format.
+    RaiseFormat { format: u8, version: u64 },
     /// Plans a change of members.
     Stage(StagedChange),
     /// Drops all planned changes.
@@ -66,6 +68,13 @@ impl RingChange {
             }
             RingChange::UpdateMember { node, name, address } => return with_facts(ring, *node, name, address),
             RingChange::Renew => return Ok(Some(Ring::new(ring.facts().next())?)),
+            RingChange::RaiseFormat { format, .. } if ring.format >= *format => return Ok(None),
+            RingChange::RaiseFormat { format, version } => {
+                if ring.version != *version {
+                    return Err(RingError::Contested);
+                }
+                return Ok(Some(Ring::new(RingFacts { format: *format, ..ring.facts().next() })?));
+            }
             RingChange::Stage(change) if ring.staged.contains(change) => return Ok(None),
             RingChange::Stage(change) => return Ok(Some(ring.with_staged(change.clone())?)),
             RingChange::ClearStaged if ring.staged.is_empty() => return Ok(None),

@@ -13,12 +13,13 @@ use kula_disk::{
 };
 use kula_fault::{Mutant, planted};
 use kula_placement::{
-    KeyspaceSettings, Mode, Partitioner, Ring, RingContextKey, RingFacts, RingNode, Secret, form::RingForm, limits,
+    KeyspaceSettings, Mode, Partitioner, Ring, RingContextKey, RingFacts, RingNode, Secret,
+    form::{FORMAT_IMPLIED, FORMAT_NEWEST, RingForm},
+    limits,
 };
 use kula_types::{ClusterId, Name, NodeId};
 
 pub(crate) const FILE: &str = "ring.state";
-const FORMAT: Format = Format { magic: *b"KULARING", version: 1 };
 /// The keyspace that every cluster has from the start.
 const BUILT_IN: &str = "kv";
 
@@ -99,7 +100,7 @@ pub(crate) fn first(
 ) -> Result<Ring, RingError> {
     let key = RingContextKey { id: 1, secret: drawn.context_secret, retired: None };
     let ring = Ring::first(drawn.cluster, cluster_name, partitioner, limits::PARTITIONS_DEFAULT, nodes, key)?;
-    let mut facts: RingFacts = ring.facts().clone();
+    let mut facts = RingFacts { format: FORMAT_NEWEST, ..ring.facts().clone() };
     let built_in: Name = match BUILT_IN.parse() {
         Ok(name) => name,
         Err(error) => panic!("{BUILT_IN}: {error}"),
@@ -128,9 +129,14 @@ fn check(ring: &Ring, options: &OpenOptions) -> Result<(), RingError> {
     Ok(())
 }
 
+/// The file's version rises with the cluster format, so that an older release reports a newer directory, not a damaged one.
+fn file_format(cluster_format: u8) -> Format {
+    Format { magic: *b"KULARING", version: u32::from(cluster_format - 1) }
+}
+
 fn load(disk: &dyn Disk) -> Result<Option<Ring>, RingError> {
-    let Some(bytes) = atomic::read_atomic(disk, FILE, FORMAT)? else { return Ok(None) };
-    from_bytes(&bytes).map(Some)
+    let stored = atomic::read_since(disk, FILE, file_format(FORMAT_NEWEST), file_format(FORMAT_IMPLIED).version)?;
+    stored.map(|stored| from_bytes(&stored.payload)).transpose()
 }
 
 /// The node and the cluster of this directory, if the node is the only member.
@@ -148,7 +154,7 @@ pub fn store(disk: &dyn Disk, ring: &Ring) -> Result<(), RingError> {
     if planted(Mutant::RingNotStored) {
         return Ok(());
     }
-    Ok(atomic::write_atomic(disk, FILE, FORMAT, &to_bytes(ring)?)?)
+    Ok(atomic::write_atomic(disk, FILE, file_format(ring.format), &to_bytes(ring)?)?)
 }
 
 /// The encoding in which a ring is stored, sent and voted on. Equal rings have equal bytes.

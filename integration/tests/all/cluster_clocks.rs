@@ -2,7 +2,7 @@
 
 use crate::{
     cluster::{Cluster, Sandboxes, arguments, wait_for},
-    harness::{Client, binary, skip},
+    harness::{Client, binary, skip, target},
 };
 use std::{fs, path::Path, thread::sleep, time::Duration};
 
@@ -32,17 +32,24 @@ fn last_of(clients: [&Client; 2], key: &str) -> String {
 // Promise: P14, R3
 #[test]
 fn the_later_write_wins_whichever_node_took_it_and_whatever_its_clock_shows() {
-    let Some(_) = binary() else { return };
+    let Some(usual) = binary() else { return };
     let Some(library) = LIBRARIES.into_iter().find(|path| Path::new(path).exists()) else {
         return skip("libfaketime is not installed");
     };
+    // The release binary is static, and so ignores LD_PRELOAD.
+    let dynamic = target().join("debug/kula");
+    if !dynamic.exists() {
+        return skip("no dynamic binary; run cargo build-debug");
+    }
     let sandboxes = Sandboxes::new("cluster_clocks", 3);
     let shown = sandboxes.home.directory.join("n2-clock");
     fs::write(&shown, "+0s").unwrap();
     let cluster = Cluster::start_by(&sandboxes, |number| {
         let seeds: Vec<_> = sandboxes.members.iter().collect();
         let arguments = arguments(number, &seeds, &[]);
-        let mut command = sandboxes.of(number).command(&arguments.iter().map(String::as_str).collect::<Vec<_>>());
+        let binary = if number == 2 { dynamic.as_path() } else { usual };
+        let mut command =
+            sandboxes.of(number).command_of(binary, &arguments.iter().map(String::as_str).collect::<Vec<_>>());
         if number == 2 {
             command.env("LD_PRELOAD", library).env("FAKETIME_TIMESTAMP_FILE", &shown);
             command.env("FAKETIME_NO_CACHE", "1").env("FAKETIME_DONT_FAKE_MONOTONIC", "1");

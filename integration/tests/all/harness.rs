@@ -43,7 +43,7 @@ fn find_binary() -> Option<PathBuf> {
     let found = named.into_iter().chain(built).find(|path| path.exists());
     assert!(found.is_some() || std::env::var_os("CI").is_none(), "CI must not skip: build the binary first");
     if found.is_none() {
-        eprintln!("SKIPPED: no binary; run cargo build --release -p kula");
+        eprintln!("SKIPPED: no binary; run deploy/build");
     }
     found
 }
@@ -103,7 +103,12 @@ impl Sandbox {
 
     /// `kula node` with these further arguments, its log in `log.jsonl`.
     pub fn command(&self, arguments: &[&str]) -> Command {
-        let mut command = Command::new(binary().unwrap());
+        self.command_of(binary().unwrap(), arguments)
+    }
+
+    /// The same with another build of Kula.
+    pub fn command_of(&self, binary: &Path, arguments: &[&str]) -> Command {
+        let mut command = Command::new(binary);
         self.arguments(&mut command, arguments);
         command
     }

@@ -45,4 +45,5 @@ mod start_and_stop;
 mod storage_tasks;
 mod tls;
 mod tls_tutorial;
+mod upgrade;
 mod wan;

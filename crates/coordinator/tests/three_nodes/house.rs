@@ -70,6 +70,7 @@ pub fn ring(addresses: &[String], settings: &KeyspaceSettings) -> Ring {
         staged: Vec::new(),
         transfer: None,
         owned_since: Vec::new(),
+        format: kula_placement::form::FORMAT_NEWEST,
     })
     .unwrap()
 }

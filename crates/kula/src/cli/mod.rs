@@ -11,6 +11,7 @@ mod roles;
 mod sim;
 mod sstable;
 mod tasks;
+mod upgrade;
 mod versions;
 
 pub use autoscale::Autoscale;
@@ -27,6 +28,7 @@ pub use roles::{Grant, Role, RoleSettings};
 pub use sim::{Repair, Sim, Sync};
 pub use sstable::{Dump, OfFiles, Sstable};
 pub use tasks::{OnTable, Scrub, Snapshot, Snapshots, Task};
+pub use upgrade::Upgrade;
 pub use versions::{History, Lost, Resolve};
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
@@ -151,6 +153,9 @@ pub enum Command {
     /// Let nodes join, leave, be replaced, or own more or less
     #[command(subcommand)]
     Plan(Plan),
+    /// Show how far an upgrade to a new release is, and finish it
+    #[command(subcommand)]
+    Upgrade(Upgrade),
     /// Show, pause, resume and simulate what adds, removes and replaces nodes by itself
     #[command(subcommand)]
     Autoscale(Autoscale),

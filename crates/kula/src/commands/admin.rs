@@ -102,7 +102,7 @@ pub(super) fn confirm(global: &Global, what: &str) -> Result<(), Failure> {
     let mut answer = String::new();
     let is_read = std::io::stdin().read_line(&mut answer).is_ok();
     let is_yes = is_read && matches!(answer.trim(), "y" | "Y" | "yes");
-    if is_yes { Ok(()) } else { Err(Failure::Usage("nothing was dropped".into())) }
+    if is_yes { Ok(()) } else { Err(Failure::Usage("nothing was changed".into())) }
 }
 
 fn keyspace_path(name: &str) -> Result<String, Failure> {

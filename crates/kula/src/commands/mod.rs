@@ -17,6 +17,7 @@ mod sstable;
 mod staleness;
 mod tasks;
 pub mod transfer;
+mod upgrade;
 mod views;
 
 pub use sim::next as next_of_scenario;
@@ -60,6 +61,7 @@ pub fn run(arguments: &Arguments) -> Result<Verdict, Failure> {
         Command::Scrub(scrub) => tasks::scrub(scrub, global),
         Command::Repair(on) => tasks::start("repair", on, global),
         Command::Plan(plan) => plan::run(plan, global),
+        Command::Upgrade(upgrade) => upgrade::run(upgrade, global),
         Command::Autoscale(autoscale) => autoscale::run(autoscale, global),
         Command::Task(task) => tasks::run(task, global),
         Command::Sstable(sstable) => sstable::run(sstable, global),

@@ -1,0 +1,103 @@
+//! Three nodes go from the release before to this one, back, and forward again, one at a time and under load.
+
+use crate::{
+    cluster::{Cluster, Sandboxes, arguments, wait_for},
+    harness::{Client, binary, skip, target},
+    load::{Load, assert_all_there},
+};
+use std::{cell::Cell, collections::BTreeMap, path::Path, thread::sleep, time::Duration};
+
+/// Longest wait for nodes that are not optimised, on a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(90);
+
+struct Rolling<'a> {
+    cluster: Cluster<'a>,
+    /// The binary with which the next node starts.
+    release: &'a Cell<&'a Path>,
+    acknowledged: BTreeMap<String, String>,
+    steps: usize,
+}
+
+impl<'a> Rolling<'a> {
+    /// Restarts a node with `release` while the other two have clients, and has it write each kind of file.
+    fn restart(&mut self, number: usize, release: &'a Path) {
+        self.release.set(release);
+        self.steps += 1;
+        let (cluster, tag) = (&mut self.cluster, format!("step{}", self.steps));
+        let others = (1..=3).filter(|other| *other != number);
+        let coordinators: Vec<Client> = others.map(|other| (**cluster.node(other)).clone()).collect();
+        let tables = &["kv/default", "t/lww"];
+        let load = Load { coordinators: &coordinators, tables, tag: &tag, deadline: Duration::from_secs(15) };
+        let (outcome, ()) = load.run(|| {
+            sleep(Duration::from_millis(200));
+            // After a kill, one release replays the commit log of the other.
+            if number == 2 {
+                cluster.kill(number);
+            } else {
+                assert!(cluster.stop(number).success());
+            }
+            cluster.restart(number);
+            cluster.wait_whole();
+        });
+        assert!(outcome.failed.is_empty() && outcome.wrong.is_empty(), "{:#?} {:#?}", outcome.failed, outcome.wrong);
+        self.acknowledged.extend(outcome.acknowledged);
+        cluster.wait_drained(TIMEOUT);
+        cluster.node(number).make_table(&tag, "lww", "lww");
+        run_task(cluster.node(number), if number == 2 { "repair" } else { "flush" });
+    }
+
+    fn finalize(&self) -> Result<String, String> {
+        let output = self.cluster.node(1).kula(&["upgrade", "finalize"]);
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
+    }
+}
+
+fn run_task(node: &Client, kind: &str) {
+    let body = serde_json::json!({ "kind": kind, "table": "t.lww" }).to_string();
+    let started = node.ask("POST", "/v1/tasks", &[("Content-Type", "application/json")], body.as_bytes()).json();
+    wait_for(&format!("the end of {started} on all nodes"), TIMEOUT, || {
+        let all = node.get("/v1/tasks").json();
+        let tasks = all["tasks"].as_array().unwrap().iter();
+        tasks.filter(|task| task["id"] == started["id"] && task["state"] == "done").count() == 3
+    });
+}
+
+// Promise: P18, R37, R38
+#[test]
+fn nodes_go_to_this_release_and_back_without_a_failed_request_until_the_upgrade_is_finalized() {
+    let Some(new) = binary() else { return };
+    let old = target().join("previous/kula");
+    if !old.exists() {
+        return skip("the release before is not built; run deploy/previous");
+    }
+    let (sandboxes, release) = (Sandboxes::new("upgrade", 3), Cell::new(old.as_path()));
+    let cluster = Cluster::start_by(&sandboxes, |number| {
+        let arguments = arguments(number, &[1, 2, 3].map(|seed| sandboxes.of(seed)), &[]);
+        sandboxes.of(number).command_of(release.get(), &arguments.iter().map(String::as_str).collect::<Vec<_>>())
+    });
+    cluster.node(1).make_table("t", "lww", "lww");
+    let mut rolling = Rolling { cluster, release: &release, acknowledged: BTreeMap::new(), steps: 0 };
+    (1..=3).for_each(|number| rolling.restart(number, new));
+    (1..=3).for_each(|number| rolling.restart(number, &old));
+    (1..=2).for_each(|number| rolling.restart(number, new));
+    let refusal = rolling.finalize().unwrap_err();
+    assert!(refusal.contains("K0414") && refusal.contains("n3 knows only format 2"), "{refusal}");
+
+    rolling.restart(3, new);
+    assert!(rolling.finalize().unwrap().starts_with("the cluster writes format 3;"));
+    let Rolling { mut cluster, acknowledged, .. } = rolling;
+    wait_for("n3 to have the format", TIMEOUT, || cluster.node(3).get("/v1/upgrade").json()["format"] == 3);
+    cluster.kill(3);
+    release.set(&old);
+    cluster.spawn(3);
+    assert!(!cluster.is_ready_in_the_end(3) && sandboxes.of(3).log().contains("K0606"));
+
+    release.set(new);
+    cluster.restart(3);
+    assert!(acknowledged.len() > 100, "too few writes to mean anything: {}", acknowledged.len());
+    for number in 1..=3 {
+        assert_all_there(cluster.node(number), "/kv", "quorum", &acknowledged);
+    }
+    cluster.assert_calm();
+}
