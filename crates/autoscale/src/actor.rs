@@ -4,7 +4,7 @@ use crate::{
     AutoscaleConfig, Member, Minute, ProvisionerKind, RingView, limits,
     machine::{ClusterView, Effect, Event, Machine, Step},
     messages::{AskMinutes, Measured, Pause, Report},
-    provisioner::{self, Exec, Kubernetes, NodeTemplate, Process, Program, Provisioner, Systemd},
+    provisioner::{self, ApiServer, Exec, Kubernetes, NodeTemplate, Process, Program, Provisioner, Systemd},
     signals::Counters,
 };
 use actix::{
@@ -295,7 +295,7 @@ fn provisioner(node: &Node, config: &AutoscaleConfig) -> Option<Rc<dyn Provision
             Rc::new(Systemd { systemctl: Program::new("systemctl"), unit: config.unit.clone() })
         }
         ProvisionerKind::Kubernetes => {
-            Rc::new(Kubernetes { kubectl: Program::new("kubectl"), statefulset: config.statefulset.clone() })
+            Rc::new(Kubernetes { api: ApiServer::in_cluster(), statefulset: config.statefulset.clone() })
         }
         ProvisionerKind::Exec => Rc::new(Exec { program: Program::new(&config.program) }),
     })

@@ -22,8 +22,16 @@ pub const P99_OVER: f64 = 1.25;
 
 /// Longest time that a provisioner's program may take. Machines themselves may take longer: the node is awaited.
 pub const PROGRAM_TIMEOUT: Duration = Duration::from_secs(60);
-/// Bytes that are read of what a program writes.
+/// Bytes that are read of what a program writes, or of a response of the Kubernetes API server.
 pub const OUTPUT_BYTES_MAX: usize = 64 << 10;
+/// Time for one request to the Kubernetes API server, which normally answers within a second.
+pub const API_TIMEOUT: Duration = Duration::from_secs(10);
+/// Bytes that are kept of the API server's reason for a refusal, so that the next step fits into `TEXT_BYTES_MAX`.
+pub const API_MESSAGE_BYTES_MAX: usize = 300;
+/// Attempts to update a StatefulSet's scale. Every change of the set's status can make one conflict.
+pub const SCALE_UPDATES_MAX: usize = 5;
+/// Pods of a StatefulSet that are listed: ten times the largest `autoscale.max_nodes`.
+pub const PODS_MAX: u64 = 10_000;
 /// Time after which a machine that was started and whose node has not come is started again.
 pub const COMES_WITHIN: Duration = Duration::from_secs(300);
 /// Wait before a step that failed is made again.

@@ -1,11 +1,10 @@
-//! The provisioners beside doubles: small shell scripts in the place of systemctl, kubectl, an operator's program and
-//! kula. The doubles record their arguments, and list the running machines in a file. No test speaks to a real systemd
-//! or Kubernetes.
+//! The provisioners beside doubles: small shell scripts in the place of systemctl, an operator's program and kula. The
+//! doubles record their arguments, and list the running machines in a file. No test speaks to a real systemd.
 
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "these are tests, helpers included")]
 
 use kula_autoscale::provisioner::{
-    Exec, Kubernetes, NodeTemplate, Process, Program, Provisioner, ProvisionerError, Systemd, start, stop,
+    Exec, NodeTemplate, Process, Program, Provisioner, ProvisionerError, Systemd, start, stop,
 };
 use std::{
     fs,
@@ -59,12 +58,30 @@ fn run<T>(future: impl Future<Output = T>) -> T {
     runtime.block_on(future)
 }
 
-const SYSTEMCTL: &str = "touch runs
-case $1 in
-  start) grep -qx \"$2\" runs || echo \"$2\" >> runs ;;
-  stop) grep -vx \"$2\" runs > left; mv left runs ;;
-  list-units) sed 's/$/ loaded active running Kula/' runs ;;
-esac";
+/// Follows the units and the polkit rule of `deploy/systemd`, with the test's directory as the root of their paths.
+/// A unit of type oneshot is really run.
+const SYSTEMCTL: &str = concat!(
+    "units='",
+    env!("CARGO_MANIFEST_DIR"),
+    r#"/../../deploy/systemd'
+touch runs
+[ "$1" != list-units ] || exec sed 's/$/ loaded activating start start Kula/' runs
+allowed=$(sed -n 's|.*var allowed = /\(.*\)/;|\1|p' "$units/50-kula-autoscale.rules")
+echo "$1 $2" | grep -Eq "${allowed:?}" || { printf 'Access denied\nSee system logs for details.\n' >&2; exit 4; }
+node=$(basename "$2" .service | sed -n 's/.*@//p')
+sed "s/%i/$node/g; s|/var/|var/|g; s|/etc/|etc/|g" "$units/${2%@*}@.service" > unit || exit 5
+key() { sed -n "s/^$1=//p" unit; }
+grep -q "subject.user == \"$(key User)\"" "$units/50-kula-autoscale.rules" || exit 4
+case "$(key Type) $*" in
+  'notify start'*--no-block*)
+    data=$(key ExecStart | sed 's/.*--data \([^ ]*\).*/\1/')
+    mkdir -p "$data" && touch "$data/lock"
+    grep -qx "$2" runs || echo "$2" >> runs ;;
+  'notify stop'*) grep -vx "$2" runs > left; mv left runs ;;
+  'oneshot start'*) [ ! -e "$(key ConditionPathExists)" ] || key ExecStart | sh -e ;;
+  *) echo 'a node is never ready before it has joined' >&2; exit 1 ;;
+esac"#
+);
 
 #[test]
 fn systemd_starts_and_stops_units_of_a_template() {
@@ -78,31 +95,40 @@ fn systemd_starts_and_stops_units_of_a_template() {
         stop(&systemd, "n4").await.unwrap();
         assert_eq!(systemd.list().await.unwrap(), ["n5"]);
     });
-    assert!(directory.asked().starts_with("start kula@n4.service\nlist-units "), "{}", directory.asked());
+    let expected = "start kula@n4.service --no-block --no-ask-password\nlist-units ";
+    assert!(directory.asked().starts_with(expected), "{}", directory.asked());
+    let refused = run(start(&Systemd { unit: "getty".into(), ..systemd }, "n4")).unwrap_err().in_full();
+    assert!(refused.contains("Access denied") && refused.contains("polkit"), "{refused}");
 }
 
-const KUBECTL: &str = "[ -e pods ] || echo 3 > pods
-case $1 in
-  get) cat pods ;;
-  scale) for word; do case $word in --replicas=*) echo \"${word#--replicas=}\" > pods ;; esac; done ;;
-esac";
+#[test]
+fn systemd_retires_the_directory_of_a_node_that_left_unless_it_is_in_use() {
+    let directory = TestDirectory::new("retire");
+    let systemd = Systemd { systemctl: directory.double("systemctl", SYSTEMCTL), unit: "kula".into() };
+    let data = directory.0.join("var/lib/kula/n4");
+    for life in ["first", "second"] {
+        run(start(&systemd, "n4")).unwrap();
+        assert!(!data.join("table").exists());
+        fs::write(data.join("table"), life).unwrap();
+        let lock = fs::File::open(data.join("lock")).unwrap();
+        lock.lock().unwrap();
+        run(stop(&systemd, "n4")).unwrap_err();
+        assert!(data.join("table").exists());
+        drop(lock);
+        run(stop(&systemd, "n4")).unwrap();
+        run(stop(&systemd, "n4")).unwrap();
+        assert_eq!(fs::read_to_string(data.with_extension("retired").join("table")).unwrap(), life);
+    }
+}
 
 #[test]
-fn kubernetes_scales_a_set_and_removes_only_its_last_pod() {
-    let directory = TestDirectory::new("kubernetes");
-    let kubernetes = Kubernetes { kubectl: directory.double("kubectl", KUBECTL), statefulset: "prod/kula".into() };
-    run(async {
-        start(&kubernetes, "kula-3").await.unwrap();
-        start(&kubernetes, "kula-3").await.unwrap();
-        let refused = stop(&kubernetes, "kula-1").await.unwrap_err();
-        assert!(matches!(refused, ProvisionerError::NotLast { .. }), "{refused}");
-        stop(&kubernetes, "kula-3").await.unwrap();
-        stop(&kubernetes, "kula-3").await.unwrap();
-        assert_eq!(kubernetes.list().await.unwrap(), ["kula-0", "kula-1", "kula-2"]);
-        assert!(matches!(start(&kubernetes, "n4").await, Err(ProvisionerError::NoPod { .. })));
-    });
-    let scaled = "scale statefulset kula --namespace prod --current-replicas=3 --replicas=4\n";
-    assert_eq!(directory.asked().matches(scaled).count(), 1, "{}", directory.asked());
+fn a_unit_with_a_queued_start_runs_and_a_failed_one_does_not() {
+    let directory = TestDirectory::new("states");
+    let listed = "echo 'kula@n1.service loaded active   running       Kula node n1
+kula@n2.service loaded failed   failed        Kula node n2
+kula@n3.service loaded inactive dead    start Kula node n3'";
+    let systemd = Systemd { systemctl: directory.double("systemctl", listed), unit: "kula".into() };
+    assert_eq!(run(systemd.list()).unwrap(), ["n1", "n3"]);
 }
 
 const MACHINES: &str = "read -r question; echo \"$question\" >> questions; touch runs

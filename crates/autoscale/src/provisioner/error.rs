@@ -23,6 +23,18 @@ pub enum ProvisionerError {
     NotLast { node: String, last: String },
     #[error("the pods of StatefulSet {set} are named {set}-0, {set}-1, ..; {node} is none of them")]
     NoPod { set: String, node: String },
+    /// No request was sent.
+    #[error("this node has no usable Kubernetes service account: {why}")]
+    NoAccount { why: String },
+    /// The request may have been carried out.
+    #[error("no answer from the Kubernetes API server at {address}: {why}")]
+    ApiUnanswered { address: String, why: String },
+    #[error("the Kubernetes API server answered with status {status}: {message}")]
+    ApiRefused { status: u16, message: String },
+    #[error("the answer of the Kubernetes API server is not the scale of StatefulSet {set}")]
+    NoScale { set: String },
+    #[error("systemctl {command} failed: {said}")]
+    Systemctl { command: String, said: String },
     /// The provisioner `process` has no address for another node.
     #[error("nodes on one machine need loopback addresses of their own, and this one listens on {address}")]
     NoAddress { address: String },
@@ -47,7 +59,23 @@ impl ProvisionerError {
                 format!("look at the machine of {node}, and at what the provisioner logs")
             }
             ProvisionerError::NotLast { last, .. } => format!("kula plan leave {last}: the last pod goes first"),
-            ProvisionerError::NoPod { .. } => "name the set: autoscale.statefulset".into(),
+            ProvisionerError::NoPod { .. } | ProvisionerError::ApiRefused { status: 404, .. } => {
+                "name the set: autoscale.statefulset".into()
+            }
+            ProvisionerError::NoAccount { .. } => {
+                "patch the StatefulSet with deploy/kubernetes/autoscale.patch.yaml".into()
+            }
+            ProvisionerError::ApiRefused { status: 401 | 403, .. } => {
+                "apply deploy/kubernetes/autoscale.yaml, whose Role must name the set and its volumes".into()
+            }
+            ProvisionerError::ApiUnanswered { .. }
+            | ProvisionerError::ApiRefused { .. }
+            | ProvisionerError::NoScale { .. } => {
+                "if this lasts, check the API server, and that network policies let pods reach it".into()
+            }
+            ProvisionerError::Systemctl { .. } => {
+                "read the unit's journal, and check the polkit rule: Autoscaling in deploy/README.md".into()
+            }
             ProvisionerError::NoAddress { .. } | ProvisionerError::NoModel => {
                 "start clusters on one machine with kula cluster up, or choose another autoscale.provisioner".into()
             }

@@ -1,12 +1,37 @@
-//! Machines are the pods of a StatefulSet. A StatefulSet has a count of pods, not a list of names: `kula-3` runs if
-//! there are at least four.
+//! Machines are the pods of a StatefulSet (`deploy/kubernetes`). A StatefulSet has a count of pods, not a list of names:
+//! `kula-3` runs if there are at least four.
+//!
+//! The volume of a node that has left cannot join again, so its claim is deleted here. Kubernetes could do that
+//! (`whenScaled: Delete`), but would also delete the data of members whenever somebody lowers `replicas` by mistake.
 
-use super::{Program, Provisioner, ProvisionerAnswer, ProvisionerError};
+use super::{ApiServer, Provisioner, ProvisionerAnswer, ProvisionerError};
+use crate::limits;
+use hyper::Method;
+use serde_json::{Value, json};
+
+/// Name of the set's volume claim template. The claim of pod `kula-3` is `data-kula-3`.
+const CLAIM_TEMPLATE: &str = "data";
 
 pub struct Kubernetes {
-    pub kubectl: Program,
-    /// `NAME` or `NAMESPACE/NAME`.
+    pub api: ApiServer,
+    /// `NAMESPACE/NAME`, or `NAME` in the namespace of this pod.
     pub statefulset: String,
+}
+
+/// The set's scale subresource.
+struct Scale {
+    pods: u64,
+    /// The object as it was read. Its `resourceVersion` makes an update fail if the set has changed since.
+    object: Value,
+}
+
+impl Scale {
+    fn of(object: Value) -> Option<Scale> {
+        object["metadata"]["resourceVersion"].as_str().filter(|version| !version.is_empty())?;
+        // The server omits a count of zero.
+        let pods = object["spec"].as_object()?.get("replicas").map_or(Some(0), Value::as_u64)?;
+        (pods <= limits::PODS_MAX).then_some(Scale { pods, object })
+    }
 }
 
 impl Kubernetes {
@@ -14,35 +39,54 @@ impl Kubernetes {
         self.statefulset.rsplit('/').next().unwrap_or_default()
     }
 
-    /// The arguments of a command, followed by those that name the set.
-    fn words<'a>(&'a self, command: &[&'a str]) -> Vec<&'a str> {
-        let mut words = command.to_vec();
-        words.extend(["statefulset", self.set()]);
-        if let Some((namespace, _)) = self.statefulset.split_once('/') {
-            words.extend(["--namespace", namespace]);
+    fn namespace(&self) -> Result<String, ProvisionerError> {
+        self.statefulset.split_once('/').map_or_else(|| self.api.namespace(), |(namespace, _)| Ok(namespace.into()))
+    }
+
+    fn scale_path(&self) -> Result<String, ProvisionerError> {
+        Ok(format!("/apis/apps/v1/namespaces/{}/statefulsets/{}/scale", self.namespace()?, self.set()))
+    }
+
+    async fn scale(&self) -> Result<Scale, ProvisionerError> {
+        let object = self.api.request(Method::GET, &self.scale_path()?, None).await?;
+        Scale::of(object).ok_or_else(|| ProvisionerError::NoScale { set: self.set().into() })
+    }
+
+    /// Sets the number of pods to `wanted` of the present number. After a conflict the number is read and judged again.
+    async fn resize(&self, wanted: impl Fn(u64) -> Result<u64, ProvisionerError>) -> Result<(), ProvisionerError> {
+        let mut updates = 0;
+        loop {
+            let Scale { pods, mut object } = self.scale().await?;
+            let replicas = wanted(pods)?;
+            if replicas == pods {
+                return Ok(());
+            }
+            object["spec"] = json!({ "replicas": replicas });
+            updates += 1;
+            match self.api.request(Method::PUT, &self.scale_path()?, Some(&object)).await {
+                Err(ProvisionerError::ApiRefused { status: 409, .. }) if updates < limits::SCALE_UPDATES_MAX => {}
+                outcome => return outcome.map(drop),
+            }
         }
-        words
     }
 
-    async fn pods(&self) -> Result<u64, ProvisionerError> {
-        let mut words = self.words(&["get"]);
-        words.push("--output=jsonpath={.spec.replicas}");
-        let answer = self.kubectl.run(&words, b"").await?;
-        let strange = |_| ProvisionerError::Strange { program: self.kubectl.path.clone(), answer: answer.clone() };
-        answer.trim().parse().map_err(strange)
+    /// Deletes a pod's volume claim. Kubernetes keeps the claim until the pod has ended.
+    async fn delete_claim(&self, pod: &str) -> Result<(), ProvisionerError> {
+        let path = format!("/api/v1/namespaces/{}/persistentvolumeclaims/{CLAIM_TEMPLATE}-{pod}", self.namespace()?);
+        match self.api.request(Method::DELETE, &path, None).await {
+            Err(ProvisionerError::ApiRefused { status: 404, .. }) => Ok(()),
+            outcome => outcome.map(drop),
+        }
     }
 
-    /// Sets the number of pods, if it is still `from`.
-    async fn scale(&self, from: u64, to: u64) -> Result<(), ProvisionerError> {
-        let (current, wanted) = (format!("--current-replicas={from}"), format!("--replicas={to}"));
-        let mut words = self.words(&["scale"]);
-        words.extend([current.as_str(), &wanted]);
-        self.kubectl.run(&words, b"").await.map(drop)
+    fn pod(&self, number: u64) -> String {
+        format!("{}-{number}", self.set())
     }
 
     /// Number of the pod of a node, counted from 0.
     fn number_of(&self, node: &str) -> Result<u64, ProvisionerError> {
-        let number = node.strip_prefix(self.set()).and_then(|rest| rest.strip_prefix('-')?.parse().ok());
+        let number = node.rsplit_once('-').and_then(|(_, number)| number.parse().ok());
+        let number = number.filter(|number| *number < limits::PODS_MAX && self.pod(*number) == node);
         number.ok_or_else(|| ProvisionerError::NoPod { set: self.set().into(), node: node.into() })
     }
 }
@@ -50,26 +94,24 @@ impl Kubernetes {
 impl Provisioner for Kubernetes {
     fn start<'a>(&'a self, node: &'a str) -> ProvisionerAnswer<'a, ()> {
         Box::pin(async move {
-            let (number, pods) = (self.number_of(node)?, self.pods().await?);
-            if pods > number { Ok(()) } else { self.scale(pods, number + 1).await }
+            let number = self.number_of(node)?;
+            self.resize(|pods| Ok(pods.max(number + 1))).await
         })
     }
 
     fn stop<'a>(&'a self, node: &'a str) -> ProvisionerAnswer<'a, ()> {
         Box::pin(async move {
-            let (number, pods) = (self.number_of(node)?, self.pods().await?);
-            match pods.checked_sub(number + 1) {
-                None => Ok(()),
-                Some(0) => self.scale(pods, number).await,
-                Some(_) => {
-                    let last = format!("{}-{}", self.set(), pods - 1);
-                    Err(ProvisionerError::NotLast { node: node.into(), last })
-                }
-            }
+            let number = self.number_of(node)?;
+            let without = |pods: u64| match pods > number + 1 {
+                true => Err(ProvisionerError::NotLast { node: node.into(), last: self.pod(pods - 1) }),
+                false => Ok(pods.min(number)),
+            };
+            self.resize(without).await?;
+            self.delete_claim(node).await
         })
     }
 
     fn list(&self) -> ProvisionerAnswer<'_, Vec<String>> {
-        Box::pin(async move { Ok((0..self.pods().await?).map(|number| format!("{}-{number}", self.set())).collect()) })
+        Box::pin(async move { Ok((0..self.scale().await?.pods).map(|number| self.pod(number)).collect()) })
     }
 }

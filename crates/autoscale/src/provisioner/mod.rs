@@ -1,9 +1,10 @@
-//! Provisioners start and stop the machines of nodes. Each runs a program with a time limit, and checks its effect
-//! afterwards.
+//! Provisioners start and stop the machines of nodes. Each runs a program or sends requests with a time limit, and
+//! checks the effect afterwards.
 //!
 //! Starting a machine that runs, and stopping one that does not, do nothing: a member that takes over may repeat
 //! either.
 
+mod api_server;
 mod error;
 mod exec;
 mod kubernetes;
@@ -11,6 +12,7 @@ mod process;
 mod program;
 mod systemd;
 
+pub use api_server::ApiServer;
 pub use error::ProvisionerError;
 pub use exec::Exec;
 pub use kubernetes::Kubernetes;

@@ -23,6 +23,16 @@ impl Program {
 
     /// Runs the program with these arguments and returns its output. Any exit status but success is an error.
     pub async fn run(&self, words: &[&str], input: &[u8]) -> Result<String, ProvisionerError> {
+        self.run_with_reason(words, input, |_| true).await
+    }
+
+    /// As `run`. The reason of a failure is the last line that `is_reason` accepts.
+    pub(super) async fn run_with_reason(
+        &self,
+        words: &[&str],
+        input: &[u8],
+        is_reason: fn(&str) -> bool,
+    ) -> Result<String, ProvisionerError> {
         let mut command = Command::new(&self.path);
         command.args(words).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         // A process group of its own, so that its children can be killed with it.
@@ -51,7 +61,9 @@ impl Program {
         if status.success() {
             return Ok(said);
         }
-        let last = |text: &str| text.lines().map(str::trim).rfind(|line| !line.is_empty()).map(str::to_owned);
+        let last = |text: &str| {
+            text.lines().map(str::trim).rfind(|line| !line.is_empty() && is_reason(line)).map(str::to_owned)
+        };
         let said = last(&complained).or_else(|| last(&said)).unwrap_or_else(|| "it said nothing".into());
         Err(ProvisionerError::Failed { program: self.path.clone(), status: status.to_string(), said })
     }
