@@ -164,7 +164,7 @@ impl<A: Actor<Context = KulaContext<A>>> ActorRef<A> {
     {
         // `do_send` ignores actix's bound, which `ActorRef` replaces. The sender's `do_send`, unlike that of `Addr`,
         // reports a closed mailbox.
-        stats::admitted(|| self.shared.sender.do_send(message)).map_err(|refused| {
+        stats::admitted(self.stats(), || self.shared.sender.do_send(message)).map_err(|refused| {
             self.shared.stats.leave(1);
             Refused { message: message_of(refused), error: self.closed() }
         })
@@ -177,7 +177,7 @@ impl<A: Actor<Context = KulaContext<A>>> ActorRef<A> {
         M: Message + Send + 'static,
         M::Result: Send,
     {
-        let answer = stats::admitted(|| self.shared.sender.send(message)).map_err(|_| {
+        let answer = stats::admitted(self.stats(), || self.shared.sender.send(message)).map_err(|_| {
             self.shared.stats.leave(1);
             Some(self.closed())
         });

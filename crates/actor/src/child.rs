@@ -1,13 +1,14 @@
 //! A child of a supervisor, and the messages between the two.
 //!
 //! The channels between them need no bound: a supervisor has at most one pending order for each child, plus the final
-//! one, and a child reports once for each generation, and once more if it is lost.
+//! one, and a child reports once for each generation, and once more if it is lost. Operators add at most one order.
 
 use crate::{
     actor_ref::ActorRef,
     config::MailboxConfig,
     context::{Factory, KulaContext},
     limits,
+    manual_restart::{RestartOrder, Restarter},
     registry::Registry,
     reply::Reply,
     runner::{Runner, Unread},
@@ -104,6 +105,8 @@ pub(crate) enum Order {
     Start { generation: u64, done: Reply<()> },
     /// End this generation with its stop hooks, and keep the mailbox for the next.
     Halt { done: Reply<()> },
+    /// Replace a running actor within its generation. An operator orders this, and only of actors.
+    Restart(RestartOrder),
     /// End with stop hooks.
     Stop { done: Reply<()> },
     /// End at once, without hooks.
@@ -205,11 +208,12 @@ where
     registry.register(Arc::clone(&stats));
     // 0 turns actix's own bound off; `ActorRef` has the real one.
     let (sender, receiver) = channel::channel(0);
-    let handle = ActorRef::new(sender, stats);
+    let handle = ActorRef::new(sender, Arc::clone(&stats));
     let unread = Unread::new(receiver, handle.clone());
     let factory: Factory<A> = Arc::new(factory);
     let launch = move |reporter: Reporter| {
         let (orders, ordered) = mpsc::unbounded_channel();
+        stats.restarter.get_or_init(|| Restarter::new(on_panic, &orders));
         // If the thread has ended, the closure is dropped, and its reporter reports the loss.
         thread.spawn(move || Runner::new(unread, factory, on_panic, ordered, reporter).run());
         orders

@@ -8,6 +8,7 @@ use crate::{
     actor_ref::ActorRef,
     limits,
     stats::{self, MessageCount, Stats},
+    tap::TappedMessage,
 };
 use actix::{
     dev::{AsyncContextParts, ContextParts, Envelope, EnvelopeProxy, Mailbox, MessageResponse, ToEnvelope},
@@ -108,6 +109,15 @@ impl<A: Actor<Context = KulaContext<A>>> KulaContext<A> {
 
     fn stats(&self) -> &Stats {
         self.handle.stats()
+    }
+
+    /// Records a handled message for the taps.
+    #[cold]
+    fn record(&self, message: TypeId, sent: Option<Instant>, began: Instant) {
+        let Some((_, count)) = self.counts.iter().find(|(known, _)| *known == message) else { return };
+        let (kind, wait) = (Arc::clone(&count.name), sent.map(|sent| began - sent));
+        let tapped = TappedMessage { kind, began, wait, took: began.elapsed(), depth: self.stats().depth() };
+        self.stats().taps.messages().push(tapped);
     }
 
     #[inline]
@@ -227,7 +237,11 @@ where
             ctx.stats().count_skipped();
             return;
         }
+        let began = ctx.stats().taps.any().then(Instant::now);
         <A as Handler<M>>::handle(actor, message, ctx).handle(ctx, asker);
+        if let Some(began) = began {
+            ctx.record(TypeId::of::<M>(), self.sent, began);
+        }
         if ctx.turn_began.elapsed() >= limits::TURN_MAX {
             ctx.turns_left = 0;
         }

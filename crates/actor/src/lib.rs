@@ -5,6 +5,7 @@
 //! and for what is dropped when.
 
 mod actor_ref;
+mod backlog;
 mod child;
 mod config;
 mod context;
@@ -12,7 +13,9 @@ mod fan_in;
 mod histogram;
 pub mod limits;
 mod line_budget;
+mod live_log;
 mod mailbox_log;
+mod manual_restart;
 mod metrics;
 mod nursery;
 mod observer;
@@ -25,17 +28,21 @@ mod snapshot;
 mod stats;
 mod subscriber;
 mod supervisor;
+mod tap;
 mod thread;
 
 // Exported with its derive, so that other crates need not depend on actix.
 pub use actix::Message;
 pub use actor_ref::{ActorRef, Ask, MailboxError, Refused};
+pub use backlog::{Backlog, BacklogPage};
 pub use child::{ChildSpec, Escalation, OnPanic, child, child_once, child_passing};
 pub use config::{ActorConfig, Intensity, MailboxCapError, MailboxConfig};
 pub use context::KulaContext;
 pub use fan_in::FanIn;
 pub use histogram::{HistogramCounts, Latencies};
 pub use line_budget::LineBudget;
+pub use live_log::{LevelError, LevelOverride, LiveLog};
+pub use manual_restart::RestartError;
 pub use metrics::METRICS_CONTENT_TYPE;
 pub use nursery::{Nursery, NurseryError, NurseryRef};
 pub use observer::{Observer, ObserverConfig};
@@ -48,4 +55,5 @@ pub use snapshot::Snapshot;
 pub use stats::Stats;
 pub use subscriber::Subscriber;
 pub use supervisor::Supervisor;
+pub use tap::{Tap, TappedMessage};
 pub use thread::ActorThread;

@@ -6,6 +6,17 @@ use std::time::Duration;
 pub const STRANGER_LINES_MAX: u32 = 20;
 pub const STRANGER_LINES_WINDOW: Duration = Duration::from_secs(10);
 
+/// Lines of the log that are kept for `/v1/events`: enough for a reader that reconnects, and at most 4 MiB.
+pub const LOG_LINES_KEPT: usize = 1_024;
+/// Bytes of one kept line. Most have 300; peers and clients choose some of the texts.
+pub const LOG_LINE_BYTES_MAX: usize = 4 << 10;
+/// Actors with a log level of their own. Each line of the log checks all of them for expiry.
+pub const LEVEL_OVERRIDES_MAX: usize = 32;
+/// Longest time of such a level, so that a forgotten one does not fill a disk.
+pub const LEVEL_SPAN_MAX: Duration = Duration::from_secs(24 * 3_600);
+/// Messages that are kept between two reads of a tap: one full turn of an actor.
+pub const TAP_MESSAGES_MAX: usize = 256;
+
 /// Default mailbox bound: one millisecond of work, if each message takes one microsecond.
 pub const MAILBOX_CAP_DEFAULT: usize = 1_024;
 /// The largest mailbox a configuration may ask for: more would only hide that the actor cannot keep up.

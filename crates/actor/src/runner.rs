@@ -66,6 +66,7 @@ impl<A: Actor<Context = KulaContext<A>> + Supervised> Runner<A> {
                     self.body.end_life(true);
                     done.send(());
                 }
+                Next::Ordered(Some(Order::Restart(order))) => self.restart(order.done),
                 Next::Ordered(Some(Order::Stop { done })) => return self.end(true, done),
                 Next::Ordered(Some(Order::Kill { done })) => return self.end(false, done),
                 // The supervisor's task was dropped.
@@ -97,6 +98,19 @@ impl<A: Actor<Context = KulaContext<A>> + Supervised> Runner<A> {
                 self.report(exit);
                 done.send(());
             }
+        }
+    }
+
+    /// Replaces a running actor. One that has failed or was halted is left to its supervisor.
+    fn restart(&mut self, done: Reply<()>) {
+        if !self.body.alive || self.starting.is_some() {
+            return;
+        }
+        self.body.end_life(true);
+        self.body.handle.stats().count_restart();
+        match self.body.begin_life() {
+            Ok(()) => self.starting = Some(done),
+            Err(exit) => self.report(exit),
         }
     }
 

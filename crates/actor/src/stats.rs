@@ -6,12 +6,14 @@
 use crate::{
     histogram::{Histogram, HistogramCounts},
     limits,
+    manual_restart::Restarter,
+    tap::Taps,
 };
 use std::{
     cell::Cell,
     fmt,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex, OnceLock, PoisonError,
         atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
@@ -34,6 +36,9 @@ pub struct Stats {
     wait: Histogram,
     closed: AtomicBool,
     by_message: Mutex<Vec<Arc<MessageCount>>>,
+    pub(crate) taps: Taps,
+    /// Set when the actor is launched.
+    pub(crate) restarter: OnceLock<Restarter>,
 }
 
 /// Counters of the senders, on a cache line of their own so that they do not slow the actor's counters.
@@ -45,7 +50,7 @@ struct Senders {
 
 /// Number of messages of one type that were taken.
 pub(crate) struct MessageCount {
-    name: Arc<str>,
+    pub name: Arc<str>,
     taken: AtomicU64,
 }
 
@@ -65,13 +70,20 @@ pub(crate) struct Counts {
 
 thread_local! {
     static LOCAL: Local = const {
-        Local { admitted: Cell::new(false), entropy: Cell::new(0x9E37_79B9_7F4A_7C15), discarded: Cell::new(0) }
+        Local {
+            admitted: Cell::new(false),
+            tapped: Cell::new(false),
+            entropy: Cell::new(0x9E37_79B9_7F4A_7C15),
+            discarded: Cell::new(0),
+        }
     };
 }
 
 struct Local {
     /// True while an `ActorRef` gives a counted message to actix.
     admitted: Cell<bool>,
+    /// Whether the last counted message was for an actor with a tap, all of whose messages are timed.
+    tapped: Cell<bool>,
     /// State of the random generator that chooses the messages to time. The seed is fixed, so that simulations are
     /// repeatable. A plain counter would not do: of two actors that get messages in turn, it would always choose the
     /// same one.
@@ -96,6 +108,8 @@ impl Stats {
             wait: Histogram::new(),
             closed: AtomicBool::new(false),
             by_message: Mutex::default(),
+            taps: Taps::new(),
+            restarter: OnceLock::new(),
         }
     }
 
@@ -241,8 +255,11 @@ impl fmt::Debug for Stats {
 
 /// Runs `send`, and marks the message that it sends as counted in.
 #[inline]
-pub(crate) fn admitted<T>(send: impl FnOnce() -> T) -> T {
-    LOCAL.with(|local| local.admitted.set(true));
+pub(crate) fn admitted<T>(to: &Stats, send: impl FnOnce() -> T) -> T {
+    LOCAL.with(|local| {
+        local.admitted.set(true);
+        local.tapped.set(to.taps.any());
+    });
     let sent = send();
     // The mark is reset here, because no envelope is made if the mailbox is closed.
     LOCAL.with(|local| local.admitted.set(false));
@@ -259,7 +276,7 @@ pub(crate) fn stamp() -> (bool, Option<Instant>) {
         entropy ^= entropy << 17;
         local.entropy.set(entropy);
         // The high bits are used, because the low bits of this generator are less random.
-        let timed = (entropy >> 40).is_multiple_of(limits::SAMPLE_ONE_IN);
+        let timed = local.tapped.get() || (entropy >> 40).is_multiple_of(limits::SAMPLE_ONE_IN);
         (local.admitted.get(), timed.then(Instant::now))
     })
 }

@@ -320,6 +320,8 @@ impl RunningSupervisor {
                         }
                     }
                 }
+                // Only actors get this order.
+                Some(Order::Restart(_)) => {}
                 Some(Order::Halt { done }) => {
                     self.halt().await;
                     done.send(());

@@ -145,7 +145,7 @@ impl FoldActor {
             Ok(FoldOutcome::Yielded) => self.metrics.yielded.inc(),
             Ok(FoldOutcome::NoQuorum) => self.metrics.failed.inc(),
             Err(error) => {
-                slog::debug!(self.log, "a counter was not folded: {error}");
+                slog::debug!(self.log, "a counter was not folded: {error}"; "event" => "fold_failed");
                 self.metrics.failed.inc()
             }
         };

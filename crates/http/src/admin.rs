@@ -235,7 +235,7 @@ pub fn created(value: &impl Serialize) -> HttpResponse {
     HttpResponse::Created().content_type(ContentType::json()).body(serde_json::to_vec(value).unwrap_or_default())
 }
 
-async fn read_command<T: DeserializeOwned>(front: &Front, request: &mut Request<'_>) -> Result<T, Problem> {
+pub async fn read_command<T: DeserializeOwned>(front: &Front, request: &mut Request<'_>) -> Result<T, Problem> {
     request.head.check_json()?;
     let past = |max| Refusal::Json { what: format!("a command has at most {max} bytes") };
     let limit = SizeLimit { bytes_max: limits::COMMAND_BYTES_MAX, past };

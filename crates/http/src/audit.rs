@@ -77,7 +77,7 @@ impl Drop for AuditRecord<'_> {
 }
 
 /// A path up to its table. Keys are data, which the readers of the audit may have no permission for.
-fn without_key(path: &str) -> &str {
+pub fn without_key(path: &str) -> &str {
     let segments = match path.split('/').nth(2) {
         _ if !path.starts_with("/v1/") => 3,
         Some("replica" | "history" | "tombstone") => 4,

@@ -9,7 +9,7 @@ use futures::channel::oneshot;
 use kula_tls::ClientCertificate;
 use kula_types::Map;
 use std::{
-    cell::Cell,
+    cell::{Cell, OnceCell},
     io,
     net::IpAddr,
     pin::Pin,
@@ -18,6 +18,7 @@ use std::{
     task::{Context, Poll},
 };
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio_util::sync::CancellationToken;
 
 pub struct ConnectionSlots(Mutex<Table>);
 
@@ -41,6 +42,8 @@ pub struct HeldSlot {
     client: IpAddr,
     slot: Cell<ConnectionSlot>,
     has_logged_in: Cell<bool>,
+    /// The stop of the server; set once the connection carries a stream of events.
+    stopping: OnceCell<CancellationToken>,
     share: Arc<Share>,
 }
 
@@ -86,6 +89,7 @@ impl ConnectionSlots {
             client,
             slot: Cell::new(entry.slot),
             has_logged_in: Cell::new(false),
+            stopping: OnceCell::new(),
             share,
         };
         AdmittedStream { inner, certificate: None, held: SlotGuard(Rc::new(held)), cut }
@@ -162,6 +166,12 @@ impl HeldSlot {
         Ok(())
     }
 
+    /// Makes a write that would wait fail once the server stops, so that a client which reads nothing cannot delay the
+    /// stop. The HTTP library polls every connection at that moment.
+    pub fn cut_when_stopping(&self, stopping: &CancellationToken) {
+        self.stopping.get_or_init(|| stopping.clone());
+    }
+
     pub fn has_logged_in(&self) -> bool {
         self.has_logged_in.get()
     }
@@ -213,6 +223,16 @@ impl<T> AdmittedStream<T> {
         &self.inner
     }
 
+    /// Polls a step of writing; see `HeldSlot::cut_when_stopping`.
+    fn writing<R>(&mut self, step: impl FnOnce(&mut T) -> Poll<io::Result<R>>) -> Poll<io::Result<R>> {
+        match step(&mut self.inner) {
+            Poll::Pending if self.held.0.stopping.get().is_some_and(CancellationToken::is_cancelled) => {
+                Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()))
+            }
+            polled => polled,
+        }
+    }
+
     fn is_cut(&mut self, cx: &mut Context<'_>) -> bool {
         let Some(cut) = &mut self.cut else { return false };
         match Pin::new(cut).poll(cx) {
@@ -245,21 +265,33 @@ impl<T: AsyncRead + Unpin> AsyncRead for AdmittedStream<T> {
 
 impl<T: AsyncWrite + Unpin> AsyncWrite for AdmittedStream<T> {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.get_mut().inner).poll_write(cx, bytes)
+        self.get_mut().writing(|inner| Pin::new(inner).poll_write(cx, bytes))
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.get_mut().inner).poll_flush(cx)
+        self.get_mut().writing(|inner| Pin::new(inner).poll_flush(cx))
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.get_mut().inner).poll_shutdown(cx)
+        self.get_mut().writing(|inner| Pin::new(inner).poll_shutdown(cx))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_stop_does_not_wait_for_a_stream_that_nobody_reads() {
+        let slots = ConnectionSlots::new(Bounds { all: 9, per_client: None, reserve: 1, has_logins: false });
+        let (socket, _client) = tokio::io::duplex(1);
+        let (mut stream, stopping) = (slots.enter([10, 0, 0, 1].into(), socket), CancellationToken::new());
+        stream.held().cut_when_stopping(&stopping);
+        let mut write = || Pin::new(&mut stream).poll_write(&mut Context::from_waker(std::task::Waker::noop()), b"x");
+        assert!(write().is_ready() && write().is_pending());
+        stopping.cancel();
+        assert!(matches!(write(), Poll::Ready(Err(_))));
+    }
 
     #[test]
     fn a_client_is_one_over_all_its_connections_and_forgotten_with_the_last() {

@@ -1,15 +1,15 @@
 //! The path of every request: parse the head, find the route, send the response or the problem.
 
 use crate::{
-    admin, answer,
-    audit::AuditRecord,
+    actors, admin, answer,
+    audit::{self, AuditRecord},
     batch, body,
     caller::Caller,
     connection_slots::HeldSlot,
     data,
     front::{Front, NodeHandles, Traces},
     head::Head,
-    history, limits,
+    history, limits, log,
     origin::HostNames,
     outgoing::ResponseBudget,
     permission::Need,
@@ -34,14 +34,16 @@ use actix_web::{
 use kula_access::{Access, RoleName};
 use kula_clock::Clock;
 use kula_operator::codes;
+use kula_storage::{Progress, ProgressReport};
 use kula_tls::{ClientCertificate, HandshakeError};
-use kula_types::Mono;
+use kula_types::{Mono, span::micros};
 use std::{
     cell::OnceCell,
     net::IpAddr,
     rc::Rc,
     sync::{Arc, Mutex, OnceLock, PoisonError},
 };
+use tokio_util::sync::CancellationToken;
 
 const LIVE: &str = "live\n";
 
@@ -53,21 +55,42 @@ pub struct Endpoint {
     traces: Arc<Traces>,
     clock: Arc<dyn Clock>,
     opened: Mono,
+    /// Progress of the replay of the commit log.
+    pub replay: Progress,
+    /// Cancelled when the server stops.
+    pub stopping: CancellationToken,
     /// Time from which refused connections may be logged again.
     warn_at: Mutex<Mono>,
     log: slog::Logger,
+}
+
+/// The start of a request that gets a line in the log.
+struct RequestLine {
+    began: Mono,
+    trace: String,
 }
 
 impl Endpoint {
     pub fn new(hosts: HostNames, clock: Arc<dyn Clock>, log: slog::Logger) -> Self {
         let (traces, opened) = (Arc::new(Traces::new(&*clock)), clock.mono());
         let warn_at = Mutex::new(opened);
-        Endpoint { front: OnceLock::new(), hosts, budget: ResponseBudget::new(), traces, clock, opened, warn_at, log }
+        Endpoint {
+            front: OnceLock::new(),
+            hosts,
+            budget: ResponseBudget::new(),
+            traces,
+            clock,
+            opened,
+            replay: Progress::default(),
+            stopping: CancellationToken::new(),
+            warn_at,
+            log,
+        }
     }
 
     /// Connects the node's parts, so that requests are served from now on. Called once.
     pub fn admit(&self, node: NodeHandles) {
-        let admitted = self.front.set(Front::new(node, self.traces.clone()));
+        let admitted = self.front.set(Front::new(node, self.traces.clone(), &self.stopping));
         assert!(admitted.is_ok(), "an endpoint leads to one node");
     }
 
@@ -111,8 +134,29 @@ impl Endpoint {
                 answer.map_err(|problem| if creates { problem } else { problem.of_what_exists() })
             }
             None if matches!(route, Ok(Route::Live)) => Ok(answer::text(LIVE)),
-            None => Err(Refusal::Replaying { seconds: self.clock.mono().since(self.opened).as_secs() }.into()),
+            None => Err(self.replaying()),
         }
+    }
+
+    /// The refusal of a node that starts, with the progress of its replay once the size of that is known.
+    fn replaying(&self) -> Problem {
+        let mut problem = Problem::from(Refusal::Replaying { seconds: self.clock.mono().since(self.opened).as_secs() });
+        let ProgressReport { bytes_done, bytes_total, .. } = self.replay.report();
+        let Some(percent) = bytes_done.saturating_mul(100).checked_div(bytes_total) else { return problem };
+        problem.detail += &format!(", and has replayed {percent}% of {} MiB", bytes_total.div_ceil(1 << 20));
+        problem.fact("bytes_done", bytes_done).fact("bytes_total", bytes_total)
+    }
+
+    /// Begins a request's line in the log; None unless the level of `http` asks for one.
+    fn request_line(&self, trace: Option<&str>) -> Option<RequestLine> {
+        let front = self.front.get().filter(|front| slog::Level::Debug.is_at_least(front.log.level(|| "http")))?;
+        Some(RequestLine { began: self.clock.mono(), trace: front.trace(trace) })
+    }
+
+    fn log_request(&self, request: &HttpRequest, status: u16, line: &RequestLine) {
+        slog::debug!(self.log, "{} {}", request.method(), audit::without_key(request.uri().path());
+            "event" => "request", "status" => status, "took_us" => micros(self.clock.mono().since(line.began)),
+            "from" => request.peer_addr().map(|address| address.ip().to_string()), "trace" => &line.trace);
     }
 
     /// Reports a certificate that was refused to the audit.
@@ -126,14 +170,14 @@ impl Endpoint {
     }
 
     /// Logs a client that is refused for too many connections.
-    fn warn(&self, request: &HttpRequest, problem: &Problem) {
+    fn warn(&self, request: &HttpRequest, problem: &Problem, trace: &str) {
         let mut warn_at = self.warn_at.lock().unwrap_or_else(PoisonError::into_inner);
         let now = self.clock.mono();
         if now >= *warn_at {
             *warn_at = now.after(limits::CONNECTIONS_WARNING_EVERY);
             let client = request.peer_addr().map(|address| address.ip().to_string()).unwrap_or_default();
             slog::warn!(self.log, "{client} is refused: {}", problem.detail; "event" => "connections_full", "client" => &client,
-                "code" => problem.code.code);
+                "code" => problem.code.code, "trace" => trace);
         }
     }
 }
@@ -174,6 +218,10 @@ pub async fn serve(request: HttpRequest, mut payload: Payload, endpoint: Data<En
     };
     let head = Head::parse(&request);
     let trace = head.as_ref().ok().and_then(|head| head.trace);
+    let line = endpoint.request_line(trace);
+    // The line, the audit and a problem must have the same id.
+    let trace = line.as_ref().map(|line| line.trace.as_str()).or(trace);
+    let head = head.map(|head| Head { trace, ..head });
     let mut record = AuditRecord::new(endpoint.front.get(), &request, trace);
     let response = match &head {
         Ok(head) => endpoint.respond(&request, held, head, &mut payload, &record.caller).await,
@@ -191,7 +239,7 @@ pub async fn serve(request: HttpRequest, mut payload: Payload, endpoint: Data<En
         let trace = trace.map_or_else(|| endpoint.traces.next(), str::to_string);
         report(&endpoint.log, &problem, &trace);
         if problem.code == &codes::TOO_MANY_CONNECTIONS {
-            endpoint.warn(&request, &problem);
+            endpoint.warn(&request, &problem, &trace);
         }
         record.refused(&problem, &trace);
         problem.response(&trace)
@@ -201,6 +249,9 @@ pub async fn serve(request: HttpRequest, mut payload: Payload, endpoint: Data<En
         response.headers_mut().remove(KULA_CONTEXT);
     }
     record.answered(response.status().as_u16());
+    if let Some(line) = &line {
+        endpoint.log_request(&request, response.status().as_u16(), line);
+    }
     let caller = record.caller.take();
     // Otherwise a role that was dropped could keep its slots with requests that need no login.
     let is_limited = response.status() == actix_web::http::StatusCode::TOO_MANY_REQUESTS;
@@ -209,7 +260,11 @@ pub async fn serve(request: HttpRequest, mut payload: Payload, endpoint: Data<En
         finish_for(&caller, &mut response);
     }
     let announced = head.as_ref().ok().and_then(|head| head.content_length);
-    if is_broken || !body::settle(&mut payload, announced).await || held.is_reserved() || has_lost_login {
+    let is_stream = response.body().size() == BodySize::Stream;
+    if is_stream {
+        held.cut_when_stopping(&endpoint.stopping);
+    }
+    if is_broken || is_stream || !body::settle(&mut payload, announced).await || held.is_reserved() || has_lost_login {
         response.head_mut().set_connection_type(ConnectionType::Close);
     } else if let Some(turns) = request.conn_data::<Rc<Turns>>() {
         turns.answered();
@@ -235,7 +290,7 @@ async fn dispatch(front: &Front, route: Route<'_>, request: Request<'_>) -> Resu
         }
         Route::Batch { table } => batch::run(front, &table, request).await,
         Route::Scan { table } => scan::page(front, &table, request).await,
-        Route::Events => Err(Refusal::NotThereYet { what: "the stream of events" }.into()),
+        Route::Events => log::events(front, &request),
         Route::Dashboard => Err(Refusal::NotThereYet { what: "the dashboard" }.into()),
         Route::Replica { table, key } => admin::replica(front, data::Keyed::parse(&table, key, query)?, head).await,
         Route::History { table, key } => history::get(front, data::Keyed::parse(&table, key, query)?, head).await,
@@ -258,6 +313,10 @@ async fn dispatch(front: &Front, route: Route<'_>, request: Request<'_>) -> Resu
         Route::Hints => Ok(answer::json(&front.operator.hints())),
         Route::NotKept { target } => admin::healed(front, &target, head).await,
         Route::Actors => Ok(answer::json(&front.operator.actors())),
+        Route::Tap { actor } => actors::tap(front, &actor, &request),
+        Route::Restart { actor } => actors::restart(front, &actor, head).await,
+        Route::LogLevels if *method == Method::POST => log::set_level(front, request).await,
+        Route::LogLevels => Ok(log::levels(front)),
         Route::Tasks if *method == Method::POST => admin::start_task(front, request).await,
         Route::Tasks => Ok(answer::json(&front.operator.tasks().await)),
         Route::Task { task, steer } => admin::steer_task(front, &task, steer).await,

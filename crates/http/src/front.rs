@@ -1,8 +1,8 @@
 //! The parts of the node that handlers use: its data, its operator and its added actors.
 
-use crate::{head::Head, limits, problem::Problem, refusal::Refusal, translate};
+use crate::{head::Head, limits, problem::Problem, refusal::Refusal, sse::Streams, translate};
 use kula_access::Access;
-use kula_actor::{Lost, Pending};
+use kula_actor::{LiveLog, Lost, Pending};
 use kula_clock::Clock;
 use kula_crdt::Crdts;
 use kula_extension::Routes;
@@ -17,38 +17,46 @@ use std::{
     },
     time::Duration,
 };
+use tokio_util::sync::CancellationToken;
 
 /// The handles with which `HttpServer::admit` connects the server to its node.
 pub struct NodeHandles {
     pub keys: KeyValues,
     pub crdts: Crdts,
     pub operator: Operator,
+    pub log: Arc<LiveLog>,
     /// Routes of added actors.
     pub routes: Routes,
     /// `None` if clients do not log in.
     pub access: Option<Access>,
 }
 
-/// The fields of `NodeHandles`, and the source of trace ids.
+/// The fields of `NodeHandles`, the open streams, and the source of trace ids.
 pub struct Front {
     pub keys: KeyValues,
     pub crdts: Crdts,
     pub operator: Operator,
     pub routes: Routes,
     pub access: Option<Access>,
+    pub log: Arc<LiveLog>,
+    pub event_streams: Streams,
+    pub taps: Streams,
     pub traces: Arc<Traces>,
 }
 
 /// Makes trace ids for requests without one, from the start time of this front end and a counter. Unique, not secret.
 pub struct Traces {
-    started: u64,
+    /// Start of this front end, in µs since 1970.
+    pub started: u64,
     next: AtomicU64,
 }
 
 impl Front {
-    pub fn new(node: NodeHandles, traces: Arc<Traces>) -> Front {
-        let NodeHandles { keys, crdts, operator, routes, access } = node;
-        Front { keys, crdts, operator, routes, access, traces }
+    pub fn new(node: NodeHandles, traces: Arc<Traces>, stopping: &CancellationToken) -> Front {
+        let NodeHandles { keys, crdts, operator, log, routes, access } = node;
+        let event_streams = Streams::new("http/events", limits::EVENT_STREAMS_MAX, stopping.clone());
+        let taps = Streams::new("http/taps", limits::TAPS_MAX, stopping.clone());
+        Front { keys, crdts, operator, routes, access, log, event_streams, taps, traces }
     }
 
     pub fn clock(&self) -> &dyn Clock {

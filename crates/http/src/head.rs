@@ -37,6 +37,8 @@ pub struct Head<'a> {
     pub if_none_match: Option<&'a str>,
     /// The trace id of a valid `traceparent`: 32 hexadecimal digits.
     pub trace: Option<&'a str>,
+    /// The last event that the client has seen of a stream.
+    pub last_event_id: Option<&'a str>,
     pub sender: Sender<'a>,
 }
 
@@ -61,6 +63,7 @@ impl<'a> Head<'a> {
             if_match: false,
             if_none_match: None,
             trace: None,
+            last_event_id: None,
             sender: Sender::default(),
         };
         // Approximate bytes of method, version and line ends.
@@ -82,6 +85,7 @@ impl<'a> Head<'a> {
                 // Several lines would form one list (RFC 9110 §5.3). That is rare here, so only the last line counts.
                 "if-none-match" => head.if_none_match = Some(value.to_str().unwrap_or("")),
                 "traceparent" => head.trace = trace(value),
+                "last-event-id" => head.last_event_id = value.to_str().ok(),
                 "host" => head.sender.host = Some(foreign(value)),
                 "origin" => head.sender.origin = Some(foreign(value)),
                 "sec-fetch-site" => head.sender.site = Some(foreign(value)),

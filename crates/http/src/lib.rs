@@ -6,6 +6,7 @@
 
 #![allow(clippy::result_large_err, reason = "a problem is made once, for an answer that is about to be written")]
 
+mod actors;
 mod admin;
 mod answer;
 mod audit;
@@ -21,6 +22,7 @@ mod front;
 mod head;
 mod history;
 pub mod limits;
+mod log;
 mod origin;
 mod outgoing;
 mod permission;
@@ -32,6 +34,7 @@ mod route;
 mod scan;
 mod server;
 mod share;
+mod sse;
 mod tls;
 mod translate;
 mod turns;

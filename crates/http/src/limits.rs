@@ -32,6 +32,20 @@ pub const ANSWER_PIECE_BYTES: usize = 64 << 10;
 pub const ANSWERS_BYTES_PER_CLIENT: u32 = ANSWERS_BYTES_MAX / 2;
 /// Bytes of all larger responses under way: 32 of the largest values, or two of the largest batches.
 pub const ANSWERS_BYTES_MAX: u32 = 256 << 20;
+/// Open streams of `/v1/events`: one for each operations page and each `kula log follow`.
+pub const EVENT_STREAMS_MAX: usize = 64;
+/// Open taps. They are fewer, because each may format thousands of messages a second on a request thread.
+pub const TAPS_MAX: usize = 8;
+/// Interval at which a stream reads its source and checks its permission; too short for a person to notice.
+pub const STREAM_READ_EVERY: Duration = Duration::from_millis(100);
+/// Longest silence of a stream. Only a write shows that the client has gone, and frees the stream's place.
+pub const STREAM_HEARTBEAT_EVERY: Duration = Duration::from_secs(1);
+/// Recent lines with which a new stream of events begins.
+pub const EVENTS_AT_START: u64 = 100;
+/// Lines of one read, which a slow client holds in memory: usually 40 KiB, at most 512 KiB.
+pub const EVENTS_PER_READ: usize = 128;
+/// Time for which a log level holds if the command names none.
+pub const LEVEL_SPAN_DEFAULT: Duration = Duration::from_secs(600);
 /// Wait after a failed accept, as when the process has no file descriptor left.
 pub const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 /// Longest pause within a body.

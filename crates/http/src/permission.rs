@@ -44,6 +44,9 @@ impl<'a> Need<'a> {
             Route::Grant { .. } | Route::Revoke { .. } => Need::InHandler(Authorize, Resource::Everything),
             Route::Status
             | Route::Actors
+            | Route::Tap { .. }
+            | Route::Restart { .. }
+            | Route::LogLevels
             | Route::Tasks
             | Route::Task { .. }
             | Route::Plan

@@ -54,6 +54,13 @@ pub enum Route<'a> {
     Status,
     Ring,
     Actors,
+    Tap {
+        actor: Cow<'a, str>,
+    },
+    Restart {
+        actor: Cow<'a, str>,
+    },
+    LogLevels,
     Tasks,
     /// A command about one task.
     Task {
@@ -119,6 +126,7 @@ impl Route<'_> {
             Route::Typed { .. } => "GET, HEAD, POST, PUT, DELETE",
             Route::Batch { .. }
             | Route::Tables { .. }
+            | Route::Restart { .. }
             | Route::Task { .. }
             | Route::FinalizeUpgrade
             | Route::CommitPlan
@@ -126,7 +134,7 @@ impl Route<'_> {
             | Route::Grant { .. }
             | Route::Revoke { .. }
             | Route::RecoverRing => "POST",
-            Route::Keyspaces | Route::Roles | Route::Tasks | Route::Plan => "GET, HEAD, POST",
+            Route::LogLevels | Route::Keyspaces | Route::Roles | Route::Tasks | Route::Plan => "GET, HEAD, POST",
             Route::NotKept { .. } | Route::Snapshot { .. } => "DELETE",
             Route::Keyspace { .. } | Route::Table { .. } | Route::Role { .. } => "GET, HEAD, PATCH, DELETE",
             Route::Scan { .. }
@@ -137,6 +145,7 @@ impl Route<'_> {
             | Route::Status
             | Route::Ring
             | Route::Actors
+            | Route::Tap { .. }
             | Route::Snapshots
             | Route::Upgrade
             | Route::Hints
@@ -189,6 +198,13 @@ fn path_of(path: &str) -> Option<Route<'_>> {
         let (table, key) = table_and_key(rest)?;
         return Some(Route::Tombstone { table, key });
     }
+    if let Some(rest) = path.strip_prefix("/v1/actors/") {
+        return match rest.rsplit_once('/')? {
+            (actor, "tap") => Some(Route::Tap { actor: name(actor) }),
+            (actor, "restart") => Some(Route::Restart { actor: name(actor) }),
+            _ => None,
+        };
+    }
     if let Some(rest) = path.strip_prefix("/v1/hints/") {
         let target = rest.strip_suffix("/not_kept").filter(|target| !target.is_empty() && !target.contains('/'))?;
         return Some(Route::NotKept { target: name(target) });
@@ -226,6 +242,7 @@ fn path_of(path: &str) -> Option<Route<'_>> {
         "/v1/status" => Route::Status,
         "/v1/ring" => Route::Ring,
         "/v1/actors" => Route::Actors,
+        "/v1/log/levels" => Route::LogLevels,
         "/v1/tasks" => Route::Tasks,
         "/v1/upgrade" => Route::Upgrade,
         "/v1/upgrade/finalize" => Route::FinalizeUpgrade,

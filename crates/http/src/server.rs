@@ -121,7 +121,7 @@ pub fn open(config: &HttpConfig, clock: Arc<dyn Clock>, log: slog::Logger) -> Re
     let slots = ConnectionSlots::new(bounds);
     let (tls, answer_gap) = (config.tls.clone(), config.answer_gap);
     let acceptor = Acceptor { slots, endpoint: endpoint.clone(), tls, answer_gap, log: log.clone() };
-    let stopping = CancellationToken::new();
+    let stopping = endpoint.stopping.clone();
     let (running, workers_ended) = mpsc::channel(1);
     let start_worker = |thread: &ActorThread| {
         let (worker, sockets) = mpsc::channel(places);
@@ -253,6 +253,11 @@ fn refused(address: SocketAddr, source: io::Error) -> HttpError {
 }
 
 impl HttpServer {
+    /// The counters that the replay of the commit log is to advance. Every refusal before `admit` shows them.
+    pub fn replay_progress(&self) -> kula_storage::Progress {
+        self.endpoint.replay.clone()
+    }
+
     /// Connects the node's parts, so that requests are served from now on.
     pub fn admit(&self, node: NodeHandles) {
         self.endpoint.admit(node);

@@ -6,15 +6,15 @@ use crate::{
     commands::{cql::CqlFailure, transfer},
     credentials,
     exit::Verdict,
-    proxy,
+    proxy, sse,
 };
 use kula_operator::codes;
 use kula_records::{Http, NodeClient, RequestError, TransferError};
 use kula_sim::scenario::ScenarioError;
 use kula_tls::{CertificateError, Credentials, HandshakeError};
 use serde_json::Value;
-use std::time::Duration;
-use ureq::{Agent, Body, http};
+use std::{io::BufReader, time::Duration};
+use ureq::{Agent, Body, BodyReader, http};
 
 /// Headers of a request whose body is JSON.
 pub const JSON: &[(&str, &str)] = &[("Content-Type", "application/json")];
@@ -220,6 +220,29 @@ impl Client {
 
     /// One request; any status is an answer.
     pub fn ask(&self, method: &str, path: &str, headers: &[(&str, &str)], body: &[u8]) -> Result<Response, Failure> {
+        let request = self.request(method, path, headers, body)?;
+        self.whole(self.agent.run(request).map_err(|error| self.unreachable(&error))?)
+    }
+
+    /// Opens a stream for `sse::next_event`, after the event with `last_id`; a problem is a failure.
+    pub fn stream(&self, path: &str, last_id: Option<&str>) -> Result<BufReader<BodyReader<'static>>, Failure> {
+        let request = self.request("GET", path, last_id.map(|id| ("Last-Event-ID", id)).as_slice(), b"")?;
+        let config = self.agent.configure_request(request).timeout_global(None).timeout_connect(Some(self.timeout));
+        let request = config.timeout_per_read(Some(sse::SILENCE_MAX)).build();
+        let answer = self.agent.run(request).map_err(|error| self.unreachable(&error))?;
+        if answer.body().mime_type() != Some("text/event-stream") {
+            return Err(self.problem(&self.whole(answer)?));
+        }
+        Ok(BufReader::new(answer.into_body().into_reader()))
+    }
+
+    fn request<'a>(
+        &self,
+        method: &str,
+        path: &str,
+        headers: &[(&str, &str)],
+        body: &'a [u8],
+    ) -> Result<http::Request<&'a [u8]>, Failure> {
         let mut request = http::Request::builder().method(method).uri(format!("{}{path}", self.at));
         request = request.header("Kula-Deadline-Ms", self.timeout.as_millis().to_string());
         if let Some(login) = &self.credentials.login {
@@ -228,8 +251,10 @@ impl Client {
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
-        let request = request.body(body).map_err(|error| Failure::Usage(error.to_string()))?;
-        let mut answer = self.agent.run(request).map_err(|error| self.unreachable(&error))?;
+        request.body(body).map_err(|error| Failure::Usage(error.to_string()))
+    }
+
+    fn whole(&self, mut answer: http::Response<Body>) -> Result<Response, Failure> {
         let body = self.read(answer.body_mut())?;
         Ok(Response { status: answer.status().as_u16(), headers: answer.headers().clone(), body })
     }

@@ -18,6 +18,7 @@ mod exit;
 mod next;
 mod print;
 mod proxy;
+mod sse;
 
 use clap::{ArgMatches, CommandFactory, FromArgMatches, error::ErrorKind, parser::ValueSource};
 use client::Failure;
@@ -28,7 +29,7 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Commands that later versions bring: asked for today, they are refused by name (exit 2), never half done.
-const LATER: &[&str] = &["demo", "top", "doctor", "backup", "log"];
+const LATER: &[&str] = &["demo", "top", "doctor", "backup"];
 
 fn main() -> ExitCode {
     let parsed = command().try_get_matches().and_then(|matches| {

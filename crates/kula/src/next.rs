@@ -19,6 +19,7 @@ const OF_A_NODE: &[&str] = &[
     "ring",
     "hints",
     "actors",
+    "log",
     "keyspace",
     "table",
     "role",

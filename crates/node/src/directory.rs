@@ -73,7 +73,7 @@ pub(crate) fn open_storage(
     if storage.shards.is_none() && !kula_storage::has_identity(&**disk)? {
         storage.shards = u16::try_from(config.node.threads).ok();
     }
-    Ok(kula_storage::open(disk.clone(), &storage, &**clock, loss)?)
+    Ok(kula_storage::open_with_progress(disk.clone(), &storage, &**clock, loss, &options.replay)?)
 }
 
 /// Loads the ranges that count for no read, and tells the shards.

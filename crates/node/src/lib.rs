@@ -12,6 +12,7 @@ mod directory;
 mod extensions;
 mod hosts;
 pub mod layers;
+mod log_filter;
 mod logging;
 mod membership;
 mod port;
@@ -80,12 +81,14 @@ async fn until_stopped(
     };
     let server = kula_http::open(&http, world.clock.clone(), actor_log(log, "http"))?;
     Port::Cql.check(config, &*world.net).await?;
-    let options = StartOptions { cql_connections: connections.cql, ..options.clone() };
+    let options =
+        StartOptions { cql_connections: connections.cql, replay: server.replay_progress(), ..options.clone() };
     let assembled = assemble(loaded, &options, world, log).await?;
     server.admit(NodeHandles {
         keys: assembled.keys.clone(),
         crdts: assembled.crdts.clone(),
         operator: assembled.operator.clone(),
+        log: logging.live.clone(),
         routes: assembled.routes.clone(),
         access: assembled.access.clone(),
     });

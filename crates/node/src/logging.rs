@@ -5,7 +5,9 @@
 use crate::{
     alerts::{Counted, EventCounts},
     config::{LogFormat, LogLevel},
+    log_filter::Filtered,
 };
+use kula_actor::LiveLog;
 use slog::{Drain, KV, Level, Logger, OwnedKVList, Record, o};
 use std::{
     fmt,
@@ -20,6 +22,7 @@ const LINES_WAITING_MAX: usize = 8192;
 pub struct Logging {
     pub log: Logger,
     pub events: Arc<EventCounts>,
+    pub live: Arc<LiveLog>,
     waiting: LogFlushGuard,
 }
 
@@ -57,21 +60,24 @@ pub fn start(format: LogFormat, level: LogLevel, node: &str) -> Logging {
         LogLevel::Critical => Level::Critical,
     };
     let (drain, guard) = match format {
-        LogFormat::Json => asynchronous(json(io::stderr()).filter_level(level).fuse()),
+        LogFormat::Json => asynchronous(json(io::stderr())),
         LogFormat::Term => {
             let colour = io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
-            asynchronous(term(io::stderr(), colour).filter_level(level).fuse())
+            asynchronous(term(io::stderr(), colour))
         }
     };
     let events = Arc::<EventCounts>::default();
-    let log = Logger::root(Counted(drain.ignore_res(), Arc::clone(&events)), o!("node" => node.to_string()));
-    let dependencies = Logger::root(Dependencies(log.clone()).fuse(), o!("actor" => "dependency"));
+    let live = Arc::new(LiveLog::new(level));
+    let drain = Filtered { drain: drain.ignore_res(), live: Arc::clone(&live) };
+    let log = Logger::root(Counted(drain, Arc::clone(&events)), o!("node" => node.to_string()));
+    let dependencies =
+        Logger::root(Dependencies(log.clone()).fuse(), o!("actor" => "dependency", "event" => "dependency"));
     let scope = slog_scope::set_global_logger(dependencies);
     if slog_stdlog::init_with_level(log_level(level)).is_ok() {
         // The logger stays set for ever, because request threads may still log after a refused start.
         scope.cancel_reset();
     }
-    Logging { log, events, waiting: LogFlushGuard(Arc::new(Mutex::new(Some(guard)))) }
+    Logging { log, events, live, waiting: LogFlushGuard(Arc::new(Mutex::new(Some(guard)))) }
 }
 
 /// The logs of dependencies, which use `log`. Only warnings and errors matter to users of Kula. Messages of the HTTP
@@ -109,12 +115,17 @@ where
 /// One JSON object per line, with ts, level, node, actor, event, msg and the event's own keys. If standard error is
 /// closed or full, lines are lost and the node runs on.
 fn json<W: Write + Send + 'static>(out: W) -> impl Drain<Ok = (), Err = slog::Never> + Send {
+    // Each line is written with one call, so that a killed node leaves no partial line.
+    Mutex::new(json_lines(io::BufWriter::new(out))).ignore_res()
+}
+
+/// The form of `json`, for one thread.
+pub fn json_lines<W: Write>(out: W) -> slog_json::Json<W> {
     let time = slog::FnValue(|_: &Record| humantime::format_rfc3339_micros(now()).to_string());
     let level = slog::FnValue(|record: &Record| level_word(record.level()));
     let message = slog::PushFnValue(|record: &Record, to| to.emit(record.msg()));
-    // Each line is written with one call, so that a killed node leaves no partial line.
-    let drain = slog_json::Json::new(io::BufWriter::new(out)).set_newlines(true).set_flush(true);
-    Mutex::new(drain.add_key_value(o!("ts" => time, "level" => level, "msg" => message)).build()).ignore_res()
+    let drain = slog_json::Json::new(out).set_newlines(true).set_flush(true);
+    drain.add_key_value(o!("ts" => time, "level" => level, "msg" => message)).build()
 }
 
 /// One line of text per event. Lines that cannot be written are lost, as in `json`.

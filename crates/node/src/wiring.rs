@@ -68,6 +68,8 @@ pub struct StartOptions {
     pub cql_connections: usize,
     /// The checked files of `tls.certs`. `run` loads them, before any port is opened.
     pub tls: Option<NodeTls>,
+    /// Counts the bytes of the commit log that are replayed.
+    pub replay: kula_storage::Progress,
 }
 
 /// A node whose actors are created and not started yet.

@@ -78,6 +78,7 @@ codes! {
     LOGIN_REFUSED = "K0151", Some(401), "login-refused", "The login is refused";
     NOT_PERMITTED = "K0152", Some(403), "not-permitted", "The role lacks a permission";
     ROLE_COMMAND = "K0153", Some(400), "role-command", "The command about roles is not valid";
+    LOG_LEVEL = "K0170", Some(400), "log-level", "The log level cannot be set";
     // Health.
     NOT_READY = "K0201", Some(503), "not-ready", "The node is not ready";
     ACTOR_STUCK = "K0202", None, "actor-stuck", "A part of the node does not answer";
@@ -126,6 +127,8 @@ codes! {
     NO_SUCH_SNAPSHOT = "K0412", Some(404), "no-such-snapshot", "No such snapshot";
     PLAN_CONFLICT = "K0413", Some(409), "plan-conflict", "The plan does not fit";
     UPGRADE_UNFINISHED = "K0414", Some(409), "upgrade-unfinished", "Not every node runs the new release";
+    NO_SUCH_ACTOR = "K0420", Some(404), "no-such-actor", "No such actor";
+    ACTOR_NOT_RESTARTED = "K0421", Some(409), "actor-not-restarted", "The actor cannot be restarted";
     NO_SUCH_ROLE = "K0450", Some(404), "no-such-role", "No such role";
     ROLE_EXISTS = "K0451", Some(409), "role-exists", "The role exists already";
     ROLES_NOT_EVERYWHERE = "K0452", Some(504), "roles-not-everywhere", "Roles changed here, not yet everywhere";

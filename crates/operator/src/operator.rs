@@ -357,6 +357,15 @@ impl Operator {
         Actors { node: self.parts.name.clone(), actors: self.parts.registry.snapshot() }
     }
 
+    /// The meter of the actor with exactly this path, unless the actor has ended.
+    pub fn actor(&self, path: &str) -> Option<Arc<kula_actor::Stats>> {
+        self.parts.registry.actor(path).filter(|stats| !stats.closed())
+    }
+
+    pub fn node_name(&self) -> &str {
+        &self.parts.name
+    }
+
     /// All metrics of the node in the OpenMetrics text format.
     pub fn metrics(&self) -> String {
         self.parts.registry.render_metrics()

@@ -37,7 +37,7 @@ pub use format::{Format, ReadError, Reader, Record, Sibling, Stored, Unrepresent
 pub use http::{Http, NodeClient, RequestError, Response};
 pub use import::{Import, Imported, Importing, Source, Stop, Totals};
 pub use ledger::Comparison;
-pub use nodes::{Node, Nodes};
+pub use nodes::{Node, Nodes, members};
 pub use observer::{Notice, Observer, Progress};
 pub use output::Output;
 pub use retries::RetryCounts;

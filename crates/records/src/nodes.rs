@@ -196,8 +196,8 @@ fn backoff_after(failures: u32) -> Duration {
     BACKOFF_FIRST.saturating_mul(1 << failures.min(10)).min(BACKOFF_MOST)
 }
 
-/// The members, with the scheme and the port of `url`.
-fn members(ring: &Value, url: &str) -> Vec<Node> {
+/// The members in an answer of `/v1/ring`, with the scheme and the port of `url`.
+pub fn members(ring: &Value, url: &str) -> Vec<Node> {
     let (scheme, port) = (scheme(url), port(url));
     let member = |node: &Value| {
         let (host, _) = node["address"].as_str()?.rsplit_once(':')?;

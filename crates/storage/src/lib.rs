@@ -31,6 +31,6 @@ pub use messages::{
     RunCommand, ScrubReport, SealSnapshot, SetTables, Settle, ShardStatistics, SnapshotPart, Statistics, Steer,
     SteerCommand, TakeSnapshot, WritesChecked,
 };
-pub use open::{OpenedStorage, open, renew_identity};
+pub use open::{OpenedStorage, open, open_with_progress, renew_identity};
 pub use progress::{Progress, ProgressReport};
 pub use snapshot::SnapshotId;

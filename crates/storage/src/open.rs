@@ -2,7 +2,7 @@
 //! Synchronous, because the node cannot start before this is done.
 
 use crate::{
-    Identity, IdentityFile, StorageConfig, StorageError, SyncMode,
+    Identity, IdentityFile, Progress, StorageConfig, StorageError, SyncMode,
     engine::{Engine, ReplayReport, Sharding, Used, layout},
 };
 use kula_clock::{Clock, DirectoryAges, Hlc};
@@ -31,6 +31,18 @@ pub fn open(
     clock: &dyn Clock,
     loss: Loss,
 ) -> Result<OpenedStorage, StorageError> {
+    open_with_progress(disk, config, clock, loss, &Progress::default())
+}
+
+/// As `open`. Another thread can read in `progress` how many bytes of the commit log are replayed. The total is 0 until
+/// the SSTables are open.
+pub fn open_with_progress(
+    disk: Arc<dyn Disk>,
+    config: &StorageConfig,
+    clock: &dyn Clock,
+    loss: Loss,
+    progress: &Progress,
+) -> Result<OpenedStorage, StorageError> {
     config.check()?;
     let mut identity = IdentityFile::open_or_create(disk.clone(), config.shards)?;
     let Identity { shards, shard_bits, lease, log, .. } = identity.identity();
@@ -38,7 +50,7 @@ pub fn open(
         Sharding::new(shards, shard_bits).ok_or_else(|| StorageError::IdentityDamaged { what: "its shards".into() })?;
     // No write is stamped before the first lease is durable.
     let (engine, replay) =
-        Engine::open(disk.clone(), config, sharding, loss, Used { has_stamped: lease.is_some(), log })?;
+        Engine::open(disk.clone(), config, sharding, loss, Used { has_stamped: lease.is_some(), log }, progress)?;
     identity.watch_log(engine.commit_log.extent());
     if loss == Loss::Accept {
         // Segments that the log lost are not missed again.

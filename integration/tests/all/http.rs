@@ -245,7 +245,7 @@ fn operators_see_status_ring_actors_and_metrics() {
     let ring = node.get("/v1/ring");
     assert!(!ring.text().contains("secret"), "{}", ring.text());
     assert_eq!(ring.json()["version"], 1);
-    assert_eq!(node.get("/v1/events").problem().0, 501);
+    assert_eq!(node.ask("HEAD", "/v1/events", &[], b"").header("content-type"), "text/event-stream");
     assert_eq!(node.get("/v1/hints").json()["total"], 0);
     node.put(&format!("{BUCKET}/k"), "v");
     let own = node.get("/v1/replica/kv/default/k");

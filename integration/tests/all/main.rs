@@ -30,6 +30,7 @@ mod cql_shell;
 mod damage;
 mod deploy;
 mod durability;
+mod events;
 mod faults;
 mod harness;
 mod http;

@@ -1,6 +1,9 @@
 //! A node answers for its life and ends on request at any moment, also while its start stands still in the disk.
 
-use crate::harness::{Node, Sandbox, binary};
+use crate::{
+    cluster::wait_for,
+    harness::{Node, Sandbox, binary},
+};
 use rustix::process::Signal;
 use std::{
     fs,
@@ -59,6 +62,33 @@ fn a_node_lives_from_the_first_moment_and_is_ready_when_its_log_is_read() {
     drop(node);
     mend(&sandbox);
     assert_eq!(Node::start(&sandbox, &[]).get("/kv/kv/default/a").text(), "milk");
+}
+
+#[test]
+fn readiness_says_how_far_the_replay_is_and_sighup_ends_no_node() {
+    let Some(_) = binary() else { return };
+    let sandbox = Sandbox::new("replay_progress");
+    let node = Node::start(&sandbox, &[]);
+    node.signal(Signal::HUP);
+    assert_eq!(node.put("/kv/kv/default/a", &"v".repeat(100_000)).status, 204);
+    assert!(node.is_ready());
+    node.kill();
+
+    // The ring is read after the replay, so this start stands still at the replay's end.
+    let ring = sandbox.data().join("ring.state");
+    fs::remove_file(&ring).unwrap();
+    assert!(Command::new("mkfifo").arg(&ring).status().unwrap().success());
+    let node = Node::spawn(&sandbox, sandbox.command(&[]));
+    wait_for("the end of the replay", Duration::from_secs(20), || {
+        node.try_ask("GET", "/healthz/ready", &[], b"").is_ok_and(|it| it.text().contains("replayed 100% of 1 MiB"))
+    });
+    node.signal(Signal::HUP);
+    let problem = node.get("/healthz/ready").json();
+    assert!(
+        problem["bytes_done"] == problem["bytes_total"] && problem["bytes_total"].as_u64() > Some(100_000),
+        "{problem}"
+    );
+    assert!(node.stop().success());
 }
 
 #[test]

@@ -16,6 +16,8 @@ mod nursery;
 #[cfg(test)]
 mod observing;
 #[cfg(test)]
+mod operating;
+#[cfg(test)]
 mod restarting;
 #[cfg(test)]
 mod stopping;

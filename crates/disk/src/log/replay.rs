@@ -94,6 +94,15 @@ impl Replay {
         self.needed = Some(self.needed.map_or(segment, |needed| needed.min(segment)));
     }
 
+    /// Bytes of the records from `from` to the end of the log, with their headers.
+    pub fn bytes_from(&self, from: Position) -> u64 {
+        let bytes = |segment: &Segment| {
+            let start = if segment.id == from.segment { from.offset.max(RECORDS_AT) } else { RECORDS_AT };
+            u64::from(segment.end.unwrap_or(0).saturating_sub(start))
+        };
+        self.segments.iter().filter(|segment| segment.id >= from.segment).map(bytes).sum()
+    }
+
     /// Calls `each` with every record from `from` on, in order, until it returns an error. Memory is bounded by one
     /// read window or one record. Segments before `from` are not read, and damage in them is not reported.
     pub fn run<E: From<LogError>>(

@@ -7,6 +7,8 @@ mod connections;
 #[cfg(test)]
 mod data;
 #[cfg(test)]
+mod events;
+#[cfg(test)]
 mod garbage;
 #[cfg(test)]
 mod health;

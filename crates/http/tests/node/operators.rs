@@ -206,9 +206,7 @@ fn the_other_views_answer() {
     assert!(metrics.header("Content-Type").unwrap().starts_with("application/openmetrics-text"));
     assert!(metrics.text().ends_with("# EOF\n"));
     assert_eq!(get("/v1/hints").json(), json!({ "hints": [], "total": 0 }));
-    for path in ["/v1/events", "/"] {
-        assert_eq!(get(path).problem(), "501 K0501", "{path}");
-    }
+    assert_eq!(get("/").problem(), "501 K0501");
     assert_eq!(get("/v1/keyspaces/kv/tables/default").json()["kind"], "causal");
     assert_eq!(get("/v1/keyspaces/kv/tables/more").problem(), "404 K0402");
     assert_eq!(get("/v1/keyspaces/nowhere").problem(), "404 K0401");

@@ -2,6 +2,7 @@
 
 use crate::{
     client::{Client, HttpResponse},
+    events::{self, Stream},
     stack::Node,
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -127,6 +128,19 @@ fn try_operation(node: &Node, method: &str, path: &str, body: &str, need: &str) 
     if permission != "DROP" {
         set(node, "revoke", permission, on);
     }
+}
+
+#[test]
+fn streams_end_with_their_permission() {
+    let node = start();
+    set(&node, "grant", "MONITOR", "everything");
+    let open = |path| Stream::open(&node, path, &[("Authorization", &basic("ann", "secret:ann"))]);
+    let [mut log, tap] = ["/v1/events", "/v1/actors/echo/tap"].map(open);
+    events::write(&node, 0..1);
+    assert_eq!(log.data()["number"], 0);
+    set(&node, "revoke", "MONITOR", "everything");
+    events::write(&node, 1..2);
+    assert!(log.ends() && tap.ends());
 }
 
 #[test]

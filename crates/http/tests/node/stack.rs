@@ -4,7 +4,8 @@
 use actix::prelude::{Actor, Handler};
 use kula_access::Access;
 use kula_actor::{
-    ActorThread, Intensity, KulaContext, MailboxConfig, OnPanic, Snapshot, Subscriber, Supervisor, child, supervised,
+    ActorThread, Intensity, KulaContext, LiveLog, MailboxConfig, OnPanic, Snapshot, Subscriber, Supervisor, child,
+    supervised,
 };
 use kula_clock::{SystemClock, SystemEntropy};
 use kula_coordinator::{CoordinatorConfig, NoPeers};
@@ -37,6 +38,7 @@ pub struct Node {
     /// The address for peers.
     pub peer_address: String,
     pub access: Option<Access>,
+    pub log: Arc<LiveLog>,
     pub disk: SimDisk,
     pub readiness: Readiness,
     stop: Option<oneshot::Sender<()>>,
@@ -82,7 +84,7 @@ impl Node {
                 let wiring = Wiring { readiness: node_readiness, mailbox, has_seeds, has_roles, address: ANY_PORT };
                 let wired = wire(Arc::new(node_disk), wiring).await;
                 let (supervisor, server) = (wired.tree, wired.server.unwrap());
-                started.send((server.address, wired.peer_address, wired.access)).unwrap();
+                started.send((server.address, wired.peer_address, wired.access, wired.log)).unwrap();
                 let stop = async move {
                     drop(stopped.await);
                     server.stop().await;
@@ -90,8 +92,8 @@ impl Node {
                 supervisor.run(stop).await.unwrap();
             });
         });
-        let (address, peer_address, access) = addresses.recv().unwrap();
-        Node { address, peer_address, access, disk, readiness, stop: Some(stop), thread: Some(thread) }
+        let (address, peer_address, access, log) = addresses.recv().unwrap();
+        Node { address, peer_address, access, log, disk, readiness, stop: Some(stop), thread: Some(thread) }
     }
 
     /// The error of a second node that should listen where somebody does.
@@ -139,6 +141,7 @@ struct Wired {
     server: Result<HttpServer, HttpError>,
     peer_address: String,
     access: Option<Access>,
+    log: Arc<LiveLog>,
 }
 
 async fn wire(disk: Arc<dyn Disk>, wiring: Wiring) -> Wired {
@@ -239,11 +242,12 @@ async fn wire(disk: Arc<dyn Disk>, wiring: Wiring) -> Wired {
         tls: None,
     };
     let server = kula_http::open(&config, base.clock.clone(), log);
+    let log = Arc::new(LiveLog::new(slog::Level::Info));
     if let Ok(server) = &server {
         let keys = KeyValues::new(coordinators);
-        server.admit(NodeHandles { keys, crdts, operator, routes, access: access.clone() });
+        server.admit(NodeHandles { keys, crdts, operator, log: log.clone(), routes, access: access.clone() });
     }
-    Wired { tree: base.into_tree(Intensity::default()).0, server, peer_address, access }
+    Wired { tree: base.into_tree(Intensity::default()).0, server, peer_address, access, log }
 }
 
 /// An added actor: answers with the query, and panics over `?panic`.

@@ -6,6 +6,7 @@ mod cert;
 mod cluster;
 mod cql;
 mod import;
+mod log;
 mod plan;
 mod roles;
 mod sim;
@@ -23,6 +24,7 @@ pub use cert::{CERTS, Cert, CertCommand, Holder, RotationStep};
 pub use cluster::{Cluster, ClusterCommand, DIRECTORY};
 pub use cql::Cql;
 pub use import::{Export, FormatName, Import};
+pub use log::Log;
 pub use plan::Plan;
 pub use roles::{Grant, Role, RoleSettings};
 pub use sim::{Repair, Sim, Sync};
@@ -125,8 +127,11 @@ pub enum Command {
     Ring(Watch),
     /// Show the writes that this node keeps for nodes that missed them
     Hints(Hints),
-    /// Show the actors of the node and their mailboxes
+    /// Show the actors of the node and their mailboxes; tap or restart one
     Actors(Actors),
+    /// Follow the events of all nodes, and change log levels
+    #[command(subcommand)]
+    Log(Log),
     /// Create, list and show keyspaces
     #[command(subcommand)]
     Keyspace(Keyspace),
@@ -346,8 +351,14 @@ pub struct Watch {
 
 #[derive(Args, Debug)]
 pub struct Actors {
-    /// Only actors whose path begins with this
+    /// Only actors whose path begins with this; with --tap or --restart, the whole path of one
     pub path: Option<String>,
+    /// Print each message that the actor handles, until Ctrl-C: its type and times, never its content
+    #[arg(long, requires = "path", conflicts_with = "restart")]
+    pub tap: bool,
+    /// Restart the actor; the work that it has under way is lost. Refused for an actor that owns data
+    #[arg(long, requires = "path")]
+    pub restart: bool,
     /// The same as --output json
     #[arg(long)]
     pub json: bool,

@@ -9,6 +9,7 @@ mod config;
 pub mod cql;
 mod explain;
 mod kv;
+mod log;
 mod node;
 mod plan;
 mod roles;
@@ -50,6 +51,7 @@ pub fn run(arguments: &Arguments) -> Result<Verdict, Failure> {
         Command::Ring(watch) => views::ring(watch, global),
         Command::Hints(hints) => views::hints(hints, global),
         Command::Actors(actors) => views::actors(actors, global),
+        Command::Log(log) => log::run(log, global),
         Command::Keyspace(keyspace) => admin::keyspace(keyspace, global),
         Command::Table(table) => admin::table(table, global),
         Command::Role(role) => roles::role(role, global),

@@ -22,6 +22,7 @@ mod memtable;
 mod owned;
 mod pool;
 mod reading;
+mod replay_meter;
 mod scan;
 mod scrub;
 mod settings;

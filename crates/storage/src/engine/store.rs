@@ -11,12 +11,13 @@ use super::{
     incomplete::Incomplete,
     layout,
     pool::MemtablePool,
+    replay_meter::ReplayMeter,
     shard::{Shard, ShardBudget, Shared},
     sharding::Sharding,
     sstable::{self, BlockCache},
     tables::{ShardStart, TableFinding},
 };
-use crate::{FlushReport, StorageConfig, StorageError, limits};
+use crate::{FlushReport, Progress, StorageConfig, StorageError, limits};
 use bytes::Bytes;
 use kula_disk::{
     Disk,
@@ -63,13 +64,14 @@ pub struct ReplayReport {
 
 impl Engine {
     /// Opens the engine and replays the log. `used` shows what the log must contain, so that a missing part is noticed.
-    /// `loss` says whether such a loss, or damage in the log, is accepted.
+    /// `loss` says whether such a loss, or damage in the log, is accepted. `progress` counts the bytes of the replay.
     pub fn open(
         disk: Arc<dyn Disk>,
         config: &StorageConfig,
         sharding: Sharding,
         loss: Loss,
         used: Used,
+        progress: &Progress,
     ) -> Result<(Self, ReplayReport), StorageError> {
         let shard_count = u64::from(sharding.shards());
         // All data in a memtable may be in one row, which must fit an entry of an SSTable.
@@ -127,7 +129,9 @@ impl Engine {
         };
         let from = flushed.iter().copied().min().unwrap_or(Position::START);
         let (mut joined, mut unreadable, mut may_flush) = (0, 0, true);
+        let mut meter = ReplayMeter::new(&replay, from, progress);
         let mut replayed = replay.run(from, loss, |position, record| {
+            meter.reached(position);
             match engine.replay_record(position, record, &mut may_flush) {
                 Ok(is_new) => joined += u64::from(is_new),
                 Err(StorageError::LogRecord { .. }) if loss == Loss::Accept => unreadable += 1,
@@ -139,6 +143,7 @@ impl Engine {
             replayed = Ok(replayed.unwrap_or_default());
         }
         let Replayed { records, payload_bytes, damage: _, damage_count } = replayed?;
+        meter.finish();
         let damage_count = damage_count + unreadable;
         if damage_count > 0 || is_cut {
             engine.leave_damage_behind()?;

@@ -9,6 +9,7 @@ mod setting;
 mod terminal;
 
 pub use failure::CqlFailure;
+pub use page::escaped;
 
 use crate::{
     cli::{Cql, Global},

@@ -1,5 +1,6 @@
 //! `kula actors`: every mailbox of a node.
 
+use super::one_actor;
 use crate::{
     cli::{Actors, Global, Output},
     client::{Client, Failure},
@@ -11,11 +12,17 @@ use serde_json::Value;
 
 pub fn actors(wanted: &Actors, global: &Global) -> Result<Verdict, Failure> {
     let client = Client::new(global)?;
+    let json = wanted.json || global.output == Output::Json;
+    match &wanted.path {
+        Some(path) if wanted.tap => return one_actor::tap(&client, path, json),
+        Some(path) if wanted.restart => return one_actor::restart(&client, path, json),
+        _ => {}
+    }
     let mut all = client.expect("GET", "/v1/actors", &[], b"")?.json(&client.at)?;
     if let (Some(path), Some(actors)) = (&wanted.path, all["actors"].as_array_mut()) {
         actors.retain(|actor| actor["path"].as_str().is_some_and(|found| found.starts_with(path.as_str())));
     }
-    if wanted.json || global.output == Output::Json {
+    if json {
         outln!("{all}");
         return Ok(Verdict::Ok);
     }

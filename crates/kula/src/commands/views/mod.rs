@@ -2,6 +2,7 @@
 
 mod actors;
 mod hints;
+mod one_actor;
 mod ring;
 mod status;
 
