@@ -226,6 +226,7 @@ mod tests {
             ("origin", "null"),
         ]);
         let expected = Head {
+            last_event_id: None,
             consistency: Consistency::LocalQuorum,
             timeout: Some(Duration::from_millis(250)),
             change_timeout: Duration::from_millis(250),

@@ -283,7 +283,8 @@ impl Client {
         read.map_err(|error| self.unreachable(&error))
     }
 
-    fn unreachable(&self, error: &ureq::Error) -> Failure {
+    /// The failure for an error of the connection.
+    pub fn unreachable(&self, error: &ureq::Error) -> Failure {
         let refused = match error {
             ureq::Error::Io(error) => HandshakeError::within(error),
             ureq::Error::Rustls(error) => Some(error.into()),

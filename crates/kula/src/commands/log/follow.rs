@@ -157,20 +157,28 @@ impl Follower {
 
     /// Passes on the lines of one connection, and returns why it ended.
     fn read(&mut self, cluster: &Cluster, url: &str) -> Result<Infallible, Failure> {
-        let mut stream = cluster.client(url).stream("/v1/events", self.last_id.as_deref())?;
+        let client = cluster.client(url);
+        let mut stream = client.stream("/v1/events", self.last_id.as_deref())?;
+        // A quiet node may send no line for hours, so its own address counts as proof.
+        if self.last_id.is_some() && cluster.members().get(&self.name).is_some_and(|own| own == url) {
+            self.found();
+        }
         loop {
-            let event = sse::next_event(&mut stream)
-                .map_err(|error| Failure::Unreachable { at: url.into(), why: error.to_string() })?;
+            let event = sse::next_event(&mut stream).map_err(|error| client.unreachable(&error.into()))?;
             // A load balancer may lead to another node, whose lines would be printed twice.
             if event.data["node"] != self.name.as_str() {
                 return Err(anyhow::anyhow!("{url} leads to the node {}", event.data["node"]).into());
             }
-            if std::mem::take(&mut self.is_lost) {
-                self.note("connected again");
-            }
+            self.found();
             self.last_id = event.id;
             // The receiver is gone only while the process ends.
             drop(cluster.lines.send(Ok(event.data)));
+        }
+    }
+
+    fn found(&mut self) {
+        if std::mem::take(&mut self.is_lost) {
+            self.note("connected again");
         }
     }
 
