@@ -12,7 +12,7 @@ use std::{
 #[derive(Args)]
 pub struct Nodes {
     /// The binary [default: target/release/kula, which is built first]
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", env = "KULA_BINARY")]
     kula: Option<PathBuf>,
     /// Node i listens on this loopback address + i
     #[arg(long, value_name = "ADDRESS", default_value = "127.64.0.0")]

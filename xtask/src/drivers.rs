@@ -59,9 +59,14 @@ impl Driver {
             Driver::Rust if !has_openssl() => return Some("OpenSSL with its headers"),
             Driver::Rust => &["cargo"],
         };
-        let path = std::env::var_os("PATH").unwrap_or_default();
-        programs.iter().copied().find(|name| !std::env::split_paths(&path).any(|folder| folder.join(name).is_file()))
+        programs.iter().copied().find(|name| !is_installed(name))
     }
+}
+
+/// Whether a program of this name is on the PATH.
+pub fn is_installed(name: &str) -> bool {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    std::env::split_paths(&path).any(|folder| folder.join(name).is_file())
 }
 
 fn has_openssl() -> bool {

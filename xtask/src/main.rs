@@ -8,6 +8,7 @@ mod differential;
 mod drivers;
 mod figures;
 mod long;
+mod page;
 mod promises;
 mod sim;
 mod tidy;
@@ -72,6 +73,8 @@ enum Chore {
     BuildLong,
     /// Run Cassandra's drivers and cqlsh against three nodes
     Drivers(drivers::Drivers),
+    /// Test the operations page in Chromium, and keep screenshots
+    Page(page::Page),
     /// Send the same random statements to Kula and to a running Cassandra, and compare the answers
     Differential(differential::Differential),
     /// Measure Kula beside other stores
@@ -157,6 +160,7 @@ fn run() -> anyhow::Result<()> {
         Chore::Walkthrough { page } => walkthrough::run(&root, &page),
         Chore::BuildLong => long::build_all(&root),
         Chore::Drivers(drivers) => drivers.run(&root),
+        Chore::Page(page) => page.run(&root),
         Chore::Differential(differential) => differential.run(&root),
         Chore::Promises => promises::run(&root),
         Chore::Bench(bench) => bench.run(&root),

@@ -53,6 +53,7 @@ pub use messages::{
     Change, ClientDate, Delta, DeltaKind, Read, ReadAnswer, ReadRows, RowSelection, RowsAnswer, Scan, ScanAnswer,
     ScanEntry, ScanPosition, ScanRows, ScanRowsAnswer, Timing, Write, WriteAnswer,
 };
+pub use metrics::RequestCounts;
 pub use peers::{NoPeers, PeerSender};
 pub use remote::{RemoteReplicas, reaches, suspect_of};
 pub use report::{ReplicaOutcome, ReplicaReport};

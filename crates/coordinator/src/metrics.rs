@@ -53,13 +53,45 @@ const EDGES: [f64; 19] = [
     409.6e-3, 819.2e-3, 1.6384, 3.2768, 6.5536, 13.1072,
 ];
 
+/// Requests that this node's coordinators have answered since the start of the process.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RequestCounts {
+    /// Gets and pages of scans, whatever their outcome.
+    pub reads: u64,
+    /// Puts and deletes, whatever their outcome.
+    pub writes: u64,
+    /// Requests that ended as unavailable, overloaded, damaged or timed out, and those that a full mailbox shed.
+    pub failed: u64,
+    /// Requests that were not accepted, such as those for an unknown table.
+    pub refused: u64,
+}
+
+impl RequestCounts {
+    pub fn of(registry: &Registry) -> Self {
+        // A request that a full mailbox sheds reaches no coordinator, so only the mailbox has counted it.
+        let mailboxes = registry.snapshot().into_iter().filter(|actor| actor.path.starts_with("coordinator/"));
+        let mut counts = RequestCounts { failed: mailboxes.map(|actor| actor.shed).sum(), ..RequestCounts::default() };
+        for operation in OPERATIONS {
+            let [ok, refused, failures @ ..] = OUTCOMES.map(|outcome| requests(registry, operation, outcome).get());
+            let failed: u64 = failures.iter().sum();
+            let total = if matches!(operation, "get" | "scan") { &mut counts.reads } else { &mut counts.writes };
+            *total += ok + refused + failed;
+            counts.failed += failed;
+            counts.refused += refused;
+        }
+        counts
+    }
+}
+
+fn requests(registry: &Registry, operation: &str, outcome: &str) -> Counter {
+    let labels = [("operation", operation), ("outcome", outcome)];
+    registry.counter("kula_requests", "Requests answered by this node's coordinators", &labels)
+}
+
 impl Metrics {
     pub fn new(registry: &Registry, latencies: Latencies, coordinator: &str) -> Self {
         let operations = OPERATIONS.map(|operation| OfOperation {
-            outcomes: OUTCOMES.map(|outcome| {
-                let labels = [("operation", operation), ("outcome", outcome)];
-                registry.counter("kula_requests", "Requests answered by this node's coordinators", &labels)
-            }),
+            outcomes: OUTCOMES.map(|outcome| requests(registry, operation, outcome)),
             seconds: registry.histogram(
                 "kula_request_seconds",
                 "From the front end's call to the coordinator's answer",

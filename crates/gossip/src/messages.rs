@@ -19,6 +19,8 @@ impl FactKey {
     pub const FOUNDER: FactKey = FactKey(4);
     /// The port at which a node serves CQL, 2 bytes, little endian. Announced once the node takes requests.
     pub const CQL: FactKey = FactKey(5);
+    /// The version of a node's software as ASCII text, such as `0.1.0`.
+    pub const VERSION: FactKey = FactKey(10);
     /// The end of a node's certificate in seconds since 1970, 8 bytes, little endian. Absent without TLS.
     pub const CERTIFICATE: FactKey = FactKey(7);
     /// The newest cluster format that a node's release knows, 1 byte. Absent for format 1.

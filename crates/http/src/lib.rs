@@ -15,6 +15,7 @@ mod body;
 mod caller;
 mod connection_slots;
 mod connections;
+mod dashboard;
 mod data;
 mod endpoint;
 mod error;

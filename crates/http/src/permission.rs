@@ -63,6 +63,8 @@ impl<'a> Need<'a> {
             | Route::Events
             | Route::Metrics
             | Route::Dashboard
+            | Route::DashboardFile(_)
+            | Route::Samples
             | Route::Added { .. } => Need::Permission(if reads { Monitor } else { Operate }, Resource::Everything),
         }
     }

@@ -112,6 +112,8 @@ pub enum Route<'a> {
     Metrics,
     OpenApi,
     Dashboard,
+    DashboardFile(&'a str),
+    Samples,
     /// The route of an added actor, if the node has one of this name.
     Added {
         actor: Cow<'a, str>,
@@ -157,6 +159,8 @@ impl Route<'_> {
             | Route::Metrics
             | Route::OpenApi
             | Route::Dashboard
+            | Route::DashboardFile(_)
+            | Route::Samples
             | Route::Added { .. } => "GET, HEAD",
         }
     }
@@ -185,6 +189,9 @@ fn path_of(path: &str) -> Option<Route<'_>> {
             Route::Scan { table } => Route::TypedScan { table },
             _ => return None,
         });
+    }
+    if let Some(file) = path.strip_prefix("/page/") {
+        return Some(Route::DashboardFile(file));
     }
     if let Some(rest) = path.strip_prefix("/v1/replica/") {
         let (table, key) = table_and_key(rest)?;
@@ -262,6 +269,7 @@ fn path_of(path: &str) -> Option<Route<'_>> {
         "/metrics" => Route::Metrics,
         "/openapi.json" => Route::OpenApi,
         "/" => Route::Dashboard,
+        "/v1/samples" => Route::Samples,
         _ => {
             let actor = path.strip_prefix("/v1/").filter(|actor| !actor.is_empty() && !actor.contains('/'))?;
             Route::Added { actor: name(actor) }

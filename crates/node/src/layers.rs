@@ -518,6 +518,7 @@ pub fn operation(base: &mut Base, control: &Control, data: &Data, parts: Operati
         me,
         name,
         registry: base.registry.clone(),
+        latencies: base.latencies.clone(),
         ring: control.ring.clone(),
         ring_actor: control.ring_actor.clone(),
         transfer,

@@ -113,6 +113,7 @@ async fn until_stopped(
     let stop = async {
         tokio::select! {
             never = vitals.report() => match never {},
+            never = vitals.operator.take_samples() => match never {},
             () = asked_to_stop.asked() => {}
             removed = removed(&membership) => slog::info!(actor_log(log, "node"), "{}", removal(removed); "event" => "removed"),
         }

@@ -86,6 +86,7 @@ pub fn survey(ring: &Ring) -> Survey<'_> {
         others: (2..=count).map(|number| (id(number), heard(view(number, count)))).collect(),
         sources: BTreeMap::new(),
         locations: BTreeMap::new(),
+        versions: BTreeMap::from([(id(1), "1.2.0".into())]),
         twins: Vec::new(),
         tasks: BTreeMap::new(),
         incomplete: BTreeMap::new(),

@@ -19,6 +19,7 @@ mod newcomers;
 mod operator;
 pub mod plan;
 mod readiness;
+pub mod samples;
 mod schema_changes;
 mod status;
 mod stored;
@@ -29,6 +30,7 @@ mod tasks;
 mod tombstone;
 mod upgrade;
 mod verdict;
+mod version;
 mod view;
 pub mod views;
 

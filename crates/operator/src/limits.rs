@@ -26,6 +26,13 @@ pub const NAMED_ACTORS_MAX: usize = 3;
 pub const REASONS_MAX: usize = 4;
 /// Differences listed in a status. A cluster in pieces has thousands.
 pub const DIFFERENCES_MAX: usize = 64;
+/// Bytes of a software version, which must fit a column of the status.
+pub const VERSION_BYTES_MAX: usize = 64;
+
+/// Interval of the samples behind the plots. An hour of them is about one for each pixel of a plot.
+pub const SAMPLE_EVERY: Duration = Duration::from_secs(10);
+/// Samples that a node keeps: one hour, in less than 64 KiB. The oldest makes room for a new one.
+pub const SAMPLES_MAX: usize = 360;
 
 /// Tasks that a node remembers: the commands of some days. An ended task is removed when its place is needed.
 pub const TASKS_MAX: usize = kula_wire::verbs::tasks::TASKS_MAX;

@@ -1,10 +1,11 @@
-//! The operator's handle, which owns no state. It reads what this node's actors publish, asks shards and other nodes
-//! with a deadline, and passes commands to the catalog.
+//! The operator's handle, which owns no state but its samples. It reads what this node's actors publish, asks shards
+//! and other nodes with a deadline, and passes commands to the catalog.
 
 use crate::{
     CommandDone, OperatorError, Readiness,
     commands::{AlterKeyspace, AlterTable, CreateKeyspace, CreateTable, check_may_be_dropped, check_not_reserved},
     limits,
+    samples::SampleLog,
     stored::shown_cell,
     survey::{Survey, ViewAnswer},
     tasks::{self, TasksActor, TasksParts},
@@ -15,7 +16,7 @@ use crate::{
     },
 };
 use futures::future::{join, join_all, join3};
-use kula_actor::{ActorRef, ActorThread, ChildSpec, MailboxError, Registry, Reply, Subscriber};
+use kula_actor::{ActorRef, ActorThread, ChildSpec, Latencies, MailboxError, Registry, Reply, Subscriber};
 use kula_catalog::{CatalogActor, CatalogError, DropKeyspace, DropTable, SchemaHandle};
 use kula_clock::{Clock, ClusterClock, Hlc};
 use kula_disk::Disk;
@@ -52,6 +53,8 @@ pub struct OperatorParts {
     /// This node's name, also for `/v1/actors` while no ring is known.
     pub name: Arc<str>,
     pub registry: Registry,
+    /// The latencies of this node's clients.
+    pub latencies: Latencies,
     pub ring: RingHandle,
     pub ring_actor: ActorRef<RingActor>,
     /// Progress of the transfer under way.
@@ -85,6 +88,7 @@ pub struct Operator {
     tasks: ActorRef<TasksActor>,
     /// Actors that receive every command.
     subscribers: Arc<Mutex<Vec<Subscriber<CommandDone>>>>,
+    pub(crate) sample_log: Arc<Mutex<SampleLog>>,
     started: Mono,
 }
 
@@ -101,6 +105,7 @@ impl Operator {
     /// Creates the handle and its actors. Must be called before the supervisor tree runs.
     pub fn new(parts: OperatorParts) -> (Self, [ChildSpec; 2]) {
         let started = parts.clock.mono();
+        crate::version::announce(&parts.gossip);
         let of_tasks = TasksParts {
             storage: parts.storage.clone(),
             repair: parts.repair.actor.clone(),
@@ -108,7 +113,13 @@ impl Operator {
             clock: parts.clock.clone(),
         };
         let (tasks, tasks_child) = tasks::spawn(&parts.registry, of_tasks, parts.thread.clone());
-        let operator = Operator { parts: Arc::new(parts), tasks, subscribers: Arc::default(), started };
+        let operator = Operator {
+            parts: Arc::new(parts),
+            tasks,
+            subscribers: Arc::default(),
+            sample_log: Arc::default(),
+            started,
+        };
         let child = operator.child();
         (operator, [tasks_child, child])
     }
@@ -164,6 +175,7 @@ impl Operator {
             others,
             sources: membership.nodes.iter().map(|(id, view)| (*id, view.seen_by.clone())).collect(),
             locations: membership.nodes.iter().map(location).collect(),
+            versions: crate::version::of_nodes(&membership),
             twins: twins.collect(),
             tasks,
             incomplete,

@@ -39,6 +39,7 @@ impl Survey<'_> {
             seen_by: self.seen_by(node.id),
             dc: node.dc.clone(),
             rack: node.rack.clone(),
+            version: self.versions.get(&node.id).cloned(),
             load_bytes: view.and_then(|view| view.load_bytes),
             owns: self.ring.load(node.id),
             hints: view.map(|view| view.hints.iter().map(|hints| hints.count).sum()),

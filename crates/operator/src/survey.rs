@@ -28,6 +28,8 @@ pub struct Survey<'a> {
     pub sources: BTreeMap<NodeId, Vec<NodeId>>,
     /// Data centre and rack of nodes that are not members of the ring.
     pub locations: BTreeMap<NodeId, (String, String)>,
+    /// By node: the version of its software, if it announces one.
+    pub versions: BTreeMap<NodeId, String>,
     /// Tables that lost their name to another table of the same name.
     pub twins: Vec<String>,
     /// By node: short descriptions of running and waiting long tasks.

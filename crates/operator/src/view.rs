@@ -19,7 +19,6 @@ const TEXT_BYTES_MAX: usize = 256;
 impl OperatorParts {
     pub(crate) async fn view(&self, timeout: Duration) -> NodeView {
         let shards = self.shard_statistics(timeout).await;
-        let bytes = |shard: &ShardStatistics| shard.memtable_bytes + shard.frozen_bytes + shard.sstable_bytes;
         let actors = self.registry.snapshot();
         let stuck = actors.iter().filter(|actor| actor.state == MailboxState::Stuck);
         let membership = self.gossip.membership().load();
@@ -32,7 +31,7 @@ impl OperatorParts {
                 Stage::Ready => status::Stage::Ready,
                 Stage::Stopping => status::Stage::Stopping,
             },
-            load_bytes: shards.iter().map(|shard| shard.as_ref().map(bytes)).sum(),
+            load_bytes: load_bytes(&shards),
             shards_silent: whole(shards.iter().filter(|shard| shard.is_none()).count()),
             hints: self.hints_for(),
             schema: self.schema.load().digest().0,
@@ -96,6 +95,12 @@ impl OperatorParts {
         }
         refused
     }
+}
+
+/// Bytes of data in memory and in tables; None if a shard did not answer.
+pub(crate) fn load_bytes(shards: &[Option<ShardStatistics>]) -> Option<u64> {
+    let bytes = |shard: &ShardStatistics| shard.memtable_bytes + shard.frozen_bytes + shard.sstable_bytes;
+    shards.iter().map(|shard| shard.as_ref().map(bytes)).sum()
 }
 
 /// This node's observation of each other node.

@@ -34,6 +34,8 @@ pub struct NodeStatus {
     pub seen_by: Vec<String>,
     pub dc: String,
     pub rack: String,
+    /// Version of the node's software, also while it is down; `null` if it has announced none.
+    pub version: Option<String>,
     /// Bytes of data in memory and in tables; `null` while a shard does not answer.
     pub load_bytes: Option<u64>,
     /// The node's share of the partitions in its data centre, 0 to 1.

@@ -5,6 +5,8 @@ mod client;
 #[cfg(test)]
 mod connections;
 #[cfg(test)]
+mod dashboard;
+#[cfg(test)]
 mod data;
 #[cfg(test)]
 mod events;

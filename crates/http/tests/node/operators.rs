@@ -206,7 +206,6 @@ fn the_other_views_answer() {
     assert!(metrics.header("Content-Type").unwrap().starts_with("application/openmetrics-text"));
     assert!(metrics.text().ends_with("# EOF\n"));
     assert_eq!(get("/v1/hints").json(), json!({ "hints": [], "total": 0 }));
-    assert_eq!(get("/").problem(), "501 K0501");
     assert_eq!(get("/v1/keyspaces/kv/tables/default").json()["kind"], "causal");
     assert_eq!(get("/v1/keyspaces/kv/tables/more").problem(), "404 K0402");
     assert_eq!(get("/v1/keyspaces/nowhere").problem(), "404 K0401");
@@ -383,6 +382,7 @@ fn the_list_of_routes_is_the_routes() {
             .replace("{keyspace}", "kv")
             .replace("{table}", "default")
             .replace("{key}", "a")
+            .replace("{file}", "main.js")
             .replace("{node}", "n9")
             .replace("{task}", "9f31c2d4")
             .replace("{snapshot}", "9f31c2d4")

@@ -22,7 +22,7 @@ pub fn page(status: &Value, output_style: OutputStyle) -> String {
     };
     let mut page = format!("{}  {}", print::painted(&word, paint, output_style.colour), sentence(status));
     let rows = list(&status["nodes"]).iter().map(row).collect();
-    let headers = ["NODE", "STATE", "DC", "RACK", "LOAD", "OWNS", "HINTS→", "MAILBOX p99", "TASKS"];
+    let headers = ["NODE", "STATE", "DC", "RACK", "VERSION", "LOAD", "OWNS", "HINTS→", "MAILBOX p99", "TASKS"];
     page.push_str(&format!("\n{}", print::table(&headers, rows)));
     for disagreement in list(&status["disagreements"]) {
         page.push_str(&format!("\ndisagree: {}", text(disagreement)));
@@ -68,6 +68,7 @@ fn row(node: &Value) -> Vec<String> {
         state,
         text(&node["dc"]),
         text(&node["rack"]),
+        text(&node["version"]),
         node["load_bytes"].as_u64().map_or("-".into(), print::bytes),
         share(&node["owns"]),
         hints(node),
@@ -105,6 +106,7 @@ mod tests {
     fn node(name: &str, state: &str, since_ms: u64, more: &Value) -> Value {
         let mut node = json!({
             "name": name, "state": state, "since_ms": since_ms, "seen_by": [], "dc": "dc1", "rack": "a",
+            "version": "1.2.0",
             "load_bytes": 190_840_832u64, "owns": 0.334, "hints": 0, "hints_to": [], "mailbox_p99_us": 812,
         });
         for (key, value) in more.as_object().unwrap() {
@@ -122,7 +124,7 @@ mod tests {
             "nodes": [
                 node("n1", "up", 100_000, &json!({ "hints": 1234, "hints_to": [{ "target": "n2", "count": 1234 }] })),
                 node("n2", "down", 14_200, &down),
-                node("n3", "slow", 400, &json!({ "hints": 7, "hints_to": null })),
+                node("n3", "slow", 400, &json!({ "hints": 7, "version": null, "hints_to": null })),
             ],
             "disagreements": ["n3 knows ring 4, the others ring 5"],
         });

@@ -1,0 +1,52 @@
+// Builds elements. A string always becomes a text node, so no name or log line can turn into markup.
+
+export const find = (selector) => document.querySelector(selector);
+
+/** An HTML element. Children are nodes, strings or arrays of them; false, null and undefined are left out. */
+export const html = (tag, attributes, ...children) => fill(document.createElement(tag), attributes, children);
+
+/** An SVG element, with the arguments of `html`. */
+export const svg = (tag, attributes, ...children) =>
+  fill(document.createElementNS("http://www.w3.org/2000/svg", tag), attributes, children);
+
+function fill(element, attributes, children) {
+  for (const [name, value] of Object.entries(attributes)) element.setAttribute(name, value);
+  element.append(...children.flat(Infinity).filter((child) => child !== false && child != null));
+  return element;
+}
+
+/** Sets the content of an element. Unchanged parts stay in place, so that selections and tooltips survive. */
+export function show(selector, ...children) {
+  patch(find(selector), html("div", {}, children));
+}
+
+function patch(shown, wanted) {
+  const children = [...wanted.childNodes];
+  children.forEach((child, index) => {
+    const old = shown.childNodes[index];
+    if (!old) shown.append(child);
+    else if (old.cloneNode().isEqualNode(child.cloneNode())) patch(old, child);
+    else old.replaceWith(child);
+  });
+  while (shown.childNodes.length > children.length) shown.lastChild.remove();
+}
+
+/** Says in each tile within `selector` why it is out of date. An empty text removes the message. */
+export function showProblem(selector, text) {
+  for (const problem of document.querySelectorAll(`${selector} .problem`)) {
+    problem.textContent = text;
+    problem.hidden = !text;
+  }
+}
+
+/** A table. A column is `{ title, cell(row), kind? }`, where `kind` is the class of its cells. */
+export function table(columns, rows) {
+  const heading = ({ title, kind = "" }) => html("th", { scope: "col", class: kind }, title);
+  const line = (row) => html("tr", {}, columns.map(({ cell, kind = "" }) => html("td", { class: kind }, cell(row))));
+  return html("table", {}, html("thead", {}, html("tr", {}, columns.map(heading))), html("tbody", {}, rows.map(line)));
+}
+
+/** A word with a shape before it. The tones are good (circle), warn (triangle), bad (cross) and plain (ring). */
+export const badge = (tone, text) => html("span", { class: `badge ${tone}` }, text);
+
+export const empty = (text) => html("p", { class: "empty" }, text);

@@ -1,0 +1,130 @@
+// The page of three nodes with TLS and roles. The tests run in order, and later ones use what earlier ones have done.
+
+const assert = require("node:assert/strict");
+const { readFileSync, readdirSync } = require("node:fs");
+const { test } = require("node:test");
+const { setTimeout: sleep } = require("node:timers/promises");
+const { enlarge, samples } = require("./enlarged.js");
+const { NARROW, cluster, inspect, kula, newTab, open, sees } = require("./harness.js");
+
+const PASSWORD = "only for this test";
+const COST_SECONDS = Number(process.env.COST_SECONDS ?? 4);
+
+const tabOf = (username) => newTab({ httpCredentials: { username, password: PASSWORD } });
+const read = (file) => readFileSync(file, "utf8");
+
+/** The share of a core in percent that n1 takes during `COST_SECONDS`, and its memory afterwards. */
+async function cost() {
+  const proc = `/proc/${parseInt(read(`${process.env.CLUSTER}/n1/pid`))}`;
+  const nanos = () => readdirSync(`${proc}/task`).reduce((sum, task) => sum + parseInt(read(`${proc}/task/${task}/schedstat`)), 0);
+  const before = nanos();
+  await sleep(COST_SECONDS * 1000);
+  const mebibytes = read(`${proc}/status`).match(/VmRSS:\s+(\d+)/)[1] / 1024;
+  return `${((nanos() - before) / COST_SECONDS / 1e7).toFixed(2)} % of a core, ${mebibytes.toFixed(1)} MiB`;
+}
+
+test("the page needs a role with MONITOR", async () => {
+  await kula("cql", "-e", `CREATE ROLE watcher WITH LOGIN = true AND PASSWORD = '${PASSWORD}'`);
+  assert.equal((await (await newTab()).request.get("/")).status(), 401);
+  const { request } = await tabOf("watcher");
+  assert.equal((await request.get("/")).status(), 403);
+  await kula("grant", "MONITOR", "on", "everything", "to", "watcher");
+  assert.equal((await request.get("/")).status(), 200);
+  for (const key of ["a", "b", "c"]) await kula("put", key, "value");
+  await kula("flush");
+});
+
+test("the first view weighs at most 150 kB; the node's costs are printed", async (t) => {
+  const page = await tabOf("watcher");
+  t.diagnostic(`n1 without a page:    ${await cost()}`);
+  await open(page);
+  t.diagnostic(`n1 with an open page: ${await cost()}`);
+  const entries = await page.evaluate(() => performance.getEntries().filter((it) => it.transferSize).map((it) => it.toJSON()));
+  const sizes = new Map(entries.map(({ name, transferSize }) => [name, transferSize]));
+  const bytes = [...sizes.values()].reduce((sum, size) => sum + size);
+  const hourBytes = JSON.stringify(samples(await (await page.request.get("/v1/samples")).json(), "after_ms=0")).length;
+  t.diagnostic(`files and one answer of each route: ${bytes} bytes; a full hour of samples adds ${hourBytes}`);
+  assert.ok(sizes.size > 10 && bytes + hourBytes <= 150_000);
+});
+
+test("metrics, kula status and the page agree on the version, and the metrics of the process have values", async () => {
+  const page = await open(await tabOf("watcher"));
+  const version = (await kula("--version")).trim().split(" ")[1];
+  assert.equal(await page.locator("#nodes td", { hasText: version }).count(), 3);
+  const status = await kula("status").catch((degraded) => degraded.stdout);
+  assert.equal(status.split("\n").filter((line) => line.includes(` ${version} `)).length, 3);
+  const metrics = await (await page.request.get("/metrics")).text();
+  assert.ok(metrics.includes(`kula_build_info{version="${version}"} 1`));
+  for (const name of ["ready", "disk_free_bytes", "process_resident_bytes", "process_open_files"]) {
+    assert.match(metrics, new RegExp(`^kula_${name} [1-9]`, "m"));
+  }
+});
+
+test("three healthy nodes fill every tile, also with requests from before the page was opened", async () => {
+  const page = await open(await tabOf("watcher"));
+  await sees(page, "#verdict strong", "OK");
+  await sees(page, "#ring svg", "3 of 3");
+  await sees(page, "#tasks tr", /flush.*done.*n1, n2, n3/);
+  await sees(page, "#mailboxes li", "storage/commitlog");
+  for (const plot of ["requests", "latency", "load", "disk"]) await seesPeak(page, plot);
+  await inspect(page, "healthy");
+  await page.setViewportSize(NARROW);
+  await inspect(page, "narrow");
+});
+
+/** Waits until a plot has a value above zero. */
+const seesPeak = (page, plot) => page.locator(`#${plot}`).getByRole("img", { name: /^At most [0.]*[1-9]/ }).waitFor();
+
+test("a killed node is shown as down within 5 s, in words and shapes", async (t) => {
+  const page = await open(await tabOf("watcher"));
+  await cluster("kill", "n2");
+  const killed = performance.now();
+  await sees(page, "#nodes tbody tr:first-child", /^n2down/);
+  const tookMs = Math.round(performance.now() - killed);
+  t.diagnostic(`shown as down after ${tookMs} ms`);
+  assert.ok(tookMs <= 5000);
+  await kula("put", "d", "value");
+  await assert.rejects(kula("get", "d", "-c", "all"));
+  await sees(page, "#ring text", "× n2");
+  await sees(page, "#verdict", /DEGRADED[^]*kula explain K0207/);
+  await sees(page, "#nodes td", /\d for n2/);
+  await inspect(page, "killed");
+});
+
+test("64 nodes (real answers, enlarged) fit, and those in trouble come first", async () => {
+  const page = await tabOf("watcher");
+  await enlarge(page);
+  await open(page);
+  const names = await page.locator("#nodes td:first-child").allTextContents();
+  assert.deepEqual([names.length, ...names.slice(0, 3)], [64, "n23", "n58", "n1"]);
+  assert.equal(await page.locator("#ring .share").count(), 64);
+  assert.equal(await page.locator("#tasks tbody tr").count(), 2);
+  await sees(page, "#mailboxes li", /transport\/link\/n58stuck.*worst of 63/);
+  await sees(page, "#hints", /53.1k waiting.*60 min ago/);
+  await inspect(page, "64-nodes");
+  await page.hover("#requests svg");
+  await sees(page, "#hints .legend", /^0 waiting\d\d:/);
+  await page.emulateMedia({ colorScheme: "dark" });
+  await inspect(page, "64-nodes-dark");
+});
+
+test("the failed read and the hint for the killed node reach the plots", async () => {
+  const page = await open(await tabOf("watcher"));
+  for (const plot of ["errors", "hints"]) await seesPeak(page, plot);
+});
+
+test("each tile names a command that exists", async () => {
+  const page = await open(await tabOf("watcher"));
+  const commands = await page.locator(".tile header code").allTextContents();
+  assert.equal(commands.length, await page.locator(".tile").count());
+  for (const command of new Set(commands)) await kula(...command.split(" ").slice(1), "--help");
+});
+
+test("the events begin with the backlog, and new ones follow", async () => {
+  const page = await open(await tabOf("watcher"));
+  await sees(page, "#events tr", /peer_down.*n2/);
+  await cluster("start", "n2");
+  // The newest event comes first.
+  await sees(page, "#events tbody", /peer_up n2.*peer_down n2/);
+  await inspect(page, "events");
+});
