@@ -10,8 +10,15 @@ const toneOf = (level) => (/^(ERR|CRIT)/i.test(level) ? "bad" : /^WARN/i.test(le
 const COLUMNS = [
   { title: "UTC", cell: ({ ts }) => html("small", { title: ts }, time(ts)) },
   { title: "Level", cell: ({ level }) => badge(toneOf(level), level?.toLowerCase()) },
-  { title: "Event", kind: "wraps", cell: ({ actor, event, msg }) => [html("b", { title: actor }, event), " ", msg] },
+  { title: "Event", kind: "wraps", cell: description },
 ];
+
+/** The event's name and message, then the line's further keys, such as the peer of a link. */
+function description({ ts, level, node, actor, event, msg, ...further }) {
+  const pair = ([key, value]) => `${key}=${typeof value === "string" ? value : JSON.stringify(value)}`;
+  const facts = Object.entries(further).map(pair).join(" ");
+  return [html("b", {}, event), " ", msg, " ", html("small", { class: "facts", title: facts }, actor, " ", facts)];
+}
 
 /** Shows a stream of batches until it fails. Each stream begins with a backlog, so it replaces the one before. */
 export async function showEvents(batches) {
