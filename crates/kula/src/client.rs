@@ -3,7 +3,7 @@
 use crate::{
     cli::Global,
     cluster::ClusterError,
-    commands::{cql::CqlFailure, transfer},
+    commands::{cql::CqlFailure, top::RecordingError, transfer},
     credentials,
     exit::Verdict,
     proxy, sse,
@@ -52,6 +52,9 @@ pub enum Failure {
     /// An import or export of a file whose format nobody said.
     #[error("what {file} holds cannot be told from its name")]
     UnknownFormat { file: String },
+    /// A file of `kula top`.
+    #[error(transparent)]
+    Recording(#[from] RecordingError),
     /// A cluster that cannot be simulated.
     #[error(transparent)]
     Scenario(#[from] ScenarioError),
@@ -105,6 +108,7 @@ impl Failure {
             Failure::Cql(failure) => failure.code.map(|code| code.code),
             Failure::Transfer(error) => transfer::code(error),
             Failure::UnknownFormat { .. } => Some(codes::FILE_FORMAT.code),
+            Failure::Recording(error) => Some(error.page().code),
             Failure::Scenario(_) => Some(codes::SCENARIO.code),
             Failure::Unreachable { .. } => Some(codes::NO_ANSWER.code),
             Failure::Strange { .. } => Some(codes::FOREIGN_ANSWER.code),
@@ -138,6 +142,7 @@ impl Failure {
             Failure::Transfer(error) => transfer::verdict(error),
             Failure::Handshake { .. }
             | Failure::Certificate(_)
+            | Failure::Recording(_)
             | Failure::Strange { .. }
             | Failure::Output(_)
             | Failure::Local(_) => Verdict::Error,

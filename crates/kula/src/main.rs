@@ -29,7 +29,7 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Commands that later versions bring: asked for today, they are refused by name (exit 2), never half done.
-const LATER: &[&str] = &["demo", "top", "doctor", "backup"];
+const LATER: &[&str] = &["backup"];
 
 fn main() -> ExitCode {
     let parsed = command().try_get_matches().and_then(|matches| {

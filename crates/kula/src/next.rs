@@ -16,6 +16,7 @@ use std::{borrow::Cow, ops::Range, path::Path};
 /// Commands that talk to a node.
 const OF_A_NODE: &[&str] = &[
     "status",
+    "top",
     "ring",
     "hints",
     "actors",
@@ -133,6 +134,7 @@ pub fn after(failure: &Failure, asked: &Invocation<'_>) -> Option<String> {
         Failure::Cql(failure) => failure.next?.into(),
         Failure::Transfer(error) => transfer::next(error),
         Failure::UnknownFormat { .. } => "say it: --format jsonl, csv or deb822".into(),
+        Failure::Recording(error) => error.next().into(),
         Failure::Scenario(error) => next_of_scenario(error),
         Failure::Output(_) => "look at what it goes to: df -h".into(),
         Failure::Local(_) => return None,

@@ -39,14 +39,19 @@ pub(crate) async fn host(config: &Config, net: &dyn Net, log: &Logger) -> Result
 
 /// Warns if this machine does not know the host name. Others may know it, so the node starts all the same.
 async fn warn_if_unknown(host: &str, port: u16, net: &dyn Net, log: &Logger) {
-    let why = match tokio::time::timeout(LOOKUP_WITHIN, net.resolve(&with_port(host, port))).await {
-        Ok(Ok(addresses)) if !addresses.is_empty() => return,
-        Ok(Ok(_)) => "it has no address".to_string(),
-        Ok(Err(error)) => error.to_string(),
-        Err(_) => format!("no answer within {} s", LOOKUP_WITHIN.as_secs()),
-    };
+    let Err(why) = look_up(&with_port(host, port), net).await else { return };
     warn!(log, "others are told that this node is at {host}, which this machine cannot look up: {why}; if they cannot either, correct listen.advertise";
         "actor" => "node", "event" => "advertised", "host" => host);
+}
+
+/// Checks that `host:port` has an address. The error is the reason, for people.
+pub(crate) async fn look_up(address: &str, net: &dyn Net) -> Result<(), String> {
+    match tokio::time::timeout(LOOKUP_WITHIN, net.resolve(address)).await {
+        Ok(Ok(addresses)) if !addresses.is_empty() => Ok(()),
+        Ok(Ok(_)) => Err("it has no address".to_string()),
+        Ok(Err(error)) => Err(error.to_string()),
+        Err(_) => Err(format!("no answer within {} s", LOOKUP_WITHIN.as_secs())),
+    }
 }
 
 /// `host:port`, with an IPv6 address in brackets.

@@ -9,6 +9,7 @@ mod certificates;
 pub mod config;
 mod descriptors;
 mod directory;
+pub mod doctor;
 mod extensions;
 mod hosts;
 pub mod layers;

@@ -8,6 +8,8 @@ use std::net::SocketAddr;
 pub enum Port {
     Peer,
     Cql,
+    /// Opened here only as a check; the front end opens its own listener.
+    Http,
 }
 
 pub(crate) struct OpenPort {
@@ -21,6 +23,7 @@ impl Port {
         match self {
             Port::Peer => "peer",
             Port::Cql => "CQL",
+            Port::Http => "HTTP",
         }
     }
 
@@ -29,6 +32,7 @@ impl Port {
         match self {
             Port::Peer => "listen.peer",
             Port::Cql => "listen.cql",
+            Port::Http => "listen.http",
         }
     }
 
@@ -36,6 +40,7 @@ impl Port {
         let configured = match self {
             Port::Peer => config.listen.peer,
             Port::Cql => config.listen.cql,
+            Port::Http => config.listen.http,
         };
         let address = SocketAddr::new(config.listen.address, configured);
         let refused = |source| StartError::Port { port: self, address, source };

@@ -166,6 +166,11 @@ codes! {
     CERTIFICATE_EXPIRES_SOON = "K0625", None, "certificate-expires-soon", "A certificate expires soon";
     AUTHORITY_REFUSED = "K0626", None, "authority-refused", "The certificate authority refuses the command";
     HANDSHAKE_FAILED = "K0627", None, "handshake-failed", "The TLS handshake was not finished";
+    HOST_UNKNOWN = "K0640", None, "host-unknown", "A host name cannot be resolved";
+    SEED_FOREIGN = "K0641", None, "seed-foreign", "A seed does not answer as a node";
+    CLOCK_WENT_BACK = "K0642", None, "clock-went-back", "The clock is behind the last run";
+    DIRECTORY_OF_ANOTHER_NODE = "K0643", None, "directory-of-another-node", "The data directory belongs to another node";
+    LIMIT_TOO_LOW = "K0644", None, "limit-too-low", "A limit of memory or file size is too low";
     // Damage.
     RANGE_UNKNOWN = "K0701", Some(503), "range-unknown", "This range of data cannot be read";
     TABLE_DAMAGED = "K0702", None, "table-damaged", "A table cannot be opened";
@@ -198,6 +203,7 @@ codes! {
     NODE_NOT_RUNNING = "K1010", None, "node-not-running", "The node is not running";
     NODE_STILL_RUNNING = "K1011", None, "node-still-running", "A node did not end in time";
     WRONG_SCHEME = "K1012", Some(400), "wrong-scheme", "Only one side speaks TLS";
+    RECORDING_UNREADABLE = "K1030", None, "recording-unreadable", "The file is not a recording of kula top";
     // Statements of CQL.
     STATEMENT_NAME = "K1201", None, "statement-name", "A statement names what is not there";
     STATEMENT_RULE = "K1202", None, "statement-rule", "A statement does not fit its table";

@@ -168,7 +168,7 @@ pub(crate) fn sight_in(view: &NodeView, id: NodeId) -> Option<&PeerObservation> 
 }
 
 /// The sort key of a name, by which n9 comes before n10.
-pub(crate) fn by_number(name: &str) -> (String, u64, String) {
+pub fn by_number(name: &str) -> (String, u64, String) {
     let stem = name.trim_end_matches(|last: char| last.is_ascii_digit());
     (stem.to_string(), name[stem.len()..].parse().unwrap_or(0), name.to_string())
 }

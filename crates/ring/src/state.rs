@@ -53,10 +53,7 @@ pub struct FoundingRandoms {
 /// If the only member of a cluster has a new name, address, rack or weight, the next version is made at once. A member
 /// of a larger cluster proposes its change later.
 pub fn open(disk: &dyn Disk, options: OpenOptions) -> Result<Ring, RingError> {
-    let Some(ring) = load(disk)? else {
-        if let Some(cluster) = options.bound {
-            return Err(RingError::Missing { cluster });
-        }
+    let Some(ring) = load_checked(disk, &options)? else {
         let OpenOptions { me, cluster_name, partitioner, drawn, seeds, .. } = options;
         if seeds {
             return Ok(Ring::none(cluster_name, partitioner));
@@ -65,15 +62,23 @@ pub fn open(disk: &dyn Disk, options: OpenOptions) -> Result<Ring, RingError> {
         store(disk, &ring)?;
         return Ok(ring);
     };
-    check(&ring, &options)?;
-    // Unreadable promises must stop the start, not the first vote.
-    ballots::load(disk, ring.version)?;
     if ring.nodes.len() > 1 || ring.node(options.me.id) == Some(&options.me) {
         return Ok(ring);
     }
     let next = ring.with_nodes(vec![options.me])?;
     store(disk, &next)?;
     Ok(next)
+}
+
+/// The stored ring after all checks of `open`, without any write; None if the directory belongs to no cluster yet.
+pub fn load_checked(disk: &dyn Disk, options: &OpenOptions) -> Result<Option<Ring>, RingError> {
+    let Some(ring) = load(disk)? else {
+        return options.bound.map_or(Ok(None), |cluster| Err(RingError::Missing { cluster }));
+    };
+    check(&ring, options)?;
+    // Unreadable promises must stop the start, not the first vote.
+    ballots::load(disk, ring.version)?;
+    Ok(Some(ring))
 }
 
 /// Removes the file that caused an error of `open`, after an operator accepted its loss and `mark_votes_lost` has run.

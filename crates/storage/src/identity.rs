@@ -68,6 +68,23 @@ pub fn check_unlocked(disk: &dyn Disk) -> Result<(), StorageError> {
     Ok(())
 }
 
+/// Whether the lock file exists, so that `check_unlocked` creates nothing.
+pub fn has_lock_file(disk: &dyn Disk) -> Result<bool, StorageError> {
+    Ok(disk.exists(LOCK)?)
+}
+
+/// Reads the identity file without locking or writing; None in a new directory. Fails if the file is damaged, is missing
+/// beside data, or has another number of shards than `shards`.
+pub fn read_identity(disk: &dyn Disk, shards: Option<u16>) -> Result<Option<(Identity, StoredAges)>, StorageError> {
+    match (read(disk)?, shards) {
+        (None, _) if holds_data(disk)? => Err(StorageError::IdentityMissing),
+        (Some((Identity { shards: have, .. }, _)), Some(asked)) if asked != have => {
+            Err(StorageError::ShardsFixed { have, asked })
+        }
+        (stored, _) => Ok(stored),
+    }
+}
+
 /// Whether a node has ever run in this directory.
 pub fn has_identity(disk: &dyn Disk) -> Result<bool, StorageError> {
     Ok(disk.exists(FILE)?)
@@ -112,9 +129,8 @@ impl IdentityFile {
     /// Locks the directory, then reads the file, or creates it if the directory is new.
     pub fn open_or_create(disk: Arc<dyn Disk>, shards: Option<u16>) -> Result<Self, StorageError> {
         let lock = disk.lock(LOCK)?;
-        let (current, ages) = match read(&*disk)? {
+        let (current, ages) = match read_identity(&*disk, shards)? {
             Some(stored) => stored,
-            None if holds_data(&*disk)? => return Err(StorageError::IdentityMissing),
             None => {
                 let shards = shards.unwrap_or_else(cores);
                 let identity = Identity {
@@ -130,13 +146,8 @@ impl IdentityFile {
                 (identity, StoredAges::default())
             }
         };
-        match shards {
-            Some(asked) if asked != current.shards => Err(StorageError::ShardsFixed { have: current.shards, asked }),
-            Some(_) | None => {
-                let log = SharedExtent::new(current.log);
-                Ok(IdentityFile { disk, current, ages, log, failure: None, _lock: lock })
-            }
-        }
+        let log = SharedExtent::new(current.log);
+        Ok(IdentityFile { disk, current, ages, log, failure: None, _lock: lock })
     }
 
     pub fn identity(&self) -> Identity {

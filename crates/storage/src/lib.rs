@@ -23,7 +23,9 @@ pub use actor::{
 pub use config::{ConfigError, Reserve, StorageConfig, SyncMode};
 pub use engine::KeyFinding;
 pub use error::StorageError;
-pub use identity::{Identity, IdentityFile, check_unlocked, has_identity, remake_identity};
+pub use identity::{
+    Identity, IdentityFile, check_unlocked, has_identity, has_lock_file, read_identity, remake_identity,
+};
 pub use kula_types::Compression;
 pub use messages::{
     Apply, ApplyOp, BindCluster, CleanUp, Command, CommandEnd, Drain, DropTables, ExtendLease, FindSstables, Flush,

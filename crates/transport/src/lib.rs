@@ -9,6 +9,7 @@ pub mod acceptance;
 mod admission;
 mod certified;
 pub mod directory;
+pub mod dry_run;
 mod encoded_message;
 mod error;
 mod framed_socket;

@@ -7,7 +7,7 @@ use crate::{
 use std::{fs, path::Path, thread::sleep, time::Duration};
 
 /// Path of the library that Debian's package `faketime` installs.
-const LIBRARIES: [&str; 2] =
+pub const LIBRARIES: [&str; 2] =
     ["/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1", "/usr/lib/aarch64-linux-gnu/faketime/libfaketimeMT.so.1"];
 
 fn put(client: &Client, key: &str, value: &str) {

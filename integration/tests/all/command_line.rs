@@ -293,6 +293,8 @@ fn every_command_ends_quietly_when_its_reader_has_enough() {
         &cluster,
         &["node", "--set", "node.nmae=n1"],
         &["demo"],
+        &["top", "--watch"],
+        &["doctor", "--watch", "--set", "node.nmae=n1"],
         &["--help"],
         &["--version"],
         &["nonsense"],

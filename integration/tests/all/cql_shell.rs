@@ -1,13 +1,13 @@
 //! `kula cql` against a real node: from arguments, a file, a pipe, and at a terminal.
 
-use crate::harness::{Node, Sandbox, binary};
-use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
+use crate::{
+    harness::{Node, Sandbox, binary},
+    terminal::Person,
+};
 use std::{
-    fs::{self, File},
-    io::{Read, Write},
-    process::{Child, Command, Output, Stdio},
-    sync::mpsc::{Receiver, sync_channel},
-    time::Duration,
+    fs,
+    io::Write,
+    process::{Command, Output, Stdio},
 };
 
 const SHOP: &str = "
@@ -63,61 +63,8 @@ fn statements_come_from_arguments_files_and_pipes_and_end_at_the_first_error() {
     assert_eq!(run(&["-e", "USE shop", &sandbox.address_of(2)]).0, Some(4));
 }
 
-/// A person at a terminal with `kula cql` in it.
-struct Person {
-    shell: Child,
-    keys: File,
-    screen: Receiver<Vec<u8>>,
-    /// Output that no `sees` has passed yet.
-    unread: String,
-}
-
-impl Person {
-    fn new(sandbox: &Sandbox) -> Self {
-        let terminal = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC).unwrap();
-        grantpt(&terminal).unwrap();
-        unlockpt(&terminal).unwrap();
-        let name = ptsname(&terminal, Vec::new()).unwrap().into_string().unwrap();
-        let end = || File::options().read(true).write(true).open(&name).unwrap();
-        let mut command = Command::new(binary().unwrap());
-        command.args(["cql", &sandbox.address]).env("HOME", &sandbox.directory).env("TERM", "xterm");
-        let shell = command.stdin(end()).stdout(end()).stderr(end()).spawn().unwrap();
-        let (keys, (shown, screen)) = (File::from(terminal), sync_channel(1_024));
-        let mut output = keys.try_clone().unwrap();
-        std::thread::spawn(move || {
-            let mut bytes = [0; 4_096];
-            while let Ok(count @ 1..) = output.read(&mut bytes)
-                && shown.send(bytes[..count].to_vec()).is_ok()
-            {}
-        });
-        Person { shell, keys, screen, unread: String::new() }
-    }
-
-    fn types(&mut self, keys: &str) -> &mut Self {
-        self.keys.write_all(keys.as_bytes()).unwrap();
-        self
-    }
-
-    /// Waits for these texts in this order, and returns what came before the last.
-    fn sees(&mut self, texts: &[&str]) -> String {
-        let mut passed = String::new();
-        for text in texts {
-            while !self.unread.contains(text) {
-                let more = self.screen.recv_timeout(Duration::from_secs(20));
-                let more = more.unwrap_or_else(|_| panic!("no {text:?} in {:?}, after {passed:?}", self.unread));
-                self.unread.push_str(&String::from_utf8_lossy(&more));
-            }
-            passed.extend(self.unread.drain(..self.unread.find(text).unwrap() + text.len()));
-        }
-        passed
-    }
-}
-
-impl Drop for Person {
-    fn drop(&mut self) {
-        self.shell.kill().ok();
-        self.shell.wait().ok();
-    }
+fn shell(sandbox: &Sandbox) -> Person {
+    Person::new(Command::new(binary().unwrap()).args(["cql", &sandbox.address]).env("HOME", &sandbox.directory))
 }
 
 #[test]
@@ -126,7 +73,7 @@ fn at_a_terminal_pages_come_on_request_and_the_shell_outlives_errors_and_its_nod
     let sandbox = Sandbox::new("cql_terminal");
     let node = Node::start(&sandbox, &[]);
     assert_eq!(ended(&node.kula(&["cql", "-e", SHOP])), (Some(0), String::new(), String::new()));
-    let mut person = Person::new(&sandbox);
+    let mut person = shell(&sandbox);
     person.sees(&["connected to", "cql> "]);
     person.types("USE shop;\n").sees(&["cql:shop> "]);
     person.types("SELECT * FORM stock;\n").sees(&["error K", "line 1, column 10", "^", "cql:shop> "]);
@@ -145,11 +92,11 @@ fn at_a_terminal_pages_come_on_request_and_the_shell_outlives_errors_and_its_nod
     person.types("\x03").sees(&["cql:shop> "]);
     person.types("SELECT item FROM sh\tst\t WHERE shel\t = 1 LIM\t 1;\n").sees(&["eggs", "(1 row)", "cql:shop> "]);
     person.types("exit\n");
-    assert!(person.shell.wait().unwrap().success());
+    assert!(person.program.wait().unwrap().success());
 
     let history = fs::read_to_string(sandbox.directory.join(".kula_cql_history")).unwrap();
     assert!(history.contains("FROM shop.stock WHERE shelf = 1 LIMIT 1;") && !history.contains("secret"), "{history}");
-    let mut person = Person::new(&sandbox);
+    let mut person = shell(&sandbox);
     person.sees(&["cql> "]);
     person.types("\x1b[A\x1b[A\n").sees(&["eggs", "(1 row)"]);
 }

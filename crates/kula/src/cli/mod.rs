@@ -13,6 +13,7 @@ mod sim;
 mod sstable;
 mod tasks;
 mod upgrade;
+mod tools;
 mod versions;
 
 pub use autoscale::Autoscale;
@@ -31,6 +32,7 @@ pub use sim::{Repair, Sim, Sync};
 pub use sstable::{Dump, OfFiles, Sstable};
 pub use tasks::{OnTable, Scrub, Snapshot, Snapshots, Task};
 pub use upgrade::Upgrade;
+pub use tools::{Demo, Doctor, Top};
 pub use versions::{History, Lost, Resolve};
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
@@ -43,11 +45,10 @@ use std::{path::PathBuf, str::FromStr, time::Duration};
 /// the one at http://127.0.0.1:7080. Any node takes any request.
 #[derive(Parser, Debug)]
 #[command(name = "kula", version, propagate_version = true, disable_help_subcommand = true)]
-#[command(
-    after_help = "First steps:\n  kula cluster up 3\n  kula put cart:42 '{\"milk\":1}'\n  kula get cart:42 --explain\n  \
+#[command(after_help = "First steps:\n  kula demo                 a cluster to try out, in this terminal\n  \
+    kula cluster up 3\n  kula put cart:42 '{\"milk\":1}'\n  kula get cart:42 --explain\n  \
     kula status\n  kula cluster kill n2      and all of it works on; kula cluster start n2\n\n\
-    Exit codes: 0 ok, 1 error or not found, 2 usage, 3 degraded, 4 unavailable."
-)]
+    Exit codes: 0 ok, 1 error or not found, 2 usage, 3 degraded, 4 unavailable.")]
 pub struct Arguments {
     #[command(flatten)]
     pub global: Global,
@@ -103,8 +104,10 @@ pub enum Colour {
 
 #[derive(Subcommand, Debug)]
 pub enum Command {
+    Demo(Demo),
     /// Run a node
     Node(Node),
+    Doctor(Doctor),
     /// Run several nodes on this machine, in the background
     Cluster(Cluster),
     /// Read a key: the raw value goes to standard output, everything else to standard error
@@ -123,6 +126,7 @@ pub enum Command {
     Export(Export),
     /// Say how the cluster is: one verdict sentence, then the table; the exit code is the health
     Status(Watch),
+    Top(Top),
     /// Draw the ring: who owns which part of the keys
     Ring(Watch),
     /// Show the writes that this node keeps for nodes that missed them

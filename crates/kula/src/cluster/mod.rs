@@ -18,8 +18,9 @@ mod settings;
 pub use certificates::{CERTS, operator};
 pub use error::ClusterError;
 pub use health::{client, state_of};
+pub use holder::is_taken;
 pub use plan::{ClusterOptions, FILE, Member};
-pub use process::State;
+pub use process::{LAUNCHER_PID, State};
 
 use crate::{cli::Launched, client::Client};
 use kula_clock::stopwatch::now;
@@ -32,11 +33,13 @@ use rustix::{
 use settings::Settings;
 use std::{
     fs::File,
+    net::IpAddr,
     path::{Path, PathBuf},
     time::Duration,
 };
 
 /// A cluster and its directory.
+#[derive(Clone)]
 pub struct Cluster {
     directory: PathBuf,
     plan: plan::Plan,
@@ -45,6 +48,8 @@ pub struct Cluster {
     members: Vec<Member>,
     launched: Launched,
     accepts_loss: bool,
+    /// Maps the address of a node to that of the relay through which others reach it.
+    relay_of: Option<fn(IpAddr) -> IpAddr>,
     outdated: Vec<Outdated>,
     /// Nodes of the stored cluster that are no longer wanted.
     surplus: Vec<Member>,
@@ -67,8 +72,8 @@ pub enum Done {
 }
 
 /// A node that is waited for.
-struct StartingNode<'a> {
-    member: &'a Member,
+struct StartingNode {
+    member: Member,
     process: Process,
     done: Done,
     /// Length of its log, in bytes, when this start began.
@@ -128,6 +133,7 @@ impl Cluster {
             members,
             launched,
             accepts_loss: false,
+            relay_of: None,
             outdated,
             surplus: Vec::new(),
         })
@@ -141,6 +147,11 @@ impl Cluster {
     /// Nodes that are started from now on accept the loss of what their directories lack.
     pub fn accepting_loss(self, accepts_loss: bool) -> Self {
         Cluster { accepts_loss, ..self }
+    }
+
+    /// Nodes that are started from now on reach each other only through relays, which have the ports of their nodes.
+    pub fn behind_relays(self, relay_of: fn(IpAddr) -> IpAddr) -> Self {
+        Cluster { relay_of: Some(relay_of), ..self }
     }
 
     fn stored(directory: &Path) -> Result<Option<plan::Plan>, ClusterError> {
@@ -184,6 +195,14 @@ impl Cluster {
         self.bring_up(members, limits::START_MAX)
     }
 
+    /// Starts the dead nodes and returns the rest of `up`, the wait. The wait starts no process and writes no file, so another
+    /// thread may run it, and may be abandoned.
+    pub fn launch(&self) -> Result<impl FnOnce() -> Result<(), ClusterError> + Send + use<>, ClusterError> {
+        let begun = self.begin(&self.members.iter().collect::<Vec<_>>(), true)?;
+        let cluster = self.clone();
+        Ok(move || cluster.wait(&begun, limits::UP_MAX).and_then(|()| cluster.wait_for_data().map(drop)))
+    }
+
     fn bring_up(&self, members: &[&Member], most: Duration) -> Result<Up, ClusterError> {
         let began = now();
         let begun = self.begin(members, true)?;
@@ -194,7 +213,7 @@ impl Cluster {
 
     /// Starts the nodes that do not run. It locks the directory: two commands at once would both start the same node.
     /// `stores` says whether the cluster has its new form from now on.
-    fn begin<'a>(&self, members: &[&'a Member], stores: bool) -> Result<Vec<StartingNode<'a>>, ClusterError> {
+    fn begin(&self, members: &[&Member], stores: bool) -> Result<Vec<StartingNode>, ClusterError> {
         let refused = |error| ClusterError::file(format!("lock {}", self.directory.display()))(error);
         let lock = File::options().read(true).open(&self.directory).map_err(refused)?;
         flock(&lock, FlockOperation::LockExclusive).map_err(|error| refused(error.into()))?;
@@ -208,20 +227,26 @@ impl Cluster {
         for (member, process) in found {
             let log_from = log::length(&member.log());
             let (process, done) = match process {
-                None => {
-                    let mut words = self.plan.command(member, &self.members, self.launched);
-                    words.extend(self.accepts_loss.then(|| "--accept-loss".into()));
-                    (process::spawn(member, &words, self.plan.nodes)?, Done::Started)
-                }
+                None => (process::spawn(member, &self.command(member), self.plan.nodes)?, Done::Started),
                 Some(process) if process.state() == State::Paused => {
                     process.signal(Signal::CONT, member)?;
                     (process, Done::WasPaused)
                 }
                 Some(process) => (process, Done::RanAlready),
             };
-            begun.push(StartingNode { member, process, done, log_from });
+            begun.push(StartingNode { member: member.clone(), process, done, log_from });
         }
         Ok(begun)
+    }
+
+    fn command(&self, member: &Member) -> Vec<String> {
+        let (mut seeds, mut more) = (self.members.clone(), Vec::new());
+        if let Some(relay_of) = self.relay_of {
+            seeds.iter_mut().for_each(|seed| seed.peer.set_ip(relay_of(seed.peer.ip())));
+            more.extend(["--set".into(), format!("listen.advertise={}", relay_of(member.peer.ip()))]);
+        }
+        more.extend(self.accepts_loss.then(|| "--accept-loss".into()));
+        [self.plan.command(member, &seeds, self.launched), more].concat()
     }
 
     /// The process of `member`, if it runs. An error if another process has taken its addresses.
@@ -246,7 +271,7 @@ impl Cluster {
         }
     }
 
-    fn wait(&self, begun: &[StartingNode<'_>], most: Duration) -> Result<(), ClusterError> {
+    fn wait(&self, begun: &[StartingNode], most: Duration) -> Result<(), ClusterError> {
         let (mut began, mut growth) = (now(), Growth::default());
         let needed: Vec<String> = begun.iter().map(|begun| begun.member.name.clone()).collect();
         let clients: Vec<(&Member, Client)> = self.members.iter().map(|member| (member, client(member))).collect();
@@ -276,7 +301,7 @@ impl Cluster {
                 let named = begun
                     .iter()
                     .find(|begun| missing.iter().any(|text| text.starts_with(&format!("{} ", begun.member.name))));
-                let last = named.and_then(|begun| log::complaint(&lines(begun.member, begun.log_from)));
+                let last = named.and_then(|begun| log::complaint(&lines(&begun.member, begun.log_from)));
                 return Err(ClusterError::NotReady { waited: most, missing, last });
             }
             // Each look makes every node ask every other one, which clients of a running cluster would feel.

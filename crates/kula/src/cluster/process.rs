@@ -110,6 +110,8 @@ impl Process {
     }
 }
 
+/// The variable by which a node notices that its launcher ended right after starting it.
+pub const LAUNCHER_PID: &str = "LAUNCHER_PID_OF_KULA";
 /// The variable of `node.threads`.
 const THREADS: &str = "KULA_NODE_THREADS";
 
@@ -125,6 +127,7 @@ pub fn spawn(member: &Member, words: &[String], nodes: u32) -> Result<Process, C
     let share = (kula_node::config::cores() / (nodes as usize + 1)).clamp(1, 64);
     let child = process::Command::new(program)
         .env(THREADS, std::env::var_os(THREADS).unwrap_or_else(|| share.to_string().into()))
+        .env(LAUNCHER_PID, process::id().to_string())
         .args(words)
         .env_remove(crate::credentials::PASSWORD)
         .current_dir(&member.directory)

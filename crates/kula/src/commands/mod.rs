@@ -7,6 +7,8 @@ mod cert;
 mod cluster;
 mod config;
 pub mod cql;
+pub mod demo;
+mod doctor;
 mod explain;
 mod kv;
 mod log;
@@ -17,6 +19,7 @@ mod sim;
 mod sstable;
 mod staleness;
 mod tasks;
+pub mod top;
 pub mod transfer;
 mod upgrade;
 mod views;
@@ -35,6 +38,9 @@ pub fn run(arguments: &Arguments) -> Result<Verdict, Failure> {
     let global = &arguments.global;
     match &arguments.command {
         Command::Node(node) => node::run(node, global),
+        Command::Demo(demo) => demo::run(demo, global),
+        Command::Doctor(doctor) => doctor::run(doctor, global),
+        Command::Top(top) => top::run(top, global),
         Command::Cert(cert) => cert::run(cert, global),
         Command::Cluster(cluster) => cluster::run(cluster, global),
         Command::Get(get) => kv::get(get, global),

@@ -13,8 +13,8 @@ pub fn run(node: &cli::Node, global: &Global) -> Result<Verdict, Failure> {
     match node.launched {
         // Refused only to a process that leads a group already, which then is its own.
         Some(Launched::Background) => drop(rustix::process::setsid()),
-        Some(Launched::WithParent) => drop(set_parent_process_death_signal(Some(Signal::KILL))),
-        None => {}
+        Some(Launched::WithParent) if !tie_to_launcher() => return Ok(Verdict::Error),
+        Some(Launched::WithParent) | None => {}
     }
     let options = StartOptions { insecure: node.insecure, accept_loss: node.accept_loss, ..StartOptions::default() };
     let ended =
@@ -23,6 +23,15 @@ pub fn run(node: &cli::Node, global: &Global) -> Result<Verdict, Failure> {
         Ok(()) => Verdict::Ok,
         Err(error) => refused(&error),
     })
+}
+
+/// Has this process killed when its launcher ends. False if the launcher has ended already.
+fn tie_to_launcher() -> bool {
+    set_parent_process_death_signal(Some(Signal::KILL)).ok();
+    let Ok(launcher) = std::env::var(crate::cluster::LAUNCHER_PID) else { return true };
+    // Ctrl-C goes to the launcher's process group, and the launcher may still need its nodes then.
+    rustix::process::setpgid(None, None).ok();
+    launcher.parse() == Ok(std::os::unix::process::parent_id())
 }
 
 /// A start that was refused, or a node that had to stop: what, why, what next.
@@ -52,7 +61,7 @@ pub fn layers(file: Option<&Path>, flags: Vec<(String, String)>) -> Result<Layer
     Ok(Layers { file, environment, flags })
 }
 
-fn flags(node: &cli::Node, global: &Global) -> Result<Vec<(String, String)>, Failure> {
+pub fn flags(node: &cli::Node, global: &Global) -> Result<Vec<(String, String)>, Failure> {
     let weight = node.weight.map(|weight| weight.to_string());
     let (data, certs) = (text_of("--data", node.data.as_deref())?, text_of("--certs", global.certs.as_deref())?);
     let expect = node.expect.map(|expect| expect.to_string());

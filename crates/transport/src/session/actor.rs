@@ -208,6 +208,10 @@ impl SessionActor {
             return;
         }
         self.shared.count_cut("in", &Disconnect::Refusing(refusal.clone()));
+        if hello.is_some_and(|hello| hello.introduction.boot == crate::dry_run::BOOT) {
+            // A check before a start must neither degrade the cluster's status nor raise an alert.
+            return;
+        }
         // Only the host is kept, because the port differs with each attempt.
         let from = self.from.rsplit_once(':').map_or(self.from.as_str(), |(host, _)| host);
         let they = hello.map(|hello| &hello.introduction);

@@ -19,7 +19,7 @@ use serde_json::Value;
 use std::{io::IsTerminal, time::Duration};
 
 /// Interval of `--watch`.
-const WATCH_EVERY: Duration = Duration::from_secs(2);
+pub const WATCH_EVERY: Duration = Duration::from_secs(2);
 /// Puts the cursor home and clears what is below it.
 const CLEAR: &str = "\x1b[H\x1b[2J";
 

@@ -1,0 +1,67 @@
+//! The words of `kula demo`, `kula doctor` and `kula top`.
+
+use super::{Node, Watch};
+use crate::commands::demo::limits::{LOAD_PER_SECOND_MAX, NODES_MAX};
+use clap::{Args, value_parser};
+use std::path::PathBuf;
+
+/// Try Kula in this terminal: real nodes under load, to kill, cut off, heal and add
+///
+/// The nodes have loopback addresses of their own and a temporary directory. At the end all of it is gone.
+#[derive(Args, Debug)]
+#[command(
+    after_help = "Keys: up and down select a node, k kills it, c cuts it off, h heals all, a adds a node, q quits.\n\n\
+    More: docs/tools.md"
+)]
+pub struct Demo {
+    /// How many nodes to begin with, 1 to 9
+    #[arg(long, value_name = "N", default_value_t = 3, value_parser = value_parser!(u8).range(1..=i64::from(NODES_MAX)))]
+    pub nodes: u8,
+    /// Requests a second, half of them writes; 0 to 5000
+    #[arg(long, value_name = "RATE", default_value = "500/s", value_parser = rate)]
+    pub load: u32,
+    /// Keep data and logs at the end, for `kula cluster up --dir`
+    #[arg(long)]
+    pub keep: bool,
+}
+
+fn rate(text: &str) -> Result<u32, String> {
+    let rate = text.strip_suffix("/s").unwrap_or(text).parse().ok().filter(|rate| *rate <= LOAD_PER_SECOND_MAX);
+    rate.ok_or_else(|| format!("a rate from 0/s to {LOAD_PER_SECOND_MAX}/s"))
+}
+
+/// Check this machine before a node starts; takes the options of `kula node` and changes nothing
+///
+/// Checks the configuration, ports, limits, certificates, the data directory, free disk space, the seeds and the clock.
+/// Run it as the user that the node runs as.
+#[derive(Args, Debug)]
+#[command(after_help = "Exit codes: 0 no finding, 1 errors, 3 only warnings.\n\nMore: docs/tools.md")]
+pub struct Doctor {
+    #[command(flatten)]
+    pub node: Node,
+    #[command(flatten)]
+    pub watch: Watch,
+}
+
+/// Watch all nodes: requests, latencies, mailboxes, hints and tasks
+///
+/// Without a terminal it prints one page, and the exit code is the health.
+#[derive(Args, Debug)]
+#[command(
+    after_help = "Keys: tab goes to the next table, s sorts by the next column, r reverses, / filters, space pauses, \
+    q quits.\n\nMore: docs/tools.md"
+)]
+pub struct Top {
+    /// Also write a sample a second to this new file, until the command is ended
+    #[arg(long, value_name = "FILE")]
+    pub record: Option<PathBuf>,
+    /// Show a recording in place of a cluster
+    #[arg(long, value_name = "FILE", conflicts_with = "record")]
+    pub replay: Option<PathBuf>,
+    /// Without a terminal, or with --json: repeat every second
+    #[arg(long)]
+    pub watch: bool,
+    /// The same as --output json
+    #[arg(long)]
+    pub json: bool,
+}
