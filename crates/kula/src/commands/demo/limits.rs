@@ -12,6 +12,9 @@ pub const KEYS_MAX: usize = 50_000;
 pub const KEYS_AT_START: usize = 200;
 /// Requests under way. On a slow machine the load then slows down; more would time out, and their retries add load.
 pub const IN_FLIGHT_MAX: usize = 24;
+/// Each answer that takes longer lowers that bound, down to `IN_FLIGHT_MIN`, so that hints and joins get their share of the CPU.
+pub const SLOW_AFTER: Duration = Duration::from_millis(50);
+pub const IN_FLIGHT_MIN: usize = 3;
 /// Interval at which the load sends the requests that are due.
 pub const SEND_EVERY: Duration = Duration::from_millis(2);
 /// Deadline of a request at one node, and the number of nodes that are tried.

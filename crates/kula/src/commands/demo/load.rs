@@ -5,7 +5,8 @@
 use super::{
     ledger::{Ledger, Totals},
     limits::{
-        ATTEMPTS_MAX, AVOID_FOR, BACKLOG_MAX, BULK_MAX, IN_FLIGHT_MAX, KEYS_AT_START, KEYS_MAX, REQUEST_MAX, SEND_EVERY,
+        ATTEMPTS_MAX, AVOID_FOR, BACKLOG_MAX, BULK_MAX, IN_FLIGHT_MAX, IN_FLIGHT_MIN, KEYS_AT_START, KEYS_MAX,
+        REQUEST_MAX, SEND_EVERY, SLOW_AFTER,
     },
     runtime,
 };
@@ -14,7 +15,7 @@ use crate::{
     commands::top::terminal::background,
 };
 use anyhow::Context;
-use futures::{StreamExt, stream::FuturesUnordered};
+use futures::{FutureExt, StreamExt, stream::FuturesUnordered};
 use kula_client::{ClientError, Credentials, Put, Read, Table, Write};
 use kula_clock::stopwatch::now;
 use serde_json::{Value, json};
@@ -114,14 +115,19 @@ impl Load {
     async fn send(&self, per_second: u32) {
         let (began, mut ticks) = (now(), tokio::time::interval(SEND_EVERY));
         let (mut in_flight, mut scheduled, mut sent) = (FuturesUnordered::new(), 0, 0);
+        let mut window = IN_FLIGHT_MAX;
         while per_second > 0 && !self.lock().is_stopped {
             tokio::select! {
-                Some(()) = in_flight.next() => continue,
+                Some(took) = in_flight.next() => {
+                    window = if took > SLOW_AFTER { window - 1 } else { window + 1 }.clamp(IN_FLIGHT_MIN, IN_FLIGHT_MAX);
+                    continue;
+                }
                 _ = ticks.tick() => {}
             }
             let due = (began.elapsed() * per_second).as_secs();
-            for _ in (scheduled..due).take(IN_FLIGHT_MAX - in_flight.len()) {
-                in_flight.push(self.request(sent));
+            for _ in (scheduled..due).take(window.saturating_sub(in_flight.len())) {
+                let sent_at = now();
+                in_flight.push(self.request(sent).map(move |()| sent_at.elapsed()));
                 sent += 1;
             }
             scheduled = due;

@@ -40,6 +40,8 @@ pub enum Action {
 pub struct Machine {
     /// The fault of each node.
     faults: Vec<Option<Fault>>,
+    /// Index of the node that is being added.
+    joining: Option<usize>,
     selected: usize,
     phase: Phase,
     events: VecDeque<Line>,
@@ -64,6 +66,7 @@ impl Machine {
             phase: Phase::Starting,
             events: VecDeque::new(),
             had_hints: false,
+            joining: None,
             is_add_queued: false,
             elapsed: Duration::ZERO,
         }
@@ -97,7 +100,7 @@ impl Machine {
 
     /// Ends a start or a recovery.
     pub fn settle(&mut self, style: Style, text: &str) {
-        self.phase = Phase::Running;
+        (self.phase, self.joining) = (Phase::Running, None);
         self.tell(style, text);
     }
 
@@ -163,6 +166,7 @@ impl Machine {
                     "adding {}: it joins the ring and fetches its share of the keys",
                     name_of(self.faults.len())
                 );
+                self.joining = Some(self.faults.len());
                 self.faults.push(None);
                 (Some(Action::Recover), text)
             }
@@ -217,6 +221,7 @@ impl Machine {
             (Some(Fault::Killed), _) => unknown("killed"),
             (Some(Fault::CutOff), None) => unknown("cut off"),
             (Some(Fault::CutOff), Some(node)) => Node { state: "cut off".into(), since_ms: 0, ..node },
+            (None, Some(node)) if self.joining == Some(index) => Node { state: "joining".into(), ..node },
             (None, Some(node)) => node,
             (None, None) => unknown("starting"),
         }

@@ -4,7 +4,7 @@
 
 use super::{
     limits::{FIRST_READINGS_EVERY, HISTORY_SECONDS, MAILBOXES_MAX, NODES_MAX, SAMPLE_EVERY, STALE_AFTER},
-    sample::{Counters, FORMAT, Mailbox, Sample},
+    sample::{Counters, FORMAT, Mailbox, Node, Sample},
     terminal::background,
 };
 use crate::client::{Client, Failure};
@@ -121,7 +121,10 @@ impl Monitor {
         if let Some(age) = readings.status_at.map(|at| at.elapsed()).filter(|age| *age > STALE_AFTER) {
             let why = readings.failure.clone().unwrap_or_else(|| format!("waiting for {}", readings.source));
             (sample.verdict, sample.sentence) = ("unknown".into(), format!("no status for {} s: {why}", age.as_secs()));
-            sample.nodes.iter_mut().for_each(|node| (node.state, node.since_ms) = ("unknown".into(), 0));
+            sample
+                .nodes
+                .iter_mut()
+                .for_each(|node| *node = Node { name: node.name.clone(), state: "unknown".into(), ..Node::default() });
         }
         for node in &mut sample.nodes {
             let Some(reading) = readings.nodes.get(&node.name) else { continue };

@@ -72,9 +72,10 @@ pub fn latency(micros: u64) -> String {
 
 fn state(node: &Node) -> Cell {
     let (text, rank, style) = match (node.state.as_str(), node.stage.as_deref()) {
-        ("up", Some(stage @ ("starting" | "stopping"))) | (stage @ "starting", _) => (stage.into(), 1, Style::Warning),
+        ("up", Some(stage @ ("starting" | "stopping"))) | (stage @ ("starting" | "joining" | "slow"), _) => {
+            (stage.into(), 1, Style::Warning)
+        }
         ("up", _) if node.is_silent => ("up, silent".into(), 1, Style::Warning),
-        ("slow", _) => ("slow".into(), 1, Style::Warning),
         ("up", _) => ("up".into(), 0, Style::Good),
         (state, _) if node.since_ms < 1_000 => (state.into(), 2, Style::Bad),
         (state, _) => (format!("{state} {}", in_words(node.since_ms, "")), 2, Style::Bad),
