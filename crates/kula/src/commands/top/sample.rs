@@ -109,7 +109,7 @@ impl Counters {
     /// Reads the text of `/metrics`.
     pub fn parse(metrics: &str) -> Counters {
         let mut counters = Counters::default();
-        for line in metrics.lines().filter(|line| line.starts_with("kula_request")) {
+        for line in metrics.lines().filter(|line| line.contains("_request")) {
             let Some(Ok(count)) = line.rsplit(' ').next().map(str::parse::<f64>) else { continue };
             let label = |name: &str| line.split_once(&format!("{name}=\""))?.1.split('"').next();
             if line.starts_with("kula_requests_total{") {
