@@ -242,7 +242,8 @@ fn check_target(by: &Principal, rights: &Rights, role: &RoleName, action: &'stat
     if target.is_superuser { need_superuser(by, action) } else { Ok(()) }
 }
 
-fn need_superuser(by: &Principal, action: &'static str) -> Result<(), AccessError> {
+/// Refuses unless `by` is a superuser. `action` completes the sentence of the refusal.
+pub fn need_superuser(by: &Principal, action: &'static str) -> Result<(), AccessError> {
     if by.is_superuser { Ok(()) } else { Err(AccessError::NoSuperuser { role: by.name().clone(), action }) }
 }
 

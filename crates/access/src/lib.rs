@@ -22,8 +22,8 @@ mod tests;
 mod throttle;
 mod views;
 
-pub use actor::{AccessConfig, Spawn, spawn};
-pub use change::{Change, ChangeContext, Privilege, RoleOptions};
+pub use actor::{AccessConfig, AccessHandles, RoleStore, Spawn, spawn};
+pub use change::{Change, ChangeContext, Privilege, RoleOptions, need_superuser};
 pub use error::AccessError;
 pub use handle::{Access, Credentials};
 pub use name::RoleName;

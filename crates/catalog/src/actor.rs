@@ -5,7 +5,7 @@
 
 use crate::{
     AdvanceSeals, AlterKeyspace, AlterTable, CatalogError, Change, Changed, CreateKeyspace, CreateTable, CreateType,
-    DropKeyspace, DropTable, DropType, Effect, Event, Get, Machine, OperationId, Peer, PeerMessage, Pull,
+    DropKeyspace, DropTable, DropType, Effect, Event, Get, Machine, OperationId, Peer, PeerMessage, Pull, Restore,
     SchemaChanged, SchemaHandle, StepContext, Subscribe, limits, machine::Live, peer_messages::Unanswered,
 };
 use actix::prelude::{Actor, AsyncContext, Handler};
@@ -209,7 +209,7 @@ impl SchemaReply {
             (SchemaReply::Keyspace(reply), Ok(Changed::Keyspace(keyspace))) => reply.send(Ok(keyspace)),
             (SchemaReply::Table(reply), Ok(Changed::Table(table))) => reply.send(Ok(table)),
             (SchemaReply::Type(reply), Ok(Changed::Type(ty))) => reply.send(Ok(ty)),
-            (SchemaReply::Done(reply), Ok(Changed::Dropped | Changed::Seals)) => reply.send(Ok(())),
+            (SchemaReply::Done(reply), Ok(Changed::Dropped | Changed::Seals | Changed::Restored)) => reply.send(Ok(())),
             (SchemaReply::Keyspace(reply), Err(error)) => reply.send(Err(error)),
             (SchemaReply::Table(reply), Err(error)) => reply.send(Err(error)),
             (SchemaReply::Type(reply), Err(error)) => reply.send(Err(error)),
@@ -301,6 +301,14 @@ impl Handler<AdvanceSeals> for CatalogActor {
 
     fn handle(&mut self, AdvanceSeals { tables, seal, reply }: AdvanceSeals, ctx: &mut Self::Context) {
         self.ask(Change::AdvanceSeals { tables, seal }, SchemaReply::Done(reply), ctx);
+    }
+}
+
+impl Handler<Restore> for CatalogActor {
+    type Result = ();
+
+    fn handle(&mut self, Restore { schema, reply }: Restore, ctx: &mut Self::Context) {
+        self.ask(Change::Restore { schema }, SchemaReply::Done(reply), ctx);
     }
 }
 

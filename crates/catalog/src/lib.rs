@@ -24,7 +24,7 @@ pub use error::CatalogError;
 pub use machine::{Change, Changed, Effect, Event, Live, Machine, Notice, OperationId, Peer, PeerMessage, StepContext};
 pub use messages::{
     AdvanceSeals, AlterKeyspace, AlterTable, CreateKeyspace, CreateTable, CreateType, DropKeyspace, DropTable,
-    DropType, Get, Pull, SchemaChanged, SchemaHandle, Subscribe,
+    DropType, Get, Pull, Restore, SchemaChanged, SchemaHandle, Subscribe,
 };
 pub use peer_messages::Unanswered;
 pub use state::{FILE as STATE_FILE, load, open, store};

@@ -93,6 +93,14 @@ pub struct AdvanceSeals {
     pub reply: Reply<Result<(), CatalogError>>,
 }
 
+/// Joins the schema of a backup. The ring must have the settings of its keyspaces.
+#[derive(Debug, Message)]
+#[rtype(result = "()")]
+pub struct Restore {
+    pub schema: Arc<Schema>,
+    pub reply: Reply<Result<(), CatalogError>>,
+}
+
 /// Pulls the schema of a node that uses an unknown table.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Message)]
 #[rtype(result = "()")]

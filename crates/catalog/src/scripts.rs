@@ -134,6 +134,7 @@ fn shown_change(change: &RingChange) -> String {
         RingChange::UpdateMember { .. }
         | RingChange::Renew
         | RingChange::RaiseFormat { .. }
+        | RingChange::Restore { .. }
         | RingChange::Stage(_)
         | RingChange::ClearStaged
         | RingChange::BeginTransfer { .. }
@@ -166,6 +167,7 @@ fn effect_line(effect: &Effect) -> String {
                 format!("answer {}: table {} generation {}{options}{emptied}", id.0, table.name, table.generation)
             }
             Ok(Changed::Type(ty)) => format!("answer {}: type {} of {} fields", id.0, ty.name, ty.fields.len()),
+            Ok(Changed::Restored) => format!("answer {}: restored", id.0),
             Ok(Changed::Seals) => format!("answer {}: seals", id.0),
             Ok(Changed::Dropped) => format!("answer {}: dropped", id.0),
             Err(error) => format!("answer {}: error: {error}", id.0),
@@ -303,6 +305,7 @@ pub(crate) fn changed(ring: &Ring, change: RingChange) -> Ring {
         RingChange::UpdateMember { .. }
         | RingChange::Renew
         | RingChange::RaiseFormat { .. }
+        | RingChange::Restore { .. }
         | RingChange::Stage(_)
         | RingChange::ClearStaged
         | RingChange::BeginTransfer { .. }

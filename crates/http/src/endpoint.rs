@@ -3,7 +3,7 @@
 use crate::{
     actors, admin, answer,
     audit::{self, AuditRecord},
-    batch, body,
+    backups, batch, body,
     caller::Caller,
     connection_slots::HeldSlot,
     dashboard, data,
@@ -329,6 +329,9 @@ async fn dispatch(front: &Front, route: Route<'_>, request: Request<'_>) -> Resu
         Route::CommitPlan => admin::commit_plan(front, request).await,
         Route::AbortPlan => admin::abort_plan(front, request.head).await,
         Route::RecoverRing => admin::recover_ring(front, request).await,
+        Route::CreateBackup => backups::create(front, request).await,
+        Route::RestoreBackup => backups::restore(front, request).await,
+        Route::ResumeBackup => backups::resume(front, request).await,
         Route::Snapshots => Ok(answer::json(&front.operator.snapshots().await)),
         Route::Snapshot { snapshot } => admin::remove_snapshot(front, &snapshot).await,
         Route::Roles if *method == Method::POST => roles::create(front, request).await,

@@ -3,6 +3,7 @@
 use crate::{head::Head, limits, problem::Problem, refusal::Refusal, sse::Streams, translate};
 use kula_access::Access;
 use kula_actor::{LiveLog, Lost, Pending};
+use kula_backup::Backups;
 use kula_clock::Clock;
 use kula_crdt::Crdts;
 use kula_extension::Routes;
@@ -23,6 +24,7 @@ use tokio_util::sync::CancellationToken;
 pub struct NodeHandles {
     pub keys: KeyValues,
     pub crdts: Crdts,
+    pub backups: Backups,
     pub operator: Operator,
     pub log: Arc<LiveLog>,
     /// Routes of added actors.
@@ -35,6 +37,7 @@ pub struct NodeHandles {
 pub struct Front {
     pub keys: KeyValues,
     pub crdts: Crdts,
+    pub backups: Backups,
     pub operator: Operator,
     pub routes: Routes,
     pub access: Option<Access>,
@@ -53,10 +56,10 @@ pub struct Traces {
 
 impl Front {
     pub fn new(node: NodeHandles, traces: Arc<Traces>, stopping: &CancellationToken) -> Front {
-        let NodeHandles { keys, crdts, operator, log, routes, access } = node;
+        let NodeHandles { keys, crdts, backups, operator, log, routes, access } = node;
         let event_streams = Streams::new("http/events", limits::EVENT_STREAMS_MAX, stopping.clone());
         let taps = Streams::new("http/taps", limits::TAPS_MAX, stopping.clone());
-        Front { keys, crdts, operator, routes, access, log, event_streams, taps, traces }
+        Front { keys, crdts, backups, operator, routes, access, log, event_streams, taps, traces }
     }
 
     pub fn clock(&self) -> &dyn Clock {

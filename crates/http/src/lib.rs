@@ -10,6 +10,7 @@ mod actors;
 mod admin;
 mod answer;
 mod audit;
+mod backups;
 mod batch;
 mod body;
 mod caller;

@@ -55,6 +55,9 @@ impl<'a> Need<'a> {
             | Route::Upgrade
             | Route::FinalizeUpgrade
             | Route::RecoverRing
+            | Route::CreateBackup
+            | Route::RestoreBackup
+            | Route::ResumeBackup
             | Route::Snapshots
             | Route::Snapshot { .. }
             | Route::Hints

@@ -97,9 +97,17 @@ async fn make(front: &Front, request: &Request<'_>, change: Change) -> Result<Ht
     Ok(response.finish())
 }
 
-/// Unlike other refusals of JSON, this one quotes nothing of the body, which may hold a password.
 async fn read<T: DeserializeOwned>(front: &Front, request: &mut Request<'_>, fields: &str) -> Result<T, Problem> {
     caller(request)?;
+    read_secret(front, request, fields).await
+}
+
+/// Unlike other refusals of JSON, this one quotes nothing of the body, which may hold a password or a key.
+pub async fn read_secret<T: DeserializeOwned>(
+    front: &Front,
+    request: &mut Request<'_>,
+    fields: &str,
+) -> Result<T, Problem> {
     request.head.check_json()?;
     let past = |max| Refusal::Json { what: format!("a command has at most {max} bytes") };
     let body = request.body(SizeLimit { bytes_max: limits::COMMAND_BYTES_MAX, past }, front.clock()).await?;

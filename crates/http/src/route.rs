@@ -74,6 +74,9 @@ pub enum Route<'a> {
     CommitPlan,
     AbortPlan,
     RecoverRing,
+    CreateBackup,
+    RestoreBackup,
+    ResumeBackup,
     Snapshots,
     /// One snapshot, on all nodes.
     Snapshot {
@@ -133,6 +136,9 @@ impl Route<'_> {
             | Route::FinalizeUpgrade
             | Route::CommitPlan
             | Route::AbortPlan
+            | Route::CreateBackup
+            | Route::RestoreBackup
+            | Route::ResumeBackup
             | Route::Grant { .. }
             | Route::Revoke { .. }
             | Route::RecoverRing => "POST",
@@ -257,6 +263,9 @@ fn path_of(path: &str) -> Option<Route<'_>> {
         "/v1/plan/commit" => Route::CommitPlan,
         "/v1/plan/abort" => Route::AbortPlan,
         "/v1/plan/recover" => Route::RecoverRing,
+        "/v1/backups/create" => Route::CreateBackup,
+        "/v1/backups/restore" => Route::RestoreBackup,
+        "/v1/backups/resume" => Route::ResumeBackup,
         "/v1/snapshots" => Route::Snapshots,
         "/v1/hints" => Route::Hints,
         "/v1/keyspaces" => Route::Keyspaces,

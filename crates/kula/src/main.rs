@@ -20,16 +20,13 @@ mod print;
 mod proxy;
 mod sse;
 
-use clap::{ArgMatches, CommandFactory, FromArgMatches, error::ErrorKind, parser::ValueSource};
+use clap::{ArgMatches, CommandFactory, FromArgMatches, parser::ValueSource};
 use client::Failure;
 use next::Invocation;
 use std::process::ExitCode;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
-/// Commands that later versions bring: asked for today, they are refused by name (exit 2), never half done.
-const LATER: &[&str] = &["backup"];
 
 fn main() -> ExitCode {
     let parsed = command().try_get_matches().and_then(|matches| {
@@ -64,14 +61,8 @@ fn name_of(matches: &ArgMatches) -> String {
     below.map(|(word, _)| word).collect::<Vec<_>>().join(" ")
 }
 
-/// Prints clap's error, or names the command that a later version brings.
+/// Prints clap's error or help.
 fn refused(error: &clap::Error) -> ExitCode {
-    let name = std::env::args_os().nth(1).and_then(|name| name.into_string().ok()).unwrap_or_default();
-    if error.kind() == ErrorKind::InvalidSubcommand && LATER.contains(&name.as_str()) {
-        errln!("error K0501: `kula {name}` is not there yet; a later version brings it");
-        errln!("  next: kula --help: what is there");
-        return exit::Verdict::Usage.into();
-    }
     // Printing fails only if the output is closed.
     error.print().ok();
     if error.use_stderr() { exit::Verdict::Usage.into() } else { exit::Verdict::Ok.into() }

@@ -44,6 +44,20 @@ impl Partition {
         self.prune();
     }
 
+    /// Removes the values below `sealed`, as if they had never been received. A join of the rest with the state of a
+    /// whole owner brings back nothing whose tombstone that owner has purged.
+    pub fn forget_below(&mut self, sealed: Horizon) {
+        for row in self.statics.as_deref_mut().into_iter().chain(self.rows.iter_mut().map(|(_, row)| row)) {
+            row.marker.take_if(|marker| is_below(marker.key, sealed));
+            for (_, cell) in row.cells.iter_mut() {
+                cell.lww.take_if(|lww| is_below(lww.key, sealed));
+                cell.dots.iter_mut().for_each(|dots| dots.forget(|dot, _| dot.epoch() < sealed.epoch));
+                cell.dots.take_if(|dots| dots.is_empty());
+            }
+        }
+        self.prune();
+    }
+
     /// The delta that deletes the values below `sealed` which `self` has and `whole` lacks.
     ///
     /// All whole owners hold the same below a seal. So such a value was deleted, and its tombstone is purged there and lost

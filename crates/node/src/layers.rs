@@ -5,6 +5,7 @@
 //!
 //! ```text
 //! cql            the front end for drivers
+//! backup         backups and restores
 //! access         roles and permissions
 //! operation      what operators see and command
 //! coordination   coordinators
@@ -19,11 +20,12 @@
 //! ```
 
 use crate::{World, config::AuthSection};
-use kula_access::{Access, AccessConfig, Roles};
+use kula_access::{Access, AccessConfig, AccessHandles, RoleStore, Roles};
 use kula_actor::{
     ActorRef, ActorThread, Backoff, ChildSpec, Intensity, Latencies, MailboxConfig, Registry, Snapshot, Strategy,
     Subscriber, Supervisor,
 };
+use kula_backup::Backups;
 use kula_catalog::{CatalogActor, SchemaHandle};
 use kula_clock::{ClusterClock, DirectoryAges, Entropy, EntropyError, Hlc};
 use kula_coordinator::{CoordinatorConfig, Coordinators, PeerSender};
@@ -543,14 +545,14 @@ pub fn operation(base: &mut Base, control: &Control, data: &Data, parts: Operati
     operator
 }
 
-/// Creates the actors for roles. Returns the handle for the front ends if their clients must log in.
+/// Creates the actors for roles.
 pub fn access(
     base: &mut Base,
     peers: &Peers,
     gossip: &Gossip,
     control: &Control,
     parts: AccessParts,
-) -> Result<Option<Access>, EntropyError> {
+) -> Result<AccessHandles, EntropyError> {
     let AccessParts { config, roles, operator } = parts;
     let serves_when_cut_off = config.serve_when_cut_off;
     let spawn = kula_access::Spawn {
@@ -571,6 +573,22 @@ pub fn access(
     let (access, children) = kula_access::spawn(spawn, &base.registry)?;
     base.add(children);
     Ok(access)
+}
+
+/// Creates the actor for backups and restores.
+pub fn backup(base: &mut Base, operator: Operator, roles: RoleStore) -> Backups {
+    let spawn = kula_backup::Spawn {
+        operator,
+        roles,
+        entropy: base.entropy.clone(),
+        latencies: base.latencies.clone(),
+        thread: base.syncing.clone(),
+        job_thread: base.threads.start_in_background(),
+        log: base.log_of("backup"),
+    };
+    let (backups, child) = kula_backup::spawn(spawn);
+    base.add([child]);
+    backups
 }
 
 /// Creates the handle of typed values, and the actor that folds counters.

@@ -88,6 +88,7 @@ async fn until_stopped(
     server.admit(NodeHandles {
         keys: assembled.keys.clone(),
         crdts: assembled.crdts.clone(),
+        backups: assembled.backups.clone(),
         operator: assembled.operator.clone(),
         log: logging.live.clone(),
         routes: assembled.routes.clone(),

@@ -14,6 +14,7 @@
 //!       ├─ repair                         a thread of low priority: it hashes data
 //!       ├─ operator · tasks               other nodes' questions for the status; operators' long jobs
 //!       ├─ access · access/passwords      roles, beside ring and catalog; with roles on, a thread that hashes passwords
+//!       ├─ backup                         beside ring and catalog; its jobs have a thread of low priority
 //!       ├─ added/…                        actors of `extensions`, on one thread; a panic never ends the node
 //!       ├─ coordinator/0..n               one on each request thread; restarts, the others fence
 //!       └─ cql/cluster · cql/worker/0..n  drivers' connections, a worker on each request thread
@@ -31,8 +32,9 @@ use crate::{
     membership,
     port::{OpenPort, Port},
 };
-use kula_access::{Access, Roles};
+use kula_access::{Access, AccessHandles, Roles};
 use kula_actor::{Escalation, Observer, ObserverConfig, Subscriber, Supervisor};
+use kula_backup::Backups;
 use kula_catalog::SchemaHandle;
 use kula_clock::{Clock, ClusterClock, DirectoryAges, Hlc};
 use kula_coordinator::{Coordinators, RemoteReplicas};
@@ -76,6 +78,7 @@ pub struct StartOptions {
 pub struct Assembled {
     pub keys: KeyValues,
     pub crdts: Crdts,
+    pub backups: Backups,
     pub operator: Operator,
     /// The routes of added actors.
     pub routes: Routes,
@@ -117,7 +120,8 @@ pub async fn assemble(
     let readiness = Readiness::starting();
     membership(&mut base, &cluster, &replication.data, readiness.clone());
     let operator = operation(&mut base, loaded, &cluster, &replication, readiness.clone());
-    let access = access(&mut base, config, &cluster, files.roles, operator.clone())?;
+    let AccessHandles { access, store } = access(&mut base, config, &cluster, files.roles, operator.clone())?;
+    let backups = layers::backup(&mut base, operator.clone(), store);
     let services = Services { replication, operator, access };
     let cql_port = cql(&mut base, config, options.cql_connections, &cluster, &services).await?;
     let routes = extensions(&mut base, &cluster, &services);
@@ -129,6 +133,7 @@ pub async fn assemble(
     Ok(Assembled {
         keys,
         crdts,
+        backups,
         operator,
         routes,
         access,
@@ -292,7 +297,7 @@ fn access(
     cluster: &Cluster,
     roles: Roles,
     operator: Operator,
-) -> Result<Option<Access>, StartError> {
+) -> Result<AccessHandles, StartError> {
     let Cluster { peers, gossip, control, .. } = cluster;
     let parts = AccessParts { config: config.auth.clone(), roles, operator };
     Ok(layers::access(base, peers, gossip, control, parts).map_err(|_| RingError::Entropy)?)

@@ -174,6 +174,19 @@ codes! {
     // Damage.
     RANGE_UNKNOWN = "K0701", Some(503), "range-unknown", "This range of data cannot be read";
     TABLE_DAMAGED = "K0702", None, "table-damaged", "A table cannot be opened";
+    // Backups.
+    BACKUP_NOT_FOUND = "K0750", None, "backup-not-found", "There is no such backup";
+    STORE_DENIED = "K0751", None, "store-denied", "The store refuses access";
+    STORE_FULL = "K0752", None, "store-full", "The store is full";
+    STORE_SILENT = "K0753", None, "store-silent", "The store does not answer";
+    BACKUP_PASSPHRASE = "K0754", None, "backup-passphrase", "The passphrase does not open the store";
+    BACKUP_DAMAGED = "K0755", None, "backup-damaged", "An object of the backup is damaged";
+    BACKUP_OBJECT_MISSING = "K0756", None, "backup-object-missing", "An object of the backup is missing";
+    BACKUP_NEWER = "K0757", None, "backup-newer", "A newer version made the backup";
+    BACKUP_RUNNING = "K0758", Some(409), "backup-running", "Another backup or restore is running";
+    BACKUP_INCOMPLETE = "K0759", None, "backup-incomplete", "The backup may lack acknowledged writes";
+    BACKUP_REFUSED = "K0760", Some(409), "backup-refused", "The cluster cannot do this now";
+    BACKUP_FAILED = "K0761", Some(503), "backup-failed", "A node could not do its part of a backup or restore";
     // Mistakes in this program.
     INTERNAL = "K0801", Some(500), "internal", "Internal error";
     // Files of import and export.

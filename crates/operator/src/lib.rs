@@ -44,7 +44,9 @@ pub use plan::{CommitPlan, PlanChange, PlanView, RecoverRing};
 pub use readiness::{Readiness, Stage};
 pub use schema_changes::Catalog;
 pub use survey::by_number;
-pub use tasks::{MissingNode, SnapshotView, Snapshots, StartTask, StartedTask, TaskView, Tasks};
+pub use tasks::{
+    MissingNode, SnapshotView, Snapshots, StartTask, StartedTask, TaskControl, TaskOutcome, TaskView, Tasks,
+};
 pub use tombstone::TombstoneView;
 pub use upgrade::{NodeFormat, UpgradeView};
 pub use verdict::Level;

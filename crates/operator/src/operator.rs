@@ -124,7 +124,8 @@ impl Operator {
         (operator, [tasks_child, child])
     }
 
-    pub(crate) fn parts(&self) -> &OperatorParts {
+    /// The parts of the node, also for a higher crate that carries out a command.
+    pub fn parts(&self) -> &OperatorParts {
         &self.parts
     }
 

@@ -374,7 +374,7 @@ impl Operator {
         Ok(self.plan().await)
     }
 
-    pub(crate) async fn change_ring(&self, change: RingChange, timeout: Duration) -> Result<(), OperatorError> {
+    pub async fn change_ring(&self, change: RingChange, timeout: Duration) -> Result<(), OperatorError> {
         check_releases(&self.parts().ring.load(), &change, &self.parts().gossip.membership().load())?;
         let (reply, answer) = Reply::pair();
         self.parts().ring_actor.tell(Commit { change, reply })?;

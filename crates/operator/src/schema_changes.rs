@@ -5,7 +5,7 @@ use futures::future::{join, try_join_all};
 use kula_actor::{ActorRef, MailboxError, Reply};
 use kula_catalog::{
     AlterKeyspace, AlterTable, CatalogActor, CatalogError, Change, CreateKeyspace, CreateTable, CreateType,
-    DropKeyspace, DropTable, DropType,
+    DropKeyspace, DropTable, DropType, Restore,
 };
 use kula_clock::{Clock, limits::CLIENT_AHEAD_MAX};
 use kula_placement::{KeyspaceSettings, Replication, Ring, StagedChange};
@@ -81,6 +81,9 @@ impl Operator {
                 self.ask_catalog(|catalog, reply| catalog.tell(CreateType { keyspace, name, fields, reply }), timeout)
                     .await
             }
+            Change::Restore { schema } => {
+                self.ask_catalog(|catalog, reply| catalog.tell(Restore { schema, reply }), timeout).await
+            }
             Change::AdvanceSeals { .. } => {
                 Err(OperatorError::Internal { what: "only a round may advance a seal".into() })
             }
@@ -108,11 +111,7 @@ impl Operator {
     }
 
     /// The highest timestamp that this node has in a table.
-    pub(crate) async fn own_newest(
-        &self,
-        table: TableId,
-        timeout: Duration,
-    ) -> Result<Option<Timestamp>, OperatorError> {
+    pub async fn own_newest(&self, table: TableId, timeout: Duration) -> Result<Option<Timestamp>, OperatorError> {
         let asked = self.parts().storage.shards.iter().map(|shard| async move {
             let (reply, answer) = Reply::pair();
             shard.tell(GetNewest { table, reply })?;

@@ -4,9 +4,11 @@
 //! committed first are kept. Changes that would move data are refused.
 
 use crate::RingError;
-use kula_placement::{Datacentre, KeyspaceSettings, PhaseStep, Ring, RingFacts, RingNode, StagedChange};
+use kula_placement::{
+    Datacentre, KeyspaceSettings, PhaseStep, Ring, RingContextKey, RingFacts, RingNode, StagedChange,
+};
 use kula_types::{Name, NodeId};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A change of the ring.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -25,6 +27,8 @@ pub enum RingChange {
     Renew,
     /// Raises the cluster format, if the ring is still the one with this version, whose members all know that format.
     RaiseFormat { format: u8, version: u64 },
+    /// Sets the keyspaces and the context keys of a backup. No data moves, so the cluster must have none yet.
+    Restore { keyspaces: BTreeMap<Name, KeyspaceSettings>, context_keys: Vec<RingContextKey> },
     /// Plans a change of members.
     Stage(StagedChange),
     /// Drops all planned changes.
@@ -67,6 +71,10 @@ impl RingChange {
                 keyspaces.retain(|known, _| known != name || ring.version > *version);
             }
             RingChange::UpdateMember { node, name, address } => return with_facts(ring, *node, name, address),
+            RingChange::Restore { keyspaces: restored, context_keys } => {
+                keyspaces.extend(restored.clone());
+                return with_restored(ring, keyspaces, context_keys);
+            }
             RingChange::Renew => return Ok(Some(Ring::new(ring.facts().next())?)),
             RingChange::RaiseFormat { format, .. } if ring.format >= *format => return Ok(None),
             RingChange::RaiseFormat { format, version } => {
@@ -118,6 +126,21 @@ fn check_alteration(
         return Err(RingError::MovesData { what });
     }
     Ok(())
+}
+
+fn with_restored(
+    ring: &Ring,
+    keyspaces: BTreeMap<Name, KeyspaceSettings>,
+    context_keys: &[RingContextKey],
+) -> Result<Option<Ring>, RingError> {
+    if ring.transfer.is_some() {
+        return Err(RingError::MovesData { what: "a restore during a transfer".into() });
+    }
+    if keyspaces == ring.keyspaces && context_keys == ring.context_keys {
+        return Ok(None);
+    }
+    let (context_keys, owned_since) = (context_keys.to_vec(), Vec::new());
+    Ok(Some(Ring::new(RingFacts { keyspaces, context_keys, owned_since, ..ring.facts().next() })?))
 }
 
 fn with_facts(ring: &Ring, node: NodeId, name: &str, address: &str) -> Result<Option<Ring>, RingError> {

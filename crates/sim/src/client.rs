@@ -761,6 +761,7 @@ impl Clients {
                 let (table, name) = (table.id, table.name.clone());
                 world.oracle.made.push(Made { table, name, machine });
             }
+            ClientAnswer::Schema(Ok(Changed::Restored)) => unreachable!("no client restores a schema"),
             ClientAnswer::Schema(Ok(Changed::Seals)) => unreachable!("no client advances a seal"),
             ClientAnswer::Schema(Ok(Changed::Dropped)) => world.trace.count("tables dropped"),
             ClientAnswer::Schema(Ok(Changed::Keyspace(_))) => world.trace.count("keyspaces altered"),

@@ -158,6 +158,11 @@ fn decode(payload: &[u8]) -> Option<SnapshotAbout> {
 }
 
 impl SnapshotId {
+    /// The folder with the SSTables of one shard, below the data directory.
+    pub fn shard_folder(self, shard: u16) -> String {
+        layout::shard_dir_in(&self.folder(), shard)
+    }
+
     /// Below the data directory.
     pub fn folder(self) -> String {
         format!("{}/{self}", layout::SNAPSHOTS)

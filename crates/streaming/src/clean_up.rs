@@ -98,7 +98,7 @@ impl CleanUp {
 
 /// The tokens that a member owns, for each table whose keyspace is in the ring. Empty for a node that is no member:
 /// only an operator may decide to drop its data.
-fn owned(me: NodeId, ring: &Ring, schema: &Schema) -> BTreeMap<TableId, Arc<TokenSet>> {
+pub fn owned(me: NodeId, ring: &Ring, schema: &Schema) -> BTreeMap<TableId, Arc<TokenSet>> {
     let Some(index) = ring.nodes.iter().position(|node| node.id == me) else { return BTreeMap::new() };
     let Some(ordinal) = ring.datacentres.iter().position(|dc| dc.name == ring.nodes[index].dc) else {
         return BTreeMap::new();

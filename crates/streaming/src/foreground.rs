@@ -7,7 +7,7 @@ use crate::limits;
 use kula_actor::HistogramCounts;
 use kula_wire::verbs::streaming::Foreground;
 
-pub(crate) struct LatencyWatch {
+pub struct LatencyWatch {
     /// The histogram at the last tick.
     last: HistogramCounts,
     window: Window,
@@ -36,7 +36,7 @@ pub(crate) fn is_strained(Foreground { requests, slow }: Foreground) -> bool {
     slow >= limits::SLOW_REQUESTS_MIN && slow > requests / 50
 }
 
-pub(crate) fn sum(one: Foreground, other: Foreground) -> Foreground {
+pub fn sum(one: Foreground, other: Foreground) -> Foreground {
     Foreground { requests: one.requests.saturating_add(other.requests), slow: one.slow.saturating_add(other.slow) }
 }
 

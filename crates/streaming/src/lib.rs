@@ -11,7 +11,7 @@ pub mod clean_up;
 pub mod conductor;
 #[cfg(test)]
 mod fixture;
-mod foreground;
+pub mod foreground;
 mod inbound;
 pub mod intake;
 pub mod limits;
@@ -32,3 +32,4 @@ pub use actor::{
 pub use apply::{MutationIds, own_request, requests};
 pub use inbound::event_of;
 pub use pace::Pace;
+pub use throttle::Throttle;

@@ -9,13 +9,19 @@ use kula_wire::verbs::streaming::Foreground;
 use std::time::Duration;
 
 #[derive(Debug)]
-pub(crate) struct Throttle {
+pub struct Throttle {
     bytes_s: u64,
     /// Start of the last page, and its bytes. The next page waits until the rate has paid for them.
     last: (Mono, u64),
     /// Bytes since the last adjustment.
     recent_bytes: u64,
     is_yielding: bool,
+}
+
+impl Default for Throttle {
+    fn default() -> Throttle {
+        Throttle::new()
+    }
 }
 
 impl Throttle {

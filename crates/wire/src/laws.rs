@@ -627,6 +627,18 @@ fn the_bytes_of_forwarded_writes() {
 }
 
 #[test]
+fn the_bytes_of_backups() {
+    use crate::verbs::backup::{AskBackupState, BackupState, Busy, RestoreState, StartBackupJob};
+    let restore = Some(RestoreState { backup: "b".into(), is_done: true });
+    let state = BackupState { running: Some(TaskId(7)), guests: Vec::new(), is_new: false, restore };
+    assert_eq!(crate::encode(&state).unwrap()[..], [1, 7, 0, 0, 1, 1, b'b', 1]);
+    let order = crate::Blob(bytes::Bytes::from_static(b"{}"));
+    assert_eq!(crate::encode(&StartBackupJob { order }).unwrap()[..], [2, b'{', b'}']);
+    assert_eq!(crate::encode(&Err::<(), _>(Busy(TaskId(7)))).unwrap()[..], [1, 7]);
+    assert_eq!((AskBackupState::CODE, StartBackupJob::SERVICE), (0x0d01, Service::Backup));
+}
+
+#[test]
 fn the_bytes_of_access() {
     use crate::verbs::access::{CompareRoles, ComparedRoles};
     let roles = Some(crate::Blob(bytes::Bytes::from_static(b"ab")));

@@ -43,6 +43,7 @@ pub enum Service {
     Handoff,
     Status,
     Streaming,
+    Backup,
     Repair,
     Access,
     /// An actor that was added to the nodes of a cluster, by the number that its crate chose: `ADDED_MIN` or above.
@@ -140,6 +141,7 @@ impl Service {
             8 => Some(Service::Streaming),
             9 => Some(Service::Repair),
             10 => Some(Service::Access),
+            13 => Some(Service::Backup),
             number @ 0x80..=0xff => Some(Service::Added(number)),
             _ => None,
         }
@@ -155,6 +157,7 @@ impl Service {
             Service::Handoff => "handoff",
             Service::Status => "status",
             Service::Streaming => "streaming",
+            Service::Backup => "backup",
             Service::Repair => "repair",
             Service::Access => "access",
             Service::Added(_) => "added",

@@ -1,6 +1,8 @@
 //! Black-box tests: the binary as users get it, over HTTP and the command line. One test binary.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "these are tests, helpers included")]
 
+mod backup;
+mod backup_s3;
 mod clients;
 mod cluster;
 mod cluster_addresses;
@@ -49,6 +51,6 @@ mod storage_tasks;
 mod terminal;
 mod tls;
 mod tls_tutorial;
-mod upgrade;
 mod top;
+mod upgrade;
 mod wan;

@@ -81,20 +81,6 @@ fn a_node_binds_loopback_unless_told_otherwise() {
 }
 
 #[test]
-fn what_is_not_there_yet_is_refused_by_name() {
-    let Some(binary) = binary() else { return };
-    for arguments in [&["backup", "x"][..], &["log"]] {
-        let output = Command::new(binary).args(arguments).output().unwrap();
-        assert_eq!(output.status.code(), Some(2));
-        assert_says(&String::from_utf8_lossy(&output.stderr), &["K0501", "not there yet"]);
-    }
-    let sandbox = Sandbox::new("not_there_yet");
-    let (code, said) = refused(sandbox.command(&["--set", "security.tls=on"]));
-    assert_eq!(code, Some(2), "{said}");
-    assert_says(&said, &["not there yet", "security"]);
-}
-
-#[test]
 fn a_damaged_identity_is_refused() {
     let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("damaged_identity");

@@ -13,8 +13,8 @@ use crate::{
 use actix::prelude::{Actor, AsyncContext, Handler};
 use bytes::Bytes;
 use kula_actor::{
-    ActorThread, ChildSpec, KulaContext, Lost, MailboxConfig, Message, OnPanic, Registry, Reply, Snapshot, Subscriber,
-    child, supervised,
+    ActorRef, ActorThread, ChildSpec, KulaContext, Lost, MailboxConfig, Message, OnPanic, Registry, Reply, Snapshot,
+    Subscriber, child, supervised,
 };
 use kula_catalog::{CatalogActor, SchemaChanged, SchemaHandle};
 use kula_clock::{Clock, Entropy, EntropyError};
@@ -50,13 +50,40 @@ pub struct Spawn {
     pub entropy: Arc<dyn Entropy>,
     pub ring: RingHandle,
     pub schema: SchemaHandle,
-    pub catalog: kula_actor::ActorRef<CatalogActor>,
+    pub catalog: ActorRef<CatalogActor>,
     pub gossip: Gossip,
     pub peers: Peers,
     /// Takes the reports for the audit.
     pub operator: Operator,
     pub thread: ActorThread,
     pub log: slog::Logger,
+}
+
+/// The handles of the actor.
+pub struct AccessHandles {
+    /// `None` if clients of this node do not log in.
+    pub access: Option<Access>,
+    pub store: RoleStore,
+}
+
+/// The stored roles, which a node has also if its clients do not log in.
+#[derive(Clone)]
+pub struct RoleStore(ActorRef<AccessActor>);
+
+#[derive(Message)]
+#[rtype(result = "()")]
+struct JoinRoles {
+    encoded: Blob,
+    reply: Reply<bool>,
+}
+
+impl RoleStore {
+    /// Joins the roles of a backup into this node's. Returns whether the result is durable.
+    pub async fn join(&self, roles: &Roles) -> bool {
+        let (reply, is_stored) = Reply::pair();
+        drop(self.0.tell_forced(JoinRoles { encoded: Blob(form::encode(roles).into()), reply }));
+        is_stored.await == Ok(true)
+    }
 }
 
 type ChangeReply = Reply<Result<(), AccessError>>;
@@ -115,7 +142,7 @@ struct Compared {
 }
 
 /// Creates the actors, and the handle for front ends if their clients log in. Call it before the actors run.
-pub fn spawn(spawn: Spawn, registry: &Registry) -> Result<(Option<Access>, Vec<ChildSpec>), EntropyError> {
+pub fn spawn(spawn: Spawn, registry: &Registry) -> Result<(AccessHandles, Vec<ChildSpec>), EntropyError> {
     let Spawn { config, roles, disk, clock, entropy, ring, schema, catalog, gossip, peers, operator, thread, log } =
         spawn;
     let serves_when_cut_off = config.as_ref().is_some_and(|config| config.serves_when_cut_off);
@@ -131,13 +158,14 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> Result<(Option<Access>, Vec<C
     let (actor, spec) =
         child(registry, "access", MailboxConfig { cap: limits::MAILBOX }, OnPanic::Fence, thread, factory);
     parts.peers.register(Service::Access, Subscriber::from(&actor));
-    let Some(config) = config else { return Ok((None, vec![spec])) };
+    let store = RoleStore(actor.clone());
+    let Some(config) = config else { return Ok((AccessHandles { access: None, store }, vec![spec])) };
     parts.peers.listen(Subscriber::from(&actor));
     let subscribed = catalog.tell(kula_catalog::Subscribe(Subscriber::from(&actor)));
     assert!(subscribed.is_ok(), "a catalog that does not run yet takes a message");
     let (passwords, passwords_spec) = passwords::spawn(entropy, config.thread, registry)?;
     let access = Access::new(parts.published, parts.audit, parts.clock, actor, passwords);
-    Ok((Some(access), vec![spec, passwords_spec]))
+    Ok((AccessHandles { access: Some(access), store }, vec![spec, passwords_spec]))
 }
 
 impl State {
@@ -287,6 +315,17 @@ impl Handler<MakeChange> for AccessActor {
             Err(error) => reply.send(Err(error)),
         }
         self.advance(ctx);
+    }
+}
+
+impl Handler<JoinRoles> for AccessActor {
+    type Result = ();
+
+    fn handle(&mut self, JoinRoles { encoded, reply }: JoinRoles, _: &mut Self::Context) {
+        if !self.is_stored {
+            self.store();
+        }
+        reply.send(self.join(&encoded).is_some() && self.is_stored);
     }
 }
 

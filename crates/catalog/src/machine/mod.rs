@@ -38,6 +38,7 @@ pub enum Change {
     CreateType { keyspace: Name, name: Identifier, fields: Vec<Field> },
     DropType { keyspace: Name, name: Identifier },
     AdvanceSeals { tables: Vec<TableId>, seal: Seal },
+    Restore { schema: Arc<Schema> },
 }
 
 /// The result of an operation.
@@ -48,6 +49,7 @@ pub enum Changed {
     Type(Arc<UserType>),
     Dropped,
     Seals,
+    Restored,
 }
 
 /// Identifies an operation between the machine and the actor.
@@ -354,6 +356,7 @@ impl Machine {
                 check_size(&self.joined(delta.clone()), limits::CREATED_BYTES_MAX)?;
                 Ok((vec![Action::Store(delta)], Changed::Type(ty)))
             }
+            Change::Restore { schema } => Ok((vec![Action::Store(Arc::unwrap_or_clone(schema))], Changed::Restored)),
             Change::AdvanceSeals { tables, seal } => {
                 Ok((vec![Action::Store(self.schema.advance_seals(&tables, seal))], Changed::Seals))
             }

@@ -73,6 +73,7 @@ impl Model {
             SchemaCommand::CreateType { keyspace, name, fields } => {
                 schema.create_type(&keyspace, &name, fields, now).unwrap().0
             }
+            SchemaCommand::Restore { .. } => unreachable!("no statement restores a schema"),
             SchemaCommand::AdvanceSeals { .. } => unreachable!("no statement advances a seal"),
             SchemaCommand::DropType { keyspace, name } => schema.drop_type(&keyspace, &name).unwrap(),
         };

@@ -254,7 +254,8 @@ fn tasks_are_started_shown_and_steered() {
         (r#"{"kind":"compact","table":"kv.nothing"}"#, "404 K0402"),
         (r#"{"kind":"compact","table":"nodot"}"#, "400 K0120"),
         (r#"{"kind":"tidy"}"#, "400 K0120"),
-        (r#"{"kind":"backup"}"#, "501 K0501"),
+        (r#"{"kind":"backup"}"#, "400 K0120"),
+        (r#"{"kind":"bootstrap"}"#, "501 K0501"),
         (r#"{"kind":"compact","tabel":"kv.default"}"#, "400 K0112"),
     ] {
         assert_eq!(client.ask("POST", "/v1/tasks", &json_type, body.as_bytes()).problem(), problem, "{body}");

@@ -122,7 +122,11 @@ fn try_operation(node: &Node, method: &str, path: &str, body: &str, need: &str) 
     assert_eq!(said, [permission, on, &format!("kula grant {need} to ann")].map(Value::from), "{method} {path}");
     set(node, "revoke", "ALL", "everything");
     set(node, "grant", permission, on);
-    let served = ask(node, "ann", method, path, body);
+    let mut served = ask(node, "ann", method, path, body);
+    if path.starts_with("/v1/backups/") {
+        assert!(served.status == 403 && served.text().contains("superuser"), "{path}: {}", served.text());
+        served = ask(node, "root", method, path, body);
+    }
     assert!(!matches!(served.status, 401 | 403), "{method} {path}: {}", served.text());
     // A permission to drop has ended with its object.
     if permission != "DROP" {

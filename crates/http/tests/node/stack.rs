@@ -222,7 +222,9 @@ async fn wire(disk: Arc<dyn Disk>, wiring: Wiring) -> Wired {
     let config = AuthSection { roles: has_roles, ..AuthSection::default() };
     let parts =
         AccessParts { config, roles: kula_access::form::load(&*base.disk).unwrap(), operator: operator.clone() };
-    let access = layers::access(&mut base, &peers, &gossip, &control, parts).unwrap();
+    let kula_access::AccessHandles { access, store } =
+        layers::access(&mut base, &peers, &gossip, &control, parts).unwrap();
+    let backups = layers::backup(&mut base, operator.clone(), store);
     let (echo, child) =
         child(&base.registry, "echo", MailboxConfig::default(), OnPanic::Restart, ActorThread::Local, || Echo);
     base.add([child]);
@@ -245,7 +247,7 @@ async fn wire(disk: Arc<dyn Disk>, wiring: Wiring) -> Wired {
     let log = Arc::new(LiveLog::new(slog::Level::Info));
     if let Ok(server) = &server {
         let keys = KeyValues::new(coordinators);
-        server.admit(NodeHandles { keys, crdts, operator, log: log.clone(), routes, access: access.clone() });
+        server.admit(NodeHandles { keys, crdts, backups, operator, log: log.clone(), routes, access: access.clone() });
     }
     Wired { tree: base.into_tree(Intensity::default()).0, server, peer_address, access, log }
 }

@@ -31,6 +31,8 @@ pub enum BenchKind {
     Owners(BenchOwners),
     /// Anti-entropy on a cluster of its own: what a comparison sends, how long it takes, and what requests notice of it
     Repair(BenchRepair),
+    /// A backup and a restore on clusters of its own: their rates, and what requests notice of a backup
+    Backup(super::BenchBackup),
     /// Counters and sets on a cluster of its own: additions beside puts, one busy counter, a large set
     Types(BenchTypes),
     /// The cost of a login, and what clients notice of floods of wrong passwords and of unfinished TLS handshakes

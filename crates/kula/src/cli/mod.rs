@@ -1,6 +1,7 @@
 //! The command line: what is there today, and nothing else.
 
 mod autoscale;
+mod backup;
 mod bench;
 mod cert;
 mod cluster;
@@ -12,11 +13,12 @@ mod roles;
 mod sim;
 mod sstable;
 mod tasks;
-mod upgrade;
 mod tools;
+mod upgrade;
 mod versions;
 
 pub use autoscale::Autoscale;
+pub use backup::{Backup, BenchBackup, OfBackup, StoreOptions};
 pub use bench::{
     Bench, BenchClient, BenchCluster, BenchCql, BenchFaults, BenchGrow, BenchHttp, BenchKind, BenchOverload,
     BenchOwners, BenchProcess, BenchRepair, BenchReplay, BenchSecurity, BenchStart, BenchTypes, CqlPart, GrowPart,
@@ -31,8 +33,8 @@ pub use roles::{Grant, Role, RoleSettings};
 pub use sim::{Repair, Sim, Sync};
 pub use sstable::{Dump, OfFiles, Sstable};
 pub use tasks::{OnTable, Scrub, Snapshot, Snapshots, Task};
-pub use upgrade::Upgrade;
 pub use tools::{Demo, Doctor, Top};
+pub use upgrade::Upgrade;
 pub use versions::{History, Lost, Resolve};
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
@@ -171,6 +173,9 @@ pub enum Command {
     /// Show, pause, resume and cancel long jobs of all nodes
     #[command(subcommand)]
     Task(Task),
+    /// Back the cluster up to a folder or an S3 bucket, verify a backup, or restore one
+    #[command(subcommand, after_help = backup::ENVIRONMENT)]
+    Backup(Backup),
     /// Read SSTables without a node: a snapshot, a data directory that no node uses, or a single one
     #[command(subcommand)]
     Sstable(Sstable),

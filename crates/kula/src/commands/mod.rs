@@ -2,6 +2,7 @@
 
 mod admin;
 mod autoscale;
+mod backup;
 mod bench;
 mod cert;
 mod cluster;
@@ -72,6 +73,7 @@ pub fn run(arguments: &Arguments) -> Result<Verdict, Failure> {
         Command::Upgrade(upgrade) => upgrade::run(upgrade, global),
         Command::Autoscale(autoscale) => autoscale::run(autoscale, global),
         Command::Task(task) => tasks::run(task, global),
+        Command::Backup(backup) => backup::run(backup, global),
         Command::Sstable(sstable) => sstable::run(sstable, global),
         Command::Config(config) => config::run(config, global),
         Command::Explain { code, key: None, .. } => explain::run(code),

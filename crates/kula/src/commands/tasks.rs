@@ -148,15 +148,15 @@ fn steer(client: &Client, task: &str, command: &str, done: &str) -> Result<Verdi
     Ok(name_missing(&answer))
 }
 
-fn tasks(client: &Client) -> Result<Value, Failure> {
+pub(super) fn tasks(client: &Client) -> Result<Value, Failure> {
     client.expect("GET", "/v1/tasks", &[], b"")?.json(&client.at)
 }
 
-fn list(value: &Value) -> &[Value] {
+pub(super) fn list(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
 }
 
-fn of_task<'a>(all: &'a Value, id: &str) -> Vec<&'a Value> {
+pub(super) fn of_task<'a>(all: &'a Value, id: &str) -> Vec<&'a Value> {
     list(&all["tasks"]).iter().filter(|task| task["id"] == id).collect()
 }
 
@@ -218,7 +218,7 @@ fn number(task: &Value, key: &str) -> u64 {
     task[key].as_u64().unwrap_or(0)
 }
 
-fn is_over(task: &Value) -> bool {
+pub(super) fn is_over(task: &Value) -> bool {
     matches!(task["state"].as_str(), Some("done" | "failed" | "cancelled"))
 }
 
@@ -299,7 +299,7 @@ fn ended(found: &[&Value]) -> Verdict {
 }
 
 /// `compact shop.orders  62%  1.2 GiB of 2.0 GiB  120 MiB/s  41 s left  n1 running, n2 done`
-fn summary(found: &[&Value], silent: &[&str]) -> String {
+pub(super) fn summary(found: &[&Value], silent: &[&str]) -> String {
     let Some(first) = found.first() else { return "no task".into() };
     let text = |value: &Value| value.as_str().unwrap_or_default().to_string();
     let sum = |key: &str| found.iter().map(|task| number(task, key)).sum::<u64>();

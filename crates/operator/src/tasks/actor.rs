@@ -2,6 +2,7 @@
 //! thread of its own, because it lists and deletes snapshots.
 
 use super::{
+    external::TaskControl,
     machine::{Effect, Outcome, TaskMachine},
     repair,
     snapshots::{self, NewSnapshot},
@@ -10,8 +11,8 @@ use crate::limits;
 use actix::prelude::{Actor, ActorFutureExt, AsyncContext, Handler, Message, WrapFuture};
 use futures::future::join_all;
 use kula_actor::{
-    ActorRef, ActorThread, ChildSpec, Gauge, KulaContext, Lost, MailboxConfig, OnPanic, Registry, Reply, child,
-    supervised,
+    ActorRef, ActorThread, ChildSpec, Gauge, KulaContext, Lost, MailboxConfig, OnPanic, Pending, Registry, Reply,
+    child, supervised,
 };
 use kula_clock::{Clock, ClusterClock};
 use kula_disk::Disk;
@@ -30,6 +31,8 @@ pub struct TasksActor {
     parts: TasksParts,
     /// Progress of the running tasks.
     progress: BTreeMap<TaskId, Progress>,
+    /// The running tasks of other crates.
+    external: BTreeMap<TaskId, TaskControl>,
     /// The last pause, resume or cancel of the running long task, for shards that have not begun it yet.
     steered: Option<Steer>,
     gauges: BTreeMap<(TaskKind, TaskState), Gauge>,
@@ -49,6 +52,16 @@ pub struct SteerOne {
     pub id: TaskId,
     pub steer: Steer,
     pub reply: Reply<Steered>,
+}
+
+/// Adds a task that another crate runs.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub(super) struct Track {
+    pub id: TaskId,
+    pub kind: TaskKind,
+    pub control: TaskControl,
+    pub end: Pending<Outcome>,
 }
 
 /// Asks for the tasks of this node.
@@ -89,13 +102,17 @@ pub fn spawn(registry: &Registry, parts: TasksParts, thread: ActorThread) -> (Ac
         let labels = [("kind", kind.name()), ("state", state.name())];
         ((kind, state), registry.gauge("kula_tasks", "Long jobs of operators on this node.", &labels))
     };
-    let gauges: BTreeMap<_, _> =
-        TaskKind::ALL.into_iter().flat_map(|kind| TaskState::ALL.map(|state| gauge(kind, state))).collect();
+    let gauges: BTreeMap<_, _> = TaskKind::ORDERED
+        .into_iter()
+        .chain(TaskKind::EXTERNAL)
+        .flat_map(|kind| TaskState::ALL.map(|state| gauge(kind, state)))
+        .collect();
     let mailbox = MailboxConfig { cap: limits::MAILBOX };
     child(registry, "tasks", mailbox, OnPanic::Restart, thread, move || TasksActor {
         machine: TaskMachine::default(),
         parts: parts.clone(),
         progress: BTreeMap::new(),
+        external: BTreeMap::new(),
         steered: None,
         gauges: gauges.clone(),
         is_measuring: false,
@@ -113,6 +130,9 @@ impl TasksActor {
         for effect in effects {
             match effect {
                 Effect::Begin { id, order, target } => self.begin(id, order, target, ctx),
+                Effect::SteerExternal { id, steer } => {
+                    self.external.get(&id).into_iter().for_each(|task| task.steer(steer))
+                }
                 Effect::Steer(steer) => {
                     self.steered = Some(steer);
                     self.steer_running(steer);
@@ -214,6 +234,7 @@ impl TasksActor {
     }
 
     fn ended(&mut self, id: TaskId, outcome: Outcome, ctx: &mut KulaContext<Self>) {
+        self.external.remove(&id);
         let progress = self.progress.remove(&id).unwrap_or_default().report();
         self.step(ctx, |machine, effects| machine.ended(id, outcome, progress, effects));
     }
@@ -238,7 +259,7 @@ impl TasksActor {
 }
 
 /// Flushes all shards. Returns the first error.
-async fn flush(storage: StorageHandles, progress: Progress) -> Result<(), String> {
+pub(super) async fn flush(storage: StorageHandles, progress: Progress) -> Result<(), String> {
     let flushed = storage.shards.iter().map(|shard| {
         let (reply, flushed) = Reply::pair();
         drop(shard.tell_forced(Flush { reply }));
@@ -332,6 +353,25 @@ impl Handler<Start> for TasksActor {
     fn handle(&mut self, Start { task, reply }: Start, ctx: &mut Self::Context) {
         let now = self.parts.clock.mono();
         reply.send(self.step(ctx, |machine, effects| machine.start(task, now, effects)));
+    }
+}
+
+impl Handler<Track> for TasksActor {
+    type Result = ();
+
+    fn handle(&mut self, Track { id, kind, control, end }: Track, ctx: &mut Self::Context) {
+        let now = self.parts.clock.mono();
+        if self.step(ctx, |machine, _| machine.track(id, kind, now)).is_err() {
+            return control.steer(Steer::Cancel);
+        }
+        self.progress.insert(id, control.progress.clone());
+        self.external.insert(id, control);
+        ctx.spawn(end.into_actor(self).map(move |end, actor, ctx| {
+            actor.ended(id, end.unwrap_or_else(|lost| Outcome::Failed { cause: lost.to_string() }), ctx);
+        }));
+        if !self.is_measuring {
+            self.measure(ctx);
+        }
     }
 }
 

@@ -22,6 +22,8 @@ pub enum Effect {
     },
     /// Pause, resume or cancel the running long task on the shards.
     Steer(Steer),
+    /// Pause, resume or cancel a task that another crate runs.
+    SteerExternal { id: TaskId, steer: Steer },
 }
 
 /// The outcome of a task.
@@ -46,7 +48,9 @@ pub struct TaskMachine {
 #[derive(Debug)]
 struct Task {
     id: TaskId,
-    order: TaskOrder,
+    kind: TaskKind,
+    /// None for a task that another crate runs.
+    order: Option<TaskOrder>,
     target: String,
     began: Mono,
     state: TaskState,
@@ -61,6 +65,19 @@ struct Task {
 impl TaskMachine {
     /// Adds a task. A repeated command does not start the task again.
     pub fn start(&mut self, task: StartTask, now: Mono, effects: &mut Vec<Effect>) -> Result<(), TooManyTasks> {
+        let StartTask { id, order, target } = task;
+        let waiting = Task::waiting(id, order.kind(), now);
+        self.add(Task { order: Some(order), target, ..waiting })?;
+        self.begin_what_may(effects);
+        Ok(())
+    }
+
+    /// Adds a task that another crate runs. It does not wait for other tasks.
+    pub fn track(&mut self, id: TaskId, kind: TaskKind, now: Mono) -> Result<(), TooManyTasks> {
+        self.add(Task { state: TaskState::Running, is_begun: true, ..Task::waiting(id, kind, now) })
+    }
+
+    fn add(&mut self, task: Task) -> Result<(), TooManyTasks> {
         if self.tasks.iter().any(|known| known.id == task.id) {
             return Ok(());
         }
@@ -71,29 +88,18 @@ impl TaskMachine {
             };
             self.tasks.remove(over);
         }
-        let StartTask { id, order, target } = task;
-        self.tasks.push_back(Task {
-            id,
-            order,
-            target,
-            began: now,
-            state: TaskState::Waiting,
-            is_begun: false,
-            progress: ProgressReport::default(),
-            samples: VecDeque::new(),
-            cause: None,
-        });
-        self.begin_what_may(effects);
+        self.tasks.push_back(task);
         Ok(())
     }
 
     pub fn steer(&mut self, id: TaskId, steer: Steer, effects: &mut Vec<Effect>) -> Steered {
         let Some(task) = self.tasks.iter_mut().find(|task| task.id == id) else { return Steered::Unknown };
-        if task.state.is_over() || !task.is_long() {
+        let is_external = task.order.is_none();
+        if task.state.is_over() || !(task.is_long() || is_external) {
             return Steered::TooLate;
         }
         if task.is_begun {
-            effects.push(Effect::Steer(steer));
+            effects.push(if is_external { Effect::SteerExternal { id, steer } } else { Effect::Steer(steer) });
         }
         match steer {
             Steer::Pause => task.state = TaskState::Paused,
@@ -127,7 +133,11 @@ impl TaskMachine {
             }
             is_busy |= task.is_long();
             (task.state, task.is_begun) = (TaskState::Running, true);
-            effects.push(Effect::Begin { id: task.id, order: task.order.clone(), target: task.target.clone() });
+            effects.extend(task.order.clone().map(|order| Effect::Begin {
+                id: task.id,
+                order,
+                target: task.target.clone(),
+            }));
         }
     }
 
@@ -155,17 +165,32 @@ impl TaskMachine {
     pub fn counts(&self) -> BTreeMap<(TaskKind, TaskState), i64> {
         let mut counts = BTreeMap::new();
         for task in &self.tasks {
-            *counts.entry((task.order.kind(), task.state)).or_default() += 1;
+            *counts.entry((task.kind, task.state)).or_default() += 1;
         }
         counts
     }
 }
 
 impl Task {
+    fn waiting(id: TaskId, kind: TaskKind, began: Mono) -> Task {
+        Task {
+            id,
+            kind,
+            order: None,
+            target: String::new(),
+            began,
+            state: TaskState::Waiting,
+            is_begun: false,
+            progress: ProgressReport::default(),
+            samples: VecDeque::new(),
+            cause: None,
+        }
+    }
+
     fn is_long(&self) -> bool {
-        match self.order {
-            TaskOrder::Compact { .. } | TaskOrder::Scrub { .. } | TaskOrder::Repair { .. } => true,
-            TaskOrder::Flush | TaskOrder::Snapshot { .. } => false,
+        match self.kind {
+            TaskKind::Compact | TaskKind::Scrub | TaskKind::Repair => true,
+            TaskKind::Flush | TaskKind::Snapshot | TaskKind::Backup | TaskKind::Restore => false,
         }
     }
 
@@ -175,13 +200,13 @@ impl Task {
         let bytes_s = if self.state == TaskState::Running { self.bytes_a_second(now) } else { 0 };
         let cause = match (self.state, busy) {
             (TaskState::Waiting, Some(busy)) => {
-                Some(format!("waits for {} {}, which is {}", busy.order.kind().name(), busy.id, busy.state.name()))
+                Some(format!("waits for {} {}, which is {}", busy.kind.name(), busy.id, busy.state.name()))
             }
             _ => self.cause.clone().or_else(|| waits_for.map(|cause| cause.to_string())),
         };
         TaskReport {
             id: self.id,
-            kind: self.order.kind(),
+            kind: self.kind,
             target: cut(&self.target, limits::TASK_TEXT_BYTES_MAX),
             state: self.state,
             age_ms: millis(now.since(self.began)),
@@ -264,6 +289,16 @@ mod tests {
         assert_eq!(machine.steer(TaskId(1), Steer::Resume, &mut effects), Steered::TooLate);
         assert_eq!(machine.steer(TaskId(2), Steer::Resume, &mut effects), Steered::Done);
         assert_eq!(effects, [begin(2, COMPACT)]);
+    }
+
+    #[test]
+    fn a_backup_runs_beside_a_long_task_and_is_steered_apart_from_it() {
+        let (mut machine, mut effects) = (TaskMachine::default(), Vec::new());
+        machine.track(TaskId(1), TaskKind::Backup, at(0)).unwrap();
+        machine.start(order(2, COMPACT), at(0), &mut effects).unwrap();
+        machine.steer(TaskId(1), Steer::Pause, &mut effects);
+        assert_eq!(effects, [begin(2, COMPACT), Effect::SteerExternal { id: TaskId(1), steer: Steer::Pause }]);
+        assert_eq!(states(&machine), [TaskState::Paused, TaskState::Running]);
     }
 
     #[test]

@@ -2,11 +2,14 @@
 //! shows those of all nodes. `snapshots` creates, lists and removes snapshots.
 
 mod actor;
+mod external;
 mod machine;
 mod repair;
 mod snapshots;
 mod views;
 
 pub use actor::{ListSnapshots, RemoveOne, Start, SteerOne, TaskList, TasksActor, TasksParts, spawn};
+pub use external::TaskControl;
+pub use machine::Outcome as TaskOutcome;
 pub use snapshots::{SnapshotView, Snapshots};
 pub use views::{MissingNode, StartTask, StartedTask, TaskView, Tasks, short};

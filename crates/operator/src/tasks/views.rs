@@ -95,12 +95,14 @@ impl Operator {
             "snapshot" => TaskOrder::Snapshot { table },
             "scrub" => TaskOrder::Scrub { table, accept_loss },
             "repair" => TaskOrder::Repair { table },
-            "backup" | "bootstrap" => return Err(OperatorError::TaskNotThereYet { kind }),
+            "backup" | "restore" => {
+                let accepts = "a backup or a restore needs a store: see kula backup --help".into();
+                return Err(OperatorError::Setting { name: "task", accepts });
+            }
+            "bootstrap" => return Err(OperatorError::TaskNotThereYet { kind }),
             _ => return Err(OperatorError::Setting { name: "task", accepts: accepted_kinds() }),
         };
-        let salt = self.parts().disk.salt().map_err(|error| OperatorError::Internal { what: error.to_string() })?;
-        let [a, b, c, d, ..] = salt.to_le_bytes();
-        let id = TaskId(u32::from_le_bytes([a, b, c, d]));
+        let id = self.new_task_id()?;
         let task = tasks::StartTask { id, order, target };
         let (reply, own) = Reply::pair();
         self.tasks_actor().tell(super::Start { task: task.clone(), reply })?;
@@ -118,6 +120,12 @@ impl Operator {
             Some(overload) if started.nodes.is_empty() => Err(OperatorError::Overloaded(overload)),
             _ => Ok(started),
         }
+    }
+
+    pub fn new_task_id(&self) -> Result<TaskId, OperatorError> {
+        let salt = self.parts().disk.salt().map_err(|error| OperatorError::Internal { what: error.to_string() })?;
+        let [a, b, c, d, ..] = salt.to_le_bytes();
+        Ok(TaskId(u32::from_le_bytes([a, b, c, d])))
     }
 
     /// Pauses, resumes or cancels a task on every node that has it.
@@ -261,7 +269,7 @@ impl Operator {
     }
 
     /// Asks all other members of the ring at the same time.
-    pub(crate) async fn ask_members<V: Verb>(&self, verb: &V, timeout: Duration) -> PeerAnswers<V::Answer>
+    pub async fn ask_members<V: Verb>(&self, verb: &V, timeout: Duration) -> PeerAnswers<V::Answer>
     where
         V::Answer: Send + 'static,
     {
@@ -285,7 +293,7 @@ impl Operator {
 }
 
 fn accepted_kinds() -> String {
-    let kinds = tasks::TaskKind::ALL.map(tasks::TaskKind::name);
+    let kinds = tasks::TaskKind::ORDERED.map(tasks::TaskKind::name);
     format!("a task's kind is {}", kinds.join(" or "))
 }
 

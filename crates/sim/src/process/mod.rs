@@ -628,7 +628,12 @@ impl Process {
             Service::Replica => self.replica_heard(inbound, step),
             Service::Streaming => self.streaming_heard(inbound, step),
             Service::Repair => self.repair(kula_repair::machine::Event::Inbound(inbound), step),
-            Service::Link | Service::Handoff | Service::Status | Service::Access | Service::Added(_) => drop(inbound),
+            Service::Link
+            | Service::Handoff
+            | Service::Status
+            | Service::Access
+            | Service::Backup
+            | Service::Added(_) => drop(inbound),
         }
     }
 

@@ -84,8 +84,13 @@ impl Manifest {
 
     /// Returns None if there is no manifest.
     pub fn read(disk: &dyn Disk, shard: u16) -> Result<Option<Self>, StorageError> {
+        Manifest::read_in(disk, "", shard)
+    }
+
+    /// As `read`, in another data directory.
+    pub fn read_in(disk: &dyn Disk, directory: &str, shard: u16) -> Result<Option<Self>, StorageError> {
         let damaged = |what: String| StorageError::ManifestDamaged { shard, what: what.into() };
-        let name = layout::manifest(shard);
+        let name = layout::manifest_in(directory, shard);
         let read = match atomic::read_since(disk, &name, FORMAT, FORMAT_1.version) {
             Ok(read) => read,
             Err(StateError::Disk(error)) => return Err(error.into()),

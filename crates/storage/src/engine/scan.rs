@@ -6,7 +6,7 @@
 use super::{
     memtable::Memtable,
     owned::OwnedTokens,
-    sstable::{Caching, FileId, ScanLimits, Sstable, Taken, TokenSpan},
+    sstable::{Caching, FileId, ScanLimits, Sstable, SstableError, SstableMeta, Taken, TokenSpan},
 };
 use crate::{RangePage, StorageError, limits};
 use kula_fault::{Site, buggify};
@@ -31,6 +31,12 @@ type Partitions<'a> = Peekable<Box<dyn Iterator<Item = Result<SourceEntry, ScanE
 pub struct ScanError {
     pub file: FileId,
     pub error: StorageError,
+}
+
+impl ScanError {
+    pub fn of_sstable(shard: u16, meta: &SstableMeta, error: SstableError) -> ScanError {
+        ScanError { file: meta.file, error: StorageError::of_sstable(shard, meta.table, error) }
+    }
 }
 
 /// An iterator over partitions. It ends after an error, and the remaining partitions are unknown.
@@ -186,6 +192,26 @@ impl<'a> Scan<'a> {
     /// All partitions of a table in these SSTables of one shard.
     pub(crate) fn of_sstables(shard: u16, table: TableId, sstables: &'a [Sstable]) -> Self {
         Scan::new(ScanOptions::default(), shard, table, Bound::Unbounded, Token::MAX, sstables.iter())
+    }
+
+    /// Joins scans of single SSTables, which return wide partitions in pieces of `piece_bytes`. Each piece of the result
+    /// has all that any source holds of its rows.
+    pub fn of_pieces(
+        sources: impl IntoIterator<Item = impl Iterator<Item = Result<Scanned, ScanError>> + 'a>,
+        piece_bytes: usize,
+    ) -> Self {
+        let mut scan = Scan {
+            sources: Vec::new(),
+            through: Token::MAX,
+            piece_bytes,
+            wide_bytes: usize::MAX,
+            open: None,
+            bytes: 0,
+        };
+        for source in sources {
+            scan.add(source.map(|scanned| scanned.map(|(key, piece)| (key, Some(piece)))));
+        }
+        scan
     }
 
     /// Reads partitions until the budget is used up, or one is wide. The page ends before damaged data, and the next page

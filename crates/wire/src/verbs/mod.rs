@@ -1,6 +1,7 @@
 //! The messages between nodes, by the crate that handles them. Codes are never reused.
 
 pub mod access;
+pub mod backup;
 pub mod catalog;
 pub mod gossip;
 pub mod link;

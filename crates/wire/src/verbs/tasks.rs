@@ -25,6 +25,8 @@ pub enum TaskKind {
     Snapshot,
     Scrub,
     Repair,
+    Backup,
+    Restore,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -199,7 +201,10 @@ impl TaskOrder {
 }
 
 impl TaskKind {
-    pub const ALL: [TaskKind; 5] =
+    /// The kinds that the crate `backup` runs.
+    pub const EXTERNAL: [TaskKind; 2] = [TaskKind::Backup, TaskKind::Restore];
+    /// The kinds that a `TaskOrder` starts.
+    pub const ORDERED: [TaskKind; 5] =
         [TaskKind::Compact, TaskKind::Flush, TaskKind::Snapshot, TaskKind::Scrub, TaskKind::Repair];
 
     pub const fn name(self) -> &'static str {
@@ -209,6 +214,8 @@ impl TaskKind {
             TaskKind::Snapshot => "snapshot",
             TaskKind::Scrub => "scrub",
             TaskKind::Repair => "repair",
+            TaskKind::Backup => "backup",
+            TaskKind::Restore => "restore",
         }
     }
 }

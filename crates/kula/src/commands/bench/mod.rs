@@ -3,6 +3,7 @@
 //! Latency is taken from when a request *should* have been sent (open loop) or was sent (closed loop), into HDR
 //! histograms; CPU is the process's own accounting, so that noise of the machine shows as time, not as work.
 
+mod backup;
 mod client;
 mod cluster;
 mod cql;
@@ -13,6 +14,7 @@ mod load;
 mod login;
 mod meter;
 mod moves;
+mod no_net;
 mod overload;
 mod own_node;
 mod owners;
@@ -24,6 +26,8 @@ mod security;
 mod start;
 mod statements;
 mod types;
+
+pub use process::{Handles, beside_node};
 
 use crate::{
     cli::{Bench, BenchKind, Global},
@@ -43,6 +47,7 @@ pub fn run(bench: &Bench, global: &Global) -> Result<Verdict, Failure> {
         BenchKind::Owners(wanted) => owners::run(wanted),
         BenchKind::Process(wanted) => process::run(wanted),
         BenchKind::Repair(wanted) => repair::run(wanted, global),
+        BenchKind::Backup(wanted) => backup::run(wanted, global),
         BenchKind::Replay(wanted) => replay::run(wanted),
         BenchKind::Types(wanted) => types::run(wanted, global),
         BenchKind::Security(wanted) => security::run(wanted, global),

@@ -2,6 +2,7 @@
 
 use super::{
     meter::usage,
+    no_net::NoNet,
     own_node::{directory, remove},
     report::{Phase, histogram, show},
 };
@@ -42,6 +43,7 @@ pub fn run(wanted: &BenchProcess) -> anyhow::Result<()> {
 /// The handles of a node in this process.
 pub struct Handles {
     pub keys: KeyValues,
+    pub backups: kula_backup::Backups,
     pub operator: kula_operator::Operator,
     pub access: Option<kula_access::Access>,
     pub clock: Arc<kula_clock::ClusterClock>,
@@ -56,12 +58,19 @@ pub fn beside_node<T>(set: &[(&str, &str)], work: impl AsyncFnOnce(Handles) -> a
     let measured = actix_rt::System::new().block_on(async {
         let loaded = load(&Layers { flags, ..Layers::default() }).map_err(anyhow::Error::msg)?;
         let (world, log) = (World::system(&loaded.config)?, slog::Logger::root(slog::Discard, slog::o!()));
+        let world = World { net: Arc::new(NoNet), ..world };
         let node = kula_node::assemble(&loaded, &StartOptions::default(), world, &log).await?;
         let (keys, operator) = (node.keys.clone(), node.operator.clone());
-        let handles = Handles { keys, operator, access: node.access.clone(), clock: node.clock.clone() };
+        let handles = Handles {
+            keys,
+            backups: node.backups.clone(),
+            operator,
+            access: node.access.clone(),
+            clock: node.clock.clone(),
+        };
         let mut measured = None;
         node.supervise(|| (), async { measured = Some(work(handles).await) }).await.context("the node ended")?;
-        measured.context("the node ended before the bench")?
+        measured.context("the node ended before its work was done")?
     });
     remove(&directory);
     measured

@@ -47,7 +47,7 @@ pub use statistics::{
     ClusteringSpan, ComponentDigest, Contents, Format, LogSpan, PartitionSizes, SstableMeta, Statistics, TimestampSpan,
 };
 pub use unlisted::{Unlisted, unlisted};
-pub use verify::probe;
+pub use verify::{FileCheck, probe};
 pub use writer::{SstableWriter, WriteOptions, remove};
 
 #[cfg(test)]

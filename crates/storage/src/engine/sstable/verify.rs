@@ -2,7 +2,7 @@
 
 use super::{
     block::Block,
-    component::ComponentReader,
+    component::{ComponentReader, FileChecksum},
     compression_info::BlockExtents,
     error::{DamageKind, SstableError},
     filter::Filter,
@@ -20,7 +20,32 @@ use kula_disk::{Access, Disk, DiskError};
 use kula_lattice::{RangeFloors, SortedMap};
 use kula_types::{DecoratedKey, PartitionKey};
 
+/// The check of a file's checksum, for a caller that reads the file by itself.
+pub struct FileCheck {
+    checksum: FileChecksum,
+    expected: u32,
+}
+
+impl FileCheck {
+    /// Adds the next bytes of the file.
+    pub fn update(&mut self, bytes: &[u8]) {
+        self.checksum.update(bytes);
+    }
+
+    pub fn is_passed(self) -> bool {
+        self.checksum.finish() == self.expected
+    }
+}
+
 impl Sstable {
+    /// The check for `Data.db` or `Index.db`. None for the other files: `open` has checked those that reads need.
+    pub fn file_check(&self, component: Component) -> Option<FileCheck> {
+        let Statistics { data, index, .. } = self.statistics();
+        let (file, digest) =
+            [(&self.data, data), (&self.index, index)].into_iter().find(|(file, _)| file.component == component)?;
+        Some(FileCheck { checksum: FileChecksum::new(component, file.version), expected: digest.crc })
+    }
+
     /// Reads every byte, bypassing the cache, and checks the checksums of files and frames, the order, the separators
     /// and restarts, the filter, the counts and the small files. Returns the first damage. `disk` and `prefix` are
     /// those of `open`; they are needed because most files are closed.

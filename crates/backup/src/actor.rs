@@ -1,0 +1,213 @@
+//! The shell of `backup`: answers other members, runs one job at a time, and sets its rate by the clients' latency.
+//!
+//! A job blocks on the disk and on the store, so it has a thread of its own. It is cancelled when this actor ends.
+
+use crate::{
+    BackupError, Backups, JobKind, Order,
+    job::{self, Pacer},
+    limits,
+};
+use actix::prelude::{Actor, ActorFutureExt, AsyncContext, Handler, WrapFuture};
+use kula_access::RoleStore;
+use kula_actor::{
+    ActorThread, ChildSpec, KulaContext, Latencies, MailboxConfig, Message, OnPanic, Reply, Subscriber, child,
+    supervised,
+};
+use kula_clock::Entropy;
+use kula_operator::{Operator, Steer, TaskOutcome};
+use kula_streaming::{
+    foreground::{LatencyWatch, sum},
+    limits::TICK,
+};
+use kula_transport::InboundBatch;
+use kula_wire::{
+    Service,
+    verbs::{
+        backup::{AskBackupState, AskBackupStrain, BackupState, Busy, StartBackupJob},
+        streaming::Foreground,
+        tasks::TaskId,
+    },
+};
+use std::sync::Arc;
+
+/// The parts of a node that backups need.
+#[derive(Clone)]
+pub struct Spawn {
+    pub operator: Operator,
+    pub roles: RoleStore,
+    pub entropy: Arc<dyn Entropy>,
+    /// The latencies of this node's clients.
+    pub latencies: Latencies,
+    /// The thread of the actor, which reads a small file.
+    pub thread: ActorThread,
+    pub job_thread: ActorThread,
+    pub log: slog::Logger,
+}
+
+pub(crate) struct BackupActor {
+    parts: Spawn,
+    running: Option<Running>,
+    /// The task of the latest job, whether or not it has ended.
+    latest: Option<TaskId>,
+    watch: LatencyWatch,
+    /// The requests of this node's clients in the last tick.
+    foreground: Foreground,
+    /// Whether another member, which is still sending, has asked for `foreground` since the last tick.
+    is_asked: bool,
+}
+
+struct Running {
+    task: TaskId,
+    kind: JobKind,
+    pacer: Pacer,
+}
+
+#[derive(Message)]
+#[rtype(result = "()")]
+pub(crate) struct GetState {
+    pub reply: Reply<BackupState>,
+}
+
+#[derive(Message)]
+#[rtype(result = "()")]
+pub(crate) struct Start {
+    pub order: Order,
+    pub reply: Reply<Result<(), Busy>>,
+}
+
+/// Creates the actor at path `backup`. Call it before the actors run.
+pub fn spawn(parts: Spawn) -> (Backups, ChildSpec) {
+    let (operator, thread) = (parts.operator.clone(), parts.thread.clone());
+    let factory = move || BackupActor {
+        parts: parts.clone(),
+        running: None,
+        latest: None,
+        watch: LatencyWatch::new(parts.latencies.counts()),
+        foreground: Foreground::default(),
+        is_asked: false,
+    };
+    let mailbox = MailboxConfig { cap: limits::MAILBOX };
+    let (actor, spec) = child(&operator.parts().registry, "backup", mailbox, OnPanic::Restart, thread, factory);
+    operator.parts().peers.register(Service::Backup, Subscriber::from(&actor));
+    (Backups { operator, actor }, spec)
+}
+
+impl BackupActor {
+    fn start(&mut self, order: Order, ctx: &mut KulaContext<Self>) -> Result<(), Busy> {
+        let (task, kind) = (order.job.task, order.job.kind);
+        if self.latest == Some(task) {
+            return Ok(());
+        }
+        if let Some(running) = &self.running {
+            return Err(Busy(running.task));
+        }
+        let (parts, pacer) = (self.parts.clone(), Pacer::new(self.parts.operator.clock().clone()));
+        (self.latest, self.running) = (Some(task), Some(Running { task, kind, pacer: pacer.clone() }));
+        let tracked = parts.operator.track_task(task, kind.of_task(), pacer.control.clone());
+        let log = parts.log.new(slog::o!("kind" => kind.of_task().name(), "backup" => order.job.backup.to_string()));
+        slog::info!(log, "task {task} begins with {}", order.store.location.url; "event" => "backup_begun");
+        let (reply, end) = Reply::pair();
+        self.parts.job_thread.spawn(move || async move { reply.send(job::run(parts, order, pacer).await) });
+        ctx.spawn(end.into_actor(self).map(move |end, actor, _| {
+            actor.running = None;
+            tracked.send(logged(&log, task, end.unwrap_or_else(|lost| Err(BackupError::failed(lost)))));
+        }));
+        Ok(())
+    }
+
+    fn answer_state(&mut self, reply: Reply<BackupState>, ctx: &mut KulaContext<Self>) {
+        let (operator, running) = (self.parts.operator.clone(), self.running.as_ref().map(|running| running.task));
+        ctx.spawn(async move { reply.send(job::state(&operator, running).await) }.into_actor(self));
+    }
+
+    /// Runs also without a job, because the latency before a backup is the measure for the latency during it.
+    fn tick(&mut self, ctx: &mut KulaContext<Self>) {
+        ctx.run_later(TICK, Self::tick);
+        let has_backup = std::mem::take(&mut self.is_asked) || self.running.is_some();
+        self.foreground = self.watch.tick(self.parts.latencies.counts(), has_backup);
+        let Some(Running { kind: JobKind::Backup, pacer, .. }) = &self.running else { return };
+        let (operator, pacer, own) = (self.parts.operator.clone(), pacer.clone(), self.foreground);
+        let adjusted = async move {
+            pacer.adjust(operator.ask_members(&AskBackupStrain, TICK).await.into_values().flatten().fold(own, sum));
+        };
+        ctx.spawn(adjusted.into_actor(self));
+    }
+
+    /// Frees the disk space of a backup that a kill interrupted, and nobody has continued.
+    fn remove_stale_snapshot(&mut self, _: &mut KulaContext<Self>) {
+        if self.running.is_none() {
+            let disk = self.parts.operator.parts().disk.clone();
+            self.parts.job_thread.spawn(move || async move { drop(job::remove_snapshot(&*disk)) });
+        }
+    }
+}
+
+fn logged(log: &slog::Logger, task: TaskId, end: Result<String, BackupError>) -> TaskOutcome {
+    match end {
+        Ok(note) => {
+            slog::info!(log, "task {task} is done: {note}"; "event" => "backup_ended");
+            TaskOutcome::Done { note: Some(note) }
+        }
+        Err(BackupError::Cancelled) => {
+            slog::info!(log, "task {task} is cancelled"; "event" => "backup_ended");
+            TaskOutcome::Cancelled
+        }
+        Err(error) => {
+            let code = error.code().code;
+            slog::warn!(log, "task {task} has failed: {error}"; "event" => "backup_failed", "code" => code);
+            TaskOutcome::Failed { cause: format!("{code}: {error}") }
+        }
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.pacer.control.steer(Steer::Cancel);
+    }
+}
+
+impl Actor for BackupActor {
+    type Context = KulaContext<Self>;
+
+    fn started(&mut self, ctx: &mut Self::Context) {
+        ctx.run_later(TICK, Self::tick);
+        ctx.run_later(limits::SNAPSHOT_KEPT, Self::remove_stale_snapshot);
+    }
+}
+
+supervised!(BackupActor);
+
+impl Handler<GetState> for BackupActor {
+    type Result = ();
+
+    fn handle(&mut self, GetState { reply }: GetState, ctx: &mut Self::Context) {
+        self.answer_state(reply, ctx);
+    }
+}
+
+impl Handler<Start> for BackupActor {
+    type Result = ();
+
+    fn handle(&mut self, Start { order, reply }: Start, ctx: &mut Self::Context) {
+        reply.send(self.start(order, ctx));
+    }
+}
+
+impl Handler<InboundBatch> for BackupActor {
+    type Result = ();
+
+    fn handle(&mut self, InboundBatch { frames }: InboundBatch, ctx: &mut Self::Context) {
+        for inbound in frames {
+            if inbound.read::<AskBackupStrain>().is_ok() {
+                self.is_asked = true;
+                inbound.reply_of::<AskBackupStrain>().send(self.foreground);
+            } else if inbound.read::<AskBackupState>().is_ok() {
+                self.answer_state(inbound.reply_of::<AskBackupState>(), ctx);
+            } else if let Ok(StartBackupJob { order }) = inbound.read()
+                && let Ok(order) = serde_json::from_slice(&order.0)
+            {
+                inbound.reply_of::<StartBackupJob>().send(self.start(order, ctx));
+            }
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! The ranges in which a backup may lack a write, and the SSTables that a restore reads for each range. Pure.
+//!
+//! A write that a quorum acknowledged before the backup began is in the snapshot of every whole node of that quorum. So
+//! it can be missing only if the nodes without a whole snapshot could form a quorum by themselves (ADR 0023).
+
+use crate::{Backup, backup::NodeSnapshot, format::StoredSstable};
+use kula_placement::{KeyspaceSettings, Mode, Ring};
+use kula_schema::Table;
+use kula_storage::engine::{TokenSet, sstable::TokenSpan};
+use kula_types::{Horizon, NodeId, Seal, Token};
+use serde::Serialize;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Tokens of a table for which a backup may lack acknowledged writes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Gap {
+    /// As `keyspace.table`.
+    pub table: String,
+    /// The first and the last token, both included.
+    pub first: Token,
+    pub last: Token,
+    /// Names of the nodes whose data is missing.
+    pub nodes: BTreeSet<String>,
+}
+
+/// An SSTable that is read for a range.
+pub(crate) struct Source<'a> {
+    pub sstable: &'a StoredSstable,
+    /// The seal below which its values are left out. Another source has all that was not deleted there, and may have
+    /// purged the tombstones for the rest.
+    pub stale_below: Option<Horizon>,
+}
+
+impl Backup {
+    /// Empty if the backup has every write that was acknowledged at QUORUM or LOCAL_QUORUM before it began.
+    pub fn gaps(&self) -> Vec<Gap> {
+        let (ranges, mut gaps) = (self.ranges(), Vec::new());
+        for table in self.schema.tables() {
+            let mut by_nodes: BTreeMap<BTreeSet<String>, Vec<TokenSpan>> = BTreeMap::new();
+            for range in &ranges {
+                if let Some(nodes) = self.missing_quorum(table, *range) {
+                    by_nodes
+                        .entry(nodes.into_iter().map(|node| self.ring.name_of(node)).collect())
+                        .or_default()
+                        .push(*range);
+                }
+            }
+            let table = format!("{}.{}", table.keyspace, table.name);
+            for (nodes, ranges) in by_nodes {
+                let gap = |&TokenSpan { first, last }| Gap { table: table.clone(), first, last, nodes: nodes.clone() };
+                gaps.extend(TokenSet::from_iter(ranges).spans().iter().map(gap));
+            }
+        }
+        gaps
+    }
+
+    /// All tokens, in ranges whose keys have the same owners.
+    pub(crate) fn ranges(&self) -> Vec<TokenSpan> {
+        let segments = (0..self.ring.facts().partitions).flat_map(|partition| self.ring.segments(partition));
+        let spans = segments.flat_map(|segment| segment.spans());
+        spans.map(|span| TokenSpan { first: *span.start(), last: *span.end() }).collect()
+    }
+
+    /// The nodes without a whole snapshot of a range, if they are a quorum of the cluster or of a data centre.
+    fn missing_quorum(&self, table: &Table, range: TokenSpan) -> Option<Vec<NodeId>> {
+        // A keyspace that no ring has was created after the backup began.
+        let settings = self.ring.settings(&table.keyspace)?;
+        let owners = owners_with_data(&self.ring, settings, range.last);
+        let is_missing = |id: &NodeId| {
+            let snapshot = self.nodes.iter().find(|snapshot| snapshot.node == *id);
+            if owners.contains(id) {
+                !snapshot.is_some_and(|snapshot| snapshot.is_whole(table, range))
+            } else {
+                settings.mode == Mode::Sloppy && !snapshot.is_some_and(|snapshot| snapshot.part.has_all_guests)
+            }
+        };
+        let missing: Vec<NodeId> = self.ring.nodes.iter().map(|node| node.id).filter(is_missing).collect();
+        let count_in = |dc: Option<&String>, nodes: &[NodeId]| {
+            nodes.iter().filter_map(|id| self.ring.node(*id)).filter(|node| dc.is_none_or(|dc| node.dc == *dc)).count()
+        };
+        let is_quorum = |dc| count_in(dc, &owners) > 0 && count_in(dc, &missing) > count_in(dc, &owners) / 2;
+        let has_quorum = self.ring.datacentres.iter().map(|dc| Some(&dc.name)).chain([None]).any(is_quorum);
+        has_quorum.then_some(missing)
+    }
+
+    /// The SSTables of the owners of a range, and all guests. `range` lies within one of `ranges`. Data that a former
+    /// owner has not cleaned up is left out, because its tombstones may be gone.
+    pub(crate) fn sources(&self, table: &Table, range: TokenSpan) -> Vec<Source<'_>> {
+        let sealed_at = |snapshot: &NodeSnapshot| {
+            snapshot.schema.table(table.id)?.seal.sealed.filter(|_| snapshot.is_whole(table, range))
+        };
+        let newest = Seal { sealed: self.nodes.iter().filter_map(sealed_at).max(), ..table.seal }.agreed();
+        let mut sources = Vec::new();
+        for snapshot in &self.nodes {
+            let (is_owner, is_current) = (snapshot.takes_writes(table, range), sealed_at(snapshot) == newest);
+            let of_range =
+                snapshot.part.sstables.iter().filter(|it| it.table == table.id && it.meta.tokens().overlaps(range));
+            for sstable in of_range.filter(|sstable| is_owner || sstable.is_guest()) {
+                sources.push(Source { sstable, stale_below: newest.filter(|_| sstable.is_guest() || !is_current) });
+            }
+        }
+        sources
+    }
+}
+
+impl NodeSnapshot {
+    fn takes_writes(&self, table: &Table, range: TokenSpan) -> bool {
+        let Some(settings) = self.ring.settings(&table.keyspace) else { return false };
+        self.ring.owners(settings, range.last).owners.contains(&self.node)
+    }
+
+    /// Whether the node counted for reads of the range, by the ring that it had itself.
+    fn is_whole(&self, table: &Table, range: TokenSpan) -> bool {
+        // A node that did not know the keyspace yet has acknowledged no write to it.
+        let settings = self.ring.settings(&table.keyspace);
+        let mut lacking = self.part.lacking.iter().filter(|lack| lack.table == table.id);
+        settings.is_none_or(|settings| owners_with_data(&self.ring, settings, range.last).contains(&self.node))
+            && !lacking.any(|lack| range.overlaps(TokenSpan { first: lack.first, last: lack.last }))
+    }
+}
+
+/// The owners of a token, without those that are still fetching its data.
+fn owners_with_data(ring: &Ring, settings: &KeyspaceSettings, token: Token) -> Vec<NodeId> {
+    let list = ring.owners(settings, token);
+    list.sets.map_or(list.owners, |sets| sets.before)
+}

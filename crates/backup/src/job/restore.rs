@@ -1,0 +1,170 @@
+//! One node's part of a restore: the schema, the data of the ranges that it owns, and at last the roles.
+//!
+//! Every step is a join, so an interrupted restore is simply run again. The file `restore.state` allows that in a
+//! cluster that is no longer new.
+
+use super::{Context, apply::Applier};
+use crate::{Backup, BackupError, Job, coverage::Source, limits, merge::Merge};
+use kula_access::RoleStore;
+use kula_clock::Clock;
+use kula_disk::{
+    Disk,
+    atomic::{self, Format},
+};
+use kula_lattice::Join;
+use kula_operator::{Catalog, Operator, SchemaCommand};
+use kula_placement::{KeyspaceSettings, Ring};
+use kula_ring::RingChange;
+use kula_schema::Schema;
+use kula_storage::engine::sstable::TokenSpan;
+use kula_types::Name;
+use kula_wire::verbs::backup::{AskBackupState, BackupState, RestoreState};
+use std::{collections::BTreeMap, sync::Arc};
+
+const FILE: &str = "restore.state";
+const FORMAT: Format = Format { magic: *b"KULAREST", version: 1 };
+
+pub(super) async fn run(context: &Context, roles: &RoleStore) -> Result<String, BackupError> {
+    let Context { operator, job, repository, .. } = context;
+    let (node, backup) = (operator.parts(), Backup::load(repository, &job.backup)?);
+    if node.ring.load().partitioner != backup.partitioner() {
+        return Err(BackupError::refused(format!(
+            "the backup needs a cluster with partitioner {}",
+            backup.partitioner()
+        )));
+    }
+    if !is_begun(load_state(&*node.disk).as_ref(), job) && !is_new(operator).await && !is_unfinished(context).await {
+        return Err(BackupError::refused("a restore needs a new cluster, and this node has data or a changed schema"));
+    }
+    store_state(context, false)?;
+    let ring = restore_schema(context, &backup).await?;
+    let partitions = restore_data(context, &backup, ring).await?;
+    // A commit log that is synced by periods acknowledges data before it is durable.
+    operator.flush_own().await.map_err(BackupError::failed)?;
+    if !roles.join(&backup.roles).await {
+        return Err(BackupError::failed("the roles of the backup cannot be stored"));
+    }
+    store_state(context, true)?;
+    Ok(format!("partitions restored: {partitions}"))
+}
+
+/// Whether this node has no data and the first schema, whose seal may have advanced.
+pub async fn is_new(operator: &Operator) -> bool {
+    let (schema, mut first) = (operator.catalog().schema, Schema::first());
+    let Some(table) = schema.tables().next() else { return false };
+    first.join(first.advance_seals(&[table.id], table.seal));
+    first == *schema && matches!(operator.own_newest(table.id, limits::MEMBER_TIMEOUT / 2).await, Ok(None))
+}
+
+/// The last restore that this node began. A file that cannot be read allows no restore.
+pub fn load_state(disk: &dyn Disk) -> Option<RestoreState> {
+    serde_json::from_slice(&atomic::read_atomic(disk, FILE, FORMAT).ok()??).ok()
+}
+
+fn store_state(Context { operator, job, .. }: &Context, is_done: bool) -> Result<(), BackupError> {
+    let json =
+        serde_json::to_vec(&RestoreState { backup: job.backup.to_string(), is_done }).map_err(BackupError::failed)?;
+    atomic::write_atomic(&*operator.parts().disk, FILE, FORMAT, &json).map_err(BackupError::failed)
+}
+
+fn is_begun(state: Option<&RestoreState>, job: &Job) -> bool {
+    state.is_some_and(|state| state.backup == job.backup.to_string())
+}
+
+/// The states of the other members; None for one that does not answer.
+async fn other_states(operator: &Operator) -> Vec<Option<RestoreState>> {
+    let answers = operator.ask_members(&AskBackupState, limits::MEMBER_TIMEOUT).await;
+    answers.into_values().map(|answer| answer.ok().and_then(|state: BackupState| state.restore)).collect()
+}
+
+/// Whether another member is in the middle of this restore, so that this node has joined a partly restored cluster.
+async fn is_unfinished(Context { operator, job, .. }: &Context) -> bool {
+    other_states(operator).await.iter().flatten().any(|state| is_begun(Some(state), job) && !state.is_done)
+}
+
+/// The first member changes ring and schema, and all wait for both. Returns the ring under which data is restored.
+async fn restore_schema(context: &Context, backup: &Backup) -> Result<Arc<Ring>, BackupError> {
+    let Context { operator, job, .. } = context;
+    let (keyspaces, context_keys) = (keyspaces(backup, &operator.catalog().ring), &backup.ring.context_keys);
+    if job.nodes().first() == Some(&operator.parts().me) {
+        // A member without its state file could not tell later that the restore is unfinished.
+        let all_have_begun = async || other_states(operator).await.iter().all(|state| is_begun(state.as_ref(), job));
+        wait_until(context, "the other members to begin", all_have_begun).await?;
+        let change = RingChange::Restore { keyspaces: keyspaces.clone(), context_keys: context_keys.clone() };
+        operator.change_ring(change, limits::RESTORE_WAIT_MAX).await.map_err(BackupError::failed)?;
+        let change = SchemaCommand::Restore { schema: Arc::new(backup.schema.clone()) };
+        operator.change_schema(change, limits::RESTORE_WAIT_MAX).await.map_err(BackupError::failed)?;
+    }
+    let has_both = async || {
+        let (Catalog { ring, schema }, mut joined) = (operator.catalog(), backup.schema.clone());
+        joined.join(Schema::clone(&schema));
+        let has_settings = keyspaces.iter().all(|(name, settings)| ring.settings(name) == Some(settings));
+        joined == *schema && has_settings && ring.context_keys == *context_keys
+    };
+    wait_until(context, "the schema of the backup", has_both).await?;
+    let ring = operator.catalog().ring;
+    if !ring.nodes.iter().map(|node| node.id).eq(job.nodes()) {
+        return Err(BackupError::refused("the members changed during the restore"));
+    }
+    Ok(ring)
+}
+
+async fn wait_until(context: &Context, what: &str, holds: impl AsyncFn() -> bool) -> Result<(), BackupError> {
+    let clock = context.operator.clock();
+    let until = clock.mono().after(limits::RESTORE_WAIT_MAX);
+    while !holds().await {
+        if clock.mono() >= until {
+            return Err(BackupError::failed(format!("the node waited in vain for {what}")));
+        }
+        context.pacer.wait_for(&format!("waits for {what}")).await?;
+    }
+    Ok(())
+}
+
+fn keyspaces(backup: &Backup, ring: &Ring) -> BTreeMap<Name, KeyspaceSettings> {
+    let settings = |name: &Name| fitted(backup.ring.settings(name).cloned().unwrap_or_default(), ring);
+    backup.schema.keyspaces().map(|(_, keyspace)| (keyspace.name.clone(), settings(&keyspace.name))).collect()
+}
+
+/// The settings of a keyspace in the new ring. One whose data centres are all missing would have no owners, so it gets
+/// its highest number of copies in every data centre.
+pub fn fitted(mut settings: KeyspaceSettings, ring: &Ring) -> KeyspaceSettings {
+    settings.next = None;
+    if ring.rf_effective(&settings) == 0 {
+        settings.rf = std::mem::take(&mut settings.rf_by_dc).into_values().max().unwrap_or(settings.rf).max(1);
+    }
+    settings.rf_by_dc.retain(|name, _| ring.datacentres.iter().any(|dc| dc.name == *name));
+    settings
+}
+
+/// Returns the number of partitions.
+async fn restore_data(context: &Context, backup: &Backup, ring: Arc<Ring>) -> Result<u64, BackupError> {
+    let owned = kula_streaming::clean_up::owned(context.operator.parts().me, &ring, &backup.schema);
+    let (ranges, progress) = (backup.ranges(), &context.pacer.control.progress);
+    let steps = || {
+        let tables = backup.schema.tables().filter_map(|table| Some((table, owned.get(&table.id)?)));
+        tables.flat_map(|(table, owned)| {
+            ranges.iter().flat_map(|range| owned.within(*range)).map(move |range| (table, range))
+        })
+    };
+    progress.expect(steps().map(|(table, range)| bytes_of(&backup.sources(table, range), range)).sum());
+    let (mut merge, mut applier) = (Merge::new(&context.repository), Applier::new(context, ring)?);
+    let mut partitions = 0;
+    for (table, range) in steps() {
+        let (sources, mut last_key) = (backup.sources(table, range), None);
+        for scanned in merge.read(table, range, &sources)? {
+            let (key, piece) = scanned?;
+            partitions += u64::from(last_key.as_ref() != Some(&key));
+            applier.add(table.id, last_key.insert(key), piece).await?;
+        }
+        progress.advance(bytes_of(&sources, range));
+        progress.wait_for(None);
+    }
+    applier.finish().await?;
+    Ok(partitions)
+}
+
+/// An estimate of the bytes that are read for a range.
+fn bytes_of(sources: &[Source<'_>], range: TokenSpan) -> u64 {
+    sources.iter().map(|Source { sstable, .. }| sstable.meta.tokens().share(sstable.content.bytes(), range)).sum()
+}

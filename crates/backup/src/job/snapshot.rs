@@ -1,0 +1,137 @@
+//! The snapshot of a backup, and the facts that held while it was made. Both survive a kill.
+
+use super::Context;
+use crate::{
+    BackupError, BackupName,
+    format::{Base64, Content, Part, StoredSstable},
+    limits,
+};
+use kula_disk::{
+    Disk,
+    atomic::{self, Format},
+};
+use kula_handoff::Epoch;
+use kula_operator::{Catalog, OperatorParts};
+use kula_placement::Ring;
+use kula_schema::Schema;
+use kula_storage::{
+    SnapshotId,
+    engine::{Manifest, sstable::FORMAT_VERSION},
+    snapshot,
+};
+use kula_types::TableId;
+use kula_wire::verbs::backup::GuestEpoch;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// Every backup uses this id, so interrupted backups leave one snapshot at most.
+pub const ID: SnapshotId = SnapshotId(0xbac0_0000);
+const FORMAT: Format = Format { magic: *b"KULAPART", version: 1 };
+
+/// The file `backup` in the snapshot.
+#[derive(Serialize, Deserialize)]
+struct Draft {
+    backup: BackupName,
+    part: Part,
+}
+
+/// Makes the snapshot, unless an earlier process has made it for this backup. The part's SSTables have no content yet.
+pub(super) async fn take(context: &Context) -> Result<Part, BackupError> {
+    let (disk, file) = (&*context.operator.parts().disk, format!("{}/backup", ID.folder()));
+    let stored = atomic::read_atomic(disk, &file, FORMAT).ok().flatten();
+    let earlier = stored.and_then(|json| serde_json::from_slice::<Draft>(&json).ok());
+    if let Some(draft) = earlier.filter(|draft| draft.backup == context.job.backup) {
+        return Ok(draft.part);
+    }
+    for _ in 0..limits::SNAPSHOT_ATTEMPTS_MAX {
+        context.pacer.proceed().await?;
+        let Some(part) = attempt(context).await? else { continue };
+        let draft = Draft { backup: context.job.backup.clone(), part };
+        let json = serde_json::to_vec(&draft).map_err(BackupError::failed)?;
+        // Without the file a restarted node makes a new snapshot, which is as good.
+        if json.len() <= kula_disk::limits::STATE_BYTES_MAX {
+            atomic::write_atomic(disk, &file, FORMAT, &json).map_err(BackupError::failed)?;
+        }
+        return Ok(draft.part);
+    }
+    Err(BackupError::failed("the ring or a seal changed during every attempt to make a snapshot"))
+}
+
+pub fn remove(disk: &dyn Disk) -> Result<(), BackupError> {
+    snapshot::remove(disk, ID).map(drop).map_err(BackupError::failed)
+}
+
+/// The guests that this node keeps now.
+pub fn guests(node: &OperatorParts) -> Vec<GuestEpoch> {
+    let epochs = node.handoff.guests().load();
+    epochs.iter().filter_map(|(owner, epochs)| Some(GuestEpoch { owner: *owner, epoch: epochs.current?.0 })).collect()
+}
+
+/// None if data may have been cleaned up or purged under a newer ring or seal than the one at the flush.
+async fn attempt(Context { operator, job, .. }: &Context) -> Result<Option<Part>, BackupError> {
+    let node = operator.parts();
+    remove(&*node.disk)?;
+    // A range that becomes whole after the flush is still incomplete in the snapshot.
+    let incomplete = kula_repair::incomplete::load(&*node.disk).map_err(BackupError::failed)?;
+    let before = operator.catalog();
+    operator.snapshot_own(ID).await.map_err(BackupError::failed)?;
+    let Catalog { ring, schema } = operator.catalog();
+    if !keeps_data(&before.ring, &ring) || !has_same_seals(&before.schema, &schema) {
+        return Ok(None);
+    }
+    let (guests, me) = (guests(node), job.members.iter().find(|member| member.id == node.me));
+    let roles = kula_access::form::load(&*node.disk).map_err(BackupError::failed)?;
+    let mut part = Part {
+        sstable_format: FORMAT_VERSION,
+        ring: (&*before.ring).into(),
+        schema: Base64(kula_schema::form::encode(&schema).map_err(BackupError::failed)?),
+        roles: Base64(kula_access::form::encode(&roles)),
+        lacking: Vec::new(),
+        // A guest that was delivered meanwhile may have reached its owner after that owner's snapshot.
+        has_all_guests: me.is_some_and(|me| me.guests.iter().all(|epoch| guests.contains(epoch))),
+        sstables: Vec::new(),
+        sent_bytes: 0,
+    };
+    for table in schema.tables() {
+        incomplete.of(table.id).spans().iter().for_each(|tokens| part.lacks(table.id, false, *tokens));
+    }
+    add_shards(&mut part, node, &tables_by_stored_id(&schema, &guests))?;
+    Ok(Some(part))
+}
+
+/// A node drops the ranges that it gave up only after the end of their transfer.
+fn keeps_data(before: &Ring, after: &Ring) -> bool {
+    let begun = |ring: &Ring| ring.transfer.as_ref().map(|transfer| transfer.begun);
+    before.version == after.version || (begun(before).is_some() && begun(before) == begun(after))
+}
+
+fn has_same_seals(before: &Schema, after: &Schema) -> bool {
+    after.tables().all(|table| table.seal.sealed == before.table(table.id).and_then(|table| table.seal.sealed))
+}
+
+/// The table of the schema for each id under which storage keeps its data or its guests.
+fn tables_by_stored_id(schema: &Schema, guests: &[GuestEpoch]) -> BTreeMap<TableId, TableId> {
+    let mut tables = BTreeMap::new();
+    for table in schema.tables().map(|table| table.id) {
+        tables.insert(table, table);
+        tables.extend(guests.iter().map(|guests| (Epoch(guests.epoch).table(table, guests.owner), table)));
+    }
+    tables
+}
+
+fn add_shards(part: &mut Part, node: &OperatorParts, tables: &BTreeMap<TableId, TableId>) -> Result<(), BackupError> {
+    for shard in (0..).take(node.storage.shards.len()) {
+        let manifest = Manifest::read_in(&*node.disk, &ID.folder(), shard).map_err(BackupError::failed)?;
+        let manifest = manifest.ok_or_else(|| BackupError::failed(format!("the snapshot {ID} was removed")))?;
+        for meta in manifest.tables {
+            let stored = |&table| StoredSstable { shard, table, meta, content: Content::default() };
+            part.sstables.extend(tables.get(&meta.table).map(stored));
+        }
+        for range in manifest.damaged {
+            if let Some(&table) = tables.get(&range.table) {
+                part.lacks(table, table != range.table, range.tokens);
+            }
+        }
+    }
+    Ok(())
+}

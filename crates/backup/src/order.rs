@@ -1,0 +1,107 @@
+//! The order for a backup or a restore, and the conditions under which one may start. Pure.
+
+use crate::{BackupError, BackupName, StoreAccess};
+use kula_placement::Ring;
+use kula_types::NodeId;
+use kula_wire::verbs::{
+    backup::{BackupState, GuestEpoch},
+    tasks::{TaskId, TaskKind},
+};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The same order goes to every member, and again to one that was restarted.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Order {
+    pub store: StoreAccess,
+    pub job: Job,
+}
+
+/// The part of an order that is not secret.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Job {
+    pub kind: JobKind,
+    pub task: TaskId,
+    pub backup: BackupName,
+    /// The members that were up at the start, by rising id.
+    pub members: Vec<Member>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum JobKind {
+    Backup,
+    Restore,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Member {
+    pub id: NodeId,
+    pub name: String,
+    /// The member's guests before any node made its snapshot.
+    pub guests: Vec<GuestEpoch>,
+}
+
+/// The answers of the members that are up.
+pub(crate) type States = BTreeMap<NodeId, BackupState>;
+
+impl Job {
+    pub(crate) fn new(
+        kind: JobKind,
+        task: TaskId,
+        backup: BackupName,
+        ring: &Ring,
+        states: States,
+    ) -> Result<Job, BackupError> {
+        if let Some((node, task)) = states.iter().find_map(|(node, state)| Some((*node, state.running?))) {
+            return Err(BackupError::Busy { node: ring.name_of(node), task });
+        }
+        if kind == JobKind::Restore {
+            check_restore(&backup, ring, &states)?;
+        }
+        let member = |(id, state): (NodeId, BackupState)| Member { id, name: ring.name_of(id), guests: state.guests };
+        Ok(Job { kind, task, backup, members: states.into_iter().map(member).collect() })
+    }
+
+    pub fn nodes(&self) -> Vec<NodeId> {
+        self.members.iter().map(|member| member.id).collect()
+    }
+}
+
+impl JobKind {
+    pub(crate) fn of_task(self) -> TaskKind {
+        match self {
+            JobKind::Backup => TaskKind::Backup,
+            JobKind::Restore => TaskKind::Restore,
+        }
+    }
+}
+
+/// A restore needs all members, and a cluster that is new or has an unfinished restore of the same backup.
+fn check_restore(backup: &BackupName, ring: &Ring, states: &States) -> Result<(), BackupError> {
+    if let Some(down) = ring.nodes.iter().find(|node| !states.contains_key(&node.id)) {
+        return Err(BackupError::refused(format!("a restore needs all members, and {} does not answer", down.name)));
+    }
+    if ring.transfer.is_some() {
+        return Err(BackupError::refused("the members of the cluster are still changing"));
+    }
+    let Some((used, _)) = states.iter().find(|(_, state)| !state.is_new) else { return Ok(()) };
+    let begun = states.values().filter_map(|state| state.restore.as_ref());
+    match begun.min_by_key(|restore| restore.is_done) {
+        Some(restore) if !restore.is_done && restore.backup == backup.to_string() => Ok(()),
+        Some(restore) => {
+            let state = if restore.is_done { "was already" } else { "is partly" };
+            Err(BackupError::refused(format!(
+                "a restore needs a new cluster, and this one {state} restored from {}",
+                restore.backup
+            )))
+        }
+        None => Err(BackupError::refused(format!(
+            "a restore needs a new cluster, and {} has data or a changed schema",
+            ring.name_of(*used)
+        ))),
+    }
+}

@@ -1,0 +1,178 @@
+//! A store together with its key: reads and writes the objects of `format`. All that it returns is authenticated.
+
+use crate::{
+    BackupError, BackupName, Location, Manifest,
+    format::{self, Base64, Header, Part},
+    key::{OVERHEAD_BYTES, StoreKey},
+    limits::{DOCUMENT_BYTES_MAX, OBJECT_BYTES, SEGMENT_BYTES},
+    store::{Existing, Store},
+};
+use kula_clock::Entropy;
+use kula_operator::TaskControl;
+use kula_types::NodeId;
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use std::{collections::BTreeSet, ops::Range, sync::Arc};
+
+const STORED_SEGMENT_BYTES: usize = SEGMENT_BYTES + OVERHEAD_BYTES;
+
+/// Everything that a node needs to use a store. Nodes keep it in memory only.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct StoreAccess {
+    pub location: Location,
+    pub(crate) key: StoreKey,
+}
+
+/// An open store. Every call blocks, and each of its requests ends within the timeout of the `Location`.
+#[derive(Clone)]
+pub struct Repository {
+    pub(crate) store: Store,
+    pub access: StoreAccess,
+    pub(crate) entropy: Arc<dyn Entropy>,
+}
+
+impl Repository {
+    /// Opens a store that exists. Fails with `Passphrase` if it was made with another one.
+    pub fn open(location: Location, passphrase: &[u8], entropy: Arc<dyn Entropy>) -> Result<Self, BackupError> {
+        let store = Store::open(&location, false, TaskControl::default())?;
+        let key = StoreKey::derive(passphrase, &existing_header(&store, &location)?.salt.0)?;
+        Repository { store, access: StoreAccess { location, key }, entropy }.checked()
+    }
+
+    /// Makes a store with this passphrase. Opens it instead if another command has made it meanwhile.
+    pub fn create(location: Location, passphrase: &[u8], entropy: Arc<dyn Entropy>) -> Result<Self, BackupError> {
+        let store = Store::open(&location, true, TaskControl::default())?;
+        let mut salt = vec![0; 16];
+        entropy.fill(&mut salt).map_err(BackupError::failed)?;
+        let key = StoreKey::derive(passphrase, &salt)?;
+        if read_header(&store)?.is_none() {
+            let header = Header { salt: Base64(salt), fingerprint: Base64(key.fingerprint().to_vec()) };
+            let json = serde_json::to_vec(&header).map_err(BackupError::failed)?;
+            store.put(format::HEADER, format::frame(&json).into(), Existing::Kept)?;
+        }
+        let access = StoreAccess { location: location.clone(), key };
+        match (Repository { store, access, entropy: entropy.clone() }).checked() {
+            Err(BackupError::Passphrase) => Repository::open(location, passphrase, entropy),
+            checked => checked,
+        }
+    }
+
+    /// Opens the store of a job. The header proves that the node sees the same store as the command.
+    pub(crate) fn of_job(
+        access: StoreAccess,
+        control: TaskControl,
+        entropy: Arc<dyn Entropy>,
+    ) -> Result<Self, BackupError> {
+        Repository { store: Store::open(&access.location, false, control)?, access, entropy }.checked()
+    }
+
+    fn checked(self) -> Result<Self, BackupError> {
+        let header = existing_header(&self.store, &self.access.location)?;
+        if header.fingerprint.0 == self.access.key.fingerprint() { Ok(self) } else { Err(BackupError::Passphrase) }
+    }
+
+    /// The names of all backups, oldest first. Unfinished ones are among them once they have a part.
+    pub fn names(&self) -> Result<BTreeSet<BackupName>, BackupError> {
+        let objects = [self.store.list(format::MANIFESTS)?, self.store.list(format::PARTS)?].concat();
+        Ok(objects.iter().filter_map(|object| object.split('.').next()?.to_owned().try_into().ok()).collect())
+    }
+
+    /// None if the backup is not finished.
+    pub fn manifest(&self, backup: &BackupName) -> Result<Option<Manifest>, BackupError> {
+        self.document(&backup.manifest())
+    }
+
+    /// Those of `nodes` that have sent their part of a backup.
+    pub fn senders(&self, backup: &BackupName, nodes: &[NodeId]) -> Result<Vec<NodeId>, BackupError> {
+        let sender = |node: &NodeId| self.store.size(&backup.part(*node)).map(|size| size.and(Some(*node))).transpose();
+        nodes.iter().filter_map(sender).collect()
+    }
+
+    /// The newest part of a node; None if there is none, or it cannot be read.
+    pub(crate) fn latest_part(&self, node: NodeId) -> Result<Option<Part>, BackupError> {
+        let (parts, ending) = (self.store.list(format::PARTS)?, node.0.to_string());
+        let latest = parts.into_iter().filter(|name| name.ends_with(&ending)).max();
+        Ok(latest.and_then(|name| self.document(&format!("{}/{name}", format::PARTS)).ok()?))
+    }
+
+    pub(crate) fn document<T: DeserializeOwned>(&self, object: &str) -> Result<Option<T>, BackupError> {
+        let Some(framed) = self.store.get(object, 0..DOCUMENT_BYTES_MAX)? else { return Ok(None) };
+        let mut body = format::unframe(object, &framed)?.to_vec();
+        parse(object, self.access.key.decrypt(object, 0, &mut body)?).map(Some)
+    }
+
+    /// Writes a part or a manifest, unless it is there.
+    pub(crate) fn put_document(&self, object: &str, document: &impl Serialize) -> Result<(), BackupError> {
+        let (json, mut body) = (serde_json::to_vec(document).map_err(BackupError::failed)?, Vec::new());
+        self.access.key.encrypt(object, 0, &json, &*self.entropy, &mut body)?;
+        let framed = format::frame(&body);
+        if framed.len() as u64 > DOCUMENT_BYTES_MAX {
+            return Err(BackupError::failed(format!("{object} would be larger than {DOCUMENT_BYTES_MAX} bytes")));
+        }
+        self.store.put(object, framed.into(), Existing::Kept)
+    }
+
+    /// Whether the store has this object of data, in its full length.
+    pub(crate) fn has_data(&self, digest: &str, plain_bytes: u64) -> Result<bool, BackupError> {
+        Ok(self.store.size(&data_object(digest))? == Some(stored_bytes(plain_bytes)))
+    }
+
+    pub(crate) fn put_data(&self, digest: &str, plain: &[u8]) -> Result<(), BackupError> {
+        let (object, segments) = (data_object(digest), plain.chunks(SEGMENT_BYTES));
+        let mut stored = Vec::with_capacity(plain.len() + segments.len() * OVERHEAD_BYTES);
+        for (number, segment) in (0..).zip(segments) {
+            self.access.key.encrypt(&object, number, segment, &*self.entropy, &mut stored)?;
+        }
+        self.store.put(&object, stored.into(), Existing::Replaced)
+    }
+
+    /// The plain bytes of these segments, as far as the object has them.
+    pub(crate) fn segments(&self, digest: &str, numbers: Range<u64>) -> Result<Vec<u8>, BackupError> {
+        let (object, size) = (data_object(digest), STORED_SEGMENT_BYTES as u64);
+        let Some(mut stored) = self.store.get(&object, numbers.start * size..numbers.end * size)? else {
+            return Err(BackupError::Missing { object });
+        };
+        let mut plain = Vec::with_capacity(stored.len());
+        for (number, segment) in numbers.zip(stored.chunks_mut(STORED_SEGMENT_BYTES)) {
+            plain.extend_from_slice(self.access.key.decrypt(&object, number, segment)?);
+        }
+        Ok(plain)
+    }
+
+    /// Reads an object of data, and compares it with the digest that its node took. Returns its plain length.
+    pub(crate) fn verify_data(&self, digest: &str) -> Result<u64, BackupError> {
+        // One segment more than an object has, so that appended bytes are found too.
+        let plain = self.segments(digest, 0..(OBJECT_BYTES / SEGMENT_BYTES + 1) as u64)?;
+        if self.access.key.digest(&plain) != digest {
+            return Err(BackupError::damaged(&data_object(digest)));
+        }
+        Ok(plain.len() as u64)
+    }
+}
+
+pub(crate) fn data_object(digest: &str) -> String {
+    format!("{}/{digest}", format::DATA)
+}
+
+fn stored_bytes(plain_bytes: u64) -> u64 {
+    plain_bytes + plain_bytes.div_ceil(SEGMENT_BYTES as u64) * OVERHEAD_BYTES as u64
+}
+
+/// None only if the store has no backups: a new header would make them unreadable.
+fn read_header(store: &Store) -> Result<Option<Header>, BackupError> {
+    match store.get(format::HEADER, 0..SEGMENT_BYTES as u64)? {
+        Some(framed) => parse(format::HEADER, format::unframe(format::HEADER, &framed)?).map(Some),
+        None if store.list(format::PARTS)?.is_empty() => Ok(None),
+        None => Err(BackupError::Missing { object: format::HEADER.into() }),
+    }
+}
+
+fn existing_header(store: &Store, location: &Location) -> Result<Header, BackupError> {
+    read_header(store)?
+        .ok_or_else(|| BackupError::NotFound { what: format!("{} is not a store of backups", location.url) })
+}
+
+/// The bytes have passed a checksum, so a field that cannot be read is one of a later release.
+fn parse<T: DeserializeOwned>(object: &str, json: &[u8]) -> Result<T, BackupError> {
+    serde_json::from_slice(json).map_err(|_| BackupError::Newer { object: object.into() })
+}

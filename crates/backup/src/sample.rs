@@ -1,0 +1,55 @@
+//! The proof that a restored node serves what the backup holds, for some keys of every table and range.
+
+use crate::{Backup, BackupError, Repository, limits, merge::Merge};
+use kula_actor::Reply;
+use kula_clock::Clock;
+use kula_lattice::{Digest, Partition, Slice};
+use kula_operator::{Operator, OperatorParts};
+use kula_replica::{Fence, Op, Outcome, Request, Wanted};
+use kula_schema::Table;
+use kula_types::DecoratedKey;
+use std::ops::Bound;
+
+/// Compares partitions of the backup with the answers of a single node that was restored from it, and has had no
+/// clients. Of a wide partition the first piece is compared. Returns their number; fails at the first difference.
+pub async fn read_sample(node: &Operator, repository: &Repository, backup: &Backup) -> Result<u64, BackupError> {
+    let (mut merge, ranges, mut count) = (Merge::new(repository), backup.ranges(), 0);
+    for table in backup.schema.tables() {
+        for range in &ranges {
+            let sources = backup.sources(table, *range);
+            let pieces = merge.read(table, *range, &sources)?.take(limits::SAMPLED_PER_RANGE);
+            let mut pieces = pieces.collect::<Result<Vec<_>, _>>()?;
+            pieces.dedup_by_key(|(key, _)| key.clone());
+            for (key, piece) in pieces {
+                compare(node.parts(), table, key, piece).await?;
+                count += 1;
+            }
+        }
+    }
+    Ok(count)
+}
+
+async fn compare(node: &OperatorParts, table: &Table, key: DecoratedKey, piece: Partition) -> Result<(), BackupError> {
+    let last = piece.rows.keys().next_back().cloned().unwrap_or_default();
+    let slice = Slice { from: Bound::Unbounded, to: Bound::Included(last) };
+    let expected = digest_as_served(table, piece.clip(&slice));
+    let DecoratedKey { token, key } = key;
+    let op = Op::Read { of_guests: false, table: table.id, key, slice, wanted: Wanted::Digest, now: node.clock.wall() };
+    let (fence, deadline) = (Fence::of(node.ring.load().version), node.clock.mono().after(limits::RESTORE_WAIT_MAX));
+    let (reply, answer) = Reply::pair();
+    node.replicas
+        .send_or_refuse(node.replicas.index_of(token), vec![Request { from: None, fence, deadline, op, reply }]);
+    let served = answer.await.map_err(BackupError::failed)?.map_err(BackupError::failed)?;
+    if matches!(served, Outcome::Digest { digest } if digest == expected) {
+        return Ok(());
+    }
+    let Table { keyspace, name, .. } = table;
+    Err(BackupError::failed(format!("the restored node differs from the backup at token {token} of {keyspace}.{name}")))
+}
+
+/// A replica leaves out sealed tombstones, and shows a truncate as a delete.
+fn digest_as_served(table: &Table, mut partition: Partition) -> Digest {
+    table.seal.sealed.into_iter().for_each(|sealed| partition.purge(table.floor(), sealed));
+    partition.floor = partition.floor.max(table.floor());
+    partition.digest(None)
+}

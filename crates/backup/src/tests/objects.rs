@@ -1,0 +1,128 @@
+//! Objects under damage, power losses and a full disk; their bytes; any bytes in their place.
+
+use super::*;
+use crate::{Order, format, limits::SEGMENT_BYTES, repository::data_object, store::Existing};
+use kula_disk::{Disk, Survivors};
+use kula_storage::engine::sstable::Component;
+use proptest::prelude::*;
+
+/// A store with a finished backup of one node.
+fn finished(value_bytes: usize) -> SimDisk {
+    let disk = SimDisk::new(1);
+    let (repository, mut snapshot) = (repository(&disk), snapshots(&ring(1, 1, Mode::Strict)).remove(0));
+    snapshot.part.sstables.push(stored(&repository, 1, &row(1, value(10, value_bytes))));
+    repository.put_document(&name().part(snapshot.node), &snapshot.part).unwrap();
+    Backup::finish(&repository, &name(), &[snapshot.node]).unwrap();
+    disk
+}
+
+/// The first finding of a verification, which a restore must meet too.
+fn finding(disk: &SimDisk) -> Option<BackupError> {
+    let repository = repository(disk);
+    Backup::load(&repository, &name()).map_or_else(Some, |backup| {
+        let finding = backup.verify(&repository, |_| ()).unwrap().pop();
+        assert_eq!(pieces(&repository, &backup).err(), finding);
+        finding
+    })
+}
+
+#[test]
+fn a_finished_backup_survives_a_power_loss_and_each_flipped_cut_or_missing_object_is_named() {
+    let disk = finished(SEGMENT_BYTES).crash(Survivors::None);
+    assert_eq!((finding(&disk), disk.files().len()), (None, 3));
+    for (object, bytes) in disk.files() {
+        let after = |harm: &dyn Fn(&SimDisk)| {
+            let copy = finished(SEGMENT_BYTES);
+            harm(&copy);
+            finding(&copy).unwrap()
+        };
+        for place in
+            [0, 8, 12, bytes / 2, (bytes - 2).min((SEGMENT_BYTES + crate::key::OVERHEAD_BYTES) as u64), bytes - 1]
+        {
+            assert_eq!(after(&|copy| copy.flip_bit(&object, place, 1).unwrap()), BackupError::damaged(&object));
+            assert_eq!(after(&|copy| copy.truncate(&object, place).unwrap()), BackupError::damaged(&object));
+        }
+        assert!(after(&|copy| copy.unlink(&object).unwrap()).to_string().ends_with(&format!("{object} is missing")));
+    }
+}
+
+#[test]
+fn an_object_is_valid_under_no_other_name() {
+    let disk = SimDisk::new(1);
+    repository(&disk).put_data("aa", b"plain").unwrap();
+    disk.rename(&data_object("aa"), &data_object("bb")).unwrap();
+    assert_eq!(repository(&disk).segments("bb", 0..1), Err(BackupError::damaged("data/bb")));
+}
+
+#[test]
+fn damage_on_a_node_does_not_enter_a_backup() {
+    for component in [Component::Data, Component::Index, Component::Summary, Component::Statistics] {
+        let disk = SimDisk::new(2);
+        let meta = write(&disk, 1, &row(1, value(10, 100)));
+        let file = component.file_name("", meta.file);
+        let (_, bytes) = disk.files().into_iter().find(|(name, _)| *name == file).unwrap();
+        disk.flip_bit(&file, bytes - 1, 0).unwrap();
+        assert!(send(&repository(&SimDisk::new(1)), &disk, &meta).unwrap().is_none(), "{component}");
+    }
+}
+
+#[test]
+fn a_full_folder_is_named_and_keeps_no_partial_object() {
+    let disk = SimDisk::new(1);
+    disk.set_space(Some(50_000));
+    assert!(matches!(repository(&disk).put_data("aa", &[0; 100_000]), Err(BackupError::Full { .. })));
+    assert_eq!(disk.files(), []);
+}
+
+#[test]
+fn a_backup_of_version_1_stays_readable() {
+    let disk = SimDisk::new(1);
+    let mut repository = repository(&disk);
+    for line in include_str!("../../testdata/store-v1.txt").lines() {
+        let (object, bytes) = line.split_once(' ').unwrap();
+        repository.store.put(object, Base64::try_from(bytes.to_owned()).unwrap().0.into(), Existing::Kept).unwrap();
+    }
+    let header = repository.store.get(format::HEADER, 0..1_000).unwrap().unwrap();
+    let header: format::Header = serde_json::from_slice(format::unframe("", &header).unwrap()).unwrap();
+    repository.access.key = StoreKey::derive(b"golden", &header.salt.0).unwrap();
+    assert_eq!(header.fingerprint.0, repository.access.key.fingerprint());
+    let backup = Backup::load(&repository, &repository.names().unwrap().pop_last().unwrap()).unwrap();
+    assert!(backup.bytes() > 0 && backup.gaps().is_empty());
+    assert_eq!(backup.verify(&repository, |_| ()), Ok(Vec::new()));
+}
+
+#[test]
+fn names_and_urls_cannot_leave_their_store() {
+    assert_eq!(name().to_string(), "20231114-221320-123-000000ab");
+    assert!(BackupName::try_from("../../..-221320-123-000000ab".to_owned()).is_err());
+    for url in
+        ["/tmp", "file://tmp", "file:///a\n", "s3://", "s3://b/../c", "s3://key:secret@b", "s3://b/a?x", "s3://b//a"]
+    {
+        assert!(StoreUrl::try_from(url.to_owned()).is_err(), "{url}");
+    }
+}
+
+proptest! {
+    #[test]
+    fn any_bytes_are_refused(mut bytes in prop::collection::vec(any::<u8>(), 0..200), text in "(s3://|file:///)?.{0,20}") {
+        prop_assert!(format::unframe("x", &bytes).is_err() && serde_json::from_slice::<Order>(&bytes).is_err());
+        prop_assert!(StoreKey(Base64(Vec::new())).decrypt("x", 0, &mut bytes).is_err());
+        if let Ok(url) = StoreUrl::try_from(text) {
+            prop_assert_eq!(StoreUrl::try_from(url.to_string()), Ok(url));
+        }
+    }
+
+    /// Whoever has the key can write any part.
+    #[test]
+    fn a_part_with_any_changed_byte_causes_no_panic(from_end in 1usize..600, byte in b'0'..=b'z') {
+        let repository = repository(&finished(1));
+        let snapshot = Backup::load(&repository, &name()).unwrap().nodes.remove(0);
+        let mut json = serde_json::to_vec(&snapshot.part).unwrap();
+        let place = json.len() - from_end;
+        json[place] = byte;
+        if let Some(changed) = serde_json::from_slice(&json).ok().and_then(|part| NodeSnapshot::decode(snapshot.node, part)) {
+            let backup = Backup::new(name(), vec![changed]).unwrap();
+            drop((backup.manifest(), backup.verify(&repository, |_| ()), pieces(&repository, &backup)));
+        }
+    }
+}

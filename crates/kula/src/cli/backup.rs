@@ -1,0 +1,93 @@
+//! The words of `kula backup` and `kula bench backup`.
+
+use clap::{Args, Subcommand};
+use std::time::Duration;
+
+pub const ENVIRONMENT: &str = "\
+A store is file:///path, a folder that this command and all nodes share, or s3://bucket/path.
+Backups are encrypted with the passphrase in KULA_BACKUP_PASSPHRASE; a terminal is asked for it.
+S3 needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and takes AWS_SESSION_TOKEN, AWS_REGION and AWS_ENDPOINT_URL.";
+
+#[derive(Subcommand, Debug)]
+pub enum Backup {
+    /// Back up the running cluster. Only new SSTables are sent. Exit code 3 if acknowledged writes may be missing
+    #[command(after_help = ENVIRONMENT)]
+    Create {
+        /// The store
+        #[arg(long, value_name = "URL")]
+        to: String,
+        #[command(flatten)]
+        store: StoreOptions,
+        /// How long to wait for a node that stops answering, before the backup ends without it
+        #[arg(long, value_name = "SPAN", default_value = "60s", value_parser = humantime::parse_duration)]
+        wait: Duration,
+    },
+    /// The backups in a store; needs no cluster
+    #[command(after_help = ENVIRONMENT)]
+    List {
+        /// The store
+        #[arg(long, value_name = "URL")]
+        from: String,
+        #[command(flatten)]
+        store: StoreOptions,
+    },
+    /// Read a backup back and compare it with the digests that the nodes took; needs no cluster
+    #[command(after_help = ENVIRONMENT)]
+    Verify {
+        #[command(flatten)]
+        of: OfBackup,
+        /// Also restore it into a scratch node below TMPDIR, and read a sample from that
+        #[arg(long)]
+        restore: bool,
+    },
+    /// Verify a backup, and fill a new cluster of any size from it
+    #[command(after_help = ENVIRONMENT)]
+    Restore {
+        #[command(flatten)]
+        of: OfBackup,
+        /// Restore a backup that may lack acknowledged writes
+        #[arg(long)]
+        accept_loss: bool,
+        /// Do not read the whole backup first. Damage then stops the restore midway
+        #[arg(long)]
+        skip_verify: bool,
+        /// How long to wait for a node that stops answering, before the restore fails
+        #[arg(long, value_name = "SPAN", default_value = "60s", value_parser = humantime::parse_duration)]
+        wait: Duration,
+    },
+}
+
+#[derive(Args, Debug)]
+pub struct OfBackup {
+    /// The store
+    #[arg(long, value_name = "URL")]
+    pub from: String,
+    /// The backup, as `kula backup list` names it; the latest by default
+    #[arg(long, value_name = "NAME")]
+    pub backup: Option<String>,
+    #[command(flatten)]
+    pub store: StoreOptions,
+}
+
+#[derive(Args, Debug)]
+pub struct StoreOptions {
+    /// How long one request to the store may take, with its repetitions
+    #[arg(long, value_name = "SPAN", default_value = "60s", value_parser = humantime::parse_duration)]
+    pub store_timeout: Duration,
+}
+
+#[derive(Args, Debug)]
+pub struct BenchBackup {
+    /// Nodes of the cluster, and of the new one
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
+    pub nodes: u32,
+    /// How many keys of a kilobyte the cluster has
+    #[arg(long, default_value_t = 300_000)]
+    pub keys: u64,
+    /// How long requests are measured before the backup
+    #[arg(long, value_name = "SPAN", default_value = "10s", value_parser = humantime::parse_duration)]
+    pub span: Duration,
+    /// Requests a second beside the backup, sent on schedule
+    #[arg(long, value_name = "PER_SECOND", default_value_t = 1_000.0)]
+    pub rate: f64,
+}

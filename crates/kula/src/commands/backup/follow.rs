@@ -1,0 +1,124 @@
+//! Starts a job and watches its tasks. Nodes store no credentials, so one that was restarted gets the order again.
+
+use super::of_cause;
+use crate::{
+    client::{Client, Failure},
+    commands::tasks::{is_over, list, of_task, summary, tasks},
+    exit::Verdict,
+    print,
+};
+use kula_backup::{BackupError, Job, JobKind, Order, Repository};
+use kula_clock::stopwatch::now;
+use serde_json::{Value, json};
+use std::{
+    collections::BTreeMap,
+    io::{IsTerminal, Write},
+    thread::sleep,
+    time::{Duration, Instant},
+};
+
+pub const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// Interval between two lines of progress, if the output is no terminal.
+const LINE_EVERY: Duration = Duration::from_secs(10);
+
+pub fn start(client: &Client, route: &str, mut body: Value, repository: &Repository) -> Result<Order, Failure> {
+    body["store"] = json!(repository.access);
+    let job: Result<Job, _> = serde_json::from_value(client.post_json(&format!("/v1/backups/{route}"), &body)?);
+    let job = job.map_err(|error| Failure::Strange { at: client.at.clone(), why: error.to_string() })?;
+    errln!("task {0} has begun, and goes on if this command ends; kula task cancel {0} stops it", job.task);
+    Ok(Order { store: repository.access.clone(), job })
+}
+
+/// Waits until each member has ended its task, or has been away for `wait`. Returns the failures of a backup's tasks. A
+/// restore needs every member, so its first failure cancels the rest.
+pub fn until_over(client: &Client, order: &Order, wait: Duration) -> Result<Vec<Failure>, Failure> {
+    let (id, is_restore) = (order.job.task.to_string(), order.job.kind == JobKind::Restore);
+    // The members that have not ended, with the time at which their task was last seen.
+    let mut open: BTreeMap<&str, Instant> = order.job.members.iter().map(|member| (&*member.name, now())).collect();
+    let (mut line, mut failures) = (ProgressLine::new(), Vec::new());
+    while !open.is_empty() {
+        sleep(LOOK_EVERY);
+        let all = tasks_within(client, wait)?;
+        let found = of_task(&all, &id);
+        let silent: Vec<&str> = list(&all["silent"]).iter().filter_map(Value::as_str).collect();
+        line.show(&summary(&found, &silent));
+        if found.iter().any(|task| task["state"] == "cancelled") {
+            return Err(BackupError::Cancelled.into());
+        }
+        let mut is_forgotten = false;
+        open.retain(|node, seen| {
+            match found.iter().find(|task| task["node"] == *node) {
+                Some(task) if is_over(task) => {
+                    let cause = task["cause"].as_str().unwrap_or_default();
+                    line.note(&format!("{node}: {cause}"));
+                    failures.extend((task["state"] == "failed").then(|| of_cause(node, cause)));
+                    return false;
+                }
+                Some(_) => *seen = now(),
+                None if seen.elapsed() > wait => {
+                    failures.extend(is_restore.then(|| of_cause(node, "the node did not come back in time")));
+                    return false;
+                }
+                None => is_forgotten |= !silent.contains(node),
+            }
+            true
+        });
+        if is_restore && let Some(failure) = failures.pop() {
+            drop(client.ask("POST", &format!("/v1/tasks/{id}/cancel"), &[], b""));
+            return Err(failure);
+        }
+        if is_forgotten {
+            // After a failure the next look finds the task still missing.
+            drop(client.post_json("/v1/backups/resume", &json!(order)));
+        }
+    }
+    Ok(failures)
+}
+
+/// The node of `--at` may be restarting too.
+fn tasks_within(client: &Client, wait: Duration) -> Result<Value, Failure> {
+    let began = now();
+    loop {
+        match tasks(client) {
+            Err(failure) if failure.verdict() == Verdict::Unavailable && began.elapsed() < wait => sleep(LOOK_EVERY),
+            answer => return answer,
+        }
+    }
+}
+
+/// Progress on standard error: one line that changes on a terminal, and a line now and then elsewhere.
+pub struct ProgressLine {
+    shown: Instant,
+}
+
+impl ProgressLine {
+    pub fn new() -> ProgressLine {
+        ProgressLine { shown: now() }
+    }
+
+    pub fn show(&mut self, line: &str) {
+        if !replace_on_terminal(line) && self.shown.elapsed() >= LINE_EVERY {
+            self.note(line);
+        }
+    }
+
+    /// Prints a line that stays.
+    fn note(&mut self, line: &str) {
+        replace_on_terminal("");
+        errln!("{line}");
+        self.shown = now();
+    }
+}
+
+impl Drop for ProgressLine {
+    fn drop(&mut self) {
+        replace_on_terminal("");
+    }
+}
+
+/// Returns false if standard error is no terminal.
+fn replace_on_terminal(line: &str) -> bool {
+    let mut err = std::io::stderr().lock();
+    let shown = || line.chars().take(print::width().saturating_sub(1)).collect::<String>();
+    err.is_terminal() && write!(err, "\r\x1b[K{}", shown()).is_ok()
+}

@@ -1,0 +1,46 @@
+//! `kula backup verify --restore`: a real restore into a node within this process, which opens no port.
+
+use super::{
+    follow::{LOOK_EVERY, ProgressLine},
+    of_cause,
+};
+use crate::{
+    client::Failure,
+    commands::{
+        bench::{Handles, beside_node},
+        tasks::summary,
+    },
+};
+use kula_backup::{Backup, BackupError, Repository};
+use serde_json::json;
+use tokio::signal::unix::{SignalKind, signal};
+
+/// Returns the number of partitions that were read from the node. Its directory is removed, also after Ctrl-C or SIGTERM.
+pub fn restore_and_sample(repository: &Repository, backup: &Backup) -> Result<u64, Failure> {
+    let partitioner = backup.partitioner().to_string();
+    // The node is thrown away, so it may use a disk that is nearly full.
+    let settings = [("partitioner", partitioner.as_str()), ("storage.reserve", "67108864")];
+    beside_node(&settings, async |node| {
+        let mut terminated = signal(SignalKind::terminate())?;
+        Ok(tokio::select! {
+            sampled = run(&node, repository, backup) => sampled,
+            _ = tokio::signal::ctrl_c() => Err(BackupError::Cancelled.into()),
+            _ = terminated.recv() => Err(BackupError::Cancelled.into()),
+        })
+    })?
+}
+
+async fn run(node: &Handles, repository: &Repository, backup: &Backup) -> Result<u64, Failure> {
+    node.backups.restore(repository.access.clone(), backup.name.clone()).await?;
+    let mut line = ProgressLine::new();
+    loop {
+        tokio::time::sleep(LOOK_EVERY).await;
+        match node.operator.tasks().await.tasks.pop() {
+            Some(task) if task.state == "running" => line.show(&summary(&[&json!(task)], &[])),
+            Some(task) if task.state == "done" => {
+                return Ok(kula_backup::read_sample(&node.operator, repository, backup).await?);
+            }
+            task => return Err(of_cause("the scratch node", &task.and_then(|task| task.cause).unwrap_or_default())),
+        }
+    }
+}

@@ -1,0 +1,232 @@
+//! Backups into an S3 server (moto), behind a proxy that refuses or holds chosen requests. A held request is a fixed
+//! place at which a process is killed.
+
+use crate::{
+    backup::{MARK, WITHIN, assert_nowhere, backup, json_of, write},
+    cluster::wait_for,
+    harness::{Client, Node, Sandbox, binary, skip, target},
+    tls::{fails_with, succeeds},
+};
+use std::{
+    collections::VecDeque,
+    io::{self, BufRead, BufReader, Read, Write},
+    net::{TcpListener, TcpStream},
+    process::{Child, Command, Stdio},
+    sync::{Arc, Mutex},
+    thread,
+};
+
+const STORE: &str = "s3://bucket/k";
+const TABLES: [&str; 3] = ["a", "b", "c"];
+
+#[derive(Clone, Copy)]
+enum Fault {
+    /// The answer is this status with this code.
+    Refuse(u16, &'static str),
+    /// The server does not get the request.
+    HoldRequest,
+    /// The server carries the request out.
+    HoldAnswer,
+}
+
+#[derive(Default)]
+struct Proxy {
+    /// Each fault meets the next request that begins with its text.
+    faults: VecDeque<(&'static str, Fault)>,
+    held_count: usize,
+    /// Objects of data that the server has got.
+    data_puts: usize,
+}
+
+/// A process that is killed on drop.
+struct Process(Child);
+
+struct S3 {
+    _server: Process,
+    endpoint: String,
+    proxy: Arc<Mutex<Proxy>>,
+}
+
+impl S3 {
+    fn start(sandbox: &Sandbox) -> Option<S3> {
+        let mut moto = Command::new(target().join("s3/bin/moto_server"));
+        moto.args(["-H", &sandbox.address, "-p", "5000"]).stdout(Stdio::null()).stderr(Stdio::null());
+        let server = Process(moto.spawn().map_err(|_| skip("moto is missing; run integration/s3/install")).ok()?);
+        let address = format!("{}:5000", sandbox.address);
+        let create = format!("PUT /bucket HTTP/1.1\r\nHost: {address}\r\nContent-Length: 0\r\n\r\n");
+        wait_for("a bucket", WITHIN, || forward(&address, create.as_bytes()).is_ok());
+        let listener = TcpListener::bind((sandbox.address.as_str(), 0)).unwrap();
+        let s3 = S3 {
+            _server: server,
+            endpoint: format!("http://{}", listener.local_addr().unwrap()),
+            proxy: Arc::default(),
+        };
+        let proxy = s3.proxy.clone();
+        thread::spawn(move || {
+            for client in listener.incoming().flatten() {
+                let (proxy, address) = (proxy.clone(), address.clone());
+                thread::spawn(move || serve(&client, &address, &proxy));
+            }
+        });
+        Some(s3)
+    }
+
+    fn backup(&self, node: &Client, line: &str) -> Command {
+        let mut command = backup(node, line, STORE);
+        command
+            .env("AWS_ENDPOINT_URL_S3", &self.endpoint)
+            .env("AWS_ACCESS_KEY_ID", MARK)
+            .env("AWS_SECRET_ACCESS_KEY", MARK);
+        command
+    }
+
+    fn plan(&self, faults: &[(&'static str, Fault)]) {
+        *self.proxy.lock().unwrap() = Proxy { faults: faults.iter().copied().collect(), ..Proxy::default() };
+    }
+
+    fn wait_held(&self, count: usize) {
+        wait_for(&format!("held request {count}"), WITHIN, || self.proxy.lock().unwrap().held_count >= count);
+    }
+}
+
+/// Serves one request. The server closes each connection after its answer.
+fn serve(mut client: &TcpStream, server: &str, proxy: &Mutex<Proxy>) -> io::Result<()> {
+    let (mut reader, mut head, mut body) = (BufReader::new(client), String::new(), Vec::new());
+    for line in reader.by_ref().lines().map_while(Result::ok).take_while(|line| !line.is_empty()) {
+        match line.to_lowercase().split_once(": ") {
+            Some(("expect", _)) => {
+                client.write_all(b"HTTP/1.1 100 Continue\r\n\r\n")?;
+                continue;
+            }
+            Some(("content-length", bytes)) => body.resize(bytes.parse().unwrap(), 0),
+            _ => {}
+        }
+        head += &format!("{line}\r\n");
+    }
+    reader.read_exact(&mut body)?;
+    let pass_on = || {
+        proxy.lock().unwrap().data_puts += usize::from(head.starts_with("PUT /bucket/k/data/"));
+        forward(server, &[head.as_bytes(), b"\r\n", &body].concat())
+    };
+    let fault = proxy.lock().unwrap().faults.pop_front_if(|(start, _)| head.starts_with(*start));
+    match fault.map(|(_, fault)| fault) {
+        None => return client.write_all(&pass_on()?),
+        Some(Fault::Refuse(status, code)) => {
+            let error = format!("<Error><Code>{code}</Code><AWSAccessKeyId>{MARK}</AWSAccessKeyId></Error>");
+            return write!(client, "HTTP/1.1 {status} No\r\nConnection: close\r\n\r\n{error}");
+        }
+        Some(Fault::HoldAnswer) => drop(pass_on()?),
+        Some(Fault::HoldRequest) => {}
+    }
+    proxy.lock().unwrap().held_count += 1;
+    reader.read_exact(&mut [0])
+}
+
+fn forward(server: &str, request: &[u8]) -> io::Result<Vec<u8>> {
+    let (mut stream, mut answer) = (TcpStream::connect(server)?, Vec::new());
+    stream.write_all(request)?;
+    stream.read_to_end(&mut answer)?;
+    Ok(answer)
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        self.0.kill().and_then(|()| self.0.wait()).ok();
+    }
+}
+
+/// A node with one key in each table, which makes one object each.
+fn filled(sandbox: &Sandbox) -> Node<'_> {
+    let node = Node::start(sandbox, &[]);
+    for table in TABLES {
+        node.make_table("shop", table, "lww");
+        write(&node, "PUT", &format!("/kv/shop/{table}/key"), &[], table);
+    }
+    node
+}
+
+fn latest_task(node: &Client) -> serde_json::Value {
+    node.get("/v1/tasks").json()["tasks"][0].take()
+}
+
+#[test]
+fn a_backup_continues_after_a_kill_at_ten_places_and_so_does_its_restore() {
+    use Fault::{HoldAnswer, HoldRequest};
+    let Some(_) = binary() else { return };
+    let (old, new) = (Sandbox::new("backup_kills"), Sandbox::new("backup_kills_new"));
+    let Some(s3) = S3::start(&old) else { return };
+    let mut node = filled(&old);
+    let places = [
+        // Before and after the snapshot.
+        ("HEAD /bucket/k/parts/", HoldRequest),
+        ("GET /bucket/?", HoldRequest),
+        ("HEAD /bucket/k/data/", HoldRequest),
+        ("PUT /bucket/k/data/", HoldRequest),
+        ("PUT /bucket/k/data/", HoldAnswer),
+        ("PUT /bucket/k/data/", HoldAnswer),
+        ("PUT /bucket/k/parts/", HoldRequest),
+        ("PUT /bucket/k/parts/", HoldAnswer),
+        ("PUT /bucket/k/backups/", HoldRequest),
+        ("PUT /bucket/k/backups/", HoldAnswer),
+    ];
+    s3.plan(&places);
+    let mut command = Process(s3.backup(&node, "create --wait 5m --to").spawn().unwrap());
+    for count in 1..=places.len() {
+        s3.wait_held(count);
+        node.kill();
+        node = Node::start(&old, &[]);
+    }
+    assert!(command.0.wait().unwrap().success());
+    assert_eq!(s3.proxy.lock().unwrap().data_puts, TABLES.len(), "nothing is sent twice");
+    assert!(!old.data().join("snapshots/bac00000").exists());
+
+    // First the node is killed, and then the node together with the command.
+    let mut node = Node::start(&new, &[]);
+    s3.plan(&[("GET /bucket/k/data/", HoldRequest); 2]);
+    let command = Process(s3.backup(&node, "restore --skip-verify --from").spawn().unwrap());
+    s3.wait_held(1);
+    node.kill();
+    node = Node::start(&new, &[]);
+    s3.wait_held(2);
+    drop(command);
+    node.kill();
+    node = Node::start(&new, &[]);
+    succeeds(&mut s3.backup(&node, "restore --from"));
+    TABLES.into_iter().for_each(|table| assert_eq!(node.get(&format!("/kv/shop/{table}/key")).text(), table));
+}
+
+#[test]
+fn wrong_credentials_a_full_or_silent_store_and_a_second_backup_are_named() {
+    const PUT: &str = "PUT /bucket/k/data/";
+    let Some(_) = binary() else { return };
+    let sandbox = Sandbox::new("backup_s3_faults");
+    let Some(s3) = S3::start(&sandbox) else { return };
+    let node = filled(&sandbox);
+    let create = || s3.backup(&node, "create --to");
+    s3.plan(&[("GET", Fault::Refuse(403, "SignatureDoesNotMatch"))]);
+    fails_with(&mut create(), &["K0751", "SignatureDoesNotMatch"]);
+    s3.plan(&[(PUT, Fault::Refuse(507, "XMinioStorageFull"))]);
+    fails_with(&mut create(), &["error K0752"]);
+    s3.plan(&[(PUT, Fault::HoldRequest); 9]);
+    fails_with(create().args(["--store-timeout", "2s"]), &["error K0753"]);
+
+    s3.plan(&[(PUT, Fault::HoldRequest)]);
+    let mut first = Process(create().args(["--store-timeout", "10m"]).spawn().unwrap());
+    s3.wait_held(1);
+    let task = latest_task(&node);
+    assert!(task["kind"] == "backup" && task["bytes_total"].as_u64() > Some(0), "{task}");
+    fails_with(&mut create(), &["K0758", task["id"].as_str().unwrap()]);
+    assert!(node.kula(&["task", "cancel", task["id"].as_str().unwrap()]).status.success());
+    assert_eq!(first.0.wait().unwrap().code(), Some(1));
+    fails_with(&mut s3.backup(&node, "verify --from"), &["K0750"]);
+
+    // The node repeats its request, and finishes the backup without the command.
+    s3.plan(&[(PUT, Fault::Refuse(503, "SlowDown")); 3]);
+    let command = Process(create().spawn().unwrap());
+    wait_for("the next task", WITHIN, || latest_task(&node)["id"] != task["id"]);
+    drop(command);
+    wait_for("the backup", WITHIN, || latest_task(&node)["state"] == "done");
+    assert_eq!(json_of(&mut s3.backup(&node, "verify --restore --from"))["sampled"], TABLES.len());
+    assert!(!node.get("/v1/tasks").text().contains(MARK));
+    assert_nowhere(&sandbox.directory, MARK);
+}
