@@ -278,6 +278,7 @@ fn every_command_ends_quietly_when_its_reader_has_enough() {
         &["repair", "shop.carts"],
         &["snapshot", "shop.carts"],
         &["snapshot", "list"],
+        &["backup", "list", "--from", "file:///nothing-here"],
         &["task", "list"],
         &["plan", "show"],
         &["autoscale", "status"],

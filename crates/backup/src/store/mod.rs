@@ -123,8 +123,10 @@ impl Patience {
         request: impl Fn() -> Result<T, BackupError> + Send + 'static,
     ) -> Result<T, BackupError> {
         let (sender, answers) = sync_channel(1);
+        let waiting = Arc::new(());
+        let caller = Arc::downgrade(&waiting);
         let attempts = move || {
-            for attempt in 1..=limits::ATTEMPTS_MAX {
+            for attempt in (1..=limits::ATTEMPTS_MAX).take_while(|_| caller.strong_count() > 0) {
                 let answer = request();
                 let is_last = attempt == limits::ATTEMPTS_MAX || !matches!(answer, Err(BackupError::Silent { .. }));
                 if sender.send(answer).is_err() || is_last {

@@ -18,7 +18,7 @@ fn without(ring: &Ring, down: &[u128]) -> Vec<NodeSnapshot> {
 #[test]
 fn a_range_is_a_gap_exactly_if_some_quorum_has_no_node_in_the_backup() {
     let sets: Vec<Vec<u128>> =
-        (0..31).map(|bits| (1..=5).filter(|number| bits >> (number - 1) & 1 == 1).collect()).collect();
+        (0..31).map(|bits| (1..=5).filter(|number| (bits >> (number - 1)) & 1 == 1).collect()).collect();
     for (rf, quorum, mode) in
         [(1, 1, Mode::Strict), (2, 2, Mode::Strict), (3, 2, Mode::Strict), (4, 3, Mode::Strict), (3, 2, Mode::Sloppy)]
     {

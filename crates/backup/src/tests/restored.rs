@@ -27,7 +27,7 @@ fn sibling(actor: u64, epoch: u32) -> Cell {
 
 #[test]
 fn no_piece_of_a_wide_partition_has_a_value_that_another_node_has_deleted() {
-    let date = |number| if number % 3 == 0 { 10 } else { 30 };
+    let date = |number: u32| if number.is_multiple_of(3) { 10 } else { 30 };
     let values = joined((0..600).map(|number| row(number, value(date(number), 9_000))));
     let mut deletes = joined((0..600).step_by(5).map(|number| row(number, Cell::delete(at(40)))));
     deletes.floor = Some(Key::delete_at(at(20)));

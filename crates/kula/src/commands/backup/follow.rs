@@ -36,12 +36,14 @@ pub fn until_over(client: &Client, order: &Order, wait: Duration) -> Result<Vec<
     // The members that have not ended, with the time at which their task was last seen.
     let mut open: BTreeMap<&str, Instant> = order.job.members.iter().map(|member| (&*member.name, now())).collect();
     let (mut line, mut failures) = (ProgressLine::new(), Vec::new());
-    while !open.is_empty() {
+    loop {
         sleep(LOOK_EVERY);
         let all = tasks_within(client, wait)?;
         let found = of_task(&all, &id);
         let silent: Vec<&str> = list(&all["silent"]).iter().filter_map(Value::as_str).collect();
-        line.show(&summary(&found, &silent));
+        if !found.is_empty() {
+            line.show(&summary(&found, &silent));
+        }
         if found.iter().any(|task| task["state"] == "cancelled") {
             return Err(BackupError::Cancelled.into());
         }
@@ -71,8 +73,11 @@ pub fn until_over(client: &Client, order: &Order, wait: Duration) -> Result<Vec<
             // After a failure the next look finds the task still missing.
             drop(client.post_json("/v1/backups/resume", &json!(order)));
         }
+        // A repeated order also reaches a member that was restarted after the end of its task.
+        if open.is_empty() && found.iter().all(|task| is_over(task)) {
+            return Ok(failures);
+        }
     }
-    Ok(failures)
 }
 
 /// The node of `--at` may be restarting too.
