@@ -11,11 +11,12 @@ use std::{
 };
 
 /// `deploy/prometheus/alerts.yml` has a rule for each.
-const EVENTS: [&str; 27] = [
+const EVENTS: [&str; 28] = [
     "accept_failed",
     "actor_failed",
     "anti_entropy_repaired",
     "anti_entropy_unfinished",
+    "backup_failed",
     "certificate_expires",
     "certificates_refused",
     "connections_full",

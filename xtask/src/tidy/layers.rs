@@ -31,6 +31,7 @@ pub const CRATES: &[&str] = &[
     "crdt",
     "operator",
     "access",
+    "backup",
     "extension",
     "http",
     "cql",
