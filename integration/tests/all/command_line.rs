@@ -247,6 +247,7 @@ fn every_command_ends_quietly_when_its_reader_has_enough() {
         &["status", "--watch"],
         &["status", "--json"],
         &["ring"],
+        &["upgrade", "status"],
         &["hints"],
         &["actors"],
         &["actors", "gossip", "--tap"],

@@ -96,3 +96,12 @@ fn a_damaged_identity_is_refused() {
     assert_eq!(code, Some(1), "{said}");
     assert_says(&said, &["error K06", "identity", "next:"]);
 }
+
+#[test]
+fn what_is_not_there_yet_is_refused_by_name() {
+    let Some(_) = binary() else { return };
+    let sandbox = Sandbox::new("not_there_yet");
+    let (code, said) = refused(sandbox.command(&["--set", "security.tls=on"]));
+    assert_eq!(code, Some(2), "{said}");
+    assert_says(&said, &["not there yet", "security"]);
+}
