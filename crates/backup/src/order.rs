@@ -1,6 +1,6 @@
 //! The order for a backup or a restore, and the conditions under which one may start. Pure.
 
-use crate::{BackupError, BackupName, StoreAccess};
+use crate::{BackupError, BackupName, StoreAccess, job::restore::FILE};
 use kula_placement::Ring;
 use kula_types::NodeId;
 use kula_wire::verbs::{
@@ -59,8 +59,9 @@ impl Job {
         if let Some((node, task)) = states.iter().find_map(|(node, state)| Some((*node, state.running?))) {
             return Err(BackupError::Busy { node: ring.name_of(node), task });
         }
-        if kind == JobKind::Restore {
-            check_restore(&backup, ring, &states)?;
+        match kind {
+            JobKind::Backup => check_backup(ring, &states)?,
+            JobKind::Restore => check_restore(&backup, ring, &states)?,
         }
         let member = |(id, state): (NodeId, BackupState)| Member { id, name: ring.name_of(id), guests: state.guests };
         Ok(Job { kind, task, backup, members: states.into_iter().map(member).collect() })
@@ -78,6 +79,19 @@ impl JobKind {
             JobKind::Restore => TaskKind::Restore,
         }
     }
+}
+
+/// A backup of a partly restored cluster would count as complete, and become the default of the next restore.
+fn check_backup(ring: &Ring, states: &States) -> Result<(), BackupError> {
+    for (node, state) in states {
+        if let Some(restore) = state.restore.as_ref().filter(|restore| !restore.is_done) {
+            let (node, backup) = (ring.name_of(*node), &restore.backup);
+            return Err(BackupError::refused(format!(
+                "{node} is partly restored from {backup}: finish that restore, or give it up by deleting {FILE} there"
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// A restore needs all members, and a cluster that is new or has an unfinished restore of the same backup.

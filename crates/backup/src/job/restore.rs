@@ -18,15 +18,32 @@ use kula_ring::RingChange;
 use kula_schema::Schema;
 use kula_storage::engine::sstable::TokenSpan;
 use kula_types::Name;
-use kula_wire::verbs::backup::{AskBackupState, BackupState, RestoreState};
+use kula_wire::verbs::{
+    backup::{AskBackupState, BackupState, RestoreState},
+    tasks::TaskId,
+};
+use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, sync::Arc};
 
-const FILE: &str = "restore.state";
+pub const FILE: &str = "restore.state";
 const FORMAT: Format = Format { magic: *b"KULAREST", version: 1 };
+
+/// The payload of `FILE`.
+#[derive(Serialize, Deserialize)]
+struct StoredState {
+    backup: String,
+    task: TaskId,
+    is_done: bool,
+}
 
 pub(super) async fn run(context: &Context, roles: &RoleStore) -> Result<String, BackupError> {
     let Context { operator, job, repository, .. } = context;
-    let (node, backup) = (operator.parts(), Backup::load(repository, &job.backup)?);
+    let node = operator.parts();
+    // The cluster may serve by now. A second pass would reset its keyspaces, and bring back values whose tombstones are purged.
+    if has_finished(&*node.disk, job) {
+        return Ok("restored already".into());
+    }
+    let backup = Backup::load(repository, &job.backup)?;
     if node.ring.load().partitioner != backup.partitioner() {
         return Err(BackupError::refused(format!(
             "the backup needs a cluster with partitioner {}",
@@ -36,7 +53,7 @@ pub(super) async fn run(context: &Context, roles: &RoleStore) -> Result<String, 
     if !is_begun(load_state(&*node.disk).as_ref(), job) && !is_new(operator).await && !is_unfinished(context).await {
         return Err(BackupError::refused("a restore needs a new cluster, and this node has data or a changed schema"));
     }
-    store_state(context, false)?;
+    store_state(&*node.disk, job, false)?;
     let ring = restore_schema(context, &backup).await?;
     let partitions = restore_data(context, &backup, ring).await?;
     // A commit log that is synced by periods acknowledges data before it is durable.
@@ -44,7 +61,7 @@ pub(super) async fn run(context: &Context, roles: &RoleStore) -> Result<String, 
     if !roles.join(&backup.roles).await {
         return Err(BackupError::failed("the roles of the backup cannot be stored"));
     }
-    store_state(context, true)?;
+    store_state(&*node.disk, job, true)?;
     Ok(format!("partitions restored: {partitions}"))
 }
 
@@ -58,13 +75,23 @@ pub async fn is_new(operator: &Operator) -> bool {
 
 /// The last restore that this node began. A file that cannot be read allows no restore.
 pub fn load_state(disk: &dyn Disk) -> Option<RestoreState> {
+    read_state(disk).map(|StoredState { backup, is_done, .. }| RestoreState { backup, is_done })
+}
+
+/// Whether this node has finished its part of this job. A later job for the same backup may give it other ranges.
+pub fn has_finished(disk: &dyn Disk, job: &Job) -> bool {
+    read_state(disk).is_some_and(|state| state.is_done && state.task == job.task)
+}
+
+fn read_state(disk: &dyn Disk) -> Option<StoredState> {
     serde_json::from_slice(&atomic::read_atomic(disk, FILE, FORMAT).ok()??).ok()
 }
 
-fn store_state(Context { operator, job, .. }: &Context, is_done: bool) -> Result<(), BackupError> {
-    let json =
-        serde_json::to_vec(&RestoreState { backup: job.backup.to_string(), is_done }).map_err(BackupError::failed)?;
-    atomic::write_atomic(&*operator.parts().disk, FILE, FORMAT, &json).map_err(BackupError::failed)
+/// Records durably that this node has begun or finished its part of a job.
+pub fn store_state(disk: &dyn Disk, job: &Job, is_done: bool) -> Result<(), BackupError> {
+    let state = StoredState { backup: job.backup.to_string(), task: job.task, is_done };
+    let json = serde_json::to_vec(&state).map_err(BackupError::failed)?;
+    atomic::write_atomic(disk, FILE, FORMAT, &json).map_err(BackupError::failed)
 }
 
 fn is_begun(state: Option<&RestoreState>, job: &Job) -> bool {

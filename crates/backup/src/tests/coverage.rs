@@ -1,7 +1,10 @@
 //! The rule for gaps, against an enumeration of quorums, and the conditions for a restore.
 
 use super::*;
-use crate::{Gap, Job, JobKind, job::restore::fitted};
+use crate::{
+    Gap, Job, JobKind,
+    job::restore::{fitted, has_finished, load_state, store_state},
+};
 use kula_placement::{Phase, PhaseStep, StagedChange};
 use kula_storage::engine::{TokenSet, sstable::TokenSpan};
 use kula_wire::verbs::backup::{BackupState, RestoreState};
@@ -95,6 +98,31 @@ fn a_restore_needs_all_members_and_a_cluster_that_is_new_or_partly_restored_from
         assert_eq!(refusal(refused), Some("K0760"), "{refused:?}");
     }
     assert_eq!(refusal(&[&new, &BackupState { running: Some(TaskId(2)), ..new.clone() }]), Some("K0758"));
+}
+
+#[test]
+fn a_partly_restored_cluster_is_not_backed_up() {
+    let ring = ring(2, 3, Mode::Strict);
+    let refusal = |is_done| {
+        let restore = Some(RestoreState { backup: name().to_string(), is_done });
+        let states = [BackupState::default(), BackupState { restore, ..BackupState::default() }];
+        let states = ring.nodes.iter().map(|node| node.id).zip(states);
+        Job::new(JobKind::Backup, TaskId(1), name(), &ring, states.collect()).err()
+    };
+    assert_eq!(refusal(true), None);
+    assert!(refusal(false).unwrap().to_string().starts_with("n2 is partly restored"));
+}
+
+#[test]
+fn a_node_remembers_which_job_of_a_restore_it_has_finished() {
+    let job = |task| Job { kind: JobKind::Restore, task: TaskId(task), backup: name(), members: Vec::new() };
+    let disk = SimDisk::new(1);
+    for is_done in [false, true] {
+        store_state(&disk, &job(1), is_done).unwrap();
+        assert_eq!(load_state(&disk), Some(RestoreState { backup: name().to_string(), is_done }));
+        assert_eq!(has_finished(&disk, &job(1)), is_done);
+        assert!(!has_finished(&disk, &job(2)));
+    }
 }
 
 #[test]
