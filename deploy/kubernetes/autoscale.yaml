@@ -17,7 +17,7 @@ rules:
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
     resourceNames: [data-kula-3, data-kula-4, data-kula-5, data-kula-6, data-kula-7, data-kula-8]
-    verbs: [delete]
+    verbs: [get, delete]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

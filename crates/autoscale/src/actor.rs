@@ -164,7 +164,10 @@ impl AutoscaleActor {
                 (Effect::Start { node }, Some(provisioner)) => {
                     provisioner::start(&*provisioner, node).await.map_err(|error| error.in_full())
                 }
-                (Effect::Stop { node }, Some(provisioner)) => {
+                (Effect::Stop { node, is_orderly: true }, Some(provisioner)) => {
+                    provisioner::decommission(&*provisioner, node).await.map_err(|error| error.in_full())
+                }
+                (Effect::Stop { node, is_orderly: false }, Some(provisioner)) => {
                     provisioner::stop(&*provisioner, node).await.map_err(|error| error.in_full())
                 }
                 (Effect::Start { .. } | Effect::Stop { .. }, None) => Ok(()),
@@ -246,6 +249,7 @@ fn seen(ring: &Ring, membership: &Membership, me: NodeId, now: Mono, began: Mono
         | StagedChange::Partitions { .. } => Step::Other,
     };
     let waits = |(id, view): (NodeId, &PeerView)| ring.node(id).is_none().then(|| (id, view.introduction.name.clone()));
+    let is_healthy = ring.nodes.iter().all(|node| is_up(node.id) && !ring.is_lost(node.id));
     ClusterView {
         acts: ring.voters().iter().find(|id| is_up(**id)).map(name),
         ring: RingView {
@@ -256,6 +260,7 @@ fn seen(ring: &Ring, membership: &Membership, me: NodeId, now: Mono, began: Mono
             rested: Duration::ZERO,
         },
         in_ring: ring.nodes.iter().map(|node| (node.id, node.name.clone())).collect::<BTreeMap<_, _>>(),
+        handing_over: ring.nodes.iter().map(|node| node.id).filter(|id| is_healthy && ring.is_leaving(*id)).collect(),
         waiting: membership.up().filter_map(waits).collect(),
         planned: ring.staged.iter().map(step).collect(),
         is_behind: membership.up().any(|(_, view)| view.ring_version() > ring.version),

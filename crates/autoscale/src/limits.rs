@@ -55,3 +55,5 @@ const _: () = assert!(AIM * 1.2 < 1.0, "after growth, noise of a fifth stays bel
 // A load at its target with noise of +20 % grows the cluster to at most 1.2 / AIM times its nodes. Noise of −20 % must
 // then not shrink it.
 const _: () = assert!(0.8 / (1.2 / AIM) > SHRINK_BELOW);
+/// Longest time between the two looks that show an orderly leave. A longer gap could hide the loss of the node.
+pub const LEAVE_SEEN_WITHIN: Duration = LOOK_EVERY.saturating_mul(2);

@@ -5,7 +5,7 @@
 //! same change, which the ring takes once. A machine is stopped only when the ring no longer contains its node.
 
 use crate::{
-    AutoscaleConfig, Change, Decision, Minute, NodeMinutes, RingView, Signals, decide, limits,
+    AutoscaleConfig, Change, Decision, Minute, NodeMinutes, ProvisionerKind, RingView, Signals, decide, limits,
     messages::{Measured, Pause, Report, ReportedEvent},
 };
 use kula_types::{Mono, NodeId, Timestamp};
@@ -20,6 +20,8 @@ pub struct ClusterView {
     pub ring: RingView,
     /// All nodes of the ring, also those that are leaving.
     pub in_ring: BTreeMap<NodeId, String>,
+    /// Nodes in an orderly leave; empty while any member is lost or down.
+    pub handing_over: Vec<NodeId>,
     /// Nodes that are up and not in the ring.
     pub waiting: BTreeMap<NodeId, String>,
     /// Changes that are planned and not committed.
@@ -48,16 +50,14 @@ pub enum Step {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// Start the machine of this node, unless it runs.
-    Start {
-        node: String,
-    },
+    Start { node: String },
     Stop {
         node: String,
+        /// Whether the node was seen to leave in order. Otherwise it may hold the only copy of acknowledged writes.
+        is_orderly: bool,
     },
     /// Plan these steps and commit them.
-    Commit {
-        steps: Vec<Step>,
-    },
+    Commit { steps: Vec<Step> },
     /// Drop the planned steps, which are no longer wanted.
     Clear,
 }
@@ -89,6 +89,8 @@ pub struct Machine {
     peers: BTreeMap<String, PeerMinutes>,
     pause: Pause,
     in_ring: BTreeMap<NodeId, String>,
+    /// Nodes in an orderly leave at the last look, with the time of that look.
+    handing_over: BTreeMap<NodeId, Mono>,
     /// Time of the last change of members, as far as this process has seen; `None` before its first look.
     changed: Option<Mono>,
     /// Nodes that have left the ring lately, and whose machines may run.
@@ -112,6 +114,7 @@ struct PeerMinutes {
 struct DepartedNode {
     name: String,
     since: Mono,
+    is_orderly: bool,
     stops: u32,
     /// Time of the next attempt to stop the node's machine; `None` once it is stopped or given up.
     stop_at: Option<Mono>,
@@ -141,6 +144,7 @@ impl Machine {
             peers: BTreeMap::new(),
             pause: Pause::default(),
             in_ring: BTreeMap::new(),
+            handing_over: BTreeMap::new(),
             changed: None,
             gone: BTreeMap::new(),
             begun: None,
@@ -216,9 +220,12 @@ impl Machine {
         }
         let left = self.in_ring.iter().filter(|(id, _)| !seen.in_ring.contains_key(id));
         let stop_at = Some(now.after(limits::ENDS_WITHIN));
-        let gone =
-            |(id, name): (&NodeId, &String)| (*id, DepartedNode { name: name.clone(), since: now, stops: 0, stop_at });
+        let gone = |(id, name): (&NodeId, &String)| {
+            let is_orderly = self.handing_over.get(id).is_some_and(|at| now.since(*at) <= limits::LEAVE_SEEN_WITHIN);
+            (*id, DepartedNode { name: name.clone(), since: now, is_orderly, stops: 0, stop_at })
+        };
         self.gone.extend(left.map(gone));
+        self.handing_over = seen.handing_over.iter().filter(|_| !seen.is_behind).map(|id| (*id, now)).collect();
         // The first name is kept, because the ring renames a node that is replaced by one of the same name.
         let names = seen.in_ring.iter().map(|(id, name)| (*id, self.in_ring.get(id).unwrap_or(name).clone()));
         self.in_ring = names.collect();
@@ -255,7 +262,9 @@ impl Machine {
     /// Stops the next machine whose node has left the ring.
     fn next_stop(&self, now: Mono) -> Option<Effect> {
         let due = self.gone.values().find(|gone| gone.stop_at.is_some_and(|at| now >= at))?;
-        Some(Effect::Stop { node: due.name.clone() })
+        // An earlier node's orderly leave says nothing about a successor of the same name.
+        let is_orderly = self.gone.values().filter(|gone| gone.name == due.name).all(|gone| gone.is_orderly);
+        Some(Effect::Stop { node: due.name.clone(), is_orderly })
     }
 
     fn next_step(&mut self, now: Mono, at: Timestamp, seen: &ClusterView) -> Option<Effect> {
@@ -354,9 +363,15 @@ impl Machine {
                 self.started.insert(node, Started { at: now, is_refused, times });
                 done
             }
-            Effect::Stop { node } => {
+            Effect::Stop { node, is_orderly } => {
                 self.stopped(now, &node, is_refused);
-                format!("stopped the machine of {node}, which has left")
+                if is_orderly || !matches!(self.policy.provisioner, ProvisionerKind::Kubernetes) {
+                    format!("stopped the machine of {node}, which has left")
+                } else {
+                    format!(
+                        "stopped the machine of {node} and kept its volume claim: no orderly leave was seen; next: once its data is not needed, kubectl delete pvc data-{node}"
+                    )
+                }
             }
             Effect::Commit { steps } => {
                 self.refused = is_refused.then_some(now);

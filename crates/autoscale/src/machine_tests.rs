@@ -120,6 +120,7 @@ impl World {
             },
             in_ring: self.in_ring.clone(),
             waiting: self.machines.iter().filter_map(waits).collect(),
+            handing_over: Vec::new(),
             planned: self.staged.clone(),
             is_behind: false,
         }
@@ -152,7 +153,7 @@ impl World {
                     self.machines.entry(node.clone()).or_insert(comes);
                 }
             }),
-            Effect::Stop { node } => {
+            Effect::Stop { node, .. } => {
                 assert!(!self.in_ring.values().any(|member| member == node), "{node} still owns data");
                 self.machines.remove(node);
                 self.stops.push(node.clone());
@@ -360,4 +361,30 @@ fn a_plan_of_an_operator_is_left_alone() {
     world.run(Duration::from_secs(300), 1);
     assert_eq!((world.transfers, world.staged.len()), (0, 1));
     assert!(world.report().problem.as_ref().unwrap().contains("an operator's plan waits"));
+}
+
+/// Whether the stop of n4 is orderly. Each of `looks` says whether n4 hands over; `gap` after the last one it is gone.
+fn is_orderly_after(looks: &[bool], gap: Duration) -> bool {
+    let policy = AutoscaleConfig { provisioner: ProvisionerKind::Kubernetes, ..policy(3, 9) };
+    let world = World::new(4, &policy);
+    let mut machine = Machine::new("n1".into(), policy);
+    for is_handing_over in looks {
+        let handing_over = if *is_handing_over { vec![id_of("n4")] } else { Vec::new() };
+        machine.note_members(world.mono(), &ClusterView { handing_over, ..world.seen(None) });
+    }
+    machine.note_members(world.mono().after(gap), &World::new(3, &world.policy).seen(None));
+    let due = world.mono().after(gap + limits::ENDS_WITHIN);
+    let stop = machine.next_stop(due).unwrap();
+    let is_orderly = matches!(stop, Effect::Stop { is_orderly: true, .. });
+    machine.ended(due, world.at(), stop, Ok(()));
+    assert_ne!(machine.report().events[0].what.contains("kept its volume claim"), is_orderly);
+    is_orderly
+}
+
+#[test]
+fn data_is_kept_unless_an_orderly_leave_was_seen() {
+    assert!(is_orderly_after(&[false, true], limits::LOOK_EVERY));
+    assert!(!is_orderly_after(&[false], limits::LOOK_EVERY), "removed");
+    assert!(!is_orderly_after(&[true, false], limits::LOOK_EVERY), "lost while leaving");
+    assert!(!is_orderly_after(&[true], LONG), "the observer was frozen");
 }

@@ -5,7 +5,7 @@
 
 use kula_autoscale::{
     AutoscaleConfig, limits,
-    provisioner::{ApiServer, Kubernetes, Provisioner, ProvisionerError, start, stop},
+    provisioner::{ApiServer, Kubernetes, Provisioner, ProvisionerError, decommission, start, stop},
 };
 use kula_tls::{Authority, ClientHandshake, Identity, NodeTls, Subject, limits::LIFETIME};
 use serde_json::{Value, json};
@@ -54,6 +54,8 @@ struct Cluster {
     pods: u64,
     version: u64,
     claims: BTreeSet<String>,
+    /// Whether each resize replaces the claims with new ones of the same names.
+    renews_claims: bool,
     requests: BTreeSet<String>,
     /// Numbers of pods that somebody else sets, one just before each update.
     rivals: Vec<u64>,
@@ -77,8 +79,18 @@ impl Cluster {
         if !allowed().contains(request) {
             return Err(403);
         }
-        if request.starts_with("DELETE") {
-            return self.claims.take(request.rsplit('/').next().unwrap()).map(|_| json!({})).ok_or(404);
+        if let Some((_, name)) = request.split_once("/persistentvolumeclaims/") {
+            if !self.claims.contains(name) {
+                return Err(404);
+            }
+            let uid = format!("{name}-{}", if self.renews_claims { self.version } else { 0 });
+            if body["preconditions"]["uid"].as_str().is_some_and(|read| read != uid) {
+                return Err(409);
+            }
+            if request.starts_with("DELETE") {
+                self.claims.remove(name);
+            }
+            return Ok(json!({ "metadata": { "uid": uid } }));
         }
         if request.starts_with("PUT") {
             if let Some(pods) = self.rivals.pop() {
@@ -103,7 +115,8 @@ async fn serve(listener: TcpListener, tls: NodeTls, cluster: &RefCell<Cluster>) 
         while !head.ends_with("\r\n\r\n") {
             head.push(socket.read_u8().await.unwrap().into());
         }
-        let length = if head.starts_with("PUT") { after(&head, &["content-length:"]).parse().unwrap() } else { 0 };
+        let length =
+            if head.contains("content-length:") { after(&head, &["content-length:"]).parse().unwrap() } else { 0 };
         let mut body = vec![0; length];
         socket.read_exact(&mut body).await.unwrap();
         let answer = cluster.borrow_mut().answer(&head, &serde_json::from_slice(&body).unwrap_or_default());
@@ -154,7 +167,7 @@ async fn growing_to_max_nodes_and_back_needs_exactly_the_rights_of_the_role() {
             }
         }
         for pod in pods.rev() {
-            stop(&kubernetes, &pod).await.unwrap();
+            decommission(&kubernetes, &pod).await.unwrap();
         }
         assert_eq!(kubernetes.list().await.unwrap(), ["kula-0", "kula-1", "kula-2"]);
         assert_eq!(cluster.borrow().claims, (0..min).map(claim).collect::<BTreeSet<_>>());
@@ -181,15 +194,18 @@ async fn no_other_pod_is_removed_even_if_the_set_grows_at_the_same_time() {
         assert!(matches!(stop(&kubernetes, "kula-1").await, Err(ProvisionerError::NotLast { .. })));
         for node in ["n4", "kula-02", "other-2", "kula-18446744073709551615"] {
             assert!(matches!(start(&kubernetes, node).await, Err(ProvisionerError::NoPod { .. })));
-            assert!(matches!(stop(&kubernetes, node).await, Err(ProvisionerError::NoPod { .. })));
+            assert!(matches!(decommission(&kubernetes, node).await, Err(ProvisionerError::NoPod { .. })));
         }
         cluster.borrow_mut().rivals = vec![5];
         start(&kubernetes, "kula-3").await.unwrap();
         assert_eq!(cluster.borrow().pods, 5);
         cluster.borrow_mut().rivals = vec![6];
-        assert!(matches!(stop(&kubernetes, "kula-4").await, Err(ProvisionerError::NotLast { .. })));
+        assert!(matches!(decommission(&kubernetes, "kula-4").await, Err(ProvisionerError::NotLast { .. })));
         cluster.borrow_mut().rivals = vec![6; limits::SCALE_UPDATES_MAX];
-        assert!(matches!(stop(&kubernetes, "kula-5").await, Err(ProvisionerError::ApiRefused { status: 409, .. })));
+        assert!(matches!(
+            decommission(&kubernetes, "kula-5").await,
+            Err(ProvisionerError::ApiRefused { status: 409, .. })
+        ));
         assert_eq!((cluster.borrow().pods, cluster.borrow().claims.len()), (6, 6));
     })
     .await;
@@ -238,6 +254,19 @@ async fn a_server_that_lies_is_untrusted_or_is_silent_is_an_error() {
         kubernetes.api.address = Some(silent.local_addr().unwrap().to_string());
         kubernetes.api.limit = Duration::from_millis(100);
         assert_fails(&kubernetes, "timed out after 100 ms").await;
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn the_claims_of_a_lost_node_and_of_a_successor_are_kept() {
+    check("kept", async |kubernetes, cluster| {
+        start(&kubernetes, "kula-4").await.unwrap();
+        stop(&kubernetes, "kula-4").await.unwrap();
+        assert_eq!((cluster.borrow().pods, cluster.borrow().claims.len()), (4, 5));
+        cluster.borrow_mut().renews_claims = true;
+        decommission(&kubernetes, "kula-3").await.unwrap();
+        assert_eq!((cluster.borrow().pods, cluster.borrow().claims.len()), (3, 5));
     })
     .await;
 }

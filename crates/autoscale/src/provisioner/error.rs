@@ -33,6 +33,8 @@ pub enum ProvisionerError {
     ApiRefused { status: u16, message: String },
     #[error("the answer of the Kubernetes API server is not the scale of StatefulSet {set}")]
     NoScale { set: String },
+    #[error("the answer of the Kubernetes API server is not the volume claim of {node}")]
+    NoClaim { node: String },
     #[error("systemctl {command} failed: {said}")]
     Systemctl { command: String, said: String },
     /// The provisioner `process` has no address for another node.
@@ -70,6 +72,7 @@ impl ProvisionerError {
             }
             ProvisionerError::ApiUnanswered { .. }
             | ProvisionerError::ApiRefused { .. }
+            | ProvisionerError::NoClaim { .. }
             | ProvisionerError::NoScale { .. } => {
                 "if this lasts, check the API server, and that network policies let pods reach it".into()
             }

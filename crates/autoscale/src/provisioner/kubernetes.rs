@@ -1,7 +1,7 @@
 //! Machines are the pods of a StatefulSet (`deploy/kubernetes`). A StatefulSet has a count of pods, not a list of names:
 //! `kula-3` runs if there are at least four.
 //!
-//! The volume of a node that has left cannot join again, so its claim is deleted here. Kubernetes could do that
+//! The volume of a node that has left cannot join again, so its claim is deleted after an orderly leave. Kubernetes could do that
 //! (`whenScaled: Delete`), but would also delete the data of members whenever somebody lowers `replicas` by mistake.
 
 use super::{ApiServer, Provisioner, ProvisionerAnswer, ProvisionerError};
@@ -70,11 +70,26 @@ impl Kubernetes {
         }
     }
 
-    /// Deletes a pod's volume claim. Kubernetes keeps the claim until the pod has ended.
-    async fn delete_claim(&self, pod: &str) -> Result<(), ProvisionerError> {
-        let path = format!("/api/v1/namespaces/{}/persistentvolumeclaims/{CLAIM_TEMPLATE}-{pod}", self.namespace()?);
-        match self.api.request(Method::DELETE, &path, None).await {
-            Err(ProvisionerError::ApiRefused { status: 404, .. }) => Ok(()),
+    fn claim_path(&self, pod: &str) -> Result<String, ProvisionerError> {
+        Ok(format!("/api/v1/namespaces/{}/persistentvolumeclaims/{CLAIM_TEMPLATE}-{pod}", self.namespace()?))
+    }
+
+    /// The uid of a pod's volume claim; `None` if there is no claim.
+    async fn claim_uid(&self, pod: &str) -> Result<Option<String>, ProvisionerError> {
+        let claim = match self.api.request(Method::GET, &self.claim_path(pod)?, None).await {
+            Err(ProvisionerError::ApiRefused { status: 404, .. }) => return Ok(None),
+            outcome => outcome?,
+        };
+        let uid = claim["metadata"]["uid"].as_str().filter(|uid| !uid.is_empty());
+        uid.map(|uid| Some(uid.to_owned())).ok_or_else(|| ProvisionerError::NoClaim { node: pod.into() })
+    }
+
+    /// Deletes a pod's volume claim if it still has this uid. Kubernetes keeps the claim until the pod has ended.
+    async fn delete_claim(&self, pod: &str, uid: &str) -> Result<(), ProvisionerError> {
+        let options = json!({ "apiVersion": "v1", "kind": "DeleteOptions", "preconditions": { "uid": uid } });
+        match self.api.request(Method::DELETE, &self.claim_path(pod)?, Some(&options)).await {
+            // A conflict means that the name belongs to a successor's claim.
+            Err(ProvisionerError::ApiRefused { status: 404 | 409, .. }) => Ok(()),
             outcome => outcome.map(drop),
         }
     }
@@ -106,8 +121,18 @@ impl Provisioner for Kubernetes {
                 true => Err(ProvisionerError::NotLast { node: node.into(), last: self.pod(pods - 1) }),
                 false => Ok(pods.min(number)),
             };
-            self.resize(without).await?;
-            self.delete_claim(node).await
+            self.resize(without).await
+        })
+    }
+
+    fn decommission<'a>(&'a self, node: &'a str) -> ProvisionerAnswer<'a, ()> {
+        Box::pin(async move {
+            self.number_of(node)?;
+            // The uid is read first, because a successor may reuse the name after the resize.
+            let uid = self.claim_uid(node).await?;
+            self.stop(node).await?;
+            let Some(uid) = uid else { return Ok(()) };
+            self.delete_claim(node, &uid).await
         })
     }
 

@@ -29,6 +29,10 @@ pub trait Provisioner {
     fn start<'a>(&'a self, node: &'a str) -> ProvisionerAnswer<'a, ()>;
     /// The caller has seen that the ring does not contain the node.
     fn stop<'a>(&'a self, node: &'a str) -> ProvisionerAnswer<'a, ()>;
+    /// Like `stop`, but the caller has seen an orderly leave, so the node's data may be deleted.
+    fn decommission<'a>(&'a self, node: &'a str) -> ProvisionerAnswer<'a, ()> {
+        self.stop(node)
+    }
     /// Names of the nodes whose machines run.
     fn list(&self) -> ProvisionerAnswer<'_, Vec<String>>;
 }
@@ -43,6 +47,16 @@ pub async fn start(provisioner: &dyn Provisioner, node: &str) -> Result<(), Prov
 /// Stops a machine, and fails if it is still listed then.
 pub async fn stop(provisioner: &dyn Provisioner, node: &str) -> Result<(), ProvisionerError> {
     provisioner.stop(node).await?;
+    check_stopped(provisioner, node).await
+}
+
+/// Stops a machine after an orderly leave, which may delete its data. Fails if it is still listed then.
+pub async fn decommission(provisioner: &dyn Provisioner, node: &str) -> Result<(), ProvisionerError> {
+    provisioner.decommission(node).await?;
+    check_stopped(provisioner, node).await
+}
+
+async fn check_stopped(provisioner: &dyn Provisioner, node: &str) -> Result<(), ProvisionerError> {
     let is_listed = provisioner.list().await?.iter().any(|name| name == node);
     if is_listed { Err(ProvisionerError::NotStopped { node: node.into() }) } else { Ok(()) }
 }
