@@ -17,7 +17,7 @@ pub enum RestartError {
     #[error("owns data, so it is restarted only with its node")]
     OwnsData,
     #[error("serves one connection, and cannot be made again")]
-    Passing,
+    ServesOneConnection,
     #[error("is not running now, or is being restarted already")]
     NotRunning,
 }
@@ -50,7 +50,7 @@ impl Stats {
         let restarter = self.restarter.get().ok_or(RestartError::NotRunning)?;
         match restarter.on_panic {
             OnPanic::Fence => return Err(RestartError::OwnsData),
-            OnPanic::End => return Err(RestartError::Passing),
+            OnPanic::End => return Err(RestartError::ServesOneConnection),
             OnPanic::Restart => {}
         }
         let permit = Arc::clone(&restarter.pending).try_acquire_owned().map_err(|_| RestartError::NotRunning)?;

@@ -12,7 +12,10 @@ use kula_transport::{Inbound, InboundBatch, TransportError};
 use kula_types::NodeId;
 use kula_wire::Verb;
 use serde_json::json;
-use std::time::Duration;
+use std::{
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
 
 /// Added to every node by a line in `crates/node/src/extensions.rs`.
 pub const EXTENSION: Extension = Extension { name: "audit", connect };
@@ -22,7 +25,8 @@ const COMPARE_EVERY: Duration = Duration::from_secs(5);
 
 pub struct AuditActor {
     node: Node,
-    log: Log,
+    /// The list outlasts a restart of the actor, so that an operator cannot erase it.
+    log: Arc<Mutex<Log>>,
     process: u64,
     /// Commands that this process entered.
     entered: u64,
@@ -35,11 +39,12 @@ struct Compared(Entries);
 
 fn connect(node: &Node) -> Connected {
     let parts = node.clone();
+    let log = Arc::new(Mutex::new(Log::default()));
     let factory = move || AuditActor {
         // Without entropy two processes of this node may share it; then their times differ.
         process: parts.entropy.draw().unwrap_or_default(),
         node: parts.clone(),
-        log: Log::default(),
+        log: Arc::clone(&log),
         entered: 0,
     };
     let mailbox = MailboxConfig::default();
@@ -50,6 +55,10 @@ fn connect(node: &Node) -> Connected {
 }
 
 impl AuditActor {
+    fn log(&self) -> MutexGuard<'_, Log> {
+        self.log.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn others(&self) -> Vec<NodeId> {
         let membership = self.node.gossip.membership().load();
         membership.up().map(|(peer, _)| peer).filter(|peer| *peer != self.node.id).collect()
@@ -70,14 +79,14 @@ impl AuditActor {
             }
         });
         let deadline = self.node.clock.mono().after(COMPARE_EVERY);
-        self.node.peers.ask(*peer, &CompareLog { digest: self.log.digest() }, deadline, reply);
+        self.node.peers.ask(*peer, &CompareLog { digest: self.log().digest() }, deadline, reply);
     }
 
     fn heard(&mut self, inbound: Inbound) {
         if let Ok(Entries { entries }) = inbound.read() {
-            self.log.join(entries);
+            self.log().join(entries);
         } else if let Ok(CompareLog { digest }) = inbound.read() {
-            inbound.reply_of::<CompareLog>().send(Entries { entries: self.log.answer(digest) });
+            inbound.reply_of::<CompareLog>().send(Entries { entries: self.log().answer(digest) });
         }
     }
 }
@@ -111,7 +120,7 @@ impl Handler<CommandDone> for AuditActor {
         slog::info!(self.node.log, "{}: {status}", entry.command; "event" => "audit", "command" => &entry.command, "status" => status,
             "code" => code, "from" => &entry.from, "role" => &entry.role, "trace" => &entry.trace);
         let news = Entries { entries: vec![entry.clone()] };
-        self.log.join([entry]);
+        self.log().join([entry]);
         self.others().into_iter().for_each(|peer| self.node.peers.tell(peer, &news));
     }
 }
@@ -136,7 +145,7 @@ impl Handler<Compared> for AuditActor {
     type Result = ();
 
     fn handle(&mut self, Compared(Entries { entries }): Compared, _: &mut Self::Context) {
-        self.log.join(entries);
+        self.log().join(entries);
     }
 }
 
@@ -156,7 +165,8 @@ impl Handler<RouteRequest> for AuditActor {
                 return reply.send(Err(RouteError::Query { accepts }));
             }
         };
-        let shown = self.log.newest().take(limit).map(|entry| {
+        let log = self.log();
+        let shown = log.newest().take(limit).map(|entry| {
             json!({
                 "at": entry.id.at.to_rfc3339(),
                 "node": entry.node,

@@ -8,6 +8,7 @@ use crate::{
     limits,
 };
 use actix::prelude::{Actor, ActorFutureExt, AsyncContext, Handler, WrapFuture};
+use futures::lock::Mutex;
 use kula_access::RoleStore;
 use kula_actor::{
     ActorThread, ChildSpec, KulaContext, Latencies, MailboxConfig, Message, OnPanic, Reply, Subscriber, child,
@@ -47,6 +48,8 @@ pub struct Spawn {
 pub(crate) struct BackupActor {
     parts: Spawn,
     running: Option<Running>,
+    /// The lock that a job holds. It outlasts a restart, so that a cancelled job cannot remove the next one's snapshot.
+    job_lock: Arc<Mutex<()>>,
     /// The task of the latest job, whether or not it has ended.
     latest: Option<TaskId>,
     watch: LatencyWatch,
@@ -78,9 +81,11 @@ pub(crate) struct Start {
 /// Creates the actor at path `backup`. Call it before the actors run.
 pub fn spawn(parts: Spawn) -> (Backups, ChildSpec) {
     let (operator, thread) = (parts.operator.clone(), parts.thread.clone());
+    let job_lock = Arc::new(Mutex::new(()));
     let factory = move || BackupActor {
         parts: parts.clone(),
         running: None,
+        job_lock: Arc::clone(&job_lock),
         latest: None,
         watch: LatencyWatch::new(parts.latencies.counts()),
         foreground: Foreground::default(),
@@ -107,7 +112,11 @@ impl BackupActor {
         let log = parts.log.new(slog::o!("kind" => kind.of_task().name(), "backup" => order.job.backup.to_string()));
         slog::info!(log, "task {task} begins with {}", order.store.location.url; "event" => "backup_begun");
         let (reply, end) = Reply::pair();
-        self.parts.job_thread.spawn(move || async move { reply.send(job::run(parts, order, pacer).await) });
+        let job_lock = Arc::clone(&self.job_lock);
+        self.parts.job_thread.spawn(move || async move {
+            let _held = job_lock.lock().await;
+            reply.send(job::run(parts, order, pacer).await);
+        });
         ctx.spawn(end.into_actor(self).map(move |end, actor, _| {
             actor.running = None;
             tracked.send(logged(&log, task, end.unwrap_or_else(|lost| Err(BackupError::failed(lost)))));

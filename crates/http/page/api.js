@@ -2,6 +2,8 @@
 
 /** A status waits at most a second for the slowest part, so a node that takes this long does not work. */
 const TIMEOUT_MS = 5000;
+/** Silence after which a stream counts as broken. A node sends a heartbeat every second. */
+const SILENCE_MAX_MS = 10_000;
 
 /** An answer with an error status. The message is that of its problem document. */
 class Refusal extends Error {
@@ -28,19 +30,26 @@ export async function get(path, signal) {
 
 /**
  * Reads Server-Sent Events with one line of JSON each, and throws when the stream ends. It yields an empty array once
- * the stream is open, then the events of each chunk. `EventSource` would hide the reason of a refusal.
+ * the stream is open, then the events of each chunk that has any. `EventSource` would hide the reason of a refusal.
  */
 export async function* follow(path, signal) {
-  const reader = (await request(path, signal)).body.pipeThrough(new TextDecoderStream()).getReader();
+  const silence = new AbortController();
+  const inTime = (promise) => {
+    const timer = setTimeout(() => silence.abort(), SILENCE_MAX_MS);
+    return promise.finally(() => clearTimeout(timer));
+  };
+  const response = await inTime(request(path, AbortSignal.any([signal, silence.signal])));
+  const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
   let unfinished = "";
   try {
     yield [];
     for (;;) {
-      const { value, done } = await reader.read().catch(() => ({ done: true }));
-      if (done) throw new Error("the stream of events has ended");
+      const { value, done } = await inTime(reader.read()).catch(() => ({ done: true }));
+      if (done) throw new Error(silence.signal.aborted ? "the node does not answer" : "the stream of events has ended");
       const lines = (unfinished + value).split("\n");
       unfinished = lines.pop();
-      yield lines.filter((line) => line.startsWith("data:")).map((line) => JSON.parse(line.slice("data:".length)));
+      const events = lines.filter((line) => line.startsWith("data:")).map((line) => JSON.parse(line.slice("data:".length)));
+      if (events.length > 0) yield events;
     }
   } finally {
     reader.cancel().catch(() => {});

@@ -17,6 +17,8 @@ const SPANS_MS = [2, 10, 30, 60].map((minutes) => minutes * 60_000);
 /** Width and height of a drawing in its own units. The style sheet stretches it. */
 const SIZE = 1000;
 
+/** Name of the node that gave the samples. Behind a load balancer it can change. */
+let node = null;
 let samples = [];
 let everyMs = 0;
 /** Position of the pointer on the time axis, 0 to 1; null if it is outside of the plots. */
@@ -25,6 +27,8 @@ let pointer = null;
 export const latestSampleMs = () => samples.at(-1)?.at_ms ?? 0;
 
 export function addSamples(answer) {
+  if (answer.node !== node) samples = [];
+  node = answer.node;
   const isRecent = ({ at_ms }) => at_ms <= answer.now_ms && at_ms >= answer.now_ms - SPANS_MS.at(-1);
   samples = [...samples, ...answer.samples].filter(isRecent);
   everyMs = answer.every_ms;

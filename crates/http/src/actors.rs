@@ -31,7 +31,7 @@ pub async fn restart(front: &Front, path: &str, head: &Head<'_>) -> Result<HttpR
     restarted.map_err(|error| {
         let hint = match error {
             RestartError::OwnsData => "stop the node and start it again; it replays what it has acknowledged",
-            RestartError::Passing => "restart the link to this node at the peer, which then connects again",
+            RestartError::ServesOneConnection => "restart the link to this node at the peer, which then connects again",
             RestartError::NotRunning => "kula actors: its state and its restarts",
         };
         Problem::new(&codes::ACTOR_NOT_RESTARTED, format!("{path} {error}"), hint).fact("actor", path)

@@ -12,7 +12,7 @@ use std::time::Duration;
 pub struct UpgradeView {
     /// The format that all members write.
     pub format: u8,
-    /// The newest format that the answering node knows.
+    /// The newest format that any node which is up knows.
     pub format_newest: u8,
     /// Members, and nodes whose join is planned, by name.
     pub nodes: Vec<NodeFormat>,
@@ -50,8 +50,9 @@ impl Operator {
     /// Fails with `UpgradeUnfinished`, and changes nothing, while a node is away or runs an older release.
     pub async fn finalize_upgrade(&self, timeout: Duration) -> Result<UpgradeView, OperatorError> {
         let ring = self.parts().ring.load();
-        if ring.format < FORMAT_NEWEST {
-            self.upgrade_of(&ring).check_finalize()?;
+        let view = self.upgrade_of(&ring);
+        if view.format < view.format_newest {
+            view.check_finalize()?;
             self.change_ring(RingChange::RaiseFormat { format: FORMAT_NEWEST, version: ring.version }, timeout).await?;
         }
         Ok(self.upgrade())
@@ -70,7 +71,8 @@ impl Operator {
         let members = ring.nodes.iter().filter(|node| !ring.is_lost(node.id));
         let mut nodes: Vec<NodeFormat> = members.chain(planned).map(known).collect();
         nodes.sort_by(|one, other| one.name.cmp(&other.name));
-        UpgradeView { format: ring.format, format_newest: FORMAT_NEWEST, nodes }
+        let format_newest = nodes.iter().filter_map(|node| node.format_newest).fold(FORMAT_NEWEST, u8::max);
+        UpgradeView { format: ring.format, format_newest, nodes }
     }
 }
 
@@ -88,7 +90,7 @@ mod tests {
 
     #[test]
     fn the_format_rises_only_when_every_node_is_up_and_knows_it() {
-        assert_eq!(check([Some(3), Some(4), Some(3)]), Ok(()));
+        assert_eq!(check([Some(3); 3]), Ok(()));
         let refusal = "the cluster cannot have format 3 yet: n2 knows only format 2; n3 is not up";
         assert_eq!(check([Some(3), Some(2), None]), Err(refusal.into()));
     }

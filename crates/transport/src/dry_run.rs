@@ -12,7 +12,7 @@ use kula_wire::{
 };
 use std::future::poll_fn;
 
-/// The boot id that marks a dry run. A peer counts its refusal, but neither logs nor lists it.
+/// The boot id that marks a dry run. A peer answers, logs at a bounded rate, and closes the connection.
 pub const BOOT: u64 = u64::from_le_bytes(*b"dry run\0");
 
 pub struct Answer {

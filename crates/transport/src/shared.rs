@@ -199,7 +199,7 @@ impl Shared {
         self.registry.counter("kula_transport_cuts", help, &[("side", side), ("why", why.word())]).inc();
     }
 
-    /// Whether the cut of a connection that never introduced itself gets a line at level info.
+    /// Whether a dry run, or the cut of a connection that never introduced itself, gets a line at level info.
     pub fn logs_stranger(&self) -> bool {
         lock(&self.stranger_lines).admits(self.clock.mono())
     }

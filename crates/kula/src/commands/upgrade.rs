@@ -28,9 +28,9 @@ pub fn run(command: &Upgrade, global: &Global) -> Result<Verdict, Failure> {
 fn page(view: &Value) -> String {
     let nodes = view["nodes"].as_array().map_or(&[][..], Vec::as_slice);
     let known = |node: &Value| node["format_newest"].as_u64();
-    let newest = nodes.iter().filter_map(known).max();
+    let newest = view["format_newest"].as_u64();
     let state = if newest <= view["format"].as_u64() {
-        "no upgrade is under way"
+        "no node that is up knows a newer one"
     } else if nodes.iter().all(|node| known(node) == newest) {
         "every node is upgraded, and can go back until: kula upgrade finalize"
     } else {

@@ -167,6 +167,7 @@ fn who_was_refused_holds_no_seat() {
         introduction: Introduction { boot, life: Life(life), ..introduction() },
     };
     assert!(check_hello(&mut context, &hello(1, 2)).is_err());
+    assert!(check_hello(&mut context, &hello(crate::dry_run::BOOT, 1)).is_ok(), "a dry run is not registered either");
     assert!(check_hello(&mut context, &hello(2, 1)).is_ok());
     assert!(check_hello(&mut context, &hello(3, 1)).is_err());
     context.processes.remove(id(2));

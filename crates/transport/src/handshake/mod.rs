@@ -105,7 +105,7 @@ pub struct JudgedHello {
     pub answer: Bytes,
 }
 
-/// Reads and checks the hello of the side that connected. A welcome peer's process is registered.
+/// Reads and checks the hello of the side that connected. Its process is registered as by `check_hello`.
 pub fn judge_hello(context: &mut HandshakeContext, body: &[u8]) -> JudgedHello {
     let hello = decode::<Hello>(body).ok();
     let judged = hello.as_ref().map_or(Err(Refusal::Malformed), |hello| check_hello(context, hello));
@@ -143,10 +143,14 @@ pub fn judge_welcome(
     }
 }
 
-/// Checks the side that connected. On `Ok` its process is registered.
+/// Checks the side that connected. On `Ok` its process is registered, except in a dry run.
 pub fn check_hello(context: &mut HandshakeContext, hello: &Hello) -> Result<Welcome, Refusal> {
     let protocol = negotiate((PROTOCOL_MIN, PROTOCOL_MAX), (hello.protocol_min, hello.protocol_max))?;
     judge(context, &hello.introduction)?;
+    if hello.introduction.boot == crate::dry_run::BOOT {
+        // The real node would otherwise be refused as a second process.
+        context.processes.remove(hello.introduction.node);
+    }
     Ok(Welcome { protocol, introduction: context.me.introduction(context.admission) })
 }
 

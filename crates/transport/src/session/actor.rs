@@ -176,6 +176,7 @@ impl SessionActor {
         }
         let JudgedHello { hello, refusal, answer } = self.shared.judge(|context| judge_hello(context, body));
         match (&refusal, &hello) {
+            (_, Some(hello)) if hello.introduction.boot == crate::dry_run::BOOT => self.note_dry_run(refusal.as_ref()),
             (None, Some(hello)) => {
                 let peer = &hello.introduction;
                 self.registration = Some(Registration::taken(peer.node, &self.shared));
@@ -189,8 +190,21 @@ impl SessionActor {
             (None, None) => unreachable!("a hello that cannot be read is refused"),
         }
         self.hello = hello;
-        self.machine.answer_hello(self.shared.clock.mono(), request, answer, refusal.is_none());
+        self.machine.answer_hello(self.shared.clock.mono(), request, answer, self.registration.is_some());
         Ok(())
+    }
+
+    /// A check before a start must neither degrade the cluster's status nor raise an alert. It is still logged, because
+    /// any peer can claim a dry run.
+    fn note_dry_run(&self, refusal: Option<&Refusal>) {
+        if let Some(refusal) = refusal {
+            self.shared.count_cut("in", &Disconnect::Refusing(refusal.clone()));
+        }
+        if self.shared.logs_stranger() {
+            let answer = refusal.map_or_else(|| "welcome".to_owned(), Refusal::to_string);
+            info!(self.shared.log, "answered a dry run of the handshake"; "event" => "handshake_dry_run",
+                "from" => &self.from, "answer" => answer);
+        }
     }
 
     fn pinged(&self, body: &[u8]) -> Result<(), Disconnect> {
@@ -208,10 +222,6 @@ impl SessionActor {
             return;
         }
         self.shared.count_cut("in", &Disconnect::Refusing(refusal.clone()));
-        if hello.is_some_and(|hello| hello.introduction.boot == crate::dry_run::BOOT) {
-            // A check before a start must neither degrade the cluster's status nor raise an alert.
-            return;
-        }
         // Only the host is kept, because the port differs with each attempt.
         let from = self.from.rsplit_once(':').map_or(self.from.as_str(), |(host, _)| host);
         let they = hello.map(|hello| &hello.introduction);

@@ -55,17 +55,6 @@ struct Actors {
     actors: Vec<Mailbox>,
 }
 
-#[derive(Deserialize)]
-struct Ring {
-    nodes: Vec<RingNode>,
-}
-
-#[derive(Deserialize)]
-struct RingNode {
-    name: String,
-    address: String,
-}
-
 impl NodeReading {
     fn is_silent(&self) -> bool {
         self.has_failed || self.at.elapsed() > STALE_AFTER
@@ -174,12 +163,12 @@ impl Monitor {
     }
 
     fn read_status(&self, client: &Client) -> Result<(), Failure> {
-        let (ring, status): (Ring, Sample) = (get(client, "/v1/ring")?, get(client, "/v1/status")?);
+        let (ring, status): (serde_json::Value, Sample) = (get(client, "/v1/ring")?, get(client, "/v1/status")?);
         let mut readings = self.lock();
         (readings.status, readings.status_at) = (Sample { source: client.at.clone(), ..status }, Some(now()));
         readings.nodes.values_mut().for_each(|node| node.url = None);
-        for member in ring.nodes {
-            self.update(&mut readings, &member.name, |node| node.url = url_beside(&client.at, &member.address))?;
+        for member in kula_records::members(&ring, &client.at) {
+            self.update(&mut readings, &member.name, |node| node.url = Some(member.url))?;
         }
         Ok(())
     }
@@ -261,11 +250,4 @@ fn get<T: DeserializeOwned>(client: &Client, path: &str) -> Result<T, Failure> {
     let answer = client.expect("GET", path, &[], b"")?;
     serde_json::from_slice(&answer.body)
         .map_err(|error| Failure::Strange { at: client.at.clone(), why: error.to_string() })
-}
-
-/// The URL of the node with this peer address. All nodes have the scheme and the port of `at`, as for every client.
-fn url_beside(at: &str, peer_address: &str) -> Option<String> {
-    let at: ureq::http::Uri = at.parse().ok()?;
-    let port = at.port().map(|port| format!(":{port}")).unwrap_or_default();
-    Some(format!("{}://{}{port}", at.scheme_str()?, peer_address.rsplit_once(':')?.0))
 }

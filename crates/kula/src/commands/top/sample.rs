@@ -68,7 +68,7 @@ pub struct Wait {
     pub p99: u64,
 }
 
-/// Requests that coordinators answered, a second. Reads and writes include the errors.
+/// Requests that coordinators answered, a second. Reads and writes include the errors, except shed requests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Rates {
     pub reads_s: u64,
@@ -109,7 +109,7 @@ impl Counters {
     /// Reads the text of `/metrics`.
     pub fn parse(metrics: &str) -> Counters {
         let mut counters = Counters::default();
-        for line in metrics.lines().filter(|line| line.contains("_request")) {
+        for line in metrics.lines().filter(|line| line.contains("_request") || line.contains("_shed")) {
             let Some(Ok(count)) = line.rsplit(' ').next().map(str::parse::<f64>) else { continue };
             let label = |name: &str| line.split_once(&format!("{name}=\""))?.1.split('"').next();
             if line.starts_with("kula_requests_total{") {
@@ -118,6 +118,9 @@ impl Counters {
                     _ => counters.writes += count,
                 }
                 counters.errors += if label("outcome") == Some("ok") { 0.0 } else { count };
+            } else if line.starts_with("kula_mailbox_shed_total{") && line.contains("path=\"coordinator/") {
+                // A shed request reaches no coordinator, so only the mailbox has counted it.
+                counters.errors += count;
             } else if line.starts_with("kula_request_seconds_bucket{")
                 && let Some(Ok(seconds)) = label("le").map(str::parse::<f64>)
             {

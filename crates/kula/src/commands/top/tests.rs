@@ -108,3 +108,9 @@ fn a_replay_moves_both_ways_ends_before_a_torn_line_and_refuses_other_files() {
         assert_eq!(replay(text).step(9).unwrap_err().page().code, "K1030");
     }
 }
+
+#[test]
+fn requests_that_coordinators_shed_are_errors() {
+    let metrics = "kula_mailbox_shed_total{path=\"coordinator/0\"} 3\nkula_mailbox_shed_total{path=\"gossip\"} 5\n";
+    assert_eq!(Counters::parse(metrics).rates(), Rates { errors_s: 3, ..Rates::default() });
+}
