@@ -60,8 +60,10 @@ pub const SECTORS_FROM_KEYS: u64 = 4_096;
 pub const READS_AT_ONCE: usize = 8;
 /// Time for which rows are read one by one after a read has passed `ROWS_BYTES`. Large rows are thus seldom read in vain.
 pub const SINGLE_READS_FOR: Duration = Duration::from_secs(60);
-/// Bytes that are read for one answer with hashes, as they are in memory. A wide partition is always read to its end.
+/// Bytes that are read for one answer with hashes, as they are in memory. A wide partition may exceed it.
 pub const READ_BYTES_MAX: usize = 4 << 20;
+/// Time of `repair.budget` that the hash of one wide partition may take. Ten such reads at once still end within `ASK_TIMEOUT`.
+pub const WIDE_HASH_TIME_MAX: Duration = Duration::from_secs(4);
 /// Partitions and bytes of one read of a shard, which holds up a client's read for about a millisecond.
 pub const PAGE_PARTITIONS: usize = 256;
 pub const PAGE_BYTES: usize = 256 << 10;

@@ -262,11 +262,18 @@ impl Local<'_> {
         hashed
     }
 
+    /// A partition that is too large for one answer gets a hash that no other node has. Every comparison therefore descends
+    /// to its chunks, which take as many answers as they need.
     async fn hash_wide(&self, key: DecoratedKey) -> Result<PartitionHash, Refused> {
+        let bytes_max = self.node.config.budget.saturating_mul(limits::WIDE_HASH_TIME_MAX.as_secs());
         let mut hashed = PartitionHash { sum: None, bytes: size_of::<Partition>() };
         let add = |row: RowDigest| {
             hashed.add(row.digest.0);
             hashed.bytes += row.bytes;
+            if hashed.bytes as u64 > bytes_max {
+                hashed.sum = Some(self.node.me.0.as_u128());
+                return ControlFlow::Break(());
+            }
             ControlFlow::Continue(())
         };
         self.walk_rows(Rows::all_of(key), add).await?;

@@ -30,7 +30,7 @@ use std::{
     collections::{BTreeMap, VecDeque},
     ops::ControlFlow,
     sync::{
-        Arc,
+        Arc, Mutex,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -68,6 +68,8 @@ pub struct Cluster {
     pub config: RepairConfig,
     pub table: TableId,
     pub now: Mono,
+    /// Copy of `now` for replies, which cannot borrow the cluster.
+    now_of_replies: Arc<Mutex<Mono>>,
     next_tick: Mono,
     effects: VecDeque<(usize, Effect)>,
     timers: BTreeMap<(Mono, usize), Reply<()>>,
@@ -120,6 +122,7 @@ impl Cluster {
             table: schema.resolve("kv", "default").unwrap().id,
             schema,
             now: Mono::default(),
+            now_of_replies: Arc::default(),
             next_tick: Mono::default(),
             effects: VecDeque::new(),
             timers: BTreeMap::new(),
@@ -275,6 +278,7 @@ impl Cluster {
     }
 
     fn step(&mut self, member: usize, event: Event) {
+        *self.now_of_replies.lock().unwrap() = self.now;
         let up: Vec<NodeId> = (0..self.members.len()).filter(|it| self.members[*it].is_up).map(id).collect();
         let Member { machine, hints, .. } = &mut self.members[member];
         let linked_since = |node| (up.contains(&node) && up.contains(&id(member))).then_some(Mono::default());
@@ -307,8 +311,12 @@ impl Cluster {
                 if let Some(answer) = self.members[to].lie.as_mut().and_then(|lie| lie(verb, &body)) {
                     return reply.send(Ok(answer));
                 }
-                let reply =
-                    Reply::new(move |answer: Result<Bytes, _>| reply.send(answer.map_err(|_| TransportError::Lost)));
+                let now = self.now_of_replies.clone();
+                let reply = Reply::new(move |answer: Result<Bytes, _>| {
+                    let now = *now.lock().unwrap();
+                    assert!(answer.is_err() || now <= deadline, "verb {verb:#x} was answered after its deadline");
+                    reply.send(answer.map_err(|_| TransportError::Lost));
+                });
                 self.step(to, Event::Inbound(Inbound { from: id(member), verb, body, deadline, trace: 0, reply }));
             }
             Effect::Shard { shard, request } => self.members[member].serve(usize::from(shard), request),

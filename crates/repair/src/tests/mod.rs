@@ -139,6 +139,18 @@ fn one_row_of_a_wide_partition_is_found_and_sent_alone() {
     assert_eq!(cluster.read(0, "wide").unwrap(), cluster.read(1, "wide").unwrap());
 }
 
+/// Such a partition was hashed within one answer, which then came after the leader had given up.
+#[test]
+fn a_partition_that_takes_longer_to_read_than_an_answer_may_is_compared_in_chunks() {
+    let config = crate::RepairConfig { budget: crate::limits::BUDGET_MIN, seal_interval: None, ..Default::default() };
+    let mut cluster = Cluster::with_config(2, 2, config);
+    (0..1_100).for_each(|row| cluster.write(&[0, 1], "huge", put(position(row), 5, 64 << 10)));
+    cluster.write(&[1], "huge", put(position(1_099), 6, 20));
+    let totals = cluster.repair(0).totals;
+    assert!(totals.differences == 1 && totals.traffic_bytes < 100_000, "{totals}");
+    assert_eq!(cluster.repair(0).totals.differences, 0);
+}
+
 #[test]
 fn a_range_delete_under_newer_rows_arrives_whole_in_one_comparison() {
     for deleted_at in [0, 1] {
