@@ -1,7 +1,7 @@
 //! The ranges in which a backup may lack a write, and the SSTables that a restore reads for each range. Pure.
 //!
 //! A write that a quorum acknowledged before the backup began is in the snapshot of every whole node of that quorum. So
-//! it can be missing only if the nodes without a whole snapshot could form a quorum by themselves (ADR 0023).
+//! it can be missing only if the nodes without a whole snapshot could form a quorum by themselves (ADR 0022).
 
 use crate::{Backup, backup::NodeSnapshot, format::StoredSstable};
 use kula_placement::{KeyspaceSettings, Mode, Ring};

@@ -77,10 +77,12 @@ pub fn next_step(code: &Code) -> &'static str {
         codes::STORE_SILENT => "check AWS_ENDPOINT_URL or the mount, and run the same command again",
         codes::BACKUP_PASSPHRASE => "set KULA_BACKUP_PASSPHRASE to the passphrase of the first backup",
         codes::BACKUP_DAMAGED | codes::BACKUP_OBJECT_MISSING => {
-            "put the object back from a copy of the store, or choose another backup with --backup"
+            "put the object back from a copy of the store, or choose another backup with --backup; \
+             a damaged object that is deleted is sent again by the next backup"
         }
         codes::BACKUP_NEWER => "use the release that made the backup",
         codes::BACKUP_RUNNING => "kula task list: how far it is",
+        codes::BACKUP_REFUSED => "kula status: the state of the nodes; a restore needs a new cluster without data",
         _ => "kula status: the state of the nodes; remove the cause, and run the same command again",
     }
 }

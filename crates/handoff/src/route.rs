@@ -134,7 +134,7 @@ mod tests {
     /// data had been streamed, and so the successor never got the write.
     #[test]
     fn a_hint_for_a_leaving_node_is_not_done_before_its_successor_has_it() {
-        let (ring, schema, key) = (four_members(), Schema::first(), PartitionKey::new("cart".into()).unwrap());
+        let (ring, schema, key) = (four_members(), Schema::first(), PartitionKey("cart".into()));
         let (table, token, mid) =
             (schema.tables().next().unwrap().id, ring.token(&key), Dot::new(Actor(1), 0, 1).unwrap());
         let mutation = Mutation { table, token, key, mid, previous: 0, delta: Partition::default() }.encode();

@@ -107,7 +107,7 @@ mod tests {
         let mut slots = Slots::default();
         let (_, mut slow_peer) = slots.take("peer").unwrap();
         for _ in 0..3 * HANDSHAKING_MAX {
-            slots.take("flood").unwrap();
+            drop(slots.take("flood").unwrap());
         }
         assert!(!is_evicted(&mut slow_peer));
     }

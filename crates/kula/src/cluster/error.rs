@@ -156,7 +156,9 @@ impl ClusterError {
                 "kula cluster down; set secure = true in its cluster.toml; kula cluster up: keeps the data".into()
             }
             ClusterError::Certificate(error) => error.next(),
-            ClusterError::OtherBase { have, .. } => format!("leave --base out, or say --base {have}"),
+            ClusterError::OtherBase { have, .. } => {
+                format!("leave --base out, or say --base {have}; a second cluster needs its own --dir")
+            }
             ClusterError::Datacentres { .. } => "kula cluster up 6 --dcs 2: three nodes in each of two".into(),
             ClusterError::Size { .. } | ClusterError::Base { .. } => {
                 "kula cluster up 3 --base 127.0.0.0: makes 127.0.0.1 to 127.0.0.3".into()

@@ -347,6 +347,13 @@ impl Actor for TasksActor {
 
 supervised!(TasksActor);
 
+/// The next actor could not resume a paused backup, which would then block all later ones.
+impl Drop for TasksActor {
+    fn drop(&mut self) {
+        self.external.values().for_each(|control| control.steer(Steer::Cancel));
+    }
+}
+
 impl Handler<Start> for TasksActor {
     type Result = ();
 

@@ -18,6 +18,8 @@ use std::{
 };
 
 pub const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// Shortest interval between two repetitions of the order. Each is an entry of the audit.
+const RESUME_EVERY: Duration = Duration::from_secs(1);
 /// Interval between two lines of progress, if the output is no terminal.
 const LINE_EVERY: Duration = Duration::from_secs(10);
 
@@ -36,6 +38,7 @@ pub fn until_over(client: &Client, order: &Order, wait: Duration) -> Result<Vec<
     // The members that have not ended, with the time at which their task was last seen.
     let mut open: BTreeMap<&str, Instant> = order.job.members.iter().map(|member| (&*member.name, now())).collect();
     let (mut line, mut failures) = (ProgressLine::new(), Vec::new());
+    let mut resumed: Option<Instant> = None;
     loop {
         sleep(LOOK_EVERY);
         let all = tasks_within(client, wait)?;
@@ -69,7 +72,8 @@ pub fn until_over(client: &Client, order: &Order, wait: Duration) -> Result<Vec<
             drop(client.ask("POST", &format!("/v1/tasks/{id}/cancel"), &[], b""));
             return Err(failure);
         }
-        if is_forgotten {
+        if is_forgotten && resumed.is_none_or(|resumed| resumed.elapsed() >= RESUME_EVERY) {
+            resumed = Some(now());
             // After a failure the next look finds the task still missing.
             drop(client.post_json("/v1/backups/resume", &json!(order)));
         }

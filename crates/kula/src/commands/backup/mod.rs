@@ -34,7 +34,7 @@ pub fn run(command: &cli::Backup, global: &Global) -> Result<Verdict, Failure> {
             let backup = chosen(&repository, of)?;
             verify(&repository, &backup)?;
             let sampled = restore.then(|| scratch::restore_and_sample(&repository, &backup)).transpose()?;
-            let sample = sampled.map(|count| format!(", and {count} partitions read from a scratch node"));
+            let sample = sampled.map(|count| format!(", and read from a scratch node (partitions: {count})"));
             Ok(report(
                 &backup,
                 &format!("verified{}", sample.unwrap_or_default()),
