@@ -4,11 +4,34 @@ use crate::{
     cluster::{Cluster, Sandboxes, arguments, wait_for},
     harness::{Client, binary, skip, target},
 };
-use std::{fs, path::Path, thread::sleep, time::Duration};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    thread::sleep,
+    time::Duration,
+};
 
 /// Path of the library that Debian's package `faketime` installs.
-pub const LIBRARIES: [&str; 2] =
+const LIBRARIES: [&str; 2] =
     ["/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1", "/usr/lib/aarch64-linux-gnu/faketime/libfaketimeMT.so.1"];
+
+/// The means to show a process another time.
+pub struct FakeTime {
+    pub library: &'static str,
+    /// The debug binary. The release binary is static, and so ignores `LD_PRELOAD`.
+    pub dynamic: PathBuf,
+}
+
+impl FakeTime {
+    pub fn find() -> Option<FakeTime> {
+        let dynamic = target().join("debug/kula");
+        let library = LIBRARIES.into_iter().find(|path| Path::new(path).exists() && dynamic.exists());
+        if library.is_none() {
+            skip("wrong clocks need libfaketime, and the binary of cargo build-debug");
+        }
+        library.map(|library| FakeTime { library, dynamic })
+    }
+}
 
 fn put(client: &Client, key: &str, value: &str) {
     let mut answer = None;
@@ -33,14 +56,7 @@ fn last_of(clients: [&Client; 2], key: &str) -> String {
 #[test]
 fn the_later_write_wins_whichever_node_took_it_and_whatever_its_clock_shows() {
     let Some(usual) = binary() else { return };
-    let Some(library) = LIBRARIES.into_iter().find(|path| Path::new(path).exists()) else {
-        return skip("libfaketime is not installed");
-    };
-    // The release binary is static, and so ignores LD_PRELOAD.
-    let dynamic = target().join("debug/kula");
-    if !dynamic.exists() {
-        return skip("no dynamic binary; run cargo build-debug");
-    }
+    let Some(FakeTime { library, dynamic }) = FakeTime::find() else { return };
     let sandboxes = Sandboxes::new("cluster_clocks", 3);
     let shown = sandboxes.home.directory.join("n2-clock");
     fs::write(&shown, "+0s").unwrap();

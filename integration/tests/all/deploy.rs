@@ -19,7 +19,7 @@ fn who_asks_for_the_sample_and_has_another_data_set_is_told() {
     for directory in ["deploy/sample", "kula-cluster"] {
         fs::create_dir_all(clone.join(directory)).unwrap();
     }
-    for file in ["up", "sample/packages.deb822"] {
+    for file in ["up", "build", "sample/packages.deb822"] {
         fs::copy(original.join(file), clone.join("deploy").join(file)).unwrap();
     }
     let up = |data: &str| {

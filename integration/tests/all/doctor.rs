@@ -1,11 +1,11 @@
 //! `kula doctor` names each planted fault with its code and a next step, finds nothing else, and changes nothing.
 
 use crate::{
-    cluster_clocks::LIBRARIES,
-    harness::{Node, Sandbox, binary, skip},
+    cluster_clocks::FakeTime,
+    harness::{Node, Sandbox, binary},
 };
 use serde_json::Value;
-use std::{net::TcpListener, path::Path, process::Command};
+use std::{net::TcpListener, process::Command};
 
 /// Runs a script in the sandbox. In it `doctor` checks the node of the sandbox, and `$A` is that node's address.
 fn shell(sandbox: &Sandbox, script: &str) -> std::process::Output {
@@ -81,11 +81,8 @@ fn faults_of_the_machine_the_directory_and_the_certificates_are_named() {
 
 /// The start of a shell command that shifts the clock of later ones.
 fn wrong_clock() -> Option<String> {
-    let library = LIBRARIES.into_iter().find(|path| Path::new(path).exists());
-    if library.is_none() {
-        skip("libfaketime is not installed");
-    }
-    library.map(|library| format!("export LD_PRELOAD={library} FAKETIME_DONT_FAKE_MONOTONIC=1 FAKETIME"))
+    let FakeTime { library, dynamic } = FakeTime::find()?;
+    Some(format!("export K='{}' LD_PRELOAD={library} FAKETIME_DONT_FAKE_MONOTONIC=1 FAKETIME", dynamic.display()))
 }
 
 #[test]
