@@ -255,8 +255,7 @@ impl Disk for OsDisk {
     }
 
     fn salt(&self) -> Result<u64, DiskError> {
-        let error = |_| DiskError::Io { operation: Operation::Salt, name: String::new(), errno: 0 };
-        getrandom::u64().map_err(error)
+        getrandom::u64().map_err(|_| failed(Operation::Salt, "")(Errno::IO))
     }
 }
 
