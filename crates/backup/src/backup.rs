@@ -34,7 +34,7 @@ pub(crate) struct NodeSnapshot {
 }
 
 impl NodeSnapshot {
-    /// None if this release cannot read the part.
+    /// The snapshot that a part describes; None if this release cannot read the part.
     pub fn decode(node: NodeId, part: Part) -> Option<NodeSnapshot> {
         let is_sound = |StoredSstable { content, .. }: &StoredSstable| {
             let is_digest = |digest: &String| blake3::Hash::from_hex(digest).is_ok();

@@ -77,12 +77,12 @@ impl Repository {
         Ok(objects.iter().filter_map(|object| object.split('.').next()?.to_owned().try_into().ok()).collect())
     }
 
-    /// None if the backup is not finished.
+    /// The manifest; None if the backup is not finished.
     pub fn manifest(&self, backup: &BackupName) -> Result<Option<Manifest>, BackupError> {
         self.document(&backup.manifest())
     }
 
-    /// Those of `nodes` that have sent their part of a backup.
+    /// The members of `nodes` that have sent their part of a backup.
     pub fn senders(&self, backup: &BackupName, nodes: &[NodeId]) -> Result<Vec<NodeId>, BackupError> {
         let sender = |node: &NodeId| self.store.size(&backup.part(*node)).map(|size| size.and(Some(*node))).transpose();
         nodes.iter().filter_map(sender).collect()
@@ -158,7 +158,7 @@ fn stored_bytes(plain_bytes: u64) -> u64 {
     plain_bytes + plain_bytes.div_ceil(SEGMENT_BYTES as u64) * OVERHEAD_BYTES as u64
 }
 
-/// None only if the store has no backups: a new header would make them unreadable.
+/// The store's header; None only if the store has no backups: a new header would make them unreadable.
 fn read_header(store: &Store) -> Result<Option<Header>, BackupError> {
     match store.get(format::HEADER, 0..SEGMENT_BYTES as u64)? {
         Some(framed) => parse(format::HEADER, format::unframe(format::HEADER, &framed)?).map(Some),

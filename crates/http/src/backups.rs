@@ -1,6 +1,6 @@
 //! Routes that start backups and restores.
 //!
-//! They need a superuser. A backup sends all data and password hashes to a place that the caller chooses, under the
+//! These routes need a superuser. A backup sends all data and password hashes to a place that the caller chooses, under the
 //! caller's key, and a restore can create superusers.
 
 use crate::{front::Front, problem::Problem, request::Request, roles::read_secret};

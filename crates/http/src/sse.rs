@@ -82,7 +82,7 @@ struct Login {
 
 struct OpenStream<S> {
     source: S,
-    /// None at a node without roles.
+    /// The reader's login; None at a node without roles.
     login: Option<Login>,
     stopping: CancellationToken,
     has_ended: bool,

@@ -32,7 +32,7 @@ pub struct Plan {
     pub is_canary: bool,
     /// A mistake that all nodes make.
     pub mutant: Option<Mutant>,
-    /// None if the nodes have neither TLS nor roles.
+    /// The security part of the plan; None if the nodes have neither TLS nor roles.
     pub security: Option<Security>,
 }
 

@@ -67,7 +67,7 @@ impl Stranger {
     }
 }
 
-/// None if the node cannot be reached, or the connection breaks.
+/// The finding of one visit; None if the node cannot be reached, or the connection breaks.
 async fn visit(target: &Target, tls: Option<&NodeTls>) -> Option<Finding> {
     let socket = SimNet.connect(&target.address.to_string()).await.ok()?;
     let socket = match tls.filter(|_| target.disguise != Disguise::NoCertificate) {

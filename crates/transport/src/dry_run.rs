@@ -16,7 +16,7 @@ use std::future::poll_fn;
 pub const BOOT: u64 = u64::from_le_bytes(*b"dry run\0");
 
 pub struct Answer {
-    /// None if the node would be welcome.
+    /// The peer's refusal; None if the node would be welcome.
     pub refusal: Option<Refusal>,
     /// The peer's own clock when it answered.
     pub clock: Timestamp,

@@ -89,7 +89,7 @@ impl<'a> Sender<'a> {
         Sender { repository, pacer, object: Vec::new(), digests: Vec::new(), sent_bytes: 0 }
     }
 
-    /// None if the SSTable is damaged on the disk: damage is never copied into a backup.
+    /// The result of sending; None if the SSTable is damaged on the disk: damage is never copied into a backup.
     pub async fn send(
         &mut self,
         disk: &dyn Disk,

@@ -67,7 +67,7 @@ pub fn guests(node: &OperatorParts) -> Vec<GuestEpoch> {
     epochs.iter().filter_map(|(owner, epochs)| Some(GuestEpoch { owner: *owner, epoch: epochs.current?.0 })).collect()
 }
 
-/// None if data may have been cleaned up or purged under a newer ring or seal than the one at the flush.
+/// This node's part; None if data may have been cleaned up or purged under a newer ring or seal than the one at the flush.
 async fn attempt(Context { operator, job, .. }: &Context) -> Result<Option<Part>, BackupError> {
     let node = operator.parts();
     remove(&*node.disk)?;

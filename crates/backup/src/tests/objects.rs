@@ -112,7 +112,7 @@ proptest! {
         }
     }
 
-    /// Whoever has the key can write any part.
+    /// A holder of the key can write any part.
     #[test]
     fn a_part_with_any_changed_byte_causes_no_panic(from_end in 1usize..600, byte in b'0'..=b'z') {
         let repository = repository(&finished(1));

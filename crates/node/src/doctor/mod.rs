@@ -1,6 +1,6 @@
 //! `kula doctor`: the checks of a start without the start, and checks for faults that would show only later.
 //!
-//! It examines the real machine, writes nothing, and goes on after a finding. Commit log and tables are not read.
+//! The doctor examines the real machine, writes nothing, and goes on after a finding. Commit log and tables are not read.
 
 mod directory;
 mod seeds;

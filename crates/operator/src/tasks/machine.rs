@@ -49,7 +49,7 @@ pub struct TaskMachine {
 struct Task {
     id: TaskId,
     kind: TaskKind,
-    /// None for a task that another crate runs.
+    /// The task's order; None for a task that another crate runs.
     order: Option<TaskOrder>,
     target: String,
     began: Mono,

@@ -1,6 +1,6 @@
 //! The demo's application: it writes and reads at QUORUM, and checks every read against the ledger.
 //!
-//! It is not told of faults. It picks nodes at random, and goes to another one when a request fails.
+//! The client is not told of faults. It picks nodes at random, and goes to another one when a request fails.
 
 use super::{
     ledger::{Ledger, Totals},

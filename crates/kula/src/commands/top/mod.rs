@@ -50,7 +50,7 @@ impl Source {
         Ok(Source::Live { monitor, recorder })
     }
 
-    /// None at the end of a replay.
+    /// The next sample; None at the end of a replay.
     fn next_sample(&mut self) -> Result<Option<Sample>, RecordingError> {
         match self {
             Source::Live { monitor, recorder } => {

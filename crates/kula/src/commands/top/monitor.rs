@@ -237,7 +237,7 @@ struct Figures {
     mailboxes: Vec<Mailbox>,
 }
 
-/// None if there is no answer, or if another node than `name` answers.
+/// A node's figures; None if there is no answer, or if another node than `name` answers.
 fn figures_of(client: &Client, name: &str) -> Option<Figures> {
     let mut mailboxes = get::<Actors>(client, "/v1/actors").ok().filter(|actors| actors.node == name)?.actors;
     mailboxes.sort_by(|one, other| other.depth.cmp(&one.depth).then(other.busy.total_cmp(&one.busy)));

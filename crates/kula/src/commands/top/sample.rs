@@ -74,7 +74,7 @@ pub struct Rates {
     pub reads_s: u64,
     pub writes_s: u64,
     pub errors_s: u64,
-    /// None without requests.
+    /// Median latency; None without requests.
     pub p50_us: Option<u64>,
     pub p99_us: Option<u64>,
 }

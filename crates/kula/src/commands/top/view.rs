@@ -1,4 +1,4 @@
-//! What a person has chosen to see, and how keys change it. Pure.
+//! The view that a person has chosen, and how keys change it. Pure.
 
 use super::{
     limits::FILTER_CHARS_MAX,
