@@ -257,7 +257,9 @@ fn traces_need_a_permission_a_vain_revocation_warns_and_a_dropped_role_loses_its
     assert!(matches!(heartbeat(), Ok(Message::Supported(_))));
     succeeds(&mut cluster.kula("role drop ann --yes"));
     assert!(!matches!(heartbeat(), Ok(Message::Supported(_))));
-    wait_for("the end of the connection", TIMEOUT, || ann.run(async |client| client.is_closed()));
+    // A blocking client reads its socket only while a call waits.
+    let end = ann.run(async |client| tokio::time::timeout(TIMEOUT, client.next_event()).await);
+    assert!(matches!(end, Ok(Err(ClientError::Closed))), "{end:?}");
 }
 
 /// The request is let in with its head, and its body ends after the change of the role.
