@@ -103,6 +103,7 @@ fn a_backup_with_one_of_three_nodes_down_fills_four_nodes_with_all_that_was_ackn
     let Some(_) = binary() else { return };
     let old = Sandboxes::new("backup_old", 3);
     let (mut cluster, store) = (Cluster::start_with(&old, &["--set", "hints.max_bytes=0"]), store_in(&old.home));
+    cluster.wait_linked();
     fill(&old, cluster.node(1));
     cluster.turn_anti_entropy_off("shop");
     // n3 misses these writes, and n2 the backup. So only n1 has them, and n3 has the values that they delete.
@@ -114,7 +115,7 @@ fn a_backup_with_one_of_three_nodes_down_fills_four_nodes_with_all_that_was_ackn
     let before = shown(&old, cluster.node(1));
     let context = cluster.node(1).get("/kv/kv/default/both").header("Kula-Context").to_owned();
     cluster.restart(3);
-    cluster.wait_whole();
+    cluster.wait_linked();
     cluster.kill(2);
     let complete = json_of(&mut backup(cluster.node(1), "create --to", &store));
     assert_eq!((&complete["absent"], &complete["gaps"]), (&json!(["n2"]), &json!([])));
@@ -130,6 +131,7 @@ fn a_backup_with_one_of_three_nodes_down_fills_four_nodes_with_all_that_was_ackn
 
     let new = Sandboxes::new("backup_new", 4);
     let cluster = Cluster::start(&new);
+    cluster.wait_linked();
     assert_eq!(run(&mut backup(cluster.node(2), "restore --from", &store)).0, Some(3), "the latest one is incomplete");
     let line = format!("restore --backup {} --from", complete["backup"].as_str().unwrap());
     succeeds(&mut backup(cluster.node(2), &line, &store));
@@ -156,7 +158,7 @@ fn writes_that_only_guests_hold_are_in_a_backup() {
     cluster.stop(2);
     wait_for("n2 to be down", WITHIN, || cluster.sees(1, 2, "down"));
     (0..20).for_each(|number| write(cluster.node(1), "PUT", &format!("/kv/one/t/{number}"), &[], "kept"));
-    assert!(cluster.hints(1) > 0);
+    wait_for("a hint for n2", WITHIN, || cluster.hints(1) > 0);
     assert_eq!(run(&mut backup(cluster.node(1), "create --to", &store)).0, Some(3));
 
     let new = Sandbox::new("backup_guests_new");

@@ -9,6 +9,7 @@ use crate::{
 };
 use std::{
     collections::VecDeque,
+    fs::{self, File},
     io::{self, BufRead, BufReader, Read, Write},
     net::{TcpListener, TcpStream},
     process::{Child, Command, Stdio},
@@ -135,6 +136,16 @@ impl Drop for Process {
     }
 }
 
+/// Starts a command and waits until it knows its task. The job may reach the store first, and a command whose node is
+/// killed before that answer has nothing to continue.
+fn begin(mut command: Command, sandbox: &Sandbox) -> Process {
+    let log = sandbox.directory.join("command.log");
+    let process = Process(command.stderr(File::create(&log).unwrap()).spawn().unwrap());
+    let has_begun = || fs::read_to_string(&log).unwrap().contains("has begun");
+    wait_for(&format!("a task in {}", log.display()), WITHIN, has_begun);
+    process
+}
+
 /// A node with one key in each table, which makes one object each.
 fn filled(sandbox: &Sandbox) -> Node<'_> {
     let node = Node::start(sandbox, &[]);
@@ -170,7 +181,7 @@ fn a_backup_continues_after_a_kill_at_ten_places_and_so_does_its_restore() {
         ("PUT /bucket/k/backups/", HoldAnswer),
     ];
     s3.plan(&places);
-    let mut command = Process(s3.backup(&node, "create --wait 5m --to").spawn().unwrap());
+    let mut command = begin(s3.backup(&node, "create --wait 5m --to"), &old);
     for count in 1..=places.len() {
         s3.wait_held(count);
         node.kill();
@@ -183,7 +194,7 @@ fn a_backup_continues_after_a_kill_at_ten_places_and_so_does_its_restore() {
     // First the node is killed, and then the node together with the command.
     let mut node = Node::start(&new, &[]);
     s3.plan(&[("GET /bucket/k/data/", HoldRequest); 2]);
-    let command = Process(s3.backup(&node, "restore --skip-verify --from").spawn().unwrap());
+    let command = begin(s3.backup(&node, "restore --skip-verify --from"), &new);
     s3.wait_held(1);
     node.kill();
     node = Node::start(&new, &[]);
@@ -213,8 +224,12 @@ fn wrong_credentials_a_full_or_silent_store_and_a_second_backup_are_named() {
     s3.plan(&[(PUT, Fault::HoldRequest)]);
     let mut first = Process(create().args(["--store-timeout", "10m"]).spawn().unwrap());
     s3.wait_held(1);
+    wait_for("the size of the backup", WITHIN, || {
+        let task = latest_task(&node);
+        task["state"] == "running" && task["bytes_total"].as_u64() > Some(0)
+    });
     let task = latest_task(&node);
-    assert!(task["kind"] == "backup" && task["bytes_total"].as_u64() > Some(0), "{task}");
+    assert_eq!(task["kind"], "backup", "{task}");
     fails_with(&mut create(), &["K0758", task["id"].as_str().unwrap()]);
     assert!(node.kula(&["task", "cancel", task["id"].as_str().unwrap()]).status.success());
     assert_eq!(first.0.wait().unwrap().code(), Some(1));

@@ -159,6 +159,17 @@ impl<'a> Cluster<'a> {
         }
     }
 
+    /// As `wait_whole`, and until each node has an answer from every other. Gossip may report a node as up before the link to it is.
+    pub fn wait_linked(&self) {
+        self.wait_whole();
+        for client in self.clients() {
+            wait_for(&format!("{} to reach everybody", client.address), WHOLE_MAX, || {
+                let status = client.get("/v1/status").json();
+                status["nodes"].as_array().is_some_and(|nodes| nodes.iter().all(|node| node["stage"].is_string()))
+            });
+        }
+    }
+
     /// For tests in which an owner must stay behind.
     pub fn turn_anti_entropy_off(&self, keyspace: &str) {
         let altered = self.node(1).kula(&["keyspace", "alter", keyspace, "--anti-entropy", "off"]);

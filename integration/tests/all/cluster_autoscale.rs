@@ -4,7 +4,7 @@ use crate::{
     cluster::{Cluster, Sandboxes, name, wait_for},
     harness::{Client, binary},
     load::{Load, assert_all_there},
-    tls::{Secure, run},
+    tls::{Secure, run, succeeds},
 };
 use rustix::process::{Pid, Signal, kill_process};
 use std::{collections::BTreeMap, fs, path::Path, time::Duration};
@@ -82,6 +82,8 @@ fn a_process_that_is_added_to_a_secure_cluster_gets_its_certificate() {
     let _provisioned = Provisioned(&directory);
     let put = format!("--at {} --certs kula-cluster/certs put k v -c all", secure.url(4));
     wait_for("n4 to serve", Duration::from_secs(120), || run(&mut secure.local(&put)).0 == Some(0));
+    // An autoscaler that outlived n4 could start it again, on an address that the next test gets.
+    succeeds(&mut secure.local("cluster kill n1 n2 n3"));
 }
 
 #[test]

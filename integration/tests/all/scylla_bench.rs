@@ -14,7 +14,8 @@ use std::time::Duration;
 fn the_statements_of_all_modes_of_scylla_bench_work() {
     let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("scylla_bench", 3);
-    let _cluster = Cluster::start(&sandboxes);
+    let cluster = Cluster::start(&sandboxes);
+    cluster.wait_linked();
     let cql = sandboxes.cql(1, Config { version: Version::V4, timeout: Duration::from_secs(30) });
     let counters = "c1 counter, c2 counter, c3 counter, c4 counter, c5 counter";
     for text in [

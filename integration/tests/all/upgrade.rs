@@ -37,7 +37,7 @@ impl<'a> Rolling<'a> {
                 assert!(cluster.stop(number).success());
             }
             cluster.restart(number);
-            cluster.wait_whole();
+            cluster.wait_linked();
         });
         assert!(outcome.failed.is_empty() && outcome.wrong.is_empty(), "{:#?} {:#?}", outcome.failed, outcome.wrong);
         self.acknowledged.extend(outcome.acknowledged);
@@ -76,6 +76,7 @@ fn nodes_go_to_this_release_and_back_without_a_failed_request_until_the_upgrade_
         let arguments = arguments(number, &[1, 2, 3].map(|seed| sandboxes.of(seed)), &[]);
         sandboxes.of(number).command_of(release.get(), &arguments.iter().map(String::as_str).collect::<Vec<_>>())
     });
+    cluster.wait_linked();
     cluster.node(1).make_table("t", "lww", "lww");
     let mut rolling = Rolling { cluster, release: &release, acknowledged: BTreeMap::new(), steps: 0 };
     (1..=3).for_each(|number| rolling.restart(number, new));
@@ -95,6 +96,7 @@ fn nodes_go_to_this_release_and_back_without_a_failed_request_until_the_upgrade_
 
     release.set(new);
     cluster.restart(3);
+    cluster.wait_linked();
     assert!(acknowledged.len() > 100, "too few writes to mean anything: {}", acknowledged.len());
     for number in 1..=3 {
         assert_all_there(cluster.node(number), "/kv", "quorum", &acknowledged);
