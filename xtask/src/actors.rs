@@ -47,10 +47,13 @@ const TAKEN: &[&str] = &[
     "observer",
     "plan",
     "roles",
+    "samples",
     "shard",
+    "snapshots",
     "status",
     "tasks",
     "time",
+    "upgrade",
 ];
 
 /// Makes the crate and connects it.
