@@ -152,39 +152,39 @@ impl RunningNursery {
         loop {
             let due = self.members.values().filter_map(|member| member.due).min();
             tokio::select! {
-                            biased;
-                            order = ordered.recv() => match order {
-                                None => return reporter.settle(),
-                                Some(Order::Start { done, .. }) => {
-                                    self.running = true;
-                                    done.send(());
-                                }
-                                // Only actors get this order.
-            Some(Order::Restart(_)) => {}
-            Some(Order::Halt { done }) => {
-                                    self.running = false;
-                                    self.end(|done| Order::Stop { done }, limits::STOP_WITHIN).await;
-                                    done.send(());
-                                }
-                                Some(Order::Stop { done }) => {
-                                    self.end(|done| Order::Stop { done }, limits::STOP_WITHIN).await;
-                                    reporter.settle();
-                                    return done.send(());
-                                }
-                                Some(Order::Kill { done }) => {
-                                    self.end(|done| Order::Kill { done }, limits::KILL_WITHIN).await;
-                                    reporter.settle();
-                                    return done.send(());
-                                }
-                            },
-                            Some(report) = self.reports.recv() => {
-                                if let Some(escalation) = self.judge(report) {
-                                    reporter.report(0, Exit::Over(escalation));
-                                }
-                            }
-                            Some(request) = self.requests.recv(), if self.running => self.grant(request),
-                            () = at(due) => self.restart_due(),
-                        }
+                biased;
+                order = ordered.recv() => match order {
+                    None => return reporter.settle(),
+                    Some(Order::Start { done, .. }) => {
+                        self.running = true;
+                        done.send(());
+                    }
+                    // Only actors get this order.
+                    Some(Order::Restart(_)) => {}
+                    Some(Order::Halt { done }) => {
+                        self.running = false;
+                        self.end(|done| Order::Stop { done }, limits::STOP_WITHIN).await;
+                        done.send(());
+                    }
+                    Some(Order::Stop { done }) => {
+                        self.end(|done| Order::Stop { done }, limits::STOP_WITHIN).await;
+                        reporter.settle();
+                        return done.send(());
+                    }
+                    Some(Order::Kill { done }) => {
+                        self.end(|done| Order::Kill { done }, limits::KILL_WITHIN).await;
+                        reporter.settle();
+                        return done.send(());
+                    }
+                },
+                Some(report) = self.reports.recv() => {
+                    if let Some(escalation) = self.judge(report) {
+                        reporter.report(0, Exit::Over(escalation));
+                    }
+                }
+                Some(request) = self.requests.recv(), if self.running => self.grant(request),
+                () = at(due) => self.restart_due(),
+            }
         }
     }
 
