@@ -5,7 +5,7 @@ use crate::{
     plan::FaultKind,
     process::Host,
     scheduler::Scheduling,
-    time::{Micros, SECOND, SimClock},
+    time::{Micros, SECOND, SimClock, WallClock},
     world::{Machine, ScheduledEvent, World},
 };
 use kula_disk::{
@@ -65,7 +65,7 @@ impl World {
                 self.trace.add("connections reset", broken as u64);
                 self.net_later(later);
             }
-            FaultKind::ClockJump { machine, by } => self.machines[machine].wall.offset += by,
+            FaultKind::ClockJump { machine, by } => self.machines[machine].wall.jump(index, by),
             FaultKind::ClockDrift { machine, ppm } => self.machines[machine].wall.drift_ppm = ppm,
             FaultKind::ClockFreeze { machine } => self.machines[machine].wall.freeze(now),
             FaultKind::DiskFull { machine, bytes_left } => {
@@ -155,7 +155,7 @@ impl World {
             FaultKind::RollBack { machine } => self.roll_back(machine),
             FaultKind::Swap { one, other, survivors } => self.swap_back(one, other, survivors.rotate_left(1)),
             // A time service mends it at last.
-            FaultKind::ClockJump { machine, by } => self.machines[machine].wall.offset -= by,
+            FaultKind::ClockJump { machine, .. } => self.machines[machine].wall.end_jump(index),
             FaultKind::Reset { .. } | FaultKind::ClockDrift { .. } => {}
             FaultKind::Clone { machine } => {
                 let name = format!("n{}b", machine + 1);
@@ -245,14 +245,12 @@ impl World {
         for machine in 0..self.machines.len() {
             self.resume(machine);
             self.machines[machine].past = None;
-            let now = self.now;
             let of = &mut self.machines[machine];
             of.faults.end_all();
             (of.is_filled, of.dies_at_ack) = (false, None);
             of.disk.clear_faults();
             of.disk.set_space(None);
-            of.wall.thaw(now);
-            (of.wall.offset, of.wall.drift_ppm) = (0, 0);
+            of.wall = WallClock::default();
             if let Some(process) = &mut of.process {
                 process.storage.stalled_until = 0;
             }

@@ -139,8 +139,8 @@ impl Simulation {
         if !self.is_violated() && self.drain() {
             self.retry_typed();
             self.await_equal_owners();
-            self.empty_batch_log();
-            self.await_seal();
+            let has_batch_records = !self.empty_batch_log();
+            self.await_seal(has_batch_records);
             self.sweep();
             self.compare();
             self.judge_batches();
@@ -352,7 +352,9 @@ impl Simulation {
     fn sweep(&mut self) {
         let Some(machine) = self.world.running().map(|(machine, _)| machine).next() else { return };
         for keyspace in self.keyspaces() {
-            if let Err(error) = self.make_strict(machine, keyspace) {
+            if !self.is_violated()
+                && let Err(error) = self.make_strict(machine, keyspace)
+            {
                 return self.world.oracle.violated(format!("a healed cluster does not alter its keyspace: {error:?}"));
             }
         }

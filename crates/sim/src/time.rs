@@ -6,6 +6,7 @@
 use kula_clock::Clock;
 use kula_types::{Mono, Timestamp};
 use std::{
+    collections::BTreeMap,
     sync::atomic::{AtomicI64, AtomicU64, Ordering},
     time::Duration,
 };
@@ -28,11 +29,23 @@ pub struct WallClock {
     pub drift_ppm: i64,
     /// Stands still since, at what it showed then.
     pub frozen: Option<i64>,
+    /// Microseconds of `offset` that come from jumps, by the index of their fault.
+    jumps: BTreeMap<usize, i64>,
 }
 
 impl WallClock {
     pub fn at(&self, now: Micros) -> i64 {
         self.frozen.unwrap_or_else(|| self.running(now))
+    }
+
+    pub fn jump(&mut self, fault: usize, by_micros: i64) {
+        self.offset += by_micros;
+        self.jumps.insert(fault, by_micros);
+    }
+
+    /// Takes a jump back. A clock that was set right in the meantime stays right.
+    pub fn end_jump(&mut self, fault: usize) {
+        self.offset -= self.jumps.remove(&fault).unwrap_or(0);
     }
 
     pub fn freeze(&mut self, now: Micros) {

@@ -9,11 +9,12 @@ use kula_wire::verbs::seal::{Blocked, Blocker, DoStep, LossCounter, SealRound, S
 use std::{collections::BTreeMap, time::Duration};
 
 /// Whether this node leads, and the last sealed round began an interval ago. The dates in the schema decide, so a restart
-/// of the leader does not begin the interval anew.
+/// of the leader does not begin the interval anew. A seal in the future makes a round due too, whose check reports it.
 pub fn is_due(node: &Node, interval: Duration) -> bool {
     let leads = leader(&node.ring()) == Some(node.me);
     let last = last_sealed(&node.schema());
-    leads && last.is_none_or(|last| last.date.saturating_add(2 * interval) <= node.wall.get())
+    let now = node.wall.get();
+    leads && last.is_none_or(|last| last.date.saturating_add(2 * interval) <= now || last.date > now)
 }
 
 /// Runs one round, whose horizon lies `interval` in the past.

@@ -55,7 +55,9 @@ pub fn describe(Blocked { member, by }: Blocked, ring: &Ring) -> String {
         Blocker::Unreachable => "cannot be reached; start it, or replace it".into(),
         Blocker::OtherRing => "has another ring, or data is being moved".into(),
         Blocker::OtherRound => "knows a later round".into(),
-        Blocker::DateAhead => "has a clock that lags by more than repair.seal_interval".into(),
+        Blocker::DateAhead => {
+            "has a clock before the round's date: it lags, or clocks were ahead in an earlier round".into()
+        }
         Blocker::Incomplete => "has damaged or incomplete ranges".into(),
         Blocker::ForeignData => "is still dropping data of ranges that it no longer owns".into(),
         Blocker::MayHaveLostData => "has restarted or found damage during the round".into(),

@@ -237,6 +237,16 @@ fn a_clock_that_is_a_year_ahead_for_a_moment_opens_no_round_on_a_single_node() {
 }
 
 #[test]
+fn a_seal_in_the_future_is_reported_as_what_holds_rounds_up() {
+    let mut cluster = cluster(1, 1);
+    cluster.clock_ahead = Duration::from_secs(3_600);
+    cluster.run_for(WHILE);
+    cluster.clock_ahead = Duration::ZERO;
+    cluster.run_for(WHILE);
+    assert_eq!(blocked(&cluster).last().map(|blocked| blocked.by), Some(Blocker::DateAhead));
+}
+
+#[test]
 fn a_member_with_rounds_off_holds_them_up() {
     let mut cluster = cluster(3, 3);
     cluster.config.seal_interval = None;

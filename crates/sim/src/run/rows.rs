@@ -26,18 +26,22 @@ impl Simulation {
         keyspaces
     }
 
-    pub(super) fn empty_batch_log(&mut self) {
-        let Some(machine) = self.world.running().map(|(machine, _)| machine).next() else { return };
+    /// Carries out all batches in the log. False if records may be left.
+    pub(super) fn empty_batch_log(&mut self) -> bool {
+        let Some(machine) = self.world.running().map(|(machine, _)| machine).next() else { return false };
         if !self.world.plan.has_rows() {
-            return;
+            return true;
         }
         let slice_tokens = u64::MAX / LOG_SLICES + 1;
+        let mut is_empty = true;
         for first in (0..LOG_SLICES).map(|slice| slice * slice_tokens) {
             let tokens = Token::from_unsigned(first)..=Token::from_unsigned(first + (slice_tokens - 1));
-            if !self.empty_log_slice(machine, tokens) && RowClients::are_batches_judged(&self.world) {
-                return self.world.oracle.violated("a healed cluster does not carry out the batches in its log".into());
-            }
+            is_empty &= self.empty_log_slice(machine, tokens);
         }
+        if !is_empty && RowClients::are_batches_judged(&self.world) {
+            self.world.oracle.violated("a healed cluster does not carry out the batches in its log".into());
+        }
+        is_empty
     }
 
     /// Carries out the batches in these tokens of the log. False if records may be left there that the run needs gone.

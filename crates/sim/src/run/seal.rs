@@ -13,7 +13,7 @@ use kula_types::{Horizon, TableId};
 const SEALS_WITHIN: Micros = 180 * SECOND;
 
 impl Simulation {
-    pub(super) fn await_seal(&mut self) {
+    pub(super) fn await_seal(&mut self, has_batch_records: bool) {
         if !self.world.plan.has_seals() || self.is_violated() {
             return;
         }
@@ -23,8 +23,11 @@ impl Simulation {
         let tables = self.world.oracle.tables.values().filter(|table| table.name.as_str() != BATCH_LOG);
         let wanted: Vec<(TableId, Horizon)> = tables.map(|table| next(table.id)).collect();
         let lagging = |world: &World| wanted.iter().find(|(table, horizon)| lags(world, *table, *horizon)).copied();
-        let has_records = self.world.plan.has_rows() && !self.row_clients.is_log_empty();
-        if self.until_so(SEALS_WITHIN, |world| has_records || lagging(world).is_none() || is_held_up(world)) {
+        // Most clocks were ahead when a round opened. A horizon never falls, so later rounds wait for its date.
+        let is_ahead = |table| self.world.oracle.seals.of(table).opened.is_some_and(|opened| opened.date > date);
+        let awaits_date = self.world.plan.time_ahead_max() > 0 && wanted.iter().any(|(table, _)| is_ahead(*table));
+        let must_wait = has_batch_records || awaits_date;
+        if self.until_so(SEALS_WITHIN, |world| must_wait || lagging(world).is_none() || is_held_up(world)) {
             let is_sealed = lagging(&self.world).is_none();
             self.world.trace.count(if is_sealed { "runs sealed to their end" } else { "seals held up for good" });
         } else if let Some((table, horizon)) = lagging(&self.world).filter(|_| !self.is_violated()) {

@@ -46,6 +46,15 @@ fn the_oracle_knows_the_limits_of_retries_and_hints() {
     }
 }
 
+/// A single node dated a batch and a horizon in the future (1300163). A clock's jump was taken back twice (1300215).
+#[test]
+fn a_run_ends_well_after_its_only_clock_was_ahead() {
+    for seed in [1_300_163, 1_300_215] {
+        let report = run(&Plan::with_rows_and_types(seed).with_seals(), false);
+        assert!(report.violations.is_empty(), "seed {seed}: {}", report.violations[0]);
+    }
+}
+
 /// A node left with a hint that it had made after its last report (450). After a change of a keyspace each wave of a
 /// transfer waited for four seconds (676, 813).
 #[test]
