@@ -1,7 +1,7 @@
 //! The right side of a relation after `WHERE`: the values that a column may have, or several columns together.
 
 use crate::{
-    definitions::Column,
+    definitions::{Column, ColumnLocation, Table},
     limits::{KEYS_BYTES_MAX, KEYS_MAX},
     markers::Datum,
     refusal::{Reason, Refusal},
@@ -10,13 +10,13 @@ use crate::{
 };
 use bytes::Bytes;
 use kula_values::{Type, ValueError, parts};
-use std::ops::Bound;
+use std::{ops::Bound, sync::Arc};
 
 /// The terms after `=`, after `IN`, or of a bound.
 #[derive(Clone, Debug)]
 pub(crate) struct Condition {
     /// The columns, for errors.
-    name: String,
+    name: Arc<str>,
     /// With more than one, each value is a tuple.
     pub columns: usize,
     is_of_key: bool,
@@ -28,13 +28,13 @@ pub(crate) struct Condition {
 impl Condition {
     pub fn equal(column: &Column, term: Term) -> Condition {
         let is_of_key = column.location.is_key();
-        Condition { name: column.name.to_string(), columns: 1, is_of_key, terms: vec![term], is_list: false }
+        Condition { name: Arc::clone(&column.name), columns: 1, is_of_key, terms: vec![term], is_list: false }
     }
 
     /// The right side of a relation, for these columns.
     pub fn of_relation(
         preparer: &mut Preparer,
-        columns: &[&Column],
+        columns: &[Column],
         names: &[Name],
         relation: &Relation,
     ) -> Result<Condition, Refusal> {
@@ -44,8 +44,8 @@ impl Condition {
             [column] => column.ty.clone(),
             columns => Type::tuple(columns.iter().map(|column| column.ty.clone())).map_err(refused)?,
         };
-        let name = shown(names);
-        let label = Label::Name(&name);
+        let name = if let [column] = columns { Arc::clone(&column.name) } else { shown(names).into() };
+        let label = Label::Column(&name);
         let is_list = relation.operator == Operator::In && !matches!(right.kind, TermKind::Tuple(_));
         let terms = match &right.kind {
             TermKind::Tuple(terms) if relation.operator == Operator::In => terms
@@ -77,7 +77,7 @@ impl Condition {
 
     /// The values that the columns may have together, each with as many parts as there are columns.
     pub fn values(&self, context: Context) -> Result<Vec<Vec<Bytes>>, Refusal> {
-        let value_error = |error| Refusal::from(Reason::Value { name: self.name.clone(), error });
+        let value_error = |error| Refusal::from(Reason::Value { name: self.name.to_string(), error });
         let (mut values, mut bytes) = (Vec::with_capacity(self.terms.len()), 0);
         for term in &self.terms {
             let value = self.value_of(term, context)?;
@@ -112,7 +112,7 @@ impl Condition {
         if self.columns == 1 {
             return Ok(vec![value.clone()]);
         }
-        let value_error = |error| Refusal::from(Reason::Value { name: self.name.clone(), error });
+        let value_error = |error| Refusal::from(Reason::Value { name: self.name.to_string(), error });
         let part = |part: Result<kula_values::Part, ValueError>| match part.map_err(value_error)?.value {
             Some(part) => Ok(value.slice_ref(part)),
             None => Err(Reason::rule(&*self.name, "are parts of the key and cannot be null").into()),
@@ -121,8 +121,32 @@ impl Condition {
     }
 }
 
+/// The columns on the left side of a relation.
+pub(crate) struct NamedColumns {
+    /// Position of the first one in `Table::columns`.
+    pub first: usize,
+    /// Whether all are clustering columns that follow each other in the key.
+    pub are_clustering_in_order: bool,
+}
+
+impl NamedColumns {
+    /// `names` has at least one. An unknown name is refused.
+    pub fn find(table: &Table, names: &[Name]) -> Result<NamedColumns, Refusal> {
+        let mut found = NamedColumns { first: 0, are_clustering_in_order: true };
+        for (index, name) in names.iter().enumerate() {
+            let position = table.find(name)?;
+            if index == 0 {
+                found.first = position;
+            }
+            let is_clustering = matches!(table.columns[position].location, ColumnLocation::Clustering(_));
+            found.are_clustering_in_order &= is_clustering && position == found.first + index;
+        }
+        Ok(found)
+    }
+}
+
 /// Names the markers of `(a, b) > (?, ?)` after their columns, as Cassandra does.
-fn name_markers(preparer: &mut Preparer, columns: &[&Column], relation: &Relation) {
+fn name_markers(preparer: &mut Preparer, columns: &[Column], relation: &Relation) {
     let tuples = match &relation.right.kind {
         TermKind::Tuple(tuples) if relation.operator == Operator::In => tuples,
         _ => std::slice::from_ref(&relation.right),
@@ -131,7 +155,7 @@ fn name_markers(preparer: &mut Preparer, columns: &[&Column], relation: &Relatio
         let TermKind::Tuple(parts) = &tuple.kind else { continue };
         for (part, column) in parts.iter().zip(columns) {
             if let TermKind::Marker(marker) = &part.kind {
-                preparer.markers.define(marker, || column.name.to_string(), &column.ty);
+                preparer.markers.define(marker, || Arc::clone(&column.name), &column.ty);
             }
         }
     }
@@ -159,7 +183,7 @@ pub(crate) fn in_key(error: ValueError) -> Refusal {
 }
 
 /// The values of a bound.
-pub(crate) fn edge(bound: &Bound<Condition>, context: Context) -> Result<Bound<Vec<Bytes>>, Refusal> {
+pub(crate) fn edge(bound: &Bound<Box<Condition>>, context: Context) -> Result<Bound<Vec<Bytes>>, Refusal> {
     // A bound has one term, which is no list.
     let values = |condition: &Condition| Ok::<_, Refusal>(condition.values(context)?.swap_remove(0));
     Ok(match bound {
@@ -204,7 +228,7 @@ pub(crate) fn check_bytes(found: usize) -> Result<(), Refusal> {
     }
 }
 
-/// The left side of a relation, as errors and markers name it.
+/// The left side of a relation, as errors and the marker of a tuple name it.
 pub(crate) fn shown(names: &[Name]) -> String {
     match names {
         [name] => name.to_string(),

@@ -24,7 +24,7 @@ pub enum Datum {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Marker {
     /// The marker's name in the statement, or else the name of its target: a column, `[ttl]`, `value(tags)`.
-    pub name: String,
+    pub name: Arc<str>,
     pub ty: Type,
 }
 
@@ -41,12 +41,12 @@ pub struct Markers {
 
 impl Markers {
     /// Records the target of a marker. `name` is used if the statement gives the marker no name.
-    pub(crate) fn define(&mut self, marker: &syntax::Marker, name: impl FnOnce() -> String, ty: &Type) {
+    pub(crate) fn define(&mut self, marker: &syntax::Marker, name: impl FnOnce() -> Arc<str>, ty: &Type) {
         let at = usize::from(marker.index);
         if self.markers.len() <= at {
-            self.markers.resize(at + 1, None);
+            self.markers.resize_with(at + 1, || None);
         }
-        let name = marker.name.as_ref().map_or_else(name, ToString::to_string);
+        let name = marker.name.as_ref().map_or_else(name, |name| Arc::from(&**name));
         self.markers[at] = Some(Marker { name, ty: ty.clone() });
     }
 
@@ -76,7 +76,7 @@ impl Markers {
             values.iter().filter_map(|sent| Some((sent.name?, sent.value))).collect();
         let value = |marker: &Marker| match named.get(&*marker.name) {
             Some(value) => marker.datum(values, *value),
-            None => Err(Reason::Unbound { name: marker.name.clone() }.into()),
+            None => Err(Reason::Unbound { name: marker.name.to_string() }.into()),
         };
         self.iter().map(value).collect()
     }
@@ -92,7 +92,7 @@ impl Marker {
         match normal(&self.ty, bytes) {
             Ok(Cow::Borrowed(bytes)) => Ok(Datum::Value(values.share(bytes))),
             Ok(Cow::Owned(bytes)) => Ok(Datum::Value(bytes.into())),
-            Err(error) => Err(Reason::Value { name: self.name.clone(), error }.into()),
+            Err(error) => Err(Reason::Value { name: self.name.to_string(), error }.into()),
         }
     }
 }

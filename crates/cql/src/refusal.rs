@@ -14,7 +14,8 @@ use kula_values::{TypeError, ValueError};
 pub struct Refusal {
     /// Position in the statement's text. None if the fault lies in the values of a request.
     pub at: Option<Offset>,
-    pub reason: Reason,
+    /// The box keeps the results of the planners' functions small.
+    pub reason: Box<Reason>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -63,8 +64,9 @@ pub enum Reason {
 }
 
 impl Refusal {
+    #[cold]
     pub fn at(at: Offset, reason: impl Into<Reason>) -> Refusal {
-        Refusal { at: Some(at), reason: reason.into() }
+        Refusal { at: Some(at), reason: Box::new(reason.into()) }
     }
 
     /// Sets the refusal's position in the text, unless it has one already.
@@ -81,7 +83,7 @@ impl Refusal {
 
     /// The kind of error that the driver gets.
     pub fn kind(&self) -> ErrorKind {
-        match &self.reason {
+        match &*self.reason {
             Reason::Exists { keyspace, table } => {
                 ErrorKind::AlreadyExists { keyspace: keyspace.clone(), table: table.clone() }
             }
@@ -93,7 +95,7 @@ impl Refusal {
     }
 
     pub fn code(&self) -> &'static Code {
-        match &self.reason {
+        match &*self.reason {
             Reason::NoKeyspace { .. } | Reason::Unknown { .. } | Reason::Type(TypeError::Unknown { .. }) => {
                 &codes::STATEMENT_NAME
             }
@@ -115,8 +117,9 @@ impl Refusal {
 }
 
 impl From<Reason> for Refusal {
+    #[cold]
     fn from(reason: Reason) -> Refusal {
-        Refusal { at: None, reason }
+        Refusal { at: None, reason: Box::new(reason) }
     }
 }
 

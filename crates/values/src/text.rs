@@ -218,5 +218,10 @@ fn from_hex(text: &str) -> Option<Vec<u8>> {
     let digits = text.strip_prefix("0x").or_else(|| text.strip_prefix("0X"))?.as_bytes();
     let four = |digit: u8| char::from(digit).to_digit(16).and_then(|digit| u8::try_from(digit).ok());
     let (pairs, rest) = digits.as_chunks::<2>();
-    rest.is_empty().then(|| pairs.iter().map(|[high, low]| Some(four(*high)? << 4 | four(*low)?)).collect())?
+    // A vector without spare room becomes `Bytes` without a second allocation.
+    let mut bytes = Vec::with_capacity(pairs.len());
+    for [high, low] in pairs {
+        bytes.push(four(*high)? << 4 | four(*low)?);
+    }
+    rest.is_empty().then_some(bytes)
 }

@@ -13,10 +13,11 @@ use kula_coordinator::CellChange;
 use kula_lattice::CellId;
 use kula_types::ColumnId;
 use kula_values::{Native, Type, ValueError, compare, parts};
+use std::sync::Arc;
 
 #[derive(Clone, Debug)]
 pub(super) struct Assignment {
-    name: String,
+    name: Arc<str>,
     pub column: ColumnId,
     pub is_static: bool,
     ty: Type,
@@ -64,13 +65,13 @@ impl Assignment {
                 return Err(Reason::rule(&*column.name, "is a part of the key and cannot be changed").into());
             }
         };
-        let (name, ty) = (column.name.to_string(), column.ty.clone());
+        let (name, ty) = (Arc::clone(&column.name), column.ty.clone());
         Ok(Assignment { name, column: id, is_static, ty, operation })
     }
 
     /// An assignment of an `UPDATE`.
     pub fn of_change(preparer: &mut Preparer, column: &Column, change: &Change) -> Result<Assignment, Refusal> {
-        let label = Label::Name(&column.name);
+        let label = Label::Column(&column.name);
         let operation = match (change, &column.ty) {
             (Change::Add(amount) | Change::Subtract(amount), ty) if ty.is_counter() => {
                 let is_negated = matches!(change, Change::Subtract(_));
@@ -114,7 +115,7 @@ impl Assignment {
 
     /// The assignment for a `DELETE` of a part of a row.
     pub fn of_target(preparer: &mut Preparer, column: &Column, target: &Target) -> Result<Assignment, Refusal> {
-        let label = Label::Name(&column.name);
+        let label = Label::Column(&column.name);
         let operation = match (target, &column.ty) {
             (Target::Column(_), ty) if ty.is_multi_cell() || ty.is_counter() => Operation::Delete,
             (Target::Column(_), ty) => Operation::Set(Term::null(ty.clone())),
@@ -144,7 +145,7 @@ impl Assignment {
 
     /// Appends the changes of cells. `list` has the elements of the column if they are needed.
     pub fn changes(&self, context: Context, list: &[Element], out: &mut Vec<CellChange>) -> Result<(), Refusal> {
-        let refused = |error| Refusal::from(Reason::Value { name: self.name.clone(), error });
+        let refused = |error| Refusal::from(Reason::Value { name: self.name.to_string(), error });
         let term = match &self.operation {
             Operation::Set(term) | Operation::Add(term) | Operation::Prepend(term) | Operation::Remove(term) => term,
             Operation::SetElement { value, .. } | Operation::Count { amount: value, .. } => value,
@@ -247,7 +248,7 @@ impl Assignment {
             }
         };
         if !is_index {
-            let refused = |error| Refusal::from(Reason::Value { name: self.name.clone(), error });
+            let refused = |error| Refusal::from(Reason::Value { name: self.name.to_string(), error });
             return key_path(&key.ty, &value).map(Some).map_err(refused);
         }
         let index = value[..].try_into().ok().and_then(|bytes| usize::try_from(i32::from_be_bytes(bytes)).ok());

@@ -1,12 +1,12 @@
 //! The conditions on the key of a writing statement, which select its rows.
 
 use crate::{
-    condition::{Condition, combinations, edge, in_key, key_markers, shown, width},
+    condition::{Condition, NamedColumns, combinations, edge, in_key, key_markers, shown, width},
     definitions::{ColumnLocation, Table},
     refusal::{Reason, Refusal},
     slices::slices,
     syntax::{Left, Operator, Relation},
-    term::{Context, Preparer, Term},
+    term::{Context, Preparer},
 };
 use bytes::Bytes;
 use kula_lattice::Slice;
@@ -22,8 +22,8 @@ pub(super) struct Keys {
     /// Conditions on the first columns.
     clustering: Vec<Condition>,
     /// Bounds of the columns after these.
-    from: Bound<Condition>,
-    to: Bound<Condition>,
+    from: Bound<Box<Condition>>,
+    to: Bound<Box<Condition>>,
 }
 
 /// The part of a partition that a statement selects.
@@ -49,7 +49,7 @@ struct Gathered {
 /// A bound, and the position of its first column.
 struct Edge {
     first: usize,
-    bound: Bound<Condition>,
+    bound: Bound<Box<Condition>>,
 }
 
 const FROM: usize = 0;
@@ -57,14 +57,8 @@ const TO: usize = 1;
 
 impl Keys {
     /// The key of an `INSERT`, column by column. Without clustering columns if it writes only static ones.
-    pub fn of_values(table: &Table, partition: Vec<Term>, clustering: Vec<Term>) -> Keys {
-        let condition = |(column, term)| Condition::equal(column, term);
-        Keys {
-            partition: table.partition_key().iter().zip(partition).map(condition).collect(),
-            clustering: table.clustering_key().iter().zip(clustering).map(condition).collect(),
-            from: Bound::Unbounded,
-            to: Bound::Unbounded,
-        }
+    pub fn of_values(partition: Vec<Condition>, clustering: Vec<Condition>) -> Keys {
+        Keys { partition, clustering, from: Bound::Unbounded, to: Bound::Unbounded }
     }
 
     /// The key of an `UPDATE` or a `DELETE`.
@@ -139,10 +133,10 @@ impl Gathered {
             }
         };
         let Some(name) = names.first() else { return Ok(()) };
-        let columns = names.iter().map(|name| Ok(&table.columns[table.find(name)?]));
-        let columns = columns.collect::<Result<Vec<_>, Refusal>>()?;
+        let named = NamedColumns::find(table, names)?;
+        let location = table.columns[named.first].location;
         let fault = |rule| Err(Refusal::at(name.at, Reason::rule(shown(names), rule)));
-        let first = match columns[0].location {
+        let first = match location {
             ColumnLocation::PartitionKey(_) if names.len() > 1 => {
                 return fault("are not all columns of the clustering key");
             }
@@ -151,12 +145,12 @@ impl Gathered {
                 return fault("is no part of the key, which alone can stand after WHERE here");
             }
         };
-        let is_partition = matches!(columns[0].location, ColumnLocation::PartitionKey(_));
-        let is_in_order = (first..).zip(&columns).all(|(at, column)| column.location == ColumnLocation::Clustering(at));
-        if !is_partition && !is_in_order {
+        let is_partition = matches!(location, ColumnLocation::PartitionKey(_));
+        if !is_partition && !named.are_clustering_in_order {
             return fault("are not columns of the clustering key in its order");
         }
-        let condition = Condition::of_relation(preparer, &columns, names, relation)?;
+        let columns = &table.columns[named.first..][..names.len()];
+        let condition = Condition::of_relation(preparer, columns, names, relation)?;
         let (edge, bound) = match relation.operator {
             Operator::Equal | Operator::In => {
                 let slot = if is_partition { &mut self.partition[first] } else { &mut self.clustering[first] };
@@ -169,10 +163,10 @@ impl Gathered {
                 return Ok(());
             }
             _ if is_partition => return fault("is a part of the partition key, and takes only = and IN"),
-            Operator::Greater => (FROM, Bound::Excluded(condition)),
-            Operator::GreaterOrEqual => (FROM, Bound::Included(condition)),
-            Operator::Less => (TO, Bound::Excluded(condition)),
-            Operator::LessOrEqual => (TO, Bound::Included(condition)),
+            Operator::Greater => (FROM, Bound::Excluded(Box::new(condition))),
+            Operator::GreaterOrEqual => (FROM, Bound::Included(Box::new(condition))),
+            Operator::Less => (TO, Bound::Excluded(Box::new(condition))),
+            Operator::LessOrEqual => (TO, Bound::Included(Box::new(condition))),
             _ => return fault("takes only =, IN, <, <=, > and >= here"),
         };
         match self.bounds[edge].replace(Edge { first, bound }) {
@@ -182,11 +176,10 @@ impl Gathered {
     }
 
     fn finish(self, table: &Table) -> Result<Keys, Refusal> {
-        let mut partition = Vec::with_capacity(self.partition.len());
-        for (condition, column) in self.partition.into_iter().zip(table.partition_key()) {
-            let missing = || Reason::rule(&*column.name, "is a part of the partition key and needs a condition");
-            partition.push(condition.ok_or_else(missing)?);
-        }
+        let partition = self.partition.into_iter().zip(table.partition_key()).map(|(condition, column)| {
+            condition.ok_or_else(|| Reason::rule(&*column.name, "is a part of the partition key and needs a condition"))
+        });
+        let partition = partition.collect::<Result<_, _>>()?;
         let known = self.is_covered.iter().take_while(|is_covered| **is_covered).count();
         let gap =
             || Reason::rule(&*table.clustering_key()[known].name, "needs a condition too: it stands before others");

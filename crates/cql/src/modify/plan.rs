@@ -26,7 +26,7 @@ pub struct Plan {
     /// `crate::batch_log`.
     pub batch: Option<BatchKind>,
     /// The date that a batch gives to all its statements.
-    pub(super) timestamp: Option<Term>,
+    pub(super) timestamp: Option<Box<Term>>,
     pub(super) steps: Vec<Step>,
 }
 
@@ -36,8 +36,8 @@ pub(super) struct Step {
     pub table: Arc<Table>,
     pub stored: Arc<kula_schema::Table>,
     pub keys: Keys,
-    pub timestamp: Option<Term>,
-    pub ttl: Option<Term>,
+    pub timestamp: Option<Box<Term>>,
+    pub ttl: Option<Box<Term>>,
     pub action: Action,
 }
 

@@ -7,11 +7,12 @@ use super::{
     plan::{Action, Plan, Step},
 };
 use crate::{
+    condition::Condition,
     definitions::{ColumnLocation, Table},
     markers::Markers,
     refusal::{Reason, Refusal},
     scope::Scope,
-    syntax::{self, Batch, Condition, Delete, Insert, InsertValues, Modification, Name, Target, Update, Using},
+    syntax::{self, Batch, Delete, Insert, InsertValues, Modification, Name, Target, Update, Using},
     term::{Label, NoInputs, Preparer, Term},
 };
 use kula_schema::TableKind;
@@ -78,10 +79,10 @@ fn step(
             let reason = Reason::rule("a timestamp", "stands before a batch or in its statements, not in both");
             return Err(Refusal::at(timestamp.at, reason));
         }
-        timestamp => timestamp.as_ref().map(|timestamp| date(&mut preparer, timestamp)).transpose()?,
+        Some(timestamp) => Some(date(&mut preparer, timestamp)?),
+        None => None,
     };
-    let ttl = using.ttl.as_ref().map(|ttl| preparer.term(ttl, &Label::Name("[ttl]"), &Native::Int.into()));
-    let ttl = ttl.transpose()?;
+    let ttl = using.ttl.as_ref().map(|ttl| preparer.boxed(ttl, "[ttl]", Native::Int)).transpose()?;
     if markers.table.is_none() {
         markers.table = Some(Arc::clone(table));
         markers.partition_key = keys.markers();
@@ -102,8 +103,8 @@ fn check_merging(table: &kula_schema::Table, modification: &Modification) -> Res
     }
 }
 
-fn date(preparer: &mut Preparer, timestamp: &syntax::Term) -> Result<Term, Refusal> {
-    preparer.term(timestamp, &Label::Name("[timestamp]"), &Native::Bigint.into())
+fn date(preparer: &mut Preparer, timestamp: &syntax::Term) -> Result<Box<Term>, Refusal> {
+    preparer.boxed(timestamp, "[timestamp]", Native::Bigint)
 }
 
 fn no_condition(is_conditional: bool) -> Result<(), Refusal> {
@@ -120,7 +121,7 @@ fn insert<'t>(preparer: &mut Preparer, insert: &'t Insert<'t>) -> Result<Clauses
         let what = format!("{} columns and {} values", columns.len(), values.len());
         return Err(Refusal::at(insert.table.name.at, Reason::rule(what, "are not equally many")));
     }
-    let mut terms: Vec<Option<Term>> = vec![None; table.columns.len()];
+    let mut terms: Vec<Option<Term>> = table.columns.iter().map(|_| None).collect();
     let (mut has_statics, mut has_rows) = (false, false);
     for (name, value) in columns.iter().zip(values) {
         let position = table.find(name)?;
@@ -130,16 +131,18 @@ fn insert<'t>(preparer: &mut Preparer, insert: &'t Insert<'t>) -> Result<Clauses
             ColumnLocation::Static(_) => has_statics = true,
             ColumnLocation::Clustering(_) | ColumnLocation::Regular(_) | ColumnLocation::ContentType => has_rows = true,
         }
-        let term = preparer.term(value, &Label::Name(&column.name), &column.ty)?;
+        let term = preparer.term(value, &Label::Column(&column.name), &column.ty)?;
         if terms[position].replace(term).is_some() {
             return Err(twice(name));
         }
     }
-    let (mut partition, mut clustering, mut assignments) = (Vec::new(), Vec::new(), Vec::new());
+    let mut partition = Vec::with_capacity(table.partition_key().len());
+    let mut clustering = Vec::with_capacity(table.clustering.len());
+    let mut assignments = Vec::with_capacity(columns.len().saturating_sub(table.partition_key().len()));
     for (column, term) in table.columns.iter().zip(terms) {
         match (column.location, term) {
-            (ColumnLocation::PartitionKey(_), Some(term)) => partition.push(term),
-            (ColumnLocation::Clustering(_), Some(term)) => clustering.push(term),
+            (ColumnLocation::PartitionKey(_), Some(term)) => partition.push(Condition::equal(column, term)),
+            (ColumnLocation::Clustering(_), Some(term)) => clustering.push(Condition::equal(column, term)),
             (ColumnLocation::Clustering(_), None) if has_statics && !has_rows => {}
             (ColumnLocation::PartitionKey(_) | ColumnLocation::Clustering(_), None) => {
                 let reason = Reason::rule(&*column.name, "is a part of the key and needs a value");
@@ -149,7 +152,7 @@ fn insert<'t>(preparer: &mut Preparer, insert: &'t Insert<'t>) -> Result<Clauses
             (_, None) => {}
         }
     }
-    let keys = Keys::of_values(table, partition, clustering);
+    let keys = Keys::of_values(partition, clustering);
     Ok(Clauses { using: &insert.using, keys, action: Action::Insert(assignments) })
 }
 
@@ -183,7 +186,7 @@ fn update<'t>(preparer: &mut Preparer, update: &'t Update<'t>) -> Result<Clauses
 }
 
 fn delete<'t>(preparer: &mut Preparer, delete: &'t Delete<'t>) -> Result<Clauses<'t>, Refusal> {
-    no_condition(matches!(delete.condition, Some(Condition::Exists | Condition::All(_))))?;
+    no_condition(delete.condition.is_some())?;
     let table = preparer.table;
     let mut assignments = Vec::with_capacity(delete.targets.len());
     for target in &delete.targets {

@@ -3,12 +3,12 @@
 use super::{ListOf, Lists, PartitionWrite};
 use crate::{
     cells::{self, Element},
-    definitions::{ColumnLocation, Table},
+    definitions::{ColumnLocation, Definitions, Table},
     fixture::{self, delta, planned},
     markers::Datum,
     protocol::{BoundValue, Values},
     refusal::Refusal,
-    syntax::parse,
+    syntax::{Statement, parse},
     term::Context,
 };
 use bytes::Bytes;
@@ -342,6 +342,17 @@ fn drivers_learn_which_markers_make_the_partition_key() {
     assert_eq!(markers("DELETE FROM events WHERE id = ? AND day = ? AND tenant = ?"), [2, 1]);
     assert_eq!(markers("DELETE FROM events WHERE day = ? AND tenant = 5"), [] as [u16; 0]);
     assert_eq!(markers("DELETE FROM people WHERE id IN (?, ?)"), [] as [u16; 0]);
+}
+
+#[test]
+fn the_marker_of_a_quoted_column_has_its_name_without_quotes() {
+    let schema =
+        fixture::schema(&[r#"CREATE TABLE t ("Id" int, "from" int, "Note" text, PRIMARY KEY ("Id", "from"))"#]);
+    let definitions = Definitions::of(&schema);
+    let parsed = parse(r#"UPDATE t SET "Note" = ? WHERE "Id" = ? AND "from" IN ?"#).unwrap();
+    let Statement::Modification(update) = &parsed.statement else { panic!("{parsed:?}") };
+    let markers = super::prepare(update, fixture::scope(&definitions)).unwrap().markers;
+    assert_eq!(markers.iter().map(|marker| &*marker.name).collect::<Vec<_>>(), ["Note", "Id", "in(from)"]);
 }
 
 #[test]

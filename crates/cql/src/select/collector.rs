@@ -70,8 +70,8 @@ impl<'a> Collector<'a> {
         is_sorted: bool,
     ) -> Result<Collector<'a>, Refusal> {
         let context = Context { bound: request.bound, inputs: &[], moment: request.moment };
-        let of_result = limit(plan.limit.as_ref(), "LIMIT", context)?;
-        let of_partition = limit(plan.per_partition_limit.as_ref(), "PER PARTITION LIMIT", context)?;
+        let of_result = limit(plan.limit.as_deref(), "LIMIT", context)?;
+        let of_partition = limit(plan.per_partition_limit.as_deref(), "PER PARTITION LIMIT", context)?;
         let of_partition = if plan.is_distinct { 1 } else { of_partition };
         let page_size = request.page_size.filter(|size| *size > 0).map(|size| size as usize);
         let rows = before.map_or(0, |before| before.rows as usize);

@@ -68,8 +68,8 @@ impl Filter {
             Test::From(bound) => BoundTest::Between(edge(bound, context)?, Bound::Unbounded),
             Test::To(bound) => BoundTest::Between(Bound::Unbounded, edge(bound, context)?),
             Test::Has { key, value: element } => BoundTest::Has {
-                key: key.as_ref().map(value).transpose()?,
-                value: element.as_ref().map(value).transpose()?,
+                key: key.as_deref().map(value).transpose()?,
+                value: element.as_deref().map(value).transpose()?,
             },
         };
         Ok(BoundFilter { columns: &self.columns, test })

@@ -54,7 +54,7 @@ pub(super) enum Stamp {
 pub(super) enum Part {
     Whole,
     /// The cell of a set's element, or of a map's key.
-    Element(Term),
+    Element(Box<Term>),
     /// The cell of a user type's field, by its position.
     Field(usize),
 }

@@ -43,8 +43,8 @@ pub struct Plan {
     pub(super) is_reverse: bool,
     /// The columns of `ORDER BY`, if `IN` may name several partitions.
     pub(super) sort_by: Vec<SortColumn>,
-    pub(super) per_partition_limit: Option<Term>,
-    pub(super) limit: Option<Term>,
+    pub(super) per_partition_limit: Option<Box<Term>>,
+    pub(super) limit: Option<Box<Term>>,
 }
 
 pub struct PageRequest<'a> {

@@ -14,7 +14,7 @@ use crate::{
     refusal::{Reason, Refusal},
     scope::Scope,
     syntax::{self, Select},
-    term::{Label, NoInputs, Preparer},
+    term::{NoInputs, Preparer},
 };
 use kula_values::{Native, Order};
 use std::sync::Arc;
@@ -34,11 +34,13 @@ fn plan(select: &Select, scope: Scope, table: &Arc<Table>) -> Result<Plan, Refus
     }
     let (mut markers, mut inputs) = (Markers::default(), RowInputs::default());
     let (selection, columns) = selection(&select.selectors, scope, table, &mut markers, &mut inputs)?;
-    let shown: Vec<usize> = inputs.columns().collect();
+    let has_static_column = table.columns.iter().any(|column| matches!(column.location, ColumnLocation::Static(_)));
+    // Only the rules for static columns and for `DISTINCT` ask which columns are shown.
+    let shown: Vec<usize> = if has_static_column || select.distinct { inputs.columns().collect() } else { Vec::new() };
     let mut preparer = Preparer { scope, table, markers: &mut markers, inputs: &mut NoInputs };
     let relations = Relations::check(&mut preparer, &select.relations)?;
     let mut count = |term: &Option<syntax::Term>, name| {
-        term.as_ref().map(|term| preparer.term(term, &Label::Name(name), &Native::Int.into())).transpose()
+        term.as_ref().map(|term| preparer.boxed(term, name, Native::Int)).transpose()
     };
     let per_partition_limit = count(&select.per_partition_limit, "[per_partition_limit]")?;
     let limit = count(&select.limit, "[limit]")?;
@@ -58,14 +60,13 @@ fn plan(select: &Select, scope: Scope, table: &Arc<Table>) -> Result<Plan, Refus
         true => sort_columns(table, &select.order_by, &mut inputs)?,
         false => Vec::new(),
     };
-    let has_static_column = table.columns.iter().any(|column| matches!(column.location, ColumnLocation::Static(_)));
     markers.table = Some(Arc::clone(table));
     markers.partition_key = restrictions.markers();
     Ok(Plan {
         markers,
         table: Arc::clone(table),
         columns: columns.into(),
-        has_statics: inputs.has_statics(table) || (has_static_column && !restrictions.restricts_rows()),
+        has_statics: has_static_column && (inputs.has_statics(table) || !restrictions.restricts_rows()),
         selection,
         inputs,
         restrictions,

@@ -1,8 +1,8 @@
 //! The relations after the `WHERE` of a `SELECT`, each checked against its columns and against the other relations.
 
 use crate::{
-    condition::{Condition, shown},
-    definitions::{Column, ColumnLocation},
+    condition::{Condition, NamedColumns, shown},
+    definitions::Column,
     refusal::{Reason, Refusal},
     syntax::{Left, Name, Offset, Operator, Relation},
     term::{Label, Preparer, Term},
@@ -27,18 +27,18 @@ pub(super) enum Test {
     /// `=` and `IN`.
     OneOf(Condition),
     /// `>` and `>=`; never unbounded.
-    From(Bound<Condition>),
+    From(Bound<Box<Condition>>),
     /// `<` and `<=`; never unbounded.
-    To(Bound<Condition>),
+    To(Bound<Box<Condition>>),
     /// `CONTAINS`, `CONTAINS KEY`, and `map[key] =`: an element with this key, this value, or both.
-    Has { key: Option<Term>, value: Option<Term> },
+    Has { key: Option<Box<Term>>, value: Option<Box<Term>> },
 }
 
 /// The bounds of `token(..)`.
 #[derive(Clone, Debug)]
 pub(super) struct Tokens {
-    pub from: Bound<Term>,
-    pub to: Bound<Term>,
+    pub from: Bound<Box<Term>>,
+    pub to: Bound<Box<Term>>,
 }
 
 #[derive(Debug)]
@@ -60,7 +60,7 @@ impl Relations {
             return Err(Reason::TooMany { what: "conditions after WHERE", max: RELATIONS_MAX, found }.into());
         }
         let tokens = Tokens { from: Bound::Unbounded, to: Bound::Unbounded };
-        let mut checked = Relations { restrictions: Vec::new(), tokens };
+        let mut checked = Relations { restrictions: Vec::with_capacity(relations.len()), tokens };
         for relation in relations {
             match &relation.left {
                 Left::Column(name) | Left::Element(name, _) => checked.add(preparer, slice::from_ref(name), relation),
@@ -78,14 +78,13 @@ impl Relations {
         let table = preparer.table;
         let Some(Name { at, .. }) = names.first() else { return Ok(()) };
         let fault = |rule| Err(Refusal::at(*at, Reason::rule(shown(names), rule)));
-        let positions = names.iter().map(|name| table.find(name)).collect::<Result<Vec<_>, _>>()?;
-        let columns: Vec<&Column> = positions.iter().map(|position| &table.columns[*position]).collect();
-        let range = positions[0]..positions[0] + positions.len();
-        let is_clustering = columns.iter().all(|column| matches!(column.location, ColumnLocation::Clustering(_)));
-        if matches!(relation.left, Left::Columns(_)) && !(is_clustering && range.clone().eq(positions)) {
+        let named = NamedColumns::find(table, names)?;
+        if matches!(relation.left, Left::Columns(_)) && !named.are_clustering_in_order {
             return fault("are not columns of the clustering key in its order");
         }
-        let test = test(preparer, &columns, names, relation).map_err(|refusal| refusal.or_at(*at))?;
+        let range = named.first..named.first + names.len();
+        let test =
+            test(preparer, &table.columns[range.clone()], names, relation).map_err(|refusal| refusal.or_at(*at))?;
         let restriction = Restriction { columns: range, test, at: *at };
         if !self.restrictions.iter().all(|other| other.goes_with(&restriction)) {
             return fault(MORE_THAN_ONE);
@@ -110,7 +109,7 @@ impl Restriction {
     }
 }
 
-fn test(preparer: &mut Preparer, columns: &[&Column], names: &[Name], relation: &Relation) -> Result<Test, Refusal> {
+fn test(preparer: &mut Preparer, columns: &[Column], names: &[Name], relation: &Relation) -> Result<Test, Refusal> {
     let fault = |rule| Err(Reason::rule(shown(names), rule).into());
     let is_of_element = matches!(relation.left, Left::Element(..));
     let bound = match relation.operator {
@@ -118,8 +117,8 @@ fn test(preparer: &mut Preparer, columns: &[&Column], names: &[Name], relation: 
             return Err(Reason::NotThere { feature: "indexes, which LIKE needs," }.into());
         }
         Operator::NotEqual | Operator::IsNotNull => return fault("takes only =, IN, <, <=, >, >= and CONTAINS"),
-        Operator::Contains | Operator::ContainsKey => return element_test(preparer, columns[0], relation),
-        _ if is_of_element => return element_test(preparer, columns[0], relation),
+        Operator::Contains | Operator::ContainsKey => return element_test(preparer, &columns[0], relation),
+        _ if is_of_element => return element_test(preparer, &columns[0], relation),
         _ if columns[0].ty.is_multi_cell() => return fault("is not frozen, and cannot be compared as a whole"),
         Operator::Equal | Operator::In => {
             return Condition::of_relation(preparer, columns, names, relation).map(Test::OneOf);
@@ -128,15 +127,15 @@ fn test(preparer: &mut Preparer, columns: &[&Column], names: &[Name], relation: 
         Operator::Greater | Operator::Less => Bound::Excluded,
         Operator::GreaterOrEqual | Operator::LessOrEqual => Bound::Included,
     };
-    let bound = bound(Condition::of_relation(preparer, columns, names, relation)?);
+    let bound = bound(Box::new(Condition::of_relation(preparer, columns, names, relation)?));
     let is_lower = matches!(relation.operator, Operator::Greater | Operator::GreaterOrEqual);
     Ok(if is_lower { Test::From(bound) } else { Test::To(bound) })
 }
 
 fn element_test(preparer: &mut Preparer, column: &Column, relation: &Relation) -> Result<Test, Refusal> {
-    let name = Label::Name(&column.name);
+    let name = Label::Column(&column.name);
     let (key_label, value_label) = (Label::Key(&name), Label::Value(&name));
-    let mut term = |term, label, ty: &Type| preparer.term(term, label, ty).map(Some);
+    let mut term = |term, label, ty: &Type| preparer.term(term, label, ty).map(Box::new).map(Some);
     let right = &relation.right;
     match (&relation.left, relation.operator, column.ty.thawed()) {
         (Left::Column(_), Operator::Contains, Type::List(value) | Type::Set(value) | Type::Map(_, value)) => {
@@ -164,7 +163,7 @@ impl Tokens {
         if !positions.into_iter().eq(0..preparer.table.partition_key().len()) {
             return fault("takes all columns of the partition key, in its order");
         }
-        let mut term = || preparer.term(&relation.right, &Label::Name("partition key token"), &Native::Bigint.into());
+        let mut term = || preparer.boxed(&relation.right, "partition key token", Native::Bigint);
         let (from, to) = match relation.operator {
             Operator::Equal => term().map(|term| (Bound::Included(term.clone()), Bound::Included(term)))?,
             Operator::Greater => (Bound::Excluded(term()?), Bound::Unbounded),

@@ -32,8 +32,8 @@ pub(super) struct Restrictions {
     /// Conditions on the first clustering columns.
     clustering: Vec<Condition>,
     /// Bounds of the columns after these.
-    from: Bound<Condition>,
-    to: Bound<Condition>,
+    from: Bound<Box<Condition>>,
+    to: Bound<Box<Condition>>,
     /// On the partition key and on static columns.
     pub partition_filters: Vec<Filter>,
     pub row_filters: Vec<Filter>,
@@ -55,7 +55,7 @@ impl Restrictions {
         let names_key = |of: &&Restriction| of.columns.start < key_columns && matches!(of.test, Test::OneOf(_));
         let has_key = restrictions.iter().filter(names_key).count() == key_columns;
         let mut all = Restrictions {
-            partition: Vec::new(),
+            partition: Vec::with_capacity(if has_key { key_columns } else { 0 }),
             tokens,
             clustering: Vec::new(),
             from: Bound::Unbounded,
@@ -144,7 +144,7 @@ impl Restrictions {
 
     /// The range of tokens; None if it has none. The lowest token stands for either end of the ring, as in Cassandra.
     pub fn tokens(&self, context: Context) -> Result<Option<RangeInclusive<Token>>, Refusal> {
-        let edge = |bound: &Bound<Term>, end: Token, inward: i64| -> Result<Option<Token>, Refusal> {
+        let edge = |bound: &Bound<Box<Term>>, end: Token, inward: i64| -> Result<Option<Token>, Refusal> {
             let (Bound::Included(term) | Bound::Excluded(term)) = bound else { return Ok(Some(end)) };
             let token = match term.evaluate(context)? {
                 Datum::Value(value) => value[..].try_into().ok().map(i64::from_be_bytes),

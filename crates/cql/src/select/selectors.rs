@@ -42,17 +42,21 @@ pub(super) fn selection(
     inputs: &mut RowInputs,
 ) -> Result<(Selection, Vec<protocol::Column>), Refusal> {
     let mut finder = Finder { scope, table, inputs, aggregates: Vec::new(), is_within_aggregate: false };
-    let (mut terms, mut columns) = (Vec::new(), Vec::new());
+    let count = if selectors.is_empty() { table.columns.len() } else { selectors.len() };
+    let (mut terms, mut columns) = (Vec::with_capacity(count), Vec::with_capacity(count));
     let mut show = |name: String, term: Term| {
         let (keyspace, table) = (table.keyspace.clone(), table.name.clone());
         columns.push(protocol::Column { keyspace, table, name, ty: term.ty.clone() });
         terms.push(term);
     };
     if selectors.is_empty() {
-        table.columns.iter().enumerate().for_each(|(at, column)| show(column.name.to_string(), finder.column(at)));
+        table.columns.iter().enumerate().for_each(|(at, column)| show(String::from(&*column.name), finder.column(at)));
     }
     for selector in selectors {
-        let term = finder.term(&selector.term, &Label::Name("[selection]"), markers)?;
+        let term = match &selector.term.kind {
+            TermKind::Column(name) => finder.column(table.find(name)?),
+            _ => finder.term(&selector.term, &Label::Name("[selection]"), markers)?,
+        };
         show(column_name(selector, table, &term.ty), term);
     }
     Ok((Selection { terms, aggregates: finder.aggregates }, columns))
@@ -138,7 +142,7 @@ impl Finder<'_> {
             (TermKind::Column(_), _) => Part::Whole,
             (TermKind::Element(element), Type::Set(key) | Type::Map(key, _)) => {
                 let mut preparer = Preparer { scope: self.scope, table: self.table, markers, inputs: &mut NoInputs };
-                Part::Element(preparer.term(&element.key, &Label::Key(&Label::Name(&column.name)), key)?)
+                Part::Element(preparer.term(&element.key, &Label::Key(&Label::Column(&column.name)), key)?.into())
             }
             (TermKind::Field(field), Type::User(user)) => {
                 let known = user.fields.iter().map(|field| field.name.as_str());

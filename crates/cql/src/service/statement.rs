@@ -111,7 +111,7 @@ impl Statement {
             markers.iter().map(|marker| Column {
                 keyspace: table.keyspace.clone(),
                 table: table.name.clone(),
-                name: marker.name.clone(),
+                name: marker.name.to_string(),
                 ty: marker.ty.clone(),
             })
         });

@@ -50,14 +50,7 @@ keywords! {
 impl Keyword {
     /// The keyword that a word is, in whatever letters it is written.
     pub fn of(word: &[u8]) -> Option<Keyword> {
-        let mut slot = slot_of(word);
-        while let Some((keyword, text)) = SLOTS[slot].and_then(|index| KEYWORDS.get(usize::from(index))) {
-            if text.as_bytes().eq_ignore_ascii_case(word) {
-                return Some(*keyword);
-            }
-            slot = (slot + 1) % SLOT_COUNT;
-        }
-        None
+        Some(Word::first_of(word)).filter(|first| first.length == word.len())?.keyword()
     }
 
     /// Every keyword, for completion.
@@ -81,33 +74,84 @@ impl Keyword {
     }
 }
 
-// The table of keywords is a hash table that the compiler fills: each word of each statement is looked up in it.
+/// A run of letters, digits and `_`. One pass finds its end and a number to compare with those of keywords.
+#[derive(Clone, Copy)]
+pub(super) struct Word {
+    /// In bytes.
+    pub length: usize,
+    /// The last 16 bytes in capitals, the last one lowest. Keywords are shorter, so no longer word equals one.
+    capitals: u128,
+}
 
-const SLOT_COUNT: usize = 1024;
-const SLOTS: [Option<u8>; SLOT_COUNT] = slots();
-const _: () = assert!(KEYWORDS.len() < u8::MAX as usize);
+impl Word {
+    /// The word with which a text begins; it may be empty.
+    #[inline]
+    pub const fn first_of(text: &[u8]) -> Word {
+        let (mut length, mut capitals) = (0, 0);
+        while length < text.len() && CAPITALS[text[length] as usize] != 0 {
+            capitals = capitals << 8 | CAPITALS[text[length] as usize] as u128;
+            length += 1;
+        }
+        Word { length, capitals }
+    }
 
-#[allow(clippy::cast_possible_truncation, reason = "there are fewer than 256 keywords")]
-const fn slots() -> [Option<u8>; SLOT_COUNT] {
-    let mut slots = [None; SLOT_COUNT];
-    let mut index = 0;
-    while index < KEYWORDS.len() {
-        let mut slot = slot_of(KEYWORDS[index].1.as_bytes());
-        while slots[slot].is_some() {
+    #[inline]
+    pub fn keyword(self) -> Option<Keyword> {
+        let mut slot = self.slot();
+        while let Some(keyword) = TABLE.slots[slot] {
+            if TABLE.capitals[keyword as usize] == self.capitals {
+                return Some(keyword);
+            }
             slot = (slot + 1) % SLOT_COUNT;
         }
-        slots[slot] = Some(index as u8);
-        index += 1;
+        None
     }
-    slots
+
+    #[allow(clippy::cast_possible_truncation, reason = "the last eight letters suffice for a hash")]
+    const fn slot(self) -> usize {
+        ((self.capitals as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> (u64::BITS - SLOT_COUNT.ilog2())) as usize
+    }
 }
 
-/// Depends on the length and on three letters, small or capital.
-const fn slot_of(word: &[u8]) -> usize {
-    let [first, .., last] = word else { return 0 };
-    let letters = [*first | 0x20, word[1] | 0x20, *last | 0x20, word.len().to_le_bytes()[0]];
-    (u32::from_le_bytes(letters).wrapping_mul(0x9e37_79b1) >> 22) as usize
+/// The capital of each byte that a word may contain, and 0 for the others.
+static CAPITALS: [u8; 256] = {
+    let mut table = [0; 256];
+    let mut byte: u8 = 0;
+    while byte < 128 {
+        if byte.is_ascii_alphanumeric() || byte == b'_' {
+            table[byte as usize] = byte.to_ascii_uppercase();
+        }
+        byte += 1;
+    }
+    table
+};
+
+const SLOT_COUNT: usize = 1024;
+
+/// A hash table with linear probing, which the compiler fills: each word of each statement is looked up in it.
+struct KeywordTable {
+    slots: [Option<Keyword>; SLOT_COUNT],
+    /// `Word::capitals` of each keyword, in the order of the enum.
+    capitals: [u128; KEYWORDS.len()],
 }
+
+static TABLE: KeywordTable = {
+    let mut table = KeywordTable { slots: [None; SLOT_COUNT], capitals: [0; KEYWORDS.len()] };
+    let mut index = 0;
+    while index < KEYWORDS.len() {
+        let (keyword, text) = KEYWORDS[index];
+        let word = Word::first_of(text.as_bytes());
+        assert!(word.length == text.len() && word.length < size_of::<u128>());
+        let mut slot = word.slot();
+        while table.slots[slot].is_some() {
+            slot = (slot + 1) % SLOT_COUNT;
+        }
+        table.slots[slot] = Some(keyword);
+        table.capitals[index] = word.capitals;
+        index += 1;
+    }
+    table
+};
 
 #[cfg(test)]
 mod tests {
@@ -119,6 +163,7 @@ mod tests {
             assert_eq!(Keyword::of(keyword.text().as_bytes()), Some(keyword));
             assert_eq!(Keyword::of(keyword.text().to_lowercase().as_bytes()), Some(keyword));
             assert_eq!(Keyword::of(format!("{}s_", keyword.text()).as_bytes()), None);
+            assert_eq!(Keyword::of(format!("{:x>40}", keyword.text()).as_bytes()), None);
         }
         assert_eq!(["", "k", "customer"].map(|word| Keyword::of(word.as_bytes())), [None; 3]);
     }

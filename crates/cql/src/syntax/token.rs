@@ -6,7 +6,7 @@
 use super::{
     ast::ConstantKind,
     duration::{is_iso_duration_start, is_unit_duration, iso_duration_length},
-    keyword::Keyword,
+    keyword::{Keyword, Word},
 };
 
 /// A piece of a text.
@@ -78,15 +78,19 @@ pub fn tokens(text: &str) -> impl Iterator<Item = Token> {
 #[derive(Clone)]
 pub(super) struct Lexer<'a> {
     text: &'a str,
+    /// Offset of the latest token's first byte.
+    start: usize,
+    /// Offset of the byte behind that token.
     at: usize,
 }
 
 impl<'a> Lexer<'a> {
     pub fn new(text: &'a str) -> Lexer<'a> {
-        Lexer { text, at: 0 }
+        Lexer { text, start: 0, at: 0 }
     }
 
     /// The next token that is no comment. At the end of the text: `End`, every time.
+    #[inline]
     pub fn next(&mut self) -> Token {
         loop {
             let token = self.token();
@@ -96,28 +100,48 @@ impl<'a> Lexer<'a> {
         }
     }
 
+    #[inline]
     fn token(&mut self) -> Token {
-        let bytes = self.text.as_bytes();
-        while matches!(bytes.get(self.at), Some(b' ' | b'\t' | b'\n' | b'\r')) {
-            self.at += 1;
+        Token { kind: self.scan(), start: self.start, end: self.at }
+    }
+
+    /// Moves to the next token. The result is the kind alone, because that fits a register.
+    fn scan(&mut self) -> TokenKind {
+        let mut rest = &self.text.as_bytes()[self.at..];
+        while let [b' ' | b'\t' | b'\n' | b'\r', behind @ ..] = rest {
+            rest = behind;
         }
-        let start = self.at;
-        let (kind, length) = match &bytes[start..] {
-            [] => (TokenKind::End, 0),
-            rest @ [b'a'..=b'z' | b'A'..=b'Z', ..] => word(rest),
-            [first, rest @ ..] => match symbol(*first, rest.first()) {
-                Some(symbol) => (TokenKind::Symbol(symbol), symbol.text().len()),
-                None => other(&self.text[start..], *first),
+        self.start = self.text.len() - rest.len();
+        match rest {
+            [] => self.take(TokenKind::End, 0),
+            [b'a'..=b'z' | b'A'..=b'Z', ..] if !may_be_uuid(rest) && !is_iso_duration_start(rest) => {
+                let (kind, length) = word(rest);
+                self.take(kind, length)
+            }
+            [first, behind @ ..] => match symbol(*first, behind.first()) {
+                Some(symbol) => self.take(TokenKind::Symbol(symbol), symbol.text().len()),
+                None => self.scan_other(*first),
             },
-        };
-        self.at = start + length;
-        Token { kind, start, end: self.at }
+        }
+    }
+
+    // Inlined, these rarer tokens would make `scan` save registers for each word and symbol.
+    #[inline(never)]
+    fn scan_other(&mut self, first: u8) -> TokenKind {
+        let (kind, length) = other(&self.text[self.start..], first);
+        self.take(kind, length)
+    }
+
+    fn take(&mut self, kind: TokenKind, length: usize) -> TokenKind {
+        self.at = self.start + length;
+        kind
     }
 }
 
-/// Kind and length of the token at the beginning of `rest` that is no word and no symbol.
+/// Kind and length of the token at the beginning of `rest` that is no symbol, and may be something else than a word.
 fn other(rest: &str, first: u8) -> (TokenKind, usize) {
     match first {
+        b'a'..=b'z' | b'A'..=b'Z' => constant_or_word(rest.as_bytes()),
         b'0'..=b'9' => number(rest),
         b'\'' => quoted(rest, '\'', TokenKind::Constant(ConstantKind::String), Invalid::OpenString),
         b'"' if rest.starts_with("\"\"") && !rest.starts_with("\"\"\"") => (TokenKind::Invalid(Invalid::EmptyName), 2),
@@ -153,26 +177,13 @@ fn quoted(rest: &str, quote: char, kind: TokenKind, open: Invalid) -> (TokenKind
     (TokenKind::Invalid(open), rest.len())
 }
 
-/// Bytes of a word, by a table: most of a statement's text goes this way.
-const IN_WORD: [bool; 256] = {
-    let mut table = [false; 256];
-    let mut byte: u8 = 0;
-    while byte < 128 {
-        table[byte as usize] = byte.is_ascii_alphanumeric() || byte == b'_';
-        byte += 1;
-    }
-    table
-};
-
-fn word_length(rest: &[u8]) -> usize {
-    let mut length = 0;
-    while rest.get(length).is_some_and(|byte| IN_WORD[usize::from(*byte)]) {
-        length += 1;
-    }
-    length
+#[inline]
+fn word(rest: &[u8]) -> (TokenKind, usize) {
+    let word = Word::first_of(rest);
+    (word.keyword().map_or(TokenKind::Name, TokenKind::Keyword), word.length)
 }
 
-fn word(rest: &[u8]) -> (TokenKind, usize) {
+fn constant_or_word(rest: &[u8]) -> (TokenKind, usize) {
     if is_uuid(rest) {
         return (TokenKind::Constant(ConstantKind::Uuid), UUID_LENGTH);
     }
@@ -181,15 +192,18 @@ fn word(rest: &[u8]) -> (TokenKind, usize) {
     {
         return (TokenKind::Constant(ConstantKind::Duration), length);
     }
-    let length = word_length(rest);
-    (Keyword::of(&rest[..length]).map_or(TokenKind::Name, TokenKind::Keyword), length)
+    word(rest)
 }
 
 const UUID_LENGTH: usize = 36;
 
-fn is_uuid(bytes: &[u8]) -> bool {
-    // The first hyphen decides nearly always.
+/// Whether the first hyphen of a UUID is in its place, which decides nearly always.
+fn may_be_uuid(bytes: &[u8]) -> bool {
     bytes.get(8) == Some(&b'-')
+}
+
+fn is_uuid(bytes: &[u8]) -> bool {
+    may_be_uuid(bytes)
         && bytes.len() >= UUID_LENGTH
         && bytes[..UUID_LENGTH].iter().enumerate().all(|(index, byte)| match index {
             8 | 13 | 18 | 23 => *byte == b'-',

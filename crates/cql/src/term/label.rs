@@ -1,12 +1,14 @@
 //! Names of the targets of values, as drivers see them in the metadata of a prepared statement.
 
 use kula_values::Type;
-use std::fmt;
+use std::{fmt, sync::Arc};
 
 /// Made of borrowed parts, because it is written only where a marker stands or something is wrong.
 #[derive(Clone, Copy, Debug)]
 pub enum Label<'a> {
-    /// A column, or a word such as `[ttl]`.
+    /// A column, whose markers share its name.
+    Column(&'a Arc<str>),
+    /// Any other name, such as `[ttl]`.
     Name(&'a str),
     /// The list after `IN`.
     In(&'a Label<'a>),
@@ -28,15 +30,16 @@ impl<'a> Label<'a> {
         if matches!(ty.thawed(), Type::Set(_)) { Label::Value(of) } else { Label::Key(of) }
     }
 
-    /// As `to_string`, without the cost of formatting where the name is a plain one, as nearly always.
-    pub fn text(&self) -> String {
-        if let Label::Name(name) = self { (*name).into() } else { self.to_string() }
+    /// As `to_string`, without an allocation for a column, which is the target of nearly all markers.
+    pub fn text(&self) -> Arc<str> {
+        if let Label::Column(name) = self { Arc::clone(name) } else { self.to_string().into() }
     }
 }
 
 impl fmt::Display for Label<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Label::Column(name) => f.write_str(name),
             Label::Name(name) => f.write_str(name),
             Label::In(of) => write!(f, "in({of})"),
             Label::Key(of) => write!(f, "key({of})"),

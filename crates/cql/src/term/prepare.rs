@@ -78,7 +78,19 @@ impl Draft<'_> {
 impl Preparer<'_> {
     /// A term for a value of this type. `label` names the value's target.
     pub fn term(&mut self, term: &syntax::Term, label: &Label, ty: &Type) -> Result<Term, Refusal> {
-        self.prepare(term, label, Some(ty))
+        match &term.kind {
+            TermKind::Constant(constant) => constant_term(constant, ty, label, term.at),
+            TermKind::Marker(marker) => {
+                self.markers.define(marker, || label.text(), ty);
+                Ok(Term::marker(marker.index, ty.clone()))
+            }
+            _ => self.prepare(term, label, Some(ty)),
+        }
+    }
+
+    /// The term of an optional clause such as `LIMIT`. The box keeps plans without the clause small.
+    pub fn boxed(&mut self, term: &syntax::Term, name: &str, ty: Native) -> Result<Box<Term>, Refusal> {
+        self.term(term, &Label::Name(name), &ty.into()).map(Box::new)
     }
 
     /// A term for a value of any type, as in a `SELECT`.
@@ -98,12 +110,8 @@ impl Preparer<'_> {
             };
         };
         let prepared = match &term.kind {
-            TermKind::Constant(constant) => return constant_term(constant, &ty, label, term.at),
+            TermKind::Constant(_) | TermKind::Marker(_) => return self.term(term, label, &ty),
             TermKind::Null => return Ok(Term::constant(ty, Datum::Null)),
-            TermKind::Marker(marker) => {
-                self.markers.define(marker, || label.text(), &ty);
-                return Ok(Term::marker(marker.index, ty));
-            }
             TermKind::Tuple(parts) if parts.len() == 1 && !matches!(ty.thawed(), Type::Tuple(_)) => {
                 return self.prepare(&parts[0], label, wanted);
             }

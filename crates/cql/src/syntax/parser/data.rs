@@ -58,12 +58,14 @@ impl<'a> Parser<'a> {
     /// `JSON` or `DISTINCT`, which are columns if no selector can begin behind them. So `json - 1` is -1 as JSON, as in
     /// Cassandra.
     fn eat_mode(&mut self, keyword: Keyword) -> bool {
-        let has_selectors = match self.next.kind {
+        if !self.is_keyword(keyword) {
+            return false;
+        }
+        let is_mode = match self.next.kind {
             TokenKind::Symbol(Symbol::Asterisk) => self.lexer.clone().next().kind == TokenKind::Keyword(Keyword::From),
             TokenKind::Keyword(Keyword::Per) => true,
             kind => begins_term(kind, true),
         };
-        let is_mode = self.is_keyword(keyword) && has_selectors;
         if is_mode {
             self.advance();
         }
@@ -202,13 +204,13 @@ impl<'a> Parser<'a> {
     /// An `INSERT`, `UPDATE` or `DELETE`.
     pub(super) fn modification(&mut self) -> Parse<Modification<'a>> {
         if self.eat_keyword(Keyword::Insert) {
-            return Ok(Modification::Insert(self.insert()?));
+            return self.insert().map(Modification::Insert);
         }
         if self.eat_keyword(Keyword::Update) {
-            return Ok(Modification::Update(self.update()?));
+            return self.update().map(Modification::Update);
         }
         self.expect_keyword(Keyword::Delete)?;
-        Ok(Modification::Delete(self.delete()?))
+        self.delete().map(Modification::Delete)
     }
 
     fn insert(&mut self) -> Parse<Insert<'a>> {
@@ -305,6 +307,9 @@ impl<'a> Parser<'a> {
                 Some(ArithmeticOperator::Subtract) => Ok(Change::Subtract(self.value()?)),
                 _ => Ok(Change::Add(self.value()?)),
             };
+        }
+        if self.is_single_token(Columns::None) {
+            return self.single_token().map(Change::Set);
         }
         let first = self.product(Columns::None)?;
         let mut rest = Vec::new();

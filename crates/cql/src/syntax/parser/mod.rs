@@ -36,15 +36,22 @@ pub fn parse(text: &str) -> Result<Parsed<'_>, SyntaxError> {
     }
     let mut parser = Parser::new(text);
     let may_have_password = parser.may_have_password();
-    match parser.only_statement() {
-        Ok(statement) => Ok(Parsed { statement, marker_count: parser.marker_count }),
-        Err(error) if may_have_password => Err(SyntaxError { problem: roles::without_words(error.problem), ..*error }),
-        Err(error) => Err(*error),
+    let parsed = parser.statement();
+    let end = if parsed.is_ok() { parser.end() } else { Ok(()) };
+    match (parsed, end) {
+        (Ok(statement), Ok(())) => Ok(Parsed { statement, marker_count: parser.marker_count }),
+        (Err(error), _) | (_, Err(error)) if may_have_password => {
+            Err(SyntaxError { problem: roles::without_words(error.problem), ..*error })
+        }
+        (Err(error), _) | (_, Err(error)) => Err(*error),
     }
 }
 
 /// The error is boxed, because nearly every rule returns one of these.
 type Parse<T> = Result<T, Box<SyntaxError>>;
+
+/// Elements for which a list has room at first. A vector would choose as many, by a slower path.
+const LIST_CAPACITY: usize = 4;
 
 struct Parser<'a> {
     text: &'a str,
@@ -80,7 +87,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Takes the current token. Past `TOKENS_MAX` the text seems to end, which `error` and `only_statement` tell apart.
+    /// Takes the current token. Past `TOKENS_MAX` the text seems to end, which `error` and `end` tell apart.
     fn advance(&mut self) -> Token {
         let token = self.current;
         self.token_count += 1;
@@ -110,6 +117,7 @@ impl<'a> Parser<'a> {
     }
 
     /// The error for a current token that is none of the expected ones.
+    #[cold]
     fn error<T>(&self) -> Parse<T> {
         let problem = match self.has_too_many_tokens() {
             true => Problem::TooManyTokens,
@@ -181,6 +189,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Keywords that stand one behind the other. Once the first is there, the others must be.
+    #[inline]
     fn eat_keywords(&mut self, keywords: &[Keyword]) -> Parse<bool> {
         let [first, rest @ ..] = keywords else { return Ok(false) };
         if !self.eat_keyword(*first) {
@@ -196,7 +205,7 @@ impl<'a> Parser<'a> {
 
     /// One or more, with commas between them.
     fn list<T>(&mut self, mut one: impl FnMut(&mut Self) -> Parse<T>) -> Parse<Vec<T>> {
-        let mut all = Vec::new();
+        let mut all = Vec::with_capacity(LIST_CAPACITY);
         loop {
             all.push(one(self)?);
             if !self.eat(Symbol::Comma) {
@@ -215,7 +224,7 @@ impl<'a> Parser<'a> {
 
     /// One or more with `AND` between them.
     fn conjunction<T>(&mut self, mut one: impl FnMut(&mut Self) -> Parse<T>) -> Parse<Vec<T>> {
-        let mut all = Vec::new();
+        let mut all = Vec::with_capacity(LIST_CAPACITY);
         loop {
             all.push(one(self)?);
             if !self.eat_keyword(Keyword::And) {
@@ -230,7 +239,12 @@ impl<'a> Parser<'a> {
             return self.expected(Expected::Name(of));
         }
         let token = self.advance();
-        Ok(Name { text: self.name_text(token), at: offset(token.start) })
+        Ok(self.name_of(token))
+    }
+
+    #[inline]
+    fn name_of(&self, token: Token) -> Name<'a> {
+        Name { text: self.name_text(token), at: offset(token.start) }
     }
 
     fn qualified_name(&mut self, of: &'static str) -> Parse<QualifiedName<'a>> {
@@ -242,13 +256,11 @@ impl<'a> Parser<'a> {
         Ok(QualifiedName { keyspace: Some(name), name: self.name(of)? })
     }
 
+    #[inline]
     fn name_text(&self, token: Token) -> Text<'a> {
         let written = &self.text[token.start..token.end];
-        if token.kind == TokenKind::QuotedName {
-            return unquoted(written, "\"", "\"\"");
-        }
-        match written.bytes().any(|byte| byte.is_ascii_uppercase()) {
-            true => Cow::Owned(written.to_ascii_lowercase()),
+        match token.kind == TokenKind::QuotedName || written.bytes().any(|byte| byte.is_ascii_uppercase()) {
+            true => normalized_name(written),
             false => Cow::Borrowed(written),
         }
     }
@@ -287,6 +299,12 @@ fn is_name(kind: TokenKind) -> bool {
             false
         }
     }
+}
+
+/// A name without its quotes, or else in lower case.
+#[cold]
+fn normalized_name(written: &str) -> Text<'_> {
+    if written.starts_with('"') { unquoted(written, "\"", "\"\"") } else { Cow::Owned(written.to_ascii_lowercase()) }
 }
 
 /// Text between two quotes, with doubled quotes made single.

@@ -10,26 +10,27 @@ use crate::syntax::{
 use std::borrow::Cow;
 
 impl<'a> Parser<'a> {
-    /// A statement behind which the text ends.
-    pub(super) fn only_statement(&mut self) -> Parse<Statement<'a>> {
-        let statement = self.statement()?;
+    /// The end of the text behind a statement.
+    pub(super) fn end(&mut self) -> Parse<()> {
         let mut is_closed = false;
         while self.eat(Symbol::Semicolon) {
             is_closed = true;
         }
         match self.current.kind {
-            TokenKind::End if !self.has_too_many_tokens() => Ok(statement),
+            TokenKind::End if !self.has_too_many_tokens() => Ok(()),
             TokenKind::Invalid(_) | TokenKind::End => self.error(),
             _ if is_closed => self.problem(self.at(), Problem::SecondStatement),
             _ => self.expected(Expected::Thing("the end")),
         }
     }
 
-    fn statement(&mut self) -> Parse<Statement<'a>> {
+    pub(super) fn statement(&mut self) -> Parse<Statement<'a>> {
         let TokenKind::Keyword(keyword) = self.current.kind else { return self.expected(Expected::Statement) };
         Ok(match keyword {
-            Keyword::Select => Statement::Select(self.select()?),
-            Keyword::Insert | Keyword::Update | Keyword::Delete => Statement::Modification(self.modification()?),
+            Keyword::Select => return self.select().map(Statement::Select),
+            Keyword::Insert | Keyword::Update | Keyword::Delete => {
+                return self.modification().map(Statement::Modification);
+            }
             Keyword::Begin => Statement::Batch(self.batch()?),
             Keyword::Use => {
                 self.advance();

@@ -4,7 +4,7 @@ use super::{Parse, Parser, is_name, offset, types::is_set_type};
 use crate::syntax::{
     ast::{
         Arithmetic, ArithmeticOperator, Call, Cast, Constant, ConstantKind, Element, Entry, Field, FieldValue, Marker,
-        Name, Offset, Operand, QualifiedName, Slice, Term, TermKind, Text, TypeHint,
+        Offset, Operand, QualifiedName, Slice, Term, TermKind, Text, TypeHint,
     },
     error::{Expected, Problem},
     keyword::Keyword,
@@ -27,12 +27,38 @@ impl<'a> Parser<'a> {
     }
 
     pub(super) fn term(&mut self, columns: Columns) -> Parse<Term<'a>> {
-        let first = self.factor(columns)?;
-        // Most terms have no operators.
-        if matches!(self.current.kind, TokenKind::Symbol(Symbol::Comma | Symbol::RightParenthesis)) {
-            return Ok(first);
+        if self.is_single_token(columns) { self.single_token() } else { self.sum(columns) }
+    }
+
+    /// Whether the current token is a whole term. Most terms are such, and skip the rules for operators and parts.
+    pub(super) fn is_single_token(&self, columns: Columns) -> bool {
+        let is_term = match self.current.kind {
+            TokenKind::Constant(_) | TokenKind::Symbol(Symbol::Question) => true,
+            kind => columns == Columns::Allowed && is_name(kind) && self.depth == 0,
+        };
+        let is_last = match self.next.kind {
+            TokenKind::Symbol(symbol) => matches!(symbol, Symbol::Comma | Symbol::RightParenthesis | Symbol::Semicolon),
+            _ => true,
+        };
+        is_term && is_last
+    }
+
+    /// The current token, which is a constant, `?` or a name, as a term.
+    pub(super) fn single_token(&mut self) -> Parse<Term<'a>> {
+        let token = self.advance();
+        let at = offset(token.start);
+        let term = |kind| Ok(Term { at, kind });
+        match token.kind {
+            TokenKind::Constant(kind) => {
+                term(TermKind::Constant(Constant { kind, text: self.constant_text(kind, token) }))
+            }
+            TokenKind::Symbol(_) => term(TermKind::Marker(Marker { index: self.count_marker(at)?, name: None })),
+            _ => term(TermKind::Column(self.name_of(token))),
         }
-        let first = self.product_from(first, columns)?;
+    }
+
+    fn sum(&mut self, columns: Columns) -> Parse<Term<'a>> {
+        let first = self.product(columns)?;
         let mut rest = Vec::new();
         while let Some(operator) = self.eat_sum_operator() {
             rest.push(Operand { operator, term: self.product(columns)? });
@@ -53,10 +79,6 @@ impl<'a> Parser<'a> {
     /// A term without `+` and `-` outside of brackets.
     pub(super) fn product(&mut self, columns: Columns) -> Parse<Term<'a>> {
         let first = self.factor(columns)?;
-        self.product_from(first, columns)
-    }
-
-    fn product_from(&mut self, first: Term<'a>, columns: Columns) -> Parse<Term<'a>> {
         let mut rest = Vec::new();
         loop {
             let operator = match self.current.kind {
@@ -110,18 +132,11 @@ impl<'a> Parser<'a> {
     fn simple(&mut self, columns: Columns) -> Parse<Term<'a>> {
         let at = self.at();
         let kind = match self.current.kind {
-            TokenKind::Constant(kind) => {
-                let token = self.advance();
-                TermKind::Constant(Constant { kind, text: self.constant_text(kind, token) })
-            }
-            TokenKind::Symbol(Symbol::Question) => {
-                self.advance();
-                TermKind::Marker(self.marker(at, None)?)
-            }
+            TokenKind::Constant(_) | TokenKind::Symbol(Symbol::Question) => self.single_token()?.kind,
             TokenKind::Symbol(Symbol::Colon) => {
                 self.advance();
                 let name = self.name("a bind marker")?;
-                TermKind::Marker(self.marker(at, Some(name.text))?)
+                TermKind::Marker(Marker { index: self.count_marker(at)?, name: Some(name.text) })
             }
             TokenKind::Symbol(Symbol::LeftParenthesis | Symbol::LeftBracket | Symbol::LeftBrace) => {
                 self.nested(|parser| parser.bracketed(columns))?
@@ -142,7 +157,8 @@ impl<'a> Parser<'a> {
     pub(super) fn number_or_marker(&mut self, what: &'static str) -> Parse<Term<'a>> {
         const INTEGER: TokenKind = TokenKind::Constant(ConstantKind::Integer);
         match self.current.kind {
-            INTEGER | TokenKind::Symbol(Symbol::Question | Symbol::Colon) => self.factor(Columns::None),
+            INTEGER | TokenKind::Symbol(Symbol::Question) => self.single_token(),
+            TokenKind::Symbol(Symbol::Colon) => self.factor(Columns::None),
             TokenKind::Symbol(Symbol::Minus) if self.next.kind == INTEGER => self.factor(Columns::None),
             _ => self.expected(Expected::Thing(what)),
         }
@@ -169,13 +185,14 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn marker(&mut self, at: Offset, name: Option<Text<'a>>) -> Parse<Marker<'a>> {
+    /// The index of one more marker.
+    fn count_marker(&mut self, at: Offset) -> Parse<u16> {
         let index = self.marker_count;
         match index.checked_add(1) {
             Some(count) => self.marker_count = count,
             None => return self.problem(at, Problem::TooManyMarkers),
         }
-        Ok(Marker { index, name })
+        Ok(index)
     }
 
     /// A term that begins with a name: a function, a cast, a column.
@@ -186,7 +203,7 @@ impl<'a> Parser<'a> {
         }
         if is_called && (is_name(self.current.kind) || self.is_keyword(Keyword::Token)) {
             let token = self.advance();
-            let name = Name { text: self.name_text(token), at: offset(token.start) };
+            let name = self.name_of(token);
             return self.call(QualifiedName { keyspace: None, name }, columns);
         }
         if is_name(self.current.kind) && self.is_qualified_call() {

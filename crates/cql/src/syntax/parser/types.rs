@@ -1,8 +1,8 @@
 //! Types as written.
 
-use super::{Parse, Parser, offset};
+use super::{Parse, Parser};
 use crate::syntax::{
-    ast::{ConstantKind, Name, QualifiedName, Type, TypeName},
+    ast::{ConstantKind, QualifiedName, Type, TypeName},
     error::Expected,
     keyword::Keyword,
     token::{Symbol, TokenKind},
@@ -28,7 +28,7 @@ impl<'a> Parser<'a> {
             return self.qualified_name("a type");
         }
         let token = self.advance();
-        let name = Name { text: self.name_text(token), at: offset(token.start) };
+        let name = self.name_of(token);
         Ok(QualifiedName { keyspace: None, name })
     }
 
