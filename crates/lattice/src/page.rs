@@ -19,6 +19,11 @@ impl SliceLimit {
     /// The whole slice.
     pub const NONE: SliceLimit = SliceLimit { rows: usize::MAX, bytes: usize::MAX, is_reverse: false };
 
+    /// The bytes that a row counts towards the limit.
+    pub fn bytes_of(clustering: &ClusteringKey, row: &Row) -> usize {
+        clustering.as_bytes().len() + row.heap_bytes()
+    }
+
     /// The part of `slice` that a page covers. `rows` are the rows of the slice in ascending order.
     pub fn covered<'a>(
         &self,
@@ -32,7 +37,7 @@ impl SliceLimit {
         let in_reading_order = iter::from_fn(|| if self.is_reverse { rows.next_back() } else { rows.next() });
         let (mut last, mut bytes) = (None, 0_usize);
         for (count, (clustering, row)) in in_reading_order.enumerate() {
-            bytes = bytes.saturating_add(clustering.as_bytes().len() + row.heap_bytes());
+            bytes = bytes.saturating_add(SliceLimit::bytes_of(clustering, row));
             if let Some(last) = last
                 && (count >= self.rows || bytes > self.bytes)
             {

@@ -118,7 +118,8 @@ impl<K: Ord, V> SortedMap<K, V> {
     #[must_use]
     pub fn split_off(&mut self, key: &K) -> Self {
         let at = self.entries.partition_point(|(here, _)| here < key);
-        SortedMap { entries: self.entries.split_off(at) }
+        // A merge splits the waiting rows of each input again and again before the first one, which needs no copy.
+        SortedMap { entries: if at == 0 { mem::take(&mut self.entries) } else { self.entries.split_off(at) } }
     }
 
     /// The entries between two bounds.

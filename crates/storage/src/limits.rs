@@ -131,8 +131,9 @@ pub const CLEAN_UP_SHARE: usize = 20;
 /// Least share (1/5) of sealed tombstones among the rows of a merge that is run for them alone: Cassandra's
 /// `tombstone_threshold`.
 pub const PURGE_SHARE: u64 = 5;
-/// A merge reads a wide partition in pieces of this size from each input.
-pub const MERGE_READ_BYTES: usize = 256 << 10;
+/// A merge reads a wide partition in pieces of this size from each input. It holds two pieces of each, and small rows
+/// take some ten times their encoded size in memory: 40 MiB with `MERGE_INPUTS_MAX` inputs.
+pub const MERGE_READ_BYTES: usize = 64 << 10;
 /// Bytes that a merge writes between two checks of the free disk space.
 pub const MERGE_SPACE_CHECK_BYTES: u64 = 8 << 20;
 

@@ -72,12 +72,17 @@ type Task = fn(&Shard, u32);
 
 impl Stored {
     fn new(rows: u32) -> Stored {
+        Stored::flushed_every(u32::MAX, rows)
+    }
+
+    /// Each `sstable_rows` successive rows, a multiple of 1,000, become an SSTable.
+    fn flushed_every(sstable_rows: u32, rows: u32) -> Stored {
         let (disk, config) = (SimDisk::new(1), StorageConfig { shards: Some(1), ..StorageConfig::default() });
         let mut storage = open(Arc::new(disk.clone()), &config, &ManualClock::at(at(1)), Loss::Refuse).unwrap();
         for first in (0..rows).step_by(1_000) {
             let mut delta = Partition::default();
             for number in first..first + 1_000 {
-                delta.rows.insert(position(number), row(STORED_AT));
+                delta.rows.insert(position(number), row(STORED_AT + i64::from(number / sstable_rows)));
             }
             for number in (first..first + 1_000).step_by(4) {
                 let (from, to) = (Bound::Excluded(position(number)), Bound::Excluded(position(number + 1)));
@@ -86,6 +91,9 @@ impl Stored {
             let write = mutation(delta);
             let encoded = write.encode();
             storage.engine.apply(vec![(write, encoded)]).unwrap();
+            if (first + 1_000).is_multiple_of(sstable_rows) {
+                storage.engine.flush(0).unwrap();
+            }
         }
         Stored { disk, storage, rows }
     }
@@ -163,8 +171,50 @@ const TASKS: [(&str, Task); 9] = [
     }),
 ];
 
+/// The rows of a time series lie in SSTables one behind the other, and a page needs the rows of only one or two.
+fn a_page_decodes_few_rows_that_it_leaves_out() {
+    fn page(shard: &Shard, rows: usize, bytes: usize, is_reverse: bool) -> usize {
+        shard
+            .read_page(TABLE, &key(), &Slice::all(), SliceLimit { rows, bytes, is_reverse })
+            .unwrap()
+            .partition
+            .rows
+            .len()
+    }
+    let [few, many] = [4_000, 24_000].map(|rows| Stored::flushed_every(2_000, rows));
+    let allocated_bytes = |stored: &Stored, rows, bytes, is_reverse| {
+        let region = Region::new(ALLOCATOR);
+        page(stored.shard(), rows, bytes, is_reverse);
+        region.change().bytes_allocated
+    };
+    for is_reverse in [false, true] {
+        // The first reads fill the cache.
+        let [rows, _] = [&few, &many].map(|stored| page(stored.shard(), usize::MAX, WIDE_BYTES, is_reverse));
+        let needed = allocated_bytes(&few, rows, usize::MAX, is_reverse);
+        let by_bytes = allocated_bytes(&few, usize::MAX, WIDE_BYTES, is_reverse);
+        assert!(by_bytes <= needed * 3 / 2, "{by_bytes} bytes for {rows} rows, which need {needed}");
+        let of_many = allocated_bytes(&many, rows, usize::MAX, is_reverse);
+        assert!(of_many <= needed * 2, "{of_many} bytes with 12 SSTables, and {needed} with 2");
+    }
+}
+
+fn rows_of_a_deleted_partition_take_no_room_in_a_page() {
+    let mut stored = Stored::flushed_every(1_000, 1_000);
+    let delete = Partition { floor: Some(Key::delete_at(at(STORED_AT + 1))), ..Partition::default() };
+    let rows = (1_000..2_000).map(|number| (position(number), row(STORED_AT + 2))).collect();
+    for write in [delete, Partition { rows, ..Partition::default() }].map(mutation) {
+        let encoded = write.encode();
+        stored.storage.engine.apply(vec![(write, encoded)]).unwrap();
+        stored.storage.engine.flush(0).unwrap();
+    }
+    let page = stored.shard().read_page(TABLE, &key(), &Slice::all(), SliceLimit { rows: 10, ..SliceLimit::NONE });
+    assert_eq!(page.unwrap().partition.rows.keys().next(), Some(&position(1_000)));
+}
+
 #[test]
 fn a_partition_of_ten_times_the_rows_and_range_deletes_takes_no_more_work() {
+    a_page_decodes_few_rows_that_it_leaves_out();
+    rows_of_a_deleted_partition_take_no_room_in_a_page();
     let [mut small, mut large] = SIZES.map(Stored::new);
     for place in ["in memory", "on disk"] {
         for (name, task) in TASKS {

@@ -6,7 +6,7 @@ use crate::{
 };
 use kula_cql::{
     client::{Blocking, ClientError, Config, Options, QueryAnswer},
-    protocol::{BatchKind, ErrorKind},
+    protocol::{BatchKind, BoundValue, ErrorKind, Values},
 };
 use std::{
     fs, thread,
@@ -103,7 +103,9 @@ fn write(sandboxes: &Sandboxes, rows: i64) {
         let cql = sandboxes.cql(number, client_config());
         let insert = cql.prepare("INSERT INTO wide.rows (key, at, value) VALUES ('wide', ?, ?)").unwrap();
         for first in (0..rows).step_by(BATCH_ROWS).skip(number - 1).step_by(3) {
-            let values = |at: i64| (&insert, insert.bind(&[&at.to_string(), &(-at).to_string()]).unwrap());
+            let values = |at: i64| {
+                (&insert, Values::of([BoundValue::Bytes(&at.to_be_bytes()), BoundValue::Bytes(&(-at).to_be_bytes())]))
+            };
             let batch: Vec<_> = (first..rows).take(BATCH_ROWS).map(values).collect();
             with_retries(|| cql.run(async |client| client.batch(BatchKind::Unlogged, &batch, &cql.options).await));
         }

@@ -148,25 +148,41 @@ pub(super) fn finish_page(mut found: SlicePage, limit: SliceLimit, purge: Option
 
 /// Joins the SSTables' rows of the slice that `found` covers. Unless `may_wait` is set, stops at the first SSTable with
 /// a block that must be read from the device. Returns the SSTables that remain.
+///
+/// Rows often arrive in the order of their keys. Asked in the order of their age, each SSTable could then fill the page
+/// with rows that the next one displaces. So each SSTable that shortens the page is followed by the other end of the list.
 pub(super) fn join_sstables<'a>(
     found: &mut SlicePage,
-    sstables: &'a [Arc<Sstable>],
+    mut sstables: &'a [Arc<Sstable>],
     key: &DecoratedKey,
     limit: SliceLimit,
     may_wait: bool,
 ) -> Result<&'a [Arc<Sstable>], SstableError> {
-    for (index, sstable) in sstables.iter().enumerate() {
-        if is_covered(&found.partition, sstable) {
-            continue;
+    let mut is_newest_next = true;
+    while let Some((sstable, others)) = next_sstable(sstables, is_newest_next) {
+        if !is_covered(&found.partition, sstable) {
+            match sstable.page(key, &found.covers, limit, may_wait) {
+                Ok(Some(page)) => {
+                    is_newest_next ^= page.covers != found.covers;
+                    found.join(page);
+                }
+                Ok(None) => {}
+                Err(SstableError::WouldWait) => return Ok(sstables),
+                Err(error) => return Err(error),
+            }
         }
-        match sstable.page(key, &found.covers, limit, may_wait) {
-            Ok(Some(page)) => found.join(page),
-            Ok(None) => {}
-            Err(SstableError::WouldWait) => return Ok(&sstables[index..]),
-            Err(error) => return Err(error),
-        }
+        sstables = others;
     }
     Ok(&[])
+}
+
+/// The newest or the oldest SSTable, and the others. The oldest waits while another may have a delete of the partition
+/// that covers it, because its deleted rows would fill the page.
+fn next_sstable(sstables: &[Arc<Sstable>], is_newest_next: bool) -> Option<(&Arc<Sstable>, &[Arc<Sstable>])> {
+    let (oldest, newer) = sstables.split_last()?;
+    let may_cover =
+        |newer: &Arc<Sstable>| newer.statistics().floors.map(|span| span.highest) > oldest.highest_timestamp();
+    if is_newest_next || newer.iter().any(may_cover) { sstables.split_first() } else { Some((oldest, newer)) }
 }
 
 /// Whether the SSTable cannot change the result (`docs/mechanism/cell.md`). That is so if a delete of the whole

@@ -218,9 +218,10 @@ impl Sstable {
                     .map_err(|why| walk.damaged(why))?;
             }
         }
-        let mut read_bytes = block.len();
+        let mut size = PageSize::default();
         while more && reaches_on(&walk) {
-            if (rows.len() >= limit.rows || read_bytes >= limit.bytes)
+            size.add(&block, &rows[size.rows..]);
+            if size.reaches(limit)
                 && let Some(end) = end_of(&rows, &partition.ranges)
             {
                 // Range deletes of the first block may end before the slice begins.
@@ -231,7 +232,6 @@ impl Sstable {
                 }
             }
             walk.advance_within_partition()?;
-            read_bytes += block.len();
             block = walk.block()?;
             more = take_continued(&block, key, slice, &mut partition.ranges, &mut rows)
                 .map_err(|why| walk.damaged(why))?;
@@ -256,7 +256,7 @@ impl Sstable {
         put_slice_start(&mut start, position, &slice.from);
         // The rows of each block, the last block first.
         let mut blocks: Vec<Vec<(ClusteringKey, Row)>> = Vec::new();
-        let (mut count, mut read_bytes) = (0, 0);
+        let mut size = PageSize::default();
         loop {
             let block = walk.block()?;
             let damaged = |why| walk.damaged(why);
@@ -265,14 +265,14 @@ impl Sstable {
             let ranges = read_header(&block, &segment).map_err(damaged)?.ranges;
             let mut rows = Vec::new();
             take_rows(&block, &segment, slice, &mut rows).map_err(damaged)?;
-            (count, read_bytes) = (count + rows.len(), read_bytes + block.len());
+            size.add(&block, &rows);
             let first = start_of(&rows, &ranges);
             partition.ranges.join(ranges);
             blocks.push(rows);
             if segment.start || walk.separator() <= start.as_slice() {
                 break;
             }
-            if (count >= limit.rows || read_bytes >= limit.bytes)
+            if size.reaches(limit)
                 && let Some(first) = first
             {
                 let read = Slice { from: Bound::Included(first), to: slice.to.clone() };
@@ -288,6 +288,29 @@ impl Sstable {
             SortedMap::from_sorted(rows).ok_or_else(|| self.data.damaged(0, self.data.tokens, DamageKind::Order))?;
         partition.ranges = partition.ranges.clip(&covers);
         Ok(SlicePage { partition, covers })
+    }
+}
+
+/// The size of a page so far.
+#[derive(Default)]
+struct PageSize {
+    rows: usize,
+    /// Memory of the rows, which for small ones is several times their size in a block.
+    row_bytes: usize,
+    /// The size of the blocks bounds a page of range deletes, which may have no rows.
+    block_bytes: usize,
+}
+
+impl PageSize {
+    /// Counts a block, and the rows that were taken from it.
+    fn add(&mut self, block: &Bytes, rows: &[(ClusteringKey, Row)]) {
+        self.rows += rows.len();
+        self.row_bytes += rows.iter().map(|(clustering, row)| SliceLimit::bytes_of(clustering, row)).sum::<usize>();
+        self.block_bytes += block.len();
+    }
+
+    fn reaches(&self, limit: SliceLimit) -> bool {
+        self.rows >= limit.rows || self.row_bytes > limit.bytes || self.block_bytes >= limit.bytes
     }
 }
 
