@@ -61,7 +61,8 @@ impl RequestHandler for Handler {
         let StatementRequest { is_traced, operation } = request;
         let request = Request::new(self.0.clone(), session, is_traced);
         // The task ends by its deadlines, or with the worker's thread. A panic drops `reply`, which tells the client.
-        tokio::task::spawn_local(async move { reply.send(request.answer(operation).await) });
+        // The future has several KiB. Without the box, the runtime copies it many times between its start and its end.
+        tokio::task::spawn_local(Box::pin(async move { reply.send(request.answer(operation).await) }));
     }
 
     /// A certificate that names no role may serve the transport alone, so its client is asked for a password too.
