@@ -17,7 +17,7 @@ use crate::{
     refusal::Refusal,
     request::Request,
     roles,
-    route::Route,
+    route::{Route, TableName},
     scan, translate,
     turns::Turns,
     typed,
@@ -130,7 +130,12 @@ impl Endpoint {
                 let query = request.uri().query().unwrap_or("");
                 let creates = *method == Method::PUT || matches!(route, Route::Tables { .. } | Route::Batch { .. });
                 let request = Request { method, query, head, payload, share: held.share(), caller: caller.get(), need };
-                let answer = dispatch(front, route.clone(), request).await;
+                let answer = if let Route::Key { table, key } = &route {
+                    serve_key(front, table, key, request).await
+                } else {
+                    // The box keeps the state of the largest handler out of the future that every request allocates.
+                    Box::pin(dispatch(front, route.clone(), request)).await
+                };
                 answer.map_err(|problem| if creates { problem } else { problem.of_what_exists() })
             }
             None if matches!(route, Ok(Route::Live)) => Ok(answer::text(LIVE)),
@@ -272,17 +277,24 @@ pub async fn serve(request: HttpRequest, mut payload: Payload, endpoint: Data<En
     response
 }
 
+async fn serve_key(
+    front: &Front,
+    table: &TableName<'_>,
+    key: &str,
+    request: Request<'_>,
+) -> Result<HttpResponse, Problem> {
+    let key = data::Keyed::parse(table, key, request.query)?;
+    match *request.method {
+        Method::PUT => data::put(front, key, request).await,
+        Method::DELETE => data::delete(front, key, request).await,
+        _ => data::get(front, key, request.head).await,
+    }
+}
+
 async fn dispatch(front: &Front, route: Route<'_>, request: Request<'_>) -> Result<HttpResponse, Problem> {
     let Request { method, query, head, .. } = request;
     match route {
-        Route::Key { table, key } => {
-            let key = data::Keyed::parse(&table, key, query)?;
-            match *method {
-                Method::PUT => data::put(front, key, request).await,
-                Method::DELETE => data::delete(front, key, request).await,
-                _ => data::get(front, key, head).await,
-            }
-        }
+        Route::Key { table, key } => serve_key(front, &table, key, request).await,
         Route::Typed { table, key } => typed::serve(front, &table, key, request).await,
         Route::TypedScan { table } => typed::list(front, &table, request).await,
         Route::History { table, key } if front.crdts.table(&table.keyspace, &table.name).is_ok() => {
