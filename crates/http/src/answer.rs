@@ -85,7 +85,7 @@ impl<'a> Participation<'a> {
 
     /// `queue;dur=0.012, replicas;dur=0.801, total;dur=0.822, n1;dur=0.801;desc="applied"` in milliseconds.
     pub fn server_timing(&self) -> String {
-        let mut text = String::with_capacity(96);
+        let mut text = String::with_capacity(64 * (1 + self.replicas.len()));
         for (name, span) in
             [("queue", self.timing.queue), ("replicas", self.timing.replicas), ("total", self.timing.total)]
         {
@@ -139,8 +139,11 @@ fn entry(text: &mut String, name: &str, span: Duration) {
     }
 }
 
-/// Writing to a `String` cannot fail.
+/// Appends decimal digits. A response has about 25 numbers, nearly all of one digit, for which `write!` is slow.
 fn number(text: &mut String, number: u64) {
+    if let Ok(digit @ 0..10) = u8::try_from(number) {
+        return text.push(char::from(b'0' + digit));
+    }
     let written = write!(text, "{number}");
     debug_assert!(written.is_ok());
 }
