@@ -5,7 +5,11 @@
 //! be consumed completely, or a newer message could pass for an older one.
 
 use crate::limits::BODY_BYTES_MAX;
-use bincode::config::{Configuration, LittleEndian, Varint};
+use bincode::{
+    config::{Configuration, LittleEndian, Varint},
+    enc::write::Writer,
+    error::EncodeError,
+};
 use bytes::Bytes;
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -23,11 +27,29 @@ pub enum MessageError {
     Trailing { extra: usize },
 }
 
+/// Room for the small fields of a usual message, before its blob and after it.
+const FIELDS_BYTES: usize = 96;
+
+/// A body being encoded. It grows by more than a write needs, so that the fields after a blob do not move the blob.
+struct Output(Vec<u8>);
+
+impl Writer for Output {
+    fn write(&mut self, bytes: &[u8]) -> Result<(), EncodeError> {
+        if self.0.capacity() - self.0.len() < bytes.len() {
+            self.0.reserve(bytes.len() + FIELDS_BYTES);
+        }
+        self.0.extend_from_slice(bytes);
+        Ok(())
+    }
+}
+
 /// Encodes a message.
 pub fn encode<T: Serialize + ?Sized>(message: &T) -> Result<Bytes, MessageError> {
-    let body = bincode::serde::encode_to_vec(message, bincode::config::standard());
+    let mut output = Output(Vec::new());
+    let written = bincode::serde::encode_into_writer(message, &mut output, bincode::config::standard());
     // Does not happen: bincode can encode every plain struct.
-    let body = body.map_err(|_| MessageError::Malformed)?;
+    written.map_err(|_| MessageError::Malformed)?;
+    let Output(body) = output;
     match body.len() {
         bytes if bytes > BODY_BYTES_MAX => Err(MessageError::TooLarge { bytes, max: BODY_BYTES_MAX }),
         _ => Ok(body.into()),
