@@ -39,6 +39,8 @@ pub struct CoordinatorActor {
     machine: Machine,
     parts: Parts,
     inbox: Arc<Inbox>,
+    /// An empty buffer, which takes turns with that of the inbox, so that neither grows anew for each batch.
+    spare_answers: Vec<Event>,
     effects: Vec<Effect>,
     /// By replica: the batch of the current mailbox poll.
     batches: Vec<Vec<Request>>,
@@ -170,6 +172,7 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> (Coordinators, Vec<ChildSpec>
             batches: (0..parts.replicas.count()).map(|_| Vec::new()).collect(),
             parts: parts.clone(),
             inbox: Arc::default(),
+            spare_answers: Vec::new(),
             effects: Vec::new(),
             to_peers: Map::default(),
             to_handoff: Vec::new(),
@@ -445,8 +448,9 @@ impl Inbox {
         answers.len() == 1
     }
 
-    fn take(&self) -> Vec<Event> {
-        mem::take(&mut self.answers.lock().unwrap_or_else(PoisonError::into_inner))
+    /// Takes all answers. Later ones go into `empty`.
+    fn take(&self, empty: Vec<Event>) -> Vec<Event> {
+        mem::replace(&mut self.answers.lock().unwrap_or_else(PoisonError::into_inner), empty)
     }
 }
 
@@ -500,9 +504,12 @@ impl Handler<AnswersArrived> for CoordinatorActor {
     type Result = ();
 
     fn handle(&mut self, _: AnswersArrived, ctx: &mut Self::Context) {
-        for answer in self.inbox.take() {
+        let mut answers = self.inbox.take(mem::take(&mut self.spare_answers));
+        for answer in answers.drain(..) {
             self.step(answer, ctx);
         }
+        answers.shrink_to(limits::SPARE_ANSWERS_MAX);
+        self.spare_answers = answers;
     }
 }
 

@@ -85,6 +85,9 @@ impl Machine {
 
     pub fn step(&mut self, view: View<'_>, batch: ReplicaBatch, effects: &mut Effects) {
         effects.drop.append(&mut self.epochs.ended(view.guests, view.schema));
+        let count = |is_one: fn(&Op) -> bool| batch.requests.iter().filter(|request| is_one(&request.op)).count();
+        effects.apply.reserve(count(|op| matches!(op, Op::Apply { .. })));
+        effects.read.reserve(count(|op| matches!(op, Op::Read { .. })));
         for (index, request) in batch.requests.into_iter().enumerate() {
             let Request { from, fence, deadline, op, reply } = request;
             let checked = match index {

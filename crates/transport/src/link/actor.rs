@@ -218,7 +218,8 @@ impl LinkActor {
     }
 
     fn run_effects(&mut self) {
-        for effect in mem::take(&mut self.effects) {
+        let mut effects = mem::take(&mut self.effects);
+        for effect in effects.drain(..) {
             match effect {
                 Effect::Connect => self.connecting = Some(self.shared.net.connect(&self.address)),
                 Effect::Judge(body) => self.judge(&body),
@@ -230,6 +231,8 @@ impl LinkActor {
                 Effect::Disconnect { why, was_up, again } => self.cut(why, was_up, again),
             }
         }
+        debug_assert!(self.effects.is_empty(), "a nested step runs its own effects");
+        self.effects = effects;
     }
 
     fn judge(&mut self, body: &[u8]) {
