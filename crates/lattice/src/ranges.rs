@@ -107,10 +107,14 @@ impl RangeFloors {
     /// Like `clip`, but takes time only for the steps within the slice.
     #[must_use]
     pub fn within(&self, slice: &Slice) -> Self {
+        // Most partitions have no range deletes, and the end of a slice may need an allocation.
+        if self.steps.is_empty() {
+            return RangeFloors::new();
+        }
         let (start, end) = (start_of(&slice.from), end_of(&slice.to));
         let before_end = |position: &Bytes| end.as_ref().is_none_or(|end| position < end);
         let mut clipped = RangeFloors::new();
-        if self.steps.is_empty() || !before_end(&start) {
+        if !before_end(&start) {
             return clipped;
         }
         let after_start = self.steps.partition_point(|step| step.start <= start);
