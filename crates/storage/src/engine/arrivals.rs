@@ -55,7 +55,7 @@ impl Arrivals {
 
     /// The highest timestamp that has arrived at any time.
     pub fn highest(&self) -> Option<Timestamp> {
-        self.last.iter().chain(&self.earlier).map(|step| step.highest).max()
+        self.last.map(|step| step.highest)
     }
 
     pub fn heap_bytes(&self) -> usize {
@@ -102,6 +102,7 @@ mod tests {
             let then = Mono(Duration::from_micros(now.saturating_sub(age)));
             let exact = all.iter().filter(|(at, _)| *at <= then).map(|(_, date)| *date).max();
             prop_assert!(arrivals.highest_by(then) >= exact);
+            prop_assert_eq!(arrivals.highest(), all.iter().map(|(_, date)| *date).max());
             prop_assert!(arrivals.earlier.len() < STEPS_MAX);
             if all.len() <= STEPS_MAX {
                 prop_assert_eq!(arrivals.highest_by(then), exact);

@@ -33,6 +33,8 @@ pub struct Memtable {
     joined_bytes: usize,
     /// Upper bound for the siblings of each cell.
     siblings_max: Siblings,
+    /// The highest timestamp that has arrived in any partition.
+    highest: Option<Timestamp>,
     until: Option<Position>,
 }
 
@@ -78,6 +80,7 @@ impl Memtable {
             Box::default()
         });
         let Joined { before, after, siblings } = entry.join(delta, now);
+        self.highest = self.highest.max(entry.arrivals.highest());
         self.heap_bytes = self.heap_bytes + new_bytes + after - before.min(self.heap_bytes + new_bytes + after);
         self.siblings_max = self.siblings_max.max(siblings);
     }
@@ -96,6 +99,11 @@ impl Memtable {
     /// The highest timestamp that had arrived in this partition by `then`.
     pub fn highest_by(&self, table: TableId, key: &DecoratedKey, then: Mono) -> Option<Timestamp> {
         self.tables.get(&table)?.get(key)?.arrivals.highest_by(then)
+    }
+
+    /// The highest timestamp that has arrived in any table; None if none has.
+    pub fn highest_timestamp(&self) -> Option<Timestamp> {
+        self.highest
     }
 
     /// The highest timestamp that has arrived in a table.

@@ -44,6 +44,8 @@ impl Shard {
         let touched = AffectedRows::by(delta);
         let mut outranking = None;
         let memtables = std::iter::once(&self.active).chain(self.frozen.as_deref());
+        // A write that is later than all of a memtable needs no search for its key there.
+        let memtables = memtables.filter(|memtable| is_below(memtable.highest_timestamp()));
         let highest = memtables.filter_map(|memtable| memtable.highest_by(*table, &key, began)).max();
         if is_below(highest) {
             outranking = touched.outranked(&self.in_memory(*table, &key, &touched.slice, touched.limit), highest);
