@@ -32,6 +32,9 @@ pub const LOG_BATCH_BYTES_MAX: usize = 4 << 20;
 pub const LOG_PENDING_BYTES_MAX: usize = 2 * kula_types::limits::MUTATION_BYTES_MAX;
 /// Most rows of a partition that a memtable keeps in a sorted vector. Larger partitions are in a tree.
 pub const FEW_ROWS_MAX: usize = 32;
+/// Most heap bytes of a partition's only row, with its clustering key, that a memtable keeps encoded: a few cells, or a
+/// value of about 500 bytes. Each write to such a row copies it, and a larger one would save a smaller share.
+pub const ENCODED_ROW_HEAP_BYTES_MAX: usize = 1 << 10;
 /// Largest ratio between a mutation's buffer and a key, path or body that refers to it. A smaller part is copied, so
 /// that it does not keep the whole buffer in memory. A memtable takes at most this many times the memory that it
 /// counts.

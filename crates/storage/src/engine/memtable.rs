@@ -4,7 +4,7 @@
 //! here or in tables. `heap_bytes` is the memory of values and tree nodes; it is accurate because keys are copied, and
 //! a body keeps at most `PINNED_RATIO_MAX` times its own length alive.
 
-use super::{arrivals::Arrivals, siblings::Siblings};
+use super::{arrivals::Arrivals, encoded_row::EncodedRow, siblings::Siblings};
 use crate::limits::{FEW_ROWS_MAX, PINNED_RATIO_MAX, SLICE_ROWS_MAX};
 use bytes::Bytes;
 use kula_disk::log::Position;
@@ -56,9 +56,10 @@ struct Joined {
     siblings: Siblings,
 }
 
-/// A sorted vector is small and fast for the single row of a key-value partition. A wide partition needs a tree,
-/// because each insert into a vector would move all later rows.
+/// The only row of a partition is encoded while it is small. A sorted vector is fast for a few rows. A wide partition
+/// needs a tree, because each insert into a vector would move all later rows.
 enum Rows {
+    One(EncodedRow),
     Few(SortedMap<ClusteringKey, Row>),
     Many(BTreeMap<ClusteringKey, Row>),
 }
@@ -220,23 +221,47 @@ impl Default for Rows {
 
 impl Rows {
     fn join(&mut self, position: ClusteringKey, theirs: Row) -> Joined {
+        match self {
+            Rows::Few(rows) if rows.is_empty() => self.set_only(&position, theirs),
+            Rows::Few(_) | Rows::Many(_) => self.join_decoded(&position, theirs),
+            Rows::One(encoded) => {
+                let before = encoded.heap_bytes();
+                let (held_at, mut held) = encoded.decode();
+                *self = Rows::default();
+                if held_at == position {
+                    held.join(theirs);
+                    return Joined { before, ..self.set_only(&position, held) };
+                }
+                let held_bytes = self.join_decoded(&held_at, held).after;
+                let joined = self.join_decoded(&position, theirs);
+                Joined { before, after: held_bytes + joined.after, ..joined }
+            }
+        }
+    }
+
+    /// Adds a row where there is none.
+    fn set_only(&mut self, position: &ClusteringKey, row: Row) -> Joined {
+        let Some(encoded) = EncodedRow::of(position, &row) else { return self.join_decoded(position, row) };
+        let joined = Joined { before: 0, after: encoded.heap_bytes(), siblings: Siblings::most_in_row(&row) };
+        *self = Rows::One(encoded);
+        joined
+    }
+
+    fn join_decoded(&mut self, position: &ClusteringKey, theirs: Row) -> Joined {
         // The clustering key is copied for the same reason as the partition key.
         let position = ClusteringKey::copy_from(position.as_bytes());
         let kept = ROW_BYTES + position.as_bytes().len();
-        let known = match self {
-            Rows::Few(rows) => rows.contains(&position),
-            Rows::Many(rows) => rows.contains_key(&position),
-        };
-        let mine = match self {
-            Rows::Few(rows) => rows.get_or_default(position),
-            Rows::Many(rows) => rows.entry(position).or_default(),
+        let (known, mine) = match self {
+            Rows::One(_) => unreachable!("an encoded row is decoded first"),
+            Rows::Few(rows) => (rows.contains(&position), rows.get_or_default(position)),
+            Rows::Many(rows) => (rows.contains_key(&position), rows.entry(position).or_default()),
         };
         let before = if known { kept + mine.heap_bytes() } else { 0 };
         mine.join(theirs);
         let (after, siblings) = (kept + mine.heap_bytes(), Siblings::most_in_row(mine));
         match self {
             Rows::Few(rows) if rows.len() > FEW_ROWS_MAX => *self = Rows::Many(mem::take(rows).into_iter().collect()),
-            Rows::Few(_) | Rows::Many(_) => {}
+            Rows::One(_) | Rows::Few(_) | Rows::Many(_) => {}
         }
         Joined { before, after, siblings }
     }
@@ -248,12 +273,16 @@ impl Rows {
                 limit.covered(slice, rows.range((slice.from.as_ref(), slice.to.as_ref())))
             }
             // A few rows are a page in any case.
-            Rows::Many(_) | Rows::Few(_) => slice.clone(),
+            Rows::Many(_) | Rows::Few(_) | Rows::One(_) => slice.clone(),
         }
     }
 
     fn range(&self, slice: &Slice) -> SortedMap<ClusteringKey, Row> {
         let entries = match self {
+            Rows::One(encoded) => {
+                let (position, row) = encoded.decode();
+                if slice.contains(&position) { vec![(position, row)] } else { Vec::new() }
+            }
             Rows::Few(rows) => rows.range(slice.from.as_ref(), slice.to.as_ref()).to_vec(),
             Rows::Many(_) if slice.is_void() => Vec::new(),
             Rows::Many(rows) => {
@@ -261,7 +290,7 @@ impl Rows {
                 range.map(|(position, row)| (position.clone(), row.clone())).collect()
             }
         };
-        SortedMap::from_sorted(entries).unwrap_or_else(|| unreachable!("both forms are sorted"))
+        SortedMap::from_sorted(entries).unwrap_or_else(|| unreachable!("all forms are sorted"))
     }
 }
 
@@ -354,6 +383,20 @@ mod tests {
             prop_assert_eq!(digest(found), digest(whole.clip(&slice)));
             prop_assert!(read(&memtable, &key(b"other"), &slice).is_none());
         }
+
+        /// Bodies are compared too, which a digest leaves out.
+        #[test]
+        fn an_only_row_is_the_join_of_its_writes(history in lattice::history(12)) {
+            let mut by_position: BTreeMap<ClusteringKey, (Memtable, Partition)> = BTreeMap::new();
+            let rows = history.deltas().flat_map(|delta| delta.clone().pruned().rows);
+            for (sequence, (position, row)) in (1..).zip(rows) {
+                let (memtable, whole) = by_position.entry(position.clone()).or_default();
+                let delta = Partition::of_row(position, row);
+                whole.join(delta.clone());
+                join(memtable, sequence, delta);
+                prop_assert_eq!(&read(memtable, &key(b"k"), &Slice::all()).unwrap(), &*whole);
+            }
+        }
     }
 
     #[test]
@@ -370,6 +413,19 @@ mod tests {
             join(&mut memtable, sequence, put(u32::try_from(sequence).unwrap(), sequence, vec![0; 1_000]));
         }
         assert!(memtable.heap_bytes() > 100 * 1_000 + one && memtable.heap_bytes() < 100 * 3_000 + one);
+    }
+
+    #[test]
+    fn a_row_that_was_encoded_is_counted_like_one_that_never_was() {
+        let counted = |deltas: &[&Partition]| {
+            let mut memtable = Memtable::default();
+            (1..).zip(deltas).for_each(|(sequence, delta)| join(&mut memtable, sequence, Partition::clone(delta)));
+            memtable.heap_bytes()
+        };
+        let (small, large, other) = (put(0, 1, vec![0; 10]), put(0, 2, vec![0; 5_000]), put(1, 3, vec![0; 5_000]));
+        assert_eq!(counted(&[&small, &small]), counted(&[&small]));
+        assert_eq!(counted(&[&small, &large]), counted(&[&large]));
+        assert_eq!(counted(&[&small, &other]), counted(&[&other, &small]));
     }
 
     #[test]

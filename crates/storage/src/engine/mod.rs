@@ -10,6 +10,7 @@ mod commit_log;
 pub mod compaction;
 mod damaged_range;
 mod edit;
+mod encoded_row;
 mod flush;
 mod hash_tree;
 mod incomplete;
