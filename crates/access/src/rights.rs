@@ -135,7 +135,7 @@ impl Principal {
     }
 
     /// Whether the role still has the password of its `earlier` state.
-    pub(crate) fn has_password_of(&self, earlier: &Principal) -> bool {
+    pub fn has_password_of(&self, earlier: &Principal) -> bool {
         self.password == earlier.password
     }
 

@@ -103,7 +103,14 @@ fn retry_after(response: &Response) -> Duration {
 
 /// Parses the answer to a GET of a key. None for any problem except "no such key".
 pub fn read(response: &Response, from: &Address) -> Result<Option<Read>, ForeignResponse> {
-    let context = || Context::new(response.header("kula-context"), from);
+    let context = || Context::new(response.context(), from);
+    if let Some(served) = &response.served {
+        let values = served.values.iter().map(|value| Value {
+            bytes: value.bytes.0.clone(),
+            content_type: value.content_type.as_deref().unwrap_or("application/octet-stream").to_owned(),
+        });
+        return Ok(Some(Read { values: values.collect(), more: served.more, context: context() }));
+    }
     match response.status {
         200 => {
             let content_type = response.header("content-type").to_string();

@@ -131,6 +131,7 @@ impl Table {
         let mut headers = self.headers()?;
         set(&mut headers, CONTENT_TYPE.as_str(), "application/json")?;
         let message = Message {
+            binary: None,
             method: Method::POST,
             path: format!("/kv/{}/{}:batch", self.keyspace, self.table),
             headers,

@@ -3,8 +3,9 @@
 use crate::{
     ArgumentError, ClientError, Options, Retry, Table,
     answer::{judge, problem},
+    binary::Binary,
     http::{ExchangeError, Http, Message, Response},
-    limits::{PROBES_MAX, RESPONSE_BYTES_MAX, RING_BYTES_MAX, TIMEOUT_DEFAULT},
+    limits::{PROBES_MAX, RESPONSE_BYTES_MAX, RING_BYTES_MAX, RING_EVERY, TIMEOUT_DEFAULT},
     machine::{Address, Applied, Call, Group, Machine, Outcome, Ring, RingError, Subject, is_host},
 };
 use bytes::Bytes;
@@ -27,6 +28,7 @@ pub struct Client {
 struct Shared {
     machine: Mutex<Machine>,
     http: Http,
+    binary: Binary,
     clock: SystemClock,
     /// The HTTP port of all nodes.
     port: u16,
@@ -68,7 +70,7 @@ impl Client {
         let port = given.first().ok_or(ArgumentError::NoAddress)?.port;
         let machine = Mutex::new(Machine::new(given.into_iter().map(|given| given.address).collect()));
         let http = Http::new(options.proxy.as_ref(), &options.credentials)?;
-        let shared = Shared { machine, http, clock: SystemClock::new(), port, options };
+        let shared = Shared { machine, http, binary: Binary::default(), clock: SystemClock::new(), port, options };
         Ok(Client { shared: Arc::new(shared) })
     }
 
@@ -79,7 +81,7 @@ impl Client {
         Ok(Table::new(self.clone(), keyspace.map_err(ArgumentError::from)?, table.map_err(ArgumentError::from)?))
     }
 
-    /// Fetches the ring of a keyspace now and probes its members. Requests do this by themselves in the background.
+    /// Fetches the ring of a keyspace now and connects to its members. Requests do this by themselves in the background.
     /// Call this to send even the first request to an owner, or to learn why none is used.
     pub async fn learn_ring(&self, keyspace: &str) -> Result<(), ClientError> {
         self.shared.learn_ring(&keyspace.parse().map_err(ArgumentError::from)?).await
@@ -169,6 +171,11 @@ impl Shared {
     }
 
     async fn exchange(self: Arc<Self>, address: Address, message: Arc<Message>, until: Mono) -> Ended {
+        if let Some(request) = &message.binary
+            && let Some(result) = self.binary.exchange(&address, request, until.since(self.clock.mono())).await
+        {
+            return Ended { address, result };
+        }
         let result = self.http.exchange(&address, &message, until.since(self.clock.mono())).await;
         Ended { address, result }
     }
@@ -183,10 +190,25 @@ impl Shared {
             result => return Err(error_of(&from, &result).with_applied(Applied::No)),
         };
         let ring = Ring::parse(&response.body, self.port)?;
+        let cluster = ring.cluster;
         let strangers = self.machine().learn(self.clock.mono(), keyspace, ring)?;
         let probes = futures::stream::iter(strangers).map(|address| self.probe(address));
         probes.buffer_unordered(PROBES_MAX).collect::<()>().await;
+        if self.options.uses_binary {
+            self.connect(keyspace, cluster).await;
+        }
         Ok(())
+    }
+
+    /// Opens the binary connections that are missing, but none past a proxy.
+    async fn connect(&self, keyspace: &Name, cluster: ClusterId) {
+        let Options { proxy, credentials, .. } = &self.options;
+        let mut members = self.machine().usable_members(keyspace);
+        members.retain(|member| proxy.as_ref().is_none_or(|proxy| !(proxy.is_for)(&member.address)));
+        let connects = futures::stream::iter(members).map(|member| self.binary.connect(member, cluster, credentials));
+        let all = connects.buffer_unordered(PROBES_MAX).collect::<()>();
+        // Behind a firewall, the attempts for one ring of many members would otherwise pile up on those for the last.
+        let _is_late = tokio::time::timeout(RING_EVERY, all).await.is_err();
     }
 
     /// Checks whether a node of the same cluster answers at this address, so that requests may go there.
@@ -224,7 +246,15 @@ fn let_end(
 
 fn get(path: String) -> Message {
     let (headers, body) = (HeaderMap::new(), Bytes::new());
-    Message { method: Method::GET, path, headers, body, batch_items: None, response_bytes_max: RING_BYTES_MAX }
+    Message {
+        method: Method::GET,
+        path,
+        headers,
+        body,
+        batch_items: None,
+        response_bytes_max: RING_BYTES_MAX,
+        binary: None,
+    }
 }
 
 /// The result of the attempt that decided the request.
@@ -240,7 +270,7 @@ fn accept(
         Ok(response) if message.batch_items.is_some() && response.status == 200 => Ok(NodeAnswer { from, response }),
         Ok(response) if is_result(&response) => {
             if let Some(key) = subject.key {
-                shared.machine().served(subject.keyspace, key, response.header("kula-acked-by"));
+                shared.machine().served(subject.keyspace, key, response.acked_by());
             }
             Ok(NodeAnswer { from, response })
         }
@@ -253,7 +283,7 @@ fn accept(
 fn is_result(response: &Response) -> bool {
     let is_ours = ["kula-replicas", "kula-more"].iter().any(|name| response.headers.contains_key(*name));
     match response.status {
-        200..=300 => is_ours,
+        200..=300 => is_ours || response.served.is_some(),
         404 => problem(response).is_some_and(|problem| problem.code == "K0404"),
         _ => false,
     }

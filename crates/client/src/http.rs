@@ -20,6 +20,7 @@ use hyper_util::{
     rt::{TokioExecutor, TokioTimer},
 };
 use kula_types::span::millis;
+use kula_wire::verbs::client as binary;
 use std::time::Duration;
 
 pub struct Http {
@@ -48,6 +49,8 @@ pub struct Message {
     pub batch_items: Option<usize>,
     /// Most bytes of the response.
     pub response_bytes_max: usize,
+    /// The same request in the binary protocol, if that can carry it.
+    pub binary: Option<binary::Request>,
 }
 
 #[derive(Debug)]
@@ -55,6 +58,8 @@ pub struct Response {
     pub status: u16,
     pub headers: HeaderMap,
     pub body: Bytes,
+    /// The result in the binary protocol, in place of headers and body.
+    pub served: Option<binary::Served>,
 }
 
 impl Message {
@@ -65,6 +70,16 @@ impl Message {
 }
 
 impl Response {
+    /// The context of a read or a write; empty if there is none.
+    pub fn context(&self) -> &str {
+        self.served.as_ref().and_then(|served| served.context.as_deref()).unwrap_or_else(|| self.header("kula-context"))
+    }
+
+    /// Names of the owners that served the request, separated by commas.
+    pub fn acked_by(&self) -> &str {
+        self.served.as_ref().map_or_else(|| self.header("kula-acked-by"), |served| served.acked_by.as_str())
+    }
+
     /// The value of a header; empty if it is missing.
     pub fn header(&self, name: &str) -> &str {
         self.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
@@ -81,6 +96,10 @@ pub enum ExchangeError {
 }
 
 impl ExchangeError {
+    pub fn late(address: &str) -> Self {
+        ExchangeError::Lost(format!("{address}: no answer in time"))
+    }
+
     pub fn lost(address: &str, why: &dyn std::error::Error) -> Self {
         ExchangeError::Lost(format!("{address}: {}", innermost(why)))
     }
@@ -117,7 +136,7 @@ impl Http {
     ) -> Result<Response, ExchangeError> {
         let exchange = self.send(address, message, timeout);
         let ended = tokio::time::timeout(timeout.saturating_add(ANSWER_GRACE), exchange).await;
-        ended.unwrap_or_else(|_| Err(ExchangeError::Lost(format!("{address}: no answer in time"))))
+        ended.unwrap_or_else(|_| Err(ExchangeError::late(address)))
     }
 
     async fn send(&self, address: &str, message: &Message, timeout: Duration) -> Result<Response, ExchangeError> {
@@ -160,7 +179,7 @@ async fn read(
         true => ExchangeError::TooLarge,
         false => ExchangeError::lost(address, &*error),
     })?;
-    Ok(Response { status: head.status.as_u16(), headers: head.headers, body: body.to_bytes() })
+    Ok(Response { status: head.status.as_u16(), headers: head.headers, body: body.to_bytes(), served: None })
 }
 
 impl Proxy {

@@ -14,7 +14,9 @@
 
 mod answer;
 mod batch;
+mod binary;
 mod client;
+mod connection;
 mod context;
 mod error;
 mod http;
@@ -28,6 +30,7 @@ mod typed;
 pub use answer::{Entry, Read, Value};
 pub use batch::Put;
 pub use client::Client;
+pub use connection::Connection;
 pub use context::Context;
 pub use error::{ArgumentError, ClientError, Problem};
 pub use kula_tls::{CertificateError, Credentials, Login};

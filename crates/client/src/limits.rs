@@ -13,6 +13,15 @@ pub const ANSWER_GRACE: Duration = Duration::from_millis(500);
 pub const CONNECT_MAX: Duration = Duration::from_millis(1_500);
 /// Time to open a connection and to finish its TLS handshake.
 pub const CONNECT_WITH_TLS_MAX: Duration = Duration::from_secs(3);
+/// Time to open a binary connection. The node knows the password from the request for the ring, so the login is quick.
+pub const CONNECT_WITH_LOGIN_MAX: Duration = Duration::from_secs(5);
+/// Time beyond a request's deadline after which its binary connection counts as dead. Much longer than `ANSWER_GRACE`,
+/// because all other requests of the connection are lost with it.
+pub const OVERDUE_MAX: Duration = Duration::from_secs(5);
+/// Interval at which a binary connection looks for such requests.
+pub const CHECK_EVERY: Duration = Duration::from_secs(1);
+/// Buffer size of one read of a binary connection: the answers to a full pipeline of small requests.
+pub const READ_BYTES: usize = 64 << 10;
 /// Bytes of a proxy's answer to `CONNECT`: a status line and a few headers.
 pub const PROXY_ANSWER_BYTES_MAX: usize = 8 << 10;
 

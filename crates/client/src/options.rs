@@ -7,6 +7,9 @@ use std::{fmt, sync::Arc};
 pub struct Options {
     /// Whether the client learns the ring, so that requests go to owners. True by default.
     pub learns_ring: bool,
+    /// Whether gets, puts and deletes use the binary protocol at the nodes whose peer port answers. True by default. The
+    /// addresses come from the ring, so this needs `learns_ring`.
+    pub uses_binary: bool,
     /// The certificates that `https://` addresses need, and the login.
     pub credentials: Credentials,
     /// The HTTP proxy in front of the nodes.
@@ -38,7 +41,13 @@ pub struct Proxy {
 
 impl Default for Options {
     fn default() -> Self {
-        Options { learns_ring: true, credentials: Credentials::default(), proxy: None, on_retry: None }
+        Options {
+            learns_ring: true,
+            uses_binary: true,
+            credentials: Credentials::default(),
+            proxy: None,
+            on_retry: None,
+        }
     }
 }
 

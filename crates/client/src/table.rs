@@ -13,6 +13,10 @@ use bytes::Bytes;
 use hyper::{HeaderMap, Method, header::CONTENT_TYPE};
 use kula_clock::{Entropy, SystemEntropy};
 use kula_types::{Consistency, Name, PartitionKey, Timestamp};
+use kula_wire::{
+    limits::CLIENT_VALUE_BYTES_MAX,
+    verbs::client::{Operation, Request, Value, WriteOptions},
+};
 use std::time::Duration;
 
 /// A table, with the consistency and deadline of its requests.
@@ -84,7 +88,8 @@ impl Table {
         let key = PartitionKey::copy_from(key.as_ref());
         let mut headers = self.headers()?;
         context.describe(&mut headers)?;
-        let message = self.message(Method::GET, self.path_of(&key), headers, Bytes::new());
+        let mut message = self.message(Method::GET, self.path_of(&key), headers, Bytes::new());
+        message.binary = Some(self.binary(&key, context, Operation::Get));
         let subject = self.subject(Kind::Read, Some(&key), context.owner());
         let answer = self.client.send(subject, message, self.timeout).await?;
         let read = answer::read(&answer.response, &answer.from).map_err(|error| foreign(&answer, error))?;
@@ -116,13 +121,16 @@ impl Table {
         let key = PartitionKey::copy_from(key);
         let mut headers = self.headers()?;
         write.describe(self.consistency, &mut headers)?;
-        let message = self.message(method, self.path_of(&key), headers, value);
+        let mut message = self.message(method, self.path_of(&key), headers, value);
+        if message.body.len() <= CLIENT_VALUE_BYTES_MAX {
+            message.binary = Some(self.binary(&key, &write.context, write.operation(&message)));
+        }
         let subject = self.subject(Kind::Write, Some(&key), write.context.owner());
         let answer = self.client.send(subject, message, self.timeout).await?;
         if answer.response.status >= 300 {
             return Err(foreign(&answer, ForeignResponse(format!("status {}", answer.response.status))));
         }
-        Ok(Context::new(answer.response.header("kula-context"), &answer.from))
+        Ok(Context::new(answer.response.context(), &answer.from))
     }
 
     pub(crate) const fn subject<'a>(
@@ -147,7 +155,18 @@ impl Table {
     }
 
     const fn message(&self, method: Method, path: String, headers: HeaderMap, body: Bytes) -> Message {
-        Message { method, path, headers, body, batch_items: None, response_bytes_max: RESPONSE_BYTES_MAX }
+        Message { method, path, headers, body, batch_items: None, response_bytes_max: RESPONSE_BYTES_MAX, binary: None }
+    }
+
+    fn binary(&self, key: &PartitionKey, context: &Context, operation: Operation) -> Request {
+        Request {
+            keyspace: self.keyspace.as_str().into(),
+            table: self.table.as_str().into(),
+            key: key.0.clone().into(),
+            consistency: self.consistency.to_string(),
+            context: Some(context.as_str().trim().to_owned()).filter(|_| !context.as_str().is_empty()),
+            operation,
+        }
     }
 }
 
@@ -170,6 +189,22 @@ impl Scan {
 }
 
 impl Write {
+    /// The binary form of `message`. Both forms have one idempotency key, because attempts may use either.
+    fn operation(&self, message: &Message) -> Operation {
+        let key = message.headers.get("idempotency-key");
+        let options = WriteOptions {
+            // HTTP drops the white space around a header's value.
+            idempotency_key: key.map(|key| Bytes::copy_from_slice(key.as_bytes().trim_ascii()).into()),
+            timestamp_micros: self.timestamp.map(Timestamp::micros),
+            ttl_seconds: self.ttl.map(|ttl| ttl.as_secs()),
+        };
+        if message.method == Method::DELETE {
+            return Operation::Delete(options);
+        }
+        let content_type = self.content_type.as_ref().map(|text| text.trim_ascii().to_owned());
+        Operation::Put(Value { bytes: message.body.clone().into(), content_type }, options)
+    }
+
     pub(crate) fn describe(&self, consistency: Consistency, headers: &mut HeaderMap) -> Result<(), ArgumentError> {
         if let Some(key) = &self.idempotency_key {
             set(headers, "idempotency-key", key)?;

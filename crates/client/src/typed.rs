@@ -147,7 +147,15 @@ impl<T> Typed<T> {
         let key = URL_SAFE_NO_PAD.encode(self.key.as_bytes());
         let (path, headers) =
             (format!("/crdt/{keyspace}/{table}/{key}?key-encoding=base64url{query}"), self.table.headers()?);
-        Ok(Message { method, path, headers, body, batch_items: None, response_bytes_max: RESPONSE_BYTES_MAX })
+        Ok(Message {
+            method,
+            path,
+            headers,
+            body,
+            batch_items: None,
+            response_bytes_max: RESPONSE_BYTES_MAX,
+            binary: None,
+        })
     }
 }
 

@@ -72,7 +72,7 @@ impl<'a> Participation<'a> {
     }
 
     /// Names of the owners that served the request, separated by commas.
-    fn acked_by(&self) -> String {
+    pub fn acked_by(&self) -> String {
         let mut names = String::with_capacity(16);
         for report in self.replicas.iter().filter(|report| is_ack(&report.outcome)) {
             if !names.is_empty() {

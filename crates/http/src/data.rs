@@ -85,9 +85,7 @@ pub async fn delete(front: &Front, key: Keyed, request: Request<'_>) -> Result<H
     front.open()?;
     let head = request.head;
     check_write(head, &key.query)?;
-    if head.ttl.is_some() {
-        return Err(Refusal::Header { name: "Kula-TTL", accepts: "for PUT only: a delete has no time to live" }.into());
-    }
+    check_delete(head.ttl.is_some())?;
     let answer = write(front, key.target, Change::Delete, &request).await?;
     Ok(answer::written(&answer))
 }
@@ -111,6 +109,14 @@ async fn write(front: &Front, target: Target, change: Change, request: &Request<
         reply,
     });
     front.await_answer(deadline, pending).await
+}
+
+/// Refuses a delete with a time to live.
+pub fn check_delete(has_ttl: bool) -> Result<(), Refusal> {
+    if has_ttl {
+        return Err(Refusal::Header { name: "Kula-TTL", accepts: "for PUT only: a delete has no time to live" });
+    }
+    Ok(())
 }
 
 /// Refuses a write whose headers or query belong to a read.

@@ -49,9 +49,9 @@ const LIVE: &str = "live\n";
 
 /// The state that all workers share. Until `admit` is called, every request is answered that the node is starting.
 pub struct Endpoint {
-    front: OnceLock<Front>,
+    front: OnceLock<Arc<Front>>,
     hosts: HostNames,
-    budget: ResponseBudget,
+    pub budget: ResponseBudget,
     traces: Arc<Traces>,
     clock: Arc<dyn Clock>,
     opened: Mono,
@@ -89,9 +89,10 @@ impl Endpoint {
     }
 
     /// Connects the node's parts, so that requests are served from now on. Called once.
-    pub fn admit(&self, node: NodeHandles) {
-        let admitted = self.front.set(Front::new(node, self.traces.clone(), &self.stopping));
-        assert!(admitted.is_ok(), "an endpoint leads to one node");
+    pub fn admit(&self, node: NodeHandles) -> Arc<Front> {
+        let front = Arc::new(Front::new(node, self.traces.clone(), &self.stopping));
+        assert!(self.front.set(front.clone()).is_ok(), "an endpoint leads to one node");
+        front
     }
 
     async fn respond(
@@ -227,7 +228,7 @@ pub async fn serve(request: HttpRequest, mut payload: Payload, endpoint: Data<En
     // The line, the audit and a problem must have the same id.
     let trace = line.as_ref().map(|line| line.trace.as_str()).or(trace);
     let head = head.map(|head| Head { trace, ..head });
-    let mut record = AuditRecord::new(endpoint.front.get(), &request, trace);
+    let mut record = AuditRecord::new(endpoint.front.get().map(Arc::as_ref), &request, trace);
     let response = match &head {
         Ok(head) => endpoint.respond(&request, held, head, &mut payload, &record.caller).await,
         Err(refusal) => Err(refusal.clone().into()),
@@ -369,7 +370,7 @@ async fn dispatch(front: &Front, route: Route<'_>, request: Request<'_>) -> Resu
 }
 
 /// Logs problems of the server. Problems that clients cause are not logged, because many clients would fill the log.
-fn report(log: &slog::Logger, problem: &Problem, trace: &str) {
+pub fn report(log: &slog::Logger, problem: &Problem, trace: &str) {
     match problem.status().as_u16() {
         500 => {
             slog::error!(log, "internal error"; "event" => "http_internal", "code" => problem.code.code, "trace" => trace)

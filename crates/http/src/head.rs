@@ -73,12 +73,14 @@ impl<'a> Head<'a> {
             bytes += name.len() + value.len() + 4;
             match name {
                 "kula-consistency" => once("Kula-Consistency", &mut level, || consistency(value))?,
-                "kula-deadline-ms" => once("Kula-Deadline-Ms", &mut head.timeout, || timeout(value))?,
+                "kula-deadline-ms" => once("Kula-Deadline-Ms", &mut head.timeout, || timeout(number(value)))?,
                 "kula-context" => once("Kula-Context", &mut head.context, || context(value))?,
-                "kula-ttl" => once("Kula-TTL", &mut head.ttl, || ttl(value))?,
-                "kula-timestamp" => once("Kula-Timestamp", &mut head.timestamp, || timestamp(value))?,
-                "idempotency-key" => once("Idempotency-Key", &mut head.idempotency_key, || idempotency_key(value))?,
-                "content-type" => once("Content-Type", &mut head.content_type, || content_type(value))?,
+                "kula-ttl" => once("Kula-TTL", &mut head.ttl, || ttl(number(value)))?,
+                "kula-timestamp" => once("Kula-Timestamp", &mut head.timestamp, || timestamp(signed(value)))?,
+                "idempotency-key" => {
+                    once("Idempotency-Key", &mut head.idempotency_key, || idempotency_key(value.as_bytes()))?
+                }
+                "content-type" => once("Content-Type", &mut head.content_type, || content_type(value.as_bytes()))?,
                 "content-length" => head.content_length = value.to_str().ok().and_then(|text| text.parse().ok()),
                 "content-encoding" => head.encoded |= !value.as_bytes().eq_ignore_ascii_case(b"identity"),
                 "if-match" => head.if_match = true,
@@ -131,22 +133,24 @@ fn consistency(value: &HeaderValue) -> Result<Consistency, Refusal> {
     Ok(String::from_utf8_lossy(value.as_bytes()).parse::<Consistency>()?)
 }
 
-fn timeout(value: &HeaderValue) -> Result<Duration, Refusal> {
-    match number(value) {
+/// Checks a deadline. `None` stands for a text that is no number, also in `ttl` and `timestamp`.
+pub fn timeout(millis: Option<u64>) -> Result<Duration, Refusal> {
+    match millis {
         Some(millis @ 1..=DEADLINE_MS_MAX) => Ok(Duration::from_millis(millis)),
         _ => Err(Refusal::Header { name: "Kula-Deadline-Ms", accepts: "whole milliseconds, 1 to 60000" }),
     }
 }
 
-fn ttl(value: &HeaderValue) -> Result<Duration, Refusal> {
-    match number(value) {
+/// Checks a time to live.
+pub fn ttl(seconds: Option<u64>) -> Result<Duration, Refusal> {
+    match seconds {
         Some(seconds @ 1..=limits::TTL_SECONDS_MAX) => Ok(Duration::from_secs(seconds)),
         _ => Err(Refusal::Header { name: "Kula-TTL", accepts: "whole seconds, 1 to 630720000" }),
     }
 }
 
-fn timestamp(value: &HeaderValue) -> Result<Timestamp, Refusal> {
-    let micros = value.to_str().ok().and_then(|text| text.trim().parse::<i64>().ok());
+/// Checks a client's own date of a write.
+pub fn timestamp(micros: Option<i64>) -> Result<Timestamp, Refusal> {
     micros.and_then(|micros| Timestamp::from_micros(micros).ok()).ok_or(Refusal::Header {
         name: "Kula-Timestamp",
         accepts: "microseconds since 1970, a signed whole number of 64 bits",
@@ -158,16 +162,19 @@ fn context(value: &HeaderValue) -> Result<&str, Refusal> {
     value.to_str().map(str::trim).map_err(|_| Refusal::Header { name: "Kula-Context", accepts })
 }
 
-fn idempotency_key(value: &HeaderValue) -> Result<&[u8], Refusal> {
-    match value.as_bytes() {
+/// Checks the length of an idempotency key.
+pub fn idempotency_key(value: &[u8]) -> Result<&[u8], Refusal> {
+    match value {
         key if (1..=IDEMPOTENCY_KEY_BYTES_MAX).contains(&key.len()) => Ok(key),
         _ => Err(Refusal::Header { name: "Idempotency-Key", accepts: "1 to 256 bytes" }),
     }
 }
 
-fn content_type(value: &HeaderValue) -> Result<&str, Refusal> {
-    match value.to_str() {
-        Ok(text) if text.len() <= CONTENT_TYPE_BYTES_MAX => Ok(text),
+/// Checks that a content type is short, and that a header can carry it.
+pub fn content_type(value: &[u8]) -> Result<&str, Refusal> {
+    let is_visible = value.iter().all(|byte| matches!(byte, b' '..=b'~' | b'\t'));
+    match str::from_utf8(value) {
+        Ok(text) if is_visible && text.len() <= CONTENT_TYPE_BYTES_MAX => Ok(text),
         _ => Err(Refusal::Header { name: "Content-Type", accepts: "at most 255 visible ASCII characters" }),
     }
 }
@@ -175,6 +182,10 @@ fn content_type(value: &HeaderValue) -> Result<&str, Refusal> {
 /// A header's text, or `?` if it is not text. No host has that name.
 fn foreign(value: &HeaderValue) -> &str {
     value.to_str().unwrap_or("?")
+}
+
+fn signed(value: &HeaderValue) -> Option<i64> {
+    value.to_str().ok()?.trim().parse().ok()
 }
 
 fn number(value: &HeaderValue) -> Option<u64> {

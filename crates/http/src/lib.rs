@@ -14,6 +14,7 @@ mod backups;
 mod batch;
 mod body;
 mod caller;
+pub mod common;
 mod connection_slots;
 mod connections;
 mod dashboard;

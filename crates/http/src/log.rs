@@ -13,7 +13,7 @@ use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 
 /// Names in the log's key `actor` that have no mailbox.
-const WITHOUT_MAILBOX: [&str; 3] = ["node", "http", "dependency"];
+const WITHOUT_MAILBOX: [&str; 4] = ["node", "http", "rpc", "dependency"];
 /// Groups whose actors all log under the group's name, so that a level for one of them would have no effect.
 const WITH_ONE_LOG: [&str; 3] = ["transport", "cql", "access"];
 

@@ -28,8 +28,13 @@ pub struct ResponseBudget {
     left: Arc<Semaphore>,
 }
 
+/// A part of the node's budget and of a client's share, which is returned on drop.
+pub struct Reservation {
+    _permits: [OwnedSemaphorePermit; 2],
+}
+
 impl ResponseBudget {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         ResponseBudget { left: Arc::new(Semaphore::new(limits::ANSWERS_BYTES_MAX as usize)) }
     }
 
@@ -43,20 +48,26 @@ impl ResponseBudget {
         if rest.len() <= limits::ANSWER_PIECE_BYTES {
             return Ok(response.set_body(BoxBody::new(rest)));
         }
-        let needed = u32::try_from(rest.len()).unwrap_or(u32::MAX).min(limits::ANSWERS_BYTES_MAX);
+        let reservation = self.reserve(rest.len(), share)?;
+        Ok(response.set_body(BoxBody::new(Pieces { rest, _reservation: reservation })))
+    }
+
+    /// Takes `bytes` of the budget and of the client's share, unless one of them has less left.
+    pub fn reserve(&self, bytes: usize, share: &Share) -> Result<Reservation, Overload> {
+        let needed = u32::try_from(bytes).unwrap_or(u32::MAX).min(limits::ANSWERS_BYTES_MAX);
         let of_client = share.answer(needed)?;
         let permit = self.left.clone().try_acquire_many_owned(needed).map_err(|_| {
             let max = limits::ANSWERS_BYTES_MAX as usize;
             Overload::bytes(&PATH.into(), max.saturating_sub(self.left.available_permits()), max)
         })?;
-        Ok(response.set_body(BoxBody::new(Pieces { rest, _permits: [permit, of_client] })))
+        Ok(Reservation { _permits: [permit, of_client] })
     }
 }
 
 /// A large body, which holds its part of the budget until it is sent or dropped.
 struct Pieces {
     rest: Bytes,
-    _permits: [OwnedSemaphorePermit; 2],
+    _reservation: Reservation,
 }
 
 impl MessageBody for Pieces {

@@ -2,6 +2,7 @@
 
 use crate::{
     HostNames, HttpError, NodeHandles,
+    common::Common,
     connection_slots::{AdmittedStream, ConnectionSlots},
     connections::Bounds,
     endpoint::{self, Endpoint},
@@ -56,6 +57,7 @@ pub struct HttpServer {
     /// The address on which the server listens.
     pub address: SocketAddr,
     endpoint: web::Data<Endpoint>,
+    slots: Arc<ConnectionSlots>,
     stopping: CancellationToken,
     /// Closed once every worker has ended.
     workers_ended: mpsc::Receiver<()>,
@@ -120,7 +122,7 @@ pub fn open(config: &HttpConfig, clock: Arc<dyn Clock>, log: slog::Logger) -> Re
     let places = bounds.all + bounds.reserve + config.threads.len() * limits::CONNECTIONS_ARRIVING;
     let slots = ConnectionSlots::new(bounds);
     let (tls, answer_gap) = (config.tls.clone(), config.answer_gap);
-    let acceptor = Acceptor { slots, endpoint: endpoint.clone(), tls, answer_gap, log: log.clone() };
+    let acceptor = Acceptor { slots: slots.clone(), endpoint: endpoint.clone(), tls, answer_gap, log: log.clone() };
     let stopping = endpoint.stopping.clone();
     let (running, workers_ended) = mpsc::channel(1);
     let start_worker = |thread: &ActorThread| {
@@ -141,7 +143,7 @@ pub fn open(config: &HttpConfig, clock: Arc<dyn Clock>, log: slog::Logger) -> Re
         }
     });
     slog::info!(log, "http listens on {address}"; "event" => "http_listening", "address" => address.to_string());
-    Ok(HttpServer { address, endpoint, stopping, workers_ended })
+    Ok(HttpServer { address, endpoint, slots, stopping, workers_ended })
 }
 
 /// The service of actix-web's own server, with `OneByOne` and `AdmittedStream` around each connection.
@@ -258,9 +260,10 @@ impl HttpServer {
         self.endpoint.replay.clone()
     }
 
-    /// Connects the node's parts, so that requests are served from now on.
-    pub fn admit(&self, node: NodeHandles) {
-        self.endpoint.admit(node);
+    /// Connects the node's parts, so that requests are served from now on. Returns what the binary front end shares.
+    pub fn admit(&self, node: NodeHandles) -> Common {
+        let front = self.endpoint.admit(node);
+        Common { endpoint: self.endpoint.clone().into_inner(), front, slots: self.slots.clone() }
     }
 
     /// Accepts no new connections and waits for open requests, at most for `limits::STOP_TIME_MAX`. Then cuts the rest.

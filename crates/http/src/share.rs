@@ -25,7 +25,7 @@ pub struct Share {
 }
 
 impl Share {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Share {
             bulk: Semaphore::new(limits::BULK_PER_CLIENT),
             upload_bytes: Semaphore::new(limits::UPLOAD_BYTES_PER_CLIENT),

@@ -5,22 +5,30 @@
 
 mod os;
 
-pub use os::OsNet;
+pub use os::{OsNet, move_to_this_thread};
 
+use bytes::BytesMut;
 use futures::future::BoxFuture;
 use std::{
+    any::Any,
     io,
     net::{IpAddr, SocketAddr},
     task::{Context, Poll},
 };
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 
 /// A connected byte stream.
-pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin + Any {}
 
-impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
+impl<S: AsyncRead + AsyncWrite + Send + Unpin + Any> Stream for S {}
 
 pub type Socket = Box<dyn Stream>;
+
+/// Writes all of `bytes` and flushes. A cancelled call leaves the rest in `bytes`, so that another one can go on.
+pub async fn send(socket: &mut (impl AsyncWrite + Unpin), bytes: &mut BytesMut) -> io::Result<()> {
+    socket.write_all_buf(bytes).await?;
+    socket.flush().await
+}
 
 /// Makes connections. Addresses are `host:port`, where the host is a name or an IP address. The methods have no
 /// timeout; callers need their own.

@@ -85,7 +85,7 @@ async fn until_stopped(
     let options =
         StartOptions { cql_connections: connections.cql, replay: server.replay_progress(), ..options.clone() };
     let assembled = assemble(loaded, &options, world, log).await?;
-    server.admit(NodeHandles {
+    let common = server.admit(NodeHandles {
         keys: assembled.keys.clone(),
         crdts: assembled.crdts.clone(),
         backups: assembled.backups.clone(),
@@ -93,6 +93,13 @@ async fn until_stopped(
         log: logging.live.clone(),
         routes: assembled.routes.clone(),
         access: assembled.access.clone(),
+    });
+    let rpc = kula_rpc::open(kula_rpc::RpcConfig {
+        http: common,
+        threads: http.threads,
+        tls: http.tls,
+        registry: assembled.registry.clone(),
+        log: actor_log(log, "rpc"),
     });
     asked_to_stop.is_started();
     let (address, cql_port) = (server.address, assembled.cql_port);
@@ -122,7 +129,7 @@ async fn until_stopped(
         slog::info!(actor_log(log, "node"), "stopping: requests under way are finished"; "event" => "stopping");
         readiness.set_stopping();
         vitals.manager.notify("STOPPING=1");
-        server.stop().await;
+        tokio::join!(server.stop(), rpc.stop());
     };
     let ended = assembled.supervise(started, stop).await;
     let ended = match membership.load().removed {

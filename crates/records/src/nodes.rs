@@ -90,7 +90,9 @@ impl<'a> Nodes<'a> {
     /// The table that records are sent to. `on_retry` is told what failed.
     pub(crate) fn target(&self, table: &TableName, on_retry: OnRetry) -> Result<kula_client::Table, ClientError> {
         let (proxy, credentials) = (self.http.proxy(), self.credentials());
-        let options = Options { proxy, credentials, on_retry: Some(on_retry), ..Options::default() };
+        // Batches and scans go over HTTP, so binary connections would only delay the start.
+        let options =
+            Options { proxy, credentials, uses_binary: false, on_retry: Some(on_retry), ..Options::default() };
         let client = kula_client::Client::with_options(self.all.iter().map(|node| &node.url), options)?;
         Ok(client.table(&table.to_string())?.within(self.timeout.min(BATCH_DEADLINE)))
     }

@@ -13,6 +13,7 @@ use crate::{
     },
     listener::{ListenerActor, Port},
     messages::{InboundBatch, LinkEvent, LinkState, PeerState, RefusedPeer, SeedState},
+    preface::ClientHandler,
     shared::{Parts, Shared},
 };
 use bytes::Bytes;
@@ -95,6 +96,11 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> (Peers, Vec<ChildSpec>) {
 }
 
 impl Peers {
+    /// Hands every later connection that begins with a client's preface to `handler`. Called at most once.
+    pub fn serve_clients(&self, handler: ClientHandler) {
+        assert!(self.shared.clients.set(handler).is_ok(), "one front end at the peer port");
+    }
+
     /// Sends a request to a peer. The answer is the body of its response. Refused at once if there is no connection.
     pub fn request(&self, to: NodeId, lane: Lane, verb: u16, body: Bytes, deadline: Mono, reply: BodyReply) {
         let deadline = Some(deadline);

@@ -10,6 +10,7 @@ use crate::{
     handshake::HandshakeContext,
     link::{LinkActor, PeerConnected},
     messages::{InboundBatch, LinkEvent, LinkState, PeerState, RefusedPeer, SeedState},
+    preface::ClientHandler,
     processes::Processes,
     refusals::Refusals,
     slots::{Eviction, Slots},
@@ -43,6 +44,8 @@ pub(crate) struct Shared {
     /// Links by the node that they lead to. Written by the directory only.
     pub routes: Snapshot<Map<NodeId, ActorRef<LinkActor>>>,
     pub directory: OnceLock<ActorRef<DirectoryActor>>,
+    /// The front end for clients, if the node has one.
+    pub clients: OnceLock<ClientHandler>,
     processes: Mutex<Processes>,
     /// Copy of `Acceptance::refused_by`, for readers without a lock.
     pub refused_by: Snapshot<Option<RefusedBy>>,
@@ -88,6 +91,7 @@ impl Shared {
             admission: Snapshot::new(Arc::new(admission)),
             routes: Snapshot::new(Arc::default()),
             directory: OnceLock::new(),
+            clients: OnceLock::new(),
             processes: Mutex::default(),
             refused_by: Snapshot::new(Arc::new(None)),
             link_states: Mutex::default(),

@@ -627,6 +627,41 @@ fn the_bytes_of_forwarded_writes() {
 }
 
 #[test]
+fn the_bytes_of_clients() {
+    use crate::verbs::client::{
+        Answer, Goodbye, Hello, Login, Operation, Problem, Request, Served, Value, WriteOptions,
+    };
+    let blob = |bytes: &'static [u8]| Blob(Bytes::from_static(bytes));
+    let value = Value { bytes: blob(b"v"), content_type: Some("t".into()) };
+    let options = WriteOptions { idempotency_key: Some(blob(b"i")), timestamp_micros: Some(3), ttl_seconds: Some(4) };
+    let problem = Problem { status: 429, retry_after_seconds: 1, document: blob(b"{}") };
+    let mut out = String::new();
+    for login in [None, Some(Login { role: "r".into(), password: blob(b"p") })] {
+        golden(&mut out, "hello", &Hello { login });
+    }
+    for answer in [Ok(kula_types::ClusterId(uuid::Uuid::from_bytes([1; 16]))), Err(problem.clone())] {
+        golden(&mut out, "hello_answer", &answer);
+    }
+    for operation in
+        [Operation::Get, Operation::Put(value.clone(), options), Operation::Delete(WriteOptions::default())]
+    {
+        let (keyspace, table, consistency, context) = ("a".into(), "b".into(), "one".into(), Some("c".into()));
+        golden(&mut out, "request", &Request { keyspace, table, key: blob(b"k"), consistency, context, operation });
+    }
+    let served = Served { values: vec![value], more: 2, context: Some("c".into()), acked_by: "n1".into() };
+    for answer in [Answer::Served(served), Answer::Problem(problem), Answer::TooLarge] {
+        golden(&mut out, "answer", &answer);
+    }
+    assert_eq!(
+        ([Hello::CODE, Request::CODE, Goodbye::CODE], Request::SERVICE),
+        ([0x0e01, 0x0e02, 0x0e03], Service::Client)
+    );
+    insta::with_settings!({ snapshot_path => "../testdata", prepend_module_to_snapshot => false, omit_expression => true }, {
+        insta::assert_snapshot!("protocol_1_client", out);
+    });
+}
+
+#[test]
 fn the_bytes_of_backups() {
     use crate::verbs::backup::{AskBackupState, BackupState, Busy, RestoreState, StartBackupJob};
     let restore = Some(RestoreState { backup: "b".into(), is_done: true });

@@ -14,6 +14,12 @@ pub const FRAME_BYTES_MAX: usize = FRAME_HEADER_BYTES + BODY_BYTES_MAX;
 pub const HANDSHAKE_FRAME_BYTES_MAX: usize = 4 << 10;
 /// A name or an address in a hello.
 pub const TEXT_BYTES_MAX: usize = 256;
+/// A value that always fits a client's request. Larger ones would delay the other requests of their connection.
+pub const CLIENT_VALUE_BYTES_MAX: usize = 64 << 10;
+/// Body of a client's request: that value, a key and a context of 4 KiB each, and the other fields.
+pub const CLIENT_BODY_BYTES_MAX: usize = CLIENT_VALUE_BYTES_MAX + (16 << 10);
+/// Requests of one client's connection that are served at once: as many as one address may have over HTTP by default.
+pub const CLIENT_IN_FLIGHT_MAX: usize = 256;
 
 const _: () = assert!(4 * KEY_BYTES_MAX <= BODY_HEADROOM_BYTES);
 const _: () = assert!(MUTATION_BYTES_MAX + FRAME_HEADER_BYTES <= FRAME_BYTES_MAX);

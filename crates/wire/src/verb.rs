@@ -46,6 +46,8 @@ pub enum Service {
     Backup,
     Repair,
     Access,
+    /// The verbs of clients, which `rpc` handles. No session of a peer serves them.
+    Client,
     /// An actor that was added to the nodes of a cluster, by the number that its crate chose: `ADDED_MIN` or above.
     Added(u8),
 }
@@ -142,6 +144,7 @@ impl Service {
             9 => Some(Service::Repair),
             10 => Some(Service::Access),
             13 => Some(Service::Backup),
+            14 => Some(Service::Client),
             number @ 0x80..=0xff => Some(Service::Added(number)),
             _ => None,
         }
@@ -160,6 +163,7 @@ impl Service {
             Service::Backup => "backup",
             Service::Repair => "repair",
             Service::Access => "access",
+            Service::Client => "client",
             Service::Added(_) => "added",
         }
     }

@@ -1,4 +1,4 @@
-//! Input from peers: frames of a stream, with wrong and with right checksums, and the bodies of every verb.
+//! Input from peers and clients: frames of a stream, with wrong and with right checksums, and the bodies of every verb.
 //!
 //! Promise: P19
 
@@ -7,7 +7,7 @@ use bytes::{Bytes, BytesMut};
 use kula_types::{NodeId, Timestamp};
 use kula_wire::{
     Frame, FrameDecoder, Kind, Lane, decode, encode, limits,
-    verbs::{catalog, gossip, link, repair, replica, ring, status},
+    verbs::{catalog, client, gossip, link, repair, replica, ring, status},
 };
 use serde::{Serialize, de::DeserializeOwned};
 use std::fmt::Debug;
@@ -27,8 +27,14 @@ const GOLDEN: [&str; 5] = [
     include_str!("../../../crates/wire/testdata/protocol_1_repair.snap"),
 ];
 
+const CLIENTS: &str = include_str!("../../../crates/wire/testdata/protocol_1_client.snap");
+
 fn bodies() -> Vec<Bytes> {
-    let lines = GOLDEN.iter().flat_map(|page| page.lines()).filter_map(|line| line.split_once(' '));
+    bodies_of(&GOLDEN)
+}
+
+fn bodies_of(pages: &[&str]) -> Vec<Bytes> {
+    let lines = pages.iter().flat_map(|page| page.lines()).filter_map(|line| line.split_once(' '));
     let bytes = |hex: &str| {
         let digit = |at: usize| u8::from_str_radix(hex.get(at..at + 2)?, 16).ok();
         (0..hex.len()).step_by(2).map(digit).collect::<Option<Vec<u8>>>()
@@ -53,6 +59,10 @@ macro_rules! any_of {
 
 fn of_links(input: &Input, meter: &Meter) -> bool {
     any_of!(input, meter, link::Hello, link::Welcome, link::Refusal, link::Fault)
+}
+
+fn of_clients(input: &Input, meter: &Meter) -> bool {
+    any_of!(input, meter, client::Hello, <client::Hello as kula_wire::Verb>::Answer, client::Request, client::Answer)
 }
 
 fn of_gossip(input: &Input, meter: &Meter) -> bool {
@@ -172,6 +182,7 @@ fn hint(input: &Input, meter: &Meter) -> bool {
 target!(a_stream_of_any_bytes, 1, frames(), as_sent);
 target!(a_frame_of_any_bytes_with_a_right_checksum, 1, frames(), with_right_checksum);
 target!(a_body_of_links_of_any_bytes, 1, bodies(), of_links);
+target!(a_body_of_clients_of_any_bytes, 1, bodies_of(&[CLIENTS]), of_clients);
 target!(a_body_of_gossip_of_any_bytes, 1, bodies(), of_gossip);
 target!(a_body_of_ring_catalog_and_status_of_any_bytes, 1, bodies(), of_values);
 target!(a_body_of_replicas_of_any_bytes, 1, bodies(), of_replicas);

@@ -3,6 +3,7 @@
 
 mod backup;
 mod backup_s3;
+mod binary;
 mod clients;
 mod cluster;
 mod cluster_addresses;

@@ -29,7 +29,7 @@ fn password(role: &str) -> String {
 }
 
 /// `kula role create|alter .. --password`, with the password on standard input.
-fn set_password(cluster: &Secure, line: &str, password: &str) {
+pub fn set_password(cluster: &Secure, line: &str, password: &str) {
     let mut child =
         cluster.kula(&format!("role {line} --password")).stdin(Stdio::piped()).stdout(Stdio::null()).spawn().unwrap();
     writeln!(child.stdin.take().unwrap(), "{password}").unwrap();
@@ -59,7 +59,7 @@ fn refused<T>(outcome: Result<T, ClientError>, kind: ErrorKind, words: &str) {
 }
 
 /// The lines of a node's log with `event` = `audit`, once one of them has these words.
-fn audit(cluster: &Secure, number: usize, words: &str) -> Vec<Value> {
+pub fn audit(cluster: &Secure, number: usize, words: &str) -> Vec<Value> {
     wait_for(words, TIMEOUT, || cluster.log(number).contains(words));
     let lines: Vec<Value> = cluster.log(number).lines().filter_map(|line| serde_json::from_str(line).ok()).collect();
     lines.into_iter().filter(|line| line["event"] == "audit").collect()

@@ -234,7 +234,7 @@ fn a_client_with_tls_at_a_plain_node_is_told_what_to_type() {
 }
 
 /// A connection to the peer port, with frames of the test's own making.
-struct Peer {
+pub struct Peer {
     socket: Socket,
     input: BytesMut,
     decoder: FrameDecoder,
@@ -242,12 +242,12 @@ struct Peer {
 }
 
 impl Peer {
-    fn new(socket: Socket) -> Peer {
+    pub fn new(socket: Socket) -> Peer {
         Peer { socket, input: BytesMut::new(), decoder: FrameDecoder::new(1 << 20), requests: 0 }
     }
 
     /// The answer; None if the node hangs up instead.
-    async fn ask(&mut self, verb: u16, body: Bytes) -> Option<Frame> {
+    pub async fn ask(&mut self, verb: u16, body: Bytes) -> Option<Frame> {
         self.requests += 1;
         let frame = Frame {
             kind: Kind::Request,
@@ -270,7 +270,7 @@ impl Peer {
         }
     }
 
-    async fn hello(&mut self, name: &str, node: NodeId) -> Option<Frame> {
+    pub async fn hello(&mut self, name: &str, node: NodeId) -> Option<Frame> {
         let introduction = Introduction {
             cluster: None,
             cluster_name: CLUSTER.into(),

@@ -34,6 +34,7 @@ pub const CRATES: &[&str] = &[
     "backup",
     "extension",
     "http",
+    "rpc",
     "cql",
     "node",
     "client",

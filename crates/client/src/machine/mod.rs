@@ -13,7 +13,7 @@ mod rings;
 
 pub use addresses::Address;
 pub use call::{Applied, Call, Kind, Outcome};
-pub use ring::{Ring, RingError, is_host};
+pub use ring::{Member, Ring, RingError, is_host};
 
 use crate::limits::{ATTEMPTS_MAX, RETRY_FIRST, SLOW_AFTER_MAX};
 use addresses::Addresses;
@@ -136,6 +136,12 @@ impl Machine {
     pub fn learn(&mut self, now: Mono, keyspace: &Name, ring: Ring) -> Result<Vec<Address>, RingError> {
         self.rings.set(now, keyspace, ring)?;
         Ok(self.addresses.set_members(self.rings.all().flat_map(Ring::members)))
+    }
+
+    /// The members of a keyspace's ring that requests may go to.
+    pub fn usable_members(&self, keyspace: &Name) -> Vec<Member> {
+        let members = self.rings.of(keyspace).into_iter().flat_map(Ring::nodes);
+        members.filter(|member| self.addresses.is_usable(&member.address)).cloned().collect()
     }
 
     pub const fn cluster(&self) -> Option<ClusterId> {

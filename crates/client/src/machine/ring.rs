@@ -49,11 +49,13 @@ pub struct Ring {
     owners: Vec<Vec<Vec<u16>>>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Member {
     pub name: String,
     /// The node's address for HTTP.
     pub address: Address,
+    /// The node's address for peers and for the binary protocol.
+    pub peer_address: Address,
 }
 
 impl Ring {
@@ -82,6 +84,10 @@ impl Ring {
             replicas.get(partition).into_iter().flatten()
         });
         owners.filter_map(|&owner| self.nodes.get(usize::from(owner)))
+    }
+
+    pub fn nodes(&self) -> &[Member] {
+        &self.nodes
     }
 
     pub fn members(&self) -> impl Iterator<Item = &Address> {
@@ -133,7 +139,11 @@ impl Node {
     fn member(self, http_port: u16) -> Result<Member, RingError> {
         let host = self.address.rsplit_once(':').filter(|(host, port)| is_host(host) && port.parse::<u16>().is_ok());
         match host {
-            Some((host, _)) => Ok(Member { address: format!("{host}:{http_port}").into(), name: self.name }),
+            Some((host, _)) => Ok(Member {
+                address: format!("{host}:{http_port}").into(),
+                peer_address: self.address.into(),
+                name: self.name,
+            }),
             None => Err(RingError::Address { name: self.name, address: self.address }),
         }
     }

@@ -25,6 +25,8 @@ pub enum BenchKind {
     Overload(BenchOverload),
     /// Gets through the Rust client, which asks owners, beside gets through random nodes, on a cluster of its own
     Client(BenchClient),
+    /// Pipelined puts and gets in the binary protocol, on a node or a cluster of its own
+    Binary(BenchBinary),
     /// Durable puts through the coordinators, without HTTP
     Process(BenchProcess),
     /// How long it takes to find the owners of a key, in a ring of 64 nodes and 4,096 partitions
@@ -365,6 +367,40 @@ pub struct BenchTypes {
     #[arg(long, default_value_t = 1_000_000)]
     pub elements: u64,
     /// Write the figures to this file too
+    #[arg(long, value_name = "FILE")]
+    pub json: Option<PathBuf>,
+}
+
+#[derive(Args, Debug)]
+pub struct BenchBinary {
+    /// How many nodes; each key has up to three copies
+    #[arg(long, default_value_t = 1)]
+    pub nodes: u32,
+    /// Connections to all nodes together
+    #[arg(long, default_value_t = 16)]
+    pub connections: usize,
+    /// Requests in flight on each connection
+    #[arg(long, default_value_t = 16)]
+    pub pipeline: usize,
+    /// How long each phase runs
+    #[arg(long, value_name = "SPAN", default_value = "10s", value_parser = humantime::parse_duration)]
+    pub span: Duration,
+    /// Bytes of a value
+    #[arg(long, default_value_t = 1024)]
+    pub value_bytes: usize,
+    /// How many different keys
+    #[arg(long, default_value_t = 20_000)]
+    pub keys: u64,
+    /// Consistency of every request
+    #[arg(short, long, value_name = "LEVEL", default_value = "quorum")]
+    pub consistency: String,
+    /// Use TLS and roles
+    #[arg(long)]
+    pub secure: bool,
+    /// A key of every node's configuration
+    #[arg(long, value_name = "KEY=VALUE")]
+    pub set: Vec<String>,
+    /// Write the figures as JSON to this file
     #[arg(long, value_name = "FILE")]
     pub json: Option<PathBuf>,
 }

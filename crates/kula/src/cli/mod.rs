@@ -20,8 +20,9 @@ mod versions;
 pub use autoscale::Autoscale;
 pub use backup::{Backup, BenchBackup, OfBackup, StoreOptions};
 pub use bench::{
-    Bench, BenchClient, BenchCluster, BenchCql, BenchFaults, BenchGrow, BenchHttp, BenchKind, BenchOverload,
-    BenchOwners, BenchProcess, BenchRepair, BenchReplay, BenchSecurity, BenchStart, BenchTypes, CqlPart, GrowPart,
+    Bench, BenchBinary, BenchClient, BenchCluster, BenchCql, BenchFaults, BenchGrow, BenchHttp, BenchKind,
+    BenchOverload, BenchOwners, BenchProcess, BenchRepair, BenchReplay, BenchSecurity, BenchStart, BenchTypes, CqlPart,
+    GrowPart,
 };
 pub use cert::{CERTS, Cert, CertCommand, Holder, RotationStep};
 pub use cluster::{Cluster, ClusterCommand, DIRECTORY};

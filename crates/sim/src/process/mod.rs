@@ -633,6 +633,7 @@ impl Process {
             | Service::Status
             | Service::Access
             | Service::Backup
+            | Service::Client
             | Service::Added(_) => drop(inbound),
         }
     }

@@ -3,6 +3,7 @@
 pub mod access;
 pub mod backup;
 pub mod catalog;
+pub mod client;
 pub mod gossip;
 pub mod link;
 pub mod repair;

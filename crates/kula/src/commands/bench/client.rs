@@ -15,7 +15,7 @@ use crate::{
 };
 use anyhow::Context;
 use hdrhistogram::Histogram;
-use kula_client::{Client, Table};
+use kula_client::{Client, Options, Table};
 use kula_clock::stopwatch::now;
 use kula_types::span::micros;
 use serde_json::json;
@@ -28,7 +28,8 @@ pub fn run(wanted: &BenchClient, global: &Global) -> anyhow::Result<()> {
     let (own, _) = OwnCluster::start(wanted.nodes, &[])?;
     let (pids, nodes) = (own.pids(), own.members().iter().map(Member::url).collect::<Vec<_>>());
     make_table(&nodes[0], TABLE, global)?;
-    let (client, blind) = (Client::new(&nodes)?, Client::without_ring(&nodes)?);
+    let client = Client::with_options(&nodes, Options { uses_binary: false, ..Options::default() })?;
+    let blind = Client::without_ring(&nodes)?;
     let consistency = wanted.consistency.parse()?;
     let [with_ring, without] = [client.table(TABLE)?, blind.table(TABLE)?].map(|table| table.at(consistency));
     let load = Load::new(&Shape {

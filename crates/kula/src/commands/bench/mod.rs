@@ -4,6 +4,7 @@
 //! histograms; CPU is the process's own accounting, so that noise of the machine shows as time, not as work.
 
 mod backup;
+mod binary;
 mod client;
 mod cluster;
 mod cql;
@@ -38,6 +39,7 @@ use crate::{
 pub fn run(bench: &Bench, global: &Global) -> Result<Verdict, Failure> {
     match &bench.what {
         BenchKind::Http(wanted) => http::run(wanted, global),
+        BenchKind::Binary(wanted) => binary::run(wanted, global),
         BenchKind::Client(wanted) => client::run(wanted, global),
         BenchKind::Cluster(wanted) => cluster::run(wanted, global),
         BenchKind::Cql(wanted) => cql::run(wanted),

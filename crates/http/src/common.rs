@@ -1,0 +1,24 @@
+//! The parts that the binary front end (`kula-rpc`) shares with HTTP, so that both have one set of bounds, checks and
+//! problems.
+
+pub use crate::{
+    answer::Participation,
+    connection_slots::{ConnectionSlots, HeldSlot},
+    data::check_delete,
+    endpoint::{Endpoint, report},
+    front::Front,
+    head::{content_type, idempotency_key, timeout, timestamp, ttl},
+    outgoing::Reservation,
+    problem::{Applied, Problem},
+    refusal::Refusal,
+    route::bounded as bounded_key,
+    translate::overloaded,
+};
+use std::sync::Arc;
+
+/// The state of a server that is connected to its node.
+pub struct Common {
+    pub endpoint: Arc<Endpoint>,
+    pub front: Arc<Front>,
+    pub slots: Arc<ConnectionSlots>,
+}

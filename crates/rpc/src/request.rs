@@ -1,0 +1,106 @@
+//! One request: its permission, the checks of its fields, the call of `kv`, and its answer.
+
+use crate::{connection::Received, login::Caller};
+use bytes::Bytes;
+use kula_access::{Permission, Resource};
+use kula_actor::Reply;
+use kula_http::common::{self, Front, Participation, Problem, Refusal};
+use kula_kv::{Change, Found, Read, ReadAnswer, Target, Write};
+use kula_types::Consistency;
+use kula_wire::{
+    encode,
+    verbs::client::{Answer, Operation, Request, Served, Value, WriteOptions},
+};
+
+/// A request with its encoded answer.
+pub struct Finished {
+    pub id: u64,
+    pub request_bytes: usize,
+    pub body: Bytes,
+    /// Whether the answer has values. Only then can it be large, and be replaced by a refusal.
+    pub has_values: bool,
+    pub has_lost_login: bool,
+}
+
+/// Serves a request, at most until shortly after its deadline. Every failure becomes a problem.
+pub async fn serve(caller: &Caller<'_>, received: Received<Request>) -> Finished {
+    caller.shared.requests.inc();
+    let (id, request_bytes) = (received.id, received.body_bytes);
+    let (name, permission, creates) = match received.message.operation {
+        Operation::Get => ("get", Permission::Select, false),
+        Operation::Put(..) => ("put", Permission::Modify, true),
+        Operation::Delete(_) => ("delete", Permission::Modify, false),
+    };
+    let answer = match authorized(caller, permission, received).await {
+        Ok(served) => Answer::Served(served),
+        Err(problem) if creates => Answer::Problem(caller.report(&problem, name)),
+        Err(problem) => Answer::Problem(caller.report(&problem.of_what_exists(), name)),
+    };
+    let has_values = matches!(&answer, Answer::Served(served) if !served.values.is_empty());
+    let has_lost_login = matches!(&answer, Answer::Problem(problem) if problem.status == 401);
+    Finished { id, request_bytes, body: body_of(&answer), has_values, has_lost_login }
+}
+
+pub fn body_of(answer: &Answer) -> Bytes {
+    encode(answer).or_else(|_| encode(&Answer::TooLarge)).unwrap_or_default()
+}
+
+/// Carries out a request if its role has the permission now, and counts it against the limits of that role.
+async fn authorized(
+    caller: &Caller<'_>,
+    permission: Permission,
+    received: Received<Request>,
+) -> Result<Served, Problem> {
+    let (front, Received { message: request, deadline_ms, body_bytes, .. }) = (caller.front(), received);
+    let Some(access) = &front.access else { return carry_out(front, request, deadline_ms).await };
+    let principal = caller.resume(access)?;
+    let permit = access.admit(&principal)?;
+    principal.decide(permission, Resource::Table { keyspace: &request.keyspace, table: &request.table })?;
+    access.charge(&permit, || body_bytes);
+    let served = carry_out(front, request, deadline_ms).await?;
+    access.charge(&permit, || served.values.iter().map(|value| value.bytes.0.len()).sum());
+    Ok(served)
+}
+
+async fn carry_out(front: &Front, request: Request, deadline_ms: u32) -> Result<Served, Problem> {
+    front.open()?;
+    let Request { keyspace, table, key, consistency, context, operation } = request;
+    let target = Target { keyspace, table, key: common::bounded_key(key.0)? };
+    let consistency = consistency.parse::<Consistency>().map_err(Refusal::from)?;
+    let timeout = (deadline_ms > 0).then(|| common::timeout(Some(deadline_ms.into()))).transpose()?;
+    let deadline_or = |default| front.clock().mono().after(timeout.unwrap_or(default));
+    let (change, WriteOptions { idempotency_key, timestamp_micros, ttl_seconds }) = match operation {
+        Operation::Get => {
+            let (deadline, (reply, pending)) = (deadline_or(front.keys.config().read_timeout), Reply::pair());
+            front.keys.read(Read { target, context, resolve_lww: false, consistency, deadline, reply });
+            return front.await_answer(deadline, pending).await.map(shown);
+        }
+        Operation::Put(Value { bytes, content_type }, options) => {
+            content_type.as_ref().map(|text| common::content_type(text.as_bytes())).transpose()?;
+            (Change::Put { value: bytes.0, content_type }, options)
+        }
+        Operation::Delete(options) => {
+            common::check_delete(options.ttl_seconds.is_some())?;
+            (Change::Delete, options)
+        }
+    };
+    let idempotency_key = idempotency_key.map(|key| key.0);
+    idempotency_key.as_deref().map(common::idempotency_key).transpose()?;
+    let timestamp = timestamp_micros.map(|micros| common::timestamp(Some(micros))).transpose()?;
+    let ttl = ttl_seconds.map(|seconds| common::ttl(Some(seconds))).transpose()?;
+    let (deadline, (reply, pending)) = (deadline_or(front.keys.config().write_timeout), Reply::pair());
+    front.keys.write(Write { target, change, context, timestamp, ttl, idempotency_key, consistency, deadline, reply });
+    let answer = front.await_answer(deadline, pending).await?;
+    Ok(Served { acked_by: Participation::of_write(&answer).acked_by(), context: answer.context, ..Served::default() })
+}
+
+fn shown(answer: ReadAnswer) -> Served {
+    let acked_by = Participation::of_read(&answer).acked_by();
+    let value = |value: kula_kv::Value| Value { bytes: value.value.into(), content_type: value.content_type };
+    let (values, more) = match answer.found {
+        Found::Nothing => (Vec::new(), 0),
+        Found::One(one) => (vec![value(one)], 0),
+        Found::Siblings { siblings, more } => (siblings.into_iter().map(|one| value(one.value)).collect(), more),
+    };
+    Served { values, more, context: answer.context, acked_by }
+}
