@@ -1,5 +1,10 @@
 //! Keys and values, the same for every engine.
 
+#[path = "../../../crates/kula/src/commands/bench/generator/zipf.rs"]
+mod zipf;
+
+pub use zipf::Zipf;
+
 use kula_clock::Random;
 use std::fmt::Write;
 
@@ -59,31 +64,4 @@ fn value(random: &mut Random, bytes: usize) -> Vec<u8> {
     }
     text.truncate(bytes);
     text.into_bytes()
-}
-
-/// Numbers below `count`, the low ones most often (Zipf, exponent 0.99), by an integral in place of the sum.
-pub struct Zipf {
-    count: u64,
-    exponent: f64,
-    total: f64,
-}
-
-impl Zipf {
-    #[allow(clippy::cast_precision_loss, reason = "a distribution")]
-    pub fn new(count: u64) -> Zipf {
-        let exponent = 1.0 - 0.99;
-        Zipf { count, exponent, total: (count as f64 + 1.0).powf(exponent) - 1.0 }
-    }
-
-    #[allow(
-        clippy::cast_precision_loss,
-        clippy::cast_possible_truncation,
-        clippy::cast_sign_loss,
-        reason = "a distribution; the result is bounded"
-    )]
-    pub fn pick(&self, random: &mut Random) -> u64 {
-        let share = (random.next() >> 11) as f64 / (1u64 << 53) as f64;
-        let rank = (share * self.total + 1.0).powf(1.0 / self.exponent) - 1.0;
-        (rank as u64).min(self.count - 1)
-    }
 }

@@ -39,6 +39,8 @@ pub enum BenchKind {
     Types(BenchTypes),
     /// The cost of a login, and what clients notice of floods of wrong passwords and of unfinished TLS handshakes
     Security(BenchSecurity),
+    /// One kind of work at running servers, also Redis and Cassandra; prints JSON for `cargo xtask bench peers`
+    Load(super::BenchLoad),
     /// How fast the commit log is replayed
     Replay(BenchReplay),
     /// How long a start takes, and what an idle node weighs

@@ -182,9 +182,7 @@ impl<'a> Load<'a> {
         for address in addresses.iter().cycle().take(addresses.len() * wanted.connections) {
             clients.push(Client::connect(address, Config::default()).await?);
         }
-        let replication =
-            format!("'class': 'NetworkTopologyStrategy', 'replication_factor': {}", addresses.len().min(3));
-        let keyspace = format!("CREATE KEYSPACE kula_bench WITH replication = {{{replication}}}");
+        let keyspace = format!("CREATE KEYSPACE kula_bench WITH {}", replication(addresses.len()));
         for statement in [keyspace.as_str()].into_iter().chain(TABLES) {
             clients[0].query(statement, &options).await.with_context(|| statement.to_string())?;
         }
@@ -346,10 +344,15 @@ impl<'a> Load<'a> {
     }
 }
 
-fn values(values: &[&[u8]]) -> Values {
+/// The option of a keyspace with three copies of each row, or with one at each of fewer nodes.
+pub fn replication(nodes: usize) -> String {
+    format!("replication = {{'class': 'NetworkTopologyStrategy', 'replication_factor': {}}}", nodes.min(3))
+}
+
+pub fn values(values: &[&[u8]]) -> Values {
     Values::of(values.iter().map(|value| BoundValue::Bytes(value)))
 }
 
-fn row_count(page: &QueryAnswer) -> u64 {
+pub fn row_count(page: &QueryAnswer) -> u64 {
     page.rows().map_or(0, Rows::len) as u64
 }

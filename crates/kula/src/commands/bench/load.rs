@@ -5,7 +5,8 @@
 
 use super::{
     meter::{Usage, usage},
-    report::{Phase, count, histogram},
+    report::Phase,
+    schedule::{Part, Schedule, Slot},
 };
 use crate::{
     cli::Global,
@@ -13,16 +14,10 @@ use crate::{
     commands::admin::split,
 };
 use anyhow::{Context, bail, ensure};
-use hdrhistogram::Histogram;
 use kula_clock::stopwatch::now;
 use kula_net::{Net, OsNet, Socket};
 use kula_tls::Credentials;
-use kula_types::span::micros;
-use std::{
-    cell::{Cell, RefCell},
-    collections::BTreeMap,
-    time::{Duration, Instant},
-};
+use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 /// Before a phase is measured: caches, branch predictors, recycled log segments.
@@ -32,7 +27,7 @@ const FILL_MAX: Duration = Duration::from_secs(600);
 /// After a connection broke, before the next: a node that is gone refuses at once.
 const REDIAL_AFTER: Duration = Duration::from_millis(10);
 /// An answer that takes longer will not come: a node answers within its deadline of 5 s.
-const ANSWER_MAX: Duration = Duration::from_secs(7);
+pub const ANSWER_MAX: Duration = Duration::from_secs(7);
 /// The longest that the event of `Load::around` may take.
 pub const EVENT_MAX: Duration = Duration::from_secs(1_800);
 
@@ -80,49 +75,13 @@ pub struct Load {
     keys: u64,
     connections: usize,
     every: Option<Duration>,
-    state: State,
+    schedule: Schedule,
 }
 
 /// Everything before the key, between key and host, and after the host.
 struct Request {
     before_key: String,
     after_host: Vec<u8>,
-}
-
-/// The state that a run's connections share: the next request, the time when it is due, and the results.
-struct State {
-    next: Cell<u64>,
-    limit: Cell<u64>,
-    start: Cell<Instant>,
-    until: Cell<Instant>,
-    /// Invariant: never empty while requests are under way, and in the order of time.
-    parts: RefCell<Vec<Part>>,
-}
-
-/// Outcomes of the requests that were due from `began` until the next part began.
-struct Part {
-    began: Instant,
-    operations: u64,
-    errors: BTreeMap<String, u64>,
-    latency: Histogram<u64>,
-}
-
-impl Part {
-    fn new() -> anyhow::Result<Self> {
-        Ok(Part { began: now(), operations: 0, errors: BTreeMap::new(), latency: histogram()? })
-    }
-
-    fn phase(self, mix: Mix, end: Instant) -> Phase {
-        Phase {
-            name: mix.name().to_string(),
-            operations: self.operations,
-            errors: self.errors,
-            wall: end.duration_since(self.began),
-            latency: self.latency,
-            node: None,
-            client: None,
-        }
-    }
 }
 
 impl Load {
@@ -154,13 +113,7 @@ impl Load {
             keys: shape.keys,
             connections: shape.connections,
             every: shape.rate.map(|rate| Duration::from_secs_f64(1.0 / rate)),
-            state: State {
-                next: Cell::new(0),
-                limit: Cell::new(0),
-                start: Cell::new(now()),
-                until: Cell::new(now()),
-                parts: RefCell::new(Vec::new()),
-            },
+            schedule: Schedule::new(),
         })
     }
 
@@ -173,16 +126,16 @@ impl Load {
 
     /// Writes every key once, so that gets find something.
     pub async fn fill(&self) -> anyhow::Result<()> {
-        self.reset(FILL_MAX, self.keys)?;
+        self.schedule.reset(FILL_MAX, self.keys)?;
         self.drive(Mix::Put, None).await?;
-        let Part { operations: written, errors, .. } = self.last_part()?;
+        let Part { operations: written, errors, .. } = self.schedule.last_part()?;
         ensure!(written == self.keys, "{written} of {} keys were written: {errors:?}", self.keys);
         Ok(())
     }
 
     /// Warms up, then measures for this span. `pids` are the nodes whose accounts are read.
     pub async fn phase(&self, mix: Mix, span: Duration, pids: &[u32]) -> anyhow::Result<Phase> {
-        self.reset(WARM_UP, u64::MAX)?;
+        self.schedule.reset(WARM_UP, u64::MAX)?;
         self.drive(mix, None).await?;
         self.measure(mix, span, pids).await
     }
@@ -190,9 +143,9 @@ impl Load {
     /// Measures for this span, without a warm-up.
     pub async fn measure(&self, mix: Mix, span: Duration, pids: &[u32]) -> anyhow::Result<Phase> {
         let (nodes_before, client_before) = (accounts(pids)?, usage(std::process::id())?);
-        self.reset(span, u64::MAX)?;
+        self.schedule.reset(span, u64::MAX)?;
         self.drive(mix, self.every).await?;
-        let measured = self.last_part()?.phase(mix, now());
+        let measured = self.schedule.last_part()?.phase(mix.name(), now());
         let (nodes_after, client_after) = (accounts(pids)?, usage(std::process::id())?);
         Ok(Phase { node: nodes_before.zip(nodes_after), client: Some((client_before, client_after)), ..measured })
     }
@@ -205,31 +158,15 @@ impl Load {
         span: Duration,
         event: impl Future<Output = anyhow::Result<()>>,
     ) -> anyhow::Result<[Phase; 2]> {
-        self.reset(EVENT_MAX, u64::MAX)?;
+        self.schedule.reset(EVENT_MAX, u64::MAX)?;
         let event = async {
             event.await?;
-            self.state.parts.borrow_mut().push(Part::new()?);
-            self.state.until.set(now() + span);
-            anyhow::Ok(())
+            self.schedule.begin_last_part(span)
         };
         futures::future::try_join(self.drive(mix, self.every), event).await?;
-        let (after, during) = (self.last_part()?, self.last_part()?);
+        let (after, during) = (self.schedule.last_part()?, self.schedule.last_part()?);
         let event_ended = after.began;
-        Ok([during.phase(mix, event_ended), after.phase(mix, now())])
-    }
-
-    fn reset(&self, span: Duration, limit: u64) -> anyhow::Result<()> {
-        let state = &self.state;
-        state.parts.replace(vec![Part::new()?]);
-        state.start.set(now());
-        state.until.set(now() + span);
-        state.next.set(0);
-        state.limit.set(limit);
-        Ok(())
-    }
-
-    fn last_part(&self) -> anyhow::Result<Part> {
-        self.state.parts.borrow_mut().pop().context("nothing was measured")
+        Ok([during.phase(mix.name(), event_ended), after.phase(mix.name(), now())])
     }
 
     /// All connections until the time is up, or until the limit of requests was taken.
@@ -245,37 +182,23 @@ impl Load {
         let host = &self.hosts[index % self.hosts.len()];
         let mut stream = Some(self.connect(host).await.with_context(|| format!("{host} does not take connections"))?);
         let (mut request, mut answer) = (Vec::new(), Vec::with_capacity(16 << 10));
-        while let Some((number, due)) = self.take(every).await {
+        while let Some(Slot { number, due }) = self.schedule.take(every) {
+            if every.is_some() {
+                tokio::time::sleep_until(due.into()).await;
+            }
             self.write_request(&mut request, number, mix, host);
             let asked = tokio::time::timeout(ANSWER_MAX, self.ask(&mut stream, host, &request, &mut answer));
             match asked.await.unwrap_or_else(|_| bail!("no answer in time")) {
-                Ok(status) if (200..300).contains(&status) => self.came(due, Ok(due.elapsed())),
-                Ok(status) => self.came(due, Err(refusal(status, &answer))),
+                Ok(status) if (200..300).contains(&status) => self.schedule.came(due, Ok(due.elapsed())),
+                Ok(status) => self.schedule.came(due, Err(refusal(status, &answer))),
                 Err(_) => {
-                    self.came(due, Err("connection broken".into()));
+                    self.schedule.came(due, Err("connection broken".into()));
                     stream = None;
                     tokio::time::sleep(REDIAL_AFTER).await;
                 }
             }
         }
         Ok(())
-    }
-
-    /// The next request's number and when it is due; waits until then. `None`: the time is up.
-    async fn take(&self, every: Option<Duration>) -> Option<(u64, Instant)> {
-        let state = &self.state;
-        let number = state.next.get();
-        if number >= state.limit.get() || now() >= state.until.get() {
-            return None;
-        }
-        state.next.set(number + 1);
-        let Some(every) = every else { return Some((number, now())) };
-        let due = state.start.get() + every.mul_f64(count(number));
-        if due >= state.until.get() {
-            return None;
-        }
-        tokio::time::sleep_until(due.into()).await;
-        Some((number, due))
     }
 
     fn write_request(&self, request: &mut Vec<u8>, number: u64, mix: Mix, host: &str) {
@@ -286,27 +209,13 @@ impl Load {
             Mix::Mixed => &self.get,
         };
         // A bijective mix: keys in no order, each as often as the others; filling takes each once.
-        let is_filling = self.state.limit.get() == self.keys;
+        let is_filling = self.schedule.limit() == self.keys;
         let key = if is_filling { number } else { number.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 11 };
         request.clear();
         request.extend_from_slice(form.before_key.as_bytes());
         request.extend_from_slice(format!("{:010} HTTP/1.1\r\nHost: {host}", key % self.keys).as_bytes());
         request.extend_from_slice(self.authorization.as_bytes());
         request.extend_from_slice(&form.after_host);
-    }
-
-    /// Counts a request with its latency, or with the kind of its error, where it was due.
-    fn came(&self, due: Instant, outcome: Result<Duration, String>) {
-        let mut parts = self.state.parts.borrow_mut();
-        let at = parts.partition_point(|part| part.began <= due).saturating_sub(1);
-        let Some(part) = parts.get_mut(at) else { return };
-        match outcome {
-            Ok(latency) => {
-                part.operations += 1;
-                part.latency.saturating_record(micros(latency));
-            }
-            Err(kind) => *part.errors.entry(kind).or_insert(0) += 1,
-        }
     }
 
     async fn connect(&self, host: &str) -> anyhow::Result<Socket> {
@@ -331,33 +240,41 @@ impl Load {
     }
 }
 
+/// The head of an HTTP answer.
+pub struct Head {
+    pub status: u16,
+    /// Head and body together.
+    pub answer_bytes: usize,
+}
+
+impl Head {
+    /// The head at the start of `buffer`; `None` until all of it is there.
+    pub fn parse(buffer: &[u8]) -> anyhow::Result<Option<Head>> {
+        let Some(end) = buffer.windows(4).position(|window| window == b"\r\n\r\n") else { return Ok(None) };
+        let text = std::str::from_utf8(&buffer[..end]).context("a head that is not text")?;
+        let status = text.split(' ').nth(1).context("an answer without status")?.parse()?;
+        let length = text.lines().find_map(|line| {
+            let (name, value) = line.split_once(':')?;
+            name.eq_ignore_ascii_case("content-length").then(|| value.trim().parse::<usize>())
+        });
+        let body_bytes = length.transpose()?.unwrap_or(0);
+        Ok(Some(Head { status, answer_bytes: body_bytes.saturating_add(end + 4) }))
+    }
+}
+
 /// Reads one answer whole and returns its status.
 async fn read_answer(stream: &mut Socket, buffer: &mut Vec<u8>) -> anyhow::Result<u16> {
     buffer.clear();
     loop {
-        if let Some(head) = buffer.windows(4).position(|window| window == b"\r\n\r\n") {
-            let text = std::str::from_utf8(&buffer[..head]).context("a head that is not text")?;
-            let status = text.split(' ').nth(1).context("an answer without status")?.parse()?;
-            let length = text.lines().find_map(|line| {
-                let (name, value) = line.split_once(':')?;
-                name.eq_ignore_ascii_case("content-length").then(|| value.trim().parse::<usize>())
-            });
-            let whole = head + 4 + length.transpose()?.unwrap_or(0);
-            while buffer.len() < whole {
-                if stream.read_buf(buffer).await? == 0 {
-                    bail!("the node closed the connection inside an answer");
-                }
-            }
-            return Ok(status);
+        if let Some(head) = Head::parse(buffer)?.filter(|head| head.answer_bytes <= buffer.len()) {
+            return Ok(head.status);
         }
-        if stream.read_buf(buffer).await? == 0 {
-            bail!("the node closed the connection");
-        }
+        ensure!(stream.read_buf(buffer).await? > 0, "the node closed the connection");
     }
 }
 
 /// `503 K0301`: the status, and the code of the problem in the body.
-fn refusal(status: u16, answer: &[u8]) -> String {
+pub fn refusal(status: u16, answer: &[u8]) -> String {
     let text = String::from_utf8_lossy(answer);
     let code = text.split_once("\"code\":\"").and_then(|(_, rest)| rest.split('"').next());
     code.map_or_else(|| status.to_string(), |code| format!("{status} {code}"))
@@ -368,7 +285,9 @@ pub fn accounts(pids: &[u32]) -> anyhow::Result<Option<Usage>> {
     let mut sum = Usage::default();
     for &pid in pids {
         let one = usage(pid)?;
-        sum = Usage { cpu: sum.cpu + one.cpu, resident_bytes: sum.resident_bytes + one.resident_bytes };
+        sum.cpu += one.cpu;
+        sum.resident_bytes += one.resident_bytes;
+        sum.written_bytes += one.written_bytes;
     }
     Ok((!pids.is_empty()).then_some(sum))
 }
@@ -419,20 +338,6 @@ mod tests {
             value_bytes: 3,
             rate: None,
         }
-    }
-
-    #[test]
-    fn a_request_counts_where_it_was_due() {
-        let load = Load::new(&shape()).unwrap();
-        load.reset(WARM_UP, 1).unwrap();
-        let due = now();
-        std::thread::sleep(Duration::from_millis(1));
-        load.state.parts.borrow_mut().push(Part::new().unwrap());
-        load.came(due, Err("503 K0301".into()));
-        load.came(now(), Ok(Duration::from_millis(2)));
-        let (after, during) = (load.last_part().unwrap(), load.last_part().unwrap());
-        assert_eq!((during.operations, during.errors["503 K0301"]), (0, 1));
-        assert_eq!((after.operations, after.errors.len(), after.latency.max()), (1, 0, 2_000));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! The cost of a process as the kernel accounts it: CPU time and resident memory.
+//! The cost of a process as the kernel accounts it: CPU time, resident memory and writes.
 
 use anyhow::Context;
 use std::time::Duration;
@@ -8,6 +8,8 @@ use std::time::Duration;
 pub struct Usage {
     pub cpu: Duration,
     pub resident_bytes: u64,
+    /// Bytes given to block devices; 0 where the kernel does not tell.
+    pub written_bytes: u64,
 }
 
 /// Reads `/proc/PID`.
@@ -21,7 +23,9 @@ pub fn usage(pid: u32) -> anyhow::Result<Usage> {
     let status = proc_file(pid, "status")?;
     let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap_or("0 kB");
     let kibibytes: u64 = resident.split_whitespace().next().unwrap_or("0").parse()?;
-    Ok(Usage { cpu, resident_bytes: kibibytes * 1024 })
+    let io = proc_file(pid, "io").unwrap_or_default();
+    let written_bytes = io.lines().find_map(|line| line.strip_prefix("write_bytes: ")).unwrap_or("0").parse()?;
+    Ok(Usage { cpu, resident_bytes: kibibytes * 1024, written_bytes })
 }
 
 #[allow(clippy::disallowed_methods, reason = "the kernel's accounts, not the database's files")]

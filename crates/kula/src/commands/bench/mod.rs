@@ -9,6 +9,7 @@ mod client;
 mod cluster;
 mod cql;
 mod faults;
+mod generator;
 mod grow;
 mod http;
 mod load;
@@ -23,6 +24,7 @@ mod process;
 mod repair;
 mod replay;
 mod report;
+mod schedule;
 mod security;
 mod start;
 mod statements;
@@ -45,6 +47,7 @@ pub fn run(bench: &Bench, global: &Global) -> Result<Verdict, Failure> {
         BenchKind::Cql(wanted) => cql::run(wanted),
         BenchKind::Faults(wanted) => faults::run(wanted, global),
         BenchKind::Grow(wanted) => grow::run(wanted, global),
+        BenchKind::Load(wanted) => generator::run(wanted, global),
         BenchKind::Overload(wanted) => overload::run(wanted, global),
         BenchKind::Owners(wanted) => owners::run(wanted),
         BenchKind::Process(wanted) => process::run(wanted),

@@ -1,0 +1,219 @@
+//! One request in each protocol of the generator, at QUORUM where the protocol has levels.
+
+use super::{
+    super::{
+        cql::{replication, row_count, values},
+        load::{Head, make_table, refusal},
+    },
+    pipeline::{Answer, Pipeline},
+};
+use crate::cli::{Global, LoadProtocol};
+use anyhow::{Context, bail, ensure};
+use bytes::Bytes;
+use kula_cql::{
+    client::{Client, Config, Options, Statement},
+    protocol::Consistency,
+};
+use std::{fmt::Display, io::Write};
+
+const KEYSPACE: &str = "bench";
+const TABLE: &str = "lww";
+const NOT_FOUND: &str = "not found";
+/// Characters of an error's text that make its kind.
+const KIND_CHARS_MAX: usize = 60;
+
+#[derive(PartialEq, Eq)]
+pub enum Request {
+    Put {
+        key: u64,
+        value: Bytes,
+    },
+    Get {
+        key: u64,
+    },
+    /// 50 rows in the order of their tokens; fewer at the end of the ring.
+    Scan {
+        token: i64,
+    },
+}
+
+/// Success, or the kind of an error after which the connection goes on.
+pub type Outcome = Result<(), String>;
+
+/// A connection to one server. Any number of tasks of one thread may use it at once.
+pub enum Connection {
+    Http(Pipeline),
+    Cql(Box<Cql>),
+    Resp(Pipeline),
+}
+
+pub struct Cql {
+    client: Client,
+    put: Statement,
+    get: Statement,
+    scan: Statement,
+}
+
+/// Creates the table unless it is there. Over CQL it fails until each of `nodes` can read from all replicas.
+pub async fn create_table(protocol: LoadProtocol, nodes: &[String], global: &Global) -> anyhow::Result<()> {
+    let first = nodes.first().context("at least one node")?;
+    match protocol {
+        LoadProtocol::Http => {
+            make_table(&format!("http://{first}"), &format!("{KEYSPACE}.{TABLE}"), global)?;
+        }
+        LoadProtocol::Cql => {
+            let keyspace = format!("CREATE KEYSPACE IF NOT EXISTS kula_load WITH {}", replication(nodes.len()));
+            let table = "CREATE TABLE IF NOT EXISTS kula_load.blobs (id blob PRIMARY KEY, payload blob)";
+            let reads = nodes.iter().map(|node| (node, "SELECT id FROM kula_load.blobs WHERE id = 0x00"));
+            let all = Options { consistency: Consistency::All, ..Options::default() };
+            for (node, statement) in [(first, keyspace.as_str()), (first, table)].into_iter().chain(reads) {
+                Client::connect(node, Config::default()).await?.query(statement, &all).await?;
+            }
+        }
+        LoadProtocol::Resp => {}
+    }
+    Ok(())
+}
+
+impl Connection {
+    /// `node` is `host:port`.
+    pub async fn open(protocol: LoadProtocol, node: &str) -> anyhow::Result<Self> {
+        Ok(match protocol {
+            LoadProtocol::Http => Connection::Http(Pipeline::open(node, write_http, read_http).await?),
+            LoadProtocol::Resp => Connection::Resp(Pipeline::open(node, write_resp, read_resp).await?),
+            LoadProtocol::Cql => {
+                let client = Client::connect(node, Config::default()).await?;
+                let put = client.prepare("INSERT INTO kula_load.blobs (id, payload) VALUES (?, ?)").await?;
+                let get = client.prepare("SELECT payload FROM kula_load.blobs WHERE id = ?").await?;
+                let scan = client.prepare("SELECT * FROM kula_load.blobs WHERE token(id) >= ? LIMIT 50").await?;
+                Connection::Cql(Box::new(Cql { client, put, get, scan }))
+            }
+        })
+    }
+
+    /// Fails if the connection is of no more use, or if the protocol has no such request.
+    pub async fn ask(&self, request: &Request) -> anyhow::Result<Outcome> {
+        match self {
+            Connection::Http(pipeline) | Connection::Resp(pipeline) => pipeline.ask(request).await,
+            Connection::Cql(cql) => cql.ask(request).await,
+        }
+    }
+}
+
+impl Cql {
+    async fn ask(&self, request: &Request) -> anyhow::Result<Outcome> {
+        let (statement, bound) = match request {
+            Request::Put { key, value } => (&self.put, values(&[key_text(*key).as_bytes(), value])),
+            Request::Get { key } => (&self.get, values(&[key_text(*key).as_bytes()])),
+            Request::Scan { token } => (&self.scan, values(&[&token.to_be_bytes()])),
+        };
+        Ok(match self.client.execute(statement, bound, &Options::default()).await {
+            Ok(page) if matches!(request, Request::Get { .. }) && row_count(&page) == 0 => Err(NOT_FOUND.into()),
+            Ok(_) => Ok(()),
+            Err(error) => {
+                ensure!(!self.client.is_closed(), "{error}");
+                Err(kind(&error))
+            }
+        })
+    }
+}
+
+fn key_text(key: u64) -> String {
+    format!("key-{key:010}")
+}
+
+/// The start of an error's text without its digits, so that a run has few kinds.
+fn kind(error: &dyn Display) -> String {
+    error.to_string().chars().filter(|letter| !letter.is_ascii_digit()).take(KIND_CHARS_MAX).collect()
+}
+
+fn write_http(request: &Request, node: &str, out: &mut Vec<u8>) -> anyhow::Result<()> {
+    let (method, key, body) = match request {
+        Request::Put { key, value } => ("PUT", key, &value[..]),
+        Request::Get { key } => ("GET", key, &[][..]),
+        Request::Scan { .. } => bail!("only cql has scans"),
+    };
+    write!(out, "{method} /kv/{KEYSPACE}/{TABLE}/{} HTTP/1.1\r\nHost: {node}\r\n", key_text(*key))?;
+    write!(out, "Kula-Consistency: quorum\r\nContent-Length: {}\r\n\r\n", body.len())?;
+    out.extend_from_slice(body);
+    Ok(())
+}
+
+fn read_http(input: &[u8]) -> anyhow::Result<Option<Answer>> {
+    let Some(Head { status, answer_bytes: bytes }) = Head::parse(input)? else { return Ok(None) };
+    let outcome = |answer| if (200..300).contains(&status) { Ok(()) } else { Err(refusal(status, answer)) };
+    Ok(input.get(..bytes).map(|answer| Answer { bytes, outcome: outcome(answer) }))
+}
+
+fn write_resp(request: &Request, _: &str, out: &mut Vec<u8>) -> anyhow::Result<()> {
+    let mut command = |words: &[&[u8]]| {
+        write!(out, "*{}\r\n", words.len())?;
+        for word in words {
+            write!(out, "${}\r\n", word.len())?;
+            out.extend_from_slice(word);
+            out.extend_from_slice(b"\r\n");
+        }
+        Ok(())
+    };
+    match request {
+        Request::Put { key, value } => command(&[b"SET", key_text(*key).as_bytes(), value]),
+        Request::Get { key } => command(&[b"GET", key_text(*key).as_bytes()]),
+        Request::Scan { .. } => bail!("only cql has scans"),
+    }
+}
+
+fn read_resp(input: &[u8]) -> anyhow::Result<Option<Answer>> {
+    let Some(end) = input.windows(2).position(|window| window == b"\r\n") else { return Ok(None) };
+    let bytes = end + 2;
+    let answer = match &input[..end] {
+        b"+OK" => Answer { bytes, outcome: Ok(()) },
+        b"$-1" => Answer { bytes, outcome: Err(NOT_FOUND.into()) },
+        [b'-', text @ ..] => Answer { bytes, outcome: Err(kind(&String::from_utf8_lossy(text))) },
+        [b'$', length @ ..] => {
+            Answer { bytes: str::from_utf8(length)?.parse::<usize>()?.saturating_add(bytes + 2), outcome: Ok(()) }
+        }
+        _ => bail!("the server sent no answer to SET or GET"),
+    };
+    Ok((answer.bytes <= input.len()).then_some(answer))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{super::pipeline::Decode, *};
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    #[test]
+    fn an_answer_is_read_once_it_is_whole_and_no_further() {
+        let check = |read: Decode, text: &str, error: Option<&str>| {
+            assert!((0..text.len()).all(|end| read(&text.as_bytes()[..end]).unwrap().is_none()), "{text}");
+            let answer = read(text.repeat(2).as_bytes()).unwrap().unwrap();
+            assert_eq!((answer.bytes, answer.outcome.err().as_deref()), (text.len(), error));
+        };
+        check(read_resp, "+OK\r\n", None);
+        check(read_resp, "$4\r\na\r\nb\r\n", None);
+        check(read_resp, "$-1\r\n", Some(NOT_FOUND));
+        check(read_resp, "-OOM\r\n", Some("OOM"));
+        check(read_http, "HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nab", None);
+        check(read_http, "HTTP/1.1 404 Not Found\r\n\r\n", Some("404"));
+        assert!(read_resp(b"HTTP/1.1 400\r\n").is_err());
+    }
+
+    #[tokio::test]
+    async fn pipelined_requests_get_their_own_answers_until_the_connection_breaks() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let connection =
+            Connection::open(LoadProtocol::Resp, &listener.local_addr().unwrap().to_string()).await.unwrap();
+        let server = async {
+            let (mut socket, _) = listener.accept().await.unwrap();
+            let mut request = *b"*2\r\n$3\r\nGET\r\n$14\r\nkey-0000000000\r\n";
+            for _ in 0..500 {
+                socket.read_exact(&mut request).await.unwrap();
+                let answer = if request.ends_with(b"7\r\n") { "$-1\r\n" } else { "$1\r\nv\r\n" };
+                socket.write_all(answer.as_bytes()).await.unwrap();
+            }
+        };
+        let get = async |key| assert_eq!(connection.ask(&Request::Get { key }).await.unwrap().is_err(), key % 10 == 7);
+        tokio::join!(server, futures::future::join_all((0..500).map(&get)));
+        assert!(connection.ask(&Request::Get { key: 0 }).await.is_err());
+    }
+}
