@@ -16,7 +16,7 @@ pub struct Nodes {
     kula: Option<PathBuf>,
     /// Node i listens on this loopback address + i
     #[arg(long, value_name = "ADDRESS", default_value = "127.64.0.0")]
-    base: Ipv4Addr,
+    pub base: Ipv4Addr,
 }
 
 /// Running nodes. Dropping the value stops them; their logs stay until the next run.
@@ -29,16 +29,21 @@ pub struct Cluster {
 }
 
 impl Nodes {
-    /// Starts `count` empty nodes in `directory`; with TLS and roles if `is_secure`.
-    pub fn start(&self, root: &Path, directory: PathBuf, count: u32, is_secure: bool) -> anyhow::Result<Cluster> {
-        let binary = match &self.kula {
+    /// The binary's absolute path. Without `--kula` it is built first.
+    pub fn binary(&self, root: &Path) -> anyhow::Result<PathBuf> {
+        Ok(match &self.kula {
             Some(binary) => binary.canonicalize().with_context(|| format!("there is no {}", binary.display()))?,
             None => {
                 let built = Command::new(root.join("deploy/build")).status().context("deploy/build did not start")?;
                 anyhow::ensure!(built.success(), "deploy/build ended with {built}");
                 root.join("target/release/kula")
             }
-        };
+        })
+    }
+
+    /// Starts `count` empty nodes in `directory`; with TLS and roles if `is_secure`.
+    pub fn start(&self, root: &Path, directory: PathBuf, count: u32, is_secure: bool) -> anyhow::Result<Cluster> {
+        let binary = self.binary(root)?;
         let cluster = Cluster { binary, certs: is_secure.then(|| directory.join("certs")), directory, base: self.base };
         if cluster.directory.join("cluster.toml").exists() {
             cluster.control(&["down", "--wipe"])?;

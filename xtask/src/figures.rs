@@ -57,13 +57,8 @@ pub fn run(root: &Path, command: &mut Command, heard: &FigureSource) -> anyhow::
     if figures.is_empty() {
         bail!("it ended well and printed no figures that xtask/src/figures.rs knows");
     }
-    let record = Record {
-        command: heard.command.clone(),
-        commit: commit(root),
-        date: said(root, "date", &["-u", "+%F"]).unwrap_or_else(|| "?".into()),
-        cores: std::thread::available_parallelism().map_or(1, usize::from),
-        figures,
-    };
+    let record =
+        Record { command: heard.command.clone(), commit: commit(root), date: date(root), cores: cores(), figures };
     let file = folder(root).join(format!("{name}.json"));
     write(&file, &(serde_json::to_string_pretty(&record)? + "\n"))
 }
@@ -141,7 +136,18 @@ fn folder(root: &Path) -> PathBuf {
     std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root.join("target"), PathBuf::from).join("figures")
 }
 
-fn commit(root: &Path) -> String {
+/// Today in UTC, as `2026-12-31`.
+pub fn date(root: &Path) -> String {
+    said(root, "date", &["-u", "+%F"]).unwrap_or_else(|| "?".into())
+}
+
+/// The cores that this process may use.
+pub fn cores() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
+}
+
+/// The checkout's commit, with a word if the tree has changes.
+pub fn commit(root: &Path) -> String {
     let Some(commit) = said(root, "git", &["rev-parse", "--short=12", "HEAD"]) else { return "no commit".into() };
     match said(root, "git", &["status", "--porcelain"]) {
         Some(changes) if changes.is_empty() => commit,
@@ -150,7 +156,7 @@ fn commit(root: &Path) -> String {
 }
 
 /// The output of another program, if it succeeds.
-fn said(root: &Path, program: &str, arguments: &[&str]) -> Option<String> {
+pub fn said(root: &Path, program: &str, arguments: &[&str]) -> Option<String> {
     let output = Command::new(program).current_dir(root).args(arguments).stderr(Stdio::null()).output().ok()?;
     output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_string())
 }

@@ -1,0 +1,119 @@
+//! One table: its sides run at the same time and take turns at each work. A side that fails is named and leaves.
+
+use super::{
+    Run,
+    side::{Contender, Operation, Side, Work},
+    table::{self, Column, Series},
+};
+
+pub struct Comparison<'a> {
+    run: &'a Run<'a>,
+    columns: &'static [Column],
+    sides: Vec<Side<'a>>,
+    /// The seed of the last round. Each round has a new one, or its gets would find the keys of the last in a cache.
+    seed: u64,
+}
+
+/// The figures of one side at one work.
+pub struct Measured {
+    pub contender: Contender,
+    pub series: Series,
+}
+
+impl<'a> Comparison<'a> {
+    /// Prints the table's head, and starts `nodes` servers of each contender.
+    pub fn start(
+        run: &'a Run<'a>,
+        title: &str,
+        columns: &'static [Column],
+        contenders: Vec<Contender>,
+        nodes: u32,
+    ) -> Self {
+        let size = if nodes == 1 { "One node".into() } else { format!("{nodes} nodes") };
+        println!("{}", table::head(&format!("{size}, {title}"), columns));
+        let start = |(number, contender): (u32, Contender)| {
+            let label = contender.label();
+            Side::start(run, contender, number, nodes).map_err(|error| run.fail(&label, &error)).ok()
+        };
+        Comparison { run, columns, sides: (1..).zip(contenders).filter_map(start).collect(), seed: 0 }
+    }
+
+    /// Warms up, and writes all keys of `work`: a share of them in each round.
+    pub fn load(&mut self, work: Work) {
+        self.at_each(|side| side.warm_up(work));
+        self.rows("load", Work { operation: Operation::Load, ..work });
+    }
+
+    /// Finds the peak of each side, and returns `work` as an open loop at half of it.
+    pub fn open_loop(&mut self, work: Work) -> Work {
+        self.at_each(|side| {
+            side.peak = side.turn(work, 0)?["per_second"].as_f64().unwrap_or_default();
+            Ok(())
+        });
+        Work { is_open: true, ..work }
+    }
+
+    /// Measures `work` and prints a row for each pair of sides.
+    pub fn rows(&mut self, name: &str, work: Work) -> Vec<Measured> {
+        let all = self.measure(work, self.run.flags.rounds);
+        for ours in all.iter().filter(|side| !side.contender.is_peer) {
+            let mut peers = all.iter().filter(|other| ours.contender.is_compared_with(&other.contender));
+            // The first row is there even without a peer.
+            for theirs in [peers.next()].into_iter().chain(peers.map(Some)) {
+                println!("{}", table::row(name, self.columns, &ours.series, theirs.map(|theirs| &theirs.series)));
+            }
+        }
+        all
+    }
+
+    /// Prints Kula's figures beside its own `earlier` ones, which get the name `label`.
+    pub fn rows_beside(&self, name: &str, all: &[Measured], label: &str, earlier: &[Measured]) {
+        for ours in all.iter().filter(|side| !side.contender.is_peer) {
+            let same = earlier.iter().find(|side| side.series.label == ours.series.label);
+            let theirs = same.map(|same| Series { label: label.into(), ..same.series.clone() });
+            println!("{}", table::row(name, self.columns, &ours.series, theirs.as_ref()));
+        }
+    }
+
+    /// Gives each side that can do `work` one turn a round. Returns the sides that finished all rounds.
+    pub fn measure(&mut self, work: Work, rounds: u8) -> Vec<Measured> {
+        let unmeasured = |side: &Side| Measured {
+            contender: side.contender.clone(),
+            series: Series { label: side.contender.label(), turns: Vec::new() },
+        };
+        let mut all: Vec<_> = self.sides.iter().filter(|side| side.contender.can_do(&work)).map(unmeasured).collect();
+        for round in 0..rounds {
+            self.seed += 1;
+            let seed = self.seed;
+            let [first_key, end] = [round, round + 1].map(|round| work.keys * u64::from(round) / u64::from(rounds));
+            let work = if work.operation == Operation::Load {
+                Work { first_key, keys: end - first_key, ..work }
+            } else {
+                work
+            };
+            self.at_each(|side| {
+                let label = side.contender.label();
+                let Some(measured) = all.iter_mut().find(|measured| measured.series.label == label) else {
+                    return Ok(());
+                };
+                let turn = side.turn(work, seed)?;
+                if turn["errors"] != 0 {
+                    eprintln!("errors of {label}: {}", turn["errors_by_kind"]);
+                }
+                measured.series.turns.push(turn);
+                Ok(())
+            });
+        }
+        all.retain(|measured| measured.series.turns.len() == usize::from(rounds));
+        all
+    }
+
+    fn at_each(&mut self, mut step: impl FnMut(&mut Side) -> anyhow::Result<()>) {
+        // Peers alone give no row.
+        if self.sides.iter().all(|side| side.contender.is_peer) {
+            self.sides.clear();
+        }
+        self.sides
+            .retain_mut(|side| step(side).map_err(|error| self.run.fail(&side.contender.label(), &error)).is_ok());
+    }
+}

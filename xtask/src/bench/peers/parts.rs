@@ -1,0 +1,249 @@
+//! The list of work: which tables there are, with which sides and rows.
+
+use super::{
+    Run, commas,
+    comparison::Comparison,
+    process::allowed_cpus,
+    side::{Contender, Event, Operation, Work},
+    store::{Limits, Protocol},
+    table, word,
+};
+use clap::ValueEnum;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Part {
+    /// Values of 1 KiB, uniform keys, 64 connections, closed loop
+    Basic,
+    /// Keys by Zipf's law
+    Zipf,
+    /// 1 and 16 connections
+    Connections,
+    /// 16 requests under way on each of 1, 16 and 64 connections
+    Pipeline,
+    /// Open loop at half of each side's peak
+    Open,
+    /// 50 rows from a random token on, over CQL
+    Scans,
+    /// Values of 100 B and of 64 KiB
+    Sizes,
+    /// One of three nodes is repaired, stopped and killed under load
+    Faults,
+    /// Three times as much data as a cgroup allows memory
+    Memory,
+    /// Two cores beside one
+    Cores,
+    /// CPU and memory of idle nodes
+    Idle,
+    /// The storage engine beside fjall and RocksDB; builds bench/peers
+    Engines,
+    /// A long run at three nodes, in which nothing may grow
+    Hour,
+}
+
+/// The parts that share the servers and the data of one table.
+const SHARING: [Part; 6] = [Part::Basic, Part::Zipf, Part::Connections, Part::Pipeline, Part::Open, Part::Scans];
+/// Rows of the long run.
+const HOUR_INTERVALS: u32 = 12;
+/// The fewest keys of a table: each round of its load needs some.
+pub const KEYS_MIN: u64 = 100;
+
+impl Run<'_> {
+    /// Prints the tables of all wanted parts.
+    pub fn tables(&self) -> anyhow::Result<()> {
+        for &nodes in &self.flags.nodes {
+            if SHARING.into_iter().any(|part| self.has(part)) {
+                self.requests(nodes);
+            }
+            if self.has(Part::Sizes) {
+                self.size(nodes, 100);
+                self.size(nodes, 64 << 10);
+            }
+            if self.has(Part::Cores) {
+                self.cores(nodes);
+            }
+        }
+        if self.has(Part::Faults) {
+            self.faults();
+        }
+        if self.has(Part::Memory) {
+            self.memory();
+        }
+        if self.has(Part::Idle) {
+            self.flags.idle_nodes.iter().for_each(|&nodes| self.idle(nodes));
+        }
+        if self.has(Part::Hour) {
+            self.hour();
+        }
+        if self.has(Part::Engines) { self.engines() } else { Ok(()) }
+    }
+
+    /// The work of the part `basic`, which the others vary.
+    pub fn work(&self, operation: Operation) -> Work {
+        Work {
+            operation,
+            span: self.flags.seconds,
+            first_key: 0,
+            keys: self.flags.keys,
+            value_bytes: 1024,
+            connections: 64,
+            pipeline: 1,
+            is_zipf: false,
+            is_open: false,
+            event: None,
+        }
+    }
+
+    fn has(&self, part: Part) -> bool {
+        self.flags.only.is_empty() || self.flags.only.contains(&part)
+    }
+
+    /// The contenders that can run as `nodes` servers: Redis has no quorums.
+    fn contenders(&self, nodes: u32) -> Vec<Contender> {
+        self.contenders.iter().filter(|side| nodes == 1 || side.protocol != Protocol::Resp).cloned().collect()
+    }
+
+    /// Kula in each protocol.
+    fn ours(&self) -> impl Iterator<Item = Contender> {
+        self.contenders.iter().filter(|side| !side.is_peer).cloned()
+    }
+
+    /// A table whose sides have the keys of `work`. `detail` ends its title.
+    fn loaded(
+        &self,
+        detail: &str,
+        columns: &'static [table::Column],
+        sides: Vec<Contender>,
+        nodes: u32,
+        work: Work,
+    ) -> Comparison<'_> {
+        let title = format!("{} values of {} B{detail}", work.keys, work.value_bytes);
+        let mut comparison = Comparison::start(self, &title, columns, sides, nodes);
+        comparison.load(work);
+        comparison
+    }
+
+    /// The rows of `work` with each wanted operation. `detail` ends their names.
+    fn operations(&self, comparison: &mut Comparison, detail: &str, work: Work) {
+        for &operation in &self.flags.operations {
+            let closed = Work { operation, is_open: false, ..work };
+            let work = if work.is_open { comparison.open_loop(closed) } else { closed };
+            comparison.rows(&format!("{}{detail}", word(operation)), work);
+        }
+    }
+
+    fn requests(&self, nodes: u32) {
+        let basic = self.work(Operation::Mixed);
+        let comparison = &mut self.loaded("", table::REQUESTS, self.contenders(nodes), nodes, basic);
+        let mut rows = |part, detail, work| {
+            if self.has(part) {
+                self.operations(comparison, detail, work);
+            }
+        };
+        rows(Part::Basic, "", basic);
+        rows(Part::Zipf, ", zipf", Work { is_zipf: true, ..basic });
+        rows(Part::Connections, ", 1 connection", Work { connections: 1, ..basic });
+        rows(Part::Connections, ", 16 connections", Work { connections: 16, ..basic });
+        rows(Part::Pipeline, ", 1 connection, pipeline 16", Work { connections: 1, pipeline: 16, ..basic });
+        rows(Part::Pipeline, ", 16 connections, pipeline 16", Work { connections: 16, pipeline: 16, ..basic });
+        rows(Part::Pipeline, ", pipeline 16", Work { pipeline: 16, ..basic });
+        rows(Part::Open, ", open loop", Work { is_open: true, ..basic });
+        if self.has(Part::Scans) {
+            comparison.rows("scan of 50, 16 connections", Work { connections: 16, ..self.work(Operation::Scan) });
+        }
+    }
+
+    fn size(&self, nodes: u32, value_bytes: u64) {
+        let basic = self.work(Operation::Mixed);
+        // Large values get fewer keys, so that the data still fits memory.
+        let keys = (basic.keys * basic.value_bytes / value_bytes).clamp(KEYS_MIN, basic.keys);
+        let work = Work { keys, value_bytes, ..basic };
+        self.operations(&mut self.loaded("", table::REQUESTS, self.contenders(nodes), nodes, work), "", work);
+    }
+
+    fn cores(&self, nodes: u32) {
+        let allowed = allowed_cpus();
+        let Some(two) = allowed.get(..2) else { return println!("\nThe part cores is skipped: it needs two cores.") };
+        let on = |cpus: &[u32]| Limits { cpus: Some(commas(cpus)), mebibytes: None };
+        let pair = |kula: Contender| {
+            let one = Contender { name: "one core", is_peer: true, limits: on(&two[..1]), ..kula.clone() };
+            [Contender { name: "two cores", limits: on(two), ..kula }, one]
+        };
+        let (sides, work) = (self.ours().flat_map(pair).collect(), self.work(Operation::Mixed));
+        self.operations(&mut self.loaded(": two cores beside one", table::REQUESTS, sides, nodes, work), "", work);
+    }
+
+    fn faults(&self) {
+        let work = self.work(Operation::Mixed);
+        let mut comparison = self.loaded(": faults, mixed, open loop", table::REQUESTS, self.contenders(3), 3, work);
+        let work = Work { span: work.span * 4, ..comparison.open_loop(Work { event: Some(Event::Nothing), ..work }) };
+        let healthy = comparison.rows("healthy", work);
+        let mut rows = |name, event| {
+            let measured = comparison.rows(name, Work { event: Some(event), ..work });
+            comparison.rows_beside(name, &measured, "healthy", &healthy);
+        };
+        rows("repair", Event::Repair);
+        rows("a node stopped and resumed", Event::Stop);
+        rows("a node killed and started", Event::Kill);
+    }
+
+    fn memory(&self) {
+        let mebibytes = self.flags.memory_mebibytes;
+        if let Err(error) = self.cgroup("probe", mebibytes) {
+            return println!("\nThe part memory is skipped: {error:#}; see --cgroup.");
+        }
+        let limits = Limits { cpus: None, mebibytes: Some(mebibytes) };
+        // Redis cannot hold more than its memory.
+        let on_disk = self.contenders.iter().filter(|side| side.protocol != Protocol::Resp);
+        let limited = on_disk.map(|side| Contender { limits: limits.clone(), ..side.clone() });
+        let sides = limited.chain(self.ours().map(|kula| Contender { name: "no limit", is_peer: true, ..kula }));
+        let basic = self.work(Operation::Get);
+        let work = Work { keys: 3 * (u64::from(mebibytes) << 20) / basic.value_bytes, ..basic };
+        let detail = format!(" in {mebibytes} MiB of memory");
+        let mut comparison = self.loaded(&detail, table::MEMORY, sides.collect(), 1, work);
+        self.operations(&mut comparison, "", work);
+        comparison.rows("get, zipf", Work { is_zipf: true, ..work });
+    }
+
+    fn idle(&self, nodes: u32) {
+        let mut sides = self.contenders(nodes);
+        // One protocol of Kula is enough, and no machine has room for dozens of Cassandra's heaps.
+        sides.retain(
+            |side| if side.is_kula() { Some(&side.protocol) == self.flags.protocols.first() } else { nodes <= 3 },
+        );
+        let mut comparison = Comparison::start(self, "idle", table::IDLE, sides, nodes);
+        let work = Work { span: self.flags.seconds * 4, ..self.work(Operation::Idle) };
+        // Gossip and repair are busy after a start.
+        std::thread::sleep(work.span);
+        comparison.rows("idle", work);
+    }
+
+    fn hour(&self) {
+        let work = self.work(Operation::Mixed);
+        let mut comparison = self.loaded(": mixed, open loop", table::GROWTH, self.ours().take(1).collect(), 3, work);
+        let work = Work { span: self.flags.hour / HOUR_INTERVALS, ..comparison.open_loop(work) };
+        let mut first = Vec::new();
+        for interval in 1..=HOUR_INTERVALS {
+            let measured = comparison.measure(work, 1);
+            let name = format!("until {:.0} s", (work.span * interval).as_secs_f64());
+            comparison.rows_beside(&name, &measured, "first interval", &first);
+            if interval == 1 {
+                first = measured;
+            }
+        }
+    }
+
+    fn engines(&self) -> anyhow::Result<()> {
+        println!("\n### The storage engine\n\nIn these tables a ratio above 1 means that Kula is better.\n");
+        let has_rocksdb = self.flags.rocksdb || std::env::var_os("ROCKSDB_LIB_DIR").is_some();
+        if !has_rocksdb {
+            println!("RocksDB is skipped: neither --rocksdb nor ROCKSDB_LIB_DIR is given.\n");
+        }
+        let arguments = [
+            format!("--engines=kula,fjall{}", if has_rocksdb { ",rocksdb" } else { "" }),
+            format!("--rounds={}", self.flags.rounds),
+            format!("--seconds={}", self.flags.seconds.as_secs().max(1)),
+            format!("--directory={}", self.directory.path.display()),
+        ];
+        crate::bench::storage(self.root, &arguments)
+    }
+}

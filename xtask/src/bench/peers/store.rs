@@ -1,0 +1,156 @@
+//! The stores that are compared, their protocols, and the command line of a server of each.
+
+use crate::figures::{cores, said, write};
+use anyhow::Context;
+use clap::ValueEnum;
+use std::{
+    net::Ipv4Addr,
+    path::{Path, PathBuf},
+};
+
+/// A protocol of `kula bench load`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Protocol {
+    Http,
+    Cql,
+    #[value(skip)]
+    Resp,
+}
+
+impl Protocol {
+    pub const fn port(self) -> u16 {
+        match self {
+            Protocol::Http => 7080,
+            Protocol::Cql => 9042,
+            Protocol::Resp => 6379,
+        }
+    }
+}
+
+#[derive(Clone)]
+pub enum Store {
+    /// `set` has `SECTION.KEY=VALUE` for every node.
+    Kula {
+        binary: PathBuf,
+        set: Vec<String>,
+    },
+    Redis {
+        binary: PathBuf,
+    },
+    /// `jars` is the directory `lib`; `agent` the jar with which Cassandra measures its objects.
+    Cassandra {
+        java: PathBuf,
+        jars: PathBuf,
+        agent: PathBuf,
+    },
+}
+
+/// A store that is installed, and its version and durability for the head of the page.
+pub struct Found {
+    pub store: Store,
+    pub description: String,
+}
+
+/// Limits of each server.
+#[derive(Clone, Default)]
+pub struct Limits {
+    /// Cores, as `0,1`; they hold for the generator too.
+    pub cpus: Option<String>,
+    pub mebibytes: Option<u32>,
+}
+
+impl Store {
+    pub fn kula(binary: &Path, set: &[String]) -> anyhow::Result<Found> {
+        let binary = std::path::absolute(binary)?;
+        let version = version(&binary)?;
+        // The version does not tell two builds apart.
+        let hash = said(Path::new("."), "sha256sum", &[&binary.to_string_lossy()]).unwrap_or_default();
+        let settings = if set.is_empty() { "acknowledges after the sync".into() } else { set.join(", ") };
+        let description = format!("{version}, SHA-256 `{hash:.12}`; {settings}");
+        Ok(Found { store: Store::Kula { binary, set: set.to_vec() }, description })
+    }
+
+    /// A `binary` without a directory is looked for in `PATH`.
+    pub fn redis(binary: &Path) -> anyhow::Result<Found> {
+        let binary = if binary.components().count() > 1 { std::path::absolute(binary)? } else { binary.into() };
+        let version = version(&binary)?;
+        let version = version.split(" sha=").next().unwrap_or_default();
+        let description = format!("{version}; acknowledges after the sync (`appendfsync always`); one node only");
+        Ok(Found { store: Store::Redis { binary }, description })
+    }
+
+    pub fn cassandra(home: &Path) -> anyhow::Result<Found> {
+        let jars = std::path::absolute(home.join("lib"))?;
+        let entries = jars.read_dir().with_context(|| format!("there is no {}", jars.display()))?;
+        let names: Vec<String> = entries.flatten().filter_map(|entry| entry.file_name().into_string().ok()).collect();
+        let jar = |start: &str| names.iter().find(|name| name.starts_with(start));
+        let main = jar("apache-cassandra-5").or(jar("cassandra-all-5")).context("lib has no jar of Cassandra 5")?;
+        let agent = jars.join(jar("jamm-").context("lib has no jar of jamm")?);
+        let java = std::env::var_os("JAVA_HOME").map_or("java".into(), |home| Path::new(&home).join("bin/java"));
+        let description =
+            format!("{main} on {}; acknowledges after the sync (`commitlog_sync: batch`)", version(&java)?);
+        Ok(Found { store: Store::Cassandra { java, jars, agent }, description })
+    }
+
+    pub fn program(&self) -> &Path {
+        match self {
+            Store::Kula { binary, .. } | Store::Redis { binary } => binary,
+            Store::Cassandra { java, .. } => java,
+        }
+    }
+
+    /// Writes the files of the server at `addresses[index]` into its working `directory`, and returns its arguments.
+    pub fn configure(
+        &self,
+        directory: &Path,
+        addresses: &[Ipv4Addr],
+        index: usize,
+        limits: &Limits,
+    ) -> anyhow::Result<Vec<String>> {
+        let (address, count) = (addresses[index], addresses.len());
+        let words = |line: String| line.split(' ').map(String::from).collect::<Vec<_>>();
+        Ok(match self {
+            Store::Kula { set, .. } => {
+                let mut words = words(format!(
+                    "node --name n{} --address {address} --data data --expect {count} --set=log.level=warning \
+                     --set=storage.reserve=1073741824",
+                    index + 1
+                ));
+                words.extend(addresses.iter().map(|seed| format!("--seed={seed}:7000")));
+                if limits.cpus.is_none() {
+                    // Nodes and generator share the cores, as with `kula cluster up`.
+                    words.push(format!("--set=node.threads={}", (cores() / (count + 1)).clamp(1, 64)));
+                }
+                words.extend(set.iter().map(|setting| format!("--set={setting}")));
+                words
+            }
+            Store::Redis { .. } => {
+                // Snapshots and rewrites run in child processes, whose work would fall into another store's turn.
+                let durable = "save \"\"\nappendonly yes\nappendfsync always\nauto-aof-rewrite-percentage 0\n";
+                write(&directory.join("redis.conf"), durable)?;
+                words(format!("redis.conf --bind {address}"))
+            }
+            Store::Cassandra { jars, agent, .. } => {
+                let token = i128::from(i64::MIN) + 1 + (1 << 64) * index as i128 / count as i128;
+                let settings = include_str!("../../../templates/cassandra/cassandra.yaml")
+                    .replace("__address__", &address.to_string())
+                    .replace("__seeds__", &super::commas(addresses))
+                    .replace("__token__", &token.to_string());
+                write(&directory.join("cassandra.yaml"), &settings)?;
+                write(&directory.join("jvm.args"), include_str!("../../../templates/cassandra/jvm.args"))?;
+                write(&directory.join("logback.xml"), include_str!("../../../templates/cassandra/logback.xml"))?;
+                let heap_mebibytes = limits.mebibytes.map_or(2048, |limit| limit / 2);
+                let mut words = words(format!("@jvm.args -Xms{heap_mebibytes}M -Xmx{heap_mebibytes}M -cp"));
+                words.extend([format!(".:{}/*", jars.display()), format!("-javaagent:{}", agent.display())]);
+                words.push("org.apache.cassandra.service.CassandraDaemon".into());
+                words
+            }
+        })
+    }
+}
+
+fn version(program: &Path) -> anyhow::Result<String> {
+    let printed = said(Path::new("."), &program.to_string_lossy(), &["--version"]);
+    let printed = printed.with_context(|| format!("{} does not run", program.display()))?;
+    Ok(printed.lines().next().unwrap_or_default().into())
+}
