@@ -475,6 +475,7 @@ pub fn repair(base: &mut Base, peers: &Peers, control: &Control, data: &Data, pa
         streaming,
         drain_requests: Arc::new(move |reply| coordinators.drain(reply)),
         registry: base.registry.clone(),
+        latencies: base.latencies.clone(),
         log: base.log_of("repair"),
     };
     let (repair, child) = kula_repair::spawn(spawn, base.threads.start_in_background(), &base.registry);

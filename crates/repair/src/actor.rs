@@ -8,8 +8,8 @@ use crate::{
 };
 use actix::prelude::{Actor, AsyncContext, Handler};
 use kula_actor::{
-    ActorRef, ActorThread, ChildSpec, KulaContext, MailboxConfig, Message, OnPanic, Registry, Reply, Snapshot,
-    Subscriber, child, supervised,
+    ActorRef, ActorThread, ChildSpec, KulaContext, Latencies, MailboxConfig, Message, OnPanic, Registry, Reply,
+    Snapshot, Subscriber, child, supervised,
 };
 use kula_catalog::{CatalogActor, SchemaHandle};
 use kula_clock::{Clock, Entropy};
@@ -18,7 +18,7 @@ use kula_handoff::{Handoff, HintCounts};
 use kula_replica::Replicas;
 use kula_ring::{RingChanged, RingHandle};
 use kula_storage::{StorageHandles, engine::Incomplete};
-use kula_streaming::{CleanUpExactly, StreamingActor};
+use kula_streaming::{CleanUpExactly, StreamingActor, foreground::LatencyWatch};
 use kula_transport::{InboundBatch, LinkState, Peers};
 use kula_types::{NodeId, span::millis};
 use kula_wire::{
@@ -49,6 +49,8 @@ pub struct Spawn {
     pub streaming: ActorRef<StreamingActor>,
     /// Carries out `Effect::DrainRequests`. Coordinators are a layer above this crate.
     pub drain_requests: Arc<dyn Fn(Reply<bool>) + Send + Sync>,
+    /// The latencies of this node's clients.
+    pub latencies: Latencies,
     pub registry: Registry,
     pub log: Logger,
 }
@@ -72,6 +74,7 @@ pub struct RepairActor {
     /// By peer: the failure that was logged last, so that each is logged once.
     failures: BTreeMap<NodeId, CompareError>,
     rounds: Snapshot<Rounds>,
+    latency_watch: LatencyWatch,
     metrics: Metrics,
 }
 
@@ -95,6 +98,7 @@ pub fn spawn(parts: Spawn, thread: ActorThread, registry: &Registry) -> (Repair,
         hints: parts.handoff.counts(),
         failures: BTreeMap::new(),
         rounds: rounds.clone(),
+        latency_watch: LatencyWatch::new(parts.latencies.counts()),
         metrics: Metrics::new(&parts.registry),
         parts: parts.clone(),
     });
@@ -230,6 +234,14 @@ impl RepairActor {
         self.metrics.seal_age.set(age_us / 1_000_000);
         ctx.run_later(limits::TICK, Self::tick);
     }
+
+    /// Runs also between comparisons, because the latency before one is the measure for the latency during it.
+    fn watch_clients(&mut self, ctx: &mut KulaContext<Self>) {
+        let is_comparing = self.machine.as_ref().is_some_and(Machine::is_comparing);
+        let foreground = self.latency_watch.tick(self.parts.latencies.counts(), is_comparing);
+        self.run(Event::Foreground(foreground), ctx);
+        ctx.run_later(kula_streaming::limits::TICK, Self::watch_clients);
+    }
 }
 
 impl Actor for RepairActor {
@@ -237,6 +249,7 @@ impl Actor for RepairActor {
 
     fn started(&mut self, ctx: &mut Self::Context) {
         self.tick(ctx);
+        self.watch_clients(ctx);
     }
 }
 

@@ -23,6 +23,7 @@ mod seal;
 mod serve;
 #[cfg(test)]
 mod tests;
+mod throttle;
 
 pub use actor::{Repair, RepairActor, Spawn, spawn};
 pub use config::{ConfigError, RepairConfig};

@@ -26,6 +26,8 @@ pub struct Local<'a> {
     pub node: &'a Node,
     pub scope: Scope,
     pub incomplete: IncompleteReads,
+    /// Whether reads and stores wait for the throttle. Answers have deadlines, and incomplete ranges are urgent.
+    pub yields: bool,
 }
 
 /// The beginning of a range of tokens.
@@ -48,6 +50,8 @@ pub struct Keys {
 pub struct Listing {
     /// Ascending, each with its hash; None for a wide partition.
     pub keys: Vec<(DecoratedKey, Option<u128>)>,
+    /// The partitions that were read for the hashes, in no order and perhaps past `through`. Empty in a peer's listing.
+    pub partitions: Vec<(DecoratedKey, Partition)>,
     /// The last position that is covered, if more may follow.
     pub through: Option<DecoratedKey>,
 }
@@ -109,8 +113,20 @@ impl Rows {
 }
 
 impl Local<'_> {
-    fn floor(&self) -> Option<Key> {
+    /// The floor of the table's latest truncate.
+    pub fn floor(&self) -> Option<Key> {
         self.scope.truncated.map(Key::delete_at)
+    }
+
+    /// Waits until the throttle admits the work of storing so many bytes.
+    pub async fn yield_to_clients(&self, bytes: u64) {
+        if !self.yields {
+            return;
+        }
+        loop {
+            let Err(wait) = self.node.throttle.borrow_mut().admit(self.node.now.get(), bytes) else { return };
+            self.node.sleep(wait).await;
+        }
     }
 
     /// The hash of as many of the first tokens as the budget allows, and of one at least.
@@ -311,7 +327,8 @@ impl Local<'_> {
             for (key, partition) in rows {
                 let hashed = self.hash_whole(&partition);
                 budget.spend(hashed.bytes);
-                listing.keys.extend(hashed.of(&key).map(|hash| (key, Some(hash))));
+                listing.keys.extend(hashed.of(&key).map(|hash| (key.clone(), Some(hash))));
+                listing.partitions.push((key, partition));
             }
             listing.keys.extend(resume.clone().filter(|_| rest.is_some()).map(|wide| (wide, None)));
             listing.through = listing.through.take().into_iter().chain(resume).min();
@@ -344,13 +361,23 @@ impl Local<'_> {
     /// The beginnings of the first ranges: at least one, and more until they take `bytes_max` of memory.
     pub async fn parts(&self, mut ranges: &[Rows], bytes_max: usize) -> Result<Vec<Part>, Refused> {
         let (mut parts, mut bytes, mut largest_bytes) = (Vec::new(), 0, None);
+        let mut is_dense = true;
         while !ranges.is_empty() && bytes < bytes_max {
             // The sizes so far keep large rows from being read ahead in vain.
             let may_read_ahead = self.node.now.get() >= self.node.single_reads_until.get();
             let fitting =
                 largest_bytes.filter(|_| may_read_ahead).map_or(1, |largest: usize| (bytes_max - bytes) / largest);
-            let (some, rest) = ranges.split_at(fitting.clamp(1, limits::READS_AT_ONCE).min(ranges.len()));
-            for part in try_join_all(some.iter().map(|rows| self.part(rows))).await? {
+            let some = &ranges[..fitting.clamp(1, ranges.len())];
+            let mut read = Vec::new();
+            if is_dense && some.len() > limits::READS_AT_ONCE {
+                read = self.parts_in_page(some).await;
+                is_dense = read.len() >= limits::READS_AT_ONCE;
+            }
+            if read.is_empty() {
+                read = try_join_all(some.iter().take(limits::READS_AT_ONCE).map(|rows| self.part(rows))).await?;
+            }
+            ranges = &ranges[read.len()..];
+            for part in read {
                 let part_bytes = bytes_in_memory(&part.partition);
                 (bytes, largest_bytes) = (bytes + part_bytes, largest_bytes.max(Some(part_bytes)));
                 if part_bytes > limits::ROWS_BYTES {
@@ -358,9 +385,31 @@ impl Local<'_> {
                 }
                 parts.push(part);
             }
-            ranges = rest;
         }
         Ok(parts)
+    }
+
+    /// The first ranges, as far as they are whole partitions within one page. Where most keys differ, that is one request to
+    /// a shard in place of one for each key.
+    async fn parts_in_page(&self, ranges: &[Rows]) -> Vec<Part> {
+        let is_whole = |rows: &Rows| rows.from.as_bytes().is_empty() && rows.to.is_none();
+        let shard_of = |rows: &Rows| self.node.sharding.shard_of(rows.key.token);
+        let follows = |one: &Rows, next: &Rows| {
+            is_whole(one) && is_whole(next) && one.key < next.key && shard_of(one) == shard_of(next)
+        };
+        let Some(run @ [first, .., last]) = ranges.chunk_by(follows).next() else { return Vec::new() };
+        let after = DecoratedKey::before(first.key.token);
+        // A failure may be that of a key in between, so single reads decide.
+        let Ok(page) = self.page(shard_of(first), after, None, last.key.token).await else { return Vec::new() };
+        let RangePage { rows: mut found, resume, rest } = page.read;
+        let is_covered =
+            |rows: &&Rows| resume.as_ref().is_none_or(|end| rows.key < *end || (rows.key == *end && rest.is_none()));
+        let part = |rows: &Rows| {
+            let at = found.binary_search_by(|(key, _)| key.cmp(&rows.key));
+            let partition = at.map(|at| std::mem::take(&mut found[at].1)).unwrap_or_default();
+            Part { partition: partition.normal(self.floor()), rest: None }
+        };
+        run.iter().take_while(is_covered).map(part).collect()
     }
 
     pub async fn part(&self, rows: &Rows) -> Result<Part, Refused> {
@@ -393,6 +442,7 @@ impl Local<'_> {
         let full_bytes = if is_full { limits::PAGE_PARTITIONS * size_of::<Partition>() } else { 0 };
         let purged_bytes = full_bytes.saturating_sub(shown_bytes);
         self.node.spend(shown_bytes + purged_bytes).await;
+        self.yield_to_clients((shown_bytes + purged_bytes) as u64 / limits::READS_PER_STORE).await;
         Ok(Page { read: page, purged_bytes })
     }
 }

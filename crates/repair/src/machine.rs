@@ -32,6 +32,7 @@ use kula_wire::{
         repair::{AskVersions, CatchUp, FetchRows, HashRanges, HashRows, ListKeys, Push, Refused, Versions},
         seal::{Blocker, DoStep},
         status::IncompleteRanges,
+        streaming::Foreground,
     },
 };
 use std::{
@@ -66,6 +67,8 @@ pub enum Event {
     Tick,
     /// The answer to a call of `wake`.
     Woken,
+    /// The requests of this node's clients in the last tick of streaming. Without this event nothing is throttled.
+    Foreground(Foreground),
     Inbound(Inbound),
     Run(RunRepair),
     Steer(Steer),
@@ -194,6 +197,11 @@ impl Machine {
         self.node.schema_state.get()
     }
 
+    /// Whether comparisons that this node leads may have slowed its clients down lately.
+    pub fn is_comparing(&self) -> bool {
+        self.node.throttle.borrow().is_in_use(self.node.now.get())
+    }
+
     pub fn step(&mut self, view: View<'_>, event: Event, effects: &mut Vec<Effect>) {
         self.node.now.set(view.now);
         self.node.wall.set(view.wall);
@@ -209,6 +217,7 @@ impl Machine {
         match event {
             Event::Tick => self.tick(view),
             Event::Woken => {}
+            Event::Foreground(foreground) => self.node.throttle.borrow_mut().adjust(view.now, foreground),
             Event::Founded if self.schema_state() == SchemaState::New => {
                 self.node.schema_state.set(SchemaState::Confirmed)
             }

@@ -5,6 +5,7 @@ use crate::{
     effect::{Effect, Note},
     limits,
     seal::{self, Comparison},
+    throttle::RepairThrottle,
 };
 use bytes::Bytes;
 use futures::future::join_all;
@@ -55,6 +56,7 @@ pub struct Node {
     pub loss_counter: Cell<LossCounter>,
     pub comparison: RefCell<Comparison>,
     pub effects: RefCell<Vec<Effect>>,
+    pub throttle: RefCell<RepairThrottle>,
     /// End of `limits::SINGLE_READS_FOR`.
     pub single_reads_until: Cell<Mono>,
     /// Time until which the budget for reads is used up.
@@ -104,6 +106,7 @@ impl Node {
             loss_counter: Cell::new(LossCounter { process: actor.0, losses: 0 }),
             comparison: RefCell::default(),
             effects: RefCell::default(),
+            throttle: RefCell::default(),
             single_reads_until: Cell::new(now),
             spent_until: Cell::new(now),
             paces: RefCell::default(),

@@ -29,7 +29,7 @@ async fn within<T>(
     if !node.has_scope(scope) {
         return Err(Refused::OtherScope);
     }
-    let answer = answer(Local { node, scope, incomplete: IncompleteReads::Refused }).await;
+    let answer = answer(Local { node, scope, incomplete: IncompleteReads::Refused, yields: false }).await;
     if node.has_scope(scope) { answer } else { Err(Refused::OtherScope) }
 }
 
@@ -61,7 +61,7 @@ pub async fn list_keys(node: &Node, request: ListKeys) -> Result<KeyLists, Refus
             if after.token > last {
                 return Err(Refused::Invalid);
             }
-            let Listing { keys, through } = local.list(&Keys { after: key_at(after), last }, &mut budget).await?;
+            let Listing { keys, through, .. } = local.list(&Keys { after: key_at(after), last }, &mut budget).await?;
             listed += keys.len();
             listed_bytes += keys.iter().map(|(key, _)| key.key.as_bytes().len()).sum::<usize>();
             let keys = keys.into_iter().map(|(key, hash)| KeyHash { key: Blob(key.key.0), hash }).collect();

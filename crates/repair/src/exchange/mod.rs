@@ -2,8 +2,11 @@
 //!
 //! An exchange narrows differences down in four stages, each with a queue: hashes of token ranges (`ranges.rs`), lists of keys
 //! (there too), hashes of chunks of a wide partition, and at last the rows themselves (`rows.rs`). The later stages go
-//! first, so the queues stay short. A step is one request. It changes the queues only after it has succeeded, so an
+//! first, so the queues stay short. A step is one request and its pushes. It changes the queues only after it has succeeded, so an
 //! exchange that breaks off goes on where it was.
+//!
+//! A peer that has proved to be behind gets rows straight from the listing, without a fetch of its old ones. Such a push is a
+//! join, so a wrong guess costs only bytes: the keys are listed again, and those that still differ are fetched.
 
 mod direction;
 mod queue;
@@ -39,6 +42,12 @@ pub struct Exchange<'a> {
     batch: usize,
     /// Most roots in the next request: twice as many as the last answer covered. An answer that needs reading covers few.
     roots_max: usize,
+    /// Most listings in the next request. Falls when this node gets through fewer than the peer has answered.
+    listings_max: usize,
+    /// Fetched differences in a row in which only the peer lacked something (`limits::PUSH_FIRST_AFTER`).
+    peer_behind_count: u32,
+    /// Whether rows of the first listings were pushed over versions that the peer may still have to give.
+    is_listing_again: bool,
     /// Steps that failed in a row, and that had to wait in a row.
     failures: u32,
     waits: u32,
@@ -70,7 +79,7 @@ impl<'a> Exchange<'a> {
             Direction::Pull => IncompleteReads::Served,
         };
         Exchange {
-            local: Local { node, scope, incomplete },
+            local: Local { node, scope, incomplete, yields: direction == Direction::Both },
             peer,
             direction,
             roots: in_order_of_pair(node.me, peer, tokens.spans().iter().copied()).into(),
@@ -80,6 +89,10 @@ impl<'a> Exchange<'a> {
             transfers: VecDeque::new(),
             batch: limits::RANGES_MAX,
             roots_max: limits::RANGES_MAX,
+            // The first differences are fetched, and show which side is behind.
+            listings_max: limits::PUSH_FIRST_AFTER as usize,
+            peer_behind_count: 0,
+            is_listing_again: false,
             failures: 0,
             waits: 0,
             has_just_skipped: false,

@@ -10,6 +10,7 @@ use crate::{
     local::{Budget, Keys, Listing, Rows},
     serve::{decorated, key_at, position_of},
 };
+use kula_lattice::Partition;
 use kula_storage::engine::sstable::TokenSpan;
 use kula_types::{DecoratedKey, Token};
 use kula_wire::verbs::repair::{HashRanges, KeyList, KeyRange, ListKeys, Tokens};
@@ -28,6 +29,28 @@ enum Listed {
 struct Sides {
     mine: Listed,
     theirs: Listed,
+}
+
+impl Sides {
+    /// Whether a peer that is behind needs all of this node's partition. Of several rows it may lack only one.
+    fn is_needed_whole(&self, partition: &Partition) -> bool {
+        match (self.mine, self.theirs) {
+            (Listed::Hash(_), Listed::Absent) => true,
+            (Listed::Hash(mine), Listed::Hash(theirs)) => mine != theirs && partition.rows.len() <= 1,
+            (Listed::Absent | Listed::Wide, _) | (_, Listed::Wide) => false,
+        }
+    }
+}
+
+/// The first listings of the queue, as far as both nodes have listed them.
+#[derive(Default)]
+struct Matched {
+    /// Number of listings that were begun, and the parts that are left of them.
+    done: usize,
+    rests: Vec<Keys>,
+    sides: BTreeMap<DecoratedKey, Sides>,
+    /// This node's partitions for which `Sides::is_needed_whole` holds.
+    needed: Vec<(DecoratedKey, Partition)>,
 }
 
 /// A range whose hashes differ.
@@ -113,13 +136,39 @@ impl Exchange<'_> {
 
     /// Compares the keys of the first listings, as far as both nodes have listed them.
     pub(super) async fn compare_keys(&mut self) -> Result<(), CompareError> {
-        let asked: Vec<Keys> = self.listings.iter().take(self.batch).cloned().collect();
+        let asked: Vec<Keys> = self.listings.iter().take(self.batch.min(self.listings_max)).cloned().collect();
         let range = |keys: &Keys| KeyRange { after: position_of(keys.after.clone()), last: keys.last };
         let lists =
             self.ask(&ListKeys { scope: self.local.scope, ranges: asked.iter().map(range).collect() }).await?.lists;
         check_count(lists.len(), asked.len())?;
-        let (mut done, mut rests, mut sides) = (0, Vec::new(), BTreeMap::<DecoratedKey, Sides>::new());
-        let mut budget = Budget::of_an_answer();
+        let answered = lists.len();
+        let Matched { done, rests, mut sides, needed } = self.match_lists(asked, lists).await?;
+        self.listings_max = if done < answered { done } else { (2 * self.listings_max).min(limits::RANGES_MAX) };
+        if self.peer_behind_count >= limits::PUSH_FIRST_AFTER && !self.is_listing_again {
+            let mut has_other_versions = false;
+            for (key, _) in &needed {
+                has_other_versions |= sides.remove(key).is_some_and(|sides| sides.theirs != Listed::Absent);
+            }
+            self.push_first(needed).await?;
+            if has_other_versions {
+                (self.is_listing_again, self.listings_max) = (true, done);
+                return Ok(());
+            }
+        }
+        self.is_listing_again = false;
+        replace_front(&mut self.listings, done, rests);
+        sides.into_iter().for_each(|(key, sides)| self.queue_rows(key, &sides));
+        // A difference counts only if the rows still differ when they are read. Writes under way arrive meanwhile.
+        if (1..=limits::FEW_DIFFERENCES).contains(&self.transfers.len()) {
+            self.local.node.sleep(limits::SECOND_LOOK_AFTER).await;
+        }
+        Ok(())
+    }
+
+    /// Lists this node's keys beside the peer's, for one listing at least.
+    async fn match_lists(&self, asked: Vec<Keys>, lists: Vec<KeyList>) -> Result<Matched, CompareError> {
+        let (mut matched, mut budget) = (Matched::default(), Budget::of_an_answer());
+        let Matched { done, rests, sides, needed } = &mut matched;
         for (keys, list) in asked.into_iter().zip(lists) {
             let theirs = self.checked(list, &keys)?;
             let last = theirs.through.as_ref().map_or(keys.last, |through| through.token);
@@ -132,19 +181,17 @@ impl Exchange<'_> {
             for (key, hash) in theirs.keys.into_iter().filter(is_covered) {
                 sides.entry(key).or_default().theirs = hash.into();
             }
+            let is_needed = |(key, partition): &(DecoratedKey, Partition)| {
+                sides.get(key).is_some_and(|sides| sides.is_needed_whole(partition))
+            };
+            needed.extend(mine.partitions.into_iter().filter(is_needed));
             rests.extend(through.map(|after| Keys { after, last: keys.last }));
-            done += 1;
-            if budget.is_used_up() {
+            *done += 1;
+            if budget.is_used_up() || needed.len() >= limits::STEP_DIFFERENCES {
                 break;
             }
         }
-        replace_front(&mut self.listings, done, rests);
-        sides.into_iter().for_each(|(key, sides)| self.queue_rows(key, &sides));
-        // A difference counts only if the rows still differ when they are read. Writes under way arrive meanwhile.
-        if (1..=limits::FEW_DIFFERENCES).contains(&self.transfers.len()) {
-            self.local.node.sleep(limits::SECOND_LOOK_AFTER).await;
-        }
-        Ok(())
+        Ok(matched)
     }
 
     fn queue_rows(&mut self, key: DecoratedKey, sides: &Sides) {
@@ -169,7 +216,7 @@ impl Exchange<'_> {
         let is_within = |key: &DecoratedKey| *key > asked.after && key.token <= asked.last;
         let is_sound = keys.iter().all(|(key, _)| !key.key.as_bytes().is_empty() && is_within(key));
         if is_sound && through.iter().all(is_within) {
-            Ok(Listing { keys, through })
+            Ok(Listing { keys, partitions: Vec::new(), through })
         } else {
             Err(CompareError::Invalid)
         }

@@ -17,7 +17,7 @@ use kula_lattice::{
     Join, Partition, RowDigest,
     codec::{Input, decode_partition},
 };
-use kula_types::{ClusteringKey, Key};
+use kula_types::{ClusteringKey, DecoratedKey};
 use kula_wire::{
     Blob,
     verbs::repair::{ChunkHash, FetchRows, FetchedRange, HashRows, Push, RowRange},
@@ -66,13 +66,13 @@ impl Exchange<'_> {
     /// Fetches the first ranges of rows, reads them here, and gives each node what it lacks of their join.
     pub(super) async fn transfer(&mut self) -> Result<(), CompareError> {
         let (node, scope) = (self.local.node, self.local.scope);
-        let floor = scope.truncated.map(Key::delete_at);
+        let floor = self.local.floor();
         let asked: Vec<Rows> = self.transfers.iter().take(self.batch).cloned().collect();
         let fetched =
             self.ask(&FetchRows { scope, ranges: asked.iter().map(range_of).collect(), skip_parts: 0 }).await?;
         check_count(fetched.ranges.len(), asked.len())?;
         let (mut for_me, mut for_them, mut rests) = (Vec::new(), Vec::new(), Vec::new());
-        let (mut done, mut differences) = (0, 0);
+        let (mut done, mut differences, mut peer_behind_count) = (0, 0, self.peer_behind_count);
         let (mut of_peer, mut covered) = (Vec::new(), Vec::new());
         for (rows, range) in asked.iter().zip(fetched.ranges) {
             let theirs = self.assemble(rows, range).await?;
@@ -100,6 +100,8 @@ impl Exchange<'_> {
                 they_lack = None;
             }
             differences += u64::from(i_lack.is_some() || they_lack.is_some());
+            peer_behind_count =
+                if i_lack.is_some() { 0 } else { peer_behind_count.saturating_add(u32::from(they_lack.is_some())) };
             self.earn(2 * u64::from(!joined.is_empty()));
             for_me.extend(i_lack.into_iter().flat_map(|delta| node.mutations(scope.table, &rows.key, delta)));
             for_them.extend(they_lack.into_iter().flat_map(|delta| node.mutations(scope.table, &rows.key, delta)));
@@ -109,6 +111,21 @@ impl Exchange<'_> {
         self.store(for_me, for_them).await?;
         replace_front(&mut self.transfers, done, rests);
         self.totals.differences += differences;
+        self.peer_behind_count = peer_behind_count;
+        Ok(())
+    }
+
+    /// Sends whole partitions without a fetch of the peer's versions.
+    pub(super) async fn push_first(&mut self, partitions: Vec<(DecoratedKey, Partition)>) -> Result<(), CompareError> {
+        let (local, count) = (self.local, partitions.len() as u64);
+        let mut mutations = Vec::new();
+        for (key, partition) in partitions {
+            mutations.extend(local.node.mutations(local.scope.table, &key, partition.normal(local.floor())));
+        }
+        // A failure leaves the keys to `transfer`, which skips only the one that cannot be stored.
+        self.store(Vec::new(), mutations).await.inspect_err(|_| self.peer_behind_count = 0)?;
+        self.totals.differences += count;
+        self.earn(count);
         Ok(())
     }
 
@@ -121,11 +138,13 @@ impl Exchange<'_> {
         let (node, scope) = (self.local.node, self.local.scope);
         for batch in batches(for_me, self.batch) {
             let bytes = bytes_of(&batch);
+            self.local.yield_to_clients(bytes).await;
             node.paced(node.me, node.apply(scope, batch)).await?;
             self.totals.fetched_bytes += bytes;
         }
         for batch in batches(for_them, self.batch) {
             let (bytes, push) = (bytes_of(&batch), Push { scope, mutations: batch.into_iter().map(Blob).collect() });
+            self.local.yield_to_clients(bytes).await;
             node.paced(self.peer, self.ask(&push)).await?;
             self.totals.pushed_bytes += bytes;
         }

@@ -124,7 +124,7 @@ async fn check_data(node: &Node, round: &SealRound) -> Result<(), Blocker> {
 }
 
 fn local<'a>(node: &'a Node, table: &Table) -> Local<'a> {
-    Local { node, scope: node.scope(table), incomplete: IncompleteReads::Refused }
+    Local { node, scope: node.scope(table), incomplete: IncompleteReads::Refused, yields: false }
 }
 
 async fn drain_requests(node: &Node) -> Result<(), Blocker> {

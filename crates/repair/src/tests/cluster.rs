@@ -56,6 +56,8 @@ pub struct Member {
     pub is_cleaning_up: bool,
     /// Partitions that its shards have read for repair.
     pub read_keys: usize,
+    /// Requests in which they did.
+    pub reads: usize,
     logged: u32,
 }
 
@@ -175,6 +177,7 @@ impl Cluster {
             owed: None,
             is_cleaning_up: false,
             read_keys: 0,
+            reads: 0,
             logged,
         }
     }
@@ -277,7 +280,7 @@ impl Cluster {
         sum
     }
 
-    fn step(&mut self, member: usize, event: Event) {
+    pub fn step(&mut self, member: usize, event: Event) {
         *self.now_of_replies.lock().unwrap() = self.now;
         let up: Vec<NodeId> = (0..self.members.len()).filter(|it| self.members[*it].is_up).map(id).collect();
         let Member { machine, hints, .. } = &mut self.members[member];
@@ -363,6 +366,7 @@ impl Member {
 
     fn serve(&mut self, shard: usize, request: RepairRequest) {
         let read = self.in_shard(shard, |machine, effects| machine.repair(request, None, effects));
+        self.reads += usize::from(read.is_some());
         match read.map(storage::WaitingRead::run) {
             Some(Ok(keys)) => self.read_keys += keys.unwrap_or(0),
             Some(Err(error)) => self.shards[shard].met(&error),

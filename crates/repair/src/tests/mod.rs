@@ -5,13 +5,14 @@ mod healing;
 mod lies;
 mod rounds;
 
-use crate::CompareError;
+use crate::{CompareError, machine::Event};
 use cluster::{Cluster, at, id, position, put};
 use kula_handoff::TargetHints;
 use kula_lattice::{Cell, CellId, Join, Partition, RangeFloors, Row};
 use kula_storage::engine::Incomplete;
 use kula_testkit::lattice::history;
 use kula_types::{Actor, ClusteringKey, ColumnId, Dot, Key};
+use kula_wire::verbs::streaming::Foreground;
 use proptest::{collection::vec, prelude::*};
 use std::{ops::Bound, time::Duration};
 
@@ -79,6 +80,71 @@ fn a_thousandth_that_differs_costs_less_than_three_times_its_bytes() {
     assert_eq!((totals.keys, totals.differences, totals.fetched_bytes), (10_000, 10, 0));
     assert!(totals.traffic_bytes <= 3 * totals.pushed_bytes, "{totals}");
     assert_eq!(cluster.read(1, 3_000).unwrap(), value(2));
+}
+
+/// The sum in `docs/mechanism/repair.md`. Equal keys are small here, because their size changes no byte that is sent.
+#[test]
+fn a_peer_that_is_behind_in_a_thousandth_is_not_asked_for_its_old_rows() {
+    const DIFFERING: u64 = 100;
+    let mut cluster = Cluster::new(2, 2);
+    let name = |key: u64| format!("key-{key:010}");
+    (0..DIFFERING * 1_000).for_each(|key| cluster.write(&[0, 1], name(key), put(ClusteringKey::default(), 1, 1)));
+    for key in 0..DIFFERING {
+        cluster.write(&[1], name(key), value(2));
+        cluster.write(&[0], name(key), value(3));
+    }
+    let totals = cluster.repair(0).totals;
+    assert_eq!((totals.differences, totals.fetched_bytes), (DIFFERING, 0));
+    assert!(totals.traffic_bytes <= DIFFERING * 2_400, "{totals}");
+    assert!((0..DIFFERING).all(|key| cluster.read(1, name(key)).unwrap() == value(3)));
+}
+
+// Promise: P8
+#[test]
+fn a_peer_that_is_behind_in_most_keys_gives_its_newer_ones_in_the_same_comparison() {
+    let mut cluster = Cluster::new(2, 2);
+    let date_at_peer = |key| if key % 100 == 0 { 3 } else { 1 };
+    (0..3_000).filter(|key| key % 700 != 0).for_each(|key| cluster.write(&[0], key, value(2)));
+    (0..2_500).chain([2_800]).for_each(|key| cluster.write(&[1], key, value(date_at_peer(key))));
+    let totals = cluster.repair(0).totals;
+    assert!(totals.traffic_bytes < totals.pushed_bytes * 2, "{totals}");
+    assert!((0..2_500).all(|key| cluster.read(0, key).unwrap() == value(date_at_peer(key).max(2))));
+    assert!((0..3_000).all(|key| cluster.read(0, key).unwrap() == cluster.read(1, key).unwrap()));
+}
+
+#[test]
+fn keys_that_a_peer_lacks_are_read_once_for_the_tree_and_once_for_the_push() {
+    let mut cluster = Cluster::new(2, 2);
+    fill(&mut cluster, &[0], 5_000);
+    assert_eq!(cluster.repair(0).totals.differences, 5_000);
+    assert!(cluster.members[0].read_keys < 5_000 * 5 / 2, "{} keys were read", cluster.members[0].read_keys);
+}
+
+#[test]
+fn neighbouring_keys_are_fetched_by_pages_also_around_wide_partitions() {
+    // The member that is read has one shard, so that all neighbours are in it.
+    let mut cluster = Cluster::new(4, 4);
+    let partition = |key| if key % 500 == 0 { wide(0..3_000) } else { value(1) };
+    (0..2_000).for_each(|key| cluster.write(&[3], key, partition(key)));
+    // The wide partitions are equal, because a fetch of one would begin `limits::SINGLE_READS_FOR`.
+    (0..2_000).step_by(500).for_each(|key| cluster.write(&[0, 1, 2], key, partition(key)));
+    cluster.members[3].flush();
+    cluster.repair(0);
+    assert!((0..2_000).all(|key| cluster.read(0, key).unwrap() == partition(key)));
+    assert!(cluster.members[3].reads < 500, "{} reads", cluster.members[3].reads);
+}
+
+#[test]
+fn a_comparison_slows_down_while_clients_suffer_and_still_ends() {
+    let took = |foreground| {
+        let mut cluster = Cluster::new(2, 2);
+        fill(&mut cluster, &[0], 2_000);
+        cluster.step(0, Event::Foreground(foreground));
+        assert_eq!(cluster.repair(0).totals.differences, 2_000);
+        cluster.now.0
+    };
+    assert!(took(Foreground::default()) < Duration::from_secs(1));
+    assert!((4..8).contains(&took(Foreground { requests: 100, slow: 10 }).as_secs()));
 }
 
 #[test]
