@@ -227,21 +227,37 @@ impl BenchCql {
 
 #[derive(Args, Debug)]
 pub struct BenchRepair {
+    /// Measure only these parts, separated by commas
+    #[arg(long, value_name = "PART", value_delimiter = ',')]
+    pub only: Vec<RepairPart>,
     /// How many keys of a kilobyte each of three nodes has
     #[arg(long, default_value_t = 1_000_000)]
     pub keys: u64,
-    /// How many of them one node lacks in the last repair; all by default
-    #[arg(long)]
-    pub behind: Option<u64>,
     /// Rows of the partition in which one row differs
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(1..))]
     pub wide_rows: u64,
     /// How long requests are measured before the repair
-    #[arg(long, value_name = "SPAN", default_value = "5s", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "SPAN", default_value = "10s", value_parser = humantime::parse_duration)]
     pub span: Duration,
     /// Requests a second beside the repair, sent on schedule
     #[arg(long, value_name = "PER_SECOND", default_value_t = 1_000.0)]
     pub rate: f64,
+    /// The longest that requests go on beside the repair, which yields to them and then ends alone
+    #[arg(long, value_name = "SPAN", default_value = "25m", value_parser = humantime::parse_duration)]
+    pub load_max: Duration,
+    /// Set a configuration key at every node, as in --set repair.budget=33554432
+    #[arg(long = "set", value_name = "SECTION.KEY=VALUE")]
+    pub set: Vec<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum RepairPart {
+    /// One row of a wide partition differs
+    Wide,
+    /// One node lacks all keys, and gets them beside a load
+    Loaded,
+    /// Nothing differs, and then a thousandth of the keys
+    Sparse,
 }
 
 #[derive(Args, Debug)]

@@ -23,7 +23,7 @@ pub use backup::{Backup, BenchBackup, OfBackup, StoreOptions};
 pub use bench::{
     Bench, BenchBinary, BenchClient, BenchCluster, BenchCql, BenchFaults, BenchGrow, BenchHttp, BenchKind,
     BenchOverload, BenchOwners, BenchProcess, BenchRepair, BenchReplay, BenchSecurity, BenchStart, BenchTypes, CqlPart,
-    GrowPart,
+    GrowPart, RepairPart,
 };
 pub use cert::{CERTS, Cert, CertCommand, Holder, RotationStep};
 pub use cluster::{Cluster, ClusterCommand, DIRECTORY};

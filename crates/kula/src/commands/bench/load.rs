@@ -24,6 +24,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 pub const WARM_UP: Duration = Duration::from_secs(2);
 /// The longest that writing every key once may take.
 const FILL_MAX: Duration = Duration::from_secs(600);
+/// Wait before a refused write of the filling is repeated, and the longest that it is: flushes may fall behind for a while.
+pub const REFILL_AFTER: Duration = Duration::from_millis(100);
+pub const REFILL_FOR: Duration = Duration::from_secs(30);
 /// After a connection broke, before the next: a node that is gone refuses at once.
 const REDIAL_AFTER: Duration = Duration::from_millis(10);
 /// An answer that takes longer will not come: a node answers within its deadline of 5 s.
@@ -182,14 +185,16 @@ impl Load {
         let host = &self.hosts[index % self.hosts.len()];
         let mut stream = Some(self.connect(host).await.with_context(|| format!("{host} does not take connections"))?);
         let (mut request, mut answer) = (Vec::new(), Vec::with_capacity(16 << 10));
-        while let Some(Slot { number, due }) = self.schedule.take(every) {
-            if every.is_some() {
-                tokio::time::sleep_until(due.into()).await;
-            }
+        let mut next = self.take(every).await;
+        while let Some(Slot { number, due }) = next {
             self.write_request(&mut request, number, mix, host);
             let asked = tokio::time::timeout(ANSWER_MAX, self.ask(&mut stream, host, &request, &mut answer));
             match asked.await.unwrap_or_else(|_| bail!("no answer in time")) {
                 Ok(status) if (200..300).contains(&status) => self.schedule.came(due, Ok(due.elapsed())),
+                Ok(429 | 503 | 504) if self.is_filling() && due.elapsed() < REFILL_FOR => {
+                    tokio::time::sleep(REFILL_AFTER).await;
+                    continue;
+                }
                 Ok(status) => self.schedule.came(due, Err(refusal(status, &answer))),
                 Err(_) => {
                     self.schedule.came(due, Err("connection broken".into()));
@@ -197,8 +202,22 @@ impl Load {
                     tokio::time::sleep(REDIAL_AFTER).await;
                 }
             }
+            next = self.take(every).await;
         }
         Ok(())
+    }
+
+    fn is_filling(&self) -> bool {
+        self.schedule.limit() == self.keys
+    }
+
+    /// Waits until the next request is due. `None` once the time is up.
+    async fn take(&self, every: Option<Duration>) -> Option<Slot> {
+        let slot = self.schedule.take(every)?;
+        if every.is_some() {
+            tokio::time::sleep_until(slot.due.into()).await;
+        }
+        Some(slot)
     }
 
     fn write_request(&self, request: &mut Vec<u8>, number: u64, mix: Mix, host: &str) {
@@ -209,8 +228,7 @@ impl Load {
             Mix::Mixed => &self.get,
         };
         // A bijective mix: keys in no order, each as often as the others; filling takes each once.
-        let is_filling = self.schedule.limit() == self.keys;
-        let key = if is_filling { number } else { number.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 11 };
+        let key = if self.is_filling() { number } else { number.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 11 };
         request.clear();
         request.extend_from_slice(form.before_key.as_bytes());
         request.extend_from_slice(format!("{:010} HTTP/1.1\r\nHost: {host}", key % self.keys).as_bytes());
