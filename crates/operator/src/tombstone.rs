@@ -114,7 +114,7 @@ fn in_words(rounds: Option<Rounds>, ring: &Ring, leader: &str, sealed: Option<Ho
         return format!("{leader} leads the rounds and cannot be reached; start it, or replace it");
     };
     let Some(interval) = interval_ms.map(Duration::from_millis) else {
-        return format!("rounds are off: set repair.seal_interval on all nodes ({leader} leads them)");
+        return format!("rounds are off: set repair.seal_every on all nodes ({leader} leads them)");
     };
     if let Some(blocked) = blocked {
         return format!("the round waits: {}", kula_repair::describe(blocked, ring));

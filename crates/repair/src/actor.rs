@@ -88,7 +88,7 @@ pub fn spawn(parts: Spawn, thread: ActorThread, registry: &Registry) -> (Repair,
     parts.replicas.set_schema_state(seal::schema_state_at_start(parts.config, me, &ring, &parts.incomplete));
     let (incomplete, published) = (Snapshot::new(parts.incomplete.clone()), Snapshot::new(Arc::default()));
     let (peers, shown) = (parts.peers.clone(), published.clone());
-    let rounds = Snapshot::new(Arc::new(Rounds { interval_ms: parts.config.seal_interval.map(millis), blocked: None }));
+    let rounds = Snapshot::new(Arc::new(Rounds { interval_ms: parts.config.seal_every.map(millis), blocked: None }));
     let shown_rounds = rounds.clone();
     let mailbox = MailboxConfig { cap: limits::MAILBOX };
     let (actor, child) = child(registry, "repair", mailbox, OnPanic::Restart, thread, move || RepairActor {

@@ -14,13 +14,13 @@ pub struct RepairConfig {
     pub budget: u64,
     /// Time from one round of the seal to the next, and the age of its horizon: a second to 30 days. None: this node neither leads
     /// rounds nor takes part in them.
-    #[serde(with = "kula_types::span::or_off")]
-    pub seal_interval: Option<Duration>,
+    #[serde(with = "kula_types::span::or_off", alias = "seal_interval")]
+    pub seal_every: Option<Duration>,
 }
 
 impl Default for RepairConfig {
     fn default() -> Self {
-        RepairConfig { interval: limits::INTERVAL_DEFAULT, budget: limits::BUDGET_DEFAULT, seal_interval: None }
+        RepairConfig { interval: limits::INTERVAL_DEFAULT, budget: limits::BUDGET_DEFAULT, seal_every: None }
     }
 }
 
@@ -29,7 +29,7 @@ impl Default for RepairConfig {
 pub enum ConfigError {
     #[error("repair.interval is 1s to 720h, not {}", kula_types::span::text(*interval))]
     Interval { interval: Duration },
-    #[error("repair.seal_interval is off, or 1s to 720h, not {}", kula_types::span::text(*interval))]
+    #[error("repair.seal_every is off, or 1s to 720h, not {}", kula_types::span::text(*interval))]
     SealInterval { interval: Duration },
     #[error("repair.budget is at least {min} bytes a second, not {budget}", min = limits::BUDGET_MIN)]
     Budget { budget: u64 },
@@ -38,12 +38,12 @@ pub enum ConfigError {
 impl RepairConfig {
     /// Whether every value lies in its range.
     pub fn check(&self) -> Result<(), ConfigError> {
-        let RepairConfig { interval, budget, seal_interval } = *self;
+        let RepairConfig { interval, budget, seal_every } = *self;
         let intervals = Duration::from_secs(1)..=Duration::from_secs(720 * 3_600);
         if !intervals.contains(&interval) {
             return Err(ConfigError::Interval { interval });
         }
-        if let Some(interval) = seal_interval.filter(|interval| !intervals.contains(interval)) {
+        if let Some(interval) = seal_every.filter(|interval| !intervals.contains(interval)) {
             return Err(ConfigError::SealInterval { interval });
         }
         if budget < limits::BUDGET_MIN { Err(ConfigError::Budget { budget }) } else { Ok(()) }

@@ -140,7 +140,7 @@ pub async fn on_command(
 /// Notes in the tables' seals that this node may lack sealed values. Otherwise an owner that heals from it would take its own
 /// copies of them for deleted.
 async fn void_seals(node: &Node, tables: Vec<TableId>) -> Result<(), HealError> {
-    let has_rounds = node.config.seal_interval.is_some() || node.schema().tables().any(|it| it.seal.opened.is_some());
+    let has_rounds = node.config.seal_every.is_some() || node.schema().tables().any(|it| it.seal.opened.is_some());
     let seal = Seal { given_up: Some(node.wall.get()), ..Seal::default() };
     if has_rounds && !tables.is_empty() && !node.advance_seals(&tables, seal).await {
         return Err(HealError::Comparison(CompareError::Storage));

@@ -295,7 +295,7 @@ impl Machine {
     }
 
     fn begin_round(&mut self, now: Mono) {
-        let Some(interval) = self.node.config.seal_interval else { return };
+        let Some(interval) = self.node.config.seal_every else { return };
         let is_steady = self.clock_watch.is_steady(now, self.node.wall.get(), interval);
         if is_steady && seal::is_due(&self.node, interval) && self.sealing.begin(now) {
             self.spawn(async move |node| {
@@ -371,7 +371,7 @@ impl Machine {
             }
             Ended::Commanded => self.publish(),
             Ended::Round => {
-                let interval = self.node.config.seal_interval.unwrap_or_default();
+                let interval = self.node.config.seal_every.unwrap_or_default();
                 self.sealing.end(now.after(limits::GAP_MIN.min(interval / 2)));
             }
             Ended::ComparedForRound => {}

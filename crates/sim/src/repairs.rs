@@ -11,7 +11,7 @@ impl Plan {
     /// none of their mistakes.
     pub(crate) fn set_repair(&mut self, is_on: bool) {
         let interval = Duration::from_secs(3 + self.seed / 2 % 8 * 3);
-        let config = RepairConfig { interval, seal_interval: None, ..RepairConfig::default() };
+        let config = RepairConfig { interval, seal_every: None, ..RepairConfig::default() };
         self.hosts.iter_mut().for_each(|host| host.repair = is_on.then_some(config));
     }
 

@@ -56,7 +56,7 @@ impl Plan {
         self.set_repair(true);
         let interval = Duration::from_secs(2 + self.seed / 4 % 6 * 3);
         let configs = self.hosts.iter_mut().filter_map(|host| host.repair.as_mut());
-        configs.for_each(|config| config.seal_interval = Some(interval));
+        configs.for_each(|config| config.seal_every = Some(interval));
         // An unfinished batch holds rounds up until a node finds it in the log.
         for operation in &mut self.operations {
             if let Command::Table { command: command @ TableCommand::Scan, seed } = &mut operation.command
@@ -69,7 +69,7 @@ impl Plan {
     }
 
     pub fn has_seals(&self) -> bool {
-        self.hosts.iter().filter_map(|host| host.repair).any(|config| config.seal_interval.is_some())
+        self.hosts.iter().filter_map(|host| host.repair).any(|config| config.seal_every.is_some())
     }
 }
 

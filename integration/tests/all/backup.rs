@@ -215,7 +215,7 @@ fn faults_of_a_folder_are_named_and_nothing_is_restored_until_they_are_mended() 
 #[test]
 fn roles_and_seals_are_restored_and_the_store_shows_nothing_of_them() {
     let Some(_) = binary() else { return };
-    let old = Secure::up_with("backup_roles", 1, &["repair.seal_interval=2s"]);
+    let old = Secure::up_with("backup_roles", 1, &["repair.seal_every=2s"]);
     let store = store_in(&old.0);
     let mut create = old.kula("role create annabel --password").stdin(Stdio::piped()).spawn().unwrap();
     writeln!(create.stdin.take().unwrap(), "{MARK}-password").unwrap();

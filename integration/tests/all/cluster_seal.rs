@@ -14,7 +14,7 @@ use std::{
 };
 
 /// Without compression a key can be searched for in the files.
-const SETTINGS: &[&str] = &["--set", "repair.seal_interval=1s", "--set", "storage.compression=none"];
+const SETTINGS: &[&str] = &["--set", "repair.seal_every=1s", "--set", "storage.compression=none"];
 const TABLES: [&str; 2] = ["lww", "causal"];
 const KEYS: usize = 20;
 /// Far more than a round needs, also on a loaded machine.

@@ -13,7 +13,7 @@ const SLIP_MAX: usize = 2;
 
 /// The key that a variable sets; None if the variable does not belong to the configuration.
 pub fn key_of(variable: &str, value: &OsStr) -> Result<Option<&'static keys::Key>, ConfigError> {
-    if let Some(key) = keys::KEYS.iter().find(|key| key.variable() == *variable) {
+    if let Some(key) = keys::KEYS.iter().find(|key| key.names().any(|name| keys::variable(name) == variable)) {
         return Ok(Some(key));
     }
     if is_of_a_service(variable, value) {

@@ -24,6 +24,12 @@ pub struct Key {
 }
 
 impl Key {
+    /// The name, and those of earlier releases.
+    pub fn names(&self) -> impl Iterator<Item = &'static str> {
+        let former = RENAMED.iter().filter(|renamed| renamed.name == self.name).map(|renamed| renamed.former);
+        std::iter::once(self.name).chain(former)
+    }
+
     /// The environment variable, such as `KULA_STORAGE_SYNC_MODE` for `storage.sync.mode`.
     pub fn variable(&self) -> String {
         variable(self.name)
@@ -106,7 +112,7 @@ pub const KEYS: &[Key] = &[
     text("repair.interval", "10m", "How often each pair of owners compares all that it shares: 1s to 720h."),
     number("repair.budget", "33554432", "Bytes a second that comparisons read on this node, at least 1 MiB."),
     text(
-        "repair.seal_interval",
+        "repair.seal_every",
         "off",
         "How often a round lets old tombstones go; clients' own timestamps must be younger. off, or 1s to 720h.",
     ),
@@ -209,6 +215,14 @@ pub const KEYS: &[Key] = &[
         "How often busy actors' mailboxes are logged; 0s writes no such lines, measuring goes on.",
     ),
 ];
+
+/// A name that an earlier release had for a key. It is still read, so that a node starts after an upgrade.
+pub struct Renamed {
+    pub former: &'static str,
+    pub name: &'static str,
+}
+
+pub const RENAMED: &[Renamed] = &[Renamed { former: "repair.seal_interval", name: "repair.seal_every" }];
 
 /// Sections of later versions. They are refused as "not there yet", never ignored.
 pub const LATER: &[&str] = &["security"];

@@ -129,12 +129,18 @@ fn shown(value: &toml::Value) -> String {
 }
 
 fn from_file(name: &str, text: &str) -> Result<toml::Table, ConfigError> {
-    let table: toml::Table = toml::from_str(text).map_err(|error| at_line(name, text, &error))?;
+    let mut table: toml::Table = toml::from_str(text).map_err(|error| at_line(name, text, &error))?;
     if let Some(later) = keys::LATER.iter().find(|later| get(&table, later).is_some()) {
         return Err(ConfigError::NotThereYet { key: later.to_string() });
     }
     // The second parse of the whole text gives errors a position in the file.
     toml::from_str::<Config>(text).map_err(|error| at_line(name, text, &error))?;
+    for keys::Renamed { former, name } in keys::RENAMED {
+        let remove = |(section, key): (&str, &str)| table.get_mut(section)?.as_table_mut()?.remove(key);
+        if let Some(value) = former.split_once('.').and_then(remove) {
+            put(&mut table, name, value);
+        }
+    }
     Ok(table)
 }
 
@@ -174,7 +180,7 @@ fn section_at(text: &str, offset: usize) -> String {
 }
 
 fn known(name: &str) -> Result<&'static keys::Key, ConfigError> {
-    if let Some(key) = keys::KEYS.iter().find(|key| key.name == name) {
+    if let Some(key) = keys::KEYS.iter().find(|key| key.names().any(|known| known == name)) {
         return Ok(key);
     }
     let later = |later: &&&str| name == **later || name.starts_with(&format!("{later}."));

@@ -345,6 +345,16 @@ mod tests {
     }
 
     #[test]
+    fn the_former_name_of_a_key_is_read_in_every_layer() {
+        let seconds = |loaded: Result<Loaded, _>| loaded.unwrap().config.repair.seal_every.unwrap().as_secs();
+        let file = "[repair]\nseal_interval = \"2s\"";
+        assert_eq!(seconds(read(file, &[], &[])), 2);
+        assert_eq!(seconds(read(file, &[("KULA_REPAIR_SEAL_INTERVAL", "3s")], &[])), 3);
+        assert_eq!(seconds(read(file, &[], &[("repair.seal_every", "4s")])), 4);
+        assert_eq!(seconds(read("[repair]\nseal_every = \"2s\"", &[], &[("repair.seal_interval", "5s")])), 5);
+    }
+
+    #[test]
     fn only_a_variable_of_the_configuration_must_be_text() {
         use std::os::unix::ffi::OsStringExt;
         let read = |variable: &str| {

@@ -35,7 +35,7 @@ pub async fn do_step(node: &Node, DoStep { round, step }: DoStep) -> Result<Loss
     check_ring(node, &round)?;
     match step {
         Step::Check => {
-            node.config.seal_interval.ok_or(Blocker::RoundsOff)?;
+            node.config.seal_every.ok_or(Blocker::RoundsOff)?;
             check_horizon(node, &round)?;
             check_data(node, &round).await?;
         }

@@ -32,7 +32,7 @@ pub fn last_sealed(schema: &Schema) -> Option<Horizon> {
 /// The state of the schema with which a node starts. An ordinary restart keeps all fences, so it needs no other member.
 pub fn schema_state_at_start(config: RepairConfig, me: NodeId, ring: &Ring, incomplete: &Incomplete) -> SchemaState {
     let is_joining = ring.transfer.as_ref().is_some_and(|transfer| transfer.joining.contains(&me));
-    if config.seal_interval.is_none() {
+    if config.seal_every.is_none() {
         SchemaState::Confirmed
     } else if *incomplete == Incomplete::Everything {
         SchemaState::Restored
@@ -68,7 +68,7 @@ pub fn describe(Blocked { member, by }: Blocked, ring: &Ring) -> String {
         Blocker::Comparing => "is comparing its data".into(),
         Blocker::ComparisonFailed { peer } => format!("could not compare everything with {}", ring.name_of(peer)),
         Blocker::Busy => "is busy".into(),
-        Blocker::RoundsOff => "has repair.seal_interval off".into(),
+        Blocker::RoundsOff => "has repair.seal_every off".into(),
     };
     format!("{} {why}", ring.name_of(member))
 }

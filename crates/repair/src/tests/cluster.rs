@@ -112,7 +112,7 @@ fn ring(members: usize, rf: u32) -> Ring {
 impl Cluster {
     /// The members have one, two and three shards in turn, so no two cut their leaves alike.
     pub fn new(members: usize, rf: u32) -> Cluster {
-        Cluster::with_config(members, rf, RepairConfig { seal_interval: None, ..RepairConfig::default() })
+        Cluster::with_config(members, rf, RepairConfig { seal_every: None, ..RepairConfig::default() })
     }
 
     pub fn with_config(members: usize, rf: u32, config: RepairConfig) -> Cluster {

@@ -208,7 +208,7 @@ fn one_row_of_a_wide_partition_is_found_and_sent_alone() {
 /// Such a partition was hashed within one answer, which then came after the leader had given up.
 #[test]
 fn a_partition_that_takes_longer_to_read_than_an_answer_may_is_compared_in_chunks() {
-    let config = crate::RepairConfig { budget: crate::limits::BUDGET_MIN, seal_interval: None, ..Default::default() };
+    let config = crate::RepairConfig { budget: crate::limits::BUDGET_MIN, seal_every: None, ..Default::default() };
     let mut cluster = Cluster::with_config(2, 2, config);
     (0..1_100).for_each(|row| cluster.write(&[0, 1], "huge", put(position(row), 5, 64 << 10)));
     cluster.write(&[1], "huge", put(position(1_099), 6, 20));

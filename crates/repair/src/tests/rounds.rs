@@ -20,7 +20,7 @@ const INTERVAL: Duration = Duration::from_secs(2);
 const WHILE: Duration = Duration::from_secs(9);
 
 fn cluster(members: usize, rf: u32) -> Cluster {
-    Cluster::with_config(members, rf, RepairConfig { seal_interval: Some(INTERVAL), ..RepairConfig::default() })
+    Cluster::with_config(members, rf, RepairConfig { seal_every: Some(INTERVAL), ..RepairConfig::default() })
 }
 
 fn delete(micros: i64) -> Partition {
@@ -249,11 +249,11 @@ fn a_seal_in_the_future_is_reported_as_what_holds_rounds_up() {
 #[test]
 fn a_member_with_rounds_off_holds_them_up() {
     let mut cluster = cluster(3, 3);
-    cluster.config.seal_interval = None;
+    cluster.config.seal_every = None;
     cluster.restart(2, Incomplete::default());
     cluster.run_for(WHILE);
     assert_eq!(seal(&cluster), Seal::default());
-    assert_eq!(describe(blocked(&cluster)[0], &cluster.ring), "n3 has repair.seal_interval off");
+    assert_eq!(describe(blocked(&cluster)[0], &cluster.ring), "n3 has repair.seal_every off");
 }
 
 /// Another leader, whose ring differed, has opened a later round while this one waited.

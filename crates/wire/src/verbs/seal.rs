@@ -67,7 +67,7 @@ pub enum Blocker {
     },
     /// The member is busy, or its storage did not answer.
     Busy,
-    /// The member has `repair.seal_interval` off, so after a loss it would not wait for the fences.
+    /// The member has `repair.seal_every` off, so after a loss it would not wait for the fences.
     RoundsOff,
 }
 
@@ -84,7 +84,7 @@ pub struct AskRounds;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rounds {
-    /// `repair.seal_interval`; None if it is off.
+    /// `repair.seal_every`; None if it is off.
     pub interval_ms: Option<u64>,
     /// The last thing that held up a round since one was complete.
     pub blocked: Option<Blocked>,

@@ -107,7 +107,7 @@ fn rates(wanted: &BenchTypes, global: &Global) -> anyhow::Result<Vec<Phase>> {
 
 /// One counter gets all additions, in a cluster of its own whose rounds of the seal are short.
 fn busy_counter(wanted: &BenchTypes, global: &Global) -> anyhow::Result<Value> {
-    let stage = Stage::start(&["repair.seal_interval=3s".into()], global)?;
+    let stage = Stage::start(&["repair.seal_every=3s".into()], global)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let counters = stage.client.table("bench.counter")?.at("two".parse()?);
     let seconds = runtime.block_on(count(&counters, wanted))?;
