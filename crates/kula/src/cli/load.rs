@@ -48,6 +48,8 @@ pub struct BenchLoad {
 pub enum LoadProtocol {
     /// The table bench.lww
     Http,
+    /// The table bench.lww, at the peer port; create needs HTTP at port 7080
+    Binary,
     /// The table kula_load.blobs, with prepared statements
     Cql,
     /// SET and GET of Redis

@@ -39,7 +39,7 @@ pub struct Peers {
     #[arg(long, value_name = "N,..", value_delimiter = ',', default_value = "1,3", value_parser = value_parser!(u32).range(1..=3))]
     nodes: Vec<u32>,
     /// Kula's protocols; Cassandra needs cql
-    #[arg(long, value_name = "NAME,..", value_delimiter = ',', default_value = "cql,http")]
+    #[arg(long, value_name = "NAME,..", value_delimiter = ',', default_value = "cql,http,binary")]
     protocols: Vec<Protocol>,
     /// Operations of each part; mixed is half puts and half gets
     #[arg(long, value_name = "NAME,..", value_delimiter = ',', default_value = "put,get,mixed")]

@@ -12,6 +12,7 @@ use std::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Protocol {
     Http,
+    Binary,
     Cql,
     #[value(skip)]
     Resp,
@@ -21,6 +22,7 @@ impl Protocol {
     pub const fn port(self) -> u16 {
         match self {
             Protocol::Http => 7080,
+            Protocol::Binary => 7000,
             Protocol::Cql => 9042,
             Protocol::Resp => 6379,
         }

@@ -3,7 +3,7 @@
 use super::{
     super::{
         cql::{replication, row_count, values},
-        load::{Head, make_table, refusal},
+        load::{ANSWER_MAX, Head, make_table, refusal},
     },
     pipeline::{Answer, Pipeline},
 };
@@ -14,6 +14,7 @@ use kula_cql::{
     client::{Client, Config, Options, Statement},
     protocol::Consistency,
 };
+use kula_wire::verbs::client as binary;
 use std::{fmt::Display, io::Write};
 
 const KEYSPACE: &str = "bench";
@@ -43,6 +44,7 @@ pub type Outcome = Result<(), String>;
 /// A connection to one server. Any number of tasks of one thread may use it at once.
 pub enum Connection {
     Http(Pipeline),
+    Binary(kula_client::Connection),
     Cql(Box<Cql>),
     Resp(Pipeline),
 }
@@ -70,6 +72,10 @@ pub async fn create_table(protocol: LoadProtocol, nodes: &[String], global: &Glo
                 Client::connect(node, Config::default()).await?.query(statement, &all).await?;
             }
         }
+        LoadProtocol::Binary => {
+            let (host, _) = first.rsplit_once(':').context("a node is HOST:PORT")?;
+            make_table(&format!("http://{host}:7080"), &format!("{KEYSPACE}.{TABLE}"), global)?;
+        }
         LoadProtocol::Resp => {}
     }
     Ok(())
@@ -80,6 +86,7 @@ impl Connection {
     pub async fn open(protocol: LoadProtocol, node: &str) -> anyhow::Result<Self> {
         Ok(match protocol {
             LoadProtocol::Http => Connection::Http(Pipeline::open(node, write_http, read_http).await?),
+            LoadProtocol::Binary => Connection::Binary(kula_client::Connection::open(node, &Default::default()).await?),
             LoadProtocol::Resp => Connection::Resp(Pipeline::open(node, write_resp, read_resp).await?),
             LoadProtocol::Cql => {
                 let client = Client::connect(node, Config::default()).await?;
@@ -95,6 +102,7 @@ impl Connection {
     pub async fn ask(&self, request: &Request) -> anyhow::Result<Outcome> {
         match self {
             Connection::Http(pipeline) | Connection::Resp(pipeline) => pipeline.ask(request).await,
+            Connection::Binary(connection) => ask_binary(connection, request).await,
             Connection::Cql(cql) => cql.ask(request).await,
         }
     }
@@ -116,6 +124,26 @@ impl Cql {
             }
         })
     }
+}
+
+async fn ask_binary(connection: &kula_client::Connection, request: &Request) -> anyhow::Result<Outcome> {
+    let (key, operation) = match request {
+        Request::Put { key, value } => {
+            let value = binary::Value { bytes: value.clone().into(), content_type: None };
+            (key, binary::Operation::Put(value, binary::WriteOptions::default()))
+        }
+        Request::Get { key } => (key, binary::Operation::Get),
+        Request::Scan { .. } => bail!("only cql has scans"),
+    };
+    let is_get = operation == binary::Operation::Get;
+    let (keyspace, table, key) = (KEYSPACE.into(), TABLE.into(), Bytes::from(key_text(*key)).into());
+    let request = binary::Request { keyspace, table, key, consistency: "quorum".into(), context: None, operation };
+    Ok(match connection.ask(&request, ANSWER_MAX).await? {
+        binary::Answer::Served(served) if is_get && served.values.is_empty() => Err(NOT_FOUND.into()),
+        binary::Answer::Served(_) => Ok(()),
+        binary::Answer::Problem(problem) => Err(problem.status.to_string()),
+        binary::Answer::TooLarge => Err("too large".into()),
+    })
 }
 
 fn key_text(key: u64) -> String {
