@@ -20,7 +20,11 @@ pub struct RepairConfig {
 
 impl Default for RepairConfig {
     fn default() -> Self {
-        RepairConfig { interval: limits::INTERVAL_DEFAULT, budget: limits::BUDGET_DEFAULT, seal_every: None }
+        RepairConfig {
+            interval: limits::INTERVAL_DEFAULT,
+            budget: limits::BUDGET_DEFAULT,
+            seal_every: Some(limits::SEAL_EVERY_DEFAULT),
+        }
     }
 }
 

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 /// Default of `repair.interval`.
 pub const INTERVAL_DEFAULT: Duration = Duration::from_secs(600);
+/// Default of `repair.seal_every`: as long as an Idempotency-Key is remembered, so that no retry meets a fence.
+pub const SEAL_EVERY_DEFAULT: Duration = Duration::from_secs(3_600);
 /// Longest time for which the leader's clock must have run without a jump before a round: enough for NTP to correct a
 /// machine that booted with a wrong time.
 pub const CLOCK_STEADY_MAX: Duration = Duration::from_secs(900);

@@ -113,7 +113,7 @@ pub const KEYS: &[Key] = &[
     number("repair.budget", "33554432", "Bytes a second that comparisons read on this node, at least 1 MiB."),
     text(
         "repair.seal_every",
-        "off",
+        "1h",
         "How often a round lets old tombstones go; clients' own timestamps must be younger. off, or 1s to 720h.",
     ),
     number("storage.shards", "", "Storage shards; as many as node.threads; fixed when the directory is made."),
