@@ -2,13 +2,13 @@
 //! n2 meanwhile.
 
 use crate::{
-    Write, WriteAnswer,
+    Applied, CoordinatorError, Write, WriteAnswer,
     fixture::{Coordinator, Double, answered, node, put, ring, shown, table},
     machine::{Effect, Event, HintAnswer},
 };
 use kula_lattice::{Join, OpId, Partition};
 use kula_placement::ReadRepair;
-use kula_replica::Op;
+use kula_replica::{Op, ReplicaError};
 use kula_types::Timestamp;
 use std::{collections::VecDeque, time::Duration};
 
@@ -20,10 +20,18 @@ struct Owners {
 impl Owners {
     /// Carries out the effects until nothing is left to send. Returns the answer to the client.
     fn serve(&mut self, coordinator: &mut Coordinator, effects: Vec<Effect>) -> WriteAnswer {
+        self.outcome(coordinator, effects).unwrap()
+    }
+
+    fn outcome(
+        &mut self,
+        coordinator: &mut Coordinator,
+        effects: Vec<Effect>,
+    ) -> Result<WriteAnswer, CoordinatorError> {
         let (mut effects, mut answer) = (VecDeque::from(effects), None);
         while let Some(effect) = effects.pop_front() {
             if let Effect::AnswerWrite { answer: given, .. } = effect {
-                answer = Some(given.unwrap());
+                answer = Some(given);
             } else if let Some(event) = self.answer(effect) {
                 effects.extend(coordinator.step(event));
             }
@@ -110,5 +118,31 @@ fn a_write_that_its_node_held_up_in_its_search_undoes_nothing() {
         let effects = deliver(&mut held_up, late);
         owners.serve(&mut held_up, effects);
         assert_eq!(owners.values(table), ["new"], "{table}");
+    }
+}
+
+/// n2 refuses the date, and gets the write by a repair before the coordinator searches.
+#[test]
+fn the_record_of_an_owner_that_refused_the_date_does_not_settle_it() {
+    for is_n3_away in [true, false] {
+        let mut coordinator = Coordinator::new(1, 1, 0, ring(1, 3, 3, ReadRepair::Blocking));
+        if is_n3_away {
+            coordinator.unreachable.insert(node(3));
+        }
+        let mut owners = Owners::default();
+        let (_, effects) = coordinator.write(request("lww"));
+        let found_nothing = owners.answers(effects);
+        let sent = deliver(&mut coordinator, found_nothing);
+        let refusal = sent.iter().find_map(|effect| match effect {
+            Effect::Send { to, tag, .. } if *to == node(2) => Some(Event::Replied {
+                tag: *tag,
+                answer: answered(Err(ReplicaError::Outranked { date: Timestamp::MAX })),
+            }),
+            _ => None,
+        });
+        owners.answers(sent);
+        let search = coordinator.step(refusal.unwrap());
+        let failure = owners.outcome(&mut coordinator, search).err().map(|error| error.applied());
+        assert_eq!(failure, is_n3_away.then_some(Applied::Unknown));
     }
 }

@@ -74,6 +74,7 @@ pub(crate) struct Reading {
     joined: Partition,
     /// As in `Found`.
     recorded_by: u32,
+    recorders: Vec<usize>,
     /// By owner: its state without the bodies of siblings, including repairs sent to it. Empty if no repair is needed.
     theirs: Vec<Option<Partition>>,
     /// Siblings whose bodies are being fetched, in dot order, and the owners that can still be asked for them.
@@ -139,6 +140,7 @@ impl Reading {
             order,
             joined: Partition::default(),
             recorded_by: 0,
+            recorders: Vec::new(),
             theirs: Vec::new(),
             named: Vec::new(),
             holders: Vec::new(),
@@ -193,7 +195,11 @@ impl Reading {
                 let Some(Held::Data(partition)) = self.held[data_owner].take() else {
                     unreachable!("it was found to hold data");
                 };
-                self.recorded_by = if self.has_record(&partition) { self.answered() } else { 0 };
+                if self.has_record(&partition) {
+                    let agreeing = (0..self.held.len()).filter(|owner| self.held[*owner].is_some());
+                    self.recorders = agreeing.chain([data_owner]).collect();
+                    self.recorded_by = self.answered();
+                }
                 self.joined = partition;
                 self.complete(turn)
             }
@@ -325,8 +331,8 @@ impl Reading {
             })
             .collect();
         let recorded = held.iter().filter(|(_, partition)| self.has_record(partition)).map(|(owner, _)| *owner);
-        let recorded: Vec<usize> = recorded.collect();
-        self.recorded_by = self.plan.held_by(&recorded);
+        self.recorders = recorded.collect();
+        self.recorded_by = self.plan.held_by(&self.recorders);
         held.iter().for_each(|(_, partition)| self.joined.join(partition.clone()));
         self.joined = std::mem::take(&mut self.joined).normal(None);
         if matches!(self.purpose, Purpose::Answer { .. } | Purpose::Rows { .. }) {
@@ -656,8 +662,8 @@ impl Reading {
     }
 
     fn found(self: Box<Self>) -> Found {
-        let Reading { plan, joined: partition, covers, visible_at, recorded_by, .. } = *self;
-        Found { plan, partition, covers, visible_at, recorded_by }
+        let Reading { plan, joined: partition, covers, visible_at, recorded_by, recorders, .. } = *self;
+        Found { plan, partition, covers, visible_at, recorded_by, recorders }
     }
 
     fn fail(self: Box<Self>, turn: &mut Turn<'_, '_>, error: CoordinatorError) -> Option<Pending> {

@@ -70,6 +70,8 @@ pub(crate) struct Found {
     pub visible_at: Timestamp,
     /// In a search for an operation's record: how many nodes have it.
     pub recorded_by: u32,
+    /// Indices of those nodes among the plan's owners.
+    pub recorders: Vec<usize>,
 }
 
 /// Options of a read that belongs to a scan.

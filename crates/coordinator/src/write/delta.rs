@@ -10,7 +10,7 @@ use crate::{
 use bytes::Bytes;
 use kula_lattice::{Basis, Body, Cell, Context, Mutation, NewSibling, OpId, Partition, Seen, idempotency};
 use kula_schema::{Table, TableKind};
-use kula_types::{ClusteringKey, Dot, Timestamp};
+use kula_types::{ClusteringKey, Dot, NodeId, Timestamp};
 use std::time::Duration;
 
 /// The content of a write request.
@@ -36,6 +36,8 @@ pub(super) struct Redating {
     pub times: u32,
     /// Ids of the mutations that were sent, the last one last. Their records are no earlier tries.
     pub sent: Vec<Dot>,
+    /// An owner that has refused the dates of all those mutations.
+    pub refused_by: Option<NodeId>,
 }
 
 /// Version that the client of a write to an LWW table had read. None for a delete without a context, which deletes

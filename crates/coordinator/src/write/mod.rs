@@ -38,7 +38,7 @@ use kula_lattice::{Basis, Context, Mutation};
 use kula_replica::{Op, Origin, Outcome, ReplicaError};
 use kula_schema::TableKind;
 use kula_types::{Key, LwwCollapse, Mono, NodeId, Timestamp, limits::MUTATION_BYTES_MAX};
-use once::Searched;
+use once::{Outranked, Searched};
 use std::mem;
 use verdict::Verdict;
 
@@ -601,7 +601,8 @@ impl Request for Writing {
             (Some(hides), Dating::Clock { redated, .. })
                 if redated < limits::REDATED_MAX && self.may_search_again() =>
             {
-                return self.search_again(turn, Some(hides));
+                let owner = self.plan.owners[tag.owner].node;
+                return self.search_again(turn, Some(Outranked { owner, above: hides }));
             }
             // Enough owners took the date. A later one, without a search, could be that of a retry which undoes a write.
             (Some(_), _) if self.is_of_driver() && matches!(verdict::of(&self.plan), Verdict::Acked(_)) => {

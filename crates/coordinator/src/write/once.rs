@@ -24,7 +24,7 @@ use kula_lattice::{
 };
 use kula_placement::ReadRepair;
 use kula_schema::TableKind;
-use kula_types::{Dot, Mono, Timestamp};
+use kula_types::{Dot, Mono, NodeId, Timestamp};
 
 /// A search that found no earlier try.
 #[derive(Debug)]
@@ -34,6 +34,13 @@ pub(super) struct Searched {
     pub sent: Dot,
     /// Time at which the write that followed was sent.
     pub at: Mono,
+}
+
+/// An owner's demand for a later date.
+#[derive(Clone, Copy)]
+pub(super) struct Outranked {
+    pub owner: NodeId,
+    pub above: Timestamp,
 }
 
 /// The scope of a search.
@@ -55,17 +62,28 @@ enum Step {
     /// Repeat unless the key has a value that is dated ahead: then too few owners can tell which of the two came first.
     RepeatUnlessAhead,
     WriteAnew,
+    /// The date is too low, and a later one could undo a write that followed a read or a retry of this one.
+    AnswerUnknown,
 }
 
 /// In a last-writer-wins table the date of a write is settled once enough owners took it. Before that, an owner may have
 /// refused it because of something older that is dated later. `plan` is that of the write.
 fn judge(recorded: &Recorded, found: &Found, plan: &Plan, intent: &Intent, scope: Scope) -> Step {
-    if plan.table.kind == TableKind::Causal || found.recorded_by >= plan.need {
+    if plan.table.kind == TableKind::Causal {
         return Step::Repeat;
     }
+    let Redating { sent, refused_by, .. } = &intent.redating;
+    let is_own = sent.contains(&recorded.mid) && recorded.tries.iter().all(|tried| sent.contains(tried));
+    if found.recorded_by >= plan.need {
+        let is_disputed = is_own && refused_by.is_some_and(|refuser| depends_on(found, refuser));
+        return match scope {
+            Scope::Level | Scope::LevelAgain if is_disputed => Step::AskAll,
+            Scope::All if is_disputed => Step::AnswerUnknown,
+            Scope::Level | Scope::LevelAgain | Scope::All => Step::Repeat,
+        };
+    }
     // An owner asked this coordinator for a later date, and the record is that of its own earlier mutations.
-    let sent = &intent.redating.sent;
-    if sent.contains(&recorded.mid) && recorded.tries.iter().all(|tried| sent.contains(tried)) {
+    if is_own {
         return Step::WriteAnew;
     }
     match scope {
@@ -74,6 +92,14 @@ fn judge(recorded: &Recorded, found: &Found, plan: &Plan, intent: &Intent, scope
         // An owner that did not answer may have the record too, and the write may have been replaced since.
         Scope::All => Step::RepeatUnlessAhead,
     }
+}
+
+/// Whether the record is at enough owners only if `refuser` counts. That owner got it by a repair or a retry, which
+/// cannot be refused, so its record is no consent to the date.
+fn depends_on(found: &Found, refuser: NodeId) -> bool {
+    let mut others = found.recorders.clone();
+    others.retain(|owner| found.plan.owners[*owner].node != refuser);
+    others.len() < found.recorders.len() && found.plan.held_by(&others) < found.plan.need
 }
 
 impl Client {
@@ -126,6 +152,10 @@ impl Client {
                 Step::Repeat => Writing::repeat(turn, self, plan, (intent, recorded), found.recorded_by),
                 Step::AskAll => self.search(turn, plan, intent, id, Scope::All),
                 Step::RepeatUnlessAhead => self.repeat_unless_ahead(turn, plan, (intent, recorded), found.recorded_by),
+                Step::AnswerUnknown => {
+                    let (need, replicas) = (plan.need, found.plan.reports(turn.view));
+                    self.refuse(turn, CoordinatorError::Timeout { need, acked: need - 1, replicas })
+                }
                 Step::WriteAnew => {
                     let above = Some(recorded.date).max(intent.redating.above);
                     let intent = Intent { redating: Redating { above, ..intent.redating }, ..intent };
@@ -236,19 +266,21 @@ impl Writing {
         self.searched.is_some() && !self.is_answered() && self.plan.owners.iter().all(|owner| owner.hint != Hint::Asked)
     }
 
-    /// Searches again and then writes anew, with a date above `above` if that is given. The answers to what was sent so
+    /// Searches again and then writes anew, with a later date if an owner asked for one. The answers to what was sent so
     /// far no longer count.
     pub(super) fn search_again(
         mut self: Box<Self>,
         turn: &mut Turn<'_, '_>,
-        above: Option<Timestamp>,
+        outranked: Option<Outranked>,
     ) -> Option<Pending> {
         let (searched, client) = (self.searched.take()?, self.take_client()?);
         let client = Client { was_sent: client.was_sent || self.plan.may_be_stored(), ..client };
-        let Redating { above: before, times, mut sent } = searched.intent.redating;
+        let Redating { above: before, times, mut sent, refused_by } = searched.intent.redating;
+        let (refuser, above) = outranked.map(|Outranked { owner, above }| (owner, above)).unzip();
+        let refused_by = refuser.filter(|_| sent.is_empty() || refuser == refused_by);
         sent.push(searched.sent);
         let times = times + u32::from(above.is_some());
-        let redating = Redating { above: above.max(before), times, sent };
+        let redating = Redating { above: above.max(before), times, sent, refused_by };
         if above.is_some() {
             turn.effects.push(Effect::Redated);
         }
