@@ -73,6 +73,13 @@ impl ShardMachine {
         if let Some(before) = scrubber.inspected.replace(now) {
             scrubber.due.extend(live.iter().map(|meta| meta.file).filter(|file| is_due(*file, before, now)));
         }
+        let met_by_merges = self.damaged.iter().filter(|(_, error)| matches!(error, StorageError::Damaged { .. }));
+        let met_by_merges = met_by_merges.map(|(file, _)| file);
+        // A read may fail only once. Without this check a table with one copy would count as damaged until its turn.
+        scrubber.due.extend(self.misread.iter().chain(met_by_merges).filter(|file| {
+            let has_one_copy = live.iter().any(|meta| meta.file == **file && !replicated.contains(&meta.table));
+            has_one_copy && !scrubber.is_running && !scrubber.postponed.contains_key(file)
+        }));
         scrubber.due.retain(|file| live.iter().any(|meta| meta.file == *file));
         scrubber.postponed.retain(|_, until| now < *until);
         scrubber.replicated = replicated;

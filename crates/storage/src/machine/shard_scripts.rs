@@ -8,8 +8,8 @@
 
 use super::{Effect, MergeConfig, ShardMachine, Wake};
 use crate::{
-    ApplyOp, Command, CommandEnd, FlushReport, Progress, RunCommand, ScrubReport, SnapshotId, SnapshotPart, Steer,
-    StorageConfig, StorageError, TakeSnapshot,
+    ApplyOp, Command, CommandEnd, FlushReport, Inspect, Progress, RepairRequest, RunCommand, ScrubReport, SnapshotId,
+    SnapshotPart, Steer, StorageConfig, StorageError, TakeSnapshot,
     engine::{
         Job, layout,
         sstable::{Component, SstableMeta},
@@ -403,4 +403,22 @@ fn a_second_try_of_a_request_makes_no_second_sibling() {
         let op = ApplyOp { began: Some(Mono::default()), ..ApplyOp::new(write, encoded, Reply::ignored()) };
         assert_eq!(script.machine.apply(vec![op], &mut Vec::new()), refused);
     }
+}
+
+#[test]
+fn a_read_that_failed_once_does_not_leave_the_only_copy_damaged() {
+    let mut script = Script::on(SimDisk::new(1));
+    ["write 1", "flush", "run all", "damage data 0"].into_iter().for_each(|line| script.line(line));
+    let error = script.machine.shard().read(TABLE, &key("1"), &Slice::all()).unwrap_err();
+    script.machine.met(&error);
+    assert_eq!(script.machine.statistics().damaged_sstables, 1);
+    // The same bit flips back.
+    script.line("damage data 0");
+    let inspect = Inspect { replicated: Arc::default(), now: Timestamp::from_micros(1_000_000).unwrap() };
+    let (reply, _answer) = Reply::pair();
+    script.event(|machine, lowest, effects| {
+        machine.repair(RepairRequest::Inspect { inspect, reply }, lowest, effects);
+    });
+    script.line("run all");
+    assert_eq!(script.machine.statistics().damaged_sstables, 0);
 }
