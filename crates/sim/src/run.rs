@@ -481,6 +481,16 @@ impl Simulation {
     }
 
     fn compare(&mut self) {
+        let has_one_schema = |world: &World| {
+            let digests: Vec<_> = world.running().map(|(_, process)| process.schema.digest()).collect();
+            digests.windows(2).all(|two| two[0] == two[1])
+        };
+        // Each step of a round changes the schema, and needs a moment to spread.
+        let is_equal =
+            has_one_schema(&self.world) || (self.world.plan.has_seals() && self.until_so(10 * SECOND, has_one_schema));
+        if !is_equal && !self.is_violated() {
+            self.world.oracle.violated("in the end the schemas differ".into());
+        }
         if self.is_violated() {
             return;
         }
@@ -505,10 +515,6 @@ impl Simulation {
             held.iter().for_each(|(_, partition)| self.clients.history.holds(&key, partition));
             held.iter().for_each(|(owner, _)| seals::check_owner(&mut self.world, *owner, &key));
             self.world.oracle.end(&key, &held);
-        }
-        let digests: Vec<_> = self.world.running().map(|(_, process)| process.schema.digest()).collect();
-        if digests.windows(2).any(|two| two[0] != two[1]) {
-            self.world.oracle.violated("in the end the schemas differ".into());
         }
         let rings: Vec<_> = self.world.running().map(|(_, process)| Arc::clone(&process.ring)).collect();
         if rings.windows(2).any(|two| two[0] != two[1]) {

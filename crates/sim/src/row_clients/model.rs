@@ -94,6 +94,8 @@ pub struct KnownState<'a> {
     /// All mutations of the partition so far.
     pub sent: &'a [SentMutation],
     pub now: Timestamp,
+    /// The true time, if a clock was set back to `now`. A value that has expired by then may be gone for good.
+    pub latest: Timestamp,
 }
 
 impl KnownState<'_> {
@@ -132,7 +134,7 @@ impl KnownState<'_> {
         if let Some((register, value)) = shown.iter().find(is_hidden) {
             return Err(format!("{value:?} in {register:?} was replaced or deleted"));
         }
-        for (register, value) in at.shown(least, self.now) {
+        for (register, value) in at.shown(least, self.latest) {
             let is_shown = shown.iter().any(|(other, _)| *other == register);
             if !is_shown && !self.sent.iter().any(|sent| self.may_hide(&sent.delta, at, (register, value.key), shown)) {
                 return Err(format!("{value:?} in {register:?} is missing"));
@@ -160,7 +162,7 @@ impl KnownState<'_> {
         hides_only(row, lowest)
             || hides_only(collection, lowest_element)
             || cell >= Some(key)
-            || at.value(write, register).is_some_and(|value| value.key >= key && has_expired(value, self.now))
+            || at.value(write, register).is_some_and(|value| value.key >= key && has_expired(value, self.latest))
     }
 }
 

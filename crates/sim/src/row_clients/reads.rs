@@ -10,6 +10,7 @@ use super::{
 };
 use crate::{
     oracle::{Expectation, KeyId},
+    time::{WallClock, stamp},
     world::World,
 };
 use kula_clock::Random;
@@ -236,12 +237,14 @@ impl RowClients {
         let need = if is_known { going.owners_met.min(owners.len()) } else { 0 };
         let none = Partition::default();
         let sealed_tombstones = if expectation.is_void { &none } else { &expectation.sealed_tombstones };
+        let true_time = stamp(WallClock::default().at(world.now));
         let truth = KnownState {
             ledgers: &expectation.ledgers,
             sealed_tombstones,
             need,
             sent: &state.mutations,
             now: covered.now,
+            latest: if world.plan.has_clock_faults() { covered.now.max(true_time) } else { covered.now },
         };
         let rows: BTreeSet<&ClusteringKey> = state.sent.rows.keys().chain(answer.rows.keys()).collect();
         let rows = rows.into_iter().filter(|row| (covered.has_row)(row)).map(At::Row);
