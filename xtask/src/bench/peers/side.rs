@@ -68,7 +68,7 @@ pub struct Work {
     pub connections: u32,
     pub pipeline: u32,
     pub is_zipf: bool,
-    /// Open loop at half of [`Side::peak`].
+    /// Open loop at half of [`Side::peak`], or at `--rate`.
     pub is_open: bool,
     /// With an event the last node gets no connections, and its process is not counted.
     pub event: Option<Event>,
@@ -215,7 +215,9 @@ impl<'a> Side<'a> {
         let mut generator = command(&self.run.generator, limits.cpus.as_deref(), None);
         generator.args(["bench", "load", &word(protocol), &word(operation)]).args(flags.split(' '));
         generator.args(work.is_zipf.then_some("--zipf"));
-        Process::piped(generator.args(work.is_open.then(|| format!("--rate={:.0}", self.peak / 2.0))))
+        Process::piped(generator.args(
+            work.is_open.then(|| format!("--rate={:.0}", self.run.flags.rate.map_or(self.peak / 2.0, f64::from))),
+        ))
     }
 
     fn cause(&mut self, event: Event, quarter: Duration) -> anyhow::Result<()> {
