@@ -28,6 +28,7 @@ pub use coverage::Gap;
 pub use error::{BackupError, next_step};
 pub use format::{BackupName, Manifest};
 pub use handle::Backups;
+pub use job::restore::is_restoring;
 pub use order::{Job, JobKind, Member, Order};
 pub use repository::{Repository, StoreAccess};
 pub use sample::read_sample;

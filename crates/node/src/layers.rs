@@ -474,6 +474,7 @@ pub fn repair(base: &mut Base, peers: &Peers, control: &Control, data: &Data, pa
         catalog: control.catalog.clone(),
         streaming,
         drain_requests: Arc::new(move |reply| coordinators.drain(reply)),
+        is_restoring: kula_backup::is_restoring,
         registry: base.registry.clone(),
         latencies: base.latencies.clone(),
         log: base.log_of("repair"),

@@ -49,6 +49,8 @@ pub struct Spawn {
     pub streaming: ActorRef<StreamingActor>,
     /// Carries out `Effect::DrainRequests`. Coordinators are a layer above this crate.
     pub drain_requests: Arc<dyn Fn(Reply<bool>) + Send + Sync>,
+    /// Answers `Effect::IsRestoring`. Backups are a layer above this crate.
+    pub is_restoring: fn(&dyn Disk) -> bool,
     /// The latencies of this node's clients.
     pub latencies: Latencies,
     pub registry: Registry,
@@ -85,7 +87,7 @@ struct Woken;
 /// Creates the actor `repair`. It needs a thread of its own, because it hashes data and syncs a small file.
 pub fn spawn(parts: Spawn, thread: ActorThread, registry: &Registry) -> (Repair, ChildSpec) {
     let (me, ring) = (parts.peers.me().node, parts.ring.load());
-    parts.replicas.set_schema_state(seal::schema_state_at_start(parts.config, me, &ring, &parts.incomplete));
+    parts.replicas.set_schema_state(seal::schema_state_at_start(me, &ring, &parts.incomplete));
     let (incomplete, published) = (Snapshot::new(parts.incomplete.clone()), Snapshot::new(Arc::default()));
     let (peers, shown) = (parts.peers.clone(), published.clone());
     let rounds = Snapshot::new(Arc::new(Rounds { interval_ms: parts.config.seal_every.map(millis), blocked: None }));
@@ -164,6 +166,7 @@ impl RepairActor {
                 parts.handoff.healed(target, Reply::ignored());
             }
             Effect::DrainRequests { reply } => (parts.drain_requests)(reply),
+            Effect::IsRestoring { reply } => reply.send((parts.is_restoring)(&*parts.disk)),
             Effect::SettleReplicas { reply } => parts.replicas.settle(reply),
             Effect::FindOwed { reply } => parts.handoff.find_owed(reply),
             // After a refusal the next round asks again.

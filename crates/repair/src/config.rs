@@ -34,7 +34,7 @@ pub enum ConfigError {
     #[error("repair.interval is 1s to 720h, not {}", kula_types::span::text(*interval))]
     Interval { interval: Duration },
     #[error("repair.seal_every is off, or 1s to 720h, not {}", kula_types::span::text(*interval))]
-    SealInterval { interval: Duration },
+    SealEvery { interval: Duration },
     #[error("repair.budget is at least {min} bytes a second, not {budget}", min = limits::BUDGET_MIN)]
     Budget { budget: u64 },
 }
@@ -48,7 +48,7 @@ impl RepairConfig {
             return Err(ConfigError::Interval { interval });
         }
         if let Some(interval) = seal_every.filter(|interval| !intervals.contains(interval)) {
-            return Err(ConfigError::SealInterval { interval });
+            return Err(ConfigError::SealEvery { interval });
         }
         if budget < limits::BUDGET_MIN { Err(ConfigError::Budget { budget }) } else { Ok(()) }
     }

@@ -51,6 +51,10 @@ pub enum Effect {
     DrainRequests {
         reply: Reply<bool>,
     },
+    /// Answer whether this node has begun to restore a backup, and not finished.
+    IsRestoring {
+        reply: Reply<bool>,
+    },
     /// As `Replicas::settle`.
     SettleReplicas {
         reply: Reply<bool>,

@@ -211,8 +211,8 @@ impl Machine {
         if view.ring.nodes.len() > 1 && std::mem::take(&mut self.accepts_alone) && view.ring.voters() != [self.node.me]
         {
             heal::publish(&self.node, Incomplete::Everything);
-            let Node { config, me, schema_state, .. } = &*self.node;
-            schema_state.set(seal::schema_state_at_start(*config, *me, view.ring, &Incomplete::Everything));
+            let Node { me, schema_state, .. } = &*self.node;
+            schema_state.set(seal::schema_state_at_start(*me, view.ring, &Incomplete::Everything));
         }
         match event {
             Event::Tick => self.tick(view),

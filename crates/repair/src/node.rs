@@ -96,7 +96,7 @@ impl Node {
             config,
             now: Cell::new(now),
             wall: Cell::new(Timestamp::MIN),
-            schema_state: Cell::new(seal::schema_state_at_start(config, me, &ring, &incomplete)),
+            schema_state: Cell::new(seal::schema_state_at_start(me, &ring, &incomplete)),
             ring: RefCell::new(ring),
             schema: RefCell::new(schema),
             links: RefCell::default(),

@@ -78,6 +78,11 @@ pub fn load_state(disk: &dyn Disk) -> Option<RestoreState> {
     read_state(disk).map(|StoredState { backup, is_done, .. }| RestoreState { backup, is_done })
 }
 
+/// Whether this node has begun a restore and not finished it.
+pub fn is_restoring(disk: &dyn Disk) -> bool {
+    read_state(disk).is_some_and(|state| !state.is_done)
+}
+
 /// Whether this node has finished its part of this job. A later job for the same backup may give it other ranges.
 pub fn has_finished(disk: &dyn Disk, job: &Job) -> bool {
     read_state(disk).is_some_and(|state| state.is_done && state.task == job.task)

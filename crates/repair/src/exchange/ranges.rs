@@ -144,7 +144,8 @@ impl Exchange<'_> {
         let answered = lists.len();
         let Matched { done, rests, mut sides, needed } = self.match_lists(asked, lists).await?;
         self.listings_max = if done < answered { done } else { (2 * self.listings_max).min(limits::RANGES_MAX) };
-        if self.peer_behind_count >= limits::PUSH_FIRST_AFTER && !self.is_listing_again {
+        let may_push = self.direction == Direction::Both;
+        if may_push && self.peer_behind_count >= limits::PUSH_FIRST_AFTER && !self.is_listing_again {
             let mut has_other_versions = false;
             for (key, _) in &needed {
                 has_other_versions |= sides.remove(key).is_some_and(|sides| sides.theirs != Listed::Absent);

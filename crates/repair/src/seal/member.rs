@@ -35,7 +35,9 @@ pub async fn do_step(node: &Node, DoStep { round, step }: DoStep) -> Result<Loss
     check_ring(node, &round)?;
     match step {
         Step::Check => {
-            node.config.seal_every.ok_or(Blocker::RoundsOff)?;
+            if node.config.seal_every.is_none() || node.ring().format < limits::SEAL_FORMAT_MIN {
+                return Err(Blocker::RoundsOff);
+            }
             check_horizon(node, &round)?;
             check_data(node, &round).await?;
         }
@@ -100,7 +102,7 @@ fn check_phase(node: &Node, round: &SealRound, phase: impl Fn(&Seal) -> Option<H
 
 /// Data outside the ranges of this node is in no comparison, and would show again if the node got such a range back.
 async fn check_data(node: &Node, round: &SealRound) -> Result<(), Blocker> {
-    if heal::inspect(node).await.is_in(&node.schema()) {
+    if heal::inspect(node).await.is_in(&node.schema()) || is_restoring(node).await {
         return Err(Blocker::Incomplete);
     }
     let (ring, schema) = (node.ring(), node.schema());
@@ -121,6 +123,13 @@ async fn check_data(node: &Node, round: &SealRound) -> Result<(), Blocker> {
         }
     }
     Ok(())
+}
+
+/// A restore writes below every fence, so it could bring back a value whose tombstone the round has purged.
+async fn is_restoring(node: &Node) -> bool {
+    let (reply, answer) = Reply::pair();
+    node.effect(Effect::IsRestoring { reply });
+    answer.await != Ok(false)
 }
 
 fn local<'a>(node: &'a Node, table: &Table) -> Local<'a> {

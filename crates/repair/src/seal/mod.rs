@@ -11,7 +11,7 @@ pub use clock_watch::ClockWatch;
 pub use leader::{is_due, lead};
 pub use member::{Comparison, do_step};
 
-use crate::{RepairConfig, pass::has_anti_entropy};
+use crate::{limits, pass::has_anti_entropy};
 use kula_placement::Ring;
 use kula_replica::SchemaState;
 use kula_schema::{Schema, Table};
@@ -30,11 +30,10 @@ pub fn last_sealed(schema: &Schema) -> Option<Horizon> {
 }
 
 /// The state of the schema with which a node starts. An ordinary restart keeps all fences, so it needs no other member.
-pub fn schema_state_at_start(config: RepairConfig, me: NodeId, ring: &Ring, incomplete: &Incomplete) -> SchemaState {
+/// Fences outlast `repair.seal_every`, so that setting has no part in this.
+pub fn schema_state_at_start(me: NodeId, ring: &Ring, incomplete: &Incomplete) -> SchemaState {
     let is_joining = ring.transfer.as_ref().is_some_and(|transfer| transfer.joining.contains(&me));
-    if config.seal_every.is_none() {
-        SchemaState::Confirmed
-    } else if *incomplete == Incomplete::Everything {
+    if *incomplete == Incomplete::Everything {
         SchemaState::Restored
     } else if is_joining || ring.node(me).is_none() {
         SchemaState::New
@@ -58,7 +57,7 @@ pub fn describe(Blocked { member, by }: Blocked, ring: &Ring) -> String {
         Blocker::DateAhead => {
             "has a clock before the round's date: it lags, or clocks were ahead in an earlier round".into()
         }
-        Blocker::Incomplete => "has damaged or incomplete ranges".into(),
+        Blocker::Incomplete => "has damaged or incomplete ranges, or an unfinished restore".into(),
         Blocker::ForeignData => "is still dropping data of ranges that it no longer owns".into(),
         Blocker::MayHaveLostData => "has restarted or found damage during the round".into(),
         Blocker::SchemaBehind => "does not have the latest schema".into(),
@@ -68,6 +67,7 @@ pub fn describe(Blocked { member, by }: Blocked, ring: &Ring) -> String {
         Blocker::Comparing => "is comparing its data".into(),
         Blocker::ComparisonFailed { peer } => format!("could not compare everything with {}", ring.name_of(peer)),
         Blocker::Busy => "is busy".into(),
+        Blocker::RoundsOff if ring.format < limits::SEAL_FORMAT_MIN => "waits for `kula upgrade finalize`".into(),
         Blocker::RoundsOff => "has repair.seal_every off".into(),
     };
     format!("{} {why}", ring.name_of(member))

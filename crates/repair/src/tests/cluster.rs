@@ -64,6 +64,7 @@ pub struct Member {
 pub struct Cluster {
     /// The error of all wall clocks.
     pub clock_ahead: Duration,
+    pub is_restoring: bool,
     pub members: Vec<Member>,
     pub ring: Arc<Ring>,
     pub schema: Arc<Schema>,
@@ -105,6 +106,7 @@ fn ring(members: usize, rf: u32) -> Ring {
     let nodes = (0..members).map(node).collect();
     let ring = Ring::first(ClusterId(Uuid::from_u128(99)), "test".into(), Partitioner::Murmur3, 16, nodes, key);
     let mut facts = ring.unwrap().facts().clone();
+    facts.format = kula_placement::form::FORMAT_NEWEST;
     facts.keyspaces.insert("kv".parse().unwrap(), KeyspaceSettings { rf, ..KeyspaceSettings::default() });
     Ring::new(facts).unwrap()
 }
@@ -129,6 +131,7 @@ impl Cluster {
             effects: VecDeque::new(),
             timers: BTreeMap::new(),
             written: 0,
+            is_restoring: false,
             clock_ahead: Duration::ZERO,
         };
         for member in 0..members {
@@ -336,6 +339,7 @@ impl Cluster {
             }
             Effect::CaughtUp { target } => self.members[member].caught_up.push(target),
             Effect::DrainRequests { reply } | Effect::SettleReplicas { reply } => reply.send(true),
+            Effect::IsRestoring { reply } => reply.send(self.is_restoring),
             Effect::FindOwed { reply } => reply.send(self.members[member].owed),
             Effect::CleanUp => self.members[member].is_cleaning_up = true,
             Effect::AdvanceSeals(advance) => {

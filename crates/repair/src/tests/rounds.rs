@@ -123,15 +123,14 @@ fn data_of_a_range_that_a_member_does_not_own_holds_up_the_round_and_is_cleaned_
 #[test]
 fn a_member_relies_on_its_fences_after_a_restart_and_after_a_loss_only_once_others_confirm_them() {
     let state = |cluster: &Cluster| cluster.members[2].machine.schema_state();
-    for (mut cluster, after_loss) in
-        [(cluster(3, 3), SchemaState::Restored), (Cluster::new(3, 3), SchemaState::Confirmed)]
-    {
+    // The second cluster has rounds off, and may have fences from when they were on.
+    for mut cluster in [cluster(3, 3), Cluster::new(3, 3)] {
         cluster.members[0].is_up = false;
         cluster.restart(2, Incomplete::default());
         assert_eq!(state(&cluster), SchemaState::Confirmed);
         cluster.restart(2, Incomplete::Everything);
         cluster.run_for(WHILE);
-        assert_eq!(state(&cluster), after_loss);
+        assert_eq!(state(&cluster), SchemaState::Restored);
         cluster.members[0].is_up = true;
         cluster.run_for(INTERVAL);
         assert_eq!(state(&cluster), SchemaState::Confirmed);
@@ -254,6 +253,28 @@ fn a_member_with_rounds_off_holds_them_up() {
     cluster.run_for(WHILE);
     assert_eq!(seal(&cluster), Seal::default());
     assert_eq!(describe(blocked(&cluster)[0], &cluster.ring), "n3 has repair.seal_every off");
+}
+
+#[test]
+fn an_unfinished_restore_holds_rounds_up() {
+    let mut cluster = cluster(3, 3);
+    cluster.is_restoring = true;
+    cluster.run_for(WHILE);
+    assert_eq!((seal(&cluster), blocked(&cluster)[0].by), (Seal::default(), Blocker::Incomplete));
+    cluster.is_restoring = false;
+    cluster.run_for(WHILE);
+    assert!(seal(&cluster).sealed.is_some());
+}
+
+#[test]
+fn no_fence_is_set_before_the_upgrade_is_finalized() {
+    let mut cluster = cluster(3, 3);
+    let mut facts = cluster.ring.facts().clone();
+    (facts.version, facts.format) = (facts.version + 1, kula_placement::form::FORMAT_IMPLIED);
+    cluster.ring = kula_placement::Ring::new(facts).unwrap().into();
+    cluster.run_for(WHILE);
+    assert_eq!(seal(&cluster), Seal::default());
+    assert!(describe(blocked(&cluster)[0], &cluster.ring).ends_with("waits for `kula upgrade finalize`"));
 }
 
 /// Another leader, whose ring differed, has opened a later round while this one waited.

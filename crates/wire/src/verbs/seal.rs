@@ -67,7 +67,7 @@ pub enum Blocker {
     },
     /// The member is busy, or its storage did not answer.
     Busy,
-    /// The member has `repair.seal_every` off, so after a loss it would not wait for the fences.
+    /// The member has `repair.seal_every` off, or the upgrade is not finalized.
     RoundsOff,
 }
 

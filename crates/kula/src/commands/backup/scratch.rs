@@ -18,8 +18,9 @@ use tokio::signal::unix::{SignalKind, signal};
 /// Returns the number of partitions that were read from the node. Its directory is removed, also after Ctrl-C or SIGTERM.
 pub fn restore_and_sample(repository: &Repository, backup: &Backup) -> Result<u64, Failure> {
     let partitioner = backup.partitioner().to_string();
-    // The node is thrown away, so it may use a disk that is nearly full.
-    let settings = [("partitioner", partitioner.as_str()), ("storage.reserve", "67108864")];
+    // The node is thrown away, so it may use a disk that is nearly full. A round would purge tombstones that the backup has.
+    let settings =
+        [("partitioner", partitioner.as_str()), ("storage.reserve", "67108864"), ("repair.seal_every", "off")];
     beside_node(&settings, async |node| {
         let mut terminated = signal(SignalKind::terminate())?;
         Ok(tokio::select! {
