@@ -70,6 +70,8 @@ pub const BATCH_ITEMS_MAX: usize = 1_000;
 pub const BATCH_BYTES_MAX: usize = 16 << 20;
 /// Items of one batch under way at the same time, so that the mailboxes have room for other clients.
 pub const BATCH_IN_FLIGHT_MAX: usize = 64;
+/// Requests of one client's binary connections that coordinators hold at once: an eighth of what one of them can.
+pub const PIPELINED_PER_CLIENT: usize = 1_024;
 /// Batches and pages of a scan that one client has under way. Further ones wait, so that all threads are not busy with
 /// them while small requests of others wait.
 pub const BULK_PER_CLIENT: usize = 2;

@@ -1,6 +1,6 @@
 //! Bounds the expensive requests of each client, so that a client that sends many of them delays only itself.
 //!
-//! Small requests need no bound here: a client has at most one of them under way on each connection. One batch, one
+//! Small requests need a bound only where they are pipelined: HTTP has one under way on each connection. One batch, one
 //! page of a scan or one large value costs as much as hundreds of small requests, so a client may have only few of
 //! these under way.
 
@@ -18,6 +18,7 @@ use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore, SemaphorePermit
 const PATH: &str = "http/client";
 
 pub struct Share {
+    pipelined: Semaphore,
     bulk: Semaphore,
     upload_bytes: Semaphore,
     write_bytes: Semaphore,
@@ -27,6 +28,7 @@ pub struct Share {
 impl Share {
     pub(crate) fn new() -> Self {
         Share {
+            pipelined: Semaphore::new(limits::PIPELINED_PER_CLIENT),
             bulk: Semaphore::new(limits::BULK_PER_CLIENT),
             upload_bytes: Semaphore::new(limits::UPLOAD_BYTES_PER_CLIENT),
             write_bytes: Semaphore::new(limits::WRITE_BYTES_PER_CLIENT as usize),
@@ -37,7 +39,16 @@ impl Share {
     /// The share behind a proxy, where many clients have one address.
     pub fn unbounded() -> Self {
         let all = || Semaphore::new(Semaphore::MAX_PERMITS);
-        Share { bulk: all(), upload_bytes: all(), write_bytes: all(), answer_bytes: Arc::new(all()) }
+        Share { pipelined: all(), bulk: all(), upload_bytes: all(), write_bytes: all(), answer_bytes: Arc::new(all()) }
+    }
+
+    /// Waits until a further request of the binary protocol may go to the coordinators.
+    pub async fn pipelined(&self, clock: &dyn Clock, deadline: Mono) -> Result<SemaphorePermit<'_>, Problem> {
+        match self.pipelined.try_acquire() {
+            Ok(permit) => Ok(permit),
+            // The box keeps the timer out of the state of every request.
+            Err(_) => Box::pin(within(clock, deadline, self.pipelined.acquire())).await,
+        }
     }
 
     /// Waits until the client may start a further batch or page.
@@ -136,6 +147,16 @@ mod tests {
         }
         held.pop();
         assert!(share.upload(largest, &clock).await.is_ok());
+    }
+
+    #[actix_rt::test]
+    async fn a_clients_pipelines_share_one_bound() {
+        let (clock, share) = (SystemClock::new(), Share::new());
+        let take = || share.pipelined(&clock, clock.mono().after(Duration::from_millis(20)));
+        let mut held = futures::future::try_join_all((0..limits::PIPELINED_PER_CLIENT).map(|_| take())).await.unwrap();
+        assert_eq!(take().await.unwrap_err().applied, Applied::No);
+        held.pop();
+        assert!(take().await.is_ok());
     }
 
     #[actix_rt::test]

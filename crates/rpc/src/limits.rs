@@ -13,6 +13,8 @@ pub const IN_FLIGHT_BYTES_MAX: usize = 512 << 10;
 /// Bytes of answers that may wait for a client outside of the node's budget, as at an HTTP connection. Past them no
 /// further request is read.
 pub const OUTPUT_BYTES: usize = kula_http::limits::ANSWER_PIECE_BYTES;
+/// Bytes of values in one answer. Larger ones are read over HTTP, where they delay no other request.
+pub const ANSWER_VALUE_BYTES_MAX: usize = 1 << 20;
 /// Buffer size of one read: a full pipeline of gets.
 pub const READ_BYTES: usize = 32 << 10;
 /// Interval at which a connection checks its login and its time limits, all of which are many seconds.

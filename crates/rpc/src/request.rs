@@ -1,10 +1,10 @@
 //! One request: its permission, the checks of its fields, the call of `kv`, and its answer.
 
-use crate::{connection::Received, login::Caller};
+use crate::{connection::Received, limits, login::Caller};
 use bytes::Bytes;
 use kula_access::{Permission, Resource};
 use kula_actor::Reply;
-use kula_http::common::{self, Front, Participation, Problem, Refusal};
+use kula_http::common::{self, Participation, Problem, Refusal};
 use kula_kv::{Change, Found, Read, ReadAnswer, Target, Write};
 use kula_types::Consistency;
 use kula_wire::{
@@ -32,6 +32,7 @@ pub async fn serve(caller: &Caller<'_>, received: Received<Request>) -> Finished
         Operation::Delete(_) => ("delete", Permission::Modify, false),
     };
     let answer = match authorized(caller, permission, received).await {
+        Ok(served) if value_bytes(&served) > limits::ANSWER_VALUE_BYTES_MAX => Answer::TooLarge,
         Ok(served) => Answer::Served(served),
         Err(problem) if creates => Answer::Problem(caller.report(&problem, name)),
         Err(problem) => Answer::Problem(caller.report(&problem.of_what_exists(), name)),
@@ -39,6 +40,10 @@ pub async fn serve(caller: &Caller<'_>, received: Received<Request>) -> Finished
     let has_values = matches!(&answer, Answer::Served(served) if !served.values.is_empty());
     let has_lost_login = matches!(&answer, Answer::Problem(problem) if problem.status == 401);
     Finished { id, request_bytes, body: body_of(&answer), has_values, has_lost_login }
+}
+
+fn value_bytes(served: &Served) -> usize {
+    served.values.iter().map(|value| value.bytes.0.len()).sum()
 }
 
 pub fn body_of(answer: &Answer) -> Bytes {
@@ -52,17 +57,18 @@ async fn authorized(
     received: Received<Request>,
 ) -> Result<Served, Problem> {
     let (front, Received { message: request, deadline_ms, body_bytes, .. }) = (caller.front(), received);
-    let Some(access) = &front.access else { return carry_out(front, request, deadline_ms).await };
+    let Some(access) = &front.access else { return carry_out(caller, request, deadline_ms).await };
     let principal = caller.resume(access)?;
     let permit = access.admit(&principal)?;
     principal.decide(permission, Resource::Table { keyspace: &request.keyspace, table: &request.table })?;
     access.charge(&permit, || body_bytes);
-    let served = carry_out(front, request, deadline_ms).await?;
-    access.charge(&permit, || served.values.iter().map(|value| value.bytes.0.len()).sum());
+    let served = carry_out(caller, request, deadline_ms).await?;
+    access.charge(&permit, || value_bytes(&served));
     Ok(served)
 }
 
-async fn carry_out(front: &Front, request: Request, deadline_ms: u32) -> Result<Served, Problem> {
+async fn carry_out(caller: &Caller<'_>, request: Request, deadline_ms: u32) -> Result<Served, Problem> {
+    let (front, share) = (caller.front(), caller.slot.share());
     front.open()?;
     let Request { keyspace, table, key, consistency, context, operation } = request;
     let target = Target { keyspace, table, key: common::bounded_key(key.0)? };
@@ -72,6 +78,7 @@ async fn carry_out(front: &Front, request: Request, deadline_ms: u32) -> Result<
     let (change, WriteOptions { idempotency_key, timestamp_micros, ttl_seconds }) = match operation {
         Operation::Get => {
             let (deadline, (reply, pending)) = (deadline_or(front.keys.config().read_timeout), Reply::pair());
+            let _permit = share.pipelined(front.clock(), deadline).await?;
             front.keys.read(Read { target, context, resolve_lww: false, consistency, deadline, reply });
             return front.await_answer(deadline, pending).await.map(shown);
         }
@@ -89,6 +96,7 @@ async fn carry_out(front: &Front, request: Request, deadline_ms: u32) -> Result<
     let timestamp = timestamp_micros.map(|micros| common::timestamp(Some(micros))).transpose()?;
     let ttl = ttl_seconds.map(|seconds| common::ttl(Some(seconds))).transpose()?;
     let (deadline, (reply, pending)) = (deadline_or(front.keys.config().write_timeout), Reply::pair());
+    let _permit = share.pipelined(front.clock(), deadline).await?;
     front.keys.write(Write { target, change, context, timestamp, ttl, idempotency_key, consistency, deadline, reply });
     let answer = front.await_answer(deadline, pending).await?;
     Ok(Served { acked_by: Participation::of_write(&answer).acked_by(), context: answer.context, ..Served::default() })

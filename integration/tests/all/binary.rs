@@ -57,7 +57,9 @@ async fn outcome(connection: &Connection, request: Request) -> String {
             served.values.first().map_or("ok", |value| str::from_utf8(&value.bytes.0).unwrap()).into()
         }
         Ok(Answer::Problem(problem)) => {
-            serde_json::from_slice::<kula_client::Problem>(&problem.document.0).unwrap().code
+            let problem: kula_client::Problem = serde_json::from_slice(&problem.document.0).unwrap();
+            assert_eq!(problem.applied, Applied::No, "{problem}");
+            problem.code
         }
         Err(error) if error.applied() == Applied::No => "unsent".into(),
         other => panic!("{other:?}"),
@@ -80,6 +82,10 @@ async fn the_client_gets_the_same_results_and_problems_as_over_http() {
     assert!(seen.values.len() == 3 && seen.values == http.get("k").await.unwrap().values);
     let deleted = fast.delete("k", seen.context).await.unwrap();
     assert_eq!(fast.get_after("k", &deleted).await.unwrap().values, []);
+    fast.put("large", vec![9; 2 << 20], Context::default()).await.unwrap();
+    let connection = connect(&sandbox, &Credentials::default()).await.unwrap();
+    assert!(matches!(connection.ask(&get("large"), TIMEOUT).await, Ok(Answer::TooLarge)));
+    assert!(fast.get("large").await.unwrap().values == http.get("large").await.unwrap().values);
 
     let problems = async |table: &Table, missing: &Table| {
         let ttl = |seconds| Write { ttl: Some(Duration::from_secs(seconds)), ..Write::default() };

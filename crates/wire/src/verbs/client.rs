@@ -63,7 +63,7 @@ pub struct WriteOptions {
 pub enum Answer {
     Served(Served),
     Problem(Problem),
-    /// The siblings of a get do not fit a frame, and can be read over HTTP.
+    /// The values of a get would delay the answers behind them, and can be read over HTTP.
     TooLarge,
 }
 
