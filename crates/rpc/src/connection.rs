@@ -75,19 +75,19 @@ pub async fn serve(caller: &Caller<'_>, mut frames: Frames) -> End {
     let mut checks = tokio::time::interval(limits::CHECK_EVERY);
     checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut idle_for, mut ending) = (Duration::ZERO, None);
+    let mut window = limits::WINDOW_MIN;
     loop {
         if let Some(end) = ending.filter(|_| serving.is_empty() && !output.is_pending) {
             write_frame::<Goodbye>(Kind::OneWay, 0, 0, Bytes::new(), &mut output.bytes);
             frames.part(&output.bytes).await;
             return end;
         }
-        let has_room = serving.len() < limits::CLIENT_IN_FLIGHT_MAX
-            && serving_bytes < limits::IN_FLIGHT_BYTES_MAX
-            && output.has_room();
+        let has_room = serving.len() < window && serving_bytes < limits::IN_FLIGHT_BYTES_MAX && output.has_room();
         tokio::select! {
             biased;
             Some(finished) = serving.next() => {
                 let finished: Finished = finished;
+                window = next_window(window, finished.value_bytes);
                 serving_bytes -= finished.request_bytes;
                 ending = ending.or(finished.has_lost_login.then_some(End::Refused));
                 output.push(caller, finished);
@@ -115,6 +115,12 @@ pub async fn serve(caller: &Caller<'_>, mut frames: Frames) -> End {
             }
         }
     }
+}
+
+/// The number of requests that may be in flight after an answer. The size of a value is unknown until it is read, so the
+/// window grows only while values are small, as in TCP's slow start.
+fn next_window(window: usize, value_bytes: usize) -> usize {
+    if value_bytes > limits::OUTPUT_BYTES { limits::WINDOW_MIN } else { (window + 1).min(limits::CLIENT_IN_FLIGHT_MAX) }
 }
 
 impl Frames {

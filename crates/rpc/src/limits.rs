@@ -15,6 +15,9 @@ pub const IN_FLIGHT_BYTES_MAX: usize = 512 << 10;
 pub const OUTPUT_BYTES: usize = kula_http::limits::ANSWER_PIECE_BYTES;
 /// Bytes of values in one answer. Larger ones are read over HTTP, where they delay no other request.
 pub const ANSWER_VALUE_BYTES_MAX: usize = 1 << 20;
+/// Requests in flight on a new connection, and after a large value. So many of the largest values are a client's share of
+/// the budget of answers.
+pub const WINDOW_MIN: usize = 16;
 /// Buffer size of one read: a full pipeline of gets.
 pub const READ_BYTES: usize = 32 << 10;
 /// Interval at which a connection checks its login and its time limits, all of which are many seconds.

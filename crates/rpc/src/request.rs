@@ -19,6 +19,8 @@ pub struct Finished {
     pub body: Bytes,
     /// Whether the answer has values. Only then can it be large, and be replaced by a refusal.
     pub has_values: bool,
+    /// Bytes of the values that were read, even if they are too large for the answer.
+    pub value_bytes: usize,
     pub has_lost_login: bool,
 }
 
@@ -31,15 +33,17 @@ pub async fn serve(caller: &Caller<'_>, received: Received<Request>) -> Finished
         Operation::Put(..) => ("put", Permission::Modify, true),
         Operation::Delete(_) => ("delete", Permission::Modify, false),
     };
-    let answer = match authorized(caller, permission, received).await {
-        Ok(served) if value_bytes(&served) > limits::ANSWER_VALUE_BYTES_MAX => Answer::TooLarge,
+    let outcome = authorized(caller, permission, received).await;
+    let value_bytes = outcome.as_ref().map_or(0, value_bytes);
+    let answer = match outcome {
+        Ok(_) if value_bytes > limits::ANSWER_VALUE_BYTES_MAX => Answer::TooLarge,
         Ok(served) => Answer::Served(served),
         Err(problem) if creates => Answer::Problem(caller.report(&problem, name)),
         Err(problem) => Answer::Problem(caller.report(&problem.of_what_exists(), name)),
     };
     let has_values = matches!(&answer, Answer::Served(served) if !served.values.is_empty());
     let has_lost_login = matches!(&answer, Answer::Problem(problem) if problem.status == 401);
-    Finished { id, request_bytes, body: body_of(&answer), has_values, has_lost_login }
+    Finished { id, request_bytes, body: body_of(&answer), has_values, value_bytes, has_lost_login }
 }
 
 fn value_bytes(served: &Served) -> usize {

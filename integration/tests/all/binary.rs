@@ -156,7 +156,7 @@ async fn a_binary_client_that_never_reads_is_not_read_and_is_cut_off() {
         std::thread::sleep(Duration::from_millis(200));
         metric(&node, "kula_rpc_cuts_total{why=\"stalled\"}") == 1
     });
-    assert!(metric(&node, REQUESTS) < 400, "one pipeline, and what the socket has taken");
+    assert!(metric(&node, REQUESTS) < 200, "one window, and what the socket has taken");
     assert_eq!(node.get("/kv/kv/default/k").status, 200, "the budget is free again");
 }
 
