@@ -38,7 +38,8 @@ pub struct Heal {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HealError {
     #[error(
-        "nothing is given up, because {owner} may have the data and cannot be reached; start it, or replace it if it is gone"
+        "nothing is given up, because {owner} may have the data and cannot be reached; start it, or replace it if it is gone \
+         (without a quorum: `kula plan recover`)"
     )]
     OwnerAway { owner: String },
     #[error("nothing is given up, because a comparison with an owner that may have the data failed: {0}; run it again")]
