@@ -147,6 +147,8 @@ impl Machines {
                 | Effect::Merged { .. }
                 | Effect::Checked { .. }
                 | Effect::SearchLoss { .. }
+                | Effect::CleanUpBegan
+                | Effect::CleanUpEnded { .. }
                 | Effect::Scrubbed { .. } => {}
                 Effect::Waits { what, cause, .. } => bail!("{what} has no room: {cause}"),
                 Effect::Fence { why } => bail!("the store has stopped: {why}"),
