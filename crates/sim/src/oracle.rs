@@ -519,7 +519,7 @@ impl Oracle {
 
     /// Whether the machine's replica ever said so.
     pub fn said(&self, machine: usize, key: &KeyId, delta: &Partition) -> bool {
-        self.keys.get(key).is_some_and(|state| state.was_said(machine, delta))
+        self.keys.get(key).is_some_and(|state| state.was_said(machine, delta, self.seals.of(key.0).fenced))
     }
 
     /// The latest that a register's write must come after which begins now and lets the cluster date it.

@@ -24,12 +24,12 @@ impl KeyState {
         holds_the_same(&joined(held, part), held) || self.includes_under_seal(held, part)
     }
 
-    /// Whether the machine's replica ever said that it has this delta. A retry from below the seal is not sent again, so an
+    /// Whether the machine's replica ever said that it has this delta. A retry from below the fence is not sent again, so an
     /// owner that joined since has only what a transfer left of it (`--rows --types --seed 900157`).
-    pub fn was_said(&self, machine: usize, delta: &Partition) -> bool {
+    pub fn was_said(&self, machine: usize, delta: &Partition, fenced: Option<Horizon>) -> bool {
         let ever = self.ever.get(&machine).cloned().unwrap_or_default();
-        let is_sealed = self.sealed.is_some_and(|sealed| delta.reaches_below(sealed));
-        joined(&ever, delta) == ever || (is_sealed && self.includes_unexpired(&ever, delta))
+        let is_fenced = fenced.max(self.sealed).is_some_and(|fenced| delta.reaches_below(fenced));
+        joined(&ever, delta) == ever || (is_fenced && self.includes_unexpired(&ever, delta))
     }
 
     fn includes_under_seal(&self, held: &Partition, part: &Partition) -> bool {
