@@ -47,9 +47,17 @@ pub struct ClusterClock {
 
 /// Interval at which a starting node checks whether enough members were heard.
 const SETTLE_LOOK: Duration = Duration::from_millis(20);
+/// Largest distance between the two medians, in microseconds, at which a starting node does not wait for a further clock.
+const MEDIANS_APART_MAX: i64 = 100_000;
 /// Number of nodes outside the ring whose clocks are remembered, because a new ring may add them. Further ones are
 /// ignored.
 const STRANGERS_MAX: usize = 256;
+
+/// The two medians of the clocks that were heard, in microseconds. They are equal for an odd number of clocks.
+struct Medians {
+    lower: i64,
+    higher: i64,
+}
 
 #[derive(Default)]
 struct Members {
@@ -131,7 +139,7 @@ impl ClusterClock {
         let left = LEASE.saturating_sub(self.mono().since(self.started));
         let lease = self.leased.unwrap_or(Timestamp::MIN).micros().saturating_sub(self.wall().micros()).max(0);
         let ahead = Duration::from_micros(lease.unsigned_abs());
-        if !self.is_known() {
+        if self.awaits_clocks() {
             left.min(SETTLE_LOOK)
         } else if ahead > LEASE {
             // A lease this far ahead was made by a wrong clock, and waiting for it would take too long.
@@ -139,6 +147,24 @@ impl ClusterClock {
         } else {
             left.min(ahead)
         }
+    }
+
+    /// Whether a start waits for more clocks: too few were heard, or the two medians disagree and a member that was
+    /// not heard yet would decide between them.
+    pub fn awaits_clocks(&self) -> bool {
+        let members = self.members();
+        let is_any_unheard = members.others().iter().any(|node| !members.heard.contains_key(node));
+        let Medians { lower, higher } = self.medians(signed_micros(self.own.mono().0));
+        !self.is_known() || (is_any_unheard && higher.saturating_sub(lower) > MEDIANS_APART_MAX)
+    }
+
+    /// The medians when the monotonic clock shows `now` microseconds.
+    fn medians(&self, now: i64) -> Medians {
+        let own = self.own.wall().micros();
+        let [first, second, third] = self.bounds.each_ref().map(|bound| bound.load(Ordering::Acquire));
+        let within = |from: i64, to: i64| own.max(from.saturating_add(now)).min(to.saturating_add(now));
+        let lower = within(first, second);
+        Medians { lower, higher: if third > i64::MIN { within(second, third) } else { lower } }
     }
 
     /// Whether the lower median is below the least possible time, according to the last process's lease, and the higher
@@ -184,16 +210,9 @@ impl Clock for ClusterClock {
         if planted(Mutant::OwnClockDates) {
             return self.own.wall();
         }
-        let (now, own) = (signed_micros(self.own.mono().0), self.own.wall().micros());
-        let [lower, upper, highest] = self.bounds.each_ref().map(|bound| bound.load(Ordering::Acquire));
-        let at = |bound: i64| bound.saturating_add(now);
-        let mut middle = own.max(at(lower)).min(at(upper));
-        if highest > i64::MIN {
-            let higher = own.max(at(upper)).min(at(highest));
-            if self.is_behind_last_process(middle, higher, now) {
-                middle = higher;
-            }
-        }
+        let now = signed_micros(self.own.mono().0);
+        let Medians { lower, higher } = self.medians(now);
+        let middle = if self.is_behind_last_process(lower, higher, now) { higher } else { lower };
         let middle = Timestamp::from_micros(middle).unwrap_or(Timestamp::MIN);
         // A lease further ahead than its length was made by a wrong clock.
         let floor = self.leased.filter(|leased| !self.is_known() && *leased <= middle.saturating_add(LEASE));
@@ -407,8 +426,26 @@ mod tests {
         assert_eq!(clock.settles_in(), Duration::ZERO);
         let clock = ClusterClock::new(machine, None);
         clock.set_members([node(0), node(1)]);
-        clock.heard(node(1), at(NOON));
+        clock.heard(node(1), clock.own());
         assert_eq!(clock.settles_in(), Duration::ZERO);
+    }
+
+    #[test]
+    fn a_start_waits_for_a_third_clock_where_two_disagree() {
+        let start = || {
+            let (machine, clock) = cluster(0, &[-8 * SECOND]);
+            assert_eq!(clock.settles_in(), Duration::ZERO, "a cluster of two has no third clock");
+            clock.set_members([node(0), node(1)]);
+            assert_eq!(clock.settles_in(), SETTLE_LOOK);
+            (machine, clock)
+        };
+        let (_, clock) = start();
+        clock.heard(node(1), at(NOON));
+        assert_eq!((clock.settles_in(), clock.wall()), (Duration::ZERO, at(NOON)));
+
+        let (machine, clock) = start();
+        machine.advance(LEASE);
+        assert_eq!(clock.settles_in(), Duration::ZERO, "a member that is down does not prevent a start");
     }
 
     #[test]

@@ -109,7 +109,7 @@ async fn until_stopped(
         let state = match clock.settles_in() {
             _ if ring.version == 0 => "waiting for a ring".to_string(),
             Duration::ZERO => "ready".to_string(),
-            _ if !clock.is_known() => "waiting for the clocks of the other members, 2 s at most".to_string(),
+            _ if clock.awaits_clocks() => "waiting for the clocks of the other members, 2 s at most".to_string(),
             rest => format!("ready in {} ms, when the time is past what it dated before", millis(rest)),
         };
         slog::info!(actor_log(log, "node"), "{state}: {scheme}://{address}"; "event" => "started", "address" => address.to_string(),
