@@ -1,7 +1,7 @@
 //! A cache of uncompressed blocks, bounded in bytes and shared by all tables of a node.
 //!
-//! Eviction is CLOCK (second chance). Blocks never change, so none is ever invalidated; those of a deleted table are
-//! evicted in time. Point reads and short scans fill the cache, long scans only use it. The filters and indexes that
+//! Eviction is CLOCK (second chance). Blocks never change, so none is ever invalidated; those of a table are removed
+//! when it closes. Point reads and short scans fill the cache, long scans only use it. The filters and indexes that
 //! open tables keep in memory count too: blocks get the rest.
 
 use super::name::{Component, FileId};
@@ -45,10 +45,11 @@ pub struct BlockCache {
     stripes: Vec<Mutex<Slots>>,
 }
 
-/// An open table's use of the cache: its own memory counts until this is dropped.
+/// An open table's use of the cache: its own memory counts, and its blocks may stay, until this is dropped.
 #[derive(Debug)]
 pub(super) struct CacheShare {
     pub cache: Arc<BlockCache>,
+    file: FileId,
     pinned_bytes: usize,
 }
 
@@ -100,9 +101,9 @@ impl BlockCache {
     }
 
     /// Counts `pinned_bytes` of a table's memory as part of the cache.
-    pub(super) fn share(self: &Arc<Self>, pinned_bytes: usize) -> CacheShare {
+    pub(super) fn share(self: &Arc<Self>, file: FileId, pinned_bytes: usize) -> CacheShare {
         self.pinned_bytes.fetch_add(pinned_bytes, Ordering::Relaxed);
-        CacheShare { cache: Arc::clone(self), pinned_bytes }
+        CacheShare { cache: Arc::clone(self), file, pinned_bytes }
     }
 
     /// Bytes that the blocks of one stripe may take now.
@@ -157,6 +158,10 @@ fn lock(stripe: &Mutex<Slots>) -> MutexGuard<'_, Slots> {
 impl Drop for CacheShare {
     fn drop(&mut self) {
         self.cache.pinned_bytes.fetch_sub(self.pinned_bytes, Ordering::Relaxed);
+        // Blocks of merged tables would otherwise fill the whole cache, however small the data is.
+        for stripe in &self.cache.stripes {
+            lock(stripe).remove_file(self.file);
+        }
     }
 }
 
@@ -174,10 +179,24 @@ impl Slots {
             }
             self.hand += 1;
         }
-        let gone = self.clock.swap_remove(self.hand);
+        self.remove(self.hand);
+    }
+
+    fn remove_file(&mut self, file: FileId) {
+        // The walk goes backwards, because a removal moves the last slot into the gap.
+        for index in (0..self.clock.len()).rev() {
+            let (of_file, ..) = self.clock[index].key;
+            if of_file == file {
+                self.remove(index);
+            }
+        }
+    }
+
+    fn remove(&mut self, index: usize) {
+        let gone = self.clock.swap_remove(index);
         self.indices.remove(&gone.key);
-        if let Some(moved) = self.clock.get(self.hand) {
-            self.indices.insert(moved.key, self.hand);
+        if let Some(moved) = self.clock.get(index) {
+            self.indices.insert(moved.key, index);
         }
         self.bytes -= cost(&gone.block);
     }
@@ -221,12 +240,29 @@ mod tests {
         let cache = Arc::new(BlockCache::new(STRIPES_MAX * STRIPE_BYTES));
         let bytes_max = || cache.stripe_bytes_max() * cache.stripes.len();
         assert_eq!(cache.stripes.len(), STRIPES_MAX);
-        let share = cache.share(STRIPE_BYTES);
+        let share = cache.share(FileId([1; 16]), STRIPE_BYTES);
         assert_eq!(bytes_max(), (STRIPES_MAX - 1) * STRIPE_BYTES);
-        let all = cache.share(1 << 40);
+        let all = cache.share(FileId([2; 16]), 1 << 40);
         assert_eq!(bytes_max(), STRIPES_MAX * STRIPE_BYTES / BLOCKS_SHARE_MIN);
         drop((share, all));
         assert_eq!(bytes_max(), STRIPES_MAX * STRIPE_BYTES);
+    }
+
+    #[test]
+    fn a_closed_table_leaves_no_block_and_takes_none_of_another() {
+        let cache = Arc::new(BlockCache::new(STRIPES_MAX * STRIPE_BYTES));
+        let (closed, open) = (FileId([1; 16]), FileId([2; 16]));
+        let key = |file, number: u8| (file, Component::Data, u64::from(number) << 12);
+        let share = cache.share(closed, 0);
+        for number in 0..100 {
+            cache.insert(key(closed, number), Bytes::from(vec![0; 50]));
+            cache.insert(key(open, number), Bytes::from(vec![number]));
+        }
+        drop(share);
+        assert_eq!(cache.statistics().bytes, 100 * (1 + SLOT_BYTES));
+        for number in 0..100 {
+            assert_eq!(cache.get(&key(open, number)), Some(Bytes::from(vec![number])));
+        }
     }
 
     #[test]

@@ -122,7 +122,7 @@ impl Sstable {
     /// Reads blocks through `cache`, which several tables may share.
     #[must_use]
     pub fn with_cache(mut self, cache: &Arc<BlockCache>) -> Self {
-        self.cache = Some(Arc::new(cache.share(self.heap_bytes())));
+        self.cache = Some(Arc::new(cache.share(self.meta.file, self.heap_bytes())));
         self
     }
 
