@@ -69,7 +69,7 @@ pub(crate) fn watch(base: &mut Base, gossip: &Gossip, host: &str) {
         warned: None,
     };
     // A thread of its own, because a mounted directory may be slow.
-    let (mailbox, thread) = (MailboxConfig::default(), base.threads.start());
+    let (mailbox, thread) = (MailboxConfig::default(), base.threads.start(c"certificates"));
     base.add([child(&base.registry, "certificates", mailbox, OnPanic::Restart, thread, move || actor.clone()).1]);
 }
 

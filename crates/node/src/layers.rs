@@ -228,8 +228,8 @@ impl Base {
             latencies: Latencies::default(),
             drain_requests: Arc::default(),
             log: log.clone(),
-            talking: threads.start(),
-            syncing: threads.start(),
+            talking: threads.start(c"gossip"),
+            syncing: threads.start(c"metadata"),
             threads,
             inner: Vec::new(),
             outer: Vec::new(),
@@ -372,10 +372,10 @@ pub fn data(base: &mut Base, peers: &Peers, control: &Control, handoff: Handoff,
     let shards = base.threads.deal_out(opened.identity().shards.into());
     let threads = StorageThreads {
         shards: shards.clone(),
-        commit_log: base.threads.start(),
-        flush: base.threads.start(),
-        compaction: base.threads.start_in_background(),
-        readers: (0..kula_storage::limits::READERS).map(|_| base.threads.start()).collect(),
+        commit_log: base.threads.start(c"commit-log"),
+        flush: base.threads.start(c"flush"),
+        compaction: base.threads.start_in_background(c"compaction"),
+        readers: (0..kula_storage::limits::READERS).map(|_| base.threads.start(c"disk-reads")).collect(),
         identity: base.syncing.clone(),
     };
     let (storage, children) = kula_storage::spawn(opened, &base.registry, threads, base.clock.clone(), &base.log);
@@ -413,7 +413,7 @@ pub fn handoff(
         peers: peers.clone(),
         clock: base.clock.clone(),
         config,
-        thread: base.threads.start(),
+        thread: base.threads.start(c"handoff"),
         log: base.log_of("handoff"),
     };
     let (handoff, children) = kula_handoff::spawn(spawn, &base.registry)?;
@@ -479,7 +479,7 @@ pub fn repair(base: &mut Base, peers: &Peers, control: &Control, data: &Data, pa
         latencies: base.latencies.clone(),
         log: base.log_of("repair"),
     };
-    let (repair, child) = kula_repair::spawn(spawn, base.threads.start_in_background(), &base.registry);
+    let (repair, child) = kula_repair::spawn(spawn, base.threads.start_in_background(c"repair"), &base.registry);
     base.add([child]);
     let subscribed = control.ring_actor.tell(kula_ring::Subscribe(Subscriber::from(&repair.actor)));
     assert!(subscribed.is_ok(), "a ring that does not run yet takes a message");
@@ -541,7 +541,7 @@ pub fn operation(base: &mut Base, control: &Control, data: &Data, parts: Operati
         readiness,
         auto_commit,
         config,
-        thread: base.threads.start(),
+        thread: base.threads.start(c"operator"),
     });
     base.add(children);
     operator
@@ -558,7 +558,9 @@ pub fn access(
     let AccessParts { config, roles, operator } = parts;
     let serves_when_cut_off = config.serve_when_cut_off;
     let spawn = kula_access::Spawn {
-        config: config.roles.then(|| AccessConfig { serves_when_cut_off, thread: base.threads.start_in_background() }),
+        config: config
+            .roles
+            .then(|| AccessConfig { serves_when_cut_off, thread: base.threads.start_in_background(c"passwords") }),
         roles,
         disk: base.disk.clone(),
         clock: base.clock.clone(),
@@ -585,7 +587,7 @@ pub fn backup(base: &mut Base, operator: Operator, roles: RoleStore) -> Backups 
         entropy: base.entropy.clone(),
         latencies: base.latencies.clone(),
         thread: base.syncing.clone(),
-        job_thread: base.threads.start_in_background(),
+        job_thread: base.threads.start_in_background(c"backup"),
         log: base.log_of("backup"),
     };
     let (backups, child) = kula_backup::spawn(spawn);
@@ -596,7 +598,7 @@ pub fn backup(base: &mut Base, operator: Operator, roles: RoleStore) -> Backups 
 /// Creates the handle of typed values, and the actor that folds counters.
 pub fn crdt(base: &mut Base, me: NodeId, coordinators: Coordinators) -> Result<Crdts, EntropyError> {
     let actor = kula_types::Actor::of(me, base.entropy.draw()?);
-    let spawn = kula_crdt::Spawn { coordinators, actor, thread: base.threads.start(), log: base.log_of("crdt") };
+    let spawn = kula_crdt::Spawn { coordinators, actor, thread: base.threads.start(c"crdt"), log: base.log_of("crdt") };
     let (crdts, child) = kula_crdt::spawn(spawn, &base.registry);
     base.add([child]);
     Ok(crdts)

@@ -339,7 +339,7 @@ fn extensions(base: &mut Base, cluster: &Cluster, services: &Services) -> Routes
         entropy: base.entropy.clone(),
         registry: base.registry.clone(),
         log: base.log.clone(),
-        thread: base.threads.start(),
+        thread: base.threads.start(c"extensions"),
         ring: cluster.control.ring.clone(),
         schema: cluster.control.schema.clone(),
         gossip: cluster.gossip.clone(),

@@ -6,7 +6,7 @@ use kula_actor::ActorThread;
 use kula_clock::{Clock, Entropy, SystemClock, SystemEntropy};
 use kula_disk::{Disk, OsDisk};
 use kula_net::{Net, OsNet};
-use std::sync::Arc;
+use std::{ffi::CStr, sync::Arc};
 
 /// The machine under a node.
 pub struct World {
@@ -45,7 +45,7 @@ impl Threads {
     /// Starts this many request threads, at least one; other threads are started on demand. Needs an actix `System`.
     pub fn own(request_threads: usize) -> Threads {
         let mut threads = Threads { arbiters: Some(Vec::new()), for_requests: Vec::new() };
-        threads.for_requests = (0..request_threads.max(1)).map(|_| threads.start()).collect();
+        threads.for_requests = (0..request_threads.max(1)).map(|_| threads.start(c"requests")).collect();
         threads
     }
 
@@ -64,10 +64,14 @@ impl Threads {
         self.for_requests.iter().cycle().take(instances).cloned().collect()
     }
 
-    /// Starts a thread for an actor that may block, or whose steps are long.
-    pub(crate) fn start(&mut self) -> ActorThread {
+    /// Starts a thread for an actor that may block, or whose steps are long. `top -H` and `perf` show the first 15
+    /// bytes of `name`.
+    pub(crate) fn start(&mut self, name: &'static CStr) -> ActorThread {
         let Some(arbiters) = &mut self.arbiters else { return ActorThread::Local };
         let arbiter = Arbiter::new();
+        arbiter.spawn_fn(move || {
+            let _is_unnamed = rustix::thread::set_name(name).is_err();
+        });
         let thread = ActorThread::Arbiter(arbiter.handle());
         arbiters.push(arbiter);
         thread
@@ -75,8 +79,8 @@ impl Threads {
 
     /// As `start`, for work that no client waits for. While all cores are busy, the thread gets a tenth of the time of
     /// others.
-    pub(crate) fn start_in_background(&mut self) -> ActorThread {
-        let thread = self.start();
+    pub(crate) fn start_in_background(&mut self, name: &'static CStr) -> ActorThread {
+        let thread = self.start(name);
         if let Some(arbiter) = self.arbiters.iter().flatten().next_back() {
             // On Linux each thread has its own niceness. If setting it fails, the work is done all the same.
             arbiter.spawn_fn(|| {
