@@ -24,8 +24,8 @@ struct Window {
     ticks: u32,
     /// The requests of the current second.
     second: Foreground,
-    /// Whether clients were strained in each of the seconds so far.
-    is_strained: bool,
+    /// Whether the 99th percentile was past its limit in each of the seconds so far.
+    stayed_slow: bool,
 }
 
 const TICKS_A_SECOND: u32 = 4;
@@ -36,13 +36,18 @@ pub(crate) fn is_strained(Foreground { requests, slow }: Foreground) -> bool {
     slow >= limits::SLOW_REQUESTS_MIN && slow > requests / 50
 }
 
+/// Whether over 1 % of the requests are slow, and not just one. `is_strained` implies it.
+pub(crate) fn has_p99_risen(Foreground { requests, slow }: Foreground) -> bool {
+    slow > (requests / 100).max(1)
+}
+
 pub fn sum(one: Foreground, other: Foreground) -> Foreground {
     Foreground { requests: one.requests.saturating_add(other.requests), slow: one.slow.saturating_add(other.slow) }
 }
 
 impl Window {
     fn new(first: HistogramCounts) -> Window {
-        Window { first, has_transfer: false, ticks: 0, second: Foreground::default(), is_strained: true }
+        Window { first, has_transfer: false, ticks: 0, second: Foreground::default(), stayed_slow: true }
     }
 
     fn add(&mut self, foreground: Foreground, has_transfer: bool) {
@@ -50,7 +55,7 @@ impl Window {
         self.ticks += 1;
         self.second = sum(self.second, foreground);
         if self.ticks.is_multiple_of(TICKS_A_SECOND) {
-            self.is_strained &= is_strained(std::mem::take(&mut self.second));
+            self.stayed_slow &= has_p99_risen(std::mem::take(&mut self.second));
         }
     }
 }
@@ -87,7 +92,7 @@ impl LatencyWatch {
                 measured_ns
             }
             // Strain that outlasts the throttling has another cause, so it becomes the baseline until it ends.
-            Some(_) if window.is_strained => measured_ns,
+            Some(_) if window.stayed_slow => measured_ns,
             Some(limit_ns) => limit_ns.min(measured_ns.max(self.original_ns)),
         });
     }
@@ -118,5 +123,17 @@ mod tests {
         assert_eq!(strained(32, 9_000, true), 16, "the first window sets a new baseline");
         assert_eq!(strained(16, 2_000, true), 0);
         assert_eq!(strained(8, 2_700, true), 8, "the baseline has come down again");
+    }
+
+    #[test]
+    fn a_few_slow_requests_of_another_cause_do_not_hold_a_transfer_down() {
+        let latencies = Latencies::default();
+        let mut watch = LatencyWatch::new(latencies.counts());
+        let mut tick = |slow: u32, has_transfer: bool| {
+            (0..1_000).for_each(|at| latencies.record(Duration::from_millis(if at < slow { 9 } else { 1 })));
+            has_p99_risen(watch.tick(latencies.counts(), has_transfer))
+        };
+        assert_eq!((0..16).filter(|_| tick(0, false)).count(), 0);
+        assert_eq!((0..64).filter(|_| tick(15, true)).count(), 16);
     }
 }

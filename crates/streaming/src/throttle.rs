@@ -1,9 +1,12 @@
 //! The rate at which a node stores fetched data while the cluster has clients. Pure.
 //!
-//! The rate begins low, grows while the clients of all members fare as before, and halves as soon as they suffer. Their
+//! The rate begins low, grows while the clients of all members fare as before, and falls as soon as they suffer. Their
 //! latency is the signal, because a transfer also costs the sources and the network, which this node cannot see.
 
-use crate::{foreground::is_strained, limits};
+use crate::{
+    foreground::{has_p99_risen, is_strained},
+    limits,
+};
 use kula_types::{Mono, span::millis};
 use kula_wire::verbs::streaming::Foreground;
 use std::time::Duration;
@@ -32,11 +35,13 @@ impl Throttle {
     /// Adjusts the rate to the requests of all members in the last tick.
     pub fn adjust(&mut self, foreground: Foreground) {
         let used_bytes_s = std::mem::take(&mut self.recent_bytes) * 1_000 / millis(limits::TICK);
-        self.is_yielding = is_strained(foreground);
+        self.is_yielding = has_p99_risen(foreground);
         let bytes_s = if foreground.requests == 0 {
             limits::RATE_MAX
-        } else if self.is_yielding {
+        } else if is_strained(foreground) {
             self.bytes_s.min(used_bytes_s) / 2
+        } else if self.is_yielding {
+            self.bytes_s.min(used_bytes_s) / 8 * 7
         } else {
             self.bytes_s + self.bytes_s / 8
         };
@@ -90,5 +95,7 @@ mod tests {
             "it never stops"
         );
         assert_eq!(after(0, 0), 16_000, "nobody is there to yield to");
+        assert_eq!(after(50, 1), 16_000, "one slow request is chance");
+        assert!((13_900..14_100).contains(&after(1_000, 15)), "the 99th percentile is past its limit");
     }
 }
