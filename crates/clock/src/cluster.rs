@@ -134,7 +134,7 @@ impl ClusterClock {
 
     /// Remaining wait before a starting node may take requests. The wait ends when the node knows the cluster's time
     /// and that time is past the last process's lease (ADR 0009), or at the latest after the length of a lease. Call
-    /// this method again after the returned time; zero is final.
+    /// this method again after the returned time, until it is zero.
     pub fn settles_in(&self) -> Duration {
         let left = LEASE.saturating_sub(self.mono().since(self.started));
         let lease = self.leased.unwrap_or(Timestamp::MIN).micros().saturating_sub(self.wall().micros()).max(0);
