@@ -130,14 +130,11 @@ impl Table {
         let Ok(body) = serde_json::to_vec(&batch) else { unreachable!("items hold text and numbers") };
         let mut headers = self.headers()?;
         set(&mut headers, CONTENT_TYPE.as_str(), "application/json")?;
+        let path = format!("/kv/{}/{}:batch", self.keyspace, self.table);
         let message = Message {
-            binary: None,
-            method: Method::POST,
-            path: format!("/kv/{}/{}:batch", self.keyspace, self.table),
-            headers,
-            body: body.into(),
             batch_items: Some(batch.items.len()),
             response_bytes_max: BATCH_RESPONSE_BYTES_MAX,
+            ..Message::new(Method::POST, path, headers, body.into())
         };
         let answer = self.client.send(self.subject(kind, None, group.owner.as_ref()), message, self.timeout).await?;
         let outcomes: Outcomes = serde_json::from_slice(&answer.response.body)

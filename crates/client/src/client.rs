@@ -245,16 +245,7 @@ fn let_end(
 }
 
 fn get(path: String) -> Message {
-    let (headers, body) = (HeaderMap::new(), Bytes::new());
-    Message {
-        method: Method::GET,
-        path,
-        headers,
-        body,
-        batch_items: None,
-        response_bytes_max: RING_BYTES_MAX,
-        binary: None,
-    }
+    Message { response_bytes_max: RING_BYTES_MAX, ..Message::new(Method::GET, path, HeaderMap::new(), Bytes::new()) }
 }
 
 /// The result of the attempt that decided the request.

@@ -3,7 +3,7 @@
 use crate::{
     ArgumentError, Credentials, Proxy,
     https::Https,
-    limits::{ANSWER_GRACE, CONNECT_MAX, IDLE_CONNECTIONS_MAX, IDLE_TIME_MAX},
+    limits::{ANSWER_GRACE, CONNECT_MAX, IDLE_CONNECTIONS_MAX, IDLE_TIME_MAX, RESPONSE_BYTES_MAX},
 };
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
@@ -63,6 +63,11 @@ pub struct Response {
 }
 
 impl Message {
+    /// A request that is no batch, goes over HTTP only, and takes a response of up to `limits::RESPONSE_BYTES_MAX`.
+    pub const fn new(method: Method, path: String, headers: HeaderMap, body: Bytes) -> Message {
+        Message { method, path, headers, body, batch_items: None, response_bytes_max: RESPONSE_BYTES_MAX, binary: None }
+    }
+
     /// Number of keys that the request concerns.
     pub fn keys(&self) -> usize {
         self.batch_items.unwrap_or(1)

@@ -5,7 +5,7 @@ use crate::{
     answer::{self, ForeignResponse},
     client::NodeAnswer,
     http::{Message, checked},
-    limits::{RESPONSE_BYTES_MAX, TIMEOUT_DEFAULT, TIMEOUT_MAX},
+    limits::{TIMEOUT_DEFAULT, TIMEOUT_MAX},
     machine::{Applied, Kind, Subject},
 };
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
@@ -88,7 +88,7 @@ impl Table {
         let key = PartitionKey::copy_from(key.as_ref());
         let mut headers = self.headers()?;
         context.describe(&mut headers)?;
-        let mut message = self.message(Method::GET, self.path_of(&key), headers, Bytes::new());
+        let mut message = Message::new(Method::GET, self.path_of(&key), headers, Bytes::new());
         message.binary = Some(self.binary(&key, context, Operation::Get));
         let subject = self.subject(Kind::Read, Some(&key), context.owner());
         let answer = self.client.send(subject, message, self.timeout).await?;
@@ -121,7 +121,7 @@ impl Table {
         let key = PartitionKey::copy_from(key);
         let mut headers = self.headers()?;
         write.describe(self.consistency, &mut headers)?;
-        let mut message = self.message(method, self.path_of(&key), headers, value);
+        let mut message = Message::new(method, self.path_of(&key), headers, value);
         if message.body.len() <= CLIENT_VALUE_BYTES_MAX {
             message.binary = Some(self.binary(&key, &write.context, write.operation(&message)));
         }
@@ -154,10 +154,6 @@ impl Table {
         Ok(headers)
     }
 
-    const fn message(&self, method: Method, path: String, headers: HeaderMap, body: Bytes) -> Message {
-        Message { method, path, headers, body, batch_items: None, response_bytes_max: RESPONSE_BYTES_MAX, binary: None }
-    }
-
     fn binary(&self, key: &PartitionKey, context: &Context, operation: Operation) -> Request {
         Request {
             keyspace: self.keyspace.as_str().into(),
@@ -177,7 +173,7 @@ impl Scan {
         let Some(after) = &self.after else { return Ok(None) };
         let table = &self.table;
         let path = format!("/kv/{}/{}?limit=1000&key-encoding=base64url&after={after}", table.keyspace, table.table);
-        let message = table.message(Method::GET, path, table.headers()?, Bytes::new());
+        let message = Message::new(Method::GET, path, table.headers()?, Bytes::new());
         let answer = table.client.send(table.subject(Kind::Page, None, None), message, table.timeout).await?;
         let page = answer::page(&answer.response).map_err(|error| foreign(&answer, error))?;
         if page.next.as_ref() == Some(after) {

@@ -2,10 +2,7 @@
 
 use crate::http::Message;
 use crate::{
-    ClientError, Context, Table, Write,
-    answer::ForeignResponse,
-    limits::{ELEMENTS_AT_ONCE, RESPONSE_BYTES_MAX},
-    machine::Kind,
+    ClientError, Context, Table, Write, answer::ForeignResponse, limits::ELEMENTS_AT_ONCE, machine::Kind,
     table::foreign,
 };
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
@@ -147,15 +144,7 @@ impl<T> Typed<T> {
         let key = URL_SAFE_NO_PAD.encode(self.key.as_bytes());
         let (path, headers) =
             (format!("/crdt/{keyspace}/{table}/{key}?key-encoding=base64url{query}"), self.table.headers()?);
-        Ok(Message {
-            method,
-            path,
-            headers,
-            body,
-            batch_items: None,
-            response_bytes_max: RESPONSE_BYTES_MAX,
-            binary: None,
-        })
+        Ok(Message::new(method, path, headers, body))
     }
 }
 
