@@ -1,7 +1,7 @@
 //! The binary connections of a client, one for each node (`docs/adr/0023-clients-on-the-peer-port.md`).
 //!
-//! They are opened when a ring is learned, so no request waits for one. An attempt goes over HTTP whenever it certainly had
-//! no effect here.
+//! Connections are opened when a ring is learned, so no request waits for one. An attempt goes over HTTP whenever it
+//! certainly had no effect here.
 
 use crate::{
     Applied, ClientError, Connection, Credentials,

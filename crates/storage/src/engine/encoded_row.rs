@@ -16,7 +16,7 @@ const BUFFER_OVERHEAD_BYTES: usize = 40;
 pub(super) struct EncodedRow(Bytes);
 
 impl EncodedRow {
-    /// None if the row takes more than `ENCODED_ROW_HEAP_BYTES_MAX`.
+    /// The encoded form of a row; None if the row and its clustering key take more than `ENCODED_ROW_HEAP_BYTES_MAX`.
     pub fn of(position: &ClusteringKey, row: &Row) -> Option<EncodedRow> {
         if position.as_bytes().len() + row.heap_bytes() > ENCODED_ROW_HEAP_BYTES_MAX {
             return None;
