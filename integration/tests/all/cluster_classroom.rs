@@ -34,7 +34,8 @@ fn a_node_gets_what_it_missed_by_hints_alone_and_by_reads_alone() {
             assert_eq!(answer.status, 204, "{}", answer.text());
         }
     };
-    KEYS.for_each(|key| put(&cluster, key, &format!("old {key}"), "two"));
+    // At a lower level the kill can come before n4 has stored the last key.
+    KEYS.for_each(|key| put(&cluster, key, &format!("old {key}"), "all"));
     cluster.kill(4);
     KEYS.for_each(|key| put(&cluster, key, &format!("new {key}"), "one"));
     cluster.restart(4);
@@ -45,8 +46,9 @@ fn a_node_gets_what_it_missed_by_hints_alone_and_by_reads_alone() {
     for key in KEYS {
         wait_for("the hint", WITHIN, || has(&cluster, "by_hints", key, &format!("new {key}")));
         assert!(has(&cluster, "by_reads", key, &format!("old {key}")), "nobody has read {key} yet");
+        // A read at ONE may be hedged to n4, whose old value would be a correct answer.
         let read =
-            cluster.node(2).ask("GET", &format!("/kv{}", path("by_reads", key)), &[("Kula-Consistency", "one")], b"");
+            cluster.node(2).ask("GET", &format!("/kv{}", path("by_reads", key)), &[("Kula-Consistency", "two")], b"");
         assert_eq!(read.text(), format!("new {key}"));
         wait_for("the repair", WITHIN, || has(&cluster, "by_reads", key, &format!("new {key}")));
     }

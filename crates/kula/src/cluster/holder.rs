@@ -63,6 +63,14 @@ fn listening(table: &str, address: SocketAddr) -> Vec<u64> {
 mod tests {
     use super::*;
 
+    /// Whether `holds` comes true within 10 s. A child that another test spawns has copies of all sockets until its `exec`.
+    fn eventually(holds: impl Fn() -> bool) -> bool {
+        (0..1_000).any(|_| {
+            std::thread::sleep(std::time::Duration::from_millis(10));
+            holds()
+        })
+    }
+
     #[test]
     fn a_listener_is_found_by_its_port() {
         // An address that no other test listens at: a port of 127.0.0.1 that is given back may be taken at once.
@@ -71,8 +79,8 @@ mod tests {
         assert!(is_taken(address));
         assert_eq!(listener(address), Some(i32::try_from(std::process::id()).unwrap()));
         drop(taken);
-        assert!(!is_taken(address));
-        assert_eq!(listener(address), None);
+        assert!(eventually(|| !is_taken(address)));
+        assert!(eventually(|| listener(address).is_none()));
     }
 
     #[cfg(target_endian = "little")]
