@@ -3,7 +3,7 @@
 //! All of 127.0.0.0/8 is this machine, so each client has an address of its own.
 
 use crate::harness::{Node, Sandbox, binary};
-use rustix::net::{AddressFamily, SocketType, bind, connect, socket};
+use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, connect, socket_with};
 use std::{
     io::{self, Read, Write},
     net::{Ipv4Addr, SocketAddr, TcpStream},
@@ -26,7 +26,8 @@ impl Caller {
 
     fn open(&mut self) -> io::Result<&mut TcpStream> {
         if self.stream.is_none() {
-            let new = socket(AddressFamily::INET, SocketType::STREAM, None)?;
+            // Nodes of other tests would inherit the socket, and keep its connection open.
+            let new = socket_with(AddressFamily::INET, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
             bind(&new, &SocketAddr::from((self.from, 0)))?;
             connect(&new, &self.to)?;
             let new = TcpStream::from(new);

@@ -1,6 +1,6 @@
 //! A client that sends exactly the bytes it is told to.
 
-use rustix::net::{AddressFamily, SocketType, bind, connect, socket};
+use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, connect, socket_with};
 use serde_json::Value;
 use std::{
     io::{Read, Write},
@@ -59,7 +59,7 @@ impl Client {
 
     /// As a client of another machine: all of 127.0.0.0/8 is this one.
     pub fn from(ip: [u8; 4], address: SocketAddr) -> Client {
-        let socket = socket(AddressFamily::INET, SocketType::STREAM, None).unwrap();
+        let socket = socket_with(AddressFamily::INET, SocketType::STREAM, SocketFlags::CLOEXEC, None).unwrap();
         bind(&socket, &SocketAddr::from((ip, 0))).unwrap();
         connect(&socket, &address).unwrap();
         Client::over(socket.into())
