@@ -38,7 +38,8 @@ fn kind<T: std::fmt::Debug>(outcome: Result<T, ClientError>) -> ErrorKind {
 fn pages_and_prepared_statements_go_on_at_another_node_and_after_restarts() {
     let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cql_pages", 3);
-    let mut cluster = Cluster::start(&sandboxes);
+    // The burst below fills the usual small memtable, whose flush would then decide whether writes are refused.
+    let mut cluster = Cluster::start_with(&sandboxes, &["--set", "storage.memtable_heap=32000000"]);
     let cql = sandboxes.cql(1, CLIENT);
     create_table(&cql, 3);
     let insert = cql.prepare("INSERT INTO shop.t (k, c, v) VALUES (1, ?, 'x')").unwrap();
