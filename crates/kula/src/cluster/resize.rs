@@ -70,10 +70,7 @@ impl Cluster {
         let client = RingClient::new(first);
         self.wait_for_transfer(&client)?;
         let ring = client.get("/v1/ring").map_err(refused)?;
-        let is_member = |member: &&Member| {
-            ring["nodes"].as_array().into_iter().flatten().any(|node| node["name"] == member.name.as_str())
-        };
-        let leaving: Vec<&Member> = self.surplus.iter().filter(is_member).collect();
+        let leaving: Vec<&Member> = self.surplus.iter().filter(|member| is_in(&ring, member)).collect();
         if let Some(dead) = leaving.iter().find(|member| Process::find(member).is_none()) {
             let name = &dead.name;
             let why = format!("{name} does not run, and must hand on its data: kula cluster start {name}");
@@ -84,6 +81,10 @@ impl Cluster {
                 .commit(leaving.iter().map(|member| json!({ "change": "leave", "node": member.name })))
                 .map_err(refused)?;
             self.wait_for_transfer(&client)?;
+            let ring = client.get("/v1/ring").map_err(refused)?;
+            if let Some(member) = leaving.iter().find(|member| is_in(&ring, member)) {
+                return Err(not_resized(format!("the transfer was aborted, and {} is still a member", member.name)));
+            }
         }
         for member in &self.surplus {
             if let Some(process) = Process::find(member)
@@ -104,6 +105,16 @@ impl Cluster {
         }
         let began = now();
         self.wait_for_transfer(&first)?;
+        if let Ok(ring) = first.get("/v1/ring")
+            && let Some(member) = self.members.iter().find(|member| !is_in(&ring, member))
+        {
+            let why = format!(
+                "{} has left, or its join was aborted; remove {} before it joins again",
+                member.name,
+                member.directory.display()
+            );
+            return Err(ClusterError::NotResized { nodes: self.plan.nodes, why });
+        }
         Ok(Some(began.elapsed()))
     }
 
@@ -125,6 +136,11 @@ impl Cluster {
             std::thread::sleep(TRANSFER_LOOK_EVERY);
         }
     }
+}
+
+/// Whether an answer of `/v1/ring` lists the node.
+fn is_in(ring: &Value, member: &Member) -> bool {
+    ring["nodes"].as_array().into_iter().flatten().any(|node| node["name"] == member.name.as_str())
 }
 
 fn reason_of(failure: &Failure) -> String {
