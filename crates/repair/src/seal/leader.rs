@@ -69,6 +69,7 @@ impl Leader<'_> {
     /// breaks gets a few tries, because it would otherwise end a round of hours.
     async fn on_all(&mut self, step: Step) -> Result<(), Blocked> {
         let (mut left, mut wait, mut silent_tries) = (self.members.clone(), limits::RETRY, 0);
+        let began = self.node.now.get();
         loop {
             let answers = join_all(left.iter().map(|member| self.ask(*member, step))).await;
             silent_tries = if answers.contains(&Err(Blocker::Unreachable)) { silent_tries + 1 } else { 0 };
@@ -86,7 +87,8 @@ impl Leader<'_> {
                 }
             }
             let Some(blocked) = first_blocked else { return Ok(()) };
-            if wait >= limits::SEAL_POLL_MAX {
+            // A single answer may take `SEAL_STEP_MAX`, so the number of polls says little.
+            if self.node.now.get().since(began) >= limits::SEAL_POLL_MAX {
                 self.node.note(Note::SealBlocked(blocked));
             }
             self.node.sleep(wait).await;
