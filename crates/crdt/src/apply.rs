@@ -108,8 +108,14 @@ impl<C: Cluster> Applying<'_, C> {
         let mut changes: Changes = additions.into_iter().map(added).collect();
         for removal in removals {
             match (removal, context) {
-                // The owners that a read asks may lack what the context names, so the dots are removed unseen.
-                (Removal::Cell(at), Some(context)) => changes.entry(at).or_default().removed = context.dots.clone(),
+                (Removal::Cell(at), Some(context)) => {
+                    if context.has_overflow() {
+                        self.remove(Slice::row(at.row.clone().unwrap_or_default()), Some(context), &mut changes)
+                            .await?;
+                    }
+                    // The owners that a read asks may lack what the context names, so the dots are removed unseen.
+                    changes.entry(at).or_default().removed.join(context.dots.clone());
+                }
                 (Removal::Cell(at), None) => {
                     self.remove(Slice::row(at.row.unwrap_or_default()), None, &mut changes).await?;
                 }
@@ -257,12 +263,12 @@ fn removal(at: &CellAt, dots: &Dots, context: Option<&Context>) -> Result<Option
         change.reset = seen.filter(|seen| seen.count > removed);
         return Ok(change.reset.is_some().then_some(change));
     }
-    if context.is_none() {
-        // An owner that has missed a write must not show what that write had replaced.
-        change.removed = dots.seen.clone();
-    }
     let mut shown = dots.clone();
-    shown.live.retain(|dot, _| context.is_none_or(|context| context.dots.contains(*dot)));
+    match context {
+        Some(context) => context.retain_seen(at, &mut shown),
+        // An owner that has missed a write must not show what that write had replaced.
+        None => change.removed = dots.seen.clone(),
+    }
     shown_dots(&shown, &mut change.removed)?;
     Ok((!change.removed.is_empty()).then_some(change))
 }
@@ -272,7 +278,7 @@ fn first_try(Minted { dot, date, cells }: Minted) -> Delta {
     let mut partition = Partition::default();
     for cell in cells {
         let mut dots = cell.dots(dot, date, Entry::Sole);
-        // An actor's addition of an element replaces its earlier ones, so an element has one dot for each actor.
+        // An actor's addition of an element replaces its earlier ones of this epoch.
         if matches!(cell.change.effect, Some(Effect::Put(_))) {
             dots.seen.insert(dot, 0);
         }

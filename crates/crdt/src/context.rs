@@ -8,9 +8,9 @@ use kula_lattice::{
     context,
     entry::{EntryCell, Total},
 };
-use kula_types::{Actor, Dot};
+use kula_types::{Actor, Dot, Timestamp};
 use std::collections::BTreeMap;
-use xxhash_rust::xxh3::xxh3_64;
+use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 /// The version of a token with this body. Version 1 is that of buckets.
 const VERSION: u8 = 2;
@@ -21,6 +21,16 @@ pub struct Context {
     pub(crate) dots: Seen,
     /// The additions that each counter had, by the hash of its row's key. A fold replaces their dots, but not their number.
     counters: BTreeMap<u64, Total>,
+    /// The older entries of a cell that has too many for `dots`.
+    overflow: Option<Overflow>,
+}
+
+/// The entries of a cell up to a date, apart from those that the context names. A removal reads them again.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct Overflow {
+    through: Timestamp,
+    /// Hash of the row's key and of their dots. It differs if the removal finds an entry that the reader has not seen.
+    hash: u64,
 }
 
 /// The dots that a removal of this cell takes: its entries, and the other tries of those that are retries.
@@ -46,24 +56,57 @@ impl Context {
         shown_dots(dots, &mut self.dots)
     }
 
+    /// The context of a single cell whose dots do not fit a token. It names the newest entries, and has a hash of the others.
+    pub(crate) fn of_large_cell(at: &CellAt, dots: &Dots) -> Result<Context, UnreadableEntry> {
+        let mut dates: Vec<Timestamp> = dots.live.values().map(|live| live.hlc).collect();
+        dates.sort_unstable_by(|one, other| other.cmp(one));
+        let (mut named, mut context) = (dots.clone(), Context::default());
+        // Each turn names at most half as many entries.
+        while let Some(&through) = dates.get(named.live.len() / 2) {
+            named.live.retain(|_, live| live.hlc > through);
+            context = Context::default();
+            shown_dots(&named, &mut context.dots)?;
+            context.overflow = Some(context.overflow_of(at, dots, through));
+            if context.fits() {
+                break;
+            }
+        }
+        Ok(context)
+    }
+
+    fn overflow_of(&self, at: &CellAt, dots: &Dots, through: Timestamp) -> Overflow {
+        let mut hasher = Xxh3::with_seed(hash_of(at));
+        for (dot, _) in dots.live.iter().filter(|(dot, live)| live.hlc <= through && !self.dots.contains(**dot)) {
+            [dot.actor().0, dot.epoch().into(), dot.seq()]
+                .iter()
+                .for_each(|number| hasher.update(&number.to_le_bytes()));
+        }
+        Overflow { through, hash: hasher.digest() }
+    }
+
+    /// Whether a removal must read a cell to find all that the reader has seen.
+    pub(crate) fn has_overflow(&self) -> bool {
+        self.overflow.is_some()
+    }
+
+    /// Keeps the entries of a cell that the reader is known to have seen.
+    pub(crate) fn retain_seen(&self, at: &CellAt, dots: &mut Dots) {
+        let overflow = self.overflow.filter(|seen| *seen == self.overflow_of(at, dots, seen.through));
+        dots.live.retain(|dot, live| self.dots.contains(*dot) || overflow.is_some_and(|seen| live.hlc <= seen.through));
+    }
+
     pub(crate) fn total_of(&self, counter: &CellAt) -> Option<Total> {
         self.counters.get(&hash_of(counter)).copied()
     }
 
     /// Whether a token has room for all of it.
     pub(crate) fn fits(&self) -> bool {
-        self.encode(usize::MAX).len() <= context::BODY_BYTES_MAX
+        self.encode().len() <= context::BODY_BYTES_MAX
     }
 
-    /// The token. Only a single item with thousands of additions does not fit, and a removal then takes a part of them.
+    /// The token. The context of a page always fits one.
     pub fn seal(&self, target: &Target, with: &ContextKey) -> String {
-        let mut runs = self.dots.len();
-        let mut body = self.encode(runs);
-        while body.len() > context::BODY_BYTES_MAX && runs > 0 {
-            runs = runs * 3 / 4;
-            body = self.encode(runs);
-        }
-        with.seal(VERSION, &body, target.table.id, &target.key)
+        with.seal(VERSION, &self.encode(), target.table.id, &target.key)
     }
 
     /// Decodes a token. Fails unless it was made for this table and key, with one of `keys`.
@@ -72,14 +115,14 @@ impl Context {
         Context::decode(&body).ok_or(ContextError::Malformed)
     }
 
-    fn encode(&self, runs_max: usize) -> Vec<u8> {
+    fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         put_varint(self.counters.len() as u64, &mut out);
         for (hash, total) in &self.counters {
             out.extend_from_slice(&hash.to_le_bytes());
             total.encode(&mut out);
         }
-        let runs: Vec<_> = self.dots.iter().take(runs_max).collect();
+        let runs: Vec<_> = self.dots.iter().collect();
         for chain in runs.chunk_by(|one, other| (one.actor, one.epoch) == (other.actor, other.epoch)) {
             out.extend_from_slice(&chain[0].actor.0.to_le_bytes());
             put_varint(chain[0].epoch.into(), &mut out);
@@ -90,6 +133,10 @@ impl Context {
                 put_varint(run.seq - run.prev, &mut out);
                 last = run.seq;
             }
+        }
+        if let Some(Overflow { through, hash }) = self.overflow {
+            // The epoch and the count of a chain without intervals mark the overflow.
+            out.extend([&hash.to_le_bytes()[..], &[0, 0], &through.micros().to_le_bytes()].concat());
         }
         out
     }
@@ -102,8 +149,12 @@ impl Context {
         while input.remaining() > 0 {
             let actor = Actor(u64::from_le_bytes(input.array().ok()?));
             let epoch = u32::try_from(input.varint().ok()?).ok()?;
-            let mut seq = 0_u64;
-            for _ in 0..input.varint().ok()? {
+            let (intervals, mut seq) = (input.varint().ok()?, 0_u64);
+            if intervals == 0 {
+                let through = Timestamp::from_micros(i64::from_le_bytes(input.array().ok()?)).ok()?;
+                context.overflow = Some(Overflow { through, hash: actor.0 });
+            }
+            for _ in 0..intervals {
                 let prev = seq.checked_add(input.varint().ok()?)?;
                 seq = prev.checked_add(input.varint().ok().filter(|length| *length > 0)?)?;
                 context.dots.insert(Dot::new(actor, epoch, seq).ok()?, prev);
@@ -120,19 +171,20 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_context_reads_back(dots in vec((0..3u64, 0..2u32, 0..500u64, 1..4u64), 0..40), totals in vec(any::<(u64, u64, i128)>(), 0..4)) {
+        fn a_context_reads_back(dots in vec((0..3u64, 0..2u32, 0..500u64, 1..4u64), 0..40), totals in vec(any::<(u64, u64, i128)>(), 0..4), overflow in any::<Option<(u32, u64)>>()) {
+            let overflow = overflow.map(|(micros, hash)| Overflow { through: Timestamp::from_micros(micros.into()).unwrap(), hash });
             let counters = totals.into_iter().map(|(hash, count, sum)| (hash, Total { count, sum })).collect();
-            let mut context = Context { counters, ..Context::default() };
+            let mut context = Context { counters, overflow, ..Context::default() };
             for (actor, epoch, prev, length) in dots {
                 context.dots.insert(Dot::new(Actor(actor), epoch, prev + length).unwrap(), prev);
             }
-            prop_assert_eq!(Context::decode(&context.encode(usize::MAX).into()), Some(context));
+            prop_assert_eq!(Context::decode(&context.encode().into()), Some(context));
         }
 
         #[test]
         fn any_bytes_are_a_context_or_none(body in vec(prop_oneof![0..3u8, any::<u8>()], 0..60)) {
             if let Some(context) = Context::decode(&body.into()) {
-                prop_assert_eq!(Context::decode(&context.encode(usize::MAX).into()), Some(context));
+                prop_assert_eq!(Context::decode(&context.encode().into()), Some(context));
             }
         }
     }

@@ -53,6 +53,11 @@ pub fn page(table: &Table, rows: &Partition, rest: Option<&Bound<ClusteringKey>>
         shown = &shown[..shown.len() * 3 / 4];
         context = context_of(shown)?;
     }
+    if let [(at, dots)] = shown
+        && !context.fits()
+    {
+        context = Context::of_large_cell(at, dots)?;
+    }
     let value = value_of(ty, shown)?;
     let (is_empty, value) = (value.is_none(), value.unwrap_or_else(|| empty(ty)));
     let last = match rest {

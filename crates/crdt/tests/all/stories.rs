@@ -2,8 +2,8 @@
 
 use crate::replicas::block_on;
 use crate::replicas::{Node, Replicas};
-use kula_crdt::{CrdtError, FoldOutcome, apply, fold};
-use kula_lattice::codec::encode_partition;
+use kula_crdt::{Context, CrdtError, FoldOutcome, apply, fold};
+use kula_lattice::{ContextKey, codec::encode_partition};
 use kula_schema::TableKind;
 use kula_types::Horizon;
 use serde_json::{Value, json};
@@ -207,4 +207,42 @@ fn a_removal_of_many_fields_is_written_in_parts() {
     node.change(json!({"remove": names}), None);
     assert_eq!(node.get().value, json!({}));
     assert!(node.replicas.sent.borrow().iter().all(|delta| delta.rows.len() < 2 * 4_096));
+}
+
+/// Makes an addition under 600 actors, as restarts or rounds of the seal do. Returns the context of a read, after its way through a token.
+fn added_often(replicas: &Rc<Replicas>, addition: &Value) -> Context {
+    (0..600).for_each(|_| replicas.node(Some(0)).change(addition.clone(), None));
+    let (node, key) = (replicas.node(Some(0)), ContextKey { id: 1, secret: [7; 32] });
+    let target = node.request(addition, None, None).unwrap().target;
+    Context::open(&node.get().context.seal(&target, &key), &target, &[key]).unwrap()
+}
+
+#[test]
+fn a_removal_takes_all_that_was_seen_though_a_token_cannot_name_it() {
+    let field = json!({"update": {"x": {"set": {"add": ["a"]}}}});
+    for (kind, addition, removal) in [
+        (TableKind::Set, json!({"add": ["x"]}), json!({"remove": ["x"]})),
+        (TableKind::Flag, json!({"set": true}), json!({"set": false})),
+        (TableKind::Map, field, json!({"remove": ["x"]})),
+    ] {
+        let (replicas, node, _) = apart(kind, addition.clone());
+        node.change(removal, Some(added_often(&replicas, &addition)));
+        assert!(node.get().is_empty, "{kind:?}");
+    }
+}
+
+#[test]
+fn a_removal_of_very_many_entries_takes_none_that_was_not_seen() {
+    let (milk, removal) = (|amount| json!({"add": {"milk": amount}}), json!({"remove": ["milk"]}));
+    let (replicas, left, right) = apart(TableKind::Cart, milk(1));
+    let seen = added_often(&replicas, &milk(1));
+    left.change(milk(7), None);
+    left.change(removal.clone(), Some(seen));
+    assert_eq!(left.get().value, json!({"milk": 7}));
+    // This addition is older than those that the reader sees.
+    right.change(milk(10_000), None);
+    let seen = added_often(&replicas, &milk(1));
+    replicas.heal();
+    left.change(removal, Some(seen));
+    assert!(left.get().value["milk"].as_i64() >= Some(10_000));
 }
