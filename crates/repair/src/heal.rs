@@ -214,7 +214,7 @@ async fn heal_table(node: &Node, table: &Table, is_last: bool) -> Result<(), Obs
     let (ring, scope, wanted) = (node.ring(), node.scope(table), node.unknown(table.id));
     // Blocks that are isolated later may have held rows that the comparisons below have counted as present.
     let damaged = node.damaged.borrow().clone();
-    // A range that this node owns again later is streamed to it anew.
+    // A range that this node owns again later is streamed to it anew. ADR 0024 covers its old data.
     let mut whole = wanted.without(&owners::owned(&ring, table, node.me));
     set_whole(node, table.id, &whole, false);
     let mut outcome = Ok(());

@@ -8,6 +8,8 @@ pub enum Rule {
     CheckWhole,
     /// Check and confirm: no node has data of a range that it does not own.
     CheckNoForeignData,
+    /// A node that may have a fence gets a range only while it has nothing of it.
+    EmptyBeforeTransfer,
     /// The round waits until all members know `opened`.
     AwaitOpened,
     /// The round then waits for the requests that began before.

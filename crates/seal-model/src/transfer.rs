@@ -5,6 +5,7 @@
 use crate::{
     cell::Cell,
     node::{NodeId, NodeSet},
+    rule::Rule,
     world::{Setup, World, require},
 };
 
@@ -46,11 +47,13 @@ impl World {
     /// No round holds a transfer up: the round fails instead, unless it is confirmed.
     pub(crate) fn begin_transfer(&mut self, setup: &Setup) -> Option<()> {
         require(self.ring.transfer.is_none() && self.ring.version < 2 * setup.scenario.transfers)?;
+        let (from, to) =
+            if self.ring.owners.contains(NodeId::C) { (NodeId::C, NodeId::N) } else { (NodeId::N, NodeId::C) };
+        let may_have_fence = self[to].seal.fenced > 0 || self[to].awaits_schema;
+        require(setup.allows(Rule::EmptyBeforeTransfer, !may_have_fence || self[to].stored == Cell::default()))?;
         if setup.scenario.is_n_joining && self.ring.version == 0 {
             self[NodeId::N].awaits_schema = true;
         }
-        let (from, to) =
-            if self.ring.owners.contains(NodeId::C) { (NodeId::C, NodeId::N) } else { (NodeId::N, NodeId::C) };
         self.ring.transfer = Some(Transfer { from, to, has_arrived: false });
         self.ring.version += 1;
         Some(())
@@ -78,9 +81,12 @@ impl World {
         Some(())
     }
 
+    /// SSTables are rewritten one by one, in the worst order: the tombstones go first, and the values with the next call.
     pub(crate) fn clean_up(&mut self, node: NodeId) -> Option<()> {
         require(!self.ring.takes_writes(node))?;
-        self[node].stored = Cell::default();
+        let stored = self[node].stored;
+        let values = stored.without_tombstones(stored);
+        self[node].stored = if values == stored { Cell::default() } else { values };
         self[node].healing = None;
         Some(())
     }

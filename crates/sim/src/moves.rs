@@ -73,6 +73,22 @@ pub fn gave_up(world: &mut World, machine: usize, ring: &Ring) {
     }
 }
 
+/// During a transfer a node may drop only the keys that it will get, and whose writes it does not take yet (ADR 0024).
+pub fn drops_leftovers(world: &mut World, machine: usize, ring: &Ring) {
+    if ring.transfer.is_none() {
+        return;
+    }
+    let is_among = |owners: &[NodeId]| owners.iter().any(|owner| world.by_machine.get(owner) == Some(&machine));
+    let is_incoming = |(table, key): &&KeyId| {
+        let settings = world.oracle.tables.get(table).and_then(|table| ring.settings(&table.keyspace));
+        let sets = settings.map(|settings| ring.owner_sets(settings, ring.token(key))).unwrap_or_default();
+        ring.phase(ring.token(key)) == Phase::Old && is_among(&sets.after) && !is_among(&sets.before)
+    };
+    let incoming: BTreeSet<KeyId> = world.oracle.keys.keys().filter(is_incoming).cloned().collect();
+    world.trace.count("clean-ups of leftovers");
+    world.oracle.gave_up(machine, &incoming);
+}
+
 /// Remembers what the new owners of partitions must have at the end.
 fn begin(world: &mut World, ring: &Ring) {
     // Later writes go to both sets of owners, and count in each.

@@ -522,6 +522,7 @@ impl World {
             Observation::HintLost { count } => {
                 self.oracle.violated(format!("n{name} lost {count} hints though its disk is sound"))
             }
+            Observation::CleanUpOrdered { ring } => moves::drops_leftovers(self, process.machine, &ring),
             Observation::RingChanged { ring } => {
                 self.trace.line(self.now, || format!("n{name} has ring {}", described(&ring)));
                 self.replaced(&ring);

@@ -171,6 +171,8 @@ pub enum RepairRequest {
         read: ReadRange,
         incomplete: IncompleteReads,
     },
+    /// Reads all that is stored: also in incomplete ranges, and with sealed tombstones. Streaming finds leftovers so.
+    ReadStored(ReadRange),
     /// Says what the table's hash tree knows about the beginning of a range.
     ReadTree {
         read: TreeRead,

@@ -9,6 +9,7 @@ use crate::{
     foreground::LatencyWatch,
     inbound::event_of,
     intake::{self, Ticket},
+    leftovers::Probe,
     limits,
     machine::{Effect, Event, Machine, PageId, View},
     metrics::Metrics,
@@ -152,11 +153,14 @@ impl StreamingActor {
     }
 
     fn run(&mut self, event: Event, ctx: &mut KulaContext<Self>) {
+        // The state comes first: a confirmation says nothing about a schema that was loaded before it.
+        let schema_state = self.parts.replicas.schema_state();
         let (membership, schema, hints) = (self.membership.load(), self.parts.schema.load(), self.hints.load());
         let peers = &self.parts.peers;
         let view = View {
             now: self.parts.clock.mono(),
             schema: &schema,
+            schema_state,
             ring_version: self.parts.ring.peek().version,
             hints: &hints,
             foreground: self.foreground,
@@ -255,6 +259,7 @@ impl StreamingActor {
                 self.parts.replicas.settle(reply);
             }
             Effect::Read { page, read } => self.read(page, read, ctx),
+            Effect::Probe(probe) => self.probe(probe, ctx),
             Effect::AskProgress { node } => {
                 let reply = back(ctx, move |answer: Result<Result<Progress, TransportError>, Lost>| Event::Reported {
                     node,
@@ -292,7 +297,7 @@ impl StreamingActor {
                 drop(self.parts.storage.shards[usize::from(shard)].tell(Flush { reply }));
             }
             Effect::CleanUp { shard, owned } => {
-                // The bound is ignored, because this is sent once a transfer. The send fails only while the node stops.
+                // The bound is ignored, because this is sent once after a flush. The send fails only while the node stops.
                 drop(self.parts.storage.shards[usize::from(shard)].tell_forced(CleanUp { owned }));
             }
         }
@@ -342,6 +347,13 @@ impl StreamingActor {
         if let Err(back) = self.parts.storage.shards[usize::from(shard)].try_tell(read) {
             back.message.refuse(&back.error);
         }
+    }
+
+    fn probe(&self, probe: Probe, ctx: &KulaContext<Self>) {
+        let reply =
+            back(ctx, move |read| Event::Probed { probe, outcome: read.unwrap_or(Err(StorageError::ShuttingDown)) });
+        // A refused message is answered as lost, and the next tick tries again.
+        drop(self.parts.storage.shards[usize::from(probe.shard)].tell(probe.request(reply)));
     }
 
     fn tick(&mut self, ctx: &mut KulaContext<Self>) {

@@ -148,14 +148,16 @@ pub fn next_change(
         true => calm >= limits::MEETS_WITHIN,
         false => true,
     };
-    // A new owner that does not know the ring yet would refuse its writes.
+    // A new owner that does not know the ring yet would refuse its writes. One with leftovers reports an earlier ring.
     let knows_begun = |node: &NodeId| progress(node).is_some_and(|told| told.ring_version >= transfer.begun);
+    // A partition of such an owner could not leave `Both`, and would take the room of others.
+    let is_unready = |node: &NodeId| is_up(node) && progress(node).is_some() && !knows_begun(node);
     let step = |(&partition, owners): (&u32, &PartitionOwners)| {
         let from = transfer.phases[partition as usize];
         let is_new_down = owners.new.iter().any(|node| !is_up(node));
         let is_back = match from {
             Phase::Old if is_new_down || is_paused || !is_calm(partition) => return None,
-            Phase::Old if !owners.new.iter().all(knows_begun) => return None,
+            Phase::Old if !owners.new.iter().all(knows_begun) || owners.all.iter().any(is_unready) => return None,
             Phase::Old => false,
             // Requests that the old owners can serve must not wait for a new owner that is down.
             Phase::Both { .. } if is_new_down => true,

@@ -14,6 +14,7 @@ mod fixture;
 pub mod foreground;
 mod inbound;
 pub mod intake;
+pub mod leftovers;
 pub mod limits;
 pub mod machine;
 mod metrics;

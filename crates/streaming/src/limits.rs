@@ -54,6 +54,9 @@ pub const MEETS_WITHIN: Duration = Duration::from_millis(500);
 /// Time after which partitions that went back, because their new owner was down, may move again. Members may disagree
 /// about a node for some seconds.
 pub const CALM_AFTER: Duration = Duration::from_secs(4);
+/// Bounds of the time after which leftovers that are still there get another clean-up. Each one costs a flush.
+pub const LEFTOVERS_RETRY_MIN: Duration = Duration::from_secs(1);
+pub const LEFTOVERS_RETRY_MAX: Duration = Duration::from_secs(30);
 /// Interval at which the progress of a transfer is logged.
 pub const LOG_EVERY: Duration = Duration::from_secs(10);
 

@@ -7,12 +7,14 @@ use crate::{
     conductor::{self, MemberView, MovingOwners},
     foreground::sum,
     intake::{self, Intake, Ticket},
+    leftovers::{Leftovers, Probe},
     limits,
     source::{Page, ShardRead, Within},
 };
 use kula_actor::Reply;
 use kula_handoff::HintCounts;
 use kula_placement::{Phase, Ring};
+use kula_replica::SchemaState;
 use kula_ring::RingChange;
 use kula_schema::Schema;
 use kula_storage::{
@@ -32,6 +34,8 @@ pub struct PageId(pub u64);
 pub struct View<'a> {
     pub now: Mono,
     pub schema: &'a Schema,
+    /// Whether `schema` is sure to have all fences.
+    pub schema_state: SchemaState,
     /// Version of the ring by which replicas accept requests. The machine may not have heard of it yet.
     pub ring_version: u64,
     /// Hints that this node keeps.
@@ -92,6 +96,11 @@ pub enum Event {
     Committed,
     /// The answer to `Effect::Flush`.
     Flushed(Flushed),
+    /// The answer to `Effect::Probe`.
+    Probed {
+        probe: Probe,
+        outcome: Result<RangePage, StorageError>,
+    },
     /// Keys of other nodes were found here.
     CleanUpExactly,
     Intake(intake::Event),
@@ -147,6 +156,8 @@ pub enum Effect {
         shard: u16,
         ring_version: u64,
     },
+    /// Send `Probe::request` to its shard. There is one at a time.
+    Probe(Probe),
     /// Let a shard drop the data that other nodes own.
     CleanUp {
         shard: u16,
@@ -176,6 +187,7 @@ pub struct Machine {
     settled: u64,
     settling: Option<u64>,
     clean_up: CleanUp,
+    leftovers: Leftovers,
     pages: BTreeMap<PageId, (Page, Reply<Fetched>)>,
     next_page: u64,
     /// Time of the pending `Event::Woken`.
@@ -188,6 +200,7 @@ impl Machine {
             me,
             sharding,
             moving_owners: MovingOwners::of(&ring),
+            leftovers: Leftovers::new(me, sharding, &ring),
             intake: Intake::new(me, ring, arrived),
             members: BTreeMap::new(),
             foreground: None,
@@ -231,6 +244,8 @@ impl Machine {
                 self.intake(view, intake::Event::Ring(ring), effects);
                 self.moving_owners = MovingOwners::of(self.intake.ring());
                 let ring = self.intake.ring();
+                self.leftovers.take_ring(ring);
+                self.leftovers.tick(view, effects);
                 self.members.retain(|node, _| ring.node(*node).is_some() && ring.transfer.is_some());
                 self.conduct(view, effects);
             }
@@ -265,7 +280,11 @@ impl Machine {
                 (self.drained, self.is_draining) = (is_drained.then_some(begun), false);
             }
             Event::Committed => self.is_committing = false,
-            Event::Flushed(flushed) => self.clean_up.flushed(flushed, view.ring_version, effects),
+            Event::Flushed(flushed) => {
+                self.clean_up.flushed(flushed, view.ring_version, effects);
+                self.leftovers.flushed(view, flushed, effects);
+            }
+            Event::Probed { probe, outcome } => self.leftovers.probed(view, probe, outcome, effects),
             Event::CleanUpExactly => self.clean_up.repeat_exactly(),
             Event::Intake(event) => self.intake(view, event, effects),
         }
@@ -296,6 +315,7 @@ impl Machine {
             }
             return;
         };
+        self.leftovers.tick(view, effects);
         if ring.has_handed_over(self.me) && self.may_make_hints() && !self.is_draining {
             self.is_draining = true;
             effects.push(Effect::DrainRequests { begun: transfer.begun });
@@ -333,12 +353,15 @@ impl Machine {
 
     fn progress(&self, view: View<'_>) -> Progress {
         let kept = view.hints.targets.iter().filter(|hints| hints.count > 0).map(|to| (to.target, to.count));
+        let ring = self.intake.ring();
+        // No partition moves to a member that reports a ring from before the transfer.
+        let unready_for = ring.transfer.as_ref().filter(|_| !self.leftovers.are_gone());
         Progress {
-            ring_version: self.intake.ring().version,
+            ring_version: unready_for.map_or(ring.version, |transfer| transfer.begun.saturating_sub(1)),
             arrived: self.intake.arrived().runs(),
             bytes: self.intake.bytes(),
             hints: kept.chain(self.may_make_hints().then_some((self.me, 0))).collect(),
-            cause: self.intake.cause().to_owned(),
+            cause: self.leftovers.cause().unwrap_or(self.intake.cause()).to_owned(),
         }
     }
 
@@ -418,6 +441,7 @@ mod tests {
                 now,
                 ring_version: ring.version,
                 schema: &schema,
+                schema_state: SchemaState::Confirmed,
                 hints: &hints,
                 foreground: Foreground::default(),
                 reaches: &reaches,
@@ -451,6 +475,7 @@ mod tests {
             now,
             ring_version,
             schema: &schema,
+            schema_state: SchemaState::Confirmed,
             hints: &hints,
             foreground: Foreground::default(),
             reaches: &|_| true,

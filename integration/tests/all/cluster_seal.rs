@@ -2,9 +2,11 @@
 
 use crate::{
     cluster::{Cluster, Sandboxes, wait_for},
+    cluster_grows::{commit, wait_moved},
     harness::{Client, Node, Sandbox, binary},
     storage_tasks::run_task,
 };
+use serde_json::json;
 use std::{
     fs,
     io::Write,
@@ -154,4 +156,49 @@ fn an_import_goes_on_after_the_seal_has_passed_its_beginning() {
     drop(input);
     assert!(import.wait().unwrap().success());
     assert!(node.get("/kv/shop/lww/k0").text().contains("second"));
+}
+
+#[test]
+fn sealed_deletes_stay_when_a_node_gets_back_ranges_of_which_it_has_old_values() {
+    let Some(_) = binary() else { return };
+    let sandboxes = Sandboxes::new("cluster_seal_leftovers", 4);
+    let mut cluster = Cluster::start_with(&sandboxes, SETTINGS);
+    cluster.wait_linked();
+    let first = (**cluster.node(1)).clone();
+    let set_weight_of_n4 =
+        |weight: u32| commit(&first, &[json!({ "change": "weight", "node": "n4", "weight": weight })]);
+    fill(&first);
+    let (data, copy) = (sandboxes.of(4).data(), sandboxes.of(4).directory.join("copy"));
+    assert!(cluster.stop(4).success());
+    assert!(Command::new("cp").arg("-a").args([&data, &copy]).status().unwrap().success());
+    cluster.restart(4);
+    cluster.wait_linked();
+
+    set_weight_of_n4(0);
+    wait_moved(&first);
+    keys("deleted").for_each(|key| write(&first, "DELETE", &key, "all"));
+    for number in 1..=3 {
+        wait_for("the seal to pass the deletes", SEALS_WITHIN, || unsealed(cluster.node(number)) == 0);
+    }
+
+    // The pause lets n4 heal while it owns nothing, and no clean-up begins during a transfer.
+    cluster.kill(4);
+    fs::remove_dir_all(&data).unwrap();
+    fs::rename(&copy, &data).unwrap();
+    set_weight_of_n4(1);
+    let tasks = String::from_utf8(first.kula(&["task", "list"]).stdout).unwrap();
+    let transfer = tasks.split_whitespace().find(|word| word.starts_with("ring-")).unwrap();
+    let steer = |verb| assert!(first.kula(&["task", verb, transfer]).status.success(), "{verb} {transfer}");
+    steer("pause");
+    cluster.spawn_with(4, &["--accept-loss"]);
+    cluster.wait_ready(4);
+    cluster.wait_linked();
+    cluster.wait_complete();
+    steer("resume");
+    wait_moved(&first);
+
+    let status = |key: &str| first.at_level("all").get(&format!("/kv/{key}")).status;
+    keys("deleted").for_each(|key| assert_eq!(status(&key), 404, "{key}"));
+    keys("stays").for_each(|key| assert!(matches!(status(&key), 200 | 300), "{key}"));
+    cluster.assert_calm();
 }

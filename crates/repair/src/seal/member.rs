@@ -100,7 +100,7 @@ fn check_phase(node: &Node, round: &SealRound, phase: impl Fn(&Seal) -> Option<H
     Ok(())
 }
 
-/// Data outside the ranges of this node is in no comparison, and would show again if the node got such a range back.
+/// Data outside the ranges of this node is in no comparison, so its deleted values would outlast their tombstones on disk.
 async fn check_data(node: &Node, round: &SealRound) -> Result<(), Blocker> {
     if heal::inspect(node).await.is_in(&node.schema()) || is_restoring(node).await {
         return Err(Blocker::Incomplete);

@@ -155,6 +155,11 @@ impl Replicas {
         }
     }
 
+    /// The latest `set_schema_state`.
+    pub fn schema_state(&self) -> SchemaState {
+        **self.schema_state.peek()
+    }
+
     /// Tells the replicas whether they can rely on the fences of the published schema.
     pub fn set_schema_state(&self, state: SchemaState) {
         if **self.schema_state.peek() != state {

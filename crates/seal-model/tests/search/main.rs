@@ -73,7 +73,7 @@ mod without {
     tests! {
         check_no_transfer: CheckNoTransfer, two_transfers => Diverged;
         check_whole: CheckWhole, owner_fails => Diverged;
-        check_no_foreign_data: CheckNoForeignData, two_transfers => Diverged;
+        empty_before_transfer: EmptyBeforeTransfer, two_transfers => Resurrected;
         await_opened: AwaitOpened, late_writes => WriteRefused;
         drain_requests: DrainRequests, late_writes => WriteRefused;
         batches_after_requests: BatchesAfterRequests, batch => HalfBatch;
@@ -118,6 +118,12 @@ mod redundant {
         assert_safe(&scenarios::hints(), &[Rule::DrainHints]);
         assert_safe(&scenarios::guest(), &[Rule::DrainHints]);
         assert_safe(&scenarios::guest(), &[Rule::DrainGuests]);
+    }
+
+    /// A node drops such data before it gets the range back. The check makes it do so early, so that transfers seldom wait.
+    #[test]
+    fn data_of_other_ranges_never_serves_again() {
+        assert_safe(&scenarios::two_transfers(), &[Rule::CheckNoForeignData]);
     }
 
     /// The finder's own check only lets it clear the record.

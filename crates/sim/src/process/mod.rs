@@ -399,6 +399,10 @@ pub enum Observation {
     HintsDamaged {
         what: String,
     },
+    /// Streaming has told a shard to drop data, under this ring.
+    CleanUpOrdered {
+        ring: Arc<Ring>,
+    },
     RingChanged {
         ring: Arc<Ring>,
     },

@@ -47,6 +47,7 @@ impl Process {
         let view = View {
             now: self.clock.mono(),
             schema: &schema,
+            schema_state: self.repair.as_ref().map(|repair| repair.schema_state()).unwrap_or_default(),
             ring_version: self.ring.version,
             hints: &hints,
             // Latencies are not measured at this level: there are clients, and they fare well.
@@ -129,6 +130,12 @@ impl Process {
                 let question = Box::new(ReadRange { table, after, within, through, partitions_max, bytes_max, reply });
                 step.later.push((0, Message::ReadRange { shard: usize::from(shard), question }));
             }
+            Effect::Probe(probe) => {
+                let request = Box::new(probe.request(Reply::new(move |read| {
+                    post.message(Event::Probed { probe, outcome: read.unwrap_or(Err(StorageError::ShuttingDown)) });
+                })));
+                step.later.push((0, Message::ForRepair { shard: usize::from(probe.shard), request }));
+            }
             Effect::AskProgress { node } => {
                 self.ask(node, &AskProgress, limits::PROGRESS_TIMEOUT, step, move |progress| {
                     post.message(Event::Reported { node, progress });
@@ -157,6 +164,7 @@ impl Process {
                 self.shard(usize::from(shard), step, |machine, _, effects| machine.flush(reply, effects));
             }
             Effect::CleanUp { shard, owned } => {
+                step.outs.push(Out::Observation(Observation::CleanUpOrdered { ring: Arc::clone(&self.ring) }));
                 self.shard(usize::from(shard), step, |machine, lowest, effects| {
                     machine.clean_up(owned, lowest, effects);
                 });

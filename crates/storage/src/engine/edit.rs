@@ -28,6 +28,8 @@ pub struct EditJob {
     restored: BTreeSet<FileId>,
     has_given_up: bool,
     purged: u64,
+    /// Whether a table of the shard has a seal.
+    has_seals: bool,
 }
 
 /// The result of an edit, which is durable.
@@ -45,7 +47,7 @@ pub struct Edited {
 }
 
 impl EditJob {
-    pub fn new(manifest: &Manifest, piece: &Piece) -> EditJob {
+    pub fn new(manifest: &Manifest, piece: &Piece, has_seals: bool) -> EditJob {
         let mut manifest = Manifest { generation: manifest.generation + 1, ..manifest.clone() };
         manifest.tables.retain(|meta| !piece.used_up.contains(&meta.file));
         let mut partly_merged = Vec::new();
@@ -80,7 +82,17 @@ impl EditJob {
         }
         restored.retain(|file| manifest.damaged.iter().all(|range| range.block.file != *file));
         let (added, removed) = (piece.added, piece.used_up.clone());
-        EditJob { manifest, added, removed, partly_merged, set_aside, restored, has_given_up, purged: piece.purged }
+        EditJob {
+            manifest,
+            added,
+            removed,
+            partly_merged,
+            set_aside,
+            restored,
+            has_given_up,
+            purged: piece.purged,
+            has_seals,
+        }
     }
 
     pub fn shard(&self) -> u16 {
@@ -115,8 +127,9 @@ impl EditJob {
             }
         }
         self.restored.iter().for_each(|file| tables::remove_set_aside(disk, directory, *file));
-        if self.manifest.purged_through.is_some() {
-            // A file that returns after a crash is set aside, and then takes space until an operator deletes it.
+        if self.has_seals || self.manifest.purged_through.is_some() {
+            // A file that returns after a crash could have deleted values of a range that this node has got back (ADR 0024).
+            // After a purge it is set aside instead, and takes space until an operator deletes it.
             drop(disk.sync_dir(directory));
         }
     }

@@ -18,7 +18,7 @@ pub enum Incomplete {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IncompleteReads {
     Refused,
-    /// The read gets the data that is here. Only repair reads so, to find out what is missing.
+    /// The read gets the data that is here. Repair reads so to find what is missing, and streaming to find leftovers.
     Served,
 }
 

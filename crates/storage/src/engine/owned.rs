@@ -100,8 +100,8 @@ impl TokenSet {
 /// The tokens that merges keep from a shard's older SSTables. The default keeps everything.
 #[derive(Clone, Debug, Default)]
 pub struct OwnedTokens {
-    /// Highest generation of the SSTables from which data may be dropped. All that they hold was written while this node
-    /// owned at most `by_table`, or a range that it gave up since.
+    /// Highest generation of the SSTables from which data may be dropped. They hold no write from a time when this node
+    /// owns a token outside of `by_table` again.
     pub through: u64,
     /// The data of a table that is missing is kept: guests for other owners, and records of Idempotency-Keys.
     pub by_table: Arc<BTreeMap<TableId, Arc<TokenSet>>>,

@@ -29,7 +29,7 @@ pub struct SliceRead {
     pub(super) found: SlicePage,
     pub(super) sstables: Vec<Arc<Sstable>>,
     /// Purge of the answer; None if the table has no seal, or if the read lacks some of the SSTables.
-    pub(super) purge: Option<ReadPurge>,
+    pub(crate) purge: Option<ReadPurge>,
 }
 
 /// A read of a page of a table's partitions, after one key and up to a token.
@@ -46,14 +46,14 @@ pub struct RangeRead {
     /// The page as far as the memtables have it.
     pub(super) memory: RangePage,
     pub(super) sstables: Vec<Arc<Sstable>>,
-    pub(super) purge: Option<ReadPurge>,
+    pub(crate) purge: Option<ReadPurge>,
 }
 
 /// A read of the next part of a wide partition.
 pub struct PartRead {
     /// The rest of the partition.
     pub(super) slice: Slice,
-    pub(super) read: SliceRead,
+    pub(crate) read: SliceRead,
 }
 
 /// A read that answers a `ReadRange`.

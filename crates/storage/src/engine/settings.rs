@@ -9,7 +9,7 @@ pub type Seals = BTreeMap<TableId, Horizon>;
 
 /// The bounds below which reads of a sealed table leave tombstones out.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct ReadPurge {
+pub(crate) struct ReadPurge {
     table_floor: Option<Key>,
     sealed: Horizon,
 }

@@ -681,7 +681,7 @@ impl Shard {
             return None;
         }
         self.is_editing = true;
-        Some(EditJob::new(&self.manifest, piece))
+        Some(EditJob::new(&self.manifest, piece, !self.seals().is_empty()))
     }
 
     /// Adopts the manifest and the SSTables that the last `edit` made durable.

@@ -5,7 +5,7 @@ use super::{ShardMachine, command::Step, effect::Effect, merge_state::MergeState
 use crate::{
     Inspect, Inspected, RepairRequest, StorageError,
     engine::{
-        BlockId, DamageChange, Done, Job, JobError, ScrubJob, Scrubbed,
+        BlockId, DamageChange, Done, IncompleteReads, Job, JobError, ScrubJob, Scrubbed,
         compaction::Piece,
         sstable::{FileId, SstableMeta},
     },
@@ -44,6 +44,9 @@ impl ShardMachine {
     ) -> Option<WaitingRead> {
         match request {
             RepairRequest::Read { read, incomplete } => return self.begin_read_range(read, incomplete),
+            RepairRequest::ReadStored(read) => {
+                return self.begin_read_range(read, IncompleteReads::Served).map(WaitingRead::without_purge);
+            }
             RepairRequest::ReadTree { read, reply } => reply.send(self.shard.read_tree(read)),
             RepairRequest::KeepLeaves { claim, leaves } => self.shard.keep_leaves(claim, &leaves),
             RepairRequest::SetIncomplete(incomplete) => self.shard.set_incomplete(incomplete),

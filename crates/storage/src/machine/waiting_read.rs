@@ -2,7 +2,7 @@
 
 use crate::{
     RangePage, StorageError,
-    engine::{PageRead, SliceRead},
+    engine::{PageRead, PartRead, SliceRead},
 };
 use kula_actor::{MailboxError, Reply};
 use kula_lattice::SlicePage;
@@ -13,6 +13,16 @@ pub enum WaitingRead {
 }
 
 impl WaitingRead {
+    /// The same read, with sealed tombstones in its answer.
+    pub(super) fn without_purge(mut self) -> WaitingRead {
+        match &mut self {
+            WaitingRead::Slice { read, .. }
+            | WaitingRead::Range { read: PageRead::Part(PartRead { read, .. }), .. } => read.purge = None,
+            WaitingRead::Range { read: PageRead::Whole(read), .. } => read.purge = None,
+        }
+        self
+    }
+
     /// Reads and answers. Returns the number of partitions in a page of them.
     pub fn run(self) -> Result<Option<usize>, StorageError> {
         match self {

@@ -7,7 +7,8 @@ use kula_actor::{Pending, Reply};
 use kula_disk::SimDisk;
 use kula_lattice::{Partition, Slice};
 use kula_storage::{
-    ApplyOp, Command, IdentityFile, OpenedStorage, Progress, RunCommand, SnapshotId, Steer, StorageError, TakeSnapshot,
+    ApplyOp, Command, IdentityFile, OpenedStorage, Progress, RangePage, ReadRange, RepairRequest, RunCommand,
+    SnapshotId, Steer, StorageError, TakeSnapshot,
     engine::{CommitLog, Job, OwnedTokens, PageBudget, Sharding, TokenSet, sstable::SstableMeta},
     machine::{
         Effect, MergeConfig, ShardMachine, Wake,
@@ -226,6 +227,15 @@ impl OneThread {
 
     pub fn read(&self, table: TableId, key: &DecoratedKey) -> Result<Partition, StorageError> {
         self.shards[usize::from(self.sharding.shard_of(key.token))].shard().read(table, key, &Slice::all())
+    }
+
+    /// The first stored key of a token, by `RepairRequest::ReadStored`.
+    pub fn read_stored(&mut self, table: TableId, token: Token) -> RangePage {
+        let (after, (reply, answer)) = (DecoratedKey::before(token), Reply::pair());
+        let read = ReadRange { table, after, within: None, through: token, partitions_max: 1, bytes_max: 1, reply };
+        let shard = &mut self.shards[usize::from(self.sharding.shard_of(token))];
+        shard.repair(RepairRequest::ReadStored(read), None, &mut Vec::new()).unwrap().run().unwrap();
+        answer.now_or_never().unwrap().unwrap().unwrap()
     }
 
     /// Disk space of all SSTables.

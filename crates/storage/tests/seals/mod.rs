@@ -123,6 +123,8 @@ fn a_tombstone_stays_while_its_value_is_outside_of_the_merge() {
     assert!((15..=20).contains(&storage.purged), "{} of 20, with the filter's false hits", storage.purged);
     assert!((980..1_020).all(|number| storage.read(TABLE, &key(number)).unwrap().is_empty()));
     assert!(stored(&disk, 990).rows.get(&row(0)).unwrap().floor.is_some());
+    assert_eq!(storage.read_stored(TABLE, key(990).token).rows.len(), 1, "a search for leftovers finds the key");
+    assert_eq!(storage.read_stored(TABLE, key(2_000).token), kula_storage::RangePage::default());
 
     // The others cause no merge, under this seal or the next ones.
     let generations = storage.generations();

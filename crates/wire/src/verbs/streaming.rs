@@ -113,7 +113,8 @@ pub struct AskProgress;
 
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Progress {
-    /// Version of the receiver's ring, which is durable.
+    /// Version of the receiver's ring, which is durable. While the receiver has old data of ranges that it will get, this
+    /// is the version before the transfer.
     pub ring_version: u64,
     /// Partitions whose data the receiver has fetched, in order.
     #[serde(deserialize_with = "crate::list::grown")]
