@@ -12,12 +12,16 @@ tests:
         alertname: KulaCriticalEvent
         exp_alerts:
           - exp_labels: {severity: critical, instance: b, event: table_cut}
-            exp_annotations: {summary: b has logged table_cut}
+            exp_annotations:
+              summary: b has logged table_cut
+              runbook: docs/runbook.md#an-event-was-logged
       - eval_time: 25m
         alertname: KulaCriticalEvent
         exp_alerts:
           - exp_labels: {severity: critical, instance: a, event: cut_off}
-            exp_annotations: {summary: a has logged cut_off}
+            exp_annotations:
+              summary: a has logged cut_off
+              runbook: docs/runbook.md#an-event-was-logged
       - {eval_time: 45m, alertname: KulaCriticalEvent, exp_alerts: []}
   - name: failed requests count as a share of all, and refusals of bad requests not at all
     interval: 1m
@@ -32,4 +36,6 @@ tests:
         alertname: KulaRequestsFail
         exp_alerts:
           - exp_labels: {severity: critical, instance: a}
-            exp_annotations: {summary: More than 1 % of the requests at a fail}
+            exp_annotations:
+              summary: More than 1 % of the requests at a fail
+              runbook: docs/runbook.md#requests-fail

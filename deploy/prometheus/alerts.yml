@@ -1,4 +1,5 @@
 # Alerts for the nodes of the scrape job `kula`. docs/logs.md says what each event means, docs/metrics.md each metric.
+# Each `runbook` is a path in the repository. A notification template can prefix it with the address of your copy.
 groups:
   - name: kula
     rules:
@@ -8,12 +9,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} does not answer; the last line of its log says why it ended"
+          runbook: docs/runbook.md#a-node-is-down
       - alert: KulaNodeNotReady
         expr: kula_ready == 0
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} takes no requests; kula status says what it waits for"
+          runbook: docs/runbook.md#a-node-is-not-ready
       - alert: KulaRequestsFail
         expr: |
           sum by (instance) (rate(kula_requests_total{outcome=~"unavailable|timeout|overloaded|damaged"}[5m]))
@@ -22,35 +25,41 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "More than 1 % of the requests at {{ $labels.instance }} fail"
+          runbook: docs/runbook.md#requests-fail
       - alert: KulaRangesIncomplete
         expr: kula_repair_incomplete_ranges > 0
         for: 30m
         labels: {severity: critical}
         annotations:
           summary: "Ranges at {{ $labels.instance }} count for no read and do not heal; kula status names the cause"
+          runbook: docs/runbook.md#data-is-damaged-or-incomplete
       - alert: KulaDiskFillsUp
         expr: kula_disk_free_bytes < 0.15 * kula_disk_size_bytes
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "Less than 15 % of the disk of {{ $labels.instance }} is free"
+          runbook: docs/runbook.md#a-disk-is-filling-up
       - alert: KulaFilesRunOut
         expr: kula_process_open_files > 0.9 * kula_process_files_max
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has 90 % of the files open that it may"
+          runbook: docs/runbook.md#files-or-connections-run-out
       - alert: KulaHintsWait
         expr: kula_hints_waiting > 0
         for: 30m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has kept writes for another node for half an hour; see kula hints"
+          runbook: docs/runbook.md#hints-are-piling-up
       - alert: KulaCertificateExpires
         expr: kula_tls_certificate_expires_soon == 1
         labels: {severity: warning}
         annotations:
           summary: "The certificate of {{ $labels.instance }} ends within 30 days; run kula cert rotate"
+          runbook: docs/runbook.md#a-certificate-expires
 
       # The second part finds the events of a start, which happen before the first scrape.
       - record: kula:log_events:recent
@@ -60,13 +69,16 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has logged {{ $labels.event }}"
+          runbook: docs/runbook.md#an-event-was-logged
       - alert: KulaWarningEvent
         expr: kula:log_events:recent{event=~"peer_down|peer_refused|accept_failed|backup_failed|connections_full|mailbox|actor_failed|state_mended|damaged|scrubbed|incomplete|anti_entropy_unfinished|table_mended|table_left_alone|certificates_refused|certificate_expires"}
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has logged {{ $labels.event }}"
+          runbook: docs/runbook.md#an-event-was-logged
       - alert: KulaNoticeEvent
         expr: kula:log_events:recent{event=~"hints_kept|anti_entropy_repaired"}
         labels: {severity: info}
         annotations:
           summary: "{{ $labels.instance }} has logged {{ $labels.event }}"
+          runbook: docs/runbook.md#an-event-was-logged
