@@ -222,6 +222,13 @@ pub(crate) fn of_ring(error: &RingError) -> OperatorError {
             why: why.to_string(),
             next: "kula plan show: which writes may be missing; kula plan commit --accept-loss: goes on".into(),
         },
+        RingError::Transfer(why @ TransferError::Stranded { keyspace }) => OperatorError::PlanConflict {
+            why: why.to_string(),
+            next: format!(
+                "name a data centre that will have nodes (before a commit: kula keyspace alter {keyspace} --rf DC=N), \
+                 or drop the keyspace"
+            ),
+        },
         RingError::Transfer(why) => OperatorError::PlanConflict {
             why: why.to_string(),
             next: "kula plan show: what is planned and under way".into(),

@@ -90,6 +90,7 @@ pub struct Operator {
     subscribers: Arc<Mutex<Vec<Subscriber<CommandDone>>>>,
     pub(crate) sample_log: Arc<Mutex<SampleLog>>,
     started: Mono,
+    build: crate::Build,
 }
 
 /// This node's own copy of a key.
@@ -119,9 +120,15 @@ impl Operator {
             subscribers: Arc::default(),
             sample_log: Arc::default(),
             started,
+            build: crate::Build::default(),
         };
         let child = operator.child();
         (operator, [tasks_child, child])
+    }
+
+    /// A handle whose status reports `build`.
+    pub fn with_build(&self, build: crate::Build) -> Self {
+        Operator { build, ..self.clone() }
     }
 
     /// The parts of the node, also for a higher crate that carries out a command.
@@ -182,7 +189,12 @@ impl Operator {
             incomplete,
         };
         let now = kula_tls::now();
-        let status = Status { warnings: crate::certificates::warnings(&membership, now), ..survey.status() };
+        let status = Status {
+            warnings: crate::certificates::warnings(&membership, now),
+            build: Some(self.build),
+            format: (ring.version > 0).then_some(ring.format),
+            ..survey.status()
+        };
         if status.verdict == crate::Level::Ok && crate::certificates::has_expired(&membership, now) {
             let sentence = "a node's certificate has expired: it is cut off once its links break".into();
             let code = Some(crate::codes::CERTIFICATE_EXPIRED.code);
@@ -454,11 +466,12 @@ impl Operator {
         self.keyspace(name.as_str())
     }
 
-    /// Refuses copies in a data centre that has no nodes: most likely its name is misspelt.
+    /// Refuses copies in a data centre that has no nodes and gets none by the plan: most likely its name is misspelt.
     pub(crate) fn check_datacentres(&self, settings: &KeyspaceSettings) -> Result<(), OperatorError> {
         let ring = self.parts.ring.load();
         let known: Vec<&str> = ring.datacentres.iter().map(|dc| dc.name.as_str()).collect();
-        let is_unknown = |dc: &&String| ring.version > 0 && !known.contains(&dc.as_str());
+        let is_planned = |dc: &str| ring.staged.iter().any(|change| change.datacentre() == Some(dc));
+        let is_unknown = |dc: &&String| ring.version > 0 && !known.contains(&dc.as_str()) && !is_planned(dc);
         settings.rf_by_dc.keys().find(is_unknown).map_or(Ok(()), |dc| {
             let accepts = format!("rf names data centres that have nodes: {}; not {dc:?}", known.join(", "));
             Err(OperatorError::Setting { name: "rf", accepts })

@@ -3,7 +3,7 @@
 use crate::{Operator, OperatorError, error::of_ring, limits, view::health};
 use kula_actor::Reply;
 use kula_gossip::{Membership, PeerView};
-use kula_placement::{KeyspaceSettings, Phase, Replication, Ring, RingNode, StagedChange, TokenRange};
+use kula_placement::{KeyspaceSettings, Phase, Replication, Ring, RingNode, StagedChange, TokenRange, TransferError};
 use kula_ring::{Commit, RingChange, RingError};
 use kula_types::{Name, NodeId};
 use kula_wire::verbs::status::{AskPlainBytes, Health, NodeView};
@@ -92,6 +92,10 @@ pub struct PlanOutcome {
     pub seconds: u64,
     /// The fewest copies of any key that nodes within reach hold meanwhile.
     pub copies_min: usize,
+    /// The fewest replicas of any key after the transfer.
+    pub copies_after: usize,
+    /// Keyspaces that would have no replica. Any such keyspace forbids the commit.
+    pub stranded: Vec<String>,
     /// Warnings to read before the commit.
     pub warnings: Vec<String>,
     /// Token ranges in which writes at `quorum` may be missing afterwards, each as `[after, through]`.
@@ -312,15 +316,16 @@ impl Operator {
             return Err(OperatorError::PlanConflict { why, next: "kula plan remove NODE: gives one up".into() });
         }
         if !recover.accept_loss {
-            let unsure = ring.without_majority(&lost, self.parts().me).and_then(|next| next.unsure_partitions());
-            let unsure = unsure.map_err(|error| of_ring(&error.into()))?;
-            let why = format!(
+            let next = ring.without_majority(&lost, self.parts().me).map_err(|error| of_ring(&error.into()))?;
+            let unsure = next.unsure_partitions().map_err(|error| of_ring(&error.into()))?;
+            let mut why = format!(
                 "{} would be given up for good, and {} left. Writes that were acknowledged may be missing in {}. Make sure \
                  that they stay off: until they reach a node that is left, they may acknowledge writes that nobody keeps",
                 names(&lost),
                 names(&here),
                 partitions_in_words(&ring, &unsure)
             );
+            why.extend(ring.stranded_by(&next).iter().map(|name| format!(". Keyspace {name} loses all its replicas")));
             return Err(OperatorError::PlanConflict { why, next: "kula plan recover --accept-loss: does it".into() });
         }
         self.change_ring(RingChange::Recover { lost }, timeout).await?;
@@ -487,13 +492,14 @@ fn partitions_in_words(ring: &Ring, partitions: &BTreeSet<u32>) -> String {
 
 /// The effect of the step from `ring` to `next`. `loads` are the bytes on each member.
 fn outcome(ring: &Ring, next: &Ring, loads: &BTreeMap<NodeId, u64>, is_up: impl Fn(NodeId) -> bool) -> PlanOutcome {
+    let copies_after = next.keyspaces.values().map(|settings| next.rf_final(settings)).min().unwrap_or(0);
     let Some(transfer) = &next.transfer else {
         let warnings = vec!["no data moves; the change takes effect at once".into()];
-        return PlanOutcome { warnings, ..PlanOutcome::default() };
+        return PlanOutcome { warnings, copies_after, ..PlanOutcome::default() };
     };
     let name = |node: NodeId| next.name_of(node);
     let replications = next.replications();
-    let (mut copies, mut owned_after, mut copies_min) = (BTreeMap::<NodeId, u64>::new(), BTreeMap::new(), usize::MAX);
+    let (mut copies, mut owned_after, mut copies_min) = (BTreeMap::<NodeId, u64>::new(), BTreeMap::new(), copies_after);
     let mut doubled = BTreeSet::new();
     for partition in 0..next.partitions {
         let token = next.range_in(0, partition).through;
@@ -552,7 +558,9 @@ fn outcome(ring: &Ring, next: &Ring, loads: &BTreeMap<NodeId, u64>, is_up: impl 
         owns_before: ring.load(node.id),
         owns_after: if next.is_lost(node.id) { 0.0 } else { share(node.id) },
     });
-    let mut warnings = Vec::new();
+    let stranded = ring.stranded_by(next);
+    let mut warnings: Vec<String> =
+        stranded.iter().map(|keyspace| TransferError::Stranded { keyspace: keyspace.clone() }.to_string()).collect();
     // A data centre with a single rack gets no warning, because no other placement is possible there.
     let has_racks = |dc: &str| {
         let racks = next.nodes.iter().filter(|node| node.dc == dc && !transfer.leaving.contains(&node.id));
@@ -605,7 +613,9 @@ fn outcome(ring: &Ring, next: &Ring, loads: &BTreeMap<NodeId, u64>, is_up: impl 
         bytes: moves.iter().map(|planned| planned.bytes).sum(),
         seconds: busiest_bytes / limits::MOVED_PER_SECOND + limits::TRANSFER_STEPS_SECONDS,
         moves,
-        copies_min: if copies_min == usize::MAX { 0 } else { copies_min },
+        copies_min,
+        copies_after,
+        stranded: stranded.iter().map(Name::to_string).collect(),
         warnings,
         unsure: next.ranges_of(&unsure).iter().map(|range| [range.after.0, range.through.0]).collect(),
         stored_bytes,

@@ -18,6 +18,7 @@ mod ring;
 mod ring_tests;
 mod secret;
 mod settings;
+mod stranded;
 mod transfer;
 #[cfg(test)]
 mod transfer_tests;

@@ -30,9 +30,12 @@ impl Ring {
     }
 
     /// The partitions in which writes at `quorum` may be missing once the lost members are gone, because too many of
-    /// their owners are lost. Empty without a transfer.
+    /// their owners are lost, or because a stranded keyspace has no source at all. Empty without a transfer.
     pub fn unsure_partitions(&self) -> Result<BTreeSet<u32>, TransferError> {
-        let arrivals = self.arrivals_left().into_iter().filter(|arrival| arrival.sources().len() < arrival.need());
+        let arrivals = self.arrivals_left().into_iter().filter(|arrival| {
+            arrival.sources().len() < arrival.need()
+                || self.settings(&arrival.keyspace).is_some_and(|settings| self.is_stranded(settings))
+        });
         let mut unsure: BTreeSet<u32> = arrivals.map(|arrival| arrival.partition).collect();
         if self.transfer.as_ref().is_some_and(|transfer| !transfer.lost_staying().is_empty()) {
             unsure.extend(self.with_transfer_ended(self.version)?.unsure_partitions()?);

@@ -116,6 +116,8 @@ pub enum TransferError {
     UnknownKeyspace { keyspace: Name },
     #[error("no node would be left that owns data")]
     NobodyLeft,
+    #[error("keyspace {keyspace} would have no replica: no node would own data in the data centres that it names")]
+    Stranded { keyspace: Name },
     #[error(
         "a cluster has at most {max} nodes, and would have {nodes} while the data moves; let others leave first, or give members more weight"
     )]
@@ -496,6 +498,19 @@ impl Ring {
 }
 
 impl StagedChange {
+    /// The data centre in which this change places a node.
+    pub fn datacentre(&self) -> Option<&str> {
+        match self {
+            StagedChange::Join { node } | StagedChange::Replace { new: node, .. } => Some(&node.dc),
+            StagedChange::Move { dc, .. } => Some(dc),
+            StagedChange::Leave { .. }
+            | StagedChange::Remove { .. }
+            | StagedChange::Weight { .. }
+            | StagedChange::Replicate { .. }
+            | StagedChange::Partitions { .. } => None,
+        }
+    }
+
     /// The member that this change gives up without a successor.
     pub(crate) fn removed(&self) -> Option<NodeId> {
         if let StagedChange::Remove { node } = self { Some(*node) } else { None }

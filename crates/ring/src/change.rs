@@ -52,6 +52,14 @@ pub enum RingChange {
 impl RingChange {
     /// The next ring, or None if the change makes no difference.
     pub(crate) fn apply(&self, ring: &Ring) -> Result<Option<Ring>, RingError> {
+        let next = self.next_ring(ring)?;
+        if let Some(next) = &next {
+            ring.check_none_stranded(next)?;
+        }
+        Ok(next)
+    }
+
+    fn next_ring(&self, ring: &Ring) -> Result<Option<Ring>, RingError> {
         let mut keyspaces = ring.keyspaces.clone();
         match self {
             RingChange::CreateKeyspace { name, settings, instead_of } => {

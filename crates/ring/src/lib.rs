@@ -11,6 +11,8 @@ mod admission;
 mod adopt;
 mod ballots;
 mod change;
+#[cfg(test)]
+mod change_tests;
 mod cluster_view;
 mod disk;
 #[cfg(test)]

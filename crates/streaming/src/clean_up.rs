@@ -97,7 +97,7 @@ impl CleanUp {
 }
 
 /// The tokens that a member owns, for each table whose keyspace is in the ring. Empty for a node that is no member:
-/// only an operator may decide to drop its data.
+/// only an operator may decide to drop its data. A stranded keyspace is left out, because no other node has its data.
 pub fn owned(me: NodeId, ring: &Ring, schema: &Schema) -> BTreeMap<TableId, Arc<TokenSet>> {
     let Some(index) = ring.nodes.iter().position(|node| node.id == me) else { return BTreeMap::new() };
     let Some(ordinal) = ring.datacentres.iter().position(|dc| dc.name == ring.nodes[index].dc) else {
@@ -107,6 +107,7 @@ pub fn owned(me: NodeId, ring: &Ring, schema: &Schema) -> BTreeMap<TableId, Arc<
     let by_keyspace: BTreeMap<_, _> = ring
         .keyspaces
         .iter()
+        .filter(|(_, settings)| !ring.is_stranded(settings))
         .map(|(keyspace, settings)| {
             let owners = ring.owners_in(ordinal, settings);
             let partitions = (0u32..).zip(&owners).filter(|(_, owners)| is_mine(owners));
@@ -213,5 +214,12 @@ mod tests {
         let mut clean_up = CleanUp::new(SHARDS);
         assert_eq!(asked(&mut clean_up, &ring(3)), 0);
         assert!(!clean_up.is_due());
+    }
+
+    #[test]
+    fn data_that_no_node_owns_is_kept() {
+        let mut facts = ring(2).facts().clone();
+        facts.keyspaces.values_mut().for_each(|settings| settings.rf_by_dc = [("closed".into(), 2)].into());
+        assert_eq!(asked(&mut CleanUp::new(SHARDS), &Ring::new(facts).unwrap()), 0);
     }
 }

@@ -198,7 +198,9 @@ fn incoming(me: NodeId, ring: &Ring) -> Vec<Arrival> {
 
 /// Whether owners within reach have every write of the range that a quorum acknowledged, also a local one of this data centre.
 fn is_held_elsewhere(Arrival { quorum, .. }: &Arrival, reaches: &dyn Fn(NodeId) -> bool) -> bool {
-    quorum.owners.iter().filter(|owner| reaches(**owner)).count() >= quorum.need && quorum.choose(reaches).is_ok()
+    // A stranded keyspace has no owners, and its quorum needs none.
+    let need = quorum.need.max(1);
+    quorum.owners.iter().filter(|owner| reaches(**owner)).count() >= need && quorum.choose(reaches).is_ok()
 }
 
 fn tokens_of<'a>(arrivals: impl IntoIterator<Item = &'a Arrival>) -> ByKeyspace {
@@ -413,5 +415,16 @@ mod tests {
         ] {
             assert!(host.becomes_ready() && host.fetched().is_subset(&host.stored));
         }
+    }
+
+    #[test]
+    fn the_data_of_a_stranded_keyspace_is_no_leftover() {
+        let mut facts = ring(3, 16, 3).facts().clone();
+        let (keyspace, settings) = facts.keyspaces.iter_mut().next().unwrap();
+        let change = StagedChange::Replicate { keyspace: keyspace.clone(), replication: settings.replication() };
+        settings.rf_by_dc = [("closed".into(), 3)].into();
+        let ring = Ring::new(facts).unwrap().with_staged(change).unwrap().begin_transfer(true).unwrap();
+        let me = ring.arrivals_left()[0].node;
+        assert_eq!(incoming(me, &ring), []);
     }
 }

@@ -143,8 +143,14 @@ fn show(plan: &Value, global: &Global) {
             (print::bytes(number(&outcome["bytes"])), in_words(number(&outcome["seconds"]) * 1_000, " "));
         outln!("\n{bytes} move in about {takes}; each key has at least {} copies meanwhile", outcome["copies_min"]);
     }
+    if let Some(copies) = outcome["copies_after"].as_u64().filter(|_| !list(&outcome["nodes"]).is_empty()) {
+        outln!("each key has at least {copies} copies afterwards");
+    }
     for warning in list(&outcome["warnings"]).iter().filter_map(Value::as_str) {
         outln!("note: {warning}");
     }
-    outln!("\nnext: kula plan commit --version {}", plan["version"]);
+    match outcome["stranded"][0].as_str() {
+        Some(name) => outln!("\nnext: kula keyspace alter {name} --rf DC=N, with a data centre that will have nodes"),
+        None => outln!("\nnext: kula plan commit --version {}", plan["version"]),
+    }
 }

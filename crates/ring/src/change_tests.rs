@@ -1,0 +1,105 @@
+//! No change of the ring leaves a keyspace without a replica.
+#![allow(clippy::unwrap_used, reason = "a test may stop")]
+
+use crate::{RingChange, RingError};
+use kula_placement::{
+    KeyspaceSettings, Partitioner, PhaseStep, Replication, Ring, RingContextKey, RingNode, Secret, StagedChange,
+    TransferError,
+};
+use kula_types::{ClusterId, NodeId};
+
+fn id(number: u128) -> NodeId {
+    NodeId(uuid::Uuid::from_u128(number))
+}
+
+fn node(number: u128, dc: &str) -> RingNode {
+    let (name, address) = (format!("n{number}"), format!("127.0.0.{number}:7000"));
+    RingNode { id: id(number), name, address, dc: dc.into(), rack: "r1".into(), weight: 1 }
+}
+
+/// n1 and n2 in dc1, n3 in dc2, and a keyspace with replicas in every data centre.
+fn ring() -> Ring {
+    let key = RingContextKey { id: 1, secret: Secret::new([7; 32]), retired: None };
+    let nodes = vec![node(1, "dc1"), node(2, "dc1"), node(3, "dc2")];
+    let ring = Ring::first(ClusterId(id(99).0), "test".into(), Partitioner::Murmur3, 16, nodes, key).unwrap();
+    create(&ring, "kv", "2").unwrap()
+}
+
+fn apply(ring: &Ring, change: RingChange) -> Result<Ring, RingError> {
+    change.apply(ring).map(Option::unwrap)
+}
+
+fn create(ring: &Ring, name: &str, rf: &str) -> Result<Ring, RingError> {
+    let settings = KeyspaceSettings::default().with_replication(Replication::parse(rf).unwrap());
+    apply(ring, RingChange::CreateKeyspace { name: name.parse().unwrap(), settings, instead_of: None })
+}
+
+fn replicate(rf: &str) -> StagedChange {
+    StagedChange::Replicate { keyspace: "m".parse().unwrap(), replication: Replication::parse(rf).unwrap() }
+}
+
+fn commit(ring: &Ring, changes: Vec<StagedChange>, accepts_loss: bool) -> Result<Ring, RingError> {
+    let ring = changes.into_iter().fold(ring.clone(), |ring, change| apply(&ring, RingChange::Stage(change)).unwrap());
+    apply(&ring, RingChange::BeginTransfer { version: ring.version, accepts_loss })
+}
+
+fn finished(mut ring: Ring) -> Ring {
+    while let Some(transfer) = &ring.transfer {
+        let step = |(partition, &from)| PhaseStep { partition, from, is_back: false };
+        let change = match transfer.is_moved() {
+            true => RingChange::EndTransfer { begun: transfer.begun },
+            false => RingChange::StepTransfer { steps: (0..).zip(&transfer.phases).map(step).collect() },
+        };
+        ring = apply(&ring, change).unwrap();
+    }
+    ring
+}
+
+#[track_caller]
+fn assert_refused(result: Result<Ring, RingError>) {
+    let refusal = result.map(|ring| ring.version).unwrap_err().to_string();
+    assert!(refusal.contains("keyspace m would have no replica"), "{refusal}");
+}
+
+#[test]
+fn a_plan_takes_the_last_replica_of_a_keyspace_only_if_it_names_new_ones() {
+    let ring = create(&ring(), "m", "dc2=1").unwrap();
+    for change in [
+        StagedChange::Leave { node: id(3) },
+        StagedChange::Remove { node: id(3) },
+        StagedChange::Weight { node: id(3), weight: 0 },
+        StagedChange::Move { node: id(3), dc: "east".into(), rack: "r1".into() },
+        StagedChange::Replace { old: id(3), new: node(4, "dc1") },
+        replicate("east=1"),
+    ] {
+        assert_refused(commit(&ring, vec![change.clone()], true));
+        let after = finished(commit(&ring, vec![change, replicate("dc1=2")], true).unwrap());
+        assert_eq!(after.rf_effective(after.settings(&"m".parse().unwrap()).unwrap()), 2);
+    }
+}
+
+#[test]
+fn no_keyspace_is_created_in_a_data_centre_that_closes_or_has_closed() {
+    let closing = commit(&ring(), vec![StagedChange::Leave { node: id(3) }], false).unwrap();
+    assert_refused(create(&closing, "m", "dc2=1"));
+    assert_refused(create(&finished(closing), "m", "dc2=1"));
+}
+
+#[test]
+fn neither_an_abort_nor_a_removal_during_a_transfer_strands_a_keyspace() {
+    let opening = commit(&ring(), vec![StagedChange::Join { node: node(4, "dc3") }], false).unwrap();
+    assert_refused(apply(&create(&opening, "m", "dc3=1").unwrap(), RingChange::AbortTransfer));
+    assert_refused(commit(&create(&opening, "m", "dc2=1").unwrap(), vec![StagedChange::Remove { node: id(3) }], true));
+}
+
+#[test]
+fn a_keyspace_that_a_recovery_stranded_blocks_no_plan_and_gets_replicas_only_with_an_accepted_loss() {
+    let ring = create(&ring(), "m", "dc1=2").unwrap();
+    let ring = finished(ring.without_majority(&[id(1), id(2)].into(), id(3)).unwrap());
+    assert!(commit(&ring, vec![StagedChange::Join { node: node(4, "dc2") }], false).is_ok());
+    for change in [replicate("dc2=1"), StagedChange::Join { node: node(4, "dc1") }] {
+        let refusal = commit(&ring, vec![change.clone()], false);
+        assert!(matches!(refusal, Err(RingError::Transfer(TransferError::TooFewSources { partitions: 16 }))));
+        assert!(commit(&ring, vec![change], true).is_ok());
+    }
+}
