@@ -1,6 +1,9 @@
 //! Servers that are not what they say: every lie ends in a typed error, soon, and with bounded memory.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "this is a test, helpers included")]
 
+#[path = "../../transport/tests/nodes/stepped.rs"]
+mod stepped;
+
 use kula_client::{Applied, Client, ClientError, Context, Options, Proxy, Put, RingError};
 use std::{
     io::{Read, Write},
@@ -9,7 +12,7 @@ use std::{
         Arc,
         atomic::{AtomicUsize, Ordering},
     },
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 /// Answers every request with these bytes, the last of them for ever if it is told to, and closes the connection.
@@ -42,10 +45,8 @@ impl Liar {
 }
 
 fn run<T>(future: impl Future<Output = T>) -> T {
-    let began = Instant::now();
-    let result = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(future);
-    assert!(began.elapsed() < Duration::from_secs(5));
-    result
+    let bounded = stepped::run(async { tokio::time::timeout(Duration::from_secs(5), future).await.unwrap() });
+    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(bounded)
 }
 
 #[test]

@@ -154,7 +154,8 @@ mod tests {
 
     #[tokio::test]
     async fn nobody_listening_is_an_error_at_once() {
-        let listener = OsNet.listen("127.0.0.1:0").await.unwrap();
+        // The address is this test's own, because another test may take a freed port of 127.0.0.1 at once.
+        let listener = OsNet.listen("127.94.0.1:0").await.unwrap();
         let address = listener.address().unwrap();
         drop(listener);
         assert_eq!(

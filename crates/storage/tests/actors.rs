@@ -22,6 +22,9 @@ use siblings::{put_over, sibling_of};
 use std::{future::Future, sync::Arc, time::Duration};
 use workload::{batches, clock, digest, open_on, partition_id, partition_ids, tiny};
 
+#[path = "../../transport/tests/nodes/stepped.rs"]
+mod stepped;
+
 /// A running storage.
 struct Running {
     handles: StorageHandles,
@@ -36,7 +39,7 @@ fn run<F: Future<Output = ()>>(
     config: &StorageConfig,
     body: impl FnOnce(Running) -> F,
 ) -> Result<(), Escalation> {
-    actix_rt::System::new().block_on(async {
+    actix_rt::System::new().block_on(stepped::run(async {
         let clock = Arc::new(clock());
         let opened = open(Arc::new(disk.clone()), config, &*clock, Loss::Refuse).unwrap();
         let (registry, log) = (Registry::new(), slog::Logger::root(slog::Discard, slog::o!()));
@@ -64,7 +67,7 @@ fn run<F: Future<Output = ()>>(
             ended = supervisor.run(stopped) => ended,
             () = async { body.await; std::future::pending().await } => unreachable!("it waits for ever"),
         }
-    })
+    }))
 }
 
 type ShardAnswer<T> = Pending<Result<T, StorageError>>;

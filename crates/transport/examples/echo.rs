@@ -8,6 +8,16 @@
 #[allow(clippy::unwrap_used, dead_code, reason = "furniture of the tests")]
 mod house;
 
+/// Real time in place of the tests' stepped time, because this example measures speed.
+mod stepped {
+    pub use kula_clock::SystemClock as SteppedClock;
+    pub use std::convert::identity as run;
+
+    pub fn clock() -> std::sync::Arc<SteppedClock> {
+        SteppedClock::new().into()
+    }
+}
+
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use house::{ECHO, Fill, Node, in_system, introduce};

@@ -198,6 +198,7 @@ func main() {
 	// Version 1 knows the owners only in the session's keyspace.
 	cluster.Keyspace = "placed"
 	cluster.Timeout = 30 * time.Second
+	cluster.ConnectTimeout = cluster.Timeout
 	cluster.PoolConfig.HostSelectionPolicy = gocql.TokenAwareHostPolicy(gocql.RoundRobinHostPolicy())
 	cluster.RetryPolicy = &gocql.SimpleRetryPolicy{NumRetries: 3}
 	authority := os.Getenv("CA")

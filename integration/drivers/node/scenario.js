@@ -41,7 +41,7 @@ const client = new Client({
   contactPoints: [process.env.CONTACT],
   localDataCenter: 'dc1',
   queryOptions: { consistency: types.consistencies.quorum, prepare: true },
-  socketOptions: { readTimeout: 30000 },
+  socketOptions: { connectTimeout: 30000, readTimeout: 30000 },
 });
 
 async function schema() {

@@ -6,7 +6,7 @@ use kula_actor::{
     ActorRef, ActorThread, Backoff, Intensity, KulaContext, MailboxConfig, OnPanic, Registry, Snapshot, Strategy,
     Subscriber, Supervisor, child, supervised,
 };
-use kula_clock::{ClusterClock, SystemClock};
+use kula_clock::ClusterClock;
 use kula_gossip::{About, Gossip, GossipConfig, GossipEvent, Membership, State};
 use kula_net::{Net, OsNet};
 use kula_transport::{Admission, LocalNode, Member, Peers};
@@ -17,7 +17,7 @@ use std::{
         Arc, Mutex,
         atomic::{AtomicU64, Ordering},
     },
-    time::{Duration, Instant},
+    time::Duration,
 };
 use tokio::{
     sync::oneshot,
@@ -104,7 +104,7 @@ impl Node {
             address: address(number),
             directory_age: None,
         };
-        let (registry, clock) = (Registry::new(), Arc::new(SystemClock::new()));
+        let (registry, clock) = (Registry::new(), crate::stepped::clock());
         let log = slog::Logger::root(slog::Discard, slog::o!());
         let entropy = AtomicU64::new(u64::from(number));
         let step = move || entropy.fetch_add(0x9E37_79B9_7F4A_7C15, Ordering::Relaxed);
@@ -201,9 +201,8 @@ fn ear(registry: &Registry, heard: ReceivedEvents) -> (ActorRef<Ear>, kula_actor
 }
 
 /// Waits for the condition, and returns the time that it took.
-#[allow(clippy::disallowed_methods, reason = "a test over real time")]
 pub async fn until(within: Duration, mut condition: impl FnMut() -> bool) -> Duration {
-    let began = Instant::now();
+    let began = tokio::time::Instant::now();
     while !condition() {
         assert!(began.elapsed() < within, "not within {within:?}");
         tokio::time::sleep(Duration::from_millis(5)).await;
@@ -212,5 +211,5 @@ pub async fn until(within: Duration, mut condition: impl FnMut() -> bool) -> Dur
 }
 
 pub fn in_system<F: Future>(future: F) -> F::Output {
-    System::new().block_on(future)
+    System::new().block_on(crate::stepped::run(future))
 }

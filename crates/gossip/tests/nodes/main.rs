@@ -4,3 +4,6 @@
 mod house;
 #[cfg(test)]
 mod living;
+#[cfg(test)]
+#[path = "../../../transport/tests/nodes/stepped.rs"]
+mod stepped;

@@ -86,7 +86,7 @@ fn a_full_link_says_so_and_nothing_was_sent() {
         a.connected(2).await;
         let mut waiting = Vec::new();
         for _ in 0..limits::REQUESTS_MAX / 64 {
-            waiting.extend((0..64).map(|_| a.send(2, Lane::Request, KEEP, Bytes::new(), 500)));
+            waiting.extend((0..64).map(|_| a.send(2, Lane::Request, KEEP, Bytes::new(), 1_000)));
             tokio::task::yield_now().await;
         }
         until(|| b.seen.lock().unwrap().len() == limits::REQUESTS_MAX).await;

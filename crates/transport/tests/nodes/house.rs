@@ -7,7 +7,7 @@ use kula_actor::{
     ActorRef, ActorThread, Backoff, Intensity, KulaContext, MailboxConfig, OnPanic, Registry, Reply, Strategy,
     Subscriber, Supervisor, child, supervised,
 };
-use kula_clock::{Clock, ClusterClock, DirectoryAges, SystemClock};
+use kula_clock::{Clock, ClusterClock, DirectoryAges};
 use kula_net::{Net, OsNet};
 use kula_transport::{
     Admission, Inbound, InboundBatch, LinkState, LocalNode, Member, Peers, Spawn, TransportError, spawn,
@@ -75,7 +75,7 @@ pub struct Node {
     pub peers: Peers,
     pub service: ActorRef<EchoService>,
     pub seen: Seen,
-    pub clock: Arc<SystemClock>,
+    pub clock: Arc<crate::stepped::SteppedClock>,
     pub ages: Arc<DirectoryAges>,
     pub me: LocalNode,
     stop: Option<oneshot::Sender<()>>,
@@ -112,7 +112,7 @@ impl Node {
     pub async fn start_logging(mut me: LocalNode, room_cap: usize, log: slog::Logger) -> Node {
         let listener = OsNet.listen(&me.address).await.unwrap();
         me.address = listener.address().unwrap();
-        let (registry, clock, seen) = (Registry::new(), Arc::new(SystemClock::new()), Seen::default());
+        let (registry, clock, seen) = (Registry::new(), crate::stepped::clock(), Seen::default());
         let ages: Arc<DirectoryAges> = Arc::default();
         let parts = Spawn {
             me: me.clone(),
@@ -196,5 +196,5 @@ pub async fn until(mut condition: impl FnMut() -> bool) {
 }
 
 pub fn in_system<F: Future>(future: F) -> F::Output {
-    System::new().block_on(future)
+    System::new().block_on(crate::stepped::run(future))
 }

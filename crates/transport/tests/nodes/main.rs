@@ -6,3 +6,5 @@ mod asking;
 mod house;
 #[cfg(test)]
 mod refusing;
+#[cfg(test)]
+mod stepped;

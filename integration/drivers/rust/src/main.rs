@@ -3,8 +3,8 @@
 use futures::{TryStreamExt, future::try_join_all};
 use openssl::ssl::{SslContextBuilder, SslMethod, SslVerifyMode};
 use scylla::{
-    errors::{DbError, ExecutionError, RequestAttemptError},
     client::{session::Session, session_builder::SessionBuilder},
+    errors::{DbError, ExecutionError, RequestAttemptError},
     frame::Compression,
     statement::{Statement, batch::Batch},
     value::{Counter, CqlDate, CqlDecimal, CqlDuration, CqlTime, CqlTimestamp, CqlValue, CqlVarint, Row},
@@ -160,7 +160,7 @@ async fn main() -> Outcome {
         tls.set_verify(SslVerifyMode::PEER);
         builder = builder.tls_context(Some(tls.build())).user(env::var("ROLE")?, env::var("PASSWORD")?);
     }
-    let session = builder.build().await?;
+    let session = builder.connection_timeout(Duration::from_secs(30)).build().await?;
     schema(&session).await.inspect(|()| println!("ok schema"))?;
     types(&session).await.inspect(|()| println!("ok types"))?;
     batches_and_pages(&session).await.inspect(|()| println!("ok batches and pages"))?;
