@@ -114,6 +114,7 @@ impl Process {
 pub const LAUNCHER_PID: &str = "LAUNCHER_PID_OF_KULA";
 /// The variable of `node.threads`.
 const THREADS: &str = "KULA_NODE_THREADS";
+const THREADS_FORMER: &str = "KULA_LISTEN_HTTP_WORKERS";
 
 /// Starts `member` in the background with these words and writes its pid. It lives on when this process and its terminal
 /// go: it takes a session of its own, reads nothing, and writes to its log. It gets its share of the machine's cores
@@ -125,8 +126,9 @@ pub fn spawn(member: &Member, words: &[String], nodes: u32) -> Result<Process, C
     let log = log.map_err(ClusterError::file(format!("open {}", member.log().display())))?;
     let program = std::env::current_exe().map_err(refused)?;
     let share = (kula_node::config::cores() / (nodes as usize + 1)).clamp(1, 64);
+    let threads = [THREADS, THREADS_FORMER].into_iter().find_map(std::env::var_os);
     let child = process::Command::new(program)
-        .env(THREADS, std::env::var_os(THREADS).unwrap_or_else(|| share.to_string().into()))
+        .env(THREADS, threads.unwrap_or_else(|| share.to_string().into()))
         .env(LAUNCHER_PID, process::id().to_string())
         .args(words)
         .env_remove(crate::credentials::PASSWORD)

@@ -43,7 +43,8 @@ pub fn run(command: &Config, global: &Global) -> Result<Verdict, Failure> {
             Ok(Verdict::Ok)
         }
         Config::Explain { key } => {
-            match keys::KEYS.iter().find(|known| known.name == key || known.variable() == *key) {
+            match keys::KEYS.iter().find(|known| known.names().any(|name| name == key || keys::variable(name) == *key))
+            {
                 Some(known) => {
                     outln!("{}\n  {}", known.name, known.about);
                     if !known.default.is_empty() {
@@ -65,6 +66,7 @@ pub fn run(command: &Config, global: &Global) -> Result<Verdict, Failure> {
 
 fn loaded(file: Option<&Path>) -> Result<kula_node::config::Loaded, Verdict> {
     node::layers(file, Vec::new())
+        .inspect(|layers| layers.former_names().for_each(|renamed| errln!("note: {renamed}")))
         .and_then(|layers| load(&layers).map_err(kula_node::StartError::from))
         .map_err(|error| node::refused(&error))
 }

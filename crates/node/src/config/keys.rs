@@ -222,7 +222,16 @@ pub struct Renamed {
     pub name: &'static str,
 }
 
-pub const RENAMED: &[Renamed] = &[Renamed { former: "repair.seal_interval", name: "repair.seal_every" }];
+impl std::fmt::Display for Renamed {
+    fn fmt(&self, to: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(to, "`{}` is a former name of `{}`; use that setting instead", self.former, self.name)
+    }
+}
+
+pub const RENAMED: &[Renamed] = &[
+    Renamed { former: "listen.http_workers", name: "node.threads" },
+    Renamed { former: "repair.seal_interval", name: "repair.seal_every" },
+];
 
 /// Sections of later versions. They are refused as "not there yet", never ignored.
 pub const LATER: &[&str] = &["security"];

@@ -28,6 +28,22 @@ pub struct Layers {
     pub flags: Vec<(String, String)>,
 }
 
+impl Layers {
+    /// The settings that some layer gives under a former name.
+    pub fn former_names(&self) -> impl Iterator<Item = &'static keys::Renamed> {
+        let file: toml::Table = self.file.as_ref().and_then(|(_, text)| toml::from_str(text).ok()).unwrap_or_default();
+        keys::RENAMED.iter().filter(move |renamed| {
+            get(&file, renamed.former).is_some()
+                || self.has_variable(renamed.former)
+                || self.flags.iter().any(|(name, _)| name == renamed.former)
+        })
+    }
+
+    fn has_variable(&self, key: &str) -> bool {
+        self.environment.iter().any(|(variable, _)| *variable == keys::variable(key))
+    }
+}
+
 /// A configuration, with the origin of each value.
 #[derive(Debug)]
 pub struct Loaded {
@@ -49,6 +65,10 @@ pub fn load(layers: &Layers) -> Result<Loaded, ConfigError> {
     }
     for (variable, value) in &layers.environment {
         if let Some(key) = environment::key_of(variable, value)? {
+            // Variables have no order, so the current name wins over a former one.
+            if *variable != key.variable() && layers.has_variable(key.name) {
+                continue;
+            }
             let value = value.to_str().ok_or_else(|| ConfigError::Value {
                 at: variable.clone(),
                 shown: String::new(),
@@ -137,7 +157,9 @@ fn from_file(name: &str, text: &str) -> Result<toml::Table, ConfigError> {
     toml::from_str::<Config>(text).map_err(|error| at_line(name, text, &error))?;
     for keys::Renamed { former, name } in keys::RENAMED {
         let remove = |(section, key): (&str, &str)| table.get_mut(section)?.as_table_mut()?.remove(key);
-        if let Some(value) = former.split_once('.').and_then(remove) {
+        if let Some(value) = former.split_once('.').and_then(remove)
+            && get(&table, name).is_none()
+        {
             put(&mut table, name, value);
         }
     }

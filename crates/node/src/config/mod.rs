@@ -60,6 +60,9 @@ pub struct ListenSection {
     pub advertise: String,
     pub peer: u16,
     pub http: u16,
+    /// The former name of `node.threads`. The field lets a file with that name parse; `load` moves the value.
+    #[serde(skip_serializing)]
+    pub http_workers: usize,
     pub cql: u16,
     /// Host names under which clients reach the HTTP port, in addition to the node's own.
     pub http_hosts: Vec<String>,
@@ -203,6 +206,7 @@ impl Default for ListenSection {
             advertise: String::new(),
             peer: 7000,
             http: 7080,
+            http_workers: cores().min(64),
             cql: 9042,
             http_hosts: Vec::new(),
             connections_per_client: kula_http::limits::CONNECTIONS_PER_CLIENT_DEFAULT,
