@@ -18,7 +18,10 @@ mod exit;
 mod next;
 mod print;
 mod proxy;
+#[cfg(test)]
+mod reference;
 mod sse;
+mod version;
 
 use clap::{ArgMatches, CommandFactory, FromArgMatches, parser::ValueSource};
 use client::Failure;
@@ -70,5 +73,5 @@ fn refused(error: &clap::Error) -> ExitCode {
 
 /// The command line as clap knows it, for completions.
 fn command() -> clap::Command {
-    cli::Arguments::command()
+    cli::groups::grouped(cli::Arguments::command())
 }

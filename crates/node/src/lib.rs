@@ -50,6 +50,12 @@ pub fn run(layers: &ConfigLayers, options: &StartOptions) -> Result<(), StartErr
     let options = &StartOptions { tls: certificates::load(&loaded.config)?, ..options.clone() };
     let log = &loaded.config.log;
     let logging = logging::start(log.format, log.level, loaded.config.node.name.as_str());
+    let build = options.build;
+    slog::info!(actor_log(&logging.log, "node"), "kula {}", build; "event" => "starting",
+        "version" => build.version, "commit" => build.commit, "format_newest" => build.format_newest);
+    for renamed in layers.former_names() {
+        slog::warn!(actor_log(&logging.log, "node"), "{}", renamed; "event" => "setting_renamed");
+    }
     // The runtime opens files too.
     let connections = descriptors::raise(loaded.config.node.threads, &actor_log(&logging.log, "node"))?;
     let system = actix_rt::System::new();
@@ -89,7 +95,7 @@ async fn until_stopped(
         keys: assembled.keys.clone(),
         crdts: assembled.crdts.clone(),
         backups: assembled.backups.clone(),
-        operator: assembled.operator.clone(),
+        operator: assembled.operator.with_build(options.build),
         log: logging.live.clone(),
         routes: assembled.routes.clone(),
         access: assembled.access.clone(),

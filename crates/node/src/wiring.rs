@@ -72,6 +72,8 @@ pub struct StartOptions {
     pub tls: Option<NodeTls>,
     /// Counts the bytes of the commit log that are replayed.
     pub replay: kula_storage::Progress,
+    /// The build that the first log line and the status report.
+    pub build: kula_operator::Build,
 }
 
 /// A node whose actors are created and not started yet.

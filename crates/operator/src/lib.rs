@@ -6,6 +6,7 @@
 
 mod actor;
 mod availability;
+mod build_info;
 mod certificates;
 pub mod codes;
 mod command_done;
@@ -35,6 +36,7 @@ mod view;
 pub mod views;
 
 pub use actor::OperatorActor;
+pub use build_info::Build;
 pub use codes::Code;
 pub use command_done::CommandDone;
 pub use commands::{AlterKeyspace, AlterTable, CreateKeyspace, CreateTable, SYSTEM_KEYSPACES};

@@ -21,6 +21,8 @@ impl Survey<'_> {
             nodes: self.nodes().iter().map(|node| self.row(node)).collect(),
             disagreements: sentences.chain(self.twins.iter().cloned()).collect(),
             warnings: Vec::new(),
+            build: None,
+            format: None,
         }
     }
 

@@ -19,6 +19,12 @@ pub struct Status {
     /// Faults to come, which do not change the verdict yet: certificates that expire soon.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+    /// The build of the node that answers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub build: Option<crate::Build>,
+    /// The cluster format that all members write; absent while the node has no ring.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub format: Option<u8>,
 }
 
 /// One node. Most fields are `null` if it did not answer.

@@ -6,6 +6,7 @@ mod bench;
 mod cert;
 mod cluster;
 mod cql;
+pub mod groups;
 mod import;
 mod load;
 mod log;
@@ -49,11 +50,13 @@ use std::{path::PathBuf, str::FromStr, time::Duration};
 /// `kula cluster up 3` starts three nodes on this machine, `kula node` one; the other commands talk to a node, by default
 /// the one at http://127.0.0.1:7080. Any node takes any request.
 #[derive(Parser, Debug)]
-#[command(name = "kula", version, propagate_version = true, disable_help_subcommand = true)]
+#[command(name = "kula", version = crate::version::TEXT.as_str(), propagate_version = true, disable_help_subcommand = true)]
 #[command(after_help = "First steps:\n  kula demo                 a cluster to try out, in this terminal\n  \
     kula cluster up 3\n  kula put cart:42 '{\"milk\":1}'\n  kula get cart:42 --explain\n  \
     kula status\n  kula cluster kill n2      and all of it works on; kula cluster start n2\n\n\
-    Exit codes: 0 ok, 1 error or not found, 2 usage, 3 degraded, 4 unavailable.")]
+    Exit codes: 0 ok, 1 error or not found, 2 usage, 3 degraded, 4 unavailable.\n\n\
+    The manual starts at docs/README.md; docs/runbook.md helps with incidents.\n\
+    docs/ is in the source tree, and in /usr/share/doc/kula with the Debian package.")]
 pub struct Arguments {
     #[command(flatten)]
     pub global: Global,

@@ -16,7 +16,12 @@ pub fn run(node: &cli::Node, global: &Global) -> Result<Verdict, Failure> {
         Some(Launched::WithParent) if !tie_to_launcher() => return Ok(Verdict::Error),
         Some(Launched::WithParent) | None => {}
     }
-    let options = StartOptions { insecure: node.insecure, accept_loss: node.accept_loss, ..StartOptions::default() };
+    let options = StartOptions {
+        insecure: node.insecure,
+        accept_loss: node.accept_loss,
+        build: kula_operator::Build::of_commit(crate::version::COMMIT),
+        ..StartOptions::default()
+    };
     let ended =
         layers(node.config.as_deref(), flags(node, global)?).and_then(|layers| kula_node::run(&layers, &options));
     Ok(match ended {

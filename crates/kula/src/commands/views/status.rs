@@ -24,6 +24,9 @@ pub fn page(status: &Value, output_style: OutputStyle) -> String {
     let rows = list(&status["nodes"]).iter().map(row).collect();
     let headers = ["NODE", "STATE", "DC", "RACK", "VERSION", "LOAD", "OWNS", "HINTS→", "MAILBOX p99", "TASKS"];
     page.push_str(&format!("\n{}", print::table(&headers, rows)));
+    if let Some(build) = build(status) {
+        page.push_str(&format!("\n{build}"));
+    }
     for disagreement in list(&status["disagreements"]) {
         page.push_str(&format!("\ndisagree: {}", text(disagreement)));
     }
@@ -34,6 +37,13 @@ pub fn page(status: &Value, output_style: OutputStyle) -> String {
         page.push_str(&format!("\nnext: kula explain {code}"));
     }
     page
+}
+
+/// The build of the node that answered, and the format that its cluster writes. None for a node of 0.1.0.
+fn build(status: &Value) -> Option<String> {
+    let build = status.get("build")?;
+    let format = status["format"].as_u64().map(|format| format!("; cluster format {format}")).unwrap_or_default();
+    Some(format!("this node: kula {}, commit {}{format}", text(&build["version"]), text(&build["commit"])))
 }
 
 /// The node's sentence; and who is not up since when, unless it says so itself.
