@@ -2,13 +2,25 @@
 
 use crate::{
     cluster::{Cluster, Sandboxes, arguments, wait_for},
-    harness::{Client, binary, skip, target},
+    harness::{Client, DEADLINE, HANG, binary, target},
+    level::Level,
     load::{Load, assert_all_there},
 };
-use std::{cell::Cell, collections::BTreeMap, path::Path, thread::sleep, time::Duration};
+use std::{
+    cell::Cell,
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+};
 
-/// Longest wait for nodes that are not optimised, on a busy machine.
-const TIMEOUT: Duration = Duration::from_secs(90);
+/// The binary of an earlier commit, for a test of `level`. None in a run of a lower level, which lists the test as skipped.
+pub fn released(commit: &str, level: Level) -> Option<PathBuf> {
+    if level.skips(&format!("it needs a build of {commit}")) {
+        return None;
+    }
+    let path = target().join(format!("previous/kula-{commit}"));
+    assert!(path.exists(), "{} is missing; deploy/previous builds it", path.display());
+    Some(path)
+}
 
 struct Rolling<'a> {
     cluster: Cluster<'a>,
@@ -19,6 +31,25 @@ struct Rolling<'a> {
 }
 
 impl<'a> Rolling<'a> {
+    fn start(sandboxes: &'a Sandboxes, release: &'a Cell<&'a Path>) -> Self {
+        let cluster = Cluster::start_by(sandboxes, move |number| {
+            let arguments = arguments(number, &[1, 2, 3].map(|seed| sandboxes.of(seed)), &[]);
+            sandboxes.of(number).command_of(release.get(), &arguments.iter().map(String::as_str).collect::<Vec<_>>())
+        });
+        cluster.wait_linked();
+        cluster.node(1).make_table("t", "lww", "lww");
+        Rolling { cluster, release, acknowledged: BTreeMap::new(), steps: 0 }
+    }
+
+    fn wait_versions(&self, versions: [&str; 3]) {
+        wait_for(&format!("every node to list the versions {versions:?}"), HANG, || {
+            (1..=3).all(|number| {
+                let status = self.cluster.node(number).get("/v1/status").json();
+                status["nodes"].as_array().unwrap().iter().map(|node| node["version"].as_str()).eq(versions.map(Some))
+            })
+        });
+    }
+
     /// Restarts a node with `release` while the other two have clients, and has it write each kind of file.
     fn restart(&mut self, number: usize, release: &'a Path) {
         self.release.set(release);
@@ -27,9 +58,8 @@ impl<'a> Rolling<'a> {
         let others = (1..=3).filter(|other| *other != number);
         let coordinators: Vec<Client> = others.map(|other| (**cluster.node(other)).clone()).collect();
         let tables = &["kv/default", "t/lww"];
-        let load = Load { coordinators: &coordinators, tables, tag: &tag, deadline: Duration::from_secs(15) };
+        let load = Load { coordinators: &coordinators, tables, tag: &tag, deadline: DEADLINE };
         let (outcome, ()) = load.run(|| {
-            sleep(Duration::from_millis(200));
             // After a kill, one release replays the commit log of the other.
             if number == 2 {
                 cluster.kill(number);
@@ -41,7 +71,7 @@ impl<'a> Rolling<'a> {
         });
         assert!(outcome.failed.is_empty() && outcome.wrong.is_empty(), "{:#?} {:#?}", outcome.failed, outcome.wrong);
         self.acknowledged.extend(outcome.acknowledged);
-        cluster.wait_drained(TIMEOUT);
+        cluster.wait_drained(HANG);
         cluster.node(number).make_table(&tag, "lww", "lww");
         run_task(cluster.node(number), if number == 2 { "repair" } else { "flush" });
     }
@@ -56,7 +86,7 @@ impl<'a> Rolling<'a> {
 fn run_task(node: &Client, kind: &str) {
     let body = serde_json::json!({ "kind": kind, "table": "t.lww" }).to_string();
     let started = node.ask("POST", "/v1/tasks", &[("Content-Type", "application/json")], body.as_bytes()).json();
-    wait_for(&format!("the end of {started} on all nodes"), TIMEOUT, || {
+    wait_for(&format!("the end of {started} on all nodes"), HANG, || {
         let all = node.get("/v1/tasks").json();
         let tasks = all["tasks"].as_array().unwrap().iter();
         tasks.filter(|task| task["id"] == started["id"] && task["state"] == "done").count() == 3
@@ -65,20 +95,35 @@ fn run_task(node: &Client, kind: &str) {
 
 // Promise: P18, R37, R38
 #[test]
-fn nodes_go_to_this_release_and_back_without_a_failed_request_until_the_upgrade_is_finalized() {
-    let Some(new) = binary() else { return };
-    let old = target().join("previous/kula");
-    if !old.exists() {
-        return skip("the release before is not built; run deploy/previous");
+fn nodes_go_from_the_last_release_to_this_one_and_back_without_a_failed_request() {
+    let Some(old) = released("615e5a7a", Level::Ci) else { return };
+    let (new, version) = (binary(), env!("CARGO_PKG_VERSION"));
+    let (sandboxes, release) = (Sandboxes::new("upgrade_last", 3), Cell::new(old.as_path()));
+    let mut rolling = Rolling::start(&sandboxes, &release);
+    rolling.restart(1, new);
+    rolling.wait_versions([version, "0.1.0", "0.1.0"]);
+    (2..=3).for_each(|number| rolling.restart(number, new));
+    (1..=3).for_each(|number| rolling.restart(number, &old));
+    rolling.wait_versions(["0.1.0"; 3]);
+    (1..=3).for_each(|number| rolling.restart(number, new));
+    rolling.wait_versions([version; 3]);
+    assert!(rolling.finalize().unwrap().starts_with("the cluster writes format 3"));
+
+    let Rolling { cluster, acknowledged, .. } = rolling;
+    assert!(acknowledged.len() > 100, "too few writes to mean anything: {}", acknowledged.len());
+    for number in 1..=3 {
+        assert_all_there(cluster.node(number), "/kv", "quorum", &acknowledged);
     }
+    cluster.assert_calm();
+}
+
+// Promise: P18, R37, R38
+#[test]
+fn nodes_go_to_this_release_and_back_without_a_failed_request_until_the_upgrade_is_finalized() {
+    let new = binary();
+    let Some(old) = released("25c1d2c5", Level::All) else { return };
     let (sandboxes, release) = (Sandboxes::new("upgrade", 3), Cell::new(old.as_path()));
-    let cluster = Cluster::start_by(&sandboxes, |number| {
-        let arguments = arguments(number, &[1, 2, 3].map(|seed| sandboxes.of(seed)), &[]);
-        sandboxes.of(number).command_of(release.get(), &arguments.iter().map(String::as_str).collect::<Vec<_>>())
-    });
-    cluster.wait_linked();
-    cluster.node(1).make_table("t", "lww", "lww");
-    let mut rolling = Rolling { cluster, release: &release, acknowledged: BTreeMap::new(), steps: 0 };
+    let mut rolling = Rolling::start(&sandboxes, &release);
     (1..=3).for_each(|number| rolling.restart(number, new));
     (1..=3).for_each(|number| rolling.restart(number, &old));
     (1..=2).for_each(|number| rolling.restart(number, new));
@@ -88,7 +133,7 @@ fn nodes_go_to_this_release_and_back_without_a_failed_request_until_the_upgrade_
     rolling.restart(3, new);
     assert!(rolling.finalize().unwrap().starts_with("the cluster writes format 3;"));
     let Rolling { mut cluster, acknowledged, .. } = rolling;
-    wait_for("n3 to have the format", TIMEOUT, || cluster.node(3).get("/v1/upgrade").json()["format"] == 3);
+    wait_for("n3 to have the format", HANG, || cluster.node(3).get("/v1/upgrade").json()["format"] == 3);
     cluster.kill(3);
     release.set(&old);
     cluster.spawn(3);

@@ -1,0 +1,133 @@
+//! Data directories and a backup that earlier releases wrote are read whole (`integration/fixtures/README.md`).
+
+use crate::{
+    cluster::{Cluster, Sandboxes, wait_for},
+    harness::{Client, HANG, Node, Sandbox, binary},
+    level::report_skipped,
+};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::{
+    path::Path,
+    process::{Command, Output},
+    time::UNIX_EPOCH,
+};
+
+/// A whole table, as the release that wrote it has read it.
+#[derive(Deserialize)]
+struct Read {
+    /// The path of a scan, or a `SELECT`.
+    query: String,
+    rows: Vec<Value>,
+    /// The end of the rows' TTL, in seconds since 1970.
+    expires: Option<u64>,
+}
+
+fn succeeded(output: Output) -> String {
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+fn unpack(commit: &str, directory: &Path) -> Vec<Read> {
+    let archive = format!("{}/../../integration/fixtures/{commit}.tar.gz", env!("CARGO_MANIFEST_DIR"));
+    succeeded(Command::new("tar").args(["-xzf", &archive, "-C"]).arg(directory).output().unwrap());
+    let mut reads: Vec<Read> = serde_json::from_slice(&std::fs::read(directory.join("reads.json")).unwrap()).unwrap();
+    let soon = UNIX_EPOCH.elapsed().unwrap().as_secs() + 3_600;
+    if reads.extract_if(.., |read| read.expires.is_some_and(|end| end < soon)).count() > 0 {
+        report_skipped("the tables with TTLs have expired by this machine's date");
+    }
+    assert!(!reads.is_empty());
+    reads
+}
+
+/// Whether `found` equals `recorded`, apart from the fields of an HTTP entry that were not recorded or added since.
+fn is_same_entry(found: &Value, recorded: &Value) -> bool {
+    recorded.as_object().unwrap().iter().all(|(name, value)| match (name.as_str(), &found[name], value) {
+        ("siblings", Value::Array(found), Value::Array(recorded)) => {
+            found.len() == recorded.len() && found.iter().zip(recorded).all(|(one, other)| is_same_entry(one, other))
+        }
+        (_, found, recorded) => found == recorded,
+    })
+}
+
+fn assert_whole(node: &Client, reads: &[Read]) {
+    for Read { query, rows, .. } in reads {
+        let is_scan = query.starts_with('/');
+        let text = match is_scan {
+            true => node.ask("GET", query, &[("Kula-Consistency", "one")], b"").text(),
+            false => succeeded(node.kula(&["cql", "--output", "json", "-e", query])),
+        };
+        let found: Vec<Value> = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+        assert_eq!(found.len(), rows.len(), "{query}: {text}");
+        for (found, recorded) in found.iter().zip(rows) {
+            let is_same = if is_scan { is_same_entry(found, recorded) } else { found == recorded };
+            assert!(is_same, "{query}: {found} is not {recorded}");
+        }
+    }
+}
+
+fn assert_opens_whole(commit: &str, format: u8) {
+    let sandboxes = Sandboxes::new(&format!("fixture_{commit}"), 2);
+    let reads = unpack(commit, &sandboxes.home.directory);
+    let mut cluster = Cluster::start(&sandboxes);
+    cluster.wait_linked();
+    // A ring from before cluster formats existed counts as format 2.
+    assert_eq!(cluster.node(1).get("/v1/status").json()["format"], format.max(2));
+    for row in &reads.iter().find(|read| read.query == "/kv/hinted/lww").unwrap().rows {
+        let path = format!("/v1/replica/hinted/lww/{}", row["key"].as_str().unwrap());
+        wait_for(&format!("the hint for {path}"), HANG, || cluster.node(2).get(&path).text() == "hinted");
+    }
+    assert_whole(cluster.node(1), &reads);
+
+    // A scrub reads every byte, and a compaction merges the old SSTables with new ones.
+    for task in ["scrub", "flush", "compact"] {
+        let id = succeeded(cluster.node(1).kula(&[task]));
+        wait_for(&format!("the {task} on both nodes"), HANG, || {
+            let all = cluster.node(1).get("/v1/tasks").json();
+            let parts = all["tasks"].as_array().unwrap().iter();
+            parts.filter(|part| part["id"] == id.trim() && part["state"] == "done").count() == 2
+        });
+    }
+    for number in 1..=2 {
+        assert!(cluster.stop(number).success());
+        cluster.restart(number);
+    }
+    cluster.wait_linked();
+    assert_whole(cluster.node(2), &reads);
+
+    // The context of old siblings replaces them.
+    let (node, path) = (cluster.node(1), "/kv/old/bucket/key2");
+    let siblings = node.get(path);
+    assert_eq!((siblings.status, &siblings.json()["more"]), (300, &json!(0)));
+    let merged = node.ask("PUT", path, &[("Kula-Context", siblings.header("kula-context"))], b"merged");
+    assert_eq!(merged.status, 204, "{}", merged.text());
+    assert_eq!(node.get(path).text(), "merged");
+    cluster.assert_calm();
+}
+
+#[test]
+fn directories_of_format_1_open_whole() {
+    assert_opens_whole("7f631c4", 1);
+}
+
+#[test]
+fn directories_of_format_2_open_whole() {
+    assert_opens_whole("25c1d2c5", 2);
+}
+
+#[test]
+fn directories_of_format_3_open_whole() {
+    assert_opens_whole("615e5a7a", 3);
+}
+
+#[test]
+fn a_backup_of_the_last_release_is_restored_whole() {
+    let sandbox = Sandbox::new("fixture_backup");
+    let reads = unpack("615e5a7a", &sandbox.directory);
+    let node = Node::start(&sandbox, &[]);
+    let store = format!("file://{}", sandbox.directory.join("backup").display());
+    let mut restore = Command::new(binary());
+    restore.args(["--at", &node.url(), "backup", "restore", "--from", &store]);
+    succeeded(restore.env("KULA_BACKUP_PASSPHRASE", "the passphrase of the fixture").output().unwrap());
+    assert_whole(&node, &reads);
+}
