@@ -2,7 +2,7 @@
 
 use crate::{
     cluster::{Cluster, Sandboxes, wait_for},
-    harness::{Client, Node, Sandbox, binary},
+    harness::{Client, HANG, Node, Sandbox, program},
     tls::{Secure, fails_with, run, succeeds},
 };
 use kula_cql::client::Config;
@@ -12,18 +12,16 @@ use std::{
     io::Write,
     path::{Path, PathBuf},
     process::{Command, Stdio},
-    time::Duration,
 };
 
 /// A part of every secret here.
 pub const MARK: &str = "canary-51c9";
-pub const WITHIN: Duration = Duration::from_secs(120);
 const PASSPHRASE: &str = "KULA_BACKUP_PASSPHRASE";
 const PATIENT: (&str, &str) = ("Kula-Deadline-Ms", "30000");
 
 /// `kula backup LINE URL` at a node.
 pub fn backup(node: &Client, line: &str, url: &str) -> Command {
-    let mut command = Command::new(binary().unwrap());
+    let mut command = program();
     command
         .args(["--at", &node.url(), "--timeout", "30s", "backup"])
         .args(line.split(' '))
@@ -100,7 +98,6 @@ fn shown(sandboxes: &Sandboxes, node: &Client) -> Vec<String> {
 
 #[test]
 fn a_backup_with_one_of_three_nodes_down_fills_four_nodes_with_all_that_was_acknowledged() {
-    let Some(_) = binary() else { return };
     let old = Sandboxes::new("backup_old", 3);
     let (mut cluster, store) = (Cluster::start_with(&old, &["--set", "hints.max_bytes=0"]), store_in(&old.home));
     cluster.wait_linked();
@@ -150,15 +147,14 @@ fn a_backup_with_one_of_three_nodes_down_fills_four_nodes_with_all_that_was_ackn
 
 #[test]
 fn writes_that_only_guests_hold_are_in_a_backup() {
-    let Some(_) = binary() else { return };
     let old = Sandboxes::new("backup_guests", 2);
     let (mut cluster, store) = (Cluster::start(&old), store_in(&old.home));
     assert!(cluster.node(1).kula(&["keyspace", "create", "one", "--rf", "1", "--mode", "sloppy"]).status.success());
     assert!(cluster.node(1).kula(&["table", "create", "one.t"]).status.success());
     cluster.stop(2);
-    wait_for("n2 to be down", WITHIN, || cluster.sees(1, 2, "down"));
+    wait_for("n2 to be down", HANG, || cluster.sees(1, 2, "down"));
     (0..20).for_each(|number| write(cluster.node(1), "PUT", &format!("/kv/one/t/{number}"), &[], "kept"));
-    wait_for("a hint for n2", WITHIN, || cluster.hints(1) > 0);
+    wait_for("a hint for n2", HANG, || cluster.hints(1) > 0);
     assert_eq!(run(&mut backup(cluster.node(1), "create --to", &store)).0, Some(3));
 
     let new = Sandbox::new("backup_guests_new");
@@ -169,7 +165,6 @@ fn writes_that_only_guests_hold_are_in_a_backup() {
 
 #[test]
 fn faults_of_a_folder_are_named_and_nothing_is_restored_until_they_are_mended() {
-    let Some(_) = binary() else { return };
     let (old, new) = (Sandbox::new("backup_faults"), Sandbox::new("backup_faults_new"));
     let (node, empty, store) = (Node::start(&old, &[]), Node::start(&new, &[]), store_in(&old));
     let folder = old.directory.join("store");
@@ -214,7 +209,6 @@ fn faults_of_a_folder_are_named_and_nothing_is_restored_until_they_are_mended() 
 
 #[test]
 fn roles_and_seals_are_restored_and_the_store_shows_nothing_of_them() {
-    let Some(_) = binary() else { return };
     let old = Secure::up_with("backup_roles", 1, &["repair.seal_every=2s"]);
     let store = store_in(&old.0);
     let mut create = old.kula("role create annabel --password").stdin(Stdio::piped()).spawn().unwrap();
@@ -224,7 +218,7 @@ fn roles_and_seals_are_restored_and_the_store_shows_nothing_of_them() {
         succeeds(&mut old.kula(line));
     }
     let tombstone = |cluster: &Secure| json_of(&mut cluster.kula("explain tombstone goes"));
-    wait_for("the seal to pass the delete", WITHIN, || tombstone(&old)["is_kept"] == false);
+    wait_for("the seal to pass the delete", HANG, || tombstone(&old)["is_kept"] == false);
     let sealed = tombstone(&old)["sealed_until"].as_str().unwrap().to_owned();
     let as_annabel = |cluster: &Secure, line: &str| {
         let mut command = cluster.kula(&format!("--user annabel {line}"));
@@ -233,7 +227,7 @@ fn roles_and_seals_are_restored_and_the_store_shows_nothing_of_them() {
     };
     fails_with(as_annabel(&old, "backup create --to").arg(&store), &["K0152", "superuser"]);
     succeeds(old.kula("backup create --to").arg(&store).env(PASSPHRASE, MARK));
-    wait_for("the audit", WITHIN, || old.log(1).contains("BACKUP TO file://"));
+    wait_for("the audit", HANG, || old.log(1).contains("BACKUP TO file://"));
     ["annabel", "confidential", "context_keys"]
         .into_iter()
         .for_each(|text| assert_nowhere(&old.0.directory.join("store"), text));

@@ -2,9 +2,9 @@
 //! place at which a process is killed.
 
 use crate::{
-    backup::{MARK, WITHIN, assert_nowhere, backup, json_of, write},
+    backup::{MARK, assert_nowhere, backup, json_of, write},
     cluster::wait_for,
-    harness::{Client, Node, Sandbox, binary, skip, target},
+    harness::{Client, HANG, Node, Sandbox, skip, target},
     tls::{fails_with, succeeds},
 };
 use std::{
@@ -55,7 +55,7 @@ impl S3 {
         let server = Process(moto.spawn().map_err(|_| skip("moto is missing; run integration/s3/install")).ok()?);
         let address = format!("{}:5000", sandbox.address);
         let create = format!("PUT /bucket HTTP/1.1\r\nHost: {address}\r\nContent-Length: 0\r\n\r\n");
-        wait_for("a bucket", WITHIN, || forward(&address, create.as_bytes()).is_ok());
+        wait_for("a bucket", HANG, || forward(&address, create.as_bytes()).is_ok());
         let listener = TcpListener::bind((sandbox.address.as_str(), 0)).unwrap();
         let s3 = S3 {
             _server: server,
@@ -86,7 +86,7 @@ impl S3 {
     }
 
     fn wait_held(&self, count: usize) {
-        wait_for(&format!("held request {count}"), WITHIN, || self.proxy.lock().unwrap().held_count >= count);
+        wait_for(&format!("held request {count}"), HANG, || self.proxy.lock().unwrap().held_count >= count);
     }
 }
 
@@ -142,7 +142,7 @@ fn begin(mut command: Command, sandbox: &Sandbox) -> Process {
     let log = sandbox.directory.join("command.log");
     let process = Process(command.stderr(File::create(&log).unwrap()).spawn().unwrap());
     let has_begun = || fs::read_to_string(&log).unwrap().contains("has begun");
-    wait_for(&format!("a task in {}", log.display()), WITHIN, has_begun);
+    wait_for(&format!("a task in {}", log.display()), HANG, has_begun);
     process
 }
 
@@ -163,7 +163,6 @@ fn latest_task(node: &Client) -> serde_json::Value {
 #[test]
 fn a_backup_continues_after_a_kill_at_ten_places_and_so_does_its_restore() {
     use Fault::{HoldAnswer, HoldRequest};
-    let Some(_) = binary() else { return };
     let (old, new) = (Sandbox::new("backup_kills"), Sandbox::new("backup_kills_new"));
     let Some(s3) = S3::start(&old) else { return };
     let mut node = filled(&old);
@@ -209,7 +208,6 @@ fn a_backup_continues_after_a_kill_at_ten_places_and_so_does_its_restore() {
 #[test]
 fn wrong_credentials_a_full_or_silent_store_and_a_second_backup_are_named() {
     const PUT: &str = "PUT /bucket/k/data/";
-    let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("backup_s3_faults");
     let Some(s3) = S3::start(&sandbox) else { return };
     let node = filled(&sandbox);
@@ -224,7 +222,7 @@ fn wrong_credentials_a_full_or_silent_store_and_a_second_backup_are_named() {
     s3.plan(&[(PUT, Fault::HoldRequest)]);
     let mut first = Process(create().args(["--store-timeout", "10m"]).spawn().unwrap());
     s3.wait_held(1);
-    wait_for("the size of the backup", WITHIN, || {
+    wait_for("the size of the backup", HANG, || {
         let task = latest_task(&node);
         task["state"] == "running" && task["bytes_total"].as_u64() > Some(0)
     });
@@ -238,9 +236,9 @@ fn wrong_credentials_a_full_or_silent_store_and_a_second_backup_are_named() {
     // The node repeats its request, and finishes the backup without the command.
     s3.plan(&[(PUT, Fault::Refuse(503, "SlowDown")); 3]);
     let command = Process(create().spawn().unwrap());
-    wait_for("the next task", WITHIN, || latest_task(&node)["id"] != task["id"]);
+    wait_for("the next task", HANG, || latest_task(&node)["id"] != task["id"]);
     drop(command);
-    wait_for("the backup", WITHIN, || latest_task(&node)["state"] == "done");
+    wait_for("the backup", HANG, || latest_task(&node)["state"] == "done");
     assert_eq!(json_of(&mut s3.backup(&node, "verify --restore --from"))["sampled"], TABLES.len());
     assert!(!node.get("/v1/tasks").text().contains(MARK));
     assert_nowhere(&sandbox.directory, MARK);

@@ -2,7 +2,8 @@
 
 use crate::{
     cluster::{Cluster, Sandboxes, wait_for},
-    harness::{self, Node, Sandbox, binary, skip, target},
+    harness::{self, Node, Sandbox, has_open_files},
+    level::Level,
     roles::{audit, set_password},
     tls::{Peer, Secure, succeeds},
 };
@@ -18,7 +19,7 @@ use kula_wire::{
         ring::PullRing,
     },
 };
-use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
+use rustix::process::Signal;
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 
@@ -68,7 +69,6 @@ async fn outcome(connection: &Connection, request: Request) -> String {
 
 #[tokio::test]
 async fn the_client_gets_the_same_results_and_problems_as_over_http() {
-    let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("binary_same");
     let node = Node::start(&sandbox, &[]);
     let over_http = |name| Client::without_ring([node.url()]).unwrap().table(name).unwrap().within(TIMEOUT);
@@ -111,7 +111,6 @@ async fn the_client_gets_the_same_results_and_problems_as_over_http() {
 
 #[tokio::test]
 async fn a_stop_leaves_no_pipelined_write_unknown() {
-    let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("binary_stop");
     let mut node = Node::start(&sandbox, &[]);
     let connection = connect(&sandbox, &Credentials::default()).await.unwrap();
@@ -143,7 +142,6 @@ async fn a_stop_leaves_no_pipelined_write_unknown() {
 // Promise: P24
 #[tokio::test]
 async fn a_binary_client_that_never_reads_is_not_read_and_is_cut_off() {
-    let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("binary_deaf");
     let node = Node::start(&sandbox, &[]);
     assert_eq!(node.put("/kv/kv/default/k", &"v".repeat(600_000)).status, 204);
@@ -152,10 +150,7 @@ async fn a_binary_client_that_never_reads_is_not_read_and_is_cut_off() {
     (0..600).for_each(|id| write_frame::<Request>(Kind::Request, id, 60_000, encode(&get("k")).unwrap(), &mut bytes));
     let mut socket = OsNet.connect(&format!("{}:7000", sandbox.address)).await.unwrap();
     socket.write_all(&bytes).await.unwrap();
-    wait_for("the cut", TIMEOUT, || {
-        std::thread::sleep(Duration::from_millis(200));
-        metric(&node, "kula_rpc_cuts_total{why=\"stalled\"}") == 1
-    });
+    wait_for("the cut", TIMEOUT, || metric(&node, "kula_rpc_cuts_total{why=\"stalled\"}") == 1);
     assert!(metric(&node, REQUESTS) < 200, "one window, and what the socket has taken");
     assert_eq!(node.get("/kv/kv/default/k").status, 200, "the budget is free again");
 }
@@ -163,11 +158,10 @@ async fn a_binary_client_that_never_reads_is_not_read_and_is_cut_off() {
 // Promise: P24
 #[tokio::test]
 async fn clients_are_bounded_and_keep_no_peer_out() {
-    let Some(_) = binary() else { return };
+    if !has_open_files() {
+        return;
+    }
     let sandboxes = Sandboxes::new("binary_crowd", 3);
-    // Beside other tests, the usual soft limit of 1,024 open files is too low.
-    let maximum = getrlimit(Resource::Nofile).maximum;
-    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).unwrap();
     // More than the 512 sessions of peers.
     let mut cluster = Cluster::start_with(&sandboxes, &["--set", "listen.connections_per_client=540"]);
     let table = table(cluster.clients().iter().map(harness::Client::url), "kv.default").await;
@@ -191,10 +185,7 @@ async fn clients_are_bounded_and_keep_no_peer_out() {
 
 #[tokio::test]
 async fn a_node_of_the_release_before_is_asked_over_http() {
-    let old = target().join("previous/kula");
-    if !old.exists() {
-        return skip("the release before is not built; run deploy/previous");
-    }
+    let Some(old) = crate::upgrade::released("25c1d2c5", Level::All) else { return };
     let sandbox = Sandbox::new("binary_previous");
     let node = Node::from_command(&sandbox, sandbox.command_of(&old, &[]));
     let table = table([node.url()], "kv.default").await;
@@ -205,7 +196,6 @@ async fn a_node_of_the_release_before_is_asked_over_http() {
 // Promise: P20, P21
 #[tokio::test]
 async fn a_binary_client_has_the_present_rights_of_its_role_and_no_verb_of_peers() {
-    let Some(_) = binary() else { return };
     let secure = Secure::up("binary_roles", 1);
     let command = |line| succeeds(&mut secure.kula(line));
     let ann = |password: &str| {

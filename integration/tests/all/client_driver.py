@@ -5,7 +5,7 @@ import sys
 from kula import Kula, KulaError, Problem
 
 keyspace, *addresses = sys.argv[1:]
-kula = Kula(*addresses, table=f"{keyspace}.causal")
+kula = Kula(*addresses, table=f"{keyspace}.causal", timeout=15)
 context = ""
 
 

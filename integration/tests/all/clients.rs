@@ -3,7 +3,8 @@
 
 use crate::{
     cluster::{Cluster, Sandboxes},
-    harness::{self, binary, target},
+    harness::{self, DEADLINE, target},
+    level::sized,
 };
 use kula_client::{Applied, Client, ClientError, Context, Table};
 use rustix::process::Signal;
@@ -44,7 +45,7 @@ impl RustProgram {
     fn new(keyspace: &str, addresses: &[String]) -> Self {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         let client = Client::new(addresses).unwrap();
-        let table = client.table(&format!("{keyspace}.causal")).unwrap();
+        let table = client.table(&format!("{keyspace}.causal")).unwrap().within(DEADLINE);
         RustProgram { runtime, client, keyspace: keyspace.into(), table, seen: Context::default() }
     }
 
@@ -60,7 +61,7 @@ impl RustProgram {
             }
             "put" => drop(runtime.block_on(self.table.put(key, words[2].to_owned(), context))?),
             "delete" => drop(runtime.block_on(self.table.delete(key, context))?),
-            "in" => self.table = self.client.table(&format!("{}.{key}", self.keyspace))?,
+            "in" => self.table = self.client.table(&format!("{}.{key}", self.keyspace))?.within(DEADLINE),
             "scan" => {
                 let (mut scan, mut keys) = (self.table.scan(), Vec::new());
                 while let Some(page) = runtime.block_on(scan.next_page())? {
@@ -95,7 +96,7 @@ impl Program for RustProgram {
 }
 
 fn checkout() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
 /// Python with the client at hand; `None` where there is no Python and the test may be skipped.
@@ -160,9 +161,6 @@ fn addresses(cluster: &Cluster<'_>) -> Vec<String> {
 
 #[test]
 fn all_clients_pass_one_table_of_cases() {
-    if binary().is_none() {
-        return;
-    }
     let sandboxes = Sandboxes::new("clients_cases", 3);
     let cluster = Cluster::start(&sandboxes);
     for (who, mut program) in programs(&cluster, &addresses(&cluster)) {
@@ -179,30 +177,27 @@ fn all_clients_pass_one_table_of_cases() {
 
 #[test]
 fn no_request_fails_while_a_node_is_dead_or_stands_still() {
-    if binary().is_none() {
-        return;
-    }
     let sandboxes = Sandboxes::new("clients_faults", 3);
     let mut cluster = Cluster::start(&sandboxes);
     let mut programs = programs(&cluster, &addresses(&cluster));
     let mut work = |what: &str| {
         for (who, program) in &mut programs {
             let (began, mut longest) = (Instant::now(), Duration::ZERO);
-            for round in 0..200 {
-                let (key, request) = (round % 20, Instant::now());
+            for round in 0..sized(12, 200) {
+                let (key, request) = (round % sized(6, 20), Instant::now());
                 program.step(&format!("get {what}{key}"));
                 assert_eq!(program.step(&format!("put {what}{key} {round} seen")), "ok", "{who}, {what}");
                 assert_eq!(program.step(&format!("get {what}{key}")), round.to_string(), "{who}, {what}");
                 longest = longest.max(request.elapsed());
             }
-            println!("{who}, {what}: 600 requests in {:?}, the slowest three {longest:?}", began.elapsed());
+            println!("{who}, {what}: all requests in {:?}, the slowest three {longest:?}", began.elapsed());
         }
     };
     work("whole");
     cluster.node(2).signal(Signal::STOP);
     work("still");
     cluster.node(2).signal(Signal::CONT);
-    cluster.wait_whole();
+    cluster.wait_linked();
     cluster.kill(3);
     work("dead");
 }
@@ -248,14 +243,11 @@ fn pass_answers(mut node: TcpStream, mut client: TcpStream, to_lose: &AtomicUsiz
 
 #[test]
 fn through_a_load_balancer_that_loses_answers_a_write_is_one_write() {
-    if binary().is_none() {
-        return;
-    }
     let sandboxes = Sandboxes::new("clients_balancer", 3);
     let cluster = Cluster::start(&sandboxes);
     let balancer = Balancer::before(cluster.clients().iter().map(|client| client.address.clone()).collect());
     for (who, mut program) in programs(&cluster, std::slice::from_ref(&balancer.url)) {
-        for round in 0..20 {
+        for round in 0..sized(6, 20) {
             balancer.answers_to_lose.store(round % 3, Ordering::SeqCst);
             assert_eq!(program.step(&format!("put key{round} once")), "ok", "{who}");
             assert_eq!(program.step(&format!("get key{round}")), "once", "{who}: a second sibling");
@@ -270,7 +262,7 @@ fn through_a_load_balancer_that_loses_answers_a_write_is_one_write() {
 
 #[test]
 fn the_python_examples_of_the_page_run() {
-    let (Some(_), Some(mut python)) = (binary(), python()) else { return };
+    let Some(mut python) = python() else { return };
     let sandboxes = Sandboxes::new("clients_page", 3);
     let cluster = Cluster::start(&sandboxes);
     cluster.node(1).make_table("web", "carts", "cart");

@@ -1,16 +1,14 @@
 //! Clusters under test: nodes that are started with the same arguments, each with its own loopback address and directory.
 
-use crate::harness::{Client, Node, SMALL_STORE, Sandbox};
+use crate::harness::{Client, HANG, Node, SMALL_STORE, Sandbox, pause};
 use kula_cql::client::{Blocking, Config};
 use rustix::process::Signal;
 use serde_json::Value;
 use std::{
+    collections::BTreeSet,
     process::{Command, ExitStatus},
     time::{Duration, Instant},
 };
-
-/// The longest a cluster may take to be whole; far more than it needs.
-const WHOLE_MAX: Duration = Duration::from_secs(30);
 
 /// The sandboxes of the nodes n1, n2, .. of one test.
 pub struct Sandboxes {
@@ -32,6 +30,7 @@ impl Sandboxes {
 
     /// A CQL client of node `number`.
     pub fn cql(&self, number: usize, config: Config) -> Blocking {
+        let config = Config { timeout: config.timeout.max(HANG), ..config };
         Blocking::connect(&format!("{}:9042", self.of(number).address), config).unwrap()
     }
 }
@@ -81,7 +80,7 @@ impl<'a> Cluster<'a> {
         let nodes = numbers.map(|number| Some(Node::spawn(sandboxes.of(number), command(number)))).collect();
         let mut cluster = Cluster { sandboxes, nodes, command: Box::new(command) };
         cluster.nodes.iter_mut().flatten().for_each(Node::wait_ready);
-        cluster.wait_whole();
+        cluster.wait_linked();
         println!("{}: {} nodes whole after {:?}", sandboxes.home.directory.display(), cluster.size(), began.elapsed());
         cluster
     }
@@ -149,23 +148,18 @@ impl<'a> Cluster<'a> {
         self.nodes[number - 1].as_mut().unwrap().wait_ready();
     }
 
-    /// Waits until each node that runs sees all nodes up.
-    pub fn wait_whole(&self) {
-        for client in self.clients() {
-            wait_for(&format!("{} to see everybody up", client.address), WHOLE_MAX, || {
-                let states = states_of(&client);
-                states.len() == self.size() && states.iter().all(|(_, state)| state == "up")
-            });
-        }
-    }
-
-    /// As `wait_whole`, and until each node has an answer from every other. Gossip may report a node as up before the link to it is.
+    /// Waits until each node that runs sees all nodes up and has an answer from each. Gossip may report a node as up before
+    /// the link to it is.
     pub fn wait_linked(&self) {
-        self.wait_whole();
         for client in self.clients() {
-            wait_for(&format!("{} to reach everybody", client.address), WHOLE_MAX, || {
-                let status = client.get("/v1/status").json();
-                status["nodes"].as_array().is_some_and(|nodes| nodes.iter().all(|node| node["stage"].is_string()))
+            // A status waits half a second for each peer, so on a busy machine no single one may have all answers.
+            let mut reached = BTreeSet::new();
+            wait_for(&format!("{} to reach everybody", client.address), HANG, || {
+                let status = client.try_ask("GET", "/v1/status", &[], b"").map_or(Value::Null, |answer| answer.json());
+                let nodes = status["nodes"].as_array().into_iter().flatten();
+                let up: Vec<_> = nodes.filter(|node| node["state"] == "up" || node["state"] == "slow").collect();
+                reached.extend(up.iter().filter(|node| node["stage"].is_string()).map(|node| node["name"].to_string()));
+                up.len() == self.size() && reached.len() == self.size()
             });
         }
     }
@@ -176,6 +170,13 @@ impl<'a> Cluster<'a> {
         assert!(altered.status.success(), "{}", String::from_utf8_lossy(&altered.stderr));
     }
 
+    /// Waits until every node that runs sees node `number` down.
+    pub fn wait_down(&self, number: usize) {
+        for asks in (1..=self.size()).filter(|asks| *asks != number && self.nodes[asks - 1].is_some()) {
+            wait_for(&format!("n{asks} to see n{number} down"), HANG, || self.sees(asks, number, "down"));
+        }
+    }
+
     /// The first sentence of a node's status.
     pub fn sentence(&self, number: usize) -> String {
         self.node(number).get("/v1/status").json()["sentence"].as_str().unwrap_or_default().to_owned()
@@ -183,7 +184,7 @@ impl<'a> Cluster<'a> {
 
     /// Waits until no range is incomplete or damaged on any node.
     pub fn wait_complete(&self) {
-        wait_for("all ranges to be whole", Duration::from_secs(60), || {
+        wait_for("all ranges to be whole", HANG, || {
             (1..=self.size())
                 .map(|number| self.sentence(number))
                 .all(|said| !said.contains("incomplete") && !said.contains("damaged"))
@@ -219,7 +220,8 @@ impl<'a> Cluster<'a> {
     }
 }
 
-/// Names and states, as this node's status shows them; nothing if it does not answer.
+/// Names and states, as this node's status shows them; nothing if it does not answer. A slow node counts as up,
+/// because the difference depends on the machine.
 pub fn states_of(client: &Client) -> Vec<(String, String)> {
     let Ok(answer) = client.try_ask("GET", "/v1/status", &[], b"") else { return Vec::new() };
     if answer.status != 200 {
@@ -227,7 +229,12 @@ pub fn states_of(client: &Client) -> Vec<(String, String)> {
     }
     let status = answer.json();
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    status["nodes"].as_array().into_iter().flatten().map(|node| (text(&node["name"]), text(&node["state"]))).collect()
+    status["nodes"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .map(|node| (text(&node["name"]), text(&node["state"]).replace("slow", "up")))
+        .collect()
 }
 
 pub fn hints_of(client: &Client) -> u64 {
@@ -242,9 +249,16 @@ pub fn hints_of(client: &Client) -> u64 {
 /// Waits until the condition holds, and returns how long that took.
 pub fn wait_for(what: &str, within: Duration, mut condition: impl FnMut() -> bool) -> Duration {
     let began = Instant::now();
-    while !condition() {
+    loop {
+        let asked = Instant::now();
+        if condition() {
+            break;
+        }
+        let took = asked.elapsed();
         assert!(began.elapsed() < within, "waited {:?} in vain for {what}", began.elapsed());
-        std::thread::sleep(Duration::from_millis(20));
+        pause(began);
+        // A costly condition, such as hundreds of reads, takes at most half of the time.
+        std::thread::sleep(took.min(Duration::from_secs(1)));
     }
     began.elapsed()
 }

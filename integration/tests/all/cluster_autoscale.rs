@@ -2,8 +2,9 @@
 
 use crate::{
     cluster::{Cluster, Sandboxes, name, wait_for},
-    harness::{Client, binary},
-    load::{Load, assert_all_there},
+    harness::{Client, DEADLINE, HANG},
+    level::{Level, sized},
+    load::{Load, Outcome, assert_all_there},
     tls::{Secure, run, succeeds},
 };
 use rustix::process::{Pid, Signal, kill_process};
@@ -45,57 +46,62 @@ fn start<'a>(sandboxes: &'a Sandboxes, settings: &'a [&'a str]) -> Cluster<'a> {
     cluster
 }
 
+fn has_members(client: &Client, count: usize) -> bool {
+    client.get("/v1/ring").json()["nodes"].as_array().unwrap().len() == count
+        && client.get("/v1/plan").json()["transfer"].is_null()
+}
+
 fn wait_for_members(client: &Client, count: usize, within: Duration) {
-    let took = wait_for(&format!("a ring of {count} nodes"), within, || {
-        client.get("/v1/ring").json()["nodes"].as_array().unwrap().len() == count
-            && client.get("/v1/plan").json()["transfer"].is_null()
-    });
+    let took = wait_for(&format!("a ring of {count} nodes"), within, || has_members(client, count));
     println!("{count} nodes after {took:?}: {}", client.get("/v1/autoscale").json()["events"]);
 }
 
 #[test]
 fn a_cluster_below_its_fewest_nodes_starts_a_process_and_gives_it_its_share() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cluster_autoscale", 3);
     let provisioned = Provisioned(&sandboxes.home.directory);
     let cluster = start(&sandboxes, &["min_nodes=4"]);
-    let written: BTreeMap<String, String> = (0..50).map(|number| (format!("t/lww/{number}"), "v".into())).collect();
+    let written: BTreeMap<String, String> =
+        (0..sized(15, 50)).map(|number| (format!("t/lww/{number}"), "v".into())).collect();
     for (key, value) in &written {
-        let answer =
-            cluster.node(1).ask("PUT", &format!("/kv/{key}"), &[("Kula-Deadline-Ms", "10000")], value.as_bytes());
+        let answer = cluster.node(1).ask("PUT", &format!("/kv/{key}"), &[], value.as_bytes());
         assert_eq!(answer.status, 204, "{}", answer.text());
     }
-    wait_for_members(cluster.node(1), 4, Duration::from_secs(120));
+    wait_for_members(cluster.node(1), 4, HANG);
     assert_eq!(provisioned.running().len(), 1);
     let added = Client::new(&sandboxes.home.address_of(4));
-    wait_for("n4 to be ready", Duration::from_secs(20), || added.is_ready());
+    wait_for("n4 to be ready", HANG, || added.is_ready());
     assert_all_there(&added, "/kv", "quorum", &written);
     cluster.assert_calm();
 }
 
 #[test]
 fn a_process_that_is_added_to_a_secure_cluster_gets_its_certificate() {
-    let Some(_) = binary() else { return };
     let secure =
         Secure::up_with("cluster_autoscale_secure", 3, &["autoscale.provisioner=process", "autoscale.min_nodes=4"]);
     let directory = secure.0.directory.join("kula-cluster");
     let _provisioned = Provisioned(&directory);
     let put = format!("--at {} --certs kula-cluster/certs put k v -c all", secure.url(4));
-    wait_for("n4 to serve", Duration::from_secs(120), || run(&mut secure.local(&put)).0 == Some(0));
+    wait_for("n4 to serve", HANG, || run(&mut secure.local(&put)).0 == Some(0));
     // An autoscaler that outlived n4 could start it again, on an address that the next test gets.
     succeeds(&mut secure.local("cluster kill n1 n2 n3"));
 }
 
 #[test]
-#[ignore = "takes about seven minutes, because the autoscaler decides from whole minutes"]
 fn load_makes_six_processes_of_three_and_its_end_three_again() {
-    let Some(_) = binary() else { return };
+    if Level::All.skips("the autoscaler decides from whole minutes, so this takes about seven") {
+        return;
+    }
     let sandboxes = Sandboxes::new("cluster_autoscale_trace", 3);
     let provisioned = Provisioned(&sandboxes.home.directory);
     let cluster = start(&sandboxes, &["max_nodes=6", "targets.operations=5", "window=1m", "rest=1m"]);
     let (first, within) = (cluster.clients(), Duration::from_secs(900));
-    let load = Load { coordinators: &first, tables: &["t/lww"], tag: "rush", deadline: Duration::from_secs(5) };
-    let (outcome, ()) = load.run(|| wait_for_members(&first[0], 6, within));
+    let load = Load { coordinators: &first, tables: &["t/lww"], tag: "rush", deadline: DEADLINE };
+    let mut outcome = Outcome::default();
+    wait_for("six members", within, || {
+        load.step(&mut outcome, 16, || ());
+        has_members(&first[0], 6)
+    });
     load.assert_good(&outcome);
     assert_eq!(provisioned.running().len(), 3);
     wait_for_members(&first[0], 3, within);

@@ -3,17 +3,13 @@
 
 use crate::{
     cluster::{Cluster, Sandboxes, wait_for},
-    harness::binary,
+    harness::HANG,
+    level::sized,
 };
-use std::time::Duration;
-
-/// Numbers of the keys.
-const KEYS: std::ops::RangeInclusive<u32> = 0..=255;
-const WITHIN: Duration = Duration::from_secs(20);
 
 #[test]
 fn a_node_gets_what_it_missed_by_hints_alone_and_by_reads_alone() {
-    let Some(_) = binary() else { return };
+    let keys = || 0..sized(12, 256);
     let sandboxes = Sandboxes::new("classroom", 4);
     let mut cluster = Cluster::start(&sandboxes);
     let keyspaces = [
@@ -35,22 +31,22 @@ fn a_node_gets_what_it_missed_by_hints_alone_and_by_reads_alone() {
         }
     };
     // At a lower level the kill can come before n4 has stored the last key.
-    KEYS.for_each(|key| put(&cluster, key, &format!("old {key}"), "all"));
+    keys().for_each(|key| put(&cluster, key, &format!("old {key}"), "all"));
     cluster.kill(4);
-    KEYS.for_each(|key| put(&cluster, key, &format!("new {key}"), "one"));
+    keys().for_each(|key| put(&cluster, key, &format!("new {key}"), "one"));
     cluster.restart(4);
-    cluster.wait_whole();
+    cluster.wait_linked();
     let has = |cluster: &Cluster<'_>, keyspace, key, word: &str| {
         cluster.node(4).get(&format!("/v1/replica{}", path(keyspace, key))).text() == word
     };
-    for key in KEYS {
-        wait_for("the hint", WITHIN, || has(&cluster, "by_hints", key, &format!("new {key}")));
+    for key in keys() {
+        wait_for("the hint", HANG, || has(&cluster, "by_hints", key, &format!("new {key}")));
         assert!(has(&cluster, "by_reads", key, &format!("old {key}")), "nobody has read {key} yet");
         // A read at ONE may be hedged to n4, whose old value would be a correct answer.
         let read =
             cluster.node(2).ask("GET", &format!("/kv{}", path("by_reads", key)), &[("Kula-Consistency", "two")], b"");
         assert_eq!(read.text(), format!("new {key}"));
-        wait_for("the repair", WITHIN, || has(&cluster, "by_reads", key, &format!("new {key}")));
+        wait_for("the repair", HANG, || has(&cluster, "by_reads", key, &format!("new {key}")));
     }
     cluster.assert_calm();
 }

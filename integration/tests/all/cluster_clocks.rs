@@ -2,7 +2,8 @@
 
 use crate::{
     cluster::{Cluster, Sandboxes, arguments, wait_for},
-    harness::{Client, binary, skip, target},
+    harness::{BUILT, Client, HANG, binary, skip},
+    level::sized,
 };
 use std::{
     fs,
@@ -24,10 +25,10 @@ pub struct FakeTime {
 
 impl FakeTime {
     pub fn find() -> Option<FakeTime> {
-        let dynamic = target().join("debug/kula");
-        let library = LIBRARIES.into_iter().find(|path| Path::new(path).exists() && dynamic.exists());
+        let dynamic = PathBuf::from(BUILT);
+        let library = LIBRARIES.into_iter().find(|path| Path::new(path).exists());
         if library.is_none() {
-            skip("wrong clocks need libfaketime, and the binary of cargo build-debug");
+            skip("wrong clocks need libfaketime");
         }
         library.map(|library| FakeTime { library, dynamic })
     }
@@ -36,7 +37,7 @@ impl FakeTime {
 fn put(client: &Client, key: &str, value: &str) {
     let mut answer = None;
     // A busy disk may delay the clock's lease; the refused write was applied nowhere.
-    wait_for("the put to be taken", Duration::from_secs(10), || {
+    wait_for("the put to be taken", HANG, || {
         let given = answer.insert(client.ask("PUT", &format!("/kv/t/lww/{key}"), &[], value.as_bytes()));
         given.status != 503
     });
@@ -55,7 +56,7 @@ fn last_of(clients: [&Client; 2], key: &str) -> String {
 // Promise: P14, R3
 #[test]
 fn the_later_write_wins_whichever_node_took_it_and_whatever_its_clock_shows() {
-    let Some(usual) = binary() else { return };
+    let usual = binary();
     let Some(FakeTime { library, dynamic }) = FakeTime::find() else { return };
     let sandboxes = Sandboxes::new("cluster_clocks", 3);
     let shown = sandboxes.home.directory.join("n2-clock");
@@ -75,9 +76,11 @@ fn the_later_write_wins_whichever_node_took_it_and_whatever_its_clock_shows() {
     cluster.node(1).make_table("t", "lww", "lww");
     let (right, wrong): (&Client, &Client) = (cluster.node(1), cluster.node(2));
     for (index, off) in ["+2s", "-2s", "+120s", "+0s", "+3650d", "-3650d"].into_iter().enumerate() {
-        fs::write(&shown, off).unwrap();
+        // The node reads the file at any moment, and must never find it empty.
+        fs::write(shown.with_extension("next"), off).unwrap();
+        fs::rename(shown.with_extension("next"), &shown).unwrap();
         sleep(Duration::from_millis(100));
-        for round in 0..20 {
+        for round in 0..sized(3, 20) {
             assert_eq!(last_of([wrong, right], &format!("a{index}-{round}")), "1", "{off}, wrong clock first");
             assert_eq!(last_of([right, wrong], &format!("b{index}-{round}")), "1", "{off}, wrong clock last");
         }
@@ -85,8 +88,6 @@ fn the_later_write_wins_whichever_node_took_it_and_whatever_its_clock_shows() {
         assert_eq!(right.ask("DELETE", "/kv/t/lww/gone", &[], b"").status, 204);
         assert_eq!(right.get("/kv/t/lww/gone").status, 404, "{off}");
     }
-    wait_for("the status to name the wrong clock", Duration::from_secs(5), || {
-        cluster.node(3).get("/v1/status").text().contains("K0203")
-    });
+    wait_for("the status to name the wrong clock", HANG, || cluster.node(3).get("/v1/status").text().contains("K0203"));
     cluster.assert_calm();
 }

@@ -2,13 +2,9 @@
 
 use crate::{
     cluster::{states_of, wait_for},
-    harness::{Client, Sandbox, binary},
+    harness::{Client, HANG, Sandbox, program},
 };
-use std::{
-    path::PathBuf,
-    process::{Command, Output},
-    time::{Duration, Instant},
-};
+use std::{path::PathBuf, process::Output, time::Instant};
 
 struct Commands {
     directory: PathBuf,
@@ -16,8 +12,7 @@ struct Commands {
 
 impl Commands {
     fn run(&self, words: &[&str]) -> Output {
-        let binary = binary().unwrap();
-        let mut command = Command::new(binary);
+        let mut command = program();
         command.arg("cluster").args(words).arg("--dir").arg(&self.directory).env_remove("KULA_AT");
         command.output().unwrap()
     }
@@ -42,7 +37,6 @@ fn sees(client: &Client, node: &str, state: &str) -> bool {
 
 #[test]
 fn a_cluster_goes_up_loses_a_node_and_goes_down_by_commands() {
-    let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("cluster_command");
     let base = sandbox.address_of(0);
     let commands = Commands { directory: sandbox.directory.join("dev") };
@@ -52,7 +46,7 @@ fn a_cluster_goes_up_loses_a_node_and_goes_down_by_commands() {
     println!("up after {:?}: {up}", began.elapsed());
     for client in &clients {
         assert!(client.is_ready());
-        assert_eq!(states_of(client).iter().filter(|(_, state)| state == "up").count(), 3);
+        assert!(["n1", "n2", "n3"].iter().all(|node| sees(client, node, "up")));
     }
     let listed = commands.works(&["list"]);
     assert!(clients.iter().all(|client| listed.contains(&client.address)), "{listed}");
@@ -63,22 +57,19 @@ fn a_cluster_goes_up_loses_a_node_and_goes_down_by_commands() {
 
     commands.works(&["kill", "n2"]);
     assert!(clients[1].try_ask("GET", "/healthz/live", &[], b"").is_err(), "it waits for the exit");
-    wait_for("n2 to be down", Duration::from_secs(5), || sees(&clients[0], "n2", "down"));
+    wait_for("n2 to be down", HANG, || sees(&clients[0], "n2", "down"));
     assert_eq!(clients[0].kula(&["status"]).status.code(), Some(3), "degraded");
     assert!(clients[2].kula(&["put", "cart:42", "{\"milk\":2}"]).status.success());
-    let hints = clients[2].kula(&["hints"]);
-    assert!(String::from_utf8_lossy(&hints.stdout).contains("n2"), "{}", String::from_utf8_lossy(&hints.stdout));
+    wait_for("a hint for n2", HANG, || String::from_utf8_lossy(&clients[2].kula(&["hints"]).stdout).contains("n2"));
     commands.works(&["start", "n2"]);
     assert!(clients.iter().all(|client| sees(client, "n2", "up")), "it waits until everybody sees it up");
-    wait_for("the hint", Duration::from_secs(15), || {
-        clients[1].get("/v1/replica/kv/default/cart:42").text() == "{\"milk\":2}"
-    });
+    wait_for("the hint", HANG, || clients[1].get("/v1/replica/kv/default/cart:42").text() == "{\"milk\":2}");
 
     commands.works(&["pause", "n3"]);
-    wait_for("n3 to be down", Duration::from_secs(10), || sees(&clients[0], "n3", "down"));
+    wait_for("n3 to be down", HANG, || sees(&clients[0], "n3", "down"));
     assert!(clients[0].kula(&["get", "cart:42"]).status.success());
     commands.works(&["resume", "n3"]);
-    wait_for("n3 to be up", Duration::from_secs(15), || clients.iter().all(|client| sees(client, "n3", "up")));
+    wait_for("n3 to be up", HANG, || clients.iter().all(|client| sees(client, "n3", "up")));
     assert!(commands.works(&["logs", "n1"]).contains("started"));
 
     commands.works(&["down"]);
@@ -93,7 +84,6 @@ fn a_cluster_goes_up_loses_a_node_and_goes_down_by_commands() {
 
 #[test]
 fn a_cluster_comes_back_at_other_ports() {
-    let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("cluster_ports");
     let base = sandbox.address_of(0);
     let commands = Commands { directory: sandbox.directory.join("dev") };
@@ -106,12 +96,11 @@ fn a_cluster_comes_back_at_other_ports() {
     println!("up at other ports after {:?}", began.elapsed());
     assert!(clients.iter().all(|client| client.get("/kv/kv/default/k").text() == "v"));
     let is_recorded = |client: &Client| client.get("/v1/ring").text().contains(":7001");
-    wait_for("the ring to say so", Duration::from_secs(20), || clients.iter().all(is_recorded));
+    wait_for("the ring to say so", HANG, || clients.iter().all(is_recorded));
 }
 
 #[test]
 fn a_start_that_was_refused_leaves_no_cluster_behind() {
-    let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("cluster_refused_start");
     let commands = Commands { directory: sandbox.directory.join("dev") };
     let second = sandbox.address_of(2);
@@ -127,14 +116,12 @@ fn a_start_that_was_refused_leaves_no_cluster_behind() {
 
 #[test]
 fn nodes_that_run_keep_their_settings_and_it_is_said_at_once() {
-    let Some(_) = binary() else { return };
     let place = Sandbox::new("cluster_settings");
     let base = place.address_of(0);
     let commands = Commands { directory: place.directory.join("dev") };
     commands.works(&["up", "2", "--base", &base]);
-    let began = Instant::now();
+    // A command that waited for the nodes at the new port would end with an error.
     let up = commands.works(&["up", "--set", "listen.http=8080"]);
-    assert!(began.elapsed() < Duration::from_secs(20), "{:?}", began.elapsed());
     assert!(up.contains("n1, n2 ran already") && up.contains("listen.http is 7080, not 8080"), "{up}");
     assert!(up.contains(" down; kula cluster --dir ") && up.contains("applies the new settings"), "{up}");
     let listed = commands.works(&["list"]);

@@ -3,7 +3,8 @@
 use crate::{
     cluster::{Cluster, Sandboxes, name, wait_for},
     cluster_grows::newcomer,
-    harness::binary,
+    harness::HANG,
+    level::sized,
 };
 use bytes::Bytes;
 use kula_cql::{
@@ -16,10 +17,8 @@ use kula_cql::{
     },
 };
 use kula_types::Timestamp;
-use std::time::Duration;
 
-const SOON: Duration = Duration::from_secs(20);
-const CLIENT: Config = Config { version: Version::V5, timeout: SOON };
+const CLIENT: Config = Config { version: Version::V5, timeout: HANG };
 
 /// Creates `shop.t` with so many copies.
 fn create_table(cql: &Blocking, copies: u32) {
@@ -36,18 +35,18 @@ fn kind<T: std::fmt::Debug>(outcome: Result<T, ClientError>) -> ErrorKind {
 
 #[test]
 fn pages_and_prepared_statements_go_on_at_another_node_and_after_restarts() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cql_pages", 3);
     // The burst below fills the usual small memtable, whose flush would then decide whether writes are refused.
     let mut cluster = Cluster::start_with(&sandboxes, &["--set", "storage.memtable_heap=32000000"]);
     let cql = sandboxes.cql(1, CLIENT);
     create_table(&cql, 3);
     let insert = cql.prepare("INSERT INTO shop.t (k, c, v) VALUES (1, ?, 'x')").unwrap();
+    let rows = sized(2_500, 5_000);
     // Far more at once than a coordinator's mailbox holds.
     cql.run(async |client| {
         let options = Options::default();
         let write = |c: i32| client.execute(&insert, insert.bind(&[&c.to_string()]).unwrap(), &options);
-        futures::future::try_join_all((0..5_000).map(write)).await.unwrap();
+        futures::future::try_join_all((0..rows).map(write)).await.unwrap();
     });
     let select = cql.prepare("SELECT c FROM shop.t WHERE k = ?").unwrap();
     let page = |cql: &Blocking, key: &str, paging_state| {
@@ -59,17 +58,16 @@ fn pages_and_prepared_statements_go_on_at_another_node_and_after_restarts() {
     cluster.kill_all();
     (1..=3).for_each(|number| cluster.spawn(number));
     (1..=3).for_each(|number| cluster.wait_ready(number));
-    cluster.wait_whole();
+    cluster.wait_linked();
     let other = sandboxes.cql(2, CLIENT);
     assert_eq!(page(&other, "1", state.clone()).unwrap().texts().unwrap(), [["3"], ["4"], ["5"]]);
     assert_eq!(kind(page(&other, "2", state)), ErrorKind::Invalid);
     assert_eq!(kind(page(&other, "1", Some(Bytes::from_static(b"forged")))), ErrorKind::Invalid);
-    assert_eq!(other.rows("SELECT count(*) FROM shop.t").unwrap(), [["5000"]]);
+    assert_eq!(other.rows("SELECT count(*) FROM shop.t").unwrap(), [[rows.to_string()]]);
 }
 
 #[test]
 fn after_an_alter_every_connection_of_either_version_learns_the_new_columns() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cql_alter", 1);
     let mut cluster = Cluster::start(&sandboxes);
     let new = sandboxes.cql(1, CLIENT);
@@ -130,7 +128,6 @@ fn after_an_alter_every_connection_of_either_version_learns_the_new_columns() {
 
 #[test]
 fn a_drivers_retry_does_not_undo_a_later_write_and_a_request_may_bring_its_keyspace_and_time() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cql_retry", 1);
     let _cluster = Cluster::start(&sandboxes);
     let cql = sandboxes.cql(1, CLIENT);
@@ -165,7 +162,6 @@ fn a_drivers_retry_does_not_undo_a_later_write_and_a_request_may_bring_its_keysp
 
 #[test]
 fn drivers_hear_of_a_node_that_joins_and_leaves() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cql_topology", 1);
     let cluster = Cluster::start(&sandboxes);
     let cql = sandboxes.cql(1, CLIENT);
@@ -177,7 +173,7 @@ fn drivers_hear_of_a_node_that_joins_and_leaves() {
     // A cluster without data takes a new node at once.
     let _second = newcomer(&spare, 2, &sandboxes);
     assert_eq!(hear(), Event::Topology { change: TopologyChange::NewNode, node });
-    wait_for("the leave to begin", SOON, || {
+    wait_for("the leave to begin", HANG, || {
         cluster.node(1).kula(&["plan", "leave", "n2"]);
         let plan = cluster.node(1).kula(&["--output", "json", "plan", "show"]).stdout;
         let version = serde_json::from_slice::<serde_json::Value>(&plan).unwrap()["version"].to_string();
@@ -188,11 +184,11 @@ fn drivers_hear_of_a_node_that_joins_and_leaves() {
 
 #[test]
 fn drivers_hear_of_changes_and_errors_say_whether_to_try_again() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cql_events", 3);
     let mut cluster = Cluster::start(&sandboxes);
-    // A node announces its CQL port up to 50 ms after it is ready, and one that dies before that gets no event DOWN.
-    std::thread::sleep(std::time::Duration::from_millis(500));
+    // Drivers hear that a node is down only after it was up for them, so n3 starts while this one listens.
+    cluster.kill(3);
+    cluster.wait_down(3);
     let cql = sandboxes.cql(1, CLIENT);
     let kinds = [EventKind::Schema, EventKind::Status].into_iter().collect();
     cql.run(async |client| client.register(kinds).await).unwrap();
@@ -201,12 +197,15 @@ fn drivers_hear_of_changes_and_errors_say_whether_to_try_again() {
     };
     let n3 = format!("{}:9042", sandboxes.of(3).address).parse().unwrap();
 
+    cluster.restart(3);
+    hear(&|event| *event == Event::Status { change: StatusChange::Up, node: n3 });
+    cluster.wait_linked();
     create_table(&sandboxes.cql(2, CLIENT), 3);
     let table = SchemaTarget::Table("t".into());
     hear(
         &|event| matches!(event, Event::Schema(change) if change.kind == SchemaChangeKind::Created && change.target == table),
     );
-    wait_for("one version of the schema", SOON, || {
+    wait_for("one version of the schema", HANG, || {
         let mut versions = cql.rows("SELECT schema_version FROM system.peers_v2").unwrap();
         versions.extend(cql.rows("SELECT schema_version FROM system.local").unwrap());
         versions.len() == 3 && versions.iter().all(|version| *version == versions[0])
@@ -243,7 +242,6 @@ fn drivers_hear_of_changes_and_errors_say_whether_to_try_again() {
 
 #[test]
 fn a_logged_batch_that_its_coordinator_left_half_done_is_finished_by_another_node() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cql_batch", 3);
     let mut cluster = Cluster::start(&sandboxes);
     let cql = sandboxes.cql(1, CLIENT);
@@ -279,6 +277,6 @@ fn a_logged_batch_that_its_coordinator_left_half_done_is_finished_by_another_nod
     let other = sandboxes.cql(2, CLIENT);
     let is_cleared =
         || other.rows("SELECT key FROM system_distributed.batches WHERE key = 0x01").is_ok_and(|rows| rows.is_empty());
-    wait_for("the batch to be finished", Duration::from_secs(90), is_cleared);
+    wait_for("the batch to be finished", HANG, is_cleared);
     assert_eq!(other.rows("SELECT v FROM shop.t").unwrap(), [["whole"]; 40]);
 }

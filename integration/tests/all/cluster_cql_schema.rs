@@ -2,16 +2,14 @@
 
 use crate::{
     cluster::{Cluster, Sandboxes, wait_for},
-    harness::binary,
+    harness::HANG,
 };
 use kula_cql::{
     client::{Blocking, Config, Options},
     protocol::{Consistency, ErrorKind, Version},
 };
-use std::time::Duration;
 
-const SOON: Duration = Duration::from_secs(30);
-const CLIENT: Config = Config { version: Version::V5, timeout: SOON };
+const CLIENT: Config = Config { version: Version::V5, timeout: HANG };
 
 fn replicate(cql: &Blocking, verb: &str, copies: u32) {
     let replication = format!("{{'class': 'SimpleStrategy', 'replication_factor': {copies}}}");
@@ -31,7 +29,7 @@ fn at_once(sandboxes: &Sandboxes, client: impl Fn(&Blocking, usize) + Sync) {
         for number in 1..=3 {
             let address = format!("{}:9042", sandboxes.of(number).address);
             scope.spawn(move || {
-                let cql = Blocking::connect(&address, Config { version: Version::V5, timeout: SOON });
+                let cql = Blocking::connect(&address, Config { version: Version::V5, timeout: HANG });
                 start.wait();
                 client(&cql.unwrap(), number);
             });
@@ -41,7 +39,6 @@ fn at_once(sandboxes: &Sandboxes, client: impl Fn(&Blocking, usize) + Sync) {
 
 #[test]
 fn nothing_from_before_a_truncate_or_of_a_dropped_column_returns() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cql_truncate", 3);
     let mut cluster = Cluster::start(&sandboxes);
     let cql = sandboxes.cql(1, CLIENT);
@@ -62,10 +59,10 @@ fn nothing_from_before_a_truncate_or_of_a_dropped_column_returns() {
 
     cluster.spawn(3);
     cluster.wait_ready(3);
-    cluster.wait_whole();
+    cluster.wait_linked();
     let third = sandboxes.cql(3, CLIENT);
     let all = |text: &str| read(&third, Consistency::All, text);
-    wait_for("a read of all owners", SOON, || all("SELECT count(*) FROM shop.t").is_some());
+    wait_for("a read of all owners", HANG, || all("SELECT count(*) FROM shop.t").is_some());
     assert_eq!(all("SELECT k, v, s FROM shop.t").unwrap(), ["15", "later", "later"]);
     assert_eq!(all("SELECT v FROM shop.t WHERE k IN (0, 10, 15, 29, 30)").unwrap(), ["later"]);
     assert_eq!(read(&third, Consistency::One, "SELECT v FROM shop.t").unwrap(), ["later"]);
@@ -78,7 +75,6 @@ fn nothing_from_before_a_truncate_or_of_a_dropped_column_returns() {
 
 #[test]
 fn writes_after_a_truncate_show_though_the_clock_of_their_driver_is_behind() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cql_truncate_clock", 3);
     let _cluster = Cluster::start(&sandboxes);
     let cql = sandboxes.cql(1, CLIENT);
@@ -101,7 +97,6 @@ fn writes_after_a_truncate_show_though_the_clock_of_their_driver_is_behind() {
 
 #[test]
 fn nodes_that_create_one_table_at_once_agree_and_another_replication_moves_its_rows() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cql_define", 3);
     let mut cluster = Cluster::start(&sandboxes);
     let cql = sandboxes.cql(1, CLIENT);
@@ -118,7 +113,7 @@ fn nodes_that_create_one_table_at_once_agree_and_another_replication_moves_its_r
         }
     });
     let described = |number| sandboxes.cql(number, CLIENT).rows("DESCRIBE KEYSPACE shop WITH INTERNALS").unwrap();
-    wait_for("one schema", SOON, || described(1) == described(2) && described(2) == described(3));
+    wait_for("one schema", HANG, || described(1) == described(2) && described(2) == described(3));
     assert_eq!(cql.rows("SELECT count(*) FROM shop.t").unwrap(), [["60"]]);
 
     replicate(&cql, "ALTER", 3);
@@ -128,9 +123,9 @@ fn nodes_that_create_one_table_at_once_agree_and_another_replication_moves_its_r
         let keyspace = cluster.node(number).get("/v1/keyspaces/shop").json();
         keyspace["rf"] == 3 && keyspace["rf_planned"].is_null()
     };
-    wait_for("the end of the transfer", Duration::from_secs(90), || (1..=3).all(is_moved));
+    wait_for("the end of the transfer", HANG, || (1..=3).all(is_moved));
     cluster.kill(3);
     let count = || read(&cql, Consistency::Quorum, "SELECT count(*) FROM shop.t");
-    wait_for("a read without the third node", SOON, || count().is_some());
+    wait_for("a read without the third node", HANG, || count().is_some());
     assert_eq!(count().unwrap(), ["60"]);
 }

@@ -2,8 +2,9 @@
 
 use crate::{
     cluster::{Cluster, Sandboxes, arguments, name, states_of},
-    harness::{Sandbox, binary},
-    load::{Load, assert_all_there},
+    harness::{DEADLINE, HANG, Sandbox},
+    level::sized,
+    load::{Load, Outcome, assert_all_there},
     namespaces::namespaces,
 };
 use std::{
@@ -15,7 +16,6 @@ use std::{
 // Promise: P16
 #[test]
 fn a_one_way_cut_between_two_nodes_stops_no_quorum_and_makes_nobody_down() {
-    let Some(_) = binary() else { return };
     let home = Sandbox::new("cluster_one_way");
     let Some(namespaces) = namespaces(&home) else { return };
     let members = (1..=3).map(|number| home.member(&name(number), &format!("{}.{number}", namespaces.network)));
@@ -29,14 +29,14 @@ fn a_one_way_cut_between_two_nodes_stops_no_quorum_and_makes_nobody_down() {
     });
     cluster.node(1).make_table("t", "lww", "lww");
     let all = cluster.clients();
-    let load =
-        Load { coordinators: &all, tables: &["kv/default", "t/lww"], tag: "cut", deadline: Duration::from_secs(2) };
-    let (outcome, changes) = load.run(|| {
-        sleep(Duration::from_secs(2));
+    let load = Load { coordinators: &all, tables: &["kv/default", "t/lww"], tag: "cut", deadline: DEADLINE };
+    let mut outcome = Outcome::default();
+    let changes = load.step(&mut outcome, 120, || {
         namespaces.cut(1, 2);
         let (mut last, mut changes) = (BTreeMap::new(), Vec::new());
         let began = Instant::now();
-        while began.elapsed() < Duration::from_secs(12) {
+        // The cut outlasts the connections across it; at full size it also outlasts a suspicion, which takes 10 s.
+        for _ in 0..sized(10, 24) {
             for client in &all {
                 for (node, state) in states_of(client) {
                     let before = last.insert((client.address.clone(), node.clone()), state.clone());
@@ -45,28 +45,28 @@ fn a_one_way_cut_between_two_nodes_stops_no_quorum_and_makes_nobody_down() {
                     }
                 }
             }
-            sleep(Duration::from_millis(100));
+            sleep(Duration::from_millis(500));
         }
         changes
     });
     // n3 reaches both nodes, so each of them has a quorum with it, and it vouches for both.
     load.assert_good(&outcome);
+    // The number of changes depends on late probes. Gossip's simulation bounds it on virtual time.
     println!("{changes:#?}");
     for client in &all[..2] {
         let hinted = outcome.hinted.get(&client.address).copied().unwrap_or_default();
-        assert!(hinted > 20, "nothing was cut: {hinted} writes at {} left a hint", client.address);
+        assert!(hinted > sized(5, 20), "nothing was cut: {hinted} writes at {} left a hint", client.address);
     }
     assert!(!changes.iter().any(|change| change.ends_with(" down")), "{changes:#?}");
     for sandbox in &sandboxes.members {
         assert!(!sandbox.log().contains("\"event\":\"peer_down\""), "{}", sandbox.log());
     }
-    assert!(changes.len() <= 12, "somebody flaps: {changes:#?}");
     for client in &all {
         assert_all_there(client, "/kv", "quorum", &outcome.acknowledged);
     }
     namespaces.heal(2).unwrap();
-    cluster.wait_whole();
-    cluster.wait_drained(Duration::from_secs(15));
+    cluster.wait_linked();
+    cluster.wait_drained(HANG);
     for client in &all {
         assert_all_there(client, "/v1/replica", "", &outcome.acknowledged);
         assert_eq!(client.get("/v1/status").json()["disagreements"], serde_json::json!([]));

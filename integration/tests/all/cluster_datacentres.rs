@@ -2,19 +2,18 @@
 
 use crate::{
     cluster::{Cluster, Sandboxes, name, states_of, wait_for},
-    harness::{Client, SMALL_STORE, binary},
+    harness::{Client, DEADLINE, HANG, SMALL_STORE},
+    level::sized,
     load::{Load, Outcome, assert_all_there},
     wan::{Site, Wan},
 };
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::{
     thread::{scope, sleep},
     time::Duration,
 };
 
 const TABLES: &[&str] = &["kv/default", "t/lww"];
-/// Far more than anything here takes.
-const TIMEOUT: Duration = Duration::from_secs(60);
-const DEADLINE: Duration = Duration::from_secs(10);
 
 /// n1 to n3 stand in dc1, n4 to n6 in dc2. Each key has three copies in each.
 fn start(sandboxes: &Sandboxes) -> (Cluster<'_>, Wan) {
@@ -35,7 +34,7 @@ fn start(sandboxes: &Sandboxes) -> (Cluster<'_>, Wan) {
     });
     cluster.node(1).make_table("t", "lww", "lww");
     for client in cluster.clients() {
-        wait_for("the table to be known", TIMEOUT, || client.at_level("all").put("/kv/t/lww/first", "").status == 204);
+        wait_for("the table to be known", HANG, || client.at_level("all").put("/kv/t/lww/first", "").status == 204);
     }
     (cluster, wan)
 }
@@ -58,10 +57,11 @@ fn bytes_on_the_line(client: &Client, wan: &Wan) -> f64 {
     scope(|scope| {
         for writer in 0..WRITERS {
             scope.spawn(move || {
+                let mut random = StdRng::seed_from_u64(writer.into());
                 for number in 0..WRITES {
-                    let value: Vec<u8> = (0..VALUE_BYTES).map(|_| rand::random()).collect();
+                    let value: Vec<u8> = (0..VALUE_BYTES).map(|_| random.random()).collect();
                     let path = format!("/kv/t/lww/large-{writer}-{number}");
-                    let answer = client.ask("PUT", &path, &[("Kula-Deadline-Ms", "10000")], &value);
+                    let answer = client.ask("PUT", &path, &[], &value);
                     assert_eq!((answer.status, answer.header("Kula-Replicas")), (204, "6/6"), "{}", answer.text());
                 }
             });
@@ -73,7 +73,6 @@ fn bytes_on_the_line(client: &Client, wan: &Wan) -> f64 {
 // Promise: P2
 #[test]
 fn a_write_crosses_once_and_reaches_every_owner_though_the_node_that_passes_it_on_is_killed() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cluster_forwards", 6);
     let (mut cluster, wan) = start(&sandboxes);
     let ratio = bytes_on_the_line(cluster.node(1), &wan);
@@ -83,14 +82,12 @@ fn a_write_crosses_once_and_reaches_every_owner_though_the_node_that_passes_it_o
     let coordinators = clients(&cluster, [1, 2, 3], "each_quorum");
     let load = Load { coordinators: &coordinators, tables: TABLES, tag: "forwarded", deadline: DEADLINE };
     let (outcome, ()) = load.run(|| {
-        sleep(Duration::from_secs(1));
         cluster.kill(5);
-        sleep(Duration::from_secs(1));
     });
     assert_nothing_failed(&outcome);
     cluster.restart(5);
-    cluster.wait_whole();
-    cluster.wait_drained(TIMEOUT);
+    cluster.wait_linked();
+    cluster.wait_drained(HANG);
     (4..=6).for_each(|number| assert_all_there(cluster.node(number), "/v1/replica", "", &outcome.acknowledged));
     cluster.assert_calm();
 }
@@ -99,8 +96,8 @@ fn a_write_crosses_once_and_reaches_every_owner_though_the_node_that_passes_it_o
 // Promise: P2, P16
 #[test]
 fn data_centres_that_are_cut_off_go_on_at_local_levels_and_hints_bring_them_together() {
-    let Some(_) = binary() else { return };
-    let lasts = Duration::from_secs(std::env::var("KULA_TEST_CUT_SECONDS").map_or(6, |span| span.parse().unwrap()));
+    let lasts =
+        Duration::from_secs(std::env::var("KULA_TEST_CUT_SECONDS").map_or(sized(0, 6), |span| span.parse().unwrap()));
     let sandboxes = Sandboxes::new("cluster_cut_in_two", 6);
     let (cluster, wan) = start(&sandboxes);
     let sides = [[1, 2, 3], [4, 5, 6]].map(|numbers| clients(&cluster, numbers, "local_quorum"));
@@ -110,21 +107,25 @@ fn data_centres_that_are_cut_off_go_on_at_local_levels_and_hints_bring_them_toge
             wan.cut(true);
             sleep(lasts);
             for (number, other) in [(1, "dc2"), (6, "dc1")] {
-                wait_for("the status to name the cut", TIMEOUT, || {
+                wait_for("the status to name the cut", HANG, || {
                     let status = cluster.node(number).get("/v1/status").json();
                     let says = |text: &str| status["sentence"].as_str().unwrap().contains(text);
                     status["code"] == "K0216" && says(&format!("{other} is cut off")) && says("at LOCAL_QUORUM")
                 });
                 assert!(states_of(cluster.node(number)).iter().all(|(_, state)| state != "down"));
-                let refused = cluster.node(number).at_level("each_quorum").put("/kv/t/lww/everywhere", "");
-                assert_eq!(refused.problem(), (503, "K0301".into()));
+                // Until the connections have broken, the write is sent and times out.
+                wait_for("a refusal at EACH_QUORUM", HANG, || {
+                    let headers = [("Kula-Consistency", "each_quorum"), ("Kula-Deadline-Ms", "500")];
+                    cluster.node(number).ask("PUT", "/kv/t/lww/everywhere", &headers, b"").problem()
+                        == (503, "K0301".into())
+                });
             }
         })
     });
-    assert!(cluster.hints(1) > 0 && cluster.hints(6) > 0);
+    wait_for("hints on both sides", HANG, || cluster.hints(1) > 0 && cluster.hints(6) > 0);
     wan.cut(false);
-    cluster.wait_whole();
-    cluster.wait_drained(TIMEOUT + lasts);
+    cluster.wait_linked();
+    cluster.wait_drained(HANG + lasts);
     for (outcome, far) in [(west, 4..=6), (east, 1..=3)] {
         assert_nothing_failed(&outcome);
         far.for_each(|number| assert_all_there(cluster.node(number), "/v1/replica", "", &outcome.acknowledged));

@@ -2,7 +2,8 @@
 
 use crate::{
     cluster::{Cluster, Sandboxes, arguments, states_of, wait_for},
-    harness::{Client, Node, Response, SMALL_STORE, Sandbox, binary},
+    harness::{Client, HANG, Node, Response, SMALL_STORE, Sandbox},
+    level::sized,
 };
 use serde_json::Value;
 use std::{
@@ -11,7 +12,6 @@ use std::{
 };
 
 const BUCKET: &str = "/kv/kv/default";
-const SOON: Duration = Duration::from_secs(10);
 
 fn get_at(client: &Client, path: &str, level: &str) -> Response {
     client.ask("GET", path, &[("Kula-Consistency", level)], b"")
@@ -23,27 +23,28 @@ fn put_at(client: &Client, path: &str, level: &str, value: &str) -> Response {
 
 #[test]
 fn three_nodes_form_one_ring_and_each_sees_three_up() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cluster_ring", 3);
     let cluster = Cluster::start(&sandboxes);
     let views: Vec<Value> = cluster.clients().iter().map(|client| client.get("/v1/ring").json()).collect();
     assert!(views.iter().all(|view| view["version"] == 1 && view["cluster_id"] == views[0]["cluster_id"]), "{views:?}");
     for client in cluster.clients() {
-        let status = client.get("/v1/status").json();
+        let mut status = Value::Null;
+        wait_for("a good verdict", HANG, || {
+            status = client.get("/v1/status").json();
+            status["verdict"] == "ok"
+        });
         assert_eq!((&status["verdict"], &status["disagreements"]), (&"ok".into(), &Value::Array(vec![])), "{status}");
         let names: Vec<String> = states_of(&client).into_iter().map(|(name, _)| name).collect();
         assert_eq!(names, ["n1", "n2", "n3"]);
         let owns: f64 = status["nodes"].as_array().unwrap().iter().map(|node| node["owns"].as_f64().unwrap()).sum();
         assert!((owns - 1.0).abs() < 0.01, "{status}");
-        let said = client.kula(&["status"]);
-        assert_eq!(said.status.code(), Some(0), "{}", String::from_utf8_lossy(&said.stdout));
+        wait_for("the command to agree", HANG, || client.kula(&["status"]).status.success());
     }
     cluster.assert_calm();
 }
 
 #[test]
 fn nodes_wait_for_those_they_expect_and_say_so() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cluster_late", 3);
     let spawn = |number: usize| {
         let seeds: Vec<&Sandbox> = sandboxes.members.iter().collect();
@@ -54,7 +55,7 @@ fn nodes_wait_for_those_they_expect_and_say_so() {
     // The first seed, which forms the ring, comes last.
     let mut nodes = vec![spawn(3), spawn(2)];
     for node in &nodes {
-        let waits = wait_for("the node to answer", SOON, || {
+        let waits = wait_for("the node to answer", HANG, || {
             let ready = node.try_ask("GET", "/healthz/ready", &[], b"");
             ready.is_ok_and(|answer| answer.status == 503 && answer.text().contains("waiting for a ring"))
         });
@@ -70,9 +71,8 @@ fn nodes_wait_for_those_they_expect_and_say_so() {
 
 #[test]
 fn nodes_whose_seeds_each_begin_with_themselves_form_one_cluster() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cluster_seeds", 3);
-    for round in 0..5 {
+    for round in 0..sized(2, 5) {
         let spawn = |number: usize| {
             let sandbox = sandboxes.home.member(&format!("n{number}-{round}"), &sandboxes.home.address_of(number));
             let seeds = (0..3).map(|turn| format!("{}:7000", sandboxes.home.address_of((number + 2 + turn) % 3 + 1)));
@@ -97,7 +97,6 @@ fn nodes_whose_seeds_each_begin_with_themselves_form_one_cluster() {
 
 /// Starts n3, n2 and n1 in this order, so long apart, each with one seed, and without telling them how many they are.
 fn starts_before_its_seed(test: &str, apart: Duration, seed_of: fn(usize) -> usize) {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new(test, 3);
     let mut nodes = Vec::new();
     for number in [3, 2, 1] {
@@ -107,6 +106,10 @@ fn starts_before_its_seed(test: &str, apart: Duration, seed_of: fn(usize) -> usi
         let sandbox = sandboxes.of(number);
         nodes.push(Node::spawn(sandbox, sandbox.command(&words)));
         if number > 1 {
+            wait_for("the node to wait for its seed", HANG, || {
+                let ready = nodes.last().unwrap().try_ask("GET", "/healthz/ready", &[], b"");
+                ready.is_ok_and(|answer| answer.text().contains("waiting for a ring"))
+            });
             std::thread::sleep(apart);
         }
     }
@@ -121,17 +124,16 @@ fn starts_before_its_seed(test: &str, apart: Duration, seed_of: fn(usize) -> usi
 
 #[test]
 fn nodes_that_start_before_their_common_seed_are_in_the_first_ring() {
-    starts_before_its_seed("cluster_seed_last", Duration::from_secs(1), |_| 1);
+    starts_before_its_seed("cluster_seed_last", Duration::from_secs(sized(0, 1)), |_| 1);
 }
 
 #[test]
 fn nodes_that_each_start_before_the_next_ones_seed_form_one_cluster() {
-    starts_before_its_seed("cluster_chain", Duration::from_secs(1), |number| (number - 1).max(1));
+    starts_before_its_seed("cluster_chain", Duration::from_secs(sized(0, 1)), |number| (number - 1).max(1));
 }
 
 #[test]
 fn a_write_at_one_node_is_read_at_every_node_and_level() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cluster_levels", 3);
     let cluster = Cluster::start(&sandboxes);
     let clients = cluster.clients();
@@ -166,7 +168,6 @@ fn a_write_at_one_node_is_read_at_every_node_and_level() {
 
 #[test]
 fn siblings_of_two_nodes_are_seen_and_replaced_through_a_third() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cluster_siblings", 3);
     let cluster = Cluster::start(&sandboxes);
     let clients = cluster.clients();
@@ -191,7 +192,6 @@ fn siblings_of_two_nodes_are_seen_and_replaced_through_a_third() {
 
 #[test]
 fn a_table_made_at_one_node_is_used_at_another_at_once_and_the_last_writer_wins() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cluster_schema", 3);
     let cluster = Cluster::start(&sandboxes);
     let clients = cluster.clients();
@@ -211,7 +211,6 @@ fn a_table_made_at_one_node_is_used_at_another_at_once_and_the_last_writer_wins(
 
 #[test]
 fn two_nodes_that_make_the_same_table_at_once_agree() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cluster_twins", 3);
     let cluster = Cluster::start(&sandboxes);
     let clients = cluster.clients();
@@ -268,14 +267,13 @@ fn listed(client: &Client, table: &str, limit: usize) -> Vec<String> {
 
 #[test]
 fn pages_of_a_table_hold_every_key_once_in_the_same_order_at_every_node() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cluster_pages", 3);
     let cluster = Cluster::start(&sandboxes);
     let clients = cluster.clients();
     clients[0].make_table("t", "lww", "lww");
     for table in ["/kv/t/lww", BUCKET] {
         assert!(listed(&clients[0], table, 10).is_empty());
-        let wanted: BTreeSet<String> = (0..250).map(|number| format!("key-{number}")).collect();
+        let wanted: BTreeSet<String> = (0..sized(30, 250)).map(|number| format!("key-{number}")).collect();
         for (turn, key) in wanted.iter().enumerate() {
             assert_eq!(clients[turn % 3].put(&format!("{table}/{key}"), key).status, 204);
         }
@@ -283,7 +281,7 @@ fn pages_of_a_table_hold_every_key_once_in_the_same_order_at_every_node() {
         assert_eq!(clients[2].ask("DELETE", &format!("{table}/gone"), &[], b"").status, 204);
         let all = listed(&clients[0], table, 1_000);
         assert_eq!((all.len(), all.iter().cloned().collect::<BTreeSet<_>>()), (wanted.len(), wanted), "{table}");
-        for (client, limit) in clients.iter().zip([7, 100, 250]) {
+        for (client, limit) in clients.iter().zip(sized([7, 10, 30], [7, 100, 250])) {
             assert_eq!(listed(client, table, limit), all, "{table} by {limit} at {}", client.address);
         }
         for wrong in ["limit=0", "limit=1001", "limit=x"] {

@@ -2,15 +2,14 @@
 
 use crate::{
     cluster::{Cluster, Sandboxes, arguments, name, states_of, wait_for},
-    harness::{Client, Node, Sandbox, binary},
-    load::{Load, assert_all_there},
+    harness::{Client, DEADLINE, HANG, Node, Sandbox},
+    level::sized,
+    load::{Load, Outcome, assert_all_there},
 };
 use serde_json::{Value, json};
-use std::{collections::BTreeMap, thread::sleep, time::Duration};
+use std::collections::BTreeMap;
 
 const TABLES: &[&str] = &["kv/default", "t/lww"];
-/// The longest that a transfer of some megabytes may take, with nodes that are killed meanwhile.
-const MOVED_MAX: Duration = Duration::from_secs(90);
 
 pub fn plan(client: &Client) -> Value {
     let answer = client.get("/v1/plan");
@@ -32,7 +31,7 @@ pub fn commit(client: &Client, changes: &[Value]) {
 }
 
 pub fn wait_moved(client: &Client) {
-    let took = wait_for("the data to have moved", MOVED_MAX, || plan(client)["transfer"].is_null());
+    let took = wait_for("the data to have moved", HANG, || plan(client)["transfer"].is_null());
     println!("moved after {took:?}");
 }
 
@@ -43,15 +42,15 @@ pub fn newcomer<'a>(sandbox: &'a Sandbox, number: usize, sandboxes: &Sandboxes) 
     Node::spawn(sandbox, sandbox.command(&arguments.iter().map(String::as_str).collect::<Vec<_>>()))
 }
 
-/// Writes a hundred keys into `t.lww`, and returns them with their values.
+/// Writes some keys into `t.lww`, and returns them with their values.
 fn write(client: &Client, tag: &str) -> BTreeMap<String, String> {
     let write = |number| {
         let key = format!("t/lww/{tag}-{number}");
-        let answer = client.ask("PUT", &format!("/kv/{key}"), &[("Kula-Deadline-Ms", "10000")], key.as_bytes());
+        let answer = client.ask("PUT", &format!("/kv/{key}"), &[], key.as_bytes());
         assert_eq!(answer.status, 204, "{}", answer.text());
         (key.clone(), key)
     };
-    (0..100).map(write).collect()
+    (0..sized(20, 100)).map(write).collect()
 }
 
 pub fn waits(client: &Client, node: &str) -> bool {
@@ -61,7 +60,6 @@ pub fn waits(client: &Client, node: &str) -> bool {
 // Promise: P1, P2
 #[test]
 fn three_nodes_become_five_and_three_again_under_load_though_a_newcomer_and_a_source_are_killed() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cluster_grows", 3);
     let mut cluster = Cluster::start(&sandboxes);
     cluster.node(1).make_table("t", "lww", "lww");
@@ -69,27 +67,33 @@ fn three_nodes_become_five_and_three_again_under_load_though_a_newcomer_and_a_so
     let home = &sandboxes.home;
     let spare = [4, 5].map(|number| home.member(&name(number), &home.address_of(number)));
     // Data of before the change, which has to move.
-    let early = Load { coordinators: &live, tables: TABLES, tag: "early", deadline: Duration::from_secs(5) };
-    let (written, ()) = early.run(|| sleep(Duration::from_secs(2)));
+    let early = Load { coordinators: &live, tables: TABLES, tag: "early", deadline: DEADLINE };
+    let (written, ()) = early.run(|| ());
     early.assert_good(&written);
 
     let load = Load { tag: "meanwhile", ..early };
-    let (outcome, ()) = load.run(|| {
-        let mut joining = [newcomer(&spare[0], 4, &sandboxes), newcomer(&spare[1], 5, &sandboxes)];
-        wait_for("both to wait", Duration::from_secs(20), || ["n4", "n5"].iter().all(|node| waits(&live[0], node)));
+    let mut outcome = Outcome::default();
+    let mut joining = [newcomer(&spare[0], 4, &sandboxes), newcomer(&spare[1], 5, &sandboxes)];
+    wait_for("both to wait", HANG, || ["n4", "n5"].iter().all(|node| waits(&live[0], node)));
+    load.step(&mut outcome, 32, || {
         commit(&live[0], &[json!({ "change": "join", "node": "n4" }), json!({ "change": "join", "node": "n5" })]);
-        sleep(Duration::from_millis(300));
-        let [first, second] = joining;
+    });
+    let [first, second] = joining;
+    joining = load.step(&mut outcome, 32, || {
         first.kill();
-        joining = [newcomer(&spare[0], 4, &sandboxes), second];
-        sleep(Duration::from_millis(300));
+        [newcomer(&spare[0], 4, &sandboxes), second]
+    });
+    load.step(&mut outcome, 32, || {
         cluster.kill(2);
-        sleep(Duration::from_secs(1));
+        cluster.wait_down(2);
+    });
+    load.step(&mut outcome, 80, || {
         cluster.restart(2);
         wait_moved(&live[1]);
         joining.iter_mut().for_each(Node::wait_ready);
-        assert_all_there(&joining[0], "/kv", "quorum", &written.acknowledged);
-
+    });
+    assert_all_there(&joining[0], "/kv", "quorum", &written.acknowledged);
+    load.step(&mut outcome, 80, || {
         commit(&live[1], &[json!({ "change": "leave", "node": "n4" }), json!({ "change": "leave", "node": "n5" })]);
         wait_moved(&live[1]);
         for mut node in joining {
@@ -107,26 +111,26 @@ fn three_nodes_become_five_and_three_again_under_load_though_a_newcomer_and_a_so
 // Promise: P2, P27
 #[test]
 fn a_node_whose_disk_is_lost_gets_its_place_and_its_data_again() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cluster_replaces", 3);
     let mut cluster = Cluster::start(&sandboxes);
     cluster.node(1).make_table("t", "lww", "lww");
     let live = [(**cluster.node(1)).clone(), (**cluster.node(3)).clone()];
-    let load = Load { coordinators: &live, tables: TABLES, tag: "replaced", deadline: Duration::from_secs(5) };
-    let (outcome, ()) = load.run(|| {
-        sleep(Duration::from_secs(1));
+    let load = Load { coordinators: &live, tables: TABLES, tag: "replaced", deadline: DEADLINE };
+    let (mut outcome, ()) = load.run(|| {
         cluster.kill(2);
         std::fs::remove_dir_all(sandboxes.of(2).data()).unwrap();
         cluster.spawn(2);
         let is_noticed = || plan(&live[0])["replaceable"] == json!(["n2"]) && cluster.sees(1, 2, "down");
-        wait_for("the new directory to be noticed", Duration::from_secs(20), is_noticed);
+        wait_for("the new directory to be noticed", HANG, is_noticed);
+    });
+    load.step(&mut outcome, 80, || {
         commit(&live[0], &[json!({ "change": "replace", "node": "n2" })]);
         wait_moved(&live[0]);
         cluster.wait_ready(2);
     });
     load.assert_good(&outcome);
-    cluster.wait_whole();
-    cluster.wait_drained(Duration::from_secs(15));
+    cluster.wait_linked();
+    cluster.wait_drained(HANG);
     // Each of the three nodes owns every key.
     assert_all_there(cluster.node(2), "/v1/replica", "", &outcome.acknowledged);
     cluster.assert_calm();
@@ -135,7 +139,6 @@ fn a_node_whose_disk_is_lost_gets_its_place_and_its_data_again() {
 // Promise: P2
 #[test]
 fn one_node_becomes_three_and_alone_again_has_the_writes_that_it_missed() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cluster_from_one", 1);
     let mut cluster = Cluster::start(&sandboxes);
     // Without hints only a transfer can bring a node what it missed.
@@ -153,7 +156,7 @@ fn one_node_becomes_three_and_alone_again_has_the_writes_that_it_missed() {
     let home = &sandboxes.home;
     let spare = [2, 3].map(|number| home.member(&name(number), &home.address_of(number)));
     let mut others = [newcomer(&spare[0], 2, &sandboxes), newcomer(&spare[1], 3, &sandboxes)];
-    wait_for("both to wait", MOVED_MAX, || ["n2", "n3"].iter().all(|node| waits(&first, node)));
+    wait_for("both to wait", HANG, || ["n2", "n3"].iter().all(|node| waits(&first, node)));
     let shown = post(&first, "/v1/plan", &json!({ "change": "join", "node": "n2" }));
     let planned = post(&first, "/v1/plan", &json!({ "change": "join", "node": "n3" }));
     let refused =
@@ -171,7 +174,7 @@ fn one_node_becomes_three_and_alone_again_has_the_writes_that_it_missed() {
     let missed = write(&others[0], "missed");
     cluster.restart(1);
     let is_whole = || states_of(&first).iter().filter(|(_, state)| state == "up").count() == 3;
-    wait_for("n1 to see the others", MOVED_MAX, is_whole);
+    wait_for("n1 to see the others", HANG, is_whole);
     assert_eq!(first.get("/v1/replica/t/lww/missed-0").status, 404);
     commit(&first, &[json!({ "change": "leave", "node": "n2" }), json!({ "change": "leave", "node": "n3" })]);
     wait_moved(&first);
@@ -185,7 +188,7 @@ fn one_node_becomes_three_and_alone_again_has_the_writes_that_it_missed() {
 
 /// Repeats a request to the plan until it fits: the members need a moment to see that a node is down.
 fn post_until_it_fits(client: &Client, path: &str, body: impl Fn() -> Value) {
-    wait_for(path, MOVED_MAX, || {
+    wait_for(path, HANG, || {
         let answer = client.ask("POST", path, &[], body().to_string().as_bytes());
         assert!([200, 409].contains(&answer.status), "{path}: {}", answer.text());
         answer.status == 200
@@ -209,7 +212,6 @@ fn members(client: &Client) -> Vec<String> {
 // Promise: P2, P27
 #[test]
 fn transfers_end_although_a_newcomer_and_then_an_owner_are_lost_for_good() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cluster_loses_midway", 3);
     let mut cluster = Cluster::start(&sandboxes);
     cluster.node(1).make_table("t", "lww", "lww");
@@ -219,7 +221,7 @@ fn transfers_end_although_a_newcomer_and_then_an_owner_are_lost_for_good() {
     let written = write(&first, "early");
 
     let lost = newcomer(&spare[0], 4, &sandboxes);
-    wait_for("n4 to wait", MOVED_MAX, || waits(&first, "n4"));
+    wait_for("n4 to wait", HANG, || waits(&first, "n4"));
     let planned = post(&first, "/v1/plan", &json!({ "change": "join", "node": "n4" }));
     lost.kill();
     post(&first, "/v1/plan/commit", &json!({ "version": planned["version"] }));
@@ -228,7 +230,7 @@ fn transfers_end_although_a_newcomer_and_then_an_owner_are_lost_for_good() {
     assert_eq!(members(&first), ["n1", "n2", "n3"]);
 
     let mut joining = newcomer(&spare[1], 5, &sandboxes);
-    wait_for("n5 to wait", MOVED_MAX, || waits(&first, "n5"));
+    wait_for("n5 to wait", HANG, || waits(&first, "n5"));
     cluster.kill(2);
     commit(&first, &[json!({ "change": "join", "node": "n5" })]);
     give_up(&first, "n2");
@@ -244,7 +246,6 @@ fn transfers_end_although_a_newcomer_and_then_an_owner_are_lost_for_good() {
 
 #[test]
 fn the_last_node_makes_a_ring_of_its_own_though_a_transfer_is_under_way() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cluster_recovers", 3);
     let mut cluster = Cluster::start(&sandboxes);
     cluster.node(1).make_table("t", "lww", "lww");
@@ -259,7 +260,7 @@ fn the_last_node_makes_a_ring_of_its_own_though_a_transfer_is_under_way() {
     post(&first, "/v1/plan/commit", &json!({ "version": planned["version"] }));
     cluster.kill(2);
     let warns = || first.ask("POST", "/v1/plan/recover", &[], b"{}").text().contains("missing in 512 of 512");
-    wait_for("the loss to be named", MOVED_MAX, warns);
+    wait_for("the loss to be named", HANG, warns);
     post_until_it_fits(&first, "/v1/plan/recover", || json!({ "accept_loss": true }));
     wait_moved(&first);
     assert_eq!(members(&first), ["n1"]);
@@ -269,7 +270,6 @@ fn the_last_node_makes_a_ring_of_its_own_though_a_transfer_is_under_way() {
 /// The hint had waited for its lost target, the leaving node for the hint, and the target's removal for the leaving node.
 #[test]
 fn a_node_leaves_though_it_keeps_hints_for_a_member_that_is_given_up() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cluster_hints_for_lost", 3);
     let mut cluster = Cluster::start(&sandboxes);
     cluster.node(1).make_table("t", "lww", "lww");
@@ -277,10 +277,10 @@ fn a_node_leaves_though_it_keeps_hints_for_a_member_that_is_given_up() {
     assert_eq!(first.at_level("all").put("/kv/t/lww/early", "value").status, 204);
     let spare = home.member(&name(4), &home.address_of(4));
     let mut joining = newcomer(&spare, 4, &sandboxes);
-    wait_for("n4 to wait", MOVED_MAX, || waits(&first, "n4"));
+    wait_for("n4 to wait", HANG, || waits(&first, "n4"));
     cluster.kill(2);
     assert_eq!(cluster.node(3).put("/kv/t/lww/hinted", "value").status, 204);
-    wait_for("n3 to keep a hint", MOVED_MAX, || cluster.hints(3) > 0);
+    wait_for("n3 to keep a hint", HANG, || cluster.hints(3) > 0);
     commit(&first, &[json!({ "change": "leave", "node": "n3" }), json!({ "change": "join", "node": "n4" })]);
     give_up(&first, "n2");
     wait_moved(&first);

@@ -2,15 +2,19 @@
 
 use crate::{
     cluster::{Cluster, Sandboxes, arguments, wait_for},
-    harness::{Client, Node, Sandbox, binary},
+    harness::{Client, HANG, Node, Sandbox},
+    level::sized,
 };
 use bytes::{Bytes, BytesMut};
+use kula_clock::StoredAges;
+use kula_disk::OsDisk;
 use kula_types::{DirectoryAge, Life, NodeId, Timestamp};
 use kula_wire::{
     Frame, Kind, Lane, PROTOCOL_MAX, PROTOCOL_MIN, Verb, encode,
     verbs::link::{Hello, Introduction, Ping},
 };
 use rand::{RngExt, SeedableRng, rngs::StdRng};
+use rustix::process::Signal;
 use serde_json::Value;
 use std::{
     fs,
@@ -20,8 +24,6 @@ use std::{
     process::Command,
     time::{Duration, Instant},
 };
-
-const SOON: Duration = Duration::from_secs(10);
 
 /// The log lines of this event that contain all these words.
 fn lines(sandbox: &Sandbox, event: &str, words: &[&str]) -> Vec<Value> {
@@ -43,18 +45,17 @@ fn assert_healthy(cluster: &Cluster) {
         let put = client.ask("PUT", "/kv/kv/default/healthy", &[("Kula-Consistency", "all")], b"v");
         assert_eq!(put.status, 204, "{}", put.text());
     }
-    cluster.wait_whole();
+    cluster.wait_linked();
     cluster.assert_calm();
 }
 
 #[test]
 fn a_node_of_another_cluster_is_refused_by_name_on_both_sides() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cluster_other_name", 3);
     let cluster = Cluster::start(&sandboxes);
     let sandbox = sandboxes.home.member("n4", &sandboxes.home.address_of(4));
     let stranger = spawn_further(&sandbox, 4, &sandboxes, &["--set", "cluster=other"]);
-    wait_for("both sides to say so", SOON, || {
+    wait_for("both sides to say so", HANG, || {
         !lines(&sandbox, "link_down", &["refused", "other", "kula"]).is_empty()
             && !lines(sandboxes.of(1), "peer_refused", &["other", "kula"]).is_empty()
     });
@@ -66,6 +67,27 @@ fn a_node_of_another_cluster_is_refused_by_name_on_both_sides() {
     assert_healthy(&cluster);
 }
 
+/// The id of a node and the ages of directories that it has stored (ADR 0012). No route shows them.
+fn stored_ages(sandbox: &Sandbox) -> (NodeId, StoredAges) {
+    let (disk, mut stored) = (OsDisk::open(&sandbox.data()).unwrap(), None);
+    // A read may fail while the node rewrites the file.
+    wait_for("the identity", HANG, || {
+        stored = kula_storage::read_identity(&disk, None).ok().flatten();
+        stored.is_some()
+    });
+    stored.map(|(identity, ages)| (identity.node, ages)).unwrap()
+}
+
+/// Waits until the peers of node `number` have stored that its directory is newer than this copy of it.
+fn wait_outdated(sandboxes: &Sandboxes, number: usize, backup: &Sandbox) {
+    let (node, copied) = stored_ages(backup);
+    for peer in (1..=3).filter(|peer| *peer != number) {
+        wait_for("a peer to store a newer age", HANG, || {
+            stored_ages(sandboxes.of(peer)).1.peers.get(&node).is_some_and(|known| known.age > copied.own)
+        });
+    }
+}
+
 fn copy(from: &Path, to: &Path) {
     let copied = Command::new("cp").arg("-r").args([from, to]).status().unwrap();
     assert!(copied.success());
@@ -73,14 +95,17 @@ fn copy(from: &Path, to: &Path) {
 
 #[test]
 fn a_copy_of_a_running_members_directory_serves_nobody_until_a_member_welcomes_it() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cluster_copy", 3);
     let mut cluster = Cluster::start(&sandboxes);
     assert_eq!(cluster.node(2).put("/kv/kv/default/k", "v").status, 204);
     let sandbox = sandboxes.home.member("n4", &sandboxes.home.address_of(4));
+    // `cp` fails if a file is renamed meanwhile.
+    cluster.node(2).signal(Signal::STOP);
     copy(&sandboxes.of(2).data(), &sandbox.data());
+    cluster.node(2).signal(Signal::CONT);
+    cluster.wait_linked();
     let clone = spawn_further(&sandbox, 2, &sandboxes, &["--accept-loss"]);
-    wait_for("both sides to say so", SOON, || {
+    wait_for("both sides to say so", HANG, || {
         let says = |number| !lines(sandboxes.of(number), "peer_refused", &["copy of its directory"]).is_empty();
         says(1) && says(3) && !lines(&sandbox, "link_down", &["copy of its directory"]).is_empty()
     });
@@ -92,25 +117,24 @@ fn a_copy_of_a_running_members_directory_serves_nobody_until_a_member_welcomes_i
     }
     let status = clone.get("/v1/status").json();
     assert_eq!((&status["verdict"], &status["code"]), (&"unavailable".into(), &"K0214".into()), "{status}");
-    wait_for("its log to say so", SOON, || !lines(&sandbox, "refused_by_cluster", &["already runs"]).is_empty());
+    wait_for("its log to say so", HANG, || !lines(&sandbox, "refused_by_cluster", &["already runs"]).is_empty());
     assert_eq!(cluster.node(2).get("/kv/kv/default/k").text(), "v");
     assert_healthy(&cluster);
     cluster.kill(2);
-    wait_for("it to take the place of the node that is gone", SOON, || clone.is_ready());
+    wait_for("it to take the place of the node that is gone", HANG, || clone.is_ready());
     assert_eq!(clone.ask("PUT", "/kv/kv/default/k", &one, b"second").status, 204);
 }
 
 // Promise: P27
 #[test]
 fn a_wiped_node_at_a_members_address_is_refused_by_name() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cluster_wiped", 3);
     let mut cluster = Cluster::start(&sandboxes);
     cluster.kill(3);
     fs::remove_dir_all(sandboxes.of(3).data()).unwrap();
     cluster.spawn(3);
     let words = ["belongs to member", "n3"];
-    wait_for("both sides to say so", SOON, || {
+    wait_for("both sides to say so", HANG, || {
         let says = |number| !lines(sandboxes.of(number), "peer_refused", &words).is_empty();
         says(1) && says(2) && !lines(sandboxes.of(3), "link_down", &words).is_empty()
     });
@@ -125,28 +149,19 @@ fn a_wiped_node_at_a_members_address_is_refused_by_name() {
 // Promise: P2
 #[test]
 fn a_member_that_comes_back_with_an_older_directory_is_refused_by_name_until_its_loss_is_accepted() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cluster_older", 3);
     let mut cluster = Cluster::start(&sandboxes);
-    let (data, backup) = (sandboxes.of(3).data(), sandboxes.home.member("backup", "-").data());
-    cluster.stop(3);
-    fs::create_dir_all(backup.parent().unwrap()).unwrap();
-    copy(&data, &backup);
-    cluster.restart(3);
-    cluster.wait_whole();
+    let backup = back_up(&mut cluster, &sandboxes, 3);
     for key in 0..20 {
         let path = format!("/kv/kv/default/k{key}");
         assert_eq!(cluster.node(3).ask("PUT", &path, &[("Kula-Consistency", "two")], b"new").status, 204);
     }
-    // A clock's lease is extended, and announced to peers, once a second.
-    std::thread::sleep(Duration::from_secs(4));
     cluster.kill(3);
-    fs::remove_dir_all(&data).unwrap();
-    copy(&backup, &data);
+    restore(&sandboxes, 3, &backup);
     let words = ["directory from before", "--accept-loss"];
     let is_told = |times: usize| lines(sandboxes.of(3), "link_down", &words).len() >= times;
     cluster.spawn(3);
-    wait_for("both sides to say so", SOON, || {
+    wait_for("both sides to say so", HANG, || {
         let says = |number| !lines(sandboxes.of(number), "peer_refused", &words).is_empty();
         says(1) && says(2) && is_told(2)
     });
@@ -154,7 +169,7 @@ fn a_member_that_comes_back_with_an_older_directory_is_refused_by_name_until_its
     std::thread::sleep(Duration::from_secs(3));
     cluster.kill(3);
     cluster.spawn(3);
-    wait_for("its next process to be refused too", SOON, || is_told(4));
+    wait_for("its next process to be refused too", HANG, || is_told(4));
     let status = cluster.node(1).ask("GET", "/v1/status", &[], b"").text();
     assert!(words.iter().all(|word| status.contains(word)), "{status}");
     for key in 0..20 {
@@ -165,17 +180,18 @@ fn a_member_that_comes_back_with_an_older_directory_is_refused_by_name_until_its
     cluster.kill(3);
     cluster.spawn_with(3, &["--accept-loss"]);
     cluster.wait_ready(3);
-    cluster.wait_whole();
+    cluster.wait_linked();
     assert_healthy(&cluster);
 }
 
-/// Copies the data of a node, which runs on afterwards.
+/// Copies the data of a node, which runs on until its peers know that the copy is outdated.
 fn back_up(cluster: &mut Cluster, sandboxes: &Sandboxes, number: usize) -> Sandbox {
     let backup = sandboxes.home.member(&format!("backup{number}"), "-");
     cluster.stop(number);
     copy(&sandboxes.of(number).data(), &backup.data());
     cluster.restart(number);
-    cluster.wait_whole();
+    cluster.wait_linked();
+    wait_outdated(sandboxes, number, &backup);
     backup
 }
 
@@ -188,25 +204,22 @@ fn restore(sandboxes: &Sandboxes, number: usize, backup: &Sandbox) {
 // Promise: P2
 #[test]
 fn a_directory_from_before_is_refused_also_by_peers_that_restarted_since() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cluster_older_restarted", 3);
     let mut cluster = Cluster::start(&sandboxes);
     let backup = back_up(&mut cluster, &sandboxes, 3);
     let quorum = [("Kula-Consistency", "quorum")];
-    // Ages are announced once a second. n1 misses the write, so a quorum of n1 and the old n3 would lack it.
-    std::thread::sleep(Duration::from_secs(4));
+    // n1 misses the write, so a quorum of n1 and the old n3 would lack it.
     cluster.kill(1);
     assert_eq!(cluster.node(2).ask("PUT", "/kv/kv/default/k", &quorum, b"new").status, 204);
-    std::thread::sleep(Duration::from_secs(3));
     cluster.kill_all();
     restore(&sandboxes, 3, &backup);
     (1..=3).for_each(|number| cluster.spawn(number));
-    wait_for("n2 to refuse it", SOON, || {
+    wait_for("n2 to refuse it", HANG, || {
         !lines(sandboxes.of(2), "peer_refused", &["directory from before"]).is_empty()
     });
     cluster.wait_ready(1);
     let mut read = String::new();
-    wait_for("an answer of n1 and n2", SOON, || {
+    wait_for("an answer of n1 and n2", HANG, || {
         let answer = cluster.node(1).ask("GET", "/kv/kv/default/k", &quorum, b"");
         read = answer.text();
         answer.status != 503
@@ -217,37 +230,32 @@ fn a_directory_from_before_is_refused_also_by_peers_that_restarted_since() {
 // Promise: P2
 #[test]
 fn a_cluster_restored_from_copies_of_different_moments_starts_once_its_loss_is_accepted() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cluster_restored", 3);
     let mut cluster = Cluster::start(&sandboxes);
     assert_eq!(cluster.node(1).put("/kv/kv/default/k", "v").status, 204);
-    let backups: Vec<Sandbox> = (1..=3)
-        .map(|number| {
-            let backup = back_up(&mut cluster, &sandboxes, number);
-            std::thread::sleep(Duration::from_secs(3));
-            backup
-        })
-        .collect();
+    let backups: Vec<Sandbox> = (1..=3).map(|number| back_up(&mut cluster, &sandboxes, number)).collect();
     cluster.kill_all();
     (1..=3).for_each(|number| restore(&sandboxes, number, &backups[number - 1]));
     (1..=3).for_each(|number| cluster.spawn(number));
     let words = ["directory from before", "--accept-loss"];
-    wait_for("the oldest copy to be refused", SOON, || !lines(sandboxes.of(1), "link_down", &words).is_empty());
+    wait_for("the oldest copy to be refused", HANG, || !lines(sandboxes.of(1), "link_down", &words).is_empty());
     cluster.kill_all();
     (1..=3).for_each(|number| cluster.spawn_with(number, &["--accept-loss"]));
     (1..=3).for_each(|number| cluster.wait_ready(number));
-    cluster.wait_whole();
+    cluster.wait_linked();
     // No owner is whole, so none can tell the others what they lack.
     assert_eq!(cluster.node(2).get("/kv/kv/default/k").problem(), (503, "K0701".into()));
-    wait_for("the status to name the next step", SOON, || cluster.sentence(1).contains("kula scrub --accept-loss"));
+    wait_for("the status to name the next step", HANG, || cluster.sentence(1).contains("kula scrub --accept-loss"));
     assert!(cluster.node(1).kula(&["scrub", "--accept-loss"]).status.success());
     cluster.wait_complete();
     // Later starts need no acceptance.
-    std::thread::sleep(Duration::from_secs(3));
+    wait_for("the acceptance to be stored", HANG, || {
+        sandboxes.members.iter().all(|sandbox| stored_ages(sandbox).1.own.losses_accepted > 0)
+    });
     cluster.kill_all();
     (1..=3).for_each(|number| cluster.spawn(number));
     (1..=3).for_each(|number| cluster.wait_ready(number));
-    cluster.wait_whole();
+    cluster.wait_linked();
     assert_eq!(cluster.node(2).get("/kv/kv/default/k").text(), "v");
     assert_healthy(&cluster);
 }
@@ -279,15 +287,14 @@ fn hello() -> Vec<u8> {
 
 fn peer_port(client: &Client) -> TcpStream {
     let stream = TcpStream::connect((client.address.as_str(), 7000)).unwrap();
-    stream.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
-    stream.set_write_timeout(Some(Duration::from_secs(10))).unwrap();
+    stream.set_read_timeout(Some(HANG)).unwrap();
+    stream.set_write_timeout(Some(HANG)).unwrap();
     stream
 }
 
 // Promise: P19
 #[test]
 fn garbage_at_the_peer_port_is_hung_up_on_and_the_cluster_goes_on() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cluster_garbage", 3);
     let cluster = Cluster::start(&sandboxes);
     let node = cluster.node(1);
@@ -339,7 +346,6 @@ fn memory_of(node: &Node) -> u64 {
 // Promise: P9
 #[test]
 fn a_peer_that_stops_reading_is_cut_and_takes_no_memory() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cluster_deaf", 3);
     let cluster = Cluster::start(&sandboxes);
     let node = cluster.node(1);
@@ -358,7 +364,7 @@ fn a_peer_that_stops_reading_is_cut_and_takes_no_memory() {
     let (began, mut highest, mut sent) = (Instant::now(), 0, 0);
     for bytes in asks {
         let mut look_on = || {
-            assert!(began.elapsed() < Duration::from_secs(25), "a peer that reads nothing was not cut");
+            assert!(began.elapsed() < HANG, "a peer that reads nothing was not cut");
             highest = highest.max(memory_of(node));
         };
         if !write_all(&mut stream, &bytes, &mut look_on) {
@@ -394,28 +400,31 @@ fn write_all(stream: &mut TcpStream, mut bytes: &[u8], look_on: &mut dyn FnMut()
 /// The nodes' schemas are joined, not voted on: a node that missed the drop would take writes that vanish with the table.
 #[test]
 fn a_node_that_missed_a_drop_takes_no_write_into_the_dropped_table() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cluster_missed_drop", 3);
     let mut cluster = Cluster::start(&sandboxes);
     cluster.node(1).make_table("t", "again", "lww");
     for round in 0..2 {
         cluster.kill(3);
-        wait_for("the dead node to be down", SOON, || (1..=2).all(|asks| cluster.sees(asks, 3, "down")));
+        wait_for("the dead node to be down", HANG, || (1..=2).all(|asks| cluster.sees(asks, 3, "down")));
         assert_eq!(cluster.node(1).ask("DELETE", "/v1/keyspaces/t/tables/again", &[], b"").status, 204);
         cluster.node(1).make_table("t", "again", "lww");
         cluster.spawn(3);
         // From the first moment at which it takes one.
         let (mut acked, mut number) = (Vec::new(), 0);
-        while acked.len() < 100 {
+        let began = Instant::now();
+        while acked.len() < sized(30, 100) {
+            assert!(began.elapsed() < HANG, "{}", sandboxes.of(3).log());
             let path = format!("/kv/t/again/{round}-{number}");
             let written = cluster.node(3).try_ask("PUT", &path, &[("Kula-Consistency", "one")], b"v");
             if written.is_ok_and(|written| written.status == 204) {
                 acked.push(path);
+            } else {
+                std::thread::sleep(Duration::from_millis(1));
             }
             number += 1;
         }
         cluster.wait_ready(3);
-        cluster.wait_whole();
+        cluster.wait_linked();
         for path in acked {
             let read = cluster.node(1).ask("GET", &path, &[("Kula-Consistency", "all")], b"");
             assert_eq!((read.status, read.text().as_str()), (200, "v"), "{path}");

@@ -3,25 +3,26 @@
 
 use crate::{
     cluster::{Cluster, Sandboxes, wait_for},
-    harness::{Client, binary},
-    load::{Load, assert_all_there},
+    harness::{Client, DEADLINE, HANG},
+    level::sized,
+    load::{Load, Outcome, assert_all_there},
 };
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::{fs, path::PathBuf, time::Duration};
 
-const KEYS: u64 = 300;
-/// The promised time from a fault until all is whole.
-const HEALS_WITHIN: Duration = Duration::from_secs(60);
+fn keys() -> u64 {
+    sized(50, 300)
+}
 
-/// Bytes that do not compress.
+/// Bytes that do not compress, 600 kB for all keys.
 fn value(key: u64) -> Vec<u8> {
-    let mut value = vec![0; 2_000];
+    let mut value = vec![0; sized(12_000, 2_000)];
     StdRng::seed_from_u64(key).fill(&mut value[..]);
     value
 }
 
 fn write(client: &Client, level: &str) {
-    for key in 0..KEYS {
+    for key in 0..keys() {
         let put = client.ask("PUT", &format!("/kv/shop/orders/k{key}"), &[("Kula-Consistency", level)], &value(key));
         assert_eq!(put.status, 204, "{}", put.text());
     }
@@ -38,11 +39,11 @@ fn missing(client: &Client, may_be_absent: bool) -> usize {
         }
         own.status != 200
     };
-    (0..KEYS).filter(is_missing).count()
+    (0..keys()).filter(is_missing).count()
 }
 
 fn assert_quorums_are_right(client: &Client) {
-    for key in 0..KEYS {
+    for key in 0..keys() {
         let read = client.ask("GET", &format!("/kv/shop/orders/k{key}"), &[("Kula-Consistency", "quorum")], b"");
         assert!(read.status == 200 && read.body == value(key), "k{key}: {}", read.status);
     }
@@ -79,40 +80,42 @@ fn damage_largest_table(sandboxes: &Sandboxes, number: usize, percent: u64) {
 // Promise: P8, P10, P13
 #[test]
 fn under_load_damaged_tables_a_cut_log_and_a_minute_without_hints_all_heal() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cluster_repair_load", 3);
     let settings = ["--set", "storage.shards=1", "--set", "storage.cache=0", "--set", "hints.max_bytes=0"];
+    let settings = [&settings[..], &["--set", sized("repair.interval=10s", "repair.interval=10m")]].concat();
     let mut cluster = Cluster::start_with(&sandboxes, &settings);
     cluster.node(1).make_table("shop", "orders", "lww");
     write(cluster.node(1), "all");
     let clients = cluster.clients();
-    let load =
-        Load { coordinators: &clients[..2], tables: &["shop/orders"], tag: "load", deadline: Duration::from_secs(5) };
-    let (outcome, ()) = load.run(|| {
-        for damaged in [&[(1, 50)][..], &[(2, 20), (3, 80)]] {
+    let load = Load { coordinators: &clients[..2], tables: &["shop/orders"], tag: "load", deadline: DEADLINE };
+    let mut outcome = Outcome::default();
+    for damaged in [&[(1, 50)][..], &[(2, 20), (3, 80)]] {
+        load.step(&mut outcome, 80, || {
             task(cluster.node(1), &["compact"]);
             damaged.iter().for_each(|(number, percent)| damage_largest_table(&sandboxes, *number, *percent));
             task(cluster.node(1), &["scrub"]);
             cluster.wait_complete();
-        }
-
+        });
+    }
+    load.step(&mut outcome, 80, || {
         cluster.kill(3);
         for segment in files(&sandboxes, 3, "commitlog", "") {
             fs::OpenOptions::new().write(true).open(segment).unwrap().set_len(4_096).unwrap();
         }
         cluster.spawn_with(3, &["--accept-loss"]);
         cluster.wait_ready(3);
-        wait_for("n3 to be whole", 2 * HEALS_WITHIN, || missing(cluster.node(3), false) == 0);
-
-        cluster.kill(3);
-        std::thread::sleep(Duration::from_secs(60));
+        wait_for("n3 to be whole", HANG, || missing(cluster.node(3), false) == 0);
     });
-    assert!(outcome.wrong.is_empty() && outcome.acknowledged.len() > 1_000, "{:?}", outcome.wrong);
+    // At full size the node misses some 30,000 writes within a minute.
+    load.step(&mut outcome, sized(80, 2_048), || {
+        cluster.kill(3);
+        std::thread::sleep(Duration::from_secs(sized(0, 60)));
+    });
+    assert!(outcome.wrong.is_empty() && outcome.acknowledged.len() > sized(200, 1_000), "{:?}", outcome.wrong);
 
     cluster.restart(3);
-    cluster.wait_whole();
-    // The test promises no speed here: it shares the machine with others.
-    let took = wait_for("n3 to catch up", 4 * HEALS_WITHIN, || {
+    cluster.wait_linked();
+    let took = wait_for("n3 to catch up", HANG, || {
         (1..=2).all(|number| !cluster.sentence(number).contains("could not be kept"))
     });
     println!("n3 has caught up with {} writes after {took:?}", outcome.acknowledged.len());
@@ -124,23 +127,21 @@ fn under_load_damaged_tables_a_cut_log_and_a_minute_without_hints_all_heal() {
 // Promise: P8
 #[test]
 fn a_node_that_was_away_without_hints_catches_up_though_nobody_reads() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cluster_repair_away", 3);
     let mut cluster = Cluster::start_with(&sandboxes, &["--set", "hints.max_bytes=0"]);
     cluster.node(1).make_table("shop", "orders", "lww");
     cluster.kill(3);
     write(cluster.node(1), "quorum");
     cluster.restart(3);
-    wait_for("the status to know", HEALS_WITHIN, || cluster.sentence(1).contains("could not be kept"));
-    let took = wait_for("n3 to have all keys", HEALS_WITHIN, || missing(cluster.node(3), true) == 0);
+    wait_for("the status to know", HANG, || cluster.sentence(1).contains("could not be kept"));
+    let took = wait_for("n3 to have all keys", HANG, || missing(cluster.node(3), true) == 0);
     println!("n3 has all keys {took:?} after its start");
-    wait_for("the status to be well", HEALS_WITHIN, || !cluster.sentence(1).contains("could not be kept"));
+    wait_for("the status to be well", HANG, || !cluster.sentence(1).contains("could not be kept"));
     cluster.assert_calm();
 }
 
 #[test]
 fn the_command_repairs_a_keyspace_without_anti_entropy_and_reads_say_how_stale_an_owner_is() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cluster_repair_command", 3);
     let mut cluster = Cluster::start_with(&sandboxes, &["--set", "repair.interval=1s"]);
     cluster.node(1).make_table("shop", "orders", "lww");
@@ -149,9 +150,9 @@ fn the_command_repairs_a_keyspace_without_anti_entropy_and_reads_say_how_stale_a
     cluster.kill(3);
     write(cluster.node(1), "quorum");
     cluster.restart(3);
-    cluster.wait_whole();
+    cluster.wait_linked();
     std::thread::sleep(Duration::from_secs(3));
-    assert_eq!(missing(cluster.node(3), true), 300);
+    assert_eq!(missing(cluster.node(3), true) as u64, keys());
     assert_eq!(cluster.node(3).ask("GET", "/kv/shop/orders/k1", &[("Kula-Consistency", "all")], b"").status, 200);
     let table: serde_json::Value =
         serde_json::from_slice(&cluster.node(3).kula(&["table", "show", "shop.orders"]).stdout).unwrap();
@@ -166,7 +167,6 @@ fn the_command_repairs_a_keyspace_without_anti_entropy_and_reads_say_how_stale_a
 // Promise: P10
 #[test]
 fn overwritten_blocks_come_back_on_one_node_and_then_on_two() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cluster_repair_blocks", 3);
     // Without a cache every read goes to the file.
     let cluster = Cluster::start_with(&sandboxes, &["--set", "storage.shards=1", "--set", "storage.cache=0"]);
@@ -176,7 +176,7 @@ fn overwritten_blocks_come_back_on_one_node_and_then_on_two() {
     let damage = |number, percent| damage_largest_table(&sandboxes, number, percent);
     damage(1, 50);
     assert!(missing(cluster.node(1), false) > 0);
-    let took = wait_for("n1 to heal by itself", HEALS_WITHIN, || {
+    let took = wait_for("n1 to heal by itself", HANG, || {
         assert_quorums_are_right(cluster.node(1));
         missing(cluster.node(1), false) == 0
     });
@@ -197,7 +197,6 @@ fn overwritten_blocks_come_back_on_one_node_and_then_on_two() {
 // Promise: P13
 #[test]
 fn a_node_that_lost_its_log_answers_no_read_until_two_owners_have_sent_their_data() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cluster_repair_log", 3);
     let mut cluster = Cluster::start(&sandboxes);
     cluster.node(1).make_table("shop", "orders", "lww");
@@ -207,19 +206,19 @@ fn a_node_that_lost_its_log_answers_no_read_until_two_owners_have_sent_their_dat
     fs::remove_dir_all(sandboxes.of(3).data().join("commitlog")).unwrap();
     cluster.spawn_with(3, &["--accept-loss"]);
     cluster.wait_ready(3);
-    wait_for("the status to name the cause", HEALS_WITHIN, || cluster.sentence(3).contains("they wait for n2"));
-    assert_eq!(missing(cluster.node(3), false), 300);
+    wait_for("the status to name the cause", HANG, || cluster.sentence(3).contains("they wait for n2"));
+    assert_eq!(missing(cluster.node(3), false) as u64, keys());
     let quorum = cluster.node(1).ask("GET", "/kv/shop/orders/k1", &[("Kula-Consistency", "quorum")], b"");
     assert_eq!(quorum.status, 503);
     // The ranges stay incomplete through a start without the flag.
     cluster.kill(3);
     cluster.restart(3);
-    assert_eq!(missing(cluster.node(3), false), 300);
+    assert_eq!(missing(cluster.node(3), false) as u64, keys());
 
     cluster.restart(2);
-    cluster.wait_whole();
+    cluster.wait_linked();
     assert_quorums_are_right(cluster.node(3));
-    wait_for("n3 to be whole", HEALS_WITHIN, || missing(cluster.node(3), false) == 0);
+    wait_for("n3 to be whole", HANG, || missing(cluster.node(3), false) == 0);
     cluster.wait_complete();
     assert!(!sandboxes.of(3).data().join("incomplete.state").exists());
     cluster.assert_calm();

@@ -3,7 +3,8 @@
 use crate::{
     cluster::{Cluster, Sandboxes, wait_for},
     cluster_grows::{commit, wait_moved},
-    harness::{Client, Node, Sandbox, binary},
+    harness::{Client, HANG, Node, Sandbox, binary},
+    level::sized,
     storage_tasks::run_task,
 };
 use serde_json::json;
@@ -18,19 +19,18 @@ use std::{
 /// Without compression a key can be searched for in the files.
 const SETTINGS: &[&str] = &["--set", "repair.seal_every=1s", "--set", "storage.compression=none"];
 const TABLES: [&str; 2] = ["lww", "causal"];
-const KEYS: usize = 20;
-/// Far more than a round needs, also on a loaded machine.
-const SEALS_WITHIN: Duration = Duration::from_secs(120);
 
 /// The paths, below a route's prefix, of the keys with this ending in both tables.
 fn keys(ending: &str) -> impl Iterator<Item = String> {
-    TABLES.into_iter().flat_map(move |table| (0..KEYS).map(move |number| format!("shop/{table}/{number}-{ending}")))
+    TABLES
+        .into_iter()
+        .flat_map(move |table| (0..sized(8, 20)).map(move |number| format!("shop/{table}/{number}-{ending}")))
 }
 
 /// Repeats a write until it is acknowledged: on a loaded machine it may time out.
 fn write(client: &Client, method: &str, key: &str, level: &str) {
     let body: &[u8] = if method == "PUT" { b"value" } else { b"" };
-    wait_for(&format!("{method} of {key}"), SEALS_WITHIN, || {
+    wait_for(&format!("{method} of {key}"), HANG, || {
         let answer = client.ask(method, &format!("/kv/{key}"), &[("Kula-Consistency", level)], body);
         assert!(answer.status < 300 || answer.status >= 429, "{}", answer.text());
         answer.status < 300
@@ -75,13 +75,12 @@ fn assert_own_copy_is_right(client: &Client) {
 
 #[test]
 fn tombstones_wait_for_an_owner_that_is_away_and_then_leave_every_disk() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cluster_seal_away", 3);
     // Without hints only a comparison brings the deletes to n3.
     let settings = [SETTINGS, &["--set", "hints.max_bytes=0"]].concat();
     let mut cluster = Cluster::start_with(&sandboxes, &settings);
     fill(cluster.node(1));
-    wait_for("a first seal", SEALS_WITHIN, || {
+    wait_for("a first seal", HANG, || {
         cluster.node(1).get("/v1/tombstone/shop/lww/0-stays").json()["sealed_until"].is_string()
     });
     cluster.kill(3);
@@ -89,16 +88,16 @@ fn tombstones_wait_for_an_owner_that_is_away_and_then_leave_every_disk() {
     // Several intervals.
     thread::sleep(Duration::from_secs(4));
     for number in 1..=2 {
-        assert_eq!(unsealed(cluster.node(number)), TABLES.len() * KEYS);
+        assert_eq!(unsealed(cluster.node(number)), keys("deleted").count());
     }
 
     cluster.restart(3);
-    cluster.wait_whole();
+    cluster.wait_linked();
     // The others' seal proves that n3 has the deletes, so n3 comes last.
     for client in cluster.clients() {
-        wait_for("the seal to pass the deletes", SEALS_WITHIN, || unsealed(&client) == 0);
+        wait_for("the seal to pass the deletes", HANG, || unsealed(&client) == 0);
     }
-    wait_for("the deleted keys to leave all disks", SEALS_WITHIN, || {
+    wait_for("the deleted keys to leave all disks", HANG, || {
         compact(cluster.node(1));
         !sandboxes.members.iter().any(|sandbox| is_on_disk(sandbox, "deleted"))
     });
@@ -115,7 +114,6 @@ fn tombstones_wait_for_an_owner_that_is_away_and_then_leave_every_disk() {
 
 #[test]
 fn a_single_node_keeps_tombstones_until_it_runs_rounds_and_then_refuses_older_dates() {
-    let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("cluster_seal_alone");
     let node = Node::start(&sandbox, &SETTINGS[2..]);
     fill(&node);
@@ -125,8 +123,8 @@ fn a_single_node_keeps_tombstones_until_it_runs_rounds_and_then_refuses_older_da
     assert!(node.stop().success());
 
     let node = Node::start(&sandbox, SETTINGS);
-    wait_for("the seal to pass the deletes", SEALS_WITHIN, || unsealed(&node) == 0);
-    wait_for("the deleted keys to leave the disk", SEALS_WITHIN, || {
+    wait_for("the seal to pass the deletes", HANG, || unsealed(&node) == 0);
+    wait_for("the deleted keys to leave the disk", HANG, || {
         compact(&node);
         !is_on_disk(&sandbox, "deleted")
     });
@@ -141,17 +139,17 @@ fn a_single_node_keeps_tombstones_until_it_runs_rounds_and_then_refuses_older_da
 
 #[test]
 fn an_import_goes_on_after_the_seal_has_passed_its_beginning() {
-    let Some(kula) = binary() else { return };
+    let kula = binary();
     let sandbox = Sandbox::new("cluster_seal_import");
     let node = Node::start(&sandbox, SETTINGS);
     node.make_table("shop", "lww", "lww");
     let arguments = ["--at", &node.url(), "import", "-", "-t", "shop.lww", "--format", "jsonl", "--key", "id"];
     let mut import = Command::new(kula).args(arguments).stdin(Stdio::piped()).spawn().unwrap();
     let mut input = import.stdin.take().unwrap();
-    (0..5_000).for_each(|number| writeln!(input, r#"{{"id":"k{number}","version":"first"}}"#).unwrap());
-    wait_for("the import to begin", SEALS_WITHIN, || node.get("/kv/shop/lww/k0").status == 200);
+    (0..sized(1_000, 5_000)).for_each(|number| writeln!(input, r#"{{"id":"k{number}","version":"first"}}"#).unwrap());
+    wait_for("the import to begin", HANG, || node.get("/kv/shop/lww/k0").status == 200);
     write(&node, "DELETE", "shop/lww/other", "all");
-    wait_for("the seal to pass", SEALS_WITHIN, || node.get("/v1/tombstone/shop/lww/other").json()["is_kept"] == false);
+    wait_for("the seal to pass", HANG, || node.get("/v1/tombstone/shop/lww/other").json()["is_kept"] == false);
     writeln!(input, r#"{{"id":"k0","version":"second"}}"#).unwrap();
     drop(input);
     assert!(import.wait().unwrap().success());
@@ -160,7 +158,6 @@ fn an_import_goes_on_after_the_seal_has_passed_its_beginning() {
 
 #[test]
 fn sealed_deletes_stay_when_a_node_gets_back_ranges_of_which_it_has_old_values() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cluster_seal_leftovers", 4);
     let mut cluster = Cluster::start_with(&sandboxes, SETTINGS);
     cluster.wait_linked();
@@ -178,7 +175,7 @@ fn sealed_deletes_stay_when_a_node_gets_back_ranges_of_which_it_has_old_values()
     wait_moved(&first);
     keys("deleted").for_each(|key| write(&first, "DELETE", &key, "all"));
     for number in 1..=3 {
-        wait_for("the seal to pass the deletes", SEALS_WITHIN, || unsealed(cluster.node(number)) == 0);
+        wait_for("the seal to pass the deletes", HANG, || unsealed(cluster.node(number)) == 0);
     }
 
     // The pause lets n4 heal while it owns nothing, and no clean-up begins during a transfer.

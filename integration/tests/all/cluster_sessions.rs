@@ -2,13 +2,9 @@
 
 use crate::{
     cluster::{Cluster, Sandboxes, wait_for},
-    harness::{Response, binary},
+    harness::{HANG, Response},
 };
-use std::time::Duration;
 
-/// The longest that a dead node may go unnoticed.
-const NOTICED_MAX: Duration = Duration::from_secs(5);
-const DRAINED_MAX: Duration = Duration::from_secs(15);
 const TABLES: [&str; 2] = ["kv/default", "t/lww"];
 
 fn ask(cluster: &Cluster<'_>, node: usize, method: &str, path: &str, (level, context): (&str, &str)) -> Response {
@@ -31,7 +27,6 @@ fn own_copy(cluster: &Cluster<'_>, node: usize, path: &str) -> String {
 // Promise: P3
 #[test]
 fn a_session_at_one_sees_its_own_writes_at_a_node_that_missed_them() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cluster_sessions", 3);
     let mut cluster = Cluster::start(&sandboxes);
     cluster.node(1).make_table("t", "lww", "lww");
@@ -40,20 +35,20 @@ fn a_session_at_one_sees_its_own_writes_at_a_node_that_missed_them() {
     // A value is the level at which it was written.
     let before = paths.clone().map(|keys| keys.map(|path| written(&ask(&cluster, 1, "PUT", &path, ("all", "")))));
     cluster.kill(3);
-    wait_for("the dead node to be down", NOTICED_MAX, || (1..=2).all(|asks| cluster.sees(asks, 3, "down")));
+    wait_for("the dead node to be down", HANG, || (1..=2).all(|asks| cluster.sees(asks, 3, "down")));
     let mut known = Vec::new();
     for (keys, contexts) in paths.iter().zip(&before) {
         for (path, context) in keys.iter().zip(contexts) {
             let method = if path.ends_with("deleted") { "DELETE" } else { "PUT" };
             known.push((path, written(&ask(&cluster, 1, method, path, ("one", context)))));
-            wait_for("the second owner to have it", NOTICED_MAX, || own_copy(&cluster, 2, path) != "all");
+            wait_for("the second owner to have it", HANG, || own_copy(&cluster, 2, path) != "all");
         }
     }
     // The hints wait at a node that is gone when their target returns.
-    assert!(cluster.hints(1) >= 6);
+    wait_for("the hints", HANG, || cluster.hints(1) >= 6);
     cluster.kill(1);
     cluster.restart(3);
-    wait_for("the nodes to see each other", NOTICED_MAX, || cluster.sees(3, 2, "up"));
+    wait_for("the nodes to see each other", HANG, || cluster.sees(3, 2, "up"));
     for (path, context) in &known {
         assert_eq!(own_copy(&cluster, 3, path), "all", "{path} reached n3");
         if path.ends_with("later") {
@@ -68,16 +63,17 @@ fn a_session_at_one_sees_its_own_writes_at_a_node_that_missed_them() {
     cluster.kill(2);
     let later = known.iter().filter(|(path, _)| path.ends_with("later"));
     for (path, context) in later.clone() {
-        let read = ask(&cluster, 3, "GET", path, ("one", context));
+        let headers = [("Kula-Consistency", "one"), ("Kula-Context", context), ("Kula-Deadline-Ms", "2000")];
+        let read = cluster.node(3).ask("GET", &format!("/kv/{path}"), &headers, b"");
         assert_eq!((read.status, read.text().contains("K0312")), (504, true), "{path}: {}", read.text());
         assert_eq!(ask(&cluster, 3, "GET", path, ("one", "")).text(), "all", "{path}");
     }
     (1..=2).for_each(|number| cluster.spawn(number));
     (1..=2).for_each(|number| cluster.wait_ready(number));
-    cluster.wait_whole();
+    cluster.wait_linked();
     for (path, context) in later {
         assert_eq!(ask(&cluster, 3, "GET", path, ("one", context)).text(), "one", "{path}");
     }
-    cluster.wait_drained(DRAINED_MAX);
+    cluster.wait_drained(HANG);
     cluster.assert_calm();
 }

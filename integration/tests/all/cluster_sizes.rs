@@ -2,11 +2,12 @@
 
 use crate::{
     cluster::{Cluster, Sandboxes, wait_for},
-    harness::{Client, Response, binary},
+    harness::{Client, HANG, Response},
+    level::{Level, sized},
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::Value;
-use std::{collections::BTreeSet, thread, time::Duration};
+use std::{collections::BTreeSet, thread};
 
 const MIB: usize = 1 << 20;
 /// The default sizes of memtables and logs, which clusters under test usually reduce.
@@ -37,26 +38,34 @@ fn write_at_once(cluster: &Cluster<'_>, key: &str, values: u8) -> BTreeSet<u8> {
     acknowledged
 }
 
+/// The different bytes of a value. One comparison tells a large value of equal bytes, far quicker than a set does.
+fn distinct(value: &[u8]) -> BTreeSet<u8> {
+    let is_uniform = value[1..] == value[..value.len() - 1];
+    value.iter().copied().take(if is_uniform { 1 } else { value.len() }).collect()
+}
+
 /// The values that an answer stands for: a value is its number over and over, or numbers that were merged.
 fn numbers(answer: &Response) -> BTreeSet<u8> {
     if answer.status == 200 {
-        return answer.body.iter().copied().collect();
+        return distinct(&answer.body);
     }
     assert_eq!(answer.status, 300, "{}", answer.text());
     let shown = answer.json();
     let values = shown["siblings"].as_array().unwrap().iter();
-    values.flat_map(|sibling| STANDARD.decode(sibling["value"].as_str().unwrap()).unwrap()).collect()
+    values.flat_map(|sibling| distinct(&STANDARD.decode(sibling["value"].as_str().unwrap()).unwrap())).collect()
 }
 
 #[test]
 fn siblings_that_are_together_larger_than_a_frame_are_read_listed_merged_and_deleted() {
-    let Some(_) = binary() else { return };
+    if Level::Ci.skips("the size of a frame has no setting, so this moves hundreds of megabytes") {
+        return;
+    }
     let sandboxes = Sandboxes::new("cluster_sizes", 3);
     let cluster = Cluster::start_with(&sandboxes, SERVICE);
     let (photo, album) = ("/kv/kv/default/photo", "/kv/kv/default/album");
     (0..5).for_each(|number| assert_eq!(cluster.node(1).put(&format!("/kv/kv/default/k{number}"), "v").status, 204));
-    let acknowledged = write_at_once(&cluster, photo, 9);
-    let in_album = write_at_once(&cluster, album, 4);
+    let acknowledged = write_at_once(&cluster, photo, sized(3, 9));
+    let in_album = write_at_once(&cluster, album, sized(3, 4));
     for client in cluster.clients() {
         let answer = client.get(photo);
         let shown = answer.json();
@@ -112,7 +121,6 @@ fn listed(client: &Client) -> Vec<String> {
 
 #[test]
 fn that_a_node_lacks_writes_is_remembered_until_it_is_healed() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("cluster_lacking", 3);
     let mut cluster = Cluster::start_with(&sandboxes, &["--set", "hints.max_bytes=0"]);
     cluster.turn_anti_entropy_off("kv");
@@ -130,8 +138,8 @@ fn that_a_node_lacks_writes_is_remembered_until_it_is_healed() {
     }
     (1..=3).for_each(|number| cluster.spawn(number));
     (1..=3).for_each(|number| cluster.wait_ready(number));
-    cluster.wait_whole();
-    wait_for("the status to know", Duration::from_secs(5), || status(&cluster).contains("could not be kept"));
+    cluster.wait_linked();
+    wait_for("the status to know", HANG, || status(&cluster).contains("could not be kept"));
     let lacks = |key: &&String| cluster.node(2).get(&format!("/v1/replica/kv/default/{key}")).status == 404;
     assert_eq!(keys.iter().filter(lacks).count(), 20);
 
@@ -142,6 +150,6 @@ fn that_a_node_lacks_writes_is_remembered_until_it_is_healed() {
         let said = cluster.node(holder).kula(&["hints", "--healed", "n2"]);
         assert!(said.status.success(), "{}", String::from_utf8_lossy(&said.stderr));
     }
-    wait_for("the status to be well", Duration::from_secs(5), || !status(&cluster).contains("could not be kept"));
+    wait_for("the status to be well", HANG, || !status(&cluster).contains("could not be kept"));
     cluster.assert_calm();
 }

@@ -2,14 +2,11 @@
 
 use crate::{
     cluster::{Cluster, Sandboxes, wait_for},
-    harness::{Response, binary},
+    harness::{HANG, Response},
 };
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
 const KEYS: usize = 60;
-/// The longest that a dead node may go unnoticed.
-const NOTICED_MAX: Duration = Duration::from_secs(5);
-const DRAINED_MAX: Duration = Duration::from_secs(20);
 
 /// Five nodes, and a keyspace of three copies.
 fn started<'a>(sandboxes: &'a Sandboxes, mode: &str) -> Cluster<'a> {
@@ -48,12 +45,11 @@ fn missed(answer: &Response) -> Vec<usize> {
 // Promise: P1
 #[test]
 fn writes_for_dead_owners_are_read_at_once_and_reach_them_though_their_keepers_die_too() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("sloppy", 5);
     let mut cluster = started(&sandboxes, "sloppy");
     [4, 5].into_iter().for_each(|node| cluster.kill(node));
     for dead in [4, 5] {
-        wait_for("the dead node to be down", NOTICED_MAX, || (1..=3).all(|asks| cluster.sees(asks, dead, "down")));
+        wait_for("the dead node to be down", HANG, || (1..=3).all(|asks| cluster.sees(asks, dead, "down")));
     }
     let mut owed: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
     let mut without_both = 0;
@@ -79,11 +75,11 @@ fn writes_for_dead_owners_are_read_at_once_and_reach_them_though_their_keepers_d
     (1..=3).for_each(|node| cluster.wait_ready(node));
     for number in 0..KEYS {
         let path = format!("/kv/{}", key(number));
-        wait_for("the write to be read again", NOTICED_MAX, || cluster.node(2).get(&path).text() == value(number));
+        wait_for("the write to be read again", HANG, || cluster.node(2).get(&path).text() == value(number));
     }
     [4, 5].into_iter().for_each(|node| cluster.restart(node));
-    cluster.wait_whole();
-    cluster.wait_drained(DRAINED_MAX);
+    cluster.wait_linked();
+    cluster.wait_drained(HANG);
     for (number, missed) in owed {
         for owner in missed {
             let own = cluster.node(owner).get(&format!("/v1/replica/{}", key(number)));
@@ -95,7 +91,6 @@ fn writes_for_dead_owners_are_read_at_once_and_reach_them_though_their_keepers_d
 
 #[test]
 fn at_the_level_any_one_living_node_takes_writes_that_reach_their_owners() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("level_any", 5);
     let mut cluster = started(&sandboxes, "strict");
     let all: Vec<usize> = (2..=5).collect();
@@ -106,7 +101,7 @@ fn at_the_level_any_one_living_node_takes_writes_that_reach_their_owners() {
         let put = || cluster.node(1).ask("PUT", &path, &[("Kula-Consistency", "any")], value(number).as_bytes());
         let mut answer = put();
         // Until the others are known to be gone, an answer may be a timeout.
-        wait_for("the write to be taken", Duration::from_secs(20), || {
+        wait_for("the write to be taken", HANG, || {
             let is_taken = [202, 204].contains(&answer.status);
             if !is_taken {
                 answer = put();
@@ -121,8 +116,8 @@ fn at_the_level_any_one_living_node_takes_writes_that_reach_their_owners() {
     cluster.kill(1);
     (1..=5).for_each(|node| cluster.spawn(node));
     (1..=5).for_each(|node| cluster.wait_ready(node));
-    cluster.wait_whole();
-    cluster.wait_drained(DRAINED_MAX);
+    cluster.wait_linked();
+    cluster.wait_drained(HANG);
     for number in 0..KEYS {
         let read = cluster.node(3).get(&format!("/kv/{}?resolve=lww", key(number)));
         assert_eq!(read.text(), value(number), "{}", key(number));

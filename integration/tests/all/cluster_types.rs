@@ -1,23 +1,20 @@
 //! Typed values on real processes: over HTTP, CQL, the command line and both clients, and a counter through kills and moves.
 
 use crate::{
+    clients::python,
     cluster::{Cluster, Sandboxes, name, wait_for},
     cluster_grows::{commit, newcomer, plan, wait_moved, waits},
-    harness::{Client, Node, Response, Sandbox, binary},
+    harness::{Client, DEADLINE, HANG, Node, Response, Sandbox},
+    level::sized,
 };
 use serde_json::{Value, json};
 use std::{
     fs,
-    process::Command,
     sync::atomic::{AtomicI64, Ordering::SeqCst},
     thread,
-    time::Duration,
 };
 
-const ADDITIONS: i64 = 10_000;
 const WRITERS: usize = 16;
-/// Far more than all additions need, also on a loaded machine.
-const ADDED_WITHIN: Duration = Duration::from_secs(240);
 
 fn with_tables(sandbox: &Sandbox) -> Node<'_> {
     let node = Node::start(sandbox, &[]);
@@ -49,7 +46,6 @@ fn run(client: &Client, arguments: &[&str]) -> String {
 
 #[test]
 fn each_type_is_changed_and_read_over_http_and_bad_input_changes_nothing() {
-    let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("types_http");
     let node = with_tables(&sandbox);
     change(&node, "cart/42", json!({"add": {"milk": 2, "eggs": 6}}));
@@ -88,7 +84,6 @@ fn each_type_is_changed_and_read_over_http_and_bad_input_changes_nothing() {
 
 #[test]
 fn cql_adds_to_counters_and_reads_and_writes_typed_tables() {
-    let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("types_cql");
     let node = with_tables(&sandbox);
     let cql = |statements: &str| run(&node, &["cql", "--output", "json", "-e", statements]);
@@ -131,33 +126,36 @@ fn cql_adds_to_counters_and_reads_and_writes_typed_tables() {
 
 #[test]
 fn commands_and_both_clients_know_the_types_and_an_export_is_imported_again() {
-    let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("types_tools");
     let node = with_tables(&sandbox);
     let script = "import sys; from kula import Kula\n\
-                  kula = Kula(sys.argv[1]); cart = kula.cart('42', 't.cart')\n\
+                  kula = Kula(sys.argv[1], timeout=60); cart = kula.cart('42', 't.cart')\n\
                   cart.add('milk', 2); seen = cart.page(); cart.add('milk'); cart.remove('milk', context=seen.context)\n\
                   large = kula.set('large', 't.set'); large.add(*map(str, range(9000))); large.add(*map(str, range(9000, 12000)))\n\
                   kula.map('m', 't.map').update('visits', counter={'add': 2}); print(cart.get(), len(large.get()))";
-    let mut python = Command::new("python3");
-    python
-        .env("PYTHONPATH", concat!(env!("CARGO_MANIFEST_DIR"), "/../clients/python"))
-        .env("PYTHONDONTWRITEBYTECODE", "1");
-    let printed = python.args(["-c", script, &node.url()]).output().unwrap();
-    assert_eq!(
-        String::from_utf8_lossy(&printed.stdout),
-        "{'milk': 1} 12000\n",
-        "{}",
-        String::from_utf8_lossy(&printed.stderr)
-    );
+    if let Some(mut python) = python() {
+        let printed = python.args(["-c", script, &node.url()]).output().unwrap();
+        assert_eq!(
+            String::from_utf8_lossy(&printed.stdout),
+            "{'milk': 1} 12000\n",
+            "{}",
+            String::from_utf8_lossy(&printed.stderr)
+        );
+    } else {
+        change(&node, "cart/42", json!({"add": {"milk": 1}}));
+        for elements in [0..9_000, 9_000..12_000] {
+            change(&node, "set/large", json!({"add": elements.map(|it| it.to_string()).collect::<Vec<_>>()}));
+        }
+        change(&node, "map/m", json!({"update": {"visits": {"counter": {"add": 2}}}}));
+    }
 
     let client = kula_client::Client::new([node.url()]).unwrap();
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
-        let cart = client.table("t.cart").unwrap().cart("42");
+        let cart = client.table("t.cart").unwrap().within(DEADLINE).cart("42");
         cart.add("tea", 3).await.unwrap();
         cart.remove("nothing", kula_client::Context::default()).await.unwrap();
         assert_eq!(cart.get().await.unwrap(), [("milk".into(), 1), ("tea".into(), 3)].into());
-        client.table("t.set").unwrap().set("small").add("a").await.unwrap();
+        client.table("t.set").unwrap().within(DEADLINE).set("small").add("a").await.unwrap();
     });
 
     run(&node, &["update", "m", r#"{"update":{"name":{"register":{"set":"Ada"}}}}"#, "-t", "t.map"]);
@@ -180,16 +178,17 @@ fn commands_and_both_clients_know_the_types_and_an_export_is_imported_again() {
     assert_eq!(run(&node, &["get", "large", "-t", "t.set"]), "[]\n");
 }
 
-/// Adds 1 to a counter `ADDITIONS` times through all nodes in turn, each time until it is acknowledged. `meanwhile` gets a
-/// function that waits until a percentage of the additions is made, and allows a quarter of them more, so that additions are
-/// under way during each fault. The last tenth is made after `meanwhile` has returned.
+/// Adds 1 to a counter 10,000 times (300 below `Level::All`) through all nodes in turn, each time until it is acknowledged.
+/// `meanwhile` gets a function that waits until a percentage of the additions is made, and allows a quarter of them more, so
+/// that additions are under way during each fault. The last tenth is made after `meanwhile` has returned.
 fn count(nodes: &[Client], meanwhile: impl FnOnce(&dyn Fn(i64))) {
+    let additions = sized(300, 10_000);
     let (next, allowed) = (AtomicI64::new(0), AtomicI64::new(0));
     let write = || {
-        while let number @ ..ADDITIONS = next.fetch_add(1, SeqCst) {
-            wait_for("the faults to end", ADDED_WITHIN, || number < allowed.load(SeqCst));
+        for number in std::iter::repeat_with(|| next.fetch_add(1, SeqCst)).take_while(|number| *number < additions) {
+            wait_for("the faults to end", HANG, || number < allowed.load(SeqCst));
             let (key, mut turn) = (number.to_string(), usize::try_from(number).unwrap());
-            wait_for("an addition", ADDED_WITHIN, || {
+            wait_for("an addition", HANG, || {
                 turn += 1;
                 let answer = nodes[turn % nodes.len()].try_ask(
                     "POST",
@@ -207,15 +206,15 @@ fn count(nodes: &[Client], meanwhile: impl FnOnce(&dyn Fn(i64))) {
     thread::scope(|scope| {
         (0..WRITERS).for_each(|_| drop(scope.spawn(write)));
         meanwhile(&|percent| {
-            allowed.fetch_max(ADDITIONS * percent / 100, SeqCst);
-            wait_for("more additions", ADDED_WITHIN, || next.load(SeqCst) >= ADDITIONS * percent / 100);
-            allowed.store(ADDITIONS * (percent + 25).min(90) / 100, SeqCst);
+            allowed.fetch_max(additions * percent / 100, SeqCst);
+            wait_for("more additions", HANG, || next.load(SeqCst) >= additions * percent / 100);
+            allowed.store(additions * (percent + 25).min(90) / 100, SeqCst);
         });
-        allowed.store(ADDITIONS, SeqCst);
+        allowed.store(additions, SeqCst);
     });
-    nodes.iter().for_each(|node| assert_eq!(value(node, "counter/n"), json!(ADDITIONS)));
-    wait_for("reads to have the counter folded", ADDED_WITHIN, || {
-        assert_eq!(value(&nodes[0], "counter/n"), json!(ADDITIONS));
+    nodes.iter().for_each(|node| assert_eq!(value(node, "counter/n"), json!(additions)));
+    wait_for("reads to have the counter folded", HANG, || {
+        assert_eq!(value(&nodes[0], "counter/n"), json!(additions));
         nodes[0].get("/v1/history/t/counter/n").json()["entries"].as_array().unwrap().len() < 8
     });
 }
@@ -223,7 +222,6 @@ fn count(nodes: &[Client], meanwhile: impl FnOnce(&dyn Fn(i64))) {
 // Promise: P6
 #[test]
 fn ten_thousand_additions_count_once_each_while_the_nodes_are_killed_in_turn() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("types_kills", 3);
     let mut cluster = Cluster::start(&sandboxes);
     cluster.node(1).make_table("t", "counter", "counter");
@@ -240,7 +238,6 @@ fn ten_thousand_additions_count_once_each_while_the_nodes_are_killed_in_turn() {
 // Promise: P6
 #[test]
 fn ten_thousand_additions_count_once_each_while_a_node_joins_and_one_is_replaced() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("types_moves", 3);
     let mut cluster = Cluster::start(&sandboxes);
     cluster.node(1).make_table("t", "counter", "counter");
@@ -252,12 +249,12 @@ fn ten_thousand_additions_count_once_each_while_a_node_joins_and_one_is_replaced
         fs::remove_dir_all(sandboxes.of(2).data()).unwrap();
         cluster.spawn(2);
         let is_noticed = || plan(&nodes[0])["replaceable"] == json!(["n2"]) && cluster.sees(1, 2, "down");
-        wait_for("the new directory to be noticed", ADDED_WITHIN, is_noticed);
+        wait_for("the new directory to be noticed", HANG, is_noticed);
         made(30);
         commit(&nodes[0], &[json!({"change": "replace", "node": "n2"})]);
         wait_moved(&nodes[0]);
         cluster.wait_ready(2);
-        wait_for("n4 to wait", ADDED_WITHIN, || waits(&nodes[0], "n4"));
+        wait_for("n4 to wait", HANG, || waits(&nodes[0], "n4"));
         made(60);
         commit(&nodes[0], &[json!({"change": "join", "node": "n4"})]);
         wait_moved(&nodes[0]);

@@ -1,8 +1,10 @@
-//! One partition with a million rows, or with `KULA_TEST_WIDE_ROWS` (at least 2,000): no statement and no task holds it in memory.
+//! One wide partition: no statement and no task holds it in memory. It has a million rows under `Level::All`, or
+//! `KULA_TEST_WIDE_ROWS` (at least 2,000).
 
 use crate::{
-    cluster::{Cluster, Sandboxes, arguments, wait_for},
-    harness::{Node, binary},
+    cluster::{Cluster, Sandboxes, wait_for},
+    harness::{HANG, Node},
+    level::sized,
 };
 use kula_cql::{
     client::{Blocking, ClientError, Config, Options, QueryAnswer},
@@ -13,7 +15,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Memtables and a cache that hold a small part of the partition.
+/// Memtables and a cache that hold a small part of a million rows. `SMALL_STORE` does that for fewer.
 const STORE: &[&str] = &[
     "--set",
     "storage.memtable_heap=33554432",
@@ -27,8 +29,6 @@ const STORE: &[&str] = &[
 /// Peak of a node's resident memory, however many rows there are. A row takes some 400 bytes once it is decoded.
 const MEMORY_MIB_MAX: u64 = 400;
 const BATCH_ROWS: usize = 1_000;
-/// Longest wait for nodes that are busy. The test promises no speed.
-const TIMEOUT: Duration = Duration::from_secs(120);
 
 struct Clients(Vec<Blocking>);
 
@@ -49,23 +49,14 @@ fn with_retries(mut request: impl FnMut() -> Result<QueryAnswer, ClientError>) -
                     | ErrorKind::ReadTimeout { .. }
             )
         );
-        assert!(is_busy && began.elapsed() < TIMEOUT, "{error}");
+        assert!(is_busy && began.elapsed() < HANG, "{error}");
         println!("sent again: {error}");
         thread::sleep(Duration::from_millis(100));
     }
 }
 
-/// The nodes run at a lower priority, because they keep all cores busy beside tests that wait for deadlines.
-fn start(sandboxes: &Sandboxes) -> Cluster<'_> {
-    Cluster::start_by(sandboxes, |number| {
-        let arguments = arguments(number, &[1, 2, 3].map(|seed| sandboxes.of(seed)), STORE);
-        let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
-        sandboxes.of(number).command_under(&["nice", "-n", "5"], &arguments)
-    })
-}
-
 fn client_config() -> Config {
-    Config { timeout: 10 * TIMEOUT, ..Config::default() }
+    Config { timeout: 10 * HANG, ..Config::default() }
 }
 
 impl Clients {
@@ -129,10 +120,9 @@ fn assert_memory_bounded(cluster: &Cluster) {
 
 #[test]
 fn a_wide_partition_is_read_from_both_ends_paged_deleted_by_range_and_survives_kill_9() {
-    let Some(_) = binary() else { return };
-    let rows: i64 = std::env::var("KULA_TEST_WIDE_ROWS").map_or(1_000_000, |rows| rows.parse().unwrap());
+    let rows: i64 = std::env::var("KULA_TEST_WIDE_ROWS").map_or(sized(12_000, 1_000_000), |rows| rows.parse().unwrap());
     let sandboxes = Sandboxes::new("cluster_wide", 3);
-    let mut cluster = start(&sandboxes);
+    let mut cluster = Cluster::start_with(&sandboxes, if rows > 100_000 { STORE } else { &[] });
     let cql = Clients::new(&sandboxes);
     cql.run(
         "CREATE KEYSPACE IF NOT EXISTS wide WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
@@ -154,8 +144,8 @@ fn a_wide_partition_is_read_from_both_ends_paged_deleted_by_range_and_survives_k
 
     cluster.kill_all();
     (1..=3).for_each(|number| cluster.spawn(number));
-    wait_for("all nodes have replayed their logs", TIMEOUT, || (1..=3).all(|number| cluster.node(number).is_ready()));
-    cluster.wait_whole();
+    wait_for("all nodes have replayed their logs", HANG, || (1..=3).all(|number| cluster.node(number).is_ready()));
+    cluster.wait_linked();
     let (cql, left) = (Clients::new(&sandboxes), (0..from).chain(to..rows));
     cql.expect(backwards, left.rev());
     let totals = [(rows - to).to_string(), (to..rows).sum::<i64>().to_string()];

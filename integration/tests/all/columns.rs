@@ -2,7 +2,7 @@
 
 use crate::{
     cluster::{Cluster, Sandboxes},
-    harness::{Client, Node, Sandbox, binary},
+    harness::{Client, HANG, Node, Sandbox, binary},
 };
 use kula_cql::client::{Blocking, Config};
 use serde_json::{Value, json};
@@ -14,7 +14,7 @@ use std::{
 };
 
 fn cql(node: &Client) -> Blocking {
-    Blocking::connect(&format!("{}:9042", node.address), Config::default()).unwrap()
+    Blocking::connect(&format!("{}:9042", node.address), Config { timeout: HANG, ..Config::default() }).unwrap()
 }
 
 fn said(output: &Output) -> String {
@@ -38,12 +38,12 @@ fn assert_refused(output: &Output, code: i32, words: &str) {
 
 #[test]
 fn the_sample_is_imported_as_columns_and_read_through_every_door() {
-    let Some(binary) = binary() else { return };
+    let binary = binary();
     let sandboxes = Sandboxes::new("columns_import", 3);
     let mut cluster = Cluster::start(&sandboxes);
     let node = Client::new(&sandboxes.of(2).address);
     let file = sandboxes.home.directory.join("packages.deb822");
-    let sample = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/sample/packages.deb822"));
+    let sample = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy/sample/packages.deb822"));
     let twice = "\nPackage: twice\nVersion: 1\nOld-Field: x\n\nPackage: twice\nVersion: 2\nInstalled-Size: 7\n";
     fs::write(&file, sample.unwrap() + twice).unwrap();
     let file = file.to_str().unwrap();
@@ -80,7 +80,6 @@ fn the_sample_is_imported_as_columns_and_read_through_every_door() {
 
 #[test]
 fn any_table_is_shown_exported_dumped_and_imported_again() {
-    let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("columns_any");
     let node = Node::start(&sandbox, &[]);
     let cql = cql(&node);
@@ -132,7 +131,6 @@ fn any_table_is_shown_exported_dumped_and_imported_again() {
 
 #[test]
 fn http_shows_a_row_with_one_key_column_and_does_not_write_it() {
-    let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("columns_http");
     let node = Node::start(&sandbox, &[]);
     let cql = cql(&node);
@@ -168,7 +166,6 @@ fn http_shows_a_row_with_one_key_column_and_does_not_write_it() {
 
 #[test]
 fn a_table_of_values_is_read_and_written_through_both_doors() {
-    let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("columns_both_doors");
     let node = Node::start(&sandbox, &[]);
     let cql = cql(&node);

@@ -1,6 +1,6 @@
 //! The command line as a person uses it: what it prints, where, and its exit codes.
 
-use crate::harness::{Node, Sandbox, binary};
+use crate::harness::{Node, Sandbox, binary, program};
 use rustix::process::Signal;
 use std::{
     collections::BTreeSet,
@@ -19,7 +19,6 @@ fn code(output: &Output) -> Option<i32> {
 
 #[test]
 fn put_get_and_del_say_what_happened() {
-    let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("cli_kv");
     let node = Node::start(&sandbox, &[]);
     let put = node.kula(&["put", "cart:42", "{\"milk\":1}", "-c", "quorum"]);
@@ -43,7 +42,6 @@ fn put_get_and_del_say_what_happened() {
 
 #[test]
 fn views_and_administration_work() {
-    let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("cli_views");
     let node = Node::start(&sandbox, &[]);
     let status = node.kula(&["status"]);
@@ -75,7 +73,6 @@ fn views_and_administration_work() {
 
 #[test]
 fn keyspaces_are_altered_and_dropped_with_their_tables() {
-    let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("cli_keyspaces");
     let node = Node::start(&sandbox, &[]);
     let kula = |line: &str| {
@@ -101,7 +98,6 @@ fn keyspaces_are_altered_and_dropped_with_their_tables() {
 
 #[test]
 fn options_of_a_table_are_set_shown_and_refused_by_name() {
-    let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("cli_options");
     let node = Node::start(&sandbox, &[]);
     let made = node.kula(&["table", "create", "kv.events", "--option", "window=1d", "--option", "scaling=L10"]);
@@ -125,7 +121,7 @@ fn options_of_a_table_are_set_shown_and_refused_by_name() {
 
 #[test]
 fn without_a_node_the_command_line_says_what_to_do() {
-    let Some(binary) = binary() else { return };
+    let binary = binary();
     let run = |arguments: &[&str]| Command::new(binary).args(arguments).output().unwrap();
     let nobody = run(&["--at", "http://127.77.250.1:7080", "get", "k"]);
     assert_eq!(code(&nobody), Some(4));
@@ -168,7 +164,7 @@ fn at_a_terminal(mut command: Command, typed: Option<&str>) -> (Option<i32>, Str
 
 #[test]
 fn on_a_terminal_siblings_are_text_and_the_command_that_follows_merges_them() {
-    let Some(binary) = binary() else { return };
+    let binary = binary();
     let sandbox = Sandbox::new("cli_siblings");
     let node = Node::start(&sandbox, &[]);
     let get = || {
@@ -191,7 +187,7 @@ fn on_a_terminal_siblings_are_text_and_the_command_that_follows_merges_them() {
 
 #[test]
 fn a_person_merges_siblings_by_a_number_a_text_or_all_their_lines() {
-    let Some(binary) = binary() else { return };
+    let binary = binary();
     let sandbox = Sandbox::new("cli_resolve");
     let node = Node::start(&sandbox, &[]);
     let resolve = |typed: &str| {
@@ -225,7 +221,7 @@ fn unread() -> Stdio {
 /// Like `cat`, a command whose reader is gone neither panics nor complains, and keeps its exit code.
 #[test]
 fn every_command_ends_quietly_when_its_reader_has_enough() {
-    let Some(binary) = binary() else { return };
+    let binary = binary();
     let sandbox = Sandbox::new("cli_unread");
     let node = Node::start(&sandbox, &[]);
     let records = sandbox.directory.join("r.jsonl");
@@ -303,7 +299,7 @@ fn every_command_ends_quietly_when_its_reader_has_enough() {
     ];
     for &command in commands {
         let run = |out: Stdio, err: Stdio| {
-            let mut run = Command::new(binary);
+            let mut run = program();
             run.args(["--at", &node.url()]).args(command).stdin(Stdio::null()).stdout(out).stderr(err);
             run.spawn().unwrap().wait_with_output().unwrap()
         };
@@ -333,7 +329,7 @@ fn word_of(line: &str) -> Option<&str> {
 
 #[test]
 fn what_was_printed_and_is_lost_is_an_error() {
-    let Some(binary) = binary() else { return };
+    let binary = binary();
     let full = fs::File::options().write(true).open("/dev/full").unwrap();
     let lost = Command::new(binary).args(["explain", "K0301"]).stdout(full).stderr(Stdio::piped()).spawn();
     let lost = lost.unwrap().wait_with_output().unwrap();
@@ -343,7 +339,6 @@ fn what_was_printed_and_is_lost_is_an_error() {
 
 #[test]
 fn a_node_whose_log_nobody_reads_serves_on() {
-    let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("cli_unread_log");
     for format in ["log.format=json", "log.format=term"] {
         let mut command = sandbox.command(&["--set", format, "--set", "log.level=debug"]);
@@ -360,7 +355,6 @@ fn a_node_whose_log_nobody_reads_serves_on() {
 #[test]
 fn a_node_starts_in_the_environment_that_a_container_gives_it() {
     use std::os::unix::ffi::OsStrExt;
-    let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("cli_environment");
     let mut command = sandbox.command(&[]);
     command.env("KULA_NODE_SERVICE_HOST", "10.96.0.7").env("KULA_NODE_PORT", "tcp://10.96.0.7:7080");
@@ -380,13 +374,14 @@ fn a_node_starts_in_the_environment_that_a_container_gives_it() {
 
 #[test]
 fn a_node_on_this_machine_is_asked_without_a_proxy() {
-    let Some(binary) = binary() else { return };
+    let binary = binary();
     let sandbox = Sandbox::new("cli_proxy");
     let node = Node::start(&sandbox, &[]);
     let records = sandbox.directory.join("r.jsonl");
     fs::write(&records, "{\"id\":\"a\"}\n").unwrap();
     // No proxy listens at this address.
-    let proxies = ["http_proxy", "HTTP_PROXY", "https_proxy", "ALL_PROXY"].map(|name| (name, "http://127.0.0.1:9"));
+    let proxy = format!("http://{}:9", sandbox.address);
+    let proxies = ["http_proxy", "HTTP_PROXY", "https_proxy", "ALL_PROXY"].map(|name| (name, &proxy));
     let import = ["import", records.to_str().unwrap(), "--key", "id", "--verify"];
     for command in [&["status"][..], &["put", "k", "v"], &import] {
         let asked = Command::new(binary).args(["--at", &node.url()]).args(command).envs(proxies).output().unwrap();

@@ -28,7 +28,7 @@ fn ended(output: &Output) -> (Option<i32>, String, String) {
 
 #[test]
 fn statements_come_from_arguments_files_and_pipes_and_end_at_the_first_error() {
-    let Some(binary) = binary() else { return };
+    let binary = binary();
     let sandbox = Sandbox::new("cql_scripts");
     let node = Node::start(&sandbox, &[]);
     let mut piped = Command::new(binary).args(["cql", &sandbox.address]).stdin(Stdio::piped()).spawn().unwrap();
@@ -64,12 +64,11 @@ fn statements_come_from_arguments_files_and_pipes_and_end_at_the_first_error() {
 }
 
 fn shell(sandbox: &Sandbox) -> Person {
-    Person::new(Command::new(binary().unwrap()).args(["cql", &sandbox.address]).env("HOME", &sandbox.directory))
+    Person::new(Command::new(binary()).args(["cql", &sandbox.address]).env("HOME", &sandbox.directory))
 }
 
 #[test]
 fn at_a_terminal_pages_come_on_request_and_the_shell_outlives_errors_and_its_node() {
-    let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("cql_terminal");
     let node = Node::start(&sandbox, &[]);
     assert_eq!(ended(&node.kula(&["cql", "-e", SHOP])), (Some(0), String::new(), String::new()));

@@ -3,34 +3,39 @@
 
 use crate::{
     cluster::{Cluster, Sandboxes, wait_for},
-    harness::{Client, Node, SMALL_STORE, Sandbox, binary},
+    harness::{Client, HANG, Node, SMALL_STORE, Sandbox},
+    level::{Level, sized},
+    storage_tasks::run_task,
 };
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::{
     collections::BTreeMap,
     fs,
     path::{Path, PathBuf},
-    time::Duration,
 };
 
 /// Kinds of files.
 const LOG: &str = "log .log";
 const DATA: &str = "Data.db";
-const KEYS: usize = 60;
-const SOON: Duration = Duration::from_secs(20);
 const QUORUM: &[(&str, &str)] = &[("Kula-Consistency", "quorum")];
 
+fn keys() -> usize {
+    sized(24, 60)
+}
+
 /// Values that a flush finds worth several blocks: enough of them that each shard has tables, and some in the log only.
-fn write(client: &Client, data: &Path) -> Vec<Vec<u8>> {
+fn write(client: &Client) -> Vec<Vec<u8>> {
     client.make_table("shop", "orders", "lww");
     let mut random = StdRng::seed_from_u64(1);
     let mut values: Vec<Vec<u8>> = Vec::new();
-    let has_tables =
-        || files(data).iter().filter(|file| file.to_string_lossy().ends_with("-Statistics.db")).count() > 1;
-    while values.len() < KEYS || !has_tables() {
-        let value: Vec<u8> = (0..40_000).map(|_| random.random()).collect();
+    while values.len() < keys() {
+        if values.len() == keys() * 5 / 6 {
+            run_task(client, "flush");
+        }
+        let mut value = vec![0; sized(20_000, 40_000)];
+        random.fill(&mut value[..]);
         let path = format!("/kv/shop/orders/k{}", values.len());
-        wait_for("room for a write", SOON, || {
+        wait_for("room for a write", HANG, || {
             client.ask("PUT", &path, &[("Kula-Consistency", "all")], &value).status == 204
         });
         values.push(value);
@@ -93,7 +98,10 @@ impl Flip {
     fn new(data: &Path, kind: &str, is_in_header: bool) -> Option<Flip> {
         let file = kinds(data).remove(kind)?;
         let bytes = fs::read(&file).unwrap();
-        let written: Vec<usize> = (0..bytes.len()).filter(|offset| bytes[*offset] != 0).collect();
+        // Most of a log segment is zeros, which are skipped in blocks.
+        let blocks = bytes.chunks(4_096).enumerate().filter(|(_, block)| **block != [0; 4_096]);
+        let offsets = blocks.flat_map(|(index, block)| index * 4_096..index * 4_096 + block.len());
+        let written: Vec<usize> = offsets.filter(|offset| bytes[*offset] != 0).collect();
         let offset = *written.get(if is_in_header { 0 } else { written.len() / 2 })?;
         let flip = Flip { file, offset };
         flip.turn();
@@ -122,10 +130,12 @@ fn refusal(sandbox: &Sandbox) -> String {
 // Promise: P10
 #[test]
 fn a_flipped_bit_in_any_file_of_a_node_alone_loses_nothing_that_its_page_does_not_name() {
-    let Some(_) = binary() else { return };
+    if Level::Ci.skips("each of its many restarts waits for the clock's lease, which has no setting") {
+        return;
+    }
     let sandbox = Sandbox::new("damage_alone");
     let node = Node::start(&sandbox, SMALL_STORE);
-    let values = write(&node, &sandbox.data());
+    let values = write(&node);
     assert!(node.stop().success());
     let accepting: Vec<&str> = SMALL_STORE.iter().copied().chain(["--accept-loss"]).collect();
     for kind in in_order(&sandbox.data()) {
@@ -139,7 +149,7 @@ fn a_flipped_bit_in_any_file_of_a_node_alone_loses_nothing_that_its_page_does_no
                 assert_eq!((kind.as_str(), refusal(&sandbox).as_str()), (LOG, "K0608"), "{}", sandbox.log());
                 node = Node::start(&sandbox, &accepting);
                 let lost = misread(&node, &values);
-                assert!(lost.len() < KEYS / 2 && lost.iter().all(|(_, code)| code == "K0404"), "{lost:?}");
+                assert!(lost.len() < keys() / 2 && lost.iter().all(|(_, code)| code == "K0404"), "{lost:?}");
                 outcome = format!("K0608, and {} keys are given up", lost.len());
                 for (key, _) in lost {
                     assert_eq!(node.ask("PUT", &format!("/kv/shop/orders/k{key}"), &[], &values[key]).status, 204);
@@ -164,11 +174,10 @@ fn a_flipped_bit_in_any_file_of_a_node_alone_loses_nothing_that_its_page_does_no
 // Promise: P10
 #[test]
 fn a_flipped_bit_in_any_file_of_a_member_loses_nothing() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("damage_member", 3);
     let mut cluster = Cluster::start(&sandboxes);
     let sandbox = sandboxes.of(3);
-    let values = write(cluster.node(1), &sandbox.data());
+    let values = write(cluster.node(1));
     assert!(cluster.stop(3).success());
     for kind in in_order(&sandbox.data()) {
         let Some(flip) = Flip::new(&sandbox.data(), &kind, false) else { continue };
@@ -180,7 +189,7 @@ fn a_flipped_bit_in_any_file_of_a_member_loses_nothing() {
             cluster.spawn_with(3, &["--accept-loss"]);
             cluster.wait_ready(3);
         }
-        cluster.wait_whole();
+        cluster.wait_linked();
         assert_eq!(misread(cluster.node(3), &values), [], "{kind} at {}", flip.offset);
         println!("{kind} at {}: {outcome}", flip.offset);
         assert!(cluster.stop(3).success());
@@ -195,7 +204,6 @@ fn a_flipped_bit_in_any_file_of_a_member_loses_nothing() {
 // Promise: P13
 #[test]
 fn a_damaged_log_is_refused_and_accepting_its_loss_gives_up_only_the_damaged_record() {
-    let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("damage_log");
     let node = Node::start(&sandbox, &[]);
     for key in 0..20 {
@@ -221,10 +229,9 @@ fn destroy(file: &Path) {
 
 #[test]
 fn a_node_alone_goes_on_without_a_state_file_whose_loss_is_accepted() {
-    let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("damage_state_alone");
     let mut node = Node::start(&sandbox, SMALL_STORE);
-    let values = write(&node, &sandbox.data());
+    let values = write(&node);
     let accepting: Vec<&str> = SMALL_STORE.iter().copied().chain(["--accept-loss"]).collect();
     let files =
         [("identity", "K0607"), ("shard-000/manifest", "K0613"), ("schema.state", "K0613"), ("ring.state", "K0613")];
@@ -250,11 +257,10 @@ fn a_node_alone_goes_on_without_a_state_file_whose_loss_is_accepted() {
 
 #[test]
 fn a_member_hears_from_the_others_what_a_lost_state_file_held() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("damage_state_member", 3);
     let mut cluster = Cluster::start(&sandboxes);
     let data = sandboxes.of(1).data();
-    let values = write(cluster.node(2), &data);
+    let values = write(cluster.node(2));
     // n1 is the first seed: it must not form another ring.
     for file in ["schema.state", "ring.ballots", "ring.state", "shard-001/manifest"] {
         assert!(cluster.stop(1).success());
@@ -264,8 +270,8 @@ fn a_member_hears_from_the_others_what_a_lost_state_file_held() {
         assert_eq!(refusal(sandboxes.of(1)), "K0613", "{file}");
         cluster.spawn_with(1, &["--accept-loss"]);
         cluster.wait_ready(1);
-        cluster.wait_whole();
-        wait_for("the table to be known again", SOON, || misread(cluster.node(1), &values[..1]).is_empty());
+        cluster.wait_linked();
+        wait_for("the table to be known again", HANG, || misread(cluster.node(1), &values[..1]).is_empty());
         assert_eq!(misread(cluster.node(1), &values), [], "{file}");
     }
     // The ring can still change, by the votes of all.
@@ -275,12 +281,11 @@ fn a_member_hears_from_the_others_what_a_lost_state_file_held() {
 
 #[test]
 fn a_member_without_identity_serves_again_by_the_value_beside_it_or_by_an_old_copy() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("damage_identity", 3);
     let mut cluster = Cluster::start(&sandboxes);
     let data = sandboxes.of(3).data();
     let old = fs::read(data.join("identity")).unwrap();
-    let values = write(cluster.node(1), &data);
+    let values = write(cluster.node(1));
     for has_copy in [false, true] {
         assert!(cluster.stop(3).success());
         destroy(&data.join("identity"));
@@ -293,21 +298,20 @@ fn a_member_without_identity_serves_again_by_the_value_beside_it_or_by_an_old_co
         }
         cluster.spawn_with(3, &["--accept-loss"]);
         cluster.wait_ready(3);
-        cluster.wait_whole();
+        cluster.wait_linked();
         assert_eq!(misread(cluster.node(3), &values), []);
     }
     assert!(cluster.stop(3).success());
     cluster.restart(3);
-    cluster.wait_whole();
+    cluster.wait_linked();
     cluster.assert_calm();
 }
 
 #[test]
 fn tables_that_are_copied_into_a_new_directory_serve_again() {
-    let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("damage_new_directory");
     let node = Node::start(&sandbox, SMALL_STORE);
-    let values = write(&node, &sandbox.data());
+    let values = write(&node);
     assert!(node.stop().success());
     let old = sandbox.directory.join("old");
     fs::rename(sandbox.data(), &old).unwrap();
@@ -320,5 +324,5 @@ fn tables_that_are_copied_into_a_new_directory_serve_again() {
     let node = Node::start(&sandbox, SMALL_STORE);
     let lost = misread(&node, &values);
     // Writes that were not flushed were in the commit log, which was not copied.
-    assert!(lost.len() < KEYS / 2 && lost.iter().all(|(_, code)| code == "K0404"), "{lost:?}");
+    assert!(lost.len() < keys() / 2 && lost.iter().all(|(_, code)| code == "K0404"), "{lost:?}");
 }

@@ -2,17 +2,15 @@
 
 use crate::{
     cluster::wait_for,
-    harness::{Client, Sandbox, binary},
+    harness::{Client, HANG, Sandbox, program},
     terminal::Person,
 };
 use rustix::process::{Pid, Signal, kill_process};
-use std::{fs, process::Command, time::Duration};
-
-const WAIT_MAX: Duration = Duration::from_secs(30);
+use std::fs;
 
 /// A demo that is ready, and a client of its first node.
 fn demo(sandbox: &Sandbox, options: &[&str]) -> (Person, Client) {
-    let mut command = Command::new(binary().unwrap());
+    let mut command = program();
     let mut person =
         Person::new(command.args(["demo", "--color", "never"]).args(options).env("TMPDIR", &sandbox.directory));
     person.sees(&["kula --at http://"]);
@@ -33,7 +31,6 @@ fn directories(sandbox: &Sandbox) -> usize {
 
 #[test]
 fn keys_kill_cut_heal_and_add_and_no_write_is_lost() {
-    let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("demo_keys");
     let (mut person, n1) = demo(&sandbox, &["--load", "40/s"]);
     person.types("k").sees(&["killed n2"]);
@@ -43,8 +40,8 @@ fn keys_kill_cut_heal_and_add_and_no_write_is_lost() {
     let read = |level| {
         n1.ask("GET", "/kv/shop/orders/order:7", &[("Kula-Consistency", level), ("Kula-Deadline-Ms", "500")], b"")
     };
-    wait_for("n1 to lack a quorum", WAIT_MAX, || read("quorum").status >= 500);
-    wait_for("n1 to serve alone", WAIT_MAX, || read("one").status == 200);
+    wait_for("n1 to lack a quorum", HANG, || read("quorum").status >= 500);
+    wait_for("n1 to serve alone", HANG, || read("one").status == 200);
     person.sees(&["HINTS AT"]);
     person.types("ha").sees(&["adding n4"]);
     person.sees(&["4 of 4 nodes serve", "keys back: 0 lost"]);
@@ -56,7 +53,6 @@ fn keys_kill_cut_heal_and_add_and_no_write_is_lost() {
 
 #[test]
 fn a_missing_write_is_noticed_and_kept_data_stays() {
-    let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("demo_loss");
     let (mut person, n1) = demo(&sandbox, &["--nodes", "1", "--load", "0", "--keep"]);
     assert_eq!(n1.ask("DELETE", "/kv/shop/orders/order:7", &[], b"").status, 204);
@@ -69,7 +65,6 @@ fn a_missing_write_is_noticed_and_kept_data_stays() {
 
 #[test]
 fn nothing_is_left_however_the_demo_ends() {
-    let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("demo_ends");
     for end in ["kill", "ctrl-c", "term", "hup", "closed"] {
         let (mut person, _) = demo(&sandbox, &["--nodes", "1", "--load", "20"]);
@@ -82,7 +77,7 @@ fn nothing_is_left_however_the_demo_ends() {
             "ctrl-c" => _ = person.types("\x03"),
             _ => person.hangs_up(),
         }
-        wait_for(end, WAIT_MAX, || person.program.try_wait().unwrap().is_some() && processes(&sandbox) == 0);
+        wait_for(end, HANG, || person.program.try_wait().unwrap().is_some() && processes(&sandbox) == 0);
         // The next demo removes the directory of one that was killed.
         assert_eq!(directories(&sandbox), usize::from(end == "kill"), "{end}");
     }

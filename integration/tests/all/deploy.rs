@@ -1,26 +1,28 @@
 //! `deploy/up`, with programs in place of cargo and Kula that do nothing.
 
 use crate::harness::Sandbox;
-use std::{fs, os::unix::fs::PermissionsExt, path::Path, process::Command};
+use std::{fs, path::Path, process::Command};
 
+/// Another process writes the file. A child of another test could inherit it open, and then it cannot be executed.
 fn program(file: &Path) {
     fs::create_dir_all(file.parent().unwrap()).unwrap();
-    fs::write(file, "#!/bin/sh\n").unwrap();
-    fs::set_permissions(file, fs::Permissions::from_mode(0o755)).unwrap();
+    let script = "echo '#!/bin/sh' > \"$0\" && chmod +x \"$0\"";
+    assert!(Command::new("sh").args(["-c", script]).arg(file).status().unwrap().success());
 }
 
 #[test]
 fn who_asks_for_the_sample_and_has_another_data_set_is_told() {
     let sandbox = Sandbox::new("deploy_up");
     let clone = sandbox.directory.join("clone");
-    let original = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy");
-    program(&clone.join("target/release/kula"));
+    let original = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy");
+    program(&clone.join("target/quick/kula"));
     program(&clone.join("bin/cargo"));
     for directory in ["deploy/sample", "kula-cluster"] {
         fs::create_dir_all(clone.join(directory)).unwrap();
     }
     for file in ["up", "build", "sample/packages.deb822"] {
-        fs::copy(original.join(file), clone.join("deploy").join(file)).unwrap();
+        let paths = [original.join(file), clone.join("deploy").join(file)];
+        assert!(Command::new("cp").args(paths).status().unwrap().success());
     }
     let up = |data: &str| {
         fs::write(clone.join("kula-cluster/packages.deb822"), data).unwrap();

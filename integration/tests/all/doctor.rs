@@ -2,7 +2,7 @@
 
 use crate::{
     cluster_clocks::FakeTime,
-    harness::{Node, Sandbox, binary},
+    harness::{Node, Sandbox, binary, has_open_files},
 };
 use serde_json::Value;
 use std::{net::TcpListener, process::Command};
@@ -12,7 +12,7 @@ fn shell(sandbox: &Sandbox, script: &str) -> std::process::Output {
     let functions = r#"set -e; kula() { "$K" "$@" >/dev/null; }; doctor() { "$K" doctor --json "$@"; }"#;
     let mut command = Command::new("sh");
     command.args(["-c", &format!("{functions}; {script}")]).current_dir(&sandbox.directory);
-    command.env("K", binary().unwrap().canonicalize().unwrap()).env("A", &sandbox.address);
+    command.env("K", binary().canonicalize().unwrap()).env("A", &sandbox.address);
     command.env("KULA_LISTEN_ADDRESS", &sandbox.address).env("KULA_NODE_DATA", "data").env("KULA_STORAGE_RESERVE", "0");
     command.env("KULA_NODE_THREADS", "2").output().unwrap()
 }
@@ -32,7 +32,9 @@ fn finds(sandbox: &Sandbox, script: &str, codes: &str) -> Value {
 
 #[test]
 fn faults_of_the_machine_the_directory_and_the_certificates_are_named() {
-    let Some(_) = binary() else { return };
+    if !has_open_files() {
+        return;
+    }
     let sandbox = Sandbox::new("doctor_machine");
     finds(&sandbox, "doctor --seed $A:7000 --seed $A:7001", "");
     assert!(!sandbox.data().exists());
@@ -87,7 +89,9 @@ fn wrong_clock() -> Option<String> {
 
 #[test]
 fn a_running_seed_judges_the_node_and_is_not_disturbed() {
-    let Some(_) = binary() else { return };
+    if !has_open_files() {
+        return;
+    }
     let sandbox = Sandbox::new("doctor_seeds");
     let of_seed = sandbox.member("seed", &sandbox.address_of(2));
     let seed = Node::start(&of_seed, &["--name", "seed"]);

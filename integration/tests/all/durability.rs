@@ -1,28 +1,35 @@
 //! Acknowledged writes are there after the node is killed, stopped or started again.
 
-use crate::harness::{Node, SMALL_STORE, Sandbox, binary};
+use crate::{
+    cluster::wait_for,
+    harness::{HANG, Node, SMALL_STORE, Sandbox},
+    level::sized,
+};
 use std::{
     collections::BTreeMap,
     sync::{
         Mutex,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicUsize, Ordering},
     },
-    time::Duration,
 };
 
-/// Writes from eight clients until told to stop; what was acknowledged, by key, newest value last.
-fn write_until_killed(node: &Node, span: Duration) -> BTreeMap<String, Vec<String>> {
+/// Writes from eight clients and kills the node at write `count`; what was acknowledged, by key, newest value last.
+fn write_until_killed(node: &Node, count: usize) -> BTreeMap<String, Vec<String>> {
     let acknowledged = Mutex::new(BTreeMap::<String, Vec<String>>::new());
-    let over = AtomicBool::new(false);
+    let begun = AtomicUsize::new(0);
     std::thread::scope(|scope| {
         for client in 0..8 {
-            let (acknowledged, over) = (&acknowledged, &over);
+            let (acknowledged, begun) = (&acknowledged, &begun);
             scope.spawn(move || {
                 for number in 0u32.. {
-                    if over.load(Ordering::Relaxed) {
+                    let write = begun.fetch_add(1, Ordering::Relaxed);
+                    if write == count {
+                        node.signal(rustix::process::Signal::KILL);
+                    }
+                    if write >= count {
                         break;
                     }
-                    let key = format!("c{client}-{}", number % 50);
+                    let key = format!("c{client}-{}", number % sized(10, 50));
                     let value = format!("v{client}-{number}");
                     // The kill may come at any time: the write under way is unknown, and is not recorded.
                     if let Ok(answer) = node.try_ask("PUT", &format!("/kv/t/lww/{key}"), &[], value.as_bytes())
@@ -33,9 +40,6 @@ fn write_until_killed(node: &Node, span: Duration) -> BTreeMap<String, Vec<Strin
                 }
             });
         }
-        std::thread::sleep(span);
-        node.signal(rustix::process::Signal::KILL);
-        over.store(true, Ordering::Relaxed);
     });
     acknowledged.into_inner().unwrap()
 }
@@ -43,14 +47,13 @@ fn write_until_killed(node: &Node, span: Duration) -> BTreeMap<String, Vec<Strin
 // Promise: P1
 #[test]
 fn acknowledged_writes_survive_kill_9_again_and_again() {
-    let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("kill_9");
     let node = Node::start(&sandbox, SMALL_STORE);
     node.make_table("t", "lww", "lww");
     node.kill();
     for _ in 0..3 {
         let mut node = Node::start(&sandbox, SMALL_STORE);
-        let acknowledged = write_until_killed(&node, Duration::from_millis(1_200));
+        let acknowledged = write_until_killed(&node, sized(200, 10_000));
         node.wait();
         drop(node);
         assert!(acknowledged.values().map(Vec::len).sum::<usize>() > 100, "too few writes to mean anything");
@@ -70,7 +73,6 @@ fn acknowledged_writes_survive_kill_9_again_and_again() {
 // Promise: P1
 #[test]
 fn an_ordered_stop_exits_0_and_loses_nothing() {
-    let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("ordered_stop");
     let node = Node::start(&sandbox, &[]);
     for number in 0..100 {
@@ -86,7 +88,6 @@ fn an_ordered_stop_exits_0_and_loses_nothing() {
 
 #[test]
 fn data_need_not_fit_memory_and_survives_flushes() {
-    let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("flushes");
     let small = [
         "--set",
@@ -98,15 +99,20 @@ fn data_need_not_fit_memory_and_survives_flushes() {
     ];
     let node = Node::start(&sandbox, &small);
     node.make_table("t", "lww", "lww");
-    let value = |number: u32| format!("{number:06}").repeat(1_000);
-    for number in 0..2_000 {
-        assert_eq!(node.put(&format!("/kv/t/lww/k{number}"), &value(number)).status, 204, "{}", sandbox.log());
+    let (count, repeats) = sized((200, 10_000), (2_000, 1_000));
+    let value = |number: u32| format!("{number:06}").repeat(repeats);
+    for number in 0..count {
+        // Flushes that cannot keep up refuse writes for a moment.
+        wait_for("room for a write", HANG, || {
+            let status = node.put(&format!("/kv/t/lww/k{number}"), &value(number)).status;
+            assert!(matches!(status, 204 | 429), "{}", sandbox.log());
+            status == 204
+        });
     }
-    let load = node.get("/v1/status").json()["nodes"][0]["load_bytes"].as_u64().unwrap();
-    assert!(load > 0, "something was flushed");
+    wait_for("a flush", HANG, || node.get("/v1/status").json()["nodes"][0]["load_bytes"].as_u64() > Some(0));
     node.kill();
     let node = Node::start(&sandbox, &small);
-    for number in (0..2_000).step_by(37) {
+    for number in (0..count).step_by(sized(7, 37)) {
         assert_eq!(node.get(&format!("/kv/t/lww/k{number}")).text(), value(number));
     }
 }

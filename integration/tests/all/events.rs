@@ -2,7 +2,7 @@
 
 use crate::{
     cluster::{Cluster, Sandboxes, wait_for},
-    harness::{Node, Sandbox, binary},
+    harness::{HANG, Node, Sandbox, binary},
 };
 use serde_json::Value;
 use std::{
@@ -10,10 +10,7 @@ use std::{
     net::TcpStream,
     path::PathBuf,
     process::{Child, Command},
-    time::Duration,
 };
-
-const WAIT_MAX: Duration = Duration::from_secs(25);
 
 /// A command that prints until it is dropped.
 struct Running {
@@ -24,7 +21,7 @@ struct Running {
 impl Running {
     fn start(node: &Node<'_>, arguments: &[&str]) -> Running {
         let output = node.sandbox.directory.join("output.jsonl");
-        let mut command = Command::new(binary().unwrap());
+        let mut command = Command::new(binary());
         command.args(["--at", &node.url(), "--output", "json"]).args(arguments);
         Running { child: command.stdout(File::create(&output).unwrap()).spawn().unwrap(), output }
     }
@@ -35,7 +32,7 @@ impl Running {
 
     fn wait_for(&self, node: &str, event: &str, count: usize) {
         let seen = || self.lines().iter().filter(|line| line["node"] == node && line["event"] == event).count();
-        wait_for(&format!("{count} times {event} of {node}"), WAIT_MAX, || seen() == count);
+        wait_for(&format!("{count} times {event} of {node}"), HANG, || seen() == count);
     }
 }
 
@@ -52,7 +49,6 @@ fn parsed(text: &str) -> Vec<Value> {
 
 #[test]
 fn follow_hears_all_nodes_and_outlives_the_one_that_it_asked() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("log_follow", 3);
     let mut cluster = Cluster::start(&sandboxes);
     let follow = Running::start(cluster.node(1), &["log", "follow"]);
@@ -70,7 +66,6 @@ fn follow_hears_all_nodes_and_outlives_the_one_that_it_asked() {
 
 #[test]
 fn a_node_serves_after_each_of_its_actors_was_restarted_or_refused_by_name() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("actor_restarts", 3);
     let cluster = Cluster::start(&sandboxes);
     let node = cluster.node(1);
@@ -88,10 +83,10 @@ fn a_node_serves_after_each_of_its_actors_was_restarted_or_refused_by_name() {
             path.starts_with("transport/") && (said.contains("K0420") || said.contains("one connection"));
         assert_eq!(done.status.success(), !owns_data && !is_connection, "{path}: {said}");
     }
-    cluster.wait_whole();
+    cluster.wait_linked();
     let mut keys = 0..;
     for client in cluster.clients() {
-        wait_for("a write to all owners, which the tap shows", WAIT_MAX, || {
+        wait_for("a write to all owners, which the tap shows", HANG, || {
             let written = client.at_level("all").put(&format!("/kv/kv/default/{}", keys.next().unwrap()), "v");
             written.status == 204 && tap.lines().iter().any(|message| message["kind"] == "Append")
         });
@@ -104,7 +99,6 @@ fn a_node_serves_after_each_of_its_actors_was_restarted_or_refused_by_name() {
 #[test]
 fn each_line_about_a_request_has_its_trace_id() {
     const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
-    let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("trace_ids");
     let node = Node::start(&sandbox, &["--set", "listen.connections_per_client=8"]);
     let parent = format!("00-{TRACE}-00f067aa0ba902b7-01");
@@ -118,12 +112,12 @@ fn each_line_about_a_request_has_its_trace_id() {
     put();
     let held: Vec<_> = (0..24).map(|_| TcpStream::connect((sandbox.address.as_str(), 7080)).unwrap()).collect();
     let mut full = Value::Null;
-    wait_for("a refused connection", WAIT_MAX, || {
+    wait_for("a refused connection", HANG, || {
         full = crate::harness::Client::new(&sandbox.address).get("/v1/ring").json();
         full["code"] == "K0311"
     });
     drop(held);
-    wait_for("the audit", WAIT_MAX, || sandbox.log().contains("restart: 409"));
+    wait_for("the audit", HANG, || sandbox.log().contains("restart: 409"));
     assert!(node.stop().success());
     let lines = parsed(&sandbox.log());
     let events = |trace: &Value| {

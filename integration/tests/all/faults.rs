@@ -1,8 +1,9 @@
 //! The disk fails below a running node: a failed sync, a full disk.
 
 use crate::{
-    cluster::{Cluster, Sandboxes},
-    harness::{Node, SMALL_STORE, Sandbox, binary, skip},
+    cluster::{Cluster, Sandboxes, wait_for},
+    harness::{HANG, Node, Response, SMALL_STORE, Sandbox, skip},
+    level::sized,
 };
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::{
@@ -15,9 +16,8 @@ use std::{
 // Promise: P12
 #[test]
 fn a_failed_sync_acknowledges_nothing_more_and_ends_the_node() {
-    let Some(_) = binary() else { return };
-    if Command::new("strace").arg("-V").output().is_err() {
-        return skip("strace is not installed");
+    if !Command::new("strace").args(["-f", "true"]).output().is_ok_and(|output| output.status.success()) {
+        return skip("strace is missing or may not trace");
     }
     let sandbox = Sandbox::new("failed_sync");
     // The first syncs belong to the start; one of the writes below meets the error, and after it the disk "works" again.
@@ -25,9 +25,8 @@ fn a_failed_sync_acknowledges_nothing_more_and_ends_the_node() {
         ["strace", "-f", "-qq", "-e", "trace=fdatasync", "-e", "inject=fdatasync:error=EIO:when=60", "-o", "/dev/null"];
     let mut node = Node::from_command(&sandbox, sandbox.command_under(&strace, &[]));
     let mut acknowledged = Vec::new();
-    let began = Instant::now();
     for number in 0.. {
-        assert!(began.elapsed() < Duration::from_secs(20), "the error never came");
+        assert!(number < 2_000, "the error never came");
         let key = format!("/kv/kv/default/k{number}");
         match node.try_ask("PUT", &key, &[], b"v") {
             Ok(answer) if answer.status == 204 => acknowledged.push(key),
@@ -47,6 +46,13 @@ fn a_failed_sync_acknowledges_nothing_more_and_ends_the_node() {
     for key in &acknowledged {
         assert_eq!(node.get(key).text(), "v", "{key}");
     }
+}
+
+/// Flushes that cannot keep up refuse writes for a moment; this is the first other answer.
+fn put(node: &Node, key: &str, value: &[u8]) -> Response {
+    let mut answer = None;
+    wait_for("room in the memtables", HANG, || answer.insert(node.ask("PUT", key, &[], value)).status != 429);
+    answer.unwrap()
 }
 
 /// A small file system of its own, unmounted at the end.
@@ -70,9 +76,8 @@ impl Drop for SmallDisk<'_> {
 // Promise: P11
 #[test]
 fn a_full_disk_refuses_before_the_ack_and_recovers_by_itself() {
-    let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("full_disk");
-    let Some(_disk) = SmallDisk::mount(&sandbox, "24m") else { return skip("cannot mount a tmpfs") };
+    let Some(_disk) = SmallDisk::mount(&sandbox, "24m") else { return skip("mounting a tmpfs needs root") };
     let node = Node::start(&sandbox, SMALL_STORE);
     node.make_table("t", "lww", "lww");
     let filler = sandbox.data().join("filler");
@@ -84,11 +89,9 @@ fn a_full_disk_refuses_before_the_ack_and_recovers_by_itself() {
     fs::write(&filler, vec![1u8; 12 << 20]).unwrap();
     for number in 0..2_000 {
         let key = format!("/kv/t/lww/k{number}");
-        let answer = node.ask("PUT", &key, &[], &value);
+        let answer = put(&node, &key, &value);
         match answer.status {
             204 => acknowledged.push(key),
-            // Flushes that cannot keep up refuse writes for a moment; the refusal of a full disk comes after that.
-            429 => std::thread::sleep(Duration::from_millis(20)),
             _ => {
                 refused = Some(answer);
                 break;
@@ -102,11 +105,7 @@ fn a_full_disk_refuses_before_the_ack_and_recovers_by_itself() {
         assert_eq!(node.get(key).body, value, "reads go on");
     }
     fs::remove_file(&filler).unwrap();
-    let began = Instant::now();
-    while node.put("/kv/t/lww/after", "v").status != 204 {
-        assert!(began.elapsed() < Duration::from_secs(30), "{}", sandbox.log());
-        std::thread::sleep(Duration::from_millis(100));
-    }
+    wait_for("a write to be taken", HANG, || node.put("/kv/t/lww/after", "v").status == 204);
     node.kill();
     let node = Node::start(&sandbox, SMALL_STORE);
     for key in &acknowledged {
@@ -119,22 +118,14 @@ fn a_full_disk_refuses_before_the_ack_and_recovers_by_itself() {
 // Promise: P11
 #[test]
 fn on_a_full_disk_deletes_make_room_and_values_are_taken_again_without_a_restart() {
-    let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("deletes_make_room");
-    let Some(_disk) = SmallDisk::mount(&sandbox, "256m") else { return skip("cannot mount a tmpfs") };
+    let Some(_disk) = SmallDisk::mount(&sandbox, "256m") else { return skip("mounting a tmpfs needs root") };
     let node = Node::start(&sandbox, &[]);
     node.make_table("t", "lww", "lww");
     let mut random = StdRng::seed_from_u64(2);
     let value: Vec<u8> = (0..500_000).map(|_| random.random()).collect();
     let key = |number: usize| format!("/kv/t/lww/k{number}");
-    let put = |number| loop {
-        let answer = node.ask("PUT", &key(number), &[], &value);
-        // Flushes that cannot keep up refuse writes for a moment.
-        if answer.status != 429 {
-            return answer;
-        }
-        std::thread::sleep(Duration::from_millis(20));
-    };
+    let put = |number| put(&node, &key(number), &value);
     let taken = (0..600).take_while(|number| put(*number).status == 204).count();
     assert_eq!(put(taken).problem(), (503, "K0305".into()), "300 MB do not fit");
     assert!(taken > 200, "{taken} values of 500 kB on a disk of 256 MiB");
@@ -143,11 +134,7 @@ fn on_a_full_disk_deletes_make_room_and_values_are_taken_again_without_a_restart
         let deleted = node.ask("DELETE", &key(number), &[], b"");
         assert_eq!(deleted.status, 204, "{}", deleted.text());
     }
-    let began = Instant::now();
-    while put(taken).status != 204 {
-        assert!(began.elapsed() < Duration::from_secs(60), "{}", sandbox.log());
-        std::thread::sleep(Duration::from_millis(100));
-    }
+    wait_for("a write to be taken", HANG, || put(taken).status == 204);
     for number in (taken / 2..=taken).step_by(10) {
         assert_eq!(node.get(&key(number)).body, value, "{number}");
     }
@@ -158,11 +145,12 @@ fn on_a_full_disk_deletes_make_room_and_values_are_taken_again_without_a_restart
 // Promise: P11
 #[test]
 fn a_refused_overwrite_leaves_its_key_readable_while_two_disks_are_nearly_full() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("refused_overwrite", 3);
     let mut disks = Vec::new();
     for node in [2, 3] {
-        let Some(disk) = SmallDisk::mount(sandboxes.of(node), "400m") else { return skip("cannot mount a tmpfs") };
+        let Some(disk) = SmallDisk::mount(sandboxes.of(node), "400m") else {
+            return skip("mounting a tmpfs needs root");
+        };
         disks.push(disk);
     }
     // The default reserve is 20 MiB here: with 12 MiB free, values are refused and repairs are not.
@@ -177,7 +165,9 @@ fn a_refused_overwrite_leaves_its_key_readable_while_two_disks_are_nearly_full()
         let bytes = free.f_bavail * free.f_frsize - (12 << 20);
         rustix::fs::fallocate(&other, rustix::fs::FallocateFlags::empty(), 0, bytes).unwrap();
     }
-    std::thread::sleep(Duration::from_secs(1));
+    for key in keys {
+        wait_for("both nodes to notice", HANG, || cluster.node(1).put(&format!("{key}-probe"), "v").status == 503);
+    }
     for key in keys {
         let refused = cluster.node(1).put(key, "new");
         assert_eq!(refused.status, 503, "{}", refused.header("server-timing"));
@@ -199,24 +189,20 @@ fn fill(filler: &File) {
 // Promise: P11
 #[test]
 fn a_node_whose_disk_is_full_to_the_last_byte_coordinates_writes_for_the_owners_that_have_room() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("full_coordinator", 3);
-    let Some(_disk) = SmallDisk::mount(sandboxes.of(3), "24m") else { return skip("cannot mount a tmpfs") };
+    let Some(_disk) = SmallDisk::mount(sandboxes.of(3), "24m") else { return skip("mounting a tmpfs needs root") };
     let cluster = Cluster::start(&sandboxes);
     let filler = File::create(sandboxes.of(3).data().join("filler")).unwrap();
     let value = vec![b'v'; 100_000];
     let began = Instant::now();
-    // Far longer than a clock's lease.
-    for number in 0.. {
+    // The pauses alone take twice as long as a clock's lease.
+    for number in 0..sized(40, 160) {
         fill(&filler);
         let key = format!("/kv/kv/default/k{number}");
         let put = cluster.node(3).ask("PUT", &key, &[("Kula-Consistency", "quorum")], &value);
         assert_eq!(put.status, 204, "after {:?}: {}", began.elapsed(), put.text());
         assert_eq!(cluster.node(3).get(&key).body, value);
-        if began.elapsed() > Duration::from_secs(8) {
-            break;
-        }
-        std::thread::sleep(Duration::from_millis(50));
+        std::thread::sleep(Duration::from_millis(sized(100, 50)));
     }
     let own = cluster.node(3).get("/v1/status").text();
     assert!(!own.contains("lease"), "{own}");

@@ -1,20 +1,29 @@
 //! A node under test: its own loopback address, its own directory, and a client that knows nothing of Kula's insides.
 
-use rustix::fs::{FlockOperation, flock};
+use crate::level::{Level, report_skipped, sized};
+use rustix::{
+    fs::{FlockOperation, flock},
+    process::{Resource, Rlimit, getrlimit, setrlimit},
+};
 use serde_json::Value;
 use std::{
+    cell::RefCell,
     fs::{self, File},
     io::Read,
     ops::Deref,
     path::{Path, PathBuf},
     process::{Child, Command, ExitStatus, Output, Stdio},
-    sync::{Arc, OnceLock},
+    sync::{Arc, Condvar, Mutex, OnceLock, Weak},
     time::{Duration, Instant},
 };
 use ureq::http;
 
-/// The longest a node may take to be ready; far more than it needs.
-const READY_MAX: Duration = Duration::from_secs(20);
+/// The bound of every wait. It only ends a test that hangs, and says nothing about speed.
+pub const HANG: Duration = Duration::from_secs(300);
+/// The deadline of requests whose timeout is not the subject of their test: the longest that a node accepts.
+pub const DEADLINE: Duration = Duration::from_secs(60);
+/// Tests that run at once, whatever `--test-threads` says. They share one disk and one limit of open files.
+const RUNNING_MAX: usize = 8;
 
 /// A node whose memtables and log fill within seconds of a test's load.
 pub const SMALL_STORE: &[&str] = &[
@@ -26,50 +35,99 @@ pub const SMALL_STORE: &[&str] = &[
     "storage.commitlog_total=8388608",
 ];
 
-/// Free space that a node keeps, in bytes. With the default, a share of the disk, tests would fail on a machine whose disk
-/// is rather full.
-const RESERVE: &str = "storage.reserve=1073741824";
+/// Settings that make a node independent of the machine. They are variables, so that `--set` overrides them and nodes
+/// that another command starts inherit them.
+pub const SETTINGS: [(&str, &str); 4] = [
+    ("KULA_NODE_THREADS", "2"),
+    // The default, a share of the disk, is more than a rather full machine has.
+    ("KULA_STORAGE_RESERVE", "1073741824"),
+    ("KULA_COORDINATOR_READ_TIMEOUT", "60s"),
+    ("KULA_COORDINATOR_WRITE_TIMEOUT", "60s"),
+];
 
-/// The built binary, or `None` where it is missing and the test may be skipped.
-pub fn binary() -> Option<&'static Path> {
-    static BINARY: OnceLock<Option<PathBuf>> = OnceLock::new();
-    BINARY.get_or_init(find_binary).as_deref()
+/// Clearing huge pages is a large part of the cost of a node that lives for seconds. Tests at full size keep them, because
+/// they bound the memory of nodes as users run them.
+fn huge_pages() -> Option<(&'static str, &'static str)> {
+    sized(Some(("MIMALLOC_ALLOW_THP", "0")), None)
 }
 
-fn find_binary() -> Option<PathBuf> {
-    let target = target();
-    let named = std::env::var_os("KULA_BINARY").map(PathBuf::from);
-    let built = ["release", "debug"].map(|profile| target.join(profile).join("kula"));
-    let found = named.into_iter().chain(built).find(|path| path.exists());
-    assert!(found.is_some() || std::env::var_os("CI").is_none(), "CI must not skip: build the binary first");
-    if found.is_none() {
-        eprintln!("SKIPPED: no binary; run deploy/build");
-    }
-    found
+/// The binary that cargo has built for this run of the tests. It is linked dynamically.
+pub const BUILT: &str = env!("CARGO_BIN_EXE_kula");
+
+/// The binary under test: `BUILT`, unless `KULA_BINARY` names another one.
+pub fn binary() -> &'static Path {
+    static BINARY: OnceLock<PathBuf> = OnceLock::new();
+    BINARY.get_or_init(|| std::env::var_os("KULA_BINARY").map_or_else(|| BUILT.into(), PathBuf::from))
+}
+
+/// The binary under test, for commands that start nodes themselves. Each of these nodes has one request thread.
+pub fn program() -> Command {
+    let mut command = Command::new(binary());
+    command.envs(SETTINGS).envs(huge_pages()).env("KULA_NODE_THREADS", "1");
+    command
 }
 
 /// The directory in which cargo builds; tests keep their files below it.
 pub fn target() -> PathBuf {
     let test = std::env::current_exe().unwrap();
-    // target/PROFILE/deps/all-HASH
+    // target/PROFILE/deps/processes-HASH
     test.ancestors().nth(3).unwrap().to_path_buf()
 }
 
 /// Reports that something a test needs is missing: the test is skipped, or fails in CI.
 pub fn skip(what: &str) {
-    assert!(std::env::var_os("CI").is_none(), "CI must not skip: {what}");
-    eprintln!("SKIPPED: {what}");
+    assert!(!Level::Ci.is_on(), "only a plain deploy/test may skip: {what}");
+    report_skipped(what);
+}
+
+/// Whether a process may open enough files for a test with hundreds of connections. If not, the test is skipped.
+pub fn has_open_files() -> bool {
+    let is_enough = getrlimit(Resource::Nofile).maximum.is_none_or(|files| files >= 4_096);
+    if !is_enough {
+        skip("the hard limit of open files (ulimit -Hn) is below 4096");
+    }
+    is_enough
+}
+
+/// The right of a test to run. All sandboxes of a thread share one, so that a test never waits for itself.
+struct Turn;
+
+static RUNNING: Mutex<usize> = Mutex::new(0);
+static TURN_ENDED: Condvar = Condvar::new();
+
+impl Turn {
+    fn take() -> Arc<Turn> {
+        thread_local!(static OWN: RefCell<Weak<Turn>> = const { RefCell::new(Weak::new()) });
+        OWN.with_borrow(Weak::upgrade).unwrap_or_else(|| {
+            let most = RUNNING_MAX.min(3 * std::thread::available_parallelism().map_or(1, usize::from));
+            *TURN_ENDED.wait_while(RUNNING.lock().unwrap(), |running| *running >= most).unwrap() += 1;
+            let turn = Arc::new(Turn);
+            OWN.set(Arc::downgrade(&turn));
+            turn
+        })
+    }
+}
+
+impl Drop for Turn {
+    fn drop(&mut self) {
+        *RUNNING.lock().unwrap() -= 1;
+        TURN_ENDED.notify_one();
+    }
 }
 
 /// A loopback address and a directory that no other test uses until this is dropped.
 pub struct Sandbox {
     pub address: String,
     pub directory: PathBuf,
-    lock: Arc<File>,
+    lock: Arc<(File, Arc<Turn>)>,
 }
 
 impl Sandbox {
     pub fn new(test: &str) -> Self {
+        let turn = Turn::take();
+        // The usual soft limit of 1,024 open files is too low for several tests at once.
+        let maximum = getrlimit(Resource::Nofile).maximum;
+        setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).unwrap();
         let locks = target().join("tmp").join("loopback");
         fs::create_dir_all(&locks).unwrap();
         for number in 1..250 {
@@ -78,7 +136,7 @@ impl Sandbox {
                 let directory = target().join("tmp").join(test);
                 fs::remove_dir_all(&directory).ok();
                 fs::create_dir_all(&directory).unwrap();
-                return Sandbox { address: format!("127.77.{number}.1"), directory, lock: Arc::new(lock) };
+                return Sandbox { address: format!("127.77.{number}.1"), directory, lock: Arc::new((lock, turn)) };
             }
         }
         panic!("no loopback address is free");
@@ -103,7 +161,7 @@ impl Sandbox {
 
     /// `kula node` with these further arguments, its log in `log.jsonl`.
     pub fn command(&self, arguments: &[&str]) -> Command {
-        self.command_of(binary().unwrap(), arguments)
+        self.command_of(binary(), arguments)
     }
 
     /// The same with another build of Kula.
@@ -116,16 +174,15 @@ impl Sandbox {
     /// The same behind another program, such as strace.
     pub fn command_under(&self, program: &[&str], arguments: &[&str]) -> Command {
         let mut command = Command::new(program[0]);
-        command.args(&program[1..]).arg(binary().unwrap());
+        command.args(&program[1..]).arg(binary());
         self.arguments(&mut command, arguments);
         command
     }
 
     fn arguments(&self, command: &mut Command, arguments: &[&str]) {
         let log = File::options().create(true).append(true).open(self.directory.join("log.jsonl")).unwrap();
-        command
-            .args(["node", "--address", &self.address, "--set", "log.format=json", "--set", RESERVE, "--data"])
-            .arg(self.data());
+        command.args(["node", "--address", &self.address, "--set", "log.format=json", "--data"]).arg(self.data());
+        command.envs(SETTINGS).envs(huge_pages());
         command.args(arguments).stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).env_remove("KULA_AT");
     }
 
@@ -196,7 +253,8 @@ impl Client {
             .http_status_as_error(false)
             .max_redirects(0)
             .max_redirects_will_error(false)
-            .timeout_global(Some(Duration::from_secs(20)));
+            .proxy(None)
+            .timeout_global(Some(HANG));
         Client { address: address.to_owned(), agent: config.build().into(), level: None }
     }
 
@@ -255,7 +313,8 @@ impl Client {
 
     /// The command line against this node.
     pub fn kula(&self, arguments: &[&str]) -> Output {
-        Command::new(binary().unwrap()).args(["--at", &self.url()]).args(arguments).output().unwrap()
+        let timeout = ["--timeout=60s"].into_iter().filter(|_| !arguments.contains(&"--timeout"));
+        Command::new(binary()).args(["--at", &self.url()]).args(timeout).args(arguments).output().unwrap()
     }
 }
 
@@ -289,8 +348,8 @@ impl<'a> Node<'a> {
             if let Some(status) = self.child.try_wait().unwrap() {
                 return Some(status);
             }
-            assert!(began.elapsed() < READY_MAX, "not ready: {}", self.sandbox.log());
-            std::thread::sleep(Duration::from_millis(2));
+            assert!(began.elapsed() < HANG, "not ready: {}", self.sandbox.log());
+            pause(began);
         }
         None
     }
@@ -319,8 +378,8 @@ impl<'a> Node<'a> {
             if let Some(status) = self.child.try_wait().unwrap() {
                 return status;
             }
-            assert!(began.elapsed() < READY_MAX, "the node did not end: {}", self.sandbox.log());
-            std::thread::sleep(Duration::from_millis(5));
+            assert!(began.elapsed() < HANG, "the node did not end: {}", self.sandbox.log());
+            pause(began);
         }
     }
 }
@@ -333,6 +392,11 @@ impl Drop for Node<'_> {
     }
 }
 
+/// The pause between two polls. It grows with the wait, so that long waits leave the processors to other tests.
+pub fn pause(began: Instant) {
+    std::thread::sleep((began.elapsed() / 4).clamp(Duration::from_millis(20), Duration::from_millis(400)));
+}
+
 /// Runs a node that must refuse to start; returns its exit code and what it said.
 pub fn refused(mut command: Command) -> (Option<i32>, String) {
     let mut child = command.stderr(Stdio::piped()).spawn().unwrap();
@@ -341,11 +405,11 @@ pub fn refused(mut command: Command) -> (Option<i32>, String) {
         if let Some(status) = child.try_wait().unwrap() {
             break status;
         }
-        if began.elapsed() > READY_MAX {
+        if began.elapsed() > HANG {
             child.kill().ok();
             panic!("it should have refused to start");
         }
-        std::thread::sleep(Duration::from_millis(5));
+        pause(began);
     };
     let mut said = String::new();
     child.stderr.take().unwrap().read_to_string(&mut said).unwrap();

@@ -1,18 +1,17 @@
 //! The HTTP contract, black box: values, siblings, contexts, errors, garbage.
 
-use crate::harness::{Node, Sandbox, binary};
+use crate::harness::{HANG, Node, Sandbox};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use std::{
     io::{Read, Write},
     net::TcpStream,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 const BUCKET: &str = "/kv/kv/default";
 
 #[test]
 fn a_value_goes_in_and_comes_out_with_its_type() {
-    let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("http_values");
     let node = Node::start(&sandbox, &[]);
     let put = node.ask("PUT", &format!("{BUCKET}/cart:42"), &[("Content-Type", "application/json")], b"{\"milk\":1}");
@@ -37,7 +36,6 @@ fn a_value_goes_in_and_comes_out_with_its_type() {
 
 #[test]
 fn blind_writes_are_siblings_and_a_context_replaces_exactly_them() {
-    let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("http_siblings");
     let node = Node::start(&sandbox, &[]);
     let key = format!("{BUCKET}/k");
@@ -84,7 +82,6 @@ fn blind_writes_are_siblings_and_a_context_replaces_exactly_them() {
 // Promise: R35
 #[test]
 fn an_idempotency_key_makes_a_retry_the_same_sibling() {
-    let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("http_idempotency");
     let node = Node::start(&sandbox, &[]);
     let key = format!("{BUCKET}/k");
@@ -98,7 +95,6 @@ fn an_idempotency_key_makes_a_retry_the_same_sibling() {
 // Promise: R35
 #[test]
 fn a_repeated_request_neither_brings_back_what_was_replaced_nor_deletes_more() {
-    let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("http_repeated");
     let mut node = Node::start(&sandbox, &[]);
     node.make_table("t", "lww", "lww");
@@ -128,7 +124,6 @@ fn a_repeated_request_neither_brings_back_what_was_replaced_nor_deletes_more() {
 
 #[test]
 fn the_last_writer_wins_and_values_expire() {
-    let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("http_lww");
     let node = Node::start(&sandbox, &[]);
     node.make_table("t", "lww", "lww");
@@ -140,18 +135,20 @@ fn the_last_writer_wins_and_values_expire() {
     assert_eq!(node.ask("DELETE", "/kv/t/lww/k", &[], b"").status, 204);
     assert_eq!(node.get("/kv/t/lww/k").status, 404);
     for table in ["/kv/t/lww", BUCKET] {
+        assert_eq!(node.ask("PUT", &format!("{table}/long"), &[("Kula-TTL", "3600")], b"v").status, 204);
+        let began = Instant::now();
         assert_eq!(node.ask("PUT", &format!("{table}/short"), &[("Kula-TTL", "1")], b"v").status, 204);
-        assert_eq!(node.get(&format!("{table}/short")).status, 200);
+        assert!(node.get(&format!("{table}/short")).status == 200 || began.elapsed() >= Duration::from_secs(1));
     }
     std::thread::sleep(Duration::from_millis(1_100));
     for table in ["/kv/t/lww", BUCKET] {
         assert_eq!(node.get(&format!("{table}/short")).status, 404);
+        assert_eq!(node.get(&format!("{table}/long")).status, 200);
     }
 }
 
 #[test]
 fn each_refusal_names_its_reason() {
-    let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("http_refusals");
     let node = Node::start(&sandbox, &[]);
     node.make_table("t", "lww", "lww");
@@ -197,13 +194,12 @@ fn each_refusal_names_its_reason() {
 #[test]
 fn garbage_is_answered_or_hung_up_on_and_the_node_lives() {
     use rand::{RngExt, SeedableRng, rngs::StdRng};
-    let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("http_garbage");
     let node = Node::start(&sandbox, &[]);
     let mut random = StdRng::seed_from_u64(7);
     for round in 0..200 {
         let mut stream = TcpStream::connect((sandbox.address.as_str(), 7080)).unwrap();
-        stream.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
+        stream.set_read_timeout(Some(HANG)).unwrap();
         let mut bytes: Vec<u8> = match round % 4 {
             0 => Vec::new(),
             1 => b"PUT /kv/kv/default/k HTTP/1.1\r\nHost: x\r\nContent-Length: 99999999999999999999\r\n\r\n".to_vec(),
@@ -224,7 +220,6 @@ fn garbage_is_answered_or_hung_up_on_and_the_node_lives() {
 
 #[test]
 fn operators_see_status_ring_actors_and_metrics() {
-    let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("http_operators");
     let node = Node::start(&sandbox, &[]);
     let status = node.get("/v1/status").json();

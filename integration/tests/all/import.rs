@@ -2,7 +2,8 @@
 
 use crate::{
     cluster::{Cluster, Sandboxes, wait_for},
-    harness::{Client, Node, Sandbox, binary},
+    harness::{Client, HANG, Node, Sandbox, binary},
+    level::sized,
 };
 use serde_json::Value;
 use std::{
@@ -10,11 +11,13 @@ use std::{
     io::Write,
     path::{Path, PathBuf},
     process::{Command, Output, Stdio},
-    time::{Duration, Instant},
+    time::Instant,
 };
 
 /// Stanzas of about 800 bytes.
-const STANZAS: usize = 8_000;
+fn stanza_count() -> usize {
+    sized(600, 8_000)
+}
 /// Packages that the index lists twice, the second time with another version.
 const TWICE: usize = 100;
 
@@ -33,8 +36,12 @@ fn index(stanzas: usize) -> String {
 }
 
 fn import(client: &Client, words: &[&str], file: &Path) -> Command {
-    let mut command = Command::new(binary().unwrap());
-    command.args(["--at", &client.url(), "--output", "json", "import"]).arg(file).args(words).stdin(Stdio::null());
+    let mut command = Command::new(binary());
+    command
+        .args(["--at", &client.url(), "--timeout", "60s", "--output", "json", "import"])
+        .arg(file)
+        .args(words)
+        .stdin(Stdio::null());
     command
 }
 
@@ -78,32 +85,32 @@ struct Files {
 
 fn files(sandbox: &Sandbox) -> Files {
     let at = |name: &str| sandbox.directory.join(name);
-    let files = Files {
+    Files {
         index: at("index.deb822"),
         state: at("index.deb822.kula-import"),
         jsonl: at("out.jsonl"),
         deb822: at("out.deb822"),
         csv: at("out.csv"),
-    };
-    fs::write(&files.index, index(STANZAS)).unwrap();
-    files
+    }
 }
 
 #[test]
 fn an_import_survives_a_node_and_itself_and_its_export_changes_nothing() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("import", 3);
     let files = files(&sandboxes.home);
     let mut cluster = Cluster::start(&sandboxes);
     let first = Client::new(&sandboxes.of(1).address);
 
-    // The importer is killed once it has saved a state.
+    // The importer is killed once it has saved a state. A bad line keeps it from finishing first, however late the kill comes.
+    let whole = index(stanza_count());
+    fs::write(&files.index, whole.replace(&format!("Package: pack-{}\n", stanza_count() - 1), "no field\n")).unwrap();
     let mut killed = import(&first, &["--key", "Package"], &files.index).stdout(Stdio::null()).spawn().unwrap();
-    wait_for("a part to be imported", Duration::from_secs(20), || files.state.exists());
+    wait_for("a part to be imported", HANG, || files.state.exists());
     killed.kill().unwrap();
     killed.wait().unwrap();
+    fs::write(&files.index, whole).unwrap();
     let stored = stored(&files.state).unwrap();
-    assert!(stored > 0 && stored < u64::try_from(STANZAS).unwrap(), "{stored}");
+    assert!(stored > 0 && stored < u64::try_from(stanza_count()).unwrap(), "{stored}");
 
     // The same command resumes the import; meanwhile a node is killed.
     let began = Instant::now();
@@ -112,15 +119,13 @@ fn an_import_survives_a_node_and_itself_and_its_export_changes_nothing() {
         .stderr(Stdio::piped())
         .spawn()
         .unwrap();
-    wait_for("more to be imported", Duration::from_secs(20), || {
-        self::stored(&files.state).is_none_or(|now| now > stored)
-    });
+    wait_for("more to be imported", HANG, || self::stored(&files.state).is_none_or(|now| now > stored));
     cluster.kill(2);
     let summary_of_resumed = summary(&resumed.wait_with_output().unwrap());
     println!("resumed at {stored}, without n2, in {:?}: {summary_of_resumed}", began.elapsed());
     assert!(summary_of_resumed["resumed"].as_u64().unwrap() >= stored, "{summary_of_resumed}");
-    assert_eq!(summary_of_resumed["records"], STANZAS + TWICE);
-    assert_eq!(summary_of_resumed["keys"], STANZAS);
+    assert_eq!(summary_of_resumed["records"], stanza_count() + TWICE);
+    assert_eq!(summary_of_resumed["keys"], stanza_count());
     assert!(!files.state.exists(), "nothing is left to go on from");
 
     // All records are there while n2 is down, and after its return.
@@ -128,14 +133,14 @@ fn an_import_survives_a_node_and_itself_and_its_export_changes_nothing() {
     assert_eq!(two.status.code(), Some(3), "n2 was not read through: {}", said(&two));
     assert!(said(&two).contains("K0907"), "{}", said(&two));
     cluster.restart(2);
-    cluster.wait_whole();
+    cluster.wait_linked();
     let all = summary(&import(cluster.node(3), &["--key", "Package", "--verify"], &files.index).output().unwrap());
     assert_read_back(&all, 3);
     assert_eq!(all["digest"], summary_of_resumed["digest"]);
-    cluster.wait_drained(Duration::from_secs(15));
+    cluster.wait_drained(HANG);
     let again = first.get("/kv/demo/packages/pack-7");
     assert_eq!(again.header("content-type"), "application/json");
-    assert_eq!(again.json()["Version"], format!("2.0-{}", STANZAS + 7), "the later of two stays");
+    assert_eq!(again.json()["Version"], format!("2.0-{}", stanza_count() + 7), "the later of two stays");
 
     // An export that is imported again changes nothing.
     for (file, words) in
@@ -154,7 +159,7 @@ fn an_import_survives_a_node_and_itself_and_its_export_changes_nothing() {
 
 #[test]
 fn what_cannot_be_imported_is_told_by_its_line() {
-    let Some(binary) = binary() else { return };
+    let binary = binary();
     let sandbox = Sandbox::new("import_refused");
     let node = Node::start(&sandbox, &[]);
     let file = sandbox.directory.join("orders.csv");
@@ -239,7 +244,7 @@ fn siblings_and_lifetimes_come_back(node: &Node<'_>, file: &str) {
         assert!(output.status.success(), "{words:?}: {}", said(&output));
         output.stdout
     };
-    run(&["put", "soon", "x", "--ttl", "100s"]);
+    run(&["put", "soon", "x", "--ttl", "1h"]);
     run(&["export", file, "-t", "kv.default"]);
     let gone = "{\"_key\":\"gone\",\"_expires\":\"2020-01-01T00:00:00Z\",\"n\":1}\n";
     let exported = fs::read_to_string(file).unwrap();

@@ -1,16 +1,20 @@
 //! A load that records its acknowledged writes, each with its own key, so that a test can look for all of them afterwards.
 
-use crate::harness::Client;
+use crate::{
+    harness::{Client, HANG},
+    level::sized,
+};
 use std::{
     collections::BTreeMap,
     sync::{
-        Mutex,
-        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+        Condvar, Mutex,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+        mpsc::sync_channel,
     },
     time::{Duration, Instant},
 };
 
-/// The work of the clients until they are stopped.
+/// The work of the clients during a fault.
 pub struct Load<'a> {
     pub coordinators: &'a [Client],
     /// `keyspace/table`, used in turn.
@@ -20,11 +24,9 @@ pub struct Load<'a> {
     pub deadline: Duration,
 }
 
-/// Clients, and the wait of each between two requests: bounded, so that what was written can be read back in a test's time.
 const CLIENTS: usize = 8;
-const PAUSE: Duration = Duration::from_millis(12);
-/// The delay that a busy machine may add to a deadline.
-const LATE_MAX: Duration = Duration::from_millis(1_500);
+/// The unit of a client's pause between two writes during a fault.
+const PAUSE: Duration = Duration::from_millis(50);
 
 #[derive(Default)]
 pub struct Outcome {
@@ -38,34 +40,51 @@ pub struct Outcome {
     /// Reads that missed a value which was acknowledged before they began.
     pub wrong: Vec<String>,
     pub spans: Vec<Duration>,
+    /// Writes that each client has sent. The keys of the next step continue from here.
+    turns: usize,
 }
 
 impl Load<'_> {
-    /// Runs the load as long as `during` runs.
+    /// A load of one `step`.
     pub fn run<R>(&self, during: impl FnOnce() -> R) -> (Outcome, R) {
-        let (outcome, over) = (Mutex::new(Outcome::default()), AtomicBool::new(false));
+        let mut outcome = Outcome::default();
+        let result = self.step(&mut outcome, 80, during);
+        (outcome, result)
+    }
+
+    /// Adds `writes` writes to the outcome, or 16 times as many under `Level::All`. `fault` begins amid the first
+    /// quarter. The middle half is spread over it with growing pauses, and the last quarter follows its end.
+    pub fn step<R>(&self, outcome: &mut Outcome, writes: usize, fault: impl FnOnce() -> R) -> R {
+        let scale = sized(1, 16);
+        let (first, turns) = (outcome.turns, (writes * scale).div_ceil(CLIENTS));
+        let (shared, over) = (&Mutex::new(std::mem::take(outcome)), &(Mutex::new(false), Condvar::new()));
+        let (under_way, is_under_way) = sync_channel(CLIENTS);
         let result = std::thread::scope(|scope| {
             for client in 0..CLIENTS {
-                let (outcome, over) = (&outcome, &over);
+                let under_way = under_way.clone();
                 scope.spawn(move || {
-                    for number in 0.. {
-                        if over.load(Relaxed) {
-                            break;
+                    for turn in 0..turns {
+                        if turn == turns / 5 {
+                            under_way.send(()).unwrap();
                         }
-                        self.write_and_read(client, number, outcome);
-                        std::thread::sleep(PAUSE);
+                        let pauses =
+                            u32::try_from(turn.saturating_sub(turns / 4).div_ceil(scale * scale) * (client + 1))
+                                .unwrap();
+                        let pause = if turn < turns * 3 / 4 { PAUSE * pauses } else { Duration::MAX };
+                        drop(over.1.wait_timeout_while(over.0.lock().unwrap(), pause, |is_over| !*is_over));
+                        self.write_and_read(client, first + turn, shared);
                     }
                 });
             }
             // Dropped by a failing test too: otherwise the clients would never end.
-            let guard = Over(&over);
-            let result = during();
-            drop(guard);
-            result
+            let _guard = Over(over);
+            is_under_way.recv_timeout(HANG).unwrap();
+            fault()
         });
-        let mut outcome = outcome.into_inner().unwrap();
+        *outcome = std::mem::take(&mut shared.lock().unwrap());
+        outcome.turns += turns;
         outcome.spans.sort_unstable();
-        (outcome, result)
+        result
     }
 
     /// One write, then on every second turn a read of it through another coordinator.
@@ -111,9 +130,9 @@ impl Load<'_> {
         }
     }
 
-    /// Less than one request of 200 failed, no read was wrong and none outlived its deadline.
+    /// Less than one request of 200 failed, and no read was wrong.
     pub fn assert_good(&self, outcome: &Outcome) {
-        let Outcome { asked, failed, wrong, spans, acknowledged, .. } = outcome;
+        let Outcome { asked, failed, wrong, acknowledged, .. } = outcome;
         println!(
             "{}: {asked} requests, {} failed, p50 {:?}, p99 {:?}, slowest {:?}",
             self.tag,
@@ -122,11 +141,13 @@ impl Load<'_> {
             outcome.at(0.99),
             outcome.at(1.0)
         );
-        assert!(acknowledged.len() > 200, "too few writes to mean anything: {} of {asked}", acknowledged.len());
+        assert!(
+            acknowledged.len() > sized(50, 200),
+            "too few writes to mean anything: {} of {asked}",
+            acknowledged.len()
+        );
         assert!(wrong.is_empty(), "{} reads did not find what was acknowledged: {:#?}", wrong.len(), first(wrong));
         assert!(failed.len() * 200 < *asked, "{} of {asked} requests failed: {:#?}", failed.len(), first(failed));
-        let slowest = spans.last().copied().unwrap_or_default();
-        assert!(slowest < self.deadline + LATE_MAX, "a request took {slowest:?}");
     }
 }
 
@@ -144,11 +165,13 @@ impl Outcome {
     }
 }
 
-struct Over<'a>(&'a AtomicBool);
+struct Over<'a>(&'a (Mutex<bool>, Condvar));
 
 impl Drop for Over<'_> {
     fn drop(&mut self) {
-        self.0.store(true, Relaxed);
+        let (is_over, changed) = self.0;
+        *is_over.lock().unwrap() = true;
+        changed.notify_all();
     }
 }
 

@@ -1,24 +1,18 @@
 //! The log as a machine reads it, and the mailbox lines a person reads.
 
-use crate::harness::{Node, Sandbox, binary};
+use crate::{
+    cluster::wait_for,
+    harness::{HANG, Node, Sandbox},
+};
 use serde_json::Value;
-use std::time::{Duration, Instant};
 
 #[test]
 fn log_lines_are_json_with_the_documented_keys_and_busy_mailboxes_are_seen() {
-    let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("logs");
     let node = Node::start(&sandbox, &["--set", "log.mailbox_every=1s"]);
-    let began = Instant::now();
-    std::thread::scope(|scope| {
-        for client in 0..4 {
-            let node = &node;
-            scope.spawn(move || {
-                while began.elapsed() < Duration::from_millis(2_500) {
-                    assert!(node.put(&format!("/kv/kv/default/c{client}"), "v").status < 500);
-                }
-            });
-        }
+    wait_for("a line about a busy mailbox", HANG, || {
+        (0..4).for_each(|key| assert!(node.put(&format!("/kv/kv/default/c{key}"), "v").status < 500));
+        sandbox.log().contains("\"event\":\"mailbox\"")
     });
     assert!(node.stop().success());
     let lines: Vec<Value> =

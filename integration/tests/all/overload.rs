@@ -2,14 +2,21 @@
 //!
 //! All of 127.0.0.0/8 is this machine, so each client has an address of its own.
 
-use crate::harness::{Node, Sandbox, binary};
+use crate::{
+    cluster::wait_for,
+    harness::{HANG, Node, Sandbox, has_open_files},
+    level::sized,
+};
 use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, connect, socket_with};
 use std::{
     io::{self, Read, Write},
     net::{Ipv4Addr, SocketAddr, TcpStream},
-    sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+    sync::{
+        Barrier,
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+    },
     thread::sleep,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 /// One connection of a client, made again when it breaks.
@@ -32,7 +39,7 @@ impl Caller {
             connect(&new, &self.to)?;
             let new = TcpStream::from(new);
             new.set_nodelay(true)?;
-            new.set_read_timeout(Some(Duration::from_secs(10)))?;
+            new.set_read_timeout(Some(HANG))?;
             self.stream = Some(new);
         }
         Ok(self.stream.as_mut().unwrap())
@@ -79,7 +86,9 @@ fn request(method: &str, path: &str, body: &str) -> Vec<u8> {
 // Promise: P24
 #[test]
 fn idle_connections_of_a_few_clients_shut_nobody_out() {
-    let Some(_) = binary() else { return };
+    if !has_open_files() {
+        return;
+    }
     let sandbox = Sandbox::new("overload_connections");
     let node = Node::start(&sandbox, &[]);
     let get = request("GET", "/kv/kv/default/a", "");
@@ -116,11 +125,9 @@ fn idle_connections_of_a_few_clients_shut_nobody_out() {
     let status = node.kula(&["status"]);
     assert_eq!(status.status.code(), Some(0), "{status:?}");
     drop((held, silent));
-    let is_served = || {
-        sleep(Duration::from_millis(20));
+    wait_for("places to be given back", HANG, || {
         Caller::new(client(5), &sandbox).ask(&get).is_ok_and(|(status, _)| status == 404)
-    };
-    assert!((0..100).any(|_| is_served()), "places that were given back");
+    });
 }
 
 /// A request that one client repeats at full speed, over all connections that it may have.
@@ -132,21 +139,22 @@ struct Greed {
 
 const TABLE: &str = "/kv/shop/carts";
 const POLITE: u8 = 9;
-/// Requests a second of each polite client.
-const POLITE_RATE: u32 = 2;
-const SPAN: Duration = Duration::from_secs(5);
 
 // Promise: P24
 #[test]
 fn a_client_at_full_speed_leaves_polite_ones_what_they_ask_for() {
-    let Some(_) = binary() else { return };
+    if !has_open_files() {
+        return;
+    }
     let sandbox = Sandbox::new("overload_fairness");
     let node = Node::start(&sandbox, &[]);
     node.make_table("shop", "carts", "lww");
-    for key in 0..1_000 {
+    // A node works on 64 items of a batch at a time, so 256 batches of either size would overfill its mailboxes.
+    let keys = sized(64, 1_000);
+    for key in 0..keys {
         assert_eq!(node.put(&format!("{TABLE}/k{key}"), &"v".repeat(100)).status, 204);
     }
-    let items: Vec<String> = (0..1_000).map(|key| format!(r#"{{"op":"get","key":"k{key}"}}"#)).collect();
+    let items: Vec<String> = (0..keys).map(|key| format!(r#"{{"op":"get","key":"k{key}"}}"#)).collect();
     let batch = format!(r#"{{"items":[{}]}}"#, items.join(","));
     let greeds = [
         Greed { name: "gets", request: request("GET", &format!("{TABLE}/k1"), ""), connections: 256 },
@@ -158,13 +166,21 @@ fn a_client_at_full_speed_leaves_polite_ones_what_they_ask_for() {
     assert!(shares.iter().all(|(_, least)| *least >= 90), "percent of the client that got least: {shares:?}");
 }
 
+/// Requests of each polite client.
+fn polite_requests() -> usize {
+    sized(3, 10)
+}
+
 /// Percent of its requests that the polite client got which got least.
 fn share_of_the_polite(greed: &Greed, sandbox: &Sandbox) -> usize {
     let (over, taken) = (AtomicBool::new(false), AtomicUsize::new(0));
+    let connected = Barrier::new(greed.connections + 1);
     let got = std::thread::scope(|scope| {
         for _ in 0..greed.connections {
             scope.spawn(|| {
                 let mut caller = Caller::new(Ipv4Addr::new(127, 78, 1, 1), sandbox);
+                caller.open().ok();
+                connected.wait();
                 while !over.load(Relaxed) {
                     match caller.ask(&greed.request) {
                         Ok((status, _)) if status < 300 => drop(taken.fetch_add(1, Relaxed)),
@@ -174,28 +190,25 @@ fn share_of_the_polite(greed: &Greed, sandbox: &Sandbox) -> usize {
                 }
             });
         }
+        connected.wait();
         let polite: Vec<_> = (0..POLITE).map(|number| scope.spawn(move || polite(number, sandbox))).collect();
         let got: Vec<usize> = polite.into_iter().map(|client| client.join().unwrap()).collect();
         over.store(true, Relaxed);
         got
     });
-    let asked = usize::try_from(SPAN.as_secs()).unwrap() * POLITE_RATE as usize;
+    let asked = polite_requests();
     println!("one client's {}: {} answered; of {asked} each polite client got {got:?}", greed.name, taken.into_inner());
     got.iter().min().unwrap() * 100 / asked
 }
 
-/// A put, a get and a page in turn, on schedule; what comes late is asked for at once. The number of good answers.
+/// A put, a get and a page in turn. The number of good answers.
 fn polite(number: u8, sandbox: &Sandbox) -> usize {
     let (key, page) = (format!("{TABLE}/polite{number}"), format!("{TABLE}?limit=10"));
     let requests = [request("PUT", &key, "v"), request("GET", &key, ""), request("GET", &page, "")];
     let mut caller = Caller::new(Ipv4Addr::new(127, 78, 2, number + 1), sandbox);
-    let (began, mut got) = (Instant::now(), 0);
-    for (turn, request) in requests.iter().cycle().enumerate() {
-        let due = Duration::from_secs(1) / POLITE_RATE * u32::try_from(turn).unwrap();
-        if due.max(began.elapsed()) >= SPAN {
-            break;
-        }
-        sleep(due.saturating_sub(began.elapsed()));
+    let mut got = 0;
+    for request in requests.iter().cycle().take(polite_requests()) {
+        sleep(Duration::from_millis(sized(0, 500)));
         got += usize::from(caller.ask(request).is_ok_and(|(status, _)| status < 300));
     }
     got

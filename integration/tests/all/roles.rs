@@ -3,7 +3,7 @@
 
 use crate::{
     cluster::wait_for,
-    harness::binary,
+    harness::HANG,
     tls::{Secure, fails_with, installed, run, succeeds},
 };
 use kula_cql::{
@@ -22,7 +22,6 @@ use std::{
 
 /// A part of every password here.
 const MARK: &str = "canary-7f3a";
-const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn password(role: &str) -> String {
     format!("{MARK}-{role}")
@@ -38,8 +37,8 @@ pub fn set_password(cluster: &Secure, line: &str, password: &str) {
 
 /// A command of `ann` at node `number`.
 fn as_ann(cluster: &Secure, number: usize, password: &str, line: &str) -> Command {
-    let mut command =
-        cluster.local(&format!("--at {} --certs kula-cluster/certs --user ann {line}", cluster.url(number)));
+    let mut command = cluster
+        .local(&format!("--at {} --certs kula-cluster/certs --timeout 60s --user ann {line}", cluster.url(number)));
     command.env("KULA_PASSWORD", password);
     command
 }
@@ -48,7 +47,7 @@ fn cql(cluster: &Secure, login: Option<(&str, &str)>, version: Version) -> Resul
     let login = login.map(|(user, password)| Login { user: user.into(), password: password.into() });
     let credentials = Credentials::load(Some(&cluster.certs()), login).unwrap();
     let address = format!("{}:9042", cluster.0.address_of(1));
-    Blocking::connect_with(&address, Config { version, ..Config::default() }, &credentials)
+    Blocking::connect_with(&address, Config { version, timeout: HANG }, &credentials)
 }
 
 #[track_caller]
@@ -60,7 +59,7 @@ fn refused<T>(outcome: Result<T, ClientError>, kind: ErrorKind, words: &str) {
 
 /// The lines of a node's log with `event` = `audit`, once one of them has these words.
 pub fn audit(cluster: &Secure, number: usize, words: &str) -> Vec<Value> {
-    wait_for(words, TIMEOUT, || cluster.log(number).contains(words));
+    wait_for(words, HANG, || cluster.log(number).contains(words));
     let lines: Vec<Value> = cluster.log(number).lines().filter_map(|line| serde_json::from_str(line).ok()).collect();
     lines.into_iter().filter(|line| line["event"] == "audit").collect()
 }
@@ -80,7 +79,6 @@ fn assert_no_mark(directory: &Path) {
 // Promise: P21
 #[test]
 fn a_revocation_holds_at_every_node_also_at_one_that_was_down_or_is_cut_off() {
-    let Some(_) = binary() else { return };
     let cluster = Secure::up("roles_everywhere", 3);
     let (old, new) = (password("old"), password("new"));
     set_password(&cluster, "create ann", &old);
@@ -99,7 +97,7 @@ fn a_revocation_holds_at_every_node_also_at_one_that_was_down_or_is_cut_off() {
     succeeds(&mut cluster.local("cluster start n3"));
     // No retry: the first answer of the node that was down must already be a refusal.
     assert_ne!(run(&mut as_ann(&cluster, 3, &old, "get k")).0, Some(0));
-    wait_for("n3 to serve", TIMEOUT, || run(&mut as_ann(&cluster, 3, &new, "get k")).0 == Some(0));
+    wait_for("n3 to serve", HANG, || run(&mut as_ann(&cluster, 3, &new, "get k")).0 == Some(0));
     for number in 1..=3 {
         fails_with(&mut as_ann(&cluster, number, &old, "get k"), &["K0151"]);
         fails_with(&mut as_ann(&cluster, number, &new, "put k w"), &["K0152", "MODIFY on table kv.default"]);
@@ -109,11 +107,12 @@ fn a_revocation_holds_at_every_node_also_at_one_that_was_down_or_is_cut_off() {
     succeeds(&mut cluster.local("cluster kill n3"));
     let cut = Instant::now();
     fails_with(&mut cluster.kula("role create late"), &["K0452", "n2", "n3"]);
+    // The lease of 20 s has no setting. A slow machine only asks later.
     std::thread::sleep(Duration::from_secs(21).saturating_sub(cut.elapsed()));
     fails_with(&mut as_ann(&cluster, 1, &new, "get k -c one"), &["K0352"]);
     succeeds(&mut cluster.kula("get k -c one"));
     succeeds(&mut cluster.local("cluster start n2"));
-    wait_for("n1 to serve", TIMEOUT, || run(&mut as_ann(&cluster, 1, &new, "get k -c one")).0 == Some(0));
+    wait_for("n1 to serve", HANG, || run(&mut as_ann(&cluster, 1, &new, "get k -c one")).0 == Some(0));
 
     let lines = audit(&cluster, 1, "REVOKE MODIFY ON keyspace kv FROM staff");
     let is = |line: &Value, role, status| line["role"] == role && line["status"] == status && line["from"].is_string();
@@ -129,7 +128,6 @@ fn a_revocation_holds_at_every_node_also_at_one_that_was_down_or_is_cut_off() {
 // Promise: P21
 #[test]
 fn every_statement_needs_its_permission_when_it_runs() {
-    let Some(_) = binary() else { return };
     let cluster = Secure::up("roles_cql", 1);
     let mut operator = cql(&cluster, None, Version::V5).unwrap();
     operator.options.is_traced = true;
@@ -207,8 +205,7 @@ fn every_statement_needs_its_permission_when_it_runs() {
 
 #[test]
 fn a_creation_that_runs_out_of_time_gives_no_permissions_on_what_was_there_before() {
-    let Some(_) = binary() else { return };
-    let cluster = Secure::up("roles_creator", 3);
+    let cluster = Secure::up_with("roles_creator", 3, &["gossip.interval=10s"]);
     let secret = password("ann");
     set_password(&cluster, "create ann", &secret);
     succeeds(&mut cluster.kula("grant CREATE on keyspace kv to ann"));
@@ -224,7 +221,6 @@ fn a_creation_that_runs_out_of_time_gives_no_permissions_on_what_was_there_befor
 
 #[test]
 fn a_role_creates_no_table_at_a_node_that_may_not_know_all_tables() {
-    let Some(_) = binary() else { return };
     let cluster = Secure::up("roles_minority", 3);
     set_password(&cluster, "create ann", &password("ann"));
     succeeds(&mut cluster.kula("grant CREATE on keyspace kv to ann"));
@@ -240,7 +236,6 @@ fn a_role_creates_no_table_at_a_node_that_may_not_know_all_tables() {
 
 #[test]
 fn traces_need_a_permission_a_vain_revocation_warns_and_a_dropped_role_loses_its_connection() {
-    let Some(_) = binary() else { return };
     let cluster = Secure::up("roles_small", 1);
     set_password(&cluster, "create ann", &password("ann"));
     let mut ann = cql(&cluster, Some(("ann", &password("ann"))), Version::V5).unwrap();
@@ -258,7 +253,7 @@ fn traces_need_a_permission_a_vain_revocation_warns_and_a_dropped_role_loses_its
     succeeds(&mut cluster.kula("role drop ann --yes"));
     assert!(!matches!(heartbeat(), Ok(Message::Supported(_))));
     // A blocking client reads its socket only while a call waits.
-    let end = ann.run(async |client| tokio::time::timeout(TIMEOUT, client.next_event()).await);
+    let end = ann.run(async |client| tokio::time::timeout(HANG, client.next_event()).await);
     assert!(matches!(end, Ok(Err(ClientError::Closed))), "{end:?}");
 }
 
@@ -266,7 +261,7 @@ fn traces_need_a_permission_a_vain_revocation_warns_and_a_dropped_role_loses_its
 // Promise: P21
 #[test]
 fn a_slow_body_outlasts_neither_a_revocation_nor_a_new_password() {
-    let (Some(_), Some(_)) = (binary(), installed("curl")) else { return };
+    let Some(_) = installed("curl") else { return };
     let cluster = Secure::up("roles_slow_body", 1);
     let (stolen, new) = (password("stolen"), password("new"));
     set_password(&cluster, "create ann", &stolen);
@@ -297,7 +292,7 @@ fn a_slow_body_outlasts_neither_a_revocation_nor_a_new_password() {
 // Promise: P21
 #[test]
 fn no_output_of_a_run_has_a_password_a_private_key_or_a_context() {
-    let (Some(_), Some(_)) = (binary(), installed("curl")) else { return };
+    let Some(_) = installed("curl") else { return };
     let cluster = Secure::up_with("roles_secrets", 2, &["log.level=debug"]);
     let secret = password("ann");
     set_password(&cluster, "create ann --superuser", &secret);

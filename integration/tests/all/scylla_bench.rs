@@ -2,21 +2,19 @@
 
 use crate::{
     cluster::{Cluster, Sandboxes},
-    harness::binary,
+    harness::HANG,
 };
 use kula_cql::{
     client::Config,
     protocol::{BatchKind, Version},
 };
-use std::time::Duration;
 
 #[test]
 fn the_statements_of_all_modes_of_scylla_bench_work() {
-    let Some(_) = binary() else { return };
     let sandboxes = Sandboxes::new("scylla_bench", 3);
     let cluster = Cluster::start(&sandboxes);
     cluster.wait_linked();
-    let cql = sandboxes.cql(1, Config { version: Version::V4, timeout: Duration::from_secs(30) });
+    let cql = sandboxes.cql(1, Config { version: Version::V4, timeout: HANG });
     let counters = "c1 counter, c2 counter, c3 counter, c4 counter, c5 counter";
     for text in [
         "CREATE KEYSPACE IF NOT EXISTS b WITH REPLICATION = {'class' : 'NetworkTopologyStrategy', 'replication_factor' : 3}",

@@ -12,7 +12,6 @@ fn assert_says(said: &str, words: &[&str]) {
 
 #[test]
 fn an_unknown_key_is_refused_with_line_and_suggestion() {
-    let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("unknown_key");
     let file = sandbox.directory.join("kula.toml");
     fs::write(&file, "cluster = \"x\"\n[storage]\nmemtabel_heap = 5\n").unwrap();
@@ -27,7 +26,6 @@ fn an_unknown_key_is_refused_with_line_and_suggestion() {
 
 #[test]
 fn a_port_in_use_is_refused_by_name() {
-    let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("port_in_use");
     for (port, key) in [(7080, "listen.http"), (9042, "listen.cql")] {
         let _taken = TcpListener::bind((sandbox.address.as_str(), port)).unwrap();
@@ -39,11 +37,11 @@ fn a_port_in_use_is_refused_by_name() {
 
 #[test]
 fn too_few_file_descriptors_are_refused_with_the_number_that_is_needed() {
-    let Some(binary) = binary() else { return };
+    let binary = binary();
     let sandbox = Sandbox::new("descriptors");
     let mut command = Command::new("sh");
     command.args(["-c", "ulimit -n 64; exec \"$0\" node --address \"$1\" --data \"$2\""]);
-    command.arg(binary).arg(&sandbox.address).arg(sandbox.data());
+    command.env("KULA_NODE_THREADS", "2").arg(binary).arg(&sandbox.address).arg(sandbox.data());
     let (code, said) = refused(command);
     assert_eq!(code, Some(1), "{said}");
     assert_says(&said, &["error K0616", "64", "next: allow the process at least 4,096"]);
@@ -51,7 +49,6 @@ fn too_few_file_descriptors_are_refused_with_the_number_that_is_needed() {
 
 #[test]
 fn a_directory_of_a_running_node_is_refused() {
-    let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("locked");
     let _node = Node::start(&sandbox, &[]);
     let (code, said) = refused(sandbox.command(&["--set", "listen.http=7081"]));
@@ -61,7 +58,6 @@ fn a_directory_of_a_running_node_is_refused() {
 
 #[test]
 fn a_directory_of_another_cluster_is_refused() {
-    let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("other_cluster");
     assert!(Node::start(&sandbox, &["--set", "cluster=one"]).stop().success());
     let (code, said) = refused(sandbox.command(&["--set", "cluster=two"]));
@@ -72,7 +68,6 @@ fn a_directory_of_another_cluster_is_refused() {
 // Promise: P20
 #[test]
 fn a_node_binds_loopback_unless_told_otherwise() {
-    let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("insecure");
     let (code, said) = refused(sandbox.command(&["--set", "listen.address=0.0.0.0"]));
     assert_eq!(code, Some(2), "{said}");
@@ -82,7 +77,6 @@ fn a_node_binds_loopback_unless_told_otherwise() {
 
 #[test]
 fn a_damaged_identity_is_refused() {
-    let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("damaged_identity");
     assert!(Node::start(&sandbox, &[]).stop().success());
     let file = sandbox.data().join("identity");
@@ -99,7 +93,6 @@ fn a_damaged_identity_is_refused() {
 
 #[test]
 fn what_is_not_there_yet_is_refused_by_name() {
-    let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("not_there_yet");
     let (code, said) = refused(sandbox.command(&["--set", "security.tls=on"]));
     assert_eq!(code, Some(2), "{said}");

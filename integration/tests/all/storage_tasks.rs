@@ -4,11 +4,19 @@
 use crate::{
     cluster::{Cluster, Sandboxes, wait_for},
     harness::{Client, Node, SMALL_STORE, Sandbox, binary},
+    level::sized,
 };
 use rand::{RngExt, SeedableRng, rngs::StdRng};
-use std::{collections::BTreeMap, fs, path::Path, process::Command, thread, time::Duration};
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::Path,
+    process::Command,
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
+    thread,
+    time::Duration,
+};
 
-const MEBIBYTES_DEFAULT: u64 = 60;
 const VALUE_BYTES: usize = 20_000;
 /// Each waits for its own writes, and nodes sync those of many at once.
 const WRITERS: u64 = 48;
@@ -43,7 +51,7 @@ fn value(seed: u64) -> Vec<u8> {
 }
 
 /// Writes, overwrites and deletes keys of its own until so many bytes are written or a node does not answer.
-fn write(client: &Client, writer: u64, first: u64, bytes: u64) -> BTreeMap<String, Shown> {
+fn write(client: &Client, writer: u64, first: u64, bytes: u64, written: &AtomicU64) -> BTreeMap<String, Shown> {
     let (mut random, mut shown) = (StdRng::seed_from_u64(writer), BTreeMap::new());
     let count = bytes / VALUE_BYTES as u64;
     for seed in first..first + count {
@@ -63,6 +71,7 @@ fn write(client: &Client, writer: u64, first: u64, bytes: u64) -> BTreeMap<Strin
             }
         };
         shown.insert(key, if is_done { becomes } else { Shown::Unknown });
+        written.fetch_add(VALUE_BYTES as u64, Relaxed);
         if !is_done {
             break;
         }
@@ -70,18 +79,19 @@ fn write(client: &Client, writer: u64, first: u64, bytes: u64) -> BTreeMap<Strin
     shown
 }
 
-/// All writers at once, each through one of the clients. `meanwhile` runs beside them.
+/// All writers at once, each through one of the clients. `meanwhile` runs beside them, and sees the bytes written.
 fn write_all(
     clients: &[Client],
     (first, bytes): (u64, u64),
     shown: &mut BTreeMap<String, Shown>,
-    meanwhile: impl FnOnce(),
+    meanwhile: impl FnOnce(&AtomicU64),
 ) {
     let per_writer = bytes / WRITERS;
+    let written = &AtomicU64::new(0);
     let of_writers = thread::scope(|scope| {
-        let writer = |(writer, client)| scope.spawn(move || write(client, writer, first, per_writer));
+        let writer = |(writer, client)| scope.spawn(move || write(client, writer, first, per_writer, written));
         let writers: Vec<_> = (0..WRITERS).zip(clients.iter().cycle()).map(writer).collect();
-        meanwhile();
+        meanwhile(written);
         writers.into_iter().map(|writer| writer.join().unwrap()).collect::<Vec<_>>()
     });
     shown.extend(of_writers.into_iter().flatten());
@@ -137,25 +147,24 @@ fn data_files(data: &Path) -> Vec<Vec<u64>> {
 // Promise: P1, P9
 #[test]
 fn merges_give_the_disk_back_and_a_kill_of_all_nodes_amid_them_loses_nothing() {
-    let Some(_) = binary() else { return };
-    let mebibytes = std::env::var("KULA_TEST_MEBIBYTES").map_or(MEBIBYTES_DEFAULT, |text| text.parse().unwrap());
+    let mebibytes = std::env::var("KULA_TEST_MEBIBYTES").map_or(sized(12, 60), |text| text.parse().unwrap());
     let bytes = mebibytes << 20;
     let sandboxes = Sandboxes::new("storage_merges", 3);
     let mut cluster = Cluster::start_with(&sandboxes, if mebibytes > 500 { LARGE_STORE } else { &[] });
     cluster.node(1).make_table("t", "lww", "lww");
     let mut shown = BTreeMap::new();
     let clients = cluster.clients();
-    write_all(&clients, (0, bytes / 2), &mut shown, || ());
-    write_all(&clients, (1 << 32, bytes / 2), &mut shown, || {
+    write_all(&clients, (0, bytes / 2), &mut shown, |_| ());
+    write_all(&clients, (1 << 32, bytes / 2), &mut shown, |written| {
         let started =
             clients[0].ask("POST", "/v1/tasks", &[("Content-Type", "application/json")], b"{\"kind\":\"compact\"}");
         assert_eq!(started.status, 202, "{}", started.text());
-        thread::sleep(Duration::from_millis(300));
+        wait_for("writes beside the merges", SOON, || written.load(Relaxed) >= (bytes / 8).min(8 << 20));
         cluster.kill_all();
     });
     (1..=3).for_each(|number| cluster.spawn(number));
     (1..=3).for_each(|number| cluster.wait_ready(number));
-    cluster.wait_whole();
+    cluster.wait_linked();
     // Values with a TTL must be gone.
     thread::sleep(Duration::from_secs(1));
     check(cluster.node(2), &shown);
@@ -180,7 +189,7 @@ fn merges_give_the_disk_back_and_a_kill_of_all_nodes_amid_them_loses_nothing() {
 
 #[test]
 fn a_copied_snapshot_starts_elsewhere_and_its_table_comes_back_under_another_name() {
-    let Some(binary) = binary() else { return };
+    let binary = binary();
     let (old, new) = (Sandbox::new("snapshot_old"), Sandbox::new("snapshot_new"));
     let node = Node::start(&old, SMALL_STORE);
     node.make_table("shop", "orders", "lww");

@@ -1,12 +1,13 @@
 //! A person who runs a program at a pseudo-terminal.
 
+use crate::harness::HANG;
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use std::{
     fs::File,
     io::{Read, Write},
     process::{Child, Command, Stdio},
     sync::mpsc::{Receiver, sync_channel},
-    time::{Duration, Instant},
+    time::Instant,
 };
 
 pub struct Person {
@@ -48,8 +49,8 @@ impl Person {
         for text in texts {
             let began = Instant::now();
             while !self.unread.contains(text) {
-                let more = self.screen.recv_timeout(Duration::from_secs(20)).ok();
-                let more = more.filter(|_| began.elapsed() < Duration::from_secs(60));
+                let more = self.screen.recv_timeout(HANG).ok();
+                let more = more.filter(|_| began.elapsed() < HANG);
                 let more = more.unwrap_or_else(|| panic!("no {text:?} in {:?}, after {passed:?}", self.unread));
                 self.unread.push_str(&String::from_utf8_lossy(&more));
             }

@@ -3,7 +3,8 @@
 use crate::{
     clients::python,
     cluster::wait_for,
-    harness::{Node, Sandbox, binary, refused, skip},
+    harness::{DEADLINE, HANG, Node, Sandbox, has_open_files, program, refused, skip},
+    level::sized,
 };
 use bytes::{Bytes, BytesMut};
 use kula_client::{Client, Context, Credentials, Options};
@@ -29,10 +30,6 @@ use std::{
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_util::codec::Decoder;
 
-/// Far longer than anything here needs.
-const TIMEOUT: Duration = Duration::from_secs(30);
-/// Time in which a node uses new certificate files.
-const RELOAD_MAX: Duration = Duration::from_secs(10);
 /// A name that no stranger may learn.
 const CLUSTER: &str = "canary-cluster";
 
@@ -43,7 +40,7 @@ pub fn run(command: &mut Command) -> (Option<i32>, String) {
 }
 
 fn kula(directory: &Path, line: &str) -> Command {
-    let mut command = Command::new(binary().unwrap());
+    let mut command = program();
     command.args(line.split(' ')).current_dir(directory).env_remove("KULA_AT").env_remove("KULA_CERTS");
     command
 }
@@ -116,7 +113,7 @@ impl Secure {
         let options =
             Options { credentials: Credentials::load(Some(&self.certs()), None).unwrap(), ..Options::default() };
         let client = Client::with_options((1..=nodes).map(|number| self.url(number)), options).unwrap();
-        client.table("kv.default").unwrap().within(TIMEOUT)
+        client.table("kv.default").unwrap().within(DEADLINE)
     }
 }
 
@@ -129,16 +126,17 @@ impl Drop for Secure {
 // Promise: P20
 #[test]
 fn beyond_loopback_a_node_starts_only_with_tls_and_roles_or_with_insecure() {
-    let Some(_) = binary() else { return };
     let home = Sandbox::new("tls_starts");
     succeeds(&mut kula(&home.directory, "cert init"));
     succeeds(&mut kula(&home.directory, "cert issue node n1"));
     let certs = format!("--certs {}", home.directory.join("kula-certs/nodes/n1").display());
+    let seed = format!("--seed {}:1", home.address);
     for number in 0..16 {
         let [is_exposed, has_tls, has_roles, is_insecure] = [1, 2, 4, 8].map(|bit| number & bit != 0);
         // The seed gives a node that listens on every address one to advertise, on a machine without a network too.
         let options = [
-            (true, "--set listen.http=0 --set listen.peer=0 --set listen.cql=0 --seed 127.0.0.1:1"),
+            (true, "--set listen.http=0 --set listen.peer=0 --set listen.cql=0"),
+            (true, &seed),
             (is_exposed, "--set listen.address=0.0.0.0"),
             (has_tls, &certs),
             (has_roles, "--set auth.roles=true"),
@@ -157,7 +155,7 @@ fn beyond_loopback_a_node_starts_only_with_tls_and_roles_or_with_insecure() {
             );
         } else {
             let _node = Node::spawn(&sandbox, sandbox.command(&words));
-            wait_for(&format!("{words:?}"), TIMEOUT, || sandbox.log().contains("\"event\":\"started\""));
+            wait_for(&format!("{words:?}"), HANG, || sandbox.log().contains("\"event\":\"started\""));
             assert_eq!(sandbox.log().contains("https://"), has_tls, "{}", sandbox.log());
         }
     }
@@ -167,7 +165,6 @@ fn beyond_loopback_a_node_starts_only_with_tls_and_roles_or_with_insecure() {
 
 #[test]
 fn every_client_reaches_a_secure_cluster_which_grows_and_shrinks() {
-    let Some(_) = binary() else { return };
     let secure = Secure::up("tls_clients", 3);
     // Larger than all buffers on the way, so that bytes which wait for a flush would be missed.
     let large = "0123456789abcdef".repeat(200_000);
@@ -221,7 +218,6 @@ fn every_client_reaches_a_secure_cluster_which_grows_and_shrinks() {
 
 #[test]
 fn a_client_with_tls_at_a_plain_node_is_told_what_to_type() {
-    let Some(_) = binary() else { return };
     let sandbox = Sandbox::new("tls_plain");
     let node = Node::start(&sandbox, &[]);
     succeeds(&mut kula(&sandbox.directory, "cert init"));
@@ -290,7 +286,6 @@ impl Peer {
 // Promise: P20
 #[test]
 fn a_stranger_learns_nothing_and_a_non_member_only_the_version_of_the_ring() {
-    let Some(_) = binary() else { return };
     let secure = Secure::up("tls_strangers", 2);
     succeeds(&mut secure.kula("cert issue node n77"));
     succeeds(&mut secure.kula("cert issue client n77"));
@@ -331,7 +326,9 @@ fn a_stranger_learns_nothing_and_a_non_member_only_the_version_of_the_ring() {
 // Promise: P24
 #[test]
 fn handshakes_that_are_never_finished_keep_nobody_out_and_end() {
-    let Some(_) = binary() else { return };
+    if !has_open_files() {
+        return;
+    }
     let secure = Secure::up("tls_handshakes", 1);
     for line in
         ["role create ann --login", "grant MODIFY on kv to ann", "grant SELECT on kv to ann", "cert issue client ann"]
@@ -342,7 +339,7 @@ fn handshakes_that_are_never_finished_keep_nobody_out_and_end() {
         let mut stream = TcpStream::connect((secure.0.address.as_str(), port)).unwrap();
         // The head of a record, without the hello that it announces. The node may have cut the connection already.
         stream.write_all(&[22, 3, 1, 2, 0]).ok();
-        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+        stream.set_read_timeout(Some(HANG)).unwrap();
         stream
     };
     // At the HTTP port they fill one address's share and the reserve; at the peer port, the room for strangers.
@@ -355,7 +352,7 @@ fn handshakes_that_are_never_finished_keep_nobody_out_and_end() {
         let ended = std::io::copy(&mut stream, &mut std::io::sink());
         assert!(!ended.is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock), "{stream:?} is still open");
     }
-    wait_for("room for a put", TIMEOUT, || run(&mut secure.kula("put k v")).0 == Some(0));
+    wait_for("room for a put", HANG, || run(&mut secure.kula("put k v")).0 == Some(0));
 }
 
 /// Ends a load, also when the test fails.
@@ -369,22 +366,19 @@ impl Drop for StopOnDrop<'_> {
 
 #[test]
 fn the_authority_and_all_certificates_are_rotated_three_times_under_load_without_a_failed_request() {
-    let Some(_) = binary() else { return };
     let secure = Secure::up("tls_rotation", 3);
     // A node may load `ca.crt` a moment before the other files, so it is the new certificate's end that shows a whole step.
     let issue = |words: &str| {
         let issued = succeeds(&mut secure.kula(&format!("cert rotate --output json {words}")));
         let issued: serde_json::Value = serde_json::from_str(&issued).unwrap();
         let loaded = format!("\"expires\":{}", issued["certificates"][0]["expires"]);
-        wait_for("new certificates in use", RELOAD_MAX, || (1..=3).all(|number| secure.log(number).contains(&loaded)));
+        wait_for("new certificates in use", HANG, || (1..=3).all(|number| secure.log(number).contains(&loaded)));
     };
     let loads = |number| secure.log(number).matches("certificates_loaded").count();
     let finish = || {
         let before = [1, 2, 3].map(loads);
         succeeds(&mut secure.kula("cert rotate --ca finish"));
-        wait_for("the end of the old authority", RELOAD_MAX, || {
-            (1..=3).all(|number| loads(number) > before[number - 1])
-        });
+        wait_for("the end of the old authority", HANG, || (1..=3).all(|number| loads(number) > before[number - 1]));
     };
     let is_over = AtomicBool::new(false);
     std::thread::scope(|scope| {
@@ -397,7 +391,7 @@ fn the_authority_and_all_certificates_are_rotated_three_times_under_load_without
                     kept.put(key.as_str(), "value", Context::default()).await.unwrap();
                     assert_eq!(secure.client(3).get(key.as_str()).await.unwrap().values.len(), 1);
                     writes += 1;
-                    tokio::time::sleep(Duration::from_millis(20)).await;
+                    tokio::time::sleep(Duration::from_millis(sized(100, 20))).await;
                 }
                 writes
             })
@@ -417,16 +411,16 @@ fn the_authority_and_all_certificates_are_rotated_three_times_under_load_without
 
     issue("--all --valid-for 29d");
     let warnings = || run(&mut secure.kula("status")).1.matches("K0625").count();
-    wait_for("a warning about each node", TIMEOUT, || warnings() == 3);
+    wait_for("a warning about each node", HANG, || warnings() == 3);
     assert!(secure.log(3).contains("certificate_expires"));
     issue("--valid-for 31d");
-    wait_for("the end of the warnings", TIMEOUT, || warnings() == 0);
+    wait_for("the end of the warnings", HANG, || warnings() == 0);
 }
 
 /// The files are those that `docs/security.md` asks of a company's CA: RSA and Ed25519 keys below an intermediate authority.
 #[test]
 fn certificates_of_a_company_ca_work_and_others_of_its_root_are_refused_and_audited() {
-    let (Some(_), Some(_)) = (binary(), installed("openssl")) else { return };
+    let Some(_) = installed("openssl") else { return };
     let home = Sandbox::new("tls_company");
     let script = r#"
         issue() { # file, common name, key, issuer or -, further options
@@ -447,13 +441,13 @@ fn certificates_of_a_company_ca_work_and_others_of_its_root_are_refused_and_audi
     let _node = Node::spawn(&home, home.command(&["--name", "n1", "--certs", &certs, "--set", "auth.roles=true"]));
     let ask =
         |holder, line| kula(&home.directory, &format!("--at https://{}:7080 --certs {holder} {line}", home.address));
-    wait_for("a put of the operator", TIMEOUT, || run(&mut ask("operator", "put k v")).0 == Some(0));
+    wait_for("a put of the operator", HANG, || run(&mut ask("operator", "put k v")).0 == Some(0));
     succeeds(ask("operator", "cql -e").arg("LIST ROLES"));
     fails_with(&mut ask("outsider", "get k"), &["K0622"]);
     let audited =
         || home.log().lines().filter(|line| line.contains("TLS handshake") && line.contains("\"audit\"")).count();
-    wait_for("the audit of HTTP", TIMEOUT, || audited() > 0);
+    wait_for("the audit of HTTP", HANG, || audited() > 0);
     let before = audited();
     assert_ne!(run(ask("outsider", "cql -e").arg("LIST ROLES")).0, Some(0));
-    wait_for("the audit of CQL", TIMEOUT, || audited() > before);
+    wait_for("the audit of CQL", HANG, || audited() > before);
 }

@@ -5,11 +5,11 @@
 
 use crate::{
     cluster::wait_for,
-    harness::{Node, Sandbox, binary},
+    harness::{HANG, Node, SETTINGS, Sandbox, binary},
     namespaces::namespaces,
     tls::run,
 };
-use std::{fs, os::unix::fs::PermissionsExt, process::Command, time::Duration};
+use std::{fs, os::unix::fs::PermissionsExt, process::Command};
 
 const PAGE: &str = include_str!("../../../docs/tutorial/three-machines.md");
 const MACHINES: [&str; 4] = ["you", "db-1", "db-2", "db-3"];
@@ -19,7 +19,7 @@ const SCP: &str = "#!/bin/sh\nexec cp \"$1\" \"$2\" \"../${3%%.*}/${3#*:}\"\n";
 // Promise: P20
 #[test]
 fn the_tutorial_leads_from_three_bare_machines_to_a_secured_cluster() {
-    let Some(binary) = binary() else { return };
+    let binary = binary();
     let home = Sandbox::new("tls_tutorial");
     let Some(namespaces) = namespaces(&home) else { return };
     namespaces.name_hosts(&[("db-1.example", 1), ("db-2.example", 2), ("db-3.example", 3)]);
@@ -36,8 +36,7 @@ fn the_tutorial_leads_from_three_bare_machines_to_a_secured_cluster() {
             let mut command = Command::new("ip");
             command.args(["netns", "exec", &namespaces.space(number.max(1)), "bash", "-ec", script]);
             command.current_dir(&machines[number].directory).env_clear().env("PATH", &path);
-            // The default reserve is a share of the disk, which a rather full machine lacks.
-            command.env("KULA_STORAGE_RESERVE", "1073741824");
+            command.envs(SETTINGS);
             command
         };
         if line.starts_with("export ") {
@@ -47,9 +46,7 @@ fn the_tutorial_leads_from_three_bare_machines_to_a_secured_cluster() {
             node.stderr(fs::File::create(machines[number].directory.join("log.jsonl")).unwrap());
             nodes.push(Node::spawn(&machines[number], node));
         } else if line == "kula status" {
-            wait_for("a whole cluster", Duration::from_secs(60), || {
-                run(&mut shell(&format!("{exports}{line}"))).0 == Some(0)
-            });
+            wait_for("a whole cluster", HANG, || run(&mut shell(&format!("{exports}{line}"))).0 == Some(0));
         } else {
             let (code, said) = run(&mut shell(&format!("{exports}{line}")));
             assert_eq!(code, Some(0), "{line}: {said}");

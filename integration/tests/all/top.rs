@@ -2,16 +2,16 @@
 
 use crate::{
     cluster::{Cluster, Sandboxes, wait_for},
-    harness::binary,
+    harness::{HANG, binary},
     terminal::Person,
 };
 use rustix::process::Signal;
 use serde_json::Value;
-use std::{fs, process::Command, time::Duration};
+use std::{fs, process::Command};
 
 #[test]
 fn top_shows_all_nodes_outlives_the_one_it_asks_and_replays_what_it_saw() {
-    let Some(binary) = binary() else { return };
+    let binary = binary();
     let sandboxes = Sandboxes::new("top", 3);
     let cluster = Cluster::start(&sandboxes);
     let (n1, n2) = (cluster.node(1), cluster.node(2));
@@ -24,7 +24,7 @@ fn top_shows_all_nodes_outlives_the_one_it_asks_and_replays_what_it_saw() {
     let mut person = top(&["--at", &n1.url(), "--timeout", "2s", "--record", file]);
     person.sees(&["kula top REC", "MAILBOX"]);
     n1.signal(Signal::STOP);
-    wait_for("a sample with n1 down and writes at n2", Duration::from_secs(40), || {
+    wait_for("a sample with n1 down and writes at n2", HANG, || {
         n2.ask("DELETE", "/kv/kv/default/k", &[], b"");
         let recorded = fs::read_to_string(file).unwrap();
         let last: Value = serde_json::from_str(recorded.lines().last().unwrap()).unwrap_or_default();

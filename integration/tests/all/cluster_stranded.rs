@@ -1,0 +1,67 @@
+//! A data centre is renamed or closed while a keyspace has all its replicas there: the data stays.
+
+use crate::{
+    cluster::{Cluster, Sandboxes, arguments},
+    cluster_grows::{plan, wait_moved},
+    harness::{Client, Sandbox},
+    level::sized,
+    load::assert_all_there,
+};
+use std::collections::BTreeMap;
+
+fn kula(client: &Client, line: &str) -> Result<String, String> {
+    let output = client.kula(&line.split(' ').collect::<Vec<_>>());
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
+}
+
+/// Plans `changes`, which are refused until the replication of the keyspace goes from `before` to `after` with them.
+fn data_survives(test: &str, dcs: &[&str], changes: &[&str], before: &str, after: &str) {
+    let sandboxes = Sandboxes::new(test, dcs.len());
+    let cluster = Cluster::start_by(&sandboxes, |number| {
+        let seeds: Vec<&Sandbox> = sandboxes.members.iter().collect();
+        let mut command = sandboxes.of(number).command(&[]);
+        command.args(arguments(number, &seeds, &["--set", &format!("node.dc={}", dcs[number - 1])]));
+        command
+    });
+    cluster.wait_linked();
+    let n1 = cluster.node(1);
+    kula(n1, &format!("keyspace create m --rf {before}")).unwrap();
+    kula(n1, "table create m.t").unwrap();
+    let written: BTreeMap<_, _> = (0..sized(20, 100)).map(|key| (format!("m/t/{key}"), key.to_string())).collect();
+    for (key, value) in &written {
+        assert_eq!(n1.at_level("all").put(&format!("/kv/{key}"), value).status, 204);
+    }
+
+    for change in changes {
+        kula(n1, change).unwrap();
+    }
+    let commit = |flags: &str| kula(n1, &format!("plan commit --version {}{flags}", plan(n1)["version"]));
+    for flags in ["", " --accept-loss"] {
+        let refusal = commit(flags).unwrap_err();
+        assert!(refusal.contains("keyspace m would have no replica"), "{refusal}");
+        assert!(refusal.contains(" keyspace alter m --rf"), "{refusal}");
+    }
+    let shown = kula(n1, "plan show").unwrap();
+    assert!(shown.contains("keyspace m would have no replica") && !shown.contains("plan commit"), "{shown}");
+    assert_eq!(plan(n1)["outcome"]["copies_after"], 0);
+
+    kula(n1, &format!("keyspace alter m --rf {after}")).unwrap();
+    assert_eq!(plan(n1)["outcome"]["copies_after"], 2);
+    commit("").unwrap();
+    wait_moved(n1);
+    assert_all_there(n1, "/kv", "all", &written);
+    cluster.assert_calm();
+}
+
+#[test]
+fn a_data_centre_is_renamed_only_together_with_its_keyspaces() {
+    let moves = ["n1", "n2", "n3"].map(|node| format!("plan move {node} --dc east --rack rack1"));
+    data_survives("stranded_rename", &["dc1"; 3], &moves.each_ref().map(String::as_str), "dc1=2", "east=2");
+}
+
+#[test]
+fn a_data_centre_is_closed_only_if_its_keyspaces_get_other_replicas() {
+    let dcs = ["dc1", "dc2", "dc1", "dc2"];
+    data_survives("stranded_close", &dcs, &["plan leave n2", "plan leave n4"], "dc2=2", "dc1=2");
+}
