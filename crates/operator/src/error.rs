@@ -226,7 +226,7 @@ pub(crate) fn of_ring(error: &RingError) -> OperatorError {
             why: why.to_string(),
             next: format!(
                 "name a data centre that will have nodes (before a commit: kula keyspace alter {keyspace} --rf DC=N), \
-                 or drop the keyspace"
+                 or drop the keyspace. During a transfer, lost nodes are removed with --accept-loss"
             ),
         },
         RingError::Transfer(why) => OperatorError::PlanConflict {

@@ -94,7 +94,7 @@ pub struct PlanOutcome {
     pub copies_min: usize,
     /// The fewest replicas of any key after the transfer.
     pub copies_after: usize,
-    /// Keyspaces that would have no replica. Any such keyspace forbids the commit.
+    /// Keyspaces that would have no replica. The ring refuses such a commit.
     pub stranded: Vec<String>,
     /// Warnings to read before the commit.
     pub warnings: Vec<String>,
@@ -470,6 +470,17 @@ fn small_disks(stored_bytes: &BTreeMap<String, u64>, free: impl Iterator<Item = 
     free.filter_map(sentence).collect()
 }
 
+/// A warning for each keyspace that names a data centre and loses all its replicas there.
+fn emptied_datacentres(ring: &Ring, next: &Ring) -> Vec<String> {
+    let is_emptied = |dc: &&String| ring.final_owners_in(dc) > 0 && next.final_owners_in(dc) == 0;
+    let mut warnings = Vec::new();
+    for (keyspace, settings) in &next.keyspaces {
+        let named = settings.rf_by_dc.keys().filter(|dc| settings.rf_after_in(dc) > 0);
+        warnings.extend(named.filter(is_emptied).map(|dc| format!("keyspace {keyspace} loses its replicas in {dc}")));
+    }
+    warnings
+}
+
 fn loads(views: &[NodeView]) -> BTreeMap<NodeId, u64> {
     views.iter().filter_map(|view| Some((view.node, view.load_bytes?))).collect()
 }
@@ -561,6 +572,7 @@ fn outcome(ring: &Ring, next: &Ring, loads: &BTreeMap<NodeId, u64>, is_up: impl 
     let stranded = ring.stranded_by(next);
     let mut warnings: Vec<String> =
         stranded.iter().map(|keyspace| TransferError::Stranded { keyspace: keyspace.clone() }.to_string()).collect();
+    warnings.extend(emptied_datacentres(ring, next));
     // A data centre with a single rack gets no warning, because no other placement is possible there.
     let has_racks = |dc: &str| {
         let racks = next.nodes.iter().filter(|node| node.dc == dc && !transfer.leaving.contains(&node.id));
@@ -698,5 +710,16 @@ mod tests {
         let refusal = check(StagedChange::Leave { node: id(3) }).unwrap_err().to_string();
         assert!(refusal.contains("the release of n2 reads only older ones"), "{refusal}");
         assert!(check(StagedChange::Remove { node: id(3) }).is_ok());
+    }
+
+    #[test]
+    fn a_plan_names_a_keyspace_that_loses_one_of_its_data_centres() {
+        let to = |number, dc: &str| StagedChange::Move { node: id(number), dc: dc.into(), rack: "r1".into() };
+        let mut facts = ring(2).facts().clone();
+        let settings = KeyspaceSettings::default().with_replication(Replication::parse("dc1=2,dc2=1").unwrap());
+        facts.keyspaces.insert("m".parse().unwrap(), settings);
+        let ring = Ring::new(facts).unwrap().with_staged(to(1, "dc2")).unwrap().with_staged(to(2, "east")).unwrap();
+        let planned = outcome(&ring, &ring.begin_transfer(false).unwrap(), &BTreeMap::new(), |_| true);
+        assert_eq!((planned.warnings[0].as_str(), planned.copies_after), ("keyspace m loses its replicas in dc1", 1));
     }
 }

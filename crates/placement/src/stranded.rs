@@ -1,17 +1,22 @@
 //! Stranded keyspaces: those whose replication names only data centres in which no node owns tokens.
 //!
-//! No node serves or receives the data of such a keyspace, so no change of the ring may strand one. The exception is a
-//! recovery without a majority, before which the replication cannot be altered.
+//! No node serves or receives the data of such a keyspace, so no change of the ring may strand one. The exceptions give up
+//! lost members when the replication cannot be altered first: without a majority, and during a transfer.
 
 use crate::{KeyspaceSettings, Ring, RingNode, TransferError};
 use kula_types::Name;
 
 impl Ring {
-    /// Number of replicas of a key once the transfer under way has ended and all lost members are removed.
-    pub fn rf_final(&self, settings: &KeyspaceSettings) -> usize {
+    /// Number of nodes that own tokens in a data centre once the transfer under way has ended and lost members are removed.
+    pub fn final_owners_in(&self, dc: &str) -> usize {
         let stays = |node: &&RingNode| node.weight > 0 && !self.is_leaving(node.id) && !self.is_lost(node.id);
-        let nodes_in = |dc: &str| self.nodes.iter().filter(|node| node.dc == dc).filter(stays).count();
-        self.datacentres.iter().map(|dc| nodes_in(&dc.name).min(settings.rf_after_in(&dc.name) as usize)).sum()
+        self.nodes.iter().filter(|node| node.dc == dc).filter(stays).count()
+    }
+
+    /// Number of replicas of a key on the nodes that `final_owners_in` counts.
+    pub fn rf_final(&self, settings: &KeyspaceSettings) -> usize {
+        let replicas_in = |dc: &str| self.final_owners_in(dc).min(settings.rf_after_in(dc) as usize);
+        self.datacentres.iter().map(|dc| replicas_in(&dc.name)).sum()
     }
 
     /// Whether a keyspace is stranded now, or was when the transfer under way began.

@@ -53,7 +53,10 @@ impl RingChange {
     /// The next ring, or None if the change makes no difference.
     pub(crate) fn apply(&self, ring: &Ring) -> Result<Option<Ring>, RingError> {
         let next = self.next_ring(ring)?;
-        if let Some(next) = &next {
+        // A transfer waits for its lost members, and no replication can change until it ends.
+        let gives_up_members =
+            ring.transfer.is_some() && matches!(self, RingChange::BeginTransfer { accepts_loss: true, .. });
+        if let Some(next) = next.as_ref().filter(|_| !gives_up_members) {
             ring.check_none_stranded(next)?;
         }
         Ok(next)

@@ -86,10 +86,12 @@ fn no_keyspace_is_created_in_a_data_centre_that_closes_or_has_closed() {
 }
 
 #[test]
-fn neither_an_abort_nor_a_removal_during_a_transfer_strands_a_keyspace() {
+fn during_a_transfer_only_an_accepted_loss_strands_a_keyspace() {
     let opening = commit(&ring(), vec![StagedChange::Join { node: node(4, "dc3") }], false).unwrap();
     assert_refused(apply(&create(&opening, "m", "dc3=1").unwrap(), RingChange::AbortTransfer));
-    assert_refused(commit(&create(&opening, "m", "dc2=1").unwrap(), vec![StagedChange::Remove { node: id(3) }], true));
+    let (ring, removal) = (create(&opening, "m", "dc2=1").unwrap(), vec![StagedChange::Remove { node: id(3) }]);
+    assert_refused(commit(&ring, removal.clone(), false));
+    assert!(finished(commit(&ring, removal, true).unwrap()).node(id(3)).is_none());
 }
 
 #[test]

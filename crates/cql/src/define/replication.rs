@@ -116,8 +116,10 @@ impl Class {
             Class::NetworkTopology { rf, by_dc } => {
                 let known = datacentres(ring);
                 if let Some((dc, _)) = by_dc.iter().find(|(dc, rf)| **rf > 0 && !known.contains(&dc.as_str())) {
+                    let is_planned = ring.staged.iter().any(|change| change.datacentre() == Some(dc.as_str()));
+                    let hint = if is_planned { "; only kula keyspace alter --rf can name a planned one" } else { "" };
                     let (dc, known) = (excerpt(dc), known.join(", "));
-                    return Err(wrong(format!("there is no data centre {dc:?}; the cluster has {known}")));
+                    return Err(wrong(format!("there is no data centre {dc:?}; the cluster has {known}{hint}")));
                 }
                 let of = |dc: &&str| Some((dc.to_string(), by_dc.get(*dc).copied().or(*rf).filter(|rf| *rf > 0)?));
                 let rf_by_dc: BTreeMap<_, _> = known.iter().filter_map(of).collect();

@@ -149,7 +149,7 @@ fn show(plan: &Value, global: &Global) {
     for warning in list(&outcome["warnings"]).iter().filter_map(Value::as_str) {
         outln!("note: {warning}");
     }
-    match outcome["stranded"][0].as_str() {
+    match outcome["stranded"][0].as_str().filter(|_| plan["transfer"].is_null()) {
         Some(name) => outln!("\nnext: kula keyspace alter {name} --rf DC=N, with a data centre that will have nodes"),
         None => outln!("\nnext: kula plan commit --version {}", plan["version"]),
     }

@@ -302,9 +302,9 @@ proptest! {
 }
 
 /// The figures of `docs/mechanism/placement.md`:
-/// `cargo test --profile ci -p kula-placement --lib -- --ignored --nocapture measure`
+/// `cargo test --release -p kula-placement --lib -- --ignored --nocapture measure`
 #[test]
-#[ignore = "2026-11-21: measures for a minute; run it when the algorithm changes"]
+#[ignore = "measures for a minute; run it when the algorithm changes"]
 fn measure() {
     let clock = SystemClock::new();
     let mut out = String::new();
