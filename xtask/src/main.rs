@@ -11,6 +11,7 @@ mod long;
 mod page;
 mod promises;
 mod sim;
+mod test;
 mod tidy;
 mod walkthrough;
 
@@ -33,6 +34,8 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Chore {
+    /// Build and run all tests of the workspace, and print one summary
+    Test,
     /// Check the house: layer order, purity of machines, forbidden calls, headers, READMEs, pages
     Tidy,
     /// Check licences, bans and sources of all dependencies, by deny.toml
@@ -51,8 +54,8 @@ enum Chore {
     },
     /// Crash the storage engine at every point of a recorded workload and recover it
     Crash {
-        /// The bounded form that CI runs: at least 50,000 distinct images
-        #[arg(long)]
+        /// The full size, as in deploy/test --all: at least 50,000 distinct images
+        #[arg(long = "full", alias = "ci")]
         ci: bool,
         /// How many distinct images
         #[arg(long, default_value_t = 10_000, conflicts_with = "ci")]
@@ -62,8 +65,8 @@ enum Chore {
     Sim(sim::Sim),
     /// Feed any bytes to every decoder
     Fuzz {
-        /// The bounded form that CI runs
-        #[arg(long)]
+        /// The full size, as in deploy/test --all: 400,000 inputs a target
+        #[arg(long = "full", alias = "ci")]
         ci: bool,
         /// How many inputs a target
         #[arg(long, default_value_t = 100_000, conflicts_with = "ci")]
@@ -80,7 +83,7 @@ enum Chore {
     /// Measure Kula beside other stores
     #[command(subcommand)]
     Bench(bench::Bench),
-    /// Write docs/promises.md from the marks in tests and the figures that the long chores reached
+    /// Write docs/promises.md from the marks in tests
     Promises,
     /// Run every command of a page as a newcomer would; what it prints must be what the page shows
     Walkthrough {
@@ -89,9 +92,9 @@ enum Chore {
     },
 }
 
-/// Crash images that CI must try.
+/// Crash images of a run at full size.
 const CRASH_IMAGES_CI: u64 = 50_000;
-/// Inputs a fuzz target in CI: what fits three minutes on two cores.
+/// Inputs a fuzz target in a run at full size.
 const FUZZ_INPUTS_CI: u64 = 400_000;
 
 /// Prefixes of the variables in which `cargo run` describes the package that it runs.
@@ -127,6 +130,7 @@ fn drop_package_variables() -> anyhow::Result<()> {
 fn run() -> anyhow::Result<()> {
     let root = root();
     match Arguments::parse().chore {
+        Chore::Test => test::run(&root),
         Chore::Tidy => {
             let faults = tidy::faults(&root)?;
             for fault in &faults {
@@ -151,11 +155,7 @@ fn run() -> anyhow::Result<()> {
         }
         Chore::Crash { ci, images } => {
             let images = if ci { CRASH_IMAGES_CI } else { images };
-            let command =
-                if ci { "cargo xtask crash --ci".into() } else { format!("cargo xtask crash --images {images}") };
-            let name = (images >= CRASH_IMAGES_CI).then_some("crash");
-            let heard = figures::FigureSource { name, command, figures: figures::of_crash };
-            figures::run(&root, long::test("crash").env("KULA_CRASH_IMAGES", images.to_string()), &heard)
+            long::test(&root, "crash", &[("KULA_CRASH_IMAGES", images.to_string())])
         }
         Chore::Walkthrough { page } => walkthrough::run(&root, &page),
         Chore::BuildLong => long::build_all(&root),
@@ -167,19 +167,20 @@ fn run() -> anyhow::Result<()> {
         Chore::Sim(sim) => sim.run(&root),
         Chore::Fuzz { ci, inputs } => {
             let inputs = if ci { FUZZ_INPUTS_CI } else { inputs };
-            let command =
-                if ci { "cargo xtask fuzz --ci".into() } else { format!("cargo xtask fuzz --inputs {inputs}") };
-            let name = (inputs >= FUZZ_INPUTS_CI).then_some("fuzz");
-            let heard = figures::FigureSource { name, command, figures: figures::of_fuzz };
-            figures::run(&root, long::test("all").env("KULA_FUZZ_INPUTS", inputs.to_string()), &heard)
+            long::test(&root, "decoders", &[("KULA_FUZZ_INPUTS", inputs.to_string())])
         }
     }
 }
 
+fn cargo_command(root: &Path) -> Command {
+    let mut command = Command::new(std::env::var("CARGO").unwrap_or_else(|_| "cargo".into()));
+    command.current_dir(root);
+    command
+}
+
 fn cargo(root: &Path, arguments: &[&str], environment: &[(&str, String)]) -> anyhow::Result<()> {
-    let program = std::env::var("CARGO").unwrap_or_else(|_| "cargo".into());
-    let mut command = Command::new(program);
-    command.current_dir(root).args(arguments);
+    let mut command = cargo_command(root);
+    command.args(arguments);
     for (name, value) in environment {
         command.env(name, value);
     }

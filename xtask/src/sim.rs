@@ -1,16 +1,12 @@
-//! `cargo xtask sim`: whole clusters from seeds, built for speed (`crates/sim`, `docs/mechanism/simulation.md`).
+//! `cargo xtask sim`: whole clusters from seeds (`crates/sim`, `docs/mechanism/simulation.md`).
 
-use crate::{
-    figures::{self, FigureSource},
-    long,
-};
+use crate::long;
 use anyhow::{Context, ensure};
 use clap::Args;
 use std::path::Path;
 
-/// From here on a run's figures are those of a soak.
-const SOAK_MINUTES: u64 = 30;
-const SOAK_SEEDS: u64 = 20_000;
+/// Number of seeds from which a run gets the optimised build.
+const SOAK_SEEDS: u64 = 200;
 
 #[derive(Args)]
 pub struct Sim {
@@ -38,8 +34,8 @@ pub struct Sim {
     /// With --mutants: only every fifth one. Five numbers in a row cover all
     #[arg(long, requires = "mutants", conflicts_with = "actors")]
     fifth: Option<u64>,
-    /// The bounded form that CI runs: 1,000 seeds and 100 loaded hours, six to eight minutes on two cores
-    #[arg(long)]
+    /// The full size of the series, as in deploy/test --all: for the main one 1,000 seeds and 100 loaded hours
+    #[arg(long = "full", alias = "ci")]
     ci: bool,
     /// Whole nodes with all their actors, in place of the crates' machines
     #[arg(long, conflicts_with_all = ["whole", "minutes"])]
@@ -67,9 +63,7 @@ pub struct Sim {
 impl Sim {
     pub fn run(&self, root: &Path) -> anyhow::Result<()> {
         if self.tests {
-            let status = long::test("runs").current_dir(root).status().context("cargo did not start")?;
-            ensure!(status.success(), "the simulator's tests ended with {status}");
-            return Ok(());
+            return long::test(root, "runs", &[]);
         }
         let numbers = [
             ("--seeds", self.seeds),
@@ -93,24 +87,10 @@ impl Sim {
         let flags = flags.into_iter().filter(|(_, set)| *set).map(|(name, _)| name.to_owned());
         let given: Vec<String> = given.flatten().chain(only).chain(flags).collect();
         let package = if self.actors { "kula-sim-actors" } else { "kula-sim" };
-        figures::run(root, long::binary(root, package)?.args(&given), &self.heard(&given))
-    }
-
-    fn heard(&self, given: &[String]) -> FigureSource<'static> {
-        let is_soak = self.minutes.is_some_and(|minutes| minutes >= SOAK_MINUTES)
-            || self.seeds.is_some_and(|seeds| seeds >= SOAK_SEEDS);
-        let name = match self {
-            Sim { members: true, .. } | Sim { secure: true, .. } => None,
-            Sim { actors: true, .. } => self.ci.then_some("sim-actors"),
-            Sim { rows: true, .. } | Sim { types: true, .. } | Sim { seals: true, .. } | Sim { fifth: Some(_), .. } => {
-                None
-            }
-            Sim { mutants: true, .. } => Some("sim-mutants"),
-            Sim { ci: true, .. } => Some("sim-ci"),
-            Sim { .. } => is_soak.then_some("sim-soak"),
-        };
-        let of = if self.mutants && !self.actors { figures::of_mutants } else { figures::of_sim };
-        let actors = if self.actors { "--actors " } else { "" };
-        FigureSource { name, command: format!("cargo xtask sim {actors}{}", given.join(" ")), figures: of }
+        let is_long = self.ci || self.minutes.is_some() || self.seeds.is_some_and(|seeds| seeds >= SOAK_SEEDS);
+        let build = if is_long { long::soak_binary } else { long::binary };
+        let status = build(root, package)?.args(&given).status().context("the simulator did not start")?;
+        ensure!(status.success(), "{package} {} ended with {status}", given.join(" "));
+        Ok(())
     }
 }

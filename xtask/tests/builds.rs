@@ -28,8 +28,24 @@ fn libraries(selection: &str) -> BTreeSet<String> {
 }
 
 #[test]
-fn tests_of_an_added_actor_select_the_features_of_the_workspace() {
-    let (actor, workspace) = (libraries("--package kula-expiry"), libraries("--workspace"));
-    let rebuilt: Vec<&String> = actor.difference(&workspace).collect();
-    assert!(rebuilt.is_empty(), "crates/sim-actors/Cargo.toml must select the missing features of {rebuilt:#?}");
+fn tests_of_one_crate_select_the_features_of_the_workspace() {
+    let workspace = libraries("--workspace");
+    for package in ["kula-features", "kula-expiry", "kula-storage", "kula-coordinator", "kula-cql", "kula", "xtask"] {
+        let own = libraries(&format!("--package {package}"));
+        let rebuilt: Vec<&String> = own.difference(&workspace).collect();
+        assert!(rebuilt.is_empty(), "for {package}, crates/features must select the missing features of {rebuilt:#?}");
+    }
+}
+
+#[test]
+fn tests_of_a_crate_do_not_build_the_crates_above_it() {
+    for (package, above) in [
+        ("kula-cql-protocol", "kula-storage "),
+        ("kula-storage", "kula-replica "),
+        ("kula-coordinator", "kula-operator "),
+        ("kula-cql", "kula-node "),
+    ] {
+        let is_built = libraries(&format!("--package {package}")).iter().any(|library| library.starts_with(above));
+        assert!(!is_built, "the tests of {package} depend on {above}");
+    }
 }

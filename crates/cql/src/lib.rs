@@ -1,7 +1,6 @@
 //! The CQL front end: what Cassandra's clients say and hear.
 
 pub mod batch_log;
-pub mod client;
 mod coded;
 mod condition;
 pub mod connection;
@@ -15,15 +14,14 @@ pub mod limits;
 pub mod markers;
 pub mod modify;
 pub mod moment;
-pub mod protocol;
 pub mod refusal;
 pub mod roles;
 pub mod scope;
 pub mod select;
 pub mod service;
 pub mod slices;
-pub mod syntax;
 pub mod system;
 pub mod term;
 
+pub use kula_cql_protocol::{client, protocol, syntax};
 pub use kula_kv::cells;

@@ -1,4 +1,4 @@
-//! Runs whole simulated nodes from seeds; `cargo xtask sim --actors` runs it built for speed.
+//! Runs whole simulated nodes from seeds; `cargo xtask sim --actors` builds and runs it.
 
 use clap::Parser;
 use kula_fault::Mutant;
@@ -25,7 +25,7 @@ struct Arguments {
     /// One seed: its story
     #[arg(long)]
     seed: Option<u64>,
-    /// The bounded form that CI runs; nothing may be missed
+    /// The full size of the series, at which no expected event may be missed
     #[arg(long, conflicts_with = "seed")]
     ci: bool,
     /// Plant mistakes, and see which so many seeds find: many need level 1's faults

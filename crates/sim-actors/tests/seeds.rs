@@ -44,3 +44,13 @@ fn strangers_and_revoked_roles_are_refused_and_the_oracle_notices_if_they_are_no
     assert!(violations(false, false).contains(" answers the "));
     assert!(violations(true, true).contains("more than 30 s after its revocation"));
 }
+
+#[test]
+fn every_run_of_the_corpus_passes() {
+    let failures = kula_sim::corpus::failures(
+        include_str!("../../sim/corpus/seeds.txt"),
+        env!("CARGO_BIN_EXE_kula-sim-actors"),
+        true,
+    );
+    assert!(failures.is_empty(), "{}", failures.concat());
+}

@@ -7,6 +7,7 @@
 pub mod account;
 pub mod client;
 mod client_write;
+pub mod corpus;
 pub mod disk_faults;
 pub mod history;
 mod images;

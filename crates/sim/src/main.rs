@@ -1,4 +1,4 @@
-//! The simulator's command line; `cargo xtask sim` runs it built for speed.
+//! The simulator's command line; `cargo xtask sim` builds and runs it.
 
 use clap::Parser;
 use kula_fault::Mutant;
@@ -36,7 +36,7 @@ struct Arguments {
     /// With --seed: the whole story, nothing left out
     #[arg(long, requires = "seed")]
     whole: bool,
-    /// The bounded form that CI runs: as many seeds as fit its time, and nothing may be missed
+    /// The full size of the series, at which no expected event may be missed
     #[arg(long, conflicts_with_all = ["seed", "minutes"])]
     ci: bool,
     /// End after so many minutes
@@ -119,11 +119,8 @@ static ROWS_AND_TYPES: Series =
     Series { flag: " --rows --types", plan: Plan::with_rows_and_types, ci_seeds: 80, events: &row_clients::MET };
 static MEMBERS: Series = Series { flag: " --members", plan: Plan::with_members, ci_seeds: 300, events: &members::MET };
 
-/// The time that CI gives the run where its machine is quiet.
-const CI_WITHIN: Duration = Duration::from_secs(330);
-/// The goal of CI, and the time that reaching it may take: its machines are shared.
+/// The full size of the main series.
 const CI_GOAL: Goal = Goal { seeds: 1_000, loaded_hours: 100 };
-const CI_AT_MOST: Duration = Duration::from_secs(460);
 /// Seeds with rounds that meet everything in `seals::MET`.
 const SEAL_SEEDS_MIN: u64 = 40;
 /// Interval between the seeds that are run twice. Both runs must make the same history.
@@ -148,24 +145,18 @@ fn many(arguments: &Arguments) -> ExitCode {
         println!("the canary lives: this simulator finds nothing");
         return ExitCode::FAILURE;
     }
-    let within =
-        if arguments.ci { Some(CI_WITHIN) } else { arguments.minutes.map(|minutes| Duration::from_secs(60 * minutes)) };
+    let within = if arguments.ci {
+        Some(Duration::ZERO)
+    } else {
+        arguments.minutes.map(|minutes| Duration::from_secs(60 * minutes))
+    };
     let seeds = if within.is_some() { u64::MAX / 2 } else { arguments.seeds };
-    let goal = arguments.ci.then_some((CI_GOAL, CI_AT_MOST));
+    let goal = arguments.ci.then_some((CI_GOAL, Duration::MAX));
     let (first, threads) = (arguments.first, arguments.threads);
     let suite = Suite { first, seeds, within, goal, twice_one_in: TWICE_ONE_IN, threads };
     let outcome = suite.run(|seed| run(&arguments.plan(seed), false).into());
     let never = [never_met(&outcome), arguments.unmet_of_seals(&outcome)].concat();
     outcome.print(&FaultKind::NAMES, &never, &arguments.command());
-    if goal.is_some_and(|(goal, _)| !goal.is_reached(outcome.seeds, outcome.loaded)) {
-        // Slowness is no failure: the speed of a shared machine says nothing about the code.
-        println!(
-            "\na slow machine: {} seeds and {} loaded hours were wanted within {} s",
-            CI_GOAL.seeds,
-            CI_GOAL.loaded_hours,
-            CI_AT_MOST.as_secs()
-        );
-    }
     if outcome.is_good() && never.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
@@ -191,11 +182,25 @@ const MUTANT_SEEDS: u64 = 120;
 /// Letters of the first violation that are shown.
 const FOUND_SHOWN: usize = 100;
 
+/// The seed that kills a mutant, as `corpus/mutants.txt` stores it.
+fn stored_seed(mutant: Mutant) -> Option<u64> {
+    let name = format!("{mutant:?} ");
+    include_str!("../corpus/mutants.txt").lines().find_map(|line| line.strip_prefix(&name)?.parse().ok())
+}
+
+/// The seed of an attempt, counted from 1. The stored seed changes places with the first, so the others run only if a
+/// change of the code has let the mutant survive it.
+fn seed_of(mutant: Mutant, attempt: u64) -> u64 {
+    match stored_seed(mutant) {
+        Some(stored) if attempt == 1 => stored,
+        Some(stored) if attempt == stored => 1,
+        Some(_) | None => attempt,
+    }
+}
+
 fn mutants(arguments: &Arguments) -> ExitCode {
     if !kula_fault::IS_BUILT_IN {
-        println!(
-            "nothing can be planted in this build: `cargo xtask sim --mutants` makes one with the feature `mutants`"
-        );
+        println!("nothing can be planted in this build: `cargo xtask sim --mutants` makes one with mutants");
         return ExitCode::FAILURE;
     }
     std::panic::set_hook(Box::new(|_| ()));
@@ -203,9 +208,13 @@ fn mutants(arguments: &Arguments) -> ExitCode {
     let (first, step) = arguments.fifth.map_or((0, 1), |number| (number % 5, 5));
     let mutants: Vec<Mutant> = Mutant::ALL.iter().copied().skip(first).step_by(step).filter(wanted).collect();
     let living = AtomicUsize::new(0);
-    let run_one = |mutant, seed| run(&Plan::with_mutant(seed, mutant), false).violations;
+    let run_one = |mutant, attempt| run(&Plan::with_mutant(seed_of(mutant, attempt), mutant), false).violations;
     hunts(&mutants, MUTANT_SEEDS, arguments.threads, run_one, |mutant, found| match found {
-        Some((seed, found)) => {
+        Some((attempt, found)) => {
+            let seed = seed_of(mutant, attempt);
+            if stored_seed(mutant) != Some(seed) {
+                println!("store in crates/sim/corpus/mutants.txt: {mutant:?} {seed}");
+            }
             let found: String = found.chars().take(FOUND_SHOWN).collect();
             println!("{:<24} dies at seed {seed}: {found}", format!("{mutant:?}"));
         }

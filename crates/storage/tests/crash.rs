@@ -262,16 +262,8 @@ fn enumerate(seed: u64, tally: &Tally) -> bool {
 fn every_crash_image_recovers_to_what_was_acknowledged() {
     let wanted = std::env::var("KULA_CRASH_IMAGES").map_or(IMAGES_DEFAULT, |text| text.parse().unwrap());
     let tally = Tally { images: Mutex::default(), wrong: AtomicUsize::new(0), wanted };
-    let threads = std::thread::available_parallelism().map_or(1, |threads| threads.get());
-    std::thread::scope(|scope| {
-        for thread in 0..threads {
-            let tally = &tally;
-            scope.spawn(move || {
-                let seeds = (1u64..).skip(thread).step_by(threads);
-                seeds.take_while(|seed| enumerate(*seed, tally)).count()
-            });
-        }
-    });
+    // One thread takes the seeds in order, so that every run tries the same images.
+    (1u64..).take_while(|seed| enumerate(*seed, &tally)).count();
     let distinct = tally.images.into_inner().unwrap().len();
     let wrong = tally.wrong.into_inner();
     println!("distinct images {distinct}, wrong {wrong}");

@@ -1,6 +1,7 @@
 //! Shared helpers for tests: generators, models and settings, with one module for each crate that they serve. Never a
 //! dependency of production code. Everything is deterministic from a seed, so a failure can be repeated.
 
+pub mod fuzz;
 pub mod lattice;
 
 pub use kula_clock::Random;

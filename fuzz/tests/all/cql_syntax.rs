@@ -10,7 +10,7 @@ use kula_cql::syntax::{parse, split, tokens};
 const FACTOR: usize = 150;
 
 fn statements() -> Vec<Bytes> {
-    let lines = include_str!("../../../crates/cql/testdata/statements.txt").lines();
+    let lines = include_str!("../../../crates/cql-protocol/testdata/statements.txt").lines();
     let statements = lines.filter(|line| !line.is_empty() && !line.starts_with('#')).map(String::from);
     let dense = [
         format!("ALTER TABLE t ADD ({}a b)", "a b<c>,".repeat(2_000)),

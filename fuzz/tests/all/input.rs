@@ -1,6 +1,9 @@
 //! The input of a decoder: an entry of a corpus with some edits, or bytes of any kind.
 
-use bolero::{Driver, ValueGenerator};
+use bolero::{
+    Driver, ValueGenerator,
+    generator::bolero_generator::driver::{ByteSliceDriver, Options},
+};
 use bytes::Bytes;
 use kula_lattice::codec::put_varint;
 use proptest::{
@@ -64,6 +67,16 @@ pub fn samples<T>(strategy: impl Strategy<Value = T>, count: usize) -> Vec<T> {
 
 /// Entries of a corpus, edited.
 pub struct Edited<'a>(pub &'a [Bytes]);
+
+impl Edited<'_> {
+    /// Endless inputs from the seed of the run.
+    pub fn seeded(&self) -> impl Iterator<Item = Input> {
+        /// More than `generate` ever draws for one input.
+        const ENTROPY_BYTES: usize = 320;
+        kula_testkit::fuzz::byte_strings(ENTROPY_BYTES..=ENTROPY_BYTES)
+            .filter_map(|entropy| self.generate(&mut ByteSliceDriver::new(&entropy, &Options::default())))
+    }
+}
 
 impl ValueGenerator for Edited<'_> {
     type Output = Input;

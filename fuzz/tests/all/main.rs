@@ -3,7 +3,7 @@
 //!
 //! An input is a valid encoding with a few edits, or bytes of any kind (`input`). Checksums and MACs are made right
 //! again after the edits where the format is ours to write, so that the decoders behind them are reached too. Inputs
-//! come from bolero: at random here, guided by coverage under `cargo bolero test --package kula-fuzz <target>`. An
+//! come from a seed here, and are guided by coverage under `cargo bolero test --package kula-fuzz <target>`. An
 //! input that once broke a target stays in `testdata/regressions.txt` and runs first.
 
 #![allow(clippy::unwrap_used, reason = "a helper of a test may fail the test")]
@@ -48,10 +48,12 @@ macro_rules! target {
             for regression in $crate::regressions::of(stringify!($name)) {
                 tally.run(&regression, $check);
             }
-            bolero::check!()
-                .with_generator($crate::input::Edited(&corpus))
-                .with_iterations($crate::input::count($share))
-                .for_each(|input: &$crate::input::Input| tally.run(input, $check));
+            let edited = $crate::input::Edited(&corpus);
+            let run = |input: &$crate::input::Input| tally.run(input, $check);
+            #[cfg(fuzzing)]
+            bolero::check!().with_generator(edited).for_each(run);
+            #[cfg(not(fuzzing))]
+            kula_testkit::fuzz::check_each(edited.seeded().take($crate::input::count($share)), run);
             tally.close(stringify!($name));
         }
     };

@@ -1,10 +1,10 @@
-//! Bounds on a decoder's cost: memory by the allocator's count, and time.
+//! Bounds on a decoder's cost: memory by the allocator's count, and the thread's CPU time.
 //!
 //! The allocator counts for the whole process, and targets run beside each other. So a first measurement can only be
 //! too high: what stays within its bound has passed, and what does not is run again while every other target waits.
 
 use crate::{ALLOCATOR, input::Input};
-use kula_clock::{Clock, SystemClock};
+use rustix::time::{ClockId, clock_gettime};
 use stats_alloc::Region;
 use std::{
     cell::Cell,
@@ -17,7 +17,7 @@ use std::{
 
 /// Bytes that any decoder may allocate, however short its input: tables, windows, errors with their texts.
 const BASE_BYTES: usize = 64 << 10;
-/// One decoder with one input takes microseconds; a machine that does something else meanwhile must not fail a test.
+/// One decoder with one input takes microseconds of CPU time, so only runaway work reaches this bound.
 const TIME_MAX: Duration = Duration::from_millis(200);
 const TRIES_ALONE: usize = 5;
 
@@ -27,6 +27,11 @@ static TURN: RwLock<()> = RwLock::new(());
 pub fn shared<T>(work: impl FnOnce() -> T) -> T {
     let _shared = TURN.read().unwrap_or_else(PoisonError::into_inner);
     work()
+}
+
+fn cpu_time() -> Duration {
+    let time = clock_gettime(ClockId::ThreadCPUTime);
+    Duration::from_secs(time.tv_sec.unsigned_abs()) + Duration::from_nanos(time.tv_nsec.unsigned_abs())
 }
 
 /// The cost of one run of a check.
@@ -48,11 +53,11 @@ struct Cost {
 impl Meter {
     /// All that `work` allocates, freed or not, is at most 64 KiB and `factor` bytes for each byte of its input.
     pub fn bounded<T>(&self, input_bytes: usize, factor: usize, work: impl FnOnce() -> T) -> T {
-        let clock = SystemClock::new();
+        let began = cpu_time();
         let region = Region::new(ALLOCATOR);
         let made = work();
         let allocated = region.change().bytes_allocated;
-        let took = clock.mono().0;
+        let took = cpu_time().saturating_sub(began);
         if allocated > BASE_BYTES + factor * input_bytes || took > TIME_MAX {
             self.passed.set(self.passed.get().or(Some(Cost { input_bytes, allocated, took })));
         }
@@ -76,8 +81,7 @@ impl Tally {
         let mut decoded = shared(|| check(input, &meter));
         if meter.passed.get().is_some() {
             let _alone = TURN.write().unwrap_or_else(PoisonError::into_inner);
-            // Another target may still be allocating its input, and the machine may stall. Neither happens on every
-            // try.
+            // Another target may still be allocating its input, but not on every try.
             for _ in 0..TRIES_ALONE {
                 meter = Meter::default();
                 decoded = check(input, &meter);

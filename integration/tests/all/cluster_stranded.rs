@@ -49,6 +49,7 @@ fn data_survives(test: &str, dcs: &[&str], changes: &[&str], before: &str, after
     kula(n1, &format!("keyspace alter m --rf {after}")).unwrap();
     assert_eq!(plan(n1)["outcome"]["copies_after"], 2);
     commit("").unwrap();
+    assert_all_there(n1, "/kv", "quorum", &written);
     wait_moved(n1);
     assert_all_there(n1, "/kv", "all", &written);
     cluster.assert_calm();

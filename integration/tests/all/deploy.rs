@@ -3,7 +3,7 @@
 use crate::harness::Sandbox;
 use std::{fs, path::Path, process::Command};
 
-/// Another process writes the file. A child of another test could inherit it open, and then it cannot be executed.
+/// A shell writes the file, because a descriptor that a child of another test inherits would cause ETXTBSY at its start.
 fn program(file: &Path) {
     fs::create_dir_all(file.parent().unwrap()).unwrap();
     let script = "echo '#!/bin/sh' > \"$0\" && chmod +x \"$0\"";

@@ -26,7 +26,7 @@ pub struct Load<'a> {
 
 const CLIENTS: usize = 8;
 /// The unit of a client's pause between two writes during a fault.
-const PAUSE: Duration = Duration::from_millis(50);
+const PAUSE: Duration = Duration::from_millis(200);
 
 #[derive(Default)]
 pub struct Outcome {
@@ -40,7 +40,7 @@ pub struct Outcome {
     /// Reads that missed a value which was acknowledged before they began.
     pub wrong: Vec<String>,
     pub spans: Vec<Duration>,
-    /// Writes that each client has sent. The keys of the next step continue from here.
+    /// The most writes that a client has sent. The keys of the next step continue from here.
     turns: usize,
 }
 
@@ -52,28 +52,30 @@ impl Load<'_> {
         (outcome, result)
     }
 
-    /// Adds `writes` writes to the outcome, or 16 times as many under `Level::All`. `fault` begins amid the first
-    /// quarter. The middle half is spread over it with growing pauses, and the last quarter follows its end.
+    /// Adds at least `writes` writes to the outcome, or 16 times as many under `Level::All`. `fault` begins amid the first
+    /// half. The clients then go on with pauses for as long as it lasts, and the second half follows its end.
     pub fn step<R>(&self, outcome: &mut Outcome, writes: usize, fault: impl FnOnce() -> R) -> R {
         let scale = sized(1, 16);
-        let (first, turns) = (outcome.turns, (writes * scale).div_ceil(CLIENTS));
+        let (first, half) = (outcome.turns, (writes * scale).div_ceil(2 * CLIENTS));
         let (shared, over) = (&Mutex::new(std::mem::take(outcome)), &(Mutex::new(false), Condvar::new()));
         let (under_way, is_under_way) = sync_channel(CLIENTS);
         let result = std::thread::scope(|scope| {
             for client in 0..CLIENTS {
                 let under_way = under_way.clone();
                 scope.spawn(move || {
-                    for turn in 0..turns {
-                        if turn == turns / 5 {
-                            under_way.send(()).unwrap();
-                        }
-                        let pauses =
-                            u32::try_from(turn.saturating_sub(turns / 4).div_ceil(scale * scale) * (client + 1))
-                                .unwrap();
-                        let pause = if turn < turns * 3 / 4 { PAUSE * pauses } else { Duration::MAX };
-                        drop(over.1.wait_timeout_while(over.0.lock().unwrap(), pause, |is_over| !*is_over));
-                        self.write_and_read(client, first + turn, shared);
+                    let mut turns = first..;
+                    let mut write =
+                        |count| turns.by_ref().take(count).for_each(|turn| self.write_and_read(client, turn, shared));
+                    write(half / 2);
+                    under_way.send(()).unwrap();
+                    write(half - half / 2);
+                    let pause = PAUSE.mul_f64((client + 1) as f64 / scale as f64);
+                    while !*over.1.wait_timeout_while(over.0.lock().unwrap(), pause, |is_over| !*is_over).unwrap().0 {
+                        write(1);
                     }
+                    write(half);
+                    let mut outcome = shared.lock().unwrap();
+                    outcome.turns = outcome.turns.max(turns.start);
                 });
             }
             // Dropped by a failing test too: otherwise the clients would never end.
@@ -82,7 +84,6 @@ impl Load<'_> {
             fault()
         });
         *outcome = std::mem::take(&mut shared.lock().unwrap());
-        outcome.turns += turns;
         outcome.spans.sort_unstable();
         result
     }

@@ -128,6 +128,9 @@ impl Drop for Namespaces {
 
 /// None if the machine gives none. Every level tolerates that, because containers rarely have the privilege.
 pub fn namespaces(home: &Sandbox) -> Option<Namespaces> {
-    let missing = |why| report_skipped(&format!("network namespaces need root, ip and nft ({why})"));
-    Namespaces::new(home, 3).map_err(missing).ok()
+    if let Err(why) = run("unshare", "--net nft list ruleset", "").and_then(|()| run("ip", "netns list", "")) {
+        report_skipped(&format!("network namespaces need root, ip and nft ({why})"));
+        return None;
+    }
+    Some(Namespaces::new(home, 3).unwrap())
 }

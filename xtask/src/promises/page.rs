@@ -1,20 +1,21 @@
 //! The page as it is committed.
 
 use super::{List, Promise, marks::Mark};
-use crate::figures::{Figures, Record};
 use std::collections::BTreeMap;
 
 const HEAD: &str = "# Promises, and what proves them
 
-Made by `cargo xtask promises` from the marks in tests and from what the long chores last reached; do not edit it. A test says what it
-proves by `// Promise: P1` above it. Numbers with `R` are bugs that other systems had (below). Planted mistakes are built into a
-simulated cluster one at a time, and each must be found (`docs/mechanism/simulation.md`).
+An index of tests for contributors. [Guarantees](guarantees.md) has the conditions and exceptions of each promise.
+
+`cargo xtask promises` makes this page from the marks in tests; do not edit it. A test says what it proves by `// Promise: P1` above
+it. Numbers with `R` are bugs that other systems had (below). Mutants are planted in a [simulated cluster](mechanism/simulation.md) one
+at a time, and each must be found.
 ";
 
-pub fn text(list: &List, marks: &[Mark], figures: &Figures) -> String {
+pub fn text(list: &List, marks: &[Mark]) -> String {
     let mut page = HEAD.to_string();
     for promise in &list.promise {
-        page.push_str(&section(promise, marks, figures));
+        page.push_str(&section(promise, marks));
     }
     page.push_str("\n## Not there yet\n\n");
     for later in &list.later {
@@ -27,28 +28,13 @@ pub fn text(list: &List, marks: &[Mark], figures: &Figures) -> String {
             page.push_str(&format!("\n**{}** {}\n{}", bug.number, bug.what, proof_lines(&tests, &mutants)));
         }
     }
-    page.push_str("\n## Last figures\n\nThe last run of each chore that was folded in, with the machine's cores.\n\n");
-    page.push_str("| run | figures | command | commit | date | cores |\n|---|---|---|---|---|---|\n");
-    for (name, record) in figures {
-        let Record { command, commit, date, cores, .. } = record;
-        page.push_str(&format!("| {name} | {} | `{command}` | {commit} | {date} | {cores} |\n", said(record)));
-    }
-    if figures.is_empty() {
-        page.push_str("| none yet | | | | | |\n");
-    }
     page
 }
 
-fn section(promise: &Promise, marks: &[Mark], figures: &Figures) -> String {
-    let Promise { number, title, sentence, .. } = promise;
+fn section(promise: &Promise, marks: &[Mark]) -> String {
+    let Promise { number, title, sentence } = promise;
     let (tests, mutants) = proofs(number, marks);
-    let mut section = format!("\n## {number}: {title}\n\n{sentence}\n\n{}", proof_lines(&tests, &mutants));
-    for name in &promise.figures {
-        if let Some(record) = figures.get(name) {
-            section.push_str(&format!("- Last figures, {name}, {}: {}\n", record.date, said(record)));
-        }
-    }
-    section
+    format!("\n## {number}: {title}\n\n{sentence}\n\n{}", proof_lines(&tests, &mutants))
 }
 
 /// By file: the tests, and the planted mistakes, that carry this number.
@@ -77,9 +63,4 @@ fn proof_lines(tests: &ByFile, mutants: &ByFile) -> String {
         lines.push_str(&format!("- planted, [{file}](../{file}): {}\n", names.join(", ")));
     }
     lines
-}
-
-fn said(record: &Record) -> String {
-    let each = record.figures.iter().map(|(what, figure)| format!("{what} {figure}"));
-    each.collect::<Vec<_>>().join(", ")
 }

@@ -46,7 +46,7 @@ fn cited_in(prose: &str) -> impl Iterator<Item = &str> {
 }
 
 /// `cited` as seen from `folder`, as a path from the root.
-fn resolved(folder: &str, cited: &str) -> String {
+pub fn resolved(folder: &str, cited: &str) -> String {
     let mut path: Vec<&str> = folder.split('/').filter(|part| !part.is_empty()).collect();
     for part in cited.split('/') {
         match part {

@@ -5,6 +5,7 @@ use std::path::Path;
 
 /// Every crate, lowest first, as `docs/architecture.md` lists them.
 pub const CRATES: &[&str] = &[
+    "features",
     "fault",
     "types",
     "clock",
@@ -16,6 +17,7 @@ pub const CRATES: &[&str] = &[
     "disk",
     "net",
     "tls",
+    "cql-protocol",
     "actor",
     "transport",
     "storage",

@@ -5,6 +5,7 @@
 
 mod citations;
 mod layers;
+mod links;
 mod metrics;
 mod pages;
 mod sources;
@@ -51,7 +52,8 @@ pub fn faults(root: &Path) -> anyhow::Result<Vec<Fault>> {
     pages::check(&sources, &mut faults);
     metrics::check(&sources, &mut faults);
     citations::check(&sources, &mut faults);
-    promises::check(root, &sources, &mut faults)?;
+    links::check(&sources, |path| root.join(path).exists(), &mut faults);
+    promises::check(&sources, &mut faults)?;
     Ok(faults)
 }
 

@@ -28,11 +28,7 @@ const RULES: &[Rule] = &[
     Rule { pattern: "unimplemented!(", why: "what is not there is not mentioned as if it were", holds: everywhere },
     Rule { pattern: "#[allow(dead_code", why: "delete it", holds: everywhere },
     Rule { pattern: "#[allow(unused", why: "delete it", holds: everywhere },
-    Rule {
-        pattern: "#[ignore]",
-        why: "an ignored test says why and since when: #[ignore = \"...\"]",
-        holds: everywhere,
-    },
+    Rule { pattern: "#[ignore]", why: "an ignored test says why: #[ignore = \"...\"]", holds: everywhere },
     Rule { pattern: "HashMap::new()", why: "hash maps only through kula_types::Map: a fixed hasher", holds: in_crates },
     Rule { pattern: "actix::", why: "actix only in crates/actor and the actor.rs shells", holds: beyond_shells },
     Rule { pattern: "actix::", why: "a machine is pure", holds: pure },

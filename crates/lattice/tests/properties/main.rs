@@ -21,6 +21,7 @@ mod delta;
 mod digest;
 #[cfg(test)]
 mod extent;
+mod fuzz;
 #[cfg(test)]
 mod laws;
 #[cfg(test)]

@@ -41,7 +41,7 @@ impl Columns {
         if typed.len() != listed.len() {
             return Err(strange(nodes.seed(), format!("{name} has other columns in CQL")));
         }
-        let column = |((listed, kind), typed): ((&Value, Kind), &kula_cql::protocol::Column)| {
+        let column = |((listed, kind), typed): ((&Value, Kind), &kula_cql_protocol::protocol::Column)| {
             let is_frozen = text(listed, "type").starts_with("frozen<");
             let ty = if is_frozen { typed.ty.clone().freeze() } else { typed.ty.clone() };
             Column { name: text(listed, "name"), ty, kind }

@@ -2,7 +2,7 @@
 
 use crate::{Node, RequestError};
 use kula_client::Credentials;
-use kula_cql::{
+use kula_cql_protocol::{
     client::{Blocking, ClientError, Config},
     protocol::{Consistency as Level, ErrorKind},
 };

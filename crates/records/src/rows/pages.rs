@@ -7,7 +7,7 @@ use crate::{
     limits::PAGE_ENTRIES,
     pages::{Entry, Scan},
 };
-use kula_cql::{
+use kula_cql_protocol::{
     client::{ClientError, Options, QueryAnswer},
     protocol::Rows,
 };

@@ -11,7 +11,7 @@ use super::{
 use crate::{Nodes, RequestError, TableName, TransferError};
 use futures::future::join_all;
 use kula_client::{Applied, ClientError as SendError};
-use kula_cql::{
+use kula_cql_protocol::{
     client::{Client, ClientError, Options, Statement},
     protocol::{BoundValue, Values},
 };

@@ -1,4 +1,4 @@
-//! Whole simulated clusters with chosen seeds and plans. `cargo xtask sim --tests` runs them.
+//! Whole simulated clusters with chosen seeds and plans.
 
 mod disks;
 mod scenarios;

@@ -149,3 +149,10 @@ fn a_hint_of_a_table_that_was_dropped_drains() {
     assert!(counts.contains_key("hints kept"), "{counts:?}");
     assert!(counts.contains_key("tables made") && counts.contains_key("hints delivered"), "{counts:?}");
 }
+
+#[test]
+fn every_run_of_the_corpus_passes() {
+    let failures =
+        kula_sim::corpus::failures(include_str!("../../corpus/seeds.txt"), env!("CARGO_BIN_EXE_kula-sim"), false);
+    assert!(failures.is_empty(), "{}", failures.concat());
+}

@@ -1,1 +1,0 @@
-//! Real processes and real clients against the built binary; everything is in `tests/all`.
