@@ -471,11 +471,14 @@ impl Operator {
     /// Refuses copies in a data centre that has no nodes and gets none by the plan: most likely its name is misspelt.
     pub(crate) fn check_datacentres(&self, settings: &KeyspaceSettings) -> Result<(), OperatorError> {
         let ring = self.parts.ring.load();
-        let known: Vec<&str> = ring.datacentres.iter().map(|dc| dc.name.as_str()).collect();
-        let is_planned = |dc: &str| ring.staged.iter().any(|change| change.datacentre() == Some(dc));
-        let is_unknown = |dc: &&String| ring.version > 0 && !known.contains(&dc.as_str()) && !is_planned(dc);
+        let mut known: Vec<&str> = ring.datacentres.iter().map(|dc| dc.name.as_str()).collect();
+        known.extend(ring.staged.iter().filter_map(|change| change.datacentre()));
+        known.sort_unstable();
+        known.dedup();
+        let is_unknown = |dc: &&String| ring.version > 0 && !known.contains(&dc.as_str());
         settings.rf_by_dc.keys().find(is_unknown).map_or(Ok(()), |dc| {
-            let accepts = format!("rf names data centres that have nodes: {}; not {dc:?}", known.join(", "));
+            let accepts =
+                format!("rf names data centres that have nodes or are planned: {}; not {dc:?}", known.join(", "));
             Err(OperatorError::Setting { name: "rf", accepts })
         })
     }

@@ -470,13 +470,16 @@ fn small_disks(stored_bytes: &BTreeMap<String, u64>, free: impl Iterator<Item = 
     free.filter_map(sentence).collect()
 }
 
-/// A warning for each keyspace that names a data centre and loses all its replicas there.
-fn emptied_datacentres(ring: &Ring, next: &Ring) -> Vec<String> {
-    let is_emptied = |dc: &&String| ring.final_owners_in(dc) > 0 && next.final_owners_in(dc) == 0;
+/// A warning for each data centre that a keyspace names, and that the plan leaves with too few nodes for its replicas.
+fn shrunk_datacentres(ring: &Ring, next: &Ring) -> Vec<String> {
     let mut warnings = Vec::new();
     for (keyspace, settings) in &next.keyspaces {
-        let named = settings.rf_by_dc.keys().filter(|dc| settings.rf_after_in(dc) > 0);
-        warnings.extend(named.filter(is_emptied).map(|dc| format!("keyspace {keyspace} loses its replicas in {dc}")));
+        for dc in settings.rf_by_dc.keys() {
+            let (rf, left) = (settings.rf_after_in(dc) as usize, next.final_owners_in(dc));
+            if left < rf.min(ring.final_owners_in(dc)) {
+                warnings.push(format!("keyspace {keyspace} would keep {left} of its {rf} replicas in {dc}"));
+            }
+        }
     }
     warnings
 }
@@ -572,7 +575,7 @@ fn outcome(ring: &Ring, next: &Ring, loads: &BTreeMap<NodeId, u64>, is_up: impl 
     let stranded = ring.stranded_by(next);
     let mut warnings: Vec<String> =
         stranded.iter().map(|keyspace| TransferError::Stranded { keyspace: keyspace.clone() }.to_string()).collect();
-    warnings.extend(emptied_datacentres(ring, next));
+    warnings.extend(shrunk_datacentres(ring, next));
     // A data centre with a single rack gets no warning, because no other placement is possible there.
     let has_racks = |dc: &str| {
         let racks = next.nodes.iter().filter(|node| node.dc == dc && !transfer.leaving.contains(&node.id));
@@ -720,6 +723,9 @@ mod tests {
         facts.keyspaces.insert("m".parse().unwrap(), settings);
         let ring = Ring::new(facts).unwrap().with_staged(to(1, "dc2")).unwrap().with_staged(to(2, "east")).unwrap();
         let planned = outcome(&ring, &ring.begin_transfer(false).unwrap(), &BTreeMap::new(), |_| true);
-        assert_eq!((planned.warnings[0].as_str(), planned.copies_after), ("keyspace m loses its replicas in dc1", 1));
+        assert_eq!(
+            (planned.warnings[0].as_str(), planned.copies_after),
+            ("keyspace m would keep 0 of its 2 replicas in dc1", 1)
+        );
     }
 }

@@ -1,9 +1,9 @@
 //! A data centre is renamed or closed while a keyspace has all its replicas there: the data stays.
 
 use crate::{
-    cluster::{Cluster, Sandboxes, arguments},
+    cluster::{Cluster, Sandboxes, arguments, wait_for},
     cluster_grows::{plan, wait_moved},
-    harness::{Client, Sandbox},
+    harness::{Client, HANG, Sandbox},
     level::sized,
     load::assert_all_there,
 };
@@ -65,4 +65,23 @@ fn a_data_centre_is_renamed_only_together_with_its_keyspaces() {
 fn a_data_centre_is_closed_only_if_its_keyspaces_get_other_replicas() {
     let dcs = ["dc1", "dc2", "dc1", "dc2"];
     data_survives("stranded_close", &dcs, &["plan leave n2", "plan leave n4"], "dc2=2", "dc1=2");
+}
+
+/// A script would go on to switch off nodes that still have the only replicas.
+#[test]
+fn a_commit_that_waits_fails_if_its_transfer_is_aborted() {
+    let sandboxes = Sandboxes::new("stranded_abort", 3);
+    let mut cluster = Cluster::start(&sandboxes);
+    cluster.wait_linked();
+    let n1 = Client::clone(cluster.node(1));
+    kula(&n1, "keyspace alter kv --rf 2").unwrap();
+    // The transfer cannot end while a replica is down.
+    assert!(cluster.stop(3).success());
+    std::thread::scope(|scope| {
+        let commit = scope.spawn(|| kula(&n1, &format!("plan commit --wait --version {}", plan(&n1)["version"])));
+        wait_for("the transfer to begin", HANG, || !plan(&n1)["transfer"].is_null());
+        kula(&n1, "plan abort").unwrap();
+        cluster.restart(3);
+        assert!(commit.join().unwrap().unwrap_err().contains("aborted: "));
+    });
 }

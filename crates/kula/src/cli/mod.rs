@@ -45,7 +45,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use serde::Serialize;
 use std::{path::PathBuf, str::FromStr, time::Duration};
 
-/// Kula: a leaderless, always-writable, replicated store.
+/// Kula: a leaderless, replicated store.
 ///
 /// `kula cluster up 3` starts three nodes on this machine, `kula node` one; the other commands talk to a node, by default
 /// the one at http://127.0.0.1:7080. Any node takes any request.
@@ -144,7 +144,7 @@ pub enum Command {
     /// Follow the events of all nodes, and change log levels
     #[command(subcommand)]
     Log(Log),
-    /// Create, list and show keyspaces
+    /// Create, alter, list and show keyspaces
     #[command(subcommand)]
     Keyspace(Keyspace),
     /// Create, alter, list and show tables

@@ -22,16 +22,24 @@ pub fn run(command: &Plan, global: &Global) -> Result<Verdict, Failure> {
         }
         Plan::Commit { ring, accept_loss, wait } => {
             let commit = json!({ "version": ring, "accept_loss": accept_loss });
+            let before = if *wait { placement(&client).ok() } else { None };
             let begun = client.post_json("/v1/plan/commit", &commit)?;
-            return ended(&client, begun, *wait, global);
+            let moves = !begun["transfer"].is_null();
+            let plan = if *wait { awaited(&client, begun)? } else { begun };
+            // An abort can end a transfer between two polls, so only the result shows it.
+            if moves && before.is_some() && before == placement(&client).ok() {
+                errln!("aborted: the members and the replication are as before (ring {})", plan["version"]);
+                return Ok(Verdict::Error);
+            }
+            return Ok(report(&plan, global));
         }
         Plan::Abort => {
             let begun = client.post_json("/v1/plan/abort", &json!({}))?;
-            return ended(&client, begun, false, global);
+            return Ok(report(&begun, global));
         }
         Plan::Recover { accept_loss } => {
             let begun = client.post_json("/v1/plan/recover", &json!({ "accept_loss": accept_loss }))?;
-            return ended(&client, begun, true, global);
+            return Ok(report(&awaited(&client, begun)?, global));
         }
         Plan::Join { node } => json!({ "change": "join", "node": node }),
         Plan::Leave { node } => json!({ "change": "leave", "node": node }),
@@ -52,10 +60,21 @@ fn plan(client: &Client) -> Result<Value, Failure> {
     client.expect("GET", "/v1/plan", &[], b"")?.json(&client.at)
 }
 
-/// Prints how a transfer began, or waits for its end.
-fn ended(client: &Client, mut plan: Value, waits: bool, global: &Global) -> Result<Verdict, Failure> {
+/// The facts that a transfer changes: the members with their places, and the replication of each keyspace.
+fn placement(client: &Client) -> Result<Vec<Value>, Failure> {
+    let facts = |path: &str, items: &str, keys: &[&str]| {
+        let view: Value = client.expect("GET", path, &[], b"")?.json(&client.at)?;
+        let of_item = |item: &Value| keys.iter().map(|key| item[*key].clone()).collect::<Value>();
+        Ok::<Vec<Value>, Failure>(list(&view[items]).iter().map(of_item).collect())
+    };
+    let members = facts("/v1/ring", "nodes", &["id", "dc", "rack", "weight"])?;
+    Ok([members, facts("/v1/keyspaces", "keyspaces", &["name", "rf", "strategy"])?].concat())
+}
+
+/// The plan after the end of its transfer, whose progress is printed meanwhile.
+fn awaited(client: &Client, mut plan: Value) -> Result<Value, Failure> {
     let mut last = String::new();
-    while waits && !plan["transfer"].is_null() {
+    while !plan["transfer"].is_null() {
         let line = progress(&plan["transfer"]);
         if line != last {
             errln!("{line}");
@@ -64,12 +83,16 @@ fn ended(client: &Client, mut plan: Value, waits: bool, global: &Global) -> Resu
         std::thread::sleep(LOOK_EVERY);
         plan = self::plan(client)?;
     }
+    Ok(plan)
+}
+
+fn report(plan: &Value, global: &Global) -> Verdict {
     match (global.output, plan["transfer"].is_null()) {
         (Output::Json, _) => outln!("{plan}"),
         (Output::Human, true) => outln!("done: ring {}", plan["version"]),
         (Output::Human, false) => outln!("{}\nkula plan show: how far it is", progress(&plan["transfer"])),
     }
-    Ok(Verdict::Ok)
+    Verdict::Ok
 }
 
 fn list(value: &Value) -> &[Value] {
