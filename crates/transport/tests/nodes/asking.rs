@@ -138,7 +138,10 @@ fn an_urgent_frame_overtakes_a_flood_of_bulk() {
         a.connected(2).await;
         let body = Bytes::from(vec![1; 128 << 10]);
         let flood: Vec<_> = (0..250).map(|_| a.send(2, Lane::Bulk, DROP, body.clone(), 5_000)).collect();
-        until(|| !b.seen.lock().unwrap().is_empty()).await;
+        // A poll by timer would let much of the flood pass before the urgent frame is sent.
+        while b.seen.lock().unwrap().is_empty() {
+            tokio::task::yield_now().await;
+        }
         let urgent = a.send(2, Lane::Urgent, ECHO, Bytes::new(), 5_000);
         assert!(urgent.await.is_ok());
         join_all(flood).await;
