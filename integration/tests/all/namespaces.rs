@@ -126,7 +126,7 @@ impl Drop for Namespaces {
     }
 }
 
-/// None if the machine gives none. Every level tolerates that, because containers rarely have the privilege.
+/// Namespaces for three nodes; None without the privilege, which containers rarely have, so every level tolerates it.
 pub fn namespaces(home: &Sandbox) -> Option<Namespaces> {
     if let Err(why) = run("unshare", "--net nft list ruleset", "").and_then(|()| run("ip", "netns list", "")) {
         report_skipped(&format!("network namespaces need root, ip and nft ({why})"));
