@@ -39,9 +39,9 @@ suites_end() {
     [ -z "$beside_pid" ] || kill -- "-$beside_pid" 2>/dev/null || true
     suite_end
     awk -F '\t' -v status="$status" '
-        BEGIN { printf "\n%-64s minutes\n", "suite" }
-        { printf "%-64s %7.1f\n", $2, $1 / 60; all += $1 }
-        END { printf "%-64s %7.1f\n", status == 0 ? "all passed" : "FAILED in the last of these", all / 60 }' "$suites_file"
+        BEGIN { printf "\n%-68s minutes\n", "suite" }
+        { printf "%-68s %7.1f\n", $2, $1 / 60; all += $1 }
+        END { printf "%-68s %7.1f\n", status == 0 ? "all passed" : "FAILED in the last of these", all / 60 }' "$suites_file"
     rm -f "$suites_file" "$beside_log"
     return "$status"
 }
