@@ -425,7 +425,7 @@ impl Operator {
         timeout: Duration,
     ) -> Result<KeyspaceView, OperatorError> {
         let (name, settings) = command.checked()?;
-        self.check_datacentres(&settings)?;
+        self.check_datacentres(&settings, &[])?;
         let command = |catalog: &Catalog, reply| {
             catalog.tell(kula_catalog::CreateKeyspace { name: name.clone(), settings, reply })
         };
@@ -444,7 +444,7 @@ impl Operator {
         let ring = self.parts.ring.load();
         let before = ring.settings(&name).cloned().unwrap_or_default();
         let mut settings = command.applied_to(before.clone())?;
-        self.check_datacentres(&settings)?;
+        self.check_datacentres(&settings, &ring.staged)?;
         // A data centre that exists only in the plan must leave the settings again if the plan is cleared.
         let names_planned = settings.rf_by_dc.keys().any(|name| ring.datacentres.iter().all(|dc| dc.name != *name));
         if names_planned || kula_ring::moves_data(&ring, &before, &settings) {
@@ -468,17 +468,22 @@ impl Operator {
         self.keyspace(name.as_str())
     }
 
-    /// Refuses copies in a data centre that has no nodes and gets none by the plan: most likely its name is misspelt.
-    pub(crate) fn check_datacentres(&self, settings: &KeyspaceSettings) -> Result<(), OperatorError> {
+    /// Refuses copies in a data centre that has no nodes and gets none by `planned`: most likely its name is misspelt.
+    pub(crate) fn check_datacentres(
+        &self,
+        settings: &KeyspaceSettings,
+        planned: &[kula_placement::StagedChange],
+    ) -> Result<(), OperatorError> {
         let ring = self.parts.ring.load();
         let mut known: Vec<&str> = ring.datacentres.iter().map(|dc| dc.name.as_str()).collect();
-        known.extend(ring.staged.iter().filter_map(|change| change.datacentre()));
+        known.extend(planned.iter().filter_map(|change| change.datacentre()));
         known.sort_unstable();
         known.dedup();
         let is_unknown = |dc: &&String| ring.version > 0 && !known.contains(&dc.as_str());
         settings.rf_by_dc.keys().find(is_unknown).map_or(Ok(()), |dc| {
+            let or_planned = if planned.is_empty() { "" } else { " or are planned" };
             let accepts =
-                format!("rf names data centres that have nodes or are planned: {}; not {dc:?}", known.join(", "));
+                format!("rf names data centres that have nodes{or_planned}: {}; not {dc:?}", known.join(", "));
             Err(OperatorError::Setting { name: "rf", accepts })
         })
     }

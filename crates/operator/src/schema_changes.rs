@@ -55,7 +55,7 @@ impl Operator {
     pub async fn change_schema(&self, change: Change, timeout: Duration) -> Result<(), OperatorError> {
         match change {
             Change::CreateKeyspace { name, settings } => {
-                self.check_datacentres(&settings)?;
+                self.check_datacentres(&settings, &[])?;
                 self.ask_catalog(|catalog, reply| catalog.tell(CreateKeyspace { name, settings, reply }), timeout).await
             }
             Change::AlterKeyspace { name, settings } => self.replace_settings(name, settings, timeout).await,
@@ -127,8 +127,8 @@ impl Operator {
         settings: KeyspaceSettings,
         timeout: Duration,
     ) -> Result<(), OperatorError> {
-        self.check_datacentres(&settings)?;
         let ring = self.parts().ring.load();
+        self.check_datacentres(&settings, &ring.staged)?;
         let unknown = || OperatorError::UnknownKeyspace { keyspace: name.to_string() };
         let before = ring.settings(&name).ok_or_else(unknown)?;
         let wanted = settings.replication();

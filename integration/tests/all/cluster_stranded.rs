@@ -36,6 +36,8 @@ fn data_survives(test: &str, dcs: &[&str], changes: &[&str], before: &str, after
     for change in changes {
         kula(n1, change).unwrap();
     }
+    let refusal = kula(n1, "keyspace create early --rf east=2").unwrap_err();
+    assert!(refusal.contains("data centres that have nodes"), "a planned data centre has none yet: {refusal}");
     let commit = |flags: &str| kula(n1, &format!("plan commit --version {}{flags}", plan(n1)["version"]));
     for flags in ["", " --accept-loss"] {
         let refusal = commit(flags).unwrap_err();
@@ -80,6 +82,7 @@ fn a_commit_that_waits_fails_if_its_transfer_is_aborted() {
     std::thread::scope(|scope| {
         let commit = scope.spawn(|| kula(&n1, &format!("plan commit --wait --version {}", plan(&n1)["version"])));
         wait_for("the transfer to begin", HANG, || !plan(&n1)["transfer"].is_null());
+        kula(&n1, "keyspace create meanwhile --rf 2").unwrap();
         kula(&n1, "plan abort").unwrap();
         cluster.restart(3);
         assert!(commit.join().unwrap().unwrap_err().contains("aborted: "));

@@ -27,7 +27,10 @@ pub fn run(command: &Plan, global: &Global) -> Result<Verdict, Failure> {
             let moves = !begun["transfer"].is_null();
             let plan = if *wait { awaited(&client, begun)? } else { begun };
             // An abort can end a transfer between two polls, so only the result shows it.
-            if moves && before.is_some() && before == placement(&client).ok() {
+            if moves && before.is_some_and(|before| placement(&client).is_ok_and(|after| after.is_as(&before))) {
+                if global.output == Output::Json {
+                    outln!("{plan}");
+                }
                 errln!("aborted: the members and the replication are as before (ring {})", plan["version"]);
                 return Ok(Verdict::Error);
             }
@@ -61,14 +64,28 @@ fn plan(client: &Client) -> Result<Value, Failure> {
 }
 
 /// The facts that a transfer changes: the members with their places, and the replication of each keyspace.
-fn placement(client: &Client) -> Result<Vec<Value>, Failure> {
+struct Placement {
+    members: Vec<Value>,
+    /// Each entry begins with the keyspace's name.
+    keyspaces: Vec<Value>,
+}
+
+impl Placement {
+    /// A keyspace that was created or dropped meanwhile is no sign of a transfer.
+    fn is_as(&self, before: &Placement) -> bool {
+        let is_altered = |now: &Value| before.keyspaces.iter().any(|then| then[0] == now[0] && then != now);
+        self.members == before.members && !self.keyspaces.iter().any(is_altered)
+    }
+}
+
+fn placement(client: &Client) -> Result<Placement, Failure> {
     let facts = |path: &str, items: &str, keys: &[&str]| {
         let view: Value = client.expect("GET", path, &[], b"")?.json(&client.at)?;
         let of_item = |item: &Value| keys.iter().map(|key| item[*key].clone()).collect::<Value>();
         Ok::<Vec<Value>, Failure>(list(&view[items]).iter().map(of_item).collect())
     };
     let members = facts("/v1/ring", "nodes", &["id", "dc", "rack", "weight"])?;
-    Ok([members, facts("/v1/keyspaces", "keyspaces", &["name", "rf", "strategy"])?].concat())
+    Ok(Placement { members, keyspaces: facts("/v1/keyspaces", "keyspaces", &["name", "rf", "strategy"])? })
 }
 
 /// The plan after the end of its transfer, whose progress is printed meanwhile.
