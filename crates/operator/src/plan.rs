@@ -6,7 +6,7 @@ use kula_gossip::{Membership, PeerView};
 use kula_placement::{KeyspaceSettings, Phase, Replication, Ring, RingNode, StagedChange, TokenRange, TransferError};
 use kula_ring::{Commit, RingChange, RingError};
 use kula_types::{Name, NodeId};
-use kula_wire::verbs::status::{AskPlainBytes, Health, NodeView};
+use kula_wire::verbs::status::{AskPlainBytes, NodeView};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -253,8 +253,7 @@ impl Operator {
     }
 
     pub(crate) fn is_up(&self, node: NodeId) -> bool {
-        let membership = self.parts().gossip.membership().load();
-        node == self.parts().me || membership.get(node).is_some_and(|view| health(view) == Health::Up)
+        is_up_in(&self.parts().gossip.membership().load(), node)
     }
 
     /// The view of each member that answers.
@@ -638,6 +637,11 @@ fn outcome(ring: &Ring, next: &Ring, loads: &BTreeMap<NodeId, u64>, is_up: impl 
     }
 }
 
+/// A slow node counts as up: it must neither be given up as lost nor hold up a command.
+fn is_up_in(membership: &Membership, node: NodeId) -> bool {
+    node == membership.me || membership.get(node).is_some_and(|view| health(view).is_heard())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -683,11 +687,10 @@ mod tests {
         assert!(planned.warnings.iter().any(|warning| warning.contains(&named)), "{:?}", planned.warnings);
     }
 
-    #[test]
-    fn nothing_is_planned_while_a_member_could_not_read_it() {
+    /// The view of n1, in which n2 has this state and an older release.
+    fn membership_with(ring: &Ring, state_of_n2: kula_gossip::State) -> Membership {
         use kula_gossip::{FactKey, RingFact};
         use kula_wire::verbs::{gossip::About, link::Introduction};
-        let ring = ring(3);
         let view = |node: &RingNode| {
             let RingNode { id, name, address, dc, rack, weight } = node.clone();
             let (cluster, cluster_name, life) = (Some(ring.cluster), ring.name.clone(), kula_types::Life(1));
@@ -705,10 +708,23 @@ mod tests {
             let mut view = PeerView::up(introduction, About { http_address: String::new(), dc, rack, weight });
             view.facts.insert(FactKey::RING, RingFact { version: 1, cluster: ring.cluster }.to_bytes());
             view.facts.extend((node.name != "n2").then(|| (FactKey::FORMAT, vec![ring.format].into())));
-            view.state = if node.name == "n2" { kula_gossip::State::Down } else { view.state };
+            view.state = if node.name == "n2" { state_of_n2 } else { view.state };
             (id, view)
         };
-        let membership = Membership { me: id(1), cut_off: false, nodes: ring.nodes.iter().map(view).collect() };
+        Membership { me: id(1), cut_off: false, nodes: ring.nodes.iter().map(view).collect() }
+    }
+
+    #[test]
+    fn a_slow_member_is_up() {
+        use kula_gossip::State::{Down, Slow, Suspect, Up};
+        let is_up = |state| is_up_in(&membership_with(&ring(3), state), id(2));
+        assert_eq!([Up, Slow, Suspect, Down].map(is_up), [true, true, false, false]);
+    }
+
+    #[test]
+    fn nothing_is_planned_while_a_member_could_not_read_it() {
+        let ring = ring(3);
+        let membership = membership_with(&ring, kula_gossip::State::Down);
         let check = |change| check_releases(&ring, &RingChange::Stage(change), &membership);
         let refusal = check(StagedChange::Leave { node: id(3) }).unwrap_err().to_string();
         assert!(refusal.contains("the release of n2 reads only older ones"), "{refusal}");
