@@ -27,8 +27,7 @@ pub const STRAGGLERS_BYTES_MAX: usize = 32 << 20;
 /// New dates that one write may get: one for each owner that holds something later, and as many again in case that
 /// tables are flushed meanwhile.
 pub const REDATED_MAX: u32 = 8;
-/// The share of `REDATED_MAX` in which a write that its driver dated is raised only just above what an owner holds.
-/// Further dates are the cluster's time, so that a write of a row that others keep writing comes to an end.
+#[deprecated = "a driver's timestamp is never raised"]
 pub const RAISED_LEAST_MAX: u32 = REDATED_MAX / 2;
 /// Wait before a hint is sent again to a hand-off that was busy.
 pub const HINT_RETRY: Duration = Duration::from_millis(100);
@@ -94,8 +93,7 @@ pub const REFUSAL_LINGER: Duration = Duration::from_millis(50);
 /// Longest search for an earlier try of a write that is not repeated before the write. After a longer one, be it that owners
 /// are slow or that this process stood still, another try may have been answered. Clients seldom try again sooner.
 pub const SEARCH_SLOW: Duration = Duration::from_millis(20);
-/// Longest wait of a search of all nodes for more answers than the level asks for. A healthy owner answers within a few
-/// milliseconds, and one that hangs stays within reach for seconds.
+#[deprecated = "a search asks only as many replicas as its level needs"]
 pub const SEARCH_ALL_MAX: Duration = Duration::from_millis(200);
 /// Time after which a write that is sent again is searched for first, for the same reason.
 pub const SEARCH_VALID: Duration = Duration::from_millis(500);

@@ -17,7 +17,6 @@ use crate::{
     scan::Scanning,
     speed::Speeds,
     turn::{Pending, Turn},
-    write::Writing,
 };
 use kula_actor::Reply;
 use kula_clock::Hlc;
@@ -221,7 +220,7 @@ impl Machine {
             }
             None => {
                 let request = self.next_request();
-                self.turn(view, request, effects, |turn| Writing::begin(turn, write, times));
+                self.turn(view, request, effects, |turn| crate::write::begin(turn, write, times));
             }
         }
     }

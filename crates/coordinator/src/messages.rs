@@ -59,16 +59,12 @@ pub enum DeltaKind {
     Announcement(OpId),
 }
 
-/// A date that the client gives to a write. It is refused if it lies more than `CLIENT_AHEAD_MAX` ahead of the cluster's
-/// time.
+/// A client's timestamp. It is stored as given, even if the write is never seen because of it. Only a context raises it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ClientDate {
-    /// Stays as given, even if the write is never seen because of it (`Kula-Timestamp`, CQL's `USING TIMESTAMP`).
+    /// `Kula-Timestamp`, which is refused in another unit, or more than `CLIENT_AHEAD_MAX` ahead of the cluster's time.
     Fixed(Timestamp),
-    /// The time that a driver sends with a request, and again with each retry. It also identifies the write: the same
-    /// changes with the same date are one write, however often they are sent within `REQUEST_KEPT`. The date is raised
-    /// if the write would otherwise lose to one that was acknowledged before it began. At levels where two requests need
-    /// not share an owner it is like `Fixed`, unless a truncate would hide the write.
+    /// The timestamp that a CQL driver sends with a request, and again with each retry.
     OfRequest(Timestamp),
 }
 

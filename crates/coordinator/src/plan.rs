@@ -69,8 +69,6 @@ pub(crate) struct Owner {
     /// Whether gossip suspected the node while its answer was awaited. The answer may still come.
     pub suspected: bool,
     pub hint: Hint,
-    /// Number of hints for earlier dates of this write that hand-off has not answered yet.
-    old_hints: u32,
 }
 
 /// The state of the hint for an owner.
@@ -396,32 +394,7 @@ impl Owner {
             repaired: false,
             suspected: false,
             hint: Hint::None,
-            old_hints: 0,
         }
-    }
-
-    /// Resets the state, because the write has a new date: answers of this node and of hand-off to the old one do not
-    /// count.
-    pub fn start_over(&mut self) {
-        self.old_hints += u32::from(self.hint == Hint::Asked);
-        self.hint = Hint::None;
-        self.retry = None;
-        if !matches!(self.outcome, ReplicaOutcome::Unreachable) {
-            self.outcome = ReplicaOutcome::NotAsked;
-        }
-    }
-
-    /// Takes over the hint's state from the plan under the old ring: the mutation is the same, and so is its hint.
-    pub fn keep_hint_of(&mut self, old: &Owner) {
-        (self.hint, self.old_hints) = (old.hint, old.old_hints);
-    }
-
-    /// Whether an answer of hand-off belongs to an earlier date of the write. Hand-off answers in order, so those come
-    /// first.
-    pub fn was_of_old_date(&mut self) -> bool {
-        let was = self.old_hints > 0;
-        self.old_hints = self.old_hints.saturating_sub(1);
-        was
     }
 
     /// Records a send. From now on only the answer to this send counts.

@@ -2,13 +2,13 @@
 //! n2 meanwhile.
 
 use crate::{
-    Applied, CoordinatorError, Write, WriteAnswer,
+    ClientDate, CoordinatorError, Write, WriteAnswer,
     fixture::{Coordinator, Double, answered, node, put, ring, shown, table},
     machine::{Effect, Event, HintAnswer},
 };
-use kula_lattice::{Join, OpId, Partition};
+use kula_lattice::{Join, Mutation, OpId, Partition};
 use kula_placement::ReadRepair;
-use kula_replica::{Op, ReplicaError};
+use kula_replica::Op;
 use kula_types::Timestamp;
 use std::{collections::VecDeque, time::Duration};
 
@@ -73,7 +73,11 @@ impl Owners {
         other.advance(Duration::from_millis(60));
         let (_, effects) = other.write(request(table));
         let WriteAnswer { context, .. } = self.serve(&mut other, effects);
-        let (_, effects) = other.write(Write { context, ..put(table, "k", "new") });
+        let (_, effects) = other.write(Write {
+            context: context.filter(|_| table != "lww"),
+            op_id: Some(OpId([9; 16])),
+            ..put(table, "k", "new")
+        });
         self.serve(&mut other, effects);
     }
 }
@@ -121,28 +125,42 @@ fn a_write_that_its_node_held_up_in_its_search_undoes_nothing() {
     }
 }
 
-/// n2 refuses the date, and gets the write by a repair before the coordinator searches.
+/// n1's clock is ahead, and its write reaches a replica only after the retry was replaced.
+// Promise: P2
 #[test]
-fn the_record_of_an_owner_that_refused_the_date_does_not_settle_it() {
-    for is_n3_away in [true, false] {
-        let mut coordinator = Coordinator::new(1, 1, 0, ring(1, 3, 3, ReadRepair::Blocking));
-        if is_n3_away {
-            coordinator.unreachable.insert(node(3));
-        }
+fn an_attempt_with_a_fast_clock_undoes_nothing_wherever_it_is_held_up() {
+    for round_trips in 0..4 {
+        let mut held_up = Coordinator::new(1, 1, 0, ring(1, 3, 3, ReadRepair::Blocking));
+        held_up.advance(Duration::from_secs(30));
         let mut owners = Owners::default();
-        let (_, effects) = coordinator.write(request("lww"));
-        let found_nothing = owners.answers(effects);
-        let sent = deliver(&mut coordinator, found_nothing);
-        let refusal = sent.iter().find_map(|effect| match effect {
-            Effect::Send { to, tag, .. } if *to == node(2) => Some(Event::Replied {
-                tag: *tag,
-                answer: answered(Err(ReplicaError::Outranked { date: Timestamp::MAX })),
-            }),
-            _ => None,
-        });
-        owners.answers(sent);
-        let search = coordinator.step(refusal.unwrap());
-        let failure = owners.outcome(&mut coordinator, search).err().map(|error| error.applied());
-        assert_eq!(failure, is_n3_away.then_some(Applied::Unknown));
+        let (_, mut effects) = held_up.write(request("lww"));
+        for _ in 0..round_trips {
+            effects = deliver(&mut held_up, owners.answers(effects));
+        }
+        owners.retry_and_replace("lww");
+        owners.serve(&mut held_up, effects);
+        assert_eq!(owners.values("lww"), ["new"], "after {round_trips} round trips");
     }
+}
+
+/// A repair cannot be refused, so no replica may ever hold the write with a timestamp that is too low.
+#[test]
+fn no_mutation_of_an_attempt_lies_below_an_acknowledged_write() {
+    let mut coordinator = Coordinator::new(1, 1, 0, ring(1, 3, 3, ReadRepair::Blocking));
+    let (mut owners, ahead) = (Owners::default(), Timestamp::from_micros(coordinator.wall + 9_000_000).unwrap());
+    let (_, effects) =
+        coordinator.write(Write { timestamp: Some(ClientDate::Fixed(ahead)), ..put("lww", "k", "ahead") });
+    owners.serve(&mut coordinator, effects);
+    owners.replicas[0].partitions.clear();
+    coordinator.unreachable.insert(node(3));
+    let (_, mut effects) = coordinator.write(request("lww"));
+    while !effects.is_empty() {
+        for effect in &effects {
+            if let Effect::Send { op: Op::Apply { mutation, .. }, .. } = effect {
+                assert!(Mutation::decode(mutation).unwrap().delta.date() > Some(ahead));
+            }
+        }
+        effects = deliver(&mut coordinator, owners.answers(effects));
+    }
+    assert_eq!(owners.values("lww"), ["old"]);
 }

@@ -90,8 +90,7 @@ fn is_answered(effects: &[Effect]) -> bool {
 fn no_new_write_reaches_below_an_opened_round_even_with_a_clock_that_lags() {
     let mut cluster = Cluster::new();
     cluster.advance(Seal { opened: horizon(), ..Seal::default() });
-    let of_driver = Write { timestamp: Some(ClientDate::OfRequest(at(WALL_START))), ..put("lww", "b", "v") };
-    for write in [put("default", "a", "v"), put("lww", "a", "v"), of_driver] {
+    for write in [put("default", "a", "v"), put("lww", "a", "v")] {
         cluster.write(write).unwrap();
         assert!(!cluster.applied[0].0.delta.reaches_below(horizon().unwrap()), "{:?}", cluster.applied[0]);
     }
@@ -120,6 +119,19 @@ fn a_retry_from_before_the_fence_is_never_sent_and_done_once_enough_owners_have_
     assert!(matches!(cluster.write(request()), Err(CoordinatorError::Timeout { acked: 1, .. })));
     cluster.advance(Seal { sealed: horizon(), ..Seal::default() });
     assert!(cluster.write(request()).is_ok() && cluster.applied.is_empty());
+}
+
+#[test]
+fn a_retry_that_finds_only_an_announcement_from_before_a_round_is_unknown() {
+    let mut cluster = Cluster::new();
+    let request = || Write { op_id: Some(OpId([1; 16])), ..put("lww", "k", "v") };
+    cluster.write(request()).unwrap();
+    for partition in cluster.owners.iter_mut().flat_map(|owner| owner.partitions.values_mut()) {
+        partition.rows.retain(|row, _| row.as_bytes() != [1; 16]);
+    }
+    cluster.advance(Seal { opened: horizon(), ..Seal::default() });
+    assert!(matches!(cluster.write(request()), Err(CoordinatorError::Timeout { .. })));
+    assert!(cluster.applied.iter().all(|(mutation, _)| mutation.delta.rows.is_empty()));
 }
 
 #[test]

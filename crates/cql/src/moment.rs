@@ -68,8 +68,8 @@ impl Moment {
         self.timeuuid_at(2 * YEAR_2010_TICKS - i128::from(self.now.micros()) * 10 + i128::from(self.next()))
     }
 
-    /// The id of an element of a list that replaces the one before. A driver's retry gets the same ids, or coordinators would
-    /// take it for a new write and date it above later ones. The ids lie between those of prepended and of appended elements.
+    /// The id of an element of a list that replaces the one before. A driver's retry gets the same ids, so the elements
+    /// stay in front of those appended since. The ids lie between those of prepended and of appended elements.
     pub(crate) fn replacing_timeuuid(&self) -> Uuid {
         // A request that has made a random id differs from its retry anyway, and its elements must keep their order.
         let Some(requested) = self.requested.filter(|_| self.made.get() == 0) else { return self.timeuuid() };

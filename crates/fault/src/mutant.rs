@@ -201,8 +201,8 @@ list! {
         LastChangeLost,
         /// The date that a client gave to a single change is not checked.
         DateOfChangeUnchecked,
-        /// A driver's time is never raised, so a write is lost to one that was acknowledged before.
-        DriverDateKept,
+        /// A write with an Idempotency-Key takes its timestamp from the clock alone, and is lost to an earlier one.
+        KeyedWriteReadsNothing,
         /// A driver's retry is raised like a new write, and brings back a value that was replaced.
         DriverRetryRaised,
         // crdt

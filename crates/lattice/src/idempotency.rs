@@ -10,7 +10,7 @@
 //! no value.
 
 use crate::{
-    Body, Cell, CellId, Lww, Mutation, OpId, Partition, Row, SortedMap,
+    Body, Cell, CellId, Lww, Mutation, OpId, Partition, Row, Slice, SortedMap,
     codec::encode_partition,
     limits::{OPERATION_KEPT, RECORD_BYTES_MAX, REQUEST_KEPT},
 };
@@ -46,6 +46,26 @@ pub enum RecordedWrite {
 /// The row of an operation in `TABLE`.
 pub fn row(id: OpId) -> ClusteringKey {
     ClusteringKey::copy_from(&id.0)
+}
+
+/// The rows of an operation and of its announcements in `TABLE`.
+pub fn rows(id: OpId) -> Slice {
+    Slice::row(row(id)).hull(&Slice::row(row(id.announced())))
+}
+
+impl OpId {
+    /// The id under which this operation's announcements are recorded. Its row is adjacent, so one read finds both.
+    #[must_use]
+    pub const fn announced(mut self) -> OpId {
+        self.0[15] ^= 1;
+        self
+    }
+}
+
+/// The delta by which an attempt of an operation reserves a timestamp (ADR 0026). The marker is expired, so a seal purges it.
+pub fn announcement(key: Key, id: OpId) -> Partition {
+    let marker = Some(marker(key, Some(key.ts()), Some(id.announced())));
+    Partition { statics: Some(Box::new(Row { marker, ..Row::default() })), ..Partition::default() }
 }
 
 /// Searches the record of an operation in a partition of `TABLE`.
@@ -85,7 +105,7 @@ pub fn marker(key: Key, exp: Option<Timestamp>, id: Option<OpId>) -> Lww {
     Lww { key, exp, body: Body::Full(body) }
 }
 
-/// First bytes of the id of a driver's request. The hash of an Idempotency-Key begins so once in four billion times.
+/// First bytes of the id that release 0.1.0 gives to a driver's request. The hash of an Idempotency-Key begins so once in four billion times.
 const OF_REQUEST: [u8; 4] = *b"cql\0";
 
 /// The id of a driver's request, which is known by what it writes to which table: the same on every node. The table is a
@@ -177,6 +197,11 @@ impl Mutation {
 }
 
 impl Partition {
+    /// The highest timestamp that an attempt has reserved in this partition.
+    pub fn announced(&self) -> Option<Timestamp> {
+        Some(self.statics.as_ref()?.marker.as_ref()?.key.ts())
+    }
+
     /// Drops the records that have expired, from a partition of `TABLE` that was compacted.
     pub fn forget_expired(&mut self) {
         self.rows.retain(|_, row| row.marker.as_ref().is_some_and(|marker| marker.body != Body::STUB));

@@ -1,7 +1,6 @@
 //! The mutation: a delta of one partition with its table, key and id. Mutations are sent, logged, hinted and applied.
 
 use crate::{Lww, Partition, Row};
-use kula_fault::{Mutant, planted};
 use kula_types::{Dot, Key, PartitionKey, TableId, Timestamp, Token};
 use std::mem;
 
@@ -47,9 +46,6 @@ impl Mutation {
         let Partition { floor, statics, ranges, rows } = &mut self.delta;
         floor.iter_mut().for_each(redate);
         *ranges = mem::take(ranges).map(redated);
-        if planted(Mutant::RangeKeepsOldDate) {
-            *ranges = mem::take(ranges).map(|_| Key::delete_at(old_date));
-        }
         statics.iter_mut().for_each(|row| redate_row(row));
         rows.iter_mut().for_each(|(_, row)| redate_row(row));
         Mutation { mid, previous, ..self }

@@ -48,8 +48,8 @@ pub struct KeyState {
     pub sealed: Option<Horizon>,
     /// The tombstones that an owner had when a seal passed them: no owner may show what they hide, purged or not.
     pub sealed_tombstones: Partition,
-    /// The mutations whose records a read repair has brought to another owner.
-    pub recorded_by_repair: BTreeSet<Dot>,
+    /// The join of the announcements of writes with an Idempotency-Key, which have no value.
+    pub announced: Partition,
 }
 
 pub struct SentMutation {
@@ -153,6 +153,15 @@ impl Oracle {
 
     /// `dated`: the machine whose clock dated it just now, and what that clock shows, if the node could not be mistaken.
     pub fn mutation_sent(&mut self, dated: Option<(usize, Option<i64>)>, operation: usize, mutation: &Mutation) {
+        let is_of_register = self.tables.get(&mutation.table).is_some_and(|table| table.is_simple());
+        if is_of_register && mutation.delta.announced().is_some() {
+            let announcement = Partition { statics: mutation.delta.statics.clone(), ..Partition::default() };
+            if announcement == mutation.delta {
+                let state = self.keys.entry((mutation.table, mutation.key.clone())).or_default();
+                state.announced.join(announcement.clone());
+                return state.sent.join(announcement);
+            }
+        }
         *self.sends.entry(operation).or_default() += 1;
         self.last_sent.insert(operation, mutation.mid);
         let state = self.keys.entry((mutation.table, mutation.key.clone())).or_default();

@@ -34,7 +34,7 @@ impl KeyState {
 
     fn includes_under_seal(&self, held: &Partition, part: &Partition) -> bool {
         let Some(sealed) = self.sealed else { return false };
-        let mut restored = held.clone();
+        let mut restored = joined(held, &tombstones_below(&self.announced, sealed));
         self.mutations.iter().for_each(|sent| restored.join(tombstones_below(&sent.delta, sealed)));
         holds_the_same(&self.purged(&joined(&restored, part)), &self.purged(&restored))
     }

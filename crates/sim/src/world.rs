@@ -492,7 +492,6 @@ impl World {
             }
             Observation::Repaired { mutation } => {
                 self.trace.count("repairs sent");
-                crate::row_clients::repaired(self, &mutation);
                 self.trace.line(self.now, || format!("n{name} repairs {}", brief(&mutation)));
             }
             Observation::HintKept { target, mutation } => {

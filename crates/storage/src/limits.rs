@@ -54,6 +54,8 @@ pub const SLICE_ROWS_MAX: usize = 10_000;
 pub const WIDE_BYTES: usize = 256 << 10;
 /// Most rows that are read to find out whether something hides a write. The shard's thread waits meanwhile.
 pub const OUTRANK_ROWS_MAX: usize = 256;
+/// Largest rise of a write's timestamp for rows that were not read: about the difference between synchronised clocks.
+pub const OUTRANK_GUESS_MAX: Duration = Duration::from_millis(10);
 
 /// First and longest delay before a flush is repeated after the disk was full.
 pub const FLUSH_RETRY_MIN: Duration = Duration::from_millis(250);

@@ -26,15 +26,15 @@ use kula_placement::ReadRepair;
 use kula_replica::{Op, Origin, Outcome, ReplicaError, Wanted};
 use kula_schema::TableKind;
 use kula_types::{Dot, Mono, NodeId, Seal, Timestamp};
-pub(crate) use purpose::{EntryRead, Found, Purpose, RowsOptions, RowsPage};
+pub(crate) use purpose::{Continuation, EntryRead, Found, Purpose, RowsOptions, RowsPage};
 use std::time::Duration;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stage {
     /// One owner was asked for data, the others for digests.
     Asking,
-    /// All owners are asked for data, because digests differed, fallbacks take part, the reader knows more than the
-    /// owners that answered, or a search asks every node.
+    /// All owners are asked for data, because digests differed, fallbacks take part, or the reader knows more than the
+    /// owners that answered.
     Widened,
     /// Owners that lacked a part of the join were sent it.
     Repairing,
@@ -74,7 +74,6 @@ pub(crate) struct Reading {
     joined: Partition,
     /// As in `Found`.
     recorded_by: u32,
-    recorders: Vec<usize>,
     /// By owner: its state without the bodies of siblings, including repairs sent to it. Empty if no repair is needed.
     theirs: Vec<Option<Partition>>,
     /// Siblings whose bodies are being fetched, in dot order, and the owners that can still be asked for them.
@@ -111,7 +110,11 @@ impl Reading {
         let visible_at = match &purpose {
             Purpose::Entry { entry, .. } => entry.visible_at,
             Purpose::Rows { page, .. } => page.options.visible_at,
-            Purpose::Answer { .. } | Purpose::Context(_) | Purpose::FindRecord { .. } | Purpose::Rest => wall,
+            Purpose::Answer { .. }
+            | Purpose::Context(_)
+            | Purpose::FindRecord { .. }
+            | Purpose::Highest { .. }
+            | Purpose::Rest => wall,
         };
         turn.speeds.earn();
         let mut order = turn.speeds.order(now, me, plan.owners.iter().map(|owner| owner.node));
@@ -121,7 +124,6 @@ impl Reading {
             let owner = &plan.owners[*owner];
             (owner.stands_for.is_some(), !plan.is_in_all_sets(owner))
         });
-        let asks_all = purpose.all_until().is_some();
         // Each owner's page ends elsewhere, so digests of them say nothing.
         let is_paged = purpose.limit() != SliceLimit::NONE;
         let bytes = if let Purpose::Rows { page, .. } = &purpose { page.held_bytes } else { 0 };
@@ -130,7 +132,7 @@ impl Reading {
             purpose,
             times,
             // A fallback holds only a part of the data, so its digest would always differ.
-            stage: if plan.has_fallbacks() || asks_all || is_paged { Stage::Widened } else { Stage::Asking },
+            stage: if plan.has_fallbacks() || is_paged { Stage::Widened } else { Stage::Asking },
             enough: plan.need,
             visible_at,
             seal: turn.seal(&plan),
@@ -140,7 +142,6 @@ impl Reading {
             order,
             joined: Partition::default(),
             recorded_by: 0,
-            recorders: Vec::new(),
             theirs: Vec::new(),
             named: Vec::new(),
             holders: Vec::new(),
@@ -150,7 +151,7 @@ impl Reading {
             plan,
         });
         // The plan has made sure that enough nodes can be reached.
-        while (asks_all || reading.may_come() < reading.enough)
+        while reading.may_come() < reading.enough
             && let Some(owner) = reading.spare()
         {
             reading.ask_for_more(turn, owner);
@@ -184,7 +185,7 @@ impl Reading {
         if planted(Mutant::WidenedReadOfFewer) && self.stage == Stage::Widened {
             enough = enough.min(1);
         }
-        if self.answered() < enough || self.waits_for_all() {
+        if self.answered() < enough {
             return Some(self);
         }
         match (self.stage, self.data_owner()) {
@@ -196,8 +197,6 @@ impl Reading {
                     unreachable!("it was found to hold data");
                 };
                 if self.has_record(&partition) {
-                    let agreeing = (0..self.held.len()).filter(|owner| self.held[*owner].is_some());
-                    self.recorders = agreeing.chain([data_owner]).collect();
                     self.recorded_by = self.answered();
                 }
                 self.joined = partition;
@@ -221,12 +220,6 @@ impl Reading {
             (Stage::Widened, _) => self.reconcile(turn),
             (Stage::Repairing | Stage::Fetching, _) => self.complete(turn),
         }
-    }
-
-    /// Whether a search of all nodes still waits for more answers than the level asks for.
-    fn waits_for_all(&self) -> bool {
-        self.purpose.all_until().is_some()
-            && (self.retry_at.is_some() || self.plan.owners.iter().any(Owner::is_waiting))
     }
 
     /// Asks all owners that sent a digest for their data, because the digests differ. An owner that has not answered
@@ -331,8 +324,7 @@ impl Reading {
             })
             .collect();
         let recorded = held.iter().filter(|(_, partition)| self.has_record(partition)).map(|(owner, _)| *owner);
-        self.recorders = recorded.collect();
-        self.recorded_by = self.plan.held_by(&self.recorders);
+        self.recorded_by = self.plan.held_by(&recorded.collect::<Vec<usize>>());
         held.iter().for_each(|(_, partition)| self.joined.join(partition.clone()));
         self.joined = std::mem::take(&mut self.joined).normal(None);
         if matches!(self.purpose, Purpose::Answer { .. } | Purpose::Rows { .. }) {
@@ -366,7 +358,7 @@ impl Reading {
             Purpose::Answer { .. } => self.plan.read_repair,
             Purpose::Rows { page, .. } => page.options.read_repair,
             // The write that follows replaces what a repair would bring.
-            Purpose::Context(_) | Purpose::FindRecord { .. } => ReadRepair::Off,
+            Purpose::Context(_) | Purpose::FindRecord { .. } | Purpose::Highest { .. } => ReadRepair::Off,
             Purpose::Entry { entry, .. } => entry.read_repair,
             // Each part must be repaired before the next is fetched.
             Purpose::Rest => ReadRepair::Blocking,
@@ -427,10 +419,9 @@ impl Reading {
     fn spare(&self) -> Option<usize> {
         // A fallback takes no repair.
         let may_serve = |owner: &Owner| self.stage != Stage::Repairing || owner.stands_for.is_none();
-        let asks_all = self.purpose.all_until().is_some();
         self.order.iter().copied().find(|owner| {
             let owner = &self.plan.owners[*owner];
-            owner.is_free() && may_serve(owner) && (asks_all || self.plan.helps(owner, self.enough))
+            owner.is_free() && may_serve(owner) && self.plan.helps(owner, self.enough)
         })
     }
 
@@ -572,7 +563,7 @@ impl Reading {
 
     /// Answers the client, after fetching the bodies of siblings that the answer shows and that are not here yet.
     fn finish(mut self: Box<Self>, turn: &mut Turn<'_, '_>) -> Option<Pending> {
-        if let Purpose::FindRecord { .. } = self.purpose {
+        if let Purpose::FindRecord { .. } | Purpose::Highest { .. } = self.purpose {
             return self.finish_unseen(turn);
         }
         if self.is_unknown() {
@@ -582,7 +573,11 @@ impl Reading {
         let resolve_lww = match &self.purpose {
             Purpose::Answer { resolve_lww, .. } => *resolve_lww,
             Purpose::Entry { entry, .. } => entry.resolve_lww,
-            Purpose::Context(_) | Purpose::FindRecord { .. } | Purpose::Rows { .. } | Purpose::Rest => {
+            Purpose::Context(_)
+            | Purpose::FindRecord { .. }
+            | Purpose::Highest { .. }
+            | Purpose::Rows { .. }
+            | Purpose::Rest => {
                 return self.finish_unseen(turn);
             }
         };
@@ -610,7 +605,11 @@ impl Reading {
                 self.answer(turn, reply)
             }
             Purpose::Entry { then, .. } => then(turn, Ok(self.found())),
-            purpose @ (Purpose::Context(_) | Purpose::FindRecord { .. } | Purpose::Rows { .. } | Purpose::Rest) => {
+            purpose @ (Purpose::Context(_)
+            | Purpose::FindRecord { .. }
+            | Purpose::Highest { .. }
+            | Purpose::Rows { .. }
+            | Purpose::Rest) => {
                 self.purpose = purpose;
                 self.finish_unseen(turn)
             }
@@ -654,16 +653,17 @@ impl Reading {
     /// Ends a read that shows no values, so no bodies are fetched for it.
     fn finish_unseen(mut self: Box<Self>, turn: &mut Turn<'_, '_>) -> Option<Pending> {
         match std::mem::replace(&mut self.purpose, Purpose::Rest) {
-            Purpose::Context(then) | Purpose::FindRecord { then, .. } | Purpose::Rows { then, .. } => {
-                then(turn, Ok(self.found()))
-            }
+            Purpose::Context(then)
+            | Purpose::FindRecord { then, .. }
+            | Purpose::Highest { then, .. }
+            | Purpose::Rows { then, .. } => then(turn, Ok(self.found())),
             Purpose::Answer { .. } | Purpose::Entry { .. } | Purpose::Rest => self.repair_the_rest(turn),
         }
     }
 
     fn found(self: Box<Self>) -> Found {
-        let Reading { plan, joined: partition, covers, visible_at, recorded_by, recorders, .. } = *self;
-        Found { plan, partition, covers, visible_at, recorded_by, recorders }
+        let Reading { plan, joined: partition, covers, visible_at, recorded_by, .. } = *self;
+        Found { plan, partition, covers, visible_at, recorded_by }
     }
 
     fn fail(self: Box<Self>, turn: &mut Turn<'_, '_>, error: CoordinatorError) -> Option<Pending> {
@@ -699,7 +699,7 @@ impl Reading {
 
 impl Request for Reading {
     fn wake_at(&self) -> Mono {
-        let wakes = [self.hedge_at, self.retry_at, self.purpose.all_until()];
+        let wakes = [self.hedge_at, self.retry_at];
         wakes.into_iter().flatten().fold(self.times.deadline, Mono::min)
     }
 
@@ -711,7 +711,11 @@ impl Request for Reading {
         match &self.purpose {
             Purpose::Entry { .. } => true,
             Purpose::Rows { page, .. } => page.options.is_of_scan,
-            Purpose::Answer { .. } | Purpose::Context(_) | Purpose::FindRecord { .. } | Purpose::Rest => false,
+            Purpose::Answer { .. }
+            | Purpose::Context(_)
+            | Purpose::FindRecord { .. }
+            | Purpose::Highest { .. }
+            | Purpose::Rest => false,
         }
     }
 
@@ -729,12 +733,6 @@ impl Request for Reading {
         if now >= self.times.deadline {
             let error = self.timeout(turn);
             return self.fail(turn, error);
-        }
-        if let Purpose::FindRecord { all_until, .. } = &mut self.purpose
-            && all_until.is_some_and(|until| until <= now)
-        {
-            *all_until = None;
-            return self.proceed(turn);
         }
         if self.retry_at.is_some_and(|at| at <= now) {
             return self.retry(turn);

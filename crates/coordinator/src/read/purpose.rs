@@ -10,7 +10,7 @@ use crate::{
 use kula_actor::Reply;
 use kula_lattice::{Context, OpId, Partition, Slice, SliceLimit, idempotency};
 use kula_placement::ReadRepair;
-use kula_types::{Mono, Timestamp};
+use kula_types::Timestamp;
 
 /// The purpose of a read.
 pub(crate) enum Purpose {
@@ -24,9 +24,10 @@ pub(crate) enum Purpose {
     /// The read before a write: no value is shown and none repaired.
     Context(Continuation),
     /// The search for the record of an operation, before its write. Nothing is repaired: the write that follows is the
-    /// same at all owners. With `all_until` every node within reach is asked, and until then the search waits for more
-    /// answers than the level asks for.
-    FindRecord { id: OpId, all_until: Option<Mono>, then: Continuation },
+    /// same at all owners.
+    FindRecord { id: OpId, then: Continuation },
+    /// The read of the timestamps that a write must exceed. Nothing is repaired.
+    Highest { slice: Slice, limit: SliceLimit, then: Continuation },
     /// The read of one key of a scan, whose siblings do not fit a page or whose owners differ.
     Entry { entry: EntryRead, then: Continuation },
     /// A page of rows, for a read that counts them.
@@ -70,8 +71,6 @@ pub(crate) struct Found {
     pub visible_at: Timestamp,
     /// In a search for an operation's record: how many nodes have it.
     pub recorded_by: u32,
-    /// Indices of those nodes among the plan's owners.
-    pub recorders: Vec<usize>,
 }
 
 /// Options of a read that belongs to a scan.
@@ -87,19 +86,23 @@ impl Purpose {
     /// The part of the partition that is read.
     pub(super) fn slice(&self) -> Slice {
         match self {
-            Purpose::FindRecord { id, .. } => Slice::row(idempotency::row(*id)),
+            Purpose::FindRecord { id, .. } => idempotency::rows(*id),
+            Purpose::Highest { slice, .. } => slice.clone(),
             Purpose::Rows { page, .. } => page.slice.clone(),
             Purpose::Answer { .. } | Purpose::Context(_) | Purpose::Entry { .. } | Purpose::Rest => Slice::all(),
         }
     }
 
     pub(super) fn limit(&self) -> SliceLimit {
-        if let Purpose::Rows { page, .. } = self { page.limit } else { SliceLimit::NONE }
-    }
-
-    /// Time until which a search waits for all nodes within reach.
-    pub(super) fn all_until(&self) -> Option<Mono> {
-        if let Purpose::FindRecord { all_until, .. } = self { *all_until } else { None }
+        match self {
+            Purpose::Rows { page, .. } => page.limit,
+            Purpose::Highest { limit, .. } => *limit,
+            Purpose::Answer { .. }
+            | Purpose::Context(_)
+            | Purpose::FindRecord { .. }
+            | Purpose::Entry { .. }
+            | Purpose::Rest => SliceLimit::NONE,
+        }
     }
 
     pub(super) fn fail(self, turn: &mut Turn<'_, '_>, times: Times, error: CoordinatorError) -> Option<Pending> {
@@ -114,6 +117,7 @@ impl Purpose {
             }
             Purpose::Context(then)
             | Purpose::FindRecord { then, .. }
+            | Purpose::Highest { then, .. }
             | Purpose::Entry { then, .. }
             | Purpose::Rows { then, .. } => then(turn, Err(error)),
             Purpose::Rest => None,

@@ -1,10 +1,11 @@
-//! The client that waits for a write, and the two ways to answer it.
+//! The client that waits for a write: the two ways to answer it, and the steps whose failure is its answer.
 
 use crate::{
     error::CoordinatorError,
     events::{Effect, Operation, Times},
     messages::WriteAnswer,
     plan::Plan,
+    read::{Continuation, Found, Purpose, Reading},
     turn::{Pending, Turn},
 };
 use kula_actor::Reply;
@@ -25,6 +26,39 @@ pub(super) struct Client {
 }
 
 impl Client {
+    pub fn after_sending(self, plan: &Plan) -> Client {
+        Client { was_sent: self.was_sent || plan.may_be_stored(), ..self }
+    }
+
+    /// Continues under a fresh plan, in which the answers to `used` no longer count.
+    pub fn replan(
+        self,
+        turn: &mut Turn<'_, '_>,
+        used: &Plan,
+        then: impl FnOnce(Client, &mut Turn<'_, '_>, Plan) -> Option<Pending>,
+    ) -> Option<Pending> {
+        match used.again(turn.view) {
+            Ok(plan) => then(self, turn, plan),
+            Err(error) => self.refuse(turn, error),
+        }
+    }
+
+    /// Reads at the write's level, and continues with the result under a fresh plan.
+    pub fn read(
+        self,
+        turn: &mut Turn<'_, '_>,
+        plan: Plan,
+        purpose: impl FnOnce(Continuation) -> Purpose,
+        then: impl FnOnce(Client, &mut Turn<'_, '_>, Plan, &Found) -> Option<Pending> + Send + 'static,
+    ) -> Option<Pending> {
+        let times = self.times;
+        let found: Continuation = Box::new(move |turn, read| match read {
+            Ok(found) => self.replan(turn, &found.plan, |client, turn, plan| then(client, turn, plan, &found)),
+            Err(error) => self.refuse(turn, error),
+        });
+        Reading::ask(turn, plan, times, purpose(found))
+    }
+
     pub fn refuse(self, turn: &mut Turn<'_, '_>, error: CoordinatorError) -> Option<Pending> {
         let error = if self.was_sent { error.after_a_send() } else { error };
         turn.effects.push(Effect::refuse_write(self.operation, turn.view.now, self.times, self.reply, error));

@@ -1,11 +1,102 @@
-//! The bounds on a date that a client gives to its write.
+//! The timestamp and id of a write: the bounds on a client's timestamp, and the choice of the cluster's.
 
-use crate::error::CoordinatorError;
+use super::delta::Intent;
+use crate::{
+    error::CoordinatorError,
+    events::View,
+    messages::{Change, ClientDate},
+    mint::Minted,
+    plan::Plan,
+    turn::Turn,
+};
 use kula_clock::limits::CLIENT_AHEAD_MAX;
 use kula_fault::{Mutant, planted};
-use kula_schema::Table;
-use kula_types::{Seal, Timestamp};
+use kula_lattice::{Mutation, Partition};
+use kula_schema::{Table, TableKind};
+use kula_types::{Dot, Key, Seal, Timestamp};
 use std::time::Duration;
+
+/// The parts of a mutation that its coordinator chooses.
+#[derive(Clone, Copy)]
+pub(super) struct Stamp {
+    pub timestamp: Timestamp,
+    pub expires: Option<Timestamp>,
+    pub minted: Minted,
+}
+
+impl Stamp {
+    pub fn next(turn: &mut Turn<'_, '_>, plan: &Plan, intent: &Intent) -> Result<Stamp, CoordinatorError> {
+        let seen =
+            intent.context.as_ref().and_then(|context| context.lww).filter(|_| plan.table.kind == TableKind::Lww);
+        let timestamp = intent.timestamp.map_or_else(|| of_cluster(turn, plan, intent), Ok)?;
+        // A context, which CQL never has, asks to replace the version that it names, whoever gave the timestamp.
+        let timestamp = exceeding(timestamp, seen.map(Key::ts))?;
+        let ring = turn.view.ring;
+        let minted = turn.minter.mint(plan.table.id, plan.token, ring.partition(plan.token), ring.partitions);
+        // A seal judges all other parts by their timestamps.
+        let epoch = if plan.table.kind == TableKind::Causal { turn.seal(plan).epoch() } else { 0 };
+        let expires = intent.ttl.map(|ttl| turn.view.wall.saturating_add(ttl));
+        Ok(Stamp { timestamp, expires, minted: minted.in_epoch(epoch) })
+    }
+
+    /// The stamp of an earlier attempt. The id before it in the ring partition is unknown, so the highest possible one is used.
+    pub fn of_earlier(timestamp: Timestamp, mid: Dot, expires: Option<Timestamp>, key_previous: u64) -> Stamp {
+        Stamp { timestamp, expires, minted: Minted { mid, previous: mid.seq() - 1, key_previous } }
+    }
+
+    pub const fn key(self) -> Key {
+        Key::of(self.timestamp, self.minted.mid)
+    }
+
+    pub fn mutation(self, plan: &Plan, delta: Partition) -> Mutation {
+        let Minted { mid, previous, .. } = self.minted;
+        Mutation { table: plan.table.id, token: plan.token, key: plan.key.clone(), mid, previous, delta }
+    }
+}
+
+/// The clock's timestamp, or the next one above all that the write must follow. A raised timestamp moves no clock.
+fn of_cluster(turn: &Turn<'_, '_>, plan: &Plan, intent: &Intent) -> Result<Timestamp, CoordinatorError> {
+    let clock = intent.searched_at.map_or_else(|| turn.hlc.stamp(turn.view.wall), Ok);
+    exceeding(clock.map_err(|_| CoordinatorError::ClockLease)?, intent.above.max(too_old(&plan.table, turn.seal(plan))))
+}
+
+fn exceeding(timestamp: Timestamp, bound: Option<Timestamp>) -> Result<Timestamp, CoordinatorError> {
+    Ok(bound.map_or(timestamp, |bound| timestamp.max(bound.next())))
+}
+
+/// The client's timestamp for the whole write; None if the cluster gives one to some change.
+pub(super) fn of_client(
+    view: &View<'_>,
+    table: &Table,
+    date: Option<ClientDate>,
+    change: &Change,
+) -> Result<Option<Timestamp>, CoordinatorError> {
+    let given = match date {
+        Some(_) if table.kind == TableKind::Causal => return Err(CoordinatorError::TimestampNotAllowed),
+        Some(ClientDate::Fixed(given)) => {
+            given.check_unit()?;
+            check_truncate(table, given)?;
+            Some(check_date(given, view.wall)?)
+        }
+        Some(ClientDate::OfRequest(_)) if planted(Mutant::DriverRetryRaised) => None,
+        Some(ClientDate::OfRequest(given)) => Some(given),
+        None => None,
+    };
+    if let Change::Rows(changes) = change {
+        super::rows::check_dates(changes, given, view.wall)?;
+    }
+    Ok(given.or_else(|| change.own_date()))
+}
+
+/// Refuses a new write that the tombstone of a truncate would hide without a word.
+pub fn check_truncate(table: &Table, given: Timestamp) -> Result<(), CoordinatorError> {
+    table.truncated.filter(|date| given <= *date).map_or(Ok(()), |date| Err(CoordinatorError::BelowSeal { date }))
+}
+
+/// Whether a truncate or a round has passed an attempt with this key.
+pub(super) fn is_outdated(turn: &Turn<'_, '_>, plan: &Plan, key: Key) -> bool {
+    Some(key.ts()) <= too_old(&plan.table, turn.seal(plan))
+}
 
 /// Refuses a client's date too far in the future, because it would win over all other writes until then. `now` is the
 /// cluster's time.
@@ -23,13 +114,13 @@ pub(super) fn check_date(given: Timestamp, now: Timestamp) -> Result<Timestamp, 
 /// The earliest date from `date` on that is above the truncates and the seals of these tables. For changes that must have their final date before
 /// they are sent, as those of a logged batch do.
 pub fn above_truncates<'a>(date: Timestamp, tables: impl IntoIterator<Item = &'a Table>) -> Timestamp {
-    let too_old = tables.into_iter().filter_map(|table| too_old(table.truncated, table.seal));
+    let too_old = tables.into_iter().filter_map(|table| too_old(table, table.seal));
     too_old.map(Timestamp::next).fold(date, Timestamp::max)
 }
 
 /// The latest date with which a write would be hidden by a truncate, or refused by a round.
-pub(super) fn too_old(truncated: Option<Timestamp>, seal: Seal) -> Option<Timestamp> {
-    truncated.max(seal.opened.map(|opened| opened.date))
+fn too_old(table: &Table, seal: Seal) -> Option<Timestamp> {
+    table.truncated.max(seal.opened.map(|opened| opened.date))
 }
 
 #[cfg(test)]
@@ -38,9 +129,8 @@ mod tests {
     use crate::{
         fixture::{self, Coordinator, Double, WALL_START, answered, replied},
         machine::Effect,
-        messages::{ClientDate, Write},
+        messages::Write,
     };
-    use kula_lattice::Mutation;
     use kula_replica::Op;
     use kula_types::Consistency;
     use std::sync::Arc;
@@ -76,9 +166,9 @@ mod tests {
         for level in [Consistency::One, Consistency::Quorum] {
             let date = |timestamp| date_of_put(&mut Double::default(), Some(TRUNCATED), put(timestamp, level));
             assert_eq!(date(None), TRUNCATED + 1);
-            assert_eq!(date(Some(ClientDate::OfRequest(at(TRUNCATED)))), TRUNCATED + 1);
+            assert_eq!(date(Some(ClientDate::OfRequest(at(TRUNCATED)))), TRUNCATED);
             assert_eq!(date(Some(ClientDate::OfRequest(at(TRUNCATED + 9)))), TRUNCATED + 9);
-            assert_eq!(date(Some(ClientDate::Fixed(at(WALL_START)))), WALL_START);
+            assert_eq!(date(Some(ClientDate::Fixed(at(TRUNCATED + 1)))), TRUNCATED + 1);
         }
     }
 

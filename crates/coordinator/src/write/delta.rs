@@ -1,16 +1,18 @@
 //! Turns a requested change into a delta of a partition (`docs/mechanism/cell.md`, "Mutations").
 
-use super::rows::{self, Defaults};
+use super::{
+    date::Stamp,
+    rows::{self, Defaults},
+};
 use crate::{
-    messages::Change,
-    mint::Minted,
+    messages::{Change, DeltaKind},
     row_change::{RowAction, RowChange},
     siblings::{causal_cell, context_of_register},
 };
 use bytes::Bytes;
 use kula_lattice::{Basis, Body, Cell, Context, Mutation, NewSibling, OpId, Partition, Seen, idempotency};
 use kula_schema::{Table, TableKind};
-use kula_types::{ClusteringKey, Dot, NodeId, Timestamp};
+use kula_types::{ClusteringKey, Dot, Timestamp};
 use std::time::Duration;
 
 /// The content of a write request.
@@ -21,23 +23,36 @@ pub(super) struct Intent {
     pub timestamp: Option<Timestamp>,
     pub ttl: Option<Duration>,
     pub op_id: Option<OpId>,
-    /// The date of the write, unless an owner has something later: that of the driver's request, or the clock's from when
-    /// the last search for an earlier try began.
-    pub proposed: Option<Timestamp>,
-    pub redating: Redating,
+    /// The clock's timestamp from before the search in a bucket. A delayed attempt thus lies below what followed its retry.
+    pub searched_at: Option<Timestamp>,
+    /// Timestamp that replicas hold, and that the cluster's must exceed.
+    pub above: Option<Timestamp>,
+    /// Number of objections so far.
+    pub raised: u32,
+    /// Ids of the siblings that this attempt has sent already.
+    pub sent: Vec<Dot>,
 }
 
-/// Bounds for the date of a write: from a truncate, or from an earlier send of a write with an Idempotency-Key.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Redating {
-    /// The date must be above this one.
-    pub above: Option<Timestamp>,
-    /// Number of times that owners have asked for a later date.
-    pub times: u32,
-    /// Ids of the mutations that were sent, the last one last. Their records are no earlier tries.
-    pub sent: Vec<Dot>,
-    /// An owner that has refused the dates of all those mutations.
-    pub refused_by: Option<NodeId>,
+impl Intent {
+    pub const fn new(change: Change, context: Option<Context>, ttl: Option<Duration>, op_id: Option<OpId>) -> Intent {
+        Intent {
+            change,
+            context,
+            timestamp: None,
+            ttl,
+            op_id,
+            searched_at: None,
+            above: None,
+            raised: 0,
+            sent: Vec::new(),
+        }
+    }
+
+    /// The operation of a `DeltaKind::Announcement`.
+    pub fn announces(&self) -> Option<OpId> {
+        let Change::Delta(delta) = &self.change else { return None };
+        if let DeltaKind::Announcement(id) = delta.kind { Some(id) } else { None }
+    }
 }
 
 /// Version that the client of a write to an LWW table had read. None for a delete without a context, which deletes
@@ -59,11 +74,6 @@ pub(super) fn basis_of(table: &Table, intent: &Intent) -> Option<Basis> {
     }
 }
 
-/// Gives a mutation of an LWW table another id, and `date` in place of `old_date`.
-pub(super) fn redated(mutation: &Bytes, old_date: Timestamp, date: Timestamp, minted: Minted) -> Mutation {
-    decoded(mutation).redated(old_date, date, minted.mid, minted.previous)
-}
-
 /// A mutation of this coordinator.
 pub(super) fn decoded(mutation: &Bytes) -> Mutation {
     Mutation::decode(mutation).unwrap_or_else(|error| unreachable!("this node encoded it: {error}"))
@@ -80,8 +90,7 @@ pub(super) fn put_over(first: &Mutation, mut seen: Context, wall: Timestamp) -> 
     let ttl =
         live.exp.map(|exp| Duration::from_micros(exp.micros().saturating_sub(wall.micros()).max(0).unsigned_abs()));
     let change = Change::PutSibling { body: live.body.bytes().cloned().unwrap_or_default() };
-    let redating = Redating { sent: vec![first.mid], ..Redating::default() };
-    Some(Intent { change, context: Some(seen), timestamp: None, ttl, op_id: live.op_id, proposed: None, redating })
+    Some(Intent { sent: vec![first.mid], ..Intent::new(change, Some(seen), ttl, live.op_id) })
 }
 
 /// The context for the answer to a write. It covers the write and the versions that the write replaced. A read with
@@ -101,15 +110,9 @@ pub(super) fn own_context(table: &Table, delta: &Partition, mid: Dot) -> Context
     }
 }
 
-/// `stamp` is the date of the write, from the client or the clock, and `wall` the cluster's time.
-pub(super) fn of(
-    table: &Table,
-    intent: Intent,
-    stamp: Timestamp,
-    expires: Option<Timestamp>,
-    wall: Timestamp,
-    minted: Minted,
-) -> Partition {
+/// `wall` is the cluster's time.
+pub(super) fn of(table: &Table, intent: Intent, stamp: Stamp, wall: Timestamp) -> Partition {
+    let Stamp { timestamp: stamp, expires, minted } = stamp;
     let Intent { change, context, op_id, .. } = intent;
     let context = context.unwrap_or_default();
     let cell = |cell| Partition::of_cell(ClusteringKey::default(), causal_cell(table), cell);

@@ -8,10 +8,10 @@ use crate::{
 use kula_fault::{Mutant, planted};
 use kula_lattice::{Body, Cell, Join, Lww, OpId, Partition, RangeFloors, Row, Slice, SortedMap, idempotency};
 use kula_types::{
-    Actor, ClusteringKey, Dot, Key, PartitionKey, TableId, Timestamp,
+    ClusteringKey, Dot, Key, PartitionKey, Timestamp,
     limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX},
 };
-use std::{ops::Bound, time::Duration};
+use std::ops::Bound;
 
 /// The date and lifetime of changes that have none of their own.
 #[derive(Clone, Copy)]
@@ -24,16 +24,19 @@ pub(super) struct Defaults {
     pub mid: Dot,
 }
 
-/// Checks dates and sizes. `wall` is the cluster's time.
-pub(super) fn check(changes: &[RowChange], wall: Timestamp) -> Result<(), CoordinatorError> {
-    for RowChange { timestamp, ttl: _, action } in changes {
-        if planted(Mutant::DateOfChangeUnchecked) {
-            continue;
-        }
-        if let Some(given) = timestamp {
-            given.check_unit()?;
-            check_date(*given, wall)?;
-        }
+/// Refuses timestamps far ahead of `wall`, the cluster's time. `date` is that of the changes which have none of their own.
+pub(super) fn check_dates(
+    changes: &[RowChange],
+    date: Option<Timestamp>,
+    wall: Timestamp,
+) -> Result<(), CoordinatorError> {
+    let own = |change: &RowChange| change.timestamp.filter(|_| !planted(Mutant::DateOfChangeUnchecked));
+    changes.iter().filter_map(|change| own(change).or(date)).try_for_each(|given| check_date(given, wall).map(drop))
+}
+
+/// Checks sizes.
+pub(super) fn check(changes: &[RowChange]) -> Result<(), CoordinatorError> {
+    for RowChange { action, .. } in changes {
         match action {
             RowAction::Insert { clustering, cells } | RowAction::Update { clustering, cells } => {
                 check_position(clustering)?;
@@ -64,11 +67,8 @@ pub fn check_rows(
     wall: Timestamp,
 ) -> Result<(), CoordinatorError> {
     check_key(key.as_bytes().len())?;
-    if let Some(date) = date {
-        date.check_unit()?;
-        check_date(date, wall)?;
-    }
-    check(changes, wall)
+    check_dates(changes, date, wall)?;
+    check(changes)
 }
 
 fn check_position(clustering: &ClusteringKey) -> Result<(), CoordinatorError> {
@@ -87,14 +87,6 @@ fn check_cell(change: &CellChange) -> Result<(), CoordinatorError> {
 
 fn check_key(bytes: usize) -> Result<(), CoordinatorError> {
     if bytes > KEY_BYTES_MAX { Err(CoordinatorError::KeyLength { bytes, max: KEY_BYTES_MAX }) } else { Ok(()) }
-}
-
-/// The id of a request that is known by its date and content: the same on every node, and for each retry.
-pub(super) fn op_id(table: TableId, changes: &[RowChange], requested: Timestamp, ttl: Option<Duration>) -> OpId {
-    let mid = Dot::new(Actor(0), 0, 1).unwrap_or_else(|error| unreachable!("{error}"));
-    let expires = ttl.map(|ttl| requested.saturating_add(ttl));
-    let defaults = Defaults { date: requested, expires, wall: requested, mid };
-    idempotency::id_of_request(table, &delta(changes.to_vec(), None, defaults))
 }
 
 /// The rows that the changes touch, and those between them.
@@ -120,6 +112,8 @@ pub(super) fn delta(changes: Vec<RowChange>, op_id: Option<OpId>, defaults: Defa
     if planted(Mutant::LastChangeLost) && deltas.len() > 1 {
         deltas.pop();
     }
+    // An announcement has no hint of its own, so replicas that missed it would differ until a repair.
+    deltas.extend(in_row.map(|id| idempotency::announcement(Key::of(defaults.date, defaults.mid), id)));
     if in_statics.is_some() {
         let marker = idempotency::marker(Key::of(defaults.date, defaults.mid), defaults.expires, in_statics);
         deltas.push(of_statics(Row { marker: Some(marker), ..Row::default() }));
@@ -223,8 +217,9 @@ mod tests {
     use super::*;
     use bytes::Bytes;
     use kula_lattice::CellId;
-    use kula_types::ColumnId;
+    use kula_types::{Actor, ColumnId};
     use proptest::prelude::*;
+    use std::time::Duration;
 
     const NOW: i64 = 1_000_000;
 
@@ -355,7 +350,7 @@ mod tests {
 
     #[test]
     fn what_is_too_long_or_dated_too_far_ahead_is_refused() {
-        let refusal = |change| check(&[change], at(NOW)).unwrap_err();
+        let refusal = |change| check_rows(&PartitionKey::copy_from(b"k"), &[change], None, at(NOW)).unwrap_err();
         // The year 5000.
         let far = Some(at(95_617_584_000_000_000));
         let delete = vec![CellChange::Delete { id: cell(1) }];

@@ -20,7 +20,6 @@ pub enum Rule {
     /// An attempt that finds a record repeats that write.
     RepeatRecord,
     /// An attempt that finds no record, and an announcement that a seal round has passed, answers unknown.
-    /// `src/write/once.rs` lacks this rule, which matters only in scenarios with a round.
     OutdatedIsUnknown,
 }
 

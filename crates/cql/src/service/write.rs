@@ -109,6 +109,7 @@ pub async fn carry_out(
     if kind == WriteKind::Counter || writes.iter().any(|write| write.table.has_entries()) {
         return Box::pin(merging(cluster, writes, kind)).await;
     }
+    check_truncates(cluster, &writes).map_err(|error| Failure::from(error).of_write(cluster.consistency, kind))?;
     if writes.len() > 1 {
         return Box::pin(several_partitions(cluster, writes, kind)).await;
     }
@@ -116,6 +117,14 @@ pub async fn carry_out(
     // A batch of one partition is not logged, and Cassandra reports it as unlogged.
     let kind = if kind == WriteKind::Batch { WriteKind::UnloggedBatch } else { kind };
     cluster.write_at(write, cluster.level).await.map_err(|failure| failure.of_write(cluster.consistency, kind))
+}
+
+/// Coordinators do not make this check, because they must take the replay of a batch from before a truncate.
+fn check_truncates(cluster: Cluster<'_>, writes: &[PartitionWrite]) -> Result<(), CoordinatorError> {
+    writes.iter().filter(|write| write.table.truncated.is_some()).try_for_each(|write| {
+        let mut given = write.changes.iter().filter_map(|change| change.timestamp.or(cluster.date));
+        given.try_for_each(|given| kula_coordinator::check_truncate(&write.table, given))
+    })
 }
 
 /// Writes to counters and typed tables. An addition must not be carried out twice, so no batch of them is logged.
@@ -180,13 +189,13 @@ async fn logged(cluster: Cluster<'_>, mut writes: Vec<PartitionWrite>) -> Result
     let slots = || shared.slots.lock().unwrap_or_else(PoisonError::into_inner);
     let slot = slots().take(cluster.coordinators().clock().wall());
     // With the driver's date, a batch keeps its place among the client's other writes, and a retry changes nothing. No
-    // coordinator raises the date, so it must lie above every truncate and seal already.
+    // coordinator raises a date of the cluster, so that must lie above every truncate and seal already.
     let schema = cluster.coordinators().schema().load();
     for write in &mut writes {
         write.table = schema.table(write.table.id).unwrap_or(&write.table).clone();
     }
     let tables = writes.iter().map(|write| &*write.table);
-    let date = kula_coordinator::above_truncates(cluster.date.unwrap_or(slot.date()), tables);
+    let date = cluster.date.unwrap_or_else(|| kula_coordinator::above_truncates(slot.date(), tables));
     for change in writes.iter_mut().flat_map(|write| &mut write.changes) {
         change.timestamp.get_or_insert(date);
     }

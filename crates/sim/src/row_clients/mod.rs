@@ -32,7 +32,6 @@ pub use plan::{MET, MET_WITH_TYPES, TableCommand, definitions, plan_for};
 use reads::Reads;
 use std::{sync::Arc, time::Duration};
 use writes::Writes;
-pub use writes::repaired;
 
 /// The table with clustering, static and collection columns.
 pub const EVENTS: &str = "events";

@@ -183,10 +183,11 @@ pub fn lost_to(later: &Partition, earlier: &Partition) -> Option<String> {
 }
 
 /// Whether a mutation brings these changes and nothing else, all without a date of their own under one date. Lifetimes
-/// are compared only by their presence. `has_ttl` says whether the write as a whole has one.
-pub fn brings(sent: &SentMutation, changes: &[RowChange], has_ttl: bool) -> bool {
+/// are compared only by their presence. `has_ttl` says whether the write as a whole has one. That date must be `given`, if the
+/// client gave one.
+pub fn brings(sent: &SentMutation, changes: &[RowChange], given: Option<Timestamp>, has_ttl: bool) -> bool {
     let brought = comparable(sent.delta.clone());
-    dates(&brought).into_iter().any(|date| {
+    given.map_or_else(|| dates(&brought), |given| vec![given]).into_iter().any(|date| {
         let mut wanted = Partition::default();
         changes.iter().for_each(|change| wanted.join(delta_of(change, date, sent.mid, has_ttl)));
         comparable(wanted) == brought

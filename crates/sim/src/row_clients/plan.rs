@@ -187,7 +187,6 @@ fn is_hunted_with_rows(mutant: Mutant) -> bool {
             | Mutant::ReplacementDeletesItself
             | Mutant::LastChangeLost
             | Mutant::DateOfChangeUnchecked
-            | Mutant::DriverDateKept
             | Mutant::DriverRetryRaised
             | Mutant::BatchNotLogged
             | Mutant::BatchClearedEarly

@@ -57,13 +57,11 @@ enum Try {
     First,
     /// A first try that every coordinator must refuse.
     FarAhead,
-    /// The outcome of the first try was unknown.
-    Second,
-    /// The request was acknowledged, and no try had a later date than this.
-    Repeated(Option<Timestamp>),
+    /// A driver sends the request again, whether or not it was acknowledged.
+    Retry,
 }
 
-/// A write that was acknowledged at its first try.
+/// A write that was acknowledged.
 struct Acknowledged {
     operation: usize,
     delta: Partition,
@@ -74,7 +72,7 @@ struct Acknowledged {
 pub(super) struct Writes {
     going: BTreeMap<usize, OperationState>,
     acknowledged: BTreeMap<KeyId, Vec<Acknowledged>>,
-    /// Drivers' requests that two quorums have in common, in the order of their answers.
+    /// Drivers' requests, in the order of their answers.
     repeatable: Vec<(Request, Wanted)>,
     /// Operations that were answered "not applied".
     pub denied: BTreeSet<usize>,
@@ -84,13 +82,9 @@ impl Writes {
     /// Owners have lost data, so nothing is certain of what was acknowledged.
     pub fn forget_acknowledged(&mut self) {
         self.acknowledged.clear();
-        self.repeatable.clear();
         for going in self.going.values_mut() {
             going.after = 0;
             going.owners_met = 0;
-            if let Try::Repeated(_) = going.kind {
-                going.kind = Try::Second;
-            }
         }
     }
 }
@@ -104,21 +98,12 @@ impl Wanted {
         matches!(self.date, Some(ClientDate::OfRequest(_)))
     }
 
+    fn given(&self) -> Option<Timestamp> {
+        self.date.map(|(ClientDate::Fixed(given) | ClientDate::OfRequest(given))| given)
+    }
+
     fn has_own_dates(&self) -> bool {
-        matches!(self.date, Some(ClientDate::Fixed(_))) || self.write.changes.iter().any(|one| one.timestamp.is_some())
-    }
-}
-
-impl OperationState {
-    /// Whether owners may ask for a later date for all of it. A driver's time stays where two requests need not meet.
-    fn may_be_raised(&self) -> bool {
-        !self.wanted.has_own_dates() && (!self.wanted.is_of_driver() || 2 * self.owners_met > self.owners)
-    }
-
-    /// Whether a round has passed the driver's time, at a level that cannot find an earlier try (`docs/mechanism/write.md`).
-    fn is_dated_by_the_cluster(&self, world: &World) -> bool {
-        let opened = world.oracle.seals.of(self.wanted.write.table.id).opened.map(|horizon| horizon.date);
-        !self.may_be_raised() && matches!(self.wanted.date, Some(ClientDate::OfRequest(date)) if Some(date) <= opened)
+        self.date.is_some() || self.write.changes.iter().any(|one| one.timestamp.is_some())
     }
 }
 
@@ -154,8 +139,7 @@ impl RowClients {
         let Some((request, wanted)) = earlier.cloned() else { return };
         if !self.writes.going.contains_key(&request.number) {
             world.trace.count("row writes repeated");
-            let latest = latest_date(world, &wanted.key(), request.number);
-            self.send(world, Request { machine, ..request }, wanted, Try::Repeated(latest));
+            self.send(world, Request { machine, ..request }, wanted, Try::Retry);
         }
     }
 
@@ -207,7 +191,7 @@ impl RowClients {
                 let is_other = |machine: &usize| *machine != going.request.machine && world.serves(*machine);
                 let other = (0..world.machines.len()).find(is_other);
                 if let Some(machine) = other.filter(|_| going.kind == Try::First && going.wanted.is_of_driver()) {
-                    self.send(world, Request { machine, ..going.request }, going.wanted, Try::Second);
+                    self.send(world, Request { machine, ..going.request }, going.wanted, Try::Retry);
                 }
             }
         }
@@ -225,28 +209,17 @@ impl RowClients {
         }
         let last = world.oracle.last_sent.get(&number);
         let last = mutations_of(world, &key, number).find(|sent| Some(&sent.mid) == last);
-        let is_date_final = last.is_some_and(|sent| world.oracle.keys[&key].recorded_by_repair.contains(&sent.mid));
         let Some(delta) = last.map(|sent| sent.delta.clone()) else {
             return world.oracle.violated(format!("write {number} was acknowledged, and never sent"));
         };
-        match going.kind {
-            Try::Repeated(_) if going.is_dated_by_the_cluster(world) => {}
-            Try::Repeated(latest) if latest_date(world, &key, number) > latest => {
-                world
-                    .oracle
-                    .violated(format!("write {number} was acknowledged, and is written anew with a later date"));
-            }
-            Try::First => self.follow(world, going, delta, is_date_final),
-            Try::Repeated(_) | Try::Second | Try::FarAhead => {}
-        }
+        self.follow(world, going, delta);
     }
 
-    /// A write takes effect over all that were acknowledged before it began, by an owner that it has in common with them.
-    /// `is_date_final`: a read has shown and repaired it before its answer ("What remains" in `docs/mechanism/write.md`).
-    fn follow(&mut self, world: &mut World, going: OperationState, delta: Partition, is_date_final: bool) {
+    /// A write with the cluster's timestamp takes effect over all that a replica of its own acknowledged before it began.
+    fn follow(&mut self, world: &mut World, going: OperationState, delta: Partition) {
         let (operation, owners_met) = (going.request.number, going.owners_met);
         let acknowledged = self.writes.acknowledged.entry(going.wanted.key()).or_default();
-        let before = acknowledged.iter().take(going.after).filter(|_| going.may_be_raised() && !is_date_final);
+        let before = acknowledged.iter().take(going.after).filter(|_| !going.wanted.has_own_dates());
         for earlier in before.filter(|earlier| earlier.owners_met + owners_met > going.owners) {
             if let Some(why) = model::lost_to(&delta, &earlier.delta) {
                 let earlier = earlier.operation;
@@ -254,20 +227,9 @@ impl RowClients {
             }
         }
         acknowledged.push(Acknowledged { operation, delta, owners_met });
-        // The records of requests end by the cluster's time.
-        if going.wanted.is_of_driver() && going.may_be_raised() && !world.plan.has_clock_faults() {
+        if going.wanted.is_of_driver() && going.kind == Try::First {
             self.writes.repeatable.push((going.request, going.wanted));
         }
-    }
-}
-
-/// Notes the writes whose records a read repair brings along.
-pub fn repaired(world: &mut World, mutation: &bytes::Bytes) {
-    let Ok(repair) = kula_lattice::Mutation::decode(mutation) else { return };
-    if let (Some(records), Some(state)) =
-        (repair.records(), world.oracle.keys.get_mut(&(repair.table, repair.key.clone())))
-    {
-        state.recorded_by_repair.extend(records.delta.rows.values().filter_map(|row| row.marker.as_ref()?.key.dot()));
     }
 }
 
@@ -278,15 +240,11 @@ fn wrong_mutation(world: &World, going: &OperationState) -> Option<String> {
     if going.kind == Try::FarAhead {
         return sent.next().map(|_| "is dated in the year 5000, and was sent to owners".into());
     }
-    let wrong = sent.find(|sent| !model::brings(sent, &write.changes, ttl.is_some()))?;
+    let wrong = sent.find(|sent| !model::brings(sent, &write.changes, going.wanted.given(), ttl.is_some()))?;
     Some(format!("was sent with other changes than its client's: {:?} for {:?}", wrong.delta, write.changes))
 }
 
 fn mutations_of<'a>(world: &'a World, key: &KeyId, number: usize) -> impl Iterator<Item = &'a SentMutation> + use<'a> {
     let all = world.oracle.keys.get(key).into_iter().flat_map(|state| &state.mutations);
     all.filter(move |sent| sent.operation == number)
-}
-
-fn latest_date(world: &World, key: &KeyId, number: usize) -> Option<Timestamp> {
-    mutations_of(world, key, number).filter_map(|sent| sent.delta.highest_timestamp()).max()
 }

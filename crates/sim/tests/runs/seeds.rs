@@ -35,11 +35,10 @@ fn the_batch_log_is_emptied_though_replicas_go_on_refusing() {
     assert!(report.violations.is_empty(), "{}", report.violations[0]);
 }
 
-/// Histories that the oracle once took for faults: a retry from below the seal at ONE (1000039), a key that comes back to
-/// a former owner (1001134), a write that a read repairs before its answer (1001301), and a retry from below the fence
-/// after a transfer (1400809).
+/// A retry from below the seal at ONE (1000039), a key that comes back to a former owner (1001134), a write that a read
+/// repairs before its answer (1001301), and a retry from below the fence after a transfer (1400809).
 #[test]
-fn the_oracle_knows_the_limits_of_retries_and_hints() {
+fn retries_and_hints_keep_their_timestamps() {
     for seed in [1_000_039, 1_001_134, 1_001_301, 1_400_809] {
         let plan = Plan::with_rows_and_types(seed);
         let report = run(&if plan.has_repair() { plan.with_seals() } else { plan }, false);

@@ -1,13 +1,14 @@
 //! Finds out whether a shard holds something that hides a write (ADR 0013).
 //!
-//! The shard's thread does this before it accepts the write. So it reads a bounded number of rows, however wide the
-//! partition is, and takes the rows that it has not read for later ones: a date that is raised without need does no harm.
+//! The shard's thread does this before it accepts the write. So it reads one page of a wide partition and assumes the highest
+//! timestamp for the rest, if that is near. A write that rose further without need would hide the next writes of drivers.
 
 use super::Shard;
 use crate::limits;
 use kula_fault::{Mutant, planted};
 use kula_lattice::{Mutation, Partition, Slice, SliceLimit, SlicePage};
 use kula_types::{DecoratedKey, Mono, Timestamp};
+use std::convert::Infallible;
 
 /// The rows that may hide a write, and how many of them are read.
 struct AffectedRows<'a> {
@@ -26,6 +27,27 @@ impl<'a> AffectedRows<'a> {
     /// The latest timestamp that may hide the write, by a page of a source whose highest timestamp is `highest`.
     fn outranked(&self, held: &SlicePage, highest: Option<Timestamp>) -> Option<Timestamp> {
         held.partition.outranks(self.delta).max(highest.filter(|_| held.covers != self.slice))
+    }
+
+    /// The latest timestamp in a source that a write at `date` must exceed: of data that hides it, or of an announcement.
+    fn to_exceed<E>(
+        &self,
+        date: Timestamp,
+        highest: Option<Timestamp>,
+        read: impl Fn(&Slice) -> Result<Option<SlicePage>, E>,
+    ) -> Result<Option<Timestamp>, E> {
+        let (mut rest, mut found) = (self.slice.clone(), None);
+        while let Some(SlicePage { partition, covers }) = read(&rest)? {
+            found = found.max(partition.outranks(self.delta)).max(partition.announced().filter(|it| *it >= date));
+            match rest.after(&covers, false).filter(|_| covers != rest) {
+                Some(_) if highest <= Some(date.saturating_add(limits::OUTRANK_GUESS_MAX)) => {
+                    return Ok(found.max(highest));
+                }
+                Some(next) => rest = next,
+                None => break,
+            }
+        }
+        Ok(found)
     }
 }
 
@@ -48,17 +70,16 @@ impl Shard {
         let memtables = memtables.filter(|memtable| is_below(memtable.highest_timestamp()));
         let highest = memtables.filter_map(|memtable| memtable.highest_by(*table, &key, began)).max();
         if is_below(highest) {
-            outranking = touched.outranked(&self.in_memory(*table, &key, &touched.slice, touched.limit), highest);
+            let read = |slice: &Slice| Ok::<_, Infallible>(Some(self.in_memory(*table, &key, slice, touched.limit)));
+            let Ok(in_memory) = touched.to_exceed(date, highest, read);
+            outranking = in_memory;
         }
         for sstable in self.sstables(*table) {
             let highest = sstable.highest_timestamp();
             if is_below(highest) {
-                let there = match sstable.page(&key, &touched.slice, touched.limit, true) {
-                    Ok(held) => held.and_then(|held| touched.outranked(&held, highest)),
-                    // The damaged block may hold any timestamp up to the SSTable's highest.
-                    Err(_) => highest,
-                };
-                outranking = outranking.max(there);
+                let there = touched.to_exceed(date, highest, |slice| sstable.page(&key, slice, touched.limit, true));
+                // A damaged block may hold any timestamp up to the SSTable's highest.
+                outranking = outranking.max(there.unwrap_or(highest));
             }
         }
         // The same holds for lost blocks. If the statistics of their SSTable are lost too, the highest timestamp of the

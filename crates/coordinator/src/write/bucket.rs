@@ -1,0 +1,128 @@
+//! The reads around a write to a bucket: for a delete without a context, for an Idempotency-Key, and at the sibling cap.
+
+use super::{
+    client::Client,
+    delta::{self, Intent},
+};
+use crate::{
+    error::{Applied, CoordinatorError},
+    limits,
+    messages::Change,
+    plan::Plan,
+    read::{Found, Purpose, Reading},
+    siblings::{context_of_all, context_to_show, has_siblings, sibling_count},
+    turn::{Pending, Turn},
+};
+use bytes::Bytes;
+use kula_lattice::{Context, idempotency};
+use kula_types::{Dot, LwwCollapse};
+
+impl Client {
+    pub(super) fn write_to_bucket(self, turn: &mut Turn<'_, '_>, plan: Plan, intent: Intent) -> Option<Pending> {
+        if intent.change != Change::DeleteSiblings || intent.context.is_some() {
+            return self.search(turn, plan, intent, true);
+        }
+        self.read(turn, plan, Purpose::Context, move |client, turn, plan, found| {
+            let seen = context_of_all(&found.partition, &plan.table, found.visible_at);
+            // A delete that finds nothing and need not be remembered would only leave a tombstone.
+            if intent.op_id.is_none() && !has_siblings(&found.partition, &plan.table, found.visible_at) {
+                return client.answer(
+                    turn,
+                    &found.plan,
+                    found.plan.served(),
+                    Some(seen).filter(|seen| !seen.is_empty()),
+                );
+            }
+            client.search(turn, plan, Intent { context: Some(seen), ..intent }, true)
+        })
+    }
+
+    /// Writes, unless an earlier attempt of the same request is found. A first search that was slow is repeated, because
+    /// another node may have answered a retry meanwhile.
+    fn search(self, turn: &mut Turn<'_, '_>, plan: Plan, mut intent: Intent, is_first: bool) -> Option<Pending> {
+        let Some(id) = intent.op_id else { return self.write(turn, plan, intent) };
+        intent.searched_at = turn.hlc.stamp(turn.view.wall).ok();
+        let (began, purpose) = (turn.view.now, |then| Purpose::FindRecord { id, then });
+        self.read(turn, plan, purpose, move |client, turn, plan, found| match idempotency::find(&found.partition, id) {
+            Some(recorded) => {
+                // The repetition replaces the siblings that this node sent before it knew of the earlier attempt.
+                for sent in intent.sent.iter().filter(|sent| **sent != recorded.mid) {
+                    intent.context.get_or_insert_default().dots.push((*sent, sent.seq() - 1));
+                }
+                client.repeat(turn, plan, intent, recorded, found.recorded_by)
+            }
+            None if is_first && turn.view.now.since(began) > limits::SEARCH_SLOW => {
+                client.search(turn, plan, intent, false)
+            }
+            None => client.write(turn, plan, intent),
+        })
+    }
+
+    /// Searches once more after the mutation `sent`, which may not be the first attempt.
+    pub(super) fn search_again(
+        self,
+        turn: &mut Turn<'_, '_>,
+        plan: &Plan,
+        mut intent: Intent,
+        sent: Dot,
+    ) -> Option<Pending> {
+        intent.sent.push(sent);
+        self.replan(turn, plan, |client, turn, plan| client.search(turn, plan, intent, true))
+    }
+
+    /// Reports that the replication of `mutation` has failed. At the sibling cap the client needs a context for its next
+    /// attempt, so one is read. In a table with `lww_collapse` the coordinator makes that attempt itself.
+    pub(super) fn fail(
+        self,
+        turn: &mut Turn<'_, '_>,
+        plan: &Plan,
+        error: CoordinatorError,
+        mutation: Bytes,
+    ) -> Option<Pending> {
+        let CoordinatorError::SiblingCap { siblings, bytes, applied, context: None } = error else {
+            return self.refuse(turn, error);
+        };
+        let Some(plan) = plan.again(turn.view).ok().filter(|plan| !plan.table.has_entries()) else {
+            return self.refuse(turn, error);
+        };
+        let (times, collapses) = (self.times, plan.table.settings().lww_collapse == LwwCollapse::On);
+        let refusal = move |context| CoordinatorError::SiblingCap { siblings, bytes, context, applied };
+        let then = move |turn: &mut Turn<'_, '_>, read: Result<Found, CoordinatorError>| match read {
+            Ok(found) if collapses => self.collapse(turn, found, &mutation, refusal),
+            read => self.refuse(turn, refusal(read.ok().as_ref().and_then(shown))),
+        };
+        Reading::ask(turn, plan, times, Purpose::Context(Box::new(then)))
+    }
+
+    /// Repeats a put that owners refused past the sibling cap as one that replaces all siblings, so that the newest
+    /// remains. Others may add siblings meanwhile; so this happens as often as it takes, until the deadline.
+    fn collapse(
+        mut self,
+        turn: &mut Turn<'_, '_>,
+        found: Found,
+        refused: &Bytes,
+        refusal: impl Fn(Option<Context>) -> CoordinatorError,
+    ) -> Option<Pending> {
+        let mut plan = match found.plan.again(turn.view) {
+            Ok(plan) => plan,
+            Err(_) => return self.refuse(turn, refusal(shown(&found))),
+        };
+        // An owner may have taken the first attempt.
+        plan.doubtful = refusal(None).applied() == Applied::Unknown;
+        let seen = context_of_all(&found.partition, &plan.table, found.visible_at);
+        let first = delta::decoded(refused);
+        let is_first_there = seen.dots.iter().any(|(dot, _)| *dot == first.mid);
+        let siblings = sibling_count(&found.partition, &plan.table, found.visible_at);
+        self.given_up = siblings.saturating_sub(u64::from(is_first_there));
+        match delta::put_over(&first, seen, turn.view.wall) {
+            Some(intent) => self.write(turn, plan, intent),
+            None => self.refuse(turn, refusal(None)),
+        }
+    }
+}
+
+/// The context of what a client is shown; None if that is nothing.
+fn shown(found: &Found) -> Option<Context> {
+    let Found { plan, partition, visible_at, .. } = found;
+    context_to_show(partition, &plan.table, *visible_at).filter(|context| !context.is_empty())
+}
