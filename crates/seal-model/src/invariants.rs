@@ -25,7 +25,7 @@ pub enum Violation {
     WriteRefused,
 }
 
-fn ensure(condition: bool, violation: Violation) -> Result<(), Violation> {
+pub(crate) fn ensure(condition: bool, violation: Violation) -> Result<(), Violation> {
     if condition { Ok(()) } else { Err(violation) }
 }
 

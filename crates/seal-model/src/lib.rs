@@ -4,12 +4,15 @@
 //! has the actions of one part of the protocol. An action returns `None` where it cannot happen. Each step and each rule of
 //! the protocol is a [`Rule`], which a search can take away to show what the rule prevents.
 //!
+//! A second model, [`epochs`], builds on these results and checks tables whose timestamps come from clients.
+//!
 //! The model shares no code with the store. It checks the design; the simulation checks the code.
 
 mod action;
 mod batch;
 mod cell;
 mod disk;
+pub mod epochs;
 mod hint;
 mod invariants;
 mod node;

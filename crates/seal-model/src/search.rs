@@ -14,57 +14,75 @@ use crate::{
 use std::{
     collections::{HashSet, VecDeque},
     fmt,
-    hash::{BuildHasher, BuildHasherDefault, Hasher},
+    hash::{BuildHasher, BuildHasherDefault, Hash, Hasher},
 };
 
 /// A scenario past this is too large for a test, and its search ends as `Outcome::TooLarge`.
 const STATES_MAX: usize = 1_500_000;
 
-pub enum Outcome {
+/// A state machine with invariants. Both models implement it, so that they share the search.
+pub(crate) trait Model {
+    type Action: Copy;
+    type World: Copy;
+
+    fn start(&self) -> Self::World;
+    fn actions(&self) -> Vec<Self::Action>;
+    /// The next state; `None` if the action cannot happen.
+    fn after(&self, world: &Self::World, action: Self::Action) -> Option<Self::World>;
+    fn check(&self, world: &Self::World) -> Result<(), Violation>;
+    fn has_purged(&self, world: &Self::World) -> bool;
+    /// States with the same canonical form have the same future, so the search visits only one of them.
+    fn canonical(world: Self::World) -> impl Hash;
+}
+
+pub enum Outcome<A = Action, W = World> {
     /// All reachable states keep the invariants.
     Safe {
         state_count: usize,
         /// States in which a tombstone has been purged. A scenario without any proves nothing.
         purged_count: usize,
     },
-    Violated(Counterexample),
+    Violated(Counterexample<A, W>),
     TooLarge,
 }
 
-pub struct Counterexample {
+pub struct Counterexample<A = Action, W = World> {
     pub violation: Violation,
     /// The actions after the prelude, each with the world that it leaves.
-    pub trace: Vec<(Action, World)>,
+    pub trace: Vec<(A, W)>,
 }
 
 /// The last action of a shortest way to a state.
-struct Edge {
+struct Edge<A> {
     /// Place of the edge before; `None` for an action in the first state.
     parent: Option<usize>,
-    action: Action,
+    action: A,
 }
 
 /// Visits every state that `scenario` can reach under all rules but `removed_rules`.
 pub fn search(scenario: &Scenario, removed_rules: &[Rule]) -> Outcome {
-    let setup = set_up(scenario, removed_rules);
-    let actions = scenario.actions();
+    explore(&set_up(scenario, removed_rules))
+}
+
+pub(crate) fn explore<M: Model>(model: &M) -> Outcome<M::Action, M::World> {
+    let actions = model.actions();
     let fingerprints = BuildHasherDefault::<Fingerprint>::default();
     let mut visited = HashSet::with_hasher(fingerprints.clone());
-    visited.insert(fingerprints.hash_one(setup.backup));
+    visited.insert(fingerprints.hash_one(M::canonical(model.start())));
     let mut edges = Vec::new();
-    let mut frontier = VecDeque::from([(None, setup.backup)]);
+    let mut frontier = VecDeque::from([(None, model.start())]);
     let mut purged_count = 0;
     while let Some((parent, world)) = frontier.pop_front() {
         for &action in &actions {
-            let Some(next) = world.after(&setup, action) else { continue };
-            if !visited.insert(fingerprints.hash_one(next)) {
+            let Some(next) = model.after(&world, action) else { continue };
+            if !visited.insert(fingerprints.hash_one(M::canonical(next))) {
                 continue;
             }
             edges.push(Edge { parent, action });
-            if let Err(violation) = next.check(&setup) {
-                return Outcome::Violated(Counterexample { violation, trace: trace_to_last(&setup, &edges) });
+            if let Err(violation) = model.check(&next) {
+                return Outcome::Violated(Counterexample { violation, trace: trace_to_last(model, &edges) });
             }
-            purged_count += usize::from(next.purged != setup.backup.purged);
+            purged_count += usize::from(model.has_purged(&next));
             frontier.push_back((Some(edges.len() - 1), next));
         }
         if visited.len() > STATES_MAX {
@@ -84,17 +102,46 @@ fn set_up<'a>(scenario: &'a Scenario, removed_rules: &'a [Rule]) -> Setup<'a> {
     setup
 }
 
-fn trace_to_last(setup: &Setup, edges: &[Edge]) -> Vec<(Action, World)> {
-    let backwards = std::iter::successors(edges.last(), |edge| edge.parent.map(|parent| &edges[parent]));
-    let actions: Vec<Action> = backwards.map(|edge| edge.action).collect();
-    let replay = |world: &mut World, action: Action| {
-        *world = world.after(setup, action)?;
-        Some((action, *world))
-    };
-    actions.into_iter().rev().scan(setup.backup, replay).collect()
+impl Model for Setup<'_> {
+    type Action = Action;
+    type World = World;
+
+    fn start(&self) -> World {
+        self.backup
+    }
+
+    fn actions(&self) -> Vec<Action> {
+        self.scenario.actions()
+    }
+
+    fn after(&self, world: &World, action: Action) -> Option<World> {
+        world.after(self, action)
+    }
+
+    fn check(&self, world: &World) -> Result<(), Violation> {
+        world.check(self)
+    }
+
+    fn has_purged(&self, world: &World) -> bool {
+        world.purged != self.backup.purged
+    }
+
+    fn canonical(world: World) -> impl Hash {
+        world
+    }
 }
 
-impl fmt::Display for Counterexample {
+fn trace_to_last<M: Model>(model: &M, edges: &[Edge<M::Action>]) -> Vec<(M::Action, M::World)> {
+    let backwards = std::iter::successors(edges.last(), |edge| edge.parent.map(|parent| &edges[parent]));
+    let actions: Vec<M::Action> = backwards.map(|edge| edge.action).collect();
+    let replay = |world: &mut M::World, action: M::Action| {
+        *world = model.after(world, action)?;
+        Some((action, *world))
+    };
+    actions.into_iter().rev().scan(model.start(), replay).collect()
+}
+
+impl<A: fmt::Debug, W: fmt::Display> fmt::Display for Counterexample<A, W> {
     fn fmt(&self, f: &mut fmt::Formatter) -> fmt::Result {
         writeln!(f, "{:?} after {} actions (a seal reads opened/fenced/sealed):", self.violation, self.trace.len())?;
         self.trace.iter().try_for_each(|(action, world)| writeln!(f, "  {:36} {world}", format!("{action:?}")))

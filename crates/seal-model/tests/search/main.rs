@@ -1,5 +1,6 @@
 //! The searches behind "What the model has checked" in `docs/mechanism/seal.md`. `--nocapture` shows counts and traces.
 
+mod epochs;
 mod scenarios;
 
 use kula_seal_model::{Outcome, Rule, Scenario, Violation, search};
