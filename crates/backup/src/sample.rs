@@ -49,7 +49,7 @@ async fn compare(node: &OperatorParts, table: &Table, key: DecoratedKey, piece: 
 
 /// A replica leaves out sealed tombstones, and shows a truncate as a delete.
 fn digest_as_served(table: &Table, mut partition: Partition) -> Digest {
-    table.seal.sealed.into_iter().for_each(|sealed| partition.purge(table.floor(), sealed));
+    table.purged().into_iter().for_each(|sealed| partition.purge(table.floor(), sealed));
     partition.floor = partition.floor.max(table.floor());
     partition.digest(None)
 }

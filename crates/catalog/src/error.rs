@@ -132,6 +132,7 @@ impl From<ChangeError> for CatalogError {
             | ChangeError::UnknownType { .. }
             | ChangeError::TypeInUse { .. }
             | ChangeError::NativeType { .. }
+            | ChangeError::NotFinalized { .. }
             | ChangeError::Type(_) => CatalogError::Refused(error),
         }
     }

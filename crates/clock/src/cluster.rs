@@ -43,6 +43,7 @@ pub struct ClusterClock {
     leased: Option<Timestamp>,
     is_known: AtomicBool,
     members: Mutex<Members>,
+    steady: Mutex<crate::steady::Steady>,
 }
 
 /// Interval at which a starting node checks whether enough members were heard.
@@ -88,6 +89,7 @@ impl ClusterClock {
     pub fn new(own: Arc<dyn Clock>, leased: Option<Timestamp>) -> Self {
         let started = own.mono();
         ClusterClock {
+            steady: Mutex::new(crate::steady::Steady::new(started, own.wall())),
             own,
             bounds: [i64::MIN, i64::MAX, i64::MIN].map(AtomicI64::new),
             started,
@@ -228,7 +230,8 @@ impl Clock for ClusterClock {
         let members = self.members();
         // Right after a start the members are unknown, and there is no result: this machine's clock alone may be wrong.
         let mut others = members.others.as_ref()?.iter().map(|node| members.heard.get(node));
-        others.try_fold(self.own.wall(), |lowest, heard| Some(lowest.min(heard?.last)))
+        let own = self.steady.lock().unwrap_or_else(PoisonError::into_inner).at(self.own.mono(), self.own.wall());
+        others.try_fold(own, |lowest, heard| Some(lowest.min(heard?.last)))
     }
 }
 

@@ -10,6 +10,7 @@ mod entropy;
 mod hlc;
 mod random;
 mod seam;
+mod steady;
 pub mod stopwatch;
 
 pub use ages::{DirectoryAges, PeerAge, StoredAges};

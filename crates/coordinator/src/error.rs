@@ -32,7 +32,7 @@ pub enum CoordinatorError {
     TimestampNotAllowed,
     #[error(transparent)]
     TimestampUnit(#[from] UnitError),
-    #[error("the write's own timestamp is no later than {}, up to which tombstones may be dropped", date.to_rfc3339())]
+    #[error("the write's own timestamp is no later than {}, up to which the table is sealed or truncated", date.to_rfc3339())]
     BelowSeal { date: Timestamp },
     #[error("{n} replicas were asked for, the keyspace has {rf}")]
     LevelNotAllowed { n: u32, rf: u32 },
@@ -64,6 +64,8 @@ pub enum CoordinatorError {
     /// The client's own date lies too far ahead of the cluster's time.
     #[error("the write is dated {} ms ahead of the cluster's time", by.as_millis())]
     ClockAhead { by: Duration },
+    #[error("earlier data has the highest possible timestamp, so no write can replace it")]
+    NoHigherTimestamp,
     #[error("the disk of the owners is full")]
     DiskFull { applied: Applied },
     /// Too many owners have damaged data, so the answer is unknown, not "not found".
@@ -138,7 +140,7 @@ impl CoordinatorError {
             // Only reads meet this error. In a delete it comes from the read before the write, so nothing was sent.
             CoordinatorError::Damaged { .. } => Applied::No,
             CoordinatorError::ContextNotMet { .. } => Applied::No,
-            CoordinatorError::Timeout { .. } => Applied::Unknown,
+            CoordinatorError::Timeout { .. } | CoordinatorError::NoHigherTimestamp => Applied::Unknown,
         }
     }
 }

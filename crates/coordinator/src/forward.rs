@@ -1,5 +1,5 @@
 //! Writes for several owners in another data centre: one of these owners gets the mutation and passes it on
-//! (`docs/mechanism/write.md`, Data centres). Sends nothing itself.
+//! (`docs/mechanism/replication.md`, Data centres). Sends nothing itself.
 //!
 //! The life of a write knows nothing of this: each owner's request is answered by that owner, or is lost. A request
 //! whose forwarder fails goes to its owner directly, which is harmless because a mutation may be applied twice.

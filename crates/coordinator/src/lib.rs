@@ -60,4 +60,4 @@ pub use remote::{RemoteReplicas, reaches, suspect_of};
 pub use report::{ReplicaOutcome, ReplicaReport};
 pub use row_change::{CellChange, RowAction, RowChange};
 pub use siblings::{ForeignKey, ShownSibling, ShownSiblings, context_of_register, shown_siblings};
-pub use write::{above_truncates, check_rows, check_truncate};
+pub use write::{above_truncates, check_rows, check_sizes, check_truncate};

@@ -235,6 +235,7 @@ fn outcome(error: Option<&CoordinatorError>) -> usize {
             | CoordinatorError::ReadAtAny
             | CoordinatorError::SiblingCap { .. }
             | CoordinatorError::BelowSeal { .. }
+            | CoordinatorError::NoHigherTimestamp
             | CoordinatorError::ClockAhead { .. },
         ) => REFUSED,
         Some(

@@ -106,6 +106,11 @@ impl Plan {
         Ok(plan.after_attempt(self.last_attempt()))
     }
 
+    /// Whether this node knows a newer ring, or a newer generation of the table.
+    pub fn is_outdated(&self, view: &View<'_>) -> bool {
+        self.ring_version < view.ring.version || view.schema.successor(&self.table).is_some()
+    }
+
     /// The highest attempt in which an owner was asked.
     pub fn last_attempt(&self) -> u16 {
         self.owners.iter().map(|owner| owner.attempt).max().unwrap_or(0)
@@ -124,6 +129,7 @@ impl Plan {
         key: PartitionKey,
         consistency: Consistency,
     ) -> Result<Plan, CoordinatorError> {
+        let table = view.schema.successor(&table).cloned().unwrap_or(table);
         let bytes = key.as_bytes().len();
         if bytes == 0 || bytes > KEY_BYTES_MAX {
             return Err(CoordinatorError::KeyLength { bytes, max: KEY_BYTES_MAX });
@@ -372,7 +378,7 @@ pub(crate) fn passes(view: &View<'_>, error: &ReplicaError) -> bool {
     match error {
         ReplicaError::StaleRing { .. } | ReplicaError::Behind | ReplicaError::StaleSeal => true,
         // A table that this node does not know either was dropped, so asking again is useless.
-        ReplicaError::UnknownTable { table } => view.schema.table(*table).is_some(),
+        ReplicaError::UnknownTable { table } => view.schema.current(*table).is_some(),
         _ => false,
     }
 }

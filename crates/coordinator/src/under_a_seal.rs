@@ -2,12 +2,12 @@
 
 use crate::{
     ClientDate, CoordinatorError, Read, Write,
-    fixture::{Coordinator, Double, WALL_START, answered, get, node, put, ring},
+    fixture::{Coordinator, Double, WALL_START, answered, delete, get, key, node, put, ring, table},
     machine::{Effect, Event},
 };
 use kula_actor::Reply;
 use kula_lattice::{Join, Mutation, OpId};
-use kula_placement::ReadRepair;
+use kula_placement::{ReadRepair, Ring, RingFacts};
 use kula_replica::{Op, Origin, ReplicaError};
 use kula_types::{Horizon, Seal, SealVersion, Timestamp};
 use std::{collections::VecDeque, time::Duration};
@@ -97,8 +97,49 @@ fn no_new_write_reaches_below_an_opened_round_even_with_a_clock_that_lags() {
 }
 
 #[test]
-fn a_clients_own_date_is_refused_from_the_fence_on_and_nothing_is_sent() {
+fn any_timestamp_is_taken_as_given_and_lies_above_the_fence() {
     let mut cluster = Cluster::new();
+    cluster.advance(Seal { sealed: horizon(), ..Seal::default() });
+    for given in [Timestamp::MIN, at(5), at(1_700_000_000_000), Timestamp::MAX] {
+        for write in [put("lww", "k", "v"), delete("lww", "k")] {
+            cluster.write(Write { timestamp: Some(ClientDate::OfRequest(given)), ..write }).unwrap();
+            let delta = &cluster.applied[0].0.delta;
+            assert!(delta.date() == Some(given) && !delta.reaches_below(horizon().unwrap()), "{delta:?}");
+            assert!(delta.reaches_below(Horizon { epoch: 8, date: Timestamp::MIN }), "{delta:?}");
+        }
+    }
+    let above_all = cluster.write(Write { op_id: Some(OpId([1; 16])), ..put("lww", "k", "v") });
+    assert!(matches!(above_all, Err(CoordinatorError::NoHigherTimestamp)), "{above_all:?}");
+}
+
+#[test]
+fn a_write_that_meets_a_truncate_goes_to_the_new_generation_and_the_retry_of_an_earlier_one_does_not() {
+    let mut cluster = Cluster::new();
+    let keyed = || Write { op_id: Some(OpId([1; 16])), ..put("lww", "earlier", "v") };
+    cluster.write(keyed()).unwrap();
+    let old = table("lww");
+    cluster.owners[1..].iter_mut().for_each(|owner| owner.refuses = Some(ReplicaError::UnknownTable { table: old.id }));
+    let (_, sends) = cluster.coordinator.write(put("lww", "k", "v"));
+    cluster.serve(sends);
+
+    let (delta, new) = cluster.coordinator.schema.truncate_table(&old.keyspace, &old.name, at(DATE)).unwrap();
+    cluster.coordinator.schema.join(delta);
+    cluster.owners.iter_mut().for_each(|owner| owner.refuses = None);
+    cluster.coordinator.advance(Duration::from_secs(1));
+    let sends = cluster.coordinator.wake();
+    assert!(cluster.serve(sends).iter().any(|effect| matches!(effect, Effect::AnswerWrite { answer: Ok(_), .. })));
+    cluster.write(keyed()).unwrap();
+    for owner in &cluster.owners {
+        assert_eq!(["k", "earlier"].map(|name| owner.partitions[&(new.id, key(name))].rows.len()), [1, 0]);
+    }
+}
+
+#[test]
+fn before_format_4_a_clients_own_date_is_refused_from_the_fence_on_and_nothing_is_sent() {
+    let mut cluster = Cluster::new();
+    cluster.coordinator.ring = Ring::new(RingFacts { format: 3, ..cluster.coordinator.ring.facts().clone() }).unwrap();
+    let ahead = Write { timestamp: Some(ClientDate::OfRequest(Timestamp::MAX)), ..put("lww", "k", "v") };
+    assert!(matches!(cluster.write(ahead), Err(CoordinatorError::ClockAhead { .. })));
     let dated = |micros| Write { timestamp: Some(ClientDate::Fixed(at(micros))), ..put("lww", "k", "v") };
     cluster.advance(Seal { opened: horizon(), ..Seal::default() });
     assert!(cluster.write(dated(DATE)).is_ok(), "logged batches from before the round must still end");

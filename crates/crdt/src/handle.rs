@@ -256,7 +256,7 @@ impl Cluster for TimedCluster<'_> {
     }
 
     fn current(&self, table: &Arc<Table>) -> Arc<Table> {
-        Arc::clone(self.shared.coordinators.schema().peek().table(table.id).unwrap_or(table))
+        Arc::clone(self.shared.coordinators.schema().peek().current(table.id).unwrap_or(table))
     }
 
     fn now(&self) -> Timestamp {

@@ -199,8 +199,8 @@ list! {
         ReplacementDeletesItself,
         /// A write of several changes lacks its last one.
         LastChangeLost,
-        /// The date that a client gave to a single change is not checked.
-        DateOfChangeUnchecked,
+        /// The timestamp that a client gave to a single change is lowered to that of the write.
+        OwnTimestampCapped,
         /// A write with an Idempotency-Key takes its timestamp from the clock alone, and is lost to an earlier one.
         KeyedWriteReadsNothing,
         /// A driver's retry is raised like a new write, and brings back a value that was replaced.

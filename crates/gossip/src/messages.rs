@@ -25,6 +25,8 @@ impl FactKey {
     pub const CERTIFICATE: FactKey = FactKey(7);
     /// The newest cluster format that a node's release knows, 1 byte. Absent for format 1.
     pub const FORMAT: FactKey = FactKey(8);
+    /// The last CQL clients with wrong clocks that a node has served, as `kula_operator::client_clocks` encodes them.
+    pub const CLIENT_CLOCKS: FactKey = FactKey(11);
 }
 
 /// The ring that a node holds.

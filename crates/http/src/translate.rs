@@ -171,6 +171,9 @@ impl From<CoordinatorError> for Problem {
                     .fact("siblings", siblings)
                     .fact("sibling_bytes", bytes)
             }
+            CoordinatorError::NoHigherTimestamp => {
+                about("use another key, or delete the data in CQL with that timestamp")
+            }
             CoordinatorError::BelowSeal { date } => {
                 about("send a later Kula-Timestamp, or none").fact("horizon", date.micros())
             }

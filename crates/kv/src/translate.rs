@@ -140,7 +140,7 @@ impl Translator<'_> {
     }
 
     fn open(&self, context: Option<&str>, table: &Table, key: &PartitionKey) -> Result<Option<Context>, KvError> {
-        let opened = context.map(|text| context::open(text, self.ring, self.now, table.id, key)).transpose();
+        let opened = context.map(|text| context::open(text, self.ring, self.now, table.identity(), key)).transpose();
         opened.map_err(KvError::BadContext)
     }
 
@@ -171,7 +171,7 @@ struct Contexts {
 
 impl Contexts {
     fn new(ring: &Ring, table: &Table) -> Self {
-        Contexts { with: context::key_in_force(ring), table: table.id }
+        Contexts { with: context::key_in_force(ring), table: table.identity() }
     }
 
     fn seal(&self, context: &Context, key: &PartitionKey) -> Option<String> {
@@ -252,7 +252,7 @@ fn op_id(
         hasher.update(bytes);
     };
     part(idempotency_key);
-    part(&table.id.0);
+    part(&table.identity().0);
     part(&ttl.map_or(0, |ttl| ttl.as_micros()).to_be_bytes());
     if let Some(Context { dots, lww }) = context {
         for (dot, _) in dots {

@@ -26,11 +26,11 @@ impl Mutation {
         let redated = |key: Key| {
             let date = if key.ts() == old_date { date } else { key.ts() };
             match key.parts() {
-                (_, None) => Key::delete_at(date),
+                _ if key >= Key::delete_at(key.ts()) => Key::delete_in(date, mid.epoch()),
                 (_, Some((_, _, seq))) if seq == old.seq() => Key::of(date, mid),
                 // The floor goes just below the write's own key, so that a replacement of a collection keeps its new
                 // elements.
-                (_, Some(_)) => Key::before(date, mid),
+                _ => Key::before(date, mid),
             }
         };
         let redate = |key: &mut Key| *key = redated(*key);

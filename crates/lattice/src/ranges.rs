@@ -134,9 +134,13 @@ impl RangeFloors {
         if self.steps.is_empty() || enclosing.is_none() {
             return self;
         }
+        self.filter(|floor| Some(floor) > enclosing)
+    }
+
+    pub(crate) fn filter(self, is_kept: impl Fn(Key) -> bool) -> Self {
         let mut kept = RangeFloors::new();
         for step in self.steps {
-            kept.push(step.start, step.floor.filter(|floor| Some(*floor) > enclosing));
+            kept.push(step.start, step.floor.filter(|floor| is_kept(*floor)));
         }
         kept
     }

@@ -9,7 +9,7 @@ use crate::{
 use kula_types::{Actor, Dot, Horizon, Key, Timestamp};
 
 fn is_below(key: Key, horizon: Horizon) -> bool {
-    key.ts() <= horizon.date
+    key.is_below(horizon)
 }
 
 /// Whether no reader is shown the value any more, even with a clock that lags.
@@ -38,7 +38,7 @@ impl Partition {
     pub fn purge(&mut self, table_floor: Option<Key>, sealed: Horizon) {
         self.compact(None, table_floor);
         self.floor.take_if(|floor| is_below(*floor, sealed));
-        self.ranges = std::mem::take(&mut self.ranges).above(Some(Key::delete_at(sealed.date)));
+        self.ranges = std::mem::take(&mut self.ranges).filter(|floor| !is_below(floor, sealed));
         self.statics.iter_mut().for_each(|row| row.purge(sealed));
         self.rows.iter_mut().for_each(|(_, row)| row.purge(sealed));
         self.prune();
@@ -195,7 +195,7 @@ impl Lww {
     /// An expired value that wins against the value with `key`, at the same date. A row's marker has no floor of its own, and
     /// the row's floor would hide older cells too.
     fn expired_above(key: Key) -> Option<Lww> {
-        let highest = Dot::new(Actor(u64::MAX), 0, Dot::SEQ_MAX).ok()?;
+        let highest = Dot::new(Actor(u64::MAX), key.epoch(), Dot::SEQ_MAX).ok()?;
         Some(Lww { key: Key::of(key.ts(), highest), exp: Some(Timestamp::MIN), body: Body::STUB })
     }
 }

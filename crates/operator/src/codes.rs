@@ -74,6 +74,7 @@ codes! {
     COUNTER_OVERFLOW = "K0131", Some(409), "counter-overflow", "The sum would not fit 64 bits";
     TOO_MANY_ADDITIONS = "K0132", Some(409), "too-many-additions", "Too many additions wait to be folded";
     RETRY_TOO_LATE = "K0133", Some(409), "retry-too-late", "The retry comes too late to be recognised";
+    NO_HIGHER_TIMESTAMP = "K0134", Some(409), "no-higher-timestamp", "The data has the highest possible timestamp";
     LOGIN_NEEDED = "K0150", Some(401), "login-needed", "A login is needed";
     LOGIN_REFUSED = "K0151", Some(401), "login-refused", "The login is refused";
     NOT_PERMITTED = "K0152", Some(403), "not-permitted", "The role lacks a permission";
@@ -96,6 +97,7 @@ codes! {
     REFUSED_BY_CLUSTER = "K0214", Some(503), "refused-by-cluster", "The cluster refuses this node";
     TIME_UNKNOWN = "K0215", None, "time-unknown", "The cluster's time is not known";
     DATACENTRE_CUT = "K0216", None, "datacentre-cut", "A data centre is cut off";
+    CLIENT_CLOCK_OFF = "K0217", None, "client-clock-off", "A client's timestamps are off the cluster's time";
     // Availability.
     UNAVAILABLE = "K0301", Some(503), "unavailable", "Too few replicas";
     TIMEOUT = "K0302", Some(504), "timeout", "The deadline passed";
@@ -254,6 +256,7 @@ pub const fn of_coordinator(error: &CoordinatorError) -> &'static Code {
         CoordinatorError::Overloaded { .. } => &OVERLOADED,
         CoordinatorError::SiblingCap { .. } => &TOO_MANY_SIBLINGS,
         CoordinatorError::BelowSeal { .. } => &BELOW_SEAL,
+        CoordinatorError::NoHigherTimestamp => &NO_HIGHER_TIMESTAMP,
         CoordinatorError::ClockAhead { .. } => &CLOCK_AHEAD,
         CoordinatorError::DiskFull { .. } => &DISK_FULL,
         CoordinatorError::Damaged { .. } => &RANGE_UNKNOWN,

@@ -8,6 +8,7 @@ mod actor;
 mod availability;
 mod build_info;
 mod certificates;
+pub mod client_clocks;
 pub mod codes;
 mod command_done;
 mod commands;

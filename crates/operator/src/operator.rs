@@ -190,7 +190,11 @@ impl Operator {
         };
         let now = kula_tls::now();
         let status = Status {
-            warnings: crate::certificates::warnings(&membership, now),
+            warnings: [
+                crate::certificates::warnings(&membership, now),
+                crate::client_clocks::warnings(&membership, parts.clock.wall()),
+            ]
+            .concat(),
             build: Some(self.build),
             format: (ring.version > 0).then_some(ring.format),
             ..survey.status()
@@ -622,7 +626,7 @@ impl Operator {
             partition.join(part);
         };
         Ok(ReplicaCell {
-            context: shown.seal(&ring, table.id, &key),
+            context: shown.seal(&ring, table.identity(), &key),
             digest: format!("{:032x}", partition.digest(None).0),
             found: shown.found,
         })

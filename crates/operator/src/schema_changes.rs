@@ -51,7 +51,7 @@ impl Operator {
     ///
     /// A replication that gives keys to other owners is planned and committed at once; its data moves after the answer.
     /// That is refused with `PlanConflict` while data moves, or while other changes are planned.
-    /// A truncate gets its `newest` here, from all members that are up.
+    /// Before format 4 a truncate gets its `newest` here, from all members that are up.
     pub async fn change_schema(&self, change: Change, timeout: Duration) -> Result<(), OperatorError> {
         match change {
             Change::CreateKeyspace { name, settings } => {
@@ -65,6 +65,11 @@ impl Operator {
             Change::CreateTable { keyspace, definition } => {
                 self.ask_catalog(|catalog, reply| catalog.tell(CreateTable { keyspace, definition, reply }), timeout)
                     .await
+            }
+            Change::AlterTable { keyspace, name, change: TableChange::Truncate { .. } }
+                if self.parts().ring.load().has_epochs() =>
+            {
+                self.truncate(&keyspace, &name, timeout).await
             }
             Change::AlterTable { keyspace, name, mut change } => {
                 if let TableChange::Truncate { newest } = &mut change {
@@ -91,6 +96,19 @@ impl Operator {
                 self.ask_catalog(|catalog, reply| catalog.tell(DropType { keyspace, name, reply }), timeout).await
             }
         }
+    }
+
+    /// Starts a new generation of a table. A node that had missed a truncate starts one that exists already, and learns so
+    /// from the other members. It then starts the next one.
+    async fn truncate(&self, keyspace: &Name, name: &Name, timeout: Duration) -> Result<(), OperatorError> {
+        let began = self.parts().clock.wall();
+        let once = || {
+            let (keyspace, name, change) = (keyspace.clone(), name.clone(), TableChange::Truncate { newest: None });
+            self.ask_catalog(|catalog, reply| catalog.tell(AlterTable { keyspace, name, change, reply }), timeout)
+        };
+        once().await?;
+        let table = self.parts().schema.load().resolve(keyspace.as_str(), name.as_str())?;
+        if table.emptied_at() < Some(began) { once().await } else { Ok(()) }
     }
 
     /// The highest timestamp that a member within reach has in a table, but no higher than a client may give.

@@ -81,7 +81,15 @@ impl Operator {
             let deadline = parts.clock.mono().after(limits::VIEW_TIMEOUT);
             self.peers().ask_all([leader], &AskRounds, deadline).await.remove(&leader).and_then(Result::ok)
         };
-        in_words(rounds, ring, &ring.name_of(leader), table.seal.sealed)
+        let words = in_words(rounds, ring, &ring.name_of(leader), table.seal.sealed);
+        match table.options.grace().as_secs() {
+            grace @ 1.. if table.takes_timestamps() && ring.has_epochs() => {
+                format!(
+                    "gc_grace_seconds keeps tombstones for {grace} s, and up to a quarter longer; besides that, {words}"
+                )
+            }
+            _ => words,
+        }
     }
 }
 

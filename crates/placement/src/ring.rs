@@ -162,6 +162,11 @@ impl PartialEq for Ring {
 }
 
 impl Ring {
+    /// Whether rows carry epochs and a truncate starts a generation, so that a timestamp no longer tells a write's age.
+    pub fn has_epochs(&self) -> bool {
+        self.format >= 4
+    }
+
     /// Checks the facts and builds the lookup tables.
     pub fn new(facts: RingFacts) -> Result<Ring, RingValueError> {
         let partitions = Partitions::new(facts.partitions)?;

@@ -28,6 +28,8 @@ pub struct Local<'a> {
     pub incomplete: IncompleteReads,
     /// Whether reads and stores wait for the throttle. Answers have deadlines, and incomplete ranges are urgent.
     pub yields: bool,
+    /// Whether reads include the purged tombstones that are still on disk.
+    pub is_unpurged: bool,
 }
 
 /// The beginning of a range of tokens.
@@ -118,6 +120,17 @@ impl Local<'_> {
         self.scope.truncated.map(Key::delete_at)
     }
 
+    /// The view for rows that differ. A purged tombstone that one replica still has would swallow every repair of a write
+    /// that came after its grace, so the tombstone is sent too (ADR 0027).
+    pub fn for_transfer(self) -> Self {
+        let takes_late_writes = self
+            .node
+            .schema()
+            .table(self.scope.table)
+            .is_some_and(|table| table.takes_timestamps() && table.purged().is_some());
+        Local { is_unpurged: takes_late_writes && self.node.ring().has_epochs(), ..self }
+    }
+
     /// Waits until the throttle admits the work of storing so many bytes.
     pub async fn yield_to_clients(&self, bytes: u64) {
         if !self.yields {
@@ -183,10 +196,11 @@ impl Local<'_> {
         keeps: bool,
         budget: &mut Budget,
     ) -> Result<Prefix, Refused> {
-        let Scope { table, truncated, seal, .. } = self.scope;
+        let Scope { table, truncated, .. } = self.scope;
+        let sealed = self.node.schema().table(table).and_then(|table| table.purged());
         let (mut whole, mut reached) = (RangeHash::default(), None);
         loop {
-            let read = TreeRead { table, truncated, sealed: seal.sealed, tokens, keeps, incomplete: self.incomplete };
+            let read = TreeRead { table, truncated, sealed, tokens, keeps, incomplete: self.incomplete };
             let next = match self.node.ask_shard(shard, |reply| RepairRequest::ReadTree { read, reply }).await? {
                 TreeStep::Known { last, sum } => Prefix { last, sum: Some(sum) },
                 TreeStep::Unknown { last } => Prefix { last, sum: None },
@@ -428,9 +442,14 @@ impl Local<'_> {
         through: Token,
     ) -> Result<Page, Refused> {
         let (table, partitions_max, bytes_max) = (self.scope.table, limits::PAGE_PARTITIONS, limits::PAGE_BYTES);
-        let request = |reply| RepairRequest::Read {
-            read: ReadRange { table, after, within, through, partitions_max, bytes_max, reply },
-            incomplete: self.incomplete,
+        let request = |reply| {
+            let (read, incomplete) =
+                (ReadRange { table, after, within, through, partitions_max, bytes_max, reply }, self.incomplete);
+            if self.is_unpurged {
+                RepairRequest::ReadUnpurged { read, incomplete }
+            } else {
+                RepairRequest::Read { read, incomplete }
+            }
         };
         let page = self.node.ask_shard(shard, request).await?.map_err(|error| match error {
             StorageError::Damaged { .. } => Refused::Unknown,

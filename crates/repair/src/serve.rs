@@ -29,7 +29,8 @@ async fn within<T>(
     if !node.has_scope(scope) {
         return Err(Refused::OtherScope);
     }
-    let answer = answer(Local { node, scope, incomplete: IncompleteReads::Refused, yields: false }).await;
+    let answer =
+        answer(Local { node, scope, incomplete: IncompleteReads::Refused, yields: false, is_unpurged: false }).await;
     if node.has_scope(scope) { answer } else { Err(Refused::OtherScope) }
 }
 
@@ -109,7 +110,9 @@ pub async fn fetch_rows(node: &Node, request: FetchRows) -> Result<FetchedRanges
     within(node, request.scope, async |local| {
         let (mut ranges, mut bytes) = (Vec::new(), 0);
         let asked = request.ranges.into_iter().take(limits::RANGES_MAX).map(|range| rows_of(node, range));
-        for Part { partition, rest } in local.parts(&asked.collect::<Result<Vec<_>, _>>()?, limits::ROWS_BYTES).await? {
+        for Part { partition, rest } in
+            local.for_transfer().parts(&asked.collect::<Result<Vec<_>, _>>()?, limits::ROWS_BYTES).await?
+        {
             let parts = if partition.is_empty() {
                 Vec::new()
             } else {

@@ -1,4 +1,4 @@
-//! Both ends of a write that one node passes on to the owners of its data centre (`docs/mechanism/write.md`, Data
+//! Both ends of a write that one node passes on to the owners of its data centre (`docs/mechanism/replication.md`, Data
 //! centres).
 //!
 //! Each owner has a request and an answer of its own, so a slow owner delays no other one, and an acknowledgement is

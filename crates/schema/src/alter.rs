@@ -22,7 +22,7 @@ pub enum TableChange {
     /// New names of columns of the key, by the old ones.
     RenameColumns(Vec<(Identifier, Identifier)>),
     /// Deletes everything that is dated no later than the change, or than `newest` if that is later: clients' clocks date
-    /// writes, and may be ahead.
+    /// writes, and may be ahead. From format 4 on the catalog uses `Schema::truncate_table` instead.
     Truncate {
         newest: Option<Timestamp>,
     },
@@ -48,21 +48,32 @@ impl Schema {
             TableChange::RenameColumns(names) => {
                 names.iter().try_for_each(|(from, to)| table.rename_column(from, to, now))?;
             }
+            TableChange::Truncate { .. } if table.truncation.is_some() => {
+                return self.truncate_table(keyspace, name, now);
+            }
             TableChange::Truncate { newest } => table.truncated = table.truncated.max(Some(now)).max(*newest),
         }
         let table = Arc::new(table);
-        let fact = BTreeMap::from([(table.id, TableFact::Alive(table.clone()))]);
-        Ok((Schema::from_facts(BTreeMap::new(), fact), table))
+        Ok((Schema::of_tables([table.clone()]), table))
     }
 
     /// The delta that joins `seal` into that of each table. Tables that were dropped meanwhile are left out.
     pub fn advance_seals(&self, tables: &[TableId], seal: Seal) -> Schema {
-        let advanced = |id: &TableId| {
-            let mut table = Table::clone(self.table(*id)?);
-            table.seal.join(seal);
-            Some((*id, TableFact::Alive(Arc::new(table))))
-        };
-        Schema::from_facts(BTreeMap::new(), tables.iter().filter_map(advanced).collect())
+        self.changing(tables, |table| table.seal.join(seal))
+    }
+
+    /// The delta that makes a change to each of these tables that still exists.
+    pub(crate) fn changing(&self, tables: &[TableId], change: impl Fn(&mut Table)) -> Schema {
+        Schema::of_tables(tables.iter().filter_map(|id| self.table(*id)).map(|table| {
+            let mut table = Table::clone(table);
+            change(&mut table);
+            Arc::new(table)
+        }))
+    }
+
+    pub(crate) fn of_tables(tables: impl IntoIterator<Item = Arc<Table>>) -> Schema {
+        let facts = tables.into_iter().map(|table| (table.identity(), TableFact::Alive(table)));
+        Schema::from_facts(BTreeMap::new(), facts.collect())
     }
 }
 
@@ -93,7 +104,7 @@ impl Table {
         check_count("columns in a table, dropped ones included", known + 1, limits::COLUMN_FACTS_MAX)?;
         let dropped = self.dropped_columns.values().filter(|dropped| dropped.name == column.name);
         let generation = dropped.map(|dropped| dropped.generation + 1).max().unwrap_or(0);
-        self.columns.push(Column::new(self.id, column.name.clone(), generation, kind, column.ty.clone()));
+        self.columns.push(Column::new(self.identity(), column.name.clone(), generation, kind, column.ty.clone()));
         self.columns.sort_unstable_by_key(|column| column.id);
         check_counters(self.columns.iter().map(|column| (&column.name, &column.ty)))
     }

@@ -38,6 +38,8 @@ pub enum ChangeError {
     NativeType { name: Identifier },
     #[error(transparent)]
     Type(#[from] TypeError),
+    #[error("the option {option} needs a newer cluster format; run `kula upgrade finalize` first")]
+    NotFinalized { option: &'static str },
 }
 
 impl Schema {
@@ -83,7 +85,8 @@ impl Schema {
         let home = self.existing(keyspace)?;
         if let Ok(existing) = self.resolve(keyspace.as_str(), definition.name.as_str()) {
             let same = definition.table(self, home, existing.generation, created);
-            let alike = same.is_ok_and(|same| same.id == existing.id) && definition.options.hold_in(&existing.options);
+            let alike =
+                same.is_ok_and(|same| same.id == existing.identity()) && definition.options.hold_in(&existing.options);
             return Err(match alike {
                 true => ChangeError::TableExists { existing },
                 false => ChangeError::TableDiffers { existing },
@@ -100,9 +103,13 @@ impl Schema {
     /// The delta that drops a table.
     pub fn drop_table(&self, keyspace: &Name, name: &ShownName) -> Result<Schema, ChangeError> {
         let table = self.existing_table(keyspace, name)?;
-        let dropped =
-            DroppedTable { keyspace: table.keyspace_id(), name: table.name.clone(), generation: table.generation };
-        let fact = BTreeMap::from([(table.id, TableFact::Dropped(dropped))]);
+        let dropped = DroppedTable {
+            keyspace: table.keyspace_id(),
+            name: table.name.clone(),
+            generation: table.generation,
+            truncations: table.truncations(),
+        };
+        let fact = BTreeMap::from([(table.identity(), TableFact::Dropped(dropped))]);
         Ok(Schema::from_facts(BTreeMap::new(), fact))
     }
 

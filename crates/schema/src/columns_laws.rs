@@ -289,7 +289,7 @@ fn options_of_cql_are_shown_as_they_were_given() {
     let shown = |name| options.cql(CqlOption::named(name).unwrap());
     assert_eq!(
         ["compression", "cdc", "memtable", "gc_grace_seconds"].map(shown),
-        [Some("{'enabled': 'false'}"), Some("true"), None, Some("864000")]
+        [Some("{'enabled': 'false'}"), Some("true"), None, Some("0")]
     );
     let refused = |name, literal| TableOptions::default().set_cql(name, literal).unwrap_err().to_string();
     assert_eq!(refused("default_time_to_live", "630720001"), "default_time_to_live is 0 to 630720000 seconds");

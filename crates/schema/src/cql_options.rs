@@ -28,6 +28,11 @@ const fn option(name: &'static str, ty: OptionType, default: Option<&'static str
     CqlOption { name, ty, default }
 }
 
+/// Tables that never got this option purge as soon as the seal allows. `CREATE TABLE` sets Cassandra's default.
+pub const GRACE: CqlOption = option("gc_grace_seconds", OptionType::Int, Some("0"));
+/// Kula's own option: `'server'` makes a table ignore the timestamps that drivers send with their requests.
+pub const TIMESTAMPS: CqlOption = option("timestamps", OptionType::Text, Some("'client'"));
+
 /// In the order of their names.
 pub const CQL_OPTIONS: [CqlOption; 19] = {
     use OptionType::{Boolean, Double, Int, Map, Text};
@@ -52,7 +57,7 @@ pub const CQL_OPTIONS: [CqlOption; 19] = {
         option("crc_check_chance", Double, Some("1.0")),
         option("dclocal_read_repair_chance", Double, Some("0.0")),
         option("extensions", Map, Some("{}")),
-        option("gc_grace_seconds", Int, Some("864000")),
+        GRACE,
         option("incremental_backups", Boolean, None),
         option("max_index_interval", Int, Some("2048")),
         option("memtable", Text, None),
@@ -69,7 +74,7 @@ const LITERAL_BYTES_MAX: usize = 4 << 10;
 
 impl CqlOption {
     pub fn named(name: &str) -> Option<&'static CqlOption> {
-        CQL_OPTIONS.iter().find(|option| option.name == name)
+        CQL_OPTIONS.iter().chain([&TIMESTAMPS]).find(|option| option.name == name)
     }
 
     /// The type of the option's values.

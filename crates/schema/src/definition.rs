@@ -206,6 +206,8 @@ impl TableDefinition {
             shape: Some(columns.shape()),
             options: OptionRegisters::default().changed(options, created),
             truncated: None,
+            truncation: None,
+            retention: None,
             seal: kula_types::Seal::default(),
         };
         table.id = table.expected_id();

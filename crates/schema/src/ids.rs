@@ -23,7 +23,7 @@ pub struct TypeId(pub [u8; 16]);
 const SEVERAL_KEY_COLUMNS: u64 = 200;
 
 impl Table {
-    /// The id that follows from the definition. Invariant: every table of a schema has this `id`.
+    /// The id that follows from the definition. Invariant: every table of a schema has this `identity`.
     ///
     /// The names of key columns and the columns outside of the key can change. The `shape` covers them as they were at
     /// the table's creation.

@@ -16,14 +16,16 @@ mod ids;
 mod laws;
 pub mod limits;
 mod options;
+mod retention;
 mod schema;
 mod shown_name;
 mod table;
+mod truncation;
 mod user_types;
 
 pub use alter::TableChange;
 pub use change::ChangeError;
-pub use cql_options::{CQL_OPTIONS, CqlOption};
+pub use cql_options::{CQL_OPTIONS, CqlOption, GRACE, TIMESTAMPS};
 pub use definition::{ColumnError, NewColumn, NewColumns, TableDefinition};
 pub use options::{OptionError, OptionRegisters, TIME_TO_LIVE_SECONDS_MAX, TableOptions};
 pub use schema::{BATCH_LOG_KEYSPACE, BATCH_LOG_TABLE, Keyspace, KeyspaceId, ResolveError, Schema, SchemaDigest};

@@ -3,11 +3,11 @@
 //! Each option is a register that holds its latest change. Joining takes the later one, so all nodes end with the same
 //! value, and changes of different options never undo each other.
 
-use crate::{CqlOption, canonical::Canonical};
+use crate::{CqlOption, GRACE, TIMESTAMPS, canonical::Canonical};
 use kula_types::{LwwCollapse, Scaling, TableCompression, TableSettings, Timestamp, Window};
 use kula_values::{Native, Type, from_literal, to_text};
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, fmt::Display, str::FromStr};
+use std::{collections::BTreeMap, fmt::Display, str::FromStr, time::Duration};
 
 /// Options as a user gives them. None keeps the value of an existing table, and means the default for a new one.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -107,6 +107,17 @@ impl TableOptions {
         self.check()
     }
 
+    /// The options of `CREATE TABLE`, with Cassandra's grace of ten days unless another is given.
+    #[must_use]
+    pub fn with_default_grace(mut self) -> TableOptions {
+        self.cql.entry(GRACE.name).or_insert_with(|| "864000".into());
+        self
+    }
+
+    pub fn has(&self, option: &CqlOption) -> bool {
+        self.cql.contains_key(option.name)
+    }
+
     /// Refuses a comment or a time to live that is out of bounds.
     pub(crate) fn check(&self) -> Result<(), OptionError> {
         if self.default_time_to_live.is_some_and(|seconds| seconds > TIME_TO_LIVE_SECONDS_MAX) {
@@ -150,6 +161,15 @@ impl OptionRegisters {
     /// The value of an option of CQL as a literal: the latest that was given, or the default. None is null.
     pub fn cql(&self, option: &CqlOption) -> Option<&str> {
         self.cql.get(option.name).map(|latest| latest.value.as_str()).or(option.default)
+    }
+
+    /// The least time for which a tombstone is kept.
+    pub fn grace(&self) -> Duration {
+        Duration::from_secs(self.cql(&GRACE).and_then(|seconds| seconds.parse().ok()).unwrap_or(0))
+    }
+
+    pub fn ignores_request_timestamps(&self) -> bool {
+        self.cql(&TIMESTAMPS) == Some("'server'")
     }
 
     /// Whether stored options are such as `TableOptions` accepts.

@@ -8,6 +8,7 @@ use crate::{
     canonical::Canonical,
     ids::TypeId,
     table::Table,
+    truncation::in_generation,
     user_types::{TypeDefinition, TypeFact},
 };
 use kula_lattice::Join;
@@ -59,6 +60,7 @@ pub(crate) struct DroppedTable {
     pub(crate) keyspace: KeyspaceId,
     pub(crate) name: Name,
     pub(crate) generation: u64,
+    pub(crate) truncations: u32,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -110,9 +112,10 @@ impl TableFact {
     }
 
     fn join(&mut self, other: TableFact) {
+        let truncations = self.truncations().max(other.truncations());
         match (&mut *self, other) {
-            (TableFact::Dropped(_), _) => (),
-            (_, other @ TableFact::Dropped(_)) => *self = other,
+            (TableFact::Dropped(mine), _) => mine.truncations = truncations,
+            (_, TableFact::Dropped(theirs)) => *self = TableFact::Dropped(DroppedTable { truncations, ..theirs }),
             (TableFact::Alive(mine), TableFact::Alive(theirs)) => {
                 if *mine != theirs {
                     Arc::make_mut(mine).join(&theirs);
@@ -185,16 +188,20 @@ impl Schema {
         self.alive.get(&id)
     }
 
-    /// Every table that was dropped, alone or with its keyspace.
+    /// Every table that was dropped, alone or with its keyspace, and every generation that a truncate has ended.
     pub fn dropped_tables(&self) -> impl Iterator<Item = TableId> {
-        self.tables.keys().copied().filter(|id| self.is_dropped(*id))
+        let ids = self.tables.iter().flat_map(|(id, fact)| (0..=fact.truncations()).map(|it| in_generation(*id, it)));
+        ids.filter(|id| self.is_dropped(*id))
     }
 
-    /// Whether the table with this id was dropped, alone or with its keyspace. Once true, the answer never changes.
+    /// Whether the id is one of `dropped_tables`. Once true, the answer never changes.
     pub fn is_dropped(&self, id: TableId) -> bool {
-        match self.tables.get(&id) {
-            Some(TableFact::Dropped(_)) => true,
-            Some(TableFact::Alive(table)) => self.keyspaces.get(&table.keyspace_id()).is_some_and(|fact| fact.dropped),
+        match self.fact_of(id) {
+            Some((TableFact::Dropped(_), _)) => true,
+            Some((TableFact::Alive(table), generation)) => {
+                generation < table.truncations()
+                    || self.keyspaces.get(&table.keyspace_id()).is_some_and(|fact| fact.dropped)
+            }
             None => false,
         }
     }
@@ -260,7 +267,8 @@ impl Schema {
         for (id, fact) in &self.tables {
             hash = hash.bytes(&id.0);
             hash = match fact {
-                TableFact::Dropped(_) => hash.text("dropped"),
+                TableFact::Dropped(DroppedTable { truncations: 0, .. }) => hash.text("dropped"),
+                TableFact::Dropped(dropped) => hash.text("dropped after").number(dropped.truncations.into()),
                 TableFact::Alive(table) => table.hashed(hash.text("alive")),
             };
         }
@@ -296,7 +304,7 @@ impl Schema {
         for (id, tables) in tables {
             if let Some(keyspace) = by_id.get_mut(&id) {
                 self.alive.extend(tables.iter().map(|table| (table.id, table.clone())));
-                keyspace.tables = named(tables, |table| (table.name.as_str(), table.created, table.id.0));
+                keyspace.tables = named(tables, |table| (table.name.as_str(), table.created, table.identity().0));
             }
         }
         let mut types: BTreeMap<KeyspaceId, Vec<TypeDefinition>> = BTreeMap::new();

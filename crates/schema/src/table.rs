@@ -8,7 +8,9 @@ use crate::{
     canonical::Canonical,
     ids::{Shape, column_id},
     options::{OptionRegisters, TableOptions},
+    retention::Retention,
     schema::KeyspaceId,
+    truncation::Truncation,
 };
 use kula_types::{ColumnId, Key, Name, Seal, TableId, TableSettings, Timestamp};
 use kula_values::{Identifier, Native, Order, Type};
@@ -140,10 +142,12 @@ pub struct Table {
     /// The hash of the first columns; None in a simple table: (key, value) or (key, value, content type).
     pub(crate) shape: Option<Shape>,
     pub options: OptionRegisters,
-    /// Time of the latest truncate: everything dated no later is deleted.
+    /// Time of the latest truncate before format 4: everything dated no later is deleted.
     pub truncated: Option<Timestamp>,
     /// The table's seal: the horizons that decide which of its tombstones may be dropped.
     pub seal: Seal,
+    pub(crate) truncation: Option<Truncation>,
+    pub(crate) retention: Option<Box<Retention>>,
 }
 
 /// The key column of a simple table.
@@ -173,12 +177,13 @@ impl Table {
 
     /// The column with the value of a bucket, a typed table or a simple LWW table.
     pub fn value_column(&self) -> ColumnId {
-        column_id(self.id, VALUE, 0, &self.kind.value_type(), ColumnKind::Regular)
+        column_id(self.identity(), VALUE, 0, &self.kind.value_type(), ColumnKind::Regular)
     }
 
     /// The column with the value's content type. None for a bucket, where each sibling contains its own content type.
     pub fn content_type_column(&self) -> Option<ColumnId> {
-        (self.kind == TableKind::Lww).then(|| column_id(self.id, CONTENT_TYPE, 0, &Type::TEXT, ColumnKind::Regular))
+        (self.kind == TableKind::Lww)
+            .then(|| column_id(self.identity(), CONTENT_TYPE, 0, &Type::TEXT, ColumnKind::Regular))
     }
 
     /// A simple table of which only id and kind are known. Suffices to read stored data.
@@ -189,7 +194,7 @@ impl Table {
 
     /// The settings for merging and storing the table's files.
     pub fn settings(&self) -> TableSettings {
-        TableSettings { truncated: self.truncated, sealed: self.seal.sealed, ..self.options.settings() }
+        TableSettings { truncated: self.truncated, sealed: self.purged(), ..self.options.settings() }
     }
 
     /// The tombstone of the latest truncate, for the functions of `kula_lattice` that take a table's floor.
@@ -266,6 +271,8 @@ impl Table {
             shape: None,
             options: OptionRegisters::default().changed(options, created),
             truncated: None,
+            truncation: None,
+            retention: None,
             seal: Seal::default(),
         };
         table.id = table.expected_id();
@@ -303,6 +310,10 @@ impl Table {
             None => hash,
             Some(at) => hash.text("given up").number(at.micros().cast_unsigned()),
         };
+        let hash = self.truncation.iter().fold(hash, |hash, Truncation { count, at }| {
+            hash.text("truncation").number((*count).into()).number(at.micros().cast_unsigned())
+        });
+        let hash = self.retention.iter().fold(hash, |hash, retention| retention.hashed(hash));
         let horizons = [self.seal.opened, self.seal.fenced, self.seal.sealed].into_iter().flatten();
         horizons.fold(hash, |hash, horizon| {
             hash.text("horizon").number(u64::from(horizon.epoch)).number(horizon.date.micros().cast_unsigned())
@@ -326,7 +337,11 @@ impl Table {
         }
         self.options.join(&theirs.options);
         self.truncated = self.truncated.max(theirs.truncated);
+        self.join_truncation(theirs.truncation);
         self.seal.join(theirs.seal);
+        if theirs.retention > self.retention {
+            self.retention.clone_from(&theirs.retention);
+        }
         self.dropped_columns.extend(theirs.dropped_columns.iter().map(|(id, dropped)| (*id, dropped.clone())));
         let mut columns: BTreeMap<_, Column> = self.columns.drain(..).map(|column| (column.id, column)).collect();
         for column in &theirs.columns {

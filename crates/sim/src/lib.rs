@@ -11,6 +11,8 @@ pub mod corpus;
 pub mod disk_faults;
 pub mod history;
 mod images;
+mod judge;
+pub mod late_writes;
 pub mod levels;
 pub mod members;
 mod moves;

@@ -96,10 +96,7 @@ impl Arguments {
     fn unmet_of_seals(&self, outcome: &Outcome) -> Vec<&'static str> {
         let half = if self.has_rounds_in_half() { outcome.seeds / 2 } else { 0 };
         let seeds_with_rounds = if self.seals { outcome.seeds } else { half };
-        // Clients of typed values give no dates of their own.
-        let can_occur = |event: &&str| !(self.types && *event == seals::OWN_DATE_REFUSED);
-        outcome
-            .lacks(seals::MET.into_iter().filter(can_occur).filter(|_| seeds_with_rounds >= SEAL_SEEDS_MIN), |_| false)
+        outcome.lacks(seals::MET.into_iter().filter(|_| seeds_with_rounds >= SEAL_SEEDS_MIN), |_| false)
     }
 }
 

@@ -112,6 +112,7 @@ pub fn coordinator(error: &CoordinatorError) -> RefusalKind {
         CoordinatorError::ClockLease => Sometimes("coordinator: ClockLease"),
         CoordinatorError::Overloaded { .. } => Sometimes("coordinator: Overloaded"),
         CoordinatorError::SiblingCap { .. } => Sometimes("coordinator: SiblingCap"),
+        CoordinatorError::NoHigherTimestamp => Sometimes("coordinator: NoHigherTimestamp"),
         CoordinatorError::BelowSeal { .. } => Sometimes("coordinator: BelowSeal"),
         CoordinatorError::ClockAhead { .. } => Sometimes("coordinator: ClockAhead"),
         CoordinatorError::DiskFull { .. } => Sometimes("coordinator: DiskFull"),

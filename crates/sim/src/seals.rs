@@ -17,13 +17,8 @@ use kula_types::{Horizon, Seal, TableId};
 use std::{collections::BTreeMap, time::Duration};
 
 /// The events that a run of many seeds with rounds must have met.
-pub const MET: [&str; 5] = [
-    "tables sealed",
-    "runs sealed to their end",
-    "keys read without their tombstones",
-    "tombstones purged from disk",
-    OWN_DATE_REFUSED,
-];
+pub const MET: [&str; 4] =
+    ["tables sealed", "runs sealed to their end", "keys read without their tombstones", "tombstones purged from disk"];
 pub const OWN_DATE_REFUSED: &str = "coordinator: BelowSeal";
 
 /// The oracle's knowledge of seals.
@@ -103,6 +98,7 @@ pub fn schema_changed(world: &mut World, machine: usize, ring: &Ring, schema: &S
 /// The first node has a new seal. The seal proves that all owners have the tombstones below it that any owner has.
 fn seal_advanced(world: &mut World, ring: &Ring, table: &Table, sealed: Horizon) {
     let Some(settings) = ring.settings(&table.keyspace) else { return };
+    let (round, sealed) = (sealed.epoch, table.purged().unwrap_or(sealed));
     let keys: Vec<KeyId> = world.oracle.keys.keys().filter(|(of, _)| *of == table.id).cloned().collect();
     for key in keys {
         let owners = ring.preference_list(settings, ring.token(&key.1)).owners;
@@ -112,6 +108,7 @@ fn seal_advanced(world: &mut World, ring: &Ring, table: &Table, sealed: Horizon)
         for ledger in owners.iter().filter_map(|owner| state.ledgers.get(owner)) {
             state.sealed_tombstones.join(tombstones_below(ledger, sealed));
         }
+        state.late.purged(round, &state.sealed_tombstones, &state.mutations);
         if !state.sealed_tombstones.is_empty() && !world.oracle.seals.has_older_disk {
             owners.into_iter().for_each(|owner| check_owner(world, owner, &key));
         }

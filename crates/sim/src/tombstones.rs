@@ -11,7 +11,7 @@ use kula_lattice::{
     limits::STUB_AFTER,
 };
 use kula_types::{ClusteringKey, Dot, Horizon, Key, Timestamp, span::signed_micros};
-use std::ops::Bound;
+use std::{collections::BTreeSet, ops::Bound};
 
 impl KeyState {
     /// Whether `held` has all of `part`, or tombstones that hide it, or has purged such tombstones.
@@ -46,10 +46,27 @@ impl KeyState {
         purged
     }
 
+    /// Whether a purged tombstone of the partition covers the write with this key, so that later writes need not rise above it.
+    pub fn is_purged(&self, key: Key) -> bool {
+        self.sealed_tombstones.floor >= Some(key)
+    }
+
+    /// The parts of a write that the purges so far have left.
+    pub fn unpurged_of(&self, delta: &Partition) -> Partition {
+        self.purged(&joined(delta, &self.sealed_tombstones))
+    }
+
     /// Whether `held` has a value that a sealed tombstone hides.
     pub fn is_resurrected_in(&self, held: &Partition) -> bool {
-        let count = |partition: &Partition, sealed| lasting_values(&normal(partition), sealed);
+        let count = |partition: &Partition, sealed| lasting_values(&normal(partition), sealed, &self.late.keys);
         self.sealed.is_some_and(|sealed| count(&joined(held, &self.sealed_tombstones), sealed) < count(held, sealed))
+    }
+}
+
+fn is_below(key: Key, horizon: Horizon) -> bool {
+    match key.epoch() {
+        0 => key.ts() <= horizon.date,
+        epoch => epoch < horizon.epoch,
     }
 }
 
@@ -62,7 +79,7 @@ fn joined(one: &Partition, other: &Partition) -> Partition {
 /// The floors, dead dots and expired values of a state that a seal at `horizon` lets go.
 pub fn tombstones_below(partition: &Partition, horizon: Horizon) -> Partition {
     let mut below = partition.clone();
-    below.floor.take_if(|floor| floor.ts() > horizon.date);
+    below.floor.take_if(|floor| !is_below(*floor, horizon));
     below.ranges = ranges_below(&partition.ranges, horizon);
     below.statics.iter_mut().for_each(|row| keep_row_tombstones(row, horizon));
     below.rows.iter_mut().for_each(|(_, row)| keep_row_tombstones(row, horizon));
@@ -88,7 +105,7 @@ fn ranges_below(ranges: &RangeFloors, horizon: Horizon) -> RangeFloors {
     let ends = ranges.iter().skip(1).map(|(start, _)| Bound::Excluded(position(start))).chain([Bound::Unbounded]);
     let mut below = RangeFloors::new();
     for ((start, floor), end) in ranges.iter().zip(ends) {
-        if let Some(floor) = floor.filter(|floor| floor.ts() <= horizon.date) {
+        if let Some(floor) = floor.filter(|floor| is_below(*floor, horizon)) {
             below.cover(Bound::Included(position(start)), end, floor);
         }
     }
@@ -96,15 +113,15 @@ fn ranges_below(ranges: &RangeFloors, horizon: Horizon) -> RangeFloors {
 }
 
 fn keep_row_tombstones(row: &mut Row, horizon: Horizon) {
-    row.floor.take_if(|floor| floor.ts() > horizon.date);
+    row.floor.take_if(|floor| !is_below(*floor, horizon));
     row.marker.take_if(|marker| !has_ended(marker.key, marker.exp, horizon));
-    row.collections.retain(|_, floor| floor.ts() <= horizon.date);
+    row.collections.retain(|_, floor| is_below(*floor, horizon));
     row.cells.iter_mut().for_each(|(_, cell)| keep_cell_tombstones(cell, horizon));
 }
 
 fn keep_cell_tombstones(cell: &mut Cell, horizon: Horizon) {
     cell.lww.take_if(|lww| !has_ended(lww.key, lww.exp, horizon));
-    cell.floor.take_if(|floor| floor.ts() > horizon.date);
+    cell.floor.take_if(|floor| !is_below(*floor, horizon));
     let Some(dots) = &mut cell.dots else { return };
     if dots.seen.iter().any(|run| run.epoch >= horizon.epoch) {
         (cell.floor, cell.dots) = (None, None);
@@ -117,7 +134,7 @@ fn keep_cell_tombstones(cell: &mut Cell, horizon: Horizon) {
 
 /// Whether a value is below the horizon, and expired long enough before it to be purged.
 fn has_ended(key: Key, exp: Option<Timestamp>, horizon: Horizon) -> bool {
-    key.ts() <= horizon.date && has_expired(exp, horizon)
+    is_below(key, horizon) && has_expired(exp, horizon)
 }
 
 /// The same for a sibling, which is below the horizon by its epoch, whatever its date (`--seals --seed 700124`).
@@ -130,11 +147,11 @@ fn has_expired(exp: Option<Timestamp>, horizon: Horizon) -> bool {
 }
 
 /// Number of markers, registers and siblings that a seal at `horizon` must leave.
-fn lasting_values(partition: &Partition, horizon: Horizon) -> usize {
+fn lasting_values(partition: &Partition, horizon: Horizon, late: &BTreeSet<Key>) -> usize {
     let of_row = |row: &Row| {
         let registers = row.marker.iter().chain(row.cells.values().filter_map(|cell| cell.lww.as_ref()));
         let siblings = row.cells.values().filter_map(|cell| cell.dots.as_ref()).flat_map(|dots| dots.live.iter());
-        registers.filter(|lww| !has_ended(lww.key, lww.exp, horizon)).count()
+        registers.filter(|lww| !has_ended(lww.key, lww.exp, horizon) && !late.contains(&lww.key)).count()
             + siblings.filter(|(dot, live)| !has_sibling_ended(**dot, live, horizon)).count()
     };
     partition.rows.values().chain(partition.statics.as_deref()).map(of_row).sum()

@@ -56,6 +56,8 @@ pub const WIDE_BYTES: usize = 256 << 10;
 pub const OUTRANK_ROWS_MAX: usize = 256;
 /// Largest rise of a write's timestamp for rows that were not read: about the difference between synchronised clocks.
 pub const OUTRANK_GUESS_MAX: Duration = Duration::from_millis(10);
+/// The same for a damaged block, which cannot be read instead. Beyond it the shard refuses the write, and other replicas decide.
+pub const OUTRANK_DAMAGED_MAX: Duration = Duration::from_secs(60);
 
 /// First and longest delay before a flush is repeated after the disk was full.
 pub const FLUSH_RETRY_MIN: Duration = Duration::from_millis(250);
@@ -136,6 +138,8 @@ pub const CLEAN_UP_SHARE: usize = 20;
 /// Least share (1/5) of sealed tombstones among the rows of a merge that is run for them alone: Cassandra's
 /// `tombstone_threshold`.
 pub const PURGE_SHARE: u64 = 5;
+/// Lead over the purge horizon from which a timestamp is taken for one in another unit: more than any usual grace.
+pub const PURGE_FAR_AHEAD: Duration = Duration::from_secs(365 * 24 * 3_600);
 /// A merge reads a wide partition in pieces of this size from each input. It holds two pieces of each, and small rows
 /// take some ten times their encoded size in memory: 40 MiB with `MERGE_INPUTS_MAX` inputs.
 pub const MERGE_READ_BYTES: usize = 64 << 10;

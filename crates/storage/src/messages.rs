@@ -171,6 +171,11 @@ pub enum RepairRequest {
         read: ReadRange,
         incomplete: IncompleteReads,
     },
+    /// As `Read`, with the purged tombstones that are still on disk. A late write that they hide here must be hidden everywhere.
+    ReadUnpurged {
+        read: ReadRange,
+        incomplete: IncompleteReads,
+    },
     /// Reads all that is stored: also in incomplete ranges, and with sealed tombstones. Streaming finds leftovers so.
     ReadStored(ReadRange),
     /// Says what the table's hash tree knows about the beginning of a range.

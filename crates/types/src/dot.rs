@@ -1,6 +1,6 @@
 //! The identity of a mutation, and the total order of last-writer-wins (`docs/mechanism/cell.md`).
 
-use crate::{NodeId, Timestamp};
+use crate::{Horizon, NodeId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::{cmp::Ordering, fmt};
 
@@ -115,14 +115,18 @@ pub struct Key {
 enum Mid {
     /// (actor, epoch, seq) where seq may be 0: the place before an actor's first dot.
     At(Actor, u32, u64),
-    Max,
+    /// A delete, with its epoch.
+    Max(u32),
 }
+
+/// Actor under which codecs store a delete that has an epoch, with the sequence 0.
+const DELETER: Actor = Actor(u64::MAX);
 
 impl Mid {
     fn order(self) -> (bool, u64, u64, u32) {
         match self {
             Mid::At(actor, epoch, seq) => (false, actor.0, seq, epoch),
-            Mid::Max => (true, 0, 0, 0),
+            Mid::Max(epoch) => (true, 0, 0, epoch),
         }
     }
 }
@@ -147,7 +151,24 @@ impl Key {
 
     /// (t, MAX_MID): a delete at t, above every write at t.
     pub const fn delete_at(ts: Timestamp) -> Self {
-        Key { ts, mid: Mid::Max }
+        Key::delete_in(ts, 0)
+    }
+
+    /// A delete that was made in `epoch`. Of two with one timestamp the later epoch wins, so a retry prolongs the grace.
+    pub const fn delete_in(ts: Timestamp, epoch: u32) -> Self {
+        Key { ts, mid: Mid::Max(epoch) }
+    }
+
+    /// The epoch in which the write was made; 0 if only its timestamp tells its age.
+    pub const fn epoch(self) -> u32 {
+        match self.mid {
+            Mid::At(_, epoch, _) | Mid::Max(epoch) => epoch,
+        }
+    }
+
+    /// Whether the write was made before the round of this horizon.
+    pub fn is_below(self, horizon: Horizon) -> bool {
+        if self.epoch() == 0 { self.ts <= horizon.date } else { self.epoch() < horizon.epoch }
     }
 
     /// (t, pred(mid)): a floor that spares the mutation that sets it.
@@ -169,7 +190,8 @@ impl Key {
     pub const fn parts(self) -> (Timestamp, Option<(Actor, u32, u64)>) {
         match self.mid {
             Mid::At(actor, epoch, seq) => (self.ts, Some((actor, epoch, seq))),
-            Mid::Max => (self.ts, None),
+            Mid::Max(0) => (self.ts, None),
+            Mid::Max(epoch) => (self.ts, Some((DELETER, epoch, 0))),
         }
     }
 
@@ -179,6 +201,7 @@ impl Key {
             None => Ok(Key::delete_at(ts)),
             Some((_, _, seq)) if seq > Dot::SEQ_MAX => Err(DotError::Seq { seq }),
             Some((_, epoch, _)) if epoch > Dot::EPOCH_MAX => Err(DotError::Epoch { epoch }),
+            Some((DELETER, epoch @ 1.., 0)) => Ok(Key::delete_in(ts, epoch)),
             Some((actor, epoch, seq)) => Ok(Key { ts, mid: Mid::At(actor, epoch, seq) }),
         }
     }
@@ -189,7 +212,8 @@ impl fmt::Debug for Key {
         match self.mid {
             Mid::At(actor, 0, seq) => write!(f, "{:?}@{actor:?}:{seq}", self.ts),
             Mid::At(actor, epoch, seq) => write!(f, "{:?}@{actor:?}:{seq}e{epoch}", self.ts),
-            Mid::Max => write!(f, "{:?}@max", self.ts),
+            Mid::Max(0) => write!(f, "{:?}@max", self.ts),
+            Mid::Max(epoch) => write!(f, "{:?}@max e{epoch}", self.ts),
         }
     }
 }
@@ -227,5 +251,16 @@ mod tests {
         assert_eq!(write.dot(), Some(dot(u64::MAX, Dot::SEQ_MAX)));
         assert_eq!((Key::delete_at(ts).dot(), Key::before(ts, dot(7, 1)).dot()), (None, None));
         assert!(Dot::new(Actor(1), 0, 0).is_err() && Dot::new(Actor(1), 1 << 24, 1).is_err());
+    }
+
+    #[test]
+    fn a_delete_with_an_epoch_keeps_its_rank_and_is_as_old_as_its_epoch() {
+        let ts = Timestamp::from_micros(5).unwrap();
+        let dot = |actor, seq| Dot::new(Actor(actor), 9, seq).unwrap();
+        let delete = Key::delete_in(ts, 7);
+        assert!([Key::of(ts, dot(u64::MAX, 9)), Key::delete_at(ts), delete, Key::of(ts.next(), dot(0, 1))].is_sorted());
+        assert_eq!((Key::from_parts(ts, delete.parts().1), delete.dot()), (Ok(delete), None));
+        let below = |epoch, date| [delete, Key::delete_at(ts)].map(|key| key.is_below(Horizon { epoch, date }));
+        assert_eq!([below(7, Timestamp::MAX), below(8, Timestamp::MIN)], [[false, true], [true, false]]);
     }
 }

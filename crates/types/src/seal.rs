@@ -3,8 +3,8 @@
 use crate::{Dot, Timestamp};
 use serde::{Deserialize, Serialize};
 
-/// The line that one round draws through a table's history. Data is *below* the line if it is dated at or before `date`;
-/// a dot, which has no date, if its epoch is less than `epoch`. Later rounds have higher horizons.
+/// The line that one round draws through a table's history. Data is *below* the line if its epoch is less than `epoch`;
+/// a value or tombstone without an epoch, if its timestamp is at most `date`. Later rounds have higher horizons.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Horizon {

@@ -13,7 +13,7 @@ pub struct TableSettings {
     pub lww_collapse: LwwCollapse,
     /// Time of the latest truncate. Storage may drop everything that is dated no later.
     pub truncated: Option<Timestamp>,
-    /// Horizon of the latest seal. Storage may drop the tombstones below it.
+    /// The purge horizon, which is sealed and past the grace. Storage may drop the tombstones below it.
     pub sealed: Option<Horizon>,
 }
 

@@ -253,8 +253,8 @@ fn a_logged_batch_that_its_coordinator_left_half_done_is_finished_by_another_nod
         let values: Vec<[&str; 3]> = keys.iter().map(|key| [key, value, date(key)]).collect();
         cql.batch(BatchKind::Logged, &values.iter().map(|values| (&insert, &values[..])).collect::<Vec<_>>())
     };
-    // A date in the year 5000, in the last statement.
-    assert_eq!(kind(batch("never", "95617584000000000")), ErrorKind::Invalid);
+    // The one number that is no timestamp, in the last statement.
+    assert_eq!(kind(batch("never", &i64::MIN.to_string())), ErrorKind::Invalid);
     assert_eq!(cql.rows("SELECT count(*) FROM shop.t").unwrap(), [["0"]]);
 
     cluster.kill(3);

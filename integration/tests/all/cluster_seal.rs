@@ -113,7 +113,7 @@ fn tombstones_wait_for_an_owner_that_is_away_and_then_leave_every_disk() {
 }
 
 #[test]
-fn a_single_node_keeps_tombstones_until_it_runs_rounds_and_then_refuses_older_dates() {
+fn a_single_node_keeps_tombstones_until_it_runs_rounds_and_then_takes_older_timestamps() {
     let sandbox = Sandbox::new("cluster_seal_alone");
     let node = Node::start(&sandbox, &SETTINGS[2..]);
     fill(&node);
@@ -131,10 +131,10 @@ fn a_single_node_keeps_tombstones_until_it_runs_rounds_and_then_refuses_older_da
     assert!(is_on_disk(&sandbox, "stays"));
     let why = node.get("/v1/tombstone/shop/lww/0-stays").json()["why"].to_string();
     assert!(why.contains("the next merge of SSTable"), "{why}");
-    // The purged tombstone would have hidden this write.
-    let late = node.ask("PUT", "/kv/shop/lww/0-deleted", &[("Kula-Timestamp", "1700000000000000")], b"value");
-    assert_eq!(late.problem(), (400, "K0127".into()));
     assert_own_copy_is_right(&node);
+    // The tombstone's grace is over, so it hides this write no more.
+    let late = node.ask("PUT", "/kv/shop/lww/0-deleted", &[("Kula-Timestamp", "1700000000000000")], b"late");
+    assert_eq!((late.status, node.get("/kv/shop/lww/0-deleted").text()), (204, "late".into()));
 }
 
 #[test]

@@ -26,6 +26,7 @@ mod cluster_sessions;
 mod cluster_sizes;
 mod cluster_sloppy;
 mod cluster_stranded;
+mod cluster_timestamps;
 mod cluster_types;
 mod cluster_wide;
 mod columns;

@@ -107,7 +107,7 @@ fn nodes_go_from_the_last_release_to_this_one_and_back_without_a_failed_request(
     rolling.wait_versions(["0.1.0"; 3]);
     (1..=3).for_each(|number| rolling.restart(number, new));
     rolling.wait_versions([version; 3]);
-    assert!(rolling.finalize().unwrap().starts_with("the cluster writes format 3"));
+    assert!(rolling.finalize().unwrap().starts_with("the cluster writes format 4"));
 
     let Rolling { cluster, acknowledged, .. } = rolling;
     assert!(acknowledged.len() > 100, "too few writes to mean anything: {}", acknowledged.len());
@@ -131,9 +131,9 @@ fn nodes_go_to_this_release_and_back_without_a_failed_request_until_the_upgrade_
     assert!(refusal.contains("K0414") && refusal.contains("n3 knows only format 2"), "{refusal}");
 
     rolling.restart(3, new);
-    assert!(rolling.finalize().unwrap().starts_with("the cluster writes format 3;"));
+    assert!(rolling.finalize().unwrap().starts_with("the cluster writes format 4;"));
     let Rolling { mut cluster, acknowledged, .. } = rolling;
-    wait_for("n3 to have the format", HANG, || cluster.node(3).get("/v1/upgrade").json()["format"] == 3);
+    wait_for("n3 to have the format", HANG, || cluster.node(3).get("/v1/upgrade").json()["format"] == 4);
     cluster.kill(3);
     release.set(&old);
     cluster.spawn(3);

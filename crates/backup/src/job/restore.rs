@@ -50,6 +50,9 @@ pub(super) async fn run(context: &Context, roles: &RoleStore) -> Result<String, 
             backup.partitioner()
         )));
     }
+    if backup.ring.format > node.ring.load().format {
+        return Err(BackupError::refused("the backup has a newer cluster format; run `kula upgrade finalize` first"));
+    }
     if !is_begun(load_state(&*node.disk).as_ref(), job) && !is_new(operator).await && !is_unfinished(context).await {
         return Err(BackupError::refused("a restore needs a new cluster, and this node has data or a changed schema"));
     }

@@ -93,7 +93,7 @@ impl Machine {
             Changed::Keyspace(_) | Changed::Dropped | Changed::Seals | Changed::Restored => return Ok(done),
         };
         match self.schema.resolve(table.keyspace.as_str(), table.name.as_str()) {
-            Ok(existing) if existing.id != table.id => Err(CatalogError::TableConflict { existing }),
+            Ok(existing) if existing.identity() != table.identity() => Err(CatalogError::TableConflict { existing }),
             Ok(_) | Err(_) => Ok(done),
         }
     }

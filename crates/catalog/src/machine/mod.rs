@@ -16,7 +16,9 @@ use kula_gossip::FactKey;
 use kula_lattice::Join;
 use kula_placement::{KeyspaceSettings, Ring};
 use kula_ring::{RingChange, RingError};
-use kula_schema::{ChangeError, Keyspace, Schema, SchemaDigest, ShownName, Table, TableChange, TableDefinition, form};
+use kula_schema::{
+    ChangeError, Keyspace, Schema, SchemaDigest, ShownName, TIMESTAMPS, Table, TableChange, TableDefinition, form,
+};
 use kula_types::{Mono, Name, NodeId, Overload, Seal, TableId, Timestamp};
 use kula_values::{Field, Identifier, UserType};
 use kula_wire::verbs::catalog::SchemaStatus;
@@ -312,7 +314,15 @@ impl Machine {
         if ring.is_none() {
             return Err(RingError::NoRing.into());
         }
+        check_format(ring, &change)?;
         match change {
+            Change::AlterTable { keyspace, name, change: TableChange::Truncate { .. } } if ring.has_epochs() => {
+                let (delta, table) = self.schema.truncate_table(&keyspace, &name, now)?;
+                Ok((vec![Action::Store(delta)], Changed::Table(table)))
+            }
+            Change::AdvanceSeals { tables, seal } if ring.has_epochs() => {
+                Ok((vec![Action::Store(self.schema.advance_seals_at(&tables, seal, now))], Changed::Seals))
+            }
             Change::CreateKeyspace { name, settings } => {
                 settings.check()?;
                 let keyspace = match self.schema.create_keyspace(&name, now) {
@@ -460,6 +470,20 @@ impl Machine {
         let Some(mut operation) = self.running.take() else { panic!("nothing was asked") };
         let Some(action) = operation.actions.pop_front() else { panic!("an operation under way has an action") };
         (operation, action)
+    }
+}
+
+/// Refuses an option that members of the cluster's format could not read.
+fn check_format(ring: &Ring, change: &Change) -> Result<(), ChangeError> {
+    let options = match change {
+        Change::CreateTable { definition, .. } => &definition.options,
+        Change::AlterTable { change: TableChange::Options(options), .. } => options,
+        _ => return Ok(()),
+    };
+    if options.has(&TIMESTAMPS) && !ring.has_epochs() {
+        Err(ChangeError::NotFinalized { option: TIMESTAMPS.name })
+    } else {
+        Ok(())
     }
 }
 

@@ -246,7 +246,9 @@ impl Reading {
                 joined.join(partition.clone());
             }
         }
-        covers(&joined, &self.plan.table, &known.above(turn.seal(&self.plan).sealed))
+        let mut known = known.above(turn.seal(&self.plan).sealed);
+        known.lww.take_if(|key| Some(key.ts()) <= self.plan.table.emptied_at());
+        covers(&joined, &self.plan.table, &known)
     }
 
     /// Asks one owner more than so far, because the reader knows something that those who answered lack.
@@ -529,7 +531,7 @@ impl Reading {
     }
 
     fn is_outdated(&self, turn: &Turn<'_, '_>) -> bool {
-        self.plan.ring_version < turn.view.ring.version || self.seal.version() < turn.seal(&self.plan).version()
+        self.plan.is_outdated(turn.view) || self.seal.version() < turn.seal(&self.plan).version()
     }
 
     /// Number of answers of this stage that are here or may still come.

@@ -1,4 +1,4 @@
-//! Replicates a finished mutation: send it to every replica within reach, count, report, complete (`docs/mechanism/write.md`).
+//! Replicates a finished mutation: send it to every replica within reach, count, report, complete (`docs/mechanism/replication.md`).
 //!
 //! Retries and hints carry the same timestamps and id, so duplicates are harmless. A failure is reported as not applied only
 //! if no replica can have the mutation. A hint never counts as an acknowledgement.
@@ -16,7 +16,7 @@ use crate::{
 };
 use bytes::Bytes;
 use kula_fault::{Mutant, planted};
-use kula_lattice::Basis;
+use kula_lattice::{Basis, Mutation};
 use kula_replica::{Op, Origin, Outcome, ReplicaError};
 use kula_types::{Mono, NodeId, SealVersion, Timestamp};
 use std::mem;
@@ -210,9 +210,22 @@ impl Replication {
         }
     }
 
+    /// Sends an undecided write to the table's new generation, because it may have begun after the truncate.
+    fn follow_truncate(mut self: Box<Self>, turn: &mut Turn<'_, '_>, plan: Plan) -> Option<Pending> {
+        let is_new = !self.is_answered() && !matches!(self.outgoing.terms, Terms::State(_));
+        let Some(mutation) = Mutation::decode(&self.outgoing.mutation).ok().filter(|_| is_new) else {
+            let error = verdict::timeout(&self.plan);
+            return self.fail(turn, error);
+        };
+        self.outgoing.mutation = Mutation { table: plan.table.id, ..mutation }.encode();
+        (self.plan, self.accepted, self.retry_at) = (plan, false, None);
+        self.send_unasked(turn);
+        self.proceed(turn)
+    }
+
     /// Whether a replica has refused the plan, and this node can make a newer one.
     fn is_outdated(&self, turn: &Turn<'_, '_>) -> bool {
-        self.plan.asks_retry() && self.plan.ring_version < turn.view.ring.version
+        self.plan.asks_retry() && self.plan.is_outdated(turn.view)
     }
 
     /// Sends the same mutation to the owners under a newer ring. Acknowledgements of nodes that are still owners stay
@@ -234,6 +247,9 @@ impl Replication {
             Err(error) => return self.report(turn, End::Failed(error)),
         };
         plan.doubtful = may_be_stored;
+        if plan.table.id != self.plan.table.id {
+            return self.follow_truncate(turn, plan);
+        }
         for owner in &mut plan.owners {
             let is_same = |old: &&Owner| (old.node, old.stands_for) == (owner.node, owner.stands_for);
             let Some(old) = self.plan.owners.iter().find(is_same) else { continue };

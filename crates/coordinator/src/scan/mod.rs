@@ -196,6 +196,10 @@ impl Scanning {
 
     /// Shows the available rows, then ends the page or asks for more.
     fn proceed(mut self: Box<Self>, turn: &mut Turn<'_, '_>) -> Option<Pending> {
+        if let Some(truncated) = turn.view.schema.successor(&self.table) {
+            self.table = Arc::clone(truncated);
+            return self.begin_anew(turn);
+        }
         if self.ring_version != turn.view.ring.version {
             return self.begin_anew(turn);
         }

@@ -33,8 +33,12 @@ impl Stamp {
         let timestamp = exceeding(timestamp, seen.map(Key::ts))?;
         let ring = turn.view.ring;
         let minted = turn.minter.mint(plan.table.id, plan.token, ring.partition(plan.token), ring.partitions);
-        // A seal judges all other parts by their timestamps.
-        let epoch = if plan.table.kind == TableKind::Causal { turn.seal(plan).epoch() } else { 0 };
+        let epoch = match turn.seal(plan).epoch() {
+            epoch if plan.table.kind == TableKind::Causal => epoch,
+            // Rows of epoch 0 are judged by their timestamps.
+            epoch if ring.has_epochs() && plan.table.takes_timestamps() => epoch.max(1),
+            _ => 0,
+        };
         let expires = intent.ttl.map(|ttl| turn.view.wall.saturating_add(ttl));
         Ok(Stamp { timestamp, expires, minted: minted.in_epoch(epoch) })
     }
@@ -61,6 +65,9 @@ fn of_cluster(turn: &Turn<'_, '_>, plan: &Plan, intent: &Intent) -> Result<Times
 }
 
 fn exceeding(timestamp: Timestamp, bound: Option<Timestamp>) -> Result<Timestamp, CoordinatorError> {
+    if bound == Some(Timestamp::MAX) {
+        return Err(CoordinatorError::NoHigherTimestamp);
+    }
     Ok(bound.map_or(timestamp, |bound| timestamp.max(bound.next())))
 }
 
@@ -71,6 +78,9 @@ pub(super) fn of_client(
     date: Option<ClientDate>,
     change: &Change,
 ) -> Result<Option<Timestamp>, CoordinatorError> {
+    if planted(Mutant::DriverRetryRaised) && matches!(date, Some(ClientDate::OfRequest(_))) {
+        return Ok(None);
+    }
     let given = match date {
         Some(_) if table.kind == TableKind::Causal => return Err(CoordinatorError::TimestampNotAllowed),
         Some(ClientDate::Fixed(given)) => {
@@ -78,11 +88,13 @@ pub(super) fn of_client(
             check_truncate(table, given)?;
             Some(check_date(given, view.wall)?)
         }
-        Some(ClientDate::OfRequest(_)) if planted(Mutant::DriverRetryRaised) => None,
         Some(ClientDate::OfRequest(given)) => Some(given),
         None => None,
     };
-    if let Change::Rows(changes) = change {
+    // Without epochs no round or truncate would ever pass a timestamp that is far ahead.
+    if let Change::Rows(changes) = change
+        && !(view.ring.has_epochs() && table.takes_timestamps())
+    {
         super::rows::check_dates(changes, given, view.wall)?;
     }
     Ok(given.or_else(|| change.own_date()))
@@ -95,7 +107,8 @@ pub fn check_truncate(table: &Table, given: Timestamp) -> Result<(), Coordinator
 
 /// Whether a truncate or a round has passed an attempt with this key.
 pub(super) fn is_outdated(turn: &Turn<'_, '_>, plan: &Plan, key: Key) -> bool {
-    Some(key.ts()) <= too_old(&plan.table, turn.seal(plan))
+    let seal = turn.seal(plan);
+    Some(key.ts()) <= too_old(&plan.table, seal) || seal.opened.is_some_and(|opened| key.is_below(opened))
 }
 
 /// Refuses a client's date too far in the future, because it would win over all other writes until then. `now` is the
@@ -118,9 +131,9 @@ pub fn above_truncates<'a>(date: Timestamp, tables: impl IntoIterator<Item = &'a
     too_old.map(Timestamp::next).fold(date, Timestamp::max)
 }
 
-/// The latest date with which a write would be hidden by a truncate, or refused by a round.
+/// The latest date that counts as one from before a truncate or a round.
 fn too_old(table: &Table, seal: Seal) -> Option<Timestamp> {
-    table.truncated.max(seal.opened.map(|opened| opened.date))
+    table.truncated.max(table.emptied_at()).max(seal.opened.map(|opened| opened.date))
 }
 
 #[cfg(test)]

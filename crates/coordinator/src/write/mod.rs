@@ -11,7 +11,7 @@ mod once;
 mod rows;
 
 pub use date::{above_truncates, check_truncate};
-pub use rows::check_rows;
+pub use rows::{check_rows, check_sizes};
 
 use crate::{
     error::CoordinatorError,
@@ -35,6 +35,11 @@ pub(crate) fn begin(turn: &mut Turn<'_, '_>, write: Write, times: Times) -> Opti
     let Write { table, key, change, context, timestamp, ttl, op_id, consistency, deadline: _, reply } = write;
     let client =
         Client { operation: Operation::of(&change), times, given_up: 0, was_sent: false, tries: Vec::new(), reply };
+    let has_state = matches!(&change, Change::Delta(delta) if matches!(delta.kind, DeltaKind::WithState(_)));
+    // State that was read before a truncate would bring its rows back.
+    if has_state && turn.view.schema.successor(&table).is_some() {
+        return client.refuse(turn, CoordinatorError::Timeout { need: 1, acked: 0, replicas: Vec::new() });
+    }
     let checked = Plan::new(turn.view, table, key, consistency).and_then(|plan| {
         let timestamp = date::of_client(turn.view, &plan.table, timestamp, &change)?;
         if let Change::Rows(changes) = &change {
@@ -42,7 +47,10 @@ pub(crate) fn begin(turn: &mut Turn<'_, '_>, write: Write, times: Times) -> Opti
         }
         // A client's timestamp decides each time alike, and a delete with a context covers the same siblings each time.
         let is_repeatable = timestamp.is_some() || (change == Change::DeleteSiblings && context.is_some());
-        let op_id = op_id.filter(|_| !is_repeatable && !planted(Mutant::RetryIsNew));
+        let mut op_id = op_id.filter(|_| !is_repeatable);
+        if planted(Mutant::RetryIsNew) {
+            op_id = None;
+        }
         let intent = Intent { timestamp, ..Intent::new(change, context, ttl, op_id) };
         if op_id.or(intent.announces()).is_some() && !plan.meets_itself() {
             return Err(CoordinatorError::IdempotencyKeyNotKept { need: plan.need, rf: plan.rf });

@@ -27,7 +27,6 @@ use kula_lattice::{
     Mutation, OpId, Slice, SliceLimit,
     idempotency::{self, Recorded, RecordedWrite},
 };
-use kula_types::Key;
 
 impl Client {
     pub(super) fn write_once(self, turn: &mut Turn<'_, '_>, plan: Plan, intent: Intent, id: OpId) -> Option<Pending> {
@@ -51,8 +50,9 @@ impl Client {
         let (limit, wanted) = (if is_narrow { SliceLimit::NONE } else { page }, slice.clone());
         let purpose = |then| Purpose::Highest { slice, limit, then };
         self.read(turn, plan, purpose, move |client, turn, plan, found| {
-            if !planted(Mutant::KeyedWriteReadsNothing) {
-                intent.above = intent.above.max(found.partition.highest_timestamp());
+            intent.above = intent.above.max(found.partition.highest_timestamp());
+            if planted(Mutant::KeyedWriteReadsNothing) {
+                intent.above = None;
             }
             match wanted.after(&found.covers, false).filter(|_| !is_narrow) {
                 Some(rest) => client.read_highest(turn, plan, intent, id, rest),
@@ -146,8 +146,9 @@ impl Client {
         let seal = turn.seal(&plan);
         let [is_fenced, is_sealed] =
             [seal.fenced, seal.sealed].map(|horizon| horizon.is_some_and(|it| mutation.delta.reaches_below(it)));
+        let is_truncated = Some(recorded.date) <= plan.table.emptied_at();
         // Replicas refuse an attempt from below the fence, and the round spreads it instead.
-        if is_sealed || (is_fenced && recorded_by >= plan.need) {
+        if is_truncated || is_sealed || (is_fenced && recorded_by >= plan.need) {
             let context = delta::own_context(&plan.table, &mutation.delta, mutation.mid);
             self.answer(turn, &plan, plan.need, Some(context))
         } else if is_fenced {

@@ -30,8 +30,10 @@ pub(super) fn check_dates(
     date: Option<Timestamp>,
     wall: Timestamp,
 ) -> Result<(), CoordinatorError> {
-    let own = |change: &RowChange| change.timestamp.filter(|_| !planted(Mutant::DateOfChangeUnchecked));
-    changes.iter().filter_map(|change| own(change).or(date)).try_for_each(|given| check_date(given, wall).map(drop))
+    changes
+        .iter()
+        .filter_map(|change| change.timestamp.or(date))
+        .try_for_each(|given| check_date(given, wall).map(drop))
 }
 
 /// Checks sizes.
@@ -66,8 +68,13 @@ pub fn check_rows(
     date: Option<Timestamp>,
     wall: Timestamp,
 ) -> Result<(), CoordinatorError> {
-    check_key(key.as_bytes().len())?;
     check_dates(changes, date, wall)?;
+    check_sizes(key, changes)
+}
+
+/// As `check_rows`, for a table that takes any timestamp.
+pub fn check_sizes(key: &PartitionKey, changes: &[RowChange]) -> Result<(), CoordinatorError> {
+    check_key(key.as_bytes().len())?;
     check(changes)
 }
 
@@ -122,9 +129,12 @@ pub(super) fn delta(changes: Vec<RowChange>, op_id: Option<OpId>, defaults: Defa
 }
 
 fn delta_of(RowChange { timestamp, ttl, action }: RowChange, op_id: Option<OpId>, defaults: Defaults) -> Partition {
-    let date = timestamp.unwrap_or(defaults.date);
+    let mut date = timestamp.unwrap_or(defaults.date);
+    if planted(Mutant::OwnTimestampCapped) {
+        date = date.min(defaults.date);
+    }
     let expires = ttl.map_or(defaults.expires, |ttl| Some(defaults.wall.saturating_add(ttl)));
-    let (own, delete) = (Key::of(date, defaults.mid), Key::delete_at(date));
+    let (own, delete) = (Key::of(date, defaults.mid), Key::delete_in(date, defaults.mid.epoch()));
     let mut replace = Key::before(date, defaults.mid);
     if planted(Mutant::ReplacementDeletesItself) {
         replace = delete;
@@ -158,10 +168,11 @@ fn of_statics(row: Row) -> Partition {
 /// `replace` is the floor just below `own`, the key of the write.
 fn changed_cell(change: CellChange, own: Key, replace: Key, expires: Option<Timestamp>) -> Row {
     let collection = |column, floor| Row { collections: SortedMap::one(column, floor), ..Row::default() };
+    let delete = Key::delete_in(own.ts(), own.epoch());
     match change {
         CellChange::Put { id, value } => Row::of_cell(id, Cell::put(own, expires, value)),
-        CellChange::Delete { id } => Row::of_cell(id, Cell::delete(own.ts())),
-        CellChange::DeleteElements { column } => collection(column, Key::delete_at(own.ts())),
+        CellChange::Delete { id } => Row::of_cell(id, Cell { floor: Some(delete), ..Cell::default() }),
+        CellChange::DeleteElements { column } => collection(column, delete),
         CellChange::ReplaceElements { column } => collection(column, replace),
     }
 }

@@ -32,6 +32,11 @@ impl Record {
 pub trait Cluster {
     type Error;
 
+    /// Whether changes are taken whatever their timestamps (`Ring::has_epochs`).
+    fn has_epochs(&self) -> bool {
+        false
+    }
+
     /// An error does not tell whether the changes were carried out.
     fn write(&self, write: PartitionWrite, durability: Durability) -> impl Future<Output = Result<(), Self::Error>>;
 }
@@ -104,7 +109,11 @@ pub async fn carry_out_again<C: Cluster>(
     };
     let mut writes: Vec<PartitionWrite> = record.writes.into_iter().filter_map(write).collect();
     // The round would have waited for a record at a quorum. So this one never got there, and none of its changes was sent.
-    if horizon_over(&writes, |seal| seal.fenced).is_some() {
+    let is_fenced = match cluster.has_epochs() {
+        true => writes.iter().filter_map(|write| write.table.seal.fenced).any(|fenced| record.date <= fenced.date),
+        false => horizon_over(&writes, |seal| seal.fenced).is_some(),
+    };
+    if is_fenced {
         writes.clear();
     }
     if planted(Mutant::BatchReplayedInPart) {

@@ -76,8 +76,8 @@ impl Shown<'_> {
         let their_types: BTreeMap<_, _> =
             other.iter().flat_map(|other| &other.types).map(|ty| (&ty.name, ty)).collect();
         let types = self.types.iter().filter(|ty| their_types.get(&ty.name) != Some(ty));
-        let their_id = |name: &str| Some(other?.tables.get(name)?.id);
-        let tables = self.tables.iter().filter(|(name, table)| their_id(name) != Some(table.id));
+        let their_id = |name: &str| Some(other?.tables.get(name)?.identity());
+        let tables = self.tables.iter().filter(|(name, table)| their_id(name) != Some(table.identity()));
         let mut targets = Vec::from_iter(other.is_none().then_some(SchemaTarget::Keyspace));
         targets.extend(types.map(|ty| SchemaTarget::Type(ty.name.as_str().into())));
         targets.extend(tables.map(|(name, _)| SchemaTarget::Table(name.to_string())));
@@ -88,7 +88,7 @@ impl Shown<'_> {
 /// Whether the same table has other columns or options. A truncation changes nothing that drivers keep.
 fn is_altered(old: &Arc<Table>, new: &Arc<Table>) -> bool {
     !Arc::ptr_eq(old, new)
-        && old.id == new.id
+        && old.identity() == new.identity()
         && (&old.partition_key, &old.clustering, &old.columns, &old.options)
             != (&new.partition_key, &new.clustering, &new.columns, &new.options)
 }

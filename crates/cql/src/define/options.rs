@@ -98,7 +98,7 @@ impl<'a> Given<'a> {
 /// The options of a table, and the id if one is asked for.
 pub fn table_options(given: &[TableOption]) -> Result<(TableOptions, Option<Uuid>), Refusal> {
     let names = CQL_OPTIONS.iter().map(|option| option.name);
-    let known: Vec<_> = names.chain(["comment", "default_time_to_live", "id"]).collect();
+    let known: Vec<_> = names.chain(["comment", "default_time_to_live", "id", "timestamps"]).collect();
     let (mut options, mut id) = (TableOptions::default(), None);
     each_option(given, &known, |option| {
         if option.name == "id" {
@@ -129,6 +129,10 @@ fn literal(option: Given, options: &mut TableOptions) -> Result<String, Reason> 
         "caching" => caching(option.entries()?).map(|entries| map_literal(&entries)).map_err(wrong),
         "default_time_to_live" => option.integer(0..=TIME_TO_LIVE_SECONDS_MAX.into()),
         "min_index_interval" | "max_index_interval" => option.integer(1..=INT_MAX),
+        "timestamps" => match option.text()?.to_ascii_lowercase().as_str() {
+            word @ ("client" | "server") => Ok(text_literal(word)),
+            _ => Err(option.wrong("it is 'client' or 'server'")),
+        },
         "read_repair" => match option.text()?.to_ascii_uppercase().as_str() {
             word @ ("BLOCKING" | "NONE") => Ok(text_literal(word)),
             _ => Err(option.wrong("it is 'BLOCKING' or 'NONE'")),

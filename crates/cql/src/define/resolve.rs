@@ -107,7 +107,8 @@ impl Plan {
                 ColumnKind::Regular => columns.regular.push(self.column(schema, column)?),
             }
         }
-        let (keyspace, name, options) = (self.keyspace.clone(), name.clone(), table.options.clone());
+        let (keyspace, name, options) =
+            (self.keyspace.clone(), name.clone(), table.options.clone().with_default_grace());
         let definition = TableDefinition { name, kind: TableKind::Lww, columns: Some(columns), options };
         let (_, made) = schema.create_table(&keyspace, &definition, ANY_TIME).map_err(impossible)?;
         let other_id = table.id.filter(|id| *id.as_bytes() != made.id.0);

@@ -194,7 +194,9 @@ fn written(ty: &Type) -> syntax::Type<'_> {
 
 fn table_options(table: &Table) -> impl Iterator<Item = TableOption<'static>> {
     let is_set = |name: &&str| CqlOption::named(name).is_some_and(|option| table.options.cql(option) != option.default);
-    let names = PRINTED_OPTIONS.into_iter().chain(OBSOLETE_OPTIONS.into_iter().filter(is_set));
+    let names = PRINTED_OPTIONS
+        .into_iter()
+        .chain(OBSOLETE_OPTIONS.into_iter().chain([kula_schema::TIMESTAMPS.name]).filter(is_set));
     names.filter_map(|name| Some(option(name, option_value(table, name)?)))
 }
 

@@ -54,9 +54,14 @@ impl<'a> Cluster<'a> {
         &self.connection.shared.parts.coordinators
     }
 
+    /// The driver's timestamp, unless the table ignores it.
+    pub fn date_for(&self, table: &Table) -> Option<Timestamp> {
+        self.date.filter(|_| table.takes_timestamps() && !table.options.ignores_request_timestamps())
+    }
+
     pub async fn write_at(&self, write: PartitionWrite, consistency: Consistency) -> Result<(), Failure> {
         let PartitionWrite { table, key, changes } = write;
-        let (change, timestamp) = (Change::Rows(changes), self.date.map(ClientDate::OfRequest));
+        let (change, timestamp) = (Change::Rows(changes), self.date_for(&table).map(ClientDate::OfRequest));
         let traced = self.trace.map(|trace| (trace, table.clone()));
         let send = |deadline, reply| {
             let write = Write {
@@ -138,6 +143,10 @@ impl<'a> Cluster<'a> {
 
 impl batch_log::Cluster for Cluster<'_> {
     type Error = Failure;
+
+    fn has_epochs(&self) -> bool {
+        self.coordinators().ring().peek().has_epochs()
+    }
 
     async fn write(&self, write: PartitionWrite, durability: Durability) -> Result<(), Failure> {
         let level = match durability {

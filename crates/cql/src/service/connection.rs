@@ -15,7 +15,7 @@ use crate::{
 use bytes::Bytes;
 use kula_access::{AccessError, Principal};
 use kula_actor::Reply;
-use kula_types::Map;
+use kula_types::{Map, Mono};
 use std::{
     cell::{Cell, OnceCell, RefCell},
     rc::Rc,
@@ -34,6 +34,8 @@ pub struct Connection {
     pub role: OnceCell<Arc<Principal>>,
     /// Set when the client has gone: long reads end, writes go on.
     pub is_closed: Cell<bool>,
+    /// Time from which the client may be warned of its clock again.
+    pub clock_warning_at: Cell<Mono>,
     /// `columns_changed` of statements, as of their last PREPARE on this connection.
     reprepared: RefCell<Map<StatementId, u64>>,
 }
@@ -109,7 +111,14 @@ impl Drop for Handler {
 impl Connection {
     pub fn new(shared: Arc<Shared>) -> Connection {
         let turns = Semaphore::new(limits::REQUESTS_PER_CONNECTION);
-        Connection { shared, turns, role: OnceCell::new(), is_closed: Cell::new(false), reprepared: RefCell::default() }
+        Connection {
+            shared,
+            turns,
+            role: OnceCell::new(),
+            clock_warning_at: Cell::default(),
+            is_closed: Cell::new(false),
+            reprepared: RefCell::default(),
+        }
     }
 
     /// Notes that the client was told the present columns of a statement.

@@ -126,6 +126,7 @@ impl Failure {
             | E::TimestampUnit(_)
             | E::ClockAhead { .. }
             | E::BelowSeal { .. }
+            | E::NoHigherTimestamp
             | E::IdempotencyKeyNotKept { .. }
             | E::ReadAtAny => ErrorKind::Invalid,
             E::SiblingCap { .. } | E::Damaged { .. } | E::ContextNotMet { .. } | E::Timeout { .. } => ErrorKind::Server,

@@ -10,6 +10,7 @@ pub struct Metrics {
     batches: Counter,
     pub prepared_statements: Gauge,
     pub batches_finished: Counter,
+    pub timestamps_off: Counter,
     registry: Registry,
 }
 
@@ -17,6 +18,7 @@ impl Metrics {
     pub fn new(registry: &Registry) -> Metrics {
         let requests = |kind| registry.counter("kula_cql_requests", "Requests of CQL clients", &[("kind", kind)]);
         let finished = "Logged batches that this node finished for another coordinator";
+        let off = "Writes whose request timestamp was seconds off the cluster's time, or in another unit";
         Metrics {
             queries: requests("query"),
             prepares: requests("prepare"),
@@ -24,6 +26,7 @@ impl Metrics {
             batches: requests("batch"),
             prepared_statements: registry.gauge("kula_cql_prepared", "Prepared statements that this node holds", &[]),
             batches_finished: registry.counter("kula_cql_batches_finished", finished, &[]),
+            timestamps_off: registry.counter("kula_cql_timestamps_off", off, &[]),
             registry: registry.clone(),
         }
     }

@@ -6,6 +6,7 @@
 
 mod actor;
 mod caller;
+mod client_clock;
 mod cluster;
 mod connection;
 mod failure;

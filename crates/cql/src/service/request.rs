@@ -2,6 +2,7 @@
 
 use super::{
     caller::{self, Caller, Origin},
+    client_clock,
     cluster::Cluster,
     connection::Connection,
     failure, limits,
@@ -190,6 +191,7 @@ impl Request {
                     Some(syntax::BatchKind::Unlogged) => WriteKind::UnloggedBatch,
                     Some(syntax::BatchKind::Counter) => WriteKind::Counter,
                 };
+                self.warnings.borrow_mut().extend(client_clock::watch(cluster, self.client.ip(), &writes));
                 write::carry_out(cluster, writes, kind).await.map(|()| QueryResult::Void)
             }
             Plan::Define(plan) => Box::pin(self.define(plan)).await,
@@ -265,7 +267,7 @@ impl Request {
         let cluster = Cluster { page_memory: Some(&memory), ..self.cluster(&parameters.options)? };
         let bound = bind(statement, &parameters.values)?;
         let table = match &plan.table.source {
-            Source::Rows(table) | Source::Bucket(table) | Source::Typed(table) => Some(table.id),
+            Source::Rows(table) | Source::Bucket(table) | Source::Typed(table) => Some(table.identity()),
             Source::Virtual => None,
         };
         let query = Query { statement, bound: &bound, table };
@@ -363,7 +365,9 @@ impl Request {
             let changes = write::changes(cluster, statement, plan, &bind(statement, &values)?, &moment).await?;
             writes.add(changes).map_err(|refusal| statement.refused(&refusal))?;
         }
-        write::carry_out(cluster, writes.finish(), kind).await.map(|()| QueryResult::Void)
+        let writes = writes.finish();
+        self.warnings.borrow_mut().extend(client_clock::watch(cluster, self.client.ip(), &writes));
+        write::carry_out(cluster, writes, kind).await.map(|()| QueryResult::Void)
     }
 
     fn cluster(&self, options: &RequestOptions) -> Result<Cluster<'_>, ErrorMessage> {

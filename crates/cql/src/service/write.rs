@@ -7,7 +7,7 @@ use super::{
     stored,
 };
 use crate::{
-    batch_log::{self, BatchError, Record},
+    batch_log::{self, BatchError, Cluster as _, Record},
     cells::Element,
     limits::PARTITIONS_AT_ONCE,
     limits::RESULT_BYTES_MAX,
@@ -67,7 +67,7 @@ async fn read_lists(cluster: Cluster<'_>, wanted: Vec<ListOf>) -> Result<Lists, 
     let bytes = Cell::new(0);
     let read = async |list: ListOf| {
         // The write to a table that was dropped meanwhile is refused by its coordinator.
-        let Some(table) = schema.table(list.table) else { return Ok((list, Vec::new())) };
+        let Some(table) = schema.current(list.table) else { return Ok((list, Vec::new())) };
         let elements = read_list(cluster, table, &list).await?;
         bytes.update(|bytes| {
             bytes + elements.iter().map(|element| element.path.len() + element.value.len()).sum::<usize>()
@@ -122,7 +122,7 @@ pub async fn carry_out(
 /// Coordinators do not make this check, because they must take the replay of a batch from before a truncate.
 fn check_truncates(cluster: Cluster<'_>, writes: &[PartitionWrite]) -> Result<(), CoordinatorError> {
     writes.iter().filter(|write| write.table.truncated.is_some()).try_for_each(|write| {
-        let mut given = write.changes.iter().filter_map(|change| change.timestamp.or(cluster.date));
+        let mut given = write.changes.iter().filter_map(|change| change.timestamp.or(cluster.date_for(&write.table)));
         given.try_for_each(|given| kula_coordinator::check_truncate(&write.table, given))
     })
 }
@@ -154,7 +154,10 @@ async fn several_partitions(
 ) -> Result<(), ErrorMessage> {
     // A change that a coordinator would refuse must not leave the others written, or stay in the log for ever.
     let wall = cluster.coordinators().clock().wall();
-    let check = |write: &PartitionWrite| kula_coordinator::check_rows(&write.key, &write.changes, cluster.date, wall);
+    let check = |write: &PartitionWrite| match cluster.has_epochs() {
+        true => kula_coordinator::check_sizes(&write.key, &write.changes),
+        false => kula_coordinator::check_rows(&write.key, &write.changes, cluster.date_for(&write.table), wall),
+    };
     writes.iter().try_for_each(check).map_err(|error| Failure::from(error).of_write(cluster.consistency, kind))?;
     if kind == WriteKind::Batch {
         return logged(cluster, writes).await;
@@ -187,20 +190,20 @@ async fn logged(cluster: Cluster<'_>, mut writes: Vec<PartitionWrite>) -> Result
     let shared = &cluster.connection.shared;
     let log = stored::batch_log(shared).await?;
     let slots = || shared.slots.lock().unwrap_or_else(PoisonError::into_inner);
-    let slot = slots().take(cluster.coordinators().clock().wall());
-    // With the driver's date, a batch keeps its place among the client's other writes, and a retry changes nothing. No
-    // coordinator raises a date of the cluster, so that must lie above every truncate and seal already.
     let schema = cluster.coordinators().schema().load();
     for write in &mut writes {
-        write.table = schema.table(write.table.id).unwrap_or(&write.table).clone();
+        write.table = schema.current(write.table.id).unwrap_or(&write.table).clone();
     }
+    // A finder discards a record from below a fence, so even a clock that lags must date it above.
     let tables = writes.iter().map(|write| &*write.table);
-    let date = cluster.date.unwrap_or_else(|| kula_coordinator::above_truncates(slot.date(), tables));
-    for change in writes.iter_mut().flat_map(|write| &mut write.changes) {
-        change.timestamp.get_or_insert(date);
+    let slot = slots().take(kula_coordinator::above_truncates(cluster.coordinators().clock().wall(), tables));
+    // Each change gets its final timestamp here, so a retry or a replay changes nothing.
+    for PartitionWrite { table, changes, .. } in &mut writes {
+        let date = cluster.date_for(table).unwrap_or(slot.date());
+        changes.iter_mut().for_each(|change| change.timestamp = change.timestamp.or(Some(date)));
     }
     // A round waits only for the batches that began before it was opened.
-    if let Some(date) = batch_log::horizon_over(&writes, |seal| seal.opened) {
+    if let Some(date) = batch_log::horizon_over(&writes, |seal| seal.opened).filter(|_| !cluster.has_epochs()) {
         slots().give_back(slot);
         let refused = Failure::Coordinator(CoordinatorError::BelowSeal { date });
         return Err(refused.of_write(cluster.consistency, WriteKind::Batch));

@@ -83,7 +83,7 @@ fn table_row(keyspace: &str, name: &str, table: &Table) -> SystemRow {
     let row = RowBuilder::new(SCHEMA, "tables")
         .text("keyspace_name", keyspace)
         .text("table_name", name)
-        .uuid("id", Uuid::from_bytes(table.id.0))
+        .uuid("id", Uuid::from_bytes(table.identity().0))
         .text("comment", table.options.comment())
         .int("default_time_to_live", time_to_live)
         .texts("flags", ["compound"].into_iter().chain(has_counters.then_some("counter")));

@@ -77,7 +77,11 @@ proptest! {
         mut state in partition(), later in partition(), floor in table_floor(), sealed in horizon(),
     ) {
         let mut without = purged(state.clone(), floor, sealed);
-        for write in writes_of(&later).into_iter().filter(|write| !write.reaches_below(sealed)) {
+        // A write below a tombstone whose grace is over may show. Without epochs the fence refuses all such writes.
+        let gone = writes_of(&state).into_iter().filter(|part| purged(part.clone(), None, sealed) != part.clone().normal(None));
+        let highest_gone = gone.filter_map(|part| part.highest_timestamp()).max();
+        let is_late = |write: &Partition| write.date().is_some_and(|date| Some(date) <= highest_gone);
+        for write in writes_of(&later).into_iter().filter(|write| !write.reaches_below(sealed) && !is_late(write)) {
             state.join(write.clone());
             without.join(write);
             prop_assert_eq!(shown(&without, sealed.date, floor), shown(&state, sealed.date, floor));

@@ -79,7 +79,7 @@ impl<'a> Exchange<'a> {
             Direction::Pull => IncompleteReads::Served,
         };
         Exchange {
-            local: Local { node, scope, incomplete, yields: direction == Direction::Both },
+            local: Local { node, scope, incomplete, yields: direction == Direction::Both, is_unpurged: false },
             peer,
             direction,
             roots: in_order_of_pair(node.me, peer, tokens.spans().iter().copied()).into(),

@@ -146,7 +146,8 @@ impl Exchange<'_> {
         self.listings_max = if done < answered { done } else { (2 * self.listings_max).min(limits::RANGES_MAX) };
         let may_push = self.direction == Direction::Both;
         if may_push && self.peer_behind_count >= limits::PUSH_FIRST_AFTER && !self.is_listing_again {
-            let mut has_other_versions = false;
+            // A key that the peer does not list may have a purged tombstone there, which swallows the push.
+            let mut has_other_versions = self.local.for_transfer().is_unpurged && !needed.is_empty();
             for (key, _) in &needed {
                 has_other_versions |= sides.remove(key).is_some_and(|sides| sides.theirs != Listed::Absent);
             }

@@ -85,7 +85,7 @@ impl Exchange<'_> {
             }
         }
         // Twice the peer's bound, so that fetched rows are seldom left over.
-        let own = self.local.parts(&covered, 2 * limits::ROWS_BYTES).await?;
+        let own = self.local.for_transfer().parts(&covered, 2 * limits::ROWS_BYTES).await?;
         for ((rows, theirs), mine) in asked.into_iter().zip(of_peer).zip(own) {
             let rest = mine.rest.or(theirs.rest);
             let (mine, theirs) = (mine.partition, theirs.partition.clip(&rows.slice_before(rest.as_ref())));

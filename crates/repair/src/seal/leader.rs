@@ -14,7 +14,10 @@ pub fn is_due(node: &Node, interval: Duration) -> bool {
     let leads = leader(&node.ring()) == Some(node.me);
     let last = last_sealed(&node.schema());
     let now = node.wall.get();
-    leads && last.is_none_or(|last| last.date.saturating_add(2 * interval) <= now || last.date > now)
+    // The horizon must reach the end of the last round, or that round's tombstones would wait for one more.
+    let is_recent = |ended: Timestamp| ended <= now && now < ended.saturating_add(interval);
+    let has_paused = || !node.schema().tables().filter_map(|table| table.round_ended()).any(is_recent);
+    leads && has_paused() && last.is_none_or(|last| last.date.saturating_add(2 * interval) <= now || last.date > now)
 }
 
 /// Runs one round, whose horizon lies `interval` in the past.

@@ -133,7 +133,7 @@ async fn is_restoring(node: &Node) -> bool {
 }
 
 fn local<'a>(node: &'a Node, table: &Table) -> Local<'a> {
-    Local { node, scope: node.scope(table), incomplete: IncompleteReads::Refused, yields: false }
+    Local { node, scope: node.scope(table), incomplete: IncompleteReads::Refused, yields: false, is_unpurged: false }
 }
 
 async fn drain_requests(node: &Node) -> Result<(), Blocker> {

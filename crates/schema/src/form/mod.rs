@@ -11,8 +11,10 @@ use crate::{
     ids::{Shape, TypeId},
     limits,
     options::OptionRegisters,
+    retention::Retention,
     schema::{DroppedTable, Keyspace, KeyspaceFact, KeyspaceId, Schema, TableFact},
     table::{Column, ColumnKind, DroppedColumn, KeyColumn, Table, TableKind, built_in},
+    truncation::Truncation,
     user_types::{DroppedType, TypeDefinition, TypeFact},
 };
 use kula_types::{ColumnId, Name, Seal, TableId, Timestamp};
@@ -86,6 +88,10 @@ struct TableForm {
     truncated: Option<i64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     seal: Option<Box<Seal>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    truncation: Option<Box<Truncation>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    retention: Option<Box<Retention>>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -149,6 +155,8 @@ struct DroppedForm {
     keyspace: Hex,
     name: Name,
     generation: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    truncations: Option<u32>,
 }
 
 /// Sixteen bytes as 32 hexadecimal digits.
@@ -177,12 +185,15 @@ pub fn encode(schema: &Schema) -> Result<Vec<u8>, SchemaFormError> {
     for (id, fact) in &schema.tables {
         match fact {
             TableFact::Alive(table) => form.tables.push(table_form(table)),
-            TableFact::Dropped(DroppedTable { keyspace, name, generation }) => form.dropped_tables.push(DroppedForm {
-                id: Hex(id.0),
-                keyspace: Hex(keyspace.0),
-                name: name.clone(),
-                generation: *generation,
-            }),
+            TableFact::Dropped(DroppedTable { keyspace, name, generation, truncations }) => {
+                form.dropped_tables.push(DroppedForm {
+                    truncations: Some(*truncations).filter(|count| *count > 0),
+                    id: Hex(id.0),
+                    keyspace: Hex(keyspace.0),
+                    name: name.clone(),
+                    generation: *generation,
+                })
+            }
         }
     }
     for (id, fact) in &schema.types {
@@ -225,14 +236,16 @@ pub fn decode(bytes: &[u8]) -> Result<Schema, SchemaFormError> {
     }
     for table in form.tables {
         let table = table_of(table)?;
-        let twice = tables.insert(table.id, TableFact::Alive(Arc::new(table)));
+        let twice = tables.insert(table.identity(), TableFact::Alive(Arc::new(table)));
         check("a table is there twice", twice.is_none())?;
     }
-    for DroppedForm { id, keyspace, name, generation } in form.dropped_tables {
-        let dropped = DroppedTable { keyspace: KeyspaceId(keyspace.0), name, generation };
+    for DroppedForm { id, keyspace, name, generation, truncations } in form.dropped_tables {
+        let dropped =
+            DroppedTable { keyspace: KeyspaceId(keyspace.0), name, generation, truncations: truncations.unwrap_or(0) };
         let twice = tables.insert(TableId(id.0), TableFact::Dropped(dropped));
         check("a dropped table is there twice", twice.is_none())?;
     }
+    check("a table was truncated too often", tables.values().all(|it| it.truncations() <= limits::TRUNCATIONS_MAX))?;
     let types = types_of(form.types, form.dropped_types)?;
     check(
         "there are more definitions than a schema keeps",
@@ -291,7 +304,7 @@ fn table_form(table: &Table) -> TableForm {
     let has_simple_key = table.partition_key == [simple_key()];
     let partition_key = table.partition_key.iter().filter(|_| !has_simple_key);
     TableForm {
-        id: Hex(table.id.0),
+        id: Hex(table.identity().0),
         keyspace: table.keyspace.clone(),
         keyspace_generation: table.keyspace_generation,
         name: table.name.clone(),
@@ -307,6 +320,8 @@ fn table_form(table: &Table) -> TableForm {
         options: table.options.clone(),
         truncated: table.truncated.map(Timestamp::micros),
         seal: (table.seal != Seal::default()).then(|| Box::new(table.seal)),
+        truncation: table.truncation.map(Box::new),
+        retention: table.retention.clone(),
     }
 }
 
@@ -339,7 +354,7 @@ fn table_of(form: TableForm) -> Result<Table, SchemaFormError> {
         (None, false) => key_of(form.partition_key, &form.keyspace, false)?,
         _ => return Err(SchemaFormError::Contradiction { what: "a table has one partition key" }),
     };
-    let table = Table {
+    let mut table = Table {
         id,
         clustering: key_of(form.clustering, &form.keyspace, true)?,
         keyspace: form.keyspace,
@@ -355,7 +370,11 @@ fn table_of(form: TableForm) -> Result<Table, SchemaFormError> {
         options: form.options,
         truncated: form.truncated.map(timestamp).transpose()?,
         seal: form.seal.map(|seal| *seal).unwrap_or_default(),
+        truncation: None,
+        retention: form.retention,
     };
+    table.join_truncation(form.truncation.map(|truncation| *truncation));
+    check("a purge horizon is not sealed", table.retention.iter().all(|it| it.is_within(table.seal)))?;
     check("the phases of a seal are out of order", table.seal.is_valid())?;
     check("a table has not the id of its definition", table.expected_id() == id)?;
     Ok(table)

@@ -42,6 +42,10 @@ struct Outbox(Rc<RefCell<Vec<(PartitionWrite, Durability, Outcome)>>>);
 impl Cluster for Outbox {
     type Error = ();
 
+    fn has_epochs(&self) -> bool {
+        true
+    }
+
     fn write(&self, write: PartitionWrite, durability: Durability) -> impl Future<Output = Result<(), ()>> {
         let outcome = Outcome::default();
         self.0.borrow_mut().push((write, durability, Rc::clone(&outcome)));
@@ -139,10 +143,10 @@ impl RowClients {
         // The record, the parts, and the clearing of the record.
         let mishaps = write_fault.map(|write_fault| (random.below(parts.len() + 2), write_fault)).into_iter().collect();
         let slots = self.batches.slots.entry(process.boot).or_insert_with(|| Slots::new(process.boot.into()));
-        let (slot, log, outbox) =
-            (slots.take(stamp(world.time_at(machine))), table(world, BATCH_LOG), Outbox::default());
         // As `service::write::logged`.
-        let date = above_truncates(slot.date(), [&*known_events(world, machine)]);
+        let slot = slots.take(above_truncates(stamp(world.time_at(machine)), [&*known_events(world, machine)]));
+        let (log, outbox) = (table(world, BATCH_LOG), Outbox::default());
+        let date = if operation.is_multiple_of(3) { stamp(5) } else { slot.date() };
         parts.iter_mut().flat_map(|part| &mut part.changes).for_each(|change| change.timestamp = Some(date));
         let work = Work::new(process, request.level, outbox.clone(), async move {
             let done = carry_out(&outbox, &log, slot, parts).await;

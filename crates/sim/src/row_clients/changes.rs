@@ -33,6 +33,10 @@ impl Target {
         Target { key: PartitionKey::copy_from(name.as_bytes()), rows }
     }
 
+    pub fn first_narrow() -> Target {
+        Target { key: PartitionKey::copy_from(b"narrow0"), rows: NARROW_ROWS }
+    }
+
     pub fn row(&self, random: &mut Random) -> ClusteringKey {
         row(random.below(self.rows))
     }

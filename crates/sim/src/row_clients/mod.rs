@@ -28,6 +28,7 @@ use kula_coordinator::{CoordinatorError, RowsAnswer, ScanRowsAnswer, WriteAnswer
 use kula_placement::Mode;
 use kula_schema::Table;
 use kula_types::{Consistency, Mono, PartitionKey};
+pub(crate) use model::hidden_by;
 pub use plan::{MET, MET_WITH_TYPES, TableCommand, definitions, plan_for};
 use reads::Reads;
 use std::{sync::Arc, time::Duration};
@@ -102,7 +103,7 @@ impl RowClients {
         let (request, random) = (Request { number, machine, level, within }, &mut Random::new(seed));
         match command {
             TableCommand::Write => self.write_some(world, request, client, random),
-            TableCommand::WriteFarAhead => self.write_far_ahead(world, request, random),
+            TableCommand::WriteFarAhead => self.write_arbitrary(world, request, random),
             TableCommand::Repeat => self.repeat(world, machine, random),
             TableCommand::Page => self.read_some(world, request, client, random),
             TableCommand::Scan => self.scan(world, request, client, random),

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use kula_coordinator::{CellChange, RowAction, RowChange};
 use kula_lattice::{Body, Cell, CellId, Join, Lww, Partition, RangeFloors, Row, SortedMap};
 use kula_types::{ClusteringKey, Dot, Key, Timestamp};
+use std::collections::BTreeSet;
 
 /// A row of a partition.
 #[derive(Clone, Copy, Debug)]
@@ -89,6 +90,8 @@ pub struct KnownState<'a> {
     pub ledgers: &'a [(usize, Partition)],
     /// The tombstones that a seal had passed when the read began. They hide for every owner.
     pub sealed_tombstones: &'a Partition,
+    /// The writes that came after a tombstone's grace.
+    pub late: &'a BTreeSet<Key>,
     /// Owners that took part for certain.
     pub need: usize,
     /// All mutations of the partition so far.
@@ -131,7 +134,9 @@ impl KnownState<'_> {
     fn explain(&self, at: At<'_>, shown: &[(Register<'_>, &Lww)], least: &[&Partition]) -> Result<(), String> {
         let is_hidden =
             |(register, value): &&(Register<'_>, &Lww)| least.iter().any(|part| at.hides(part, *register, value.key));
-        if let Some((register, value)) = shown.iter().find(is_hidden) {
+        if let Some((register, value)) =
+            shown.iter().filter(|(_, value)| !self.late.contains(&value.key)).find(is_hidden)
+        {
             return Err(format!("{value:?} in {register:?} was replaced or deleted"));
         }
         for (register, value) in at.shown(least, self.latest) {
@@ -164,6 +169,14 @@ impl KnownState<'_> {
             || cell >= Some(key)
             || at.value(write, register).is_some_and(|value| value.key >= key && has_expired(value, self.latest))
     }
+}
+
+/// The keys of the values of `write` that `other` hides.
+pub fn hidden_by(write: &Partition, other: &Partition) -> Vec<Key> {
+    let rows = write.rows.keys().map(At::Row).chain([At::Statics]);
+    let values =
+        rows.flat_map(|at| at.values(write).into_iter().map(move |(register, value)| (at, register, value.key)));
+    values.filter(|(at, register, key)| at.hides(other, *register, *key)).map(|(.., key)| key).collect()
 }
 
 /// A part of the write `later` that has no effect because of `earlier`, if there is one.
@@ -222,7 +235,7 @@ fn comparable(mut delta: Partition) -> Partition {
 
 fn delta_of(change: &RowChange, date: Timestamp, mid: Dot, has_ttl: bool) -> Partition {
     let date = change.timestamp.unwrap_or(date);
-    let (key, delete) = (Key::of(date, mid), Key::delete_at(date));
+    let (key, delete) = (Key::of(date, mid), Key::delete_in(date, mid.epoch()));
     let exp = (has_ttl || change.ttl.is_some()).then_some(Timestamp::MAX);
     let row_of = |cells: &[CellChange]| {
         let collection = |column, floor| Row { collections: SortedMap::one(column, floor), ..Row::default() };
@@ -230,7 +243,7 @@ fn delta_of(change: &RowChange, date: Timestamp, mid: Dot, has_ttl: bool) -> Par
         for cell in cells.iter().cloned() {
             row.join(match cell {
                 CellChange::Put { id, value } => Row::of_cell(id, Cell::put(key, exp, value)),
-                CellChange::Delete { id } => Row::of_cell(id, Cell::delete(date)),
+                CellChange::Delete { id } => Row::of_cell(id, Cell { floor: Some(delete), ..Cell::default() }),
                 CellChange::DeleteElements { column } => collection(column, delete),
                 CellChange::ReplaceElements { column } => collection(column, Key::before(date, mid)),
             });

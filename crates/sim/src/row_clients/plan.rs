@@ -39,7 +39,7 @@ pub const MET: [&str; 13] = [
     "row writes unknown",
     "row writes raised",
     "row writes repeated",
-    "dates far ahead refused",
+    "writes with arbitrary timestamps",
     "pages of rows",
     "pages of rows backwards",
     "pages of rows known to be full",
@@ -150,7 +150,14 @@ pub fn definitions(plan: &Plan) -> Vec<TableDefinition> {
     let (partition_key, clustering) = (vec![column("source")], vec![(column("at"), Order::Ascending)]);
     let columns = NewColumns { partition_key, clustering, ..NewColumns::default() };
     let typed = plan.has_types().then(|| TableDefinition { kind: TableKind::Map, ..simple(TYPED) });
-    [TableDefinition { columns: Some(columns), ..simple(EVENTS) }, simple(BATCH_LOG)].into_iter().chain(typed).collect()
+    // Half of the runs have a grace that covers the clients' clocks.
+    let mut options = TableOptions::default();
+    let grace = options.set_cql("gc_grace_seconds", if (plan.seed / 8).is_multiple_of(2) { "10" } else { "0" });
+    grace.unwrap_or_else(|error| unreachable!("{error}"));
+    [TableDefinition { columns: Some(columns), options, ..simple(EVENTS) }, simple(BATCH_LOG)]
+        .into_iter()
+        .chain(typed)
+        .collect()
 }
 
 /// The plan of a seed in the series whose clients can find a planted mistake.
@@ -186,7 +193,7 @@ fn is_hunted_with_rows(mutant: Mutant) -> bool {
             | Mutant::ScanSkipsWidePartition
             | Mutant::ReplacementDeletesItself
             | Mutant::LastChangeLost
-            | Mutant::DateOfChangeUnchecked
+            | Mutant::OwnTimestampCapped
             | Mutant::DriverRetryRaised
             | Mutant::BatchNotLogged
             | Mutant::BatchClearedEarly

@@ -241,6 +241,7 @@ impl RowClients {
         let truth = KnownState {
             ledgers: &expectation.ledgers,
             sealed_tombstones,
+            late: &state.late.keys,
             need,
             sent: &state.mutations,
             now: covered.now,

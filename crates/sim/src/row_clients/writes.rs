@@ -2,7 +2,7 @@
 
 use super::{
     CoordinatorAnswer, CoordinatorResult, EVENTS, Request, RowClients,
-    changes::{Target, first_column, lifetime},
+    changes::{Target, lifetime},
     failed, model, table,
 };
 use crate::{
@@ -11,9 +11,7 @@ use crate::{
     world::World,
 };
 use kula_clock::Random;
-use kula_coordinator::{
-    Applied, CellChange, Change, ClientDate, RowAction, RowChange, Write, WriteAnswer, machine::Event,
-};
+use kula_coordinator::{Applied, Change, ClientDate, CoordinatorError, Write, WriteAnswer, machine::Event};
 use kula_cql::modify::PartitionWrite;
 use kula_lattice::Partition;
 use kula_placement::Mode;
@@ -25,8 +23,9 @@ use std::{
 
 /// Microseconds by which the clocks of the clients' machines are off.
 const CLOCKS_OFF: [i64; 5] = [0, -3_000_000, 2_000_000, -40_000, 0];
-/// Microseconds from 1970 to the year 5000.
-const YEAR_5000: i64 = 95_617_584_000_000_000;
+/// Timestamps that are no time of the run: tiny ones, milliseconds, the year 5000, nanoseconds, and both ends.
+const ARBITRARY: [i64; 8] =
+    [i64::MIN + 1, -1, 5, 6, WALL_START / 1_000, 95_617_584_000_000_000, WALL_START * 1_000, i64::MAX];
 /// Acknowledged requests of drivers that may arrive once more: those of the last seconds.
 const REPEATED_OF_LAST: usize = 8;
 
@@ -55,8 +54,6 @@ struct OperationState {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Try {
     First,
-    /// A first try that every coordinator must refuse.
-    FarAhead,
     /// A driver sends the request again, whether or not it was acknowledged.
     Retry,
 }
@@ -121,17 +118,16 @@ impl RowClients {
         self.write(world, request, Wanted { write, date, ttl: lifetime(random) });
     }
 
-    pub(super) fn write_far_ahead(&mut self, world: &mut World, request: Request, random: &mut Random) {
-        let target = Target::any(random);
-        let cells = vec![CellChange::Delete { id: first_column() }];
-        let action = RowAction::Update { clustering: target.row(random), cells };
-        let mut changes = vec![RowChange { timestamp: Some(stamp(YEAR_5000)), ttl: None, action }];
-        // Beside a change without a date, the far one is not the date of the write as a whole.
-        if random.percent(70) {
-            changes.push(RowChange::new(RowAction::DeleteRow { clustering: target.row(random) }));
-        }
+    /// Writes to a narrow partition, because a delete far ahead would leave nothing to judge in a wide one.
+    pub(super) fn write_arbitrary(&mut self, world: &mut World, request: Request, random: &mut Random) {
+        let target = Target::first_narrow();
+        let mut changes = target.changes(request.number, None, random);
+        let given = stamp(ARBITRARY[random.below(ARBITRARY.len())]);
+        let date = random.percent(50).then_some(ClientDate::OfRequest(given));
+        changes[0].timestamp = date.is_none().then_some(given);
+        world.trace.count("writes with arbitrary timestamps");
         let write = PartitionWrite { table: table(world, EVENTS), key: target.key, changes };
-        self.send(world, request, Wanted { write, date: None, ttl: None }, Try::FarAhead);
+        self.write(world, request, Wanted { write, date, ttl: lifetime(random) });
     }
 
     pub(super) fn repeat(&mut self, world: &mut World, machine: usize, random: &mut Random) {
@@ -181,7 +177,9 @@ impl RowClients {
         }
         match answer {
             Ok(_) => self.acknowledged(world, going),
-            Err(_) if going.kind == Try::FarAhead => world.trace.count("dates far ahead refused"),
+            Err(Some(error @ CoordinatorError::BelowSeal { .. })) => {
+                world.oracle.violated(format!("write {number}: {error}"))
+            }
             Err(Some(error)) if error.applied() == Applied::No => {
                 failed(world, number, "row writes refused", Some(&error));
                 self.writes.denied.extend((going.kind == Try::First).then_some(number));
@@ -221,7 +219,8 @@ impl RowClients {
         let acknowledged = self.writes.acknowledged.entry(going.wanted.key()).or_default();
         let before = acknowledged.iter().take(going.after).filter(|_| !going.wanted.has_own_dates());
         for earlier in before.filter(|earlier| earlier.owners_met + owners_met > going.owners) {
-            if let Some(why) = model::lost_to(&delta, &earlier.delta) {
+            let unpurged = world.oracle.keys[&going.wanted.key()].unpurged_of(&earlier.delta);
+            if let Some(why) = model::lost_to(&delta, &unpurged) {
                 let earlier = earlier.operation;
                 world.oracle.violated(format!("write {operation} began after {earlier} was acknowledged, and {why}"));
             }
@@ -237,9 +236,6 @@ impl RowClients {
 fn wrong_mutation(world: &World, going: &OperationState) -> Option<String> {
     let Wanted { write, ttl, .. } = &going.wanted;
     let mut sent = mutations_of(world, &going.wanted.key(), going.request.number);
-    if going.kind == Try::FarAhead {
-        return sent.next().map(|_| "is dated in the year 5000, and was sent to owners".into());
-    }
     let wrong = sent.find(|sent| !model::brings(sent, &write.changes, going.wanted.given(), ttl.is_some()))?;
     Some(format!("was sent with other changes than its client's: {:?} for {:?}", wrong.delta, write.changes))
 }

@@ -17,6 +17,8 @@ impl Simulation {
         if !self.world.plan.has_seals() || self.is_violated() {
             return;
         }
+        let late_writes: usize = self.world.oracle.keys.values().map(|state| state.late.keys.len()).sum();
+        (0..late_writes).for_each(|_| self.world.trace.count(crate::late_writes::EVENT));
         self.give_up_lost_hints();
         let date = stamp(WALL_START + i64::try_from(self.world.now).unwrap_or(0));
         let next = |table: TableId| (table, Horizon { epoch: self.world.oracle.seals.of(table).epoch() + 1, date });

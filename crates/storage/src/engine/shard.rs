@@ -396,10 +396,7 @@ impl Shard {
             // disk.
             return Some(flush_waits.cloned().unwrap_or(StorageError::Overloaded(full)));
         }
-        if let Some(date) = self.outranks(mutation, began?) {
-            return Some(StorageError::Outranked { date });
-        }
-        self.has_other_try(mutation).then_some(StorageError::TriedBefore)
+        self.outranks(mutation, began?).or_else(|| self.has_other_try(mutation).then_some(StorageError::TriedBefore))
     }
 
     /// Whether the write is a new sibling, and another try of the same request is here. A node that stood still may send it

@@ -44,6 +44,9 @@ impl ShardMachine {
     ) -> Option<WaitingRead> {
         match request {
             RepairRequest::Read { read, incomplete } => return self.begin_read_range(read, incomplete),
+            RepairRequest::ReadUnpurged { read, incomplete } => {
+                return self.begin_read_range(read, incomplete).map(WaitingRead::without_purge);
+            }
             RepairRequest::ReadStored(read) => {
                 return self.begin_read_range(read, IncompleteReads::Served).map(WaitingRead::without_purge);
             }

@@ -93,7 +93,9 @@ impl ShardMachine {
         }
         self.seals.wait = None;
         let before = self.shard.purge_under(self.seals.known.clone());
-        self.seals.examined.retain(|_, table| before.get(table) == self.seals.known.get(table));
+        // Within a long grace most rounds move only the date, and would have the same tombstones rewritten in vain.
+        let epoch = |seals: &Seals, table: &TableId| seals.get(table).map(|horizon| horizon.epoch);
+        self.seals.examined.retain(|_, table| epoch(&before, table) == epoch(&self.seals.known, table));
     }
 
     /// The next merge that is run for its tombstones alone. Each SSTable causes at most one under a seal, and the output

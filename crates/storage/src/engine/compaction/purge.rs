@@ -39,10 +39,11 @@ struct Reach {
 }
 
 impl Reach {
-    fn of(sstables: &[&Arc<Sstable>], sealed: Horizon) -> Reach {
+    fn of(sstables: &[&Arc<Sstable>]) -> Reach {
         let highest = sstables.iter().filter_map(|sstable| sstable.highest_timestamp()).max();
         let has_dots = sstables.iter().any(|sstable| sstable.has_causal());
-        Reach { date: highest.min(Some(sealed.date)), has_dots }
+        // A tombstone is purged by its epoch, so its timestamp may lie beyond the horizon.
+        Reach { date: highest, has_dots }
     }
 
     fn includes(self, sstable: &Sstable) -> bool {
@@ -55,7 +56,7 @@ impl Purge {
     /// `live` are all SSTables of the table.
     pub fn new(sealed: Horizon, live: &[Arc<Sstable>], is_input: impl Fn(FileId) -> bool, unknown: TokenSet) -> Purge {
         let (inputs, others): (Vec<_>, Vec<_>) = live.iter().partition(|sstable| is_input(sstable.meta().file));
-        let reach = Reach::of(&inputs, sealed);
+        let reach = Reach::of(&inputs);
         let outside = others.into_iter().filter(|sstable| reach.includes(sstable)).cloned().collect();
         Purge { sealed, outside, unknown }
     }
@@ -113,12 +114,17 @@ impl Garbage {
         let rows = statistics.rows.max(statistics.partitions);
         let Some(contents) = statistics.contents() else { return Garbage { tombstones: 0, entries: rows } };
         let date = i128::from(sealed.date.micros());
-        let floors = share_through(contents.floor_count, statistics.floors, date);
+        // Statistics have no epochs. A timestamp far ahead says nothing about the age, so such data counts as old enough.
+        let far = date + i128::from(micros(limits::PURGE_FAR_AHEAD));
+        let old = |count, span: Option<TimestampSpan>| {
+            span.map_or(0, |_| share_through(count, span, date) + (count - share_through(count, span, far)))
+        };
+        let floors = old(contents.floor_count, statistics.floors);
         // The statistics count expired cells and not rows, so the former are scaled to rows.
         let cells = statistics.cells.max(contents.lasting_bodies + contents.stubs).max(1);
         let expiring = cells - contents.lasting_bodies - contents.stubs;
         let expired = share_through(expiring, contents.expiries, date - i128::from(micros(STUB_AFTER)));
-        let expired = share_through(expired + contents.stubs, statistics.values, date);
+        let expired = old(expired + contents.stubs, statistics.values);
         let expired = u64::try_from(u128::from(expired) * u128::from(rows) / u128::from(cells)).unwrap_or(rows);
         // Dead dots beside a lasting value are too small for a rewrite.
         let deleted = contents.dead_dots.min(statistics.cells.saturating_sub(contents.lasting_bodies));
@@ -160,9 +166,9 @@ pub fn plan_purge(
     let (file, tokens) = (cause.meta().file, cause.meta().tokens());
     let overlapping = || free.iter().filter(|it| it.meta().file != file && it.meta().tokens().overlaps(tokens));
     let mut inputs = vec![cause];
-    if overlapping().any(|sstable| Reach::of(&[cause], sealed).includes(sstable)) {
+    if overlapping().any(|sstable| Reach::of(&[cause]).includes(sstable)) {
         // Each further input may widen the reach, but not beyond that of the whole table.
-        let reach = Reach::of(free, sealed);
+        let reach = Reach::of(free);
         inputs.extend(overlapping().filter(|sstable| reach.includes(sstable)));
     }
     let mut sum = Garbage::default();

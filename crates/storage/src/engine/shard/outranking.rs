@@ -4,7 +4,7 @@
 //! timestamp for the rest, if that is near. A write that rose further without need would hide the next writes of drivers.
 
 use super::Shard;
-use crate::limits;
+use crate::{StorageError, limits};
 use kula_fault::{Mutant, planted};
 use kula_lattice::{Mutation, Partition, Slice, SliceLimit, SlicePage};
 use kula_types::{DecoratedKey, Mono, Timestamp};
@@ -52,10 +52,10 @@ impl<'a> AffectedRows<'a> {
 }
 
 impl Shard {
-    /// Timestamp of a value or delete that would hide the mutation although it arrived before `began`; None if there is
+    /// The refusal for a value or delete that would hide the mutation although it arrived before `began`; None if there is
     /// none. SSTables are read only if they hold a timestamp at least as high as the mutation's, which is rare while
     /// clocks agree. If the mutation touches more rows than are read, the answer may be a timestamp that hides nothing.
-    pub(super) fn outranks(&self, mutation: &Mutation, began: Mono) -> Option<Timestamp> {
+    pub(super) fn outranks(&self, mutation: &Mutation, began: Mono) -> Option<StorageError> {
         if planted(Mutant::OutrankedTaken) {
             return None;
         }
@@ -64,7 +64,7 @@ impl Shard {
         let key = DecoratedKey::new(*token, key.clone());
         let is_below = |highest: Option<Timestamp>| highest >= Some(date);
         let touched = AffectedRows::by(delta);
-        let mut outranking = None;
+        let (mut outranking, mut unreadable) = (None, None);
         let memtables = std::iter::once(&self.active).chain(self.frozen.as_deref());
         // A write that is later than all of a memtable needs no search for its key there.
         let memtables = memtables.filter(|memtable| is_below(memtable.highest_timestamp()));
@@ -77,9 +77,11 @@ impl Shard {
         for sstable in self.sstables(*table) {
             let highest = sstable.highest_timestamp();
             if is_below(highest) {
-                let there = touched.to_exceed(date, highest, |slice| sstable.page(&key, slice, touched.limit, true));
-                // A damaged block may hold any timestamp up to the SSTable's highest.
-                outranking = outranking.max(there.unwrap_or(highest));
+                match touched.to_exceed(date, highest, |slice| sstable.page(&key, slice, touched.limit, true)) {
+                    Ok(there) => outranking = outranking.max(there),
+                    // The damaged block may hold any timestamp up to the SSTable's highest.
+                    Err(_) => unreadable = unreadable.max(highest),
+                }
             }
         }
         // The same holds for lost blocks. If the statistics of their SSTable are lost too, the highest timestamp of the
@@ -87,9 +89,13 @@ impl Shard {
         // lost data hides it.
         let newest = || self.sstables(*table).first().and_then(|sstable| sstable.highest_timestamp());
         for range in self.damaged_at(*table, *token) {
-            outranking = outranking.max(range.highest.or_else(newest).filter(|highest| *highest >= date));
+            unreadable = unreadable.max(range.highest.or_else(newest).filter(|highest| *highest >= date));
         }
-        outranking
+        if unreadable > outranking.max(Some(date.saturating_add(limits::OUTRANK_DAMAGED_MAX))) {
+            let what = "a lost block may hold a later timestamp".into();
+            return Some(StorageError::Damaged { shard: self.index, table: *table, file: None, what });
+        }
+        outranking.max(unreadable).map(|date| StorageError::Outranked { date })
     }
 
     /// Whether newer data hides a hint of a write with an Idempotency-Key, as far as memory and cached blocks tell. The hint

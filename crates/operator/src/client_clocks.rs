@@ -1,0 +1,124 @@
+//! Clients whose request timestamps are off the cluster's time. Each node gossips its last few, and a status names them. Pure.
+
+use kula_gossip::{FactKey, Membership};
+use kula_types::{
+    Timestamp,
+    span::{in_words, micros},
+};
+use std::{
+    collections::BTreeMap,
+    fmt,
+    net::{IpAddr, Ipv6Addr},
+    time::Duration,
+};
+
+/// Largest difference that passes in silence: more than synchronised clocks and ordinary queues cause.
+pub const OFF_MAX: Duration = Duration::from_secs(2);
+/// Interval between two warnings on one connection.
+pub const WARN_EVERY: Duration = Duration::from_secs(60);
+/// Time after its last warning for which a status names a client.
+const NAMED_FOR: Duration = Duration::from_secs(300);
+/// Clients in one fact. Each takes an address of 16 bytes and two timestamps.
+const CLIENTS_MAX: usize = 8;
+const CLIENT_BYTES: usize = 32;
+
+/// A request whose timestamp was off.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct WrongClock {
+    client: IpAddr,
+    given: Timestamp,
+    /// The cluster's time at the request.
+    now: Timestamp,
+}
+
+impl WrongClock {
+    pub fn find(client: IpAddr, given: Timestamp, now: Timestamp) -> Option<WrongClock> {
+        let found = WrongClock { client: client.to_canonical(), given, now };
+        (found.off_micros() > micros(OFF_MAX)).then_some(found)
+    }
+
+    fn off_micros(&self) -> u64 {
+        self.given.micros().abs_diff(self.now.micros())
+    }
+
+    /// The fact that names this client, and the latest other ones of `fact`.
+    pub fn added_to(self, fact: &[u8]) -> Vec<u8> {
+        let all = [self].into_iter().chain(decode(fact).filter(|other| other.client != self.client));
+        all.take(CLIENTS_MAX).flat_map(WrongClock::encode).collect()
+    }
+
+    fn encode(self) -> Vec<u8> {
+        let address = match self.client {
+            IpAddr::V4(address) => address.to_ipv6_mapped(),
+            IpAddr::V6(address) => address,
+        };
+        [&address.octets()[..], &self.given.micros().to_le_bytes(), &self.now.micros().to_le_bytes()].concat()
+    }
+}
+
+fn decode(fact: &[u8]) -> impl Iterator<Item = WrongClock> {
+    fact.chunks_exact(CLIENT_BYTES).filter_map(|bytes| {
+        let timestamp = |at: usize| Timestamp::from_micros(i64::from_le_bytes(*bytes[at..].first_chunk()?)).ok();
+        WrongClock::find(Ipv6Addr::from(*bytes.first_chunk::<16>()?).into(), timestamp(16)?, timestamp(24)?)
+    })
+}
+
+impl fmt::Display for WrongClock {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "client {} sends timestamps ", self.client)?;
+        match self.given.check_unit() {
+            Err(error) => write!(f, "in {}, not microseconds", error.unit)?,
+            Ok(()) => {
+                let way = if self.given > self.now { "ahead of" } else { "behind" };
+                write!(f, "{} {way} the cluster's time", in_words(self.off_micros() / 1_000, " "))?;
+            }
+        }
+        write!(f, "; they are stored as given ({})", crate::codes::CLIENT_CLOCK_OFF.code)
+    }
+}
+
+/// One sentence for each client that some node has warned lately.
+pub(crate) fn warnings(membership: &Membership, now: Timestamp) -> Vec<String> {
+    let facts = membership.nodes.values().filter_map(|view| view.facts.get(&FactKey::CLIENT_CLOCKS));
+    let mut recent: Vec<WrongClock> =
+        facts.flat_map(|fact| decode(fact)).filter(|it| it.now.saturating_add(NAMED_FOR) > now).collect();
+    recent.sort_by_key(|wrong| wrong.now);
+    let latest: BTreeMap<IpAddr, WrongClock> = recent.into_iter().map(|wrong| (wrong.client, wrong)).collect();
+    latest.values().map(WrongClock::to_string).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW: i64 = 1_800_000_000_000_000;
+
+    fn find(host: u8, given: i64) -> Option<WrongClock> {
+        WrongClock::find(
+            [192, 0, 2, host].into(),
+            Timestamp::from_micros(given).unwrap(),
+            Timestamp::from_micros(NOW).unwrap(),
+        )
+    }
+
+    #[test]
+    fn a_warning_names_the_client_and_what_is_wrong() {
+        assert_eq!([find(1, NOW - 2_000_000), find(1, NOW + 2_000_000)], [None, None]);
+        for (given, words) in [
+            (NOW / 1_000, "in milliseconds"),
+            (NOW - 3_000_000, "3 s behind"),
+            (i64::MAX, "ahead of"),
+            (i64::MIN + 1, "behind"),
+        ] {
+            let warning = find(1, given).unwrap().to_string();
+            assert!(warning.starts_with("client 192.0.2.1 ") && warning.contains(words), "{warning}");
+        }
+    }
+
+    #[test]
+    fn a_fact_has_the_latest_clients_once_each_and_fits_gossip() {
+        let fact = (1..=20).chain([19]).fold(Vec::new(), |fact, host| find(host, 5).unwrap().added_to(&fact));
+        assert!(decode(&fact).eq([19, 20, 18, 17, 16, 15, 14, 13].map(|host| find(host, 5).unwrap())));
+        assert!(fact.len() <= kula_gossip::limits::FACT_BYTES_MAX);
+    }
+}
