@@ -29,6 +29,8 @@ pub const STRAGGLERS_BYTES_MAX: usize = 32 << 20;
 pub const REDATED_MAX: u32 = 8;
 #[deprecated = "a driver's timestamp is never raised"]
 pub const RAISED_LEAST_MAX: u32 = REDATED_MAX / 2;
+/// Intervals of sealed epochs that a write's context may have. Beyond that the write reads its key and replaces them by one.
+pub const SEALED_INTERVALS_MAX: usize = 4;
 /// Wait before a hint is sent again to a hand-off that was busy.
 pub const HINT_RETRY: Duration = Duration::from_millis(100);
 /// Time after a request's deadline in which its hints are still sent again. Afterwards they are lost, and hand-off

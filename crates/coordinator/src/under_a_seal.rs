@@ -2,11 +2,11 @@
 
 use crate::{
     ClientDate, CoordinatorError, Read, Write,
-    fixture::{Coordinator, Double, WALL_START, answered, delete, get, key, node, put, ring, table},
+    fixture::{Coordinator, Double, WALL_START, answered, delete, get, key, node, put, ring, shown, table},
     machine::{Effect, Event},
 };
 use kula_actor::Reply;
-use kula_lattice::{Join, Mutation, OpId};
+use kula_lattice::{Context, Join, Mutation, OpId};
 use kula_placement::{ReadRepair, Ring, RingFacts};
 use kula_replica::{Op, Origin, ReplicaError};
 use kula_types::{Horizon, Seal, SealVersion, Timestamp};
@@ -199,6 +199,40 @@ fn a_context_whose_versions_are_purged_is_met() {
     assert!(!is_answered(&cluster.read(Read { context: context.clone(), ..get("default", "k") })));
     cluster.advance(Seal { sealed: horizon(), ..Seal::default() });
     assert!(is_answered(&cluster.read(Read { context, ..get("default", "k") })));
+}
+
+/// The context of a writer after a put in each of 300 rounds, each with the context of the one before.
+fn write_in_every_round(cluster: &mut Cluster) -> Context {
+    let mut context = None;
+    for epoch in 1..=300 {
+        cluster.advance(Seal { sealed: Some(Horizon { epoch, date: at(DATE) }), ..Seal::default() });
+        context = cluster.write(Write { context, ..put("default", "k", "busy") }).unwrap().context;
+    }
+    context.unwrap()
+}
+
+fn values_of(owner: &Double) -> Vec<String> {
+    shown(&owner.partitions[&(table("default").id, key("k"))], &table("default"), at(DATE), false).texts()
+}
+
+#[test]
+fn the_context_of_a_busy_key_stays_short_and_covers_what_a_replica_has_missed() {
+    let mut cluster = Cluster::new();
+    let context = write_in_every_round(&mut cluster);
+    assert!(context.dots.len() <= 6, "{context:?}");
+    let stale = cluster.owners[2].partitions.clone();
+    let context = cluster.write(Write { context: Some(context), ..put("default", "k", "missed") }).unwrap().context;
+    cluster.owners[2].partitions = stale;
+    cluster.write(Write { context, ..delete("default", "k") }).unwrap();
+    assert!(cluster.owners.iter().all(|owner| values_of(owner).is_empty()));
+}
+
+#[test]
+fn a_shortened_context_spares_an_old_sibling_that_its_writer_has_not_seen() {
+    let mut cluster = Cluster::new();
+    cluster.write(put("default", "k", "unseen")).unwrap();
+    write_in_every_round(&mut cluster);
+    assert_eq!(values_of(&cluster.owners[0]), ["unseen", "busy"]);
 }
 
 #[test]

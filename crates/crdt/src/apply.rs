@@ -61,6 +61,8 @@ struct Minted {
     dot: Dot,
     date: Timestamp,
     cells: Vec<MintedCell>,
+    /// The watermark of the sealed epochs.
+    sealed: Option<(Dot, u64)>,
 }
 
 struct MintedCell {
@@ -174,6 +176,8 @@ impl<C: Cluster> Applying<'_, C> {
     fn mint(&self, changes: Changes) -> Minted {
         let (target, epoch) = (&self.target, self.table.seal.epoch());
         let date = above_truncates(self.cluster.now(), [&*self.table]);
+        let sealed =
+            self.table.seal.sealed.filter(|_| self.cluster.has_epochs()).and_then(|it| Seen::all_below(it.epoch));
         self.cluster.with_minter(|minter: &mut Minter| {
             let (dot, mut key_prev) = (minter.next(epoch), None);
             let mut cells = Vec::with_capacity(changes.len());
@@ -188,7 +192,7 @@ impl<C: Cluster> Applying<'_, C> {
                 let dot = minter.next(epoch);
                 cell.reset_dot = Some((dot, minter.link(target, Some(&cell.at), dot)));
             }
-            Minted { dot, date, cells }
+            Minted { dot, date, cells, sealed }
         })
     }
 
@@ -216,7 +220,7 @@ impl<C: Cluster> Applying<'_, C> {
     /// The delta of a try that has rivals. A cell that has one of them is written back as it is, so that enough owners have it.
     /// Any other cell gets an entry that yields to them.
     async fn retry(&self, minted: Minted, op_id: OpId, rivals: Vec<Dot>, first: Timestamp) -> Result<Delta, CrdtError> {
-        let Minted { dot, date, cells } = minted;
+        let Minted { dot, date, cells, .. } = minted;
         let mut stored = Vec::with_capacity(cells.len());
         for some in cells.chunks(limits::READS_AT_ONCE) {
             let read = async |cell: &MintedCell| {
@@ -274,13 +278,15 @@ fn removal(at: &CellAt, dots: &Dots, context: Option<&Context>) -> Result<Option
 }
 
 /// The delta of an operation that knows of no other try.
-fn first_try(Minted { dot, date, cells }: Minted) -> Delta {
+fn first_try(Minted { dot, date, cells, sealed }: Minted) -> Delta {
     let mut partition = Partition::default();
     for cell in cells {
         let mut dots = cell.dots(dot, date, Entry::Sole);
-        // An actor's addition of an element replaces its earlier ones of this epoch.
+        // An actor's addition of an element replaces its earlier ones of this epoch, and the sealed ones of all actors:
+        // every replica has those, so a reader who sees this addition would have seen them too.
         if matches!(cell.change.effect, Some(Effect::Put(_))) {
             dots.seen.insert(dot, 0);
+            sealed.into_iter().for_each(|(mark, prev)| dots.seen.insert(mark, prev));
         }
         cell.at.put(dots, &mut partition);
     }

@@ -41,6 +41,11 @@ pub trait Cluster {
     /// The table with the seal and the truncate that this node knows now.
     fn current(&self, table: &Arc<Table>) -> Arc<Table>;
 
+    /// Whether all nodes read watermarks (`Ring::has_epochs`).
+    fn has_epochs(&self) -> bool {
+        false
+    }
+
     /// The cluster's time.
     fn now(&self) -> Timestamp;
 

@@ -86,7 +86,8 @@ pub async fn fold(cluster: &impl Cluster, target: &Target, at: &CellAt) -> Resul
             break;
         }
         if latest_other.is_none() {
-            folding.write(folding.commit(&state, date)?, DeltaKind::New).await?;
+            // The total is state that was read, so it must not follow a truncate into the next generation.
+            folding.write(folding.commit(&state, date)?, kind).await?;
             return Ok(FoldOutcome::Folded { entries: state.live.len() - 1 });
         }
         state = after;

@@ -255,6 +255,10 @@ impl Cluster for TimedCluster<'_> {
         ask(|reply| self.shared.coordinators.write(write(reply))).await
     }
 
+    fn has_epochs(&self) -> bool {
+        self.shared.coordinators.ring().peek().has_epochs()
+    }
+
     fn current(&self, table: &Arc<Table>) -> Arc<Table> {
         Arc::clone(self.shared.coordinators.schema().peek().current(table.id).unwrap_or(table))
     }

@@ -1,6 +1,6 @@
 //! The cell: register, floor and dots (L × F × C), which are joined separately, and the deltas of clients' operations.
 
-use crate::{Body, Context, Dots, Join, Live, Lww, OpId};
+use crate::{Body, Context, Dots, Join, Live, Lww, OpId, Seen};
 use bytes::Bytes;
 use kula_types::{ColumnId, Dot, Key, Timestamp};
 
@@ -59,7 +59,8 @@ impl Cell {
     pub fn causal_put(context: &Context, dot: Dot, prev: u64, value: NewSibling) -> Self {
         let NewSibling { hlc, op_id, exp, body } = value;
         let mut dots = Dots::one(dot, Live { hlc, op_id, exp, body: Body::Full(body), prev });
-        for (seen, seen_prev) in &context.dots {
+        // Only a write from below a seal can meet such a watermark, and the fence refuses that write.
+        for (seen, seen_prev) in context.dots.iter().filter(|(seen, _)| !Seen::is_watermark_over(*seen, dot)) {
             dots.seen.insert(*seen, *seen_prev);
         }
         Cell { floor: context.lww, dots: Some(Box::new(dots)), lww: None }

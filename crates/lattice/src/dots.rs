@@ -62,7 +62,9 @@ impl Dots {
 
     /// First live dot that is missing from `seen`. None unless the invariant is broken.
     pub fn unseen(&self) -> Option<Dot> {
-        let broken = |(dot, live): &(Dot, Live)| live.prev >= dot.seq() || !self.seen.covers(*dot, live.prev);
+        let broken = |(dot, live): &(Dot, Live)| {
+            live.prev >= dot.seq() || !self.seen.covers(*dot, live.prev) || self.seen.watermark() >= Some(dot.epoch())
+        };
         self.live.as_slice().iter().find(|entry| broken(entry)).map(|(dot, _)| *dot)
     }
 }

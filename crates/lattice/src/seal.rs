@@ -76,6 +76,19 @@ impl Partition {
 }
 
 impl Context {
+    /// Replaces the dots of sealed epochs by a watermark, as far as that covers no sibling which the context spares. `stored`
+    /// is the cell of a whole replica, read after the seal, so every sealed dot that it lacks is dead everywhere.
+    pub fn shorten(&mut self, stored: &Dots, sealed: Horizon) {
+        let mut named = Seen::new();
+        self.dots.iter().for_each(|(dot, prev)| named.insert(*dot, *prev));
+        let spares_sibling = stored.live.keys().any(|dot| !named.contains(*dot));
+        // A spared sibling may not have reached all replicas, so the values that it replaced are spared too.
+        let spared = stored.seen.dots().filter(|(dot, prev)| spares_sibling && !named.covers(*dot, *prev));
+        let epoch = spared.map(|(dot, _)| dot.epoch()).fold(sealed.epoch, u32::min);
+        Seen::all_below(epoch).into_iter().for_each(|(dot, prev)| named.insert(dot, prev));
+        self.dots = named.dots().collect();
+    }
+
     /// The context without the versions below `sealed`. Every owner has these or what replaced them, but may have forgotten them.
     #[must_use]
     pub fn above(&self, sealed: Option<Horizon>) -> Context {

@@ -3,11 +3,17 @@
 //! A dot carries `prev`, the last sequence number that its actor remembers to have assigned for the same key. No other
 //! dot of this key is in (prev, seq]. So a union of such intervals contains exactly the dots of the set, and a key that
 //! one coordinator overwrote 100,000 times takes one interval. A version vector would lose updates with blind writes.
+//!
+//! Intervals end with their epoch. A *watermark* stands for all dots of the epochs up to its own, so the set of a key that is
+//! written in every round does not grow with its age (ADR 0027). It is stored as an interval of a reserved actor.
 
 use crate::{Join, limits::INSERT_ONE_BY_ONE_MAX};
 use kula_fault::{Mutant, planted};
 use kula_types::{Actor, Dot};
 use std::{fmt, mem};
+
+/// Actor of a watermark. It is low, so that a context which is cut at its end keeps the watermark.
+const WATERMARK: Actor = Actor(0x5EA1_ED00);
 
 /// An interval (prev, seq] of an actor's dots in one epoch.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -19,7 +25,7 @@ pub struct Run {
 }
 
 /// A set of dots. Invariant: runs are sorted by (actor, epoch, prev), and runs of the same actor and epoch neither
-/// overlap nor touch. So each set has one representation, and `==` compares sets.
+/// overlap nor touch. No other run lies within the watermark. So each set has one representation, and `==` compares sets.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct Seen {
     runs: Vec<Run>,
@@ -57,7 +63,32 @@ impl Seen {
         let apart = |left: &Run, right: &Run| {
             left.chain() < right.chain() || (left.chain() == right.chain() && left.seq < right.prev)
         };
-        (runs.iter().all(possible) && runs.is_sorted_by(apart)).then_some(Seen { runs })
+        let (is_valid, count) = (runs.iter().all(possible) && runs.is_sorted_by(apart), runs.len());
+        let mut seen = Seen { runs };
+        seen.drop_below_watermark();
+        (is_valid && seen.len() == count).then_some(seen)
+    }
+
+    /// The dot, with its `prev`, that stands for all dots of the epochs below `epoch`. None if there are no such epochs.
+    pub fn all_below(epoch: u32) -> Option<(Dot, u64)> {
+        Some((Dot::new(WATERMARK, epoch.checked_sub(1)?, 1).ok()?, 0))
+    }
+
+    /// Whether `mark` is a watermark that covers `dot`.
+    pub(crate) fn is_watermark_over(mark: Dot, dot: Dot) -> bool {
+        mark.actor() == WATERMARK && mark.epoch() >= dot.epoch()
+    }
+
+    /// The last epoch of which all dots are in the set. None of them is alive.
+    pub fn watermark(&self) -> Option<u32> {
+        let last = self.runs[..self.runs.partition_point(|run| run.actor <= WATERMARK)].last()?;
+        (last.actor == WATERMARK).then_some(last.epoch)
+    }
+
+    fn drop_below_watermark(&mut self) {
+        if let Some(epoch) = self.watermark() {
+            self.runs.retain(|run| run.epoch > epoch || run.chain() == (WATERMARK, epoch));
+        }
     }
 
     pub fn is_empty(&self) -> bool {
@@ -102,7 +133,12 @@ impl Seen {
         if planted(Mutant::SeenIsVersionVector) {
             prev = 0;
         }
-        self.insert_run(Run::of(dot, prev));
+        if self.watermark() < Some(dot.epoch()) {
+            self.insert_run(Run::of(dot, prev));
+        }
+        if dot.actor() == WATERMARK {
+            self.drop_below_watermark();
+        }
     }
 
     pub fn contains(&self, dot: Dot) -> bool {
@@ -114,7 +150,7 @@ impl Seen {
         let chain = (dot.actor(), dot.epoch());
         let above = self.runs.partition_point(|run| (run.chain(), run.prev) <= (chain, prev));
         let run = above.checked_sub(1).and_then(|at| self.runs.get(at));
-        run.is_some_and(|run| run.chain() == chain && run.seq >= dot.seq())
+        run.is_some_and(|run| run.chain() == chain && run.seq >= dot.seq()) || self.watermark() >= Some(dot.epoch())
     }
 
     /// Removes a live dot with its whole interval, which contains no other dot of this key.
@@ -184,6 +220,7 @@ impl Join for Seen {
         } else {
             self.merge_pass(other);
         }
+        self.drop_below_watermark();
     }
 }
 
@@ -246,6 +283,26 @@ mod tests {
             vec![run(0, 0, 1 << 40)],
         ] {
             assert!(Seen::from_runs(bad.clone()).is_none(), "{bad:?}");
+        }
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn a_watermark_is_the_set_of_all_earlier_dots_in_any_order_of_joins(
+            parts in proptest::collection::vec((proptest::bool::weighted(0.2), 1..5u32, 1..6u64), 0..30),
+        ) {
+            let of_epoch = |epoch, seq| Dot::new(Actor(seq << 30), epoch, seq).unwrap();
+            let dots = parts.iter().map(|&(is_mark, epoch, seq)| {
+                if is_mark { Seen::all_below(epoch).unwrap() } else { (of_epoch(epoch, seq), seq - 1) }
+            });
+            let (mut inserted, mut joined) = (Seen::new(), Seen::new());
+            dots.clone().for_each(|(dot, prev)| inserted.insert(dot, prev));
+            dots.rev().for_each(|(dot, prev)| joined.join(Seen::one(dot, prev)));
+            assert_eq!(Seen::from_runs(joined.runs), Some(inserted.clone()));
+            for (epoch, seq) in (0..5).flat_map(|epoch| (1..6).map(move |seq| (epoch, seq))) {
+                let is_in = parts.iter().any(|part| if part.0 { epoch < part.1 } else { (epoch, seq) == (part.1, part.2) });
+                assert_eq!(inserted.contains(of_epoch(epoch, seq)), is_in);
+            }
         }
     }
 }

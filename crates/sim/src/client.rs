@@ -124,6 +124,7 @@ impl Clients {
     /// If data was lost that somebody had been told of, nothing can be said of reads that are under way.
     pub fn losses(&mut self, world: &mut World) {
         if std::mem::replace(&mut self.losses, world.losses) != world.losses {
+            world.trace.count("forgiven: order across a loss");
             world.oracle.void_promises();
             self.questions.clear();
             for going in self.going.values_mut().filter(|going| going.answer.is_none()) {
@@ -652,6 +653,8 @@ impl Clients {
                 let (dated, before) = (going.dated, going.before);
                 if world.plan.mode == Mode::Strict {
                     judge_order(world, index, &key, dated, before);
+                } else {
+                    world.trace.count("forgiven: order of sloppy writes");
                 }
                 let Some(going) = self.going.get(&index) else { return };
                 if let Some((again, _)) = &going.again {
@@ -660,9 +663,11 @@ impl Clients {
                     // Nor have the local quorums of two data centres. A delete with a context covers the same siblings
                     // each time.
                     let is_local = going.level.required(1).is_none() && going.level != Consistency::EachQuorum;
-                    let is_certain = world.plan.mode == Mode::Strict && !world.plan.has_clock_faults();
+                    let is_certain = world.plan.mode == Mode::Strict && world.plan.are_most_clocks_right();
                     let is_certain = is_certain && !(is_local && world.plan.has_two_datacentres());
-                    if is_certain && (again.change != Change::Delete || again.context.is_none()) {
+                    if !is_certain {
+                        world.trace.count("forgiven: retries without a common quorum or time");
+                    } else if again.change != Change::Delete || again.context.is_none() {
                         world.oracle.done_once(index);
                     }
                 }
@@ -693,6 +698,9 @@ impl Clients {
                 let is_same = |expectation: &&Expectation| {
                     expectation.ledgers.iter().map(|(owner, _)| *owner).eq(owners.iter().copied())
                 };
+                if going.expectation.as_ref().filter(is_same).is_none() {
+                    world.trace.count("forgiven: reads while their replicas changed");
+                }
                 if let (Some(expectation), false) =
                     (going.expectation.as_ref().filter(is_same), going.level == Consistency::Any)
                 {

@@ -300,9 +300,11 @@ impl Oracle {
     pub fn promise(&mut self, key: &KeyId, found: &Found, operations: &dyn Fn(&Bytes) -> Option<usize>) {
         let Some(state) = self.keys.get_mut(key) else { return };
         for operation in values_of(found).into_iter().filter_map(operations) {
-            let mut twins = state.mutations.iter().filter(|sent| sent.operation == operation);
-            // A read does not tell which of an operation's mutations it showed.
-            if let (Some(sent), None) = (twins.next(), twins.next()) {
+            let twins = Vec::from_iter(state.mutations.iter().filter(|sent| sent.operation == operation));
+            // A read does not tell which of an operation's mutations it showed. Of a register it showed at least the lowest.
+            let lowest = twins.iter().min_by_key(|sent| (sent.delta.date(), sent.mid));
+            let is_register = self.tables.get(&key.0).is_some_and(|table| table.kind == TableKind::Lww);
+            if let Some(sent) = lowest.filter(|_| is_register || twins.len() == 1) {
                 state.promised.join(sent.delta.clone());
             }
         }
@@ -499,18 +501,16 @@ impl Oracle {
                 .range(from..)
                 .take_while(|(table, of, mid, _)| (*table, of, *mid) == (key.0, &key.1, sent.mid));
             let guests = guests.filter(|_| guests_count);
-            holders.chain(guests.map(|(.., keeper)| *keeper)).collect::<Vec<usize>>()
+            (holders.chain(guests.map(|(.., keeper)| *keeper)).collect::<Vec<usize>>(), &sent.delta)
         });
         // A delete that found nothing writes nothing.
-        let Some(holders) = held.max_by_key(Vec::len) else { return };
+        let Some((holders, delta)) = held.max_by_key(|(holders, _)| holders.len().min(need)) else { return };
         if holders.len() < need {
             let what = format!(
                 "operation {operation} was acknowledged at {need} owners, and only {holders:?} of {owners:?} ever had it durably"
             );
             return self.violated(what);
         }
-        let mut sent = state.mutations.iter().filter(|sent| sent.operation == operation);
-        let (Some(SentMutation { delta, .. }), None) = (sent.next(), sent.next()) else { return };
         if !self.sent_before_loss.contains(&operation) {
             let delta = delta.clone();
             self.keys.entry(key.clone()).or_default().acknowledged.join(delta);

@@ -526,7 +526,7 @@ impl Plan {
             seed,
             read_repair,
             mode: if is_sloppy { Mode::Sloppy } else { Mode::Strict },
-            rf: 3,
+            rf: replication_factor(seed),
             lasts,
             clients,
             operations,
@@ -817,4 +817,15 @@ fn faults(nodes: usize, mix: Mix, lasts: Micros, random: &mut Random) -> Vec<Fau
         all.push(Fault { at, lasts: lasts_for, kind });
     }
     all
+}
+
+/// Seeds below two million keep three replicas, so that the stored ones go on showing what they were stored for.
+fn replication_factor(seed: u64) -> u32 {
+    match seed % 7 {
+        _ if seed < 2_000_000 => 3,
+        0 => 1,
+        1 => 2,
+        2 => 5,
+        _ => 3,
+    }
 }

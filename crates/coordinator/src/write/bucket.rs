@@ -1,4 +1,4 @@
-//! The reads around a write to a bucket: for a delete without a context, for an Idempotency-Key, and at the sibling cap.
+//! The reads around a write to a bucket: for a missing or long context, for an Idempotency-Key, and at the sibling cap.
 
 use super::{
     client::Client,
@@ -10,30 +10,47 @@ use crate::{
     messages::Change,
     plan::Plan,
     read::{Found, Purpose, Reading},
-    siblings::{context_of_all, context_to_show, has_siblings, sibling_count},
+    siblings::{causal_cell, context_of_all, context_to_show, has_siblings, sibling_count},
     turn::{Pending, Turn},
 };
 use bytes::Bytes;
-use kula_lattice::{Context, idempotency};
-use kula_types::{Dot, LwwCollapse};
+use kula_lattice::{Context, Dots, idempotency};
+use kula_types::{ClusteringKey, Dot, LwwCollapse};
 
 impl Client {
     pub(super) fn write_to_bucket(self, turn: &mut Turn<'_, '_>, plan: Plan, intent: Intent) -> Option<Pending> {
-        if intent.change != Change::DeleteSiblings || intent.context.is_some() {
+        let sealed = turn.seal(&plan).agreed().filter(|_| turn.view.ring.has_epochs());
+        let is_long = move |context: &Context| {
+            let is_sealed = |dot: &Dot| sealed.is_some_and(|sealed| dot.epoch() < sealed.epoch);
+            context.dots.iter().filter(|(dot, _)| is_sealed(dot)).count() > limits::SEALED_INTERVALS_MAX
+        };
+        // A long context can wait, so it adds no read while a replica is away. Nor do rounds run then.
+        let may_shorten = !plan.has_fallbacks() && plan.alive() == plan.tally(|_| true);
+        if !intent
+            .context
+            .as_ref()
+            .map_or(intent.change == Change::DeleteSiblings, |context| may_shorten && is_long(context))
+        {
             return self.search(turn, plan, intent, true);
         }
         self.read(turn, plan, Purpose::Context, move |client, turn, plan, found| {
-            let seen = context_of_all(&found.partition, &plan.table, found.visible_at);
+            let (table, is_unread) = (&plan.table, intent.context.is_none());
+            let mut context =
+                intent.context.unwrap_or_else(|| context_of_all(&found.partition, table, found.visible_at));
             // A delete that finds nothing and need not be remembered would only leave a tombstone.
-            if intent.op_id.is_none() && !has_siblings(&found.partition, &plan.table, found.visible_at) {
+            if is_unread && intent.op_id.is_none() && !has_siblings(&found.partition, table, found.visible_at) {
                 return client.answer(
                     turn,
                     &found.plan,
                     found.plan.served(),
-                    Some(seen).filter(|seen| !seen.is_empty()),
+                    Some(context).filter(|it| !it.is_empty()),
                 );
             }
-            client.search(turn, plan, Intent { context: Some(seen), ..intent }, true)
+            if let Some(sealed) = sealed.filter(|_| found.plan.served() > 0 && is_long(&context)) {
+                let cell = found.partition.cell(&ClusteringKey::default(), &causal_cell(table));
+                context.shorten(cell.and_then(|cell| cell.dots.as_deref()).unwrap_or(&Dots::default()), sealed);
+            }
+            client.search(turn, plan, Intent { context: Some(context), ..intent }, true)
         })
     }
 

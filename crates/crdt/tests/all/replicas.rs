@@ -156,6 +156,10 @@ impl Cluster for Node {
         Ok(WriteAnswer { tries: tries.into_iter().collect(), ..WriteAnswer::default() })
     }
 
+    fn has_epochs(&self) -> bool {
+        true
+    }
+
     fn current(&self, table: &Arc<Table>) -> Arc<Table> {
         Arc::clone(table)
     }

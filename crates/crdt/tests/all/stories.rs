@@ -246,3 +246,22 @@ fn a_removal_of_very_many_entries_takes_none_that_was_not_seen() {
     left.change(removal, Some(seen));
     assert!(left.get().value["milk"].as_i64() >= Some(10_000));
 }
+
+#[test]
+fn a_flag_that_is_set_in_every_round_does_not_grow() {
+    let replicas = Replicas::new(TableKind::Flag, 1);
+    let mut sizes = Vec::new();
+    for epoch in 10..40 {
+        let node = replicas.node(None);
+        let mut request = node.request(&json!({"set": true}), None, None).unwrap();
+        let sealed = Some(Horizon { epoch, date: kula_types::Timestamp::MIN });
+        std::sync::Arc::make_mut(&mut request.target.table)
+            .seal
+            .join(kula_types::Seal { sealed, ..Default::default() });
+        block_on(apply(&node, request)).unwrap();
+        let mut bytes = Vec::new();
+        encode_partition(&replicas.heal(), &mut bytes);
+        sizes.push(bytes.len());
+    }
+    assert_eq!((sizes.first(), replicas.value(&replicas.heal())), (sizes.last(), json!(true)));
+}

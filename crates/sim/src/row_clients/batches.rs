@@ -261,17 +261,21 @@ impl RowClients {
     }
 
     /// Whether the batches of this run must be whole in the end. A part that was acknowledged by one owner goes with that
-    /// owner's data, and a record that a wrong clock dated ahead is refused until its time has come.
+    /// owner's data, and the age of a record is the cluster's time, which is wrong if most clocks are.
     pub fn are_batches_judged(world: &World) -> bool {
         let is_sound = |machine: &crate::world::Machine| !machine.wear.is_rotten && !machine.wear.lied;
-        world.losses == 0 && !world.plan.has_clock_faults() && world.machines.iter().all(is_sound)
+        world.losses == 0 && world.plan.are_most_clocks_right() && world.machines.iter().all(is_sound)
     }
 
     /// Checks that each batch has all its rows or none, and all if it was acknowledged. The log must be empty and the
     /// replicas equal.
     pub fn judge_batches(&self, world: &mut World) {
         let Some((machine, _)) = world.running().next().filter(|_| RowClients::are_batches_judged(world)) else {
-            return;
+            return self
+                .batches
+                .sent
+                .iter()
+                .for_each(|_| world.trace.count("forgiven: batches after a loss or wrong time"));
         };
         let events = table(world, EVENTS).id;
         for (operation, Sent { keys, is_acknowledged }) in &self.batches.sent {

@@ -74,6 +74,10 @@ impl Cluster for Node {
         self.ask(level, |slot| Asked::Write(delta, slot)).await
     }
 
+    fn has_epochs(&self) -> bool {
+        true
+    }
+
     fn current(&self, _: &Arc<Table>) -> Arc<Table> {
         self.table.borrow().clone()
     }
@@ -244,7 +248,9 @@ impl Typed {
         let is_final = level == Consistency::All;
         self.is_final_read_done |= is_final;
         // Lost disks and wrong clocks take acknowledged changes and records of tries with them.
-        if RowClients::are_batches_judged(world) && (is_final || world.plan.mode == Mode::Strict) {
+        if !RowClients::are_batches_judged(world) {
+            world.trace.count("forgiven: typed reads after a loss or wrong time");
+        } else if is_final || world.plan.mode == Mode::Strict {
             match self.history.judge(span, is_final, &page.value) {
                 Ok(is_exact) => {
                     world.trace.count(if is_exact { "typed reads judged" } else { "typed reads judged in part" })
