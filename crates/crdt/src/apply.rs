@@ -177,7 +177,7 @@ impl<C: Cluster> Applying<'_, C> {
         let (target, epoch) = (&self.target, self.table.seal.epoch());
         let date = above_truncates(self.cluster.now(), [&*self.table]);
         let sealed =
-            self.table.seal.sealed.filter(|_| self.cluster.has_epochs()).and_then(|it| Seen::all_below(it.epoch));
+            self.table.seal.agreed().filter(|_| self.cluster.has_epochs()).and_then(|it| Seen::all_below(it.epoch));
         self.cluster.with_minter(|minter: &mut Minter| {
             let (dot, mut key_prev) = (minter.next(epoch), None);
             let mut cells = Vec::with_capacity(changes.len());

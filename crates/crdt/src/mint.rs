@@ -36,7 +36,8 @@ impl Minter {
     /// Appends the latest dot to the chain of a counter, or with None to that of the key. Returns the dot's `prev`.
     pub(crate) fn link(&mut self, target: &Target, counter: Option<&CellAt>, dot: Dot) -> u64 {
         let mut hasher = Xxh3Default::new();
-        hasher.update(&target.table.id.0);
+        // An addition may follow a truncate into the next generation, so its chain must go on there.
+        hasher.update(&target.table.identity().0);
         hasher.update(target.key.as_bytes());
         if let Some(CellAt { row, id }) = counter {
             hasher.update(row.as_ref().map_or(&[], |row| row.as_bytes()));

@@ -53,7 +53,7 @@ pub fn holds_rows(table: &Table) -> bool {
 pub fn is_one_value(partition: &Partition, table: &Table) -> bool {
     let is_of_value = |column| column == table.value_column() || Some(column) == table.content_type_column();
     let mut rows = partition.rows.iter();
-    partition.statics.is_none()
+    partition.statics.iter().all(|statics| statics.cells.is_empty())
         && rows.all(|(key, row)| {
             *key == ClusteringKey::default() && row.cells.iter().all(|(id, _)| is_of_value(id.column))
         })

@@ -98,7 +98,7 @@ impl Operator {
         }
     }
 
-    /// Starts a new generation of a table. A node that had missed a truncate starts one that exists already, and learns so
+    /// Starts a new generation of a table. A node that has just missed a truncate may start one that exists already, and learns so
     /// from the other members. It then starts the next one.
     async fn truncate(&self, keyspace: &Name, name: &Name, timeout: Duration) -> Result<(), OperatorError> {
         let began = self.parts().clock.wall();

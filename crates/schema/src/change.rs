@@ -107,7 +107,7 @@ impl Schema {
             keyspace: table.keyspace_id(),
             name: table.name.clone(),
             generation: table.generation,
-            truncations: table.truncations(),
+            truncation: table.truncation.clone(),
         };
         let fact = BTreeMap::from([(table.identity(), TableFact::Dropped(dropped))]);
         Ok(Schema::from_facts(BTreeMap::new(), fact))

@@ -68,7 +68,7 @@ fn schemas() -> impl Strategy<Value = Schema> {
             table.columns.dedup();
             let fact = match dropped {
                 true => TableFact::Dropped(DroppedTable {
-                    truncations: 0,
+                    truncation: None,
                     keyspace: table.keyspace_id(),
                     name: table.name.clone(),
                     generation,

@@ -20,8 +20,8 @@ pub const TYPES_MAX: usize = 16_384;
 /// Size of a stored schema, which must fit one state file. The largest number of definitions, about 400 bytes each,
 /// takes half of it.
 pub const FORM_BYTES_MAX: usize = 64 << 20;
-/// Truncates of one table. Storage keeps the id of each earlier generation in memory.
-pub const TRUNCATIONS_MAX: u32 = 1_000_000;
+/// Generations that a table lists, for storage to delete. A node that misses more truncates keeps its old files, unread.
+pub const GENERATIONS_KEPT: usize = 1_024;
 /// Rounds that a table remembers within its grace. A tombstone stays for up to this fraction of the grace longer.
 pub const ROUNDS_PER_GRACE: u32 = 4;
 /// Rounds that a table remembers at all, also if they follow each other without their interval.

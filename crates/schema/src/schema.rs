@@ -8,7 +8,7 @@ use crate::{
     canonical::Canonical,
     ids::TypeId,
     table::Table,
-    truncation::in_generation,
+    truncation::{Truncation, in_generation},
     user_types::{TypeDefinition, TypeFact},
 };
 use kula_lattice::Join;
@@ -60,7 +60,7 @@ pub(crate) struct DroppedTable {
     pub(crate) keyspace: KeyspaceId,
     pub(crate) name: Name,
     pub(crate) generation: u64,
-    pub(crate) truncations: u32,
+    pub(crate) truncation: Option<Box<Truncation>>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -112,10 +112,10 @@ impl TableFact {
     }
 
     fn join(&mut self, other: TableFact) {
-        let truncations = self.truncations().max(other.truncations());
+        let truncation = Truncation::joined(self.truncation(), other.truncation());
         match (&mut *self, other) {
-            (TableFact::Dropped(mine), _) => mine.truncations = truncations,
-            (_, TableFact::Dropped(theirs)) => *self = TableFact::Dropped(DroppedTable { truncations, ..theirs }),
+            (TableFact::Dropped(mine), _) => mine.truncation = truncation,
+            (_, TableFact::Dropped(theirs)) => *self = TableFact::Dropped(DroppedTable { truncation, ..theirs }),
             (TableFact::Alive(mine), TableFact::Alive(theirs)) => {
                 if *mine != theirs {
                     Arc::make_mut(mine).join(&theirs);
@@ -190,7 +190,11 @@ impl Schema {
 
     /// Every table that was dropped, alone or with its keyspace, and every generation that a truncate has ended.
     pub fn dropped_tables(&self) -> impl Iterator<Item = TableId> {
-        let ids = self.tables.iter().flat_map(|(id, fact)| (0..=fact.truncations()).map(|it| in_generation(*id, it)));
+        let ids = self.tables.iter().flat_map(|(id, fact)| {
+            [0].into_iter()
+                .chain(fact.truncation().into_iter().flat_map(Truncation::generations))
+                .map(|it| in_generation(*id, it))
+        });
         ids.filter(|id| self.is_dropped(*id))
     }
 
@@ -199,7 +203,7 @@ impl Schema {
         match self.fact_of(id) {
             Some((TableFact::Dropped(_), _)) => true,
             Some((TableFact::Alive(table), generation)) => {
-                generation < table.truncations()
+                generation < table.storage_generation()
                     || self.keyspaces.get(&table.keyspace_id()).is_some_and(|fact| fact.dropped)
             }
             None => false,
@@ -267,8 +271,9 @@ impl Schema {
         for (id, fact) in &self.tables {
             hash = hash.bytes(&id.0);
             hash = match fact {
-                TableFact::Dropped(DroppedTable { truncations: 0, .. }) => hash.text("dropped"),
-                TableFact::Dropped(dropped) => hash.text("dropped after").number(dropped.truncations.into()),
+                TableFact::Dropped(dropped) => {
+                    dropped.truncation.iter().fold(hash.text("dropped"), |hash, it| it.hashed(hash))
+                }
                 TableFact::Alive(table) => table.hashed(hash.text("alive")),
             };
         }

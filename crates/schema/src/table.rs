@@ -146,7 +146,7 @@ pub struct Table {
     pub truncated: Option<Timestamp>,
     /// The table's seal: the horizons that decide which of its tombstones may be dropped.
     pub seal: Seal,
-    pub(crate) truncation: Option<Truncation>,
+    pub(crate) truncation: Option<Box<Truncation>>,
     pub(crate) retention: Option<Box<Retention>>,
 }
 
@@ -310,9 +310,7 @@ impl Table {
             None => hash,
             Some(at) => hash.text("given up").number(at.micros().cast_unsigned()),
         };
-        let hash = self.truncation.iter().fold(hash, |hash, Truncation { count, at }| {
-            hash.text("truncation").number((*count).into()).number(at.micros().cast_unsigned())
-        });
+        let hash = self.truncation.iter().fold(hash, |hash, truncation| truncation.hashed(hash));
         let hash = self.retention.iter().fold(hash, |hash, retention| retention.hashed(hash));
         let horizons = [self.seal.opened, self.seal.fenced, self.seal.sealed].into_iter().flatten();
         horizons.fold(hash, |hash, horizon| {
@@ -337,7 +335,7 @@ impl Table {
         }
         self.options.join(&theirs.options);
         self.truncated = self.truncated.max(theirs.truncated);
-        self.join_truncation(theirs.truncation);
+        self.join_truncation(theirs.truncation.as_deref());
         self.seal.join(theirs.seal);
         if theirs.retention > self.retention {
             self.retention.clone_from(&theirs.retention);

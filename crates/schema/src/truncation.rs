@@ -3,19 +3,43 @@
 //! The generation is a part of the id under which data is stored and sent. Earlier generations count as dropped tables, so
 //! their files, hints and batches go whatever their timestamps are. The definition stays under the first id, its *identity*.
 
-use crate::{ChangeError, Schema, Table, limits, schema::TableFact};
+use crate::{ChangeError, Schema, Table, canonical::Canonical, limits, schema::TableFact};
 use kula_types::{Name, TableId, Timestamp};
 use serde::{Deserialize, Serialize};
-use std::{cmp::Reverse, sync::Arc};
+use std::{cmp::Reverse, collections::BTreeSet, sync::Arc};
 
-/// The latest truncate of a table.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+/// The truncates of a table.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Truncation {
-    /// Number of truncates so far, which is the generation.
-    pub count: u32,
-    /// The cluster's time at the start of the generation. Of two nodes that start the same one, the earlier counts.
-    pub at: Timestamp,
+    /// The latest generations; the highest is in force. Each is the second of its start, or one more than the last. So a
+    /// node that has missed a truncate still starts a higher one.
+    generations: BTreeSet<u32>,
+    /// The cluster's time at the start of the highest. Of two nodes that start the same one, the earlier counts.
+    at: Timestamp,
+}
+
+impl Truncation {
+    pub fn generation(&self) -> u32 {
+        self.generations.last().copied().unwrap_or(0)
+    }
+
+    pub fn generations(&self) -> impl Iterator<Item = u32> {
+        self.generations.iter().copied()
+    }
+
+    pub fn joined(one: Option<&Truncation>, other: Option<&Truncation>) -> Option<Box<Truncation>> {
+        let both = || one.into_iter().chain(other);
+        let at = both().max_by_key(|it| (it.generation(), Reverse(it.at)))?.at;
+        let all: BTreeSet<u32> = both().flat_map(Truncation::generations).collect();
+        Some(Box::new(Truncation { generations: all.into_iter().rev().take(limits::GENERATIONS_KEPT).collect(), at }))
+    }
+
+    pub fn hashed(&self, hash: Canonical) -> Canonical {
+        let hash =
+            hash.text("truncation").number(self.at.micros().cast_unsigned()).number(self.generations.len() as u64);
+        self.generations().fold(hash, |hash, generation| hash.number(generation.into()))
+    }
 }
 
 /// The id of a generation from the identity, and the identity from that id.
@@ -26,31 +50,31 @@ pub(crate) const fn in_generation(id: TableId, generation: u32) -> TableId {
 impl Table {
     /// The id that stays the same across truncates.
     pub fn identity(&self) -> TableId {
-        in_generation(self.id, self.truncations())
+        in_generation(self.id, self.storage_generation())
     }
 
-    pub fn truncations(&self) -> u32 {
-        self.truncation.map_or(0, |truncation| truncation.count)
+    pub(crate) fn storage_generation(&self) -> u32 {
+        self.truncation.as_deref().map_or(0, Truncation::generation)
     }
 
     /// The start of the present generation; None in the first. Coordinators give later timestamps.
     pub fn emptied_at(&self) -> Option<Timestamp> {
-        self.truncation.map(|truncation| truncation.at)
+        self.truncation.as_ref().map(|truncation| truncation.at)
     }
 
-    pub(crate) fn join_truncation(&mut self, other: Option<Truncation>) {
+    pub(crate) fn join_truncation(&mut self, other: Option<&Truncation>) {
         let identity = self.identity();
-        self.truncation = self.truncation.into_iter().chain(other).max_by_key(|it| (it.count, Reverse(it.at)));
-        self.id = in_generation(identity, self.truncations());
+        self.truncation = Truncation::joined(self.truncation.as_deref(), other);
+        self.id = in_generation(identity, self.storage_generation());
         self.truncated.take_if(|_| self.truncation.is_some());
     }
 }
 
 impl TableFact {
-    pub(crate) fn truncations(&self) -> u32 {
+    pub(crate) fn truncation(&self) -> Option<&Truncation> {
         match self {
-            TableFact::Alive(table) => table.truncations(),
-            TableFact::Dropped(dropped) => dropped.truncations,
+            TableFact::Alive(table) => table.truncation.as_deref(),
+            TableFact::Dropped(dropped) => dropped.truncation.as_deref(),
         }
     }
 }
@@ -65,10 +89,11 @@ impl Schema {
     ) -> Result<(Schema, Arc<Table>), ChangeError> {
         self.existing(keyspace)?;
         let mut table = Table::clone(&*self.existing_table(keyspace, &name.clone().into())?);
-        if table.truncations() >= limits::TRUNCATIONS_MAX {
-            return Err(ChangeError::Limit { what: "truncates of one table", max: limits::TRUNCATIONS_MAX as usize });
-        }
-        table.join_truncation(Some(Truncation { count: table.truncations() + 1, at: now }));
+        let Some(next) = table.storage_generation().checked_add(1) else {
+            return Err(ChangeError::Limit { what: "generations of one table", max: u32::MAX as usize });
+        };
+        let second = u32::try_from(now.micros() / 1_000_000).unwrap_or(0);
+        table.join_truncation(Some(&Truncation { generations: [next.max(second)].into(), at: now }));
         let table = Arc::new(table);
         Ok((Schema::of_tables([table.clone()]), table))
     }
@@ -76,7 +101,7 @@ impl Schema {
     /// The present generation of the table that has or had this id; None if it is unknown or dropped.
     pub fn current(&self, id: TableId) -> Option<&Arc<Table>> {
         self.table(id).or_else(|| match self.fact_of(id)? {
-            (TableFact::Alive(table), generation) if generation < table.truncations() => self.table(table.id),
+            (TableFact::Alive(table), generation) if generation < table.storage_generation() => self.table(table.id),
             _ => None,
         })
     }
@@ -137,6 +162,11 @@ mod tests {
         assert_eq!((table.id, table.identity(), table.value_column()), (second.id, first.id, first.value_column()));
         assert_eq!((table.options.comment(), table.floor(), table.emptied_at()), ("beside", None, Some(at(5))));
         assert_eq!(Vec::from_iter(after.dropped_tables()), [first.id]);
+
+        // A node that has missed these truncates ends their generation too.
+        let (late, third) = before.truncate_table(&kv, &name, at(60_000_000)).unwrap();
+        assert_eq!(joined(&after, &late).successor(&second).unwrap().id, third.id);
+        assert_eq!(Vec::from_iter(joined(&after, &late).dropped_tables()), [first.id, second.id]);
 
         let dropped = joined(&after, &before.drop_table(&kv, &name.into()).unwrap());
         assert_eq!(Vec::from_iter(dropped.dropped_tables()), [first.id, second.id]);

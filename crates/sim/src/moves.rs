@@ -74,11 +74,12 @@ pub fn gave_up(world: &mut World, machine: usize, ring: &Ring) {
 }
 
 /// During a transfer a node may drop only the keys that it will get, and whose writes it does not take yet (ADR 0024).
-pub fn drops_leftovers(world: &mut World, machine: usize, ring: &Ring) {
+pub fn drops_leftovers(world: &mut World, machine: usize, node: NodeId, ring: &Ring) {
     if ring.transfer.is_none() {
         return;
     }
-    let is_among = |owners: &[NodeId]| owners.iter().any(|owner| world.by_machine.get(owner) == Some(&machine));
+    // A replacement shares its machine with the node that it replaces, so only the node id tells them apart.
+    let is_among = |owners: &[NodeId]| owners.contains(&node);
     let is_incoming = |(table, key): &&KeyId| {
         let settings = world.oracle.tables.get(table).and_then(|table| ring.settings(&table.keyspace));
         let sets = settings.map(|settings| ring.owner_sets(settings, ring.token(key))).unwrap_or_default();

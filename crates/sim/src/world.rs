@@ -521,7 +521,7 @@ impl World {
             Observation::HintLost { count } => {
                 self.oracle.violated(format!("n{name} lost {count} hints though its disk is sound"))
             }
-            Observation::CleanUpOrdered { ring } => moves::drops_leftovers(self, process.machine, &ring),
+            Observation::CleanUpOrdered { node, ring } => moves::drops_leftovers(self, process.machine, node, &ring),
             Observation::RingChanged { ring } => {
                 self.trace.line(self.now, || format!("n{name} has ring {}", described(&ring)));
                 self.replaced(&ring);

@@ -9,7 +9,7 @@ use crate::{
 };
 use kula_cql::{
     client::{Blocking, Config, Options},
-    protocol::{Consistency, Version},
+    protocol::{Consistency, ErrorKind, Version},
 };
 use std::{cell::Cell, process::Command, thread, time::UNIX_EPOCH};
 
@@ -79,7 +79,11 @@ fn any_timestamp_is_stored_as_given_and_a_tombstone_hides_older_ones_for_its_gra
         send_at(&cql, given, &format!("BEGIN BATCH {}; {}; APPLY BATCH", insert("kept", "c"), insert("kept", "d")));
         assert!(["a", "b", "c", "d"].iter().all(|key| written(key) == [[given.to_string()]]), "{given}");
     }
-    assert!(cql.query(&insert("kept", "a")).unwrap_err().to_string().contains("K0134"));
+    let error = cql.query(&insert("kept", "a")).unwrap_err();
+    assert!(
+        matches!(error.kind(), Some(ErrorKind::WriteFailure { .. })) && error.to_string().contains("K0134"),
+        "{error}"
+    );
     cql.query(&insert("kept", "e")).unwrap();
     assert!(written("e")[0][0].parse::<i64>().unwrap() <= now(), "no clock has moved");
 

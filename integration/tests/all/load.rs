@@ -1,4 +1,4 @@
-//! A load that records its acknowledged writes, each with its own key, so that a test can look for all of them afterwards.
+//! A load that records the last acknowledged write of each key, so that a test can look for all of them afterwards.
 
 use crate::{
     harness::{Client, HANG},
@@ -27,6 +27,8 @@ pub struct Load<'a> {
 const CLIENTS: usize = 8;
 /// The unit of a client's pause between two writes during a fault.
 const PAUSE: Duration = Duration::from_millis(200);
+/// The value that stands for a deleted or missing key.
+const NOTHING: &str = "nothing";
 
 #[derive(Default)]
 pub struct Outcome {
@@ -88,19 +90,27 @@ impl Load<'_> {
         result
     }
 
-    /// One write, then on every second turn a read of it through another coordinator.
+    /// One write, then on every second turn a read of it through another coordinator. In an LWW table, one write in five is
+    /// an overwrite and one a delete, so that a lost overwrite or a resurrection shows.
     fn write_and_read(&self, client: usize, number: usize, outcome: &Mutex<Outcome>) {
         let coordinator = |turn: usize| &self.coordinators[(client + turn) % self.coordinators.len()];
         let (tag, table) = (self.tag, self.tables[(client + number) % self.tables.len()]);
         let key = format!("{table}/{tag}-{client}-{number}");
-        let value = format!("{key} {}", "x".repeat(200));
-        let Some(answer) = self.timed(coordinator(number), "PUT", &key, value.as_bytes(), outcome) else { return };
-        if answer.contains("hinted=") {
-            *outcome.lock().unwrap().hinted.entry(coordinator(number).address.clone()).or_default() += 1;
+        let last = &format!("{key} {}", "x".repeat(200));
+        let (writes, value): (&[(&str, &str)], &str) = match (table.ends_with("/lww"), number % 5) {
+            (true, 0) => (&[("PUT", "replaced"), ("PUT", last)], last),
+            (true, 1) => (&[("PUT", "deleted"), ("DELETE", "")], NOTHING),
+            _ => (&[("PUT", last)], last),
+        };
+        for (turn, (method, body)) in (number..).zip(writes) {
+            let Some(answer) = self.timed(coordinator(turn), method, &key, body.as_bytes(), outcome) else { return };
+            if answer.contains("hinted=") {
+                *outcome.lock().unwrap().hinted.entry(coordinator(turn).address.clone()).or_default() += 1;
+            }
         }
-        outcome.lock().unwrap().acknowledged.insert(key.clone(), value.clone());
+        outcome.lock().unwrap().acknowledged.insert(key.clone(), value.to_owned());
         if number.is_multiple_of(2)
-            && let Some(found) = self.timed(coordinator(number + 1), "GET", &key, b"", outcome)
+            && let Some(found) = self.timed(coordinator(number + writes.len()), "GET", &key, b"", outcome)
             && found != value
         {
             outcome.lock().unwrap().wrong.push(format!("{key}: {found:?}"));
@@ -119,7 +129,7 @@ impl Load<'_> {
         match answer {
             Ok(answer) if answer.status == 204 => Some(answer.header("Kula-Replicas").to_owned()),
             Ok(answer) if answer.status == 200 => Some(answer.text()),
-            Ok(answer) if method == "GET" && answer.status == 404 => Some("nothing".to_owned()),
+            Ok(answer) if method == "GET" && answer.status == 404 => Some(NOTHING.to_owned()),
             Ok(answer) => {
                 outcome.failed.push(format!("{method} {key} at {}: {} {}", to.address, answer.status, answer.text()));
                 None
@@ -191,7 +201,11 @@ pub fn assert_all_there(client: &Client, prefix: &str, level: &str, acknowledged
                     let headers = [("Kula-Consistency", level)];
                     let headers = if prefix == "/kv" { &headers[..] } else { &[] };
                     let answer = client.ask("GET", &format!("{prefix}/{key}"), headers, b"");
-                    if answer.status != 200 || answer.body != value.as_bytes() {
+                    let is_right = match value.as_str() {
+                        NOTHING => answer.status == 404,
+                        value => answer.status == 200 && answer.body == value.as_bytes(),
+                    };
+                    if !is_right {
                         missing.lock().unwrap().push(format!("{key}: {} {}", answer.status, answer.text()));
                     }
                 }

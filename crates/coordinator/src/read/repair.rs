@@ -41,7 +41,8 @@ pub(super) fn behind_by(joined: &Partition, theirs: &Partition, now: Timestamp) 
     if joined == theirs {
         return None;
     }
-    let newest = lacking(joined, theirs)?.highest_timestamp()?;
+    // A timestamp in another unit tells no age.
+    let newest = lacking(joined, theirs)?.highest_timestamp().filter(|newest| newest.check_unit().is_ok())?;
     Some(Duration::from_micros(u64::try_from(now.micros().saturating_sub(newest.micros())).unwrap_or(0)))
 }
 

@@ -32,7 +32,7 @@ impl Stamp {
         // A context, which CQL never has, asks to replace the version that it names, whoever gave the timestamp.
         let timestamp = exceeding(timestamp, seen.map(Key::ts))?;
         let ring = turn.view.ring;
-        let minted = turn.minter.mint(plan.table.id, plan.token, ring.partition(plan.token), ring.partitions);
+        let minted = turn.minter.mint(plan.table.identity(), plan.token, ring.partition(plan.token), ring.partitions);
         let epoch = match turn.seal(plan).epoch() {
             epoch if plan.table.kind == TableKind::Causal => epoch,
             // Rows of epoch 0 are judged by their timestamps.

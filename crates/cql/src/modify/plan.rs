@@ -273,7 +273,7 @@ fn timestamp(term: &Term, context: Context) -> Result<Option<Timestamp>, Refusal
         Datum::Value(value) => value[..].try_into().ok().map(i64::from_be_bytes),
     };
     let timestamp = micros.and_then(|micros| Timestamp::from_micros(micros).ok());
-    let error = || Reason::rule("a timestamp", "is a number of microseconds since 1970, and not null");
+    let error = || Reason::rule("a timestamp", "is a bigint above -9223372036854775808, and not null");
     Ok(Some(timestamp.ok_or_else(error)?))
 }
 

@@ -82,11 +82,17 @@ impl Failure {
     }
 
     pub fn of_write(&self, consistency: Consistency, write: WriteKind) -> ErrorMessage {
-        if self.is_unknown() {
+        // A timeout would invite a retry, which cannot succeed.
+        if self.is_unknown() && !matches!(self, Failure::Coordinator(CoordinatorError::NoHigherTimestamp)) {
             return self.of_unfinished_write(consistency, write);
         }
         let kind = match self {
-            Failure::Coordinator(CoordinatorError::DiskFull { .. }) => {
+            Failure::Coordinator(CoordinatorError::BelowSeal { .. } | CoordinatorError::ClockAhead { .. }) => {
+                let remedy =
+                    "; this limit ends with `kula upgrade finalize`, and that of a truncate with the next one after it";
+                return self.message(ErrorKind::Invalid, remedy);
+            }
+            Failure::Coordinator(CoordinatorError::DiskFull { .. } | CoordinatorError::NoHigherTimestamp) => {
                 ErrorKind::WriteFailure { replicas: self.replicas(consistency), failures: Vec::new(), write }
             }
             _ => self.kind_of_refusal(consistency),

@@ -257,7 +257,10 @@ async fn finish(cluster: Cluster<'_>, log: &Arc<Table>, slot: &PartitionKey, rec
         return;
     }
     let now = cluster.coordinators().clock().wall();
-    match batch_log::carry_out_again(&cluster, log, (slot, record), |id| schema.table(id).cloned(), now).await {
+    // A coordinator that had not heard of a truncate logs the old id, and its changes go to the new generation.
+    let logged_at = Some(record.date);
+    let table = |id| schema.current(id).filter(|table| table.id == id || logged_at > table.emptied_at()).cloned();
+    match batch_log::carry_out_again(&cluster, log, (slot, record), table, now).await {
         Ok(()) => {
             shared.metrics.batches_finished.inc();
             info!(shared.parts.log, "a logged batch that was left unfinished is carried out";

@@ -265,3 +265,21 @@ fn a_flag_that_is_set_in_every_round_does_not_grow() {
     }
     assert_eq!((sizes.first(), replicas.value(&replicas.heal())), (sizes.last(), json!(true)));
 }
+
+#[test]
+fn an_addition_that_followed_a_truncate_is_not_replaced_by_the_next() {
+    use kula_lattice::Join;
+    let (mut schema, kv, at) = (kula_schema::Schema::first(), "kv".parse().unwrap(), kula_types::Timestamp::MIN);
+    let definition = kula_schema::TableDefinition::simple("n".parse().unwrap(), TableKind::Counter, Default::default());
+    let (delta, before) = schema.create_table(&kv, &definition, at).unwrap();
+    schema.join(delta);
+    let (_, after) = schema.truncate_table(&kv, &before.name, at).unwrap();
+    let replicas = Replicas::new(TableKind::Counter, 1);
+    let node = replicas.node(None);
+    for table in [before, after] {
+        let mut request = node.request(&json!({"add": 1}), None, None).unwrap();
+        request.target.table = table;
+        block_on(apply(&node, request)).unwrap();
+    }
+    assert_eq!(replicas.value(&replicas.heal()), json!(2));
+}

@@ -344,7 +344,9 @@ fn sibling_of(Value { value, content_type, written: _, expires }: Value) -> Sibl
 }
 
 fn date(at: Timestamp) -> String {
-    let micros = u64::try_from(at.micros()).unwrap_or(0);
+    const YEAR_10000_MICROS: u64 = 253_402_300_800_000_000;
+    // A client's timestamp need not be a date.
+    let Ok(micros @ ..YEAR_10000_MICROS) = u64::try_from(at.micros()) else { return at.micros().to_string() };
     let at = std::time::UNIX_EPOCH + std::time::Duration::from_micros(micros);
     humantime::format_rfc3339_seconds(at).to_string()
 }
@@ -424,5 +426,11 @@ mod tests {
         assert_eq!((&record.key[..], &record.value[..]), (&b"cart:42"[..], &br#"{"milk":1}"#[..]));
         assert_eq!(record.expires, Timestamp::from_micros(11).ok());
         assert!(reader.next_record().unwrap().is_none());
+    }
+
+    #[test]
+    fn a_timestamp_that_is_no_date_is_shown_as_its_number() {
+        let shown = [-5, 5, i64::MAX].map(|micros| date(Timestamp::from_micros(micros).unwrap()));
+        assert_eq!(shown, ["-5", "1970-01-01T00:00:00Z", "9223372036854775807"]);
     }
 }

@@ -156,7 +156,7 @@ struct DroppedForm {
     name: Name,
     generation: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    truncations: Option<u32>,
+    truncation: Option<Box<Truncation>>,
 }
 
 /// Sixteen bytes as 32 hexadecimal digits.
@@ -185,9 +185,9 @@ pub fn encode(schema: &Schema) -> Result<Vec<u8>, SchemaFormError> {
     for (id, fact) in &schema.tables {
         match fact {
             TableFact::Alive(table) => form.tables.push(table_form(table)),
-            TableFact::Dropped(DroppedTable { keyspace, name, generation, truncations }) => {
+            TableFact::Dropped(DroppedTable { keyspace, name, generation, truncation }) => {
                 form.dropped_tables.push(DroppedForm {
-                    truncations: Some(*truncations).filter(|count| *count > 0),
+                    truncation: truncation.clone(),
                     id: Hex(id.0),
                     keyspace: Hex(keyspace.0),
                     name: name.clone(),
@@ -239,13 +239,11 @@ pub fn decode(bytes: &[u8]) -> Result<Schema, SchemaFormError> {
         let twice = tables.insert(table.identity(), TableFact::Alive(Arc::new(table)));
         check("a table is there twice", twice.is_none())?;
     }
-    for DroppedForm { id, keyspace, name, generation, truncations } in form.dropped_tables {
-        let dropped =
-            DroppedTable { keyspace: KeyspaceId(keyspace.0), name, generation, truncations: truncations.unwrap_or(0) };
+    for DroppedForm { id, keyspace, name, generation, truncation } in form.dropped_tables {
+        let dropped = DroppedTable { keyspace: KeyspaceId(keyspace.0), name, generation, truncation };
         let twice = tables.insert(TableId(id.0), TableFact::Dropped(dropped));
         check("a dropped table is there twice", twice.is_none())?;
     }
-    check("a table was truncated too often", tables.values().all(|it| it.truncations() <= limits::TRUNCATIONS_MAX))?;
     let types = types_of(form.types, form.dropped_types)?;
     check(
         "there are more definitions than a schema keeps",
@@ -320,7 +318,7 @@ fn table_form(table: &Table) -> TableForm {
         options: table.options.clone(),
         truncated: table.truncated.map(Timestamp::micros),
         seal: (table.seal != Seal::default()).then(|| Box::new(table.seal)),
-        truncation: table.truncation.map(Box::new),
+        truncation: table.truncation.clone(),
         retention: table.retention.clone(),
     }
 }
@@ -373,7 +371,7 @@ fn table_of(form: TableForm) -> Result<Table, SchemaFormError> {
         truncation: None,
         retention: form.retention,
     };
-    table.join_truncation(form.truncation.map(|truncation| *truncation));
+    table.join_truncation(form.truncation.as_deref());
     check("a purge horizon is not sealed", table.retention.iter().all(|it| it.is_within(table.seal)))?;
     check("the phases of a seal are out of order", table.seal.is_valid())?;
     check("a table has not the id of its definition", table.expected_id() == id)?;

@@ -401,6 +401,7 @@ pub enum Observation {
     },
     /// Streaming has told a shard to drop data, under this ring.
     CleanUpOrdered {
+        node: NodeId,
         ring: Arc<Ring>,
     },
     RingChanged {

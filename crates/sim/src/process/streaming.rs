@@ -164,7 +164,10 @@ impl Process {
                 self.shard(usize::from(shard), step, |machine, _, effects| machine.flush(reply, effects));
             }
             Effect::CleanUp { shard, owned } => {
-                step.outs.push(Out::Observation(Observation::CleanUpOrdered { ring: Arc::clone(&self.ring) }));
+                step.outs.push(Out::Observation(Observation::CleanUpOrdered {
+                    node: self.node,
+                    ring: Arc::clone(&self.ring),
+                }));
                 self.shard(usize::from(shard), step, |machine, lowest, effects| {
                     machine.clean_up(owned, lowest, effects);
                 });
