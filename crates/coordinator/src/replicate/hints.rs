@@ -1,6 +1,6 @@
 //! Completes a replication: each replica that lacks the mutation gets it again, or a hint (`docs/mechanism/hints.md`).
 
-use super::{Replication, State, Terms};
+use super::{Replication, Terms};
 use crate::{
     limits,
     plan::{Hint, Owner},
@@ -82,7 +82,7 @@ impl Replication {
         }
         let (now, deadline) = (turn.view.now, self.times.deadline);
         let is_overdue = now >= deadline;
-        self.state = State::Straggling { is_overdue };
+        self.until = if is_overdue { deadline.after(limits::HINT_TIMEOUT) } else { deadline };
         // Without any acknowledgement the write is not sent again, because all owners may have refused it.
         if is_overdue || !self.accepted {
             self.plan.owners.iter_mut().for_each(Owner::give_up);

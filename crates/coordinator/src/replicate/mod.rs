@@ -19,7 +19,6 @@ use kula_fault::{Mutant, planted};
 use kula_lattice::{Basis, Mutation};
 use kula_replica::{Op, Origin, Outcome, ReplicaError};
 use kula_types::{Mono, NodeId, SealVersion, Timestamp};
-use std::mem;
 use verdict::Verdict;
 
 /// An encoded mutation, and the terms on which replicas take it.
@@ -57,18 +56,11 @@ pub(crate) enum End {
 /// The receiver of the result. A request that it returns takes the place of the replication, which then sends nothing more.
 pub(crate) type Caller = Box<dyn FnOnce(&mut Turn<'_, '_>, &Plan, End) -> Option<Pending> + Send>;
 
-enum State {
-    /// Enough nodes may still acknowledge the mutation.
-    Waiting(Caller),
-    /// Too few nodes can still acknowledge. Further refusals before `until` may prove that nothing was applied.
-    Doomed { caller: Caller, until: Mono },
-    /// The result is reported, and the remaining replicas still get the mutation or a hint. `is_overdue` is set at the
-    /// deadline; from then on only hints are awaited.
-    Straggling { is_overdue: bool },
-}
-
 pub(crate) struct Replication {
-    state: State,
+    /// None once the result is reported. The remaining replicas then still get the mutation or a hint.
+    caller: Option<Caller>,
+    /// End of the present wait: the deadline, earlier for the last refusals of a doomed write, or later for hints.
+    until: Mono,
     times: Times,
     plan: Plan,
     outgoing: Outgoing,
@@ -88,9 +80,9 @@ impl Terms {
 
 impl Replication {
     pub fn begin(turn: &mut Turn<'_, '_>, plan: Plan, times: Times, outgoing: Outgoing, caller: Caller) -> Pending {
-        let state = State::Waiting(caller);
+        let (caller, until) = (Some(caller), times.deadline);
         let mut replication =
-            Box::new(Replication { state, times, plan, outgoing, accepted: false, retry_at: None, tries: 0 });
+            Box::new(Replication { caller, until, times, plan, outgoing, accepted: false, retry_at: None, tries: 0 });
         replication.send_unasked(turn);
         replication
     }
@@ -113,7 +105,8 @@ impl Replication {
                 Some(self)
             }
             Verdict::Doomed => {
-                self.doom(turn.view.now.after(limits::REFUSAL_LINGER));
+                self.retry_at = None;
+                self.until = self.until.min(turn.view.now.after(limits::REFUSAL_LINGER));
                 Some(self)
             }
             Verdict::Acked(acked) => {
@@ -139,7 +132,7 @@ impl Replication {
             End::Outranked(_) | End::MayBeTried => false,
         };
         self.end_objections();
-        let next = self.take_caller().and_then(|caller| caller(turn, &self.plan, end));
+        let next = self.caller.take().and_then(|caller| caller(turn, &self.plan, end));
         if next.is_none() && is_completed { self.settle(turn) } else { next }
     }
 
@@ -180,26 +173,6 @@ impl Replication {
             }
             if self.plan.owners[owner].hint == Hint::Again {
                 self.hint(turn, owner);
-            }
-        }
-    }
-
-    /// Sets the time until which further refusals are awaited, unless one is set already.
-    fn doom(&mut self, until: Mono) {
-        self.retry_at = None;
-        let until = if let State::Doomed { until, .. } = self.state { until } else { until };
-        if let Some(caller) = self.take_caller() {
-            self.state = State::Doomed { caller, until };
-        }
-    }
-
-    /// Takes the caller out of the state, which becomes `Straggling`. None if the caller has its answer already.
-    fn take_caller(&mut self) -> Option<Caller> {
-        match mem::replace(&mut self.state, State::Straggling { is_overdue: false }) {
-            State::Waiting(caller) | State::Doomed { caller, .. } => Some(caller),
-            straggling @ State::Straggling { .. } => {
-                self.state = straggling;
-                None
             }
         }
     }
@@ -267,14 +240,7 @@ impl Replication {
 
 impl Request for Replication {
     fn wake_at(&self) -> Mono {
-        let deadline = self.times.deadline;
-        let end = match self.state {
-            State::Waiting(_) | State::Straggling { is_overdue: false } => deadline,
-            State::Doomed { until, .. } => until.min(deadline),
-            // Hints that hand-off was too busy for are retried after the deadline.
-            State::Straggling { is_overdue: true } => deadline.after(limits::HINT_TIMEOUT),
-        };
-        self.retry_at.map_or(end, |at| at.min(end))
+        self.retry_at.map_or(self.until, |at| at.min(self.until))
     }
 
     fn bytes(&self) -> usize {
@@ -282,7 +248,7 @@ impl Request for Replication {
     }
 
     fn is_answered(&self) -> bool {
-        matches!(self.state, State::Straggling { .. })
+        self.caller.is_none()
     }
 
     fn waits_for(&self, node: NodeId) -> bool {
@@ -362,12 +328,7 @@ impl Request for Replication {
 
     fn woken(mut self: Box<Self>, turn: &mut Turn<'_, '_>) -> Option<Pending> {
         let now = turn.view.now;
-        let is_over = match self.state {
-            State::Waiting(_) => now >= self.times.deadline,
-            State::Doomed { until, .. } => now >= until.min(self.times.deadline),
-            State::Straggling { .. } => false,
-        };
-        if is_over {
+        if !self.is_answered() && now >= self.until {
             return match verdict::of(&self.plan) {
                 // The answer waited only for hints.
                 Verdict::Acked(acked) => self.report(turn, End::Acked(acked)),
