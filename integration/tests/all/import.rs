@@ -158,6 +158,22 @@ fn an_import_survives_a_node_and_itself_and_its_export_changes_nothing() {
 }
 
 #[test]
+fn a_resumed_import_leaves_what_was_written_meanwhile() {
+    let sandbox = Sandbox::new("import_resumed");
+    let node = Node::start(&sandbox, &[]);
+    let file = sandbox.directory.join("orders.csv");
+    fs::write(&file, "id,n\n1,a\n2\n3,c\n4,d\n").unwrap();
+    let run = |words: &[&str]| said(&node.kula(&[&["import", file.to_str().unwrap(), "--key", "id"], words].concat()));
+    assert!(run(&[]).contains("K0901"));
+    assert!(node.kula(&["put", "3", "newer", "-t", "demo.packages"]).status.success());
+    assert!(run(&["--skip-bad", "1"]).contains("resuming: 1 record"));
+    for (key, value) in [("3", "newer"), ("4", "\"d\"")] {
+        let found = said(&node.kula(&["get", key, "-t", "demo.packages"]));
+        assert!(found.contains(value), "{found}");
+    }
+}
+
+#[test]
 fn what_cannot_be_imported_is_told_by_its_line() {
     let binary = binary();
     let sandbox = Sandbox::new("import_refused");

@@ -16,9 +16,9 @@ pub struct Dates {
 }
 
 impl Dates {
-    /// `begun_at` is the cluster's time now, in microseconds.
-    pub fn new(begun_at: i64) -> Dates {
-        Dates { first_us: AtomicI64::new(begun_at), lifetimes: Lifetimes::new(begun_at) }
+    /// `now_us` is the cluster's time, which is later than `first_us` in a resumed import.
+    pub fn new(first_us: i64, now_us: i64) -> Dates {
+        Dates { first_us: AtomicI64::new(first_us), lifetimes: Lifetimes::new(now_us) }
     }
 
     pub fn of(&self, number: u64) -> Timestamp {

@@ -402,7 +402,7 @@ mod tests {
 
     #[test]
     fn timestamps_rise_with_the_file() {
-        assert_eq!(Dates::new(5).of(2).micros(), 7);
-        assert_eq!(Dates::new(i64::MAX).of(1), Timestamp::MAX);
+        assert_eq!(Dates::new(5, 9).of(2).micros(), 7);
+        assert_eq!(Dates::new(i64::MAX, 9).of(1), Timestamp::MAX);
     }
 }

@@ -194,7 +194,7 @@ impl<'a> Import<'a> {
             self.observer.notice(Notice::Resumes { source: self.source.name(), records });
         }
         let window = Arc::new(Window::new(begun.checkpoint));
-        let state_file = StateFile::new(self.source.state(), subject, begun.begun_at, self.observer);
+        let state_file = StateFile::new(&self.source, subject, begun.begun_at, self.observer);
         Ok(Importing { import: self, begun, window, state_file })
     }
 
@@ -229,6 +229,10 @@ impl<'a> Import<'a> {
     /// Reads the records that an earlier import has stored; None if the file has changed since.
     fn resume(&self, state: &State, begun_at: i64) -> Result<Option<StartedImport<'a>>, TransferError> {
         let mut begun = self.beginning(begun_at.max(state.begun_at))?;
+        // An edited file needs new timestamps, because its former records may be stored past the checkpoint.
+        if state.modified.is_some() && state.modified == self.source.modified() {
+            begun.begun_at = state.begun_at;
+        }
         while begun.checkpoint.digest.records < state.records {
             let Ok(Some(record)) = begun.input.next(false) else { return Ok(None) };
             begun.checkpoint.digest.add(record.stored().hash());
@@ -273,7 +277,7 @@ impl<'a> Import<'a> {
             failures: &failures,
             consistency: self.consistency,
             reads_first: is_causal && !self.blind,
-            dates: (!is_causal).then(|| Dates::new(begun.begun_at)),
+            dates: (!is_causal).then(|| Dates::new(begun.begun_at, begun.lifetimes.now_us())),
             run: format!("{:016x}", rand::random::<u64>()),
             file: self.source.name(),
             can_resume: state_file.works(),

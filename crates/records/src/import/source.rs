@@ -52,6 +52,10 @@ impl Source {
         self.length
     }
 
+    pub(super) fn modified(&self) -> Option<std::time::SystemTime> {
+        self.path.as_deref()?.metadata().ok()?.modified().ok().filter(|at| *at >= std::time::UNIX_EPOCH)
+    }
+
     /// The path of the import's state; `None` for a source that cannot be read twice.
     pub(super) fn state(&self) -> Option<PathBuf> {
         self.path.as_deref().filter(|_| self.length.is_some()).map(state::path_of)

@@ -38,6 +38,8 @@ pub struct State {
     pub records: u64,
     /// Timestamp of the file's first record, in microseconds.
     pub begun_at: i64,
+    /// Modification time of the file when the run began; None in a state of 0.1.0.
+    pub modified: Option<std::time::SystemTime>,
     digest: String,
 }
 
@@ -58,13 +60,14 @@ impl State {
             offset: checkpoint.offset,
             records: checkpoint.digest.records,
             begun_at,
+            modified: None,
             digest: checkpoint.digest.to_string(),
         }
     }
 
     /// Whether this state was saved at the checkpoint.
     pub fn is_at(&self, checkpoint: &Checkpoint) -> bool {
-        *self == State::new(&self.subject, self.begun_at, checkpoint)
+        *self == State { modified: self.modified, ..State::new(&self.subject, self.begun_at, checkpoint) }
     }
 }
 

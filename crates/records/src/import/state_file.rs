@@ -1,6 +1,7 @@
 //! Saves the state of an import beside its file, as long as that file can be written.
 
 use super::{
+    Source,
     state::{self, State, Subject},
     window::Checkpoint,
 };
@@ -8,12 +9,14 @@ use crate::{Notice, Observer};
 use std::{
     path::PathBuf,
     sync::{Mutex, MutexGuard, PoisonError},
+    time::SystemTime,
 };
 
 pub struct StateFile<'a> {
     path: Option<PathBuf>,
     subject: Subject,
     begun_at: i64,
+    modified: Option<SystemTime>,
     observer: &'a dyn Observer,
     last: Mutex<Last>,
 }
@@ -26,9 +29,10 @@ struct Last {
 }
 
 impl<'a> StateFile<'a> {
-    /// Without a path nothing is saved.
-    pub fn new(path: Option<PathBuf>, subject: Subject, begun_at: i64, observer: &'a dyn Observer) -> Self {
-        StateFile { path, subject, begun_at, observer, last: Mutex::new(Last::default()) }
+    /// Nothing is saved for a source that cannot be read twice.
+    pub fn new(source: &Source, subject: Subject, begun_at: i64, observer: &'a dyn Observer) -> Self {
+        let (path, modified) = (source.state(), source.modified());
+        StateFile { path, subject, begun_at, modified, observer, last: Mutex::new(Last::default()) }
     }
 
     /// Whether the import can be resumed from the saved state.
@@ -40,7 +44,8 @@ impl<'a> StateFile<'a> {
     pub fn keep(&self, checkpoint: &Checkpoint) -> bool {
         let Some(path) = &self.path else { return false };
         let mut last = self.last();
-        let state = State::new(&self.subject, self.begun_at, checkpoint);
+        let mut state = State::new(&self.subject, self.begun_at, checkpoint);
+        state.modified = self.modified;
         if last.failed || checkpoint.digest.records == 0 || last.state.as_ref() == Some(&state) {
             return false;
         }
