@@ -230,7 +230,13 @@ impl<C: Cluster> Applying<'_, C> {
             stored.extend(try_join_all(some.iter().map(read)).await?);
         }
         // Owners may know that the fence is sealed before this node does.
-        let is_sealed = self.cluster.current(&self.table).seal.fenced.is_some_and(|fenced| first <= fenced.date);
+        let seal = self.cluster.current(&self.table).seal;
+        let is_sealed = seal.fenced.is_some_and(|fenced| first <= fenced.date);
+        // A removed element is purged by its epoch alone. A counter keeps its dead dots until the horizon's date passes its total.
+        let has_round_begun = rivals.iter().any(|rival| rival.epoch() < seal.epoch());
+        let may_revive = |cell: &MintedCell| {
+            has_round_begun && cell.change.effect.is_some() && cell.at.kind() != Some(EntryCell::Counter)
+        };
         let (mut partition, mut kind) = (Partition::default(), DeltaKind::New);
         for (mut cell, mut dots) in cells.into_iter().zip(stored) {
             // The removal must not take the first try's own addition, even if only its read has seen that.
@@ -238,7 +244,7 @@ impl<C: Cluster> Applying<'_, C> {
             if rivals.iter().any(|rival| dots.seen.contains(*rival)) {
                 kind = DeltaKind::WithState(self.table.seal.version());
                 cell.at.put(dots, &mut partition);
-            } else if is_sealed {
+            } else if is_sealed || may_revive(&cell) {
                 return Err(CrdtError::RetryTooLate { first });
             } else {
                 // A newer context may name a first try that the read has missed. The retry yields to that try, so the try is not removed.
@@ -269,7 +275,7 @@ fn removal(at: &CellAt, dots: &Dots, context: Option<&Context>) -> Result<Option
     }
     let mut shown = dots.clone();
     match context {
-        Some(context) => context.retain_seen(at, &mut shown),
+        Some(context) => context.retain_seen(at, &mut shown)?,
         // An owner that has missed a write must not show what that write had replaced.
         None => change.removed = dots.seen.clone(),
     }

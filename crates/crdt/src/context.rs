@@ -1,9 +1,13 @@
 //! The context of a typed value: what a page showed, so that a removal takes exactly that (`docs/format/entry.md`, "Context").
 
-use crate::cluster::{CellAt, Target};
+use crate::{
+    cluster::{CellAt, Target},
+    error::CrdtError,
+};
 use bytes::Bytes;
+use kula_coordinator::Applied;
 use kula_lattice::{
-    ContextError, ContextKey, Dots, Seen, Tally, UnreadableEntry,
+    ContextError, ContextKey, Dots, Live, Seen, Tally, UnreadableEntry,
     codec::{Input, put_varint},
     context,
     entry::{EntryCell, Total},
@@ -89,10 +93,18 @@ impl Context {
         self.overflow.is_some()
     }
 
-    /// Keeps the entries of a cell that the reader is known to have seen.
-    pub(crate) fn retain_seen(&self, at: &CellAt, dots: &mut Dots) {
-        let overflow = self.overflow.filter(|seen| *seen == self.overflow_of(at, dots, seen.through));
-        dots.live.retain(|dot, live| self.dots.contains(*dot) || overflow.is_some_and(|seen| live.hlc <= seen.through));
+    /// Keeps the entries of a cell that the reader has seen. Fails if the hash cannot tell which those are.
+    pub(crate) fn retain_seen(&self, at: &CellAt, dots: &mut Dots) -> Result<(), CrdtError> {
+        let is_named = |dot: &Dot| self.dots.contains(*dot);
+        let is_hashed = |live: &Live| self.overflow.is_some_and(|seen| live.hlc <= seen.through);
+        let is_unchanged = self.overflow.is_some_and(|seen| seen == self.overflow_of(at, dots, seen.through));
+        let has_older = dots.live.iter().any(|(dot, live)| is_hashed(live) && !is_named(dot));
+        // A cell without any named entry is not the one that was read.
+        if has_older && !is_unchanged && dots.live.keys().any(is_named) {
+            return Err(CrdtError::ContextOutdated { applied: Applied::No });
+        }
+        dots.live.retain(|dot, live| is_named(dot) || (is_unchanged && is_hashed(live)));
+        Ok(())
     }
 
     pub(crate) fn total_of(&self, counter: &CellAt) -> Option<Total> {

@@ -29,6 +29,8 @@ pub enum CrdtError {
         first.to_rfc3339()
     )]
     RetryTooLate { first: Timestamp },
+    #[error("older additions of the element have changed since the context was read")]
+    ContextOutdated { applied: Applied },
     #[error(transparent)]
     Coordinator(CoordinatorError),
 }
@@ -42,7 +44,9 @@ impl CrdtError {
             | CrdtError::Limit { .. }
             | CrdtError::BadContext(_)
             | CrdtError::Stored(_) => Applied::No,
-            CrdtError::Overflow { applied } | CrdtError::TooManyAdditions { applied, .. } => *applied,
+            CrdtError::Overflow { applied }
+            | CrdtError::ContextOutdated { applied }
+            | CrdtError::TooManyAdditions { applied, .. } => *applied,
             CrdtError::RetryTooLate { .. } => Applied::Unknown,
             CrdtError::Coordinator(error) => error.applied(),
         }
@@ -57,6 +61,7 @@ impl CrdtError {
             CrdtError::TooManyAdditions { entries, .. } => {
                 CrdtError::TooManyAdditions { entries, applied: Applied::Unknown }
             }
+            CrdtError::ContextOutdated { .. } => CrdtError::ContextOutdated { applied: Applied::Unknown },
             error => error,
         }
     }

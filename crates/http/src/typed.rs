@@ -189,6 +189,7 @@ impl From<CrdtError> for Problem {
             CrdtError::TooManyAdditions { .. } => {
                 "bring a majority of the key's owners back; remove an item and add it anew"
             }
+            CrdtError::ContextOutdated { .. } => "read the value again, and remove with the new context",
             CrdtError::RetryTooLate { .. } => "read the value to see whether it has the operation",
         };
         Problem::new(code, detail, hint).applied(applied.into())

@@ -75,6 +75,7 @@ codes! {
     TOO_MANY_ADDITIONS = "K0132", Some(409), "too-many-additions", "Too many additions wait to be folded";
     RETRY_TOO_LATE = "K0133", Some(409), "retry-too-late", "The retry comes too late to be recognised";
     NO_HIGHER_TIMESTAMP = "K0134", Some(409), "no-higher-timestamp", "The data has the highest possible timestamp";
+    CONTEXT_OUTDATED = "K0135", Some(409), "context-outdated", "The context no longer tells what to remove";
     LOGIN_NEEDED = "K0150", Some(401), "login-needed", "A login is needed";
     LOGIN_REFUSED = "K0151", Some(401), "login-refused", "The login is refused";
     NOT_PERMITTED = "K0152", Some(403), "not-permitted", "The role lacks a permission";
@@ -275,6 +276,7 @@ pub const fn of_crdt(error: &CrdtError) -> &'static Code {
         CrdtError::Overflow { .. } | CrdtError::Stored(CounterError::Overflow { .. }) => &COUNTER_OVERFLOW,
         CrdtError::TooManyAdditions { .. } => &TOO_MANY_ADDITIONS,
         CrdtError::Stored(CounterError::Unreadable(_)) => &RANGE_UNKNOWN,
+        CrdtError::ContextOutdated { .. } => &CONTEXT_OUTDATED,
         CrdtError::RetryTooLate { .. } => &RETRY_TOO_LATE,
         CrdtError::Coordinator(error) => of_coordinator(error),
     }

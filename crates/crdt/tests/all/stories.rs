@@ -243,8 +243,35 @@ fn a_removal_of_very_many_entries_takes_none_that_was_not_seen() {
     right.change(milk(10_000), None);
     let seen = added_often(&replicas, &milk(1));
     replicas.heal();
-    left.change(removal, Some(seen));
-    assert!(left.get().value["milk"].as_i64() >= Some(10_000));
+    let refused = block_on(apply(&left, left.request(&removal, Some(seen), None).unwrap()));
+    assert!(matches!(refused, Err(CrdtError::ContextOutdated { .. })), "{refused:?}");
+    assert_eq!(left.get().value, json!({"milk": 10_607}));
+    left.change(removal, Some(left.get().context));
+    assert!(left.get().is_empty);
+}
+
+#[test]
+fn a_retry_revives_no_element_that_was_removed_and_purged() {
+    for (kind, addition, removal) in [
+        (TableKind::Set, json!({"add": ["x"]}), json!({"remove": ["x"]})),
+        (TableKind::Cart, json!({"add": {"x": 2}}), json!({"remove": ["x"]})),
+        (TableKind::Flag, json!({"set": true}), json!({"set": false})),
+    ] {
+        let replicas = Replicas::new(kind, 1);
+        let node = replicas.node(None);
+        let mut request = node.request(&addition, None, Some("key")).unwrap();
+        block_on(apply(&node, request.clone())).unwrap();
+        node.change(removal, None);
+        replicas.heal();
+        // A horizon's date lies an interval before its round, and thus before the addition.
+        let sealed = Horizon { epoch: 1, date: kula_types::Timestamp::MIN };
+        replicas.all.borrow_mut().iter_mut().for_each(|replica| replica.state.purge(None, sealed));
+        let seal = kula_types::Seal { sealed: Some(sealed), ..Default::default() };
+        std::sync::Arc::make_mut(&mut request.target.table).seal.join(seal);
+        let retried = block_on(apply(&node, request));
+        assert!(node.get().is_empty, "{kind:?}");
+        assert!(matches!(retried, Err(CrdtError::RetryTooLate { .. })), "{retried:?}");
+    }
 }
 
 #[test]
