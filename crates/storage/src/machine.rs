@@ -279,6 +279,7 @@ impl ShardMachine {
             self.waiting_siblings.remove(mutation.token, siblings);
             reply.send(Err(why.clone()));
         }
+        self.shard.count_memory(self.pending_bytes);
         refused
     }
 
@@ -707,6 +708,8 @@ impl ShardMachine {
     fn flushed(&mut self, flushed: Flushed, effects: &mut Vec<Effect>) {
         let report = flushed.report;
         let until = self.shard.install(flushed);
+        // This shard may get no further write, and the others need the memory.
+        self.shard.count_memory(self.pending_bytes);
         self.retry = limits::FLUSH_RETRY_MIN;
         self.flush_waits = None;
         effects.push(Effect::Flushed { until, report });
