@@ -39,7 +39,10 @@ pub fn route(ring: &Ring, schema: &Schema, target: NodeId, hint: &Hint) -> Route
     // A lost member that leaves has successors, and its hints wait for them. One that stays has none in this transfer,
     // and the transfer cannot end while a leaving member keeps such a hint.
     if ring.is_lost(target) && !ring.is_leaving(target) {
-        return Route::Owners(list.owners.into_iter().filter(is_here).collect());
+        let owners: Vec<NodeId> = list.owners.into_iter().filter(is_here).collect();
+        let does_one_leave = ring.nodes.iter().any(|node| ring.is_leaving(node.id) && is_here(&node.id));
+        // Without another owner the hint is the last copy, so it waits for the successor that the next transfer brings.
+        return if owners.is_empty() && !does_one_leave { Route::Target } else { Route::Owners(owners) };
     }
     match list.sets {
         None if list.owners.contains(&target) => Route::Target,
