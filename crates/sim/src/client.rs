@@ -5,7 +5,7 @@ use crate::{
     history::History,
     levels::Demands,
     members,
-    oracle::{Dated, Expectation, KeyId, Made},
+    oracle::{Dated, Expectation, KeyId, Made, is_strict_quorum},
     plan::{Command, Operation, Plan, TABLE_NAMES},
     process::{Message, Queue},
     refused,
@@ -124,8 +124,7 @@ impl Clients {
     /// If data was lost that somebody had been told of, nothing can be said of reads that are under way.
     pub fn losses(&mut self, world: &mut World) {
         if std::mem::replace(&mut self.losses, world.losses) != world.losses {
-            world.trace.count("forgiven: order across a loss");
-            world.oracle.void_promises();
+            world.void_lost_promises();
             self.questions.clear();
             for going in self.going.values_mut().filter(|going| going.answer.is_none()) {
                 going
@@ -642,11 +641,10 @@ impl Clients {
                 Clients::judge_date(world, index, &key);
                 let owners = world.owners(machine, key.0, &key.1);
                 let need = if self.canary { owners.len() + 1 } else { need };
-                let guests_count = world.plan.mode == Mode::Sloppy || going.level == Consistency::Any;
                 // A retried delete may find nothing although the first try reached some owner.
                 let is_written = world.oracle.sends(index) > going.sends_before;
                 if is_written {
-                    world.oracle.acked(index, &key, &owners, need, guests_count);
+                    world.oracle.acked_at(index, &key, &owners, need, (world.plan.mode, going.level));
                     demands.into_iter().for_each(|demands| demands.judge_write(&mut world.oracle, index, &key));
                 }
                 // Two writes at fallbacks may have no node in common that compares their dates.
@@ -698,8 +696,13 @@ impl Clients {
                 let is_same = |expectation: &&Expectation| {
                     expectation.ledgers.iter().map(|(owner, _)| *owner).eq(owners.iter().copied())
                 };
-                if going.expectation.as_ref().filter(is_same).is_none() {
-                    world.trace.count("forgiven: reads while their replicas changed");
+                if let Some(expectation) = going.expectation.as_ref().filter(|it| !is_same(it)) {
+                    world.trace.count("reads while their replicas changed");
+                    let (any, need) =
+                        (expectation.of_any_quorum(), usize::from(is_strict_quorum(world.plan.mode, going.level)));
+                    if let Err(why) = world.oracle.read(&any, need, &response.found, walls, &operation_of) {
+                        world.oracle.violated(format!("read {index}, while its replicas changed: {why}"));
+                    }
                 }
                 if let (Some(expectation), false) =
                     (going.expectation.as_ref().filter(is_same), going.level == Consistency::Any)

@@ -101,7 +101,8 @@ pub fn sibling_of(mutation: &Mutation) -> Option<&Live> {
 
 /// A causal write removes exactly the values that its client was shown. A value that expires, or that another write had
 /// replaced before, may be covered without being shown. Among equal values it is unknown which one was shown.
-pub fn judge_context(mutation: &Mutation, operation: usize, shown: &[usize], known: &[SentMutation]) -> Vec<String> {
+pub fn judge_context(mutation: &Mutation, operation: usize, shown: &[usize], state: &KeyState) -> Vec<String> {
+    let known = &state.mutations;
     let cells = mutation.delta.rows.iter().flat_map(|(_, row)| row.cells.values());
     let seen: Vec<&Seen> = cells.filter_map(|cell| cell.dots.as_ref()).map(|dots| &dots.seen).collect();
     let covers = |sent: &&SentMutation| seen.iter().any(|seen| seen.contains(sent.mid));
@@ -115,7 +116,8 @@ pub fn judge_context(mutation: &Mutation, operation: usize, shown: &[usize], kno
         let cells = others.flat_map(|other| other.delta.rows.iter()).flat_map(|(_, row)| row.cells.values());
         !cells.filter_map(|cell| cell.dots.as_ref()).any(|dots| dots.seen.contains(sent.mid))
     };
-    let unseen = known.iter().filter(covers).filter(is_lasting).filter(is_alive).map(|sent| sent.operation);
+    let unseen = known.iter().filter(covers).filter(is_lasting).filter(is_alive);
+    let unseen = unseen.filter(|sent| !state.never_stored.contains(&sent.mid)).map(|sent| sent.operation);
     let unseen = unseen.filter(|covered| *covered != operation && !shown.contains(covered));
     let mut whys: Vec<String> =
         unseen.map(|covered| format!("write {operation} covers {covered}, which its client was not shown")).collect();

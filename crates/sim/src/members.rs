@@ -131,13 +131,15 @@ pub(crate) fn dead_member<'a>(world: &World, ring: &'a Ring) -> Option<&'a RingN
 /// Gets the change decided, and then begins the transfer of all staged changes.
 fn commit(world: &mut World, machine: usize, change: RingChange) {
     world.trace.count("member changes");
+    // The only copy went with the member's disk, so the operator has no choice.
+    let accepts_loss = world.plan.rf == 1 && matches!(change, RingChange::Stage(StagedChange::Remove { .. }));
     world.step(machine, |process, step| {
         let post = process.post.clone();
         let reply = Reply::new(move |answer: Result<Result<Arc<Ring>, RingError>, Lost>| {
             if let Ok(Ok(ring)) = answer
                 && !ring.staged.is_empty()
             {
-                let change = RingChange::BeginTransfer { version: ring.version, accepts_loss: false };
+                let change = RingChange::BeginTransfer { version: ring.version, accepts_loss };
                 post.message(Message::RingCommit { change, reply: Reply::ignored() });
             }
         });

@@ -6,6 +6,8 @@
 //! Values name their operation, so one read proves where it comes from. Content that a fault destroyed is taken out of the
 //! ledger.
 
+mod losses;
+
 pub use crate::sameness::{holds_the_same, normal};
 use crate::{
     judge::{judge_context, judge_register, judge_siblings, sibling_of},
@@ -19,10 +21,11 @@ use bytes::Bytes;
 use kula_fault::inside;
 use kula_kv::{Found, ScanAnswer};
 use kula_lattice::{CellId, Join, Mutation, Partition, idempotency};
+use kula_placement::Mode;
 use kula_placement::Partitioner;
 use kula_ring::Acceptor;
 use kula_schema::{Table, TableKind};
-use kula_types::{ClusteringKey, Dot, Horizon, Key, Name, PartitionKey, TableId, Timestamp};
+use kula_types::{ClusteringKey, Consistency, Dot, Horizon, Key, Name, PartitionKey, TableId, Timestamp};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -37,6 +40,11 @@ const STAMP_AHEAD_MAX: i64 = 1_000;
 /// was acknowledged is dated later at every node.
 const TIME_APART_MAX: Micros = 100 * crate::time::MILLISECOND;
 
+/// Whether any two such requests share a replica, also across a change of owners or of replication.
+pub(crate) fn is_strict_quorum(mode: Mode, level: Consistency) -> bool {
+    mode == Mode::Strict && matches!(level, Consistency::Quorum | Consistency::All)
+}
+
 /// The oracle's knowledge of one key.
 #[derive(Default)]
 pub struct KeyState {
@@ -44,10 +52,10 @@ pub struct KeyState {
     pub ledgers: BTreeMap<usize, Partition>,
     /// The ledgers, including the data that a fault has destroyed since.
     pub(crate) ever: BTreeMap<usize, Partition>,
-    /// The content that blocking reads of a quorum have shown: no later one may show less.
+    /// The content that a quorum has acknowledged, or shown in a blocking read: no later read of a quorum may show less.
     promised: Partition,
     /// The content of acknowledged writes: the current owners must hold it.
-    acknowledged: Partition,
+    pub(crate) acknowledged: Partition,
     /// Everything that coordinators sent for clients' writes, joined, and one by one.
     pub sent: Partition,
     pub mutations: Vec<SentMutation>,
@@ -58,6 +66,8 @@ pub struct KeyState {
     /// The join of the announcements of writes with an Idempotency-Key, which have no value.
     pub announced: Partition,
     pub late: LateWrites,
+    /// Unacknowledged writes that no owner had when their epoch was sealed. Replicas refuse them from then on.
+    pub(crate) never_stored: BTreeSet<Dot>,
 }
 
 pub struct SentMutation {
@@ -82,6 +92,13 @@ pub struct Expectation {
     pub wall: i64,
     /// An owner lost data while the read ran: nothing can be said.
     pub is_void: bool,
+}
+
+impl Expectation {
+    /// The expectation of a quorum whose members are unknown, as that of one empty replica: only promises count.
+    pub(crate) fn of_any_quorum(&self) -> Expectation {
+        Expectation { ledgers: vec![(0, Partition::default())], ..self.clone() }
+    }
 }
 
 /// A delta that was acknowledged lately, and may be lost with a power failure where the log is synced by periods.
@@ -200,7 +217,7 @@ impl Oracle {
             }
         }
         if let Some(shown) = self.shown.get(&operation) {
-            whys.extend(judge_context(mutation, operation, shown, &state.mutations));
+            whys.extend(judge_context(mutation, operation, shown, state));
         }
         state.late.sent(mutation.mid.epoch(), &mutation.delta);
         state.sent.join(mutation.delta.clone());
@@ -241,6 +258,7 @@ impl Oracle {
         let state = self.keys.entry(id.clone()).or_default();
         if !state.includes_unexpired(&state.sent, &delta) {
             let what = format!("n{} applied to {} what no client's write brought: {delta:?}", machine + 1, shown(&id));
+            let what = format!("{what}\n  they brought {:?}", normal(&state.sent));
             return self.violated(what);
         }
         state.ever.entry(machine).or_default().join(delta.clone());
@@ -277,16 +295,6 @@ impl Oracle {
         }
     }
 
-    /// An owner may have lost what a read showed.
-    pub fn void_promises(&mut self) {
-        for state in self.keys.values_mut() {
-            (state.promised, state.acknowledged) = (Partition::default(), Partition::default());
-        }
-        self.acknowledged.clear();
-        self.sent_before_loss = self.sends.keys().copied().collect();
-        self.done_once.clear();
-    }
-
     pub fn sends(&self, operation: usize) -> u64 {
         self.sends.get(&operation).copied().unwrap_or_default()
     }
@@ -307,6 +315,13 @@ impl Oracle {
             if let Some(sent) = lowest.filter(|_| is_register || twins.len() == 1) {
                 state.promised.join(sent.delta.clone());
             }
+        }
+    }
+
+    /// A blocking read of a quorum showed these rows: they stay.
+    pub(crate) fn promise_rows(&mut self, key: &KeyId, shown: &Partition) {
+        if let Some(state) = self.keys.get_mut(key) {
+            state.promised.join(shown.clone());
         }
     }
 
@@ -482,6 +497,20 @@ impl Oracle {
 
     /// A client was told that W owners have its write, or other nodes in their place if `guests_count`.
     pub fn acked(&mut self, operation: usize, key: &KeyId, owners: &[usize], need: usize, guests_count: bool) {
+        let level = if guests_count { Consistency::Any } else { Consistency::One };
+        self.acked_at(operation, key, owners, need, (Mode::Strict, level));
+    }
+
+    /// As `acked`. A write at a strict quorum must also show in later quorums, whoever owns its key by then.
+    pub(crate) fn acked_at(
+        &mut self,
+        operation: usize,
+        key: &KeyId,
+        owners: &[usize],
+        need: usize,
+        (mode, level): (Mode, Consistency),
+    ) {
+        let guests_count = mode == Mode::Sloppy || level == Consistency::Any;
         self.checks += 1;
         let Some(state) = self.keys.get(key) else { return };
         // A write that was tried twice has two ids, and either will do. A write that was dated anew, because something
@@ -513,7 +542,11 @@ impl Oracle {
         }
         if !self.sent_before_loss.contains(&operation) {
             let delta = delta.clone();
-            self.keys.entry(key.clone()).or_default().acknowledged.join(delta);
+            let state = self.keys.entry(key.clone()).or_default();
+            if is_strict_quorum(mode, level) {
+                state.promised.join(delta.clone());
+            }
+            state.acknowledged.join(delta);
         }
     }
 

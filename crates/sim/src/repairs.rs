@@ -26,6 +26,14 @@ pub fn is_hunted_with_repair(mutant: Mutant) -> bool {
 
 /// A member that has accepted a loss must refuse every read.
 pub fn started(world: &mut World, machine: usize, process: &Process, loss: Loss) {
+    if loss == Loss::Accept && world.plan.rf == 1 {
+        // No other replica knows of the deletes that this one has lost.
+        for state in world.oracle.keys.values_mut().filter(|state| state.ever.contains_key(&machine)) {
+            if !std::mem::take(&mut state.sealed_tombstones).is_empty() {
+                world.trace.count("forgiven: deletes lost with their only copy");
+            }
+        }
+    }
     world.oracle.seals.has_older_disk &= loss != Loss::Accept;
     crate::seals::schema_changed(world, machine, &process.ring, &process.schema);
     if loss == Loss::Accept && process.repair.is_some() && process.ring.nodes.len() > 1 {

@@ -444,10 +444,14 @@ impl Simulation {
     /// The coordinators of a key's last reads. A quorum leaves owners out, so there each owner that is left coordinates a
     /// read: it asks itself, and the quorums overlap.
     fn sweepers(&self, machine: usize, key: &KeyId) -> Vec<usize> {
+        let owners = self.world.owners(machine, key.0, &key.1);
+        // With one or two replicas a lost disk leaves no quorum, and no second copy to repair. `compare` judges what is left.
+        if owners.len() <= 2 && !owners.iter().all(|owner| self.can_read(*owner, key)) {
+            return Vec::new();
+        }
         let mut coordinators = vec![machine];
         if self.sweep_level(machine, key) != Consistency::All {
-            let owners = self.world.owners(machine, key.0, &key.1).into_iter();
-            coordinators.extend(owners.filter(|owner| *owner != machine && self.can_read(*owner, key)));
+            coordinators.extend(owners.into_iter().filter(|owner| *owner != machine && self.can_read(*owner, key)));
         }
         coordinators
     }

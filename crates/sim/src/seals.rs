@@ -12,7 +12,7 @@ use crate::{
 use kula_fault::Mutant;
 use kula_lattice::{Join, Partition};
 use kula_placement::Ring;
-use kula_schema::{Schema, Table};
+use kula_schema::{Schema, Table, TableKind};
 use kula_types::{Horizon, Seal, TableId};
 use std::{collections::BTreeMap, time::Duration};
 
@@ -75,6 +75,8 @@ pub fn is_hunted_with_seals(mutant: Mutant) -> bool {
 /// A write with a date of its client's is handed to a machine.
 pub fn dated_by_client(world: &mut World, operation: usize, machine: usize, table: TableId) {
     let known = world.machines[machine].process.as_ref().and_then(|process| process.schema.table(table));
+    // A retry through another coordinator answers to that one's fence.
+    world.oracle.seals.fences.remove(&operation);
     world.oracle.seals.fences.extend(known.and_then(|table| table.seal.fenced).map(|fenced| (operation, fenced)));
 }
 
@@ -107,6 +109,9 @@ fn seal_advanced(world: &mut World, ring: &Ring, table: &Table, sealed: Horizon)
         state.sealed = Some(sealed);
         for ledger in owners.iter().filter_map(|owner| state.ledgers.get(owner)) {
             state.sealed_tombstones.join(tombstones_below(ledger, sealed));
+        }
+        if table.kind == TableKind::Causal && !table.has_entries() {
+            state.note_never_stored(&owners, round);
         }
         state.late.purged(round, &state.sealed_tombstones, &state.mutations);
         if !state.sealed_tombstones.is_empty() && !world.oracle.seals.has_older_disk {

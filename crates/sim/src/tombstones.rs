@@ -36,6 +36,10 @@ impl KeyState {
         let Some(sealed) = self.sealed else { return false };
         let mut restored = joined(held, &tombstones_below(&self.announced, sealed));
         self.mutations.iter().for_each(|sent| restored.join(tombstones_below(&sent.delta, sealed)));
+        // An expired sibling may have been purged before its cell was written again (`--seals --seed 4002097`).
+        for (_, cell) in restored.rows.iter_mut().flat_map(|(_, row)| row.cells.iter_mut()) {
+            cell.dots.iter_mut().for_each(|dots| dots.live.retain(|dot, live| !has_sibling_ended(*dot, live, sealed)));
+        }
         holds_the_same(&self.purged(&joined(&restored, part)), &self.purged(&restored))
     }
 
@@ -54,6 +58,16 @@ impl KeyState {
     /// The parts of a write that the purges so far have left.
     pub fn unpurged_of(&self, delta: &Partition) -> Partition {
         self.purged(&joined(delta, &self.sealed_tombstones))
+    }
+
+    /// Notes the failed writes that the seal of `round` shuts out for good, so a watermark may cover them (`--seals --seed 76`).
+    pub(crate) fn note_never_stored(&mut self, owners: &[usize], round: u32) {
+        let held =
+            Vec::from_iter(owners.iter().filter_map(|owner| self.ledgers.get(owner)).chain([&self.acknowledged]));
+        let cells = || held.iter().flat_map(|held| held.rows.values()).flat_map(|row| row.cells.values());
+        let is_held = |mid: Dot| cells().filter_map(|cell| cell.dots.as_ref()).any(|dots| dots.seen.contains(mid));
+        let sealed = self.mutations.iter().map(|sent| sent.mid).filter(|mid| mid.epoch() < round);
+        self.never_stored = sealed.filter(|mid| self.never_stored.contains(mid) || !is_held(*mid)).collect();
     }
 
     /// Whether `held` has a value that a sealed tombstone hides.
@@ -196,5 +210,24 @@ mod tests {
         assert!(deleted(30).is_resurrected_in(&put(10)));
         assert!(!deleted(30).is_resurrected_in(&put(21)));
         assert!(!deleted(19).is_resurrected_in(&put(10)));
+    }
+
+    #[test]
+    fn a_write_counts_as_never_stored_only_if_it_is_sealed_unacknowledged_and_at_no_owner() {
+        let sibling = kula_lattice::NewSibling { hlc: stamp(1), op_id: None, exp: None, body: Bytes::new() };
+        let cell = Cell::causal_put(&kula_lattice::Context::default(), mid(), 0, sibling);
+        let delta = Partition::of_cell(ClusteringKey::default(), CellId::simple(ColumnId(1)), cell);
+        let is_never_stored = |(round, holder, is_acknowledged)| {
+            let mut state = KeyState::default();
+            state.mutations.push(SentMutation { operation: 0, mid: mid(), delta: delta.clone() });
+            state.ledgers.insert(holder, delta.clone());
+            if is_acknowledged {
+                state.acknowledged = delta.clone();
+            }
+            state.note_never_stored(&[0, 1], round);
+            state.never_stored.contains(&mid())
+        };
+        let cases = [(1, 2, false), (0, 2, false), (1, 1, false), (1, 2, true)];
+        assert_eq!(cases.map(is_never_stored), [true, false, false, false]);
     }
 }

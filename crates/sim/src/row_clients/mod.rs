@@ -185,6 +185,13 @@ impl Request {
         world.fewest_needed(self.machine, self.level)
     }
 
+    fn is_repair_blocking(self, world: &World) -> bool {
+        let (process, keyspace) = (world.machines[self.machine].process.as_ref(), &table(world, EVENTS).keyspace);
+        process
+            .and_then(|process| process.ring.settings(keyspace))
+            .is_some_and(|settings| settings.read_repair.is_blocking())
+    }
+
     /// Owners that are certain to take part. In sloppy mode, and at the level `any`, fallbacks may stand in for all.
     fn owners_met(self, world: &World) -> usize {
         if world.plan.mode == Mode::Sloppy || self.level == Consistency::Any { 0 } else { self.need(world) }

@@ -90,6 +90,8 @@ pub struct KnownState<'a> {
     pub ledgers: &'a [(usize, Partition)],
     /// The tombstones that a seal had passed when the read began. They hide for every owner.
     pub sealed_tombstones: &'a Partition,
+    /// The content that earlier quorums acknowledged or showed. It counts for every owner.
+    pub promised: &'a Partition,
     /// The writes that came after a tombstone's grace.
     pub late: &'a BTreeSet<Key>,
     /// Owners that took part for certain.
@@ -97,7 +99,7 @@ pub struct KnownState<'a> {
     /// All mutations of the partition so far.
     pub sent: &'a [SentMutation],
     pub now: Timestamp,
-    /// The true time, if a clock was set back to `now`. A value that has expired by then may be gone for good.
+    /// The highest time that most clocks have shown. A value that has expired by then may be gone for good.
     pub latest: Timestamp,
 }
 
@@ -121,7 +123,8 @@ impl KnownState<'_> {
         }
         let mut whys = Vec::new();
         for subset in subsets(self.ledgers.len(), self.need) {
-            let ledgers = subset.iter().map(|index| &self.ledgers[*index].1).chain([self.sealed_tombstones]);
+            let ledgers =
+                subset.iter().map(|index| &self.ledgers[*index].1).chain([self.sealed_tombstones, self.promised]);
             let least: Vec<&Partition> = ledgers.chain(writes.iter().map(|write| &write.delta)).collect();
             match self.explain(at, &shown, &least) {
                 Ok(()) => return Ok(writes.iter().map(|write| write.operation).collect()),

@@ -9,7 +9,7 @@ use super::{
     table,
 };
 use crate::{
-    oracle::{Expectation, KeyId},
+    oracle::{Expectation, KeyId, is_strict_quorum},
     time::{WallClock, stamp},
     world::World,
 };
@@ -42,6 +42,7 @@ struct OperationState<S> {
     client: Option<usize>,
     selection: S,
     owners_met: usize,
+    is_repair_blocking: bool,
     /// One for each key that it may show.
     expectations: Vec<Expectation>,
     /// `World::refusals` when it began.
@@ -79,6 +80,11 @@ impl Reads {
 }
 
 impl<S> OperationState<S> {
+    /// Whether the read meets every earlier quorum, and no replica has lost data since it began.
+    fn is_of_quorum(&self, world: &World) -> bool {
+        is_strict_quorum(world.plan.mode, self.request.level) && !self.expectations.iter().any(|it| it.is_void)
+    }
+
     fn new(world: &World, request: Request, client: Option<usize>, selection: S, keys: Vec<KeyId>) -> Self {
         let expect = |key: KeyId| {
             let owners = world.owners(request.machine, key.0, &key.1);
@@ -90,6 +96,7 @@ impl<S> OperationState<S> {
             client,
             selection,
             owners_met: request.owners_met(world),
+            is_repair_blocking: request.is_repair_blocking(world),
             expectations,
             refusals: world.refusals,
         }
@@ -173,6 +180,11 @@ impl RowClients {
         if !is_typed && let Err(why) = self.judge_page(world, &going, &page) {
             world.oracle.violated(format!("read {number} of {:?}: {why}", key.1));
         }
+        if !is_typed && going.is_of_quorum(world) && going.is_repair_blocking && going.request.is_repair_blocking(world)
+        {
+            world.trace.count("pages that later reads must show");
+            world.oracle.promise_rows(&key, &page.partition);
+        }
         match (going.client, page.next) {
             (Some(client), from @ Some(_)) => {
                 self.reads.next_pages.insert(client, (key, RowSelection { from, ..going.selection }));
@@ -237,15 +249,16 @@ impl RowClients {
         let need = if is_known { going.owners_met.min(owners.len()) } else { 0 };
         let none = Partition::default();
         let sealed_tombstones = if expectation.is_void { &none } else { &expectation.sealed_tombstones };
-        let true_time = stamp(WallClock::default().at(world.now));
+        let highest = stamp(WallClock::default().at(world.now) + world.plan.time_ahead_max());
         let truth = KnownState {
             ledgers: &expectation.ledgers,
             sealed_tombstones,
+            promised: if going.is_of_quorum(world) { &expectation.promised } else { &none },
             late: &state.late.keys,
             need,
             sent: &state.mutations,
             now: covered.now,
-            latest: if world.plan.has_clock_faults() { covered.now.max(true_time) } else { covered.now },
+            latest: if world.plan.has_clock_faults() { covered.now.max(highest) } else { covered.now },
         };
         let rows: BTreeSet<&ClusteringKey> = state.sent.rows.keys().chain(answer.rows.keys()).collect();
         let rows = rows.into_iter().filter(|row| (covered.has_row)(row)).map(At::Row);

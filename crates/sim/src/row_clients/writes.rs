@@ -14,8 +14,7 @@ use kula_clock::Random;
 use kula_coordinator::{Applied, Change, ClientDate, CoordinatorError, Write, WriteAnswer, machine::Event};
 use kula_cql::modify::PartitionWrite;
 use kula_lattice::Partition;
-use kula_placement::Mode;
-use kula_types::{Consistency, Timestamp};
+use kula_types::Timestamp;
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -200,8 +199,7 @@ impl RowClients {
         world.trace.count("row writes acknowledged");
         world.trace.line(world.now, || format!("op {number}: ok"));
         let owners = world.owners(machine, key.0, &key.1);
-        let guests_count = world.plan.mode == Mode::Sloppy || level == Consistency::Any;
-        world.oracle.acked(number, &key, &owners, going.need, guests_count);
+        world.oracle.acked_at(number, &key, &owners, going.need, (world.plan.mode, level));
         if mutations_of(world, &key, number).count() > 1 && going.kind == Try::First {
             world.trace.count("row writes raised");
         }

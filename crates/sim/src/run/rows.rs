@@ -13,6 +13,8 @@ use std::ops::RangeInclusive;
 /// Token ranges in which the batch log is searched at the end. A scan that has met no key fails as a whole, and in unkind
 /// seeds one message in twenty is refused even then. So a scan of the whole ring may never succeed (`--types --seed 9045`).
 const LOG_SLICES: u64 = 16;
+/// The same with fewer than three replicas, where no other replica makes up for a refusal.
+const LOG_SLICES_WITHOUT_SPARE: u64 = 128;
 
 impl Simulation {
     /// The keyspace of the batch log. Rounds of the seal know the log by its name in production.
@@ -32,9 +34,10 @@ impl Simulation {
         if !self.world.plan.has_rows() {
             return true;
         }
-        let slice_tokens = u64::MAX / LOG_SLICES + 1;
+        let slices = if self.world.plan.rf < 3 { LOG_SLICES_WITHOUT_SPARE } else { LOG_SLICES };
+        let slice_tokens = u64::MAX / slices + 1;
         let mut is_empty = true;
-        for first in (0..LOG_SLICES).map(|slice| slice * slice_tokens) {
+        for first in (0..slices).map(|slice| slice * slice_tokens) {
             let tokens = Token::from_unsigned(first)..=Token::from_unsigned(first + (slice_tokens - 1));
             is_empty &= self.empty_log_slice(machine, tokens);
         }

@@ -31,7 +31,11 @@ impl Simulation {
         let must_wait = has_batch_records || awaits_date;
         if self.until_so(SEALS_WITHIN, |world| must_wait || lagging(world).is_none() || is_held_up(world)) {
             let is_sealed = lagging(&self.world).is_none();
-            self.world.trace.count(if is_sealed { "runs sealed to their end" } else { "seals held up for good" });
+            self.world.trace.count(if is_sealed {
+                "runs sealed to their end"
+            } else {
+                "forgiven: seals held up for good"
+            });
         } else if let Some((table, horizon)) = lagging(&self.world).filter(|_| !self.is_violated()) {
             let seal = self.world.oracle.seals.of(table);
             let what = format!("the seal stands still though all is well: {table} has {seal:?}, not {horizon:?}");
@@ -58,5 +62,6 @@ fn lags(world: &World, table: TableId, wanted: Horizon) -> bool {
 /// Whether no round can end: a member is lost and not replaced, or has a range that stays incomplete.
 fn is_held_up(world: &World) -> bool {
     let is_lost = world.machines.iter().any(|machine| machine.has_new_disk);
-    is_lost || !super::repair::not_whole(world).is_empty()
+    let has_damaged_only_copy = world.plan.rf == 1 && world.machines.iter().any(|machine| machine.wear.is_rotten);
+    is_lost || has_damaged_only_copy || !super::repair::not_whole(world).is_empty()
 }
