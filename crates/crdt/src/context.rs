@@ -50,6 +50,11 @@ fn hash_of(at: &CellAt) -> u64 {
     xxh3_64(at.row.as_ref().map_or(&[], |row| row.as_bytes()))
 }
 
+/// The key in `counters` that names the cell of the overflow. Nodes of 0.1.0 ignore it.
+fn overflow_mark(at: &CellAt) -> u64 {
+    !hash_of(at)
+}
+
 impl Context {
     /// Notes a cell that the reader is shown.
     pub(crate) fn cover(&mut self, at: &CellAt, dots: &Dots) -> Result<(), UnreadableEntry> {
@@ -69,6 +74,7 @@ impl Context {
         while let Some(&through) = dates.get(named.live.len() / 2) {
             named.live.retain(|_, live| live.hlc > through);
             context = Context::default();
+            context.counters.insert(overflow_mark(at), Total::default());
             shown_dots(&named, &mut context.dots)?;
             context.overflow = Some(context.overflow_of(at, dots, through));
             if context.fits() {
@@ -99,8 +105,7 @@ impl Context {
         let is_hashed = |live: &Live| self.overflow.is_some_and(|seen| live.hlc <= seen.through);
         let is_unchanged = self.overflow.is_some_and(|seen| seen == self.overflow_of(at, dots, seen.through));
         let has_older = dots.live.iter().any(|(dot, live)| is_hashed(live) && !is_named(dot));
-        // A cell without any named entry is not the one that was read.
-        if has_older && !is_unchanged && dots.live.keys().any(is_named) {
+        if has_older && !is_unchanged && self.counters.contains_key(&overflow_mark(at)) {
             return Err(CrdtError::ContextOutdated { applied: Applied::No });
         }
         dots.live.retain(|dot, live| is_named(dot) || (is_unchanged && is_hashed(live)));

@@ -25,7 +25,7 @@ pub enum CrdtError {
     #[error(transparent)]
     Stored(#[from] CounterError),
     #[error(
-        "the first try of this operation, at {}, lies below the table's seal, so it is unknown whether it was counted",
+        "the first try of this operation, at {}, is from before a seal round, so it is unknown whether it was counted",
         first.to_rfc3339()
     )]
     RetryTooLate { first: Timestamp },

@@ -17,7 +17,7 @@ use crate::{
     outcome,
     record::Hint,
     request::{Request, request},
-    route::{FirstStep, NextStep, OwnHint, route},
+    route::{FirstStep, NextStep, OwnHint, route_from},
     service::{Committed, HintReply, HintService, View, reaches, target_of},
     step::{Outcome, Ticket},
     store::HintStore,
@@ -225,7 +225,7 @@ impl HandoffActor {
             NextStep::Deliver(hint) => drop(handle.tell_forced(Deliver { target, ticket, hint })),
             NextStep::Conclude(outcome) => drop(handle.tell_forced(HintAnswered { target, ticket, outcome })),
         };
-        let route = route(&self.ring.peek(), &self.schema.peek(), target, &hint);
+        let route = route_from(&self.ring.peek(), &self.schema.peek(), Some(self.peers.me().node), target, &hint);
         let (hints, own) = match route.begin(self.peers.me().node, hint, then) {
             FirstStep::Deliver(hint) => return self.deliver(target, ticket, hint, ctx),
             FirstStep::PassOn { hints, own } => (hints, own),

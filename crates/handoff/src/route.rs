@@ -24,6 +24,11 @@ pub(crate) fn is_gone(ring: &Ring, target: NodeId) -> bool {
 }
 
 pub fn route(ring: &Ring, schema: &Schema, target: NodeId, hint: &Hint) -> Route {
+    route_from(ring, schema, None, target, hint)
+}
+
+/// The route of a hint that `keeper` holds.
+pub fn route_from(ring: &Ring, schema: &Schema, keeper: Option<NodeId>, target: NodeId, hint: &Hint) -> Route {
     // Before the first transfer every target owns the keys of its hints. A write that cannot be decoded, or whose
     // table is unknown, also goes to its target, whose answer decides.
     let table = Mutation::decode(&hint.mutation).ok().and_then(|mutation| schema.table(mutation.table).cloned());
@@ -40,9 +45,9 @@ pub fn route(ring: &Ring, schema: &Schema, target: NodeId, hint: &Hint) -> Route
     // and the transfer cannot end while a leaving member keeps such a hint.
     if ring.is_lost(target) && !ring.is_leaving(target) {
         let owners: Vec<NodeId> = list.owners.into_iter().filter(is_here).collect();
-        let does_one_leave = ring.nodes.iter().any(|node| ring.is_leaving(node.id) && is_here(&node.id));
+        let can_wait = keeper.is_some_and(|keeper| !ring.is_leaving(keeper));
         // Without another owner the hint is the last copy, so it waits for the successor that the next transfer brings.
-        return if owners.is_empty() && !does_one_leave { Route::Target } else { Route::Owners(owners) };
+        return if owners.is_empty() && can_wait { Route::Target } else { Route::Owners(owners) };
     }
     match list.sets {
         None if list.owners.contains(&target) => Route::Target,

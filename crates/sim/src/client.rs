@@ -700,6 +700,7 @@ impl Clients {
                     world.trace.count("reads while their replicas changed");
                     let (any, need) =
                         (expectation.of_any_quorum(), usize::from(is_strict_quorum(world.plan.mode, going.level)));
+                    world.trace.add("forgiven: weak reads while their replicas changed", u64::from(need == 0));
                     if let Err(why) = world.oracle.read(&any, need, &response.found, walls, &operation_of) {
                         world.oracle.violated(format!("read {index}, while its replicas changed: {why}"));
                     }

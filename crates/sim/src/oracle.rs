@@ -160,6 +160,8 @@ pub struct Oracle {
     acknowledged: BTreeMap<KeyId, Vec<Acknowledged>>,
     /// Operations that were sent before a machine last lost data. Their acknowledgements may arrive after that loss.
     sent_before_loss: BTreeSet<usize>,
+    /// Those of them that were acknowledged after the loss, perhaps on the word of the lost disk.
+    acknowledged_across_loss: BTreeSet<usize>,
     /// For each operation: the number of times that a coordinator sent a mutation for it.
     sends: BTreeMap<usize, u64>,
     /// For each operation: the id of the mutation that was sent last.
@@ -540,7 +542,9 @@ impl Oracle {
             );
             return self.violated(what);
         }
-        if !self.sent_before_loss.contains(&operation) {
+        if self.sent_before_loss.contains(&operation) {
+            self.acknowledged_across_loss.insert(operation);
+        } else {
             let delta = delta.clone();
             let state = self.keys.entry(key.clone()).or_default();
             if is_strict_quorum(mode, level) {

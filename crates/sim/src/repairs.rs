@@ -28,7 +28,8 @@ pub fn is_hunted_with_repair(mutant: Mutant) -> bool {
 pub fn started(world: &mut World, machine: usize, process: &Process, loss: Loss) {
     if loss == Loss::Accept && world.plan.rf == 1 {
         // No other replica knows of the deletes that this one has lost.
-        for state in world.oracle.keys.values_mut().filter(|state| state.ever.contains_key(&machine)) {
+        let is_only_holder = |state: &&mut crate::oracle::KeyState| state.ever.keys().eq([&machine]);
+        for state in world.oracle.keys.values_mut().filter(is_only_holder) {
             if !std::mem::take(&mut state.sealed_tombstones).is_empty() {
                 world.trace.count("forgiven: deletes lost with their only copy");
             }

@@ -395,6 +395,8 @@ impl Simulation {
     fn read_all_keys(&mut self, machine: usize) {
         let (of_rows, keys): (Vec<KeyId>, Vec<KeyId>) =
             self.keys_in_the_end().into_iter().partition(|key| RowClients::owns(&self.world, key));
+        let unread = of_rows.iter().chain(&keys).filter(|key| self.sweepers(machine, key).is_empty()).count();
+        self.world.trace.add("forgiven: final reads without a quorum", unread as u64);
         self.read_all_rows(machine, &of_rows);
         for chunk in keys.chunks(16) {
             let mut left: Vec<KeyId> = chunk.to_vec();

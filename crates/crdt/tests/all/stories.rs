@@ -251,6 +251,18 @@ fn a_removal_of_very_many_entries_takes_none_that_was_not_seen() {
 }
 
 #[test]
+fn the_context_of_one_large_item_is_not_outdated_by_another_item() {
+    let replicas = Replicas::new(TableKind::Cart, 1);
+    let node = replicas.node(None);
+    node.change(json!({"add": {"tea": 1}}), None);
+    added_often(&replicas, &json!({"add": {"milk": 1}}));
+    node.change(json!({"add": {"milk": 1, "tea": 1}}), None);
+    replicas.heal();
+    node.change(json!({"remove": ["milk", "tea"]}), Some(node.get().context));
+    assert_eq!(node.get().value.get("milk"), None);
+}
+
+#[test]
 fn a_retry_revives_no_element_that_was_removed_and_purged() {
     for (kind, addition, removal) in [
         (TableKind::Set, json!({"add": ["x"]}), json!({"remove": ["x"]})),

@@ -26,7 +26,10 @@ impl Dates {
     }
 
     /// Moves all dates up, so that `number` is dated now. An import that outlasts a round of the seal needs this.
-    pub fn raise(&self, number: u64) {
-        self.first_us.fetch_max(self.lifetimes.now_us().saturating_sub_unsigned(number), Relaxed);
+    /// The new start goes to `save` before any record uses it.
+    pub fn raise(&self, number: u64, save: impl FnOnce(i64)) {
+        let first_us = self.lifetimes.now_us().saturating_sub_unsigned(number);
+        save(first_us);
+        self.first_us.fetch_max(first_us, Relaxed);
     }
 }

@@ -119,6 +119,7 @@ pub struct Lanes<'a> {
     pub run: String,
     pub file: &'a str,
     pub can_resume: bool,
+    pub state_file: &'a super::state_file::StateFile<'a>,
     /// The first failure that ended the import.
     pub failed: Mutex<Option<TransferError>>,
 }
@@ -279,7 +280,7 @@ impl Lanes<'_> {
                 if let Some(dates) = self.dates.as_ref().filter(|_| problem.code == BELOW_SEAL) =>
             {
                 let dates_per_record = if matches!(self.target, Target::Rows(_)) { 2 } else { 1 };
-                dates.raise(record.number.saturating_mul(dates_per_record));
+                dates.raise(record.number.saturating_mul(dates_per_record), |first_us| self.state_file.raise(first_us));
                 Ok(ClientError::Problem(problem))
             }
             ClientError::Problem(problem) => {

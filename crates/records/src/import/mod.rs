@@ -281,6 +281,7 @@ impl<'a> Import<'a> {
             run: format!("{:016x}", rand::random::<u64>()),
             file: self.source.name(),
             can_resume: state_file.works(),
+            state_file,
             failed: Mutex::new(None),
         };
         let progress = Watch { window, failures: &failures, left_out: &left_out, bytes_total: self.source.length() };

@@ -15,7 +15,6 @@ use std::{
 pub struct StateFile<'a> {
     path: Option<PathBuf>,
     subject: Subject,
-    begun_at: i64,
     modified: Option<SystemTime>,
     observer: &'a dyn Observer,
     last: Mutex<Last>,
@@ -24,6 +23,7 @@ pub struct StateFile<'a> {
 /// The last write.
 #[derive(Default)]
 struct Last {
+    begun_at: i64,
     state: Option<State>,
     failed: bool,
 }
@@ -32,7 +32,7 @@ impl<'a> StateFile<'a> {
     /// Nothing is saved for a source that cannot be read twice.
     pub fn new(source: &Source, subject: Subject, begun_at: i64, observer: &'a dyn Observer) -> Self {
         let (path, modified) = (source.state(), source.modified());
-        StateFile { path, subject, begun_at, modified, observer, last: Mutex::new(Last::default()) }
+        StateFile { path, subject, modified, observer, last: Mutex::new(Last { begun_at, ..Last::default() }) }
     }
 
     /// Whether the import can be resumed from the saved state.
@@ -42,11 +42,25 @@ impl<'a> StateFile<'a> {
 
     /// Saves the checkpoint. Returns whether it was new.
     pub fn keep(&self, checkpoint: &Checkpoint) -> bool {
-        let Some(path) = &self.path else { return false };
         let mut last = self.last();
-        let mut state = State::new(&self.subject, self.begun_at, checkpoint);
+        let mut state = State::new(&self.subject, last.begun_at, checkpoint);
         state.modified = self.modified;
-        if last.failed || checkpoint.digest.records == 0 || last.state.as_ref() == Some(&state) {
+        self.save(&mut last, state)
+    }
+
+    /// Saves a later start, so that a resumed import stays above the records that are stored.
+    pub fn raise(&self, begun_at: i64) {
+        let mut last = self.last();
+        last.begun_at = last.begun_at.max(begun_at);
+        if let Some(mut state) = last.state.clone() {
+            state.begun_at = last.begun_at;
+            self.save(&mut last, state);
+        }
+    }
+
+    fn save(&self, last: &mut Last, state: State) -> bool {
+        let Some(path) = &self.path else { return false };
+        if last.failed || state.records == 0 || last.state.as_ref() == Some(&state) {
             return false;
         }
         match state::save(path, &state) {

@@ -32,11 +32,15 @@ impl Oracle {
             let holders = owners.iter().filter_map(|owner| state.ledgers.get(owner)).filter(has_all).count();
             let earlier = self.acknowledged.entry(key.clone()).or_default();
             if 2 * holders > owners.len() {
-                earlier.retain(|write| !self.sent_before_loss.contains(&write.operation));
+                earlier.retain(|write| !self.acknowledged_across_loss.contains(&write.operation));
                 earlier.iter_mut().for_each(|write| write.by.need = write.by.need.min(holders));
             } else {
                 voided += usize::from(!state.promised.is_empty() || !state.acknowledged.is_empty());
-                (state.promised, state.acknowledged) = (Partition::default(), Partition::default());
+                let ledgers = owners.iter().filter_map(|owner| state.ledgers.get(owner));
+                if 2 * ledgers.filter(|held| state.includes(held, &state.promised)).count() <= owners.len() {
+                    state.promised = Partition::default();
+                }
+                state.acknowledged = state.promised.clone();
                 earlier.clear();
             }
         }

@@ -10,7 +10,7 @@ use kula_handoff::{
     limits, outcome,
     record::Hint,
     request::{Request, request},
-    route::{FirstStep, NextStep, route},
+    route::{FirstStep, NextStep, route_from},
     service::{HintReply, HintService, View, reaches},
     step::{Outcome, Ticket},
 };
@@ -120,10 +120,11 @@ impl Process {
             NextStep::Deliver(hint) => post.message(Message::DeliverHint { target, ticket, hint }),
             NextStep::Conclude(outcome) => post.message(Message::HintAnswered { target, ticket, outcome }),
         };
-        let (hints, own) = match route(&self.ring, &self.schema, target, &hint).begin(self.node, hint, then) {
-            FirstStep::Deliver(hint) => return self.deliver_hint(target, ticket, hint, step),
-            FirstStep::PassOn { hints, own } => (hints, own),
-        };
+        let (hints, own) =
+            match route_from(&self.ring, &self.schema, Some(self.node), target, &hint).begin(self.node, hint, then) {
+                FirstStep::Deliver(hint) => return self.deliver_hint(target, ticket, hint, step),
+                FirstStep::PassOn { hints, own } => (hints, own),
+            };
         if !hints.is_empty() {
             step.later.push((0, Message::StoreHints { hints }));
         }
