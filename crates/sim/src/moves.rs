@@ -53,7 +53,21 @@ pub fn ring_changed(world: &mut World, ring: &Arc<Ring>) {
     let wrong: Vec<String> =
         over.iter().filter_map(|((key, node), owed)| lacking(world, ring, key, *node, owed)).collect();
     wrong.into_iter().for_each(|what| world.oracle.violated(what));
+    forget_forfeited(world, ring);
     begin(world, ring);
+}
+
+/// The plan names the only copies that it takes to a lost member, and the operator has accepted their loss.
+fn forget_forfeited(world: &mut World, ring: &Ring) {
+    if world.plan.rf > 1 {
+        return;
+    }
+    let ranges = ring.ranges_of(&ring.forfeited_partitions());
+    let is_forfeited = |key: &&KeyId| ranges.iter().any(|range| range.contains(ring.token(&key.1)));
+    for key in Vec::from_iter(world.oracle.keys.keys().filter(is_forfeited).cloned()) {
+        world.trace.count("forgiven: only copies that a plan forfeits");
+        world.oracle.forfeit(&key);
+    }
 }
 
 /// A node that does not own a key, while no data moves, may drop what it has of it.

@@ -22,6 +22,14 @@ impl Oracle {
         self.void_below_quorum(&BTreeMap::new());
     }
 
+    /// Voids the promises of one key, whose loss the operator has accepted.
+    pub(crate) fn forfeit(&mut self, key: &KeyId) {
+        self.acknowledged.remove(key);
+        if let Some(state) = self.keys.get_mut(key) {
+            (state.promised, state.acknowledged) = (Partition::default(), Partition::default());
+        }
+    }
+
     /// Returns the number of keys whose promises were voided.
     fn void_below_quorum(&mut self, owners: &BTreeMap<KeyId, Vec<usize>>) -> usize {
         let mut voided = 0;
