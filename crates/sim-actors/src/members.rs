@@ -38,8 +38,11 @@ impl Cluster {
             MemberCommand::Abort => Vec::new(),
         };
         self.count("member changes");
+        // The only copy went with the member's disk, so the operator has no choice.
+        let accept_loss = self.plan.rf == 1 && matches!(command, MemberCommand::GiveUp);
         // Refusals are common among faults, and change nothing.
-        self.machines[at].ask(Box::new(|handles| Box::pin(async move { drop(commit(&handles, changes).await) })));
+        self.machines[at]
+            .ask(Box::new(move |handles| Box::pin(async move { drop(commit(&handles, changes, accept_loss).await) })));
     }
 
     fn switch_off_the_lost(&mut self) {
@@ -119,13 +122,13 @@ impl Cluster {
 }
 
 /// Plans the changes and commits them. Without changes it aborts the transfer.
-async fn commit(handles: &Handles, changes: Vec<PlanChange>) -> Result<(), OperatorError> {
+async fn commit(handles: &Handles, changes: Vec<PlanChange>, accept_loss: bool) -> Result<(), OperatorError> {
     let mut version = None;
     for change in changes {
         version = Some(handles.operator.plan_change(change, TIMEOUT).await?.version);
     }
     match version {
-        Some(version) => handles.operator.commit_plan(CommitPlan { version, accept_loss: false }, TIMEOUT).await,
+        Some(version) => handles.operator.commit_plan(CommitPlan { version, accept_loss }, TIMEOUT).await,
         None => handles.operator.abort_plan(TIMEOUT).await,
     }
     .map(drop)

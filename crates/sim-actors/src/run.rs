@@ -302,6 +302,12 @@ impl Stage {
                 // A node whose disk was lost owns the key still, and no machine has its id any more.
                 let is_whole =
                     !self.has_outcast() && owners.iter().all(|owner| !self.cluster.conditions[*owner].is_outcast);
+                let left = owners.iter().filter(|owner| !self.cluster.conditions[**owner].is_outcast).count();
+                // With one or two replicas a lost disk leaves no quorum, and no second copy to repair.
+                if !is_whole && self.cluster.plan.rf <= 2 && left < self.cluster.plan.rf as usize {
+                    self.cluster.count("forgiven: final reads without a quorum");
+                    break;
+                }
                 let level = if is_whole { Consistency::All } else { Consistency::Quorum };
                 let operation = self.clients.sweep(&mut self.cluster, machine, &key, level);
                 let end = self.cluster.now() + 6 * SECOND;

@@ -645,6 +645,9 @@ impl Clients {
                 let is_written = world.oracle.sends(index) > going.sends_before;
                 if is_written {
                     world.oracle.acked_at(index, &key, &owners, need, (world.plan.mode, going.level));
+                    if world.oracle.adopted_below_other_attempt(index, &key).is_some() {
+                        world.trace.count("forgiven: retries acknowledged below a failed attempt");
+                    }
                     demands.into_iter().for_each(|demands| demands.judge_write(&mut world.oracle, index, &key));
                 }
                 // Two writes at fallbacks may have no node in common that compares their dates.
@@ -663,6 +666,7 @@ impl Clients {
                     let is_local = going.level.required(1).is_none() && going.level != Consistency::EachQuorum;
                     let is_certain = world.plan.mode == Mode::Strict && world.plan.are_most_clocks_right();
                     let is_certain = is_certain && !(is_local && world.plan.has_two_datacentres());
+                    let is_certain = is_certain && going.level != Consistency::Any;
                     if !is_certain {
                         world.trace.count("forgiven: retries without a common quorum or time");
                     } else if again.change != Change::Delete || again.context.is_none() {

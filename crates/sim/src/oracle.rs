@@ -523,7 +523,9 @@ impl Oracle {
         // Whether this date stands in the same place among other writes as the last one: then either hides the same.
         let ranks_alike = |date: Option<Key>| !others.iter().any(|other| Some(*other) > date && Some(*other) < last);
         let twins = state.mutations.iter().filter(|sent| sent.operation == operation);
-        let twins = twins.filter(|sent| last.is_none() || ranks_alike(self.key_of(key, sent)));
+        let adopted = self.adopted_below_other_attempt(operation, key);
+        let twins =
+            twins.filter(|sent| last.is_none() || Some(sent.mid) == adopted || ranks_alike(self.key_of(key, sent)));
         let held = twins.map(|sent| {
             let holders = owners.iter().copied().filter(|owner| self.said(*owner, key, &sent.delta));
             let from = (key.0, key.1.clone(), sent.mid, 0);
@@ -552,6 +554,13 @@ impl Oracle {
             }
             state.acknowledged.join(delta);
         }
+    }
+
+    /// The id of a keyed write's last attempt, if that is the first to use an announcement below an earlier attempt's timestamp.
+    pub(crate) fn adopted_below_other_attempt(&self, operation: usize, key: &KeyId) -> Option<Dot> {
+        let state = self.keys.get(key).filter(|state| !state.announced.is_empty())?;
+        let last = state.mutations.iter().rfind(|sent| sent.operation == operation)?;
+        (self.key_of(key, last) < self.register_key(operation, key)).then_some(last.mid)
     }
 
     /// The content of a key that a machine said is durable there.
