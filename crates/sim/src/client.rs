@@ -660,14 +660,8 @@ impl Clients {
                 let Some(going) = self.going.get(&index) else { return };
                 if let Some((again, _)) = &going.again {
                     self.repeatable.push((index, again.clone()));
-                    // The memory of operations ends by the cluster's time, and fallbacks may have no node in common.
-                    // Nor have the local quorums of two data centres. A delete with a context covers the same siblings
-                    // each time.
-                    let is_local = going.level.required(1).is_none() && going.level != Consistency::EachQuorum;
-                    let is_certain = world.plan.mode == Mode::Strict && world.plan.are_most_clocks_right();
-                    let is_certain = is_certain && !(is_local && world.plan.has_two_datacentres());
-                    let is_certain = is_certain && going.level != Consistency::Any;
-                    if !is_certain {
+                    // A delete with a context covers the same siblings each time.
+                    if !crate::levels::finds_earlier_attempt(world, going.level) {
                         world.trace.count("forgiven: retries without a common quorum or time");
                     } else if again.change != Change::Delete || again.context.is_none() {
                         world.oracle.done_once(index);

@@ -11,6 +11,14 @@ use kula_placement::{Mode, Phase, Ring};
 use kula_types::{Consistency, NodeId, PartitionKey, Token};
 use std::collections::BTreeMap;
 
+/// Whether a retry is sure to be recognised. The memory of operations ends by the cluster's time, and fallbacks may have no
+/// node in common. Nor have the local quorums of two data centres.
+pub(crate) fn finds_earlier_attempt(world: &World, level: Consistency) -> bool {
+    let is_local = level.required(1).is_none() && level != Consistency::EachQuorum;
+    let has_fallbacks = world.plan.mode != Mode::Strict || level == Consistency::Any;
+    world.plan.are_most_clocks_right() && !(has_fallbacks || (is_local && world.plan.has_two_datacentres()))
+}
+
 /// The fewest owners that a level asks for at any key of the clients' keyspace, before or after the transfer under way.
 pub fn fewest_needed(ring: &Ring, level: Consistency) -> usize {
     let Some(settings) = ring.settings(&name_of(KEYSPACE)) else { return 1 };
