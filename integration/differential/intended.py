@@ -3,7 +3,8 @@
 import re
 import struct
 from dataclasses import replace
-from math import isnan
+from decimal import Decimal
+from math import isclose, isnan
 
 from protocol import UNSET, elements
 
@@ -79,6 +80,8 @@ def of_values(is_intended):
 def of_errors(statement, kula, cassandra):
     if cassandra.error == SERVER_ERROR:
         return "Cassandra fails with an exception"
+    if kula.error == INVALID and "Multiple incompatible setting" in cassandra.message:
+        return "another of several faults is reported"
     if kula.error == INVALID and cassandra.error == FUNCTION_FAILURE:
         return "a function that fails is an invalid request"
     if "has type blob, and tinyint is needed" in kula.message and cassandra.error in (None, *OUTCOME_UNKNOWN):
@@ -99,12 +102,13 @@ def of_errors(statement, kula, cassandra):
             return "a filter's IN has no null"
         if re.search("cannot be (null|unset)|needs = or IN", kula.message) and names_nothing(statement):
             return "values of a statement that names no row"
-        if "the key of an element" in kula.message and "DELETE" in statement.text and UNSET in statement.values:
-            return "an element to delete is never unset"
         if "token: a partition key is not empty" in kula.message:
             return "an empty key has no token"
         if "the key: a partition key is not empty" in kula.message and has_two_bounds(statement) and not cassandra.rows:
             return "values of a statement that names no row"
+    if kula.error is None and "] = ?" in statement.text and UNSET in statement.values:
+        if re.search("[Ll]ist index|element on a list|map key", cassandra.message):
+            return "the key of an unset element is not checked"
     if kula.error is None and re.search("(null|unset) value", cassandra.message) and names_nothing(statement):
         return "values of a statement that names no row"
     if kula.error is None and re.search(r"(argument|non-collection column) c\d", cassandra.message):
@@ -168,14 +172,19 @@ def has_null_in_list(statement):
     return False
 
 
-def has_other_digits(name, type, *_):
+def decimal_of(value):
+    return Decimal(int.from_bytes(value[4:], "big", signed=True)).scaleb(-int.from_bytes(value[:4], "big", signed=True))
+
+
+def has_other_digits(name, type, *values):
     if name.startswith("system.avg("):
         return type in (DECIMAL, VARINT)
-    if name.startswith("system.sum("):
-        return type == DECIMAL
     if name.startswith("system.round("):
         return type in (DECIMAL, DOUBLE, FLOAT)
-    return type == DECIMAL and re.search("^-| [-+*/%] ", name)
+    # Cassandra turns an operand of another type into a decimal by way of a double, which can change a remainder entirely.
+    if type == DECIMAL and re.search(" [-+*/%] ", name):
+        return " % " in name or isclose(*map(decimal_of, values), rel_tol=1e-12)
+    return False
 
 
 RULES = {

@@ -179,7 +179,11 @@ class Table:
     def using(self, columns=(), has_ttl=True, has_timestamp=True):
         options = []
         if has_ttl and self.chance(0.2):
-            options.append(f"TTL {self.show(number(INT, self.random.choice([0, 1, 2, 3]) * TTL_STEP_SECONDS))}")
+            if self.is_prepared and self.chance(0.2):
+                self.values.append(self.random.choice([None, UNSET]))
+                options.append("TTL ?")
+            else:
+                options.append(f"TTL {self.show(number(INT, self.random.choice([0, 1, 2, 3]) * TTL_STEP_SECONDS))}")
         if has_timestamp and self.past and self.chance(0.2):
             options.append(f"TIMESTAMP {self.show(self.earlier(columns))}")
         return clause(" USING ", " AND ", options)
@@ -228,8 +232,19 @@ class Table:
             column.last_put = len(self.past)
         return f"{name} = {name} + {self.of(column)}" if self.chance(0.8) else f"{name} += {self.of(column)}"
 
+    def repeated(self, columns, using):
+        """The columns, with some collections up to three times."""
+        # Cassandra's later positions do not see a change that is older than its element, so there is no USING TIMESTAMP.
+        share = 0.25 * using.get("has_timestamp", True)
+        again = [column for column in columns if column.type.name in COLLECTIONS and self.chance(share)]
+        again = [column for column in again if not column.type.is_frozen]
+        if again:
+            using["has_timestamp"] = False
+        return columns + again * self.random.randint(1, 2)
+
     def update(self, **using):
         columns, count = self.targets()
+        columns = self.repeated(columns, using)
         head = f"UPDATE {self.name}{self.using(columns, **using)} SET {', '.join(map(self.assignment, columns))}"
         # Cassandra adds the elements of a static list once for each row that IN names.
         lists = [c for c in columns if c in self.statics and c.type.name == "list" and not c.type.is_frozen]
@@ -240,6 +255,7 @@ class Table:
             head = f"DELETE FROM {self.name}{self.using(has_ttl=False, **using)}"
             return head + self.where(self.key(0) + self.rows())
         columns, count = self.targets()
+        columns = self.repeated(columns, using)
         targets = [self.element(c)[0] if self.has_elements(c) and self.chance(0.6) else c.name for c in columns]
         for column, target in zip(columns, targets):
             column.has_deleted_elements |= target != column.name

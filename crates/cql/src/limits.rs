@@ -6,6 +6,11 @@ pub const KEYS_MAX: usize = 10_000;
 /// Bytes of these combinations together: no more than a request could have sent one by one.
 pub const KEYS_BYTES_MAX: usize = kula_types::limits::MUTATION_BYTES_MAX;
 
+/// Assignments of one statement that add to one list or remove values from it. Each may pass over the whole list.
+pub const LIST_CHANGES_MAX: usize = 128;
+/// Bytes from which a batch over several partitions gets a warning: Cassandra's `batch_size_warn_threshold`.
+pub const BATCH_WARNING_BYTES: usize = 5 << 10;
+
 /// Lifetime of a value in seconds: 20 years, as in Cassandra, whose clients may rely on the error.
 pub const TTL_SECONDS_MAX: i32 = 20 * 365 * 24 * 60 * 60;
 

@@ -62,10 +62,10 @@ impl Moment {
     }
 
     /// A UUID of version 1 whose time is as far before 2010 as the request's is after it, so that those of later requests
-    /// are less. Within a request, later ones are greater. Elements that are put in front of a list have such ids, as in
+    /// are less, as are later ones within a request. Elements that are put in front of a list have such ids, as in
     /// Cassandra.
     pub(crate) fn mirrored_timeuuid(&self) -> Uuid {
-        self.timeuuid_at(2 * YEAR_2010_TICKS - i128::from(self.now.micros()) * 10 + i128::from(self.next()))
+        self.timeuuid_at(2 * YEAR_2010_TICKS - i128::from(self.now.micros()) * 10 - i128::from(self.next()))
     }
 
     /// The id of an element of a list that replaces the one before. A driver's retry gets the same ids, so the elements
@@ -118,11 +118,11 @@ mod tests {
     }
 
     #[test]
-    fn elements_in_front_go_before_those_of_earlier_requests_and_keep_their_own_order() {
+    fn elements_in_front_go_before_those_of_earlier_requests_and_assignments() {
         let at = |micros| Moment::new(Timestamp::from_micros(micros).unwrap(), 7, Partitioner::Murmur3);
         let (earlier, later) = (at(1_700_000_000_000_000), at(1_700_000_000_000_100));
-        let ids =
-            [later.mirrored_timeuuid(), later.mirrored_timeuuid(), earlier.mirrored_timeuuid(), earlier.timeuuid()];
+        let first = later.mirrored_timeuuid();
+        let ids = [later.mirrored_timeuuid(), first, earlier.mirrored_timeuuid(), earlier.timeuuid()];
         let is_less = |pair: &[Uuid]| compare(&Native::Timeuuid.into(), pair[0].as_bytes(), pair[1].as_bytes()).is_lt();
         assert!(ids.windows(2).all(is_less), "{ids:?}");
     }

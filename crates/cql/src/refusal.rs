@@ -54,6 +54,8 @@ pub enum Reason {
     /// `table` is empty if the keyspace exists already.
     #[error("{} exists already", if table.is_empty() { format!("keyspace {keyspace}") } else { format!("table {keyspace}.{table}") })]
     Exists { keyspace: String, table: String },
+    #[error("{column} is set whole, so it cannot stand twice")]
+    SetTwice { column: String },
     /// An option is unknown, stands twice, or has a value of another type.
     #[error("{problem}")]
     OptionForm { problem: String },
@@ -87,7 +89,7 @@ impl Refusal {
             Reason::Exists { keyspace, table } => {
                 ErrorKind::AlreadyExists { keyspace: keyspace.clone(), table: table.clone() }
             }
-            Reason::OptionForm { .. } => ErrorKind::Syntax,
+            Reason::OptionForm { .. } | Reason::SetTwice { .. } => ErrorKind::Syntax,
             Reason::OptionValue { .. } => ErrorKind::Configuration,
             Reason::SystemKeyspace { .. } => ErrorKind::Unauthorized,
             _ => ErrorKind::Invalid,
@@ -100,7 +102,7 @@ impl Refusal {
                 &codes::STATEMENT_NAME
             }
             Reason::NotThere { .. } => &codes::STATEMENT_FEATURE,
-            Reason::Rule { .. } => &codes::STATEMENT_RULE,
+            Reason::Rule { .. } | Reason::SetTwice { .. } => &codes::STATEMENT_RULE,
             Reason::Mismatch { .. } | Reason::Untyped { .. } | Reason::Value { .. } | Reason::Type(_) => {
                 &codes::STATEMENT_VALUE
             }

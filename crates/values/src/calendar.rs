@@ -32,7 +32,10 @@ pub(crate) fn time_text(nanos: i64) -> String {
 /// Nanoseconds since midnight, from `13:30`, `13:30:54` or `13:30:54.234`.
 pub(crate) fn parse_time(text: &str) -> Option<i64> {
     let (clock, fraction) = text.split_once('.').map_or((text, None), |(clock, fraction)| (clock, Some(fraction)));
-    let mut numbers = clock.split(':').map(|number| (number.len() == 2).then(|| digits(number))?);
+    if clock.split_once(':').is_some_and(|(_, minutes)| minutes.len() == 1) {
+        return None;
+    }
+    let mut numbers = clock.split(':').map(|number| (number.len() <= 2).then(|| digits(number))?);
     let (hour, minute, second) = (numbers.next()??, numbers.next()??, numbers.next());
     let is_formed = numbers.next().is_none() && (fraction.is_none() || second.is_some());
     let second = second.unwrap_or(Some(0))?;
@@ -56,19 +59,27 @@ pub(crate) fn timestamp_text(millis: i64) -> String {
 }
 
 /// Milliseconds since 1970: from their number, or from a date, then `T` or a blank and a time, then a zone such as `Z`,
-/// `+01`, `+0100` or `+01:00`; time and zone may be missing.
+/// `+01`, `+0100`, `+01:00`, `CET` or `Europe/Berlin`; time and zone may be missing.
 pub(crate) fn parse_timestamp(text: &str) -> Option<i64> {
     if let Ok(millis) = text.parse::<i64>() {
         return Some(millis);
     }
     let (day, rest) = text.split_at_checked("2024-02-29".len())?;
-    let (clock, zone) = rest.split_at(rest.find(['Z', 'z', '+', '-']).unwrap_or(rest.len()));
+    let (clock, zone) = match rest.rsplit_once(' ') {
+        Some((clock, name)) if name.starts_with(char::is_alphabetic) => (clock, name),
+        _ => rest.split_at(rest.find(['Z', 'z', '+', '-']).unwrap_or(rest.len())),
+    };
     let nanos = match clock.trim_end().strip_prefix(['T', 't', ' ']) {
         Some(clock) => parse_time(clock)?,
-        None if clock.is_empty() => 0,
+        None if clock.is_empty() || (clock == " " && !zone.is_empty()) => 0,
         None => return None,
     };
-    Some(parse_day(day)? * DAY_MS + nanos / 1_000_000 - zone_minutes(zone)? * 60_000)
+    let local = parse_day(day)? * DAY_MS + nanos / 1_000_000;
+    let offset = ["GMT", "UTC"].iter().find_map(|name| zone.strip_prefix(name)).filter(|offset| offset.contains(':'));
+    match zone_minutes(offset.unwrap_or(zone)) {
+        Some(minutes) => Some(local - minutes * 60_000),
+        None => crate::zone::to_utc(local, zone),
+    }
 }
 
 /// Minutes ahead of UTC.
@@ -76,7 +87,7 @@ fn zone_minutes(zone: &str) -> Option<i64> {
     if matches!(zone, "" | "Z" | "z") {
         return Some(0);
     }
-    let (sign, zone) = zone.split_at(1);
+    let (sign, zone) = zone.split_at_checked(1).filter(|(sign, _)| matches!(*sign, "+" | "-"))?;
     let (hours, minutes) = match zone.len() {
         2 => (zone, "00"),
         4 => zone.split_at_checked(2)?,
@@ -153,6 +164,25 @@ mod tests {
         }
         for bad in ["", "1:2", "24:00:00", "10:00.5", "10:00:00.", "10:00:00:00", "+1:00:00"] {
             assert_eq!(parse_time(bad), None, "{bad}");
+        }
+    }
+
+    #[test]
+    fn zone_names_give_the_times_of_cassandra() {
+        for (text, utc) in [
+            ("2024-03-05 10:20:30 UTC", "2024-03-05 10:20:30"),
+            ("2024-03-05 10:20:30 CET", "2024-03-05 09:20:30"),
+            ("2024-03-05 10:20:30 PST", "2024-03-05 18:20:30"),
+            ("2024-07-05 10:20:30 PST", "2024-07-05 17:20:30"),
+            ("2024-03-31 02:30 Europe/Berlin", "2024-03-31 01:30"),
+            ("2024-10-27 02:30 Europe/Berlin", "2024-10-27 00:30"),
+            ("2024-03-05 9:20 GMT+02:00", "2024-03-05 07:20"),
+            ("2024-03-05 +0100", "2024-03-04 23:00"),
+        ] {
+            assert_eq!(parse_timestamp(text), Some(parse_timestamp(utc).unwrap()), "{text}");
+        }
+        for zone in ["Z01", " IST", " utc", " Mars/Base", " é"] {
+            assert_eq!(parse_timestamp(&format!("2024-03-05 10:20{zone}")), None, "{zone}");
         }
     }
 }

@@ -22,6 +22,7 @@ mod text;
 mod ty;
 mod type_text;
 mod vint;
+mod zone;
 
 pub use check::{check, normal};
 pub use compare::compare;

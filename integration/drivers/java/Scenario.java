@@ -164,10 +164,14 @@ public class Scenario {
         return builder.withSslContext(context).withAuthCredentials(System.getenv("ROLE"), System.getenv("PASSWORD"));
     }
 
-    public static void main(String[] arguments) throws Exception {
+    static CqlSession connect(String version, String compression) throws Exception {
         Duration timeout = Duration.ofSeconds(30);
         DriverConfigLoader config = DriverConfigLoader.programmaticBuilder()
                 .withString(DefaultDriverOption.REQUEST_CONSISTENCY, "QUORUM")
+                .withString(DefaultDriverOption.PROTOCOL_COMPRESSION, compression)
+                .withString(DefaultDriverOption.PROTOCOL_VERSION, version)
+                .withInt(DefaultDriverOption.NETTY_IO_SHUTDOWN_QUIET_PERIOD, 0)
+                .withInt(DefaultDriverOption.NETTY_ADMIN_SHUTDOWN_QUIET_PERIOD, 0)
                 .withDuration(DefaultDriverOption.REQUEST_TIMEOUT, timeout)
                 .withDuration(DefaultDriverOption.CONNECTION_CONNECT_TIMEOUT, timeout)
                 .withDuration(DefaultDriverOption.CONNECTION_SET_KEYSPACE_TIMEOUT, timeout)
@@ -176,12 +180,29 @@ public class Scenario {
                 .withDuration(DefaultDriverOption.METADATA_SCHEMA_REQUEST_TIMEOUT, timeout)
                 .withDuration(DefaultDriverOption.METADATA_SCHEMA_WINDOW, Duration.ofMillis(50))
                 .build();
-        String authority = System.getenv("CA");
-        try (CqlSession opened = secured(CqlSession.builder(), authority)
+        return secured(CqlSession.builder(), System.getenv("CA"))
                 .addContactPoint(new InetSocketAddress(System.getenv("CONTACT"), 9042))
                 .withLocalDatacenter("dc1")
                 .withConfigLoader(config)
-                .build()) {
+                .build();
+    }
+
+    /** Sends and receives a text of several segments in each other framing. */
+    static void framings() throws Exception {
+        String text = "kula ".repeat(60_000);
+        for (String framing : new String[] {"V4 none", "V4 lz4", "V4 snappy", "V5 lz4"}) {
+            try (CqlSession other = connect(framing.split(" ")[0], framing.split(" ")[1])) {
+                String echoed = other.execute("SELECT (text) ? FROM system.local", text).one().getString(0);
+                if (!text.equals(echoed)) throw new AssertionError(framing);
+            }
+        }
+    }
+
+    public static void main(String[] arguments) throws Exception {
+        String authority = System.getenv("CA");
+        framings();
+        // Without a version the driver negotiates one.
+        try (CqlSession opened = connect(null, "none")) {
             session = opened;
             run("schema", Scenario::schema);
             run("types", Scenario::types);

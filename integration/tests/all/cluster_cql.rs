@@ -142,7 +142,7 @@ fn a_drivers_retry_does_not_undo_a_later_write_and_a_request_may_bring_its_keysp
     write_at(1_000, "UPDATE shop.t USING TTL 1000 SET v = 'new', l = [1] + l, l = l + [4] WHERE k = 1 AND c = 1");
     write_at(0, insert);
     assert_eq!(cql.rows("SELECT v, l FROM shop.t").unwrap(), [["new", "[1, 2, 3, 4]"]]);
-    assert_eq!(kind(cql.query("UPDATE shop.t SET l = [1], l = l + [4] WHERE k = 1 AND c = 1")), ErrorKind::Invalid);
+    assert_eq!(kind(cql.query("UPDATE shop.t SET l = [1], l = l + [4] WHERE k = 1 AND c = 1")), ErrorKind::Syntax);
 
     let rows_after = |seconds: i64| {
         let now_seconds = i32::try_from(now_millis / 1_000 + seconds).ok();

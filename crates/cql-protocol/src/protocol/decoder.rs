@@ -217,7 +217,8 @@ impl EnvelopeDecoder {
     fn envelope(&self, header: Header, body: Bytes, compression: Option<Compression>) -> Decoded {
         let (version, stream) = (version_of(header), header.stream);
         let body = match compression {
-            _ if header.flags & flags::COMPRESSED == 0 => Ok(body),
+            // Version 5 compresses segments and ignores this flag (its specification, 2.4.1.2), which the Java driver sets.
+            _ if header.flags & flags::COMPRESSED == 0 || version == Version::V5 => Ok(body),
             Some(compression) => compression.decompress_body(&body, self.body_bytes_max),
             None => Err(BodyError::NotAgreed),
         };

@@ -151,7 +151,7 @@ fn other(rest: &str, first: u8) -> (TokenKind, usize) {
         }
         b'/' if rest.starts_with("/*") => closed(rest, "*/", TokenKind::Comment, Invalid::OpenComment),
         // The other comments: `--` and `//`.
-        b'-' | b'/' => (TokenKind::Comment, rest.find('\n').unwrap_or(rest.len())),
+        b'-' | b'/' => (TokenKind::Comment, rest.find(['\n', '\r']).unwrap_or(rest.len())),
         _ => (TokenKind::Invalid(Invalid::Character), rest.chars().next().map_or(0, char::len_utf8)),
     }
 }
@@ -220,8 +220,8 @@ fn number(rest: &str) -> (TokenKind, usize) {
     let digits = |from: usize| bytes[from..].iter().take_while(|byte| byte.is_ascii_digit()).count();
     let mut kind = ConstantKind::Integer;
     let mut length = digits(0);
-    // `1..2` is a range between two integers.
-    if bytes.get(length) == Some(&b'.') && bytes.get(length + 1) != Some(&b'.') {
+    // `1..2` is a range between two integers, and `1...2` begins with a float.
+    if matches!(bytes[length..].iter().take(3).take_while(|byte| **byte == b'.').count(), 1 | 3) {
         kind = ConstantKind::Float;
         length += 1 + digits(length + 1);
     }

@@ -66,6 +66,7 @@ impl Plan {
             ) => return self.resolve(after)?.map_or(Ok(Outcome::default()), |_| Err(error.into())),
             Err(error) => return Err(error.into()),
         }
+        warnings.extend_from_slice(&self.option_warnings);
         Ok(Outcome { change: self.change(), warnings })
     }
 

@@ -5,6 +5,7 @@
 
 mod carry_out;
 mod events;
+mod option_warnings;
 mod options;
 mod prepare;
 mod replication;
@@ -38,6 +39,7 @@ pub struct Plan {
     action: Action,
     /// `IF EXISTS` or `IF NOT EXISTS` stands before the name of the keyspace, table or type.
     is_conditional: bool,
+    option_warnings: Vec<String>,
 }
 
 /// The answer to a statement that was carried out.

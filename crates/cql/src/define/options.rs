@@ -43,7 +43,7 @@ fn malformed(problem: impl ToString) -> Reason {
 #[derive(Clone, Copy)]
 pub struct Given<'a> {
     pub name: &'static str,
-    value: &'a OptionValue<'a>,
+    pub value: &'a OptionValue<'a>,
 }
 
 impl<'a> Given<'a> {
@@ -55,7 +55,7 @@ impl<'a> Given<'a> {
         }
     }
 
-    fn parsed<T: FromStr>(self, expected: &str) -> Result<T, Reason> {
+    pub fn parsed<T: FromStr>(self, expected: &str) -> Result<T, Reason> {
         let text = self.text()?;
         let wrong = |_| malformed(format!("option {} takes {expected}, not {:?}", self.name, excerpt(text)));
         text.to_ascii_lowercase().parse().map_err(wrong)

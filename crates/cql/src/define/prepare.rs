@@ -17,10 +17,20 @@ use std::str::FromStr;
 /// The plan of a schema statement; None for any other statement. `scope` gives only the keyspace in use.
 pub fn prepare(statement: &Statement, scope: Scope) -> Option<Result<Plan, Refusal>> {
     let within = |name: &QualifiedName, is_conditional, action: &dyn Fn() -> Result<Action, Refusal>| {
-        Ok(Plan { keyspace: keyspace_of(name, scope)?, action: action()?, is_conditional })
+        Ok(Plan {
+            keyspace: keyspace_of(name, scope)?,
+            action: action()?,
+            is_conditional,
+            option_warnings: option_warnings(statement),
+        })
     };
     let of_keyspace = |name: &syntax::Name, is_conditional, action: &dyn Fn() -> Result<Action, Refusal>| {
-        Ok(Plan { keyspace: user_keyspace(name)?, action: action()?, is_conditional })
+        Ok(Plan {
+            keyspace: user_keyspace(name)?,
+            action: action()?,
+            is_conditional,
+            option_warnings: option_warnings(statement),
+        })
     };
     Some(match statement {
         Statement::CreateKeyspace(create) => of_keyspace(&create.name, create.if_not_exists, &|| {
@@ -56,6 +66,14 @@ pub fn prepare(statement: &Statement, scope: Scope) -> Option<Result<Plan, Refus
         | Statement::Describe(_)
         | Statement::Role(_)
         | Statement::Unsupported(_) => return None,
+    })
+}
+
+fn option_warnings(statement: &Statement) -> Vec<String> {
+    super::option_warnings::warnings(match statement {
+        Statement::CreateTable(create) => &create.options,
+        Statement::AlterTable(alter) if let TableChange::Options(options) = &alter.change => options,
+        _ => &[],
     })
 }
 
@@ -154,7 +172,10 @@ fn alteration(change: &TableChange, table: &syntax::Name) -> Result<Alteration, 
             columns: columns.iter().map(column).collect::<Result<_, _>>()?,
         },
         // A column that is added again is another column, so its old values stay hidden whatever their timestamps are.
-        TableChange::Drop { if_exists, columns, timestamp: _ } => {
+        TableChange::Drop { timestamp: Some(_), .. } => {
+            return Err(not_there(table, "drops of columns USING TIMESTAMP"));
+        }
+        TableChange::Drop { if_exists, columns, timestamp: None } => {
             Alteration::Drop { if_exists: *if_exists, columns: columns.iter().map(parsed).collect::<Result<_, _>>()? }
         }
         TableChange::Rename { if_exists, columns } => {

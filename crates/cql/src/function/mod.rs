@@ -136,7 +136,7 @@ impl Function {
                 (Blob | Duration, _) | (Text, Ascii) => false,
                 (_, Text | Ascii) => true,
                 (Timeuuid, Timestamp | Date) | (Timestamp, Date) | (Date, Timestamp) => true,
-                (Time, _) => false,
+                (Time, _) | (_, Native::Counter) => false,
                 (from, to) => number::is_number(*from) && number::is_number(*to),
             },
             _ => false,

@@ -14,8 +14,10 @@ pub(crate) enum Number {
     Float(f64),
 }
 
-/// Digits after the point of a quotient of decimals that does not end before.
+/// Cassandra's least number of significant digits, and of digits after the point, in a quotient of decimals.
 const QUOTIENT_DIGITS: i32 = 32;
+/// Cassandra's greatest number of digits after the point in such a quotient.
+const QUOTIENT_SCALE_MAX: i32 = 1_000;
 
 const DIVISION_BY_ZERO: &str = "a number cannot be divided by zero";
 const TOO_LONG: &str = "the result would have too many digits";
@@ -182,24 +184,37 @@ fn of_decimals(a: &Decimal, operator: ArithmeticOperator, b: &Decimal) -> Result
         let power = power_of_ten(scale.abs_diff(decimal.scale)).ok_or(TOO_LONG)?;
         Ok::<_, &'static str>(&decimal.unscaled * power)
     };
-    let (a, b) = (at_scale(a)?, at_scale(b)?);
+    let (left, right) = (at_scale(a)?, at_scale(b)?);
     Ok(match operator {
-        Add => Decimal { unscaled: a + b, scale },
-        Subtract => Decimal { unscaled: a - b, scale },
-        Remainder => Decimal { unscaled: a % b, scale },
-        Divide | Multiply => {
-            let scaled: BigInt = a * BigInt::from(10).pow(QUOTIENT_DIGITS.unsigned_abs());
-            without_zeros(Decimal { unscaled: scaled / b, scale: QUOTIENT_DIGITS })
+        Add => Decimal { unscaled: left + right, scale },
+        Subtract => Decimal { unscaled: left - right, scale },
+        Remainder => {
+            // Java's remainder drops a digit for each trailing zero of the whole quotient, down to the dividend's scale.
+            let zeros = trailing_zeros(&(&left / &right)).min(scale.abs_diff(a.scale));
+            let unscaled = left % right / power_of_ten(zeros).ok_or(TOO_LONG)?;
+            Decimal { unscaled, scale: scale.saturating_sub_unsigned(zeros) }
         }
+        Divide | Multiply => quotient(&left, &right, scale),
     })
 }
 
-/// Removes the trailing zeros after the point.
-fn without_zeros(mut decimal: Decimal) -> Decimal {
-    while decimal.scale > 0 && &decimal.unscaled % 10 == BigInt::ZERO {
-        decimal = Decimal { unscaled: decimal.unscaled / 10, scale: decimal.scale - 1 };
+/// The quotient of two numbers that both have this scale: rounded half up, without trailing zeros.
+fn quotient(left: &BigInt, right: &BigInt, scale: i32) -> Decimal {
+    let digits = |number: &BigInt| i32::try_from(number.magnitude().to_string().len()).unwrap_or(i32::MAX);
+    let scale = (QUOTIENT_DIGITS + digits(right) - digits(left)).max(scale).clamp(QUOTIENT_DIGITS, QUOTIENT_SCALE_MAX);
+    let halves: BigInt = left * BigInt::from(10).pow(scale.unsigned_abs()) * 2 / right;
+    let rounded: BigInt = &halves / 2 + &halves % 2;
+    if rounded == BigInt::ZERO {
+        return Decimal { unscaled: rounded, scale: 0 };
     }
-    decimal
+    let zeros = trailing_zeros(&rounded);
+    Decimal { unscaled: rounded / BigInt::from(10).pow(zeros), scale: scale.saturating_sub_unsigned(zeros) }
+}
+
+/// Number of decimal zeros at the end; unbounded for zero itself.
+fn trailing_zeros(number: &BigInt) -> u32 {
+    let zeros = number.to_string().bytes().rev().position(|digit| digit != b'0');
+    zeros.and_then(|zeros| u32::try_from(zeros).ok()).unwrap_or(u32::MAX)
 }
 
 #[allow(clippy::cast_possible_truncation, reason = "a double is rounded to the nearest float")]
@@ -245,6 +260,9 @@ pub(super) fn of_one(function: Function, argument: &Argument, returns: &Type) ->
     let result = match function {
         Function::Absolute if !is_negative => number,
         Function::Absolute | Function::Negate if matches!(number, Number::Float(_)) => Number::Float(-number.float()),
+        Function::Absolute | Function::Negate if let Number::Decimal(Decimal { unscaled, scale }) = &number => {
+            Number::Decimal(Decimal { unscaled: -unscaled, scale: *scale })
+        }
         Function::Absolute | Function::Negate => zero.compute(ArithmeticOperator::Subtract, &number, returns)?,
         Function::Exponential => Number::Float(number.float().exp()),
         Function::Logarithm => Number::Float(number.float().ln()),

@@ -40,6 +40,8 @@ enum Operation {
     Remove(Term),
     /// The value of a map's key, of a position of a list, or of a field. Null deletes it.
     SetElement { at: At, value: Term },
+    /// `DELETE column[key]`. An unset key deletes nothing from a list or set.
+    DeleteElement(At),
 }
 
 /// An element or field.
@@ -119,8 +121,8 @@ impl Assignment {
         let operation = match (target, &column.ty) {
             (Target::Column(_), ty) if ty.is_multi_cell() || ty.is_counter() => Operation::Delete,
             (Target::Column(_), ty) => Operation::Set(Term::null(ty.clone())),
-            (Target::Element(_, key), ty @ (Type::List(element) | Type::Map(_, element) | Type::Set(element))) => {
-                Operation::SetElement { at: at(preparer, &label, ty, key)?, value: Term::null((**element).clone()) }
+            (Target::Element(_, key), ty @ (Type::List(_) | Type::Map(..) | Type::Set(_))) => {
+                Operation::DeleteElement(at(preparer, &label, ty, key)?)
             }
             (Target::Field(_, field), Type::User(user)) => {
                 let position = position(user, field)?;
@@ -137,7 +139,7 @@ impl Assignment {
     pub fn needs_list(&self) -> bool {
         match &self.operation {
             Operation::SetElement { at: At::Index(_), .. } => true,
-            Operation::Remove(_) => matches!(self.ty, Type::List(_)),
+            Operation::Remove(_) | Operation::DeleteElement(_) => matches!(self.ty, Type::List(_)),
             Operation::Set(_) | Operation::Delete | Operation::Add(_) | Operation::Prepend(_) => false,
             Operation::SetElement { .. } | Operation::Count { .. } => false,
         }
@@ -148,7 +150,20 @@ impl Assignment {
         let refused = |error| Refusal::from(Reason::Value { name: self.name.to_string(), error });
         let term = match &self.operation {
             Operation::Set(term) | Operation::Add(term) | Operation::Prepend(term) | Operation::Remove(term) => term,
-            Operation::SetElement { value, .. } | Operation::Count { amount: value, .. } => value,
+            Operation::Count { amount, .. } => amount,
+            Operation::SetElement { at, value } => {
+                let value = match value.evaluate(context)? {
+                    Datum::Unset => return Ok(()),
+                    Datum::Null => None,
+                    Datum::Value(value) => Some(value),
+                };
+                out.extend(self.path(at, context, list)?.map(|path| self.cell(path, value)));
+                return Ok(());
+            }
+            Operation::DeleteElement(at) => {
+                out.extend(self.path(at, context, list)?.map(|path| self.cell(path, None)));
+                return Ok(());
+            }
             Operation::Delete => {
                 out.push(CellChange::DeleteElements { column: self.column });
                 return Ok(());
@@ -161,11 +176,6 @@ impl Assignment {
         };
         match (&self.operation, value) {
             (Operation::Set(_), value) => self.replace(value, context, out).map_err(refused),
-            (Operation::SetElement { at, .. }, value) => {
-                let Some(path) = self.path(at, context, list)? else { return Ok(()) };
-                out.push(self.cell(path, value));
-                Ok(())
-            }
             (Operation::Count { is_negated, .. }, amount) => {
                 let amount = amount.and_then(|amount| amount[..].try_into().ok()).map(i64::from_be_bytes);
                 let amount = amount.and_then(|amount| if *is_negated { amount.checked_neg() } else { Some(amount) });
@@ -177,13 +187,16 @@ impl Assignment {
                 Ok(())
             }
             // Nothing is added or removed.
-            (Operation::Add(_) | Operation::Prepend(_) | Operation::Remove(_), None) | (Operation::Delete, _) => Ok(()),
+            (Operation::Add(_) | Operation::Prepend(_) | Operation::Remove(_), None)
+            | (Operation::Delete | Operation::SetElement { .. } | Operation::DeleteElement(_), _) => Ok(()),
             (Operation::Add(_), Some(value)) => {
                 self.put(elements(&self.ty, &value, || context.moment.timeuuid()).map_err(refused)?, out);
                 Ok(())
             }
             (Operation::Prepend(_), Some(value)) => {
-                self.put(elements(&self.ty, &value, || context.moment.mirrored_timeuuid()).map_err(refused)?, out);
+                let falling = elements(&self.ty, &value, || context.moment.mirrored_timeuuid()).map_err(refused)?;
+                let rising = falling.iter().rev().map(|element| element.path.clone());
+                out.extend(rising.zip(&falling).map(|(path, element)| self.cell(path, Some(element.value.clone()))));
                 Ok(())
             }
             (Operation::Remove(term), Some(value)) => self.remove(&term.ty, &value, list, out).map_err(refused),
@@ -243,8 +256,17 @@ impl Assignment {
         };
         let value = match key.evaluate(context)? {
             Datum::Value(value) => value,
-            Datum::Null | Datum::Unset => {
-                return Err(Reason::rule(format!("the key of an element of {}", self.name), "cannot be null").into());
+            Datum::Unset
+                if matches!(
+                    (&self.operation, &self.ty),
+                    (Operation::DeleteElement(_), Type::List(_) | Type::Set(_))
+                ) =>
+            {
+                return Ok(None);
+            }
+            absent @ (Datum::Null | Datum::Unset) => {
+                let rule = if matches!(absent, Datum::Null) { "cannot be null" } else { "cannot be unset" };
+                return Err(Reason::rule(format!("the key of an element of {}", self.name), rule).into());
             }
         };
         if !is_index {

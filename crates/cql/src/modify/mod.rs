@@ -8,6 +8,7 @@
 //! lists are to be read before.
 
 mod assignment;
+mod changed_list;
 mod keys;
 mod merging;
 mod plan;

@@ -2,6 +2,7 @@
 
 use super::{
     assignment::Assignment,
+    changed_list::ChangedList,
     keys::{Extent, Keys},
 };
 use crate::{
@@ -56,6 +57,12 @@ pub struct PartitionWrite {
     pub table: Arc<kula_schema::Table>,
     pub key: PartitionKey,
     pub changes: Vec<RowChange>,
+}
+
+impl PartitionWrite {
+    pub(crate) fn bytes(&self) -> usize {
+        self.key.as_bytes().len() + self.changes.iter().map(|change| size(&change.action)).sum::<usize>()
+    }
 }
 
 /// A list whose elements a plan must know.
@@ -126,8 +133,7 @@ impl Writes {
     /// Refuses changes that make the request larger than one mutation may be.
     pub fn add(&mut self, writes: Vec<PartitionWrite>) -> Result<(), Refusal> {
         for write in writes {
-            self.bytes +=
-                write.key.as_bytes().len() + write.changes.iter().map(|change| size(&change.action)).sum::<usize>();
+            self.bytes += write.bytes();
             if self.bytes > MUTATION_BYTES_MAX {
                 let (max, found) = (MUTATION_BYTES_MAX, self.bytes);
                 return Err(Reason::TooMany { what: "bytes of a write", max, found }.into());
@@ -243,9 +249,18 @@ impl Step {
         row: Option<&ClusteringKey>,
     ) -> Result<Vec<CellChange>, Refusal> {
         let mut cells = Vec::new();
-        for assignment in self.assignments().iter().filter(|assignment| assignment.is_static == row.is_none()) {
-            let list = assignment.needs_list().then(|| lists.get(&self.list(key, row, assignment))).flatten();
-            assignment.changes(context, list.map_or(&[], Vec::as_slice), &mut cells)?;
+        let assignments = || self.assignments().iter().filter(|assignment| assignment.is_static == row.is_none());
+        let mut changed: Map<ColumnId, ChangedList> = Map::default();
+        for assignment in assignments().filter(|assignment| assignment.needs_list()) {
+            let read = || ChangedList::new(lists.get(&self.list(key, row, assignment)).cloned().unwrap_or_default());
+            changed.entry(assignment.column).or_insert_with(read);
+        }
+        for assignment in assignments() {
+            let (list, first) = (changed.get_mut(&assignment.column), cells.len());
+            assignment.changes(context, list.as_ref().map_or(&[], |list| &list.elements), &mut cells)?;
+            if let Some(list) = list {
+                list.apply(&cells[first..]);
+            }
         }
         Ok(cells)
     }
@@ -256,7 +271,11 @@ impl Step {
             return Ok(None);
         }
         let value = self.ttl.as_ref().map(|term| term.evaluate(context)).transpose()?;
-        let Some(Datum::Value(value)) = value else { return Ok(self.table.default_ttl) };
+        let value = match value {
+            None | Some(Datum::Unset) => return Ok(self.table.default_ttl),
+            Some(Datum::Value(value)) if !value.is_empty() => value,
+            Some(Datum::Null | Datum::Value(_)) => return Ok(None),
+        };
         match value[..].try_into().map(i32::from_be_bytes) {
             Ok(0) => Ok(None),
             Ok(seconds @ 1..=TTL_SECONDS_MAX) => Ok(Some(Duration::from_secs(seconds.unsigned_abs().into()))),

@@ -166,16 +166,17 @@ fn update<'t>(preparer: &mut Preparer, update: &'t Update<'t>) -> Result<Clauses
     let mut assignments = Vec::with_capacity(update.assignments.len());
     for syntax::Assignment { column, change } in &update.assignments {
         let definition = &table.columns[table.find(column)?];
-        // Changes of different kinds go together, as in `tags = tags + {'a'}, tags = tags - {'b'}`. Each kind stands once,
-        // because each may touch every element.
-        let is_whole = matches!(change, syntax::Change::Set(_)) || !definition.ty.is_multi_cell();
-        let clashes = |other: &&syntax::Assignment| {
-            other.column.text == column.text
-                && (is_whole || std::mem::discriminant(&other.change) == std::mem::discriminant(change))
-        };
-        let is_of_one_part = matches!(change, syntax::Change::SetElement { .. } | syntax::Change::SetField { .. });
-        if !is_of_one_part && update.assignments.iter().filter(clashes).count() > 1 {
-            return Err(twice(column));
+        let others = || update.assignments.iter().filter(|other| other.column.text == column.text);
+        if matches!(change, syntax::Change::Set(_)) && others().count() > 1 {
+            return Err(Refusal::at(column.at, Reason::SetTwice { column: column.to_string() }));
+        }
+        let resizes = |change: &syntax::Change| !matches!(change, syntax::Change::SetElement { .. });
+        if matches!(definition.ty, kula_values::Type::List(_)) && resizes(change) {
+            let (max, found) =
+                (crate::limits::LIST_CHANGES_MAX, others().filter(|other| resizes(&other.change)).count());
+            if found > max {
+                return Err(Refusal::at(column.at, Reason::TooMany { what: "the + and - on one list", max, found }));
+            }
         }
         let assignment = Assignment::of_change(preparer, definition, change);
         assignments.push(assignment.map_err(|refusal| refusal.or_at(column.at))?);

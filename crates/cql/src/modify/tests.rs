@@ -378,7 +378,10 @@ fn a_removal_from_a_list_makes_one_tombstone_for_each_element_however_often_its_
     let kept = Store::default().run(&update("[1]")).rows("people");
     let both = format!("visits + {zeros}, visits = [1] + visits");
     assert_eq!(Store::default().run(&update(&both)).run(&update(&format!("visits - {zeros}"))).rows("people"), kept);
-    assert!(planned(&update("visits - [0], visits = visits - [1]")).is_err());
+    let removals = |count| planned(&update(&vec!["visits - [0]"; count].join(", visits = ")));
+    assert!(
+        removals(crate::limits::LIST_CHANGES_MAX).is_ok() && removals(crate::limits::LIST_CHANGES_MAX + 1).is_err()
+    );
 }
 
 #[test]

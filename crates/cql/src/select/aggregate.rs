@@ -112,6 +112,10 @@ impl Aggregate {
         if self.kind == Kind::Average && total.count > 0 {
             result = result.compute(ArithmeticOperator::Divide, &Number::Integer(total.count.into()), ty)?;
         }
+        if matches!(result, Number::Decimal(_)) {
+            // Cassandra's aggregates start from a zero, so their scale is never negative.
+            result = result.compute(ArithmeticOperator::Add, &Number::Integer(BigInt::ZERO), ty)?;
+        }
         let value: Result<_, Reason> = result.write(ty, "a sum of rows");
         Ok(Some(value?.into()))
     }

@@ -192,6 +192,7 @@ impl Request {
                     Some(syntax::BatchKind::Counter) => WriteKind::Counter,
                 };
                 self.warnings.borrow_mut().extend(client_clock::watch(cluster, self.client.ip(), &writes));
+                self.warnings.borrow_mut().extend(write::size_warning(&writes, kind));
                 write::carry_out(cluster, writes, kind).await.map(|()| QueryResult::Void)
             }
             Plan::Define(plan) => Box::pin(self.define(plan)).await,
@@ -367,6 +368,7 @@ impl Request {
         }
         let writes = writes.finish();
         self.warnings.borrow_mut().extend(client_clock::watch(cluster, self.client.ip(), &writes));
+        self.warnings.borrow_mut().extend(write::size_warning(&writes, kind));
         write::carry_out(cluster, writes, kind).await.map(|()| QueryResult::Void)
     }
 

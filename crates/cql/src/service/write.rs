@@ -9,6 +9,7 @@ use super::{
 use crate::{
     batch_log::{self, BatchError, Cluster as _, Record},
     cells::Element,
+    limits::BATCH_WARNING_BYTES,
     limits::PARTITIONS_AT_ONCE,
     limits::RESULT_BYTES_MAX,
     markers::Datum,
@@ -98,6 +99,20 @@ async fn read_list(cluster: Cluster<'_>, table: &Arc<Table>, list: &ListOf) -> R
         Some(Element { path: id.path.clone(), value: cell.lww.as_ref()?.body.bytes()?.clone() })
     });
     Ok(elements.collect())
+}
+
+/// The warning for a large batch over several partitions, which keeps one coordinator busy for all of them.
+pub fn size_warning(writes: &[PartitionWrite], kind: WriteKind) -> Option<String> {
+    if kind == WriteKind::Simple || writes.len() < 2 {
+        return None;
+    }
+    let bytes: usize = writes.iter().map(PartitionWrite::bytes).sum();
+    (bytes > BATCH_WARNING_BYTES).then(|| {
+        format!(
+            "the batch has a size of {bytes} bytes in {} partitions, above the threshold of {BATCH_WARNING_BYTES}",
+            writes.len()
+        )
+    })
 }
 
 /// Writes the changes of one request. `kind` is `Batch` if they must happen whole or not at all.

@@ -55,3 +55,10 @@ pub(crate) fn takes(wanted: &Type, given: &Type) -> bool {
         _ => false,
     }
 }
+
+/// As `takes`, with the pairs of a number and a point in time that have the same bytes. Functions do not take those.
+pub(super) fn is_assignable(wanted: &Type, given: &Type) -> bool {
+    use Native::{Bigint, Date, Int, Timestamp, Varint};
+    let (Type::Native(to), Type::Native(from)) = (wanted, given) else { return takes(wanted, given) };
+    matches!((to, from), (Timestamp, Bigint) | (Bigint | Varint, Timestamp) | (Date, Int)) || takes(wanted, given)
+}

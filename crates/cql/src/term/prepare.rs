@@ -5,7 +5,7 @@
 
 use super::{
     Context, Label, Node, Term,
-    constant::{fits, natural_type, takes},
+    constant::{fits, is_assignable, natural_type, takes},
 };
 use crate::{
     definitions::Table,
@@ -376,7 +376,10 @@ fn is_literal(term: &syntax::Term) -> bool {
 fn constant_term(constant: &Constant, ty: &Type, label: &Label, at: Offset) -> Result<Term, Refusal> {
     match ty.thawed() {
         // A time may be written as its nanoseconds since midnight.
-        Type::Native(Native::Time) if constant.kind == ConstantKind::Integer => {
+        Type::Native(Native::Time)
+            if constant.kind == ConstantKind::Integer
+                || (constant.kind == ConstantKind::String && constant.text.parse::<u64>().is_ok()) =>
+        {
             let nanos =
                 from_text(&Native::Bigint.into(), &constant.text).and_then(|nanos| check(ty, &nanos).map(|()| nanos));
             let refused = |error| Refusal::at(at, Reason::Value { name: label.to_string(), error });
@@ -415,7 +418,7 @@ fn described(term: &syntax::Term) -> String {
 
 fn fitting(given: Term, wanted: Option<&Type>, term: &syntax::Term) -> Result<Term, Refusal> {
     match wanted {
-        Some(wanted) if !takes(wanted, &given.ty) => Err(mismatch(term, wanted, given.ty)),
+        Some(wanted) if !is_assignable(wanted, &given.ty) => Err(mismatch(term, wanted, given.ty)),
         _ => Ok(given),
     }
 }

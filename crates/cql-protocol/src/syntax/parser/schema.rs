@@ -80,8 +80,8 @@ impl<'a> Parser<'a> {
         self.expect(Symbol::LeftParenthesis)?;
         self.column_or_key(&mut table)?;
         while self.eat(Symbol::Comma) {
-            // A comma may stand behind the last one.
-            if !self.is(Symbol::RightParenthesis) {
+            // Cassandra's grammar allows a comma without a definition behind it.
+            if !self.is(Symbol::RightParenthesis) && !self.is(Symbol::Comma) {
                 self.column_or_key(&mut table)?;
             }
         }

@@ -1,0 +1,99 @@
+//! Warnings for table options that Cassandra refuses. Release 0.1.0 accepted them, so they are no errors.
+
+use super::{
+    excerpt,
+    options::{Entries, Given},
+};
+use crate::syntax::TableOption;
+
+const OF_ANY_STRATEGY: &[&str] = &[
+    "class",
+    "enabled",
+    "min_threshold",
+    "max_threshold",
+    "tombstone_threshold",
+    "tombstone_compaction_interval",
+    "unchecked_tombstone_compaction",
+    "only_purge_repaired_tombstones",
+    "provide_overlapping_tombstones",
+    "log_all",
+];
+const OF_TIERS: &[&str] = &["min_sstable_size", "bucket_low", "bucket_high"];
+const OF_LEVELS: &[&str] = &["sstable_size_in_mb", "fanout_size", "single_sstable_uplevel"];
+const OF_WINDOWS: &[&str] = &[
+    "compaction_window_size",
+    "compaction_window_unit",
+    "timestamp_resolution",
+    "expired_sstable_check_frequency_seconds",
+    "unsafe_aggressive_sstable_expiration",
+];
+const OF_UNIFIED: &[&str] = &[
+    "scaling_parameters",
+    "min_sstable_size",
+    "flush_size_override",
+    "base_shard_count",
+    "target_sstable_size",
+    "sstable_growth",
+    "max_sstables_to_compact",
+    "overlap_inclusion_method",
+];
+const OF_COMPRESSION: &[&str] = &[
+    "class",
+    "enabled",
+    "chunk_length_in_kb",
+    "min_compress_ratio",
+    "compression_level",
+    "lz4_compressor_type",
+    "lz4_high_compressor_level",
+];
+const POSITIVE: &[&str] = &["sstable_size_in_mb", "max_threshold", "base_shard_count", "chunk_length_in_kb"];
+/// Warnings for one option. A map can have any number of unknown entries.
+const WARNINGS_MAX: usize = 8;
+
+pub fn warnings(options: &[TableOption]) -> Vec<String> {
+    let of_option = |TableOption { name, value }: &TableOption| {
+        let given = Given { name: "", value };
+        let problems = match &*name.text {
+            "compaction" => of_compaction(&given.entries().unwrap_or_default()),
+            "compression" => of_compression(&given.entries().unwrap_or_default()),
+            "bloom_filter_fp_chance" if given.parsed::<f64>("").is_ok_and(|chance| chance <= 0.0) => {
+                vec!["a chance of 0".into()]
+            }
+            _ => Vec::new(),
+        };
+        Vec::from_iter(
+            problems
+                .iter()
+                .map(|problem| format!("option {}: {problem} has no effect; Cassandra refuses it", name.text)),
+        )
+    };
+    options.iter().flat_map(of_option).collect()
+}
+
+fn of_compaction(entries: &Entries) -> Vec<String> {
+    let own = match entries.get("class").and_then(|class| class.rsplit('.').next()) {
+        Some("TimeWindowCompactionStrategy") => [OF_TIERS, OF_WINDOWS],
+        Some("LeveledCompactionStrategy") => [OF_TIERS, OF_LEVELS],
+        Some("UnifiedCompactionStrategy") => [OF_UNIFIED, OF_WINDOWS],
+        _ => [OF_TIERS, &[]],
+    };
+    // A window size takes effect with every strategy.
+    let window = if entries.contains_key(OF_WINDOWS[0]) { &OF_WINDOWS[..2] } else { &[] };
+    of_entries(entries, &[OF_ANY_STRATEGY, own[0], own[1], window].concat())
+}
+
+fn of_compression(entries: &Entries) -> Vec<String> {
+    let is_off = entries.get("enabled").is_some_and(|word| word.eq_ignore_ascii_case("false"));
+    of_entries(entries, if is_off { &["enabled"] } else { OF_COMPRESSION })
+}
+
+fn of_entries(entries: &Entries, known: &[&str]) -> Vec<String> {
+    let problem = |(key, value): (&String, &String)| {
+        if !known.contains(&key.as_str()) {
+            return Some(format!("the entry {:?}", excerpt(key)));
+        }
+        let is_wrong = POSITIVE.contains(&key.as_str()) && !value.parse::<i32>().is_ok_and(|number| number > 0);
+        is_wrong.then(|| format!("the value {:?} of {key}", excerpt(value)))
+    };
+    entries.iter().filter_map(problem).take(WARNINGS_MAX).collect()
+}
