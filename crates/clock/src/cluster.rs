@@ -67,6 +67,9 @@ struct Members {
     heard: Map<NodeId, Readings>,
 }
 
+/// Silence after which a member no longer delays the removal of expired values.
+const ABSENT_AFTER: Duration = Duration::from_secs(120);
+
 /// Readings of one member's clock, in microseconds ahead of this process's monotonic clock. `current` is the highest
 /// one of the current period of `READINGS_KEPT`, and `previous` that of the period before.
 #[derive(Clone, Copy)]
@@ -222,7 +225,7 @@ impl Clock for ClusterClock {
     }
 
     /// For a silent member the last heard time counts without extrapolation, because its clock may have been set back
-    /// since.
+    /// since. Absent members do not count while the others are a majority, or one dead node would fill all disks.
     fn lowest(&self) -> Option<Timestamp> {
         if planted(Mutant::OwnClockExpires) {
             return Some(self.own.wall());
@@ -231,6 +234,10 @@ impl Clock for ClusterClock {
         // Right after a start the members are unknown, and there is no result: this machine's clock alone may be wrong.
         let mut others = members.others.as_ref()?.iter().map(|node| members.heard.get(node));
         let own = self.steady.lock().unwrap_or_else(PoisonError::into_inner).at(self.own.mono(), self.own.wall());
+        let present = others.clone().flatten().filter(|heard| self.own.mono().since(heard.heard_at) < ABSENT_AFTER);
+        if 2 * (present.clone().count() + 1) > others.len() + 1 {
+            return Some(present.map(|heard| heard.last).fold(own, Timestamp::min));
+        }
         others.try_fold(own, |lowest, heard| Some(lowest.min(heard?.last)))
     }
 }
@@ -482,8 +489,12 @@ mod tests {
         machine.advance(Duration::from_secs(60));
         clock.heard(node(1), at(NOON + 70 * SECOND));
         assert_eq!(clock.lowest(), Some(at(NOON + 3)));
-        clock.set_members([node(0), node(7)]);
-        assert_eq!(clock.lowest(), None, "a member was never heard");
+        machine.advance(Duration::from_secs(60));
+        assert_eq!(clock.lowest(), Some(at(NOON + 70 * SECOND)), "an absent minority does not count");
+        clock.set_members([node(1), node(7)]);
+        assert_eq!(clock.lowest(), Some(at(NOON + 70 * SECOND)));
+        clock.set_members([node(1), node(7), node(8)]);
+        assert_eq!(clock.lowest(), None, "half of the members were never heard");
     }
 
     // Promise: P14

@@ -12,7 +12,7 @@ pub trait Clock: Send + Sync + 'static {
     fn mono(&self) -> Mono;
     /// Microseconds since the Unix epoch, according to the operating system.
     fn wall(&self) -> Timestamp;
-    /// The lowest time that any member's clock shows, as last heard. `None` until every member was heard. A value that
+    /// The lowest time that a present member's clock shows, as last heard. `None` until most were heard. A value that
     /// expired well before this time has expired for every member.
     fn lowest(&self) -> Option<Timestamp> {
         Some(self.wall())

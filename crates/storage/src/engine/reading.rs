@@ -10,7 +10,7 @@ use super::{
 use crate::{RangePage, StorageError};
 use kula_fault::{Mutant, planted};
 use kula_lattice::{Partition, Slice, SliceLimit, SlicePage};
-use kula_types::{DecoratedKey, Key, TableId, Token};
+use kula_types::{ClusteringKey, DecoratedKey, Key, TableId, Token};
 use std::{ops::Bound, sync::Arc};
 
 /// Result of a read as far as it is possible without waiting for the device.
@@ -161,8 +161,15 @@ pub(super) fn join_sstables<'a>(
     let mut is_newest_next = true;
     while let Some((sstable, others)) = next_sstable(sstables, is_newest_next) {
         if !is_covered(&found.partition, sstable) {
-            match sstable.page(key, &found.covers, limit, may_wait) {
-                Ok(Some(page)) => {
+            let rest = undeleted(found, sstable);
+            match sstable.page(key, rest.as_ref().unwrap_or(&found.covers), limit, may_wait) {
+                Ok(Some(mut page)) => {
+                    if rest.as_ref().is_some_and(|rest| rest.from == page.covers.from) {
+                        page.covers.from = found.covers.from.clone();
+                    }
+                    if rest.is_some_and(|rest| rest.to == page.covers.to) {
+                        page.covers.to = found.covers.to.clone();
+                    }
                     is_newest_next ^= page.covers != found.covers;
                     found.join(page);
                 }
@@ -193,4 +200,20 @@ fn is_covered(found: &Partition, sstable: &Sstable) -> bool {
     }
     let is_below = |floor: Key| sstable.highest_timestamp().is_none_or(|highest| highest < floor.ts());
     !sstable.has_causal() && found.floor.is_some_and(is_below)
+}
+
+/// The slice without its ends that range tombstones have deleted from the SSTable; None if none can have.
+fn undeleted(found: &SlicePage, sstable: &Sstable) -> Option<Slice> {
+    let ranges = &found.partition.ranges;
+    if ranges.is_empty() || sstable.has_causal() {
+        return None;
+    }
+    let starts = || ranges.iter().map(|(start, _)| ClusteringKey(start.clone()));
+    let from = [Bound::Unbounded].into_iter().chain(starts().map(Bound::Included));
+    let to = starts().map(Bound::Excluded).chain([Bound::Unbounded]);
+    let floors = [None].into_iter().chain(ranges.iter().map(|(_, floor)| floor));
+    let spared = from.zip(to).zip(floors).filter(|(_, floor)| floor.map(Key::ts) <= sstable.highest_timestamp());
+    let parts = spared.map(|((from, to), _)| found.covers.common(&Slice { from, to }));
+    let hull = parts.filter(|part| part.contains(&part.start())).reduce(|first, last| Slice { to: last.to, ..first });
+    Some(hull.unwrap_or_else(Slice::void))
 }

@@ -229,6 +229,11 @@ impl OneThread {
         self.shards[usize::from(self.sharding.shard_of(key.token))].shard().read(table, key, &Slice::all())
     }
 
+    pub fn first_page(&self, table: TableId, key: &DecoratedKey, limit: kula_lattice::SliceLimit) -> Partition {
+        let shard = self.shards[usize::from(self.sharding.shard_of(key.token))].shard();
+        shard.read_page(table, key, &Slice::all(), limit).unwrap().partition
+    }
+
     /// The first stored key of a token, by `RepairRequest::ReadStored`.
     pub fn read_stored(&mut self, table: TableId, token: Token) -> RangePage {
         let (after, (reply, answer)) = (DecoratedKey::before(token), Reply::pair());

@@ -236,3 +236,19 @@ fn an_exact_clean_up_leaves_no_single_key_of_another_node_even_before_the_first_
         assert_eq!((stored(&disk, 7).has_values(), stored(&disk, 8).has_values()), (!is_exact, true));
     }
 }
+
+#[test]
+fn the_first_page_of_a_queue_skips_the_rows_that_a_range_delete_covers() {
+    use kula_lattice::{RangeFloors, SliceLimit};
+    use std::ops::Bound::{Excluded, Unbounded};
+    let mut storage = started(&SimDisk::new(1), None, u64::MAX);
+    storage.apply(batch((0..1_000).map(|number| (0, put(number, 1))))).unwrap();
+    storage.flush().unwrap();
+    let mut ranges = RangeFloors::one(Unbounded, Excluded(row(400)), Key::delete_at(at(2)));
+    ranges.cover(Excluded(row(600)), Unbounded, Key::delete_at(at(2)));
+    storage.apply(batch([(0, Partition { ranges, ..Partition::default() })])).unwrap();
+    for (is_reverse, first) in [(false, 400), (true, 591)] {
+        let page = storage.first_page(TABLE, &key(0), SliceLimit { rows: 10, is_reverse, ..SliceLimit::NONE });
+        assert_eq!(Vec::from_iter(page.rows.keys().cloned()), Vec::from_iter((first..first + 10).map(row)));
+    }
+}
