@@ -233,6 +233,8 @@ class Kula:
 
     def _load_tls(self):
         tls = ssl.create_default_context(cafile=os.path.join(self._certs, "ca.crt"))
+        # The cluster's CA may be an intermediate. The flag has a name only since Python 3.10.
+        tls.verify_flags |= getattr(ssl, "VERIFY_X509_PARTIAL_CHAIN", 0x80000)
         own = os.path.join(self._certs, "client")
         if not self._login and os.path.exists(own + ".crt"):
             tls.load_cert_chain(own + ".crt", own + ".key")

@@ -44,6 +44,8 @@ spec:
   replicas: 3
   # No node is ready until all three have founded the cluster.
   podManagementPolicy: Parallel
+  # Peers find a restarted pod only after the DNS cache, usually of 30 s, has dropped its old address.
+  minReadySeconds: 45
   selector:
     matchLabels: {app.kubernetes.io/name: kula}
   template:

@@ -249,6 +249,9 @@ impl Settings {
         let authorities = ca.certificates()?;
         let ends = authorities.iter().filter_map(|der| Certificate::parse(der).ok()).map(|ca| ca.expires);
         let expires = ends.max().map_or(own.expires, |end| end.min(own.expires));
+        // An intermediate that has expired already is on no path, or the check above would have failed.
+        let intermediates = key.cert[1..].iter().filter_map(|der| Certificate::parse(der).ok());
+        let expires = intermediates.map(|ca| ca.expires).filter(|end| *end >= now).fold(expires, SystemTime::min);
 
         let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider());
         let optional = verifier.clone().allow_unauthenticated().build().map_err(|error| ca.unusable(error))?;

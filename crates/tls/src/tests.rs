@@ -255,3 +255,28 @@ fn keys_are_on_the_curve_p256() {
         assert_eq!(certificate::Certificate::parse(&certificate).unwrap().public_key.len(), 65);
     }
 }
+
+#[test]
+fn a_certificate_ends_with_its_intermediate() {
+    use rcgen::{
+        BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose::*, IsCa, KeyPair,
+    };
+    let named = |name: &str, days: u32, is_ca: bool| {
+        let mut params = CertificateParams::new(["n1.example".to_string(), "10.0.0.1".into()]).unwrap();
+        params.distinguished_name.push(DnType::CommonName, name);
+        (params.not_after, params.extended_key_usages) = ((now() + days * DAY).into(), vec![ServerAuth, ClientAuth]);
+        params.is_ca = if is_ca { IsCa::Ca(BasicConstraints::Unconstrained) } else { IsCa::NoCa };
+        params
+    };
+    let [root, middle, key] = [(); 3].map(|()| KeyPair::generate().unwrap());
+    let root = CertifiedIssuer::self_signed(named("root", 900, true), root).unwrap();
+    let middle = CertifiedIssuer::signed_by(named("middle", 2, true), middle, &root).unwrap();
+    let leaf = named("n1", 365, false).signed_by(&key, &middle).unwrap();
+    let certs = Certs::new("intermediate");
+    for (file, pem) in
+        [("ca.crt", root.pem()), ("node.crt", leaf.pem() + &middle.pem()), ("node.key", key.serialize_pem())]
+    {
+        fs::write(certs.of("n1").join(file), pem).unwrap();
+    }
+    assert!((now() + DAY..now() + 3 * DAY).contains(&certs.node("n1").expires()));
+}

@@ -54,6 +54,9 @@ impl S3 {
 fn agent(bucket: &Bucket, timeout: Duration) -> Agent {
     let url = bucket.base_url();
     let roots = if url.scheme() == "https" { rustls_native_certs::load_native_certs().certs } else { Vec::new() };
+    // The container image has no root certificates. An operator's own choice of them is never widened.
+    let is_chosen = ["SSL_CERT_FILE", "SSL_CERT_DIR"].iter().any(|name| std::env::var_os(name).is_some());
+    let roots = if roots.is_empty() && !is_chosen { webpki_root_certs::TLS_SERVER_ROOT_CERTS } else { &roots };
     let roots: Vec<_> = roots.iter().map(|root| Certificate::from_der(root).to_owned()).collect();
     let tls = TlsConfig::builder().unversioned_rustls_crypto_provider(kula_tls::provider());
     let host = url.host_str().unwrap_or_default();
