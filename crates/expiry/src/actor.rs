@@ -1,7 +1,7 @@
-//! The shell of `expiry`: a timer and storage's pages → the count → `GET /v1/expiry`. Nothing to decide.
+//! The shell of `expiry`: requests and storage's pages → the count → `GET /v1/expiry`. Nothing to decide.
 
 use crate::machine::{Machine, NextPage};
-use actix::prelude::{Actor, AsyncContext, Handler, SpawnHandle};
+use actix::prelude::{Actor, AsyncContext, Handler};
 use kula_actor::{Gauge, KulaContext, Lost, MailboxConfig, Message, OnPanic, Reply, Subscriber, child, supervised};
 use kula_extension::{Connected, Extension, Node, RouteError, RouteRequest};
 use kula_storage::{RangePage, ReadRange, StorageError};
@@ -12,8 +12,8 @@ use std::{error::Error, time::Duration};
 /// Added to every node by a line in `crates/node/src/extensions.rs`.
 pub const EXTENSION: Extension = Extension { name: "expiry", connect };
 
-/// From the end of one count to the beginning of the next.
-const COUNT_EVERY: Duration = Duration::from_secs(600);
+/// Age of the last count from which a `GET` begins another. A count reads all data, so none runs unasked.
+const COUNT_AGE_MAX: Duration = Duration::from_secs(600);
 /// Between two pages: with `PAGE_BYTES` at most 5 MiB/s are read, so that requests hardly notice.
 const PAGE_EVERY: Duration = Duration::from_millis(50);
 const PAGE_BYTES: usize = 256 << 10;
@@ -23,8 +23,6 @@ pub struct ExpiryActor {
     node: Node,
     machine: Machine,
     within_hour: Gauge,
-    /// Timer for the start of the next count.
-    next: Option<SpawnHandle>,
 }
 
 /// Storage's answer.
@@ -36,12 +34,8 @@ fn connect(node: &Node) -> Connected {
     let help = "Bytes of values on this node that expire within an hour, as counted last";
     let within_hour = node.registry.gauge("kula_expiry_within_hour_bytes", help, &[]);
     let parts = node.clone();
-    let factory = move || ExpiryActor {
-        node: parts.clone(),
-        machine: Machine::default(),
-        within_hour: within_hour.clone(),
-        next: None,
-    };
+    let factory =
+        move || ExpiryActor { node: parts.clone(), machine: Machine::default(), within_hour: within_hour.clone() };
     let mailbox = MailboxConfig::default();
     let (handle, child) = child(&node.registry, "expiry", mailbox, OnPanic::Restart, node.thread.clone(), factory);
     Connected { child, route: Some(Subscriber::from(&handle)) }
@@ -50,18 +44,11 @@ fn connect(node: &Node) -> Connected {
 impl ExpiryActor {
     /// Begins a count, unless one is under way.
     fn begin(&mut self, ctx: &mut KulaContext<Self>) {
-        let tables: Vec<TableId> = self.node.schema.load().tables().map(|table| table.id).collect();
+        let schema = self.node.schema.load();
+        let tables: Vec<TableId> = schema.tables().map(|table| table.id).collect();
         if let Some(page) = self.machine.begin(self.node.storage.shards.len(), &tables) {
+            self.machine.ignore(schema.tables().filter_map(|table| table.content_type_column()).collect());
             self.read(page, ctx);
-        } else if !self.machine.is_counting() {
-            self.begin_in(COUNT_EVERY, ctx);
-        }
-    }
-
-    fn begin_in(&mut self, span: Duration, ctx: &mut KulaContext<Self>) {
-        let next = ctx.run_later(span, Self::begin);
-        if let Some(earlier) = self.next.replace(next) {
-            ctx.cancel_future(earlier);
         }
     }
 
@@ -78,7 +65,6 @@ impl ExpiryActor {
         drop(self.node.storage.shards[shard].tell(read));
     }
 
-    /// The next count comes in its time.
     fn give_up(&mut self, error: &dyn Error) -> Option<NextPage> {
         slog::warn!(self.node.log, "the count of what expires is given up: {error}"; "event" => "count_failed");
         self.machine.give_up();
@@ -108,10 +94,6 @@ impl ExpiryActor {
 
 impl Actor for ExpiryActor {
     type Context = KulaContext<Self>;
-
-    fn started(&mut self, ctx: &mut Self::Context) {
-        self.begin_in(PAGE_EVERY, ctx);
-    }
 }
 
 supervised!(ExpiryActor);
@@ -132,7 +114,6 @@ impl Handler<PageRead> for ExpiryActor {
             None => {
                 let bytes: u64 = self.machine.last().tables.values().map(|expiring| expiring.within_hour.bytes).sum();
                 self.within_hour.set(i64::try_from(bytes).unwrap_or(i64::MAX));
-                self.begin_in(COUNT_EVERY, ctx);
             }
         }
     }
@@ -147,7 +128,9 @@ impl Handler<RouteRequest> for ExpiryActor {
         if !query.is_empty() {
             return reply.send(Err(RouteError::Query { accepts: "expiry takes no parameters".into() }));
         }
-        if is_command {
+        let is_stale =
+            self.machine.last().at.is_none_or(|at| at.saturating_add(COUNT_AGE_MAX) < self.node.clock.wall());
+        if is_command || is_stale {
             self.begin(ctx);
         }
         reply.send(Ok(self.shown()));

@@ -1,10 +1,10 @@
 //! The count of what expires soon. Pure: it says which page to read next, and counts what the page shows.
 
 use kula_storage::RangePage;
-use kula_types::{ClusteringKey, DecoratedKey, TableId, Timestamp, Token};
+use kula_types::{ClusteringKey, ColumnId, DecoratedKey, TableId, Timestamp, Token};
 use serde::Serialize;
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     time::Duration,
 };
 
@@ -46,6 +46,7 @@ pub struct Count {
 pub struct Machine {
     last: Count,
     running: Option<Running>,
+    ignored: BTreeSet<ColumnId>,
 }
 
 #[derive(Clone, Debug)]
@@ -59,6 +60,11 @@ impl Machine {
     /// The last whole count.
     pub fn last(&self) -> &Count {
         &self.last
+    }
+
+    /// Leaves out columns that only describe another cell's value, such as its content type.
+    pub fn ignore(&mut self, columns: BTreeSet<ColumnId>) {
+        self.ignored = columns;
     }
 
     pub fn is_counting(&self) -> bool {
@@ -93,7 +99,8 @@ impl Machine {
         for (_, partition) in &page.rows {
             let view = partition.view(now, None);
             let statics = view.statics.cells.iter().filter(|_| has_new_statics);
-            for cell in view.rows.iter().flat_map(|(_, row)| &row.cells).chain(statics).map(|(_, cell)| cell) {
+            let cells = view.rows.iter().flat_map(|(_, row)| &row.cells).chain(statics);
+            for (_, cell) in cells.filter(|(id, _)| !self.ignored.contains(&id.column)) {
                 let register = cell.lww.iter().map(|lww| (lww.exp, lww.body.len()));
                 let siblings = cell.siblings.iter().map(|sibling| (sibling.exp, sibling.body.len()));
                 for (expires, bytes) in register.chain(siblings) {

@@ -20,5 +20,7 @@ fn each_node_counts_its_own_copies_and_counts_again_after_a_crash() {
     nodes.kill(2);
     nodes.restart(2);
     nodes.run(Duration::from_secs(3));
+    assert!(nodes.get(2, "expiry", &[]).unwrap()["counted"].is_null(), "no count runs unasked");
+    nodes.run(Duration::from_secs(3));
     assert_eq!(counted(&mut nodes, 2), (Some(1), Some(1)));
 }
