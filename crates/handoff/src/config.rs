@@ -7,8 +7,10 @@ use serde::{Deserialize, Serialize};
 #[serde(default, deny_unknown_fields)]
 pub struct HandoffConfig {
     /// Bytes of hints kept for one target; further hints are refused and counted. 0 keeps none.
+    #[serde(deserialize_with = "kula_types::size::deserialize")]
     pub max_bytes: u64,
     /// Bytes per second sent to one target, which also serves clients while it catches up. At least 64 KiB.
+    #[serde(deserialize_with = "kula_types::size::deserialize")]
     pub rate: u64,
 }
 

@@ -15,6 +15,7 @@ mod cluster;
 mod commands;
 mod credentials;
 mod exit;
+mod input;
 mod next;
 mod print;
 mod proxy;

@@ -133,7 +133,7 @@ pub fn after(failure: &Failure, asked: &Invocation<'_>) -> Option<String> {
         Failure::Cluster(error) => error.next(),
         Failure::Cql(failure) => failure.next?.into(),
         Failure::Transfer(error) => transfer::next(error),
-        Failure::UnknownFormat { .. } => "say it: --format jsonl, csv or deb822".into(),
+        Failure::UnknownFormat { .. } => "say it: --format jsonl, json, csv, cqlsh or deb822".into(),
         Failure::Recording(error) => error.next().into(),
         Failure::Scenario(error) => next_of_scenario(error),
         Failure::Output(_) => "look at what it goes to: df -h".into(),

@@ -19,16 +19,20 @@ const WITH_DATA: &[&str] = &["lost"];
 
 /// Creates the added actors and their supervisor. An added actor that panics restarts, after longer and longer pauses,
 /// and never ends the node.
-pub(crate) fn connect(node: &Node) -> (Routes, ChildSpec) {
+pub(crate) fn connect(node: &Node, off: &[String]) -> (Routes, ChildSpec) {
     let (added, nursery) = Nursery::new("added", EXTENSIONS.len(), Backoff::default(), log_of(node, "added"));
     let mut routes = Vec::new();
-    for extension in EXTENSIONS {
+    for extension in EXTENSIONS.iter().filter(|extension| !off.iter().any(|name| name == extension.name)) {
         let connected = (extension.connect)(&Node { log: log_of(node, extension.name), ..node.clone() });
         let started = added.start(connected.child);
         assert!(started.is_ok(), "the nursery takes as many actors as there are extensions");
         routes.extend(connected.route.map(|route| (extension.name, route)));
     }
     (Routes::new(routes).with_data(WITH_DATA), nursery.into_spec())
+}
+
+pub(crate) fn exists(name: &str) -> bool {
+    EXTENSIONS.iter().any(|extension| extension.name == name)
 }
 
 fn log_of(node: &Node, actor: &'static str) -> Logger {

@@ -100,7 +100,9 @@ impl StartError {
                 Some(key) => format!("kula config explain {}: what it takes", key.name),
                 None => "kula config show: every key and its value".into(),
             },
-            StartError::ConfigFile { .. } => "check the path after --config, and that this user may read it".into(),
+            StartError::ConfigFile { .. } => {
+                "check the path after --config, and that this user may read it as UTF-8 text".into()
+            }
             StartError::Insecure { node, has_tls, has_roles, .. } => {
                 let tls = format!(
                     "kula cert init; kula cert issue node {node} --host HOST; start with --certs kula-certs/nodes/{node}; "

@@ -126,7 +126,7 @@ pub async fn assemble(
     let backups = layers::backup(&mut base, operator.clone(), store);
     let services = Services { replication, operator, access };
     let cql_port = cql(&mut base, config, options.cql_connections, &cluster, &services).await?;
-    let routes = extensions(&mut base, &cluster, &services);
+    let routes = extensions(&mut base, &cluster, &services, &config.actors.off);
 
     let (clock, registry) = (base.clock.clone(), base.registry.clone());
     let (supervisor, threads) = base.into_tree(config.actors.coordinator.restart);
@@ -333,7 +333,7 @@ async fn cql(
 }
 
 /// Creates the added actors. Returns their routes.
-fn extensions(base: &mut Base, cluster: &Cluster, services: &Services) -> Routes {
+fn extensions(base: &mut Base, cluster: &Cluster, services: &Services, off: &[String]) -> Routes {
     let node = Node {
         id: cluster.me,
         name: cluster.name.clone(),
@@ -350,7 +350,7 @@ fn extensions(base: &mut Base, cluster: &Cluster, services: &Services) -> Routes
         keys: services.replication.keys.clone(),
         operator: services.operator.clone(),
     };
-    let (routes, added) = extensions::connect(&node);
+    let (routes, added) = extensions::connect(&node, off);
     base.add([added]);
     routes
 }

@@ -12,6 +12,7 @@
 //! ```
 
 mod digest;
+mod encoding;
 mod error;
 mod export;
 mod files;
@@ -31,9 +32,10 @@ mod typed;
 mod verify;
 
 pub use digest::Digest;
+pub use encoding::decoded;
 pub use error::TransferError;
 pub use export::{Export, Exported};
-pub use format::{Format, ReadError, Reader, Record, Sibling, Stored, Unrepresentable, Writer, shortened};
+pub use format::{Dialect, Format, ReadError, Reader, Record, Sibling, Stored, Unrepresentable, Writer, shortened};
 pub use http::{Http, NodeClient, RequestError, Response};
 pub use import::{Import, Imported, Importing, Source, Stop, Totals};
 pub use ledger::Comparison;
@@ -41,6 +43,6 @@ pub use nodes::{Node, Nodes, members};
 pub use observer::{Notice, Observer, Progress};
 pub use output::Output;
 pub use retries::RetryCounts;
-pub use rows::{Columns, Defined, define_columns};
+pub use rows::{Columns, Defined, define_columns, define_columns_skipping};
 pub use table::{Table, TableName};
 pub use verify::{ReadBack, judge};

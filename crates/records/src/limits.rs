@@ -11,6 +11,9 @@ pub const RECORD_BYTES_MAX: usize = 12 << 20;
 /// Package indexes have about 60.
 pub const FIELDS_MAX: usize = 1_024;
 
+/// Rows above the header of a csv. Reports have a title and a few remarks.
+pub const TITLE_ROWS_MAX: usize = 32;
+
 /// Length in bytes from which a text is written in base64 if its escapes take more room than that.
 pub const TEXT_BYTES_MAX: usize = 1 << 20;
 const _: () = assert!(RECORD_BYTES_MAX > VALUE_BYTES_MAX / 3 * 4 + KEY_BYTES_MAX);

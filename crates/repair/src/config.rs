@@ -11,6 +11,7 @@ pub struct RepairConfig {
     #[serde(with = "kula_types::span")]
     pub interval: Duration,
     /// Bytes a second that all comparisons together read on this node, as they are in memory. At least 1 MiB.
+    #[serde(deserialize_with = "kula_types::size::deserialize")]
     pub budget: u64,
     /// Time from one round of the seal to the next, and the age of its horizon: a second to 30 days. None: this node neither leads
     /// rounds nor takes part in them.

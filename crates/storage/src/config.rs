@@ -12,16 +12,20 @@ pub struct StorageConfig {
     /// The number is fixed when the data directory is made, and another one is an error later.
     pub shards: Option<u16>,
     /// Bytes of the memtables of all shards together.
+    #[serde(deserialize_with = "kula_types::size::deserialize")]
     pub memtable_heap: u64,
     /// Fraction of `memtable_heap` at which flushes start (`limits::MEMTABLE_CLEANUP_THRESHOLD_DEFAULT`).
     pub memtable_cleanup_threshold: f64,
     /// Bytes of the commit log on disk.
+    #[serde(deserialize_with = "kula_types::size::deserialize")]
     pub commitlog_total: u64,
     /// Bytes of one segment of the commit log.
+    #[serde(deserialize_with = "kula_types::size::deserialize")]
     pub commitlog_segment: u64,
     pub sync: SyncMode,
     pub compression: Compression,
     /// Bytes of memory for blocks, indexes and filters of SSTables, for all shards together.
+    #[serde(deserialize_with = "kula_types::size::deserialize")]
     pub cache: u64,
     /// Free disk space below which values are refused, so that deletes, flushes and merges still have room.
     pub reserve: Reserve,
@@ -95,7 +99,7 @@ impl TryFrom<ReserveForm> for Reserve {
                 let reserve = match text.strip_suffix('%') {
                     Some(percent) => percent.trim().parse().ok().map(Reserve::Percent),
                     // As an environment variable gives it.
-                    None => text.parse().ok().map(Reserve::Bytes),
+                    None => kula_types::size::parse(&text).map(Reserve::Bytes),
                 };
                 reserve.ok_or("a reserve is a share such as \"5%\", or a number of bytes")
             }

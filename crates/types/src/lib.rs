@@ -14,6 +14,7 @@ mod map;
 mod name;
 mod overload;
 mod seal;
+pub mod size;
 pub mod span;
 mod table_settings;
 mod time;

@@ -13,11 +13,11 @@ use std::{
     process::{Command, Output, Stdio},
 };
 
-fn cql(node: &Client) -> Blocking {
+pub fn cql(node: &Client) -> Blocking {
     Blocking::connect(&format!("{}:9042", node.address), Config { timeout: HANG, ..Config::default() }).unwrap()
 }
 
-fn said(output: &Output) -> String {
+pub fn said(output: &Output) -> String {
     [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes).into_owned()).concat()
 }
 

@@ -1,7 +1,7 @@
 //! The words of `kula import` and `kula export`.
 
 use clap::{Args, ValueEnum};
-use kula_records::Format;
+use kula_records::{Dialect, Format};
 use std::path::PathBuf;
 
 /// How a file holds its records
@@ -21,6 +21,34 @@ impl From<FormatName> for Format {
             FormatName::Jsonl => Format::Jsonl,
             FormatName::Csv => Format::Csv,
             FormatName::Deb822 => Format::Deb822,
+        }
+    }
+}
+
+/// How a file to import holds its records
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub enum InputFormat {
+    /// One JSON object a line
+    Jsonl,
+    /// An array of JSON objects
+    Json,
+    /// A line of column names, then a line a record; separated by commas, tabs, semicolons or bars
+    #[value(alias = "tsv")]
+    Csv,
+    /// The output of cqlsh's COPY TO
+    Cqlsh,
+    /// Stanzas of `Field: value`, as Debian's package index has them
+    Deb822,
+}
+
+impl From<InputFormat> for (Format, Dialect) {
+    fn from(name: InputFormat) -> Self {
+        match name {
+            InputFormat::Jsonl => (Format::Jsonl, Dialect::Plain),
+            InputFormat::Json => (Format::Jsonl, Dialect::Json),
+            InputFormat::Csv => (Format::Csv, Dialect::Plain),
+            InputFormat::Cqlsh => (Format::Csv, Dialect::Cqlsh),
+            InputFormat::Deb822 => (Format::Deb822, Dialect::Plain),
         }
     }
 }
@@ -54,7 +82,7 @@ pub struct Import {
     pub table: Option<String>,
     /// How the file holds its records [default: what its name ends in]
     #[arg(long, value_name = "FORMAT")]
-    pub format: Option<FormatName>,
+    pub format: Option<InputFormat>,
     /// The field that holds the key [default: a field _key that comes first, as kula export writes it]
     #[arg(long, value_name = "FIELD")]
     pub key: Option<String>,

@@ -29,7 +29,7 @@ pub use bench::{
 pub use cert::{CERTS, Cert, CertCommand, Holder, RotationStep};
 pub use cluster::{Cluster, ClusterCommand, DIRECTORY};
 pub use cql::Cql;
-pub use import::{Export, FormatName, Import};
+pub use import::{Export, Import};
 pub use load::{BenchLoad, LoadOperation, LoadProtocol};
 pub use log::Log;
 pub use plan::Plan;

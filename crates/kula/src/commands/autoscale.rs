@@ -5,7 +5,7 @@ use crate::{
     client::{Client, Failure},
     commands::node,
     exit::Verdict,
-    print,
+    input, print,
 };
 use anyhow::Context;
 use kula_node::{
@@ -13,7 +13,7 @@ use kula_node::{
     config::load,
 };
 use serde_json::Value;
-use std::{io::Read, path::Path};
+use std::path::Path;
 
 const PATH: &str = "/v1/autoscale";
 
@@ -93,12 +93,11 @@ fn line(Decided { minute, nodes, change, reason }: &Decided) -> String {
 
 fn read(trace: &Path) -> Result<String, Failure> {
     if trace == Path::new("-") {
-        let mut text = String::new();
-        std::io::stdin().read_to_string(&mut text).context("standard input cannot be read as text")?;
-        return Ok(text);
+        return Ok(
+            input::text(std::io::stdin(), input::TRACE_BYTES_MAX).context("standard input cannot be read as text")?
+        );
     }
-    #[allow(clippy::disallowed_methods, reason = "the user's own file")]
-    let text = std::fs::read_to_string(trace);
+    let text = input::open(trace).and_then(|file| input::text(file, input::TRACE_BYTES_MAX));
     Ok(text.with_context(|| format!("{} cannot be read as text", trace.display()))?)
 }
 

@@ -4,6 +4,7 @@ use crate::{
     cli::{self, Global, Launched},
     client::Failure,
     exit::Verdict,
+    input,
 };
 use kula_node::{StartError, StartOptions, config::Layers};
 use rustix::process::{Signal, set_parent_process_death_signal};
@@ -54,8 +55,7 @@ pub fn layers(file: Option<&Path>, flags: Vec<(String, String)>) -> Result<Layer
     let file = match file {
         None => None,
         Some(path) => {
-            #[allow(clippy::disallowed_methods, reason = "the user's own configuration file")]
-            let text = std::fs::read_to_string(path);
+            let text = input::open(path).and_then(|file| input::text(file, input::CONFIG_BYTES_MAX));
             let name = path.display().to_string();
             Some((name.clone(), text.map_err(|error| StartError::ConfigFile { name, why: error.to_string() })?))
         }

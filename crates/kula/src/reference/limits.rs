@@ -33,7 +33,12 @@ fn data() -> Vec<Limit> {
         ("Siblings of a key; a further put must replace one", count(types::SIBLINGS_MAX)),
         ("Total size of two or more siblings; a further put must replace one", bytes(types::SIBLING_BYTES_MAX)),
         ("Increments of one counter while no quorum is up to consolidate them", count(lattice::ENTRIES_MAX)),
-        ("Lead of a client's timestamp over the cluster's time", time(kula_clock::limits::CLIENT_AHEAD_MAX)),
+        (
+            "Lead of a client's timestamp over the cluster's time, outside CQL",
+            time(kula_clock::limits::CLIENT_AHEAD_MAX),
+        ),
+        ("Configuration file", bytes(crate::input::CONFIG_BYTES_MAX)),
+        ("Assignments with `+` or `-` to one list in a CQL statement", count(cql::LIST_CHANGES_MAX)),
         ("Timeout of a read or write", time(coordinator::DEADLINE_MAX)),
     ]
 }

@@ -14,7 +14,7 @@ the file.
 | Environment | `KULA_NODE_RACK=b`: the name in upper case, with `_` for each dot |
 | TOML file, given with `--config` | `rack = \"b\"` in the section `[node]` |
 
-Lists are arrays in the file and separated by commas elsewhere. `kula config check` validates the settings, and
+Bytes may have a unit, as in `\"256MiB\"`. Lists are arrays in the file and separated by commas elsewhere. `kula config check` validates the settings, and
 `kula config show --origin` prints each value with its source. The [glossary](../glossary.md) explains Kula's terms.
 ";
 

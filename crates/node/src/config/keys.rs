@@ -111,11 +111,7 @@ pub const KEYS: &[Key] = &[
     number("hints.rate", "16777216", "Bytes of hints a second delivered to one node."),
     text("repair.interval", "10m", "How often each pair of owners compares all that it shares: 1s to 720h."),
     number("repair.budget", "33554432", "Bytes a second that comparisons read on this node, at least 1 MiB."),
-    text(
-        "repair.seal_every",
-        "1h",
-        "How often a round lets old tombstones go; clients' own timestamps must be younger. off, or 1s to 720h.",
-    ),
+    text("repair.seal_every", "1h", "How often a round lets old tombstones go. off, or 1s to 720h."),
     number("storage.shards", "", "Storage shards; as many as node.threads; fixed when the directory is made."),
     number("storage.memtable_heap", "268435456", "Bytes of memory that the memtables of all shards may take together."),
     number(
@@ -153,6 +149,7 @@ pub const KEYS: &[Key] = &[
         "10%",
         "Share of the reads that may ask one more owner because an answer takes long: 0% to 100%.",
     ),
+    list("actors.off", "", "Added actors that this node does not start, such as expiry or lost."),
     number("actors.coordinator.instances", "", "Coordinators; as many as node.threads."),
     number("actors.coordinator.mailbox", "1024", "Messages a coordinator's mailbox holds before it sheds."),
     number("actors.coordinator.restart.max", "5", "Restarts within the window before the node gives up."),

@@ -178,9 +178,10 @@ fn at_line(name: &str, text: &str, error: &toml::de::Error) -> ConfigError {
         text.get(start..span.end.min(line_start + line.len())).map_or(1, |marked| marked.chars().count().max(1));
     let gutter = " ".repeat(line_number.to_string().len());
     let caret = format!("{}{}", " ".repeat(column), "^".repeat(width));
+    let (line, caret) = (excerpt(line), excerpt(&caret));
     let shown = format!("{gutter} |\n{line_number} | {line}\n{gutter} | {caret}");
     let at = format!("{name}, line {line_number}");
-    let message = plain(error.message());
+    let message = excerpt(&plain(error.message()));
     match message.strip_prefix("unknown field `").and_then(|rest| rest.split('`').next()) {
         Some(field) => {
             let section = section_at(text, start);
@@ -190,6 +191,11 @@ fn at_line(name: &str, text: &str, error: &toml::de::Error) -> ConfigError {
         }
         None => ConfigError::Value { at, shown, why: message },
     }
+}
+
+/// The beginning of a text from the file, whose lines may have any length.
+fn excerpt(text: &str) -> String {
+    text.chars().take(240).collect()
 }
 
 /// The `[section]` that contains a position in the file.
@@ -239,6 +245,9 @@ fn set(table: &mut toml::Table, key: &keys::Key, text: &str, at: &str) -> Result
         }
         keys::Kind::Number => match text.parse::<i64>() {
             Ok(whole) => toml::Value::Integer(whole),
+            Err(_) if text.ends_with(char::is_alphabetic) && kula_types::size::parse(text).is_some() => {
+                toml::Value::String(text.into())
+            }
             Err(_) => toml::Value::Float(text.parse().map_err(|_| refuse("a number"))?),
         },
     };

@@ -83,6 +83,8 @@ pub struct JoinSection {
 #[serde(deny_unknown_fields, default)]
 pub struct ActorsSection {
     pub coordinator: ActorConfig,
+    /// Names of the added actors that are not started.
+    pub off: Vec<String>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -271,6 +273,9 @@ impl Config {
         }
         if let Some(seed) = self.join.seeds.iter().find(|seed| !is_seed(seed)) {
             return out("join.seeds", seed, "a list of host:port");
+        }
+        if let Some(name) = self.actors.off.iter().find(|name| !crate::extensions::exists(name)) {
+            return out("actors.off", &name.escape_debug(), "a list of added actors, such as expiry");
         }
         let of_section = |why: String| ConfigError::Value { at: "the configuration".into(), shown: String::new(), why };
         self.gossip.check().map_err(|error| of_section(error.to_string()))?;

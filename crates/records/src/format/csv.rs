@@ -5,26 +5,29 @@
 //! memory.
 
 use super::{
-    ReadError, Record,
-    limits::FIELDS_MAX,
-    lines::Next,
-    record_source::{RecordSource, too_large},
+    Dialect, ReadError, Record,
+    csv_row::{Cell, Row, Syntax},
+    formula,
+    limits::{FIELDS_MAX, TITLE_ROWS_MAX},
+    record_source::RecordSource,
     value::{self, Field, Unrepresentable, shortened},
 };
+use crate::rows::column_name;
 use kula_types::{Map, Set};
 use std::io::BufRead;
 
-/// A cell; None if it is empty and has no quotes.
-type Cell = Option<String>;
-
 /// The columns' names. A column without a name, such as the row numbers of pandas and R, is named after its position. A
 /// second column with the same name is called `name.1`, as in pandas and R.
+#[derive(Default)]
 pub struct Header {
     names: Vec<String>,
     /// Number of columns up to the last one with a name in the file.
     named: usize,
-    /// Remarks about names that were invented.
+    /// Remarks about names that were invented, and about doubtful rows.
     notes: Vec<String>,
+    syntax: Syntax,
+    /// The first record of a file without a header.
+    unread: Option<Row>,
 }
 
 /// The record of the next row. The first row of a file becomes its header.
@@ -39,7 +42,7 @@ pub fn next<R: BufRead>(
             None => return Ok(None),
         },
     };
-    let Some((line, cells)) = row(source)? else { return Ok(None) };
+    let Some(Row { line, cells, .. }) = header.next_row(source)? else { return Ok(None) };
     // Commas at the end of a line only add empty cells.
     let filled = cells.iter().rposition(Option::is_some).map_or(0, |last| last + 1);
     if cells.len() < header.named || filled > header.names.len() {
@@ -55,34 +58,6 @@ pub fn next<R: BufRead>(
     })
 }
 
-/// The next non-empty row, and the line on which it begins.
-fn row<R: BufRead>(source: &mut RecordSource<R>) -> Result<Option<(u64, Vec<Cell>)>, ReadError> {
-    loop {
-        let began = source.number() + 1;
-        let malformed = |what: &str| ReadError::Malformed { line: began, what: what.into() };
-        let mut row = Row::default();
-        let (mut next, mut from) = (source.first_line()?, 0);
-        loop {
-            match next {
-                Next::End if from == 0 => return Ok(None),
-                Next::End => return Err(malformed("a quote that is opened here never closes")),
-                Next::TooLong => return Err(too_large(began, "the row")),
-                Next::Line => {}
-            }
-            row.take(&source.text()[from..]).map_err(malformed)?;
-            if row.at != At::Quoted {
-                break;
-            }
-            from = source.text().len();
-            next = source.next_line()?;
-        }
-        let cells = row.end().map_err(malformed)?;
-        if cells.iter().any(Option::is_some) || cells.len() > 1 {
-            return Ok(Some((began, cells)));
-        }
-    }
-}
-
 impl Header {
     /// Reads the header; None if the file is empty. An invalid header is an error of the whole file, because the cells
     /// have no meaning without names.
@@ -96,9 +71,47 @@ impl Header {
             }
             other => other,
         };
-        let Some((line, cells)) = row(source).map_err(unusable)? else { return Ok(None) };
-        let header = Header::new(cells);
+        let Some(first) = Row::read(source, None).map_err(unusable)? else { return Ok(None) };
+        let columns = &source.columns;
+        let is_column = |cell: &&str| columns.contains(&cell.to_string()) || columns.contains(&column_name(cell));
+        let is_header = 2 * first.filled().filter(is_column).count() >= first.cells.len();
+        if source.dialect == Dialect::Cqlsh && !columns.is_empty() && !is_header {
+            let header = Header::new(columns.iter().cloned().map(Some).collect());
+            return Ok(Some(Header { syntax: first.syntax, unread: Some(first), ..header }));
+        }
+        let title = first.line;
+        let Row { line, cells, syntax, .. } = below_titles(source, first)?;
+        let mut header = Header { syntax, ..Header::new(cells) };
+        if syntax.is_padded {
+            header
+                .notes
+                .push("the header has spaces behind its delimiters, so those around cells are not stored".into());
+        }
+        if line > title {
+            header.notes.push(format!("the header is in line {line}; the lines above it are not imported"));
+        }
         if source.is_of_rows { Ok(Some(header)) } else { header.with_key(source.key(), line).map(Some) }
+    }
+
+    fn next_row<R: BufRead>(&mut self, source: &mut RecordSource<R>) -> Result<Option<Row>, ReadError> {
+        if self.unread.is_some() {
+            return Ok(self.unread.take());
+        }
+        while let Some(row) = Row::read(source, Some(self.syntax))? {
+            // A line of spaces is a value only if the file has a single column.
+            if row.cells.len() < self.named && row.filled().all(|text| text.trim().is_empty()) {
+                continue;
+            }
+            let repeats =
+                row.filled().eq(&self.names).then_some("the header stands here again, and is read as a record");
+            if let Some(remark) =
+                row.remark.or(repeats).filter(|new| !self.notes.iter().any(|note| note.ends_with(new)))
+            {
+                self.notes.push(format!("line {}: {remark}", row.line));
+            }
+            return Ok(Some(row));
+        }
+        Ok(None)
     }
 
     /// Remarks about columns whose names were invented.
@@ -109,7 +122,7 @@ impl Header {
     fn new(cells: Vec<Cell>) -> Self {
         let given: Vec<String> = cells.into_iter().map(Option::unwrap_or_default).collect();
         let mut taken: Set<String> = given.iter().cloned().collect();
-        let mut header = Header { names: Vec::new(), named: 0, notes: Vec::new() };
+        let mut header = Header::default();
         for (index, name) in given.into_iter().enumerate() {
             let number = index + 1;
             if !name.is_empty() {
@@ -143,75 +156,31 @@ impl Header {
     }
 }
 
-/// The position of the next byte in a row.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum At {
-    /// At the beginning of a cell.
-    #[default]
-    Start,
-    Plain,
-    Quoted,
-    /// After a quote in a quoted cell: the end of the cell, or the first of two quotes.
-    Quote,
-    /// After a carriage return outside quotes.
-    Return,
-    /// After the end of the row.
-    Over,
-}
-
-/// The part of a row that was read so far.
-#[derive(Default)]
-struct Row {
-    at: At,
-    cells: Vec<Cell>,
-    cell: Vec<u8>,
-    /// The cell has quotes.
-    is_quoted: bool,
-}
-
-impl Row {
-    fn take(&mut self, line: &[u8]) -> Result<(), &'static str> {
-        for &byte in line {
-            self.at = match (self.at, byte) {
-                (At::Quoted, b'"') => At::Quote,
-                (At::Quoted, _) | (At::Plain, b'"') => self.push(byte, self.at),
-                (At::Quote, b'"') => self.push(byte, At::Quoted),
-                (At::Start, b'"') => {
-                    self.is_quoted = true;
-                    At::Quoted
-                }
-                (At::Start | At::Plain | At::Quote, b',') => {
-                    self.close()?;
-                    At::Start
-                }
-                (_, b'\n') => At::Over,
-                (At::Start | At::Plain | At::Quote, b'\r') => At::Return,
-                (At::Start | At::Plain, _) => self.push(byte, At::Plain),
-                (At::Quote, _) => return Err("characters behind a closing quote"),
-                (At::Return | At::Over, _) => return Err("a carriage return outside of quotes"),
-            };
+/// The header. Rows of one cell that is neither the key nor a column are titles, if a row with such a name follows.
+fn below_titles<R: BufRead>(source: &mut RecordSource<R>, first: Row) -> Result<Row, ReadError> {
+    let key = (!source.is_of_rows).then(|| source.key().unwrap_or(value::KEY));
+    let known: Set<String> = source.columns.iter().map(String::as_str).chain(key).map(column_name).collect();
+    let is_header = |row: &Row| row.filled().any(|name| known.contains(&column_name(name.trim())));
+    if known.is_empty() || is_header(&first) || first.filled().count() > 1 {
+        return Ok(first);
+    }
+    for _ in 0..TITLE_ROWS_MAX {
+        match Row::read(source, None) {
+            Ok(Some(row)) if row.filled().count() == 1 => {}
+            Ok(Some(row)) if is_header(&row) => return Ok(row),
+            _ => break,
         }
-        Ok(())
     }
-
-    fn push(&mut self, byte: u8, at: At) -> At {
-        self.cell.push(byte);
-        at
-    }
-
-    fn close(&mut self) -> Result<(), &'static str> {
-        let text = String::from_utf8(std::mem::take(&mut self.cell)).map_err(|_| "it is not UTF-8")?;
-        let is_there = std::mem::take(&mut self.is_quoted) || !text.is_empty();
-        self.cells.push(is_there.then_some(text));
-        if self.cells.len() > FIELDS_MAX { Err("more than 1024 cells") } else { Ok(()) }
-    }
-
-    fn end(mut self) -> Result<Vec<Cell>, &'static str> {
-        self.close()?;
-        Ok(self.cells)
-    }
+    let names = Vec::from_iter(first.filled().map(String::from));
+    Err(match source.is_of_rows {
+        true => {
+            let what =
+                format!("the header {} names no column; commas, tabs, ; or | separate names", shortened(&names[0]));
+            ReadError::Header { line: first.line, what }
+        }
+        false => value::no_key_column(first.line, source.key(), &names),
+    })
 }
-const _: () = assert!(FIELDS_MAX == 1_024);
 
 /// The columns of a table, in the order in which they were first seen.
 #[derive(Debug, Default)]
@@ -239,8 +208,10 @@ impl Columns {
     }
 
     pub fn write_head(&self, out: &mut Vec<u8>) {
+        // The reader takes its delimiter and padding from the header.
+        let could_mislead = |name: &str| name.starts_with(' ') || name.contains(['\t', ';', '|']);
         if !self.names.is_empty() {
-            write_row(self.names.iter().map(|name| Some(name.as_str())), out);
+            write_row(self.names.iter().map(|name| Some(name.as_str())), could_mislead, out);
         }
     }
 
@@ -252,20 +223,26 @@ impl Columns {
             let index = self.indices.get(&*field.name).ok_or_else(|| Unrepresentable::Name(shortened(&field.name)))?;
             cells[*index] = Some(&field.text);
         }
-        write_row(cells.into_iter(), out);
+        write_row(cells.into_iter(), |_| false, out);
         Ok(())
     }
 }
 
-fn write_row<'a>(cells: impl Iterator<Item = Option<&'a str>>, out: &mut Vec<u8>) {
+fn write_row<'a>(cells: impl Iterator<Item = Option<&'a str>>, needs_quotes: fn(&str) -> bool, out: &mut Vec<u8>) {
     for (index, cell) in cells.enumerate() {
         if index > 0 {
             out.push(b',');
         }
         match cell {
             None => {}
-            Some(text) if text.is_empty() || text.contains(['"', ',', '\n', '\r']) => {
+            Some(text)
+                if text.is_empty()
+                    || text.contains(['"', ',', '\n', '\r'])
+                    || needs_quotes(text)
+                    || formula::needs_mark(text) =>
+            {
                 out.push(b'"');
+                out.extend(formula::needs_mark(text).then_some(b'\''));
                 out.extend_from_slice(text.replace('"', "\"\"").as_bytes());
                 out.push(b'"');
             }

@@ -43,7 +43,7 @@ pub fn next<R: BufRead>(source: &mut RecordSource<R>) -> Result<Option<Record>, 
 }
 
 /// The record of a row, in which no member has a meaning of its own.
-fn row(text: &str, line: u64) -> Result<Record, ReadError> {
+pub(super) fn row(text: &str, line: u64) -> Result<Record, ReadError> {
     value::walk(text, |_, _| {}).map_err(|error| ReadError::Malformed { line, what: complaint(&error) })?;
     Ok(Record::new(line, Vec::new(), text.into(), Cow::Borrowed(JSON)))
 }
@@ -62,7 +62,7 @@ struct Before<'a> {
     fault: Option<&'static str>,
 }
 
-fn record(text: &str, key: Option<&str>, line: u64) -> Result<Record, ReadError> {
+pub(super) fn record(text: &str, key: Option<&str>, line: u64) -> Result<Record, ReadError> {
     let malformed = |what: String| ReadError::Malformed { line, what };
     let mut before = Before::default();
     let (mut is_before, mut named) = (true, Vec::new());

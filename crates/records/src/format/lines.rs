@@ -36,6 +36,14 @@ impl<R: BufRead> Lines<R> {
         self.number
     }
 
+    /// Reads a byte, for records that do not end with lines. `number` then counts the lines that have ended.
+    pub fn next_byte(&mut self) -> io::Result<Option<u8>> {
+        let byte = io::Read::bytes(&mut self.source).next().transpose()?;
+        self.offset += u64::from(byte.is_some());
+        self.number += u64::from(byte == Some(b'\n'));
+        Ok(byte)
+    }
+
     /// Appends the next line with its end to `into`, which may become at most `most` bytes long.
     pub fn next(&mut self, into: &mut Vec<u8>, most: usize) -> io::Result<Next> {
         let (began, is_first) = (into.len(), self.offset == 0);

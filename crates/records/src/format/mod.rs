@@ -5,7 +5,10 @@
 //! memory for any input: a line without end is skipped, not held.
 
 mod csv;
+mod csv_row;
 mod deb822;
+mod formula;
+mod json;
 mod jsonl;
 mod lines;
 mod record_source;
@@ -39,7 +42,29 @@ pub enum Format {
     Deb822,
 }
 
+/// A variety of a format that is read and never written.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Dialect {
+    #[default]
+    Plain,
+    /// Of jsonl: objects with any line breaks, in an array or one after another.
+    Json,
+    /// Of csv: the output of cqlsh's `COPY TO`, with backslash escapes and perhaps without a header.
+    Cqlsh,
+}
+
 impl Format {
+    /// As `of`, with the names of files that are only read.
+    pub fn of_input(file: &Path) -> Option<(Format, Dialect)> {
+        let name = file.file_name()?.to_str()?.to_ascii_lowercase();
+        let name = name.strip_suffix(".gz").unwrap_or(&name);
+        match name.rsplit('.').next()? {
+            "tsv" | "tab" => Some((Format::Csv, Dialect::Plain)),
+            "json" => Some((Format::Jsonl, Dialect::Json)),
+            _ => Some((Format::of(Path::new(name))?, Dialect::Plain)),
+        }
+    }
+
     /// The format that a file's name suggests.
     pub fn of(file: &Path) -> Option<Format> {
         let name = file.file_name()?.to_str()?.to_ascii_lowercase();
@@ -110,7 +135,7 @@ pub struct Sibling {
 pub enum ReadError {
     #[error("{0}")]
     Io(#[from] io::Error),
-    /// The first line is invalid, and without it the rest of the file has no meaning.
+    /// The header or the end of a record cannot be found, so the rest of the file has no meaning.
     #[error("line {line}: {what}")]
     Header { line: u64, what: String },
     /// No column holds the key. `field` is a column that could.
@@ -152,6 +177,7 @@ pub struct Reader<R> {
 /// A format, with the state that its reader keeps between records.
 enum Form {
     Jsonl,
+    Json(json::Splitter),
     /// The header; None until the first line was read.
     Csv(Option<csv::Header>),
     Deb822,
@@ -176,21 +202,31 @@ impl<R: BufRead> Reader<R> {
         reader
     }
 
+    /// `columns` are those of the table in the order of `SELECT *`. They tell a header from a title.
+    pub(crate) fn expecting(mut self, dialect: Dialect, columns: Vec<String>) -> Self {
+        if dialect == Dialect::Json {
+            self.form = Form::Json(json::Splitter::default());
+        }
+        (self.source.dialect, self.source.columns) = (dialect, columns);
+        self
+    }
+
     /// The next record; `None` at the end of the file.
     pub fn next_record(&mut self) -> Result<Option<Record>, ReadError> {
         let read = match &mut self.form {
             Form::Jsonl => jsonl::next(&mut self.source),
+            Form::Json(splitter) => splitter.next(&mut self.source),
             Form::Csv(header) => csv::next(&mut self.source, header),
             Form::Deb822 => deb822::next(&mut self.source),
         };
         if self.source.is_of_rows { read } else { read.and_then(|record| record.map(fits).transpose()) }
     }
 
-    /// Remarks for the user about how the file is read. Complete after the first record.
+    /// Remarks for the user about how the file is read. Complete after the last record.
     pub fn notes(&self) -> &[String] {
         match &self.form {
             Form::Csv(Some(header)) => header.notes(),
-            Form::Csv(None) | Form::Jsonl | Form::Deb822 => &[],
+            Form::Csv(None) | Form::Jsonl | Form::Json(_) | Form::Deb822 => &[],
         }
     }
 

@@ -1,7 +1,7 @@
 //! The input of all formats' readers: the lines of a file, and the name of the field that holds the key.
 
 use super::{
-    ReadError, Record,
+    Dialect, ReadError, Record,
     limits::RECORD_BYTES_MAX,
     lines::{Lines, Next},
     value::{self, JSON},
@@ -13,13 +13,23 @@ pub struct RecordSource<R> {
     key: Option<String>,
     /// Whether records are rows: all their fields are columns, and the table knows which are the key.
     pub is_of_rows: bool,
+    pub dialect: Dialect,
+    /// As in `Reader::expecting`; empty if they are unknown.
+    pub columns: Vec<String>,
     /// The lines of the current record.
     buffer: Vec<u8>,
 }
 
 impl<R: BufRead> RecordSource<R> {
     pub fn new(source: R, key: Option<&str>) -> Self {
-        RecordSource { lines: Lines::new(source), key: key.map(str::to_string), is_of_rows: false, buffer: Vec::new() }
+        RecordSource {
+            lines: Lines::new(source),
+            key: key.map(str::to_string),
+            is_of_rows: false,
+            dialect: Dialect::Plain,
+            columns: Vec::new(),
+            buffer: Vec::new(),
+        }
     }
 
     /// The field that holds the key, if the caller named one.
@@ -49,6 +59,10 @@ impl<R: BufRead> RecordSource<R> {
     /// Appends the next line to the buffer.
     pub fn next_line(&mut self) -> io::Result<Next> {
         self.lines.next(&mut self.buffer, RECORD_BYTES_MAX)
+    }
+
+    pub fn next_byte(&mut self) -> io::Result<Option<u8>> {
+        self.lines.next_byte()
     }
 
     /// The lines in the buffer, with their ends.

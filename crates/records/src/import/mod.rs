@@ -383,7 +383,8 @@ impl Watch<'_> {
             observer.progress(&Progress {
                 records: done.records,
                 bytes: done.bytes,
-                bytes_total: self.bytes_total,
+                // The text of a compressed file is longer than the file.
+                bytes_total: self.bytes_total.filter(|total| *total >= done.bytes),
                 records_total: None,
                 retries: self.failures.count(),
                 left_out: self.left_out.load(Ordering::Relaxed),

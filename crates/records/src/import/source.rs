@@ -1,10 +1,11 @@
 //! The sources of an import's records.
 
 use crate::{
-    Columns, Import, Notice, Observer, Reader, Record, TransferError,
+    Columns, Dialect, Import, Notice, Observer, Reader, Record, TransferError,
     files::nameless,
     import::state,
     limits::{FILE_BUFFER_BYTES, LEFT_OUT_NAMED_MAX},
+    rows::Remarks,
 };
 use std::{
     fs::File,
@@ -25,11 +26,12 @@ pub struct Source {
     length: Option<u64>,
     /// The bytes of a pipe that must be read twice.
     copy: Option<File>,
+    pub dialect: Dialect,
 }
 
 impl Source {
     pub fn standard_input() -> Self {
-        Source { name: "standard input".into(), path: None, length: None, copy: None }
+        Source { name: "standard input".into(), path: None, length: None, copy: None, dialect: Dialect::Plain }
     }
 
     pub fn file(path: &Path) -> Result<Self, TransferError> {
@@ -40,7 +42,7 @@ impl Source {
             return Err(TransferError::File { what: format!("read {name}"), source });
         }
         let length = metadata.is_file().then_some(metadata.len());
-        Ok(Source { name, path: Some(path.to_path_buf()), length, copy: None })
+        Ok(Source { name, path: Some(path.to_path_buf()), length, copy: None, dialect: Dialect::Plain })
     }
 
     /// The name for messages.
@@ -64,7 +66,7 @@ impl Source {
     /// Copies a pipe to a temporary file, so that it can be read more than once.
     pub(crate) fn keep(&mut self) -> Result<(), TransferError> {
         if self.length.is_none() && self.copy.is_none() {
-            let mut pipe = self.read()?;
+            let mut pipe = self.bytes()?;
             let copied = nameless().and_then(|mut copy| io::copy(&mut pipe, &mut copy).map(|_| copy));
             self.copy = Some(copied.map_err(TransferError::file(format!("copy {} to a temporary file", self.name)))?);
         }
@@ -72,6 +74,10 @@ impl Source {
     }
 
     pub(crate) fn read(&self) -> Result<Box<dyn BufRead>, TransferError> {
+        crate::decoded(self.bytes()?).map_err(TransferError::file(format!("read {}", self.name)))
+    }
+
+    fn bytes(&self) -> Result<Box<dyn BufRead>, TransferError> {
         if let Some(copy) = &self.copy {
             let rewound = copy.try_clone().and_then(|mut copy| copy.rewind().map(|()| copy));
             let copy = rewound.map_err(TransferError::file("read a temporary file"))?;
@@ -93,6 +99,7 @@ pub struct Input<'a> {
     reader: Reader<Box<dyn BufRead>>,
     /// The columns of the table, if its records are rows.
     columns: Option<&'a Columns>,
+    remarks: Remarks,
     name: String,
     /// Number of skipped records, shared with the display of progress.
     pub left_out: Arc<AtomicU64>,
@@ -111,7 +118,8 @@ impl<'a> Input<'a> {
             None => Reader::new(source.read()?, format, key.as_deref()),
         };
         Ok(Input {
-            reader,
+            reader: reader.expecting(source.dialect, columns.map(Columns::names).unwrap_or_default()),
+            remarks: Remarks::new(format),
             columns,
             typed: table.typed.as_deref(),
             name: source.name.clone(),
@@ -125,7 +133,7 @@ impl<'a> Input<'a> {
     pub fn next(&mut self, tells: bool) -> Result<Option<Record>, TransferError> {
         loop {
             let read = match (self.reader.next_record(), self.columns) {
-                (Ok(Some(record)), Some(columns)) => columns.normal(&record).map(Some),
+                (Ok(Some(record)), Some(columns)) => columns.normal(&record, &mut self.remarks).map(Some),
                 (Ok(Some(record)), None) if let Some(kind) = self.typed => crate::typed::normal(record, kind).map(Some),
                 (read, _) => read,
             };
@@ -151,6 +159,11 @@ impl<'a> Input<'a> {
 
     /// Tells the observer the remarks about how the file was read.
     pub fn tell_notes(&self) {
-        self.reader.notes().iter().for_each(|note| self.observer.notice(Notice::ReadAs { source: &self.name, note }));
+        let of_rows = self.columns.map(|columns| self.remarks.notes(columns)).unwrap_or_default();
+        self.reader
+            .notes()
+            .iter()
+            .chain(&of_rows)
+            .for_each(|note| self.observer.notice(Notice::ReadAs { source: &self.name, note }));
     }
 }

@@ -1,6 +1,6 @@
 //! The columns of a table, and which field of a record goes into which. Pure.
 
-use super::json::value_of;
+use super::{Remarks, json::value_of};
 use crate::{
     ReadError, Record,
     format::{JSON, walk},
@@ -72,12 +72,17 @@ impl Columns {
 
     /// The column with the field's own name, or else with the name that `column_name` makes of it.
     pub(super) fn position(&self, field: &str) -> Option<usize> {
-        self.positions.get(field).or_else(|| self.positions.get(&column_name(field))).copied()
+        let named = |field: &str| self.positions.get(field).or_else(|| self.positions.get(&column_name(field)));
+        named(field).or_else(|| named(field.trim())).copied()
+    }
+
+    pub(crate) fn names(&self) -> Vec<String> {
+        self.all.iter().map(|column| column.name.clone()).collect()
     }
 
     /// A record of a file as the row that it becomes.
-    pub(crate) fn normal(&self, record: &Record) -> Result<Record, ReadError> {
-        let (line, row) = (record.line, self.row(record.line, &record.value)?);
+    pub(crate) fn normal(&self, record: &Record, remarks: &mut Remarks) -> Result<Record, ReadError> {
+        let (line, row) = (record.line, self.row(record.line, &record.value, Some(remarks))?);
         let record = self.record(line, &row.iter().map(Option::as_deref).collect::<Vec<_>>());
         record.map_err(|error| ReadError::Malformed { line, what: error.to_string() })
     }
@@ -92,8 +97,8 @@ impl Columns {
         Ok(Record::new(line, members(key_columns)?, members(row.len())?, JSON.into()))
     }
 
-    /// The values of a JSON object's members.
-    pub(super) fn row(&self, line: u64, json: &[u8]) -> Result<Row, ReadError> {
+    /// The values of a JSON object's members. Without `remarks` the object is one that `normal` has made.
+    pub(super) fn row(&self, line: u64, json: &[u8], mut remarks: Option<&mut Remarks>) -> Result<Row, ReadError> {
         let malformed = |what: String| ReadError::Malformed { line, what };
         let mut members = Vec::new();
         let text = std::str::from_utf8(json).map_err(|_| malformed("it is not UTF-8".into()))?;
@@ -102,7 +107,11 @@ impl Columns {
         for (field, json) in members {
             let at = self.position(&field).ok_or_else(|| ReadError::NoColumn { line, field: shortened(&field) })?;
             let Column { name, ty, .. } = &self.all[at];
-            let value = value_of(ty, json).map_err(|why| malformed(format!("{}: {why}", shortened(&field))))?;
+            let value = match &mut remarks {
+                Some(remarks) => remarks.value(line, at, &self.all[at], json),
+                None => value_of(ty, json).map_err(|why| why.to_string()),
+            };
+            let value = value.map_err(|why| malformed(format!("{}: {why}", shortened(&field))))?;
             let value = value.filter(|value| !is_stored_as_null(ty, value));
             if value.is_some() && std::mem::replace(&mut row[at], value).is_some() {
                 return Err(malformed(format!("two fields go into the column {name}")));
@@ -152,7 +161,9 @@ mod tests {
             column("Note", Type::TEXT, Kind::Regular),
             column("tags", Type::set(Type::TEXT).unwrap(), Kind::Regular),
         ]);
-        match columns.normal(&Record::new(3, Vec::new(), json.into(), JSON.into())) {
+        match columns
+            .normal(&Record::new(3, Vec::new(), json.into(), JSON.into()), &mut Remarks::new(crate::Format::Jsonl))
+        {
             Ok(record) => {
                 format!("{} {}", String::from_utf8(record.key).unwrap(), String::from_utf8(record.value).unwrap())
             }

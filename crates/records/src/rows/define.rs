@@ -1,18 +1,18 @@
 //! The columns of a table as a node describes them, and those that `--columns` makes of a file's fields.
 
 use super::{
-    Columns,
+    Columns, Remarks,
     columns::{Column, Kind, column_name},
 };
 use crate::{
     Format, Nodes, ReadError, Reader, RequestError, Source, Table, TableName, TransferError,
-    format::{no_key_column, walk},
+    format::{no_key_column, shortened, walk},
     http::strange,
     limits::{DEFINE_TIMEOUT, FIELDS_MAX},
 };
-use kula_values::{Identifier, Quoted};
+use kula_values::{Identifier, Quoted, Type};
 use serde_json::Value;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A table that has a column for each field of a file.
 pub struct Defined {
@@ -60,6 +60,18 @@ pub fn define_columns(
     format: Format,
     key: Option<&str>,
 ) -> Result<Defined, TransferError> {
+    define_columns_skipping(nodes, name, source, format, key, u64::MAX)
+}
+
+/// As `define_columns`. The schema stays as it is if an import that skips `left_out_max` records would store none.
+pub fn define_columns_skipping(
+    nodes: &Nodes<'_>,
+    name: TableName,
+    source: &mut Source,
+    format: Format,
+    key: Option<&str>,
+    left_out_max: u64,
+) -> Result<Defined, TransferError> {
     let found = match Table::find(nodes, name.clone()) {
         Err(RequestError::Problem(problem)) if problem["code"] == "K0402" => None,
         found => Some(found?),
@@ -72,25 +84,71 @@ pub fn define_columns(
     }
     let unreadable = |source: &Source, error| TransferError::Record { file: source.name().into(), error, skipped: 0 };
     source.keep()?;
-    let fields = fields(Reader::of_rows(source.read()?, format)).map_err(|error| unreadable(source, error))?;
     let known = found.as_ref().and_then(|table| table.columns.as_ref());
+    // A file of cqlsh for a new table must have a header.
+    let of_new_table = || Vec::from_iter(key.filter(|_| source.dialect != crate::Dialect::Cqlsh).map(String::from));
+    let names = known.map_or_else(of_new_table, Columns::names);
+    let reader = || source.read().map(|text| Reader::of_rows(text, format).expecting(source.dialect, names.clone()));
+    let fields = fields(reader()?).map_err(|error| unreadable(source, error))?;
     let unknown = fields.iter().filter(|field| known.is_none_or(|columns| columns.position(field).is_none()));
-    // A record with a field whose name no column can have is refused when it is imported.
-    let mut added: BTreeSet<Identifier> = unknown.filter_map(|field| column_name(field).parse().ok()).collect();
+    let mut added = new_columns(unknown).map_err(|error| unreadable(source, error))?;
+    let key_column = key.map(|key| column_name(key.trim()));
     let statement = if found.is_some() {
         format!("ALTER TABLE {} ADD IF NOT EXISTS ({})", name.quoted(), declared(&added))
     } else {
-        let column = key.and_then(|key| column_name(key).parse::<Identifier>().ok());
+        let column = key_column.as_ref().and_then(|key| key.parse::<Identifier>().ok());
         let column = column.filter(|column| fields.is_empty() || added.contains(column));
         let column = column.ok_or_else(|| unreadable(source, no_key_column(1, key, &fields)))?;
         added.insert(column.clone());
         format!("CREATE TABLE IF NOT EXISTS {} ({}, PRIMARY KEY ({column}))", name.quoted(), declared(&added))
     };
     if !added.is_empty() {
+        let mut planned = known.map_or_else(Vec::new, |columns| columns.all.clone());
+        planned.extend(added.iter().map(|name| {
+            let kind = if Some(name.as_str()) == key_column.as_deref() { Kind::PartitionKey } else { Kind::Regular };
+            Column { name: name.as_str().into(), ty: Type::TEXT, kind }
+        }));
+        planned.sort_by_key(|column| column.kind);
+        let checked = find_row(reader()?, &Columns::new(planned), Remarks::new(format), left_out_max);
+        checked.map_err(|error| unreadable(source, error))?;
         nodes.link(0, DEFINE_TIMEOUT)?.ask_any(|cql| cql.query(&statement))?;
     }
     let added = added.into_iter().map(String::from).collect();
     Ok(Defined { table: Table::find(nodes, name)?, is_new: found.is_none(), added })
+}
+
+/// A column for each field. Fields that differ in more than letter case and outer spaces must not share one.
+fn new_columns<'a>(fields: impl Iterator<Item = &'a String>) -> Result<BTreeSet<Identifier>, ReadError> {
+    let mut columns: BTreeMap<Identifier, &str> = BTreeMap::new();
+    for field in fields.map(|field| field.trim()) {
+        // A record with a field whose name no column can have is refused when it is imported.
+        let Ok(column) = column_name(field).parse() else { continue };
+        if let Some(other) = columns.insert(column, field).filter(|other| other.to_lowercase() != field.to_lowercase())
+        {
+            let what =
+                format!("the fields {} and {} would share a column; rename one", shortened(other), shortened(field));
+            return Err(ReadError::Header { line: 1, what });
+        }
+    }
+    Ok(columns.into_keys().collect())
+}
+
+/// Reads up to the first record that is a row of these columns.
+fn find_row(
+    mut reader: Reader<impl std::io::BufRead>,
+    columns: &Columns,
+    mut remarks: Remarks,
+    mut skips: u64,
+) -> Result<(), ReadError> {
+    loop {
+        match reader
+            .next_record()
+            .and_then(|record| record.map(|record| columns.normal(&record, &mut remarks)).transpose())
+        {
+            Err(error) if error.is_of_one_record() && skips > 0 => skips -= 1,
+            read => return read.map(drop),
+        }
+    }
 }
 
 fn declared(columns: &BTreeSet<Identifier>) -> String {

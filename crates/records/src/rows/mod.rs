@@ -8,10 +8,14 @@ mod define;
 mod json;
 mod link;
 mod pages;
+mod remarks;
+mod spelling;
 mod writer;
 
 pub use columns::Columns;
-pub use define::{Defined, define_columns};
+pub(crate) use columns::column_name;
+pub use define::{Defined, define_columns, define_columns_skipping};
 pub(crate) use link::Link;
 pub(crate) use pages::RowPages;
+pub(crate) use remarks::Remarks;
 pub(crate) use writer::{RowPut, RowWriter};

@@ -88,7 +88,8 @@ impl<'a> RowWriter<'a> {
     }
 
     async fn put(&self, client: &Client, put: &RowPut<'_>) -> Result<(), ClientError> {
-        let row = self.columns.row(0, put.json).map_err(|error| ClientError::Values { why: error.to_string() })?;
+        let row =
+            self.columns.row(0, put.json, None).map_err(|error| ClientError::Values { why: error.to_string() })?;
         let (deleted, inserted) = (put.micros.to_be_bytes(), put.micros.saturating_add(1).to_be_bytes());
         let values = |is_named: fn(&Column) -> bool| {
             let named = self.columns.all.iter().zip(&row).filter(move |(column, _)| is_named(column));

@@ -65,11 +65,17 @@ fn address(given: Option<&str>, at: &str) -> Result<String, Failure> {
 
 /// Runs each statement as soon as it is read, up to the first that fails.
 fn run_script(mut session: Session<'_>, input: &mut dyn BufRead, name: Option<&str>) -> Result<(), Failure> {
-    let (mut script, mut line) = (Script::default(), String::new());
+    let (mut script, mut line, mut number) = (Script::default(), String::new(), 0);
+    let mut input: Box<dyn BufRead> = Box::new(input);
+    if let Some(name) = name {
+        input = kula_records::decoded(input).with_context(|| format!("cannot read {name}"))?;
+    }
     loop {
         line.clear();
-        let read = input.take(STATEMENT_BYTES_MAX as u64 + 1).read_line(&mut line);
-        let is_over = read.with_context(|| format!("cannot read {}", name.unwrap_or("the statements")))? == 0;
+        number += 1;
+        let read = input.by_ref().take(STATEMENT_BYTES_MAX as u64 + 1).read_line(&mut line);
+        let is_over =
+            read.with_context(|| format!("cannot read line {number} of {}", name.unwrap_or("the statements")))? == 0;
         for statement in if is_over { script.finish() } else { script.push(&line)? } {
             if session.run(&statement, None)? == Flow::Exit {
                 return Ok(());

@@ -2,7 +2,7 @@
 
 use super::setting;
 use crate::client::Failure;
-use kula_cql::syntax::{Position, limits::STATEMENT_BYTES_MAX, split};
+use kula_cql::syntax::{Invalid, Position, Symbol, TokenKind, limits::STATEMENT_BYTES_MAX, split, tokens};
 
 /// One statement, without its `;`.
 #[derive(Debug, PartialEq, Eq)]
@@ -19,11 +19,13 @@ pub struct Script {
     start: Position,
     /// Whether `pending` is a batch whose `APPLY` has not come, so that a `;` cannot end it.
     is_in_batch: bool,
+    /// The opening of the string, name or comment in which `pending` ends; otherwise empty.
+    opening: &'static str,
 }
 
 impl Default for Script {
     fn default() -> Self {
-        Script { pending: String::new(), start: Position { line: 1, column: 1 }, is_in_batch: false }
+        Script { pending: String::new(), start: Position { line: 1, column: 1 }, is_in_batch: false, opening: "" }
     }
 }
 
@@ -41,7 +43,7 @@ impl Script {
         let has_apply = |text: &str| text.as_bytes().windows(5).any(|word| word.eq_ignore_ascii_case(b"apply"));
         self.is_in_batch &= !has_apply(line);
         // Cutting reads all that is pending, which a long statement must not pay for with each line.
-        let may_end = self.pending.is_empty() || (line.contains(';') && !self.is_in_batch);
+        let may_end = (self.has_semicolon(line) && !self.is_in_batch) || self.pending.is_empty();
         self.pending.push_str(line);
         if !may_end {
             return Ok(Vec::new());
@@ -50,6 +52,23 @@ impl Script {
         let is_batch = self.pending.get(..5).is_some_and(|word| word.eq_ignore_ascii_case("begin"));
         self.is_in_batch = is_batch && !has_apply(&self.pending);
         Ok(statements)
+    }
+
+    /// Whether the next line has a `;` outside of strings, names and comments.
+    fn has_semicolon(&mut self, line: &str) -> bool {
+        let opening = std::mem::take(&mut self.opening);
+        let (text, mut is_found) = (format!("{} {line}", if self.pending.is_empty() { "" } else { opening }), false);
+        for token in tokens(&text) {
+            is_found |= token.kind == TokenKind::Symbol(Symbol::Semicolon);
+            if matches!(
+                token.kind,
+                TokenKind::Invalid(Invalid::OpenString | Invalid::OpenQuotedName | Invalid::OpenComment)
+            ) {
+                let mut openings = ["'", "\"", "$$", "/*"].into_iter();
+                self.opening = openings.find(|opening| text[token.start..].starts_with(opening)).unwrap_or_default();
+            }
+        }
+        is_found
     }
 
     /// The last statement of the input, which needs no `;`.
@@ -113,5 +132,12 @@ mod tests {
     fn a_statement_without_end_is_bounded() {
         let (mut script, line) = (Script::default(), format!("'{}\n", "x".repeat(1 << 20)));
         assert!((0..17).any(|_| script.push(&line).is_err()));
+    }
+
+    #[test]
+    fn lines_behind_a_stray_apostrophe_do_not_have_the_whole_statement_read_again() {
+        let mut script = Script::default();
+        script.push("VALUES ('O'Brien');\n").unwrap();
+        assert!(!script.has_semicolon("VALUES ('Alpha');\n") && script.has_semicolon("';\n"));
     }
 }

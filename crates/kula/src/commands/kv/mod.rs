@@ -12,6 +12,7 @@ use crate::{
     cli::{Del, Get, Global, Keyed, Output, Put},
     client::{Client, Failure, Response},
     exit::Verdict,
+    input,
     next::{self, Invocation},
     streams,
 };
@@ -21,7 +22,7 @@ use kula_clock::stopwatch::now;
 pub use lost::lost;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 pub use resolve::resolve;
-use std::io::{IsTerminal, Read};
+use std::io::IsTerminal;
 use summary::{context, explained, summary};
 pub use tombstone::tombstone;
 pub use typed::update;
@@ -165,17 +166,14 @@ fn path_below(route: &str, keyed: &Keyed) -> Result<String, Failure> {
 }
 
 fn value(put: &Put) -> Result<Vec<u8>, Failure> {
-    let mut value = Vec::new();
-    match (&put.file, &put.value) {
+    // The node refuses a value that is only somewhat too large, with its usual code.
+    let bytes_max = kula_types::limits::MUTATION_BYTES_MAX;
+    Ok(match (&put.file, &put.value) {
         (Some(file), _) => {
-            #[allow(clippy::disallowed_methods, reason = "a user's own file, not the database's")]
-            let read = std::fs::read(file);
-            value = read.with_context(|| format!("cannot read {}", file.display()))?;
+            let read = input::open(file).and_then(|file| input::bytes(file, bytes_max));
+            read.with_context(|| format!("cannot read {}", file.display()))?
         }
-        (None, Some(text)) if text != "-" => value.extend_from_slice(text.as_bytes()),
-        (None, _) => {
-            std::io::stdin().read_to_end(&mut value).context("cannot read standard input")?;
-        }
-    }
-    Ok(value)
+        (None, Some(text)) if text != "-" => text.clone().into_bytes(),
+        (None, _) => input::bytes(std::io::stdin(), bytes_max).context("cannot read standard input")?,
+    })
 }

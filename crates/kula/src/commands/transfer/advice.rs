@@ -58,7 +58,7 @@ pub fn next(error: &TransferError) -> String {
             ReadError::Io(_) => {
                 "check the disk or pipe it comes from; the same command again goes on where it was".into()
             }
-            ReadError::Header { .. } => "look at the beginning of the file; --format says what it holds".into(),
+            ReadError::Header { .. } => "correct that line, or say with --format what the file holds".into(),
             ReadError::NoKey { field, .. } | ReadError::NoKeyColumn { field, .. } => {
                 let field = next::word(field);
                 format!("the same command with the field that holds the key of every record, as in --key {field}")

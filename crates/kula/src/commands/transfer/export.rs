@@ -1,7 +1,7 @@
 //! `kula export`.
 
 use super::{
-    format_of, is_standard, level,
+    is_standard, level,
     progress::{ProgressLine, many},
     table_name,
 };
@@ -19,7 +19,7 @@ use serde_json::json;
 use std::time::Duration;
 
 pub fn run(wanted: &cli::Export, global: &Global) -> Result<Verdict, Failure> {
-    let format = format_of(&wanted.file, wanted.format, Some(Format::Jsonl))?;
+    let format = wanted.format.map(Format::from).or_else(|| Format::of(&wanted.file)).unwrap_or(Format::Jsonl);
     let consistency = level(&wanted.consistency)?;
     let table = table_name(&wanted.table)?;
     let client = Client::new(global)?;
@@ -87,6 +87,9 @@ fn summary(
     }
     let (records, size, took) = (many(digest.records, "record"), print::bytes(bytes), micros_text(micros(took)));
     let mut text = format!("exported {records} of {table}, {size} of {format}, in {took}\ndigest {digest}");
+    if wanted.format.is_none() && Format::of(&wanted.file).is_none() && Format::of_input(&wanted.file).is_some() {
+        text.push_str("\nnote: despite its name the file holds uncompressed jsonl; import it with --format jsonl");
+    }
     if *turned_to_text > 0 {
         let fields = many(*turned_to_text, "field");
         text.push_str(&format!("\nnote: {fields} held no text and would come back as text; jsonl keeps them"));

@@ -16,9 +16,10 @@ use crate::{
 use kula_records::{Importing, Source, judge};
 
 pub fn run(wanted: &Import, global: &Global) -> Result<Verdict, Failure> {
-    let format = format_of(&wanted.file, wanted.format, None)?;
+    let (format, dialect) = format_of(wanted)?;
     let consistency = level(&wanted.consistency)?;
     let mut source = if is_standard(&wanted.file) { Source::standard_input() } else { Source::file(&wanted.file)? };
+    source.dialect = dialect;
     let client = Client::new(global)?;
     let http = HttpClients(client.credentials.clone());
     let nodes = kula_records::Nodes::find(&http, &client.at, global.timeout)?;

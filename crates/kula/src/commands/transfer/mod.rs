@@ -13,14 +13,14 @@ pub use export::run as export;
 pub use import::run as import;
 pub use progress::{grouped, many};
 
-use crate::{cli::FormatName, client::Failure};
-use kula_records::{Format, TableName};
+use crate::{cli::Import, client::Failure};
+use kula_records::{Dialect, Format, TableName};
 use kula_types::Consistency;
 use std::path::Path;
 
 /// The format of a file, by what was said or by its name.
-fn format_of(file: &Path, said: Option<FormatName>, otherwise: Option<Format>) -> Result<Format, Failure> {
-    let found = said.map(Format::from).or_else(|| Format::of(file)).or(otherwise);
+fn format_of(Import { file, format, .. }: &Import) -> Result<(Format, Dialect), Failure> {
+    let found = format.map(Into::into).or_else(|| Format::of_input(file));
     found.ok_or_else(|| {
         let file = if is_standard(file) { "standard input".to_string() } else { file.display().to_string() };
         Failure::UnknownFormat { file }

@@ -5,7 +5,7 @@ use crate::{
     cli::{Global, Import, Output},
     client::{Client, Failure, JSON},
 };
-use kula_records::{Defined, Format, Nodes, Source, Table, TableName, define_columns};
+use kula_records::{Defined, Format, Nodes, Source, Table, TableName, define_columns_skipping};
 
 /// The target of an import without `-t`: a keyspace of three copies, last writer wins.
 const DEFAULT: &str = "demo.packages";
@@ -32,7 +32,8 @@ pub fn with_columns(
     if wanted.table.is_none() {
         make_keyspace(client, &name)?;
     }
-    let Defined { table, is_new, added } = define_columns(nodes, name, source, format, wanted.key.as_deref())?;
+    let Defined { table, is_new, added } =
+        define_columns_skipping(nodes, name, source, format, wanted.key.as_deref(), wanted.skip_bad)?;
     if global.output == Output::Human && !added.is_empty() {
         let columns = many(added.len() as u64, "text column");
         match table.columns.as_ref().filter(|_| is_new) {
