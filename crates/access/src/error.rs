@@ -84,7 +84,7 @@ impl AccessError {
     /// The user's next step.
     pub fn next(&self) -> String {
         match self {
-            AccessError::LoginNeeded => "log in with a certificate (--certs DIR) or a password (--user ROLE)".into(),
+            AccessError::LoginNeeded => "log in with a certificate (--certs DIR) or a password (--user ROLE); a certificate with the usage serverAuth counts as a node's: it opens the peer port, and is no login".into(),
             AccessError::WrongPassword { .. } => {
                 "check role and password; kula role alter ROLE --login --password: sets a new one".into()
             }

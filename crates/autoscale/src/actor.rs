@@ -99,7 +99,7 @@ impl AutoscaleActor {
         }
         let counters = self.counters();
         if let Some((at, earlier)) = &self.counted {
-            let minute = counters.minute_since(earlier, now.since(*at), cores());
+            let minute = counters.minute_since(earlier, now.since(*at), cores(self.node.operator.config()));
             self.machine.step(now, self.node.clock.wall(), Event::Minute(minute));
         }
         self.counted = Some((now, counters));
@@ -221,8 +221,12 @@ fn rounded(share: f64) -> f64 {
     (share * 1e4).round() / 1e4
 }
 
-fn cores() -> usize {
-    std::thread::available_parallelism().map_or(1, std::num::NonZero::get)
+/// The cores that the node is meant to use. A pod sees all cores of its host, whatever it has requested.
+fn cores(config: &Value) -> usize {
+    let of_host = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+    let entry = config.as_array().into_iter().flatten().find(|entry| entry["key"] == "node.threads");
+    let threads = entry.and_then(|entry| entry["value"].as_u64()?.try_into().ok());
+    threads.map_or(of_host, |threads| of_host.min(threads))
 }
 
 /// The ring and the nodes as `me` sees them.

@@ -20,7 +20,9 @@ pub async fn read_sample(node: &Operator, repository: &Repository, backup: &Back
             let pieces = merge.read(table, *range, &sources)?.take(limits::SAMPLED_PER_RANGE);
             let mut pieces = pieces.collect::<Result<Vec<_>, _>>()?;
             pieces.dedup_by_key(|(key, _)| key.clone());
-            for (key, piece) in pieces {
+            let dropped = node.catalog().schema.columns_to_forget().remove(&table.id).unwrap_or_default();
+            for (key, mut piece) in pieces {
+                piece.forget_columns(&dropped);
                 compare(node.parts(), table, key, piece).await?;
                 count += 1;
             }

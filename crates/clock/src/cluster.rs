@@ -69,6 +69,8 @@ struct Members {
 
 /// Silence after which a member no longer delays the removal of expired values.
 const ABSENT_AFTER: Duration = Duration::from_secs(120);
+/// Clocks that decide on expiry without being half of the cluster, as in a data centre that is cut off.
+const CLOCKS_ENOUGH: usize = 3;
 
 /// Readings of one member's clock, in microseconds ahead of this process's monotonic clock. `current` is the highest
 /// one of the current period of `READINGS_KEPT`, and `previous` that of the period before.
@@ -225,7 +227,7 @@ impl Clock for ClusterClock {
     }
 
     /// For a silent member the last heard time counts without extrapolation, because its clock may have been set back
-    /// since. Absent members do not count while the others are a majority, or one dead node would fill all disks.
+    /// since. Absent members do not count while enough others are present, or an absence would fill all disks.
     fn lowest(&self) -> Option<Timestamp> {
         if planted(Mutant::OwnClockExpires) {
             return Some(self.own.wall());
@@ -235,7 +237,8 @@ impl Clock for ClusterClock {
         let mut others = members.others.as_ref()?.iter().map(|node| members.heard.get(node));
         let own = self.steady.lock().unwrap_or_else(PoisonError::into_inner).at(self.own.mono(), self.own.wall());
         let present = others.clone().flatten().filter(|heard| self.own.mono().since(heard.heard_at) < ABSENT_AFTER);
-        if 2 * (present.clone().count() + 1) > others.len() + 1 {
+        let clocks = present.clone().count() + 1;
+        if clocks >= CLOCKS_ENOUGH || (clocks > 1 && 2 * clocks > others.len()) {
             return Some(present.map(|heard| heard.last).fold(own, Timestamp::min));
         }
         others.try_fold(own, |lowest, heard| Some(lowest.min(heard?.last)))
@@ -494,7 +497,11 @@ mod tests {
         clock.set_members([node(1), node(7)]);
         assert_eq!(clock.lowest(), Some(at(NOON + 70 * SECOND)));
         clock.set_members([node(1), node(7), node(8)]);
-        assert_eq!(clock.lowest(), None, "half of the members were never heard");
+        assert_eq!(clock.lowest(), Some(at(NOON + 70 * SECOND)), "one of two data centres is enough");
+        clock.set_members([1, 6, 7, 8, 9, 10].map(node));
+        assert_eq!(clock.lowest(), None, "two clocks of seven are too few");
+        clock.heard(node(6), at(NOON + 65 * SECOND));
+        assert_eq!(clock.lowest(), Some(at(NOON + 65 * SECOND)));
     }
 
     // Promise: P14

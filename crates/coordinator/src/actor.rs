@@ -29,7 +29,8 @@ use kula_gossip::{Gossip, GossipEvent};
 use kula_handoff::{Handoff, HandoffError, Kept, StoreHint};
 use kula_replica::{OutcomeReply, Replicas, Request};
 use kula_ring::{RingActor, RingHandle};
-use kula_types::{Actor as Minting, Map, Mono, NodeId, Token};
+use kula_schema::Table;
+use kula_types::{Actor as Minting, Map, Mono, NodeId, PartitionKey, Token};
 use std::{
     mem,
     sync::{Arc, Mutex, OnceLock, PoisonError},
@@ -100,6 +101,8 @@ pub struct Spawn {
 /// The coordinators of a node.
 #[derive(Clone)]
 pub struct Coordinators {
+    me: NodeId,
+    peers: Arc<dyn PeerSender>,
     handles: Arc<[ActorRef<CoordinatorActor>]>,
     replicas: Replicas,
     ring: RingHandle,
@@ -186,7 +189,7 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> (Coordinators, Vec<ChildSpec>
     gossip.subscribe(Subscriber::from(&handles[0]));
     let handles: Arc<[_]> = handles.into();
     assert!(siblings.set(Arc::clone(&handles)).is_ok(), "set once");
-    (Coordinators { handles, replicas, ring, schema, clock, config, metrics }, specs)
+    (Coordinators { me, peers, handles, replicas, ring, schema, clock, config, metrics }, specs)
 }
 
 impl Coordinators {
@@ -206,6 +209,28 @@ impl Coordinators {
     /// The configuration, with the deadlines of requests whose clients give none.
     pub fn config(&self) -> &CoordinatorConfig {
         &self.config
+    }
+
+    /// Whether this node reaches a majority of a key's replicas now.
+    pub fn reaches_quorum(&self, table: &Table, key: &PartitionKey) -> bool {
+        self.reaches_most(table, key, |_| true)
+    }
+
+    /// As `reaches_quorum`, among the replicas in this node's data centre.
+    pub fn reaches_local_quorum(&self, table: &Table, key: &PartitionKey) -> bool {
+        let ring = self.ring.peek();
+        let dc = |node| ring.node(node).map(|node| &node.dc);
+        self.reaches_most(table, key, |owner| dc(*owner) == dc(self.me))
+    }
+
+    fn reaches_most(&self, table: &Table, key: &PartitionKey, counts: impl Fn(&NodeId) -> bool) -> bool {
+        let ring = self.ring.peek();
+        ring.settings(&table.keyspace).is_none_or(|settings| {
+            let mut owners = ring.owners(settings, ring.token(key)).owners;
+            owners.retain(counts);
+            let mut reached = owners.iter().filter(|owner| **owner == self.me || self.peers.reaches(**owner));
+            reached.nth(owners.len() / 2).is_some()
+        })
     }
 
     /// Counts a request that a front end refused before any coordinator saw it.

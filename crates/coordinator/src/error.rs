@@ -28,6 +28,8 @@ pub enum CoordinatorError {
     ValueTooLarge { bytes: usize, max: usize },
     #[error("the changes of one partition that are written together have at most {max} bytes, these have {bytes}")]
     ChangeTooLarge { bytes: usize, max: usize },
+    #[error("a row holds at most {max} bytes, and this one of {table} would have {bytes}; `kula status` names its key")]
+    RowTooLarge { table: String, bytes: usize, max: usize },
     #[error("a bucket's writes are ordered by their context, not by a client's timestamp")]
     TimestampNotAllowed,
     #[error(transparent)]
@@ -124,6 +126,7 @@ impl CoordinatorError {
             | CoordinatorError::KeyLength { .. }
             | CoordinatorError::ValueTooLarge { .. }
             | CoordinatorError::ChangeTooLarge { .. }
+            | CoordinatorError::RowTooLarge { .. }
             | CoordinatorError::TimestampNotAllowed
             | CoordinatorError::TimestampUnit(_)
             | CoordinatorError::ClockAhead { .. }

@@ -66,6 +66,8 @@ pub enum ClientDate {
     Fixed(Timestamp),
     /// The timestamp that a CQL driver sends with a request, and again with each retry.
     OfRequest(Timestamp),
+    /// The timestamp of a logged batch that must be completed. Replicas take its changes as a repair, past the bound of a row.
+    OfReplay(Timestamp),
 }
 
 /// A write that enough owners made durable.

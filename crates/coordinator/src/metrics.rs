@@ -228,6 +228,7 @@ fn outcome(error: Option<&CoordinatorError>) -> usize {
             | CoordinatorError::KeyLength { .. }
             | CoordinatorError::ValueTooLarge { .. }
             | CoordinatorError::ChangeTooLarge { .. }
+            | CoordinatorError::RowTooLarge { .. }
             | CoordinatorError::TimestampNotAllowed
             | CoordinatorError::TimestampUnit(_)
             | CoordinatorError::LevelNotAllowed { .. }

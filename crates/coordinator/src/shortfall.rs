@@ -59,6 +59,14 @@ impl Shortfall<'_> {
             ReplicaError::Overloaded(overload) => CoordinatorError::Overloaded { overload: overload.clone(), applied },
             // The errors below say that nothing was written, so they do not fit.
             _ if applied == Applied::Unknown => self.timeout(),
+            // No mutation has this bound, so earlier releases need no new refusal for it.
+            &ReplicaError::TooLarge { bytes, max: max @ kula_types::limits::ROW_BYTES_MAX } => {
+                CoordinatorError::RowTooLarge {
+                    table: format!("{}.{}", self.table.keyspace, self.table.name),
+                    bytes,
+                    max,
+                }
+            }
             ReplicaError::TooLarge { bytes, max } => CoordinatorError::ValueTooLarge { bytes: *bytes, max: *max },
             ReplicaError::UnknownTable { .. } => CoordinatorError::UnknownTable {
                 keyspace: self.table.keyspace.to_string(),

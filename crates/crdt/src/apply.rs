@@ -178,7 +178,11 @@ impl<C: Cluster> Applying<'_, C> {
         let date = above_truncates(self.cluster.now(), [&*self.table]);
         let sealed =
             self.table.seal.agreed().filter(|_| self.cluster.has_epochs()).and_then(|it| Seen::all_below(it.epoch));
+        let is_private = changes.keys().any(|at| at.kind() == Some(EntryCell::Counter))
+            && self.cluster.has_epochs()
+            && !self.cluster.reaches_quorum(target);
         self.cluster.with_minter(|minter: &mut Minter| {
+            let minter = if is_private { &mut minter.private().minter } else { minter };
             let (dot, mut key_prev) = (minter.next(epoch), None);
             let mut cells = Vec::with_capacity(changes.len());
             for (at, change) in changes {

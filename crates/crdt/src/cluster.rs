@@ -46,6 +46,11 @@ pub trait Cluster {
         false
     }
 
+    /// Whether a fold of the key could reach its quorum now. A wrong answer only delays folds.
+    fn reaches_quorum(&self, _target: &Target) -> bool {
+        true
+    }
+
     /// The cluster's time.
     fn now(&self) -> Timestamp;
 

@@ -11,6 +11,8 @@ use crate::{
     cluster::{CellAt, Cluster, Target},
     error::CrdtError,
     limits,
+    mint::is_private,
+    subtotal::{self, foldable, released_epoch},
 };
 use kula_coordinator::{Delta, DeltaKind, above_truncates};
 use kula_fault::{Mutant, planted};
@@ -40,9 +42,10 @@ struct Folding<'a, C> {
 }
 
 /// Whether the counter has many entries and no recent addition. No addition will start the fold of such a counter.
-pub(crate) fn is_left_unfolded(dots: &Dots, now: Timestamp) -> bool {
+pub(crate) fn is_left_unfolded(dots: &Dots, table: &Table, now: Timestamp) -> bool {
     dots.live.len() >= limits::FOLD_ENTRIES_MIN
         && dots.live.values().all(|live| live.hlc.saturating_add(limits::FOLD_IDLE) < now)
+        && foldable(dots, table).live.len() >= limits::FOLD_ENTRIES_MIN
 }
 
 /// Folds a counter whose additions have ended.
@@ -51,18 +54,26 @@ pub(crate) async fn fold_if_idle(
     target: &Target,
     at: &CellAt,
 ) -> Result<FoldOutcome, CrdtError> {
+    if !cluster.reaches_quorum(target) {
+        return fold(cluster, target, at).await;
+    }
     let read = cluster.read(target, at.selection(), Consistency::Quorum).await?;
-    if at.dots_in(&read.partition).is_some_and(|dots| is_left_unfolded(dots, cluster.now())) {
+    if at.dots_in(&read.partition).is_some_and(|dots| is_left_unfolded(dots, &target.table, cluster.now())) {
         return fold(cluster, target, at).await;
     }
     Ok(FoldOutcome::NotNeeded)
 }
 
-/// Folds a counter, if a quorum of its owners answers. A fold that fails or is dropped at any point changes no value.
+/// Folds a counter, or without a quorum only the additions of this process. A fold that fails or is dropped at any point changes no value.
 pub async fn fold(cluster: &impl Cluster, target: &Target, at: &CellAt) -> Result<FoldOutcome, CrdtError> {
+    if !cluster.reaches_quorum(target) {
+        return subtotal::without_quorum(cluster, target, at).await;
+    }
     let folding = Folding { cluster, target, at, table: cluster.current(&target.table) };
     let Some(mut state) = folding.read().await? else { return Ok(FoldOutcome::NoQuorum) };
-    if state.live.len() < limits::FOLD_ENTRIES_MIN {
+    let as_known = Target { table: Arc::clone(&folding.table), key: target.key.clone() };
+    subtotal::sum_up(cluster, &as_known, at, &state, Consistency::Quorum).await?;
+    if foldable(&state, &folding.table).live.len() < limits::FOLD_ENTRIES_MIN {
         return Ok(FoldOutcome::NotNeeded);
     }
     if state.live.values().any(|live| is_young_proposal(live, cluster.now())) {
@@ -134,12 +145,19 @@ impl<C: Cluster> Folding<'_, C> {
     fn propose(&self, state: &mut Dots) -> (Dot, Timestamp) {
         let newest = state.live.values().map(|live| live.hlc).max().unwrap_or(Timestamp::MIN);
         let date = above_truncates(newest.next(), [&*self.table]);
-        state.live.retain(|_, live| !matches!(live.entry(), Ok(Entry::Proposal { .. })));
+        let epoch = released_epoch(state, &self.table);
+        state.live.retain(|_, live| !matches!(live.entry(), Ok(Entry::Proposal { .. } | Entry::Released { .. })));
+        let is_released = |dot: &Dot| is_private(*dot) && dot.epoch() < epoch;
+        let names_released = |live: &Live| live.entry().is_ok_and(|entry| entry.rivals().iter().any(is_released));
+        if state.live.iter().any(|(dot, live)| is_released(dot) || names_released(live)) {
+            self.add(state, &Entry::Released { epoch }, date);
+        }
         (self.add(state, &Entry::Proposal { at: self.cluster.now() }, date), date)
     }
 
-    /// The delta that replaces all of `state` by its total, except the reset that counts.
-    fn commit(&self, state: &Dots, date: Timestamp) -> Result<Dots, CrdtError> {
+    /// The delta that replaces all of `state` by its total, except the reset that counts and the private entries.
+    fn commit(&self, whole: &Dots, date: Timestamp) -> Result<Dots, CrdtError> {
+        let state = &foldable(whole, &self.table);
         let Tally { mut total, reset, .. } = Tally::of(state)?;
         let kept = state.live.iter().filter(|(dot, _)| reset.is_some_and(|(_, reset)| reset == **dot));
         let mut seen = state.seen.without(kept.map(|(dot, live)| (*dot, live.prev)));
@@ -156,6 +174,13 @@ impl<C: Cluster> Folding<'_, C> {
             total = Tally::of(&additions)?.total;
         }
         let mut delta = Dots { seen, ..Dots::default() };
+        // The dead dots include those of subtotals, and must not reach a replica without these.
+        for (dot, live) in whole.live.iter().filter(|(dot, _)| !state.live.contains(dot)) {
+            if matches!(live.entry(), Ok(Entry::Subtotal(_))) {
+                delta.seen.insert(*dot, live.prev);
+                delta.live.insert(*dot, live.clone());
+            }
+        }
         self.add(&mut delta, &Entry::Folded(total), date);
         Ok(delta)
     }

@@ -210,8 +210,13 @@ impl Crdts {
 
     /// Starts the folds of the idle counters among these rows.
     pub fn fold_what_was_read(&self, target: &Target, rows: &Partition, now: Timestamp) {
-        let due = cells(rows).filter(|(at, dots)| at.kind() == Some(EntryCell::Counter) && is_left_unfolded(dots, now));
-        self.fold(target, due.map(|(at, _)| at).collect());
+        let due = cells(rows)
+            .filter(|(at, dots)| at.kind() == Some(EntryCell::Counter) && is_left_unfolded(dots, &target.table, now));
+        let due: Vec<CellAt> = due.map(|(at, _)| at).collect();
+        // Without a quorum these entries stay, and every read would start another fold.
+        if !due.is_empty() && self.shared.coordinators.reaches_quorum(&target.table, &target.key) {
+            self.fold(target, due);
+        }
     }
 
     fn fold(&self, target: &Target, counters: Vec<CellAt>) {
@@ -257,6 +262,10 @@ impl Cluster for TimedCluster<'_> {
 
     fn has_epochs(&self) -> bool {
         self.shared.coordinators.ring().peek().has_epochs()
+    }
+
+    fn reaches_quorum(&self, target: &Target) -> bool {
+        self.shared.coordinators.reaches_quorum(&target.table, &target.key)
     }
 
     fn current(&self, table: &Arc<Table>) -> Arc<Table> {

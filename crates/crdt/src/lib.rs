@@ -16,6 +16,7 @@ pub mod limits;
 mod mint;
 mod operation;
 mod path;
+mod subtotal;
 mod value;
 
 pub use actor::{Spawn, spawn};

@@ -44,3 +44,10 @@ pub(crate) const FOLDS_BYTES_MAX: usize = 16 << 20;
 pub(crate) const SECOND_LOOKS_MAX: usize = 256;
 /// Time for one fold.
 pub(crate) const FOLD_TIMEOUT: Duration = Duration::from_secs(5);
+/// Memory of the last subtotals in one of two generations: about 40,000 counters. Each counter that a node forgets leaves
+/// a subtotal until the next seal.
+pub(crate) const SUBTOTALS_BYTES_MAX: usize = 16 << 20;
+/// Entries of a process below which it writes no subtotal. It costs one write, and may stay until the next seal.
+pub(crate) const SUBTOTAL_ENTRIES_MIN: usize = 2;
+/// Slots for the end of forgotten subtotals: 32 MiB. Counters that share one leave some additions until the next seal.
+pub(crate) const FORGOTTEN_SLOTS: usize = 1 << 22;

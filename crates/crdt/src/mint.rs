@@ -6,25 +6,55 @@
 use crate::{
     cluster::{CellAt, Target},
     limits::REMEMBERED_CHAINS,
+    subtotal::Subtotals,
 };
 use kula_types::{Actor, Dot};
 use xxhash_rust::xxh3::Xxh3Default;
+
+/// Last sequence of the dots that any fold may take. Higher ones are *private* (`subtotal.rs`).
+const SHARED_SEQ_MAX: u64 = Dot::SEQ_MAX / 2;
+/// The bit in which the actor of private dots differs from the other one. It is among an actor's random bits.
+const PRIVATE_ACTOR_BIT: u64 = 1 << 31;
+
+pub(crate) fn is_private(dot: Dot) -> bool {
+    dot.seq() > SHARED_SEQ_MAX
+}
 
 pub struct Minter {
     actor: Actor,
     last: u64,
     /// By slot: the last sequence of any chain that hashes to it. Allocated at the first use.
     chains: Vec<u64>,
+    /// Absent until this process first misses a quorum.
+    private: Option<Box<Private>>,
+}
+
+/// The source of a process's private dots, and its memory of which of them it has summed up.
+pub(crate) struct Private {
+    pub minter: Minter,
+    pub subtotals: Subtotals,
 }
 
 impl Minter {
     /// `actor` must never have been used before.
     pub const fn new(actor: Actor) -> Self {
-        Minter { actor, last: 0, chains: Vec::new() }
+        Minter { actor, last: 0, chains: Vec::new(), private: None }
+    }
+
+    pub(crate) fn private(&mut self) -> &mut Private {
+        self.private.get_or_insert_with(|| {
+            let minter = Minter { last: SHARED_SEQ_MAX + 1, ..Minter::new(Actor(self.actor.0 ^ PRIVATE_ACTOR_BIT)) };
+            Box::new(Private { minter, subtotals: Subtotals::default() })
+        })
+    }
+
+    /// Whether this process has minted the dot as a private one.
+    pub(crate) fn owns(&self, dot: Dot) -> bool {
+        is_private(dot) && self.private.as_ref().is_some_and(|private| private.minter.actor == dot.actor())
     }
 
     pub(crate) fn next(&mut self, epoch: u32) -> Dot {
-        if self.last == Dot::SEQ_MAX {
+        if self.last == SHARED_SEQ_MAX || self.last == Dot::SEQ_MAX {
             // The low bits of an actor are random, so its successor is as unused as a newly drawn one.
             *self = Minter::new(Actor(self.actor.0.wrapping_add(1)));
         }

@@ -170,8 +170,8 @@ fn describe(entry: &Entry) -> String {
     match entry {
         Entry::Sole(effect) => of_effect(effect),
         Entry::Retry { effect, .. } => format!("{}, unless another try counts", of_effect(effect)),
-        Entry::Proposal { .. } => "a fold has begun".into(),
-        Entry::Folded(total) => format!("{} additions, together {}", total.count, total.sum),
+        Entry::Proposal { .. } | Entry::Released { .. } => "a fold has begun".into(),
+        Entry::Folded(total) | Entry::Subtotal(total) => format!("{} additions, together {}", total.count, total.sum),
         Entry::Reset(total) => format!("remove {} additions, together {}", total.count, total.sum),
     }
 }

@@ -27,6 +27,10 @@ impl FactKey {
     pub const FORMAT: FactKey = FactKey(8);
     /// The last CQL clients with wrong clocks that a node has served, as `kula_operator::client_clocks` encodes them.
     pub const CLIENT_CLOCKS: FactKey = FactKey(11);
+    /// The time from which a node's certificate needs renewal, in the form of `CERTIFICATE`.
+    pub const RENEWAL_DUE: FactKey = FactKey(12);
+    /// The IP address that CQL drivers are given for a node, as text. Absent if it is that of the peer port.
+    pub const CQL_ADDRESS: FactKey = FactKey(13);
 }
 
 /// The ring that a node holds.

@@ -145,6 +145,7 @@ impl From<CoordinatorError> for Problem {
             }
             CoordinatorError::KeyLength { .. } => about("use a key within these bounds"),
             CoordinatorError::ValueTooLarge { .. } => about("split the value under several keys"),
+            CoordinatorError::RowTooLarge { .. } => about("delete a part of the row, or spread it over several"),
             CoordinatorError::ChangeTooLarge { .. } => about("write them one after the other"),
             CoordinatorError::TimestampNotAllowed => about("leave Kula-Timestamp out, or use a table made with --lww"),
             CoordinatorError::TimestampUnit(UnitError { micros, .. }) => {

@@ -32,6 +32,10 @@ pub enum Entry {
     Folded(Total),
     /// A removal of a counter: the additions that its writer saw.
     Reset(Total),
+    /// Private additions of one process, which that process has summed up without a quorum.
+    Subtotal(Total),
+    /// The word of a fold that all private dots below this epoch are sealed, and so belong to every later fold.
+    Released { epoch: u32 },
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -54,6 +58,8 @@ const RETRY: u8 = 3;
 const PROPOSAL: u8 = 4;
 const FOLDED: u8 = 5;
 const RESET: u8 = 6;
+const SUBTOTAL: u8 = 7;
+const RELEASED: u8 = 8;
 /// Least bytes of a dot: actor, epoch and sequence.
 const DOT_BYTES_MIN: usize = 10;
 
@@ -93,6 +99,14 @@ impl Entry {
                 out.push(PROPOSAL);
                 out.extend_from_slice(&at.micros().to_le_bytes());
             }
+            Entry::Subtotal(total) => {
+                out.push(SUBTOTAL);
+                total.encode(&mut out);
+            }
+            Entry::Released { epoch } => {
+                out.push(RELEASED);
+                put_varint((*epoch).into(), &mut out);
+            }
             Entry::Folded(total) | Entry::Reset(total) => {
                 out.push(if matches!(self, Entry::Folded(_)) { FOLDED } else { RESET });
                 total.encode(&mut out);
@@ -113,6 +127,8 @@ impl Entry {
             }
             PROPOSAL => Entry::Proposal { at: input.timestamp().ok()? },
             FOLDED => Entry::Folded(Total::decode(&mut input)?),
+            SUBTOTAL => Entry::Subtotal(Total::decode(&mut input)?),
+            RELEASED => Entry::Released { epoch: decode_epoch(&mut input).ok()? },
             RESET => Entry::Reset(Total::decode(&mut input)?),
             tag => Entry::Sole(Effect::decode(tag, &mut input)?),
         };
@@ -152,7 +168,13 @@ impl Total {
     /// The total with one more addition. Only forged bytes can make it wrap.
     #[must_use]
     pub fn plus(self, amount: i64) -> Total {
-        Total { count: self.count.wrapping_add(1), sum: self.sum.wrapping_add(amount.into()) }
+        self.and(Total { count: 1, sum: amount.into() })
+    }
+
+    /// The total of two disjoint sets of additions.
+    #[must_use]
+    pub fn and(self, other: Total) -> Total {
+        Total { count: self.count.wrapping_add(other.count), sum: self.sum.wrapping_add(other.sum) }
     }
 
     #[allow(clippy::cast_possible_truncation, reason = "the sum is written as two halves")]

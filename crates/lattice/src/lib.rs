@@ -32,6 +32,7 @@ mod slice;
 mod sorted_map;
 mod tally;
 mod view;
+mod weight;
 
 pub use cell::{Cell, CellId, NewSibling};
 pub use codec::DecodeError;

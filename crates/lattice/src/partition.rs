@@ -2,7 +2,7 @@
 
 use crate::{Body, Cell, CellId, Context, Dots, Join, RangeFloors, Row, Slice, SortedMap, entry::EntryCell};
 use kula_fault::{Mutant, planted};
-use kula_types::{ClusteringKey, Dot, Key};
+use kula_types::{ClusteringKey, ColumnId, Dot, Key};
 use std::ops::Bound;
 
 /// The state of a partition. The default is the bottom of the lattice.
@@ -48,10 +48,26 @@ impl Partition {
         self.rows.get(clustering)?.cells.get(id)
     }
 
+    /// A row, or with `None` the static row.
+    pub fn row(&self, clustering: Option<&ClusteringKey>) -> Option<&Row> {
+        clustering.map_or(self.statics.as_deref(), |clustering| self.rows.get(clustering))
+    }
+
+    /// Removes all traces of dropped columns, given in order. This needs no seal, because their ids never return.
+    pub fn forget_columns(&mut self, dropped: &[ColumnId]) {
+        if dropped.is_empty() {
+            return;
+        }
+        for row in self.statics.as_deref_mut().into_iter().chain(self.rows.iter_mut().map(|(_, row)| row)) {
+            row.cells.retain(|id, _| dropped.binary_search(&id.column).is_err());
+            row.collections.retain(|column, _| dropped.binary_search(column).is_err());
+        }
+        self.prune();
+    }
+
     /// The dots of a cell of a row, or with `clustering` None of the static row.
     pub fn dots(&self, clustering: Option<&ClusteringKey>, id: &CellId) -> Option<&Dots> {
-        let row = clustering.map_or(self.statics.as_deref(), |clustering| self.rows.get(clustering))?;
-        row.cells.get(id)?.dots.as_deref()
+        self.row(clustering)?.cells.get(id)?.dots.as_deref()
     }
 
     /// Whether some cell holds entries: the partition is of a counter, a set or another type that merges.

@@ -39,7 +39,7 @@ impl Tally {
     /// Counts the entries of a cell in normal form, where no floor hides any.
     pub fn of(dots: &Dots) -> Result<Tally, UnreadableEntry> {
         let mut effects = Vec::with_capacity(dots.live.len());
-        let (mut folded, mut reset) = (None, None);
+        let (mut folded, mut reset, mut subtotals) = (None, None, Total::default());
         let mut retried: Set<OpId> = Set::default();
         for (dot, live) in dots.live.iter() {
             match live.entry()? {
@@ -52,10 +52,11 @@ impl Tally {
                 // A later fold has all additions of an earlier one.
                 Entry::Folded(total) => folded = folded.max(Some((live.key(*dot), total))),
                 Entry::Reset(total) => reset = reset.max(Some((total, *dot))),
-                Entry::Proposal { .. } => {}
+                Entry::Subtotal(total) => subtotals = subtotals.and(total),
+                Entry::Proposal { .. } | Entry::Released { .. } => {}
             }
         }
-        let mut total = folded.map(|(_, total)| total).unwrap_or_default();
+        let mut total = folded.map_or(subtotals, |(_, total)| total.and(subtotals));
         let mut put: Option<(Key, Bytes)> = None;
         for (key, effect) in effects {
             match effect {
@@ -97,7 +98,9 @@ impl Dots {
             Ok(Entry::Sole(Effect::Add(amount)) | Entry::Retry { effect: Effect::Add(amount), .. }) => {
                 u128::from(amount.unsigned_abs()) >= AMOUNT_LARGE
             }
-            Ok(Entry::Folded(total) | Entry::Reset(total)) => total.sum.unsigned_abs() >= AMOUNT_LARGE,
+            Ok(Entry::Folded(total) | Entry::Subtotal(total) | Entry::Reset(total)) => {
+                total.sum.unsigned_abs() >= AMOUNT_LARGE
+            }
             Ok(_) | Err(UnreadableEntry) => false,
         };
         self.live.len() >= ENTRIES_MANY || self.live.values().any(is_large)

@@ -6,10 +6,7 @@ use actix::prelude::{Actor, AsyncContext};
 use kula_actor::{Gauge, KulaContext, MailboxConfig, OnPanic, child, supervised};
 use kula_gossip::{FactKey, Gossip};
 use kula_operator::codes;
-use kula_tls::{
-    CertificateError, Identity, NodeTls, Reload, date,
-    limits::{EXPIRES_SOON, RELOAD_EVERY},
-};
+use kula_tls::{CertificateError, Identity, NodeTls, Reload, date, limits::RELOAD_EVERY};
 use slog::{Logger, info, warn};
 use std::time::{Duration, SystemTime};
 
@@ -63,7 +60,10 @@ pub(crate) fn watch(base: &mut Base, gossip: &Gossip, host: &str) {
         tls,
         gossip: gossip.clone(),
         expiry: gauge("kula_tls_certificate_expiry_seconds", "End of this node's certificate, in seconds since 1970"),
-        expires_soon: gauge("kula_tls_certificate_expires_soon", "1 from 30 days before that end"),
+        expires_soon: gauge(
+            "kula_tls_certificate_expires_soon",
+            "1 from 30 days before that end, or for the last third of a shorter life",
+        ),
         log,
         failures: 0,
         warned: None,
@@ -96,13 +96,15 @@ impl CertificatesActor {
     fn publish(&mut self) {
         let seconds = self.tls.expires().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
         self.expiry.set(i64::try_from(seconds).unwrap_or(i64::MAX));
+        let due = self.tls.renewal_due().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
+        self.gossip.announce(FactKey::RENEWAL_DUE, due.to_le_bytes().to_vec().into());
         self.gossip.announce(FactKey::CERTIFICATE, seconds.to_le_bytes().to_vec().into());
         self.warned = None;
     }
 
     fn warn_of_expiry(&mut self, now: SystemTime) {
         let expires = self.tls.expires();
-        let is_soon = expires <= now + EXPIRES_SOON;
+        let is_soon = self.tls.renewal_due() <= now;
         self.expires_soon.set(is_soon.into());
         let is_due = |warned| warned + WARN_EVERY <= now || (warned < expires && expires <= now);
         if is_soon && self.warned.is_none_or(is_due) {

@@ -543,6 +543,7 @@ pub fn operation(base: &mut Base, control: &Control, data: &Data, parts: Operati
         config,
         thread: base.threads.start(c"operator"),
     });
+    operator.watch_restores(kula_backup::is_restoring);
     base.add(children);
     operator
 }

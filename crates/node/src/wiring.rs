@@ -317,6 +317,9 @@ async fn cql(
         return Ok(None);
     }
     let OpenPort { listener, number } = Port::Cql.open(config, &*base.net).await?;
+    if !config.listen.cql_advertise.is_empty() {
+        cluster.gossip.announce(kula_gossip::FactKey::CQL_ADDRESS, config.listen.cql_advertise.clone().into());
+    }
     let per_client = Some(config.listen.connections_per_client).filter(|max| *max > 0);
     let parts = CqlParts {
         me: cluster.me,

@@ -14,7 +14,7 @@ use kula_wire::{
     Service,
     verbs::{
         seal::{AskRounds, Rounds},
-        status::{AskIncomplete, AskNewest, AskPlainBytes, AskView, IncompleteRanges, Newest, NodeView},
+        status::{AskFindings, AskIncomplete, AskNewest, AskPlainBytes, AskView, IncompleteRanges, Newest, NodeView},
         tasks::{AskSnapshots, AskTasks, RemoveSnapshot, StartTask, SteerTask},
     },
 };
@@ -76,6 +76,9 @@ impl OperatorActor {
                 }
             };
             ctx.spawn(answered.into_actor(self));
+        } else if inbound.read::<AskFindings>().is_ok() {
+            let (operator, reply) = (self.operator.clone(), inbound.reply_of::<AskFindings>());
+            ctx.spawn(async move { reply.send(operator.own_findings().await) }.into_actor(self));
         } else if inbound.read::<AskIncomplete>().is_ok() {
             let ranges = self.operator.parts().repair.incomplete.load();
             inbound.reply_of::<AskIncomplete>().send(IncompleteRanges::clone(&ranges));

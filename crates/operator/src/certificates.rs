@@ -9,7 +9,7 @@ pub(crate) fn warnings(membership: &Membership, now: SystemTime) -> Vec<String> 
     let warning = |view: &PeerView| {
         let expires = expires(view)?;
         let (name, verb) = (view.introduction.name.escape_debug(), if expires < now { "expired" } else { "expires" });
-        (expires <= now + EXPIRES_SOON).then(|| {
+        time(view, FactKey::RENEWAL_DUE).map_or(expires <= now + EXPIRES_SOON, |due| due <= now).then(|| {
             format!("the certificate of {name} {verb} at {}; kula cert rotate renews it (K0625)", date(expires))
         })
     };
@@ -24,6 +24,10 @@ pub(crate) fn has_expired(membership: &Membership, now: SystemTime) -> bool {
 }
 
 fn expires(view: &PeerView) -> Option<SystemTime> {
-    let seconds = u64::from_le_bytes(view.facts.get(&FactKey::CERTIFICATE)?[..].try_into().ok()?);
+    time(view, FactKey::CERTIFICATE)
+}
+
+fn time(view: &PeerView, fact: FactKey) -> Option<SystemTime> {
+    let seconds = u64::from_le_bytes(view.facts.get(&fact)?[..].try_into().ok()?);
     SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(seconds))
 }

@@ -76,6 +76,7 @@ codes! {
     RETRY_TOO_LATE = "K0133", Some(409), "retry-too-late", "The retry comes too late to be recognised";
     NO_HIGHER_TIMESTAMP = "K0134", Some(409), "no-higher-timestamp", "The data has the highest possible timestamp";
     CONTEXT_OUTDATED = "K0135", Some(409), "context-outdated", "The context no longer tells what to remove";
+    LARGE_ROW = "K0136", Some(413), "row-too-large", "A row or a partition is very large";
     LOGIN_NEEDED = "K0150", Some(401), "login-needed", "A login is needed";
     LOGIN_REFUSED = "K0151", Some(401), "login-refused", "The login is refused";
     NOT_PERMITTED = "K0152", Some(403), "not-permitted", "The role lacks a permission";
@@ -190,6 +191,7 @@ codes! {
     BACKUP_INCOMPLETE = "K0759", None, "backup-incomplete", "The backup may lack acknowledged writes";
     BACKUP_REFUSED = "K0760", Some(409), "backup-refused", "The cluster cannot do this now";
     BACKUP_FAILED = "K0761", Some(503), "backup-failed", "A node could not do its part of a backup or restore";
+    RESTORE_UNFINISHED = "K0762", None, "restore-unfinished", "A restore is unfinished";
     // Mistakes in this program.
     INTERNAL = "K0801", Some(500), "internal", "Internal error";
     // Files of import and export.
@@ -246,6 +248,7 @@ pub const fn of_coordinator(error: &CoordinatorError) -> &'static Code {
         CoordinatorError::KeyLength { .. } => &KEY_TOO_LONG,
         CoordinatorError::ValueTooLarge { .. } => &VALUE_TOO_LARGE,
         CoordinatorError::ChangeTooLarge { .. } => &VALUE_TOO_LARGE,
+        CoordinatorError::RowTooLarge { .. } => &LARGE_ROW,
         CoordinatorError::TimestampNotAllowed => &TIMESTAMP_NOT_ALLOWED,
         CoordinatorError::TimestampUnit(_) => &TIMESTAMP_UNIT,
         CoordinatorError::LevelNotAllowed { .. } => &CONSISTENCY_LEVEL,

@@ -145,6 +145,14 @@ fn refused(survey: &Survey<'_>) -> impl Iterator<Item = Difference> {
     let wording = by_peer.into_iter().map(|((peer, why), nodes)| {
         let names = survey.names(nodes);
         let verb = if names.len() == 1 { "does" } else { "do" };
+        // A replacement is a change of the ring, which needs a majority.
+        let heard = survey.ring.nodes.iter().filter(|node| survey.sight(node.id).0.is_heard()).count();
+        let why = match why.split_once("; kula plan replace") {
+            Some((cause, _)) if (1..=survey.ring.nodes.len() / 2).contains(&heard) => {
+                format!("{cause}; no majority is up, and if none can return: kula plan recover")
+            }
+            _ => why.to_owned(),
+        };
         differ(&codes::PEER_REFUSED, format!("{} {verb} not speak with {peer}: {why}", listed(&names)))
     });
     wording.collect::<Vec<_>>().into_iter()

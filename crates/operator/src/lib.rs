@@ -14,6 +14,7 @@ mod command_done;
 mod commands;
 mod differences;
 mod error;
+mod findings;
 #[cfg(test)]
 mod fixture;
 pub mod limits;

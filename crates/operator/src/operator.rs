@@ -15,7 +15,7 @@ use crate::{
         RingView, Status, TableView,
     },
 };
-use futures::future::{join, join_all, join3};
+use futures::future::{join, join_all, join4};
 use kula_actor::{ActorRef, ActorThread, ChildSpec, Latencies, MailboxError, Registry, Reply, Subscriber};
 use kula_catalog::{CatalogActor, CatalogError, DropKeyspace, DropTable, SchemaHandle};
 use kula_clock::{Clock, ClusterClock, Hlc};
@@ -89,6 +89,7 @@ pub struct Operator {
     /// Actors that receive every command.
     subscribers: Arc<Mutex<Vec<Subscriber<CommandDone>>>>,
     pub(crate) sample_log: Arc<Mutex<SampleLog>>,
+    pub(crate) is_restoring: Arc<std::sync::OnceLock<crate::findings::IsRestoring>>,
     started: Mono,
     build: crate::Build,
 }
@@ -119,6 +120,7 @@ impl Operator {
             tasks,
             subscribers: Arc::default(),
             sample_log: Arc::default(),
+            is_restoring: Arc::default(),
             started,
             build: crate::Build::default(),
         };
@@ -168,7 +170,8 @@ impl Operator {
         let ring = parts.ring.load();
         let membership = parts.gossip.membership().load();
         let views = join(parts.view(limits::PART_TIMEOUT), self.ask_all(&ring, &membership));
-        let ((mine, others), tasks, incomplete) = join3(views, self.unfinished_tasks(), self.incomplete_ranges()).await;
+        let ((mine, others), tasks, incomplete, findings) =
+            join4(views, self.unfinished_tasks(), self.incomplete_ranges(), self.findings()).await;
         let schema = parts.schema.load();
         let twins = schema.twins().map(|(keyspace, table)| {
             format!("table {keyspace}.{table} lost its name to one made later; it keeps its data under this name")
@@ -189,7 +192,7 @@ impl Operator {
             incomplete,
         };
         let now = kula_tls::now();
-        let status = Status {
+        let mut status = Status {
             warnings: [
                 crate::certificates::warnings(&membership, now),
                 crate::client_clocks::warnings(&membership, parts.clock.wall()),
@@ -199,6 +202,7 @@ impl Operator {
             format: (ring.version > 0).then_some(ring.format),
             ..survey.status()
         };
+        self.add_findings(&mut status, findings);
         if status.verdict == crate::Level::Ok && crate::certificates::has_expired(&membership, now) {
             let sentence = "a node's certificate has expired: it is cut off once its links break".into();
             let code = Some(crate::codes::CERTIFICATE_EXPIRED.code);

@@ -74,7 +74,12 @@ impl Operator {
             Change::AlterTable { keyspace, name, mut change } => {
                 if let TableChange::Truncate { newest } = &mut change {
                     let table = self.parts().schema.load().resolve(keyspace.as_str(), name.as_str())?;
-                    *newest = self.newest_in_cluster(table.id, timeout).await?;
+                    let highest = self.parts().clock.wall().saturating_add(CLIENT_AHEAD_MAX);
+                    *newest = self.newest_in_cluster(table.id, timeout).await?.min(Some(highest));
+                }
+                if let TableChange::DropColumnsAt(_, at) = change {
+                    let table = self.parts().schema.load().resolve(keyspace.as_str(), name.as_str())?;
+                    self.check_nothing_later(table.id, at, timeout).await?;
                 }
                 self.ask_catalog(|catalog, reply| catalog.tell(AlterTable { keyspace, name, change, reply }), timeout)
                     .await
@@ -111,7 +116,19 @@ impl Operator {
         if table.emptied_at() < Some(began) { once().await } else { Ok(()) }
     }
 
-    /// The highest timestamp that a member within reach has in a table, but no higher than a client may give.
+    /// A drop hides all values of a column, so its timestamp can be honoured only where no value is later.
+    async fn check_nothing_later(&self, table: TableId, at: Timestamp, timeout: Duration) -> Result<(), OperatorError> {
+        let are_all_up =
+            self.parts().ring.load().nodes.iter().all(|node| node.id == self.parts().me || self.is_up(node.id));
+        if are_all_up && self.newest_in_cluster(table, timeout).await? <= Some(at) {
+            return Ok(());
+        }
+        let accepts =
+            "a drop hides all values of a column, so USING TIMESTAMP needs all nodes up and no later data in the table";
+        Err(OperatorError::Setting { name: "timestamp", accepts: accepts.into() })
+    }
+
+    /// The highest timestamp that a member within reach has in a table.
     async fn newest_in_cluster(&self, table: TableId, timeout: Duration) -> Result<Option<Timestamp>, OperatorError> {
         let timeout = timeout.min(limits::NEWEST_TIMEOUT);
         let (own, others) =
@@ -125,7 +142,7 @@ impl Operator {
                 Err(_) => {}
             }
         }
-        Ok(newest.min(Some(self.parts().clock.wall().saturating_add(CLIENT_AHEAD_MAX))))
+        Ok(newest)
     }
 
     /// The highest timestamp that this node has in a table.

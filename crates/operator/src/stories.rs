@@ -274,3 +274,19 @@ fn two_data_centres() {
     ]);
     insta::assert_snapshot!(told);
 }
+
+#[test]
+fn a_wiped_member_is_replaced_only_while_a_majority_is_up() {
+    let ring = ring(3);
+    let why = kula_wire::verbs::link::Refusal::StrangerAtMembersAddress { address: "h2:7".into(), member: "n2".into() };
+    for (lost, can_replace) in [(2..=2, true), (2..=3, false)] {
+        let mut survey = survey(&ring);
+        lost.for_each(|number| lose(&mut survey, number, Health::Down, 14_000));
+        survey.mine.refused.push(RefusedPeer { peer: "n2".into(), why: why.to_string() });
+        let advice = survey.status().disagreements.concat();
+        assert!(
+            advice.contains("kula plan replace") == can_replace && advice.contains("kula plan recover"),
+            "{advice}"
+        );
+    }
+}

@@ -16,7 +16,7 @@ pub struct Status {
     pub nodes: Vec<NodeStatus>,
     /// Facts about which nodes disagree, and tables that lost their name to another one.
     pub disagreements: Vec<String>,
-    /// Faults to come, which do not change the verdict yet: certificates that expire soon.
+    /// Faults to come, which do not change the verdict yet, such as certificates that expire soon.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
     /// The build of the node that answers.

@@ -1,7 +1,7 @@
 //! The commands that bring a shard of storage in line with a schema.
 
 use kula_schema::Schema;
-use kula_storage::{DropTables, SetTables};
+use kula_storage::{DropColumns, DropTables, SetTables};
 use kula_types::TableId;
 use std::sync::Arc;
 
@@ -13,6 +13,7 @@ pub struct SchemaCommands {
     pub set: SetTables,
     /// Deletes the files of dropped tables; None if the schema has no such table.
     pub drop: Option<DropTables>,
+    pub drop_columns: DropColumns,
 }
 
 impl SchemaCommands {
@@ -20,7 +21,9 @@ impl SchemaCommands {
     pub fn for_shards(schema: &Schema, shards: usize) -> Vec<SchemaCommands> {
         let settings = Arc::new(schema.table_settings());
         let dropped: Vec<TableId> = schema.dropped_tables().collect();
+        let columns = Arc::new(schema.columns_to_forget());
         let commands = |_| SchemaCommands {
+            drop_columns: DropColumns { columns: Arc::clone(&columns) },
             set: SetTables { settings: Arc::clone(&settings) },
             drop: (!dropped.is_empty()).then(|| DropTables { tables: dropped.clone() }),
         };

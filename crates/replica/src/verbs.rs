@@ -13,7 +13,7 @@ use kula_lattice::{
 use kula_transport::{BodyReply, Inbound, Outbound, TransportError};
 use kula_types::{ClusteringKey, DecoratedKey, Key, Mono, Overload, PartitionKey, SealVersion, Token, span::micros};
 use kula_wire::{
-    Blob, Lane, MessageError, Verb, decode, encode,
+    Blob, Lane, MessageError, Verb, decode_answer, encode,
     verbs::replica::{self as verbs, Refused, Served},
 };
 use std::{ops::Bound, sync::Arc, time::Duration};
@@ -51,7 +51,7 @@ pub fn outbound(request: Request, token: Token, peer: Arc<str>, now: Mono) -> Op
 fn outcome_reply(peer: Arc<str>, reply: OutcomeReply) -> BodyReply {
     Reply::new(move |answer: Result<Result<Bytes, TransportError>, Lost>| {
         let served = match answer {
-            Ok(Ok(body)) => decode(&body).ok().and_then(|answer| outcome_of(&peer, answer)),
+            Ok(Ok(body)) => decode_answer(&body).ok().and_then(|answer| outcome_of(&peer, answer)),
             Ok(Err(error)) => not_begun(error).map(Err),
             Err(Lost) => None,
         };

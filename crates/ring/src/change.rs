@@ -51,7 +51,7 @@ pub enum RingChange {
 
 impl RingChange {
     /// The next ring, or None if the change makes no difference.
-    pub(crate) fn apply(&self, ring: &Ring) -> Result<Option<Ring>, RingError> {
+    pub fn apply(&self, ring: &Ring) -> Result<Option<Ring>, RingError> {
         let next = self.next_ring(ring)?;
         // A transfer waits for its lost members, and no replication can change until it ends.
         let gives_up_members =

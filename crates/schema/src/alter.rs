@@ -19,6 +19,8 @@ pub enum TableChange {
     AddColumns(Vec<(NewColumn, ColumnKind)>),
     /// The columns' data never shows again, even if columns of the same names are added later.
     DropColumns(Vec<Identifier>),
+    /// A drop that is recorded with this timestamp. The caller must make sure that the table has no later data.
+    DropColumnsAt(Vec<Identifier>, Timestamp),
     /// New names of columns of the key, by the old ones.
     RenameColumns(Vec<(Identifier, Identifier)>),
     /// Deletes everything that is dated no later than the change, or than `newest` if that is later: clients' clocks date
@@ -44,7 +46,9 @@ impl Schema {
             TableChange::AddColumns(columns) => {
                 columns.iter().try_for_each(|(column, kind)| table.add_column(self, home, column, *kind))?;
             }
-            TableChange::DropColumns(names) => names.iter().try_for_each(|name| table.drop_column(name))?,
+            TableChange::DropColumns(names) | TableChange::DropColumnsAt(names, _) => {
+                names.iter().try_for_each(|name| table.drop_column(name))?
+            }
             TableChange::RenameColumns(names) => {
                 names.iter().try_for_each(|(from, to)| table.rename_column(from, to, now))?;
             }
@@ -119,7 +123,7 @@ impl Table {
             return Err(ColumnError::Needed { name: name.clone() });
         }
         self.columns.retain(|known| known.id != column.id);
-        let dropped = DroppedColumn { name: column.name, generation: column.generation };
+        let dropped = DroppedColumn { name: column.name, generation: column.generation, record: None };
         self.dropped_columns.insert(column.id, dropped);
         Ok(())
     }

@@ -10,6 +10,7 @@ mod change;
 mod columns_laws;
 mod cql_options;
 mod definition;
+mod dropped_columns;
 pub mod form;
 mod ids;
 #[cfg(test)]
@@ -27,6 +28,7 @@ pub use alter::TableChange;
 pub use change::ChangeError;
 pub use cql_options::{CQL_OPTIONS, CqlOption, GRACE, TIMESTAMPS};
 pub use definition::{ColumnError, NewColumn, NewColumns, TableDefinition};
+pub use dropped_columns::ColumnDrop;
 pub use options::{OptionError, OptionRegisters, TIME_TO_LIVE_SECONDS_MAX, TableOptions};
 pub use schema::{BATCH_LOG_KEYSPACE, BATCH_LOG_TABLE, Keyspace, KeyspaceId, ResolveError, Schema, SchemaDigest};
 pub use shown_name::ShownName;

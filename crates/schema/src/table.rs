@@ -116,6 +116,8 @@ pub struct Column {
 pub(crate) struct DroppedColumn {
     pub(crate) name: Identifier,
     pub(crate) generation: u64,
+    /// Absent for a drop from before cluster format 4.
+    pub(crate) record: Option<crate::ColumnDrop>,
 }
 
 /// The definition of a table. Data belongs to a table id: two definitions share data only if their ids are equal.
@@ -301,7 +303,10 @@ impl Table {
                 hash.text(column.name.as_str())
             }
         });
-        let hash = self.dropped_columns.keys().fold(hash, |hash, id| hash.text("dropped").number(id.0));
+        let hash = self.dropped_columns.iter().fold(hash, |hash, (id, dropped)| {
+            let hash = hash.text("dropped").number(id.0);
+            dropped.record.iter().fold(hash, |hash, record| hash.number(record.at.micros().cast_unsigned()))
+        });
         let hash = match self.truncated {
             None => hash,
             Some(at) => hash.text("truncated").number(at.micros().cast_unsigned()),
@@ -340,7 +345,11 @@ impl Table {
         if theirs.retention > self.retention {
             self.retention.clone_from(&theirs.retention);
         }
-        self.dropped_columns.extend(theirs.dropped_columns.iter().map(|(id, dropped)| (*id, dropped.clone())));
+        for (id, dropped) in &theirs.dropped_columns {
+            if self.dropped_columns.get(id) < Some(dropped) {
+                self.dropped_columns.insert(*id, dropped.clone());
+            }
+        }
         let mut columns: BTreeMap<_, Column> = self.columns.drain(..).map(|column| (column.id, column)).collect();
         for column in &theirs.columns {
             let known = columns.entry(column.id).or_insert_with(|| column.clone());

@@ -124,6 +124,7 @@ pub fn coordinator(error: &CoordinatorError) -> RefusalKind {
         CoordinatorError::KeyLength { .. }
         | CoordinatorError::ValueTooLarge { .. }
         | CoordinatorError::ChangeTooLarge { .. }
+        | CoordinatorError::RowTooLarge { .. }
         | CoordinatorError::TimestampNotAllowed
         | CoordinatorError::TimestampUnit(_) => Never(SOUND),
         CoordinatorError::ReadAtAny => Sometimes("coordinator: ReadAtAny"),

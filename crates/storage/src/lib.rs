@@ -28,10 +28,10 @@ pub use identity::{
 };
 pub use kula_types::Compression;
 pub use messages::{
-    Apply, ApplyOp, BindCluster, CleanUp, Command, CommandEnd, Drain, DropTables, ExtendLease, FindSstables, Flush,
-    FlushReport, GetIdentity, GetNewest, Inspect, Inspected, RangePage, Read, ReadOp, ReadRange, RepairRequest,
-    RunCommand, ScrubReport, SealSnapshot, SetTables, Settle, ShardStatistics, SnapshotPart, Statistics, Steer,
-    SteerCommand, TakeSnapshot, WritesChecked,
+    Apply, ApplyOp, BindCluster, CleanUp, Command, CommandEnd, Drain, DropColumns, DropTables, ExtendLease,
+    FindSstables, Flush, FlushReport, GetIdentity, GetLarge, GetNewest, Inspect, Inspected, RangePage, Read, ReadOp,
+    ReadRange, RepairRequest, RunCommand, ScrubReport, SealSnapshot, SetTables, Settle, ShardStatistics, SnapshotPart,
+    Statistics, Steer, SteerCommand, TakeSnapshot, WritesChecked,
 };
 pub use open::{OpenedStorage, open, open_with_progress, renew_identity};
 pub use progress::{Progress, ProgressReport};

@@ -192,3 +192,32 @@ pub const TREE_CLAIM_WRITES_MAX: usize = 4_096;
 pub const TREE_FILE_SHARE: u64 = 100;
 /// Every block is read once in this time, so that damage is found while other owners still have the data.
 pub const SCRUB_EVERY: Duration = Duration::from_secs(14 * 24 * 60 * 60);
+
+/// Interval at which a shard looks for SSTables to survey.
+pub const SURVEY_EVERY: Duration = Duration::from_secs(2);
+/// Uncompressed size below which an SSTable is left to ordinary merges, because its files take whole pages anyway.
+pub const SURVEY_BYTES_MIN: u64 = 64 << 10;
+/// Rows drawn from an SSTable. The standard error of its dead share is then at most 6 points.
+pub const SURVEY_DRAWS: u64 = 64;
+/// SSTables of one job, so that merges do not wait long for the thread.
+pub const SURVEY_FILES_MAX: usize = 16;
+/// Bytes that a shard reads in a second to repeat surveys, and the least that one lookup counts for.
+pub const SURVEY_BYTES_PER_SECOND: u64 = 512 << 10;
+pub const SURVEY_READ_BYTES_MIN: u64 = 4 << 10;
+/// Time after which a quiet shard flushes, because a tombstone in a memtable frees no disk.
+pub const QUIET_FLUSH_AFTER: Duration = Duration::from_secs(600);
+/// Dead share from which an SSTable is rewritten: a half, less the error of the sample.
+pub const RECLAIM_DEAD_PERCENT: u64 = 45;
+/// Bytes of another SSTable that such a merge rewrites for each byte that this SSTable frees.
+pub const RECLAIM_REWRITE_RATIO: u64 = 4;
+/// Size of a row or partition in one memtable or SSTable from which it is remembered.
+pub const SIZE_NOTED_FROM: u64 = 1 << 20;
+/// Rows and partitions in a sum of sizes.
+pub const SIZES_MAX: usize = 1_024;
+/// Sizes from which a status names a row or a partition. Reads of such a row take tens of milliseconds.
+pub const LARGE_ROW_BYTES: u64 = 16 << 20;
+pub const LARGE_PARTITION_BYTES: u64 = 100 << 20;
+/// Time for which the measured size of a nearly full row holds. A measurement reads the row on the shard's thread.
+pub const ROW_MEASURED_FOR: Duration = Duration::from_secs(60);
+/// Measurements of such rows that may follow each other at once. One more is allowed with each `SURVEY_EVERY`.
+pub const ROW_MEASUREMENTS_MAX: u32 = 2;

@@ -15,11 +15,13 @@ mod jobs;
 mod loss_budget;
 mod merge_state;
 mod repair;
+mod row_sizes;
 #[cfg(test)]
 mod scripts;
 mod seals;
 #[cfg(test)]
 mod shard_scripts;
+mod surveys;
 mod waiting_read;
 mod waiting_siblings;
 
@@ -46,12 +48,14 @@ use kula_types::{Mono, Overload, TableId, TableSettings, Timestamp};
 use loss_budget::LossBudget;
 use merge_state::MergeState;
 use repair::Scrubber;
+use row_sizes::RowSizes;
 use seals::SealState;
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     sync::Arc,
     time::Duration,
 };
+use surveys::Surveys;
 pub use waiting_read::WaitingRead;
 use waiting_siblings::WaitingSiblings;
 
@@ -125,6 +129,8 @@ pub struct ShardMachine {
     misread: BTreeSet<FileId>,
     scrubber: Scrubber,
     seals: SealState,
+    surveys: Surveys,
+    row_sizes: RowSizes,
     /// Acknowledgements that are delayed to slow writers down, oldest first. Each `Wake::HeldBack` sends one entry.
     held_back: VecDeque<Vec<Reply<Result<(), StorageError>>>>,
     /// Tables that were dropped from the schema and whose files must be deleted.
@@ -181,6 +187,8 @@ impl ShardMachine {
             misread: BTreeSet::new(),
             scrubber: Scrubber::default(),
             seals: SealState::default(),
+            surveys: Surveys::default(),
+            row_sizes: RowSizes::default(),
             held_back: VecDeque::new(),
             dropped: BTreeSet::new(),
             is_stopping: false,
@@ -205,7 +213,8 @@ impl ShardMachine {
         let mut refused = 0;
         for op in ops {
             let siblings = Siblings::most_in(&op.mutation.delta);
-            if let Some(error) = self.refusal(&op, siblings, &batch) {
+            let refusal = self.refusal(&op, siblings, &batch);
+            if let Some(error) = refusal.or_else(|| op.sibling_cap.then(|| self.check_row_sizes(&op.mutation).err())?) {
                 refused += 1;
                 if planted(Mutant::RefusalIsAck) {
                     op.reply.send(Ok(()));
@@ -310,6 +319,7 @@ impl ShardMachine {
                 if let Some(basis) = basis {
                     self.search_loss(&mutation, basis, now, &mut checked, effects);
                 }
+                self.row_sizes.joined(&mutation);
                 self.shard.join(*until, mutation, encoded_bytes, now);
             }
             if !delay.is_zero() {
@@ -585,6 +595,7 @@ impl ShardMachine {
                     }
                 }
             }
+            Ok(Done::Surveyed(results)) => self.surveyed(results),
             Ok(Done::Linked(linked)) => {
                 self.shard.linked();
                 if let Some(reply) = self.linking.take() {
@@ -601,7 +612,9 @@ impl ShardMachine {
             Err(JobError::Full(error)) => {
                 let what = match &job {
                     Job::Flush(_) => "storage/flush",
-                    Job::Merge(_) | Job::Scrub(_) | Job::Edit(_) | Job::Link(_) => "storage/compaction",
+                    Job::Merge(_) | Job::Scrub(_) | Job::Edit(_) | Job::Link(_) | Job::Survey(_) => {
+                        "storage/compaction"
+                    }
                 };
                 let retry = self.retry;
                 self.retry = (retry * 2).min(limits::FLUSH_RETRY_MAX);
@@ -707,6 +720,7 @@ impl ShardMachine {
 
     fn flushed(&mut self, flushed: Flushed, effects: &mut Vec<Effect>) {
         let report = flushed.report;
+        self.keep_flushed_sizes();
         let until = self.shard.install(flushed);
         // This shard may get no further write, and the others need the memory.
         self.shard.count_memory(self.pending_bytes);

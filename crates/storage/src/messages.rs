@@ -401,3 +401,17 @@ pub struct GetIdentity {
 pub struct Drain {
     pub reply: Reply<()>,
 }
+
+/// The dropped columns of all tables, whose cells reads and merges leave out.
+#[derive(Debug, kula_actor::Message)]
+#[rtype(result = "()")]
+pub struct DropColumns {
+    pub columns: Arc<crate::engine::DroppedColumns>,
+}
+
+/// Asks for the very large rows and partitions of a shard.
+#[derive(Debug, kula_actor::Message)]
+#[rtype(result = "()")]
+pub struct GetLarge {
+    pub reply: Reply<crate::engine::Sizes>,
+}

@@ -389,3 +389,51 @@ fn no_read_at_quorum_misses_an_acknowledged_write_whatever_moves_and_crashes() {
     println!("{acknowledged} acknowledged writes, {ended} transfers that ended amid faults");
     assert!(acknowledged > 10 * seeds && ended > seeds, "too little happened to mean anything");
 }
+
+impl Model {
+    /// One command of an operator who tries anything but `--accept-loss`. Returns whether a transfer began.
+    fn reckless_command(&mut self, random: &mut Random) -> bool {
+        let (member, dc) = (self.ring.nodes[random.below(self.ring.nodes.len())].id, ["dc1", "dc2"][random.below(2)]);
+        let (new, number) = (node(1 + random.below(NODES as usize) as u128), u32::try_from(random.below(3)).unwrap());
+        let replication =
+            Replication { rf_by_dc: [(dc.into(), 1 + number)].into(), ..settings(&self.ring).replication() };
+        let change = match random.below(13) {
+            0 | 1 if self.nodes[&new.id].data.is_empty() => RingChange::Stage(StagedChange::Join { node: new }),
+            2 => RingChange::Stage(StagedChange::Leave { node: member }),
+            3 => RingChange::Stage(StagedChange::Weight { node: member, weight: number }),
+            4..7 => RingChange::Stage(StagedChange::Move { node: member, dc: dc.into(), rack: "r0".into() }),
+            7 => RingChange::Stage(StagedChange::Replicate { keyspace: "kv".parse().unwrap(), replication }),
+            8 if random.percent(30) => RingChange::Stage(copies(1 + number)),
+            8 => RingChange::ClearStaged,
+            9 if random.percent(30) => RingChange::AbortTransfer,
+            _ => RingChange::BeginTransfer { version: self.ring.version, accepts_loss: false },
+        };
+        let Ok(Some(next)) = change.apply(&self.ring) else { return false };
+        self.ring = Arc::new(next);
+        matches!(change, RingChange::BeginTransfer { .. })
+    }
+}
+
+#[test]
+fn no_command_drops_a_last_copy() {
+    let seeds = std::env::var("KULA_MODEL_SEEDS").map_or(30, |seeds| seeds.parse().unwrap());
+    let mut begun = 0;
+    for seed in 0..seeds {
+        let mut random = Random::new(seed);
+        let mut model = Model::new(ring(2 + u128::from(seed % 3), 8, [1, 2, 3][random.below(3)]));
+        assert_eq!(model.write_all(|_| true), 8);
+        for step in 0..100 {
+            begun += u64::from(model.reckless_command(&mut random));
+            if model.ring.transfer.is_some() && random.percent(70) {
+                model.round();
+            }
+            for (index, write) in model.writes.iter().enumerate() {
+                let owners = model.ring.owners(settings(&model.ring), write.token).owners;
+                let is_held = owners.iter().any(|owner| model.nodes[owner].data.contains(&index));
+                assert!(is_held, "seed {seed}, step {step}: no owner has write {index}");
+            }
+        }
+        assert!(model.settle(), "seed {seed}: the transfer does not end");
+    }
+    assert!(begun > 4 * seeds, "only {begun} plans were committed");
+}

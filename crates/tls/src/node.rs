@@ -7,7 +7,7 @@ use crate::{
     CertificateError, ClientCertificate, HandshakeError,
     certificate::Certificate,
     files::{CA, Pair, PemFile},
-    limits::HANDSHAKE_TIME_MAX,
+    limits::{EXPIRES_SOON, HANDSHAKE_TIME_MAX},
     provider,
     stream::{Encrypted, part},
 };
@@ -63,6 +63,7 @@ struct Settings {
     pair: Pair,
     key: Arc<CertifiedKey>,
     expires: SystemTime,
+    renewal_due: SystemTime,
     for_clients: TlsAcceptor,
     for_peers: TlsAcceptor,
     to_peers: TlsConnector,
@@ -119,6 +120,11 @@ impl NodeTls {
     /// The end of the certificate in use, or of its authorities if they end earlier.
     pub fn expires(&self) -> SystemTime {
         self.settings.load().expires
+    }
+
+    /// The start of the warnings: `EXPIRES_SOON` before the end, or a third of a shorter certificate's lifetime.
+    pub fn renewal_due(&self) -> SystemTime {
+        self.settings.load().renewal_due
     }
 
     /// Whether a client that connects to `host` accepts the certificate.
@@ -260,7 +266,9 @@ impl Settings {
         let for_clients = acceptor(&[&TLS13, &TLS12], optional, &key).map_err(unusable)?;
         let for_peers = acceptor(&[&TLS13], required, &key).map_err(unusable)?;
         let to_peers = connector(any_host, &key).map_err(unusable)?;
-        Ok(Settings { ca, pair, key, expires, for_clients, for_peers, to_peers })
+        let lifetime = own.expires.duration_since(own.valid_from).unwrap_or_default();
+        let renewal_due = expires - EXPIRES_SOON.min(lifetime / 3);
+        Ok(Settings { ca, pair, key, expires, renewal_due, for_clients, for_peers, to_peers })
     }
 }
 

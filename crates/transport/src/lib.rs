@@ -19,6 +19,7 @@ pub mod limits;
 pub mod link;
 mod listener;
 mod messages;
+mod parts;
 mod peers;
 mod preface;
 pub mod processes;

@@ -44,6 +44,10 @@ pub const REFUSAL_FORGOTTEN_AFTER: Duration = Duration::from_secs(60);
 /// Bytes of answers that may wait for a peer. Above this the peer's requests are not read, and back up in its own
 /// socket buffers.
 pub const ANSWERS_BYTES_MAX: usize = 8 << 20;
+/// Bytes of one part of a large answer, and of other answers that may pass between two parts.
+pub const PART_BYTES: usize = 256 << 10;
+/// Bytes of large answers that may wait for a peer. An empty queue takes an answer of any size.
+pub const LARGE_ANSWERS_BYTES_MAX: usize = 256 << 20;
 /// Frames that may wait in the lanes: urgent, request, bulk.
 pub const LANE_FRAMES_MAX: [usize; 3] = [1_024, 8_192, 256];
 /// Bytes that may wait in the lanes. An empty lane takes a frame of any size.

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use kula_actor::{Lost, Message, Reply};
 use kula_types::{Mono, NodeId, limits::DEADLINE_MS_MAX};
 use kula_wire::{
-    Frame, Kind, MessageError, Verb, decode, encode,
+    Frame, Kind, MessageError, Verb, decode, encode_answer,
     verbs::link::{Fault, Introduction, Refusal},
 };
 use std::{collections::BTreeMap, time::Duration};
@@ -47,7 +47,7 @@ impl Inbound {
         let Frame { kind, verb, deadline_ms, trace, body, .. } = frame;
         let reply = match kind {
             Kind::Request => Reply::new(move |answer: Result<Bytes, Lost>| respond(answer.map_err(|_| Fault::Lost))),
-            Kind::OneWay | Kind::Response | Kind::Fault => Reply::ignored(),
+            Kind::OneWay | Kind::Response | Kind::Fault | Kind::Part => Reply::ignored(),
         };
         let wait_ms = if deadline_ms == 0 { DEADLINE_MS_MAX } else { u64::from(deadline_ms) };
         let deadline = now.after(Duration::from_millis(wait_ms));
@@ -66,8 +66,8 @@ impl Inbound {
     {
         let reply = self.reply;
         Reply::new(move |answer: Result<V::Answer, Lost>| {
-            // An answer that is too large for a frame is dropped, and the peer gets `Lost`.
-            if let Some(body) = answer.ok().and_then(|answer| encode(&answer).ok()) {
+            // An answer that is too large even for parts is dropped, and the peer gets `Lost`.
+            if let Some(body) = answer.ok().and_then(|answer| encode_answer(&answer).ok()) {
                 reply.send(body);
             }
         })

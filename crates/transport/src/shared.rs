@@ -215,10 +215,10 @@ impl Shared {
     }
 
     /// Tells the link to a peer that the peer has just connected to this node.
-    pub fn peer_connected(&self, node: NodeId) {
+    pub fn peer_connected(&self, node: NodeId, from: &str) {
         if let Some(link) = self.routes.peek().get(&node) {
             // Fails if the link has stopped.
-            drop(link.tell_forced(PeerConnected));
+            drop(link.tell_forced(PeerConnected { from: from.parse().ok() }));
         }
     }
 

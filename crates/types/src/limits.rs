@@ -29,3 +29,6 @@ pub const DEADLINE_MS_DEFAULT: u64 = 5_000;
 
 const _: () = assert!(VALUE_BYTES_MAX + 2 * KEY_BYTES_MAX < MUTATION_BYTES_MAX);
 const _: () = assert!(HTTP_KEY_BYTES_MAX <= KEY_BYTES_MAX);
+
+/// Values of one row, from which a replica refuses more. Half of a CQL response, because replicas know the size only roughly.
+pub const ROW_BYTES_MAX: usize = 128 << 20;

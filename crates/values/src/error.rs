@@ -15,6 +15,10 @@ pub enum ValueError {
     Unordered { ty: String },
     #[error("a key has {expected} columns, not {found}")]
     ColumnCount { expected: usize, found: usize },
+    #[error(
+        "a value of {sent} bytes takes {stored} in a key or as an element, where each zero byte counts twice; the limit is {max}"
+    )]
+    StoredLength { sent: usize, stored: usize, max: usize },
     #[error("a key has at most {max} bytes, this one has {found}")]
     KeyLength { max: usize, found: usize },
     #[error("a partition key is not empty")]

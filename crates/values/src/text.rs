@@ -101,9 +101,14 @@ fn native_text(native: Native, value: &[u8]) -> String {
 }
 
 fn to_hex(value: &[u8]) -> String {
-    let digit = |four: u8| char::from_digit(u32::from(four), 16).unwrap_or('0');
-    let digits = value.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 0xF)]);
-    ['0', 'x'].into_iter().chain(digits).collect()
+    const DIGITS: &[u8; 16] = b"0123456789abcdef";
+    let mut text = String::with_capacity(2 + 2 * value.len());
+    text.push_str("0x");
+    for byte in value {
+        text.push(char::from(DIGITS[usize::from(byte >> 4)]));
+        text.push(char::from(DIGITS[usize::from(byte & 0xF)]));
+    }
+    text
 }
 
 /// The shortest text that gives the same number, with the names that CQL has for NaN and the infinities.

@@ -166,7 +166,7 @@ impl Type {
     }
 
     fn check_size(&self, levels_left: usize, parts_left: &mut usize) -> Result<(), TypeError> {
-        let deep = TypeError::Limit { what: "levels", max: limits::TYPE_DEPTH_MAX };
+        let deep = TypeError::Limit { what: "levels, of which each frozen<> is one", max: limits::TYPE_DEPTH_MAX };
         let levels_left = levels_left.checked_sub(1).ok_or(deep)?;
         let wide = TypeError::Limit { what: "parts", max: limits::TYPE_PARTS_MAX };
         *parts_left = parts_left.checked_sub(1).ok_or(wide)?;

@@ -92,7 +92,7 @@ impl Parser<'_> {
     }
 
     fn ty(&mut self) -> Result<Type, TypeError> {
-        let deep = TypeError::Limit { what: "levels", max: limits::TYPE_DEPTH_MAX };
+        let deep = TypeError::Limit { what: "levels, of which each frozen<> is one", max: limits::TYPE_DEPTH_MAX };
         self.levels_left = self.levels_left.checked_sub(1).ok_or(deep)?;
         let Word { name, was_quoted } = self.word()?;
         let ty = match self.rest().starts_with('<') && !was_quoted {
@@ -207,7 +207,7 @@ mod tests {
         assert_eq!(shown("address"), "there is no type address");
         assert_eq!(shown("list<int"), "\"list<int\" is no type of CQL: expected > at character 9");
         assert_eq!(shown(&"list<".repeat(20_000)), "a type has at most 65536 bytes of text");
-        assert_eq!(shown(&"frozen<".repeat(9_000)), "a type has at most 32 levels");
+        assert_eq!(shown(&"frozen<".repeat(9_000)), "a type has at most 32 levels, of which each frozen<> is one");
     }
 
     #[test]

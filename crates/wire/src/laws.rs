@@ -31,7 +31,8 @@ use std::{fmt::Debug, fmt::Write as _, ops::Bound};
 use tokio_util::codec::Decoder as _;
 
 fn frames() -> impl Strategy<Value = Frame> {
-    let kind = prop_oneof![Just(Kind::Request), Just(Kind::Response), Just(Kind::OneWay), Just(Kind::Fault)];
+    let kind =
+        prop_oneof![Just(Kind::Request), Just(Kind::Response), Just(Kind::OneWay), Just(Kind::Fault), Just(Kind::Part)];
     let lane = prop_oneof![Just(Lane::Urgent), Just(Lane::Request), Just(Lane::Bulk)];
     let body = prop::collection::vec(any::<u8>(), 0..300);
     let parts = (kind, lane, any::<u16>(), any::<u64>(), any::<u32>(), any::<u64>(), body);

@@ -8,6 +8,8 @@ pub const FRAME_HEADER_BYTES: usize = 40;
 pub const BODY_HEADROOM_BYTES: usize = 256 << 10;
 /// Body of one frame: the largest mutation and the other fields of its message.
 pub const BODY_BYTES_MAX: usize = MUTATION_BYTES_MAX + BODY_HEADROOM_BYTES;
+/// An answer that travels in parts: the largest row of an SSTable.
+pub const ANSWER_BYTES_MAX: usize = 1 << 30;
 /// One frame, without the length field. A longer one is refused when its length is read.
 pub const FRAME_BYTES_MAX: usize = FRAME_HEADER_BYTES + BODY_BYTES_MAX;
 /// One frame before the handshake is finished: a hello or its answer, with every text at its bound.

@@ -4,7 +4,7 @@
 //! follows from the length of the body: eight times as much, because bincode counts integers at full width. A body must
 //! be consumed completely, or a newer message could pass for an older one.
 
-use crate::limits::BODY_BYTES_MAX;
+use crate::limits::{ANSWER_BYTES_MAX, BODY_BYTES_MAX};
 use bincode::{
     config::{Configuration, LittleEndian, Varint},
     enc::write::Writer,
@@ -45,13 +45,22 @@ impl Writer for Output {
 
 /// Encodes a message.
 pub fn encode<T: Serialize + ?Sized>(message: &T) -> Result<Bytes, MessageError> {
+    encode_within(message, BODY_BYTES_MAX)
+}
+
+/// Encodes an answer, which may take several frames.
+pub fn encode_answer<T: Serialize + ?Sized>(answer: &T) -> Result<Bytes, MessageError> {
+    encode_within(answer, ANSWER_BYTES_MAX)
+}
+
+fn encode_within<T: Serialize + ?Sized>(message: &T, max: usize) -> Result<Bytes, MessageError> {
     let mut output = Output(Vec::new());
     let written = bincode::serde::encode_into_writer(message, &mut output, bincode::config::standard());
     // Does not happen: bincode can encode every plain struct.
     written.map_err(|_| MessageError::Malformed)?;
     let Output(body) = output;
     match body.len() {
-        bytes if bytes > BODY_BYTES_MAX => Err(MessageError::TooLarge { bytes, max: BODY_BYTES_MAX }),
+        bytes if bytes > max => Err(MessageError::TooLarge { bytes, max }),
         _ => Ok(body.into()),
     }
 }
@@ -68,6 +77,11 @@ pub fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, MessageError> {
         bytes if 8 * bytes <= 16 * MIB => decode_within::<T, { 16 * MIB }>(body),
         _ => decode_within::<T, { 256 * MIB }>(body),
     }
+}
+
+/// Decodes an answer that may have taken several frames. Such an answer consists of blobs, which count at their length.
+pub fn decode_answer<T: DeserializeOwned>(body: &[u8]) -> Result<T, MessageError> {
+    if body.len() <= BODY_BYTES_MAX { decode(body) } else { decode_within::<T, { 2 * ANSWER_BYTES_MAX }>(body) }
 }
 
 fn decode_within<T: DeserializeOwned, const LIMIT: usize>(body: &[u8]) -> Result<T, MessageError> {

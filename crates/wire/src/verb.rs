@@ -5,7 +5,9 @@ use serde::{Serialize, de::DeserializeOwned};
 /// Oldest supported version of the protocol. Peers use the highest version that both support; `link::Hello` has the
 /// range.
 pub const PROTOCOL_MIN: u8 = 1;
-pub const PROTOCOL_MAX: u8 = 1;
+pub const PROTOCOL_MAX: u8 = 2;
+/// First version of the protocol with `Kind::Part`.
+pub const PROTOCOL_WITH_PARTS: u8 = 2;
 
 /// The priority of a frame: each lane is a queue of a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -29,6 +31,8 @@ pub enum Kind {
     OneWay,
     /// In place of a response; the body is a `link::Fault`.
     Fault,
+    /// Leading bytes of an answer that does not fit a frame. Its last bytes come as the `Response`.
+    Part,
 }
 
 /// The crate that handles a verb: the high byte of the verb's code.
@@ -105,6 +109,7 @@ impl Kind {
             Kind::Response => 1,
             Kind::OneWay => 2,
             Kind::Fault => 3,
+            Kind::Part => 4,
         }
     }
 
@@ -114,6 +119,7 @@ impl Kind {
             1 => Some(Kind::Response),
             2 => Some(Kind::OneWay),
             3 => Some(Kind::Fault),
+            4 => Some(Kind::Part),
             _ => None,
         }
     }

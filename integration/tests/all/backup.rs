@@ -240,3 +240,19 @@ fn roles_and_seals_are_restored_and_the_store_shows_nothing_of_them() {
     assert!(tombstone(&new)["sealed_until"].as_str() >= Some(&sealed));
     succeeds(&mut new.kula("put goes again"));
 }
+
+#[test]
+fn the_cells_of_a_dropped_column_do_not_fail_a_trial_restore() {
+    let sandbox = Sandbox::new("backup_dropped");
+    let (node, store) = (Node::start(&sandbox, &[]), store_in(&sandbox));
+    let cql = crate::columns::cql(&node);
+    for text in [
+        "CREATE TABLE kv.t (k int PRIMARY KEY, v int)",
+        "INSERT INTO kv.t (k, v) VALUES (1, 2)",
+        "ALTER TABLE kv.t DROP v",
+    ] {
+        cql.query(text).unwrap();
+    }
+    succeeds(&mut backup(&node, "create --to", &store));
+    assert_eq!(json_of(&mut backup(&node, "verify --restore --from", &store))["sampled"], 1);
+}

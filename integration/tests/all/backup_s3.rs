@@ -201,7 +201,10 @@ fn a_backup_continues_after_a_kill_at_ten_places_and_so_does_its_restore() {
     drop(command);
     node.kill();
     node = Node::start(&new, &[]);
+    let is_unfinished = || node.get("/v1/status").text().contains("a restore is unfinished");
+    assert!(is_unfinished());
     succeeds(&mut s3.backup(&node, "restore --from"));
+    assert!(!is_unfinished());
     TABLES.into_iter().for_each(|table| assert_eq!(node.get(&format!("/kv/shop/{table}/key")).text(), table));
 }
 

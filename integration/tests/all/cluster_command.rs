@@ -120,6 +120,10 @@ fn nodes_that_run_keep_their_settings_and_it_is_said_at_once() {
     let base = place.address_of(0);
     let commands = Commands { directory: place.directory.join("dev") };
     commands.works(&["up", "2", "--base", &base]);
+    for words in [&["start", "n2", "--accept-loss"][..], &["up", "--accept-loss"]] {
+        let output = commands.run(words);
+        assert!(!output.status.success() && String::from_utf8_lossy(&output.stderr).contains("n2 is running"));
+    }
     // A command that waited for the nodes at the new port would end with an error.
     let up = commands.works(&["up", "--set", "listen.http=8080"]);
     assert!(up.contains("n1, n2 ran already") && up.contains("listen.http is 7080, not 8080"), "{up}");

@@ -163,7 +163,7 @@ fn a_drivers_retry_does_not_undo_a_later_write_and_a_request_may_bring_its_keysp
 #[test]
 fn drivers_hear_of_a_node_that_joins_and_leaves() {
     let sandboxes = Sandboxes::new("cql_topology", 1);
-    let cluster = Cluster::start(&sandboxes);
+    let cluster = Cluster::start_with(&sandboxes, &["--set", "listen.cql_advertise=192.0.2.1"]);
     let cql = sandboxes.cql(1, CLIENT);
     cql.run(async |client| client.register([EventKind::Topology].into_iter().collect()).await).unwrap();
     let hear = || cql.run(async |client| client.next_event().await).unwrap();
@@ -173,6 +173,12 @@ fn drivers_hear_of_a_node_that_joins_and_leaves() {
     // A cluster without data takes a new node at once.
     let _second = newcomer(&spare, 2, &sandboxes);
     assert_eq!(hear(), Event::Topology { change: TopologyChange::NewNode, node });
+    let moved = Event::Topology { change: TopologyChange::MovedNode, node: "192.0.2.1:9042".parse().unwrap() };
+    assert_eq!(hear(), moved);
+    let second = Blocking::connect(&node.to_string(), CLIENT).unwrap();
+    wait_for("n1's address for drivers", HANG, || {
+        second.rows("SELECT rpc_address FROM system.peers").is_ok_and(|rows| rows == [["192.0.2.1"]])
+    });
     wait_for("the leave to begin", HANG, || {
         cluster.node(1).kula(&["plan", "leave", "n2"]);
         let plan = cluster.node(1).kula(&["--output", "json", "plan", "show"]).stdout;
@@ -180,6 +186,7 @@ fn drivers_hear_of_a_node_that_joins_and_leaves() {
         cluster.node(1).kula(&["plan", "commit", "--version", &version]).status.success()
     });
     assert_eq!(hear(), Event::Topology { change: TopologyChange::RemovedNode, node });
+    assert_eq!(hear(), moved);
 }
 
 #[test]

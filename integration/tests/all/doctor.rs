@@ -71,7 +71,9 @@ fn faults_of_the_machine_the_directory_and_the_certificates_are_named() {
         ("kula cert init --certs other; cp other/ca.crt c; doctor --certs c", "K0622"),
         (&format!("mv c old; {issue}; cp old/node.key c; doctor --certs c"), "K0623"),
         (&format!("{issue}; chmod 644 c/node.key; doctor --certs c"), "K0624"),
-        (&format!("FOR=--valid-for=2d; {issue}; doctor --certs c"), "K0625"),
+        (&format!("FOR=--valid-for=3d; {issue}; doctor --certs c"), ""),
+        // Certificates are backdated, so this one is in its last third.
+        (&format!("FOR=--valid-for=20m; {issue}; doctor --certs c"), "K0625"),
     ] {
         finds(&sandbox, script, codes);
     }

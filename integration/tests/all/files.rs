@@ -83,3 +83,18 @@ fn scripts_settings_and_values_are_read_in_any_form_and_within_limits() {
         assert!(said(&node.kula(&words)).contains("it has more than"), "{words:?}");
     }
 }
+
+#[test]
+fn a_refused_file_creates_neither_the_default_table_nor_its_keyspace() {
+    let sandbox = Sandbox::new("files_default");
+    let node = Node::start(&sandbox, &[]);
+    let file = sandbox.directory.join("a.csv");
+    fs::write(&file, "id,name\n7,Ann\n").unwrap();
+    let import = |words: &[&str]| node.kula(&[&["import", file.to_str().unwrap()], words].concat());
+    for words in [&["--key", "sku"][..], &["--key", "sku", "--columns"]] {
+        assert!(said(&import(words)).contains("sku"));
+        assert_eq!(node.get("/v1/keyspaces/demo").status, 404, "{words:?}");
+    }
+    assert!(import(&["--key", "id", "--columns"]).status.success());
+    assert_eq!(node.get("/v1/keyspaces/demo").status, 200);
+}

@@ -409,7 +409,7 @@ fn the_authority_and_all_certificates_are_rotated_three_times_under_load_without
     succeeds(&mut secure.local("cluster start n2"));
     succeeds(&mut secure.kula("put k v -c all"));
 
-    issue("--all --valid-for 29d");
+    issue("--all --valid-for 20m");
     let warnings = || run(&mut secure.kula("status")).1.matches("K0625").count();
     wait_for("a warning about each node", HANG, || warnings() == 3);
     assert!(secure.log(3).contains("certificate_expires"));

@@ -43,7 +43,7 @@ impl S3 {
             Some(token) => Credentials::new_with_token(access_key, secret_key, token),
             None => Credentials::new(access_key, secret_key),
         };
-        Ok(S3 { agent: agent(&bucket, timeout), bucket, prefix, credentials })
+        Ok(S3 { agent: agent(&bucket, timeout)?, bucket, prefix, credentials })
     }
 
     fn key(&self, name: &str) -> String {
@@ -51,25 +51,38 @@ impl S3 {
     }
 }
 
-fn agent(bucket: &Bucket, timeout: Duration) -> Agent {
+/// The roots to trust. The container image has none of its own, but an operator's choice of them is never widened.
+fn roots(of_system: &[impl AsRef<[u8]>], is_chosen: bool) -> Result<Vec<Certificate<'static>>, BackupError> {
+    let owned = |root: &[u8]| Certificate::from_der(root).to_owned();
+    match of_system {
+        [] if is_chosen => {
+            Err(BackupError::NotFound { what: "SSL_CERT_FILE and SSL_CERT_DIR name no root certificate".into() })
+        }
+        [] => Ok(webpki_root_certs::TLS_SERVER_ROOT_CERTS.iter().map(|root| owned(root)).collect()),
+        _ => Ok(of_system.iter().map(|root| owned(root.as_ref())).collect()),
+    }
+}
+
+fn agent(bucket: &Bucket, timeout: Duration) -> Result<Agent, BackupError> {
     let url = bucket.base_url();
-    let roots = if url.scheme() == "https" { rustls_native_certs::load_native_certs().certs } else { Vec::new() };
-    // The container image has no root certificates. An operator's own choice of them is never widened.
     let is_chosen = ["SSL_CERT_FILE", "SSL_CERT_DIR"].iter().any(|name| std::env::var_os(name).is_some());
-    let roots = if roots.is_empty() && !is_chosen { webpki_root_certs::TLS_SERVER_ROOT_CERTS } else { &roots };
-    let roots: Vec<_> = roots.iter().map(|root| Certificate::from_der(root).to_owned()).collect();
+    let roots = if url.scheme() == "https" {
+        roots(&rustls_native_certs::load_native_certs().certs, is_chosen)?
+    } else {
+        Vec::new()
+    };
     let tls = TlsConfig::builder().unversioned_rustls_crypto_provider(kula_tls::provider());
     let host = url.host_str().unwrap_or_default();
     let is_local = host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback());
-    Agent::config_builder()
+    let config = Agent::config_builder()
         .http_status_as_error(false)
         .max_redirects(0)
         .max_redirects_will_error(false)
         .tls_config(tls.root_certs(RootCerts::new_with_certs(&roots)).build())
         .proxy(Proxy::try_from_env().filter(|_| !is_local))
         .timeout_global(Some(timeout))
-        .build()
-        .into()
+        .build();
+    Ok(config.into())
 }
 
 impl Objects for S3 {
@@ -177,5 +190,18 @@ fn refusal(answer: Response<Body>) -> BackupError {
         404 => BackupError::NotFound { what: format!("the bucket does not exist: {why}") },
         408 | 409 | 429 | 500.. => BackupError::Silent { why },
         _ => BackupError::Denied { why },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_system_without_roots_gets_the_bundled_ones_unless_the_operator_chose_them() {
+        let none: [&[u8]; 0] = [];
+        assert!(roots(&none, false).unwrap().len() > 50);
+        assert!(roots(&none, true).unwrap_err().to_string().contains("SSL_CERT_FILE"));
+        assert_eq!(roots(&[b"own"], false).unwrap().len(), 1);
     }
 }

@@ -354,7 +354,12 @@ impl Machine {
                 Ok((vec![Action::Store(delta)], Changed::Table(table)))
             }
             Change::AlterTable { keyspace, name, change } => {
-                let (delta, table) = self.schema.alter_table(&keyspace, &name, &change, now)?;
+                let recorded = |columns, at| self.schema.drop_columns(&keyspace, &name, columns, at);
+                let (delta, table) = match change {
+                    TableChange::DropColumns(columns) if ring.has_epochs() => recorded(columns, now)?,
+                    TableChange::DropColumnsAt(columns, at) if ring.has_epochs() => recorded(columns, at)?,
+                    change => self.schema.alter_table(&keyspace, &name, &change, now)?,
+                };
                 check_size(&self.joined(delta.clone()), limits::CREATED_BYTES_MAX)?;
                 Ok((vec![Action::Store(delta)], Changed::Table(table)))
             }

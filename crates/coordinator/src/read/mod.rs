@@ -706,7 +706,7 @@ impl Request for Reading {
     }
 
     fn bytes(&self) -> usize {
-        self.bytes
+        self.bytes.min(limits::READ_COUNTED_BYTES_MAX)
     }
 
     fn is_of_scan(&self) -> bool {

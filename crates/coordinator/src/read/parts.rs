@@ -36,6 +36,7 @@ impl Reading {
         let mut named = delta.clone();
         named.outline(0);
         theirs.join(named);
+        theirs.compact(None, None);
         self.repair(turn, owner, delta);
         true
     }

@@ -1,14 +1,15 @@
 //! Read repair: the part of a join that a replica lacks, and the mutation that brings it.
 //!
 //! A repair contains whole rows with every tombstone above them, so that no reader of the repaired replica sees a row
-//! that mixes two writes (promise P5). Siblings may be repaired one by one, because each is a value of its own.
+//! that mixes two writes (promise P5). Siblings may be repaired one by one, because each is a value of its own. A row
+//! that is larger than a mutation goes in steps.
 
 use crate::{mint::Minter, plan::Plan};
 use bytes::Bytes;
 use kula_fault::{Mutant, planted};
-use kula_lattice::{Dots, Join, Mutation, Partition, Row, SortedMap};
+use kula_lattice::{Cell, CellId, Dots, Join, Mutation, Partition, Row, SortedMap};
 use kula_replica::limits::BODIES_BYTES_MAX;
-use kula_types::{Dot, Timestamp};
+use kula_types::{Dot, Timestamp, limits::MUTATION_BYTES_MAX};
 use std::time::Duration;
 
 /// The part of `joined` that a replica with the state `theirs` lacks, limited to bodies that are here and fit one
@@ -24,7 +25,7 @@ pub(super) fn lacking(joined: &Partition, theirs: &Partition) -> Option<Partitio
         take_siblings(&mut row, theirs.rows.get(clustering));
         rows.insert(clustering.clone(), row);
     }
-    let delta = Partition {
+    let mut delta = Partition {
         floor: joined.floor.filter(|floor| Some(*floor) > theirs.floor),
         statics: joined.statics.clone().filter(|_| joined.statics != theirs.statics).map(|mut row| {
             take_siblings(&mut row, theirs.statics.as_deref());
@@ -33,6 +34,9 @@ pub(super) fn lacking(joined: &Partition, theirs: &Partition) -> Option<Partitio
         ranges: if joined.ranges == theirs.ranges { Default::default() } else { joined.ranges.clone() },
         rows,
     };
+    if delta.heap_bytes() > MUTATION_BYTES_MAX {
+        take_registers(&mut delta, theirs);
+    }
     (!delta.is_empty() && is_news(&delta, theirs)).then_some(delta)
 }
 
@@ -69,6 +73,33 @@ fn take_siblings(row: &mut Row, theirs: Option<&Row>) {
     }
 }
 
+/// Cuts a delta with very large rows down to one mutation: the cells that the replica lacks, oldest first. So only the
+/// write at the cut is split between two repairs.
+fn take_registers(delta: &mut Partition, theirs: &Partition) {
+    let age = |cell: &Cell| cell.floor.max(cell.lww.as_ref().map(|lww| lww.key));
+    let statics = delta.statics.as_deref_mut().map(|row| (row, theirs.statics.as_deref()));
+    let rows = delta.rows.iter_mut().map(|(clustering, row)| (row, theirs.rows.get(clustering)));
+    let mut cells: Vec<(&CellId, &mut Cell)> = Vec::new();
+    for (row, known) in statics.into_iter().chain(rows) {
+        row.cells.retain(|id, cell| known.and_then(|known| known.cells.get(id)) != Some(cell));
+        cells.extend(row.cells.iter_mut().filter(|(_, cell)| cell.dots.is_none()));
+    }
+    cells.sort_by_key(|(_, cell)| age(cell));
+    let (mut bytes, mut cut) = (0, None);
+    for (index, (id, cell)) in cells.into_iter().enumerate() {
+        bytes += size_of::<Cell>() + id.path.len() + cell.lww.as_ref().map_or(0, |lww| lww.body.len());
+        if index > 0 && bytes > BODIES_BYTES_MAX {
+            cut = cut.or(age(cell));
+            *cell = Cell::default();
+        }
+    }
+    // The tombstone of an assigned collection lies just below its elements, and must not arrive before them.
+    for row in delta.statics.as_deref_mut().into_iter().chain(delta.rows.iter_mut().map(|(_, row)| row)) {
+        row.collections.retain(|_, floor| cut.is_none_or(|cut| floor.ts().next() < cut.ts()));
+    }
+    *delta = std::mem::take(delta).pruned();
+}
+
 /// Whether joining `delta` changes a replica with the state `theirs`.
 fn is_news(delta: &Partition, theirs: &Partition) -> bool {
     let mut joined = theirs.clone();
@@ -95,4 +126,32 @@ pub(super) fn left_out(joined: &Partition, theirs: &Partition) -> Vec<Dot> {
 pub(super) fn mutation(minter: &mut Minter, plan: &Plan, delta: Partition) -> Bytes {
     let (mid, previous) = minter.mint_repair();
     Mutation { table: plan.table.id, token: plan.token, key: plan.key.clone(), mid, previous, delta }.encode()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use kula_types::{Actor, ClusteringKey, ColumnId, Key};
+
+    #[test]
+    fn a_large_row_is_repaired_in_steps_and_an_assignment_stays_whole() {
+        let at = |micros| Timestamp::from_micros(micros).unwrap();
+        let put = |micros, bytes| {
+            Cell::put(Key::of(at(micros), Dot::new(Actor(1), 0, 1).unwrap()), None, vec![0; bytes].into())
+        };
+        let id = |column, path| CellId::element(ColumnId(column), vec![path].into());
+        let mut row =
+            Row { cells: (0..6).map(|path| (id(1, path), put(path.into(), 4 << 20))).collect(), ..Row::default() };
+        row.collections.insert(ColumnId(2), Key::delete_at(at(98)));
+        row.cells.insert(id(2, 0), put(99, 1));
+        let (joined, mut theirs, mut steps) =
+            (Partition::of_row(ClusteringKey::default(), row), Partition::default(), 0);
+        while let Some(delta) = lacking(&joined, &theirs) {
+            assert!(delta.heap_bytes() < MUTATION_BYTES_MAX);
+            assert!(delta.rows.values().all(|row| row.collections.is_empty() != row.cells.contains(&id(2, 0))));
+            theirs.join(delta);
+            steps += 1;
+        }
+        assert!(theirs == joined && steps == 3);
+    }
 }

@@ -88,7 +88,7 @@ pub(super) fn of_client(
             check_truncate(table, given)?;
             Some(check_date(given, view.wall)?)
         }
-        Some(ClientDate::OfRequest(given)) => Some(given),
+        Some(ClientDate::OfRequest(given) | ClientDate::OfReplay(given)) => Some(given),
         None => None,
     };
     // Without epochs no round or truncate would ever pass a timestamp that is far ahead.

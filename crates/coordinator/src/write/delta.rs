@@ -21,6 +21,8 @@ pub(super) struct Intent {
     pub change: Change,
     pub context: Option<Context>,
     pub timestamp: Option<Timestamp>,
+    /// As `ClientDate::OfReplay`.
+    pub is_replay: bool,
     pub ttl: Option<Duration>,
     pub op_id: Option<OpId>,
     /// The clock's timestamp from before the search in a bucket. A delayed attempt thus lies below what followed its retry.
@@ -39,6 +41,7 @@ impl Intent {
             change,
             context,
             timestamp: None,
+            is_replay: false,
             ttl,
             op_id,
             searched_at: None,

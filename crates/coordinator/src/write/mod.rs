@@ -17,7 +17,7 @@ use crate::{
     error::CoordinatorError,
     events::{Effect, Operation, Times},
     limits,
-    messages::{Change, DeltaKind, Write},
+    messages::{Change, ClientDate, DeltaKind, Write},
     plan::Plan,
     replicate::{End, Outgoing, Replication, Terms},
     row_change::RowAction,
@@ -41,6 +41,7 @@ pub(crate) fn begin(turn: &mut Turn<'_, '_>, write: Write, times: Times) -> Opti
         return client.refuse(turn, CoordinatorError::Timeout { need: 1, acked: 0, replicas: Vec::new() });
     }
     let checked = Plan::new(turn.view, table, key, consistency).and_then(|plan| {
+        let is_replay = matches!(timestamp, Some(ClientDate::OfReplay(_)));
         let timestamp = date::of_client(turn.view, &plan.table, timestamp, &change)?;
         if let Change::Rows(changes) = &change {
             rows::check(changes)?;
@@ -51,7 +52,7 @@ pub(crate) fn begin(turn: &mut Turn<'_, '_>, write: Write, times: Times) -> Opti
         if planted(Mutant::RetryIsNew) {
             op_id = None;
         }
-        let intent = Intent { timestamp, ..Intent::new(change, context, ttl, op_id) };
+        let intent = Intent { timestamp, is_replay, ..Intent::new(change, context, ttl, op_id) };
         if op_id.or(intent.announces()).is_some() && !plan.meets_itself() {
             return Err(CoordinatorError::IdempotencyKeyNotKept { need: plan.need, rf: plan.rf });
         }
@@ -99,6 +100,7 @@ impl Client {
                     return self.announce_for_caller(turn, plan, &announcement, id);
                 }
             },
+            Change::Rows(_) if intent.is_replay => Terms::State(turn.seal(&plan).version()),
             Change::Rows(_) if intent.timestamp.is_none() => Terms::UnlessOutranked(stamp.timestamp),
             // Replicas would take an earlier mutation of this very attempt for another attempt.
             _ if intent.op_id.is_some() && intent.sent.is_empty() => Terms::UnlessTried(turn.view.now),

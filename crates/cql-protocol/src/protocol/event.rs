@@ -26,6 +26,8 @@ pub enum EventKind {
 pub enum TopologyChange {
     NewNode,
     RemovedNode,
+    /// The node has other tokens.
+    MovedNode,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,8 +66,11 @@ const KINDS: Words<EventKind, 3> = [
     (EventKind::Status, "STATUS_CHANGE"),
     (EventKind::Schema, "SCHEMA_CHANGE"),
 ];
-const TOPOLOGY_CHANGES: Words<TopologyChange, 2> =
-    [(TopologyChange::NewNode, "NEW_NODE"), (TopologyChange::RemovedNode, "REMOVED_NODE")];
+const TOPOLOGY_CHANGES: Words<TopologyChange, 3> = [
+    (TopologyChange::NewNode, "NEW_NODE"),
+    (TopologyChange::RemovedNode, "REMOVED_NODE"),
+    (TopologyChange::MovedNode, "MOVED_NODE"),
+];
 const STATUS_CHANGES: Words<StatusChange, 2> = [(StatusChange::Up, "UP"), (StatusChange::Down, "DOWN")];
 const SCHEMA_CHANGES: Words<SchemaChangeKind, 3> = [
     (SchemaChangeKind::Created, "CREATED"),

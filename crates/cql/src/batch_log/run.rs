@@ -108,7 +108,7 @@ pub async fn carry_out_again<C: Cluster>(
         Some(PartitionWrite { table: table(id)?, key, changes })
     };
     let mut writes: Vec<PartitionWrite> = record.writes.into_iter().filter_map(write).collect();
-    // The round would have waited for a record at a quorum. So this one never got there, and none of its changes was sent.
+    // The round would have waited for a record at any replica. So this one was never acknowledged, and none of its changes was sent.
     let is_fenced = match cluster.has_epochs() {
         true => writes.iter().filter_map(|write| write.table.seal.fenced).any(|fenced| record.date <= fenced.date),
         false => horizon_over(&writes, |seal| seal.fenced).is_some(),

@@ -2,6 +2,9 @@
 
 use kula_types::{PartitionKey, Timestamp};
 
+/// New slots that a batch tries. If half of the ranges lack their quorum, one batch in 65,000 finds none.
+const TRIES: usize = 16;
+
 /// The slots of one process. `Default` is not offered: two processes with the same id would overwrite each other's
 /// records.
 #[derive(Debug)]
@@ -32,10 +35,30 @@ impl Slots {
             Some(Slot { key, date }) => Slot { key, date: now.max(date.next()) },
             None => {
                 self.made += 1;
-                let key = [&self.process.to_be_bytes()[..], &self.made.to_be_bytes()].concat();
-                Slot { key: PartitionKey(key.into()), date: now }
+                Slot { key: self.key(self.made), date: now }
             }
         }
+    }
+
+    /// As `take`, preferring a slot whose replicas are up.
+    pub fn take_where(&mut self, now: Timestamp, is_served: impl Fn(&PartitionKey) -> bool) -> Slot {
+        if let Some(served) = self.free.iter().rposition(|slot| is_served(&slot.key)) {
+            let last = self.free.len() - 1;
+            self.free.swap(served, last);
+            return self.take(now);
+        }
+        let first = self.made + 1;
+        match (first..).take(TRIES).find(|number| is_served(&self.key(*number))) {
+            Some(number) => {
+                self.made = number;
+                Slot { key: self.key(number), date: now }
+            }
+            None => self.take(now),
+        }
+    }
+
+    fn key(&self, number: u32) -> PartitionKey {
+        PartitionKey([&self.process.to_be_bytes()[..], &number.to_be_bytes()].concat().into())
     }
 
     /// Takes back a slot whose record was cleared, or was never needed.

@@ -260,3 +260,15 @@ fn a_record_that_shows_up_below_a_fence_is_cleared_and_none_of_it_happens() {
     assert_eq!(memory.marks(), [[0usize; 0]; 3]);
     assert!(record_in(&log, &memory.log()[0].1, at(200)).is_none());
 }
+
+#[test]
+fn a_batch_takes_a_slot_whose_replicas_are_up_and_makes_no_new_ones_in_vain() {
+    let mut slots = Slots::new(1);
+    let mut take = |served: u8| {
+        let slot = slots.take_where(Timestamp::MIN, |key| key.as_bytes().ends_with(&[served]));
+        let number = slot.key().as_bytes()[19];
+        slots.give_back(slot);
+        number
+    };
+    assert_eq!([1, 5, 1, 200, 200, 6].map(&mut take), [1, 5, 1, 1, 1, 6]);
+}

@@ -96,7 +96,7 @@ struct NewTable {
 #[derive(Clone, Debug)]
 enum Alteration {
     Add { if_not_exists: bool, columns: Vec<(Declared, ColumnKind)> },
-    Drop { if_exists: bool, columns: Vec<Identifier> },
+    Drop { if_exists: bool, columns: Vec<Identifier>, at: Option<kula_types::Timestamp> },
     Rename { if_exists: bool, columns: Vec<(Identifier, Identifier)> },
     Options(TableOptions),
 }

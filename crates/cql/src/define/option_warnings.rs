@@ -46,18 +46,31 @@ const OF_COMPRESSION: &[&str] = &[
     "lz4_compressor_type",
     "lz4_high_compressor_level",
 ];
-const POSITIVE: &[&str] = &["sstable_size_in_mb", "max_threshold", "base_shard_count", "chunk_length_in_kb"];
 /// Warnings for one option. A map can have any number of unknown entries.
 const WARNINGS_MAX: usize = 8;
 
 pub fn warnings(options: &[TableOption]) -> Vec<String> {
+    let number = |name: &str, default: i32| {
+        let given = options.iter().find(|option| option.name.text == name);
+        given.and_then(|option| Given { name: "", value: &option.value }.parsed("").ok()).unwrap_or(default)
+    };
     let of_option = |TableOption { name, value }: &TableOption| {
         let given = Given { name: "", value };
+        let text: String = given.parsed("").unwrap_or_default();
         let problems = match &*name.text {
             "compaction" => of_compaction(&given.entries().unwrap_or_default()),
             "compression" => of_compression(&given.entries().unwrap_or_default()),
             "bloom_filter_fp_chance" if given.parsed::<f64>("").is_ok_and(|chance| chance <= 0.0) => {
                 vec!["a chance of 0".into()]
+            }
+            "speculative_retry" | "additional_write_policy" if !is_retry_policy(&text) => {
+                vec![format!("{:?}", excerpt(&text))]
+            }
+            "memtable" if !["default", "skiplist", "trie"].contains(&&*text) => vec![format!("{:?}", excerpt(&text))],
+            "min_index_interval" | "max_index_interval"
+                if number("min_index_interval", 128) > number("max_index_interval", 2_048) =>
+            {
+                vec!["a minimum above the maximum".into()]
             }
             _ => Vec::new(),
         };
@@ -68,6 +81,19 @@ pub fn warnings(options: &[TableOption]) -> Vec<String> {
         )
     };
     options.iter().flat_map(of_option).collect()
+}
+
+/// Whether the text, in lower case, is a word, a latency, a percentile, or `min` or `max` of the last two.
+fn is_retry_policy(text: &str) -> bool {
+    let is_limit = |text: &str| {
+        ["ms", "p", "percentile"]
+            .iter()
+            .filter_map(|unit| text.trim().strip_suffix(unit))
+            .any(|number| number.parse::<f64>().is_ok())
+    };
+    let limits = ["min(", "max("].iter().find_map(|call| text.strip_prefix(call)?.strip_suffix(')'));
+    ["always", "never", "none"].contains(&text)
+        || limits.map_or_else(|| is_limit(text), |limits| limits.split(',').all(is_limit))
 }
 
 fn of_compaction(entries: &Entries) -> Vec<String> {
@@ -92,8 +118,20 @@ fn of_entries(entries: &Entries, known: &[&str]) -> Vec<String> {
         if !known.contains(&key.as_str()) {
             return Some(format!("the entry {:?}", excerpt(key)));
         }
-        let is_wrong = POSITIVE.contains(&key.as_str()) && !value.parse::<i32>().is_ok_and(|number| number > 0);
-        is_wrong.then(|| format!("the value {:?} of {key}", excerpt(value)))
+        let number = value.parse::<u32>().unwrap_or(0);
+        let is_valid = match key.as_str() {
+            "sstable_size_in_mb" | "base_shard_count" => number > 0,
+            "max_threshold" => number >= entries.get("min_threshold").and_then(|min| min.parse().ok()).unwrap_or(4),
+            "chunk_length_in_kb" => number.is_power_of_two(),
+            "tombstone_threshold" | "tombstone_compaction_interval" | "bucket_low" | "bucket_high" => {
+                value.parse::<f64>().is_ok_and(|number| number >= 0.0)
+            }
+            "enabled" | "log_all" | "unchecked_tombstone_compaction" => {
+                value.to_ascii_lowercase().parse::<bool>().is_ok()
+            }
+            _ => true,
+        };
+        (!is_valid).then(|| format!("the value {:?} of {key}", excerpt(value)))
     };
     entries.iter().filter_map(problem).take(WARNINGS_MAX).collect()
 }

@@ -171,12 +171,13 @@ fn alteration(change: &TableChange, table: &syntax::Name) -> Result<Alteration, 
             if_not_exists: *if_not_exists,
             columns: columns.iter().map(column).collect::<Result<_, _>>()?,
         },
-        // A column that is added again is another column, so its old values stay hidden whatever their timestamps are.
-        TableChange::Drop { timestamp: Some(_), .. } => {
-            return Err(not_there(table, "drops of columns USING TIMESTAMP"));
-        }
-        TableChange::Drop { if_exists, columns, timestamp: None } => {
-            Alteration::Drop { if_exists: *if_exists, columns: columns.iter().map(parsed).collect::<Result<_, _>>()? }
+        TableChange::Drop { if_exists, columns, timestamp } => {
+            let at = timestamp.as_ref().map(|given| {
+                let at = given.text.parse().ok().and_then(|micros| kula_types::Timestamp::from_micros(micros).ok());
+                at.ok_or_else(|| Reason::rule("the timestamp of a drop", "is a number of microseconds within 64 bits"))
+            });
+            let columns = columns.iter().map(parsed).collect::<Result<_, _>>()?;
+            Alteration::Drop { if_exists: *if_exists, columns, at: at.transpose()? }
         }
         TableChange::Rename { if_exists, columns } => {
             let pair = |rename: &syntax::Rename| -> Result<(Identifier, Identifier), Refusal> {

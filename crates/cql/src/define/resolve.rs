@@ -153,8 +153,11 @@ impl Plan {
                 let new = new.map(|(column, kind)| Ok((self.column(schema, column)?, *kind)));
                 unless_empty(new.collect::<Result<_, Reason>>()?).map(TableChange::AddColumns)
             }
-            Alteration::Drop { if_exists, columns } => {
-                unless_empty(try_filter(columns, |name| is_present(name, *if_exists))?).map(TableChange::DropColumns)
+            Alteration::Drop { if_exists, columns, at } => {
+                unless_empty(try_filter(columns, |name| is_present(name, *if_exists))?).map(|names| match at {
+                    Some(at) => TableChange::DropColumnsAt(names, *at),
+                    None => TableChange::DropColumns(names),
+                })
             }
             Alteration::Rename { if_exists, columns } => {
                 let present = try_filter(columns, |(from, _)| is_present(from, *if_exists))?;

@@ -22,9 +22,16 @@ pub struct TableText<'a>(pub &'a CreateTable<'a>);
 
 impl Display for TableText<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        self.write_with(&[], f)
+    }
+}
+
+impl TableText<'_> {
+    /// Writes the table with further column definitions after its own.
+    pub(super) fn write_with(&self, further: &[String], f: &mut Formatter<'_>) -> fmt::Result {
         let table = self.0;
         let is_simple = table.clustering.is_empty() && table.partition_key.len() == 1;
-        let mut lines: Vec<String> = table.columns.iter().map(ToString::to_string).collect();
+        let mut lines: Vec<String> = table.columns.iter().map(ToString::to_string).chain(further.to_vec()).collect();
         if is_simple {
             let key = table.columns.iter().position(|column| table.partition_key.contains(&column.name));
             if let Some(line) = key.and_then(|index| lines.get_mut(index)) {

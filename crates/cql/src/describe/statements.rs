@@ -11,7 +11,7 @@ use crate::{
     system::{ColumnRole, SystemTable},
 };
 use kula_placement::{KeyspaceSettings, Ring};
-use kula_schema::{CqlOption, Table, TableKind};
+use kula_schema::{ColumnKind, CqlOption, Table, TableKind};
 use kula_values::{Native, Order, Type, UserType, from_literal};
 use std::{collections::BTreeMap, sync::Arc};
 use uuid::Uuid;
@@ -88,9 +88,10 @@ impl Element<'_> {
             }
             Definition::Table(stored) => {
                 let table = definitions::Table::stored(self.keyspace, self.name, stored);
-                let id = option("id", constant(ConstantKind::Uuid, Uuid::from_bytes(stored.id.0)));
+                let id = option("id", constant(ConstantKind::Uuid, Uuid::from_bytes(stored.identity().0)));
                 let options = with_internals.then_some(id).into_iter().chain(table_options(stored)).collect();
-                TableText(&CreateTable { options, ..stored_table(qualified, &table) }).to_string()
+                let create = CreateTable { options, ..stored_table(qualified, &table) };
+                if with_internals { with_dropped_columns(&create, stored) } else { TableText(&create).to_string() }
             }
             Definition::SystemTable(table) => TableText(&system_table(qualified, table)).to_string(),
         };
@@ -122,6 +123,26 @@ impl Element<'_> {
             Definition::Keyspace(_) | Definition::Type(_) | Definition::Table(_) => None,
         }
     }
+}
+
+/// The table with its dropped columns, followed by the statements that drop them and add their successors.
+fn with_dropped_columns(create: &CreateTable, stored: &Table) -> String {
+    let (mut absent, mut alterations) = (Vec::new(), String::new());
+    for (called, dropped) in stored.column_drops() {
+        let (table, column) = (&create.name, name(called.as_str()));
+        let successor = create.columns.iter().find(|it| it.name == column);
+        // A key column that has taken the name cannot be dropped.
+        if create.partition_key.contains(&column) || create.clustering.contains(&column) {
+            continue;
+        }
+        alterations += &format!("\nALTER TABLE {table} DROP {column} USING TIMESTAMP {};", dropped.at.micros());
+        match (successor, dropped.kind) {
+            (Some(successor), _) => alterations += &format!("\nALTER TABLE {table} ADD {successor};"),
+            (None, ColumnKind::Regular) => absent.push(format!("{column} {}", dropped.ty)),
+            (None, ColumnKind::Static) => absent.push(format!("{column} {} static", dropped.ty)),
+        }
+    }
+    format!("{}{alterations}", std::fmt::from_fn(|f| TableText(create).write_with(&absent, f)))
 }
 
 fn name(text: &str) -> Name<'_> {

@@ -84,6 +84,11 @@ impl Plan {
         self.steps.iter().map(|step| &*step.table)
     }
 
+    /// Whether a statement names list elements by position or value.
+    pub fn reads_lists(&self) -> bool {
+        self.steps.iter().flat_map(Step::assignments).any(Assignment::needs_list)
+    }
+
     /// The lists to read before `writes`. Nearly always there are none.
     pub fn lists(&self, context: Context) -> Result<Vec<ListOf>, Refusal> {
         let mut lists = Vec::new();

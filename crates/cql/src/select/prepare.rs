@@ -57,7 +57,7 @@ fn plan(select: &Select, scope: Scope, table: &Arc<Table>) -> Result<Plan, Refus
         check_distinct(table, &shown, &restrictions)?;
     }
     let sort_by = match restrictions.has_key_list() && !is_aggregate {
-        true => sort_columns(table, &select.order_by, &mut inputs)?,
+        true => sort_columns(table, &select.order_by, is_reverse, &mut inputs)?,
         false => Vec::new(),
     };
     markers.table = Some(Arc::clone(table));
@@ -157,12 +157,13 @@ fn is_reverse(table: &Table, order_by: &[syntax::Ordering], restrictions: &[Rest
 fn sort_columns(
     table: &Table,
     order_by: &[syntax::Ordering],
+    is_reverse: bool,
     inputs: &mut RowInputs,
 ) -> Result<Vec<SortColumn>, Refusal> {
     let sort_column = |ordering: &syntax::Ordering| {
         let column = table.find(&ordering.column)?;
         let (position, ty) = (inputs.value(table, column), table.columns[column].ty.clone());
-        Ok(SortColumn { position, ty, is_descending: ordering.descending })
+        Ok(SortColumn { position, ty, is_descending: ordering.descending, is_reverse })
     };
     order_by.iter().map(sort_column).collect()
 }

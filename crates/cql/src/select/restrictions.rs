@@ -22,7 +22,7 @@ use bytes::Bytes;
 use kula_lattice::Slice;
 use kula_types::{ClusteringKey, PartitionKey, Token};
 use kula_values::key::partition_key;
-use std::ops::{Bound, RangeInclusive};
+use std::ops::{Bound, RangeBounds, RangeInclusive};
 
 #[derive(Clone, Debug)]
 pub(super) struct Restrictions {
@@ -135,9 +135,15 @@ impl Restrictions {
             }
         };
         if !matches!((&self.tokens.from, &self.tokens.to), (Bound::Unbounded, Bound::Unbounded)) {
-            let tokens = self.tokens(context)?;
-            let token = |key: &PartitionKey| context.moment.partitioner.token(key);
-            keys.retain(|key| tokens.as_ref().is_some_and(|tokens| tokens.contains(&token(key))));
+            let (from, to) = (token_bound(&self.tokens.from, context)?, token_bound(&self.tokens.to, context)?);
+            // Beside a partition key Cassandra takes the bounds literally, and lets a reversed range wrap around.
+            let wraps = matches!((from, to), (Bound::Included(from) | Bound::Excluded(from), Bound::Included(to) | Bound::Excluded(to)) if from > to);
+            keys.retain(|key| {
+                let Token(token) = context.moment.partitioner.token(key);
+                let (is_after, is_before) =
+                    ((from, Bound::Unbounded).contains(&token), (Bound::Unbounded, to).contains(&token));
+                if wraps { is_after || is_before } else { is_after && is_before }
+            });
         }
         Ok(keys)
     }
@@ -145,15 +151,10 @@ impl Restrictions {
     /// The range of tokens; None if it has none. The lowest token stands for either end of the ring, as in Cassandra.
     pub fn tokens(&self, context: Context) -> Result<Option<RangeInclusive<Token>>, Refusal> {
         let edge = |bound: &Bound<Box<Term>>, end: Token, inward: i64| -> Result<Option<Token>, Refusal> {
-            let (Bound::Included(term) | Bound::Excluded(term)) = bound else { return Ok(Some(end)) };
-            let token = match term.evaluate(context)? {
-                Datum::Value(value) => value[..].try_into().ok().map(i64::from_be_bytes),
-                Datum::Null | Datum::Unset => None,
-            };
-            Ok(match (token.ok_or_else(|| Reason::rule("token(..)", NEEDS_VALUE))?, bound) {
-                (i64::MIN, _) => Some(end),
-                (token, Bound::Excluded(_)) => token.checked_add(inward).map(Token),
-                (token, _) => Some(Token(token)),
+            Ok(match token_bound(bound, context)? {
+                Bound::Unbounded | Bound::Included(i64::MIN) | Bound::Excluded(i64::MIN) => Some(end),
+                Bound::Excluded(token) => token.checked_add(inward).map(Token),
+                Bound::Included(token) => Some(Token(token)),
             })
         };
         let range = edge(&self.tokens.from, Token::MIN, 1)?.zip(edge(&self.tokens.to, Token::MAX, -1)?);
@@ -194,4 +195,14 @@ pub(super) fn is_within(slices: &[Slice], row: &ClusteringKey) -> bool {
 /// The key at the lower bound of a slice; None if the slice has no lower bound.
 fn start(slice: &Slice) -> Option<&ClusteringKey> {
     if let Bound::Included(key) | Bound::Excluded(key) = &slice.from { Some(key) } else { None }
+}
+
+fn token_bound(bound: &Bound<Box<Term>>, context: Context) -> Result<Bound<i64>, Refusal> {
+    let (Bound::Included(term) | Bound::Excluded(term)) = bound else { return Ok(Bound::Unbounded) };
+    let token = match term.evaluate(context)? {
+        Datum::Value(value) => value[..].try_into().ok().map(i64::from_be_bytes),
+        Datum::Null | Datum::Unset => None,
+    };
+    let token = token.ok_or_else(|| Reason::rule("token(..)", NEEDS_VALUE))?;
+    Ok(bound.as_ref().map(|_| token))
 }

@@ -2,9 +2,9 @@
 
 use super::{aggregate::Accumulator, plan::Plan};
 use crate::{
-    limits::RESULT_BYTES_MAX,
+    limits::{PAGE_BYTES, RESULT_BYTES_MAX},
     markers::Datum,
-    protocol::RowsWriter,
+    protocol::{RowsWriter, limits::RESPONSE_BYTES_MAX},
     refusal::{Reason, Refusal},
     term::{Context, Term},
 };
@@ -19,6 +19,8 @@ pub(super) struct SortColumn {
     pub position: usize,
     pub ty: Type,
     pub is_descending: bool,
+    /// Whether that is against the table's order.
+    pub is_reverse: bool,
 }
 
 /// The inputs of one row.
@@ -104,9 +106,15 @@ fn write(terms: &[Term], context: Context, page: &mut RowsWriter) -> Result<(), 
             },
         }
         // A statement may name one large value many times.
-        check_bytes(page.bytes())?;
+        check_bytes(page.bytes()).or_else(|refusal| fits_large_row(page, context).then_some(()).ok_or(refusal))?;
     }
     Ok(())
+}
+
+/// Whether the page has only passed its bound by one very large row, which no smaller page would avoid.
+fn fits_large_row(page: &RowsWriter, context: Context) -> bool {
+    let row_bytes: usize = context.inputs.iter().flatten().map(Bytes::len).sum();
+    page.bytes() <= (row_bytes + 2 * PAGE_BYTES).min(RESPONSE_BYTES_MAX - PAGE_BYTES)
 }
 
 fn check_bytes(found: usize) -> Result<(), Refusal> {
@@ -144,12 +152,12 @@ fn memory(row: &Inputs) -> usize {
 }
 
 impl SortColumn {
-    /// Null, which a partition with static cells alone has here, is the least value.
+    /// Null, which a partition with static cells alone has here, comes first in the table's order.
     fn compare(&self, a: &Inputs, b: &Inputs) -> Ordering {
-        let order = match (&a[self.position], &b[self.position]) {
-            (Some(a), Some(b)) => compare(&self.ty, a, b),
-            (a, b) => a.is_some().cmp(&b.is_some()),
+        let (order, is_turned) = match (&a[self.position], &b[self.position]) {
+            (Some(a), Some(b)) => (compare(&self.ty, a, b), self.is_descending),
+            (a, b) => (a.is_some().cmp(&b.is_some()), self.is_reverse),
         };
-        if self.is_descending { order.reverse() } else { order }
+        if is_turned { order.reverse() } else { order }
     }
 }

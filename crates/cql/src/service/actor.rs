@@ -101,15 +101,18 @@ impl ClusterActor {
             let Some(peer) = address.parse().ok().or_else(|| self.resolved.get(&address).copied()) else { continue };
             // Drivers of Cassandra expect one port at all nodes, so that is the best guess for a node that is down.
             let port = membership.get(node).and_then(topology::announced_port).unwrap_or(self.port);
-            addresses.insert(node, NodeAddress { peer, client: SocketAddr::new(peer.ip(), port) });
+            let host = membership.get(node).and_then(topology::announced_address).unwrap_or(peer.ip());
+            addresses.insert(node, NodeAddress { peer, client: SocketAddr::new(host, port) });
         }
         let mut published = self.published.lock().unwrap_or_else(PoisonError::into_inner);
         let topology =
             topology::topology(&catalog.ring, &membership, &addresses, &published.linked, &published.topology);
         let is_complete = addresses.len() == catalog.ring.nodes.len();
+        let moves = topology::moves(&published.catalog.ring, &catalog.ring, &addresses);
         self.shared.addresses.store(Arc::new(addresses));
 
         let mut events = topology::events(&published.topology, &topology);
+        events.extend(moves);
         let before = &published.catalog;
         if !Arc::ptr_eq(&before.schema, &catalog.schema) || before.ring.keyspaces != catalog.ring.keyspaces {
             events.extend(define::changes(before, &catalog).into_iter().map(Event::Schema));
@@ -161,6 +164,7 @@ impl ClusterActor {
     fn announce(&mut self, ctx: &mut KulaContext<Self>) {
         if self.shared.parts.operator.is_serving() {
             self.shared.parts.gossip.announce(FactKey::CQL, Bytes::copy_from_slice(&self.port.to_le_bytes()));
+            self.publish(ctx);
             self.search_batches_after(limits::BATCH_SEARCH_FIRST, ctx);
         } else {
             ctx.run_later(limits::READY_CHECK_EVERY, Self::announce);
@@ -221,7 +225,8 @@ impl Handler<GossipEvent> for ClusterActor {
     type Result = ();
 
     fn handle(&mut self, event: GossipEvent, ctx: &mut Self::Context) {
-        if !matches!(event, GossipEvent::FactChanged { key, .. } if key != FactKey::CQL) {
+        if !matches!(event, GossipEvent::FactChanged { key, .. } if key != FactKey::CQL && key != FactKey::CQL_ADDRESS)
+        {
             self.publish(ctx);
         }
     }

@@ -60,8 +60,18 @@ impl<'a> Cluster<'a> {
     }
 
     pub async fn write_at(&self, write: PartitionWrite, consistency: Consistency) -> Result<(), Failure> {
+        let timestamp = self.date_for(&write.table).map(ClientDate::OfRequest);
+        self.write_dated(write, consistency, timestamp).await
+    }
+
+    async fn write_dated(
+        &self,
+        write: PartitionWrite,
+        consistency: Consistency,
+        timestamp: Option<ClientDate>,
+    ) -> Result<(), Failure> {
         let PartitionWrite { table, key, changes } = write;
-        let (change, timestamp) = (Change::Rows(changes), self.date_for(&table).map(ClientDate::OfRequest));
+        let change = Change::Rows(changes);
         let traced = self.trace.map(|trace| (trace, table.clone()));
         let send = |deadline, reply| {
             let write = Write {
@@ -149,13 +159,23 @@ impl batch_log::Cluster for Cluster<'_> {
     }
 
     async fn write(&self, write: PartitionWrite, durability: Durability) -> Result<(), Failure> {
-        let level = match durability {
-            Durability::OfRequest => self.level,
-            // Data centres that are cut off from each other go on.
-            Durability::Quorum => Consistency::LocalQuorum,
-        };
         // Each change of a logged batch has its date already.
-        Cluster { date: None, ..*self }.write_at(write, level).await
+        let cluster = Cluster { date: None, ..*self };
+        if durability == Durability::OfRequest {
+            return cluster.write_at(write, self.level).await;
+        }
+        // Data centres that are cut off from each other go on, and so does a batch whose own level can be met.
+        match cluster.write_at(write.clone(), Consistency::LocalQuorum).await {
+            Err(Failure::Coordinator(CoordinatorError::Unavailable { .. })) => {
+                cluster.write_at(write, self.level).await
+            }
+            // Only a finder gets here. Its batch would stay half applied, and hold up every seal.
+            Err(Failure::Coordinator(CoordinatorError::RowTooLarge { .. })) => {
+                let timestamp = write.changes.iter().find_map(|change| change.timestamp).map(ClientDate::OfReplay);
+                cluster.write_dated(write, Consistency::LocalQuorum, timestamp).await
+            }
+            outcome => outcome,
+        }
     }
 }
 

@@ -128,6 +128,7 @@ impl Failure {
             | E::KeyLength { .. }
             | E::ValueTooLarge { .. }
             | E::ChangeTooLarge { .. }
+            | E::RowTooLarge { .. }
             | E::TimestampNotAllowed
             | E::TimestampUnit(_)
             | E::ClockAhead { .. }

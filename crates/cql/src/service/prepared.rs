@@ -17,7 +17,7 @@ use std::{
 };
 
 pub struct PreparedStatement {
-    pub statement: Statement,
+    pub statement: Arc<Statement>,
     /// Identifies the columns of the result (`RowsMetadata::id`).
     pub columns_id: Bytes,
     /// `Names::generation` under which the columns of the result last changed, or may have; 0 if they never did.
@@ -66,6 +66,7 @@ impl PreparedStatements {
                 if statement.may_have_had_other_columns() { statement.generation } else { 0 }
             }
         };
+        let statement = Arc::new(statement);
         let prepared = Arc::new(PreparedStatement { statement, columns_id, columns_changed, is_used: false.into() });
         self.by_id.insert(id, prepared.clone());
         prepared

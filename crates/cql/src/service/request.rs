@@ -10,7 +10,7 @@ use super::{
     paging::{ForeignState, Query},
     prepared::PreparedStatement,
     shared::Shared,
-    statement::{Plan, Statement, StatementId},
+    statement::{BoundStatement, Plan, Statement, StatementId},
     trace::Trace,
     write,
 };
@@ -228,6 +228,11 @@ impl Request {
         {
             self.warnings.borrow_mut().push(format!("the creator of {resource} has no permissions on it yet: {error}"));
         }
+        // The batch log's keyspace needs a majority, which may be away at the first batch. That batch tries again.
+        let has_peers = self.shared().parts.coordinators.ring().peek().nodes.len() > 1;
+        if has_peers && matches!(outcome.created(), Some(kula_access::Resource::Keyspace(_))) {
+            drop(super::stored::batch_log(self.shared()).await);
+        }
         self.warnings.borrow_mut().extend(outcome.warnings);
         Ok(outcome.change.map_or(QueryResult::Void, QueryResult::SchemaChanged))
     }
@@ -328,7 +333,7 @@ impl Request {
         values: &Values,
         cluster: Cluster<'_>,
     ) -> Result<Vec<PartitionWrite>, ErrorMessage> {
-        let moment = self.moment(cluster.now).requested_at(cluster.date);
+        let moment = self.moment_of_write(cluster, plan.reads_lists());
         write::changes(cluster, statement, plan, &bind(statement, values)?, &moment).await
     }
 
@@ -344,26 +349,24 @@ impl Request {
             trace.begin(&format!("a batch of {} statements", statements.len()), options.consistency);
         }
         let cluster = self.cluster(&options)?;
-        // One moment, so that elements which the statements append to a list keep their order.
-        let moment = self.moment(cluster.now).requested_at(cluster.date);
-        let mut writes = modify::Writes::default();
+        let mut steps = Vec::with_capacity(statements.len());
         for protocol::BatchStatement { statement, values } in statements {
-            let (written, prepared);
             let statement = match statement {
-                protocol::StatementId::Text(text) => {
-                    written = self.statement(text, options.keyspace.as_ref())?;
-                    &written
-                }
-                protocol::StatementId::Prepared(id) => {
-                    (_, prepared) = self.prepared(&id)?;
-                    &prepared.statement
-                }
+                protocol::StatementId::Text(text) => Arc::new(self.statement(text, options.keyspace.as_ref())?),
+                protocol::StatementId::Prepared(id) => self.prepared(&id)?.1.statement.clone(),
             };
-            let Plan::Modify(plan @ modify::Plan { batch: None, .. }) = &statement.plan else {
+            if statement.modification().is_none_or(|plan| plan.batch.is_some()) {
                 return Err(refused(Reason::rule("a batch", "holds INSERT, UPDATE and DELETE, and nothing else")));
-            };
+            }
             self.authorize(&statement.plan)?;
-            let changes = write::changes(cluster, statement, plan, &bind(statement, &values)?, &moment).await?;
+            steps.push(BoundStatement { bound: bind(&statement, &values)?, statement });
+        }
+        let plans = || steps.iter().filter_map(|step| Some((step, step.statement.modification()?)));
+        // One moment, so that elements which the statements append to a list keep their order.
+        let moment = self.moment_of_write(cluster, plans().any(|(_, plan)| plan.reads_lists()));
+        let mut writes = modify::Writes::default();
+        for (BoundStatement { statement, bound }, plan) in plans() {
+            let changes = write::changes(cluster, statement, plan, bound, &moment).await?;
             writes.add(changes).map_err(|refusal| statement.refused(&refusal))?;
         }
         let writes = writes.finish();
@@ -387,6 +390,11 @@ impl Request {
             trace: self.trace.as_deref(),
             page_memory: None,
         })
+    }
+
+    /// A request that sets an element by position cannot be retried anyway, and that element must stay before new ones.
+    fn moment_of_write(&self, cluster: Cluster<'_>, reads_lists: bool) -> Moment {
+        self.moment(cluster.now).requested_at(cluster.date.filter(|_| !reads_lists))
     }
 
     fn moment(&self, now: Option<Timestamp>) -> Moment {

@@ -5,7 +5,7 @@ use crate::{
     define,
     definitions::Source,
     describe,
-    markers::Markers,
+    markers::{Datum, Markers},
     modify,
     protocol::{Column, ErrorMessage, Prepared, RowsMetadata, Version, put_type},
     refusal::{Reason, Refusal},
@@ -46,6 +46,12 @@ pub enum Plan {
     Use(String),
 }
 
+/// A statement with the values of one request.
+pub struct BoundStatement {
+    pub statement: Arc<Statement>,
+    pub bound: Vec<Datum>,
+}
+
 impl Statement {
     /// Reads and checks a statement. `keyspace` is the one in use.
     pub fn new(text: ByteString, keyspace: Option<&Arc<str>>, names: &Names) -> Result<Statement, ErrorMessage> {
@@ -75,6 +81,10 @@ impl Statement {
         let mut id = StatementId::default();
         hasher.finalize_xof().fill(&mut id);
         id
+    }
+
+    pub fn modification(&self) -> Option<&modify::Plan> {
+        if let Plan::Modify(plan) = &self.plan { Some(plan) } else { None }
     }
 
     pub fn markers(&self) -> &Markers {

@@ -2,13 +2,16 @@
 
 use crate::{
     protocol::{Event, StatusChange, TopologyChange},
-    system::NodeAddress,
+    system::{NodeAddress, tokens_of},
 };
 use kula_gossip::{FactKey, Membership, PeerView, State};
 use kula_placement::Ring;
 use kula_schema::SchemaDigest;
 use kula_types::{Map, NodeId};
-use std::{collections::BTreeMap, net::SocketAddr};
+use std::{
+    collections::BTreeMap,
+    net::{IpAddr, SocketAddr},
+};
 use uuid::Uuid;
 
 /// Whether each member that drivers are shown takes requests, by the address at which they reach it.
@@ -17,6 +20,21 @@ pub type Topology = BTreeMap<SocketAddr, bool>;
 /// The CQL port of a node that has announced that it takes requests.
 pub fn announced_port(node: &PeerView) -> Option<u16> {
     Some(u16::from_le_bytes(node.facts.get(&FactKey::CQL)?[..].try_into().ok()?))
+}
+
+/// The address that a node has announced for drivers, in place of that of its peer port.
+pub fn announced_address(node: &PeerView) -> Option<IpAddr> {
+    str::from_utf8(node.facts.get(&FactKey::CQL_ADDRESS)?).ok()?.parse().ok()
+}
+
+/// An event for each member that has tokens in both rings, but not the same ones.
+pub fn moves(before: &Ring, after: &Ring, addresses: &BTreeMap<NodeId, NodeAddress>) -> Vec<Event> {
+    let has_moved = |node: NodeId| {
+        let [old, new] = [before, after].map(|ring| tokens_of(ring, node));
+        old != new && !old.is_empty() && !new.is_empty()
+    };
+    let moved = addresses.iter().filter(|(node, _)| before.version != after.version && has_moved(**node));
+    moved.map(|(_, address)| Event::Topology { change: TopologyChange::MovedNode, node: address.client }).collect()
 }
 
 /// The version of each member's schema. A member that does not answer has this node's version, because drivers wait

@@ -211,7 +211,8 @@ async fn logged(cluster: Cluster<'_>, mut writes: Vec<PartitionWrite>) -> Result
     }
     // A finder discards a record from below a fence, so even a clock that lags must date it above.
     let tables = writes.iter().map(|write| &*write.table);
-    let slot = slots().take(kula_coordinator::above_truncates(cluster.coordinators().clock().wall(), tables));
+    let now = kula_coordinator::above_truncates(cluster.coordinators().clock().wall(), tables);
+    let slot = slots().take_where(now, |key| cluster.coordinators().reaches_local_quorum(&log, key));
     // Each change gets its final timestamp here, so a retry or a replay changes nothing.
     for PartitionWrite { table, changes, .. } in &mut writes {
         let date = cluster.date_for(table).unwrap_or(slot.date());

@@ -17,6 +17,7 @@ impl ClusterView<'_> {
             ("system_schema", "keyspaces") => self.keyspaces(),
             ("system_schema", "tables") => self.tables(),
             ("system_schema", "columns") => self.columns(),
+            ("system_schema", "dropped_columns") => self.dropped_columns(),
             ("system_schema", "types") => self.types(),
             ("system_virtual_schema", "keyspaces") => virtual_keyspaces(self.has_roles),
             ("system_virtual_schema", "tables") => virtual_tables(),

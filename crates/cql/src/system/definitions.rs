@@ -48,7 +48,7 @@ macro_rules! table_options {
     };
 }
 
-const DEFINITIONS: [Definition; 19] = [
+const DEFINITIONS: [Definition; 20] = [
     (
         "system.local",
         "key text",
@@ -95,6 +95,12 @@ const DEFINITIONS: [Definition; 19] = [
         "keyspace_name text",
         "table_name text; column_name text",
         "clustering_order text; column_name_bytes blob; kind text; position int; type text",
+    ),
+    (
+        "system_schema.dropped_columns",
+        "keyspace_name text",
+        "table_name text; column_name text",
+        "dropped_time timestamp; kind text; type text",
     ),
     (
         "system_schema.functions",

@@ -13,6 +13,7 @@ mod schema_tables;
 mod view;
 
 pub use definitions::{ColumnRole, SystemColumn, SystemTable, TRACES, system_table, system_tables};
+pub(crate) use node_tables::tokens_of;
 pub use node_tables::{CQL_VERSION, RELEASE_VERSION};
 pub(crate) use row::RowBuilder;
 pub use row::SystemRow;

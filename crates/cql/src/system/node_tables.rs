@@ -26,6 +26,17 @@ struct CompleteNode<'a> {
     tokens: Vec<String>,
 }
 
+/// The inclusive ends of a node's ranges.
+pub(crate) fn tokens_of(ring: &kula_placement::Ring, node: kula_types::NodeId) -> Vec<Token> {
+    let Some(index) = ring.nodes.iter().position(|other| other.id == node) else { return Vec::new() };
+    let Some(ordinal) = ring.datacentres.iter().position(|dc| dc.name == ring.nodes[index].dc) else {
+        return Vec::new();
+    };
+    let owners = ring.datacentres[ordinal].owners.iter().zip(0u32..);
+    let own = owners.filter(|(owner, _)| usize::from(**owner) == index);
+    own.map(|(_, partition)| ring.range_in(ordinal, partition).through).collect()
+}
+
 impl ClusterView<'_> {
     /// The row of `system.local`.
     pub(super) fn local(&self) -> Result<SystemRow, NotReady> {
@@ -103,12 +114,7 @@ impl ClusterView<'_> {
 
     /// The inclusive ends of the node's ranges as decimal texts, sorted as a set of texts is.
     fn tokens(&self, node: &RingNode) -> Vec<String> {
-        let Some(ordinal) = self.ring.datacentres.iter().position(|dc| dc.name == node.dc) else { return Vec::new() };
-        let Some(index) = self.ring.nodes.iter().position(|other| other.id == node.id) else { return Vec::new() };
-        let owners = self.ring.datacentres[ordinal].owners.iter().zip(0u32..);
-        let own = owners.filter(|(owner, _)| usize::from(**owner) == index);
-        let through = |partition| -> Token { self.ring.range_in(ordinal, partition).through };
-        let mut tokens: Vec<String> = own.map(|(_, partition)| through(partition).to_string()).collect();
+        let mut tokens: Vec<String> = tokens_of(self.ring, node.id).iter().map(Token::to_string).collect();
         tokens.sort_unstable();
         tokens
     }

@@ -53,6 +53,23 @@ impl ClusterView<'_> {
         self.named_tables().flat_map(rows).collect()
     }
 
+    pub(super) fn dropped_columns(&self) -> Vec<SystemRow> {
+        let mut rows = Vec::new();
+        for (keyspace, name, table) in self.named_tables() {
+            rows.extend(table.column_drops().into_iter().map(|(column, dropped)| {
+                RowBuilder::new(SCHEMA, "dropped_columns")
+                    .text("keyspace_name", keyspace)
+                    .text("table_name", name)
+                    .text("column_name", column.as_str())
+                    .bytes("dropped_time", &(dropped.at.micros() / 1_000).to_be_bytes())
+                    .text("kind", if dropped.kind == ColumnKind::Static { "static" } else { "regular" })
+                    .text("type", &dropped.ty)
+                    .finish()
+            }));
+        }
+        rows
+    }
+
     pub(super) fn types(&self) -> Vec<SystemRow> {
         let types = self.schema.keyspaces().flat_map(|(keyspace, _)| {
             let types = self.schema.types_of(keyspace).map(move |ty| ((keyspace, ty.name.as_str()), ty));

@@ -2,6 +2,7 @@
 
 use crate::syntax::{Constant, ConstantKind};
 use kula_values::{Native, Type};
+use std::{borrow::Cow, net::Ipv6Addr};
 
 /// Whether a constant of this kind can be a value of the type.
 pub(super) fn fits(kind: ConstantKind, native: Native) -> bool {
@@ -21,6 +22,17 @@ pub(super) fn fits(kind: ConstantKind, native: Native) -> bool {
         ConstantKind::Uuid => matches!(native, Uuid | Timeuuid),
         ConstantKind::Blob => native == Blob,
     }
+}
+
+/// The text of a constant. As in Java, an IPv6 address may stand in brackets, and one that maps an IPv4 address is that address.
+pub(super) fn canonical<'a>(constant: &'a Constant, native: Native) -> Cow<'a, str> {
+    let text: &str = &constant.text;
+    let address =
+        || text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text).parse::<Ipv6Addr>().ok();
+    (native == Native::Inet)
+        .then(address)
+        .flatten()
+        .map_or(text.into(), |address| address.to_canonical().to_string().into())
 }
 
 /// The type of a constant that stands where any type may: the smallest of `int`, `bigint` and `varint` for integers.

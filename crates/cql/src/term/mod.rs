@@ -119,8 +119,18 @@ impl Term {
     /// A function of null is null.
     fn call(&self, function: &Function, arguments: &[Term], context: Context) -> Result<Datum, Refusal> {
         let mut values = Vec::with_capacity(arguments.len());
-        for argument in arguments {
+        let mut function = function;
+        for (position, argument) in arguments.iter().enumerate() {
             match argument.evaluate(context)? {
+                // An unset bound of a slice is no bound.
+                Datum::Unset
+                    if position > 0
+                        && let Function::Slice { has_from } = function =>
+                {
+                    if *has_from && position == 1 {
+                        function = &Function::Slice { has_from: false };
+                    }
+                }
                 Datum::Unset => return Err(Reason::rule("an argument of a function", "cannot be unset").into()),
                 Datum::Null => return Ok(Datum::Null),
                 Datum::Value(value) => values.push(Argument { ty: &argument.ty, value }),

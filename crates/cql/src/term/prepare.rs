@@ -5,7 +5,7 @@
 
 use super::{
     Context, Label, Node, Term,
-    constant::{fits, is_assignable, natural_type, takes},
+    constant::{canonical, fits, is_assignable, natural_type, takes},
 };
 use crate::{
     definitions::Table,
@@ -183,7 +183,16 @@ impl Preparer<'_> {
         match &term.kind {
             TermKind::TypeHint(hint) => {
                 let ty = self.scope.ty(&hint.ty, at)?;
-                self.term(&hint.term, &Label::Name("value"), &ty)
+                let hinted = self.term(&hint.term, &Label::Name("value"), &ty)?;
+                match (&hint.term.kind, wanted) {
+                    // The bytes of a wider integer would be another partition key than the same number without a hint.
+                    (TermKind::Constant(constant), Some(varint @ Type::Native(Native::Varint)))
+                        if takes(varint, &ty) =>
+                    {
+                        constant_term(constant, varint, &Label::Name("value"), at)
+                    }
+                    _ => Ok(hinted),
+                }
             }
             TermKind::Cast(cast) => {
                 let ty = self.scope.ty(&cast.ty, at)?;
@@ -385,7 +394,7 @@ fn constant_term(constant: &Constant, ty: &Type, label: &Label, at: Offset) -> R
             let refused = |error| Refusal::at(at, Reason::Value { name: label.to_string(), error });
             Ok(Term::constant(ty.clone(), Datum::Value(nanos.map_err(refused)?.into())))
         }
-        Type::Native(native) if fits(constant.kind, *native) => match from_text(ty, &constant.text) {
+        Type::Native(native) if fits(constant.kind, *native) => match from_text(ty, &canonical(constant, *native)) {
             Ok(value) => Ok(Term::constant(ty.clone(), Datum::Value(value.into()))),
             Err(error) => Err(Refusal::at(at, Reason::Value { name: label.to_string(), error })),
         },

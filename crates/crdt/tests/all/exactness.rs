@@ -1,9 +1,10 @@
 //! Counters under retries, folds and crashes, in schedules that a seed chooses step by step.
 
-use crate::replicas::{Node, Replicas};
-use kula_crdt::{FoldOutcome, apply, fold};
+use crate::replicas::{Node, Replicas, block_on};
+use kula_crdt::{Cluster, FoldOutcome, apply, fold};
 use kula_lattice::Join;
 use kula_schema::TableKind;
+use kula_types::{Horizon, Seal, Timestamp};
 use serde_json::json;
 use std::{
     pin::Pin,
@@ -44,12 +45,35 @@ fn check(sum: i64, acknowledged: &[bool], seed: u64) {
     }
 }
 
+/// Lets a node lose or regain its quorum, forget subtotals, or learn the seal; or runs a round of the seal.
+fn disturb(nodes: &[Rc<Node>], tasks: &mut Vec<Task>) {
+    let replicas = &nodes[0].replicas;
+    let node = &nodes[replicas.below(3)];
+    match replicas.below(1_000) {
+        0..10 => node.feels_cut_off.set(replicas.below(3) > 0),
+        10..15 => node.with_minter(|minter| minter.forget_subtotals()),
+        15..19 => node.seal.update(|seal| Seal { sealed: seal.opened, ..seal }),
+        19 => {
+            // A round waits for older requests, fences their late messages, and leaves the replicas equal.
+            tasks.clear();
+            replicas.sent.take();
+            replicas.heal();
+            let opened = Some(Horizon { epoch: node.seal.get().epoch() + 1, date: Timestamp::MIN });
+            nodes.iter().for_each(|node| node.seal.update(|seal| Seal { opened, fenced: opened, ..seal }));
+        }
+        _ => {}
+    }
+}
+
 /// Returns the number of folds that were committed.
-fn run(seed: u64) -> usize {
+fn run(seed: u64, has_absences: bool) -> usize {
     let replicas = Replicas::new(TableKind::Counter, seed);
     let nodes: Vec<Rc<Node>> = (0..3).map(|_| Rc::new(replicas.node(None))).collect();
     let (mut tasks, mut acknowledged, mut folds): (Vec<Task>, Vec<bool>, _) = (Vec::new(), Vec::new(), 0);
     for _ in 0..2_000 {
+        if has_absences {
+            disturb(&nodes, &mut tasks);
+        }
         let node = Rc::clone(&nodes[replicas.below(3)]);
         let begun = u32::try_from(acknowledged.len()).unwrap();
         match replicas.below(100) {
@@ -98,6 +122,40 @@ fn run(seed: u64) -> usize {
 #[test]
 fn an_acknowledged_addition_counts_once_and_any_other_at_most_once() {
     let seeds = std::env::var("KULA_COUNTER_SEEDS").map_or(500, |seeds| seeds.parse().unwrap());
-    let folds: usize = (0..seeds).map(run).sum();
+    let folds: usize = (0..seeds).map(|seed| run(seed, false)).sum();
     assert!(folds as u64 >= seeds, "only {folds} folds were committed");
+}
+
+#[test]
+fn subtotals_at_single_replicas_keep_each_addition_exact_beside_folds_and_seals() {
+    let seeds = std::env::var("KULA_COUNTER_SEEDS").map_or(500, |seeds| seeds.parse().unwrap());
+    let folds: usize = (0..seeds).map(|seed| run(seed, true)).sum();
+    assert!(folds as u64 >= seeds, "only {folds} folds were committed");
+}
+
+#[test]
+fn a_counter_stays_small_on_both_sides_of_a_cut_and_is_one_total_after_a_seal() {
+    let replicas = Replicas::new(TableKind::Counter, 1);
+    let entries = |replica: usize| -> usize {
+        let state = &replicas.all.borrow()[replica].state;
+        state.rows.values().flat_map(|row| row.cells.values()).map(|cell| cell.dots.as_ref().unwrap().live.len()).sum()
+    };
+    let add_and_fold = |node: &Rc<Node>| {
+        (0..10).for_each(|_| node.change(json!({"add": 2}), None));
+        block_on(folding(Rc::clone(node)));
+    };
+    for side in 0..2 {
+        let node = Rc::new(replicas.node(Some(side)));
+        node.feels_cut_off.set(true);
+        (0..50).for_each(|_| add_and_fold(&node));
+        assert_eq!(entries(side), 1);
+    }
+    replicas.heal();
+    let node = Rc::new(replicas.node(None));
+    for (sealed, expected) in [(None, (3, 2_020)), (Some(Horizon { epoch: 1, date: Timestamp::MIN }), (1, 2_040))] {
+        node.seal.set(Seal { opened: sealed, fenced: sealed, sealed, ..Seal::default() });
+        add_and_fold(&node);
+        let value = replicas.value(&replicas.heal()).as_i64().unwrap();
+        assert_eq!((entries(0), value), expected);
+    }
 }

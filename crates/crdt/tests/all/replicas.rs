@@ -5,7 +5,7 @@ use kula_coordinator::{CoordinatorError, Delta, DeltaKind, RowSelection, RowsAns
 use kula_crdt::{Cluster, Context, CrdtError, Minter, Operation, Page, Request, Target, apply};
 use kula_lattice::{Join, OpId, Partition, Slice};
 use kula_schema::{Table, TableKind};
-use kula_types::{Actor, Consistency, Key, PartitionKey, TableId, Timestamp};
+use kula_types::{Actor, Consistency, Key, PartitionKey, Seal, TableId, Timestamp};
 use serde_json::Value;
 use std::{
     cell::{Cell, RefCell},
@@ -36,6 +36,9 @@ pub struct Node {
     minter: RefCell<Minter>,
     /// The one replica that the node reaches; None for any two.
     alone_with: Option<usize>,
+    /// Whether the node believes that it reaches no quorum.
+    pub feels_cut_off: Cell<bool>,
+    pub seal: Cell<Seal>,
 }
 
 impl Replicas {
@@ -55,7 +58,13 @@ impl Replicas {
 
     pub fn node(self: &Rc<Self>, alone_with: Option<usize>) -> Node {
         self.actors.update(|actors| actors + 1);
-        Node { replicas: Rc::clone(self), minter: RefCell::new(Minter::new(Actor(self.actors.get()))), alone_with }
+        Node {
+            replicas: Rc::clone(self),
+            minter: RefCell::new(Minter::new(Actor(self.actors.get()))),
+            alone_with,
+            feels_cut_off: Cell::new(false),
+            seal: Cell::default(),
+        }
     }
 
     pub fn below(&self, end: usize) -> usize {
@@ -104,12 +113,12 @@ impl Node {
         self.page(None, usize::MAX)
     }
 
-    /// Calls `step` at each replica of a quorum. Other tasks run before and after each call.
-    async fn at_quorum(&self, mut step: impl FnMut(&mut Replica)) {
+    /// Calls `step` at each replica of a quorum, or at any one for a lower level. Other tasks run before and after each call.
+    async fn at_level(&self, level: Consistency, mut step: impl FnMut(&mut Replica)) {
         let first = self.replicas.below(3);
         let quorum =
             self.alone_with.map_or_else(|| vec![first, (first + 1 + self.replicas.below(2)) % 3], |one| vec![one]);
-        for replica in quorum {
+        for replica in quorum.into_iter().take(if level == Consistency::Quorum { 2 } else { 1 }) {
             others_run().await;
             step(&mut self.replicas.all.borrow_mut()[replica]);
         }
@@ -127,10 +136,15 @@ async fn others_run() {
 }
 
 impl Cluster for Node {
-    async fn read(&self, _: &Target, selection: RowSelection, _: Consistency) -> Result<RowsAnswer, CoordinatorError> {
+    async fn read(
+        &self,
+        _: &Target,
+        selection: RowSelection,
+        level: Consistency,
+    ) -> Result<RowsAnswer, CoordinatorError> {
         let from = Slice { from: selection.from.unwrap_or(Bound::Unbounded), to: Bound::Unbounded };
         let (slice, mut joined) = (selection.slices[0].common(&from), Partition::default());
-        self.at_quorum(|replica| {
+        self.at_level(level, |replica| {
             let rows =
                 if slice.is_void() { &[] } else { replica.state.rows.range(slice.from.as_ref(), slice.to.as_ref()) };
             joined.rows.join(rows.iter().cloned().collect());
@@ -143,16 +157,18 @@ impl Cluster for Node {
         Ok(RowsAnswer { partition, visible_at, next, acked: 2, rf: 3, has_guests: false, replicas: Vec::new(), timing })
     }
 
-    async fn write(&self, _: &Target, delta: Delta, _: Consistency) -> Result<WriteAnswer, CoordinatorError> {
+    async fn write(&self, _: &Target, delta: Delta, level: Consistency) -> Result<WriteAnswer, CoordinatorError> {
         let DeltaKind::Announcement(id) = delta.kind else {
             self.replicas.sent.borrow_mut().push(delta.partition.clone());
-            self.at_quorum(|replica| replica.state.join(delta.partition.clone())).await;
+            self.at_level(level, |replica| replica.state.join(delta.partition.clone())).await;
             return Ok(WriteAnswer::default());
         };
         let (own, mut tries) = (delta.partition.statics.unwrap().marker.unwrap().key, BTreeSet::new());
-        self.at_quorum(|replica| replica.tries.extend([(id, own)])).await;
-        self.at_quorum(|replica| tries.extend(replica.tries.iter().filter(|(of, _)| *of == id).map(|(_, key)| *key)))
-            .await;
+        self.at_level(level, |replica| replica.tries.extend([(id, own)])).await;
+        self.at_level(level, |replica| {
+            tries.extend(replica.tries.iter().filter(|(of, _)| *of == id).map(|(_, key)| *key))
+        })
+        .await;
         Ok(WriteAnswer { tries: tries.into_iter().collect(), ..WriteAnswer::default() })
     }
 
@@ -161,7 +177,13 @@ impl Cluster for Node {
     }
 
     fn current(&self, table: &Arc<Table>) -> Arc<Table> {
-        Arc::clone(table)
+        let mut table = Table::clone(table);
+        table.seal.join(self.seal.get());
+        Arc::new(table)
+    }
+
+    fn reaches_quorum(&self, _: &Target) -> bool {
+        !self.feels_cut_off.get()
     }
 
     fn now(&self) -> Timestamp {

@@ -76,6 +76,8 @@ pub enum ClusterError {
     /// Nothing was changed.
     #[error("{node} is paused")]
     Paused { node: String },
+    #[error("{node} is running, and only a node that starts can accept a loss")]
+    Running { node: String },
     #[error("{} did not end within {} s", .nodes.join(", "), .waited.as_secs())]
     StillRunning { nodes: Vec<String>, waited: Duration },
     #[error("{node} cannot be signalled: {source}")]
@@ -126,7 +128,7 @@ impl ClusterError {
             ClusterError::Ended { .. } => codes::NODE_ENDED,
             ClusterError::NotReady { .. } => codes::NOT_READY,
             ClusterError::NotRunning { .. } | ClusterError::Paused { .. } => codes::NODE_NOT_RUNNING,
-            ClusterError::StillRunning { .. } => codes::NODE_STILL_RUNNING,
+            ClusterError::Running { .. } | ClusterError::StillRunning { .. } => codes::NODE_STILL_RUNNING,
         }
     }
 
@@ -147,7 +149,9 @@ impl ClusterError {
                 format!("leave --dcs out, or say --dcs {have}; kula plan move gives a node another data centre")
             }
             ClusterError::NewDirectory { node } => {
-                format!("kula plan replace {node}; kula plan show: what the others would send it; then commit that")
+                format!(
+                    "kula plan replace {node}; kula plan show: what the others would send it; then commit that. If no majority is left: kula plan recover"
+                )
             }
             ClusterError::NotResized { nodes, .. } => {
                 format!("kula plan show: what is under way; then kula cluster up {nodes}: goes on")
@@ -178,6 +182,9 @@ impl ClusterError {
                 "kula cluster list: which node is missing; then its log, as in kula cluster logs n1".into()
             }
             ClusterError::NotRunning { node } => format!("kula cluster start {node}"),
+            ClusterError::Running { node } => {
+                format!("kula cluster kill {node}; kula cluster start {node} --accept-loss")
+            }
             ClusterError::Paused { node } => format!("kula cluster resume {node}"),
             ClusterError::StillRunning { nodes, .. } => format!("kula cluster kill {}", nodes.join(" ")),
             ClusterError::Signal { .. } => "kula cluster list: the process, which may be another user's".into(),
@@ -209,6 +216,7 @@ impl ClusterError {
             | ClusterError::Spawn { .. }
             | ClusterError::NotRunning { .. }
             | ClusterError::Paused { .. }
+            | ClusterError::Running { .. }
             | ClusterError::StillRunning { .. }
             | ClusterError::Signal { .. } => Verdict::Error,
         }

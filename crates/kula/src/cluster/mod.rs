@@ -176,6 +176,7 @@ impl Cluster {
     /// Starts what is dead, wakes what is paused, and waits until all nodes are ready and see each other up.
     pub fn up(&self) -> Result<Up, ClusterError> {
         let all: Vec<&Member> = self.members.iter().collect();
+        all.iter().map(|member| self.check_can_accept_loss(member)).reduce(Result::or).transpose()?;
         if !self.surplus.is_empty() {
             self.shrink(&all)?;
         }
@@ -192,7 +193,16 @@ impl Cluster {
         if let Some(member) = members.iter().find(paused) {
             return Err(ClusterError::Paused { node: member.name.clone() });
         }
+        members.iter().try_for_each(|member| self.check_can_accept_loss(member))?;
         self.bring_up(members, limits::START_MAX)
+    }
+
+    /// A loss is accepted only by a process that starts.
+    fn check_can_accept_loss(&self, member: &Member) -> Result<(), ClusterError> {
+        if self.accepts_loss && Process::find(member).is_some() {
+            return Err(ClusterError::Running { node: member.name.clone() });
+        }
+        Ok(())
     }
 
     /// Starts the dead nodes and returns the rest of `up`, the wait. The wait starts no process and writes no file, so another

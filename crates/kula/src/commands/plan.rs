@@ -156,7 +156,9 @@ fn show(plan: &Value, global: &Global) {
         outln!("not in the ring: {}", words(&plan["waiting"], " "));
     }
     for node in list(&plan["replaceable"]).iter().filter_map(Value::as_str) {
-        outln!("{node} has a new directory, and waits: kula plan replace {node}");
+        outln!(
+            "{node} has a new directory, and waits: kula plan replace {node}; or, if no majority is left, kula plan recover"
+        );
     }
     if list(&plan["changes"]).is_empty() {
         return outln!("nothing is planned");

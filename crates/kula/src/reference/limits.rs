@@ -29,6 +29,7 @@ fn data() -> Vec<Limit> {
         ("Partition key or clustering key", bytes(types::KEY_BYTES_MAX)),
         ("One value", bytes(types::VALUE_BYTES_MAX)),
         ("One write to a partition, with its keys and metadata", bytes(types::MUTATION_BYTES_MAX)),
+        ("Values of one row, or of a partition's static columns", bytes(types::ROW_BYTES_MAX)),
         ("A `varint`, or the digits of a `decimal`", bytes(values::NUMBER_BYTES_MAX)),
         ("Siblings of a key; a further put must replace one", count(types::SIBLINGS_MAX)),
         ("Total size of two or more siblings; a further put must replace one", bytes(types::SIBLING_BYTES_MAX)),

@@ -80,6 +80,11 @@ pub const KEYS: &[Key] = &[
         "",
         "The host name or address that other nodes and clients are told. Without it, listen.address; where that is every address (0.0.0.0), the one that leads to the seeds.",
     ),
+    text(
+        "listen.cql_advertise",
+        "",
+        "The IP address that CQL drivers are told, if they reach the node through NAT. Without it, that of listen.advertise.",
+    ),
     number("listen.peer", "7000", "The port that the cluster's other nodes speak to; 0 takes a free one."),
     number("listen.http", "7080", "The HTTP port; 0 takes a free one and logs it."),
     number("listen.cql", "9042", "The port for CQL drivers, the same at all nodes; 0 takes a free one and logs it."),

@@ -58,6 +58,8 @@ pub struct ListenSection {
     /// The host that peers and clients are told. If empty, it is `address`, or where that means every address of the
     /// machine, the one from which the seeds are reached.
     pub advertise: String,
+    /// The IP address that CQL drivers are told instead; empty if they reach the node as its peers do.
+    pub cql_advertise: String,
     pub peer: u16,
     pub http: u16,
     /// The former name of `node.threads`. The field lets a file with that name parse; `load` moves the value.
@@ -206,6 +208,7 @@ impl Default for ListenSection {
         ListenSection {
             address: IpAddr::from([127, 0, 0, 1]),
             advertise: String::new(),
+            cql_advertise: String::new(),
             peer: 7000,
             http: 7080,
             http_workers: cores().min(64),
@@ -253,6 +256,16 @@ impl Config {
         if !self.listen.advertise.is_empty() && !is_host(&self.listen.advertise) {
             let must = "a host name or one address that others reach, without a port";
             return out("listen.advertise", &self.listen.advertise.escape_debug(), must);
+        }
+        let for_drivers = &self.listen.cql_advertise;
+        if !for_drivers.is_empty()
+            && !for_drivers.parse().is_ok_and(|address: IpAddr| !address.is_unspecified() && !address.is_multicast())
+        {
+            return out(
+                "listen.cql_advertise",
+                &for_drivers.escape_debug(),
+                "one IP address that drivers reach, without a port",
+            );
         }
         if !(1..=1000).contains(&self.node.weight) {
             return out("node.weight", &self.node.weight, "1 to 1000");

@@ -191,7 +191,7 @@ fn certificate(config: &Config, host: &str, report: &mut Report) -> Option<NodeT
     };
     let mut warn = |page, what, next| report.add(Check::Certificates, Severity::Warning, page, what, next);
     let valid = format!("the certificate is valid until {}", kula_tls::date(tls.expires()));
-    if tls.expires() <= kula_tls::now() + kula_tls::limits::EXPIRES_SOON {
+    if tls.renewal_due() <= kula_tls::now() {
         warn(codes::CERTIFICATE_EXPIRES_SOON, valid.clone(), "kula cert rotate: renews it");
     }
     if !tls.names_host(host) {

@@ -1,7 +1,7 @@
 //! The sources of an import's records.
 
 use crate::{
-    Columns, Dialect, Import, Notice, Observer, Reader, Record, TransferError,
+    Columns, Dialect, Format, Import, Notice, Observer, Reader, Record, TransferError,
     files::nameless,
     import::state,
     limits::{FILE_BUFFER_BYTES, LEFT_OUT_NAMED_MAX},
@@ -61,6 +61,25 @@ impl Source {
     /// The path of the import's state; `None` for a source that cannot be read twice.
     pub(super) fn state(&self) -> Option<PathBuf> {
         self.path.as_deref().filter(|_| self.length.is_some()).map(state::path_of)
+    }
+
+    /// Fails if an import into a table of values, which skips `left_out_max` records, would end before it stores one.
+    pub fn check_first_record(
+        &mut self,
+        format: Format,
+        key: Option<&str>,
+        left_out_max: u64,
+    ) -> Result<(), TransferError> {
+        self.keep()?;
+        let mut reader = Reader::new(self.read()?, format, key).expecting(self.dialect, Default::default());
+        let mut skipped = 0;
+        while let Err(error) = reader.next_record() {
+            if !error.is_of_one_record() || skipped >= left_out_max {
+                return Err(TransferError::Record { file: self.name.clone(), error, skipped });
+            }
+            skipped += 1;
+        }
+        Ok(())
     }
 
     /// Copies a pipe to a temporary file, so that it can be read more than once.

@@ -72,7 +72,13 @@ pub fn define_columns_skipping(
     key: Option<&str>,
     left_out_max: u64,
 ) -> Result<Defined, TransferError> {
+    // A missing keyspace is reported after the file's faults, so that a caller creates none for a refused file.
+    let mut keyspace = Ok(());
     let found = match Table::find(nodes, name.clone()) {
+        Err(RequestError::Problem(problem)) if problem["code"] == "K0401" => {
+            keyspace = Err(RequestError::Problem(problem));
+            None
+        }
         Err(RequestError::Problem(problem)) if problem["code"] == "K0402" => None,
         found => Some(found?),
     };
@@ -111,6 +117,7 @@ pub fn define_columns_skipping(
         planned.sort_by_key(|column| column.kind);
         let checked = find_row(reader()?, &Columns::new(planned), Remarks::new(format), left_out_max);
         checked.map_err(|error| unreadable(source, error))?;
+        keyspace?;
         nodes.link(0, DEFINE_TIMEOUT)?.ask_any(|cql| cql.query(&statement))?;
     }
     let added = added.into_iter().map(String::from).collect();

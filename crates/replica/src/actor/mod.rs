@@ -238,6 +238,7 @@ impl Handler<SchemaCommands> for ReplicaActor {
     fn handle(&mut self, commands: SchemaCommands, ctx: &mut Self::Context) {
         // Gathered writes may have been checked against an older seal.
         self.flush(ctx);
+        drop(self.shard.tell_forced(commands.drop_columns));
         drop(self.shard.tell_forced(commands.set));
         if let Some(tables) = commands.drop {
             drop(self.shard.tell_forced(tables));

@@ -124,6 +124,8 @@ struct DroppedColumnForm {
     id: ShortHex,
     name: Identifier,
     generation: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    record: Option<crate::ColumnDrop>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -298,6 +300,7 @@ fn table_form(table: &Table) -> TableForm {
         id: ShortHex(id.0),
         name: dropped.name.clone(),
         generation: dropped.generation,
+        record: dropped.record.clone(),
     };
     let has_simple_key = table.partition_key == [simple_key()];
     let partition_key = table.partition_key.iter().filter(|_| !has_simple_key);
@@ -342,8 +345,8 @@ fn table_of(form: TableForm) -> Result<Table, SchemaFormError> {
         columns.push(column);
     }
     let mut dropped_columns = BTreeMap::new();
-    for DroppedColumnForm { id, name, generation } in form.dropped_columns {
-        let twice = dropped_columns.insert(ColumnId(id.0), DroppedColumn { name, generation });
+    for DroppedColumnForm { id, name, generation, record } in form.dropped_columns {
+        let twice = dropped_columns.insert(ColumnId(id.0), DroppedColumn { name, generation, record });
         check("a dropped column is there twice", twice.is_none())?;
     }
     check("a column is dropped and not", columns.iter().all(|column| !dropped_columns.contains_key(&column.id)))?;

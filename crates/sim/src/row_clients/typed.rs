@@ -39,6 +39,7 @@ enum Asked {
 
 /// A process as one piece of work sees it.
 struct Node {
+    boot: u64,
     outbox: RefCell<Vec<(Asked, Consistency)>>,
     table: RefCell<Arc<Table>>,
     now: Cell<Timestamp>,
@@ -76,6 +77,11 @@ impl Cluster for Node {
 
     fn has_epochs(&self) -> bool {
         true
+    }
+
+    /// Any answer is safe, so one process in three always gives the wrong one, and its subtotals meet the others' folds.
+    fn reaches_quorum(&self, _: &Target) -> bool {
+        !self.boot.is_multiple_of(3)
     }
 
     fn current(&self, _: &Arc<Table>) -> Arc<Table> {
@@ -151,7 +157,8 @@ impl Typed {
         let minter =
             self.minters.entry(process.boot).or_insert_with(|| Rc::new(Minter::new(Actor(process.boot)).into()));
         let (table, now) = (table(world, TYPED).into(), Timestamp::MIN.into());
-        let node = Rc::new(Node { outbox: RefCell::default(), table, now, minter: Rc::clone(minter) });
+        let node =
+            Rc::new(Node { boot: process.boot, outbox: RefCell::default(), table, now, minter: Rc::clone(minter) });
         self.works.push(Work { process, change, future: Box::pin(work(Rc::clone(&node))), node, is_due: true });
     }
 

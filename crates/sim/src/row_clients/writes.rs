@@ -95,7 +95,7 @@ impl Wanted {
     }
 
     fn given(&self) -> Option<Timestamp> {
-        self.date.map(|(ClientDate::Fixed(given) | ClientDate::OfRequest(given))| given)
+        self.date.map(|(ClientDate::Fixed(given) | ClientDate::OfRequest(given) | ClientDate::OfReplay(given))| given)
     }
 
     fn has_own_dates(&self) -> bool {

@@ -9,8 +9,8 @@ use super::{
     worker::{Free, JobEnded, ReadEnded, RunJob, RunRead},
 };
 use crate::{
-    Apply, CleanUp, Drain, DropTables, FindSstables, Flush, GetNewest, Read, ReadRange, RepairRequest, RunCommand,
-    SetTables, Settle, Statistics, SteerCommand, StorageError, TakeSnapshot, WritesChecked,
+    Apply, CleanUp, Drain, DropColumns, DropTables, FindSstables, Flush, GetLarge, GetNewest, Read, ReadRange,
+    RepairRequest, RunCommand, SetTables, Settle, Statistics, SteerCommand, StorageError, TakeSnapshot, WritesChecked,
     engine::{Job, LossSearch, SpaceStatus},
     limits,
     machine::{Effect, ShardMachine, WaitingRead},
@@ -294,6 +294,10 @@ impl Actor for ShardActor {
         }
         let lowest_clock = self.clock.lowest();
         self.step(ctx, |machine, effects| machine.start(lowest_clock, effects));
+        ctx.run_interval(limits::SURVEY_EVERY, |actor, ctx| {
+            let (now, lowest_clock) = (actor.clock.mono(), actor.clock.lowest());
+            actor.step(ctx, |machine, effects| machine.survey(now, lowest_clock, effects));
+        });
     }
 }
 
@@ -420,6 +424,22 @@ impl Handler<SetTables> for ShardActor {
     fn handle(&mut self, SetTables { settings }: SetTables, ctx: &mut Self::Context) {
         let lowest_clock = self.clock.lowest();
         self.step(ctx, |machine, effects| machine.set_tables(settings, lowest_clock, effects));
+    }
+}
+
+impl Handler<DropColumns> for ShardActor {
+    type Result = ();
+
+    fn handle(&mut self, DropColumns { columns }: DropColumns, _: &mut Self::Context) {
+        self.machine.drop_columns(columns);
+    }
+}
+
+impl Handler<GetLarge> for ShardActor {
+    type Result = ();
+
+    fn handle(&mut self, GetLarge { reply }: GetLarge, _: &mut Self::Context) {
+        reply.send(self.machine.large());
     }
 }
 

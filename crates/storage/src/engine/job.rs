@@ -7,6 +7,7 @@ use super::{
     link::LinkJob,
     scrub::{ScrubJob, Scrubbed},
     sstable::FileId,
+    survey::{SurveyJob, Surveyed},
 };
 use crate::{SnapshotPart, StorageError};
 use kula_disk::{Disk, DiskError};
@@ -23,6 +24,8 @@ pub enum Job {
     Edit(EditJob),
     /// Adds the live SSTables to a snapshot.
     Link(LinkJob),
+    /// Samples SSTables for dead data and large rows.
+    Survey(SurveyJob),
 }
 
 /// Durable result of a job.
@@ -33,6 +36,7 @@ pub enum Done {
     Edited(Box<Edited>),
     /// An error affects only the snapshot.
     Linked(Result<SnapshotPart, StorageError>),
+    Surveyed(Vec<Surveyed>),
 }
 
 /// Reason why a job did not finish. The log or the old SSTables still have all data.
@@ -63,12 +67,13 @@ impl Job {
             Job::Scrub(job) => job.shard,
             Job::Edit(job) => job.shard(),
             Job::Link(job) => job.shard(),
+            Job::Survey(job) => job.shard,
         }
     }
 
     /// Whether no request waits for the job.
     pub fn is_background(&self) -> bool {
-        matches!(self, Job::Merge(_) | Job::Scrub(_))
+        matches!(self, Job::Merge(_) | Job::Scrub(_) | Job::Survey(_))
     }
 
     /// Runs the job. During a merge, `pace` is called with the number of bytes read; it may sleep, or end the merge.
@@ -79,6 +84,7 @@ impl Job {
             Job::Scrub(job) => Ok(Done::Scrubbed(job.run(disk)?)),
             Job::Edit(job) => Ok(Done::Edited(Box::new(job.run(disk)?))),
             Job::Link(job) => Ok(Done::Linked(job.run(disk))),
+            Job::Survey(job) => Ok(Done::Surveyed(job.run())),
         }
     }
 }

@@ -4,8 +4,13 @@
 //! here or in tables. `heap_bytes` is the memory of values and tree nodes; it is accurate because keys are copied, and
 //! a body keeps at most `PINNED_RATIO_MAX` times its own length alive.
 
-use super::{arrivals::Arrivals, encoded_row::EncodedRow, siblings::Siblings};
-use crate::limits::{FEW_ROWS_MAX, PINNED_RATIO_MAX, SLICE_ROWS_MAX};
+use super::{
+    arrivals::Arrivals,
+    encoded_row::EncodedRow,
+    siblings::Siblings,
+    sizes::{Item, Scope, Sizes},
+};
+use crate::limits::{FEW_ROWS_MAX, PINNED_RATIO_MAX, SIZE_NOTED_FROM, SLICE_ROWS_MAX};
 use bytes::Bytes;
 use kula_disk::log::Position;
 use kula_fault::{Mutant, planted};
@@ -36,6 +41,7 @@ pub struct Memtable {
     /// The highest timestamp that has arrived in any partition.
     highest: Option<Timestamp>,
     until: Option<Position>,
+    large_rows: Sizes,
 }
 
 /// A partition whose rows can be joined one by one.
@@ -80,7 +86,11 @@ impl Memtable {
             new_bytes = PARTITION_BYTES + key.as_bytes().len();
             Box::default()
         });
-        let Joined { before, after, siblings } = entry.join(delta, now);
+        let Joined { before, after, siblings } = entry.join(delta, now, |clustering, row| {
+            let key = DecoratedKey::new(token, PartitionKey::copy_from(key.as_bytes()));
+            let scope = Scope::Row(clustering.map(|clustering| ClusteringKey::copy_from(clustering.as_bytes())));
+            self.large_rows.insert(Item { table, key, scope }, row.value_bytes() as u64);
+        });
         self.highest = self.highest.max(entry.arrivals.highest());
         self.heap_bytes = self.heap_bytes + new_bytes + after - before.min(self.heap_bytes + new_bytes + after);
         self.siblings_max = self.siblings_max.max(siblings);
@@ -159,6 +169,11 @@ impl Memtable {
         self.joined_bytes.min(self.heap_bytes)
     }
 
+    /// The rows that have taken `SIZE_NOTED_FROM` bytes of memory.
+    pub fn large_rows(&self) -> &Sizes {
+        &self.large_rows
+    }
+
     /// Upper bound for the siblings that a cell has here.
     pub fn siblings_max(&self) -> Siblings {
         self.siblings_max
@@ -171,7 +186,13 @@ impl Memtable {
 }
 
 impl Entry {
-    fn join(&mut self, delta: Partition, now: Mono) -> Joined {
+    /// `note_large` gets each changed row that is or was large.
+    fn join(
+        &mut self,
+        delta: Partition,
+        now: Mono,
+        mut note_large: impl FnMut(Option<&ClusteringKey>, &Row),
+    ) -> Joined {
         let mut before = self.arrivals.heap_bytes();
         if let Some(date) = delta.highest_timestamp() {
             self.arrivals.note(now, date);
@@ -183,7 +204,11 @@ impl Entry {
             before += self.statics.as_ref().map_or(0, |row| row.heap_bytes());
             self.statics.join(Some(theirs));
             after += self.statics.as_ref().map_or(0, |row| row.heap_bytes());
+            if let Some(row) = self.statics.as_deref().filter(|_| before.max(after) as u64 >= SIZE_NOTED_FROM) {
+                note_large(None, row);
+            }
         }
+        before += self.rows.drop_deleted(floor, &ranges);
         if !ranges.is_empty() {
             before += range_bytes(&self.ranges);
             self.ranges.join(ranges);
@@ -191,7 +216,12 @@ impl Entry {
         }
         let mut siblings = Siblings::default();
         for (position, row) in rows {
-            let joined = self.rows.join(position, row);
+            let joined = self.rows.join(&position, row);
+            if joined.before.max(joined.after) as u64 >= SIZE_NOTED_FROM
+                && let Some(row) = self.rows.decoded(&position)
+            {
+                note_large(Some(&position), row);
+            }
             before += joined.before;
             after += joined.after;
             siblings = siblings.max(joined.siblings);
@@ -220,23 +250,57 @@ impl Default for Rows {
 }
 
 impl Rows {
-    fn join(&mut self, position: ClusteringKey, theirs: Row) -> Joined {
+    fn join(&mut self, position: &ClusteringKey, theirs: Row) -> Joined {
         match self {
-            Rows::Few(rows) if rows.is_empty() => self.set_only(&position, theirs),
-            Rows::Few(_) | Rows::Many(_) => self.join_decoded(&position, theirs),
+            Rows::Few(rows) if rows.is_empty() => self.set_only(position, theirs),
+            Rows::Few(_) | Rows::Many(_) => self.join_decoded(position, theirs),
             Rows::One(encoded) => {
                 let before = encoded.heap_bytes();
                 let (held_at, mut held) = encoded.decode();
                 *self = Rows::default();
-                if held_at == position {
+                if held_at == *position {
                     held.join(theirs);
-                    return Joined { before, ..self.set_only(&position, held) };
+                    return Joined { before, ..self.set_only(position, held) };
                 }
                 let held_bytes = self.join_decoded(&held_at, held).after;
-                let joined = self.join_decoded(&position, theirs);
+                let joined = self.join_decoded(position, theirs);
                 Joined { before, after: held_bytes + joined.after, ..joined }
             }
         }
+    }
+
+    fn decoded(&self, position: &ClusteringKey) -> Option<&Row> {
+        match self {
+            Rows::One(_) => None,
+            Rows::Few(rows) => rows.get(position),
+            Rows::Many(rows) => rows.get(position),
+        }
+    }
+
+    /// Drops what new tombstones hide in a wide partition, so that reads need not pass over it. Returns the freed bytes.
+    fn drop_deleted(&mut self, floor: Option<Key>, ranges: &RangeFloors) -> usize {
+        let Rows::Many(rows) = self else { return 0 };
+        // Rows of counters keep their dots, so every tombstone would visit them again.
+        let has_dots = |row: &Row| row.cells.values().any(|cell| cell.dots.is_some());
+        if (floor.is_none() && ranges.is_empty()) || rows.values().next().is_some_and(has_dots) {
+            return 0;
+        }
+        let ends = ranges.iter().skip(1).map(|(next, _)| Bound::Excluded(ClusteringKey(next.clone())));
+        let ranges = ranges.iter().zip(ends.chain([Bound::Unbounded]));
+        let ranges = ranges.map(|((start, floor), end)| ((Bound::Included(ClusteringKey(start.clone())), end), floor));
+        let mut freed = 0;
+        for (range, floor) in ranges.chain([((Bound::Unbounded, Bound::Unbounded), floor)]).filter(|it| it.1.is_some())
+        {
+            let deleted = rows.extract_if(range, |position, row| {
+                let kept = ROW_BYTES + position.as_bytes().len();
+                let before = kept + row.heap_bytes();
+                row.compact(None, floor);
+                freed += before.saturating_sub(if row.is_bottom() { 0 } else { kept + row.heap_bytes() });
+                row.is_bottom()
+            });
+            deleted.for_each(drop);
+        }
+        freed
     }
 
     /// Adds a row where there is none.

@@ -30,9 +30,11 @@ mod settings;
 mod shard;
 mod sharding;
 mod siblings;
+mod sizes;
 mod space;
 pub mod sstable;
 mod store;
+mod survey;
 mod tables;
 
 pub use commit_log::{
@@ -53,11 +55,15 @@ pub use pool::MemtablePool;
 pub use reading::{PageRead, PartRead, RangeRead, ReadStep, SliceRead};
 pub use scan::{PageBudget, Scan, ScanError, Scanned};
 pub use scrub::{BlockId, DamagedBlock, ScrubJob, Scrubbed};
-pub use settings::{Seals, SettingsByTable};
+pub use settings::{DroppedColumns, Seals, SettingsByTable};
+pub(crate) use shard::Circumstances;
 pub use shard::{Incoming, Shard, ShardBudget};
 pub use sharding::Sharding;
 pub use siblings::Siblings;
+pub(crate) use sizes::add_sizes;
+pub use sizes::{Item, Scope, Sizes};
 pub use space::{SpaceRule, SpaceStatus};
 pub use store::{Engine, ReplayReport, Used};
+pub use survey::{SurveyJob, Surveyed};
 pub(crate) use tables::unlisted_error;
 pub use tables::{Outcome, TableFinding};

@@ -1,23 +1,30 @@
 //! A shard's copy of the settings of each table of the schema, such as compaction and compression.
 
 use kula_lattice::Partition;
-use kula_types::{Compression, Horizon, Key, TableCompression, TableId, TableSettings};
+use kula_types::{ColumnId, Compression, Horizon, Key, TableCompression, TableId, TableSettings, Timestamp};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// The latest seal of each table that has one.
 pub type Seals = BTreeMap<TableId, Horizon>;
 
-/// The bounds below which reads of a sealed table leave tombstones out.
-#[derive(Clone, Copy, Debug)]
+/// The ids of each table's dropped columns, in order.
+pub type DroppedColumns = BTreeMap<TableId, Arc<[ColumnId]>>;
+
+/// The parts that reads leave out, so that no answer depends on whether a merge has dropped them yet.
+#[derive(Clone, Debug)]
 pub(crate) struct ReadPurge {
     table_floor: Option<Key>,
-    sealed: Horizon,
+    sealed: Option<Horizon>,
+    dropped_columns: Option<Arc<[ColumnId]>>,
 }
 
 impl ReadPurge {
     /// `joined` must be the join of all sources of its rows.
-    pub fn apply(self, joined: &mut Partition) {
-        joined.purge(self.table_floor, self.sealed);
+    pub fn apply(&self, joined: &mut Partition) {
+        joined.forget_columns(self.dropped_columns.as_deref().unwrap_or_default());
+        if let Some(sealed) = self.sealed {
+            joined.purge(self.table_floor, sealed);
+        }
     }
 }
 
@@ -28,11 +35,12 @@ pub struct SettingsByTable {
     configured: Compression,
     /// Tables that are missing have the default.
     tables: Arc<BTreeMap<TableId, TableSettings>>,
+    pub(super) dropped_columns: Arc<DroppedColumns>,
 }
 
 impl SettingsByTable {
     pub fn new(configured: Compression) -> SettingsByTable {
-        SettingsByTable { configured, tables: Arc::default() }
+        SettingsByTable { configured, tables: Arc::default(), dropped_columns: Arc::default() }
     }
 
     pub fn set(&mut self, tables: Arc<BTreeMap<TableId, TableSettings>>) {
@@ -52,9 +60,21 @@ impl SettingsByTable {
         self.tables.iter().filter_map(|(table, settings)| Some((*table, settings.sealed?))).collect()
     }
 
-    /// The purge for reads of a table; None if the table has no seal.
+    /// The purge for reads of a table; None if the table has no seal and no dropped column.
     pub(super) fn read_purge(&self, table: TableId) -> Option<ReadPurge> {
-        self.of(table).sealed.map(|sealed| ReadPurge { table_floor: self.floor(table), sealed })
+        let (sealed, dropped_columns) = (self.of(table).sealed, self.dropped_columns.get(&table).cloned());
+        let has_any = sealed.is_some() || dropped_columns.is_some();
+        has_any.then(|| ReadPurge { table_floor: self.floor(table), sealed, dropped_columns })
+    }
+
+    pub(super) fn dropped_columns(&self, table: TableId) -> &[ColumnId] {
+        self.dropped_columns.get(&table).map_or(&[], |columns| columns)
+    }
+
+    /// Drops what a merge drops without a seal.
+    pub(super) fn drop_dead(&self, table: TableId, partition: &mut Partition, lowest_clock: Option<Timestamp>) {
+        partition.forget_columns(self.dropped_columns(table));
+        partition.compact(lowest_clock, self.floor(table));
     }
 
     pub fn compression(&self, table: TableId) -> Compression {

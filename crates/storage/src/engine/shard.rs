@@ -9,6 +9,9 @@ mod entries;
 mod outranking;
 mod purge;
 mod repair;
+mod survey;
+
+pub(crate) use survey::Circumstances;
 
 use super::{
     compaction::{self, Candidate, Merge, MergeBounds, MergeSpace, MergeSpaceShare, Piece, Plan, RunStep},
@@ -330,7 +333,11 @@ impl Shard {
                     waiting.clone().for_each(|write| partition.join(write.delta.clone().clip(&slice)));
                     partition.compact(None, None);
                     let cell = partition.cell(clustering, id).and_then(|cell| cell.dots.as_deref());
-                    cell.cloned().unwrap_or_default()
+                    let mut held = cell.cloned().unwrap_or_default();
+                    // Expired siblings leave no client anything to resolve. The put's timestamp stands for the present.
+                    let now = adds.live.values().map(|live| live.hlc).max();
+                    held.live.retain(|_, live| live.exp.is_none() || live.exp > now);
+                    held
                 };
                 let in_memory = held_by(self.in_memory(put.table, &key, &slice, SliceLimit::NONE).partition);
                 let sstables = self.sstables(put.table).iter().filter(|sstable| sstable.may_contain(&key));
@@ -577,6 +584,7 @@ impl Shard {
         let inputs = inputs.map(|sstable| (&**sstable).into()).collect();
         Merge::new(self.index, plan.table, inputs, self.settings.compression(plan.table))
             .above(self.settings.floor(plan.table))
+            .without_columns(self.settings.dropped_columns(plan.table))
     }
 
     /// Job that verifies a live SSTable. If the file must be rewritten, the blocks in `given_up` may be missing from

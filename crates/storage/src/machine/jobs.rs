@@ -155,6 +155,9 @@ impl ShardMachine {
         {
             return Some(merge.keeping_free(self.keep_free_bytes()));
         }
+        if let Some(merge) = self.next_reclaim(bounds, is_free) {
+            return Some(merge.keeping_free(self.keep_free_bytes()));
+        }
         if let Some(merge) = self.next_purge(bounds, is_free) {
             self.begin_purge(&merge);
             return Some(merge.keeping_free(self.keep_free_bytes()));

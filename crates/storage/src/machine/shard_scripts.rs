@@ -199,6 +199,7 @@ impl Script {
                         Job::Scrub(_) => "scrub",
                         Job::Edit(_) => "edit",
                         Job::Link(_) => "link",
+                        Job::Survey(_) => "survey",
                     };
                     self.jobs.push_back(job);
                     format!("run {name}")

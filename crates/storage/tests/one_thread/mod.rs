@@ -35,6 +35,7 @@ pub struct OneThread {
     jobs: VecDeque<Job>,
     /// Rises by a second with each `settle`.
     now: Mono,
+    lowest_clock: Option<Timestamp>,
     /// Jobs and merges that wait for the next `settle`.
     later_jobs: Vec<Job>,
     later_wakes: Vec<(u16, Wake)>,
@@ -79,6 +80,7 @@ impl OneThread {
             held_back: VecDeque::new(),
             last_delay: Duration::ZERO,
             purged: 0,
+            lowest_clock: None,
             identity,
         };
         for shard in 0..storage.sharding.shards() {
@@ -135,12 +137,25 @@ impl OneThread {
     pub fn run_one_job(&mut self, index: usize) -> Result<(), StorageError> {
         let Some(mut job) = self.jobs.remove(index).or_else(|| self.jobs.pop_back()) else { return Ok(()) };
         let outcome = job.run(&self.disk, &mut |_| ControlFlow::Continue(()));
-        self.shard(job.shard(), |machine, effects| machine.ended(job, outcome, None, effects))?;
+        let lowest_clock = self.lowest_clock;
+        self.shard(job.shard(), |machine, effects| machine.ended(job, outcome, lowest_clock, effects))?;
         self.run_log()
     }
 
     pub fn set_tables(&mut self, settings: &Arc<BTreeMap<TableId, TableSettings>>) -> Result<(), StorageError> {
         self.each_shard(|machine, effects| machine.set_tables(Arc::clone(settings), None, effects))
+    }
+
+    /// Surveys the SSTables a minute later, and runs the merges that follow.
+    pub fn survey(&mut self, lowest_clock: Timestamp) -> Result<(), StorageError> {
+        let now = self.now.after(Duration::from_secs(60));
+        (self.now, self.lowest_clock) = (now, Some(lowest_clock));
+        self.each_shard(|machine, effects| machine.survey(now, Some(lowest_clock), effects))?;
+        self.run_jobs()
+    }
+
+    pub fn first_shard(&mut self) -> &mut ShardMachine {
+        &mut self.shards[0]
     }
 
     /// Begins `kula compact`, unless it is running.

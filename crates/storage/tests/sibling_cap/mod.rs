@@ -50,3 +50,21 @@ fn the_cap_costs_an_ordinary_put_no_read() {
     assert_eq!(shard.crowded(&put, Siblings::default(), std::iter::empty()), None);
     assert_eq!(disk.calls(Target::Read), reads);
 }
+
+#[test]
+fn expired_siblings_do_not_count() {
+    let mut storage = open_on(&SimDisk::new(13)).unwrap();
+    let expired = |sequence| {
+        let (mut write, _) = sibling_of(0, sequence, 5);
+        for (_, cell) in write.delta.rows.iter_mut().flat_map(|(_, row)| row.cells.iter_mut()) {
+            cell.dots.as_mut().unwrap().live.iter_mut().for_each(|(_, live)| live.exp = Some(live.hlc));
+        }
+        let encoded = write.encode();
+        (write, encoded)
+    };
+    for first in [1, 17, 33, 49] {
+        storage.engine.apply((first..first + 16).map(expired).collect()).unwrap();
+    }
+    let shard = &storage.engine.shards[usize::from(storage.engine.sharding.shard_of(partition_id(0, 0).1.token))];
+    assert_eq!(shard.crowded(&sibling_of(0, 100, 5).0, Siblings::default(), std::iter::empty()), None);
+}

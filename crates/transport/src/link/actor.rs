@@ -16,7 +16,7 @@ use crate::{
     timer::{StallDetector, Timer},
 };
 use actix::prelude::{Actor, ActorFuture, AsyncContext, Handler, Message};
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, select_ok};
 use kula_actor::{ActorRef, ActorThread, ChildSpec, KulaContext, MailboxConfig, OnPanic, child, supervised};
 use kula_clock::Clock;
 use kula_fault::{Site, buggify};
@@ -30,6 +30,7 @@ use kula_wire::{
 use slog::{debug, info, warn};
 use std::{
     io, mem,
+    net::SocketAddr,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
@@ -47,11 +48,15 @@ pub(crate) struct Send {
 /// The peer has just connected to this node, so it is up, and the link connects without further delay.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
-pub(crate) struct PeerConnected;
+pub(crate) struct PeerConnected {
+    pub from: Option<SocketAddr>,
+}
 
 pub struct LinkActor {
     machine: Machine<BodyReply>,
     address: String,
+    /// The host of the peer's last connection with the port of `address`, if that is a name. A cached name can be stale.
+    origin: Option<SocketAddr>,
     expected: Option<NodeId>,
     shared: Arc<Shared>,
     connecting: Option<BoxFuture<'static, io::Result<Socket>>>,
@@ -80,6 +85,7 @@ pub(crate) fn spec(
     child(&shared.registry, &path, mailbox, OnPanic::Restart, thread, move || LinkActor {
         machine: Machine::new(Arc::clone(&name), Arc::clone(&peer), own.backoff.clone(), own.clock.mono()),
         address: address.clone(),
+        origin: None,
         expected,
         shared: Arc::clone(&own),
         connecting: None,
@@ -135,6 +141,13 @@ impl LinkActor {
         if self.timer.poll(now, due, cx).is_ready() {
             cx.waker().wake_by_ref();
         }
+    }
+
+    /// Takes the connection that is made first: `named`, or one to the peer's origin.
+    fn connect(&mut self, named: BoxFuture<'static, io::Result<Socket>>) {
+        let to_origin = self.origin.map(|origin| self.shared.net.connect(&origin.to_string()));
+        let first = select_ok([named].into_iter().chain(to_origin));
+        self.connecting = Some(Box::pin(async { Ok(first.await?.0) }));
     }
 
     fn poll_connect(&mut self, cx: &mut Context<'_>) {
@@ -221,7 +234,7 @@ impl LinkActor {
         let mut effects = mem::take(&mut self.effects);
         for effect in effects.drain(..) {
             match effect {
-                Effect::Connect => self.connecting = Some(self.shared.net.connect(&self.address)),
+                Effect::Connect => self.connect(self.shared.net.connect(&self.address)),
                 Effect::Judge(body) => self.judge(&body),
                 Effect::Ping => {
                     let peer = self.registration.as_ref().map(|registration| registration.node);
@@ -247,7 +260,7 @@ impl LinkActor {
             return self.step(Event::Broken(why));
         }
         let now = self.shared.clock.mono();
-        let is_seed = self.shared.is_seed(&self.address);
+        let is_seed = self.shared.is_seed(&self.address) && self.origin.is_none();
         let destination = Destination { address: &self.address, member: self.expected, is_seed };
         let judged = self.shared.judge(|context| judge_welcome(context, now, destination, body));
         let peer = match judged {
@@ -272,6 +285,10 @@ impl LinkActor {
 
     fn cut(&mut self, why: Disconnect, was_up: bool, again: Duration) {
         (self.socket, self.connecting) = (None, None);
+        // Behind NAT the origin may be another node, whose answer says nothing about this link's address.
+        if !was_up && self.origin.take().is_some() {
+            return self.machine.step(self.shared.clock.mono(), Event::PeerConnected, &mut self.effects);
+        }
         self.stall_detector = StallDetector::default();
         self.shared.count_cut("out", &why);
         self.shared.show(&self.address, LinkState::after(&why));
@@ -314,7 +331,13 @@ impl Handler<Send> for LinkActor {
 impl Handler<PeerConnected> for LinkActor {
     type Result = ();
 
-    fn handle(&mut self, _: PeerConnected, _: &mut Self::Context) {
+    fn handle(&mut self, PeerConnected { from }: PeerConnected, _: &mut Self::Context) {
+        let is_named = self.expected.is_some() && self.address.parse::<SocketAddr>().is_err();
+        let port = self.address.rsplit_once(':').and_then(|(_, port)| port.parse().ok()).filter(|_| is_named);
+        self.origin = from.zip(port).map(|(from, port)| SocketAddr::new(from.ip(), port));
+        if let Some(named) = self.connecting.take_if(|_| self.origin.is_some()) {
+            self.connect(named);
+        }
         self.step(Event::PeerConnected);
     }
 }

@@ -8,6 +8,7 @@ use crate::{
     error::{Disconnect, TransportError},
     lanes::{Full, Lanes},
     limits,
+    parts::Assembly,
 };
 use bytes::Bytes;
 use kula_actor::Backoff;
@@ -95,6 +96,7 @@ pub struct Machine<W> {
     next_request: u64,
     /// Requests that wait for an answer, with their deadlines, by request id.
     asked: Map<u64, (Mono, W)>,
+    assembly: Assembly,
 }
 
 /// Deadline for requests without one, so that no request waits for ever.
@@ -121,6 +123,7 @@ impl<W> Machine<W> {
             lanes: Lanes::new(),
             next_request: 1,
             asked: Map::default(),
+            assembly: Assembly::default(),
         }
     }
 
@@ -250,10 +253,12 @@ impl<W> Machine<W> {
             (Kind::Response, State::Handshaking { .. }) if frame.verb == Hello::CODE => {
                 effects.push(Effect::Judge(frame.body));
             }
+            (Kind::Part, State::Up { .. }) if self.assembly.add(&frame) => {}
             (Kind::Response, State::Up { .. }) => {
+                let body = self.assembly.complete(frame.request, frame.body);
                 // An answer without an entry belongs to a ping, or to a request whose deadline has passed.
                 if let Some((_, reply)) = self.asked.remove(&frame.request) {
-                    effects.push(Effect::Answer(reply, Ok(frame.body)));
+                    effects.push(Effect::Answer(reply, Ok(body)));
                 }
             }
             (Kind::Fault, State::Up { .. }) => {
@@ -292,6 +297,7 @@ impl<W> Machine<W> {
         self.failures = if lasted { 1 } else { self.failures.saturating_add(1) };
         let again = self.backoff.delay(self.failures);
         self.state = State::Waiting { until: now.after(again) };
+        self.assembly = Assembly::default();
         let mut lost: Vec<_> = self.asked.drain().collect();
         lost.sort_unstable_by_key(|(request, _)| *request);
         effects.extend(lost.into_iter().map(|(_, (_, lost))| Effect::Answer(lost, Err(TransportError::Lost))));

@@ -183,7 +183,7 @@ impl SessionActor {
                 self.socket.trust();
                 self.slot.introduced();
                 self.shared.refusals().forget(peer.node);
-                self.shared.peer_connected(peer.node);
+                self.shared.peer_connected(peer.node, &self.from);
                 debug!(self.shared.log, "a peer connected"; "event" => "session_up", "peer" => &peer.name, "from" => &self.from);
             }
             (Some(refusal), hello) => self.refused(refusal, hello.as_ref()),

@@ -4,13 +4,13 @@
 //! exactly one answer or fault. At most `limits::SERVING_MAX` requests with `limits::SERVING_BYTES_MAX` bytes are
 //! served at a time; further ones are refused.
 
-use crate::{error::Disconnect, lanes::Lanes, limits};
+use crate::{error::Disconnect, lanes::Lanes, limits, parts::LargeAnswers};
 use bytes::Bytes;
 use kula_fault::{Site, buggify};
 use kula_types::{Map, Mono};
 use kula_wire::{
-    Frame, Kind, Lane, Service, Verb, encode,
-    verbs::link::{Fault, Hello, Ping},
+    Frame, Kind, Lane, PROTOCOL_WITH_PARTS, Service, Verb, decode, encode,
+    verbs::link::{Fault, Hello, Ping, Refusal, Welcome},
 };
 
 /// The actor's task after a frame.
@@ -48,6 +48,8 @@ pub struct Machine {
     state: State,
     heard: Mono,
     lanes: Lanes<Frame>,
+    /// Absent if the peer's protocol has no parts.
+    large: Option<LargeAnswers>,
     serving: Map<u64, Serving>,
     serving_bytes: usize,
     path: String,
@@ -57,7 +59,7 @@ impl Machine {
     pub fn new(path: &str, now: Mono) -> Self {
         let state = State::Handshaking { until: now.after(limits::HANDSHAKE_TIMEOUT) };
         let (lanes, serving, path) = (Lanes::new(), Map::default(), path.to_owned());
-        Machine { state, heard: now, lanes, serving, serving_bytes: 0, path }
+        Machine { state, heard: now, lanes, large: None, serving, serving_bytes: 0, path }
     }
 
     pub fn hear(&mut self, now: Mono, frame: Frame) -> Result<FrameAction, Disconnect> {
@@ -75,6 +77,9 @@ impl Machine {
     /// Answers a hello. `welcome` says whether the peer was accepted.
     pub fn answer_hello(&mut self, now: Mono, request: u64, body: Bytes, welcome: bool) {
         self.state = if welcome { State::Up } else { State::Parting { until: now.after(limits::HANDSHAKE_TIMEOUT) } };
+        if let Ok(Ok(Welcome { protocol: PROTOCOL_WITH_PARTS.., .. })) = decode::<Result<Welcome, Refusal>>(&body) {
+            self.large = Some(LargeAnswers::default());
+        }
         self.push(Frame {
             kind: Kind::Response,
             lane: Lane::Urgent,
@@ -114,7 +119,9 @@ impl Machine {
             (Kind::OneWay, Some(service)) if service != Service::Link => Ok(FrameAction::Inbound { service, frame }),
             // An unknown one-way message comes from a later version, and is ignored.
             (Kind::OneWay, _) => Ok(FrameAction::Done),
-            (Kind::Response | Kind::Fault, _) => Err(Disconnect::Garbage("it answers what nobody asked".to_owned())),
+            (Kind::Response | Kind::Fault | Kind::Part, _) => {
+                Err(Disconnect::Garbage("it answers what nobody asked".to_owned()))
+            }
         }
     }
 
@@ -123,21 +130,27 @@ impl Machine {
         let Some(Serving { lane, verb, bytes }) = self.serving.remove(&request) else { return };
         self.serving_bytes -= bytes;
         match answer {
-            Ok(body) if body.len() <= kula_wire::limits::BODY_BYTES_MAX => {
+            Ok(body) => {
                 let frame = Frame { kind: Kind::Response, lane, verb, request, deadline_ms: 0, trace: 0, body };
-                if self.lanes.push(lane, frame.body.len(), frame).is_err() {
+                let is_queued = match frame.body.len() {
+                    bytes @ ..=kula_wire::limits::BODY_BYTES_MAX => self.lanes.push(lane, bytes, frame).is_ok(),
+                    _ => self.large.as_mut().is_some_and(|large| large.push(frame)),
+                };
+                if !is_queued {
                     // The request was carried out, but its answer has no room, because the peer reads too slowly.
                     self.push_fault(request, lane, verb, &Fault::Lost);
                 }
             }
-            Ok(_) => self.push_fault(request, lane, verb, &Fault::Lost),
             Err(fault) => self.push_fault(request, lane, verb, &fault),
         }
     }
 
     /// Takes the next frame for the socket.
     pub fn next_frame(&mut self) -> Option<Frame> {
-        self.lanes.pop()
+        match &mut self.large {
+            Some(large) => large.next_or(|| self.lanes.pop()),
+            None => self.lanes.pop(),
+        }
     }
 
     /// Whether requests may be read. False while the peer does not read its answers.

@@ -151,3 +151,19 @@ fn an_urgent_frame_overtakes_a_flood_of_bulk() {
         assert!(place < 125, "the urgent frame came behind {place} of 250 bulk frames");
     });
 }
+
+#[test]
+fn a_peer_whose_name_leads_nowhere_is_reached_where_its_connection_came_from() {
+    in_system(async {
+        // Connections over loopback come from 127.0.0.1.
+        let (a, mut b) = (Node::start(1, 1, "127.88.1.9:0").await, Node::start(2, 2, "127.0.0.1:0").await);
+        // The resolver refuses an empty label without asking a name server.
+        b.me.address = b.me.address.replace("127.0.0.1", "stale..name");
+        introduce(&[&a, &b]);
+        a.connected(2).await;
+        assert_eq!(a.echo(2).await.unwrap(), "hello");
+        for node in [a, b] {
+            node.stop().await;
+        }
+    });
+}

@@ -50,7 +50,7 @@ pub(super) fn take_column(column: &KeyColumn, rest: &mut &[u8]) -> Result<Vec<u8
 pub fn element_path(ty: &Type, value: &[u8]) -> Result<Vec<u8>, ValueError> {
     let mut path = Vec::new();
     put(ty, Some(value), &mut path)?;
-    Ok(path)
+    super::bounded_form(path, value.len())
 }
 
 /// The element of a set, or the key of an entry of a map, from the path of its cell.

@@ -37,7 +37,10 @@ pub struct KeyColumn {
 /// checked ([`crate::normal`]). Longer keys than `KEY_BYTES_MAX` are refused.
 pub fn clustering_key<V: AsRef<[u8]>>(columns: &[KeyColumn], values: &[V]) -> Result<ClusteringKey, ValueError> {
     match columns.len() == values.len() {
-        true => Ok(ClusteringKey(bounded(beginning(columns, values)?)?)),
+        true => {
+            let sent = values.iter().map(|value| value.as_ref().len()).sum();
+            Ok(ClusteringKey(bounded_form(beginning(columns, values)?, sent)?.into()))
+        }
         false => Err(ValueError::ColumnCount { expected: columns.len(), found: values.len() }),
     }
 }
@@ -113,6 +116,14 @@ fn beginning<V: AsRef<[u8]>>(columns: &[KeyColumn], values: &[V]) -> Result<Vec<
     let mut key = Vec::new();
     columns.iter().zip(values).try_for_each(|(column, value)| form::put_column(column, value.as_ref(), &mut key))?;
     Ok(key)
+}
+
+/// As `bounded`, with an error that counts the bytes which the user has `sent`.
+fn bounded_form(form: Vec<u8>, sent: usize) -> Result<Vec<u8>, ValueError> {
+    match form.len() {
+        ..=KEY_BYTES_MAX => Ok(form),
+        stored => Err(ValueError::StoredLength { sent, stored, max: KEY_BYTES_MAX }),
+    }
 }
 
 fn bounded(key: Vec<u8>) -> Result<Bytes, ValueError> {

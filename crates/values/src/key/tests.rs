@@ -145,7 +145,7 @@ fn keys_that_are_empty_or_too_long_are_refused() {
     assert!(matches!(partition_key(&[&long]), Err(ValueError::KeyLength { .. })));
     assert!(matches!(partition_key(&[&long, &long]), Err(ValueError::KeyLength { .. })));
     let columns = [column(Native::Blob, Order::Ascending)];
-    assert!(matches!(clustering_key(&columns, &[&long]), Err(ValueError::KeyLength { .. })));
+    assert!(matches!(clustering_key(&columns, &[&long]), Err(ValueError::StoredLength { sent: 65_537, .. })));
     // Two columns: as Cassandra has them, from which drivers compute the token.
     assert_eq!(partition_key(&[&b"a"[..], b""]).unwrap().as_bytes(), [0, 1, b'a', 0, 0, 0, 0]);
 }

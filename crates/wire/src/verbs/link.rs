@@ -66,7 +66,7 @@ pub enum Refusal {
     WentBack { node: NodeId, claimed: DirectoryAge, known: DirectoryAge },
     /// The node was wiped, or is a new one: replacing a member needs a command.
     #[error(
-        "{address} belongs to member {member:?}, whose directory this is not; kula plan replace {member} gives this node its place"
+        "{address} belongs to member {member:?}, whose directory this is not; kula plan replace {member} gives this node its place (without a majority: kula plan recover)"
     )]
     StrangerAtMembersAddress { address: String, member: String },
     /// Another node answers at this address than was expected.

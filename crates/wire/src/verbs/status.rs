@@ -207,3 +207,23 @@ impl Verb for AskView {
     const LANE: Lane = Lane::Request;
     type Answer = NodeView;
 }
+
+/// Asks for the findings of a status that `NodeView` has no room for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AskFindings;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Findings {
+    /// Whether the node has begun a restore and not finished it.
+    pub is_restoring: bool,
+    /// The largest rows and partitions, at most `NAMED_MAX`: their bytes, and their names as text for operators.
+    #[serde(deserialize_with = "crate::list::grown")]
+    pub large: Vec<(u64, String)>,
+}
+
+impl Verb for AskFindings {
+    const CODE: u16 = 0x070b;
+    const NAME: &'static str = "ask_findings";
+    const LANE: Lane = Lane::Request;
+    type Answer = Findings;
+}

@@ -295,7 +295,18 @@ impl Query {
     fn has_partition(&self, key: &[i32], partition: &NaivePartition) -> bool {
         let bound = |bound: &Bound<Vec<i32>>| bound.as_ref().map(|other| token(&other[..key.len()]));
         let has_token = match &self.tokens {
-            Condition::Between(from, to) => (bound(from), bound(to)).contains(&token(key)),
+            Condition::Between(from, to) => match (bound(from), bound(to)) {
+                // Beside a whole partition key, a reversed range wraps around the ring in Cassandra.
+                (
+                    from @ (Bound::Included(low) | Bound::Excluded(low)),
+                    to @ (Bound::Included(high) | Bound::Excluded(high)),
+                ) if low > high
+                    && self.key[..key.len()].iter().all(|it| matches!(it, Condition::Equal(_) | Condition::In(_))) =>
+                {
+                    (from, Bound::Unbounded).contains(&token(key)) || (Bound::Unbounded, to).contains(&token(key))
+                }
+                range => range.contains(&token(key)),
+            },
             other => other.passes(Some(key)),
         };
         has_token
@@ -343,6 +354,9 @@ impl Query {
             Some(true) => rows.sort_by_key(|row| std::cmp::Reverse(row[first])),
             Some(false) => rows.sort_by_key(|row| row[first]),
             None => {}
+        }
+        if let Some(is_descending) = self.order {
+            rows.sort_by_key(|row| row[first].is_some() == (is_descending == shape.descending[0]));
         }
         let column = |at: usize| rows.iter().filter_map(move |row| row[at]);
         let count = |count: usize| Some(i64::try_from(count).unwrap());

@@ -171,14 +171,19 @@ impl<'a> Session<'a> {
     }
 
     fn trace(&self, id: &str) -> Result<Option<String>, ClientError> {
+        // The node stores a trace at ONE while no quorum is up.
+        let at_one = Options { consistency: kula_cql::protocol::Consistency::One, ..Options::default() };
+        let rows = |text: &str| -> Result<Vec<Vec<String>>, ClientError> {
+            self.rows(text).or_else(|_| Ok(self.cql.run(async |client| client.query(text, &at_one).await)?.texts()?))
+        };
         for _ in 0..TRACE_LOOKS_MAX {
-            let session = self.rows(&format!("SELECT duration FROM system_traces.sessions WHERE session_id = {id}"))?;
+            let session = rows(&format!("SELECT duration FROM system_traces.sessions WHERE session_id = {id}"))?;
             let Ok(micros) = session.concat().concat().parse() else {
                 std::thread::sleep(TRACE_PAUSE);
                 continue;
             };
             let events = "SELECT source_elapsed, source, activity FROM system_traces.events";
-            let events = self.rows(&format!("{events} WHERE session_id = {id}"))?;
+            let events = rows(&format!("{events} WHERE session_id = {id}"))?;
             let events = events.iter().map(|event| event.iter().map(|text| escaped(text)).collect()).collect();
             let table = print::table(&["AFTER µs", "NODE", "ACTIVITY"], events);
             return Ok(Some(format!("trace {id}, {}\n{table}", micros_text(micros))));

@@ -28,7 +28,7 @@ pub fn run(wanted: &Import, global: &Global) -> Result<Verdict, Failure> {
     }
     let table = match wanted.columns {
         true => table::with_columns(&client, &nodes, wanted, &mut source, format, global)?,
-        false => table::find_or_make(&client, &nodes, wanted.table.as_deref(), global)?,
+        false => table::find_or_make(&client, &nodes, wanted, &mut source, format, global)?,
     };
     let import = kula_records::Import {
         source,

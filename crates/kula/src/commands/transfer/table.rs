@@ -5,15 +5,29 @@ use crate::{
     cli::{Global, Import, Output},
     client::{Client, Failure, JSON},
 };
-use kula_records::{Defined, Format, Nodes, Source, Table, TableName, define_columns_skipping};
+use kula_records::{
+    Defined, Format, Nodes, RequestError, Source, Table, TableName, TransferError, define_columns_skipping,
+};
 
 /// The target of an import without `-t`: a keyspace of three copies, last writer wins.
 const DEFAULT: &str = "demo.packages";
 
 /// The table of that name; without a name the default one, which is made if it is not there.
-pub fn find_or_make(client: &Client, nodes: &Nodes<'_>, name: Option<&str>, global: &Global) -> Result<Table, Failure> {
-    let table = table_name(name.unwrap_or(DEFAULT))?;
-    if name.is_none() && make(client, &table)? && global.output == Output::Human {
+pub fn find_or_make(
+    client: &Client,
+    nodes: &Nodes<'_>,
+    wanted: &Import,
+    source: &mut Source,
+    format: Format,
+    global: &Global,
+) -> Result<Table, Failure> {
+    let table = table_name(wanted.table.as_deref().unwrap_or(DEFAULT))?;
+    let found = Table::find(nodes, table.clone());
+    if wanted.table.is_some() || found.is_ok() {
+        return Ok(found?);
+    }
+    source.check_first_record(format, wanted.key.as_deref(), wanted.skip_bad)?;
+    if make(client, &table)? && global.output == Output::Human {
         errln!("created the table {DEFAULT}: last writer wins, 3 copies where there are 3 nodes");
     }
     Ok(Table::find(nodes, table)?)
@@ -29,11 +43,17 @@ pub fn with_columns(
     global: &Global,
 ) -> Result<Table, Failure> {
     let name = table_name(wanted.table.as_deref().unwrap_or(DEFAULT))?;
-    if wanted.table.is_none() {
-        make_keyspace(client, &name)?;
-    }
-    let Defined { table, is_new, added } =
-        define_columns_skipping(nodes, name, source, format, wanted.key.as_deref(), wanted.skip_bad)?;
+    let mut define =
+        || define_columns_skipping(nodes, name.clone(), source, format, wanted.key.as_deref(), wanted.skip_bad);
+    let Defined { table, is_new, added } = match define() {
+        Err(TransferError::Request(RequestError::Problem(problem)))
+            if problem["code"] == "K0401" && wanted.table.is_none() =>
+        {
+            make_keyspace(client, &name)?;
+            define()?
+        }
+        defined => defined?,
+    };
     if global.output == Output::Human && !added.is_empty() {
         let columns = many(added.len() as u64, "text column");
         match table.columns.as_ref().filter(|_| is_new) {

@@ -27,7 +27,7 @@ use crate::{
 use kula_disk::{Disk, DiskError};
 use kula_fault::{Mutant, planted};
 use kula_lattice::{Partition, idempotency};
-use kula_types::{DecoratedKey, Horizon, Key, TableId, Timestamp, Token};
+use kula_types::{ColumnId, DecoratedKey, Horizon, Key, TableId, Timestamp, Token};
 use std::ops::{Bound, ControlFlow};
 
 /// A merge and its progress.
@@ -49,6 +49,7 @@ pub struct Merge {
     lowest_clock: Option<Timestamp>,
     /// Floor of the table's latest truncate.
     table_floor: Option<Key>,
+    dropped_columns: Vec<ColumnId>,
     owned: OwnedTokens,
     /// The merge only serves to drop what this node gave up. Without enough of that it writes nothing.
     is_clean_up: bool,
@@ -185,6 +186,7 @@ impl Merge {
             generation: 0,
             lowest_clock: None,
             table_floor: None,
+            dropped_columns: Vec::new(),
             owned: OwnedTokens::default(),
             is_clean_up: false,
             purge_cause: None,
@@ -196,6 +198,12 @@ impl Merge {
     #[must_use]
     pub fn above(self, table_floor: Option<Key>) -> Merge {
         Merge { table_floor, ..self }
+    }
+
+    /// A merge that drops the cells of these columns, given in order.
+    #[must_use]
+    pub fn without_columns(self, dropped: &[ColumnId]) -> Merge {
+        Merge { dropped_columns: dropped.to_vec(), ..self }
     }
 
     /// A rewrite of the only input that drops what this node gave up.
@@ -440,6 +448,7 @@ impl Merge {
     /// Drops what may be dropped from a part of the open partition. Returns the number of purged tombstones.
     fn reduce(&self, part: &mut Partition, open: &OpenPartition, is_first_part: bool) -> u64 {
         part.floor = open.floor;
+        part.forget_columns(&self.dropped_columns);
         part.compact(self.lowest_clock, self.table_floor);
         if self.table == idempotency::TABLE {
             part.forget_expired();

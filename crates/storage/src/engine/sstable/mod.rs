@@ -24,6 +24,7 @@ mod position;
 mod ranges;
 mod reader;
 mod rebuild;
+mod sample;
 mod scan;
 mod sequence;
 mod statistics;
@@ -42,6 +43,7 @@ pub use name::{Component, FileId};
 pub(super) use ranges::Taken;
 pub use reader::Sstable;
 pub use rebuild::{Rebuild, Rebuilt};
+pub use sample::Sample;
 pub use scan::{Scan, ScanLimits};
 pub use statistics::{
     ClusteringSpan, ComponentDigest, Contents, Format, LogSpan, PartitionSizes, SstableMeta, Statistics, TimestampSpan,
