@@ -87,6 +87,9 @@ spec:
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
             - {name: KULA_NODE_RACK, value: "zone-$(ZONE)"}
             - {name: KULA_LISTEN_ADVERTISE, value: "$(KULA_NODE_NAME).kula"}
+            # A pod sees all cores of its machine. Threads, shards and the autoscaler follow its request instead.
+            - name: KULA_NODE_THREADS
+              valueFrom: {resourceFieldRef: {resource: requests.cpu}}
             - {name: KULA_NODE_DATA, value: /data/kula}
             - {name: KULA_TLS_CERTS, value: "/certs/$(KULA_NODE_NAME)"}
             - {name: KULA_AUTH_ROLES, value: "true"}

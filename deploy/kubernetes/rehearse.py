@@ -77,7 +77,12 @@ def environment(name, address):
     volumes = {"data": home / name, "certs": home / "certs"}
     variables = dict(OF_SERVICES)
     for variable in container["env"]:
-        value = variable.get("value") or fields[variable["valueFrom"]["fieldRef"]["fieldPath"]]
+        source = variable.get("valueFrom", {})
+        if "resourceFieldRef" in source:
+            kind, resource = source["resourceFieldRef"]["resource"].split(".")
+            value = container["resources"][kind][resource]
+        else:
+            value = variable.get("value") or fields[source["fieldRef"]["fieldPath"]]
         value = re.sub(r"\$\((\w+)\)", lambda reference: variables[reference[1]], value)
         for mount in container["volumeMounts"]:
             if value.startswith(mount["mountPath"] + "/"):

@@ -6,7 +6,7 @@ from dataclasses import replace
 from decimal import Decimal
 from math import isclose, isnan
 
-from protocol import UNSET, elements
+from protocol import UNSET, elements, sized
 
 SERVER_ERROR, FUNCTION_FAILURE, INVALID = 0x0000, 0x1400, 0x2200
 OUTCOME_UNKNOWN = 0x1100, 0x1500  # a write's timeout and failure
@@ -56,11 +56,17 @@ def tuples(statement, kula, cassandra):
     return kula, cassandra
 
 
-def token_range(statement, kula, cassandra):
-    has_range_and_key = re.search(r"WHERE token\(.* >=? .* AND token\(.* <=? .* AND p\d+r* (=|IN) ", statement.text)
-    if has_range_and_key and not kula.rows:
-        cassandra = replace(cassandra, rows=[])
-    return kula, cassandra
+def ignored_options(statement, *answers):
+    forms = rb"(?<=bloom_filter_fp_chance = )0\.0?1(?=.*Leveled)|(?<=\d)(PERCENTILE|p)(?=')"
+    forms += rb"|(?<=UnifiedCompactionStrategy'), 'max_threshold': '32', 'min_threshold': '4'"
+    if not statement.text.startswith("DESCRIBE TABLE o"):
+        return answers
+    return [replace(a, rows=[[re.sub(forms, b"", value, flags=re.S) for value in row] for row in a.rows]) for a in answers]
+
+
+def is_padded_varint(name, type, *values):
+    kula, cassandra = (int.from_bytes(value, "big", signed=True) for value in values)
+    return name == "a_varint" and kula == cassandra and len(values[0]) < len(values[1])
 
 
 def of_values(is_intended):
@@ -80,6 +86,13 @@ def of_values(is_intended):
 def of_errors(statement, kula, cassandra):
     if cassandra.error == SERVER_ERROR:
         return "Cassandra fails with an exception"
+    if "NumberFormatException" in cassandra.message and "1e400" in statement.text:
+        return "Cassandra fails with an exception"
+    if kula.error is None and re.search(r"a_(blob|bigint|varint) = \([a-z]|a_time = '\d+:\d+' ", statement.text):
+        return "further hints and spellings are accepted"
+    if kula.error == INVALID and cassandra.error is None:
+        if re.search(r"a_inet = '\d+(\.\d+)?' |a_(blob|date|time) = (- 1|-0|\(bigint\))|int [-+] a_duration", statement.text):
+            return "a number is no address, blob or time"
     if kula.error == INVALID and "Multiple incompatible setting" in cassandra.message:
         return "another of several faults is reported"
     if kula.error == INVALID and cassandra.error == FUNCTION_FAILURE:
@@ -100,23 +113,27 @@ def of_errors(statement, kula, cassandra):
             return "a bound is never null"
         if "cannot be null" in kula.message and "FILTERING" in statement.text and has_null_in_list(statement):
             return "a filter's IN has no null"
-        if re.search("cannot be (null|unset)|needs = or IN", kula.message) and names_nothing(statement):
+        if re.search("cannot be (null|unset)|needs = or IN|key is not empty", kula.message) and names_nothing(statement):
             return "values of a statement that names no row"
         if "token: a partition key is not empty" in kula.message:
             return "an empty key has no token"
-        if "the key: a partition key is not empty" in kula.message and has_two_bounds(statement) and not cassandra.rows:
+        if "the key: a partition key is not empty" in kula.message and has_two_bounds(statement):
             return "values of a statement that names no row"
+    if kula.error is None and kula.warnings and statement.text.startswith("CREATE TABLE"):
+        return "a wrong option without effect gets a warning"
     if kula.error is None and "] = ?" in statement.text and UNSET in statement.values:
         if re.search("[Ll]ist index|element on a list|map key", cassandra.message):
             return "the key of an unset element is not checked"
     if kula.error is None and re.search("(null|unset) value", cassandra.message) and names_nothing(statement):
         return "values of a statement that names no row"
-    if kula.error is None and re.search(r"(argument|non-collection column) c\d", cassandra.message):
+    if kula.error is None and re.search(r"(argument|non-(collection|map) column) c\d", cassandra.message):
         return "functions and CONTAINS take descending columns"
     if kula.error is None and "system.cast_as" in cassandra.message and re.search(r"cast\(c\d", statement.text):
         return "functions and CONTAINS take descending columns"
-    if kula.error is None and re.fullmatch(r"c\d+r* cannot be cast to blob", cassandra.message):
+    if kula.error is None and "be cast to blob" in cassandra.message and re.search(r"cast\(c\w+ AS blob", statement.text):
         return "functions and CONTAINS take descending columns"
+    if cassandra.error is None and "no element at" in kula.message and re.search(r"= (\w+) - .*, \1\[", statement.text):
+        return "a removed element has no position"
     if kula.error is None and re.match("Invalid (null|unset) value for (element|slice) selection", cassandra.message):
         return "the element at null is null"
     if kula.error is None and "Cannot page queries with both ORDER BY" in cassandra.message:
@@ -187,15 +204,30 @@ def has_other_digits(name, type, *values):
     return False
 
 
+def slice_beside_element(statement, kula, cassandra):
+    def without_values(value):
+        parts = list(elements((2 * int.from_bytes(value[:4], "big")).to_bytes(4, "big") + value[4:]))
+        return value[:4] + b"".join(sized(key) + sized(b"") for key in parts[::2])
+
+    for index, (name, type) in enumerate(kula.columns):
+        if ".." in name and type.startswith("map") and statement.text.count(name.partition("[")[0] + "[") > 1:
+            for ours, theirs in zip(kula.rows, cassandra.rows):
+                if ours[index] and theirs[index] == without_values(ours[index]):
+                    theirs[index] = ours[index]
+    return kula, cassandra
+
+
 RULES = {
+    "a slice of a map keeps its values beside an element": slice_beside_element,
     "routing of statements without a single partition": routing,
     "quotes in the name of a column": of_names(has_doubled_quotes),
     "functions and CONTAINS take descending columns": of_names(is_cast_to_own_type),
     "the least and greatest timeuuid is a timeuuid": timeuuids,
     "a tuple is shown without frozen<>": tuples,
-    "a range of tokens does not wrap around": token_range,
     "a list of dates or TTLs has empty values for nulls": of_values(has_empty_for_null),
     "a time before 1970 has its own day": of_values(is_day_before),
     "the sign of a sum that is NaN": of_values(has_other_nan),
+    "ignored options are shown in another form": ignored_options,
+    "a negated varint has its shortest form": of_values(is_padded_varint),
     "digits of computed numbers": of_values(has_other_digits),
 }

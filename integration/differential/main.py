@@ -9,10 +9,11 @@ from math import ceil
 from pathlib import Path
 from random import Random
 
+import forms
 from intended import OUTCOME_UNKNOWN, intended
 from protocol import Connection, elements, list_of
-from statements import TTL_STEP_SECONDS, Table
-from values import USER_TYPE
+from statements import TTL_STEP_SECONDS, Statement, Table
+from values import NATIVES, NUMBERS, USER_TYPE
 
 STATEMENTS_PER_TABLE = 250
 TABLES_AT_ONCE = 8
@@ -80,6 +81,27 @@ def run_table(addresses, seed, transcripts):
     return tally
 
 
+def run_forms(addresses):
+    """Runs the families of `forms`. Returns a count of outcomes."""
+    samples = {name: "7" if name in NUMBERS else values[-1][0] for name, values in NATIVES.items()}
+    tally, servers = Counter(), [Connection(address) for address in addresses]
+    for server in servers:
+        demand(server, "USE differential", forms.definition(samples))
+    for trial in forms.trials(samples):
+        for text in trial:
+            kula, cassandra = (server.run(text) for server in servers)
+            if kula == cassandra:
+                tally["same" if kula.error is None else "refused by both"] += 1
+            elif reason := intended(Statement(text, [], 0, None), kula, cassandra):
+                tally[f"intended: {reason}"] += 1
+            else:
+                tally["DIFFERENT"] += 1
+                print(f"{'; '.join(trial)}\n{report(kula, cassandra)}\n")
+            if kula.error is not None or cassandra.error is not None:
+                break
+    return tally
+
+
 def demand(server, *texts):
     for text in texts:
         answer = server.run(text)
@@ -103,6 +125,8 @@ def main():
     arguments = parser.parse_args()
     arguments.transcripts.mkdir(parents=True, exist_ok=True)
     addresses = arguments.kula, arguments.beside
+    renew_keyspace(addresses)
+    of_forms = run_forms(addresses)
     tally, next_seed = Counter(), arguments.seed
     with ThreadPoolExecutor(TABLES_AT_ONCE) as pool:
         # Some tables end early, so further seeds make up for their statements.
@@ -112,7 +136,8 @@ def main():
             renew_keyspace(addresses)
             tally = sum(pool.map(lambda seed: run_table(addresses, seed, arguments.transcripts), seeds), tally)
             next_seed = seeds.stop
-    print(f"{tally.total()} statements, seeds {arguments.seed} to {next_seed - 1}")
+    print(f"{tally.total()} statements, seeds {arguments.seed} to {next_seed - 1}, and {of_forms.total()} of forms.py")
+    tally += of_forms
     for outcome, count in tally.most_common():
         print(f"{count:8} {outcome}")
     if tally["DIFFERENT"]:

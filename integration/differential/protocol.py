@@ -19,6 +19,7 @@ class Answer:
 
     error: int | None = None
     message: str = field(default="", compare=False)
+    warnings: list = field(default_factory=list, compare=False)
     kind: int | None = None
     change: list = field(default_factory=list)
     markers: list = field(default_factory=list)
@@ -116,8 +117,7 @@ class Connection:
             raise ConnectionError(f"{self.socket.getpeername()} closed the connection")
         _, flags, _, opcode, length = struct.unpack(">BBhBi", header)
         reader = Reader(self.input.read(length))
-        for _ in range(reader.short() if flags & 8 else 0):
-            reader.string()
+        self.warnings = [reader.string() for _ in range(reader.short() if flags & 8 else 0)]
         if opcode == ERROR:
             raise Refused(reader.int(), reader.string())
         return reader
@@ -130,6 +130,7 @@ class Connection:
                 self.execute(answer, text, values, timestamp, page_rows)
             else:
                 self.pages(answer, QUERY, sized(text.encode()), values, timestamp, page_rows)
+            answer.warnings = self.warnings
             return answer
         except Refused as refusal:
             return Answer(*refusal.args)

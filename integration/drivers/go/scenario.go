@@ -193,6 +193,22 @@ func nodeLoss(session *gocql.Session) {
 	same(count, written.Load())
 }
 
+// framings sends and receives a text of several segments in each version and compression of the driver.
+func framings(cluster gocql.ClusterConfig) {
+	text := strings.Repeat("kula ", 60000)
+	for version, offered := range compressors {
+		for _, compressor := range offered {
+			cluster.ProtoVersion, cluster.Compressor = version, compressor
+			cluster.PoolConfig.HostSelectionPolicy = gocql.RoundRobinHostPolicy()
+			session := must(cluster.CreateSession())
+			var echoed string
+			check(session.Query("SELECT (text) ? FROM system.local", text).Scan(&echoed))
+			same(echoed, text)
+			session.Close()
+		}
+	}
+}
+
 func main() {
 	cluster := gocql.NewCluster(os.Getenv("CONTACT"))
 	// Version 1 knows the owners only in the session's keyspace.
@@ -206,6 +222,7 @@ func main() {
 		cluster.SslOpts = &gocql.SslOptions{CaPath: authority, EnableHostVerification: true}
 		cluster.Authenticator = gocql.PasswordAuthenticator{Username: os.Getenv("ROLE"), Password: os.Getenv("PASSWORD")}
 	}
+	framings(*cluster)
 	session := must(cluster.CreateSession())
 	defer session.Close()
 	run := func(name string, step func(*gocql.Session)) {

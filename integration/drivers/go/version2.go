@@ -1,6 +1,15 @@
-//go:build tools
+//go:build version2
 
-// This import keeps version 2 of the driver in go.mod; `run 2` builds the scenario with it.
 package main
 
-import _ "github.com/apache/cassandra-gocql-driver/v2"
+import (
+	gocql "github.com/apache/cassandra-gocql-driver/v2"
+	"github.com/apache/cassandra-gocql-driver/v2/lz4"
+	"github.com/apache/cassandra-gocql-driver/v2/snappy"
+)
+
+// The compressors of each protocol version.
+var compressors = map[int][]gocql.Compressor{
+	4: {nil, lz4.LZ4Compressor{}, snappy.SnappyCompressor{}},
+	5: {nil, lz4.LZ4Compressor{}},
+}

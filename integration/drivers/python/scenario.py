@@ -153,7 +153,16 @@ def security():
     return {"ssl_context": context, "auth_provider": PlainTextAuthProvider(os.environ["ROLE"], os.environ["PASSWORD"])}
 
 
+def framings():
+    text = "kula " * 60_000
+    for version, compression in (4, False), (4, "lz4"), (4, "snappy"), (5, False), (5, "lz4"):
+        options = {"protocol_version": version, "compression": compression, "control_connection_timeout": 30}
+        with Cluster([os.environ["CONTACT"]], connect_timeout=30, **options, **security()) as cluster:
+            same(cluster.connect().execute("SELECT (text) %s AS t FROM system.local", [text], timeout=30).one().t, text)
+
+
 def main():
+    framings()
     profile = ExecutionProfile(
         load_balancing_policy=TokenAwarePolicy(DCAwareRoundRobinPolicy("dc1")),
         consistency_level=ConsistencyLevel.QUORUM,

@@ -160,7 +160,13 @@ async fn main() -> Outcome {
         tls.set_verify(SslVerifyMode::PEER);
         builder = builder.tls_context(Some(tls.build())).user(env::var("ROLE")?, env::var("PASSWORD")?);
     }
-    let session = builder.connection_timeout(Duration::from_secs(30)).build().await?;
+    let builder = builder.connection_timeout(Duration::from_secs(30));
+    for compression in [None, Some(Compression::Lz4), Some(Compression::Snappy)] {
+        let (session, text) = (builder.clone().compression(compression).build().await?, "kula ".repeat(60_000));
+        let rows = session.query_unpaged("SELECT (text) ? FROM system.local", (&text,)).await?.into_rows_result()?;
+        assert!(rows.single_row::<(&str,)>()?.0 == text, "{compression:?}");
+    }
+    let session = builder.build().await?;
     schema(&session).await.inspect(|()| println!("ok schema"))?;
     types(&session).await.inspect(|()| println!("ok types"))?;
     batches_and_pages(&session).await.inspect(|()| println!("ok batches and pages"))?;
