@@ -36,6 +36,9 @@ import time
 import urllib.parse
 import uuid
 from dataclasses import dataclass, field
+from typing import Callable, Optional, Union
+
+Text = Union[str, bytes]
 
 ATTEMPTS = 3  # of one request, each through another node where there are several
 SILENT_S = 5  # how long a node that did not answer is asked last
@@ -69,6 +72,14 @@ class Problem(KulaError):
         self.status = details.get("status")
         self.context = details.get("context")
         self.details = details
+
+
+class NotApplied(Problem):
+    """The condition of a write does not hold. `present` is what the key has."""
+
+    @property
+    def present(self) -> "Read":
+        return _read_of(self.details | {"siblings": self.details["values"]})
 
 
 class Siblings(KulaError):
@@ -118,13 +129,15 @@ class Kula:
         self._silent_until = dict.fromkeys(self.nodes, 0.0)
         self._connections = threading.local()  # a connection is for one thread
 
-    def get(self, key, context="", *, table=None):
+    def get(self, key, context="", *, table=None, serial: bool = False):
         """Reads a key. One without a value is no error: its `Read` is empty.
 
         With the context of an earlier `get`, `put` or `delete` of the key it shows no less than that. At levels below
         quorum a program needs this to be sure to see its own writes; at quorum it sees them anyway.
+        With `serial` the read is ordered with conditional writes, and settles one whose outcome was unknown.
         """
-        status, headers, body = self._ask("GET", self._path(key, table), {"Kula-Context": context})
+        headers = {"Kula-Context": context, "Kula-Consistency": self._local_serial() or "serial" if serial else None}
+        status, headers, body = self._ask("GET", self._path(key, table), headers)
         context = headers.get("Kula-Context", "")
         if status == 404:
             return Read(context=context)
@@ -143,6 +156,37 @@ class Kula:
     def delete(self, key, context="", *, table=None):
         """Deletes what the context shows; without one, what is there now. Returns the context of the delete."""
         return self._write("DELETE", key, table, {"Kula-Context": context}, None)
+
+    def put_if(self, key: Text, value: Text, context: Optional[str], *, table: Optional[str] = None,
+               content_type: Optional[str] = None, ttl: Optional[int] = None) -> str:
+        """Stores a value if the key still has the value of this context, or with None if it has no value.
+
+        Raises `NotApplied` otherwise. An error whose `applied` is "unknown" is never followed by another attempt.
+        """
+        return self._write_if("PUT", key, table, context, {"Content-Type": content_type, "Kula-TTL": ttl}, _bytes(value))
+
+    def delete_if(self, key: Text, context: str, *, table: Optional[str] = None) -> str:
+        """Deletes the key if it still has the value of this context; raises as `put_if` does."""
+        return self._write_if("DELETE", key, table, context, {}, None)
+
+    def update(self, key: Text, change: Callable[[Read], Optional[Text]], *, table: Optional[str] = None,
+               content_type: Optional[str] = None, ttl: Optional[int] = None) -> Optional[Text]:
+        """Stores and returns what `change` makes of the key's `Read`; None from it leaves the key as it is.
+
+        `change` is called again while other writers are faster, and `NotApplied` is raised after the timeout.
+        """
+        until, read = time.monotonic() + self.timeout, self.get(key, table=table, serial=True)
+        while (value := change(read)) is not None:
+            try:
+                context = read.context if read.values else None
+                self.put_if(key, value, context, table=table, content_type=content_type, ttl=ttl)
+                break
+            except NotApplied as refusal:
+                # No context covers the siblings that a read leaves out.
+                if time.monotonic() >= until or refusal.present.more:
+                    raise
+                read = refusal.present
+        return value
 
     def scan(self, table=None):
         """All keys (bytes) and what each shows, in the order of the ring: `for key, read in kula.scan():`"""
@@ -176,6 +220,15 @@ class Kula:
         key = "" if key is None else "/" + base64.urlsafe_b64encode(_bytes(key)).decode().rstrip("=")
         return f"/{route}/{keyspace}/{name}{key}?key-encoding=base64url"
 
+    def _local_serial(self) -> Optional[str]:
+        return "local_serial" if str(self.consistency).lower().startswith("local_") else None
+
+    def _write_if(self, method: str, key: Text, table: Optional[str], context: Optional[str], headers: dict,
+                  body: Optional[bytes]) -> str:
+        headers |= {"If-Match": "*", "Kula-Context": context} if context else {"If-None-Match": "*"}
+        headers |= {"Kula-Consistency": self._local_serial()}
+        return self._ask(method, self._path(key, table), headers, body, once=True)[1].get("Kula-Context", "")
+
     def _write(self, method, key, table, headers, body, route="kv"):
         # All attempts have one key, so that however many arrive, they are one write. Lower levels refuse it: two attempts
         # there may meet no common replica.
@@ -199,7 +252,7 @@ class Kula:
                 break
             try:
                 # A node that hangs takes its share of the time, not all of it.
-                share = left / (ATTEMPTS - attempt)
+                share = left if once else left / (ATTEMPTS - attempt)
                 status, answered, text = self._exchange(node, method, path, headers or {}, body, share)
             except (OSError, http.client.HTTPException) as failure:
                 self._silent_until[node] = time.monotonic() + SILENT_S
@@ -252,7 +305,8 @@ class Kula:
     def _exchange(self, node, method, path, headers, body, left):
         headers = {name: str(value) for name, value in headers.items() if value not in (None, "")}
         headers |= self._login
-        headers |= {"Kula-Consistency": self.consistency, "Kula-Deadline-Ms": str(max(int(left * 1000), 1))}
+        headers.setdefault("Kula-Consistency", self.consistency)
+        headers |= {"Kula-Deadline-Ms": str(max(int(left * 1000), 1))}
         kept = self._connections.__dict__.setdefault("by_node", {})
         connection, idle_since = kept.pop(node, (None, 0.0))
         # A node closes a connection that was idle for 75 s.
@@ -368,7 +422,7 @@ def _joined(value, page):
 
 def _error_of(node, status, text):
     try:
-        return Problem(json.loads(text))
+        return (NotApplied if status == 412 else Problem)(json.loads(text))
     except (ValueError, TypeError, KeyError):
         return Foreign(f"{node} answered {status}, and nothing that Kula says", "unknown")
 

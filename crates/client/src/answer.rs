@@ -146,7 +146,7 @@ pub fn page(response: &Response) -> Result<Page, ForeignResponse> {
     Ok(Page { entries, next })
 }
 
-fn json<'a, T: Deserialize<'a>>(text: &'a [u8]) -> Result<T, ForeignResponse> {
+pub fn json<'a, T: Deserialize<'a>>(text: &'a [u8]) -> Result<T, ForeignResponse> {
     serde_json::from_slice(text).map_err(|error| ForeignResponse(error.to_string()))
 }
 

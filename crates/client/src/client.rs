@@ -275,6 +275,7 @@ fn is_result(response: &Response) -> bool {
     let is_ours = ["kula-replicas", "kula-more"].iter().any(|name| response.headers.contains_key(*name));
     match response.status {
         200..=300 => is_ours || response.served.is_some(),
+        412 => is_ours,
         404 => problem(response).is_some_and(|problem| problem.code == "K0404"),
         _ => false,
     }

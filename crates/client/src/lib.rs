@@ -24,6 +24,7 @@ mod https;
 pub mod limits;
 mod machine;
 mod options;
+mod serial;
 mod table;
 mod typed;
 
@@ -37,6 +38,7 @@ pub use kula_tls::{CertificateError, Credentials, Login};
 pub use kula_types::{Consistency, Timestamp};
 pub use machine::{Applied, RingError};
 pub use options::{OnRetry, Options, Proxy, Retry};
+pub use serial::{Decision, Expected, SerialTable};
 pub use table::{Scan, Table, Write};
 pub use typed::{Cart, Counter, Flag, Map, Page, Set, Typed, append_page};
 

@@ -143,7 +143,7 @@ impl Table {
     }
 
     /// The path of a key, in base64url so that no proxy can change it.
-    fn path_of(&self, key: &PartitionKey) -> String {
+    pub(crate) fn path_of(&self, key: &PartitionKey) -> String {
         let key = URL_SAFE_NO_PAD.encode(key.as_bytes());
         format!("/kv/{}/{}/{key}?key-encoding=base64url", self.keyspace, self.table)
     }

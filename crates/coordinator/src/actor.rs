@@ -223,6 +223,23 @@ impl Coordinators {
         self.reaches_most(table, key, |owner| dc(*owner) == dc(self.me))
     }
 
+    pub fn reaches(&self, node: NodeId) -> bool {
+        node == self.me || self.peers.reaches(node)
+    }
+
+    /// Refuses a level that the key's replicas within reach cannot meet without fallbacks.
+    pub fn check_available(
+        &self,
+        table: &Arc<Table>,
+        key: &PartitionKey,
+        level: kula_types::Consistency,
+    ) -> Result<(), CoordinatorError> {
+        let (ring, schema, reaches) = (self.ring.peek(), self.schema.peek(), |node| self.peers.reaches(node));
+        let (now, wall) = (self.clock.mono(), self.clock.wall());
+        let view = View { now, wall, me: self.me, ring: &ring, schema: &schema, reaches: &reaches };
+        crate::plan::Plan::strict(&view, table.clone(), key.clone(), level).map(drop)
+    }
+
     fn reaches_most(&self, table: &Table, key: &PartitionKey, counts: impl Fn(&NodeId) -> bool) -> bool {
         let ring = self.ring.peek();
         ring.settings(&table.keyspace).is_none_or(|settings| {

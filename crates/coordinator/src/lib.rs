@@ -59,5 +59,6 @@ pub use peers::{NoPeers, PeerSender};
 pub use remote::{RemoteReplicas, reaches, suspect_of};
 pub use report::{ReplicaOutcome, ReplicaReport};
 pub use row_change::{CellChange, RowAction, RowChange};
+pub use rows::Gathered;
 pub use siblings::{ForeignKey, ShownSibling, ShownSiblings, context_of_register, shown_siblings};
-pub use write::{above_truncates, check_rows, check_sizes, check_truncate};
+pub use write::{Stamper, Stamping, above_truncates, check_rows, check_sizes, check_truncate};

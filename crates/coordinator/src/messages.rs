@@ -54,6 +54,8 @@ pub enum DeltaKind {
     New,
     /// The delta also has state that was read under this version of the table's seal. Owners take it as they take a repair.
     WithState(SealVersion),
+    /// As `WithState`, and fallbacks do not count, whatever the keyspace allows.
+    Strict(SealVersion),
     /// The delta leaves a record of a try of this operation. Once enough owners have it, the record is read at the same
     /// level, and the answer names all tries. At least one of two tries thus learns of the other.
     Announcement(OpId),

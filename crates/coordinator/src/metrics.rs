@@ -234,6 +234,7 @@ fn outcome(error: Option<&CoordinatorError>) -> usize {
             | CoordinatorError::LevelNotAllowed { .. }
             | CoordinatorError::IdempotencyKeyNotKept { .. }
             | CoordinatorError::ReadAtAny
+            | CoordinatorError::NotFinalized
             | CoordinatorError::SiblingCap { .. }
             | CoordinatorError::BelowSeal { .. }
             | CoordinatorError::NoHigherTimestamp

@@ -45,6 +45,8 @@ pub(crate) struct Plan {
     /// An earlier send of this write, under an older ring or another date, may have been stored, and its answer will
     /// not be known.
     pub doubtful: bool,
+    /// Whether the request takes no fallbacks under any ring.
+    is_strict: bool,
 }
 
 /// The state of one owner, or of one fallback, in a request.
@@ -94,6 +96,20 @@ impl Plan {
         Plan::of_table(view, table, key, consistency)?.with_fallbacks(view).with_enough_alive(view)
     }
 
+    /// As `new`, without fallbacks.
+    pub fn strict(
+        view: &View<'_>,
+        table: Arc<Table>,
+        key: PartitionKey,
+        consistency: Consistency,
+    ) -> Result<Plan, CoordinatorError> {
+        Plan::of_table(view, table, key, consistency)?.strictly().with_enough_alive(view)
+    }
+
+    fn strictly(self) -> Plan {
+        Plan { fallbacks: Vec::new(), is_strict: true, ..self }
+    }
+
     /// Plans the request anew, under the current ring.
     pub fn again(&self, view: &View<'_>) -> Result<Plan, CoordinatorError> {
         self.under_new_ring(view)?.with_fallbacks(view).with_enough_alive(view)
@@ -103,6 +119,7 @@ impl Plan {
     /// may have served the request already. The owners' answers to earlier sends become late.
     pub fn under_new_ring(&self, view: &View<'_>) -> Result<Plan, CoordinatorError> {
         let plan = Plan::of_table(view, Arc::clone(&self.table), self.key.clone(), self.consistency)?;
+        let plan = if self.is_strict { plan.strictly() } else { plan };
         Ok(plan.after_attempt(self.last_attempt()))
     }
 
@@ -181,6 +198,7 @@ impl Plan {
             fallbacks,
             first_attempt: 0,
             doubtful: false,
+            is_strict: false,
         })
     }
 

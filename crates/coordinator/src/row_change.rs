@@ -82,6 +82,18 @@ impl RowChange {
 }
 
 impl RowAction {
+    /// The rows that the action changes.
+    pub fn slice(&self) -> Slice {
+        match self {
+            RowAction::Insert { clustering, .. }
+            | RowAction::Update { clustering, .. }
+            | RowAction::DeleteRow { clustering } => Slice::row(clustering.clone()),
+            RowAction::UpdateStatics { .. } => Slice::void(),
+            RowAction::DeleteRange { range } => range.clone(),
+            RowAction::DeletePartition => Slice::all(),
+        }
+    }
+
     pub const fn is_delete(&self) -> bool {
         match self {
             RowAction::Insert { .. } | RowAction::Update { .. } | RowAction::UpdateStatics { .. } => false,

@@ -71,6 +71,12 @@ pub enum ColumnLocation {
     ContentType,
 }
 
+impl Column {
+    pub const fn is_static(&self) -> bool {
+        matches!(self.location, ColumnLocation::Static(_))
+    }
+}
+
 impl ColumnLocation {
     pub const fn is_key(self) -> bool {
         matches!(self, ColumnLocation::PartitionKey(_) | ColumnLocation::Clustering(_))

@@ -39,3 +39,8 @@ pub const READS_AT_ONCE: usize = 16;
 pub const PARTITIONS_AT_ONCE: usize = 64;
 
 const _: () = assert!(PAGE_BYTES + kula_types::limits::MUTATION_BYTES_MAX <= RESULT_BYTES_MAX);
+
+/// Comparisons after one `IF`. Each assembles the value of its column on a request thread.
+pub const COMPARISONS_MAX: usize = 1_000;
+/// Rows among which an unmet static condition looks for one to show, so that it never scans a large partition.
+pub const FIRST_ROWS_MAX: usize = 100;

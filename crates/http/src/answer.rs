@@ -13,7 +13,7 @@ use actix_web::{
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use kula_coordinator::{ReplicaOutcome, ReplicaReport, Timing};
-use kula_kv::{HistoryAnswer, ReadAnswer, Sibling, Value, WriteAnswer};
+use kula_kv::{HistoryAnswer, ReadAnswer, SerialAnswer, Sibling, Value, WriteAnswer};
 use kula_types::{Dot, Timestamp, span};
 use serde::Serialize;
 use std::{fmt::Write, time::Duration};
@@ -116,6 +116,17 @@ impl<'a> Participation<'a> {
     }
 }
 
+/// `Server-Timing`, with a span for each round trip of a decision.
+pub fn timing_with_phases(answer: &SerialAnswer) -> Option<(HeaderName, HeaderValue)> {
+    let mut text = Participation::of_read(&answer.read).server_timing();
+    answer.phases.iter().for_each(|phase| entry(&mut text, phase.name, phase.took));
+    Some((SERVER_TIMING, header(text)?))
+}
+
+pub fn value_json(value: &Value) -> serde_json::Value {
+    serde_json::json!({ "value": STANDARD.encode(&value.value), "content_type": content_type(value) })
+}
+
 const fn is_ack(outcome: &ReplicaOutcome) -> bool {
     matches!(outcome, ReplicaOutcome::Applied | ReplicaOutcome::Data | ReplicaOutcome::Digest)
 }
@@ -183,7 +194,7 @@ pub struct GetResponse<'a> {
 }
 
 impl GetResponse<'_> {
-    fn start(&self, status: StatusCode) -> HttpResponseBuilder {
+    pub fn start(&self, status: StatusCode) -> HttpResponseBuilder {
         let mut response = HttpResponse::build(status);
         if let Some(participation) = &self.participation {
             for pair in participation.headers() {

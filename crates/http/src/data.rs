@@ -3,6 +3,7 @@
 use crate::{
     answer::{self, GetResponse, Participation},
     body::SizeLimit,
+    conditional,
     front::Front,
     head::{self, Head},
     problem::Problem,
@@ -13,7 +14,7 @@ use crate::{
 };
 use actix_web::HttpResponse;
 use kula_actor::Reply;
-use kula_kv::{Change, Found, Read, Target, Write, WriteAnswer};
+use kula_kv::{Change, Found, Read, ReadAnswer, Target, Write};
 use kula_types::{PartitionKey, limits::VALUE_BYTES_MAX};
 
 /// A key as path and query name it, and how it is to be shown.
@@ -39,6 +40,9 @@ pub async fn get(front: &Front, key: Keyed, head: &Head<'_>) -> Result<HttpRespo
     if head.if_match {
         return Err(Refusal::NotThereYet { what: "If-Match on a read" }.into());
     }
+    if head.serial.is_some() {
+        return Box::pin(conditional::get(front, key, head)).await;
+    }
     let deadline = front.clock().mono().after(front.read_timeout(head));
     let (reply, pending) = Reply::pair();
     front.keys.read(Read {
@@ -49,14 +53,17 @@ pub async fn get(front: &Front, key: Keyed, head: &Head<'_>) -> Result<HttpRespo
         deadline,
         reply,
     });
-    let answer = front.await_answer(deadline, pending).await?;
-    let participation = Participation::of_read(&answer);
+    shown(&front.await_answer(deadline, pending).await?, head)
+}
+
+pub fn shown(answer: &ReadAnswer, head: &Head<'_>) -> Result<HttpResponse, Problem> {
+    let participation = Participation::of_read(answer);
     let (context, etag) = (answer.context.as_deref(), answer.etag.as_deref());
     let response = GetResponse { context, etag, participation: Some(participation) };
     let is_known = head.if_none_match.zip(etag).is_some_and(|(known, etag)| answer::matches(known, etag));
     match &answer.found {
         Found::Nothing => {
-            let headers = Participation::of_read(&answer).headers().collect();
+            let headers = Participation::of_read(answer).headers().collect();
             Err(Problem { headers, ..translate::no_such_key(answer.context.clone()) })
         }
         _ if is_known => Ok(response.not_modified()),
@@ -68,7 +75,7 @@ pub async fn get(front: &Front, key: Keyed, head: &Head<'_>) -> Result<HttpRespo
 pub async fn put(front: &Front, key: Keyed, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
     front.open()?;
     let head = request.head;
-    check_write(head, &key.query)?;
+    check_query(&key.query)?;
     if head.encoded {
         return Err(Refusal::BodyEncoded.into());
     }
@@ -77,28 +84,30 @@ pub async fn put(front: &Front, key: Keyed, mut request: Request<'_>) -> Result<
     let limit = SizeLimit { bytes_max: VALUE_BYTES_MAX, past: |max| Refusal::ValueTooLarge { max } };
     let value = request.body(limit, front.clock()).await?;
     let content_type = head.content_type.map(str::to_string);
-    let answer = write(front, key.target, Change::Put { value, content_type }, &request).await?;
-    Ok(answer::written(&answer))
+    write(front, key, Change::Put { value, content_type }, &request).await
 }
 
 pub async fn delete(front: &Front, key: Keyed, request: Request<'_>) -> Result<HttpResponse, Problem> {
     front.open()?;
     let head = request.head;
-    check_write(head, &key.query)?;
+    check_query(&key.query)?;
     check_delete(head.ttl.is_some())?;
-    let answer = write(front, key.target, Change::Delete, &request).await?;
-    Ok(answer::written(&answer))
+    write(front, key, Change::Delete, &request).await
 }
 
-async fn write(front: &Front, target: Target, change: Change, request: &Request<'_>) -> Result<WriteAnswer, Problem> {
+async fn write(front: &Front, key: Keyed, change: Change, request: &Request<'_>) -> Result<HttpResponse, Problem> {
     let Request { head, share, .. } = request;
+    if let Some(conditions) = head.preconditions.clone() {
+        return Box::pin(conditional::write(front, key, change, (*conditions)?, request)).await;
+    }
+    head.check_not_serial()?;
     // The deadline begins after the upload, because a slow upload is not the replicas' fault.
     let deadline = front.clock().mono().after(front.write_timeout(head));
     let bytes = if let Change::Put { value, .. } = &change { value.len() } else { 0 };
     let _room = share.write(bytes, front.clock(), deadline).await?;
     let (reply, pending) = Reply::pair();
     front.keys.write(Write {
-        target,
+        target: key.target,
         change,
         context: head.context.map(str::to_string),
         timestamp: head.timestamp,
@@ -108,7 +117,7 @@ async fn write(front: &Front, target: Target, change: Change, request: &Request<
         deadline,
         reply,
     });
-    front.await_answer(deadline, pending).await
+    Ok(answer::written(&front.await_answer(deadline, pending).await?))
 }
 
 /// Refuses a delete with a time to live.
@@ -119,11 +128,15 @@ pub fn check_delete(has_ttl: bool) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Refuses a write whose headers or query belong to a read.
+/// Refuses a batch or a typed write with a condition, or with the query of a read.
 pub fn check_write(head: &Head<'_>, query: &KeyQuery) -> Result<(), Refusal> {
     if head.if_match || head.if_none_match.is_some() {
         return Err(Refusal::ConditionalWrite);
     }
+    check_query(query)
+}
+
+fn check_query(query: &KeyQuery) -> Result<(), Refusal> {
     if query.resolve_lww {
         return Err(Refusal::Parameter { name: "resolve".into(), accepts: "for GET and HEAD only" });
     }

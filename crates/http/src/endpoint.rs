@@ -294,6 +294,7 @@ async fn serve_key(
 
 async fn dispatch(front: &Front, route: Route<'_>, request: Request<'_>) -> Result<HttpResponse, Problem> {
     let Request { method, query, head, .. } = request;
+    head.check_not_serial()?;
     match route {
         Route::Key { table, key } => serve_key(front, &table, key, request).await,
         Route::Typed { table, key } => typed::serve(front, &table, key, request).await,

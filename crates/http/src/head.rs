@@ -1,6 +1,7 @@
 //! Parses the headers of a request, strictly and in one pass. An unknown `Kula-` header is refused, never ignored.
 
 use crate::{
+    conditional::Preconditions,
     limits,
     origin::{self, Sender},
     refusal::Refusal,
@@ -10,6 +11,7 @@ use actix_web::{
     http::header::{HeaderMap, HeaderValue},
 };
 use bytes::Bytes;
+use kula_kv::Serial;
 use kula_types::{
     Consistency, Timestamp,
     limits::{CONTENT_TYPE_BYTES_MAX, DEADLINE_MS_MAX, IDEMPOTENCY_KEY_BYTES_MAX},
@@ -20,6 +22,8 @@ use std::{str, time::Duration};
 #[derive(Debug, PartialEq, Eq)]
 pub struct Head<'a> {
     pub consistency: Consistency,
+    /// Set for the levels `serial` and `local_serial`; `consistency` is then their quorum.
+    pub serial: Option<Serial>,
     /// Deadline of the request, counted from the arrival of its body, if the client gives one.
     pub timeout: Option<Duration>,
     /// Deadline of a change of the schema. The default is longer, because the change waits for all live nodes.
@@ -34,6 +38,8 @@ pub struct Head<'a> {
     /// Whether the body has a `Content-Encoding`, such as a compression.
     pub encoded: bool,
     pub if_match: bool,
+    /// Set if the request has `If-Match` or `If-None-Match`. Only a write is refused for their form.
+    pub preconditions: Option<Box<Result<Preconditions, Refusal>>>,
     pub if_none_match: Option<&'a str>,
     /// The trace id of a valid `traceparent`: 32 hexadecimal digits.
     pub trace: Option<&'a str>,
@@ -61,6 +67,8 @@ impl<'a> Head<'a> {
             content_length: None,
             encoded: false,
             if_match: false,
+            serial: None,
+            preconditions: None,
             if_none_match: None,
             trace: None,
             last_event_id: None,
@@ -102,9 +110,16 @@ impl<'a> Head<'a> {
         if bytes > limits::HEAD_BYTES_MAX {
             return Err(Refusal::HeadTooLarge { bytes });
         }
-        head.consistency = level.unwrap_or(head.consistency);
+        (head.consistency, head.serial) = level.unwrap_or((head.consistency, None));
+        head.preconditions =
+            (head.if_match || head.if_none_match.is_some()).then(|| Box::new(Preconditions::of(headers)));
         head.change_timeout = head.timeout.unwrap_or(head.change_timeout);
         Ok(head)
+    }
+
+    /// Refuses a serial level, which the request could not keep.
+    pub fn check_not_serial(&self) -> Result<(), Refusal> {
+        if self.serial.is_some() { Err(Refusal::SerialLevel) } else { Ok(()) }
     }
 
     /// Refuses a body whose type is not JSON.
@@ -129,8 +144,13 @@ fn once<T>(name: &'static str, slot: &mut Option<T>, read: impl FnOnce() -> Resu
     Ok(())
 }
 
-fn consistency(value: &HeaderValue) -> Result<Consistency, Refusal> {
-    Ok(String::from_utf8_lossy(value.as_bytes()).parse::<Consistency>()?)
+fn consistency(value: &HeaderValue) -> Result<(Consistency, Option<Serial>), Refusal> {
+    let text = String::from_utf8_lossy(value.as_bytes());
+    let levels = [("serial", Serial::Global), ("local_serial", Serial::Local)];
+    match levels.into_iter().find(|(name, _)| text.trim().eq_ignore_ascii_case(name)) {
+        Some((_, serial)) => Ok((serial.quorum(), Some(serial))),
+        None => Ok((text.parse()?, None)),
+    }
 }
 
 /// Checks a deadline. `None` stands for a text that is no number, also in `ttl` and `timestamp`.
@@ -249,6 +269,8 @@ mod tests {
             content_length: Some(12),
             encoded: false,
             if_match: false,
+            serial: None,
+            preconditions: Some(Box::new(Preconditions::of(&headers))),
             if_none_match: Some("\"abc\""),
             trace: Some("0af7651916cd43dd8448eb211c80319c"),
             sender: Sender { host: Some("n1:7080"), origin: Some("null"), ..Sender::default() },

@@ -15,6 +15,7 @@ mod batch;
 mod body;
 mod caller;
 pub mod common;
+mod conditional;
 mod connection_slots;
 mod connections;
 mod dashboard;

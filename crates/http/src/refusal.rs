@@ -46,7 +46,9 @@ pub enum Refusal {
     ContentType { content_type: String },
     #[error("{what}")]
     BatchTooLarge { what: &'static str },
-    #[error("a condition on a write cannot be kept yet")]
+    #[error("serial and local_serial are for a read or a conditional write of one key under /kv")]
+    SerialLevel,
+    #[error("batches and typed values take no condition")]
     ConditionalWrite,
     #[error("{what} is not there yet")]
     NotThereYet { what: &'static str },

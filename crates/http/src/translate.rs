@@ -76,10 +76,12 @@ impl From<Refusal> for Problem {
             Refusal::BatchTooLarge { .. } => {
                 about(&codes::BATCH_TOO_LARGE, &format!("send at most {BATCH_ITEMS_MAX} items at once"))
             }
-            Refusal::ConditionalWrite => about(
-                &codes::CONDITIONAL_WRITE,
-                "in a bucket send Kula-Context: it replaces exactly what you have read",
-            ),
+            Refusal::ConditionalWrite => {
+                about(&codes::CONDITIONAL_WRITE, "write one key of a bucket or a last-writer-wins table")
+            }
+            Refusal::SerialLevel => {
+                about(&codes::CONSISTENCY_LEVEL, "ask at quorum, or give the write If-Match or If-None-Match")
+            }
             Refusal::NotThereYet { .. } => about(&codes::NOT_THERE_YET, "/openapi.json lists what this node can do"),
             Refusal::Starting | Refusal::Replaying { .. } => {
                 about(&codes::NOT_READY, "wait until /healthz/ready answers 200").retry()
@@ -157,6 +159,7 @@ impl From<CoordinatorError> for Problem {
             CoordinatorError::IdempotencyKeyNotKept { need, rf } => {
                 about("ask for the level quorum, or leave Idempotency-Key out").fact("asked", need).fact("rf", rf)
             }
+            CoordinatorError::NotFinalized => about("kula upgrade finalize"),
             CoordinatorError::ReadAtAny => about("read at the level one, or a higher one"),
             CoordinatorError::Unavailable { need, alive, replicas } => Problem {
                 need: Some(need),

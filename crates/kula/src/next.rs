@@ -162,6 +162,9 @@ fn of_problem(problem: &Value, asked: &Invocation<'_>) -> String {
         Some("K0128") if hint.starts_with("use /crdt/") => {
             format!("kula update --help: how a value of {} is changed", keyed.table)
         }
+        Some("K0104") if problem["hint"].to_string().contains("If-Match") => {
+            "the same command with -c quorum, or a put with --if or --if-absent".into()
+        }
         Some("K0104") => "the same command with -c quorum, or with another of these levels".into(),
         Some("K0106" | "K0107" | "K0108" | "K0109") => format!("{get}: its answer ends with the context to use"),
         Some("K0302" | "K0308") if matches!(asked.command, Some(Command::Get(_) | Command::History(_))) => {

@@ -1,17 +1,25 @@
 //! The handle through which front ends read and write keys.
 
-use crate::{AskHistory, Change, Read, Scan, Translator, Write};
-use kula_coordinator::{CoordinatorConfig, Coordinators, Operation};
+use crate::{AskHistory, Change, Read, Scan, SerialRequest, Translator, Write};
+use kula_coordinator::{CoordinatorConfig, CoordinatorError, Coordinators, Operation};
+use kula_paxos::Paxos;
 
 /// The keys and values of the cluster, through the coordinators of this node.
 #[derive(Clone)]
 pub struct KeyValues {
     coordinators: Coordinators,
+    paxos: Option<Paxos>,
 }
 
 impl KeyValues {
     pub fn new(coordinators: Coordinators) -> Self {
-        KeyValues { coordinators }
+        KeyValues { coordinators, paxos: None }
+    }
+
+    /// Adds conditional writes and serial reads, which are refused otherwise.
+    #[must_use]
+    pub fn with_paxos(self, paxos: Paxos) -> Self {
+        KeyValues { paxos: Some(paxos), ..self }
     }
 
     /// The configuration, with the deadlines of requests whose clients give none.
@@ -49,6 +57,14 @@ impl KeyValues {
         match self.translate(|translator| translator.scan(scan)) {
             Some(scan) => self.coordinators.scan(scan),
             None => self.coordinators.count_refused(Operation::Scan),
+        }
+    }
+
+    /// As `write`.
+    pub fn serial(&self, request: SerialRequest) {
+        let Some(paxos) = &self.paxos else { return request.reply.send(Err(CoordinatorError::NotFinalized.into())) };
+        if let Some(decide) = self.translate(|translator| translator.serial(request)) {
+            paxos.decide(decide);
         }
     }
 

@@ -5,6 +5,7 @@
 //! next write. This crate has no actor and decides nothing about replicas.
 
 pub mod cells;
+mod conditional;
 pub mod context;
 pub mod envelope;
 mod error;
@@ -15,10 +16,13 @@ mod messages;
 mod present;
 pub mod row;
 mod translate;
+mod version;
 
+pub use conditional::{ConditionalWrite, SerialAnswer, SerialRequest, Versions};
 pub use error::KvError;
 pub use handle::KeyValues;
 pub use history::{Coordinators, History, Replaced, Version, history};
+pub use kula_paxos::{Phase, Serial};
 pub use messages::{
     AskHistory, Change, Found, HistoryAnswer, Read, ReadAnswer, Scan, ScanAnswer, ScanEntry, Sibling, Target, Value,
     Write, WriteAnswer,

@@ -6,6 +6,7 @@ use crate::{
     history::{Coordinators, history},
     present::present_key,
     row,
+    version::ValueVersion,
 };
 use bytes::Bytes;
 use kula_actor::{Lost, Reply};
@@ -83,24 +84,7 @@ impl Translator<'_> {
             Err(error) => return refuse(reply, error),
         };
         let (contexts, of, key) = (Contexts::new(self.ring, &table), Arc::clone(&table), stored_key.clone());
-        let reply = answered(reply, move |answer| {
-            let coordinator::ReadAnswer { partition, visible_at, acked, guests, rf, replicas, timing } = answer?;
-            let Ok(presented) = present_key(&key, &partition, &of, visible_at, resolve_lww) else {
-                return Err(CoordinatorError::Damaged { need: acked, acked, damaged: acked, replicas }.into());
-            };
-            let etag = (presented.values > 0).then(|| {
-                // A row changes when a cell expires or a column is dropped.
-                if let (false, Found::One(row)) = (of.is_simple(), &presented.found) {
-                    return format!("{:032x}-r", xxh3_128(&row.value));
-                }
-                // The digest alone is not enough: as values expire, the same state shows less.
-                let digest = partition.digest(None);
-                let form = if resolve_lww { "n" } else { "s" };
-                format!("{:032x}-{}{form}", digest.0, presented.values)
-            });
-            let context = contexts.seal(&presented.context, &key);
-            Ok(ReadAnswer { found: presented.found, context, etag, acked, guests, rf, replicas, timing })
-        });
+        let reply = answered(reply, move |answer| read_answer(answer?, &of, &key, &contexts, resolve_lww));
         Some(coordinator::Read { table, key: stored_key, context, resolve_lww, consistency, deadline, reply })
     }
 
@@ -139,18 +123,23 @@ impl Translator<'_> {
         Some(coordinator::Scan { table, after, limit, resolve_lww, consistency, deadline, reply })
     }
 
-    fn open(&self, context: Option<&str>, table: &Table, key: &PartitionKey) -> Result<Option<Context>, KvError> {
+    pub(crate) fn open(
+        &self,
+        context: Option<&str>,
+        table: &Table,
+        key: &PartitionKey,
+    ) -> Result<Option<Context>, KvError> {
         let opened = context.map(|text| context::open(text, self.ring, self.now, table.identity(), key)).transpose();
         opened.map_err(KvError::BadContext)
     }
 
     /// The target's table, unless it has columns. `why` completes the refusal behind the table's name.
-    fn simple(&self, target: &Target, why: &'static str) -> Result<Arc<Table>, KvError> {
+    pub(crate) fn simple(&self, target: &Target, why: &'static str) -> Result<Arc<Table>, KvError> {
         let table = self.resolve(&target.keyspace, &target.table)?;
         if table.is_simple() { Ok(table) } else { Err(KvError::needs_cql(&table, why)) }
     }
 
-    fn resolve(&self, keyspace: &str, table: &str) -> Result<Arc<Table>, KvError> {
+    pub(crate) fn resolve(&self, keyspace: &str, table: &str) -> Result<Arc<Table>, KvError> {
         let table = self.schema.resolve(keyspace, table).map_err(CoordinatorError::from)?;
         if table.kind.is_typed() {
             return Err(KvError::Typed {
@@ -163,14 +152,37 @@ impl Translator<'_> {
     }
 }
 
+pub(crate) fn read_answer(
+    answer: coordinator::ReadAnswer,
+    table: &Table,
+    key: &PartitionKey,
+    contexts: &Contexts,
+    resolve_lww: bool,
+) -> Result<ReadAnswer, KvError> {
+    let coordinator::ReadAnswer { partition, visible_at, acked, guests, rf, replicas, timing } = answer;
+    let Ok(presented) = present_key(key, &partition, table, visible_at, resolve_lww) else {
+        return Err(CoordinatorError::Damaged { need: acked, acked, damaged: acked, replicas }.into());
+    };
+    let etag = match &presented.found {
+        _ if table.is_simple() => {
+            ValueVersion::of(&partition, table, visible_at).map(|version| version.etag(resolve_lww))
+        }
+        // A row changes when a cell expires or a column is dropped.
+        Found::One(row) => Some(format!("{:032x}-r", xxh3_128(&row.value))),
+        Found::Nothing | Found::Siblings { .. } => None,
+    };
+    let context = contexts.seal(&presented.context, key);
+    Ok(ReadAnswer { found: presented.found, context, etag, acked, guests, rf, replicas, timing })
+}
+
 /// Seals the contexts of one answer, with the key that was current when the request began.
-struct Contexts {
+pub(crate) struct Contexts {
     with: ContextKey,
     table: kula_types::TableId,
 }
 
 impl Contexts {
-    fn new(ring: &Ring, table: &Table) -> Self {
+    pub(crate) fn new(ring: &Ring, table: &Table) -> Self {
         Contexts { with: context::key_in_force(ring), table: table.identity() }
     }
 
@@ -179,13 +191,13 @@ impl Contexts {
     }
 }
 
-fn refuse<T: Send + 'static, R>(reply: Reply<Result<T, KvError>>, error: KvError) -> Option<R> {
+pub(crate) fn refuse<T: Send + 'static, R>(reply: Reply<Result<T, KvError>>, error: KvError) -> Option<R> {
     reply.send(Err(error));
     None
 }
 
 /// A coordinator's reply that translates the answer for `reply`. If the answer is lost, `reply` is dropped too.
-fn answered<T: Send + 'static, U: Send + 'static>(
+pub(crate) fn answered<T: Send + 'static, U: Send + 'static>(
     reply: Reply<Result<U, KvError>>,
     translate: impl FnOnce(Result<T, CoordinatorError>) -> Result<U, KvError> + Send + 'static,
 ) -> Reply<Result<T, CoordinatorError>> {
@@ -197,7 +209,7 @@ fn answered<T: Send + 'static, U: Send + 'static>(
 }
 
 /// Checks sizes, which storage and frames rely on.
-fn check(change: &Change, idempotency_key: Option<&Bytes>) -> Result<(), KvError> {
+pub(crate) fn check(change: &Change, idempotency_key: Option<&Bytes>) -> Result<(), KvError> {
     if let Some(key) = idempotency_key
         && !(1..=IDEMPOTENCY_KEY_BYTES_MAX).contains(&key.len())
     {
@@ -216,7 +228,7 @@ fn check(change: &Change, idempotency_key: Option<&Bytes>) -> Result<(), KvError
 }
 
 /// A bucket stores value and content type together in one sibling, an LWW table in two columns of one row.
-fn change_of(table: &Table, change: Change) -> coordinator::Change {
+pub(crate) fn change_of(table: &Table, change: Change) -> coordinator::Change {
     match (table.kind, change) {
         (TableKind::Causal, Change::Put { value, content_type }) => {
             let body = envelope::seal(content_type.as_deref().unwrap_or_default(), &value);

@@ -11,7 +11,7 @@ use std::{
 };
 
 /// `deploy/prometheus/alerts.yml` has a rule for each.
-const EVENTS: [&str; 28] = [
+const EVENTS: [&str; 30] = [
     "accept_failed",
     "actor_failed",
     "anti_entropy_repaired",
@@ -40,6 +40,8 @@ const EVENTS: [&str; 28] = [
     "table_damaged",
     "table_left_alone",
     "table_mended",
+    "votes_lost",
+    "votes_wait",
 ];
 
 /// By event: the lines since the counts were last published.
@@ -97,7 +99,8 @@ mod tests {
     use super::*;
 
     /// The audit, and events that say that something is well again, or that the node ends, which Prometheus sees by itself.
-    const WITHOUT_COUNT: [&str; 10] = [
+    const WITHOUT_COUNT: [&str; 11] = [
+        "votes_restored",
         "audit",
         "peer_up",
         "welcome_again",

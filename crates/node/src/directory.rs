@@ -66,6 +66,7 @@ pub(crate) fn open_storage(
         if kula_storage::has_identity(&**disk)? {
             kula_storage::check_unlocked(&**disk)?;
             kula_ring::mark_votes_lost(&**disk)?;
+            kula_paxos::lost_votes::mark(&**disk).map_err(StorageError::from)?;
             kula_repair::incomplete::before_accepting_loss(&**disk).map_err(StorageError::from)?;
         }
     }

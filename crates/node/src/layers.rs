@@ -8,6 +8,7 @@
 //! backup         backups and restores
 //! access         roles and permissions
 //! operation      what operators see and command
+//! paxos          conditional writes
 //! coordination   coordinators
 //! repair         anti-entropy
 //! streaming      data on its way to new owners
@@ -36,6 +37,7 @@ use kula_gossip::{About, Gossip, GossipConfig, Membership};
 use kula_handoff::{Handoff, HandoffConfig, HandoffError};
 use kula_net::{Listener, Net};
 use kula_operator::{Operator, OperatorParts, Readiness};
+use kula_paxos::Paxos;
 use kula_placement::{Ring, RingNode};
 use kula_repair::{Repair, RepairConfig};
 use kula_replica::Replicas;
@@ -185,6 +187,7 @@ pub struct CqlParts {
     pub me: NodeId,
     pub coordinators: Coordinators,
     pub crdts: Crdts,
+    pub paxos: Paxos,
     pub operator: Operator,
     pub access: Option<Access>,
     /// The open port, and its number.
@@ -514,6 +517,34 @@ pub fn coordination(base: &mut Base, control: &Control, data: &Data, parts: Coor
     coordinators
 }
 
+/// Creates the proposers and acceptors of conditional writes.
+pub fn paxos(
+    base: &mut Base,
+    peers: &Peers,
+    control: &Control,
+    data: &Data,
+    coordinators: Coordinators,
+    sync: kula_storage::SyncMode,
+) -> Paxos {
+    let spawn = kula_paxos::Spawn {
+        coordinators,
+        replicas: data.replicas.clone(),
+        storage: data.storage.clone(),
+        sync,
+        peers: peers.clone(),
+        ring_actor: control.ring_actor.clone(),
+        catalog: control.catalog.clone(),
+        disk: base.disk.clone(),
+        entropy: base.entropy.clone(),
+        registry: base.registry.clone(),
+        log: base.log_of("paxos"),
+    };
+    let (paxos, children) =
+        kula_paxos::spawn(spawn, &base.threads.deal_out(data.replicas.count()), base.syncing.clone());
+    base.add(children);
+    paxos
+}
+
 /// Creates the operator, with its view of the node and its commands.
 pub fn operation(base: &mut Base, control: &Control, data: &Data, parts: OperationParts) -> Operator {
     let OperationParts { me, name, hlc, gossip, peers, handoff, readiness, transfer, repair, auto_commit, config } =
@@ -613,11 +644,12 @@ pub fn cql(
     control: &Control,
     parts: CqlParts,
 ) -> Result<(), EntropyError> {
-    let CqlParts { me, coordinators, crdts, operator, access, listener, port, bounds } = parts;
+    let CqlParts { me, coordinators, crdts, paxos, operator, access, listener, port, bounds } = parts;
     let parts = kula_cql::service::Parts {
         me,
         coordinators,
         crdts,
+        paxos,
         operator,
         access,
         gossip: gossip.clone(),

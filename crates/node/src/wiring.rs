@@ -17,6 +17,7 @@
 //!       ├─ backup                         beside ring and catalog; its jobs have a thread of low priority
 //!       ├─ added/…                        actors of `extensions`, on one thread; a panic never ends the node
 //!       ├─ coordinator/0..n               one on each request thread; restarts, the others fence
+//!       ├─ paxos/…                        a proposer and an acceptor beside each shard; sweeps beside ring and catalog
 //!       └─ cql/cluster · cql/worker/0..n  drivers' connections, a worker on each request thread
 //! ```
 
@@ -170,6 +171,7 @@ struct Replication {
     repair: Repair,
     keys: KeyValues,
     crdts: Crdts,
+    paxos: kula_paxos::Paxos,
 }
 
 /// The handles that front ends and added actors use.
@@ -228,9 +230,10 @@ fn replication(
         accepts_alone,
     };
     let repair = layers::repair(base, peers, control, &data, parts);
-    let keys = KeyValues::new(coordinators.clone());
+    let paxos = layers::paxos(base, peers, control, &data, coordinators.clone(), config.storage.sync);
+    let keys = KeyValues::new(coordinators.clone()).with_paxos(paxos.clone());
     let crdts = layers::crdt(base, *me, coordinators.clone()).map_err(|_| RingError::Entropy)?;
-    Ok(Replication { handoff, data, transfer: streaming.transfer, coordinators, repair, keys, crdts })
+    Ok(Replication { handoff, data, transfer: streaming.transfer, coordinators, repair, keys, crdts, paxos })
 }
 
 fn coordination(base: &mut Base, config: &Config, cluster: &Cluster, data: &Data, handoff: Handoff) -> Coordinators {
@@ -325,6 +328,7 @@ async fn cql(
         me: cluster.me,
         access: services.access.clone(),
         coordinators: services.replication.coordinators.clone(),
+        paxos: services.replication.paxos.clone(),
         crdts: services.replication.crdts.clone(),
         operator: services.operator.clone(),
         listener,

@@ -77,6 +77,7 @@ codes! {
     NO_HIGHER_TIMESTAMP = "K0134", Some(409), "no-higher-timestamp", "The data has the highest possible timestamp";
     CONTEXT_OUTDATED = "K0135", Some(409), "context-outdated", "The context no longer tells what to remove";
     LARGE_ROW = "K0136", Some(413), "row-too-large", "A row or a partition is very large";
+    CONDITION_UNMET = "K0137", Some(412), "condition-unmet", "The condition does not hold";
     LOGIN_NEEDED = "K0150", Some(401), "login-needed", "A login is needed";
     LOGIN_REFUSED = "K0151", Some(401), "login-refused", "The login is refused";
     NOT_PERMITTED = "K0152", Some(403), "not-permitted", "The role lacks a permission";
@@ -138,7 +139,7 @@ codes! {
     ROLES_NOT_EVERYWHERE = "K0452", Some(504), "roles-not-everywhere", "Roles changed here, not yet everywhere";
     // Features of later versions.
     NOT_THERE_YET = "K0501", Some(501), "not-there-yet", "Not there yet";
-    CONDITIONAL_WRITE = "K0502", Some(501), "conditional-write", "Conditional writes are not there yet";
+    CONDITIONAL_WRITE = "K0502", Some(501), "conditional-write", "No condition can be kept here";
     OPTION_NOT_THERE_YET = "K0504", Some(501), "option-not-there-yet", "This option is not there yet";
     MOVES_DATA = "K0505", Some(409), "moves-data", "The change moves data, and must be planned";
     ROLES_OFF = "K0550", Some(501), "roles-off", "This node has no roles";
@@ -253,6 +254,7 @@ pub const fn of_coordinator(error: &CoordinatorError) -> &'static Code {
         CoordinatorError::TimestampUnit(_) => &TIMESTAMP_UNIT,
         CoordinatorError::LevelNotAllowed { .. } => &CONSISTENCY_LEVEL,
         CoordinatorError::IdempotencyKeyNotKept { .. } => &CONSISTENCY_LEVEL,
+        CoordinatorError::NotFinalized => &CONDITIONAL_WRITE,
         CoordinatorError::ReadAtAny => &CONSISTENCY_LEVEL,
         CoordinatorError::Unavailable { .. } => &UNAVAILABLE,
         CoordinatorError::ClockLease => &CLOCK_LEASE,

@@ -451,11 +451,12 @@ impl Operator {
         let name = self.keyspace_name(keyspace)?;
         let ring = self.parts.ring.load();
         let before = ring.settings(&name).cloned().unwrap_or_default();
+        let replaces_plan = command.rf.is_some() && planned_replication(&ring, &name).is_some();
         let mut settings = command.applied_to(before.clone())?;
         self.check_datacentres(&settings, &ring.staged)?;
         // A data centre that exists only in the plan must leave the settings again if the plan is cleared.
         let names_planned = settings.rf_by_dc.keys().any(|name| ring.datacentres.iter().all(|dc| dc.name != *name));
-        if names_planned || kula_ring::moves_data(&ring, &before, &settings) {
+        if names_planned || replaces_plan || kula_ring::moves_data(&ring, &before, &settings) {
             // Data must move first, so this part of the command is planned, and the rest is done now.
             let replication = settings.replication();
             self.plan_replication(name.clone(), replication, timeout).await?;

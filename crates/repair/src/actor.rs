@@ -168,6 +168,8 @@ impl RepairActor {
             Effect::DrainRequests { reply } => (parts.drain_requests)(reply),
             Effect::IsRestoring { reply } => reply.send((parts.is_restoring)(&*parts.disk)),
             Effect::SettleReplicas { reply } => parts.replicas.settle(reply),
+            Effect::SettleVotes { horizon, reply } => parts.replicas.votes().settle(horizon, reply),
+            Effect::MarkVotesLost { reply } => parts.replicas.votes().mark_lost(reply),
             Effect::FindOwed { reply } => parts.handoff.find_owed(reply),
             // After a refusal the next round asks again.
             Effect::CleanUp => drop(parts.streaming.tell(CleanUpExactly)),

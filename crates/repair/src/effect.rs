@@ -59,6 +59,15 @@ pub enum Effect {
     SettleReplicas {
         reply: Reply<bool>,
     },
+    /// As `Votes::settle`.
+    SettleVotes {
+        horizon: Horizon,
+        reply: Reply<bool>,
+    },
+    /// As `Votes::mark_lost`.
+    MarkVotesLost {
+        reply: Reply<bool>,
+    },
     /// As `Handoff::find_owed`.
     FindOwed {
         reply: Reply<Option<NodeId>>,

@@ -12,12 +12,14 @@ use crate::{
     owners::{self, meets_every_majority},
 };
 use futures::future::join_all;
+use kula_actor::Reply;
 use kula_placement::Ring;
 use kula_replica::SchemaState;
 use kula_schema::{Schema, Table};
 use kula_storage::{
     Flush, Inspect, RepairRequest, Steer,
     engine::{DamagedRange, Incomplete, TokenSet},
+    votes,
 };
 use kula_types::{NodeId, Seal, TableId};
 use kula_wire::verbs::{
@@ -59,7 +61,9 @@ impl Damage {
 /// Asks the shards for their damage.
 pub async fn inspect(node: &Node) -> Damage {
     let ring = node.ring();
-    let replicated = node.schema().tables().filter(|it| owners::is_replicated(&ring, it)).map(|it| it.id).collect();
+    let mut replicated: BTreeSet<TableId> =
+        node.schema().tables().filter(|it| owners::is_replicated(&ring, it)).map(|it| it.id).collect();
+    replicated.extend(node.schema().tables().map(|table| votes::table_of(table.id)));
     let inspect = Inspect { replicated: Arc::new(replicated), now: node.wall.get() };
     let ask = |shard| node.ask_shard(shard, |reply| RepairRequest::Inspect { inspect: inspect.clone(), reply });
     let (mut damage, mut data_bytes, mut leaves) = (Damage::default(), 0, 0);
@@ -103,7 +107,10 @@ pub async fn on_command(
     accepts_loss: bool,
     steer: &Cell<Steer>,
 ) -> Result<Healed, HealError> {
-    await_shards(node).await;
+    let has_damaged_votes = await_shards(node).await.tables.into_iter().any(votes::is_table);
+    if accepts_loss && has_damaged_votes && !mark_votes_lost(node).await {
+        return Err(HealError::Comparison(CompareError::Storage));
+    }
     if accepts_loss && *node.incomplete() == Incomplete::Everything && confirm_versions(node).await.is_err() {
         if only.is_some() {
             return Err(HealError::OwnersUnknown);
@@ -168,10 +175,31 @@ pub async fn attempt(node: &Node, only: Option<TableId>, is_last: bool) -> Resul
     for id in tables.into_iter().filter(|table| only.is_none_or(|only| only == *table)) {
         match node.schema().table(id).cloned() {
             Some(table) => outcome = both(outcome, heal_table(node, &table, is_last).await),
+            None if votes::is_table(id) => outcome = both(outcome, give_up_votes(node, id).await),
             None => set_whole(node, id, &node.incomplete().of(id), false),
         }
     }
     outcome
+}
+
+/// Drops the damaged blocks of a table of votes. No other node can send them, because a vote is its node's own.
+async fn give_up_votes(node: &Node, table: TableId) -> Result<(), Obstacle> {
+    let damaged = node.damaged.borrow().clone();
+    if !mark_votes_lost(node).await {
+        return Err(Obstacle::Failed(CompareError::Storage));
+    }
+    for (shard, ranges) in (0..).zip(damaged) {
+        let blocks: Vec<_> = ranges.iter().filter(|range| range.table == table).map(|range| range.block).collect();
+        node.damaged.borrow_mut()[usize::from(shard)].retain(|range| !blocks.contains(&range.block));
+        node.effect(Effect::Shard { shard, request: RepairRequest::Restored { blocks } });
+    }
+    Ok(())
+}
+
+async fn mark_votes_lost(node: &Node) -> bool {
+    let (reply, is_marked) = Reply::pair();
+    node.effect(Effect::MarkVotesLost { reply });
+    is_marked.await == Ok(true)
 }
 
 /// Replaces "everything" by the ranges that this node owns, once it is sure to have the newest ring and schema: a directory

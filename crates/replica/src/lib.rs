@@ -19,6 +19,7 @@ mod schema_commands;
 mod scripts;
 mod seal;
 pub mod verbs;
+mod votes;
 
 pub use actor::{ReplicaActor, Replicas, Spawn, spawn};
 pub use error::ReplicaError;
@@ -27,3 +28,4 @@ pub use kula_storage::RangePage;
 pub use messages::{Fence, Op, Origin, Outcome, OutcomeReply, ReplicaBatch, Request, Wanted};
 pub use schema_commands::SchemaCommands;
 pub use seal::SchemaState;
+pub use votes::Votes;

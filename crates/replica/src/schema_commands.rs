@@ -1,7 +1,7 @@
 //! The commands that bring a shard of storage in line with a schema.
 
 use kula_schema::Schema;
-use kula_storage::{DropColumns, DropTables, SetTables};
+use kula_storage::{DropColumns, DropTables, SetTables, votes};
 use kula_types::TableId;
 use std::sync::Arc;
 
@@ -19,8 +19,11 @@ pub struct SchemaCommands {
 impl SchemaCommands {
     /// One equal set of commands for each of `shards` shards.
     pub fn for_shards(schema: &Schema, shards: usize) -> Vec<SchemaCommands> {
-        let settings = Arc::new(schema.table_settings());
-        let dropped: Vec<TableId> = schema.dropped_tables().collect();
+        let mut settings = schema.table_settings();
+        let fences = schema.tables().filter_map(|table| Some((table.id, table.seal.fenced?.epoch)));
+        settings.extend(fences.map(|(table, epoch)| (votes::table_of(table), votes::settings_from(epoch))));
+        let settings = Arc::new(settings);
+        let dropped: Vec<TableId> = schema.dropped_tables().flat_map(|table| [table, votes::table_of(table)]).collect();
         let columns = Arc::new(schema.columns_to_forget());
         let commands = |_| SchemaCommands {
             drop_columns: DropColumns { columns: Arc::clone(&columns) },

@@ -125,6 +125,7 @@ pub fn coordinator(error: &CoordinatorError) -> RefusalKind {
         | CoordinatorError::ValueTooLarge { .. }
         | CoordinatorError::ChangeTooLarge { .. }
         | CoordinatorError::RowTooLarge { .. }
+        | CoordinatorError::NotFinalized
         | CoordinatorError::TimestampNotAllowed
         | CoordinatorError::TimestampUnit(_) => Never(SOUND),
         CoordinatorError::ReadAtAny => Sometimes("coordinator: ReadAtAny"),

@@ -16,6 +16,7 @@ pub mod offline;
 mod open;
 mod progress;
 pub mod snapshot;
+pub mod votes;
 
 pub use actor::{
     CommitLogActor, IdentityActor, Losses, ShardActor, StorageHandles, StorageThreads, WorkerActor, spawn,

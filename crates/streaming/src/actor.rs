@@ -168,6 +168,7 @@ impl StreamingActor {
             is_down: &|node| membership.get(node).is_some_and(PeerView::is_away),
         };
         let mut effects = Vec::new();
+        self.machine.votes_moved_through = self.parts.replicas.votes().moved_through();
         self.machine.step(view, event, &mut effects);
         effects.into_iter().for_each(|effect| self.carry_out(effect, ctx));
         let begun = self.parts.ring.peek().transfer.as_ref().map(|transfer| transfer.begun);

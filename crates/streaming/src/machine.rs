@@ -192,6 +192,8 @@ pub struct Machine {
     next_page: u64,
     /// Time of the pending `Event::Woken`.
     wakes: Option<Mono>,
+    /// As `kula_replica::Votes::moved_through`.
+    pub(crate) votes_moved_through: u64,
 }
 
 impl Machine {
@@ -215,6 +217,7 @@ impl Machine {
             pages: BTreeMap::new(),
             next_page: 0,
             wakes: None,
+            votes_moved_through: u64::MAX,
         }
     }
 
@@ -356,8 +359,10 @@ impl Machine {
         let ring = self.intake.ring();
         // No partition moves to a member that reports a ring from before the transfer.
         let unready_for = ring.transfer.as_ref().filter(|_| !self.leftovers.are_gone());
+        // A partition leaves `Both` only once all its owners report that ring, so it waits for their votes.
+        let moved = ring.transfer.as_ref().map_or(u64::MAX, |transfer| transfer.begun.max(self.votes_moved_through));
         Progress {
-            ring_version: unready_for.map_or(ring.version, |transfer| transfer.begun.saturating_sub(1)),
+            ring_version: unready_for.map_or(ring.version.min(moved), |transfer| transfer.begun.saturating_sub(1)),
             arrived: self.intake.arrived().runs(),
             bytes: self.intake.bytes(),
             hints: kept.chain(self.may_make_hints().then_some((self.me, 0))).collect(),

@@ -50,6 +50,7 @@ pub enum Service {
     Backup,
     Repair,
     Access,
+    Paxos,
     /// The verbs of clients, which `rpc` handles. No session of a peer serves them.
     Client,
     /// An actor that was added to the nodes of a cluster, by the number that its crate chose: `ADDED_MIN` or above.
@@ -151,6 +152,7 @@ impl Service {
             10 => Some(Service::Access),
             13 => Some(Service::Backup),
             14 => Some(Service::Client),
+            15 => Some(Service::Paxos),
             number @ 0x80..=0xff => Some(Service::Added(number)),
             _ => None,
         }
@@ -169,6 +171,7 @@ impl Service {
             Service::Backup => "backup",
             Service::Repair => "repair",
             Service::Access => "access",
+            Service::Paxos => "paxos",
             Service::Client => "client",
             Service::Added(_) => "added",
         }

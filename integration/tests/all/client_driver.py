@@ -2,7 +2,7 @@
 
 import sys
 
-from kula import Kula, KulaError, Problem
+from kula import Kula, KulaError, NotApplied, Problem
 
 keyspace, *addresses = sys.argv[1:]
 kula = Kula(*addresses, table=f"{keyspace}.causal", timeout=15)
@@ -19,6 +19,12 @@ def step(verb, key="", value="", seen=None):
         kula.put(key, value, context if seen else "")
     elif verb == "delete":
         kula.delete(key, context if value == "seen" else "")
+    elif verb == "put_if":
+        kula.put_if(key, value, context if seen else None)
+    elif verb == "delete_if":
+        kula.delete_if(key, context)
+    elif verb == "append":
+        kula.update(key, lambda read: b"".join(read.values) + value.encode())
     elif verb == "in":
         kula.table = f"{keyspace}.{key}"
     elif verb == "scan":
@@ -29,6 +35,8 @@ def step(verb, key="", value="", seen=None):
 for line in sys.stdin:
     try:
         print(step(*line.split()), flush=True)
+    except NotApplied as refusal:
+        print("found", b" + ".join(sorted(refusal.present.values)).decode() or "nothing", flush=True)
     except KulaError as error:
         what = error.code if isinstance(error, Problem) else type(error).__name__.lower()
         print(f"{what} applied {error.applied}", flush=True)

@@ -6,7 +6,7 @@ use crate::{
     harness::{self, DEADLINE, target},
     level::sized,
 };
-use kula_client::{Applied, Client, ClientError, Context, Table};
+use kula_client::{Applied, Client, ClientError, Context, Decision, Expected, Table};
 use rustix::process::Signal;
 use std::{
     fs,
@@ -61,6 +61,22 @@ impl RustProgram {
             }
             "put" => drop(runtime.block_on(self.table.put(key, words[2].to_owned(), context))?),
             "delete" => drop(runtime.block_on(self.table.delete(key, context))?),
+            "put_if" | "delete_if" | "append" => {
+                let expected =
+                    if words.last() == Some(&"seen") { Expected::Unchanged(context) } else { Expected::Absent };
+                let (table, value) = (self.table.serial(), words[2].to_owned());
+                let text = |read: &kula_client::Read, if_none| {
+                    sorted(read.values.iter().map(|it| &it.bytes[..]), " + ", if_none)
+                };
+                let decision = match words[0] {
+                    "put_if" => runtime.block_on(table.put_if(key, value, expected)),
+                    "delete_if" => runtime.block_on(table.delete_if(key, expected)),
+                    _ => runtime.block_on(table.update(key, |read| Some((text(read, "") + &value).into()))),
+                };
+                if let Decision::NotApplied(present) = decision? {
+                    return Ok(format!("found {}", text(&present, "nothing")));
+                }
+            }
             "in" => self.table = self.client.table(&format!("{}.{key}", self.keyspace))?.within(DEADLINE),
             "scan" => {
                 let (mut scan, mut keys) = (self.table.scan(), Vec::new());

@@ -49,14 +49,14 @@ fn unsealed(client: &Client) -> usize {
 }
 
 /// Whether the SSTables of a node have a key with this ending. A file that a merge removes meanwhile counts as empty.
-fn is_on_disk(sandbox: &Sandbox, ending: &str) -> bool {
+pub fn is_on_disk(sandbox: &Sandbox, ending: &str) -> bool {
     let entries = |folder| fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
     let files = entries(sandbox.data()).flat_map(entries).filter(|file| file.to_string_lossy().ends_with("-Data.db"));
     let mut contents = files.map(|file| fs::read(file).unwrap_or_default());
     contents.any(|bytes| bytes.windows(ending.len()).any(|window| window == ending.as_bytes()))
 }
 
-fn compact(client: &Client) {
+pub fn compact(client: &Client) {
     run_task(client, "flush");
     run_task(client, "compact");
 }

@@ -88,3 +88,13 @@ fn a_commit_that_waits_fails_if_its_transfer_is_aborted() {
         assert!(commit.join().unwrap().unwrap_err().contains("aborted: "));
     });
 }
+
+#[test]
+fn a_replication_factor_that_is_set_back_replaces_the_planned_one() {
+    let sandboxes = Sandboxes::new("rf_set_back", 2);
+    let cluster = Cluster::start(&sandboxes);
+    for rf in ["1", "3"] {
+        assert!(cluster.node(1).kula(&["keyspace", "alter", "kv", "--rf", rf]).status.success());
+    }
+    assert_eq!(cluster.node(1).get("/v1/keyspaces/kv").json()["rf_planned"], 3);
+}

@@ -77,6 +77,7 @@ fn a_node_serves_after_each_of_its_actors_was_restarted_or_refused_by_name() {
         let said = String::from_utf8_lossy(&done.stderr);
         let owns_data = ["ring", "catalog", "handoff", "access"].contains(&path)
             || path.starts_with("storage/")
+            || path.starts_with("paxos/acceptor/")
             || (path.starts_with("replica/") && path != "replica/inbound");
         assert_eq!(said.contains(&format!("{path} owns data")), owns_data, "{path}: {said}");
         let is_connection =

@@ -56,10 +56,10 @@ fn put(node: &Node, key: &str, value: &[u8]) -> Response {
 }
 
 /// A small file system of its own, unmounted at the end.
-struct SmallDisk<'a>(&'a Sandbox);
+pub struct SmallDisk<'a>(&'a Sandbox);
 
 impl<'a> SmallDisk<'a> {
-    fn mount(sandbox: &'a Sandbox, size: &str) -> Option<Self> {
+    pub fn mount(sandbox: &'a Sandbox, size: &str) -> Option<Self> {
         fs::create_dir_all(sandbox.data()).unwrap();
         let options = format!("size={size}");
         let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", &options, "tmpfs"]).arg(sandbox.data()).output();

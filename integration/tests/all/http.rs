@@ -169,7 +169,7 @@ fn each_refusal_names_its_reason() {
     assert_eq!(put(&key, &[("Kula-Consistency", "most")]), (400, "K0104".into()));
     assert_eq!(put(&key, &[("Kula-Consistency", "7")]).0, 400);
     assert_eq!(put(&key, &[("Kula-Consistency", "two")]), (503, "K0301".into()));
-    assert_eq!(put(&key, &[("If-Match", "\"x\"")]).0, 501);
+    assert_eq!(put(&key, &[("If-Match", "\"x\"")]).0, 412);
     assert_eq!(put(&key, &[("Kula-Timestamp", "5")]), (400, "K0110".into()));
     assert_eq!(put("/kv/t/lww/k", &[("Kula-Timestamp", &far)]), (400, "K0111".into()));
     assert_eq!(put("/kv/t/lww/k", &[("Kula-Timestamp", "-9223372036854775808")]).0, 400);

@@ -10,7 +10,7 @@ use kula_cql::{
     protocol::{BoundValue, Consistency, Values},
 };
 
-const ROOMY: &[&str] = &[
+pub const ROOMY: &[&str] = &[
     "--set",
     "storage.memtable_heap=512MiB",
     "--set",

@@ -32,6 +32,8 @@ mod cluster_types;
 mod cluster_wide;
 mod columns;
 mod command_line;
+mod conditional;
+mod conditional_faults;
 mod cql_answers;
 mod cql_shell;
 mod damage;

@@ -182,6 +182,14 @@ fn every_statement_needs_its_permission_when_it_runs() {
     refused(ann.batch(BatchKind::Logged, &[(&a, &["7"]), (&b, &["7"])]), ErrorKind::Unauthorized, "shop.b");
     assert!(operator.rows("SELECT * FROM shop.a").unwrap().is_empty(), "no statement of the batch ran");
     ann.execute(&a, &["7"]).unwrap();
+    for text in
+        ["DELETE FROM shop.a WHERE k = 7 IF v = 1", "BEGIN BATCH DELETE FROM shop.a WHERE k = 7 IF EXISTS APPLY BATCH"]
+    {
+        refused(ann.query(text), ErrorKind::Unauthorized, "SELECT on table shop.a");
+    }
+    all(&["GRANT MODIFY ON KEYSPACE kv TO ann"]);
+    fails_with(&mut as_ann(&cluster, 1, &password("ann"), "put k v --if-absent"), &["K0152", "SELECT on"]);
+    all(&["REVOKE MODIFY ON KEYSPACE kv FROM ann"]);
     assert_eq!(ann.rows("LIST MODIFY ON shop.a OF ann").unwrap(), [["ann", "ann", "<table shop.a>", "MODIFY"]]);
     all(&["REVOKE MODIFY ON shop.a FROM ann"]);
     refused(ann.execute(&a, &["7"]), ErrorKind::Unauthorized, "shop.a");

@@ -107,7 +107,10 @@ fn nodes_go_from_the_last_release_to_this_one_and_back_without_a_failed_request(
     rolling.wait_versions(["0.1.0"; 3]);
     (1..=3).for_each(|number| rolling.restart(number, new));
     rolling.wait_versions([version; 3]);
+    let claim = || rolling.cluster.node(1).ask("PUT", "/kv/t/lww/claim", &[("If-None-Match", "*")], b"v");
+    assert_eq!(claim().problem(), (501, "K0502".into()));
     assert!(rolling.finalize().unwrap().starts_with("the cluster writes format 4"));
+    assert_eq!([claim().status, claim().status], [204, 412]);
 
     let Rolling { cluster, acknowledged, .. } = rolling;
     assert!(acknowledged.len() > 100, "too few writes to mean anything: {}", acknowledged.len());

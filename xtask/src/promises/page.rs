@@ -17,7 +17,9 @@ pub fn text(list: &List, marks: &[Mark]) -> String {
     for promise in &list.promise {
         page.push_str(&section(promise, marks));
     }
-    page.push_str("\n## Not there yet\n\n");
+    if !list.later.is_empty() {
+        page.push_str("\n## Not there yet\n\n");
+    }
     for later in &list.later {
         page.push_str(&format!("- {}: {}\n", later.number, later.what));
     }

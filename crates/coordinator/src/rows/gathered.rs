@@ -6,7 +6,7 @@ use kula_lattice::{Join, Partition, Row, Slice, SliceLimit, SortedMap};
 use kula_types::{ClusteringKey, Timestamp};
 use std::{collections::VecDeque, ops::Bound};
 
-pub(crate) struct Gathered {
+pub struct Gathered {
     /// Slices to read, in reading order.
     rest: VecDeque<Slice>,
     is_reverse: bool,
@@ -111,6 +111,11 @@ impl Gathered {
             (count, last) = (count + 1, Some(clustering.clone()));
         }
         (count, last)
+    }
+
+    /// The slices that are left, in reading order.
+    pub fn rest(&self) -> impl Iterator<Item = &Slice> {
+        self.rest.iter()
     }
 
     pub fn is_full(&self) -> bool {

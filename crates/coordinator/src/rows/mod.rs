@@ -18,7 +18,7 @@ use crate::{
     report::ReplicaReport,
     turn::{Pending, Turn},
 };
-pub(crate) use gathered::Gathered;
+pub use gathered::Gathered;
 
 pub(crate) struct RowsReading {
     times: Times,

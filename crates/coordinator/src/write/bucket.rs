@@ -14,16 +14,14 @@ use crate::{
     turn::{Pending, Turn},
 };
 use bytes::Bytes;
-use kula_lattice::{Context, Dots, idempotency};
-use kula_types::{ClusteringKey, Dot, LwwCollapse};
+use kula_lattice::{Context, Dots, Partition, idempotency};
+use kula_schema::Table;
+use kula_types::{ClusteringKey, Dot, Horizon, LwwCollapse};
 
 impl Client {
     pub(super) fn write_to_bucket(self, turn: &mut Turn<'_, '_>, plan: Plan, intent: Intent) -> Option<Pending> {
         let sealed = turn.seal(&plan).agreed().filter(|_| turn.view.ring.has_epochs());
-        let is_long = move |context: &Context| {
-            let is_sealed = |dot: &Dot| sealed.is_some_and(|sealed| dot.epoch() < sealed.epoch);
-            context.dots.iter().filter(|(dot, _)| is_sealed(dot)).count() > limits::SEALED_INTERVALS_MAX
-        };
+        let is_long = |context: &Context| sealed.is_some_and(|sealed| is_long(context, sealed));
         // A long context can wait, so it adds no read while a replica is away. Nor do rounds run then.
         let may_shorten = !plan.has_fallbacks() && plan.alive() == plan.tally(|_| true);
         if !intent
@@ -46,9 +44,8 @@ impl Client {
                     Some(context).filter(|it| !it.is_empty()),
                 );
             }
-            if let Some(sealed) = sealed.filter(|_| found.plan.served() > 0 && is_long(&context)) {
-                let cell = found.partition.cell(&ClusteringKey::default(), &causal_cell(table));
-                context.shorten(cell.and_then(|cell| cell.dots.as_deref()).unwrap_or(&Dots::default()), sealed);
+            if let Some(sealed) = sealed.filter(|_| found.plan.served() > 0) {
+                shorten_if_long(&mut context, &found.partition, table, sealed);
             }
             client.search(turn, plan, Intent { context: Some(context), ..intent }, true)
         })
@@ -135,6 +132,18 @@ impl Client {
             Some(intent) => self.write(turn, plan, intent),
             None => self.refuse(turn, refusal(None)),
         }
+    }
+}
+
+fn is_long(context: &Context, sealed: Horizon) -> bool {
+    context.dots.iter().filter(|(dot, _)| dot.epoch() < sealed.epoch).count() > limits::SEALED_INTERVALS_MAX
+}
+
+/// `stored` must be the state of a whole replica, read after the seal.
+pub(super) fn shorten_if_long(context: &mut Context, stored: &Partition, table: &Table, sealed: Horizon) {
+    if is_long(context, sealed) {
+        let cell = stored.cell(&ClusteringKey::default(), &causal_cell(table));
+        context.shorten(cell.and_then(|cell| cell.dots.as_deref()).unwrap_or(&Dots::default()), sealed);
     }
 }
 

@@ -9,9 +9,11 @@ mod date;
 mod delta;
 mod once;
 mod rows;
+mod stamper;
 
 pub use date::{above_truncates, check_truncate};
 pub use rows::{check_rows, check_sizes};
+pub use stamper::{Stamper, Stamping};
 
 use crate::{
     error::CoordinatorError,
@@ -35,12 +37,15 @@ pub(crate) fn begin(turn: &mut Turn<'_, '_>, write: Write, times: Times) -> Opti
     let Write { table, key, change, context, timestamp, ttl, op_id, consistency, deadline: _, reply } = write;
     let client =
         Client { operation: Operation::of(&change), times, given_up: 0, was_sent: false, tries: Vec::new(), reply };
-    let has_state = matches!(&change, Change::Delta(delta) if matches!(delta.kind, DeltaKind::WithState(_)));
+    let is_strict = matches!(&change, Change::Delta(delta) if matches!(delta.kind, DeltaKind::Strict(_)));
+    let has_state =
+        is_strict || matches!(&change, Change::Delta(delta) if matches!(delta.kind, DeltaKind::WithState(_)));
     // State that was read before a truncate would bring its rows back.
     if has_state && turn.view.schema.successor(&table).is_some() {
         return client.refuse(turn, CoordinatorError::Timeout { need: 1, acked: 0, replicas: Vec::new() });
     }
-    let checked = Plan::new(turn.view, table, key, consistency).and_then(|plan| {
+    let plan = if is_strict { Plan::strict } else { Plan::new };
+    let checked = plan(turn.view, table, key, consistency).and_then(|plan| {
         let is_replay = matches!(timestamp, Some(ClientDate::OfReplay(_)));
         let timestamp = date::of_client(turn.view, &plan.table, timestamp, &change)?;
         if let Change::Rows(changes) = &change {
@@ -94,7 +99,7 @@ impl Client {
         let terms = match &intent.change {
             Change::Delta(delta) => match delta.kind {
                 DeltaKind::New => Terms::Final,
-                DeltaKind::WithState(version) => Terms::State(version),
+                DeltaKind::WithState(version) | DeltaKind::Strict(version) => Terms::State(version),
                 DeltaKind::Announcement(id) => {
                     let announcement = stamp.mutation(&plan, delta.partition.clone());
                     return self.announce_for_caller(turn, plan, &announcement, id);

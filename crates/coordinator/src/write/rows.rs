@@ -98,15 +98,7 @@ fn check_key(bytes: usize) -> Result<(), CoordinatorError> {
 
 /// The rows that the changes touch, and those between them.
 pub(super) fn touched(changes: &[RowChange]) -> Slice {
-    let slice_of = |change: &RowChange| match &change.action {
-        RowAction::Insert { clustering, .. }
-        | RowAction::Update { clustering, .. }
-        | RowAction::DeleteRow { clustering } => Slice::row(clustering.clone()),
-        RowAction::UpdateStatics { .. } => Slice::void(),
-        RowAction::DeleteRange { range } => range.clone(),
-        RowAction::DeletePartition => Slice::all(),
-    };
-    let slices = changes.iter().map(slice_of).filter(|slice| !slice.is_void());
+    let slices = changes.iter().map(|change| change.action.slice()).filter(|slice| !slice.is_void());
     slices.reduce(|one, other| one.hull(&other)).unwrap_or_else(Slice::void)
 }
 

@@ -190,7 +190,7 @@ impl Assignment {
             (Operation::Add(_) | Operation::Prepend(_) | Operation::Remove(_), None)
             | (Operation::Delete | Operation::SetElement { .. } | Operation::DeleteElement(_), _) => Ok(()),
             (Operation::Add(_), Some(value)) => {
-                self.put(elements(&self.ty, &value, || context.moment.timeuuid()).map_err(refused)?, out);
+                self.put(elements(&self.ty, &value, || context.moment.appended_timeuuid()).map_err(refused)?, out);
                 Ok(())
             }
             (Operation::Prepend(_), Some(value)) => {
@@ -291,7 +291,7 @@ fn at(preparer: &mut Preparer, label: &Label, ty: &Type, key: &TermTree) -> Resu
     }
 }
 
-fn position(user: &kula_values::UserType, field: &Name) -> Result<usize, Refusal> {
+pub(super) fn position(user: &kula_values::UserType, field: &Name) -> Result<usize, Refusal> {
     let known = user.fields.iter().map(|field| field.name.as_str());
     user.position(&field.text).ok_or_else(|| Refusal::at(field.at, Reason::unknown("field", &field.text, known)))
 }

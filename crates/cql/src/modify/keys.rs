@@ -83,6 +83,11 @@ impl Keys {
         }
     }
 
+    /// Whether `IN` may give a column other than exactly one value.
+    pub fn has_in(&self) -> bool {
+        !self.partition.iter().chain(&self.clustering).all(Condition::is_single)
+    }
+
     /// The markers that are the columns of the partition key; empty if it is not made of markers alone.
     pub fn markers(&self) -> Vec<u16> {
         key_markers(&self.partition)

@@ -9,13 +9,16 @@
 
 mod assignment;
 mod changed_list;
+mod comparison;
 mod keys;
 mod merging;
 mod plan;
 mod prepare;
 #[cfg(test)]
 mod tests;
+mod transaction;
 
 pub use merging::MergingWrite;
 pub use plan::{ListOf, Lists, PartitionWrite, Plan, Writes};
 pub use prepare::{prepare, prepare_batch};
+pub use transaction::Transaction;

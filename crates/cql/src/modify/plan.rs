@@ -3,6 +3,7 @@
 use super::{
     assignment::Assignment,
     changed_list::ChangedList,
+    comparison::Comparison,
     keys::{Extent, Keys},
 };
 use crate::{
@@ -40,6 +41,15 @@ pub(super) struct Step {
     pub timestamp: Option<Box<Term>>,
     pub ttl: Option<Box<Term>>,
     pub action: Action,
+    pub guard: Option<Guard<Comparison>>,
+}
+
+/// The clause after `IF`.
+#[derive(Clone, Debug)]
+pub(super) enum Guard<C> {
+    /// `EXISTS`, or with `false` `NOT EXISTS`.
+    Exists(bool),
+    All(Vec<C>),
 }
 
 #[derive(Clone, Debug)]
@@ -82,6 +92,11 @@ impl Plan {
     /// The table of each statement.
     pub fn tables(&self) -> impl Iterator<Item = &Table> {
         self.steps.iter().map(|step| &*step.table)
+    }
+
+    /// Whether a statement has an `IF`, so that the plan is carried out as a `Transaction`.
+    pub fn is_conditional(&self) -> bool {
+        self.steps.iter().any(|step| step.guard.is_some())
     }
 
     /// Whether a statement names list elements by position or value.
@@ -158,7 +173,7 @@ impl Writes {
 }
 
 impl Step {
-    fn assignments(&self) -> &[Assignment] {
+    pub fn assignments(&self) -> &[Assignment] {
         match &self.action {
             Action::Insert(assignments) | Action::Update(assignments) => assignments,
             Action::Delete => &[],

@@ -2,9 +2,11 @@
 
 use super::{
     assignment::Assignment,
+    comparison::Comparison,
     keys::{Extent, Keys},
     merging,
-    plan::{Action, Plan, Step},
+    plan::{Action, Guard, Plan, Step},
+    transaction::one_row,
 };
 use crate::{
     condition::Condition,
@@ -52,6 +54,7 @@ struct Clauses<'t> {
     using: &'t Using<'t>,
     keys: Keys,
     action: Action,
+    guard: Option<Guard<Comparison>>,
 }
 
 fn step(
@@ -70,9 +73,13 @@ fn step(
         Modification::Update(update) => self::update(&mut preparer, update),
         Modification::Delete(delete) => self::delete(&mut preparer, delete),
     };
-    let Clauses { using, keys, action } = clauses.map_err(|refusal| refusal.or_at(name.name.at))?;
+    let Clauses { using, keys, action, guard } = clauses.map_err(|refusal| refusal.or_at(name.name.at))?;
     if stored.has_entries() && (is_dated_by_batch || using.timestamp.is_some() || using.ttl.is_some()) {
         return Err(Refusal::at(name.name.at, merging::undated(&table.name)));
+    }
+    if guard.is_some() {
+        let is_dated = is_dated_by_batch || using.timestamp.is_some();
+        check_conditional(&stored, &keys, is_dated).map_err(|refusal| refusal.or_at(name.name.at))?;
     }
     let timestamp = match &using.timestamp {
         Some(timestamp) if is_dated_by_batch => {
@@ -87,7 +94,7 @@ fn step(
         markers.table = Some(Arc::clone(table));
         markers.partition_key = keys.markers();
     }
-    Ok(Step { table: Arc::clone(table), stored, keys, timestamp, ttl, action })
+    Ok(Step { table: Arc::clone(table), stored, keys, timestamp, ttl, action, guard })
 }
 
 /// Refuses statements that have no meaning for values that merge.
@@ -107,12 +114,36 @@ fn date(preparer: &mut Preparer, timestamp: &syntax::Term) -> Result<Box<Term>, 
     preparer.boxed(timestamp, "[timestamp]", Native::Bigint)
 }
 
-fn no_condition(is_conditional: bool) -> Result<(), Refusal> {
-    if is_conditional { Err(Reason::NotThere { feature: "conditions (IF ..)" }.into()) } else { Ok(()) }
+fn check_conditional(table: &kula_schema::Table, keys: &Keys, is_dated: bool) -> Result<(), Refusal> {
+    if table.has_entries() {
+        return Err(Reason::rule(
+            table.name.as_str(),
+            "holds counters or other values that merge, which take no condition",
+        )
+        .into());
+    }
+    if is_dated {
+        return Err(
+            Reason::rule("USING TIMESTAMP", "does not go with conditions, whose decision gives the timestamp").into()
+        );
+    }
+    if keys.has_in() { Err(one_row()) } else { Ok(()) }
+}
+
+/// Comparisons of regular columns come first, as in the answer.
+fn guard(preparer: &mut Preparer, condition: Option<&syntax::Condition>) -> Result<Option<Guard<Comparison>>, Refusal> {
+    let Some(syntax::Condition::All(relations)) = condition else { return Ok(condition.map(|_| Guard::Exists(true))) };
+    let (max, found) = (crate::limits::COMPARISONS_MAX, relations.len());
+    if found > max {
+        return Err(Reason::TooMany { what: "comparisons after IF", max, found }.into());
+    }
+    let mut comparisons =
+        relations.iter().map(|relation| Comparison::new(preparer, relation)).collect::<Result<Vec<_>, _>>()?;
+    comparisons.sort_by_key(|comparison| preparer.table.columns[comparison.column].is_static());
+    Ok(Some(Guard::All(comparisons)))
 }
 
 fn insert<'t>(preparer: &mut Preparer, insert: &'t Insert<'t>) -> Result<Clauses<'t>, Refusal> {
-    no_condition(insert.if_not_exists)?;
     let InsertValues::Columns { columns, values } = &insert.values else {
         return Err(Reason::NotThere { feature: "rows as JSON" }.into());
     };
@@ -153,7 +184,12 @@ fn insert<'t>(preparer: &mut Preparer, insert: &'t Insert<'t>) -> Result<Clauses
         }
     }
     let keys = Keys::of_values(partition, clustering);
-    Ok(Clauses { using: &insert.using, keys, action: Action::Insert(assignments) })
+    Ok(Clauses {
+        using: &insert.using,
+        keys,
+        action: Action::Insert(assignments),
+        guard: insert.if_not_exists.then_some(Guard::Exists(false)),
+    })
 }
 
 fn twice(name: &Name) -> Refusal {
@@ -161,7 +197,7 @@ fn twice(name: &Name) -> Refusal {
 }
 
 fn update<'t>(preparer: &mut Preparer, update: &'t Update<'t>) -> Result<Clauses<'t>, Refusal> {
-    no_condition(update.condition.is_some())?;
+    let guard = guard(preparer, update.condition.as_ref())?;
     let table = preparer.table;
     let mut assignments = Vec::with_capacity(update.assignments.len());
     for syntax::Assignment { column, change } in &update.assignments {
@@ -182,12 +218,12 @@ fn update<'t>(preparer: &mut Preparer, update: &'t Update<'t>) -> Result<Clauses
         assignments.push(assignment.map_err(|refusal| refusal.or_at(column.at))?);
     }
     let keys = Keys::of_relations(preparer, &update.relations)?;
-    check_extent(table, &keys, &assignments)?;
-    Ok(Clauses { using: &update.using, keys, action: Action::Update(assignments) })
+    check_extent(table, &keys, &assignments, guard.as_ref())?;
+    Ok(Clauses { using: &update.using, keys, action: Action::Update(assignments), guard })
 }
 
 fn delete<'t>(preparer: &mut Preparer, delete: &'t Delete<'t>) -> Result<Clauses<'t>, Refusal> {
-    no_condition(delete.condition.is_some())?;
+    let guard = guard(preparer, delete.condition.as_ref())?;
     let table = preparer.table;
     let mut assignments = Vec::with_capacity(delete.targets.len());
     for target in &delete.targets {
@@ -197,18 +233,28 @@ fn delete<'t>(preparer: &mut Preparer, delete: &'t Delete<'t>) -> Result<Clauses
     }
     let keys = Keys::of_relations(preparer, &delete.relations)?;
     let action = match assignments.is_empty() {
+        true if guard.is_some() && keys.extent(table) != Extent::Rows => {
+            return Err(Reason::rule("a DELETE of rows with a condition", "needs = on each column of the key").into());
+        }
         true => Action::Delete,
         false => {
-            check_extent(table, &keys, &assignments)?;
+            check_extent(table, &keys, &assignments, guard.as_ref())?;
             Action::Update(assignments)
         }
     };
-    Ok(Clauses { using: &delete.using, keys, action })
+    Ok(Clauses { using: &delete.using, keys, action, guard })
 }
 
 /// Cells of rows need the whole key, static ones the partition key alone.
-fn check_extent(table: &Table, keys: &Keys, assignments: &[Assignment]) -> Result<(), Refusal> {
-    let has_regular = assignments.iter().any(|assignment| !assignment.is_static);
+fn check_extent(
+    table: &Table,
+    keys: &Keys,
+    assignments: &[Assignment],
+    guard: Option<&Guard<Comparison>>,
+) -> Result<(), Refusal> {
+    let compares_regular =
+        matches!(guard, Some(Guard::All(all)) if all.iter().any(|it| !table.columns[it.column].is_static()));
+    let has_regular = compares_regular || assignments.iter().any(|assignment| !assignment.is_static);
     let rule = |name: &str, rule| Err(Reason::rule(name, rule).into());
     match (keys.extent(table), table.clustering_key().last()) {
         (Extent::Rows, Some(last)) if !has_regular => {

@@ -94,6 +94,13 @@ impl Plan {
             false => Partitions::Named(self.restrictions.keys(&self.table, context)?),
         };
         let key_count = if let Partitions::Named(keys) = &partitions { keys.len() } else { 1 };
+        if reader.is_serial()
+            && (key_count > 1 || self.restrictions.is_scan())
+            && !matches!(self.table.source, crate::definitions::Source::Virtual)
+        {
+            let rule = "read one partition at a time; name its key, or read at QUORUM";
+            return Err(Refusal::from(crate::refusal::Reason::rule("SERIAL and LOCAL_SERIAL", rule)).into());
+        }
         check_count(key_count.saturating_mul(slices.len()))?;
         let mut page = Collector::new(self, request, before.as_ref(), key_count > 1 && !self.sort_by.is_empty())?;
         let rows = Rows::open(self, reader, context).await?;

@@ -22,6 +22,11 @@ pub struct RowScan {
 pub trait Reader {
     type Error;
 
+    /// Whether the level is `SERIAL` or `LOCAL_SERIAL`.
+    fn is_serial(&self) -> bool {
+        false
+    }
+
     /// Notes the memory that the page holds while it waits for the next read, and refuses it if there is too little.
     fn hold(&self, _bytes: usize) -> Result<(), Self::Error> {
         Ok(())

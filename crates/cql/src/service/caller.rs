@@ -56,7 +56,14 @@ impl Caller {
                 Source::Virtual => Ok(()),
                 _ => on_table(Permission::Select, &plan.table),
             },
-            Plan::Modify(plan) => plan.tables().try_for_each(|table| on_table(Permission::Modify, table)),
+            Plan::Modify(plan) => {
+                plan.tables().try_for_each(|table| on_table(Permission::Modify, table))?;
+                // A condition reveals stored values. All its statements are about one table, or none is carried out.
+                plan.tables()
+                    .next()
+                    .filter(|_| plan.is_conditional())
+                    .map_or(Ok(()), |table| on_table(Permission::Select, table))
+            }
             Plan::Define(plan) => self.principal.decide(plan.permission(), plan.resource().borrowed()),
             // `kula_access` decides about roles. The other two show no more than the virtual tables do.
             Plan::Roles(_) | Plan::Describe(_) | Plan::Use(_) => Ok(()),

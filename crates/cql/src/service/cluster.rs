@@ -1,6 +1,7 @@
 //! Requests to the coordinators on behalf of one statement, each with the statement's level and a deadline of its own.
 
 use super::{
+    conditional::serial_of,
     connection::Connection,
     failure::{self, Failure},
     page_memory::PageMemory,
@@ -115,7 +116,7 @@ impl<'a> Cluster<'a> {
     }
 
     /// Sends one request once the connection has a turn. The deadline counts from then.
-    async fn ask<T: Send + 'static>(
+    pub(super) async fn ask<T: Send + 'static>(
         &self,
         timeout: Duration,
         send: impl FnOnce(Mono, CoordinatorReply<T>),
@@ -182,6 +183,10 @@ impl batch_log::Cluster for Cluster<'_> {
 impl Reader for Cluster<'_> {
     type Error = ErrorMessage;
 
+    fn is_serial(&self) -> bool {
+        serial_of(self.consistency).is_some()
+    }
+
     fn hold(&self, bytes: usize) -> Result<(), ErrorMessage> {
         match self.page_memory {
             Some(memory) if !memory.grow_to(bytes) => Err(self.failed(&Failure::TooManyLargePages)),
@@ -196,11 +201,16 @@ impl Reader for Cluster<'_> {
         selection: RowSelection,
     ) -> Result<RowsAnswer, ErrorMessage> {
         let counters = table.has_entries().then(|| Target { table: table.clone(), key: key.clone() });
-        let send = |deadline, reply| {
-            let read = ReadRows { table: table.clone(), key, selection, consistency: self.level, deadline, reply };
-            self.coordinators().read_rows(read);
+        // Counters take no conditions, so there is nothing for a serial read to settle.
+        let answer = if let Some(serial) = serial_of(self.consistency).filter(|_| counters.is_none()) {
+            Box::pin(self.read_rows_serially(table, key, selection, serial)).await
+        } else {
+            let send = |deadline, reply| {
+                let read = ReadRows { table: table.clone(), key, selection, consistency: self.level, deadline, reply };
+                self.coordinators().read_rows(read);
+            };
+            self.read(send).await
         };
-        let answer = self.read(send).await;
         if let Some(trace) = self.trace {
             trace.note("read", table, answer.as_ref().map(|answer| (answer.timing, &answer.replicas[..])));
         }
@@ -237,6 +247,11 @@ impl Reader for Cluster<'_> {
     }
 
     async fn read_bucket(&self, table: &Arc<Table>, key: PartitionKey) -> Result<ReadAnswer, ErrorMessage> {
+        if let Some(serial) = serial_of(self.consistency) {
+            return Box::pin(self.read_bucket_serially(table, key, serial))
+                .await
+                .map_err(|failure| self.failed(&failure));
+        }
         let send = |deadline, reply| {
             let (table, consistency) = (table.clone(), self.level);
             self.coordinators().read(Read {

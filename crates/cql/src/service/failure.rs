@@ -135,6 +135,7 @@ impl Failure {
             | E::BelowSeal { .. }
             | E::NoHigherTimestamp
             | E::IdempotencyKeyNotKept { .. }
+            | E::NotFinalized
             | E::ReadAtAny => ErrorKind::Invalid,
             E::SiblingCap { .. } | E::Damaged { .. } | E::ContextNotMet { .. } | E::Timeout { .. } => ErrorKind::Server,
         }

@@ -8,6 +8,7 @@ mod actor;
 mod caller;
 mod client_clock;
 mod cluster;
+mod conditional;
 mod connection;
 mod failure;
 pub mod limits;

@@ -4,6 +4,7 @@ use super::{
     caller::{self, Caller, Origin},
     client_clock,
     cluster::Cluster,
+    conditional::{self, serial_of},
     connection::Connection,
     failure, limits,
     page_memory::PageMemory,
@@ -107,7 +108,7 @@ impl Request {
         self.shared().check_serving()?;
         match operation {
             Operation::Query { text, parameters } => {
-                let statement = self.statement(text, parameters.options.keyspace.as_ref())?;
+                let statement = Arc::new(self.statement(text, parameters.options.keyspace.as_ref())?);
                 self.run(&statement, statement.columns(), &parameters).await
             }
             Operation::Prepare { text, keyspace } => self.prepare(&text, keyspace.as_ref()),
@@ -172,7 +173,7 @@ impl Request {
 
     async fn run(
         &self,
-        statement: &Statement,
+        statement: &Arc<Statement>,
         columns: RowsMetadata,
         parameters: &QueryParameters,
     ) -> Result<QueryResult, ErrorMessage> {
@@ -183,14 +184,22 @@ impl Request {
         match &statement.plan {
             Plan::Select(plan) => self.select(statement, plan, columns, parameters).await,
             Plan::Modify(plan) => {
-                let cluster = self.cluster(&parameters.options)?;
-                let writes = self.writes(statement, plan, &parameters.values, cluster).await?;
+                let cluster = self.cluster_for_write(&parameters.options)?;
                 let kind = match plan.batch {
                     None => WriteKind::Simple,
                     Some(syntax::BatchKind::Logged) => WriteKind::Batch,
                     Some(syntax::BatchKind::Unlogged) => WriteKind::UnloggedBatch,
                     Some(syntax::BatchKind::Counter) => WriteKind::Counter,
                 };
+                if plan.is_conditional() {
+                    let bound = vec![BoundStatement {
+                        statement: statement.clone(),
+                        bound: bind(statement, &parameters.values)?,
+                    }];
+                    let (serial, moment) = (parameters.options.serial_consistency, self.moment(cluster.now));
+                    return Box::pin(conditional::carry_out(cluster, bound, kind, serial, moment)).await;
+                }
+                let writes = self.writes(statement, plan, &parameters.values, cluster).await?;
                 self.warnings.borrow_mut().extend(client_clock::watch(cluster, self.client.ip(), &writes));
                 self.warnings.borrow_mut().extend(write::size_warning(&writes, kind));
                 write::carry_out(cluster, writes, kind).await.map(|()| QueryResult::Void)
@@ -348,7 +357,7 @@ impl Request {
         if let Some(trace) = &self.trace {
             trace.begin(&format!("a batch of {} statements", statements.len()), options.consistency);
         }
-        let cluster = self.cluster(&options)?;
+        let cluster = self.cluster_for_write(&options)?;
         let mut steps = Vec::with_capacity(statements.len());
         for protocol::BatchStatement { statement, values } in statements {
             let statement = match statement {
@@ -362,6 +371,10 @@ impl Request {
             steps.push(BoundStatement { bound: bind(&statement, &values)?, statement });
         }
         let plans = || steps.iter().filter_map(|step| Some((step, step.statement.modification()?)));
+        if plans().any(|(_, plan)| plan.is_conditional()) {
+            return conditional::carry_out(cluster, steps, kind, options.serial_consistency, self.moment(cluster.now))
+                .await;
+        }
         // One moment, so that elements which the statements append to a list keep their order.
         let moment = self.moment_of_write(cluster, plans().any(|(_, plan)| plan.reads_lists()));
         let mut writes = modify::Writes::default();
@@ -375,8 +388,16 @@ impl Request {
         write::carry_out(cluster, writes, kind).await.map(|()| QueryResult::Void)
     }
 
+    fn cluster_for_write(&self, options: &RequestOptions) -> Result<Cluster<'_>, ErrorMessage> {
+        if serial_of(options.consistency).is_some() {
+            let rule = "are no consistency of a write; a write with IF takes them as its serial consistency";
+            return Err(refused(Reason::rule("SERIAL and LOCAL_SERIAL", rule)));
+        }
+        self.cluster(options)
+    }
+
     fn cluster(&self, options: &RequestOptions) -> Result<Cluster<'_>, ErrorMessage> {
-        let serial = || refused(Reason::NotThere { feature: "the levels SERIAL and LOCAL_SERIAL" });
+        let quorum = || serial_of(options.consistency).unwrap_or(kula_paxos::Serial::Global).quorum();
         let date = |micros| {
             let not_a_date = |_| refused(Reason::rule("the timestamp of a request", "is no date"));
             Timestamp::from_micros(micros).map_err(not_a_date)
@@ -384,7 +405,7 @@ impl Request {
         Ok(Cluster {
             connection: &self.connection,
             consistency: options.consistency,
-            level: options.consistency.level().ok_or_else(serial)?,
+            level: options.consistency.level().unwrap_or_else(quorum),
             date: options.timestamp_micros.map(date).transpose()?,
             now: options.now_seconds.map(|seconds| date(i64::from(seconds) * 1_000_000)).transpose()?,
             trace: self.trace.as_deref(),

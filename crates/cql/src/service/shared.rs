@@ -37,6 +37,7 @@ pub struct Parts {
     /// The coordinators, which also give the ring, the schema and the time.
     pub coordinators: Coordinators,
     pub crdts: kula_crdt::Crdts,
+    pub paxos: kula_paxos::Paxos,
     pub operator: Operator,
     /// `None` if clients do not log in.
     pub access: Option<Access>,

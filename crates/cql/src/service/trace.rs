@@ -84,6 +84,12 @@ impl Trace {
         self.push(self.shared.parts.me, elapsed, format!("{what} of {}.{} {summary}", table.keyspace, table.name));
     }
 
+    pub fn note_phases(&self, phases: &[kula_paxos::Phase]) {
+        for kula_paxos::Phase { name, took } in phases {
+            self.push(self.shared.parts.me, self.elapsed(), format!("paxos: {name} took {took:?}"));
+        }
+    }
+
     fn push(&self, source: NodeId, elapsed: Duration, activity: String) {
         let mut events = self.events.borrow_mut();
         if events.len() < TRACE_EVENTS_MAX {

@@ -21,7 +21,7 @@ use crate::{
     term::Context,
 };
 use futures::{StreamExt, TryStreamExt, stream};
-use kula_coordinator::{CoordinatorError, RowSelection, ScanPosition, limits::ROWS_ANSWER_BYTES_MAX};
+use kula_coordinator::{CoordinatorError, RowChange, RowSelection, ScanPosition, limits::ROWS_ANSWER_BYTES_MAX};
 use kula_crdt::Target;
 use kula_lattice::Slice;
 use kula_schema::Table;
@@ -46,14 +46,18 @@ pub async fn changes(
     let lists = if wanted.is_empty() { Lists::default() } else { Box::pin(read_lists(cluster, wanted)).await? };
     let mut writes = plan.writes(context, &lists).map_err(|refusal| statement.refused(&refusal))?;
     if let Some(now) = cluster.now {
-        count_lifetimes_from(now, cluster.coordinators().clock().wall(), &mut writes);
+        count_lifetimes_from(
+            now,
+            cluster.coordinators().clock().wall(),
+            writes.iter_mut().flat_map(|write| &mut write.changes),
+        );
     }
     Ok(writes)
 }
 
 /// Lifetimes count from the coordinator's time, `wall`. The client wants them to count from `now`.
-fn count_lifetimes_from(now: Timestamp, wall: Timestamp, writes: &mut [PartitionWrite]) {
-    for ttl in writes.iter_mut().flat_map(|write| &mut write.changes).filter_map(|change| change.ttl.as_mut()) {
+pub fn count_lifetimes_from<'a>(now: Timestamp, wall: Timestamp, changes: impl Iterator<Item = &'a mut RowChange>) {
+    for ttl in changes.filter_map(|change| change.ttl.as_mut()) {
         let left_micros = now.saturating_add(*ttl).micros().saturating_sub(wall.micros());
         *ttl = Duration::from_micros(left_micros.max(1).unsigned_abs());
     }

@@ -69,6 +69,10 @@ pub enum LoadOperation {
     Mixed,
     /// Read 50 rows from a random token on; CQL only
     Scan,
+    /// Put with IF EXISTS; CQL only. A write that is not applied counts as an error
+    Conditional,
+    /// Get at SERIAL; CQL only
+    Serial,
     /// Send nothing
     Idle,
 }

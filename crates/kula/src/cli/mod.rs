@@ -281,7 +281,7 @@ pub struct Keyed {
     /// Keyspace and table
     #[arg(short, long, value_name = "KEYSPACE.TABLE", default_value = TABLE)]
     pub table: String,
-    /// Consistency: one, two, three, quorum, all or a number of replicas
+    /// Consistency: one, two, three, quorum, all or a number of replicas; serial or local_serial for a get or with a condition
     #[arg(short, long, value_name = "LEVEL", default_value = "quorum")]
     pub consistency: String,
     /// Show what each replica answered, how long it took, and whether it was repaired
@@ -314,6 +314,12 @@ pub struct Put {
     /// Do not read first: the value becomes one more sibling
     #[arg(long)]
     pub blind: bool,
+    /// Write only if the key has no value; otherwise show the value and exit with 1
+    #[arg(long, conflicts_with_all = ["context", "blind"])]
+    pub if_absent: bool,
+    /// Write only if the key still has the value that this context saw; otherwise show the value and exit with 1
+    #[arg(long = "if", value_name = "CONTEXT", conflicts_with_all = ["context", "blind", "if_absent"])]
+    pub if_seen: Option<String>,
     /// Let the value expire after this span, as in 90s or 12h
     #[arg(long, value_name = "SPAN", value_parser = humantime::parse_duration)]
     pub ttl: Option<Duration>,
@@ -326,6 +332,9 @@ pub struct Put {
 pub struct Del {
     #[command(flatten)]
     pub keyed: Keyed,
+    /// Delete only if the key still has the value that this context saw; otherwise show the value and exit with 1
+    #[arg(long = "if", value_name = "CONTEXT", conflicts_with = "context")]
+    pub if_seen: Option<String>,
     /// Delete exactly what this context saw
     #[arg(long, value_name = "CONTEXT")]
     pub context: Option<String>,

@@ -123,6 +123,9 @@ impl Files {
         if table == idempotency::TABLE {
             return "(idempotency keys)".to_owned();
         }
+        if kula_storage::votes::is_table(table) {
+            return "(votes)".to_owned();
+        }
         let known = self.schema.as_ref().and_then(|schema| schema.table(table));
         known.map_or_else(|| table.to_string(), |table| format!("{}.{}", table.keyspace, table.name))
     }
@@ -194,7 +197,8 @@ impl Files {
     /// The table that is to be dumped.
     fn table(&self, wanted: Option<&str>) -> Result<TableId, Failure> {
         let tables = self.found.iter().filter_map(|files| Some(files.meta?.table));
-        let tables: BTreeSet<TableId> = tables.filter(|table| *table != idempotency::TABLE).collect();
+        let tables: BTreeSet<TableId> =
+            tables.filter(|table| *table != idempotency::TABLE && !kula_storage::votes::is_table(*table)).collect();
         let names: BTreeMap<String, TableId> = tables.iter().map(|table| (self.name_of(*table), *table)).collect();
         let known = || names.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
         match (wanted, &names.values().collect::<Vec<_>>()[..]) {

@@ -7,6 +7,7 @@ use kula_cql::{connection, limits as cql, protocol, service, syntax};
 use kula_crdt::limits as crdt;
 use kula_http::limits as http;
 use kula_lattice::limits as lattice;
+use kula_paxos::limits as paxos;
 use kula_placement::limits as placement;
 use kula_records::limits as records;
 use kula_schema::limits as schema;
@@ -40,6 +41,7 @@ fn data() -> Vec<Limit> {
         ),
         ("Configuration file", bytes(crate::input::CONFIG_BYTES_MAX)),
         ("Assignments with `+` or `-` to one list in a CQL statement", count(cql::LIST_CHANGES_MAX)),
+        ("Conditional writes and serial reads that wait for one partition at a node", count(paxos::WAITING_MAX)),
         ("Timeout of a read or write", time(coordinator::DEADLINE_MAX)),
     ]
 }
@@ -68,6 +70,13 @@ fn over_cql() -> Vec<Limit> {
         ("Bind markers in a statement", count(syntax::limits::MARKERS_MAX)),
         ("Nesting depth of brackets", count(syntax::limits::NESTING_MAX)),
         ("Combinations of the values in a statement's `IN` lists", count(cql::KEYS_MAX)),
+        ("Comparisons after one `IF`", count(cql::COMPARISONS_MAX)),
+        ("Rows and ranges of a conditional batch, with the static row", count(paxos::RANGES_MAX)),
+        ("Rows of one range that a SERIAL read sees at one moment", count(paxos::ROWS_MAX)),
+        (
+            "Stored rows of a conditional batch, or that a SERIAL read sees at one moment, before the last",
+            bytes(paxos::ROWS_BYTES_MAX),
+        ),
         ("TTL in seconds", count(cql::TTL_SECONDS_MAX)),
         ("Size at which a page ends early", bytes(cql::PAGE_BYTES)),
         ("Rows that a filter rejects before a page ends early", count(cql::REJECTED_ROWS_MAX)),

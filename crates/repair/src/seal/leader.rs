@@ -32,6 +32,9 @@ pub async fn lead(node: &Node, interval: Duration) -> Result<(), Blocked> {
         return leader.publish(Seal { sealed: horizon, ..Seal::default() }).await;
     }
     leader.on_all(Step::DrainRequests).await?;
+    if node.ring().has_epochs() {
+        leader.on_all(Step::SettleVotes).await?;
+    }
     // A hint may hold the record of a batch, and a batch that is carried out may leave hints.
     leader.on_all(Step::DrainHints).await?;
     leader.on_all(Step::DrainBatches).await?;
@@ -115,6 +118,7 @@ fn ends_round(blocker: Blocker, step: Step, silent_tries: u32) -> bool {
         Blocker::SchemaBehind
         | Blocker::Requests
         | Blocker::Batches
+        | Blocker::Votes
         | Blocker::Hints { .. }
         | Blocker::Comparing
         | Blocker::ComparisonFailed { .. }

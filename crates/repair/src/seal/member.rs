@@ -45,6 +45,10 @@ pub async fn do_step(node: &Node, DoStep { round, step }: DoStep) -> Result<Loss
             check_phase(node, &round, |seal| seal.opened)?;
             drain_requests(node).await?;
         }
+        Step::SettleVotes => {
+            check_phase(node, &round, |seal| seal.opened)?;
+            wait_for(node, |reply| Effect::SettleVotes { horizon: round.horizon, reply }, Blocker::Votes).await?;
+        }
         Step::DrainBatches => drain_batches(node).await?,
         Step::DrainHints => {
             // Replicas pass guests on to hand-off, so they come first.
@@ -137,11 +141,15 @@ fn local<'a>(node: &'a Node, table: &Table) -> Local<'a> {
 }
 
 async fn drain_requests(node: &Node) -> Result<(), Blocker> {
-    let (reply, drained) = Reply::pair();
-    node.effect(Effect::DrainRequests { reply });
-    match select(drained, pin!(node.sleep(limits::SEAL_STEP_MAX))).await {
+    wait_for(node, |reply| Effect::DrainRequests { reply }, Blocker::Requests).await
+}
+
+async fn wait_for(node: &Node, effect: impl FnOnce(Reply<bool>) -> Effect, blocker: Blocker) -> Result<(), Blocker> {
+    let (reply, is_done) = Reply::pair();
+    node.effect(effect(reply));
+    match select(is_done, pin!(node.sleep(limits::SEAL_STEP_MAX))).await {
         Either::Left((Ok(true), _)) => Ok(()),
-        Either::Left(_) | Either::Right(_) => Err(Blocker::Requests),
+        Either::Left(_) | Either::Right(_) => Err(blocker),
     }
 }
 

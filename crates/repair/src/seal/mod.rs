@@ -63,6 +63,7 @@ pub fn describe(Blocked { member, by }: Blocked, ring: &Ring) -> String {
         Blocker::SchemaBehind => "does not have the latest schema".into(),
         Blocker::Requests => "has requests from before the round".into(),
         Blocker::Batches => "has logged batches that are not finished".into(),
+        Blocker::Votes => "has conditional writes that are not settled, or has lost votes".into(),
         Blocker::Hints { target } => format!("has hints for {}", ring.name_of(target)),
         Blocker::Comparing => "is comparing its data".into(),
         Blocker::ComparisonFailed { peer } => format!("could not compare everything with {}", ring.name_of(peer)),

@@ -339,6 +339,7 @@ impl Cluster {
             }
             Effect::CaughtUp { target } => self.members[member].caught_up.push(target),
             Effect::DrainRequests { reply } | Effect::SettleReplicas { reply } => reply.send(true),
+            Effect::SettleVotes { reply, .. } | Effect::MarkVotesLost { reply } => reply.send(true),
             Effect::IsRestoring { reply } => reply.send(self.is_restoring),
             Effect::FindOwed { reply } => reply.send(self.members[member].owed),
             Effect::CleanUp => self.members[member].is_cleaning_up = true,

@@ -93,7 +93,7 @@ fn a_round_waits_for_hints_before_and_after_it_waits_for_batches() {
         None
     }));
     cluster.run_for(WHILE);
-    assert_eq!(steps.borrow()[2..5], [Step::DrainHints, Step::DrainBatches, Step::DrainHints]);
+    assert_eq!(steps.borrow()[2..6], [Step::SettleVotes, Step::DrainHints, Step::DrainBatches, Step::DrainHints]);
 }
 
 // Promise: R25

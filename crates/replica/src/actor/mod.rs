@@ -12,6 +12,7 @@ use crate::{
     messages::{ReplicaBatch, Settle},
     metrics::Metrics,
     range,
+    votes::{NoVotes, Votes},
 };
 use actix::prelude::{Actor, Handler};
 use inbound::InboundActor;
@@ -28,7 +29,10 @@ use kula_storage::{Apply, ApplyOp, DropTables, Read, ShardActor, StorageHandles}
 use kula_transport::Peers;
 use kula_types::Token;
 use kula_wire::Service;
-use std::{mem, sync::Arc};
+use std::{
+    mem,
+    sync::{Arc, OnceLock},
+};
 
 pub struct ReplicaActor {
     machine: Machine,
@@ -74,6 +78,7 @@ pub struct Replicas {
     handles: Arc<[ActorRef<ReplicaActor>]>,
     shard_of: ShardOf,
     schema_state: Snapshot<SchemaState>,
+    votes: Arc<OnceLock<Box<dyn Votes>>>,
 }
 
 /// Creates the actors `replica/0` to `replica/n` and `replica/inbound`. Must be called before the supervisor tree runs.
@@ -109,7 +114,7 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> (Replicas, Vec<ChildSpec>) {
         })
     };
     let (handles, mut specs): (Vec<_>, Vec<_>) = threads.into_iter().zip(handles).enumerate().map(beside).unzip();
-    let replicas = Replicas { handles: handles.into(), shard_of, schema_state };
+    let replicas = Replicas { handles: handles.into(), shard_of, schema_state, votes: Arc::default() };
 
     let (own, own_peers, own_clock) = (replicas.clone(), peers.clone(), Arc::clone(&clock));
     let mailbox = MailboxConfig { cap: limits::INBOUND_MAILBOX };
@@ -153,6 +158,15 @@ impl Replicas {
             // Forced past the mailbox's bound, because changes of the schema are rare. Fails only if the node is ending.
             drop(handle.tell_forced(commands));
         }
+    }
+
+    pub fn votes(&self) -> &dyn Votes {
+        self.votes.get().map_or(&NoVotes, Box::as_ref)
+    }
+
+    /// Connects the node's Paxos state, before the actors run.
+    pub fn set_votes(&self, votes: Box<dyn Votes>) {
+        assert!(self.votes.set(votes).is_ok(), "a node has one Paxos state");
     }
 
     /// The latest `set_schema_state`.

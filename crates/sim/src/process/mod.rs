@@ -638,6 +638,7 @@ impl Process {
             | Service::Status
             | Service::Access
             | Service::Backup
+            | Service::Paxos
             | Service::Client
             | Service::Added(_) => drop(inbound),
         }

@@ -56,6 +56,7 @@ impl Process {
             Effect::Wake { after, reply } => step.later.push((micros(after), Message::RepairWoken { reply })),
             Effect::Store(state) => drop(incomplete::store(&self.storage.disk, &state)),
             Effect::DrainRequests { reply } => self.drain_requests(reply, step),
+            Effect::SettleVotes { reply, .. } | Effect::MarkVotesLost { reply } => reply.send(true),
             Effect::IsRestoring { reply } => reply.send(false),
             Effect::SettleReplicas { reply } => {
                 let all = FanIn::new(reply);

@@ -197,6 +197,7 @@ impl CommitLogMachine {
             return Ok(());
         }
         self.last_write = now;
+        let is_sync_due = self.is_sync_due(now) || self.has_gathered_votes();
         let outcome = self.write_gathered()?;
         let is_written = outcome.is_ok();
         self.unseen_bytes += u64::try_from(self.gathered_bytes).unwrap_or(u64::MAX);
@@ -212,7 +213,7 @@ impl CommitLogMachine {
             gathered.encoded.clear();
         }
         self.written = Some(written);
-        if is_written && self.is_sync_due(now) {
+        if is_written && is_sync_due {
             effects.push(CommitLogEffect::Sync);
             if planted(Mutant::AckBeforeSync) {
                 self.answer(effects);
@@ -240,6 +241,11 @@ impl CommitLogMachine {
             Err(error @ LogError::Full { .. }) => Ok(Err(StorageError::from(error))),
             Err(error) => Err(error),
         }
+    }
+
+    /// Promises and votes are synced in every mode, because a forgotten one lets two conditional writes win.
+    fn has_gathered_votes(&self) -> bool {
+        self.shards.values().flat_map(|gathered| &gathered.encoded).any(|encoded| crate::votes::is_mutation(encoded))
     }
 
     /// Whether a batch that is written now must be synced before it is acknowledged.

@@ -6,6 +6,7 @@ pub mod catalog;
 pub mod client;
 pub mod gossip;
 pub mod link;
+pub mod paxos;
 pub mod repair;
 pub mod replica;
 pub mod ring;

@@ -24,6 +24,8 @@ pub enum Step {
     Settle,
     Compare,
     Confirm,
+    /// Decide the conditional writes of earlier epochs. It follows `DrainRequests`, from cluster format 4 on.
+    SettleVotes,
 }
 
 /// The leader of a round has a member do one step.
@@ -69,6 +71,7 @@ pub enum Blocker {
     Busy,
     /// The member has `repair.seal_every` off, or the upgrade is not finalized.
     RoundsOff,
+    Votes,
 }
 
 /// The first thing in the way of a round.

@@ -103,7 +103,7 @@ mod tests {
         for (line, expected) in [
             ("trun|", "truncate"),
             ("PAG|", "PAGING"),
-            ("consistency local_|", "consistency local_one/local_quorum"),
+            ("consistency local_|", "consistency local_one/local_quorum/local_serial"),
             ("USE s|", "USE shop/staff"),
             ("SELECT * FROM st|", "SELECT * FROM staff./stock"),
             ("DROP TABLE IF EXISTS \"O|", "DROP TABLE IF EXISTS \"Orders\""),

@@ -174,7 +174,7 @@ impl<'a> Session<'a> {
         // The node stores a trace at ONE while no quorum is up.
         let at_one = Options { consistency: kula_cql::protocol::Consistency::One, ..Options::default() };
         let rows = |text: &str| -> Result<Vec<Vec<String>>, ClientError> {
-            self.rows(text).or_else(|_| Ok(self.cql.run(async |client| client.query(text, &at_one).await)?.texts()?))
+            self.rows(text).or_else(|_| self.cql.run(async |client| client.query(text, &at_one).await)?.texts())
         };
         for _ in 0..TRACE_LOOKS_MAX {
             let session = rows(&format!("SELECT duration FROM system_traces.sessions WHERE session_id = {id}"))?;

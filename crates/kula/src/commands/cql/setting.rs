@@ -22,8 +22,8 @@ More: docs/cql.md";
 /// First words of the shell's commands.
 pub const COMMANDS: [&str; 7] = ["CONSISTENCY", "EXIT", "EXPAND", "HELP", "PAGING", "QUIT", "TRACING"];
 
-/// Levels of ordinary reads and writes by their names.
-pub const LEVELS: [(&str, Consistency); 9] = [
+/// Levels by their names. The serial ones are for reads.
+pub const LEVELS: [(&str, Consistency); 11] = [
     ("ANY", Consistency::Any),
     ("ONE", Consistency::One),
     ("TWO", Consistency::Two),
@@ -33,6 +33,8 @@ pub const LEVELS: [(&str, Consistency); 9] = [
     ("LOCAL_ONE", Consistency::LocalOne),
     ("LOCAL_QUORUM", Consistency::LocalQuorum),
     ("EACH_QUORUM", Consistency::EachQuorum),
+    ("SERIAL", Consistency::Serial),
+    ("LOCAL_SERIAL", Consistency::LocalSerial),
 ];
 const SWITCHES: [(&str, bool); 2] = [("ON", true), ("OFF", false)];
 const LAYOUTS: [(&str, Expand); 3] = [("AUTO", Expand::Auto), ("ON", Expand::On), ("OFF", Expand::Off)];
@@ -137,7 +139,7 @@ mod tests {
         };
         assert_eq!(obey("consistency"), "consistency is QUORUM");
         assert_eq!(obey("Consistency local_one"), "consistency is LOCAL_ONE");
-        assert!(obey("CONSISTENCY SERIAL").starts_with("CONSISTENCY takes one of ANY, ONE,"));
+        assert!(obey("CONSISTENCY MOST").starts_with("CONSISTENCY takes one of ANY, ONE,"));
         assert_eq!(obey("PAGING /* rows */ 7"), "paging is 7");
         assert_eq!(obey("PAGING 0"), "PAGING takes ON, OFF or a number of rows, not \"0\"");
         assert_eq!([obey("tracing on"), obey("quit")], ["tracing is ON", "exit"]);

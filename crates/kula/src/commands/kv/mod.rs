@@ -1,5 +1,6 @@
 //! `kula get`, `put`, `del`, `history`, `resolve`: one key over HTTP; and `lost`, what became of writes.
 
+mod condition;
 mod history;
 mod lost;
 mod resolve;
@@ -86,9 +87,10 @@ pub fn put(put: &Put, global: &Global) -> Result<Verdict, Failure> {
     let value = value(put)?;
     let path = path(&put.keyed)?;
     let started = now();
+    let condition = condition::headers(put.if_absent, put.if_seen.as_deref())?;
     // A bucket keeps what no context covers: read first, so that a second put replaces. In other tables the context tells that
     // the value was read, so that it does not count as lost.
-    let seen = match (&put.context, put.blind) {
+    let seen = match (&put.context, put.blind || !condition.is_empty()) {
         (Some(context), _) => PriorState { context: Some(context.clone()), siblings: 0 },
         (None, true) => PriorState::default(),
         (None, false) => PriorState::by(&client, &path, &put.keyed)?,
@@ -98,7 +100,12 @@ pub fn put(put: &Put, global: &Global) -> Result<Verdict, Failure> {
     headers.extend(seen.context.as_deref().map(|context| ("Kula-Context", context)));
     headers.extend(ttl.as_deref().map(|ttl| ("Kula-TTL", ttl)));
     headers.push(("Content-Type", put.content_type.as_deref().unwrap_or("application/octet-stream")));
-    let answer = client.expect("PUT", &path, &headers, &value)?;
+    headers.extend(condition);
+    let answer = match client.ask("PUT", &path, &headers, &value)? {
+        answer if answer.status == condition::UNMET => return condition::unmet(&client, &answer, &put.keyed, global),
+        answer if answer.status >= 300 => return Err(client.problem(&answer)),
+        answer => answer,
+    };
     outln!("{}", summary(&answer, started, global));
     if seen.siblings > 0 && global.output == Output::Human {
         errln!("replaced {} siblings", seen.siblings);
@@ -112,10 +119,12 @@ pub fn del(del: &Del, global: &Global) -> Result<Verdict, Failure> {
     let started = now();
     let mut headers = vec![("Kula-Consistency", del.keyed.consistency.as_str())];
     headers.extend(del.context.as_deref().map(|context| ("Kula-Context", context)));
+    headers.extend(condition::headers(false, del.if_seen.as_deref())?);
     let answer = match client.ask("DELETE", &path(&del.keyed)?, &headers, b"")? {
         answer if typed::is_typed(&answer) => {
             client.expect("DELETE", &path_below("/crdt", &del.keyed)?, &headers, b"")?
         }
+        answer if answer.status == condition::UNMET => return condition::unmet(&client, &answer, &del.keyed, global),
         answer if answer.status >= 400 => return Err(client.problem(&answer)),
         answer => answer,
     };

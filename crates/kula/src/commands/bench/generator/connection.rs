@@ -32,6 +32,13 @@ pub enum Request {
     Get {
         key: u64,
     },
+    Conditional {
+        key: u64,
+        value: Bytes,
+    },
+    Serial {
+        key: u64,
+    },
     /// 50 rows in the order of their tokens; fewer at the end of the ring.
     Scan {
         token: i64,
@@ -54,6 +61,8 @@ pub struct Cql {
     put: Statement,
     get: Statement,
     scan: Statement,
+    /// `None` if the server has no conditional writes.
+    put_if: Option<Statement>,
 }
 
 /// Creates the table unless it is there. Over CQL it fails until each of `nodes` can read from all replicas.
@@ -93,7 +102,8 @@ impl Connection {
                 let put = client.prepare("INSERT INTO kula_load.blobs (id, payload) VALUES (?, ?)").await?;
                 let get = client.prepare("SELECT payload FROM kula_load.blobs WHERE id = ?").await?;
                 let scan = client.prepare("SELECT * FROM kula_load.blobs WHERE token(id) >= ? LIMIT 50").await?;
-                Connection::Cql(Box::new(Cql { client, put, get, scan }))
+                let put_if = client.prepare("UPDATE kula_load.blobs SET payload = ? WHERE id = ? IF EXISTS").await.ok();
+                Connection::Cql(Box::new(Cql { client, put, get, scan, put_if }))
             }
         })
     }
@@ -112,11 +122,22 @@ impl Cql {
     async fn ask(&self, request: &Request) -> anyhow::Result<Outcome> {
         let (statement, bound) = match request {
             Request::Put { key, value } => (&self.put, values(&[key_text(*key).as_bytes(), value])),
-            Request::Get { key } => (&self.get, values(&[key_text(*key).as_bytes()])),
+            Request::Conditional { key, value } => (
+                self.put_if.as_ref().context("the server has no conditional writes")?,
+                values(&[value, key_text(*key).as_bytes()]),
+            ),
+            Request::Get { key } | Request::Serial { key } => (&self.get, values(&[key_text(*key).as_bytes()])),
             Request::Scan { token } => (&self.scan, values(&[&token.to_be_bytes()])),
         };
-        Ok(match self.client.execute(statement, bound, &Options::default()).await {
-            Ok(page) if matches!(request, Request::Get { .. }) && row_count(&page) == 0 => Err(NOT_FOUND.into()),
+        let consistency =
+            if matches!(request, Request::Serial { .. }) { Consistency::Serial } else { Consistency::Quorum };
+        Ok(match self.client.execute(statement, bound, &Options { consistency, ..Options::default() }).await {
+            Ok(page) if matches!(request, Request::Conditional { .. }) && page.texts()? != [["true"]] => {
+                Err("not applied".into())
+            }
+            Ok(page) if matches!(request, Request::Get { .. } | Request::Serial { .. }) && row_count(&page) == 0 => {
+                Err(NOT_FOUND.into())
+            }
             Ok(_) => Ok(()),
             Err(error) => {
                 ensure!(!self.client.is_closed(), "{error}");
@@ -133,7 +154,9 @@ async fn ask_binary(connection: &kula_client::Connection, request: &Request) -> 
             (key, binary::Operation::Put(value, binary::WriteOptions::default()))
         }
         Request::Get { key } => (key, binary::Operation::Get),
-        Request::Scan { .. } => bail!("only cql has scans"),
+        Request::Scan { .. } | Request::Conditional { .. } | Request::Serial { .. } => {
+            bail!("only cql has this operation")
+        }
     };
     let is_get = operation == binary::Operation::Get;
     let (keyspace, table, key) = (KEYSPACE.into(), TABLE.into(), Bytes::from(key_text(*key)).into());
@@ -159,7 +182,9 @@ fn write_http(request: &Request, node: &str, out: &mut Vec<u8>) -> anyhow::Resul
     let (method, key, body) = match request {
         Request::Put { key, value } => ("PUT", key, &value[..]),
         Request::Get { key } => ("GET", key, &[][..]),
-        Request::Scan { .. } => bail!("only cql has scans"),
+        Request::Scan { .. } | Request::Conditional { .. } | Request::Serial { .. } => {
+            bail!("only cql has this operation")
+        }
     };
     write!(out, "{method} /kv/{KEYSPACE}/{TABLE}/{} HTTP/1.1\r\nHost: {node}\r\n", key_text(*key))?;
     write!(out, "Kula-Consistency: quorum\r\nContent-Length: {}\r\n\r\n", body.len())?;
@@ -186,7 +211,9 @@ fn write_resp(request: &Request, _: &str, out: &mut Vec<u8>) -> anyhow::Result<(
     match request {
         Request::Put { key, value } => command(&[b"SET", key_text(*key).as_bytes(), value]),
         Request::Get { key } => command(&[b"GET", key_text(*key).as_bytes()]),
-        Request::Scan { .. } => bail!("only cql has scans"),
+        Request::Scan { .. } | Request::Conditional { .. } | Request::Serial { .. } => {
+            bail!("only cql has this operation")
+        }
     }
 }
 

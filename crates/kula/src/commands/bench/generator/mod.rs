@@ -88,7 +88,13 @@ async fn measure(generator: &Rc<Generator>, wanted: &BenchLoad, global: &Global)
     match wanted.operation {
         LoadOperation::Create => connection::create_table(wanted.protocol, &wanted.nodes, global).await?,
         LoadOperation::Idle => tokio::time::sleep(wanted.span).await,
-        LoadOperation::Load | LoadOperation::Put | LoadOperation::Get | LoadOperation::Mixed | LoadOperation::Scan => {
+        LoadOperation::Load
+        | LoadOperation::Put
+        | LoadOperation::Get
+        | LoadOperation::Mixed
+        | LoadOperation::Scan
+        | LoadOperation::Conditional
+        | LoadOperation::Serial => {
             for task in tasks.into_iter().map(tokio::task::spawn_local).collect::<Vec<_>>() {
                 task.await??;
             }
@@ -153,7 +159,12 @@ impl Generator {
             return Request::Get { key };
         }
         let start = random.below(TEXT_BYTES);
-        Request::Put { key, value: self.text.slice(start..start + self.value_bytes) }
+        let value = self.text.slice(start..start + self.value_bytes);
+        match self.operation {
+            LoadOperation::Conditional => Request::Conditional { key, value },
+            LoadOperation::Serial => Request::Serial { key },
+            _ => Request::Put { key, value },
+        }
     }
 
     /// Sends one request after the other until the schedule ends.
@@ -165,7 +176,7 @@ impl Generator {
             let request = self.request(number);
             for attempt in 1.. {
                 let outcome = connection.ask(&request).await?;
-                if outcome.is_ok() && matches!(request, Request::Put { .. }) {
+                if outcome.is_ok() && matches!(request, Request::Put { .. } | Request::Conditional { .. }) {
                     self.stored_bytes.set(self.stored_bytes.get() + self.value_bytes as u64);
                 }
                 let refusal = outcome.clone().err().filter(|_| self.operation == LoadOperation::Load);

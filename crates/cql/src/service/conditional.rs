@@ -1,0 +1,196 @@
+//! Carries out statements with conditions, and reads at the serial levels, through `kula_paxos`.
+
+use super::{
+    cluster::Cluster,
+    failure::{self, Failure},
+    statement::BoundStatement,
+};
+use crate::{
+    markers::Datum,
+    modify::{Plan, Transaction},
+    moment::Moment,
+    protocol::{Consistency, ErrorMessage, QueryResult, WriteKind},
+    refusal::{Reason, Refusal},
+    select::Reader,
+    term::Context,
+};
+use kula_coordinator::{
+    Change, CoordinatorError, ReadAnswer, RowChange, RowSelection, RowsAnswer, limits::ROWS_ANSWER_BYTES_MAX,
+};
+use kula_lattice::{PartitionView, Slice};
+use kula_paxos::{Condition, Decide, Decided, Report, Rows, Serial, State, Update};
+use kula_schema::Table;
+use kula_types::{PartitionKey, Timestamp};
+use std::sync::Arc;
+
+/// The parts of a request that each round evaluates on the proposer's thread.
+struct Request {
+    statements: Vec<BoundStatement>,
+    transaction: Transaction,
+    /// As in `Cluster`.
+    now: Option<Timestamp>,
+}
+
+pub const fn serial_of(consistency: Consistency) -> Option<Serial> {
+    match consistency {
+        Consistency::Serial => Some(Serial::Global),
+        Consistency::LocalSerial => Some(Serial::Local),
+        _ => None,
+    }
+}
+
+/// `statements` write, and at least one has a condition. `serial` is the request's serial consistency.
+pub async fn carry_out(
+    cluster: Cluster<'_>,
+    statements: Vec<BoundStatement>,
+    kind: WriteKind,
+    serial: Option<Consistency>,
+    moment: Moment,
+) -> Result<QueryResult, ErrorMessage> {
+    if kind == WriteKind::Counter {
+        return Err(refused(Reason::rule("a batch of counters", "takes no condition").into()));
+    }
+    let level = serial.unwrap_or(Consistency::Serial);
+    let serial = serial_of(level)
+        .ok_or_else(|| refused(Reason::rule("the serial consistency", "is SERIAL or LOCAL_SERIAL").into()))?;
+    let transaction = Transaction::new(&plans(&statements, &moment), kind != WriteKind::Simple).map_err(refused)?;
+    let request = Arc::new(Request { statements, transaction, now: cluster.now });
+    let (transaction, own, own_moment) = (&request.transaction, request.clone(), moment.clone());
+    let evaluate = move |state: &State| {
+        let changes = own.changes(state, &own_moment).ok()??;
+        Some(Update { change: Change::Rows(changes), ttl: None })
+    };
+    let condition = Condition { evaluate: Box::new(evaluate), bytes: request.bytes(), commit: cluster.level };
+    let (table, key) = (&transaction.stored, &transaction.key);
+    let decided =
+        cluster.decide(table, key.clone(), serial, transaction.rows(), Some(condition)).await.map_err(|failure| {
+            let is_available = |level| cluster.coordinators().check_available(table, key, level).is_ok();
+            let is_of_commit = match &failure {
+                // A round waits for no more than a majority.
+                Failure::Coordinator(CoordinatorError::Timeout { need, replicas, .. }) => {
+                    !replicas.is_empty() && *need as usize > replicas.len() / 2 + 1
+                }
+                _ => !failure.is_unknown() && is_available(serial.quorum()) && !is_available(cluster.level),
+            };
+            failure.of_write(
+                if is_of_commit { cluster.consistency } else { level },
+                WriteKind::Conditional { contentions: 0 },
+            )
+        })?;
+    if decided.applied.is_some() {
+        return Ok(QueryResult::Rows(transaction.verdict(true)));
+    }
+    // The proposer takes a statement that fails for an unmet condition. The same state gives its error here.
+    request.changes(&decided.before, &moment).map_err(refused)?;
+    let (mut before, covers) = (request.view(&decided.before), &decided.before.covers[0]);
+    if transaction.shows_first_row()
+        && !covers.is_all()
+        && transaction.first_row(&before).is_none_or(|at| !covers.contains(at))
+    {
+        before.rows = first_rows(Cluster { level: serial.quorum(), ..cluster }, table, key).await?.rows;
+    }
+    transaction.refusal(&before).map(QueryResult::Rows).map_err(refused)
+}
+
+/// The first rows behind deleted ones. No condition is about them, so an ordinary read will do.
+async fn first_rows(
+    cluster: Cluster<'_>,
+    table: &Arc<Table>,
+    key: &PartitionKey,
+) -> Result<PartitionView, ErrorMessage> {
+    let (slices, bytes_max) = (vec![Slice::all()], ROWS_ANSWER_BYTES_MAX);
+    let selection = RowSelection {
+        slices,
+        is_reverse: false,
+        from: None,
+        rows_max: crate::limits::FIRST_ROWS_MAX,
+        bytes_max,
+        has_statics: false,
+    };
+    let answer = cluster.read_rows(table, key.clone(), selection).await?;
+    Ok(answer.partition.view(answer.visible_at, None))
+}
+
+impl Request {
+    fn view(&self, state: &State) -> PartitionView {
+        let now = self.now.map_or(state.visible_at, |now| now.max(state.visible_at));
+        self.transaction.known(state.partition.view(now, None))
+    }
+
+    fn changes(&self, state: &State, moment: &Moment) -> Result<Option<Vec<RowChange>>, Refusal> {
+        let mut changes = self.transaction.changes(
+            &plans(&self.statements, &moment.decided_at(state.timestamp)),
+            &self.view(state),
+            state.timestamp,
+        )?;
+        if let Some(now) = self.now {
+            super::write::count_lifetimes_from(now, state.visible_at, changes.iter_mut().flatten());
+        }
+        Ok(changes)
+    }
+
+    fn bytes(&self) -> usize {
+        let of_value = |value: &Datum| if let Datum::Value(value) = value { value.len() } else { 0 };
+        self.statements.iter().map(|it| it.statement.text.len() + it.bound.iter().map(of_value).sum::<usize>()).sum()
+    }
+}
+
+fn plans<'a>(statements: &'a [BoundStatement], moment: &'a Moment) -> Vec<(&'a Plan, Context<'a>)> {
+    let plan = |it: &'a BoundStatement| {
+        Some((it.statement.modification()?, Context { bound: &it.bound, inputs: &[], moment }))
+    };
+    statements.iter().filter_map(plan).collect()
+}
+
+fn refused(refusal: Refusal) -> ErrorMessage {
+    failure::of_refusal(&refusal, "")
+}
+
+impl Cluster<'_> {
+    pub(super) async fn read_rows_serially(
+        &self,
+        table: &Arc<Table>,
+        key: PartitionKey,
+        selection: RowSelection,
+        serial: Serial,
+    ) -> Result<RowsAnswer, Failure> {
+        let _turn = self.connection.turns.acquire().await;
+        let deadline = self.coordinators().clock().mono().after(self.coordinators().config().read_timeout);
+        let (answer, phases) =
+            self.connection.shared.parts.paxos.read_rows(table, key, selection, serial, deadline).await?;
+        self.trace.inspect(|trace| trace.note_phases(&phases));
+        Ok(answer)
+    }
+
+    pub(super) async fn read_bucket_serially(
+        &self,
+        table: &Arc<Table>,
+        key: PartitionKey,
+        serial: Serial,
+    ) -> Result<ReadAnswer, Failure> {
+        Ok(self.decide(table, key, serial, vec![Rows::first(Slice::all())], None).await?.into())
+    }
+
+    async fn decide(
+        &self,
+        table: &Arc<Table>,
+        key: PartitionKey,
+        serial: Serial,
+        rows: Vec<Rows>,
+        condition: Option<Condition>,
+    ) -> Result<Decided, Failure> {
+        let config = self.coordinators().config();
+        let timeout = if condition.is_some() { config.write_timeout } else { config.read_timeout };
+        let paxos = &self.connection.shared.parts.paxos;
+        let send = |deadline, reply| {
+            paxos.decide(Decide { table: table.clone(), key, serial, rows, condition, deadline, reply })
+        };
+        let decided = self.ask(timeout, send).await;
+        if let Some(trace) = self.trace {
+            let report =
+                decided.as_ref().map(|decided| &decided.report).inspect(|report| trace.note_phases(&report.phases));
+            trace.note("decision", table, report.map(|Report { timing, replicas, .. }| (*timing, &replicas[..])));
+        }
+        decided
+    }
+}

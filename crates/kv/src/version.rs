@@ -1,0 +1,40 @@
+//! The version of a key's values, by which conditions and ETags tell whether it was written since.
+//!
+//! Only visible values count, so compaction and seals never change a version.
+
+use kula_lattice::{CellId, Context, Partition, Seen};
+use kula_schema::Table;
+use kula_types::{ClusteringKey, Dot, Key, Timestamp};
+use xxhash_rust::xxh3::Xxh3Default;
+
+pub(crate) struct ValueVersion {
+    register: Option<Key>,
+    siblings: Vec<Dot>,
+}
+
+impl ValueVersion {
+    /// `None` if the key of this simple table has no value at `now`.
+    pub fn of(partition: &Partition, table: &Table, now: Timestamp) -> Option<ValueVersion> {
+        let view = partition.view_cell(&ClusteringKey::default(), &CellId::simple(table.value_column()), now, None);
+        let siblings = view.siblings.iter().map(|sibling| sibling.dot).collect();
+        view.is_shown().then(|| ValueVersion { register: view.lww.map(|lww| lww.key), siblings })
+    }
+
+    /// The ETag without quotes. An answer that shows only the newest sibling is another representation.
+    pub fn etag(&self, resolve_lww: bool) -> String {
+        let mut hasher = Xxh3Default::new();
+        hasher.update(&self.register.map_or(0, |key| key.ts().micros()).to_be_bytes());
+        for dot in self.register.and_then(Key::dot).iter().chain(&self.siblings) {
+            [dot.actor().0, dot.seq()].iter().for_each(|number| hasher.update(&number.to_be_bytes()));
+        }
+        let values = self.siblings.len() + usize::from(self.register.is_some());
+        format!("{:032x}-{values}{}", hasher.digest128(), if resolve_lww { "n" } else { "s" })
+    }
+
+    /// Whether the answer that gave this context showed all these values.
+    pub fn is_seen_by(&self, context: &Context) -> bool {
+        let mut seen = Seen::new();
+        context.dots.iter().for_each(|(dot, prev)| seen.insert(*dot, *prev));
+        self.register.is_none_or(|key| context.lww == Some(key)) && self.siblings.iter().all(|dot| seen.contains(*dot))
+    }
+}

@@ -1,0 +1,196 @@
+//! The shells: a proposer and an acceptor beside each shard, and one actor each for peers' messages and for sweeps.
+
+mod host;
+mod sweeper;
+mod tasks;
+
+use crate::{
+    Decide, Paxos, limits, lost_votes,
+    machine::{
+        acceptor::{Acceptor, Message},
+        proposer::Proposer,
+    },
+};
+use actix::prelude::{Actor, Handler};
+use host::NodeHost;
+use kula_actor::{
+    ActorRef, ActorThread, ChildSpec, KulaContext, MailboxConfig, OnPanic, Registry, Subscriber, child, supervised,
+};
+use kula_catalog::CatalogActor;
+use kula_clock::Entropy;
+use kula_coordinator::Coordinators;
+use kula_disk::Disk;
+use kula_replica::Replicas;
+use kula_ring::RingActor;
+use kula_storage::{StorageHandles, SyncMode};
+use kula_transport::{InboundBatch, Peers};
+use kula_types::PartitionKey;
+use kula_wire::{
+    Service,
+    verbs::paxos::{AskAcceptor, CatchUp},
+};
+use std::{
+    rc::Rc,
+    sync::{Arc, OnceLock, atomic::AtomicBool},
+};
+use sweeper::{Sweep, SweeperActor};
+
+/// The parts of a node that Paxos needs.
+pub struct Spawn {
+    /// They replicate finished mutations, and give the ring, the schema and the time.
+    pub coordinators: Coordinators,
+    pub replicas: Replicas,
+    pub storage: StorageHandles,
+    pub sync: SyncMode,
+    pub peers: Peers,
+    pub ring_actor: ActorRef<RingActor>,
+    pub catalog: ActorRef<CatalogActor>,
+    pub disk: Arc<dyn Disk>,
+    pub entropy: Arc<dyn Entropy>,
+    pub registry: Registry,
+    pub log: slog::Logger,
+}
+
+struct Shared {
+    parts: Spawn,
+    acceptors: OnceLock<Vec<ActorRef<AcceptorActor>>>,
+    has_lost_votes: AtomicBool,
+}
+
+pub(crate) struct ProposerActor {
+    host: Rc<NodeHost>,
+    proposer: Rc<Proposer>,
+}
+
+/// A panic fences the node, because a successor could read a register while a write to it is under way.
+struct AcceptorActor {
+    host: Rc<NodeHost>,
+    acceptor: Rc<Acceptor>,
+}
+
+struct InboundActor {
+    shared: Arc<Shared>,
+    sweeper: ActorRef<SweeperActor>,
+}
+
+/// Answered once the shard has ended every write that this acceptor has begun.
+#[derive(kula_actor::Message)]
+#[rtype(result = "()")]
+struct Barrier {
+    shard: usize,
+    settle: kula_storage::Settle,
+}
+
+/// Creates the actors below `paxos/`. `threads` are those of the shards, and `syncing` may block on a small file.
+pub fn spawn(parts: Spawn, threads: &[ActorThread], syncing: ActorThread) -> (Paxos, Vec<ChildSpec>) {
+    let has_lost_votes = lost_votes::is_marked(&*parts.disk).into();
+    let shared = Arc::new(Shared { parts, acceptors: OnceLock::new(), has_lost_votes });
+    let Spawn { registry, peers, replicas, coordinators, .. } = &shared.parts;
+    let mailbox = MailboxConfig { cap: limits::HELD_MAX };
+    let (mut acceptors, mut proposers, mut children) = (Vec::new(), Vec::new(), Vec::new());
+    for (index, thread) in threads.iter().enumerate() {
+        let own = shared.clone();
+        let (acceptor, first) =
+            child(registry, &format!("paxos/acceptor/{index}"), mailbox, OnPanic::Fence, thread.clone(), move || {
+                let host = NodeHost::new(own.clone());
+                AcceptorActor { acceptor: Acceptor::new(host.clone()), host }
+            });
+        let own = shared.clone();
+        let (proposer, second) =
+            child(registry, &format!("paxos/proposer/{index}"), mailbox, OnPanic::Restart, thread.clone(), move || {
+                let host = NodeHost::new(own.clone());
+                ProposerActor { proposer: Proposer::new(host.clone()), host }
+            });
+        acceptors.push(acceptor);
+        proposers.push(proposer);
+        children.extend([first, second]);
+    }
+    assert!(shared.acceptors.set(acceptors).is_ok(), "set once");
+    let (sweeper, first) = sweeper::spawn(&shared, syncing);
+    let own = shared.clone();
+    let mailbox = MailboxConfig { cap: kula_replica::limits::INBOUND_MAILBOX };
+    let (inbound, second) =
+        child(registry, "paxos/inbound", mailbox, OnPanic::Restart, threads[0].clone(), move || InboundActor {
+            shared: own.clone(),
+            sweeper: sweeper.clone(),
+        });
+    peers.register(Service::Paxos, Subscriber::from(&inbound));
+    children.extend([first, second]);
+    (Paxos { proposers: proposers.into(), ring: coordinators.ring().clone(), replicas: replicas.clone() }, children)
+}
+
+impl Shared {
+    fn acceptors(&self) -> &[ActorRef<AcceptorActor>] {
+        self.acceptors.get().map_or(&[], Vec::as_slice)
+    }
+
+    fn deliver(&self, message: Message) {
+        let token = self.parts.coordinators.ring().peek().token(&PartitionKey(message.ask.key.0.clone()));
+        if let Err(refused) = self.acceptors()[self.parts.replicas.index_of(token)].try_tell(message) {
+            refused.message.reply.send(Err(host::refusal(&refused.error)));
+        }
+    }
+}
+
+impl Actor for ProposerActor {
+    type Context = KulaContext<Self>;
+
+    fn started(&mut self, ctx: &mut Self::Context) {
+        self.host.tasks.run(ctx);
+    }
+}
+
+impl Actor for AcceptorActor {
+    type Context = KulaContext<Self>;
+
+    fn started(&mut self, ctx: &mut Self::Context) {
+        self.host.tasks.run(ctx);
+    }
+}
+
+impl Actor for InboundActor {
+    type Context = KulaContext<Self>;
+}
+
+supervised!(ProposerActor, AcceptorActor, InboundActor);
+
+impl Handler<Decide> for ProposerActor {
+    type Result = ();
+
+    fn handle(&mut self, request: Decide, _: &mut Self::Context) {
+        self.proposer.receive(request);
+    }
+}
+
+impl Handler<Message> for AcceptorActor {
+    type Result = ();
+
+    fn handle(&mut self, message: Message, _: &mut Self::Context) {
+        self.acceptor.receive(message);
+    }
+}
+
+impl Handler<Barrier> for AcceptorActor {
+    type Result = ();
+
+    fn handle(&mut self, Barrier { shard, settle }: Barrier, _: &mut Self::Context) {
+        drop(self.host.shared.parts.storage.shards[shard].tell_forced(settle));
+    }
+}
+
+impl Handler<InboundBatch> for InboundActor {
+    type Result = ();
+
+    /// A frame that is not understood or not taken is dropped, which its sender learns.
+    fn handle(&mut self, InboundBatch { frames }: InboundBatch, _: &mut Self::Context) {
+        for inbound in frames {
+            let from = inbound.from;
+            if let Ok(ask) = inbound.read::<AskAcceptor>() {
+                self.shared.deliver(Message { from, ask, reply: inbound.reply_of::<AskAcceptor>() });
+            } else if let Ok(CatchUp { ring_version }) = inbound.read() {
+                let goal = crate::machine::sweep::Goal::CatchUp { member: from, ring_version };
+                drop(self.sweeper.tell(Sweep { asker: Some(from), goal, reply: inbound.reply_of::<CatchUp>() }));
+            }
+        }
+    }
+}

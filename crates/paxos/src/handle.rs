@@ -1,0 +1,88 @@
+//! The handle through which front ends reach the proposers.
+
+use crate::{
+    Decide, Decided, Phase, Report, Rows, Serial,
+    actor::ProposerActor,
+    limits,
+    machine::rows::{is_skipped, part},
+};
+use kula_actor::{ActorRef, MailboxError, Reply};
+use kula_coordinator::{CoordinatorError, Gathered, RowSelection, RowsAnswer};
+use kula_lattice::Slice;
+use kula_replica::Replicas;
+use kula_ring::RingHandle;
+use kula_schema::Table;
+use kula_types::{Mono, PartitionKey};
+use std::sync::Arc;
+
+#[derive(Clone)]
+pub struct Paxos {
+    pub(crate) proposers: Arc<[ActorRef<ProposerActor>]>,
+    pub(crate) ring: RingHandle,
+    pub(crate) replicas: Replicas,
+}
+
+impl Paxos {
+    /// Hands a request to the proposer of its key. Its reply carries the answer or the refusal.
+    pub fn decide(&self, request: Decide) {
+        let index = self.replicas.index_of(self.ring.peek().token(&request.key));
+        if let Err(refused) = self.proposers[index].try_tell(request) {
+            refused.message.reply.send(Err(match refused.error {
+                MailboxError::Overloaded(overload) => overload.into(),
+                MailboxError::Closed { .. } => CoordinatorError::Stopping,
+            }));
+        }
+    }
+
+    /// Reads a page of rows at one point in the order of the partition's conditional writes.
+    pub async fn read_rows(
+        &self,
+        table: &Arc<Table>,
+        key: PartitionKey,
+        selection: RowSelection,
+        serial: Serial,
+        deadline: Mono,
+    ) -> Result<(RowsAnswer, Vec<Phase>), CoordinatorError> {
+        let (mut rows_max, is_reverse) = (selection.rows_max.clamp(1, limits::ROWS_MAX), selection.is_reverse);
+        loop {
+            let mut gathered = Gathered::new(selection.clone());
+            let mut slices: Vec<Slice> = gathered.rest().take(limits::RANGES_MAX).cloned().collect();
+            if slices.is_empty() {
+                slices.push(Slice::void());
+            }
+            let rows = slices.iter().map(|slice| Rows { slice: slice.clone(), rows_max, is_reverse }).collect();
+            let (reply, answer) = Reply::pair();
+            self.decide(Decide {
+                table: table.clone(),
+                key: key.clone(),
+                serial,
+                rows,
+                condition: None,
+                deadline,
+                reply,
+            });
+            let Decided { before, report, .. } = answer.await.unwrap_or(Err(Report::default().unknown()))?;
+            let mut is_short = false;
+            for (slice, covers) in
+                slices.iter().zip(&before.covers).take_while(|(slice, covers)| !is_skipped(slice, covers))
+            {
+                gathered.add(part(&before.partition, covers), covers, before.visible_at);
+                is_short = slice != covers && !gathered.is_full();
+                if is_short || gathered.is_full() {
+                    break;
+                }
+            }
+            // Deleted rows have used up the limit. The read starts again, because a second part would be of a later state.
+            if is_short && rows_max < limits::ROWS_MAX {
+                rows_max = (32 * rows_max).min(limits::ROWS_MAX);
+                continue;
+            }
+            let Report { phases, replicas, acked, rf, timing, .. } = report;
+            let (next, partition, visible_at) = (gathered.resume(), gathered.into_found(), before.visible_at);
+            return Ok((
+                RowsAnswer { partition, visible_at, next, acked, rf, has_guests: false, replicas, timing },
+                phases,
+            ));
+        }
+    }
+}

@@ -1,0 +1,131 @@
+//! Applies the requests of a batch to the rows that were read, one after the other, and joins their updates.
+
+use super::{
+    batch::Member,
+    round::Round,
+    rows::{self, Joined},
+    rules,
+};
+use crate::{
+    State, Update, limits,
+    mutant::{Mutant, planted},
+};
+use kula_coordinator::{CoordinatorError, Stamper, Stamping, above_truncates};
+use kula_lattice::{Join, Mutation, Partition, Row, Slice};
+use kula_types::{Overload, Timestamp, limits::ROW_BYTES_MAX};
+use kula_wire::{Blob, verbs::paxos::Proposal};
+use std::sync::Arc;
+
+/// A request's state before, and its delta, if the proposal is decided.
+pub type Verdict = Result<(State, Option<Partition>), CoordinatorError>;
+
+/// The proposal that follows `latest`, and a verdict for each member.
+pub fn evaluate(
+    round: &Round<'_>,
+    members: &[Member],
+    read: Joined,
+    latest: Proposal,
+    stamper: &mut Stamper,
+) -> Result<(Proposal, Vec<Verdict>), CoordinatorError> {
+    let mut evaluation =
+        Evaluation { round, stamper, partition: Arc::new(read.partition), timestamp: latest.timestamp, mutation: None };
+    let verdict = |(at, member): (usize, &Member)| {
+        let covers: Vec<_> = member.selections.iter().map(|at| read.covers[*at].clone()).collect();
+        evaluation.check_read(member, &covers, at == 0)?;
+        evaluation.apply(member, covers)
+    };
+    let verdicts = members.iter().enumerate().map(verdict).collect();
+    let mut proposal = Proposal { mutation: None, timestamp: evaluation.timestamp, ..latest };
+    if let Some(encoded) = evaluation.mutation.as_ref().map(Mutation::encode) {
+        if encoded.len() > limits::PROPOSAL_BYTES_MAX {
+            return Err(CoordinatorError::ChangeTooLarge { bytes: encoded.len(), max: limits::PROPOSAL_BYTES_MAX });
+        }
+        proposal.mutation = Some(Blob(encoded));
+        rules::add_origin(&mut proposal, round.ballot);
+    }
+    Ok((proposal, verdicts))
+}
+
+struct Evaluation<'a> {
+    round: &'a Round<'a>,
+    stamper: &'a mut Stamper,
+    /// The rows after the updates so far.
+    partition: Arc<Partition>,
+    /// As in `Proposal`.
+    timestamp: Option<Timestamp>,
+    mutation: Option<Mutation>,
+}
+
+impl Evaluation<'_> {
+    /// A condition needs all its rows, and a read its first. Only the first member had all the room for itself.
+    fn check_read(
+        &self,
+        Member { request, .. }: &Member,
+        covers: &[Slice],
+        is_first: bool,
+    ) -> Result<(), CoordinatorError> {
+        let needed = if request.condition.is_some() { covers.len() } else { 1 };
+        if !request.rows.iter().zip(covers).take(needed).any(|(rows, covers)| rows::is_skipped(&rows.slice, covers)) {
+            return Ok(());
+        }
+        let (bytes, max) = (self.partition.rows.values().map(Row::value_bytes).sum(), limits::ROWS_BYTES_MAX);
+        Err(match is_first {
+            true => CoordinatorError::ChangeTooLarge { bytes, max },
+            false => Overload::bytes(&"the rows of this partition's round".into(), bytes, max).into(),
+        })
+    }
+
+    /// The highest timestamp in these slices, if it can reach `wall`. A future one must not spread to other members' rows.
+    fn highest_in(&self, covers: &[Slice], wall: Timestamp) -> Option<Timestamp> {
+        self.partition.highest_timestamp().filter(|highest| *highest >= wall)?;
+        covers.iter().filter_map(|slice| rows::part(&self.partition, slice).clip(slice).highest_timestamp()).max()
+    }
+
+    fn apply(&mut self, member: &Member, covers: Vec<Slice>) -> Verdict {
+        let Round { rounds, ring, table, .. } = self.round;
+        // The client has its timeout, and a serial read may have told it since that the write did not happen.
+        if member.request.deadline <= rounds.host.now() {
+            return Err(rounds.report.unknown());
+        }
+        // A range tombstone must also cover the rows of earlier decisions that were not read.
+        let has_unread_rows = member.request.rows.iter().zip(&covers).any(|(rows, covers)| rows.slice != *covers);
+        let wall = rounds.host.wall();
+        let mut highest = self.highest_in(&covers, wall).max(self.timestamp.filter(|_| has_unread_rows));
+        if planted(Mutant::TimestampOfClock) {
+            highest = None;
+        }
+        let timestamp = above_truncates(highest.map_or(wall, |highest| wall.max(highest.next())), [&**table]);
+        let before = State { partition: self.partition.clone(), covers, visible_at: wall, timestamp };
+        let Some(Update { change, ttl }) = member.request.condition.as_ref().and_then(|it| (it.evaluate)(&before))
+        else {
+            return Ok((before, None));
+        };
+        if highest >= Some(timestamp) {
+            return Err(CoordinatorError::NoHigherTimestamp);
+        }
+        let at = Stamping { ring, table, key: &rounds.subject.key, stored: &self.partition, timestamp, wall };
+        let mutation = self.stamper.mutation(at, change, ttl)?;
+        let delta = mutation.delta.clone();
+        let mut after = Partition::clone(&self.partition);
+        after.join(delta.clone());
+        after.compact(Some(wall), None);
+        let bytes = largest_row(&after);
+        if bytes > ROW_BYTES_MAX && bytes > largest_row(&self.partition) {
+            return Err(CoordinatorError::RowTooLarge {
+                table: format!("{}.{}", table.keyspace, table.name),
+                bytes,
+                max: ROW_BYTES_MAX,
+            });
+        }
+        (self.partition, self.timestamp) = (Arc::new(after), self.timestamp.max(Some(timestamp)));
+        match &mut self.mutation {
+            Some(joined) => joined.delta.join(mutation.delta),
+            None => self.mutation = Some(mutation).filter(|_| !delta.is_empty()),
+        }
+        Ok((before, Some(delta)))
+    }
+}
+
+fn largest_row(partition: &Partition) -> usize {
+    partition.rows.values().chain(partition.statics.as_deref()).map(Row::value_bytes).max().unwrap_or(0)
+}

@@ -1,0 +1,98 @@
+//! Transfers, seal rounds and catching up, in the steps that `streaming`, `repair` and the sweeper take.
+
+use super::world::{World, id, index, sleep};
+use crate::machine::sweep::{Goal, sweep};
+use futures::future::join_all;
+use kula_lattice::{Join, Partition};
+use kula_placement::{Phase, PhaseStep, Ring, StagedChange};
+use kula_types::{Seal, Timestamp};
+use std::{rc::Rc, sync::Arc};
+
+impl World {
+    /// Each node learns the ring and the schema in its own time, and sweeps until it has succeeded.
+    async fn sweep_at(&self, nodes: Vec<usize>, goal: Goal) {
+        let at = async |node: usize| {
+            loop {
+                sleep(self.below(60)).await;
+                self.learn(node);
+                let host = self.nodes[node].process.borrow().as_ref().map(|process| process.host.clone());
+                if let Some(host) = host
+                    && host.run(sweep(host.clone(), goal.clone())).await == Some(true)
+                {
+                    return;
+                }
+            }
+        };
+        join_all(nodes.into_iter().map(at)).await;
+    }
+
+    fn publish(&self, ring: Ring) {
+        self.ring.replace(Arc::new(ring));
+    }
+
+    fn step(&self, is_back: bool) {
+        let phases = (0..).zip(self.ring().transfer.clone().unwrap().phases);
+        let steps = Vec::from_iter(phases.map(|(partition, from)| PhaseStep { partition, from, is_back }));
+        self.ring().with_steps(&steps).unwrap().into_iter().for_each(|ring| self.publish(ring));
+    }
+
+    /// Commits the changes and moves the data. With `goes_back` the partitions return to `Old` once.
+    pub async fn transfer(&self, changes: Vec<StagedChange>, goes_back: bool) {
+        changes.into_iter().for_each(|change| self.publish(self.ring().with_staged(change).unwrap()));
+        self.publish(self.ring().begin_transfer(false).unwrap());
+        let Some(begun) = self.ring().transfer.as_ref().map(|transfer| transfer.begun) else { return };
+        for is_back in goes_back.then_some(true).into_iter().chain([false]) {
+            self.step(false);
+            if let Phase::Both { .. } = self.ring().phase(self.key.token) {
+                self.hand_over().await;
+            }
+            self.step(is_back);
+            sleep(self.below(60)).await;
+        }
+        self.publish(self.ring().with_end_of(begun).unwrap().unwrap());
+    }
+
+    async fn hand_over(&self) {
+        let ring = self.ring();
+        let list = ring.owners(ring.settings(&self.table().keyspace).unwrap(), self.key.token);
+        let alive = |nodes: &[_]| Vec::from_iter(nodes.iter().copied().filter(|node| !ring.is_lost(*node)).map(index));
+        self.sweep_at(alive(&list.owners), Goal::Move { ring: ring.clone(), after: 0 }).await;
+        let sets = list.sets.unwrap();
+        let stays = |node: &usize| sets.before.contains(&id(*node)) && sets.after.len() >= sets.before.len();
+        for receiver in alive(&sets.after).into_iter().filter(|node| !stays(node)) {
+            alive(&sets.before).into_iter().for_each(|source| self.nodes[receiver].copy(&self.nodes[source]));
+        }
+    }
+
+    /// A round up to its fence.
+    pub async fn fence(&self) {
+        let horizon = self.table().seal.next_horizon(Timestamp::MIN);
+        let advance = |seal| {
+            let delta = self.schema.borrow().advance_seals(&[self.table().id], seal);
+            Arc::make_mut(&mut self.schema.borrow_mut()).join(delta);
+        };
+        advance(Seal { opened: horizon, ..Seal::default() });
+        self.sweep_at(self.members(), Goal::Seal(horizon.unwrap())).await;
+        advance(Seal { fenced: horizon, ..Seal::default() });
+        for member in self.members() {
+            sleep(self.below(30)).await;
+            self.learn(member);
+        }
+    }
+
+    /// Restarts a node with the votes that it had earlier.
+    pub fn restore_votes(self: &Rc<Self>, node: usize, votes: Partition) {
+        self.crash(node);
+        self.nodes[node].votes.replace(votes);
+        self.nodes[node].has_lost_votes.set(true);
+        self.start(node);
+    }
+
+    pub async fn catch_up(&self, node: usize) {
+        self.publish(Ring::new(self.ring().facts().next()).unwrap());
+        self.learn(node);
+        let others = self.members().into_iter().filter(|other| *other != node).collect();
+        self.sweep_at(others, Goal::CatchUp { member: id(node), ring_version: self.ring().version }).await;
+        self.nodes[node].has_lost_votes.set(false);
+    }
+}

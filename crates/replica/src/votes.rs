@@ -1,0 +1,32 @@
+//! The duties of this node's Paxos state towards seals, transfers and damage. `paxos` is a higher layer and implements them.
+
+use kula_actor::Reply;
+use kula_types::Horizon;
+
+pub trait Votes: Send + Sync {
+    /// Answers `true` once every proposal here from before the horizon's epoch is committed or can never be.
+    fn settle(&self, horizon: Horizon, reply: Reply<bool>);
+
+    /// Answers `true` once it is durable that votes were lost. The node then counts for no majority until it has caught up.
+    fn mark_lost(&self, reply: Reply<bool>);
+
+    /// The latest ring whose moving partitions no longer depend on this node's votes from before their move.
+    fn moved_through(&self) -> u64;
+}
+
+/// The votes of a node without conditional writes.
+pub(crate) struct NoVotes;
+
+impl Votes for NoVotes {
+    fn settle(&self, _: Horizon, reply: Reply<bool>) {
+        reply.send(true);
+    }
+
+    fn mark_lost(&self, reply: Reply<bool>) {
+        reply.send(true);
+    }
+
+    fn moved_through(&self) -> u64 {
+        u64::MAX
+    }
+}
