@@ -119,6 +119,13 @@ def of_errors(statement, kula, cassandra):
             return "an empty key has no token"
         if "the key: a partition key is not empty" in kula.message and has_two_bounds(statement):
             return "values of a statement that names no row"
+    if re.search("is compared with (null|an unset)|needs a key or an index that", kula.message) and cassandra.rows:
+        if cassandra.rows[0][0] == b"\0":
+            return "every comparison after IF is checked"
+    if "cells belong to single rows" in kula.message and cassandra.rows and re.match(r"BEGIN.* DELETE [sva]\d", statement.text):
+        return "a conditional batch deletes cells of single rows only"
+    if kula.error is None and "IN on the" in cassandra.message and statement.text.startswith("BEGIN"):
+        return "an IN that names one row stands in a conditional batch"
     if kula.error is None and kula.warnings and statement.text.startswith("CREATE TABLE"):
         return "a wrong option without effect gets a warning"
     if kula.error is None and "] = ?" in statement.text and UNSET in statement.values:

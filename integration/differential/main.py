@@ -9,6 +9,7 @@ from math import ceil
 from pathlib import Path
 from random import Random
 
+import conditions
 import forms
 from intended import OUTCOME_UNKNOWN, intended
 from protocol import Connection, elements, list_of
@@ -17,6 +18,7 @@ from values import NATIVES, NUMBERS, USER_TYPE
 
 STATEMENTS_PER_TABLE = 250
 TABLES_AT_ONCE = 8
+CONDITIONAL_EVERY = 4
 # Tables are dropped together, since Cassandra flushes all memtables at each DROP. More of them would overfill
 # its cache of prepared statements.
 TABLES_PER_KEYSPACE = 32
@@ -62,7 +64,7 @@ def run_table(addresses, seed, transcripts):
     for server in servers:
         demand(server, "USE differential", definition)
     for _ in range(STATEMENTS_PER_TABLE):
-        statement = table.statement()
+        statement = table.statement(conditions.statement if seed % CONDITIONAL_EVERY == 0 else None)
         kula, cassandra = (round_ttls(server.run(**vars(statement))) for server in servers)
         details = f"{shown(statement.values)} at {statement.timestamp}, pages of {statement.page_rows}"
         transcript.append(f"{statement.text}; -- {details}")

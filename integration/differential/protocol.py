@@ -176,7 +176,8 @@ class Connection:
             state = reader.value() if flags & 2 else None
             answer.columns = reader.columns(flags, count)
             rows = [[reader.value() for _ in range(count)] for _ in range(reader.int())]
-            assert not page_rows or len(rows) <= page_rows, f"{len(rows)} rows in a page of {page_rows}"
+            is_paged = page_rows and answer.columns[0][0] != "[applied]"
+            assert not is_paged or len(rows) <= page_rows, f"{len(rows)} rows in a page of {page_rows}"
             answer.rows += rows
             if not state:
                 return

@@ -75,12 +75,12 @@ class Table:
         text = f"CREATE TABLE {self.name} ({', '.join(columns)}, PRIMARY KEY ({key}))"
         return text + clause(" WITH ", " AND ", options)
 
-    def statement(self):
+    def statement(self, form=None):
         # Whole milliseconds leave room between them for the dates of USING TIMESTAMP.
         self.timestamp = max(self.timestamp + 1000, time.time_ns() // 1_000_000 * 1000)
         self.values, self.is_prepared = [], self.chance(0.4)
         weights = {self.write: 45, self.batch: 4, self.select: 42, self.everything: 8, self.alter: 0.4, self.about: 0.6}
-        text = self.random.choices(list(weights), list(weights.values()))[0]()
+        text = form(self) if form else self.random.choices(list(weights), list(weights.values()))[0]()
         self.past.append(self.timestamp)
         page_rows = self.random.choice([None, 1, 2, 3, 5000])
         # Cassandra refuses the next page of a DESCRIBE after any change of the schema, such as that of another seed.

@@ -1,0 +1,67 @@
+"""Tables whose writes all have conditions, because each server chooses the timestamps of such writes itself."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from typing import Any
+
+from statements import SLICES
+
+# `statements.Table` and its columns, which have no annotations.
+Table = Column = Any
+
+
+def statement(table: Table) -> str:
+    forms: list[Callable[[Table], str]] = [write, batch, read]
+    return str(table.random.choices(forms, [60, 20, 20])[0](table))
+
+
+def read(table: Table) -> str:
+    return re.sub(r"writetime\(\w+\), ", "", table.everything())
+
+
+def write(table: Table, has_condition: bool = True) -> str:
+    text = str(table.write(has_timestamp=table.chance(0.05)))
+    if not has_condition:
+        return text
+    if text.startswith("INSERT"):
+        head, keyword, options = text.partition(" USING ")
+        return f"{head} IF NOT EXISTS{keyword}{options}"
+    if table.chance(0.25):
+        return f"{text} IF EXISTS"
+    return f"{text} IF " + " AND ".join(comparison(table) for _ in range(table.random.choice([1, 1, 1, 2, 3])))
+
+
+def batch(table: Table) -> str:
+    """Statements of which at least one has a condition, mostly for one partition."""
+    usual = [column.usual for column in table.partition]
+    for column in table.partition:
+        column.usual = [table.random.choice(column.usual)]
+    count = table.random.randint(1, 3)
+    chosen = table.random.randrange(count)
+    writes = [write(table, index == chosen or table.chance(0.5)) for index in range(count)]
+    for column, values in zip(table.partition, usual):
+        column.usual = values
+    return f"BEGIN BATCH {'; '.join(writes)} APPLY BATCH"
+
+
+def comparison(table: Table) -> str:
+    column: Column = table.random.choice(table.columns if table.chance(0.02) else table.statics + table.regulars)
+    left, kind, usual = column.name, column.type, column.usual
+    if kind.name in ("list", "map", "user") and table.chance(0.4):
+        (left, kind), usual = table.element(column), ()
+    elif kind.name in ("list", "set", "map") and table.chance(0.3):
+        is_key = table.chance(0.4 if kind.name == "map" else 0.03)
+        return f"{left} CONTAINS {'KEY ' * is_key}{table.term(kind.parts[0 if is_key else -1])}"
+    # Cassandra orders the values of a map by the type of its keys.
+    is_misordered = column.type.name == "map" and kind not in (column.type, column.type.parts[0])
+    operator = table.random.choice(["=", "=", "!=", "!=", "IN", "IN", *(() if is_misordered else SLICES)])
+    if operator != "IN":
+        return f"{left} {operator} {table.term(kind, usual, 0.02 if operator in SLICES else 0.3)}"
+    count = table.random.randint(0, 3)
+    if table.is_prepared and usual and table.chance(0.4):
+        values = [table.random.choice(usual).bytes for _ in range(count)]
+        table.values.append(count.to_bytes(4, "big") + b"".join(len(it).to_bytes(4, "big") + it for it in values))
+        return f"{left} IN ?"
+    return f"{left} IN ({', '.join(table.term(kind, usual, 0.2) for _ in range(count))})"
