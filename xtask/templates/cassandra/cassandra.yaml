@@ -1,4 +1,4 @@
-# A node of `cargo xtask bench peers`. Storage has the new formats of 5.0; a write waits for the sync.
+# A node of `cargo xtask bench peers`. Storage has the new formats of 5.0.
 cluster_name: peer
 listen_address: __address__
 rpc_address: __address__
@@ -11,7 +11,9 @@ initial_token: "__token__"
 auto_bootstrap: false
 partitioner: org.apache.cassandra.dht.Murmur3Partitioner
 endpoint_snitch: SimpleSnitch
-commitlog_sync: batch
+commitlog_sync: __sync__
+paxos_variant: v2
+paxos_state_purging: repaired
 storage_compatibility_mode: NONE
 memtable: { configurations: { trie: { class_name: TrieMemtable }, default: { inherits: trie } } }
 memtable_allocation_type: offheap_objects

@@ -53,6 +53,12 @@ impl<'a> Comparison<'a> {
         Work { is_open: true, ..work }
     }
 
+    /// As `rows`, once each side's CPU for a request is level.
+    pub fn warm_rows(&mut self, name: &str, work: Work) -> Vec<Measured> {
+        self.at_each(|side| side.level_off(work));
+        self.rows(name, work)
+    }
+
     /// Measures `work` and prints a row for each pair of sides.
     pub fn rows(&mut self, name: &str, work: Work) -> Vec<Measured> {
         let all = self.measure(work, self.run.flags.rounds);

@@ -28,7 +28,7 @@ use std::{
     path::{Path, PathBuf},
     time::Duration,
 };
-use store::{Found, Limits, Protocol, Store};
+use store::{CommitLogSync, Found, Limits, Protocol, Store};
 
 #[derive(Args)]
 pub struct Peers {
@@ -64,6 +64,9 @@ pub struct Peers {
     /// A directory whose lib/ has the jars of Cassandra 5; Java 17 is taken from JAVA_HOME or PATH
     #[arg(long, value_name = "DIR", env = "CASSANDRA_HOME")]
     cassandra: Option<PathBuf>,
+    /// Cassandra's modes, each of which is a peer
+    #[arg(long, value_name = "MODE,..", value_delimiter = ',', default_value = "batch")]
+    cassandra_sync: Vec<CommitLogSync>,
     /// Compile RocksDB for the part engines, if ROCKSDB_LIB_DIR names no installed one
     #[arg(long)]
     rocksdb: bool,
@@ -167,8 +170,11 @@ impl Peers {
         add("before", true, &shared, before.and_then(|before| Store::kula(before, &self.set)));
         add("Redis", true, &[Protocol::Resp], Store::redis(&self.redis));
         let home = self.cassandra.as_deref().filter(|_| self.protocols.contains(&Protocol::Cql));
-        let home = home.context("it needs --cassandra, and cql among --protocols");
-        add("Cassandra", true, &[Protocol::Cql], home.and_then(Store::cassandra));
+        for &sync in &self.cassandra_sync {
+            let name = if sync == CommitLogSync::Batch { "Cassandra" } else { "Cassandra, periodic" };
+            let home = home.context("it needs --cassandra, and cql among --protocols");
+            add(name, true, &[Protocol::Cql], home.and_then(|home| Store::cassandra(home, sync)));
+        }
         all.sort_by_key(|side| self.protocols.iter().take_while(|&&protocol| protocol != side.protocol).count());
         all.dedup_by_key(|side| side.label());
         Ok(all)

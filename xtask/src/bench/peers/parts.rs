@@ -24,6 +24,8 @@ pub enum Part {
     Open,
     /// 50 rows from a random token on, over CQL
     Scans,
+    /// Conditional writes and serial reads over CQL, also of a single row
+    Conditions,
     /// Values of 100 B and of 64 KiB
     Sizes,
     /// One of three nodes is repaired, stopped and killed under load
@@ -53,6 +55,9 @@ impl Run<'_> {
         for &nodes in &self.flags.nodes {
             if SHARING.into_iter().any(|part| self.has(part)) {
                 self.requests(nodes);
+            }
+            if self.has(Part::Conditions) {
+                self.conditions(nodes);
             }
             if self.has(Part::Sizes) {
                 self.size(nodes, 100);
@@ -150,6 +155,19 @@ impl Run<'_> {
         if self.has(Part::Scans) {
             comparison.rows("scan of 50, 16 connections", Work { connections: 16, ..self.work(Operation::Scan) });
         }
+    }
+
+    fn conditions(&self, nodes: u32) {
+        let work = Work { value_bytes: 100, ..self.work(Operation::Conditional) };
+        let sides = self.contenders.iter().filter(|side| side.can_do(&work)).cloned().collect();
+        let comparison = &mut self.loaded(", conditions", table::REQUESTS, sides, nodes, work);
+        let conditional = comparison.warm_rows("conditional", work);
+        let puts = comparison.measure(Work { operation: Operation::Put, ..work }, self.flags.rounds);
+        comparison.rows_beside("conditional", &conditional, "put", &puts);
+        comparison.warm_rows("serial", Work { operation: Operation::Serial, ..work });
+        let alone = comparison.rows("one row, 1 connection", Work { keys: 1, connections: 1, ..work });
+        let contended = comparison.rows("one row", Work { keys: 1, ..work });
+        comparison.rows_beside("one row", &contended, "1 connection", &alone);
     }
 
     fn size(&self, nodes: u32, value_bytes: u64) {

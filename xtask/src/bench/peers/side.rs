@@ -26,6 +26,9 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 const WARM_UP_KEYS: u64 = 1_000;
 /// The warm-up of compiled servers; `--warm-up` is for Java.
 const WARM_UP_COMPILED: Duration = Duration::from_millis(600);
+/// A server is warm once this many turns in a row need more than this share of its least CPU for a request.
+const LEVEL_TURNS: u32 = 4;
+const LEVEL_SHARE: f64 = 0.95;
 /// The longest that a turn of a load may take.
 const LOAD_MAX: Duration = Duration::from_secs(3_600);
 
@@ -41,6 +44,10 @@ pub enum Operation {
     Load,
     #[value(skip)]
     Scan,
+    #[value(skip)]
+    Conditional,
+    #[value(skip)]
+    Serial,
     #[value(skip)]
     Idle,
 }
@@ -99,7 +106,8 @@ impl Contender {
 
     pub fn can_do(&self, work: &Work) -> bool {
         (work.pipeline == 1 || self.protocol != Protocol::Http)
-            && (work.operation != Operation::Scan || self.protocol == Protocol::Cql)
+            && (!matches!(work.operation, Operation::Scan | Operation::Conditional | Operation::Serial)
+                || self.protocol == Protocol::Cql)
             && (work.event != Some(Event::Repair) || self.is_kula())
     }
 
@@ -163,6 +171,16 @@ impl<'a> Side<'a> {
         let work = Work { span: span / 2, keys: work.keys.min(WARM_UP_KEYS), is_open: false, event: None, ..work };
         for operation in [Operation::Load, Operation::Put, Operation::Get] {
             self.turn(Work { operation, ..work }, 0)?;
+        }
+        Ok(())
+    }
+
+    /// Repeats `work` until Java has compiled it.
+    pub fn level_off(&mut self, work: Work) -> anyhow::Result<()> {
+        let (mut least, mut level_turns) = (f64::INFINITY, 0);
+        while level_turns < LEVEL_TURNS && matches!(self.contender.store, Store::Cassandra { .. }) {
+            let cpu = self.turn(work, 0)?["node_cpu_us"].as_f64().unwrap_or(f64::NAN);
+            (least, level_turns) = if cpu < LEVEL_SHARE * least { (cpu, 0) } else { (least, level_turns + 1) };
         }
         Ok(())
     }

@@ -29,6 +29,15 @@ impl Protocol {
     }
 }
 
+/// Cassandra's `commitlog_sync`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum CommitLogSync {
+    /// It acknowledges after the sync, as Kula does
+    Batch,
+    /// Its default: it acknowledges before the sync
+    Periodic,
+}
+
 #[derive(Clone)]
 pub enum Store {
     /// `set` has `SECTION.KEY=VALUE` for every node.
@@ -44,6 +53,7 @@ pub enum Store {
         java: PathBuf,
         jars: PathBuf,
         agent: PathBuf,
+        sync: CommitLogSync,
     },
 }
 
@@ -81,7 +91,7 @@ impl Store {
         Ok(Found { store: Store::Redis { binary }, description })
     }
 
-    pub fn cassandra(home: &Path) -> anyhow::Result<Found> {
+    pub fn cassandra(home: &Path, sync: CommitLogSync) -> anyhow::Result<Found> {
         let jars = std::path::absolute(home.join("lib"))?;
         let entries = jars.read_dir().with_context(|| format!("there is no {}", jars.display()))?;
         let names: Vec<String> = entries.flatten().filter_map(|entry| entry.file_name().into_string().ok()).collect();
@@ -89,9 +99,8 @@ impl Store {
         let main = jar("apache-cassandra-5").or(jar("cassandra-all-5")).context("lib has no jar of Cassandra 5")?;
         let agent = jars.join(jar("jamm-").context("lib has no jar of jamm")?);
         let java = std::env::var_os("JAVA_HOME").map_or("java".into(), |home| Path::new(&home).join("bin/java"));
-        let description =
-            format!("{main} on {}; acknowledges after the sync (`commitlog_sync: batch`)", version(&java)?);
-        Ok(Found { store: Store::Cassandra { java, jars, agent }, description })
+        let description = format!("{main} on {}; `commitlog_sync: {}`", version(&java)?, super::word(sync));
+        Ok(Found { store: Store::Cassandra { java, jars, agent, sync }, description })
     }
 
     pub fn program(&self) -> &Path {
@@ -132,10 +141,15 @@ impl Store {
                 write(&directory.join("redis.conf"), durable)?;
                 words(format!("redis.conf --bind {address}"))
             }
-            Store::Cassandra { jars, agent, .. } => {
+            Store::Cassandra { jars, agent, sync, .. } => {
+                let sync = match sync {
+                    CommitLogSync::Batch => "batch",
+                    CommitLogSync::Periodic => "periodic\ncommitlog_sync_period: 10s",
+                };
                 let token = i128::from(i64::MIN) + 1 + (1 << 64) * index as i128 / count as i128;
                 let settings = include_str!("../../../templates/cassandra/cassandra.yaml")
                     .replace("__address__", &address.to_string())
+                    .replace("__sync__", sync)
                     .replace("__seeds__", &super::commas(addresses))
                     .replace("__token__", &token.to_string());
                 write(&directory.join("cassandra.yaml"), &settings)?;
