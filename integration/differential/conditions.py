@@ -9,7 +9,8 @@ from typing import Any
 from statements import SLICES
 
 # `statements.Table` and its columns, which have no annotations.
-Table = Column = Any
+Table = Any
+Column = Any
 
 
 def statement(table: Table) -> str:
