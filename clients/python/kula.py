@@ -107,10 +107,11 @@ class Kula:
     """A client of one cluster, by the addresses of some nodes, or of a load balancer before them."""
 
     def __init__(self, *addresses, table="kv.default", consistency="quorum", timeout=5.0,
-                 certs=None, user=None, password=""):
+                 certs=None, user=None, password="", local_serial: bool = False):
         """`timeout` is in seconds, for a request and all its attempts; `consistency` is one, quorum, all, ..
 
         `certs` is a directory with ca.crt, for https. Without a `user`, its client.crt and client.key are the login.
+        With `local_serial` one data centre decides conditional writes, so all addresses must be in the same one.
         """
         scheme = "https://" if certs else "http://"
         if not certs and any(address.startswith("https://") for address in addresses):
@@ -123,6 +124,7 @@ class Kula:
             raise ValueError(f"`certs` is a directory with ca.crt, and {certs} has none (K0618)")
         self.nodes = [address[len(scheme):].rstrip("/") for address in addresses]
         self._certs = certs
+        self._local_serial = "local_serial" if local_serial else None
         self._login = {"Authorization": "Basic " + base64.b64encode(f"{user}:{password}".encode()).decode()} if user else {}
         self._tls = self._load_tls() if certs else None
         self.table, self.consistency, self.timeout = table, consistency, timeout
@@ -136,7 +138,7 @@ class Kula:
         quorum a program needs this to be sure to see its own writes; at quorum it sees them anyway.
         With `serial` the read is ordered with conditional writes, and settles one whose outcome was unknown.
         """
-        headers = {"Kula-Context": context, "Kula-Consistency": self._local_serial() or "serial" if serial else None}
+        headers = {"Kula-Context": context, "Kula-Consistency": self._local_serial or "serial" if serial else None}
         status, headers, body = self._ask("GET", self._path(key, table), headers)
         context = headers.get("Kula-Context", "")
         if status == 404:
@@ -220,13 +222,10 @@ class Kula:
         key = "" if key is None else "/" + base64.urlsafe_b64encode(_bytes(key)).decode().rstrip("=")
         return f"/{route}/{keyspace}/{name}{key}?key-encoding=base64url"
 
-    def _local_serial(self) -> Optional[str]:
-        return "local_serial" if str(self.consistency).lower().startswith("local_") else None
-
     def _write_if(self, method: str, key: Text, table: Optional[str], context: Optional[str], headers: dict,
                   body: Optional[bytes]) -> str:
         headers |= {"If-Match": "*", "Kula-Context": context} if context else {"If-None-Match": "*"}
-        headers |= {"Kula-Consistency": self._local_serial()}
+        headers |= {"Kula-Consistency": self._local_serial}
         return self._ask(method, self._path(key, table), headers, body, once=True)[1].get("Kula-Context", "")
 
     def _write(self, method, key, table, headers, body, route="kv"):
@@ -436,6 +435,8 @@ def _read_of(entry):
 
 
 def _bytes(text):
+    if isinstance(text, (int, float)):
+        raise ValueError(f"keys and values are bytes or text, not {type(text).__name__}")
     return text.encode() if isinstance(text, str) else text
 
 

@@ -4,13 +4,13 @@ use crate::{
     ArgumentError, ClientError, Context, Read, Table, Value,
     answer::{self, ForeignResponse},
     http::Message,
-    machine::{Applied, Kind},
+    machine::{Applied, Kind, Subject},
     table::{foreign, set},
 };
 use bytes::Bytes;
 use hyper::{HeaderMap, Method};
 use kula_clock::{Clock, SystemClock};
-use kula_types::{Consistency, PartitionKey};
+use kula_types::PartitionKey;
 use serde::Deserialize;
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use std::time::Duration;
 #[derive(Clone)]
 pub struct SerialTable {
     table: Table,
-    level: &'static str,
+    is_local: bool,
     ttl: Option<Duration>,
     content_type: Option<String>,
 }
@@ -54,15 +54,15 @@ impl From<&Read> for Expected {
 }
 
 impl Table {
-    /// The table for conditional writes: at `local_serial` if its consistency is a local one, and otherwise at `serial`.
+    /// The table for conditional writes that a majority of all replicas decides.
     pub fn serial(&self) -> SerialTable {
-        let is_local = matches!(self.consistency, Consistency::LocalOne | Consistency::LocalQuorum);
-        SerialTable {
-            table: self.clone(),
-            level: if is_local { "local_serial" } else { "serial" },
-            ttl: None,
-            content_type: None,
-        }
+        SerialTable { table: self.clone(), is_local: false, ttl: None, content_type: None }
+    }
+
+    /// As `serial`, within one data centre. Requests go only to the addresses that the client was given, so all writers of a key
+    /// must be given nodes of the same data centre.
+    pub fn local_serial(&self) -> SerialTable {
+        SerialTable { is_local: true, ..self.serial() }
     }
 }
 
@@ -82,7 +82,7 @@ impl SerialTable {
     pub async fn get(&self, key: impl AsRef<[u8]>) -> Result<Read, ClientError> {
         let (table, key) = (&self.table, PartitionKey::copy_from(key.as_ref()));
         let message = Message::new(Method::GET, table.path_of(&key), self.headers()?, Bytes::new());
-        let answer = table.client.send(table.subject(Kind::Page, Some(&key), None), message, table.timeout).await?;
+        let answer = table.client.send(self.subject(Kind::Page, &key), message, table.timeout).await?;
         let read = answer::read(&answer.response, &answer.from).map_err(|error| foreign(&answer, error))?;
         read.ok_or_else(|| foreign(&answer, ForeignResponse(format!("status {}", answer.response.status))))
     }
@@ -152,12 +152,11 @@ impl SerialTable {
         }
         let (table, key) = (&self.table, PartitionKey::copy_from(key));
         // An ordinary level on a conditional write means `serial`, and is the level of its commit.
-        if self.level == "serial" {
+        if !self.is_local {
             headers.extend(table.headers()?);
         }
         let message = Message::new(method, table.path_of(&key), headers, value);
-        let answer =
-            table.client.send(table.subject(Kind::WriteOnce, Some(&key), None), message, table.timeout).await?;
+        let answer = table.client.send(self.subject(Kind::WriteOnce, &key), message, table.timeout).await?;
         let context = Context::new(answer.response.context(), &answer.from);
         if answer.response.status == 204 {
             return Ok(Decision::Applied(context));
@@ -166,9 +165,13 @@ impl SerialTable {
         Ok(Decision::NotApplied(Read { values, more, context }))
     }
 
+    fn subject<'a>(&'a self, kind: Kind, key: &'a PartitionKey) -> Subject<'a> {
+        Subject { is_local: self.is_local, ..self.table.subject(kind, Some(key), None) }
+    }
+
     fn headers(&self) -> Result<HeaderMap, ArgumentError> {
         let mut headers = HeaderMap::new();
-        set(&mut headers, "kula-consistency", self.level)?;
+        set(&mut headers, "kula-consistency", if self.is_local { "local_serial" } else { "serial" })?;
         Ok(headers)
     }
 }

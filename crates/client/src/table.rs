@@ -139,7 +139,7 @@ impl Table {
         key: Option<&'a PartitionKey>,
         preferred: Option<&'a crate::machine::Address>,
     ) -> Subject<'a> {
-        Subject { kind, keyspace: &self.keyspace, key, preferred }
+        Subject { kind, keyspace: &self.keyspace, key, preferred, is_local: false }
     }
 
     /// The path of a key, in base64url so that no proxy can change it.

@@ -38,6 +38,10 @@ impl Addresses {
         self.all.get(address).is_some_and(State::is_usable)
     }
 
+    pub fn is_given(&self, address: &str) -> bool {
+        self.all.get(address).is_some_and(|state| state.is_given)
+    }
+
     pub fn is_aside(&self, address: &str, now: Mono) -> bool {
         self.all.get(address).and_then(|state| state.aside_until).is_some_and(|until| now < until)
     }

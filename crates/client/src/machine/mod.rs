@@ -55,6 +55,8 @@ pub struct Subject<'a> {
     pub key: Option<&'a PartitionKey>,
     /// The owner that answered the read before this write (Dynamo §5).
     pub preferred: Option<&'a Address>,
+    /// Whether only the caller's addresses may be asked, because the node's data centre decides the request.
+    pub is_local: bool,
 }
 
 impl Machine {
@@ -192,7 +194,7 @@ impl Machine {
         let (mut chosen, mut aside): (Vec<Address>, Vec<Address>) = (Vec::with_capacity(ATTEMPTS_MAX), Vec::new());
         for address in wished.chain(self.addresses.usable(self.turn)) {
             let is_new = !chosen.contains(address) && !aside.contains(address);
-            if is_new && self.addresses.is_usable(address) {
+            if is_new && self.addresses.is_usable(address) && (!subject.is_local || self.addresses.is_given(address)) {
                 let list = if self.addresses.is_aside(address, now) { &mut aside } else { &mut chosen };
                 list.push(address.clone());
             }

@@ -34,7 +34,7 @@ impl Story {
 
     fn begin_at(&mut self, kind: Kind, preferred: Option<&Address>) -> Call {
         let key = PartitionKey::copy_from(KEY);
-        let subject = Subject { kind, keyspace: &self.kv, key: Some(&key), preferred };
+        let subject = Subject { kind, keyspace: &self.kv, key: Some(&key), preferred, is_local: false };
         self.machine.begin(self.now, &subject, self.now.after(TIMEOUT))
     }
 
@@ -226,4 +226,16 @@ fn a_batch_is_sent_again_after_a_failure_and_never_beside_itself() {
     assert_eq!(call.due(), None, "however slow the node is");
     assert!(!story.end(&mut call, &address, Outcome::Lost));
     assert!(story.next(&mut call).is_some());
+}
+
+#[test]
+fn a_local_request_goes_only_to_the_given_addresses() {
+    let (mut story, key) = (Story::with_ring(), PartitionKey::copy_from(KEY));
+    let subject = Subject { kind: Kind::Page, keyspace: &story.kv, key: Some(&key), preferred: None, is_local: true };
+    let mut call = story.machine.begin(story.now, &subject, story.now.after(TIMEOUT));
+    for _ in 0..2 {
+        let address = story.next(&mut call).unwrap();
+        assert_eq!(&*address, "balancer:7080");
+        story.end(&mut call, &address, REFUSED);
+    }
 }
