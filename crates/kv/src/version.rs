@@ -10,21 +10,27 @@ use xxhash_rust::xxh3::Xxh3Default;
 pub(crate) struct ValueVersion {
     register: Option<Key>,
     siblings: Vec<Dot>,
+    /// Key of the content type, which CQL can write apart from the value.
+    content_type: Option<Key>,
 }
 
 impl ValueVersion {
     /// `None` if the key of this simple table has no value at `now`.
     pub fn of(partition: &Partition, table: &Table, now: Timestamp) -> Option<ValueVersion> {
-        let view = partition.view_cell(&ClusteringKey::default(), &CellId::simple(table.value_column()), now, None);
+        let view_of = |column| partition.view_cell(&ClusteringKey::default(), &CellId::simple(column), now, None);
+        let view = view_of(table.value_column());
+        let register = view.lww.as_ref().map(|lww| lww.key);
+        let content_type = table.content_type_column().and_then(|column| Some(view_of(column).lww?.key));
         let siblings = view.siblings.iter().map(|sibling| sibling.dot).collect();
-        view.is_shown().then(|| ValueVersion { register: view.lww.map(|lww| lww.key), siblings })
+        view.is_shown().then(|| ValueVersion { register, siblings, content_type })
     }
 
     /// The ETag without quotes. An answer that shows only the newest sibling is another representation.
     pub fn etag(&self, resolve_lww: bool) -> String {
         let mut hasher = Xxh3Default::new();
-        hasher.update(&self.register.map_or(0, |key| key.ts().micros()).to_be_bytes());
-        for dot in self.register.and_then(Key::dot).iter().chain(&self.siblings) {
+        let keys = [self.register, self.content_type];
+        keys.iter().for_each(|key| hasher.update(&key.map_or(0, |key| key.ts().micros()).to_be_bytes()));
+        for dot in keys.iter().filter_map(|key| key.and_then(Key::dot)).chain(self.siblings.iter().copied()) {
             [dot.actor().0, dot.seq()].iter().for_each(|number| hasher.update(&number.to_be_bytes()));
         }
         let values = self.siblings.len() + usize::from(self.register.is_some());
