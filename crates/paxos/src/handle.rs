@@ -44,13 +44,16 @@ impl Paxos {
         deadline: Mono,
     ) -> Result<(RowsAnswer, Vec<Phase>), CoordinatorError> {
         let (mut rows_max, is_reverse) = (selection.rows_max.clamp(1, limits::ROWS_MAX), selection.is_reverse);
+        // Twice the page's size, because replicas end before the row that would fill it.
+        let mut bytes_max = selection.bytes_max.max(1).saturating_mul(2);
         loop {
             let mut gathered = Gathered::new(selection.clone());
             let mut slices: Vec<Slice> = gathered.rest().take(limits::RANGES_MAX).cloned().collect();
             if slices.is_empty() {
                 slices.push(Slice::void());
             }
-            let rows = slices.iter().map(|slice| Rows { slice: slice.clone(), rows_max, is_reverse }).collect();
+            let rows =
+                slices.iter().map(|slice| Rows { slice: slice.clone(), rows_max, bytes_max, is_reverse }).collect();
             let (reply, answer) = Reply::pair();
             self.decide(Decide {
                 table: table.clone(),
@@ -73,8 +76,9 @@ impl Paxos {
                 }
             }
             // Deleted rows have used up the limit. The read starts again, because a second part would be of a later state.
-            if is_short && rows_max < limits::ROWS_MAX {
+            if is_short && (rows_max < limits::ROWS_MAX || bytes_max < limits::ROWS_BYTES_MAX) {
                 rows_max = (32 * rows_max).min(limits::ROWS_MAX);
+                bytes_max = bytes_max.saturating_mul(32).min(limits::ROWS_BYTES_MAX);
                 continue;
             }
             let Report { phases, replicas, acked, rf, timing, .. } = report;

@@ -18,6 +18,9 @@ pub const BATCH_BYTES_MAX: usize = 1 << 20;
 pub const RANGES_MAX: usize = 4_096;
 /// Rows of one range that a replica sends, deleted ones included.
 pub const ROWS_MAX: usize = 10_000;
+/// Bytes of the rows that a delete of a range reads for their timestamps: one page of an ordinary read.
+pub const DELETED_BYTES_MAX: usize = 1 << 20;
+
 /// Ranges that a replica reads before it checks their size.
 pub const READ_AT_ONCE: usize = 8;
 /// Bytes of the rows in a replica's answer, shared among its ranges. The last row may exceed them.

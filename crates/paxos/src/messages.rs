@@ -1,5 +1,6 @@
 //! The request that a proposer takes, and its answer.
 
+use crate::limits;
 use kula_actor::Reply;
 use kula_coordinator::{Change, CoordinatorError, ReadAnswer, ReplicaReport, Timing};
 use kula_lattice::{Partition, Slice};
@@ -37,6 +38,8 @@ pub struct Rows {
     pub slice: Slice,
     /// Deleted rows count too.
     pub rows_max: usize,
+    /// Memory of the rows. The first one is read at any size.
+    pub bytes_max: usize,
     pub is_reverse: bool,
 }
 
@@ -118,6 +121,14 @@ impl Serial {
 impl Rows {
     /// The first row of a slice, or its only one.
     pub const fn first(slice: Slice) -> Rows {
-        Rows { slice, rows_max: 1, is_reverse: false }
+        Rows { slice, rows_max: 1, bytes_max: usize::MAX, is_reverse: false }
+    }
+
+    /// The rows whose timestamps a delete of the slice exceeds.
+    pub fn deleted(slice: Slice) -> Rows {
+        if slice.is_row() {
+            return Rows::first(slice);
+        }
+        Rows { slice, rows_max: limits::ROWS_MAX, bytes_max: limits::DELETED_BYTES_MAX, is_reverse: false }
     }
 }

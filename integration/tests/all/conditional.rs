@@ -184,3 +184,33 @@ fn a_write_takes_three_round_trips_and_a_crowd_has_one_winner() {
     assert_eq!(answers, vec![format!("false {winner}"); 3 * each - 1]);
     cluster.assert_calm();
 }
+
+#[test]
+fn a_delete_in_a_batch_covers_rows_with_future_timestamps() {
+    let sandboxes = Sandboxes::new("conditional_range", 1);
+    let _cluster = Cluster::start(&sandboxes);
+    let cql = with_table(&sandboxes);
+    for range in ["", "AND c > 0"] {
+        for c in 1..100 {
+            cql.query(&format!("INSERT INTO a.t (k, c) VALUES ({}, {c})", range.len())).unwrap();
+        }
+        let key = format!("WHERE k = {}", range.len());
+        cql.query(&format!("UPDATE a.t USING TIMESTAMP 9000000000000000 SET v = 1 {key} AND c = 70")).unwrap();
+        let batch =
+            format!("BEGIN BATCH UPDATE a.t SET s = 1 {key} IF s = null; DELETE FROM a.t {key} {range} APPLY BATCH");
+        assert_eq!(answer(&cql, &batch), "true");
+        assert_eq!(answer(&cql, &format!("SELECT c, s FROM a.t {key}")), "null 1");
+    }
+}
+
+#[test]
+fn the_etag_changes_with_the_content_type() {
+    let sandboxes = Sandboxes::new("conditional_type", 1);
+    let cluster = Cluster::start(&sandboxes);
+    let node = cluster.node(1);
+    node.make_table("a", "files", "lww");
+    let put = node.ask("PUT", "/kv/a/files/k", ABSENT, b"v");
+    let cql = sandboxes.cql(1, Config::default());
+    cql.query("UPDATE a.files SET content_type = 'text/html' WHERE key = 0x6b").unwrap();
+    assert_eq!(node.ask("GET", "/kv/a/files/k", &[("If-None-Match", put.header("etag"))], b"").status, 200);
+}

@@ -149,12 +149,8 @@ impl Transaction {
 
     /// The rows to read. They begin with the partition's first row if a refusal shows that.
     pub fn rows(&self) -> Vec<Rows> {
-        self.shows_first_row()
-            .then(Slice::all)
-            .into_iter()
-            .chain(self.slices.iter().cloned())
-            .map(Rows::first)
-            .collect()
+        let first = self.shows_first_row().then(|| Rows::first(Slice::all()));
+        first.into_iter().chain(self.slices.iter().cloned().map(Rows::deleted)).collect()
     }
 
     /// The changes of the statements; `None` if a condition does not hold. All conditions see the state before.

@@ -170,11 +170,22 @@ impl Task<'_> {
             Step::Prepare(selections) => {
                 self.admit(ballot)?;
                 let part = rules::promise(&self.register, ballot)?;
-                let stored = self.store(&part, true);
+                let stored = self.store(&part, selections.is_empty() || self.register != Register::default());
                 let answer = self.read(ask, selections).await;
-                stored.await?;
+                let bytes = answer.as_ref().map_or(0, |answer| answer.partition.0.len());
+                let share = self.budget.take(bytes.min(limits::ROWS_BYTES_MAX));
+                let answer =
+                    share.map_err(|overload| budget::refusal(&overload)).and_then(|share| Ok((answer?, share)));
+                match stored.await {
+                    // Attempts at new partitions would use up the reserve, and could free nothing.
+                    Err(Refusal::DiskFull) if answer.as_ref().is_ok_and(|(answer, _)| rows::has_any(answer)) => {
+                        self.admit(ballot)?;
+                        self.store(&part, true).await?;
+                    }
+                    stored => stored?,
+                }
                 self.open(ballot, part);
-                answer
+                answer.map(|(answer, _)| answer)
             }
             Step::Accept(proposal) => {
                 self.admit(ballot)?;

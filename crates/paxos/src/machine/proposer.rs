@@ -69,8 +69,11 @@ impl Proposer {
             (request.table.clone(), request.key.clone(), request.serial, request.deadline);
         let level = self.check(&request)?;
         self.enqueue(request)?;
-        let mut decided =
-            within(host, deadline, decided).await.flatten().ok_or_else(|| self.timeout(&table, &key, serial))??;
+        // The round ends at the deadline too, and its error names the voters that were silent.
+        let mut decided = within(host, deadline.after(limits::PAUSE), decided)
+            .await
+            .flatten()
+            .ok_or_else(|| self.timeout(&table, &key, serial))??;
         if let Some(level) = level
             && let Some(delta) = decided.applied.clone().filter(|delta| !delta.is_empty())
         {

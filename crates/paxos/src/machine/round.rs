@@ -115,7 +115,7 @@ impl Rounds {
     pub async fn pause(&mut self) {
         if self.failures > 0 {
             let pause = self.patience() * u32::from(self.host.random().to_le_bytes()[0]) / 256;
-            self.host.sleep(self.host.now().after(pause)).await;
+            self.host.sleep(self.host.now().after(pause).min(self.subject.deadline)).await;
         }
         self.failures += 1;
     }

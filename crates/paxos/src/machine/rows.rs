@@ -24,8 +24,9 @@ pub struct Joined {
     pub is_agreed: bool,
 }
 
-pub fn selection(Rows { slice, rows_max, is_reverse }: &Rows) -> Selection {
-    Selection { bounds: bounds(slice), rows_max: u32::try_from(*rows_max).unwrap_or(u32::MAX), is_reverse: *is_reverse }
+pub fn selection(Rows { slice, rows_max, bytes_max, is_reverse }: &Rows) -> Selection {
+    let [rows_max, bytes_max] = [rows_max, bytes_max].map(|max| u32::try_from(*max).unwrap_or(u32::MAX));
+    Selection { bounds: bounds(slice), rows_max, bytes_max, is_reverse: *is_reverse }
 }
 
 /// A replica's rows for the selections. Those that come after `ROWS_BYTES_MAX` is reached are skipped, and cover nothing.
@@ -62,7 +63,8 @@ pub fn is_skipped(slice: &Slice, covers: &Slice) -> bool {
 fn reads(selections: &[Selection]) -> Vec<(Slice, SliceLimit)> {
     let ranges = selections.iter().filter(|selection| selection.bounds.0 != selection.bounds.1).count();
     let bytes = limits::ROWS_BYTES_MAX / ranges.max(1);
-    let read = |Selection { bounds, rows_max, is_reverse }: &Selection| {
+    let read = |Selection { bounds, rows_max, bytes_max, is_reverse }: &Selection| {
+        let bytes = bytes.min(*bytes_max as usize);
         (slice(bounds), SliceLimit { rows: (*rows_max as usize).min(limits::ROWS_MAX), bytes, is_reverse: *is_reverse })
     };
     selections.iter().take(limits::RANGES_MAX).map(read).collect()
@@ -74,6 +76,11 @@ pub fn answer(Joined { mut partition, covers, .. }: Joined, floor: Option<Key>) 
     partition.join(Partition { floor, ..Partition::default() });
     encode_partition(&partition.normal(None), &mut encoded);
     Answer { partition: Blob(encoded.into()), covers, ..Answer::default() }
+}
+
+/// Whether the replica has values or tombstones of the partition's selected rows.
+pub fn has_any(answer: &Answer) -> bool {
+    decode_partition(&mut Input::new(&answer.partition.0)).is_ok_and(|partition| !partition.is_empty())
 }
 
 /// `None` if an answer is not one to `count` selections.

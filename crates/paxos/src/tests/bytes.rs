@@ -37,7 +37,7 @@ fn the_higher_ballot_wins_in_any_order() {
 fn golden() {
     let Vote { ballot, proposal } = register(3).vote.unwrap();
     let bounds = (Bound::Included(Blob("a".into())), Bound::Unbounded);
-    let selections = vec![Selection { bounds: bounds.clone(), rows_max: 7, is_reverse: true }];
+    let selections = vec![Selection { bounds: bounds.clone(), rows_max: 7, bytes_max: 9, is_reverse: true }];
     let steps = [
         Step::Peek(selections.clone()),
         Step::Prepare(selections),

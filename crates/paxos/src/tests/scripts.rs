@@ -44,6 +44,7 @@ scripts! {
     a_data_centre_decides_while_it_is_cut_off: ["a", "a", "a", "b", "b", "b"], 3;
     full_disks_lose_nothing: ["a"; 3], 3;
     full_disks_hold_up_no_move_or_seal: ["a"; 3], 3;
+    a_new_partition_takes_nothing_of_the_reserve: ["a"; 3], 3;
 }
 
 impl World {
@@ -239,6 +240,15 @@ async fn full_disks_hold_up_no_move_or_seal(world: &Rc<World>) {
     assert_eq!(world.via(&[3, 1], Read).await[0], 1);
 }
 
+async fn a_new_partition_takes_nothing_of_the_reserve(world: &Rc<World>) {
+    world.nodes.iter().for_each(|node| node.is_scarce.set(true));
+    let refused = world.send(0, Append, 1_000).await;
+    assert!(matches!(refused, Err(CoordinatorError::DiskFull { applied: Applied::No })), "{refused:?}");
+    sleep(50).await;
+    assert!(world.nodes.iter().all(|node| node.votes.borrow().is_empty()));
+    assert!(world.via(&[0, 1], Read).await.is_empty());
+}
+
 #[test]
 fn a_write_takes_three_round_trips_an_unmet_condition_two_and_a_read_one() {
     simulate(0, &["a"; 3], 3, async |world| {
@@ -276,6 +286,18 @@ fn requests_past_the_bound_of_a_partition_are_refused() {
         assert!(
             !errors.is_empty()
                 && errors.iter().all(|it| matches!(it, CoordinatorError::Overloaded { applied: Applied::No, .. }))
+        );
+    });
+}
+
+#[test]
+fn a_timeout_names_the_voters_that_answered() {
+    simulate(0, &["a"; 3], 3, async |world| {
+        world.route(|_, to, _| Some(if to == 0 { 1 } else { 5_000 }));
+        let error = world.send(0, Append, 100).await.unwrap_err();
+        assert!(
+            matches!(&error, CoordinatorError::Timeout { acked: 1, replicas, .. } if replicas.len() == 3),
+            "{error:?}"
         );
     });
 }

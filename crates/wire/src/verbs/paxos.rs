@@ -60,6 +60,7 @@ pub type Bounds = (Bound<Blob>, Bound<Blob>);
 pub struct Selection {
     pub bounds: Bounds,
     pub rows_max: u32,
+    pub bytes_max: u32,
     pub is_reverse: bool,
 }
 
