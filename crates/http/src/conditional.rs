@@ -144,6 +144,31 @@ async fn ask(
 ) -> Result<SerialAnswer, Problem> {
     let (serial, resolve_lww, (reply, pending)) =
         (head.serial.unwrap_or(Serial::Global), key.query.resolve_lww, Reply::pair());
+    let is_write = write.is_some();
     front.keys.serial(SerialRequest { target: key.target, serial, write, resolve_lww, deadline, reply });
-    front.await_answer(deadline, pending).await
+    front.await_answer(deadline, pending).await.map_err(|problem| with_serial_hint(problem, is_write))
+}
+
+/// The usual advice, to repeat a write or to lower its level, is wrong for a request that a majority decides.
+fn with_serial_hint(problem: Problem, is_write: bool) -> Problem {
+    let hint = if is_write && [&codes::TIMEOUT, &codes::ANSWER_LOST].contains(&problem.code) {
+        "read the key at the level serial and look for your value; a repeated write can fail because this one was applied"
+    } else if problem.code == &codes::UNAVAILABLE {
+        "kula status: which nodes are down; ask again when they are back, because a majority must answer at any level"
+    } else {
+        return problem;
+    };
+    Problem { hint: hint.into(), ..problem }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unknown_outcome_is_settled_by_a_serial_read() {
+        let hint = |is_write| with_serial_hint(crate::translate::silent(), is_write).hint;
+        assert!(hint(true).starts_with("read the key at the level serial"));
+        assert_ne!(hint(false), hint(true));
+    }
 }

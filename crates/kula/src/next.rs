@@ -80,6 +80,14 @@ impl<'a> Invocation<'a> {
         }
     }
 
+    fn is_conditional(&self) -> bool {
+        match self.command {
+            Some(Command::Put(put)) => put.if_absent || put.if_seen.is_some(),
+            Some(Command::Del(del)) => del.if_seen.is_some(),
+            _ => false,
+        }
+    }
+
     /// The options with which the next command reaches the same node as the same role; None if it needs none.
     fn at(&self) -> Option<String> {
         let Global { at, certs, user, .. } = self.global;
@@ -102,7 +110,8 @@ impl<'a> Invocation<'a> {
     /// A node's message with the names of headers replaced by options.
     pub fn in_options(&self, text: &str) -> String {
         let options = if self.keyed().is_some() { OPTIONS } else { &[] };
-        options.iter().fold(text.to_string(), |text, (header, option)| text.replace(header, option))
+        let text = if self.is_conditional() { text.replace("Kula-Context", "--if") } else { text.to_string() };
+        options.iter().fold(text, |text, (header, option)| text.replace(header, option))
     }
 }
 
@@ -169,6 +178,13 @@ fn of_problem(problem: &Value, asked: &Invocation<'_>) -> String {
         Some("K0106" | "K0107" | "K0108" | "K0109") => format!("{get}: its answer ends with the context to use"),
         Some("K0302" | "K0308") if matches!(asked.command, Some(Command::Get(_) | Command::History(_))) => {
             "kula status: which nodes are slow; then the same command again".into()
+        }
+        Some("K0302" | "K0308") if asked.is_conditional() => {
+            let level = if keyed.consistency == "local_serial" { "local_serial" } else { "serial" };
+            format!(
+                "{}: settles the write, and shows what stands there",
+                on_key("get", &[&keyed.key], &keyed.table, &["-c", level])
+            )
         }
         Some("K0302" | "K0308") => format!("{get}: what stands there now; then the command again, if it must be"),
         Some("K0304") => format!("{get}: all of them, and the command that merges them"),

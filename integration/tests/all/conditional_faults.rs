@@ -133,3 +133,15 @@ fn a_timeout_has_the_type_cas_and_names_the_level_that_was_missed() {
         matches!(error.kind(), Some(ErrorKind::WriteTimeout { replicas, write: WriteKind::Conditional { .. } }) if replicas.consistency == Consistency::All)
     });
 }
+
+#[test]
+fn errors_advise_a_serial_read_and_no_lower_level() {
+    let sandboxes = Sandboxes::new("conditional_advice", 2);
+    let mut cluster = Cluster::start(&sandboxes);
+    let stderr = |node: &Node, words: &[&str]| String::from_utf8(node.kula(words).stderr).unwrap();
+    assert!(stderr(cluster.node(1), &["put", "k", "v", "--if", "junk"]).contains("--if is not a context"));
+    cluster.kill(2);
+    cluster.wait_down(2);
+    let refused = stderr(cluster.node(1), &["put", "k", "v", "--if-absent", "-c", "one"]);
+    assert!(refused.contains("a majority must answer at any level"), "{refused}");
+}

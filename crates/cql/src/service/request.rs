@@ -390,7 +390,7 @@ impl Request {
 
     fn cluster_for_write(&self, options: &RequestOptions) -> Result<Cluster<'_>, ErrorMessage> {
         if serial_of(options.consistency).is_some() {
-            let rule = "are no consistency of a write; a write with IF takes them as its serial consistency";
+            let rule = "are no consistency of a write; use QUORUM, and with IF a driver's serial consistency";
             return Err(refused(Reason::rule("SERIAL and LOCAL_SERIAL", rule)));
         }
         self.cluster(options)

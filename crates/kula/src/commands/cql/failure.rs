@@ -2,7 +2,11 @@
 
 use super::{page::escaped, script::Statement};
 use crate::{client::Failure, exit::Verdict};
-use kula_cql::{client::ClientError, protocol::ErrorKind, syntax::Position};
+use kula_cql::{
+    client::ClientError,
+    protocol::{ErrorKind, WriteKind},
+    syntax::Position,
+};
 use kula_operator::codes::{self, Code};
 use unicode_width::UnicodeWidthStr;
 
@@ -65,6 +69,10 @@ impl CqlFailure {
                 let is_later = code == Some(&codes::STATEMENT_FEATURE);
                 let verdict = if is_later { Verdict::Usage } else { verdict(&error.kind) };
                 let next = match error.kind {
+                    _ if code.is_some_and(|code| code.code == "K0134") => Some("kula explain K0134"),
+                    ErrorKind::WriteTimeout { write: WriteKind::Conditional { .. }, .. } => {
+                        Some("the write may or may not have happened; a SELECT at CONSISTENCY SERIAL settles it")
+                    }
                     ErrorKind::WriteTimeout { .. } | ErrorKind::WriteFailure { .. } => Some(UNKNOWN),
                     _ => (verdict == Verdict::Unavailable).then_some("kula status: which nodes are slow or down"),
                 };
