@@ -42,6 +42,19 @@ pub struct BenchLoad {
     /// Open loop: requests a second, each timed from when it was due
     #[arg(long, value_name = "PER_SECOND")]
     pub rate: Option<f64>,
+    /// Rows as an application has them, written with a driver's timestamps; CQL only, with load, put, get and mixed
+    #[arg(long)]
+    pub shape: Option<LoadShape>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum LoadShape {
+    /// One blob of --value-bytes
+    Blob,
+    /// Ten columns, one of them a map
+    Row,
+    /// 200 partitions in descending time; a put appends a row, and a get reads the newest 100
+    Series,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

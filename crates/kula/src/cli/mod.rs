@@ -30,7 +30,7 @@ pub use cert::{CERTS, Cert, CertCommand, Holder, RotationStep};
 pub use cluster::{Cluster, ClusterCommand, DIRECTORY};
 pub use cql::Cql;
 pub use import::{Export, Import};
-pub use load::{BenchLoad, LoadOperation, LoadProtocol};
+pub use load::{BenchLoad, LoadOperation, LoadProtocol, LoadShape};
 pub use log::Log;
 pub use plan::Plan;
 pub use roles::{Grant, Role, RoleSettings};

@@ -44,6 +44,13 @@ impl<'a> Comparison<'a> {
         self.rows("load", Work { operation: Operation::Load, ..work });
     }
 
+    /// Creates the table of `work`, and writes each of its keys. Neither is measured.
+    pub fn fill(&mut self, work: Work) {
+        for operation in [Operation::Create, Operation::Load] {
+            self.at_each(|side| side.patient_turn(Work { operation, ..work }));
+        }
+    }
+
     /// Finds the peak of each side, and returns `work` as an open loop at half of it.
     pub fn open_loop(&mut self, work: Work) -> Work {
         self.at_each(|side| {

@@ -14,6 +14,8 @@ use clap::ValueEnum;
 pub enum Part {
     /// Values of 1 KiB, uniform keys, 64 connections, closed loop
     Basic,
+    /// A blob, a row of ten columns and a time series over CQL, with a driver's timestamps
+    Shapes,
     /// Keys by Zipf's law
     Zipf,
     /// 1 and 16 connections
@@ -56,6 +58,9 @@ impl Run<'_> {
             if SHARING.into_iter().any(|part| self.has(part)) {
                 self.requests(nodes);
             }
+            if self.has(Part::Shapes) {
+                self.shapes(nodes);
+            }
             if self.has(Part::Conditions) {
                 self.conditions(nodes);
             }
@@ -95,6 +100,7 @@ impl Run<'_> {
             is_zipf: false,
             is_open: false,
             event: None,
+            shape: None,
         }
     }
 
@@ -154,6 +160,28 @@ impl Run<'_> {
         rows(Part::Open, ", open loop", Work { is_open: true, ..basic });
         if self.has(Part::Scans) {
             comparison.rows("scan of 50, 16 connections", Work { connections: 16, ..self.work(Operation::Scan) });
+        }
+    }
+
+    fn shapes(&self, nodes: u32) {
+        let work =
+            Work { connections: 2 * nodes, pipeline: 64 / nodes, shape: Some("blob"), ..self.work(Operation::Put) };
+        // With named cores Kula has a request thread for each, as Cassandra has.
+        let limits = Limits { cpus: (nodes == 1).then(|| commas(allowed_cpus())), mebibytes: None };
+        let sides = self.contenders.iter().filter(|side| side.can_do(&work));
+        let sides = sides.map(|side| Contender { limits: limits.clone(), ..side.clone() }).collect();
+        let title =
+            format!("{} keys of each shape, {} requests under way", work.keys, work.connections * work.pipeline);
+        let mut comparison = Comparison::start(self, &title, table::REQUESTS, sides, nodes);
+        for (shape, put, get) in [
+            ("blob", "1 KiB, put", "1 KiB, get"),
+            ("row", "10 columns, put", "10 columns, get"),
+            ("series", "series, append", "series, newest 100"),
+        ] {
+            let work = Work { shape: Some(shape), ..work };
+            comparison.fill(work);
+            comparison.warm_rows(put, work);
+            comparison.warm_rows(get, Work { operation: Operation::Get, ..work });
         }
     }
 

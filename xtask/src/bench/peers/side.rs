@@ -21,6 +21,7 @@ use std::{
 
 /// The longest wait for servers: three of Cassandra need about a minute on two cores.
 const READY_MAX: Duration = Duration::from_secs(240);
+const SCHEMA_MAX: Duration = Duration::from_secs(30);
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// Keys of the warm-up, which comes before the load.
 const WARM_UP_KEYS: u64 = 1_000;
@@ -79,6 +80,8 @@ pub struct Work {
     pub is_open: bool,
     /// With an event the last node gets no connections, and its process is not counted.
     pub event: Option<Event>,
+    /// `--shape` of the generator.
+    pub shape: Option<&'static str>,
 }
 
 /// A side before it is started.
@@ -108,6 +111,7 @@ impl Contender {
         (work.pipeline == 1 || self.protocol != Protocol::Http)
             && (!matches!(work.operation, Operation::Scan | Operation::Conditional | Operation::Serial)
                 || self.protocol == Protocol::Cql)
+            && (work.shape.is_none() || self.protocol == Protocol::Cql)
             && (work.event != Some(Event::Repair) || self.is_kula())
     }
 
@@ -185,6 +189,17 @@ impl<'a> Side<'a> {
         Ok(())
     }
 
+    /// A turn that is not measured, repeated while a new table has not reached all servers.
+    pub fn patient_turn(&mut self, work: Work) -> anyhow::Result<()> {
+        let began = Instant::now();
+        while let Err(error) = self.turn(work, 0) {
+            self.check_running()?;
+            ensure!(began.elapsed() < SCHEMA_MAX, "{error:#}");
+            sleep(LOOK_EVERY);
+        }
+        Ok(())
+    }
+
     /// Runs the generator once. Returns its JSON with the further keys that the columns of a table name.
     pub fn turn(&mut self, work: Work, seed: u64) -> anyhow::Result<Value> {
         let reads_before = self.run.device_reads();
@@ -232,7 +247,7 @@ impl<'a> Side<'a> {
         );
         let mut generator = command(&self.run.generator, limits.cpus.as_deref(), None);
         generator.args(["bench", "load", &word(protocol), &word(operation)]).args(flags.split(' '));
-        generator.args(work.is_zipf.then_some("--zipf"));
+        generator.args(work.is_zipf.then_some("--zipf")).args(work.shape.map(|shape| format!("--shape={shape}")));
         Process::piped(generator.args(
             work.is_open.then(|| format!("--rate={:.0}", self.run.flags.rate.map_or(self.peak / 2.0, f64::from))),
         ))

@@ -6,16 +6,18 @@ use super::{
         load::{ANSWER_MAX, Head, make_table, refusal},
     },
     pipeline::{Answer, Pipeline},
+    shapes,
 };
-use crate::cli::{Global, LoadProtocol};
+use crate::cli::{Global, LoadProtocol, LoadShape};
 use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
+use kula_clock::{Clock, SystemClock};
 use kula_cql::{
     client::{Client, Config, Options, Statement},
     protocol::Consistency,
 };
 use kula_wire::verbs::client as binary;
-use std::{fmt::Display, io::Write};
+use std::{cell::Cell, fmt::Display, io::Write};
 
 const KEYSPACE: &str = "bench";
 const TABLE: &str = "lww";
@@ -63,10 +65,19 @@ pub struct Cql {
     scan: Statement,
     /// `None` if the server has no conditional writes.
     put_if: Option<Statement>,
+    shape: Option<LoadShape>,
+    clock: SystemClock,
+    /// The timestamp of the last write, which the next exceeds, as with a driver.
+    last_micros: Cell<i64>,
 }
 
 /// Creates the table unless it is there. Over CQL it fails until each of `nodes` can read from all replicas.
-pub async fn create_table(protocol: LoadProtocol, nodes: &[String], global: &Global) -> anyhow::Result<()> {
+pub async fn create_table(
+    protocol: LoadProtocol,
+    shape: Option<LoadShape>,
+    nodes: &[String],
+    global: &Global,
+) -> anyhow::Result<()> {
     let first = nodes.first().context("at least one node")?;
     match protocol {
         LoadProtocol::Http => {
@@ -75,9 +86,11 @@ pub async fn create_table(protocol: LoadProtocol, nodes: &[String], global: &Glo
         LoadProtocol::Cql => {
             let keyspace = format!("CREATE KEYSPACE IF NOT EXISTS kula_load WITH {}", replication(nodes.len()));
             let table = "CREATE TABLE IF NOT EXISTS kula_load.blobs (id blob PRIMARY KEY, payload blob)";
+            let shaped = shape.map(|shape| (first, shapes::statements(shape).create));
             let reads = nodes.iter().map(|node| (node, "SELECT id FROM kula_load.blobs WHERE id = 0x00"));
             let all = Options { consistency: Consistency::All, ..Options::default() };
-            for (node, statement) in [(first, keyspace.as_str()), (first, table)].into_iter().chain(reads) {
+            for (node, statement) in [(first, keyspace.as_str()), (first, table)].into_iter().chain(shaped).chain(reads)
+            {
                 Client::connect(node, Config::default()).await?.query(statement, &all).await?;
             }
         }
@@ -92,18 +105,25 @@ pub async fn create_table(protocol: LoadProtocol, nodes: &[String], global: &Glo
 
 impl Connection {
     /// `node` is `host:port`.
-    pub async fn open(protocol: LoadProtocol, node: &str) -> anyhow::Result<Self> {
+    pub async fn open(protocol: LoadProtocol, shape: Option<LoadShape>, node: &str) -> anyhow::Result<Self> {
         Ok(match protocol {
             LoadProtocol::Http => Connection::Http(Pipeline::open(node, write_http, read_http).await?),
             LoadProtocol::Binary => Connection::Binary(kula_client::Connection::open(node, &Default::default()).await?),
             LoadProtocol::Resp => Connection::Resp(Pipeline::open(node, write_resp, read_resp).await?),
             LoadProtocol::Cql => {
                 let client = Client::connect(node, Config::default()).await?;
-                let put = client.prepare("INSERT INTO kula_load.blobs (id, payload) VALUES (?, ?)").await?;
-                let get = client.prepare("SELECT payload FROM kula_load.blobs WHERE id = ?").await?;
+                let (put, get) = match shape.map(shapes::statements) {
+                    Some(statements) => (statements.put, statements.get),
+                    None => (
+                        "INSERT INTO kula_load.blobs (id, payload) VALUES (?, ?)",
+                        "SELECT payload FROM kula_load.blobs WHERE id = ?",
+                    ),
+                };
+                let (put, get) = (client.prepare(put).await?, client.prepare(get).await?);
                 let scan = client.prepare("SELECT * FROM kula_load.blobs WHERE token(id) >= ? LIMIT 50").await?;
                 let put_if = client.prepare("UPDATE kula_load.blobs SET payload = ? WHERE id = ? IF EXISTS").await.ok();
-                Connection::Cql(Box::new(Cql { client, put, get, scan, put_if }))
+                let (clock, last_micros) = (SystemClock::new(), Cell::new(0));
+                Connection::Cql(Box::new(Cql { client, put, get, scan, put_if, shape, clock, last_micros }))
             }
         })
     }
@@ -120,18 +140,25 @@ impl Connection {
 
 impl Cql {
     async fn ask(&self, request: &Request) -> anyhow::Result<Outcome> {
-        let (statement, bound) = match request {
-            Request::Put { key, value } => (&self.put, values(&[key_text(*key).as_bytes(), value])),
-            Request::Conditional { key, value } => (
+        let timestamp_micros = self.shape.map(|_| self.clock.wall().micros().max(self.last_micros.get() + 1));
+        self.last_micros.set(timestamp_micros.unwrap_or_default());
+        let (statement, bound) = match (request, self.shape.zip(timestamp_micros)) {
+            (Request::Put { key, value }, Some((shape, micros))) => {
+                (&self.put, shapes::put_values(shape, *key, value, micros))
+            }
+            (Request::Get { key }, Some((shape, _))) => (&self.get, shapes::get_values(shape, *key)),
+            (Request::Put { key, value }, None) => (&self.put, values(&[key_text(*key).as_bytes(), value])),
+            (Request::Conditional { key, value }, _) => (
                 self.put_if.as_ref().context("the server has no conditional writes")?,
                 values(&[value, key_text(*key).as_bytes()]),
             ),
-            Request::Get { key } | Request::Serial { key } => (&self.get, values(&[key_text(*key).as_bytes()])),
-            Request::Scan { token } => (&self.scan, values(&[&token.to_be_bytes()])),
+            (Request::Get { key } | Request::Serial { key }, _) => (&self.get, values(&[key_text(*key).as_bytes()])),
+            (Request::Scan { token }, _) => (&self.scan, values(&[&token.to_be_bytes()])),
         };
         let consistency =
             if matches!(request, Request::Serial { .. }) { Consistency::Serial } else { Consistency::Quorum };
-        Ok(match self.client.execute(statement, bound, &Options { consistency, ..Options::default() }).await {
+        let options = Options { consistency, timestamp_micros, ..Options::default() };
+        Ok(match self.client.execute(statement, bound, &options).await {
             Ok(page) if matches!(request, Request::Conditional { .. }) && page.texts()? != [["true"]] => {
                 Err("not applied".into())
             }
@@ -257,7 +284,7 @@ mod tests {
     async fn pipelined_requests_get_their_own_answers_until_the_connection_breaks() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let connection =
-            Connection::open(LoadProtocol::Resp, &listener.local_addr().unwrap().to_string()).await.unwrap();
+            Connection::open(LoadProtocol::Resp, None, &listener.local_addr().unwrap().to_string()).await.unwrap();
         let server = async {
             let (mut socket, _) = listener.accept().await.unwrap();
             let mut request = *b"*2\r\n$3\r\nGET\r\n$14\r\nkey-0000000000\r\n";

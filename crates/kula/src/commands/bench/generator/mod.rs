@@ -5,6 +5,7 @@
 
 mod connection;
 mod pipeline;
+mod shapes;
 mod zipf;
 
 use super::{
@@ -13,7 +14,7 @@ use super::{
     report::{Phase, count},
     schedule::{Schedule, Slot},
 };
-use crate::cli::{BenchLoad, Global, LoadOperation, LoadProtocol};
+use crate::cli::{BenchLoad, Global, LoadOperation, LoadProtocol, LoadShape};
 use anyhow::{Context, ensure};
 use bytes::Bytes;
 use connection::{Connection, Request};
@@ -63,7 +64,8 @@ pub fn run(wanted: &BenchLoad, global: &Global) -> anyhow::Result<()> {
     let mut figures = phase.json();
     let written_bytes =
         phase.node.map_or(0, |(before, after)| after.written_bytes.saturating_sub(before.written_bytes));
-    if written_bytes > 0 && generator.stored_bytes.get() > 0 {
+    let has_blobs = wanted.shape.is_none_or(|shape| shape == LoadShape::Blob);
+    if has_blobs && written_bytes > 0 && generator.stored_bytes.get() > 0 {
         figures["write_amplification"] = (count(written_bytes) / count(generator.stored_bytes.get())).into();
     }
     outln!("{figures}");
@@ -74,7 +76,7 @@ async fn measure(generator: &Rc<Generator>, wanted: &BenchLoad, global: &Global)
     let has_requests = !matches!(wanted.operation, LoadOperation::Create | LoadOperation::Idle);
     let mut tasks = Vec::new();
     for node in wanted.nodes.iter().cycle().take(if has_requests { wanted.connections } else { 0 }) {
-        let opened = Connection::open(wanted.protocol, node).await;
+        let opened = Connection::open(wanted.protocol, wanted.shape, node).await;
         let connection = Rc::new(opened.with_context(|| format!("no connection to {node}"))?);
         for _ in 0..wanted.pipeline {
             // Descriptors are opened before the clock runs: the kernel can take milliseconds to grow their table.
@@ -86,7 +88,7 @@ async fn measure(generator: &Rc<Generator>, wanted: &BenchLoad, global: &Global)
     let (nodes_before, client_before) = (accounts(&wanted.pids)?, usage(std::process::id())?);
     generator.schedule.reset(wanted.span, if is_load { wanted.keys } else { u64::MAX })?;
     match wanted.operation {
-        LoadOperation::Create => connection::create_table(wanted.protocol, &wanted.nodes, global).await?,
+        LoadOperation::Create => connection::create_table(wanted.protocol, wanted.shape, &wanted.nodes, global).await?,
         LoadOperation::Idle => tokio::time::sleep(wanted.span).await,
         LoadOperation::Load
         | LoadOperation::Put
@@ -130,6 +132,9 @@ impl Generator {
         ensure!(now().checked_add(wanted.span).is_some(), "--span is too long");
         ensure!(wanted.rate.is_none_or(|rate| rate >= 1.0), "--rate is at least 1");
         ensure!(protocol != LoadProtocol::Http || wanted.pipeline == 1, "http has no --pipeline");
+        let is_shaped = protocol == LoadProtocol::Cql
+            && !matches!(operation, LoadOperation::Scan | LoadOperation::Conditional | LoadOperation::Serial);
+        ensure!(wanted.shape.is_none() || is_shaped, "--shape needs cql, with load, put, get or mixed");
         Ok(Generator {
             operation,
             first_key,
@@ -243,7 +248,10 @@ mod tests {
 
     #[test]
     fn flags_out_of_bounds_are_refused() {
-        for flags in ["http get --pipeline 2", "cql get --connections 0", "cql get --rate 0", "cql get --rate NaN"] {
+        for flags in ["http get --pipeline 2", "cql get --connections 0", "cql get --rate 0", "cql get --rate NaN"]
+            .into_iter()
+            .chain(["http get --shape row", "cql scan --shape row"])
+        {
             assert!(requests(flags).is_err(), "{flags}");
         }
     }
