@@ -1,11 +1,12 @@
 //! The cell: register, floor and dots (L × F × C), which are joined separately, and the deltas of clients' operations.
 
-use crate::{Body, Context, Dots, Join, Live, Lww, OpId, Seen};
+use crate::{Body, Context, Dots, Join, Live, Lww, OpId, Seen, codec::compare_paths};
 use bytes::Bytes;
 use kula_types::{ColumnId, Dot, Key, Timestamp};
+use std::cmp::Ordering;
 
 /// The id of a cell within its row.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct CellId {
     pub column: ColumnId,
     /// Empty for a simple column, otherwise the element of a collection.
@@ -28,6 +29,20 @@ pub struct NewSibling {
     pub op_id: Option<OpId>,
     pub exp: Option<Timestamp>,
     pub body: Bytes,
+}
+
+impl Ord for CellId {
+    #[inline]
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.column.cmp(&other.column).then_with(|| compare_paths(&self.path, &other.path))
+    }
+}
+
+impl PartialOrd for CellId {
+    #[inline]
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
 }
 
 impl CellId {

@@ -26,6 +26,11 @@ impl Partition {
             statics.compact(lowest_clock, over_all);
         }
         self.statics = self.statics.take().filter(|statics| !statics.is_bottom());
+        if self.unhidden_rows(over_all).is_some_and(|rows| !is_stub_time(rows.first_end(), lowest_clock))
+            && !planted(Mutant::ExpiryIntoFloor)
+        {
+            return;
+        }
         let ranges: &RangeFloors = &self.ranges;
         self.rows.retain(|clustering, row| {
             row.compact(lowest_clock, over_all.max(ranges.at(clustering)));

@@ -6,11 +6,11 @@
 //! length prefix, so different normal forms give different streams. Only the hash leaves the process, and only nodes of
 //! the same protocol version compare hashes, so a new version may change the layout.
 
-use crate::{Cell, CellId, Dots, Lww, Partition, RangeFloors, Row, Slice};
+use crate::{Cell, CellId, Dots, Partition, RangeFloors, Row, Slice, codec::RowCursor};
 use kula_fault::{Mutant, planted};
 use kula_types::{ClusteringKey, ColumnId, Key, Timestamp};
 use std::fmt;
-use xxhash_rust::xxh3::Xxh3;
+use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
 /// Equal digests mean equal normal forms, except for a collision of 128-bit hashes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -49,7 +49,7 @@ enum Tag {
 impl Partition {
     /// The digest of `normal(table_floor)`.
     pub fn digest(&self, table_floor: Option<Key>) -> Digest {
-        let mut walk = Walk { hash: Xxh3::new(), position: Position::Nowhere };
+        let mut walk = Walk { hash: Hasher::default(), position: Position::Nowhere };
         if self.floor > table_floor {
             walk.floor(Tag::PartitionFloor, self.floor);
         }
@@ -60,8 +60,12 @@ impl Partition {
         }
         walk.position = Position::Nowhere;
         walk.ranges(&self.ranges, over_all);
+        if let Some(rows) = self.unhidden_rows(over_all) {
+            rows.cursors().for_each(|(clustering, row)| walk.plain_row(clustering, row));
+            return Digest(walk.hash.digest128());
+        }
         for (clustering, row) in self.rows.iter() {
-            walk.position = Position::Row(clustering);
+            walk.position = Position::Row(clustering.as_bytes());
             walk.row(row, self.floor_over(clustering, over_all));
         }
         Digest(walk.hash.digest128())
@@ -97,8 +101,19 @@ impl RowDigests {
         let over_all = part.floor_over_all(self.table_floor);
         let mut digests = self.steps(&part.ranges, slice, over_all);
         let has_steps = !digests.is_empty();
+        if let Some(rows) = part.unhidden_rows(over_all).filter(|_| part.ranges.is_empty() && !has_steps) {
+            let range = rows.range_of(slice);
+            let digest = |((clustering, row), (_, bytes))| {
+                let mut walk = Walk { hash: Hasher::default(), position: Position::Nowhere };
+                walk.plain_row(clustering, row);
+                walk.optional_key(None);
+                let position = ClusteringKey(rows.bytes().slice_ref(clustering));
+                RowDigest { position, digest: Digest(walk.hash.digest128()), bytes }
+            };
+            return rows.cursors().zip(rows.sizes()).skip(range.start).take(range.len()).map(digest).collect();
+        }
         for (clustering, row) in part.rows.iter().filter(|(clustering, _)| slice.contains(clustering)) {
-            let mut walk = Walk { hash: Xxh3::new(), position: Position::Row(clustering) };
+            let mut walk = Walk { hash: Hasher::default(), position: Position::Row(clustering.as_bytes()) };
             let enclosing = part.floor_over(clustering, over_all);
             walk.row(row, enclosing);
             if matches!(walk.position, Position::Nowhere) {
@@ -123,7 +138,7 @@ impl RowDigests {
         for (position, floor) in steps.filter(|(position, _)| slice.contains(position)) {
             let floor = floor.filter(|floor| Some(*floor) > over_all);
             if floor != self.range_floor {
-                let mut walk = Walk { hash: Xxh3::new(), position: Position::Nowhere };
+                let mut walk = Walk { hash: Hasher::default(), position: Position::Nowhere };
                 walk.tag(Tag::RangeStart);
                 walk.bytes(&position.0);
                 walk.optional_key(self.range_floor);
@@ -153,15 +168,73 @@ impl Partition {
 enum Position<'a> {
     Nowhere,
     Statics,
-    Row(&'a ClusteringKey),
+    Row(&'a [u8]),
 }
 
 struct Walk<'a> {
-    hash: Xxh3,
+    hash: Hasher,
     position: Position<'a>,
 }
 
-impl Walk<'_> {
+/// XXH3 of a stream. Most streams are short, and hashing them at once is much faster than in small pieces.
+struct Hasher {
+    buffer: [u8; 1_024],
+    len: usize,
+    earlier: Option<Box<Xxh3>>,
+}
+
+impl Default for Hasher {
+    fn default() -> Self {
+        Hasher { buffer: [0; _], len: 0, earlier: None }
+    }
+}
+
+impl Hasher {
+    #[inline]
+    fn update(&mut self, bytes: &[u8]) {
+        match self.buffer.get_mut(self.len..self.len + bytes.len()) {
+            Some(room) => {
+                room.copy_from_slice(bytes);
+                self.len += bytes.len();
+            }
+            None => self.spill().update(bytes),
+        }
+    }
+
+    fn spill(&mut self) -> &mut Xxh3 {
+        let earlier = self.earlier.get_or_insert_default();
+        earlier.update(&self.buffer[..std::mem::take(&mut self.len)]);
+        earlier
+    }
+
+    fn digest128(&mut self) -> u128 {
+        if self.earlier.is_some() { self.spill().digest128() } else { xxh3_128(&self.buffer[..self.len]) }
+    }
+}
+
+impl<'a> Walk<'a> {
+    /// As `row`, for a row of which nothing is hidden.
+    fn plain_row(&mut self, clustering: &'a [u8], row: RowCursor<'_>) {
+        self.position = Position::Row(clustering);
+        self.floor(Tag::RowFloor, row.floor);
+        if let Some(marker) = row.marker {
+            self.value(Tag::Marker, marker.key, marker.exp);
+        }
+        for (column, floor) in row.collections() {
+            self.floor(Tag::Collection, Some(floor));
+            self.column(column);
+        }
+        for cell in row {
+            self.tag(Tag::Cell);
+            self.column(cell.column);
+            self.bytes(cell.path);
+            if let Some(value) = cell.value {
+                self.value(Tag::Value, value.key, value.exp);
+            }
+            self.floor(Tag::CellFloor, cell.floor);
+        }
+    }
+
     fn ranges(&mut self, ranges: &RangeFloors, enclosing: Option<Key>) {
         let mut last = None;
         for (start, floor) in ranges.iter() {
@@ -183,7 +256,7 @@ impl Walk<'_> {
         }
         let here = row.floor_here(enclosing);
         if let Some(marker) = row.marker.as_ref().filter(|marker| Some(marker.key) > here) {
-            self.value(Tag::Marker, marker);
+            self.value(Tag::Marker, marker.key, marker.exp);
         }
         for (column, floor) in row.collections.iter().filter(|(_, floor)| Some(**floor) > here) {
             self.floor(Tag::Collection, Some(*floor));
@@ -209,7 +282,7 @@ impl Walk<'_> {
         self.column(id.column);
         self.bytes(&id.path);
         if let Some(value) = value {
-            self.value(Tag::Value, value);
+            self.value(Tag::Value, value.key, value.exp);
         }
         if own_floor.is_some() {
             self.floor(Tag::CellFloor, own_floor);
@@ -236,10 +309,10 @@ impl Walk<'_> {
         }
     }
 
-    fn value(&mut self, tag: Tag, value: &Lww) {
+    fn value(&mut self, tag: Tag, key: Key, exp: Option<Timestamp>) {
         self.tag(tag);
-        self.key(value.key);
-        self.expiry(value.exp);
+        self.key(key);
+        self.expiry(exp);
     }
 
     fn floor(&mut self, tag: Tag, floor: Option<Key>) {
@@ -259,7 +332,7 @@ impl Walk<'_> {
             Position::Statics => self.hash.update(&[Tag::Statics as u8]),
             Position::Row(clustering) => {
                 self.hash.update(&[Tag::Row as u8]);
-                self.bytes(&clustering.0);
+                self.bytes(clustering);
             }
         }
         self.hash.update(&[tag as u8]);

@@ -97,8 +97,18 @@ impl Partition {
         for (_, floor) in self.ranges.iter() {
             extent.floor(floor);
         }
-        for row in self.rows.values() {
+        for (_, row) in self.rows.unless_encoded() {
             extent.row(row);
+        }
+        if let Some(rows) = self.rows.encoded() {
+            // The parts of a row mostly have the same timestamp and expiry.
+            let mut last = None;
+            rows.for_each_part(|part| {
+                let (ts, exp) = (part.key.ts(), part.value.and_then(|value| value.exp));
+                if last.replace((ts, exp)) != Some((ts, exp)) {
+                    extent.value(ts, exp);
+                }
+            });
         }
         extent
     }

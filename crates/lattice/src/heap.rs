@@ -17,15 +17,14 @@ const SLICE_OVERHEAD_BYTES: usize = 96;
 const _: () = assert!(size_of::<Cell>() <= 120 && size_of::<Row>() <= 160 && size_of::<Partition>() <= 96);
 
 impl Partition {
-    /// Bytes on the heap, without `size_of::<Partition>()`.
+    /// Bytes on the heap, without `size_of::<Partition>()`. Encoded rows count as if they were decoded, which may happen any time.
     pub fn heap_bytes(&self) -> usize {
         let statics = self.statics.as_ref().map_or(0, |row| size_of::<Row>() + row.heap_bytes());
         let (step_capacity, steps) = self.ranges.heap_parts();
         let ranges =
             step_capacity * size_of::<crate::ranges::Step>() + steps.iter().map(|s| s.start.len()).sum::<usize>();
         let rows = self.rows.capacity() * size_of::<(ClusteringKey, Row)>();
-        let inside = self.rows.iter().map(|(clustering, row)| clustering.0.len() + row.heap_bytes());
-        statics + ranges + rows + inside.sum::<usize>()
+        statics + ranges + rows + self.rows.page_bytes()
     }
 }
 
@@ -63,5 +62,9 @@ impl Lww {
 }
 
 fn body_bytes(body: &Body) -> usize {
-    body.bytes().map(Bytes::len).filter(|len| *len > 0).map_or(0, |len| len + SLICE_OVERHEAD_BYTES)
+    value_heap_bytes(body.bytes().map_or(0, Bytes::len))
+}
+
+pub(crate) const fn value_heap_bytes(len: usize) -> usize {
+    if len == 0 { 0 } else { len + SLICE_OVERHEAD_BYTES }
 }

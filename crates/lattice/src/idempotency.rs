@@ -10,7 +10,7 @@
 //! no value.
 
 use crate::{
-    Body, Cell, CellId, Lww, Mutation, OpId, Partition, Row, Slice, SortedMap,
+    Body, Cell, CellId, EncodedRows, Lww, Mutation, OpId, Partition, Row, Slice, SortedMap,
     codec::encode_partition,
     limits::{OPERATION_KEPT, RECORD_BYTES_MAX, REQUEST_KEPT},
 };
@@ -141,7 +141,9 @@ impl Mutation {
             return None;
         }
         let mut rows = SortedMap::new();
-        for row in self.delta.rows.values().chain(self.delta.statics.as_deref()) {
+        let has_operations = self.delta.rows.encoded().is_none_or(EncodedRows::may_have_marker_bodies);
+        let regular = has_operations.then(|| self.delta.rows.values());
+        for row in regular.into_iter().flatten().chain(self.delta.statics.as_deref()) {
             let marker = row.marker.iter().filter_map(|marker| Some((op_id_of(marker)?, marker.key, 0, marker.exp)));
             let siblings = row.cells.values().flat_map(|cell| &cell.dots).flat_map(|dots| dots.live.iter());
             let siblings = siblings.filter_map(|(dot, live)| Some((live.op_id?, live.key(*dot), live.prev, live.exp)));
@@ -158,7 +160,7 @@ impl Mutation {
 
     /// The op-ids of the siblings that the mutation brings.
     pub fn sibling_operations(&self) -> impl Iterator<Item = OpId> {
-        let cells = self.delta.rows.values().flat_map(|row| row.cells.values());
+        let cells = self.delta.rows.unless_encoded().iter().flat_map(|(_, row)| row.cells.values());
         cells.filter_map(|cell| cell.dots.as_ref()).flat_map(|dots| dots.live.values()).filter_map(|live| live.op_id)
     }
 

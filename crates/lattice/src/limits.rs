@@ -32,3 +32,9 @@ pub(crate) const GROUP_BY_SCAN_MAX: usize = 16;
 pub(crate) const STEP_BYTES_MAX: usize = KEY_BYTES_MAX + 1;
 
 const _: () = assert!(CONTEXT_BYTES_MAX < MUTATION_BYTES_MAX);
+
+/// Largest row that stays encoded. Such rows are copied, while the values of larger ones are shared with their buffer.
+pub const ENCODED_ROW_BYTES_MAX: usize = 16 << 10;
+
+/// Bytes of the encoded rows of one partition, whose offsets have 32 bits.
+pub const ENCODED_ROWS_BYTES_MAX: usize = 1 << 30;

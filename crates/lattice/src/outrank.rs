@@ -11,6 +11,9 @@ impl Partition {
     /// none of them. The floor of a causal write is left out, because it has the timestamp of the value that the write
     /// saw.
     pub fn date(&self) -> Option<Timestamp> {
+        if self.rows.encoded().is_some() && self.statics.is_none() {
+            return self.extent().lowest;
+        }
         let rows = self.rows.values().chain(self.statics.as_deref()).filter_map(date_of_row);
         let ranges = self.ranges.iter().filter_map(|(_, floor)| floor);
         rows.chain(self.floor).chain(ranges).min().map(Key::ts)
@@ -22,8 +25,8 @@ impl Partition {
         if self.floor.is_some() {
             return Slice::all();
         }
-        let first = self.rows.keys().next().map(|first| Bound::Included(first.clone()));
-        let last = self.rows.keys().next_back().map(|last| Bound::Included(last.clone()));
+        let first = self.rows.key_at(0).map(Bound::Included);
+        let last = self.rows.last_key().map(Bound::Included);
         let rows = first.zip(last).map(|(from, to)| Slice { from, to });
         rows.into_iter().chain(self.ranges.span()).reduce(|one, other| one.hull(&other)).unwrap_or_else(Slice::void)
     }

@@ -28,21 +28,26 @@ impl SliceLimit {
     pub fn covered<'a>(
         &self,
         slice: &Slice,
-        mut rows: impl DoubleEndedIterator<Item = (&'a ClusteringKey, &'a Row)>,
+        rows: impl DoubleEndedIterator<Item = (&'a ClusteringKey, &'a Row)>,
     ) -> Slice {
+        self.covered_by(slice, rows.map(|(key, row)| (key.as_bytes(), SliceLimit::bytes_of(key, row))))
+    }
+
+    /// As `covered`, by the clustering key and `bytes_of` each row.
+    pub fn covered_by<'a>(&self, slice: &Slice, mut rows: impl DoubleEndedIterator<Item = (&'a [u8], usize)>) -> Slice {
         let mut covers = slice.clone();
         if *self == SliceLimit::NONE {
             return covers;
         }
         let in_reading_order = iter::from_fn(|| if self.is_reverse { rows.next_back() } else { rows.next() });
         let (mut last, mut bytes) = (None, 0_usize);
-        for (count, (clustering, row)) in in_reading_order.enumerate() {
-            bytes = bytes.saturating_add(SliceLimit::bytes_of(clustering, row));
+        for (count, (clustering, row_bytes)) in in_reading_order.enumerate() {
+            bytes = bytes.saturating_add(row_bytes);
             if let Some(last) = last
                 && (count >= self.rows || bytes > self.bytes)
             {
                 let end = if self.is_reverse { &mut covers.from } else { &mut covers.to };
-                *end = Bound::Included(ClusteringKey::clone(last));
+                *end = Bound::Included(ClusteringKey::copy_from(last));
                 break;
             }
             last = Some(clustering);
@@ -76,8 +81,11 @@ impl SlicePage {
 
     /// Leaves out the rows beyond the limit: the sources of a page may each have had as many.
     pub fn trim(&mut self, limit: SliceLimit) {
-        let rows = self.partition.rows.iter();
-        let covers = limit.covered(&self.covers, rows);
+        let rows = &self.partition.rows;
+        if limit == SliceLimit::NONE || (rows.len() <= limit.rows && rows.page_bytes() <= limit.bytes) {
+            return;
+        }
+        let covers = limit.covered_by(&self.covers, rows.sizes());
         if covers != self.covers {
             self.partition = std::mem::take(&mut self.partition).clip(&covers);
             self.covers = covers;

@@ -28,6 +28,9 @@ impl Partition {
     /// Makes an outline. Siblings keep their bodies, in dot order, as long as these fit `bytes_max` together with the
     /// values of the registers, which always stay.
     pub fn outline(&mut self, bytes_max: usize) {
+        if self.rows_with_dots().all(|row| row.cells.values().all(|cell| cell.dots.is_none())) {
+            return;
+        }
         let value = |lww: &Lww| lww.body.len();
         let of_row = |row: &Row| {
             row.marker.iter().map(value).sum::<usize>()

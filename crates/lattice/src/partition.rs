@@ -1,6 +1,8 @@
 //! A partition: rows in clustering order, the static row, range floors and the partition's floor.
 
-use crate::{Body, Cell, CellId, Context, Dots, Join, RangeFloors, Row, Slice, SortedMap, entry::EntryCell};
+use crate::{
+    Body, Cell, CellId, Context, Dots, EncodedRows, Join, RangeFloors, Row, Slice, SortedMap, entry::EntryCell,
+};
 use kula_fault::{Mutant, planted};
 use kula_types::{ClusteringKey, ColumnId, Dot, Key};
 use std::ops::Bound;
@@ -58,7 +60,10 @@ impl Partition {
         if dropped.is_empty() {
             return;
         }
-        for row in self.statics.as_deref_mut().into_iter().chain(self.rows.iter_mut().map(|(_, row)| row)) {
+        let is_dropped = |column| dropped.binary_search(&column).is_ok();
+        let has_dropped = !self.rows.are_encoded_without(|part| part.slot.column().is_some_and(is_dropped));
+        let rows = has_dropped.then(|| self.rows.iter_mut().map(|(_, row)| row));
+        for row in self.statics.as_deref_mut().into_iter().chain(rows.into_iter().flatten()) {
             row.cells.retain(|id, _| dropped.binary_search(&id.column).is_err());
             row.collections.retain(|column, _| dropped.binary_search(column).is_err());
         }
@@ -70,9 +75,14 @@ impl Partition {
         self.row(clustering)?.cells.get(id)?.dots.as_deref()
     }
 
+    /// The static row and the rows, but for some that have no dots.
+    pub fn rows_with_dots(&self) -> impl Iterator<Item = &Row> {
+        self.statics.as_deref().into_iter().chain(self.rows.unless_encoded().iter().map(|(_, row)| row))
+    }
+
     /// Whether some cell holds entries: the partition is of a counter, a set or another type that merges.
     pub fn has_entries(&self) -> bool {
-        let mut cells = self.statics.as_deref().into_iter().chain(self.rows.values()).flat_map(|row| row.cells.iter());
+        let mut cells = self.rows_with_dots().flat_map(|row| row.cells.iter());
         cells.any(|(id, cell)| cell.dots.is_some() && EntryCell::of(id).is_some())
     }
 
@@ -103,7 +113,7 @@ impl Partition {
                 self.floor = None;
             }
             self.ranges = self.ranges.clip(slice);
-            self.rows.retain(|clustering, _| slice.contains(clustering));
+            self.rows.clip(slice);
         }
         self
     }
@@ -112,7 +122,7 @@ impl Partition {
     /// floor stay.
     #[must_use]
     pub fn split_off(&mut self, at: &ClusteringKey) -> Self {
-        let rows = self.rows.split_off(at);
+        let rows = self.rows.split_at(at);
         let ranges = self.ranges.within(&Slice { from: Bound::Included(at.clone()), to: Bound::Unbounded });
         self.ranges = self.ranges.within(&Slice { from: Bound::Unbounded, to: Bound::Excluded(at.clone()) });
         Partition { rows, ranges, ..Partition::default() }
@@ -130,10 +140,18 @@ impl Partition {
             statics.prune();
         }
         self.statics = self.statics.take().filter(|statics| !statics.is_bottom());
-        self.rows.retain(|_, row| {
-            row.prune();
-            !row.is_bottom()
-        });
+        if self.rows.encoded().is_none() {
+            self.rows.retain(|_, row| {
+                row.prune();
+                !row.is_bottom()
+            });
+        }
+    }
+
+    /// The rows, if they are encoded and no floor of the table, the partition or a range hides a part of them.
+    pub(crate) fn unhidden_rows(&self, over_all: Option<Key>) -> Option<&EncodedRows> {
+        let highest = || self.ranges.iter().map(|(_, floor)| floor).fold(over_all, Option::max);
+        self.rows.encoded().filter(|rows| rows.is_above(highest()))
     }
 
     /// The highest floor that encloses all rows.

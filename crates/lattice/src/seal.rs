@@ -4,7 +4,8 @@
 //! below the horizon once all its dots are. Until then a write that has not reached all owners may have replaced any of them.
 
 use crate::{
-    Body, Cell, Context, Dots, Lww, Partition, Row, Seen, compact::is_stub_time, entry::EntryCell, tally::is_retry,
+    Body, Cell, Context, Dots, Lww, Partition, Row, RowPart, Seen, compact::is_stub_time, entry::EntryCell,
+    tally::is_retry,
 };
 use kula_types::{Actor, Dot, Horizon, Key, Timestamp};
 
@@ -21,14 +22,18 @@ impl Partition {
     /// Whether some part could be hidden by a tombstone below `horizon`, or is one.
     pub fn reaches_below(&self, horizon: Horizon) -> bool {
         let mut floors = self.floor.into_iter().chain(self.ranges.iter().filter_map(|(_, floor)| floor));
-        let mut rows = self.statics.as_deref().into_iter().chain(self.rows.values());
-        floors.any(|floor| is_below(floor, horizon)) || rows.any(|row| row.reaches_below(horizon))
+        floors.any(|floor| is_below(floor, horizon))
+            || self.rows_with_dots().any(|row| row.reaches_below(horizon))
+            || self.rows.encoded().is_some_and(|rows| rows.any_part(|part| is_below(part.key, horizon)))
     }
 
     /// Whether some later seal may purge a part: a floor, a value with a lifetime, or a dead dot.
     pub fn may_be_purged(&self) -> bool {
-        let mut rows = self.statics.as_deref().into_iter().chain(self.rows.values());
-        self.floor.is_some() || self.ranges.iter().any(|(_, floor)| floor.is_some()) || rows.any(Row::may_be_purged)
+        let is_garbage = |part: &RowPart| part.value.is_none_or(|value| value.exp.is_some());
+        self.floor.is_some()
+            || self.ranges.iter().any(|(_, floor)| floor.is_some())
+            || self.rows_with_dots().any(Row::may_be_purged)
+            || self.rows.encoded().is_some_and(|rows| rows.may_have_garbage() && rows.any_part(is_garbage))
     }
 
     /// Drops the floors, expired values and dead dots below `sealed`, with all that they hide.
@@ -40,7 +45,12 @@ impl Partition {
         self.floor.take_if(|floor| is_below(*floor, sealed));
         self.ranges = std::mem::take(&mut self.ranges).filter(|floor| !is_below(floor, sealed));
         self.statics.iter_mut().for_each(|row| row.purge(sealed));
-        self.rows.iter_mut().for_each(|(_, row)| row.purge(sealed));
+        let is_purged = |part: &RowPart| {
+            is_below(part.key, sealed) && part.value.is_none_or(|value| has_expired(value.exp, sealed))
+        };
+        if self.rows.encoded().is_none_or(|rows| rows.may_have_garbage() && rows.any_part(is_purged)) {
+            self.rows.iter_mut().for_each(|(_, row)| row.purge(sealed));
+        }
         self.prune();
     }
 

@@ -1,13 +1,55 @@
 //! A map in a sorted vector, for few entries: compact, fast to iterate, and merged in one pass. Inserting in the middle
 //! moves all later entries, so the memtable keeps wide partitions in trees.
+//!
+//! A map of rows may hold them encoded, and decodes them when it is first asked for an entry.
 
-use crate::{Join, limits::INSERT_ONE_BY_ONE_MAX};
-use std::{cmp::Ordering, mem, ops::Bound};
+use crate::{EncodedRows, Join, Row, limits::INSERT_ONE_BY_ONE_MAX};
+use kula_types::ClusteringKey;
+use std::{cmp::Ordering, fmt, mem, ops::Bound, sync::OnceLock};
 
 /// Invariant: keys strictly ascend.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone)]
 pub struct SortedMap<K, V> {
-    entries: Vec<(K, V)>,
+    form: Form<K, V>,
+}
+
+#[derive(Clone)]
+enum Form<K, V> {
+    Decoded(Vec<(K, V)>),
+    Encoded(Box<Lazy<K, V>>),
+}
+
+#[derive(Clone)]
+struct Lazy<K, V> {
+    rows: EncodedRows,
+    decoded: OnceLock<Vec<(K, V)>>,
+    decode: fn(&EncodedRows) -> Vec<(K, V)>,
+}
+
+impl From<EncodedRows> for SortedMap<ClusteringKey, Row> {
+    fn from(rows: EncodedRows) -> Self {
+        SortedMap {
+            form: Form::Encoded(Box::new(Lazy { rows, decoded: OnceLock::new(), decode: EncodedRows::decode })),
+        }
+    }
+}
+
+impl<K: PartialEq, V: PartialEq> PartialEq for SortedMap<K, V> {
+    fn eq(&self, other: &Self) -> bool {
+        match self.encoded().zip(other.encoded()) {
+            // Every row has exactly one encoding.
+            Some((mine, theirs)) => mine.bytes() == theirs.bytes(),
+            None => self.len() == other.len() && self.as_slice() == other.as_slice(),
+        }
+    }
+}
+
+impl<K: Eq, V: Eq> Eq for SortedMap<K, V> {}
+
+impl<K: fmt::Debug, V: fmt::Debug> fmt::Debug for SortedMap<K, V> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SortedMap").field("entries", &self.as_slice()).finish()
+    }
 }
 
 impl<K, V> Default for SortedMap<K, V> {
@@ -18,70 +60,105 @@ impl<K, V> Default for SortedMap<K, V> {
 
 impl<K, V> SortedMap<K, V> {
     pub const fn new() -> Self {
-        SortedMap { entries: Vec::new() }
+        SortedMap { form: Form::Decoded(Vec::new()) }
+    }
+
+    const fn of(entries: Vec<(K, V)>) -> Self {
+        SortedMap { form: Form::Decoded(entries) }
+    }
+
+    pub fn encoded(&self) -> Option<&EncodedRows> {
+        match &self.form {
+            Form::Decoded(_) => None,
+            Form::Encoded(lazy) => Some(&lazy.rows),
+        }
+    }
+
+    /// The entries, or none if they are encoded. For callers that look for dots, which encoded rows lack.
+    pub fn unless_encoded(&self) -> &[(K, V)] {
+        match &self.form {
+            Form::Decoded(entries) => entries,
+            Form::Encoded(_) => &[],
+        }
+    }
+
+    fn entries_mut(&mut self) -> &mut Vec<(K, V)> {
+        if let Form::Encoded(lazy) = &mut self.form {
+            self.form = Form::Decoded(lazy.decoded.take().unwrap_or_else(|| (lazy.decode)(&lazy.rows)));
+        }
+        match &mut self.form {
+            Form::Decoded(entries) => entries,
+            Form::Encoded(_) => unreachable!("the rows were just decoded"),
+        }
     }
 
     /// A map of one entry, allocated exactly.
     pub fn one(key: K, value: V) -> Self {
-        SortedMap { entries: vec![(key, value)] }
+        SortedMap::of(vec![(key, value)])
     }
 
     pub fn len(&self) -> usize {
-        self.entries.len()
+        self.encoded().map_or(self.unless_encoded().len(), EncodedRows::len)
     }
 
     pub fn is_empty(&self) -> bool {
-        self.entries.is_empty()
+        self.len() == 0
     }
 
     /// Entries the vector holds room for.
     pub fn capacity(&self) -> usize {
-        self.entries.capacity()
+        match &self.form {
+            Form::Decoded(entries) => entries.capacity(),
+            Form::Encoded(lazy) => lazy.rows.len(),
+        }
     }
 
     pub fn as_slice(&self) -> &[(K, V)] {
-        &self.entries
+        match &self.form {
+            Form::Decoded(entries) => entries,
+            Form::Encoded(lazy) => lazy.decoded.get_or_init(|| (lazy.decode)(&lazy.rows)),
+        }
     }
 
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = (&K, &V)> + ExactSizeIterator {
-        self.entries.iter().map(|(key, value)| (key, value))
+        self.as_slice().iter().map(|(key, value)| (key, value))
     }
 
     pub fn iter_mut(&mut self) -> impl DoubleEndedIterator<Item = (&K, &mut V)> + ExactSizeIterator {
-        self.entries.iter_mut().map(|(key, value)| (&*key, value))
+        self.entries_mut().iter_mut().map(|(key, value)| (&*key, value))
     }
 
     pub fn keys(&self) -> impl DoubleEndedIterator<Item = &K> + ExactSizeIterator {
-        self.entries.iter().map(|(key, _)| key)
+        self.as_slice().iter().map(|(key, _)| key)
     }
 
     pub fn values(&self) -> impl DoubleEndedIterator<Item = &V> + ExactSizeIterator {
-        self.entries.iter().map(|(_, value)| value)
+        self.as_slice().iter().map(|(_, value)| value)
     }
 
     /// Keeps the entries for which `keep` returns true. `keep` may change the values.
     pub fn retain(&mut self, mut keep: impl FnMut(&K, &mut V) -> bool) {
-        self.entries.retain_mut(|(key, value)| keep(key, value));
+        self.entries_mut().retain_mut(|(key, value)| keep(key, value));
     }
 }
 
 impl<K: Ord, V> SortedMap<K, V> {
     /// Returns None if the keys do not strictly ascend.
     pub fn from_sorted(entries: Vec<(K, V)>) -> Option<Self> {
-        entries.is_sorted_by(|(left, _), (right, _)| left < right).then_some(SortedMap { entries })
+        entries.is_sorted_by(|(left, _), (right, _)| left < right).then_some(SortedMap::of(entries))
     }
 
     fn find(&self, key: &K) -> Result<usize, usize> {
-        self.entries.binary_search_by(|(mine, _)| mine.cmp(key))
+        self.as_slice().binary_search_by(|(mine, _)| mine.cmp(key))
     }
 
     pub fn get(&self, key: &K) -> Option<&V> {
-        self.find(key).ok().and_then(|at| self.entries.get(at)).map(|(_, value)| value)
+        self.find(key).ok().and_then(|at| self.as_slice().get(at)).map(|(_, value)| value)
     }
 
     pub fn get_mut(&mut self, key: &K) -> Option<&mut V> {
         let at = self.find(key).ok()?;
-        self.entries.get_mut(at).map(|(_, value)| value)
+        self.entries_mut().get_mut(at).map(|(_, value)| value)
     }
 
     pub fn contains(&self, key: &K) -> bool {
@@ -96,7 +173,7 @@ impl<K: Ord, V> SortedMap<K, V> {
     }
 
     pub fn remove(&mut self, key: &K) -> Option<V> {
-        self.find(key).ok().map(|at| self.entries.remove(at).1)
+        self.find(key).ok().map(|at| self.entries_mut().remove(at).1)
     }
 
     /// The value at `key`, which is first set to the default if it is missing.
@@ -111,30 +188,30 @@ impl<K: Ord, V> SortedMap<K, V> {
                 at
             }
         };
-        &mut self.entries[at].1
+        &mut self.entries_mut()[at].1
     }
 
     /// Removes the entries from `key` on and returns them.
     #[must_use]
     pub fn split_off(&mut self, key: &K) -> Self {
-        let at = self.entries.partition_point(|(here, _)| here < key);
+        let at = self.as_slice().partition_point(|(here, _)| here < key);
         // A merge splits the waiting rows of each input again and again before the first one, which needs no copy.
-        SortedMap { entries: if at == 0 { mem::take(&mut self.entries) } else { self.entries.split_off(at) } }
+        if at == 0 { mem::take(self) } else { SortedMap::of(self.entries_mut().split_off(at)) }
     }
 
     /// The entries between two bounds.
     pub fn range(&self, from: Bound<&K>, to: Bound<&K>) -> &[(K, V)] {
         let start = match from {
             Bound::Unbounded => 0,
-            Bound::Included(key) => self.entries.partition_point(|(mine, _)| mine < key),
-            Bound::Excluded(key) => self.entries.partition_point(|(mine, _)| mine <= key),
+            Bound::Included(key) => self.as_slice().partition_point(|(mine, _)| mine < key),
+            Bound::Excluded(key) => self.as_slice().partition_point(|(mine, _)| mine <= key),
         };
         let end = match to {
-            Bound::Unbounded => self.entries.len(),
-            Bound::Included(key) => self.entries.partition_point(|(mine, _)| mine <= key),
-            Bound::Excluded(key) => self.entries.partition_point(|(mine, _)| mine < key),
+            Bound::Unbounded => self.len(),
+            Bound::Included(key) => self.as_slice().partition_point(|(mine, _)| mine <= key),
+            Bound::Excluded(key) => self.as_slice().partition_point(|(mine, _)| mine < key),
         };
-        self.entries.get(start..end).unwrap_or_default()
+        self.as_slice().get(start..end).unwrap_or_default()
     }
 
     /// Takes over the entries of `other`. If both maps have a key, `merge` combines the values.
@@ -142,25 +219,25 @@ impl<K: Ord, V> SortedMap<K, V> {
     /// The key of `other` is kept where two are equal. Keys are slices of the message they arrived in, so the older
     /// message can be freed together with its last value.
     pub fn merge_with(&mut self, other: Self, mut merge: impl FnMut(&mut V, V)) {
-        if self.entries.is_empty() {
-            self.entries = other.entries;
+        if self.is_empty() {
+            *self = other;
         } else if other.len() <= INSERT_ONE_BY_ONE_MAX {
-            for (key, value) in other.entries {
+            for (key, value) in other {
                 self.merge_one(key, value, &mut merge);
             }
         } else {
             self.merge_pass(other, &mut merge);
         }
-        debug_assert!(self.entries.is_sorted_by(|(left, _), (right, _)| left < right));
+        debug_assert!(self.unless_encoded().is_sorted_by(|(left, _), (right, _)| left < right));
     }
 
     fn merge_one(&mut self, key: K, value: V, merge: &mut impl FnMut(&mut V, V)) {
-        if self.entries.last().is_some_and(|(last, _)| *last < key) {
-            return self.insert_at(self.entries.len(), key, value);
+        if self.as_slice().last().is_some_and(|(last, _)| *last < key) {
+            return self.insert_at(self.len(), key, value);
         }
         match self.find(&key) {
             Ok(at) => {
-                let entry = &mut self.entries[at];
+                let entry = &mut self.entries_mut()[at];
                 entry.0 = key;
                 merge(&mut entry.1, value);
             }
@@ -169,9 +246,9 @@ impl<K: Ord, V> SortedMap<K, V> {
     }
 
     fn merge_pass(&mut self, other: Self, merge: &mut impl FnMut(&mut V, V)) {
-        let mut merged = Vec::with_capacity(self.entries.len().max(other.entries.len()));
-        let mut mine = mem::take(&mut self.entries).into_iter().peekable();
-        let mut theirs = other.entries.into_iter().peekable();
+        let mut merged = Vec::with_capacity(self.len().max(other.len()));
+        let mut mine = mem::take(self).into_iter().peekable();
+        let mut theirs = other.into_iter().peekable();
         loop {
             let order = match (mine.peek(), theirs.peek()) {
                 (Some((left, _)), Some((right, _))) => left.cmp(right),
@@ -190,22 +267,28 @@ impl<K: Ord, V> SortedMap<K, V> {
                 }
             }
         }
-        self.entries = merged;
+        *self = SortedMap::of(merged);
     }
 
     fn insert_at(&mut self, at: usize, key: K, value: V) {
         // The first few entries are allocated exactly: most rows have one cell, most partitions one row.
-        if self.entries.len() == self.entries.capacity() && self.entries.len() < 4 {
-            self.entries.reserve_exact(1);
+        if self.len() == self.capacity() && self.len() < 4 {
+            self.entries_mut().reserve_exact(1);
         }
-        self.entries.insert(at, (key, value));
+        self.entries_mut().insert(at, (key, value));
     }
 }
 
-/// Maps join key by key.
+/// Maps join key by key. A join of encoded rows may leave out what it hides, as compaction does.
 impl<K: Ord, V: Join> Join for SortedMap<K, V> {
     fn join(&mut self, other: Self) {
-        self.merge_with(other, V::join);
+        if let Form::Encoded(mine) = &mut self.form
+            && let Some(rows) = other.encoded().and_then(|theirs| mine.rows.join(theirs))
+        {
+            (mine.rows, mine.decoded) = (rows, OnceLock::new());
+        } else {
+            self.merge_with(other, V::join);
+        }
     }
 }
 
@@ -213,8 +296,8 @@ impl<K, V> IntoIterator for SortedMap<K, V> {
     type Item = (K, V);
     type IntoIter = std::vec::IntoIter<(K, V)>;
 
-    fn into_iter(self) -> Self::IntoIter {
-        self.entries.into_iter()
+    fn into_iter(mut self) -> Self::IntoIter {
+        mem::take(self.entries_mut()).into_iter()
     }
 }
 

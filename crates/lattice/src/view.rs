@@ -72,7 +72,9 @@ impl Partition {
     #[must_use]
     pub fn visible(self, now: Timestamp) -> Partition {
         let Partition { floor: _, statics, ranges: _, mut rows } = self.normal(None);
-        rows.retain(|_, row| row.exists(now));
+        if rows.encoded().is_none_or(|rows| rows.first_end().is_some_and(|end| end <= now)) {
+            rows.retain(|_, row| row.exists(now));
+        }
         // The marker of the static row says nothing to a reader.
         let statics = statics.map(|row| Box::new(Row { marker: None, ..*row })).filter(|row| row.exists(now));
         Partition { statics, rows, ..Partition::default() }

@@ -129,6 +129,26 @@ mod tests {
         assert!(cost < 50 * bytes.len(), "{} bytes cost {cost}", bytes.len());
     }
 
+    #[test]
+    fn plain_rows_are_read_and_written_with_allocations_that_do_not_grow_with_their_cells() {
+        let _alone = alone();
+        let allocations = |columns: u64| {
+            let cells = (0..columns).map(|column| (CellId::simple(ColumnId(column)), lww(1, 8))).collect();
+            let bytes = mutation(Partition::of_row(ClusteringKey::default(), Row { cells, ..Row::default() })).encode();
+            let (again, allocations) = settled(|| {
+                let region = Region::new(ALLOCATOR);
+                let mut read = Mutation::decode_lazily(&bytes).unwrap();
+                read.delta = read.delta.visible(Timestamp::MIN);
+                std::hint::black_box(read.delta.digest(None));
+                (read.encode(), region.change().allocations)
+            });
+            assert_eq!(again, bytes);
+            allocations
+        };
+        assert!(allocations(1) <= 3, "{}", allocations(1));
+        assert!(allocations(300) <= 4, "{}", allocations(300));
+    }
+
     const PROMISES: [&[u8]; 4] = [&[0xff, 0x7f], &[0xff, 0xff, 0xff, 0x7f], &[0x40], &[0x0f]];
 
     // Promise: P19

@@ -29,6 +29,8 @@ const MAILBOX: usize = 256;
 pub(crate) struct MembershipActor {
     parts: Parts,
     member_tracker: MemberTracker,
+    /// Whether the shards were told so.
+    is_format_newest: bool,
     /// Whether a timer is set that checks again if the node is ready.
     is_settling: bool,
     /// Whether the node had no ring when it last looked.
@@ -59,6 +61,7 @@ pub(crate) fn spawn(parts: Parts, thread: ActorThread, registry: &Registry) -> (
         member_tracker: MemberTracker::default(),
         is_settling: false,
         lacked_ring: false,
+        is_format_newest: false,
     })
 }
 
@@ -66,6 +69,9 @@ impl MembershipActor {
     fn look(&mut self, ctx: &mut KulaContext<Self>) {
         assert!(!buggify(Site::MembershipPanics), "a planted panic");
         let ring = self.parts.ring.load();
+        if ring.has_epochs() && !std::mem::replace(&mut self.is_format_newest, true) {
+            self.parts.replicas.use_newest_format();
+        }
         let membership = self.parts.gossip.membership().load();
         let Changes { admission, members, bind } = self.member_tracker.look(&ring, &membership);
         self.parts.peers.admit(admission);

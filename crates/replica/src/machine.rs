@@ -220,7 +220,7 @@ impl Machine {
     }
 
     fn check_apply(&self, view: View<'_>, bytes: &Bytes, origin: Origin) -> Result<Mutation, ReplicaError> {
-        let mutation = Mutation::decode(bytes)?;
+        let mutation = Mutation::decode_lazily(bytes)?;
         if view.ring.token(&mutation.key) != mutation.token {
             return Err(ReplicaError::Misplaced);
         }

@@ -312,7 +312,7 @@ pub(crate) fn outcome_of(peer: &str, answer: verbs::ReplicaResult) -> Option<Res
 }
 
 fn partition_of(bytes: &Bytes) -> Option<Partition> {
-    let mut input = Input::outline(bytes);
+    let mut input = Input::outline(bytes).lazily();
     let partition = decode_partition(&mut input).ok()?;
     input.finish().ok()?;
     Some(partition)

@@ -32,7 +32,7 @@ pub use messages::{
     Apply, ApplyOp, BindCluster, CleanUp, Command, CommandEnd, Drain, DropColumns, DropTables, ExtendLease,
     FindSstables, Flush, FlushReport, GetIdentity, GetLarge, GetNewest, Inspect, Inspected, RangePage, Read, ReadOp,
     ReadRange, RepairRequest, RunCommand, ScrubReport, SealSnapshot, SetTables, Settle, ShardStatistics, SnapshotPart,
-    Statistics, Steer, SteerCommand, TakeSnapshot, WritesChecked,
+    Statistics, Steer, SteerCommand, TakeSnapshot, UseNewestFormat, WritesChecked,
 };
 pub use open::{OpenedStorage, open, open_with_progress, renew_identity};
 pub use progress::{Progress, ProgressReport};

@@ -30,11 +30,13 @@ pub const SYNC_PERIOD_MS_MAX: u64 = 60_000;
 pub const LOG_BATCH_BYTES_MAX: usize = 4 << 20;
 /// Most bytes of a shard that wait for the log: two of the largest mutations, or several thousand small ones.
 pub const LOG_PENDING_BYTES_MAX: usize = 2 * kula_types::limits::MUTATION_BYTES_MAX;
-/// Most rows of a partition that a memtable keeps in a sorted vector. Larger partitions are in a tree.
+/// Most rows of a partition that a memtable puts into any page, and from which it drops nothing for a tombstone.
 pub const FEW_ROWS_MAX: usize = 32;
-/// Most heap bytes of a partition's only row, with its clustering key, that a memtable keeps encoded: a few cells, or a
+/// Most heap bytes of a row with dots, with its clustering key, that a memtable keeps encoded: a few cells, or a
 /// value of about 500 bytes. Each write to such a row copies it, and a larger one would save a smaller share.
 pub const ENCODED_ROW_HEAP_BYTES_MAX: usize = 1 << 10;
+/// The same for a row without dots after a write to a part of it: about 30 small columns.
+pub const ENCODED_ROW_WITHOUT_DOTS_BYTES_MAX: usize = 8 << 10;
 /// Largest ratio between a mutation's buffer and a key, path or body that refers to it. A smaller part is copied, so
 /// that it does not keep the whole buffer in memory. A memtable takes at most this many times the memory that it
 /// counts.
@@ -156,6 +158,12 @@ pub const LOSS_READS_BESIDE: usize = 4;
 pub const LOSS_READS_PER_SECOND: u32 = 500;
 /// Searches that a shard which had none for a while may begin at once.
 pub const LOSS_READS_BURST: u32 = 5_000;
+/// Overwrites with a client's timestamp and no context that a shard checks in a second, in memory or on disk. They are the
+/// ordinary work of CQL drivers, and a check costs about as much as a put.
+pub const LOSS_BLIND_CHECKS_PER_SECOND: u32 = 50;
+/// Such checks that a shard which had none for a while may make at once.
+pub const LOSS_BLIND_CHECKS_BURST: u32 = 1_000;
+
 /// Threads for reads that wait for the device.
 pub const READERS: usize = 4;
 pub const WORKER_MAILBOX: usize = 2 * SHARDS_MAX as usize;

@@ -94,6 +94,9 @@ pub struct ShardMachine {
     settling: VecDeque<(usize, Reply<()>)>,
     waiting_siblings: WaitingSiblings,
     loss_budget: LossBudget,
+    blind_budget: LossBudget,
+    /// Writes that `blind_budget` left unchecked since the last survey, which reports them.
+    blind_unchecked: u64,
     /// Number of flushes begun since the start. The running flush has this number.
     flushes_begun: u64,
     /// Another flush must follow as soon as the manifest is free.
@@ -146,6 +149,8 @@ struct Pending {
     /// Upper bound for the siblings that the write adds to a cell.
     siblings: Siblings,
     basis: Option<Basis>,
+    /// Whether the client gave a timestamp and no context.
+    is_blind: bool,
     reply: Reply<Result<(), StorageError>>,
 }
 
@@ -167,6 +172,8 @@ impl ShardMachine {
             settling: VecDeque::new(),
             waiting_siblings: WaitingSiblings::default(),
             loss_budget: LossBudget::default(),
+            blind_budget: LossBudget::of_blind_checks(),
+            blind_unchecked: 0,
             flushes_begun: 0,
             flush_again: false,
             flush_waiters: Vec::new(),
@@ -226,8 +233,9 @@ impl ShardMachine {
             let op = if op.is_hint && self.shard.hides_hint(&op.mutation) { op.without_operation() } else { op };
             self.pending_bytes += op.encoded.len();
             self.waiting_siblings.add(op.mutation.token, siblings);
+            let is_blind = op.began.is_none() && op.basis == Some(Basis::Nothing);
             let ApplyOp { mutation, basis, reply, .. } = op;
-            batch.push(Pending { mutation, encoded_bytes: op.encoded.len(), siblings, basis, reply });
+            batch.push(Pending { mutation, encoded_bytes: op.encoded.len(), siblings, basis, is_blind, reply });
             encoded.push(op.encoded);
         }
         self.shard.count_memory(self.pending_bytes);
@@ -283,7 +291,7 @@ impl ShardMachine {
         let batch = self.pending.pop_back().unwrap_or_default();
         let refused = batch.len();
         self.seals.append_refused(self.pending.len());
-        for Pending { mutation, encoded_bytes, siblings, basis: _, reply } in batch {
+        for Pending { mutation, encoded_bytes, siblings, reply, .. } in batch {
             self.pending_bytes -= encoded_bytes;
             self.waiting_siblings.remove(mutation.token, siblings);
             reply.send(Err(why.clone()));
@@ -307,7 +315,7 @@ impl ShardMachine {
         let delay = if outcome.is_ok() && !self.is_stopping { ack_delay(self.shard.overlap()) } else { Duration::ZERO };
         let (mut writes, mut held_back) = (0, Vec::new());
         let mut checked = WritesChecked::default();
-        for Pending { mutation, encoded_bytes, siblings, basis, reply } in batches.into_iter().flatten() {
+        for Pending { mutation, encoded_bytes, siblings, basis, is_blind, reply } in batches.into_iter().flatten() {
             writes += 1;
             self.pending_bytes -= encoded_bytes;
             self.waiting_siblings.remove(mutation.token, siblings);
@@ -316,8 +324,12 @@ impl ShardMachine {
                 until = None;
             }
             if let Some(until) = until {
-                if let Some(basis) = basis {
-                    self.search_loss(&mutation, basis, now, &mut checked, effects);
+                if is_blind && !self.blind_budget.has_some(now) {
+                    self.blind_unchecked += 1;
+                } else if basis.is_some_and(|basis| self.search_loss(&mutation, basis, now, &mut checked, effects))
+                    && is_blind
+                {
+                    self.blind_budget.take(now);
                 }
                 self.row_sizes.joined(&mutation);
                 self.shard.join(*until, mutation, encoded_bytes, now);
@@ -354,7 +366,7 @@ impl ShardMachine {
         writes
     }
 
-    /// Looks for a write that is lost to this one, before it is joined.
+    /// Looks for a write that is lost to this one, before it is joined. Returns whether there is or may be one.
     fn search_loss(
         &mut self,
         write: &Mutation,
@@ -362,12 +374,14 @@ impl ShardMachine {
         now: Mono,
         checked: &mut WritesChecked,
         effects: &mut Vec<Effect>,
-    ) {
+    ) -> bool {
         match self.shard.search_loss(write, basis) {
-            LossStep::Done(finding) => checked.findings.extend(finding),
+            LossStep::Done(None) => return false,
+            LossStep::Done(Some(finding)) => checked.findings.push(finding),
             LossStep::Waits(search) if self.loss_budget.take(now) => effects.push(Effect::SearchLoss { search }),
             LossStep::Waits(_) => checked.unchecked += 1,
         }
+        true
     }
 
     /// A timer that the machine asked for has fired.

@@ -402,6 +402,11 @@ pub struct Drain {
     pub reply: Reply<()>,
 }
 
+/// The cluster's upgrade is finalized, so new SSTables may have the newest format.
+#[derive(Debug, kula_actor::Message)]
+#[rtype(result = "()")]
+pub struct UseNewestFormat;
+
 /// The dropped columns of all tables, whose cells reads and merges leave out.
 #[derive(Debug, kula_actor::Message)]
 #[rtype(result = "()")]

@@ -4,6 +4,7 @@
 
 mod damage;
 mod log_bound;
+mod overwrites;
 mod pages;
 mod ranges;
 mod sibling_cap;

@@ -25,6 +25,13 @@ fn register(date: Timestamp, dot: Dot) -> Row {
     Row { marker: cell(&[]).lww, cells: cells.into_iter().collect(), ..Row::default() }
 }
 
+/// An `INSERT` of fifteen columns with 118 bytes in all.
+fn fifteen_columns(date: Timestamp, dot: Dot) -> Row {
+    let cell = |len: usize| Cell::put(Key::of(date, dot), None, Bytes::from_static(&VALUE[..len]));
+    let cells = (0..15).map(|column| (CellId::simple(ColumnId(column)), cell(if column == 0 { 6 } else { 8 })));
+    Row { marker: cell(0).lww, cells: cells.collect(), ..Row::default() }
+}
+
 fn sibling(date: Timestamp, dot: Dot) -> Row {
     let value = NewSibling { hlc: date, op_id: None, exp: None, body: Bytes::from_static(VALUE) };
     Row::of_cell(CellId::simple(ColumnId(1)), Cell::causal_put(&Context::default(), dot, dot.seq() - 1, value))
@@ -48,7 +55,7 @@ fn measure(row: fn(Timestamp, Dot) -> Row) -> Memory {
         let delta = Partition::of_row(ClusteringKey::default(), row(Timestamp::from_micros(1).unwrap(), mid));
         let encoded = Mutation { table: TABLE, token, key, mid, previous: sequence - 1, delta }.encode();
         let until = Position { segment: 1, offset: 1 };
-        memtable.join(until, Mutation::decode(&encoded).unwrap(), encoded.len(), Mono::default());
+        memtable.join(until, Mutation::decode_lazily(&encoded).unwrap(), encoded.len(), Mono::default());
     }
     assert_eq!(memtable.scan(TABLE, Bound::Unbounded).filter(|(_, partition)| partition.has_values()).count(), KEYS);
     let change = region.change();
@@ -60,7 +67,7 @@ fn measure(row: fn(Timestamp, Dot) -> Row) -> Memory {
 
 #[test]
 fn a_value_of_100_bytes_takes_less_than_500_and_all_of_it_is_counted() {
-    let measured = [measure(register), measure(sibling)];
+    let measured = [measure(register), measure(sibling), measure(fifteen_columns)];
     println!("{measured:?}");
     for memory in measured {
         assert!(memory.allocated <= memory.counted && memory.counted < 500, "{memory:?}");

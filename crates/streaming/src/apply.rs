@@ -24,7 +24,7 @@ pub fn requests(
     let all = FanIn::new(Reply::new(move |is_durable| done.send((ticket, is_durable == Ok(true)))));
     let mut requests = Vec::with_capacity(rows.len());
     for FetchedRow { table, token, key, partition } in rows {
-        let mut input = Input::new(&partition.0);
+        let mut input = Input::new(&partition.0).lazily();
         let Ok(delta) = decode_partition(&mut input) else {
             all.fail();
             continue;

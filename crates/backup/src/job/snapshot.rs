@@ -16,7 +16,10 @@ use kula_placement::Ring;
 use kula_schema::Schema;
 use kula_storage::{
     SnapshotId,
-    engine::{Manifest, sstable::FORMAT_VERSION},
+    engine::{
+        Manifest,
+        sstable::{FORMAT_BEFORE_FINALIZE, FORMAT_VERSION},
+    },
     snapshot,
 };
 use kula_types::TableId;
@@ -82,7 +85,7 @@ async fn attempt(Context { operator, job, .. }: &Context) -> Result<Option<Part>
     let (guests, me) = (guests(node), job.members.iter().find(|member| member.id == node.me));
     let roles = kula_access::form::load(&*node.disk).map_err(BackupError::failed)?;
     let mut part = Part {
-        sstable_format: FORMAT_VERSION,
+        sstable_format: if ring.has_epochs() { FORMAT_VERSION } else { FORMAT_BEFORE_FINALIZE },
         ring: (&*before.ring).into(),
         schema: Base64(kula_schema::form::encode(&schema).map_err(BackupError::failed)?),
         roles: Base64(kula_access::form::encode(&roles)),

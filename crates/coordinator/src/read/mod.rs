@@ -172,10 +172,13 @@ impl Reading {
         if let Held::Data(partition) = &held {
             self.bytes += partition.heap_bytes();
         }
-        self.plan.owners[owner].digest = Some(match &held {
-            Held::Data(partition) => partition.digest(None),
-            Held::Digest(digest) => *digest,
-        });
+        // Reports of rows show no digests, and `agree` needs none for a lone answer.
+        let is_needed =
+            !matches!(self.purpose, Purpose::Rows { .. }) || (self.stage == Stage::Asking && self.enough > 1);
+        self.plan.owners[owner].digest = match &held {
+            Held::Data(partition) => is_needed.then(|| partition.digest(None)),
+            Held::Digest(digest) => Some(*digest),
+        };
         self.held[owner] = Some(held);
     }
 
@@ -310,16 +313,16 @@ impl Reading {
             return false;
         }
         let own = self.plan.owners[data_owner].digest;
-        self.held.iter().zip(&self.plan.owners).all(|(held, owner)| match held {
+        self.held.iter().zip(&self.plan.owners).enumerate().all(|(at, (held, owner))| match held {
             None => true,
-            Some(Held::Data(_) | Held::Digest(_)) => owner.digest == own,
+            Some(Held::Data(_) | Held::Digest(_)) => at == data_owner || (own.is_some() && owner.digest == own),
         })
     }
 
     /// Joins the owners' states, and repairs owners as the keyspace's `read_repair` says.
     fn reconcile(mut self: Box<Self>, turn: &mut Turn<'_, '_>) -> Option<Pending> {
         let covers = &self.covers;
-        let held: Vec<(usize, Partition)> = (self.held.iter_mut().enumerate())
+        let mut held: Vec<(usize, Partition)> = (self.held.iter_mut().enumerate())
             .filter_map(|(owner, held)| match held.take() {
                 Some(Held::Data(partition)) => Some((owner, partition.clip(covers).normal(None))),
                 Some(Held::Digest(..)) | None => None,
@@ -327,6 +330,17 @@ impl Reading {
             .collect();
         let recorded = held.iter().filter(|(_, partition)| self.has_record(partition)).map(|(owner, _)| *owner);
         self.recorded_by = self.plan.held_by(&recorded.collect::<Vec<usize>>());
+        // Equal pages of owners need no join and no repair.
+        if matches!(self.purpose, Purpose::Rows { .. })
+            && self.joined.is_empty()
+            && held.iter().all(|(owner, _)| self.plan.owners[*owner].stands_for.is_none())
+            && held.windows(2).all(|pair| pair[0].1 == pair[1].1)
+            && let Some((_, agreed)) = held.pop()
+        {
+            (self.joined, self.enough) = (agreed, self.plan.need);
+            self.plan.owners.iter_mut().for_each(Owner::forget);
+            return self.finish(turn);
+        }
         held.iter().for_each(|(_, partition)| self.joined.join(partition.clone()));
         self.joined = std::mem::take(&mut self.joined).normal(None);
         if matches!(self.purpose, Purpose::Answer { .. } | Purpose::Rows { .. }) {

@@ -96,21 +96,24 @@ impl Gathered {
         }
     }
 
-    /// Returns the number of rows that fit, and the last of them in reading order. One row always fits.
+    /// Returns the number of rows that fit, and unless all do the last of them in reading order. One row always fits.
     fn take(&mut self, rows: &SortedMap<ClusteringKey, Row>) -> (usize, Option<ClusteringKey>) {
         let (mut count, mut last) = (0, None);
-        let mut rows = rows.iter();
-        while let Some((clustering, row)) = if self.is_reverse { rows.next_back() } else { rows.next() } {
-            let bytes = clustering.as_bytes().len() + row.heap_bytes();
+        if rows.len() <= self.rows_left && rows.page_bytes() <= self.bytes_left {
+            self.bytes_left -= rows.page_bytes();
+            return (rows.len(), None);
+        }
+        let mut rows = rows.sizes();
+        while let Some((clustering, bytes)) = if self.is_reverse { rows.next_back() } else { rows.next() } {
             let is_first = count == 0 && self.found.rows.is_empty();
             if count == self.rows_left || (bytes > self.bytes_left && !is_first) {
                 self.bytes_left = 0;
                 break;
             }
             self.bytes_left = self.bytes_left.saturating_sub(bytes);
-            (count, last) = (count + 1, Some(clustering.clone()));
+            (count, last) = (count + 1, Some(clustering));
         }
-        (count, last)
+        (count, last.map(ClusteringKey::copy_from))
     }
 
     /// The slices that are left, in reading order.

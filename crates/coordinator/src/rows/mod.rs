@@ -97,7 +97,7 @@ impl RowsReading {
             attempt: plan.last_attempt(),
             replicas: plan.reports(turn.view),
         };
-        if self.gathered.is_full() {
+        if self.gathered.is_full() || self.gathered.resume().is_none() {
             return self.answer(turn);
         }
         match plan.again(turn.view) {

@@ -6,7 +6,7 @@ use crate::{
     row_change::{CellChange, RowAction, RowChange},
 };
 use kula_fault::{Mutant, planted};
-use kula_lattice::{Body, Cell, Join, Lww, OpId, Partition, RangeFloors, Row, Slice, SortedMap, idempotency};
+use kula_lattice::{Body, Cell, CellId, Join, Lww, OpId, Partition, RangeFloors, Row, Slice, SortedMap, idempotency};
 use kula_types::{
     ClusteringKey, Dot, Key, PartitionKey, Timestamp,
     limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX},
@@ -131,10 +131,7 @@ fn delta_of(RowChange { timestamp, ttl, action }: RowChange, op_id: Option<OpId>
     if planted(Mutant::ReplacementDeletesItself) {
         replace = delete;
     }
-    let row_of = |cells: Vec<CellChange>| {
-        merged(cells.into_iter().map(|change| changed_cell(change, own, replace, expires)).collect(), merge_rows)
-            .unwrap_or_default()
-    };
+    let row_of = |cells: Vec<CellChange>| changed_row(cells, own, replace, expires);
     match action {
         RowAction::Insert { clustering, cells } => {
             let marker = Some(idempotency::marker(own, expires, op_id));
@@ -158,15 +155,29 @@ fn of_statics(row: Row) -> Partition {
 }
 
 /// `replace` is the floor just below `own`, the key of the write.
-fn changed_cell(change: CellChange, own: Key, replace: Key, expires: Option<Timestamp>) -> Row {
-    let collection = |column, floor| Row { collections: SortedMap::one(column, floor), ..Row::default() };
-    let delete = Key::delete_in(own.ts(), own.epoch());
-    match change {
-        CellChange::Put { id, value } => Row::of_cell(id, Cell::put(own, expires, value)),
-        CellChange::Delete { id } => Row::of_cell(id, Cell { floor: Some(delete), ..Cell::default() }),
-        CellChange::DeleteElements { column } => collection(column, delete),
-        CellChange::ReplaceElements { column } => collection(column, replace),
+fn changed_row(mut changes: Vec<CellChange>, own: Key, replace: Key, expires: Option<Timestamp>) -> Row {
+    fn id_of(change: &CellChange) -> Option<&CellId> {
+        match change {
+            CellChange::Put { id, .. } | CellChange::Delete { id } => Some(id),
+            CellChange::DeleteElements { .. } | CellChange::ReplaceElements { .. } => None,
+        }
     }
+    changes.sort_unstable_by(|one, other| id_of(one).cmp(&id_of(other)));
+    let (mut row, delete) = (Row::default(), Key::delete_in(own.ts(), own.epoch()));
+    let mut cells: Vec<(CellId, Cell)> = Vec::with_capacity(changes.len());
+    let mut add = |id: CellId, cell: Cell| match cells.last_mut() {
+        Some((last, held)) if CellId::cmp(last, &id).is_eq() => merge_cells(held, cell),
+        _ => cells.push((id, cell)),
+    };
+    for change in changes {
+        match change {
+            CellChange::Put { id, value } => add(id, Cell::put(own, expires, value)),
+            CellChange::Delete { id } => add(id, Cell { floor: Some(delete), ..Cell::default() }),
+            CellChange::DeleteElements { column } => row.collections.join(SortedMap::one(column, delete)),
+            CellChange::ReplaceElements { column } => row.collections.join(SortedMap::one(column, replace)),
+        }
+    }
+    Row { cells: SortedMap::from_sorted(cells).unwrap_or_else(|| unreachable!("the changes were sorted")), ..row }
 }
 
 /// Merges neighbours until one part is left. So each part is moved log n times, however the changes are ordered.
@@ -200,10 +211,12 @@ fn merge_rows(row: &mut Row, other: Row) {
     row.floor.join(other.floor);
     row.collections.join(other.collections);
     merge_values(&mut row.marker, other.marker);
-    row.cells.merge_with(other.cells, |cell, other| {
-        cell.floor.join(other.floor);
-        merge_values(&mut cell.lww, other.lww);
-    });
+    row.cells.merge_with(other.cells, merge_cells);
+}
+
+fn merge_cells(cell: &mut Cell, other: Cell) {
+    cell.floor.join(other.floor);
+    merge_values(&mut cell.lww, other.lww);
 }
 
 fn merge_values(value: &mut Option<Lww>, other: Option<Lww>) {

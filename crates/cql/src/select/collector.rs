@@ -22,7 +22,7 @@ use bytes::Bytes;
 use kula_coordinator::ScanPosition;
 use kula_lattice::Slice;
 use kula_types::{ClusteringKey, PartitionKey};
-use std::ops::Bound;
+use std::{borrow::Borrow, ops::Bound};
 
 pub(super) struct Collector<'a> {
     plan: &'a Plan,
@@ -176,9 +176,14 @@ impl<'a> Collector<'a> {
         match &piece.content {
             Content::Stored(partition) => {
                 let cells = |row| Cells::Stored { row, visible_at };
-                let rows = partition.rows.iter().map(|(key, row)| (key, cells(row)));
                 let statics = partition.statics.as_deref().map(cells).filter(|cells| cells.exist_in(&self.plan.table));
-                self.take_rows(piece, statics, rows)
+                let Some(encoded) = partition.rows.encoded() else {
+                    return self.take_rows(piece, statics, partition.rows.iter().map(|(key, row)| (key, cells(row))));
+                };
+                let buffer = encoded.bytes();
+                let of_row =
+                    |(key, row)| (ClusteringKey(buffer.slice_ref(key)), Cells::Encoded { row, buffer, visible_at });
+                self.take_rows(piece, statics, encoded.rows().map(of_row))
             }
             Content::Bucket(sibling) => {
                 let key = ClusteringKey::default();
@@ -198,7 +203,7 @@ impl<'a> Collector<'a> {
         &mut self,
         piece: &Piece,
         statics: Option<Cells>,
-        mut rows: impl DoubleEndedIterator<Item = (&'p ClusteringKey, Cells<'p>)> + ExactSizeIterator,
+        mut rows: impl DoubleEndedIterator<Item = (impl Borrow<ClusteringKey>, Cells<'p>)> + ExactSizeIterator,
     ) -> Result<Option<Bound<ClusteringKey>>, Refusal> {
         let plan = self.plan;
         let mut passed = self.open.take().filter(|open| open.key == piece.key).map_or(0, |open| open.rows);
@@ -212,13 +217,13 @@ impl<'a> Collector<'a> {
         }
         let mut rest = piece.rest.clone();
         while let Some((key, cells)) = if plan.is_reverse { rows.next_back() } else { rows.next() } {
-            passed += usize::from(self.offer(Some(key), cells)?);
+            passed += usize::from(self.offer(Some(key.borrow()), cells)?);
             if passed >= self.limits.of_partition {
                 self.rejected_rows += rows.len();
                 return Ok(None);
             }
             if self.is_full() && rows.len() > 0 {
-                rest = Some(Bound::Excluded(key.clone()));
+                rest = Some(Bound::Excluded(key.borrow().clone()));
                 break;
             }
         }

@@ -11,7 +11,10 @@ use crate::{
     term::{Context, Term},
 };
 use bytes::Bytes;
-use kula_lattice::{Lww, Row};
+use kula_lattice::{
+    Lww, Row,
+    codec::{CellRef, RowCursor, ShownCells},
+};
 use kula_types::{ClusteringKey, ColumnId, Map, PartitionKey, Timestamp};
 use kula_values::{
     Type, ValueError, assemble,
@@ -83,6 +86,12 @@ pub(super) enum Cells<'a> {
         row: &'a Row,
         visible_at: Timestamp,
     },
+    /// As `Stored`, for a row that is a part of `buffer`.
+    Encoded {
+        row: &'a [u8],
+        buffer: &'a Bytes,
+        visible_at: Timestamp,
+    },
     Sibling {
         sibling: &'a Sibling,
         visible_at: Timestamp,
@@ -114,10 +123,14 @@ impl RowInputs {
 
     fn add(&mut self, table: &Table, column: usize, stamp: Option<(Stamp, Part)>) -> usize {
         let input = Input { position: self.reserve(), column, stamp };
+        let id_of = |input: &Input| match table.columns[input.column].location {
+            ColumnLocation::Regular(id) => Some(id),
+            _ => None,
+        };
         match table.columns[column].location {
             ColumnLocation::PartitionKey(_) | ColumnLocation::Static(_) => self.of_partition.push(input),
             ColumnLocation::Clustering(_) | ColumnLocation::Regular(_) | ColumnLocation::ContentType => {
-                self.of_row.push(input)
+                self.of_row.insert(self.of_row.partition_point(|other| id_of(other) <= id_of(&input)), input)
             }
         }
         self.count - 1
@@ -172,8 +185,25 @@ impl RowInputs {
         values: &mut [Option<Bytes>],
     ) -> Result<(), Refusal> {
         let mut key_values = Vec::new();
+        // The inputs are in the order of their column ids, so one pass over an encoded row serves them all.
+        let mut cursor = None;
         for input in &self.of_row {
             let column = &table.columns[input.column];
+            if let (Cells::Encoded { row, buffer, visible_at }, ColumnLocation::Regular(id), None) =
+                (cells, column.location, &input.stamp)
+                && !column.ty.is_counter()
+            {
+                let rest = cursor.get_or_insert_with(|| ShownCells::open(row, visible_at).peekable());
+                while rest.next_if(|cell| cell.column < id).is_some() {}
+                let mut own = std::iter::from_fn(|| rest.next_if(|cell| cell.column == id));
+                let found = if column.ty.is_multi_cell() {
+                    collection(column, own.map(|cell| (buffer.slice_ref(cell.path), buffer.slice_ref(cell.body))))?
+                } else {
+                    own.next().map(|cell| buffer.slice_ref(cell.body))
+                };
+                values[input.position] = found.filter(|value| !is_no_content_type(table, id, value));
+                continue;
+            }
             values[input.position] = match (column.location, key) {
                 (ColumnLocation::Clustering(at), Some(key)) => {
                     if key_values.is_empty() {
@@ -214,6 +244,12 @@ impl Input {
                     Some((stamp, part)) => stamp.of_cells(column, part, cells, (visible_at, context)),
                 }
             }
+            // `take_row` has the values of an encoded row. Such a row has no dots, so its counters are null.
+            (Cells::Encoded { row, buffer, visible_at }, ColumnLocation::Regular(id), Some((stamp, part))) => {
+                let cells = RowCursor::open(row).into_iter().flatten().filter(|cell| cell.column == id);
+                let cells = cells.filter_map(|cell| VisibleCell::of_encoded(cell, buffer, visible_at));
+                stamp.of_cells(column, part, cells, (visible_at, context))
+            }
             (Cells::Sibling { sibling, visible_at }, location, stamp) => {
                 let value = if location == ColumnLocation::ContentType {
                     sibling.content_type.as_ref()
@@ -226,7 +262,7 @@ impl Input {
                 })
             }
             (Cells::Computed(row), _, None) => Ok(row.0.get(self.column).cloned().flatten()),
-            (Cells::Absent | Cells::Stored { .. } | Cells::Computed(_), ..) => Ok(None),
+            (Cells::Absent | Cells::Stored { .. } | Cells::Encoded { .. } | Cells::Computed(_), ..) => Ok(None),
         }
     }
 }
@@ -238,34 +274,48 @@ fn is_no_content_type(table: &Table, id: ColumnId, value: &Bytes) -> bool {
 }
 
 /// A cell that shows a value.
-struct VisibleCell<'a> {
-    path: &'a Bytes,
-    value: &'a Bytes,
+struct VisibleCell {
+    path: Bytes,
+    value: Bytes,
     times: Times,
 }
 
+impl VisibleCell {
+    #[inline]
+    fn of_encoded(cell: CellRef<'_>, buffer: &Bytes, visible_at: Timestamp) -> Option<VisibleCell> {
+        let stored = cell.value?;
+        let value = stored.body.filter(|_| stored.exp.is_none_or(|expires| expires > visible_at))?;
+        let times = Times { written: stored.key.ts(), expires: stored.exp };
+        Some(VisibleCell { path: buffer.slice_ref(cell.path), value: buffer.slice_ref(value), times })
+    }
+}
+
 /// The cells of a column that show a value, by path.
-fn visible_cells(row: &Row, column: ColumnId, visible_at: Timestamp) -> impl Iterator<Item = VisibleCell<'_>> {
+fn visible_cells(row: &Row, column: ColumnId, visible_at: Timestamp) -> impl Iterator<Item = VisibleCell> {
     let cells = row.cells.as_slice();
     let cells = cells[cells.partition_point(|(id, _)| id.column < column)..].iter();
     cells.take_while(move |(id, _)| id.column == column).filter_map(move |(id, cell)| {
         let lww = cell.lww.as_ref()?;
         let times = Times { written: lww.key.ts(), expires: lww.exp };
-        Some(VisibleCell { path: &id.path, value: visible_value(lww, visible_at)?, times })
+        Some(VisibleCell { path: id.path.clone(), value: visible_value(lww, visible_at)?.clone(), times })
     })
 }
 
 impl Cells<'_> {
     /// Whether a row shows anything. Storage knows no schema, so a stored row may live on cells of dropped columns alone.
     pub fn exist_in(self, table: &Table) -> bool {
-        let Cells::Stored { row, visible_at } = self else { return !matches!(self, Cells::Absent) };
-        let is_visible = |lww: &Lww| visible_value(lww, visible_at).is_some();
         let is_known = |id| {
             table
                 .columns
                 .iter()
                 .any(|column| [ColumnLocation::Static(id), ColumnLocation::Regular(id)].contains(&column.location))
         };
+        if let Cells::Encoded { row, visible_at, .. } = self {
+            let mut cells = ShownCells::open(row, visible_at);
+            return cells.has_marker || cells.any(|cell| is_known(cell.column));
+        }
+        let Cells::Stored { row, visible_at } = self else { return !matches!(self, Cells::Absent) };
+        let is_visible = |lww: &Lww| visible_value(lww, visible_at).is_some();
         row.marker.as_ref().is_some_and(is_visible)
             || row.cells.iter().any(|(id, cell)| {
                 let has_additions = cell.dots.as_ref().is_some_and(|dots| !dots.live.is_empty());
@@ -278,11 +328,17 @@ fn visible_value(lww: &Lww, visible_at: Timestamp) -> Option<&Bytes> {
     lww.body.bytes().filter(|_| lww.exp.is_none_or(|expires| expires > visible_at))
 }
 
-fn value<'a>(column: &Column, mut cells: impl Iterator<Item = VisibleCell<'a>>) -> Result<Option<Bytes>, Refusal> {
+fn value(column: &Column, mut cells: impl Iterator<Item = VisibleCell>) -> Result<Option<Bytes>, Refusal> {
     if !column.ty.is_multi_cell() {
-        return Ok(cells.next().map(|cell| cell.value.clone()));
+        return Ok(cells.next().map(|cell| cell.value));
     }
-    let value = cells::value(&column.ty, cells.map(|cell| (cell.path, cell.value)));
+    collection(column, cells.map(|cell| (cell.path, cell.value)))
+}
+
+/// The value of a column with a cell for each element or field, from their paths and values.
+fn collection(column: &Column, cells: impl Iterator<Item = (Bytes, Bytes)>) -> Result<Option<Bytes>, Refusal> {
+    let cells: Vec<(Bytes, Bytes)> = cells.collect();
+    let value = cells::value(&column.ty, cells.iter().map(|(path, value)| (path, value)));
     Ok(value.map_err(|error| damaged(column, error))?.map(Bytes::from))
 }
 
@@ -299,11 +355,11 @@ impl Stamp {
 
     /// Selects from a column's cells. A whole column with a cell for each element or field gives a list with an entry
     /// for each of them.
-    fn of_cells<'a>(
+    fn of_cells(
         self,
         column: &Column,
         part: &Part,
-        mut cells: impl Iterator<Item = VisibleCell<'a>>,
+        mut cells: impl Iterator<Item = VisibleCell>,
         (now, context): (Timestamp, Context),
     ) -> Result<Option<Bytes>, Refusal> {
         let of = |cell: &VisibleCell| self.of_times(cell.times, now);
@@ -313,7 +369,7 @@ impl Stamp {
             }
             (Part::Whole, ty) => {
                 let cells: Vec<_> = cells.collect();
-                let of_field = |at| cells.iter().find(|cell| *cell.path == cells::field_path(at)).and_then(of);
+                let of_field = |at| cells.iter().find(|cell| cell.path == cells::field_path(at)).and_then(of);
                 return match ty {
                     _ if cells.is_empty() => Ok(None),
                     Type::User(user) => list(column, (0..user.fields.len()).map(of_field)),
@@ -326,7 +382,7 @@ impl Stamp {
                 Datum::Null | Datum::Unset => return Ok(None),
             },
         };
-        Ok(cells.find(|cell| *cell.path == path).as_ref().and_then(of))
+        Ok(cells.find(|cell| cell.path == path).as_ref().and_then(of))
     }
 }
 

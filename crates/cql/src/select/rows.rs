@@ -128,7 +128,7 @@ impl<'a, R: Reader> Rows<'a, R> {
                     let rest = match &answer.next {
                         Some(ScanPosition::Within { key, from }) if *key == entry.key => Some(from.clone()),
                         _ if entry.partition.rows.len() < rows_max => None,
-                        _ => entry.partition.rows.keys().next_back().cloned().map(Bound::Excluded),
+                        _ => entry.partition.rows.last_key().map(Bound::Excluded),
                     };
                     let content = Content::Stored(entry.partition);
                     Piece { key: entry.key, content, visible_at: answer.visible_at, rest }

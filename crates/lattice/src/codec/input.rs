@@ -9,16 +9,33 @@ pub struct Input<'a> {
     bytes: &'a Bytes,
     at: usize,
     is_outline: bool,
+    is_lazy: bool,
 }
 
 impl<'a> Input<'a> {
     pub const fn new(bytes: &'a Bytes) -> Self {
-        Input { bytes, at: 0, is_outline: false }
+        Input { bytes, at: 0, is_outline: false, is_lazy: false }
     }
 
     /// Reads a replica's answer, in which siblings may lack their bodies.
     pub const fn outline(bytes: &'a Bytes) -> Self {
-        Input { bytes, at: 0, is_outline: true }
+        Input { bytes, at: 0, is_outline: true, is_lazy: false }
+    }
+
+    /// Leaves the plain rows of partitions encoded.
+    #[must_use]
+    pub const fn lazily(self) -> Self {
+        Input { is_lazy: true, ..self }
+    }
+
+    /// The bytes that are left, if rows may stay encoded.
+    pub(super) fn lazy_rest(&self) -> Option<Bytes> {
+        self.is_lazy.then(|| self.bytes.slice(self.at..))
+    }
+
+    pub(super) fn skip(&mut self, len: usize) {
+        assert!(len <= self.remaining(), "the bytes were read");
+        self.at += len;
     }
 
     pub(crate) const fn is_outline(&self) -> bool {

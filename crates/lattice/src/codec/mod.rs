@@ -4,15 +4,22 @@
 //! `parts` has keys, registers, cells and rows; `dots` the dot store; this file partitions and mutations; `input` the
 //! checked reader. Untrusted bytes cause errors, never panics, and a count in them never determines an allocation.
 
+mod cursor;
 mod dots;
 mod error;
 mod input;
 mod parts;
+mod shown;
+mod streams;
 
+pub(crate) use cursor::compare_paths;
+pub use cursor::{CellRef, Collections, RowCursor, ValueRef, split_clustering};
 pub use error::DecodeError;
 pub use input::{Input, put_bytes, put_varint, read_varint};
+pub use shown::{ShownCell, ShownCells};
+pub use streams::{Joiner, Splitter, Stream, Transposer};
 
-use crate::{Mutation, Partition, RangeFloors, Row, SortedMap, limits::STEP_BYTES_MAX, ranges::Step};
+use crate::{EncodedRows, Mutation, Partition, RangeFloors, Row, SortedMap, limits::STEP_BYTES_MAX, ranges::Step};
 use bytes::Bytes;
 use kula_types::{
     Actor, ClusteringKey, Dot, PartitionKey, TableId, Token,
@@ -36,6 +43,8 @@ const STEP_NO_FLOOR: u8 = KEY_TAG_MASK + 1;
 const STEP_BYTES_MIN: usize = 2;
 const ROW_BYTES_MIN: usize = 2;
 
+/// Entries for which room is reserved on the word of a count: the cells of an ordinary row.
+const RESERVED_ENTRIES: usize = 16;
 /// Estimated bytes of a mutation besides its partition.
 const MUTATION_HEAD_HINT: usize = 64;
 
@@ -68,10 +77,18 @@ impl Mutation {
 
     /// Decodes exactly one mutation. Its keys, paths and bodies are slices of `bytes`.
     pub fn decode(bytes: &Bytes) -> Result<Mutation, DecodeError> {
+        Mutation::read(bytes, Input::new(bytes))
+    }
+
+    /// As `decode`, with the same checks, but plain rows stay encoded.
+    pub fn decode_lazily(bytes: &Bytes) -> Result<Mutation, DecodeError> {
+        Mutation::read(bytes, Input::new(bytes).lazily())
+    }
+
+    fn read(bytes: &Bytes, mut input: Input<'_>) -> Result<Mutation, DecodeError> {
         if bytes.len() > MUTATION_BYTES_MAX {
             return Err(DecodeError::TooLong { part: "mutation", len: bytes.len(), max: MUTATION_BYTES_MAX });
         }
-        let mut input = Input::new(bytes);
         match input.byte()? {
             MUTATION_VERSION => {}
             found => return Err(DecodeError::Version { found }),
@@ -93,6 +110,11 @@ impl Mutation {
 
 /// Appends a whole partition.
 pub fn encode_partition(partition: &Partition, out: &mut Vec<u8>) {
+    if let Some(rows) = partition.rows.encoded() {
+        encode_head(partition, true, out);
+        put_varint(rows.len() as u64, out);
+        return out.extend_from_slice(rows.bytes());
+    }
     let row_count = partition.rows.values().filter(|row| !row.is_bottom()).count();
     encode_head(partition, row_count > 0, out);
     if row_count > 0 {
@@ -189,6 +211,10 @@ fn decode_rows(input: &mut Input<'_>) -> Result<SortedMap<ClusteringKey, Row>, D
     if count == 0 {
         return Err(DecodeError::Form { part: "list of rows", at });
     }
+    if let Some(rows) = input.lazy_rest().and_then(|rest| EncodedRows::parse(&rest, count)) {
+        input.skip(rows.bytes().len());
+        return Ok(rows.into());
+    }
     let rows = decode_entries(count, input, |input| {
         let clustering = ClusteringKey(input.bytes("clustering key", KEY_BYTES_MAX)?);
         Ok((clustering, decode_some_row(input)?))
@@ -213,13 +239,14 @@ fn decode_some_row(input: &mut Input<'_>) -> Result<Row, DecodeError> {
     if row.is_bottom() { Err(DecodeError::Form { part: "empty row", at }) } else { Ok(row) }
 }
 
-/// Reads `count` entries. Reserves at most as many bytes as the input has left, and shrinks the vector to its entries.
+/// Reads `count` entries. Reserves at most as many bytes as the input has left, or `RESERVED_ENTRIES`, and shrinks the vector to
+/// its entries.
 fn decode_entries<T>(
     count: usize,
     input: &mut Input<'_>,
     mut entry: impl FnMut(&mut Input<'_>) -> Result<T, DecodeError>,
 ) -> Result<Vec<T>, DecodeError> {
-    let affordable = input.remaining() / size_of::<T>() + 1;
+    let affordable = (input.remaining() / size_of::<T>() + 1).max(RESERVED_ENTRIES);
     let mut entries = Vec::with_capacity(count.min(affordable));
     for _ in 0..count {
         entries.push(entry(input)?);
@@ -246,6 +273,6 @@ pub(crate) fn decode_below(above: u64, input: &mut Input<'_>) -> Result<u64, Dec
 fn partition_hint(partition: &Partition) -> usize {
     let statics = partition.statics.as_ref().map_or(0, |statics| parts::row_hint(statics));
     let ranges = partition.ranges.iter().map(|(start, _)| start.len() + 32).sum::<usize>();
-    let rows = partition.rows.iter().map(|(clustering, row)| clustering.0.len() + 4 + parts::row_hint(row));
-    32 + statics + ranges + rows.sum::<usize>()
+    let rows = partition.rows.unless_encoded().iter().map(|(key, row)| key.0.len() + 4 + parts::row_hint(row));
+    32 + statics + ranges + rows.sum::<usize>() + partition.rows.encoded().map_or(0, |rows| rows.bytes().len())
 }

@@ -7,31 +7,31 @@ use kula_types::{
     limits::{KEY_BYTES_MAX, MUTATION_BYTES_MAX},
 };
 
-const ROW_FLOOR: u8 = 1;
-const ROW_MARKER: u8 = 1 << 1;
-const ROW_COLLECTIONS: u8 = 1 << 2;
-const ROW_CELLS: u8 = 1 << 3;
-const ROW_ALL: u8 = ROW_FLOOR | ROW_MARKER | ROW_COLLECTIONS | ROW_CELLS;
+pub(super) const ROW_FLOOR: u8 = 1;
+pub(super) const ROW_MARKER: u8 = 1 << 1;
+pub(super) const ROW_COLLECTIONS: u8 = 1 << 2;
+pub(super) const ROW_CELLS: u8 = 1 << 3;
+pub(super) const ROW_ALL: u8 = ROW_FLOOR | ROW_MARKER | ROW_COLLECTIONS | ROW_CELLS;
 
-const CELL_VALUE: u8 = 1;
-const CELL_FLOOR: u8 = 1 << 1;
-const CELL_DOTS: u8 = 1 << 2;
+pub(super) const CELL_VALUE: u8 = 1;
+pub(super) const CELL_FLOOR: u8 = 1 << 1;
+pub(super) const CELL_DOTS: u8 = 1 << 2;
 /// Marks a counter. Reserved.
 const CELL_COUNTER: u8 = 1 << 3;
-const CELL_PATH: u8 = 1 << 4;
-const CELL_SAME_COLUMN: u8 = 1 << 5;
-const CELL_PARTS: u8 = CELL_VALUE | CELL_FLOOR | CELL_DOTS;
-const CELL_ALL: u8 = CELL_PARTS | CELL_PATH | CELL_SAME_COLUMN;
+pub(super) const CELL_PATH: u8 = 1 << 4;
+pub(super) const CELL_SAME_COLUMN: u8 = 1 << 5;
+pub(super) const CELL_PARTS: u8 = CELL_VALUE | CELL_FLOOR | CELL_DOTS;
+pub(super) const CELL_ALL: u8 = CELL_PARTS | CELL_PATH | CELL_SAME_COLUMN;
 
-const KEY_SAME: u8 = 0;
-const KEY_DOT: u8 = 1;
-const KEY_DOT_WITH_EPOCH: u8 = 2;
-const KEY_DELETE: u8 = 3;
+pub(super) const KEY_SAME: u8 = 0;
+pub(super) const KEY_DOT: u8 = 1;
+pub(super) const KEY_DOT_WITH_EPOCH: u8 = 2;
+pub(super) const KEY_DELETE: u8 = 3;
 pub(super) const KEY_TAG_MASK: u8 = 3;
 
-const VALUE_STUB: u8 = 1 << 2;
-const VALUE_EXPIRES: u8 = 1 << 3;
-const VALUE_ALL: u8 = KEY_TAG_MASK | VALUE_STUB | VALUE_EXPIRES;
+pub(super) const VALUE_STUB: u8 = 1 << 2;
+pub(super) const VALUE_EXPIRES: u8 = 1 << 3;
+pub(super) const VALUE_ALL: u8 = KEY_TAG_MASK | VALUE_STUB | VALUE_EXPIRES;
 
 const COLLECTION_BYTES_MIN: usize = 9;
 const CELL_BYTES_MIN: usize = 4;

@@ -20,6 +20,8 @@ mod delta;
 #[cfg(test)]
 mod digest;
 #[cfg(test)]
+mod encoded;
+#[cfg(test)]
 mod extent;
 mod fuzz;
 #[cfg(test)]

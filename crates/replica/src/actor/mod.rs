@@ -25,7 +25,7 @@ use kula_clock::Clock;
 use kula_handoff::{GuestEpochs, Handoff};
 use kula_ring::{RingActor, RingHandle};
 use kula_schema::Schema;
-use kula_storage::{Apply, ApplyOp, DropTables, Read, ShardActor, StorageHandles};
+use kula_storage::{Apply, ApplyOp, DropTables, Read, ShardActor, StorageHandles, UseNewestFormat};
 use kula_transport::Peers;
 use kula_types::Token;
 use kula_wire::Service;
@@ -76,6 +76,7 @@ pub struct Spawn {
 #[derive(Clone)]
 pub struct Replicas {
     handles: Arc<[ActorRef<ReplicaActor>]>,
+    shards: Arc<[ActorRef<ShardActor>]>,
     shard_of: ShardOf,
     schema_state: Snapshot<SchemaState>,
     votes: Arc<OnceLock<Box<dyn Votes>>>,
@@ -114,7 +115,13 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> (Replicas, Vec<ChildSpec>) {
         })
     };
     let (handles, mut specs): (Vec<_>, Vec<_>) = threads.into_iter().zip(handles).enumerate().map(beside).unzip();
-    let replicas = Replicas { handles: handles.into(), shard_of, schema_state, votes: Arc::default() };
+    let replicas = Replicas {
+        handles: handles.into(),
+        shards: storage.shards.into(),
+        shard_of,
+        schema_state,
+        votes: Arc::default(),
+    };
 
     let (own, own_peers, own_clock) = (replicas.clone(), peers.clone(), Arc::clone(&clock));
     let mailbox = MailboxConfig { cap: limits::INBOUND_MAILBOX };
@@ -158,6 +165,12 @@ impl Replicas {
             // Forced past the mailbox's bound, because changes of the schema are rare. Fails only if the node is ending.
             drop(handle.tell_forced(commands));
         }
+    }
+
+    /// Lets the shards write the newest format of SSTables. The ring that allows it must be durable.
+    pub fn use_newest_format(&self) {
+        // Forced past the mailbox's bound, because a node sends it once. Fails only if the node is ending.
+        self.shards.iter().for_each(|shard| drop(shard.tell_forced(UseNewestFormat)));
     }
 
     pub fn votes(&self) -> &dyn Votes {

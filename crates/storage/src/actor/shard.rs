@@ -10,7 +10,8 @@ use super::{
 };
 use crate::{
     Apply, CleanUp, Drain, DropColumns, DropTables, FindSstables, Flush, GetLarge, GetNewest, Read, ReadRange,
-    RepairRequest, RunCommand, SetTables, Settle, Statistics, SteerCommand, StorageError, TakeSnapshot, WritesChecked,
+    RepairRequest, RunCommand, SetTables, Settle, Statistics, SteerCommand, StorageError, TakeSnapshot,
+    UseNewestFormat, WritesChecked,
     engine::{Job, LossSearch, SpaceStatus},
     limits,
     machine::{Effect, ShardMachine, WaitingRead},
@@ -432,6 +433,14 @@ impl Handler<DropColumns> for ShardActor {
 
     fn handle(&mut self, DropColumns { columns }: DropColumns, _: &mut Self::Context) {
         self.machine.drop_columns(columns);
+    }
+}
+
+impl Handler<UseNewestFormat> for ShardActor {
+    type Result = ();
+
+    fn handle(&mut self, _: UseNewestFormat, _: &mut Self::Context) {
+        self.machine.use_newest_format();
     }
 }
 

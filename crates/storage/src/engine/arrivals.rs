@@ -17,7 +17,7 @@ const SHORTEST_WRITE: Duration = Duration::from_micros(300);
 pub(super) struct Arrivals {
     /// Steps in ascending order of both fields. The last step is stored separately, because most partitions are written
     /// once and need no list.
-    earlier: Vec<Step>,
+    earlier: Box<[Step]>,
     last: Option<Step>,
 }
 
@@ -38,10 +38,12 @@ impl Arrivals {
         }
         self.last = Some(Step { at: now, highest: date });
         if now > last.at {
-            self.earlier.push(last);
-            if self.earlier.len() == STEPS_MAX {
-                self.merge_two(now);
+            let mut earlier = Vec::with_capacity(self.earlier.len() + 1);
+            earlier.extend(self.earlier.iter().copied().chain([last]));
+            if earlier.len() == STEPS_MAX {
+                Arrivals::merge_two(&mut earlier, now);
             }
+            self.earlier = earlier.into();
         } else {
             self.last = Some(Step { at: last.at, highest: date });
         }
@@ -59,20 +61,20 @@ impl Arrivals {
     }
 
     pub fn heap_bytes(&self) -> usize {
-        self.earlier.capacity() * mem::size_of::<Step>()
+        self.earlier.len() * mem::size_of::<Step>()
     }
 
     /// Merges the two steps that are closest together relative to their age. The later timestamp then counts from the
     /// earlier arrival.
-    fn merge_two(&mut self, now: Mono) {
+    fn merge_two(earlier: &mut Vec<Step>, now: Mono) {
         let closeness = |pair: &[Step]| {
             let (gap, age) = (pair[1].at.since(pair[0].at), now.since(pair[1].at));
             if age > STEP_AGE_MAX { 0 } else { (gap.as_micros() << 20) / (age + SHORTEST_WRITE).as_micros() }
         };
-        let closest = (0..self.earlier.len() - 1).min_by_key(|first| closeness(&self.earlier[*first..]));
+        let closest = (0..earlier.len() - 1).min_by_key(|first| closeness(&earlier[*first..]));
         if let Some(first) = closest {
-            let merged = self.earlier.remove(first);
-            self.earlier[first].at = merged.at;
+            let merged = earlier.remove(first);
+            earlier[first].at = merged.at;
         }
     }
 }

@@ -1,42 +1,168 @@
-//! A small row as a memtable keeps it: one buffer with its clustering key and the bytes that an SSTable would have.
+//! A row as a memtable keeps it: one buffer with its clustering key and the bytes that an SSTable would have.
 //!
-//! The structs of a decoded row and its cells take several times the memory of a small value.
+//! The structs of a decoded row and its cells take several times the memory of a small value. A row that writes extend
+//! piece by piece is decoded once it is large, so that a write does not copy it.
 
-use crate::limits::ENCODED_ROW_HEAP_BYTES_MAX;
-use bytes::Bytes;
-use kula_lattice::{
-    Row,
-    codec::{Input, decode_row, encode_row, put_bytes},
-};
-use kula_types::ClusteringKey;
+use super::siblings::Siblings;
+use crate::limits::{ENCODED_ROW_HEAP_BYTES_MAX, ENCODED_ROW_WITHOUT_DOTS_BYTES_MAX};
+use kula_lattice::{EncodedRow, Join, Row, RowsBuilder, SliceLimit};
+use kula_types::{ClusteringKey, Key};
+use std::{borrow::Borrow, cmp::Ordering};
 
-/// Memory of the reference count that a buffer gets at its first read, and the allocator's rounding.
-const BUFFER_OVERHEAD_BYTES: usize = 40;
+/// Allowance for the allocator's rounding of a buffer.
+const ROUNDING_BYTES: usize = 8;
 
-pub(super) struct EncodedRow(Bytes);
+/// Ordered by the clustering key alone.
+pub(super) enum StoredRow {
+    Encoded(EncodedRow),
+    Decoded(Box<(ClusteringKey, Row)>),
+}
 
-impl EncodedRow {
-    /// The encoded form of a row; None if the row and its clustering key take more than `ENCODED_ROW_HEAP_BYTES_MAX`.
-    pub fn of(position: &ClusteringKey, row: &Row) -> Option<EncodedRow> {
-        if position.as_bytes().len() + row.heap_bytes() > ENCODED_ROW_HEAP_BYTES_MAX {
-            return None;
+/// A row of a write.
+pub(super) enum NewRow {
+    /// A copy from `EncodedRows`.
+    Plain(EncodedRow),
+    Decoded(ClusteringKey, Row),
+}
+
+impl NewRow {
+    pub fn clustering(&self) -> &[u8] {
+        match self {
+            NewRow::Plain(row) => row.clustering(),
+            NewRow::Decoded(clustering, _) => clustering.as_bytes(),
         }
-        let mut bytes = Vec::with_capacity(ENCODED_ROW_HEAP_BYTES_MAX);
-        put_bytes(position.as_bytes(), &mut bytes);
-        encode_row(row, &mut bytes);
-        // The copy has no spare capacity.
-        Some(EncodedRow(Bytes::copy_from_slice(&bytes)))
+    }
+}
+
+/// The structs of a row, whose small values do not keep the whole buffer alive.
+fn detached(encoded: &EncodedRow) -> (ClusteringKey, Row) {
+    let (clustering, mut row) = encoded.decode();
+    super::memtable::detach_row(&mut row, encoded.encoded_bytes());
+    (clustering, row)
+}
+
+impl StoredRow {
+    /// The join of a write with the row that is held, and the most siblings that one of its cells has.
+    pub fn joined(held: Option<StoredRow>, new: NewRow) -> (StoredRow, Siblings) {
+        let (clustering, mut row) = match new {
+            NewRow::Plain(new) if held.as_ref().is_none_or(|held| held.is_superseded_by(&new)) => {
+                return (StoredRow::Encoded(new), Siblings::default());
+            }
+            NewRow::Plain(new) => detached(&new),
+            NewRow::Decoded(clustering, row) => (clustering, row),
+        };
+        if let Some(held) = held {
+            let new = std::mem::replace(&mut row, held.into_row());
+            row.join(new);
+        }
+        let siblings = Siblings::most_in_row(&row);
+        (StoredRow::of(clustering.as_bytes(), row), siblings)
     }
 
-    /// The row as an entry of a partition's rows. Its key, paths and bodies are slices of the buffer.
-    pub fn decode(&self) -> (ClusteringKey, Row) {
-        let mut input = Input::new(&self.0);
-        let position = input.bytes("clustering key", ENCODED_ROW_HEAP_BYTES_MAX);
-        let entry = position.and_then(|position| Ok((ClusteringKey(position), decode_row(&mut input)?)));
-        entry.unwrap_or_else(|error| unreachable!("a join of valid rows is valid: {error}"))
+    fn is_superseded_by(&self, new: &EncodedRow) -> bool {
+        matches!(self, StoredRow::Encoded(held) if new.supersedes(held))
+    }
+
+    fn of(clustering: &[u8], mut row: Row) -> StoredRow {
+        let has_dots = has_dots(&row);
+        let bytes_max = if has_dots { ENCODED_ROW_HEAP_BYTES_MAX } else { ENCODED_ROW_WITHOUT_DOTS_BYTES_MAX };
+        if clustering.len() + row.heap_bytes() > bytes_max {
+            // The key is copied, because it outlives its buffer once the values are overwritten.
+            return StoredRow::Decoded(Box::new((ClusteringKey::copy_from(clustering), row)));
+        }
+        if !has_dots {
+            // A row stays encoded on its way out only if it hides nothing.
+            row.compact(None, None);
+        }
+        StoredRow::Encoded(EncodedRow::of(clustering, &row))
+    }
+
+    fn into_row(self) -> Row {
+        match self {
+            StoredRow::Encoded(encoded) => detached(&encoded).1,
+            StoredRow::Decoded(decoded) => decoded.1,
+        }
+    }
+
+    /// The row without what a floor over it hides; None if nothing is left.
+    pub fn above(self, floor: Option<Key>) -> Option<StoredRow> {
+        let clustering = ClusteringKey::copy_from(self.clustering());
+        let mut row = self.into_row();
+        row.compact(None, floor);
+        (!row.is_bottom()).then(|| StoredRow::of(clustering.as_bytes(), row))
+    }
+
+    pub fn clustering(&self) -> &[u8] {
+        match self {
+            StoredRow::Encoded(encoded) => encoded.clustering(),
+            StoredRow::Decoded(decoded) => decoded.0.as_bytes(),
+        }
+    }
+
+    pub fn decoded(&self) -> Option<&(ClusteringKey, Row)> {
+        if let StoredRow::Decoded(decoded) = self { Some(decoded) } else { None }
+    }
+
+    pub fn has_dots(&self) -> bool {
+        match self {
+            StoredRow::Encoded(encoded) => has_dots(&encoded.decode().1),
+            StoredRow::Decoded(decoded) => has_dots(&decoded.1),
+        }
     }
 
     pub fn heap_bytes(&self) -> usize {
-        self.0.len() + BUFFER_OVERHEAD_BYTES
+        match self {
+            StoredRow::Encoded(encoded) => encoded.encoded_bytes() + ROUNDING_BYTES,
+            StoredRow::Decoded(decoded) => size_of_val(&**decoded) + ROUNDING_BYTES + self.page_bytes(),
+        }
+    }
+
+    pub fn encoded_bytes(&self) -> usize {
+        if let StoredRow::Encoded(encoded) = self { encoded.encoded_bytes() } else { 0 }
+    }
+
+    /// As `SliceLimit::bytes_of`.
+    pub fn page_bytes(&self) -> usize {
+        match self {
+            StoredRow::Encoded(encoded) => encoded.page_bytes(),
+            StoredRow::Decoded(decoded) => SliceLimit::bytes_of(&decoded.0, &decoded.1),
+        }
+    }
+
+    pub fn copy_to(&self, rows: &mut RowsBuilder) {
+        match self {
+            StoredRow::Encoded(encoded) => encoded.copy_to(rows),
+            StoredRow::Decoded(decoded) => rows.push(decoded.0.clone(), decoded.1.clone()),
+        }
     }
 }
+
+fn has_dots(row: &Row) -> bool {
+    row.cells.values().any(|cell| cell.dots.is_some())
+}
+
+impl Borrow<[u8]> for StoredRow {
+    fn borrow(&self) -> &[u8] {
+        self.clustering()
+    }
+}
+
+impl Ord for StoredRow {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.clustering().cmp(other.clustering())
+    }
+}
+
+impl PartialOrd for StoredRow {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for StoredRow {
+    fn eq(&self, other: &Self) -> bool {
+        self.cmp(other).is_eq()
+    }
+}
+
+impl Eq for StoredRow {}

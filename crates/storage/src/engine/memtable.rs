@@ -6,7 +6,7 @@
 
 use super::{
     arrivals::Arrivals,
-    encoded_row::EncodedRow,
+    encoded_row::{NewRow, StoredRow},
     siblings::Siblings,
     sizes::{Item, Scope, Sizes},
 };
@@ -15,20 +15,26 @@ use bytes::Bytes;
 use kula_disk::log::Position;
 use kula_fault::{Mutant, planted};
 use kula_lattice::{
-    Body, CellId, Join, Mutation, Partition, RangeFloors, Row, Slice, SliceLimit, SlicePage, SortedMap,
+    Body, CellId, Join, Mutation, Partition, RangeFloors, Row, RowsBuilder, Slice, SliceLimit, SlicePage, SortedMap,
 };
 use kula_types::{ClusteringKey, DecoratedKey, Key, Mono, PartitionKey, TableId, Timestamp};
-use std::{collections::BTreeMap, mem, ops::Bound};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem,
+    ops::Bound,
+};
 
 /// Bytes that an entry takes in a tree whose nodes are two thirds full on average.
 const fn in_tree(bytes: usize) -> usize {
     bytes + bytes / 2
 }
 
-const PARTITION_BYTES: usize = in_tree(mem::size_of::<(DecoratedKey, Box<Entry>)>()) + mem::size_of::<Entry>();
-const ROW_BYTES: usize = in_tree(mem::size_of::<(ClusteringKey, Row)>());
+const PARTITION_BYTES: usize = in_tree(mem::size_of::<(DecoratedKey, Entry)>());
+const ROW_BYTES: usize = 2 * mem::size_of::<StoredRow>() + 4;
+/// Bytes of a tree of rows and of its first node.
+const TREE_BYTES: usize = mem::size_of::<BTreeSet<StoredRow>>() + 12 * mem::size_of::<StoredRow>();
 
-type Partitions = BTreeMap<DecoratedKey, Box<Entry>>;
+type Partitions = BTreeMap<DecoratedKey, Entry>;
 
 #[derive(Default)]
 pub struct Memtable {
@@ -47,11 +53,17 @@ pub struct Memtable {
 /// A partition whose rows can be joined one by one.
 #[derive(Default)]
 struct Entry {
+    head: Option<Box<Head>>,
+    rows: Rows,
+    arrivals: Arrivals,
+}
+
+/// The parts of a partition beside its rows, which most partitions lack.
+#[derive(Default)]
+struct Head {
     floor: Option<Key>,
     statics: Option<Box<Row>>,
     ranges: RangeFloors,
-    rows: Rows,
-    arrivals: Arrivals,
 }
 
 /// Effect of a join: the heap bytes of the changed parts before and after, and the most siblings that one of their
@@ -62,12 +74,14 @@ struct Joined {
     siblings: Siblings,
 }
 
-/// The only row of a partition is encoded while it is small. A sorted vector is fast for a few rows. A wide partition
-/// needs a tree, because each insert into a vector would move all later rows.
+/// Most partitions have one row, which needs no tree.
+#[derive(Default)]
 enum Rows {
-    One(EncodedRow),
-    Few(SortedMap<ClusteringKey, Row>),
-    Many(BTreeMap<ClusteringKey, Row>),
+    #[default]
+    None,
+    One(StoredRow),
+    #[allow(clippy::box_collection, reason = "the box keeps the entries of all other partitions small")]
+    Many(Box<BTreeSet<StoredRow>>),
 }
 
 impl Memtable {
@@ -77,16 +91,15 @@ impl Memtable {
         assert!(self.until.is_none_or(|last| last <= until), "the records of a shard enter in log order");
         self.until = Some(until);
         self.joined_bytes = self.joined_bytes.saturating_add(encoded_bytes);
-        let Mutation { table, token, key, mut delta, .. } = mutation;
-        detach(&mut delta, encoded_bytes);
+        let Mutation { table, token, key, delta, .. } = mutation;
         // The key is copied, because it outlives this buffer once its values are overwritten.
         let id = DecoratedKey::new(token, PartitionKey::copy_from(key.as_bytes()));
         let mut new_bytes = 0;
         let entry = self.tables.entry(table).or_default().entry(id).or_insert_with(|| {
             new_bytes = PARTITION_BYTES + key.as_bytes().len();
-            Box::default()
+            Entry::default()
         });
-        let Joined { before, after, siblings } = entry.join(delta, now, |clustering, row| {
+        let Joined { before, after, siblings } = entry.join(delta, (encoded_bytes, now), |clustering, row| {
             let key = DecoratedKey::new(token, PartitionKey::copy_from(key.as_bytes()));
             let scope = Scope::Row(clustering.map(|clustering| ClusteringKey::copy_from(clustering.as_bytes())));
             self.large_rows.insert(Item { table, key, scope }, row.value_bytes() as u64);
@@ -143,8 +156,7 @@ impl Memtable {
 
     fn entries(&self, table: TableId, from: Bound<DecoratedKey>) -> impl Iterator<Item = (&DecoratedKey, &Entry)> {
         let partitions = self.tables.get(&table).into_iter();
-        let entries = partitions.flat_map(move |partitions| partitions.range((from.clone(), Bound::Unbounded)));
-        entries.map(|(key, entry)| (key, &**entry))
+        partitions.flat_map(move |partitions| partitions.range((from.clone(), Bound::Unbounded)))
     }
 
     pub fn tables(&self) -> impl Iterator<Item = TableId> {
@@ -186,47 +198,56 @@ impl Memtable {
 }
 
 impl Entry {
-    /// `note_large` gets each changed row that is or was large.
+    /// `note_large` gets each changed row that is or was large. `encoded_bytes` is the length of the delta's buffer.
     fn join(
         &mut self,
         delta: Partition,
-        now: Mono,
+        (encoded_bytes, now): (usize, Mono),
         mut note_large: impl FnMut(Option<&ClusteringKey>, &Row),
     ) -> Joined {
-        let mut before = self.arrivals.heap_bytes();
+        let mut total = Joined { before: self.arrivals.heap_bytes(), after: 0, siblings: Siblings::default() };
         if let Some(date) = delta.highest_timestamp() {
             self.arrivals.note(now, date);
         }
-        let mut after = self.arrivals.heap_bytes();
-        let Partition { floor, statics, ranges, rows } = delta;
-        self.floor.join(floor);
-        if let Some(theirs) = statics {
-            before += self.statics.as_ref().map_or(0, |row| row.heap_bytes());
-            self.statics.join(Some(theirs));
-            after += self.statics.as_ref().map_or(0, |row| row.heap_bytes());
-            if let Some(row) = self.statics.as_deref().filter(|_| before.max(after) as u64 >= SIZE_NOTED_FROM) {
-                note_large(None, row);
+        total.after += self.arrivals.heap_bytes();
+        let Partition { floor, mut statics, ranges, rows } = delta;
+        total.before += self.rows.drop_deleted(floor, &ranges);
+        if floor.is_some() || statics.is_some() || !ranges.is_empty() {
+            total.after += if self.head.is_none() { mem::size_of::<Head>() } else { 0 };
+            let head = self.head.get_or_insert_default();
+            head.floor.join(floor);
+            if let Some(theirs) = &mut statics {
+                detach_row(theirs, encoded_bytes);
+                let before = head.statics.as_ref().map_or(0, |row| row.heap_bytes());
+                head.statics.join(statics);
+                let after = head.statics.as_ref().map_or(0, |row| row.heap_bytes());
+                if let Some(row) = head.statics.as_deref().filter(|_| before.max(after) as u64 >= SIZE_NOTED_FROM) {
+                    note_large(None, row);
+                }
+                (total.before, total.after) = (total.before + before, total.after + after);
+            }
+            if !ranges.is_empty() {
+                total.before += range_bytes(&head.ranges);
+                head.ranges.join(ranges);
+                total.after += range_bytes(&head.ranges);
             }
         }
-        before += self.rows.drop_deleted(floor, &ranges);
-        if !ranges.is_empty() {
-            before += range_bytes(&self.ranges);
-            self.ranges.join(ranges);
-            after += range_bytes(&self.ranges);
+        let mut join = |new: NewRow| {
+            let Joined { before, after, siblings } = self.rows.join(new, |at, row| note_large(Some(at), row));
+            total = Joined {
+                before: total.before + before,
+                after: total.after + after,
+                siblings: total.siblings.max(siblings),
+            };
+        };
+        match rows.encoded() {
+            Some(rows) => rows.copies().map(NewRow::Plain).for_each(join),
+            None => rows.into_iter().for_each(|(clustering, mut row)| {
+                detach_row(&mut row, encoded_bytes);
+                join(NewRow::Decoded(clustering, row));
+            }),
         }
-        let mut siblings = Siblings::default();
-        for (position, row) in rows {
-            let joined = self.rows.join(&position, row);
-            if joined.before.max(joined.after) as u64 >= SIZE_NOTED_FROM
-                && let Some(row) = self.rows.decoded(&position)
-            {
-                note_large(Some(&position), row);
-            }
-            before += joined.before;
-            after += joined.after;
-            siblings = siblings.max(joined.siblings);
-        }
-        Joined { before, after, siblings }
+        total
     }
 
     /// The part of the slice that a page covers. Range deletes have a bound of their own: there may be no row among them.
@@ -234,128 +255,116 @@ impl Entry {
         if limit == SliceLimit::NONE {
             return slice.clone();
         }
-        self.ranges.covered(&self.rows.covered(slice, limit), SLICE_ROWS_MAX, limit.is_reverse)
+        let of_rows = self.rows.covered(slice, limit);
+        match &self.head {
+            Some(head) => head.ranges.covered(&of_rows, SLICE_ROWS_MAX, limit.is_reverse),
+            None => of_rows,
+        }
     }
 
     fn partition(&self, slice: &Slice) -> Partition {
-        let (ranges, rows) = (self.ranges.within(slice), self.rows.range(slice));
-        Partition { floor: self.floor, statics: self.statics.clone(), ranges, rows }.clip(slice)
-    }
-}
-
-impl Default for Rows {
-    fn default() -> Self {
-        Rows::Few(SortedMap::new())
+        let mut partition = Partition { rows: self.rows.range(slice), ..Partition::default() };
+        if let Some(Head { floor, statics, ranges }) = self.head.as_deref() {
+            (partition.floor, partition.statics, partition.ranges) = (*floor, statics.clone(), ranges.within(slice));
+        }
+        partition.clip(slice)
     }
 }
 
 impl Rows {
-    fn join(&mut self, position: &ClusteringKey, theirs: Row) -> Joined {
-        match self {
-            Rows::Few(rows) if rows.is_empty() => self.set_only(position, theirs),
-            Rows::Few(_) | Rows::Many(_) => self.join_decoded(position, theirs),
-            Rows::One(encoded) => {
-                let before = encoded.heap_bytes();
-                let (held_at, mut held) = encoded.decode();
-                *self = Rows::default();
-                if held_at == *position {
-                    held.join(theirs);
-                    return Joined { before, ..self.set_only(position, held) };
-                }
-                let held_bytes = self.join_decoded(&held_at, held).after;
-                let joined = self.join_decoded(position, theirs);
-                Joined { before, after: held_bytes + joined.after, ..joined }
+    /// Joins a row. `note_large` gets it if it is or was large.
+    fn join(&mut self, new: NewRow, note_large: impl FnOnce(&ClusteringKey, &Row)) -> Joined {
+        let mut before = 0;
+        let (held, mut place_bytes) = match mem::take(self) {
+            Rows::None => (None, 0),
+            Rows::One(held) if held.clustering() == new.clustering() => (Some(held), 0),
+            Rows::One(other) => {
+                *self = Rows::Many(Box::new(BTreeSet::from([other])));
+                (None, TREE_BYTES + 2 * ROW_BYTES)
             }
-        }
-    }
-
-    fn decoded(&self, position: &ClusteringKey) -> Option<&Row> {
-        match self {
-            Rows::One(_) => None,
-            Rows::Few(rows) => rows.get(position),
-            Rows::Many(rows) => rows.get(position),
-        }
-    }
-
-    /// Drops what new tombstones hide in a wide partition, so that reads need not pass over it. Returns the freed bytes.
-    fn drop_deleted(&mut self, floor: Option<Key>, ranges: &RangeFloors) -> usize {
-        let Rows::Many(rows) = self else { return 0 };
-        // Rows of counters keep their dots, so every tombstone would visit them again.
-        let has_dots = |row: &Row| row.cells.values().any(|cell| cell.dots.is_some());
-        if (floor.is_none() && ranges.is_empty()) || rows.values().next().is_some_and(has_dots) {
-            return 0;
-        }
-        let ends = ranges.iter().skip(1).map(|(next, _)| Bound::Excluded(ClusteringKey(next.clone())));
-        let ranges = ranges.iter().zip(ends.chain([Bound::Unbounded]));
-        let ranges = ranges.map(|((start, floor), end)| ((Bound::Included(ClusteringKey(start.clone())), end), floor));
-        let mut freed = 0;
-        for (range, floor) in ranges.chain([((Bound::Unbounded, Bound::Unbounded), floor)]).filter(|it| it.1.is_some())
-        {
-            let deleted = rows.extract_if(range, |position, row| {
-                let kept = ROW_BYTES + position.as_bytes().len();
-                let before = kept + row.heap_bytes();
-                row.compact(None, floor);
-                freed += before.saturating_sub(if row.is_bottom() { 0 } else { kept + row.heap_bytes() });
-                row.is_bottom()
-            });
-            deleted.for_each(drop);
-        }
-        freed
-    }
-
-    /// Adds a row where there is none.
-    fn set_only(&mut self, position: &ClusteringKey, row: Row) -> Joined {
-        let Some(encoded) = EncodedRow::of(position, &row) else { return self.join_decoded(position, row) };
-        let joined = Joined { before: 0, after: encoded.heap_bytes(), siblings: Siblings::most_in_row(&row) };
-        *self = Rows::One(encoded);
-        joined
-    }
-
-    fn join_decoded(&mut self, position: &ClusteringKey, theirs: Row) -> Joined {
-        // The clustering key is copied for the same reason as the partition key.
-        let position = ClusteringKey::copy_from(position.as_bytes());
-        let kept = ROW_BYTES + position.as_bytes().len();
-        let (known, mine) = match self {
-            Rows::One(_) => unreachable!("an encoded row is decoded first"),
-            Rows::Few(rows) => (rows.contains(&position), rows.get_or_default(position)),
-            Rows::Many(rows) => (rows.contains_key(&position), rows.entry(position).or_default()),
+            Rows::Many(mut rows) => {
+                let held = rows.take(new.clustering());
+                *self = Rows::Many(rows);
+                (held, ROW_BYTES)
+            }
         };
-        let before = if known { kept + mine.heap_bytes() } else { 0 };
-        mine.join(theirs);
-        let (after, siblings) = (kept + mine.heap_bytes(), Siblings::most_in_row(mine));
+        if let Some(held) = &held {
+            (before, place_bytes) = (held.heap_bytes(), 0);
+        }
+        let (row, siblings) = StoredRow::joined(held, new);
+        let after = row.heap_bytes() + place_bytes;
+        if let Some((clustering, row)) = row.decoded().filter(|_| before.max(after) as u64 >= SIZE_NOTED_FROM) {
+            note_large(clustering, row);
+        }
         match self {
-            Rows::Few(rows) if rows.len() > FEW_ROWS_MAX => *self = Rows::Many(mem::take(rows).into_iter().collect()),
-            Rows::One(_) | Rows::Few(_) | Rows::Many(_) => {}
+            Rows::Many(rows) => drop(rows.insert(row)),
+            Rows::None | Rows::One(_) => *self = Rows::One(row),
         }
         Joined { before, after, siblings }
     }
 
+    /// The rows, if there are more than a page always takes.
+    fn many(&self) -> Option<&BTreeSet<StoredRow>> {
+        if let Rows::Many(rows) = self { Some(&**rows).filter(|rows| rows.len() > FEW_ROWS_MAX) } else { None }
+    }
+
+    /// Drops what new tombstones hide in a wide partition, so that reads need not pass over it. Returns the freed bytes.
+    fn drop_deleted(&mut self, floor: Option<Key>, ranges: &RangeFloors) -> usize {
+        // Rows of counters keep their dots, so every tombstone would visit them again.
+        if (floor.is_none() && ranges.is_empty())
+            || self.many().and_then(BTreeSet::first).is_none_or(StoredRow::has_dots)
+        {
+            return 0;
+        }
+        let Rows::Many(rows) = self else { return 0 };
+        let ends = ranges.iter().skip(1).map(|(next, _)| Bound::Excluded(&next[..]));
+        let ranges = ranges.iter().zip(ends.chain([Bound::Unbounded]));
+        let ranges = ranges.map(|((start, floor), end)| ((Bound::Included(&start[..]), end), floor));
+        let mut freed = 0;
+        for (range, floor) in ranges.chain([((Bound::Unbounded, Bound::Unbounded), floor)]).filter(|it| it.1.is_some())
+        {
+            let keys: Vec<Box<[u8]>> = rows.range::<[u8], _>(range).map(|row| row.clustering().into()).collect();
+            for row in keys.iter().filter_map(|key| rows.take(&**key)).collect::<Vec<_>>() {
+                let (before, kept) = (ROW_BYTES + row.heap_bytes(), row.above(floor));
+                freed += before.saturating_sub(kept.as_ref().map_or(0, |row| ROW_BYTES + row.heap_bytes()));
+                rows.extend(kept);
+            }
+        }
+        freed
+    }
+
     /// The part of the slice that a page covers.
     fn covered(&self, slice: &Slice, limit: SliceLimit) -> Slice {
-        match self {
-            Rows::Many(rows) if !slice.is_void() => {
-                limit.covered(slice, rows.range((slice.from.as_ref(), slice.to.as_ref())))
-            }
-            // A few rows are a page in any case.
-            Rows::Many(_) | Rows::Few(_) | Rows::One(_) => slice.clone(),
+        match self.many().filter(|_| !slice.is_void()) {
+            Some(rows) => limit.covered_by(slice, within(rows, slice).map(|row| (row.clustering(), row.page_bytes()))),
+            None => slice.clone(),
         }
     }
 
+    /// The rows of a slice, and perhaps an only row outside it.
     fn range(&self, slice: &Slice) -> SortedMap<ClusteringKey, Row> {
-        let entries = match self {
-            Rows::One(encoded) => {
-                let (position, row) = encoded.decode();
-                if slice.contains(&position) { vec![(position, row)] } else { Vec::new() }
+        let mut found = RowsBuilder::default();
+        match self {
+            Rows::One(row) => row.copy_to(&mut found),
+            Rows::Many(rows) if !slice.is_void() => {
+                found =
+                    RowsBuilder::with_capacity(within(rows, slice).map(StoredRow::encoded_bytes).sum::<usize>() + 1);
+                within(rows, slice).for_each(|row| row.copy_to(&mut found));
             }
-            Rows::Few(rows) => rows.range(slice.from.as_ref(), slice.to.as_ref()).to_vec(),
-            Rows::Many(_) if slice.is_void() => Vec::new(),
-            Rows::Many(rows) => {
-                let range = rows.range((slice.from.as_ref(), slice.to.as_ref()));
-                range.map(|(position, row)| (position.clone(), row.clone())).collect()
-            }
-        };
-        SortedMap::from_sorted(entries).unwrap_or_else(|| unreachable!("all forms are sorted"))
+            Rows::None | Rows::Many(_) => {}
+        }
+        found.finish().unwrap_or_else(|| unreachable!("the rows are sorted"))
     }
+}
+
+fn within<'a>(
+    rows: &'a BTreeSet<StoredRow>,
+    slice: &Slice,
+) -> impl DoubleEndedIterator<Item = &'a StoredRow> + use<'a> {
+    rows.range::<[u8], _>((
+        slice.from.as_ref().map(ClusteringKey::as_bytes),
+        slice.to.as_ref().map(ClusteringKey::as_bytes),
+    ))
 }
 
 fn range_bytes(ranges: &RangeFloors) -> usize {
@@ -363,30 +372,27 @@ fn range_bytes(ranges: &RangeFloors) -> usize {
 }
 
 /// Copies parts that are small compared to their buffer, so that they do not keep all of it alive.
-fn detach(delta: &mut Partition, encoded_bytes: usize) {
+pub(super) fn detach_row(row: &mut Row, encoded_bytes: usize) {
     let pins = |bytes: &Bytes| !bytes.is_empty() && bytes.len().saturating_mul(PINNED_RATIO_MAX) < encoded_bytes;
     let detach_body = |body: &mut Body| match body {
         Body::Full(bytes) if pins(bytes) => *bytes = Bytes::copy_from_slice(bytes),
         Body::Full(_) | Body::Absent(_) => {}
     };
-    let statics = delta.statics.iter_mut().map(|row| &mut **row);
-    for row in statics.chain(delta.rows.iter_mut().map(|(_, row)| row)) {
-        if let Some(marker) = &mut row.marker {
-            detach_body(&mut marker.body);
+    if let Some(marker) = &mut row.marker {
+        detach_body(&mut marker.body);
+    }
+    if row.cells.keys().any(|id| pins(&id.path)) {
+        let copied = mem::take(&mut row.cells)
+            .into_iter()
+            .map(|(id, cell)| (CellId { column: id.column, path: Bytes::copy_from_slice(&id.path) }, cell));
+        row.cells = copied.collect();
+    }
+    for (_, cell) in row.cells.iter_mut() {
+        if let Some(lww) = &mut cell.lww {
+            detach_body(&mut lww.body);
         }
-        if row.cells.keys().any(|id| pins(&id.path)) {
-            let copied = mem::take(&mut row.cells)
-                .into_iter()
-                .map(|(id, cell)| (CellId { column: id.column, path: Bytes::copy_from_slice(&id.path) }, cell));
-            row.cells = copied.collect();
-        }
-        for (_, cell) in row.cells.iter_mut() {
-            if let Some(lww) = &mut cell.lww {
-                detach_body(&mut lww.body);
-            }
-            for (_, live) in cell.dots.iter_mut().flat_map(|dots| dots.live.iter_mut()) {
-                detach_body(&mut live.body);
-            }
+        for (_, live) in cell.dots.iter_mut().flat_map(|dots| dots.live.iter_mut()) {
+            detach_body(&mut live.body);
         }
     }
 }
@@ -414,8 +420,9 @@ mod tests {
         let mutation =
             Mutation { table: TABLE, token: Token(1), key: key(b"k").key, mid, previous: sequence - 1, delta };
         let encoded = mutation.encode();
+        let decode = if sequence.is_multiple_of(3) { Mutation::decode } else { Mutation::decode_lazily };
         let position = Position { segment: 1, offset: u32::try_from(sequence).unwrap() };
-        memtable.join(position, Mutation::decode(&encoded).unwrap(), encoded.len(), Mono::from_millis(sequence));
+        memtable.join(position, decode(&encoded).unwrap(), encoded.len(), Mono::from_millis(sequence));
     }
 
     fn put(row: u32, sequence: u64, body: Vec<u8>) -> Partition {
@@ -458,7 +465,7 @@ mod tests {
                 let delta = Partition::of_row(position, row);
                 whole.join(delta.clone());
                 join(memtable, sequence, delta);
-                prop_assert_eq!(&read(memtable, &key(b"k"), &Slice::all()).unwrap(), &*whole);
+                prop_assert_eq!(read(memtable, &key(b"k"), &Slice::all()).unwrap().normal(None), whole.clone().normal(None));
             }
         }
     }

@@ -5,13 +5,16 @@
 use super::{
     scan::{PageBudget, Scan, ScanOptions},
     settings::ReadPurge,
-    sstable::{Sstable, SstableError},
+    sstable::{Contents, Sstable, SstableError},
 };
 use crate::{RangePage, StorageError};
 use kula_fault::{Mutant, planted};
-use kula_lattice::{Partition, Slice, SliceLimit, SlicePage};
+use kula_lattice::{Partition, Slice, SliceLimit, SlicePage, Slot};
 use kula_types::{ClusteringKey, DecoratedKey, Key, TableId, Token};
-use std::{ops::Bound, sync::Arc};
+use std::{
+    ops::{Bound, RangeBounds},
+    sync::Arc,
+};
 
 /// Result of a read as far as it is possible without waiting for the device.
 pub enum ReadStep {
@@ -160,7 +163,7 @@ pub(super) fn join_sstables<'a>(
 ) -> Result<&'a [Arc<Sstable>], SstableError> {
     let mut is_newest_next = true;
     while let Some((sstable, others)) = next_sstable(sstables, is_newest_next) {
-        if !is_covered(&found.partition, sstable) {
+        if sstable.may_contain(key) && !is_covered(&found.partition, sstable) && !is_superseded(found, sstable) {
             let rest = undeleted(found, sstable);
             match sstable.page(key, rest.as_ref().unwrap_or(&found.covers), limit, may_wait) {
                 Ok(Some(mut page)) => {
@@ -200,6 +203,31 @@ fn is_covered(found: &Partition, sstable: &Sstable) -> bool {
     }
     let is_below = |floor: Key| sstable.highest_timestamp().is_none_or(|highest| highest < floor.ts());
     !sstable.has_causal() && found.floor.is_some_and(is_below)
+}
+
+/// Whether the SSTable has nothing but rows, and of those either none in the slice, or only an older version of the row that was
+/// found, all of which that one hides.
+fn is_superseded(found: &SlicePage, sstable: &Sstable) -> bool {
+    let Some(Contents { slots: Some(slots), clustering: Some(span), .. }) = sstable.statistics().contents() else {
+        return false;
+    };
+    if sstable.has_causal() || slots.first() == Some(&Slot::Head) {
+        return false;
+    }
+    let rows = &found.partition.rows;
+    let is_only_row = |only: &ClusteringKey| {
+        rows.sizes().next().is_some_and(|(key, _)| key.iter().eq(only.as_bytes()))
+            && sstable.highest_timestamp().is_some_and(|highest| rows.hides(slots, highest))
+    };
+    let Slice { from, to } = &found.covers;
+    match from {
+        _ if span.highest.as_bytes().is_empty() && is_only_row(&span.highest) => true,
+        Bound::Included(only) if found.covers.is_row() && is_only_row(only) => true,
+        _ => {
+            !(from.as_ref(), Bound::Unbounded).contains(&span.highest)
+                || !(Bound::Unbounded, to.as_ref()).contains(&span.lowest)
+        }
+    }
 }
 
 /// The slice without its ends that range tombstones have deleted from the SSTable; None if none can have.

@@ -36,11 +36,18 @@ pub struct SettingsByTable {
     /// Tables that are missing have the default.
     tables: Arc<BTreeMap<TableId, TableSettings>>,
     pub(super) dropped_columns: Arc<DroppedColumns>,
+    /// The format of new SSTables.
+    pub(super) format: u16,
 }
 
 impl SettingsByTable {
     pub fn new(configured: Compression) -> SettingsByTable {
-        SettingsByTable { configured, tables: Arc::default(), dropped_columns: Arc::default() }
+        SettingsByTable {
+            configured,
+            tables: Arc::default(),
+            dropped_columns: Arc::default(),
+            format: super::sstable::FORMAT_BEFORE_FINALIZE,
+        }
     }
 
     pub fn set(&mut self, tables: Arc<BTreeMap<TableId, TableSettings>>) {

@@ -584,6 +584,7 @@ impl Shard {
         let inputs = inputs.map(|sstable| (&**sstable).into()).collect();
         Merge::new(self.index, plan.table, inputs, self.settings.compression(plan.table))
             .above(self.settings.floor(plan.table))
+            .in_format(self.settings.format)
             .without_columns(self.settings.dropped_columns(plan.table))
     }
 
@@ -604,6 +605,11 @@ impl Shard {
     pub fn set_tables(&mut self, tables: Arc<BTreeMap<TableId, TableSettings>>) {
         self.settings.set(tables);
         self.trees.set_seals(|table| self.settings.of(table).sealed);
+    }
+
+    /// Lets flushes and merges write the newest format, which earlier releases cannot read.
+    pub fn use_newest_format(&mut self) {
+        self.settings.format = super::sstable::FORMAT_VERSION;
     }
 
     /// Largest number of live SSTables that share a token.

@@ -42,12 +42,7 @@ impl Siblings {
 
     /// An upper bound for every cell of the partition.
     pub fn most_in(partition: &Partition) -> Siblings {
-        partition
-            .rows
-            .values()
-            .chain(partition.statics.as_deref())
-            .map(Siblings::most_in_row)
-            .fold(Siblings::default(), Siblings::max)
+        partition.rows_with_dots().map(Siblings::most_in_row).fold(Siblings::default(), Siblings::max)
     }
 
     #[must_use]

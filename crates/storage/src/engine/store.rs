@@ -170,7 +170,7 @@ impl Engine {
         }
         // The record is copied, so that its values do not keep the whole read buffer in memory.
         let encoded = Bytes::copy_from_slice(encoded);
-        let mutation = Mutation::decode(&encoded).map_err(|error| unreadable(error.to_string()))?;
+        let mutation = Mutation::decode_lazily(&encoded).map_err(|error| unreadable(error.to_string()))?;
         if self.sharding.shard_of(mutation.token) != index {
             return Err(unreadable(format!("shard {index} does not own token {}", mutation.token)));
         }

@@ -1,25 +1,41 @@
 //! Bounds how often a shard reads SSTables to find lost writes.
 
-use crate::limits::{LOSS_READS_BURST, LOSS_READS_PER_SECOND};
+use crate::limits::{LOSS_BLIND_CHECKS_BURST, LOSS_BLIND_CHECKS_PER_SECOND, LOSS_READS_BURST, LOSS_READS_PER_SECOND};
 use kula_types::Mono;
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_micros(1_000_000 / LOSS_READS_PER_SECOND as u64);
 
 /// A token bucket in the form of one time (the generic cell rate algorithm).
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct LossBudget {
+    interval: Duration,
+    burst: u32,
     /// Time at which the bucket is full again.
     full_at: Mono,
 }
 
+impl Default for LossBudget {
+    fn default() -> Self {
+        LossBudget { interval: INTERVAL, burst: LOSS_READS_BURST, full_at: Mono::default() }
+    }
+}
+
 impl LossBudget {
+    pub fn of_blind_checks() -> Self {
+        let interval = Duration::from_secs(1) / LOSS_BLIND_CHECKS_PER_SECOND;
+        LossBudget { interval, burst: LOSS_BLIND_CHECKS_BURST, full_at: Mono::default() }
+    }
+
+    pub fn has_some(&self, now: Mono) -> bool {
+        self.full_at.since(now) + self.interval <= self.interval * self.burst
+    }
+
     /// Whether another search may read SSTables now.
     pub fn take(&mut self, now: Mono) -> bool {
-        let next = self.full_at.max(now).after(INTERVAL);
-        let is_allowed = next.since(now) <= INTERVAL * LOSS_READS_BURST;
+        let is_allowed = self.has_some(now);
         if is_allowed {
-            self.full_at = next;
+            self.full_at = self.full_at.max(now).after(self.interval);
         }
         is_allowed
     }

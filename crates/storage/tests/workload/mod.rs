@@ -35,7 +35,10 @@ pub fn clock() -> ManualClock {
 }
 
 pub fn open_on(disk: &(impl Disk + Clone)) -> Result<OpenedStorage, StorageError> {
-    open(Arc::new(disk.clone()), &tiny(), &clock(), Loss::Refuse)
+    let mut storage = open(Arc::new(disk.clone()), &tiny(), &clock(), Loss::Refuse)?;
+    // One shard writes the format of a finalized cluster, and the other the one before.
+    storage.engine.shards[1].use_newest_format();
+    Ok(storage)
 }
 
 pub fn mutation(table: u8, key: u8, sequence: u64, delta: Partition) -> (Mutation, Bytes) {
@@ -44,7 +47,7 @@ pub fn mutation(table: u8, key: u8, sequence: u64, delta: Partition) -> (Mutatio
         Mutation { table, token, key, mid: Dot::new(Actor(9), 0, sequence).unwrap(), previous: sequence - 1, delta };
     let encoded = mutation.encode();
     // As a coordinator does: what is applied are slices of what is logged.
-    (Mutation::decode(&encoded).unwrap(), encoded)
+    (Mutation::decode_lazily(&encoded).unwrap(), encoded)
 }
 
 pub type PartitionId = (TableId, DecoratedKey);

@@ -170,7 +170,10 @@ impl Reader<'_> {
     }
 
     fn byte(&mut self, ty: &Type) -> Result<u8, ValueError> {
-        Ok(self.take(ty, 1)?[0])
+        let (byte, rest) =
+            self.rest.split_first().ok_or_else(|| ValueError::bytes(ty, "the key ends within it", &[]))?;
+        self.rest = rest;
+        Ok(byte ^ self.inverted)
     }
 
     /// Reads one value; None stands for null.

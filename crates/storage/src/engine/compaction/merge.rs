@@ -40,6 +40,7 @@ pub struct Merge {
     /// Last token whose partitions are all in finished pieces. None before the first piece.
     merged_through: Option<Token>,
     compression: Compression,
+    format: u16,
     /// Size from which a piece ends at the next slot boundary. From twice this size on, it ends at the next token.
     piece_bytes: u64,
     /// Disk space that the merge must leave free.
@@ -181,6 +182,7 @@ impl Merge {
             inputs,
             merged_through: None,
             compression,
+            format: sstable::FORMAT_BEFORE_FINALIZE,
             piece_bytes: limits::MERGE_PIECE_BYTES / 2,
             keep_free_bytes: 0,
             generation: 0,
@@ -198,6 +200,11 @@ impl Merge {
     #[must_use]
     pub fn above(self, table_floor: Option<Key>) -> Merge {
         Merge { table_floor, ..self }
+    }
+
+    #[must_use]
+    pub fn in_format(self, format: u16) -> Merge {
+        Merge { format, ..self }
     }
 
     /// A merge that drops the cells of these columns, given in order.
@@ -394,7 +401,7 @@ impl Merge {
         purge: Option<&Purge>,
         pace: &mut dyn FnMut(usize) -> ControlFlow<()>,
     ) -> Result<Written, MergeError> {
-        let options = WriteOptions::new(self.table, self.compression);
+        let options = WriteOptions { format: self.format, ..WriteOptions::new(self.table, self.compression) };
         let mut writer: Option<SstableWriter> = None;
         let mut open: Option<OpenPartition> = None;
         let (mut check_space_at, mut purged) = (0, 0);

@@ -88,9 +88,10 @@ pub(super) fn count_parts(partition: &Partition) -> u64 {
             + row.collections.len()
             + cells.sum::<usize>()
     };
-    let rows = partition.statics.as_deref().into_iter().chain(partition.rows.values());
+    let (rows, mut encoded) = (partition.rows_with_dots(), 0);
+    partition.rows.encoded().into_iter().for_each(|rows| rows.for_each_part(|_| encoded += 1));
     let ranges = partition.ranges.iter().filter(|(_, floor)| floor.is_some());
-    (usize::from(partition.floor.is_some()) + ranges.count() + rows.map(of_row).sum::<usize>()) as u64
+    (usize::from(partition.floor.is_some()) + ranges.count() + encoded + rows.map(of_row).sum::<usize>()) as u64
 }
 
 /// A merge that is run to drop tombstones.

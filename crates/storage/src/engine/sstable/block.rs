@@ -8,8 +8,8 @@ use std::{cmp::Ordering, ops::Range};
 
 const START: u8 = 1;
 const CONTINUES: u8 = 2;
-const HEADER: u8 = 4;
-const RANGES: u8 = 8;
+pub(super) const HEADER: u8 = 4;
+pub(super) const RANGES: u8 = 8;
 /// Bytes of a directory entry: the token of a segment and its offset.
 const DIRECTORY_ENTRY_BYTES: usize = 8 + 4;
 /// Bytes of the number of segments, at the end of the block.

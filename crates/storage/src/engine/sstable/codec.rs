@@ -2,10 +2,14 @@
 
 use super::Compression;
 use super::{
+    dense,
     error::DamageKind,
     limits::{COMPRESSION_GAIN_SHARE, FRAME_RATIO_MAX, ZSTD_HASH_LOG, ZSTD_LEVEL, ZSTD_MATCH_BYTES_MIN},
+    varint::ReadVarint,
 };
 use bytes::Bytes;
+use kula_lattice::codec::put_varint;
+use kula_types::Cursor;
 use lz4_flex::block::{CompressTable, compress_into_with_table, decompress_into, get_maximum_output_size};
 use std::{cell::RefCell, io};
 use zstd::{
@@ -20,6 +24,8 @@ pub(super) enum Codec {
     Raw,
     Lz4,
     Zstd,
+    DenseLz4,
+    DenseZstd,
 }
 
 impl Codec {
@@ -28,6 +34,8 @@ impl Codec {
             Codec::Raw => 0,
             Codec::Lz4 => 1,
             Codec::Zstd => 2,
+            Codec::DenseLz4 => 3,
+            Codec::DenseZstd => 4,
         }
     }
 
@@ -36,6 +44,8 @@ impl Codec {
             0 => Ok(Codec::Raw),
             1 => Ok(Codec::Lz4),
             2 => Ok(Codec::Zstd),
+            3 => Ok(Codec::DenseLz4),
+            4 => Ok(Codec::DenseZstd),
             _ => Err(DamageKind::Unsupported),
         }
     }
@@ -53,6 +63,14 @@ impl Codec {
     pub fn unpack(self, body: Bytes, plain_bytes: usize) -> Result<Bytes, DamageKind> {
         let plain = match self {
             Codec::Raw => return Ok(body),
+            Codec::DenseLz4 | Codec::DenseZstd => {
+                let mut fields = Cursor::new(&body);
+                let streams_bytes = Some(fields.length()?).filter(|bytes| *bytes <= streams_bytes_max(plain_bytes));
+                let inner = if self == Codec::DenseLz4 { Codec::Lz4 } else { Codec::Zstd };
+                let streams =
+                    inner.unpack(body.slice(fields.position()..), streams_bytes.ok_or(DamageKind::Decompression)?)?;
+                dense::join(&streams, plain_bytes).ok_or(DamageKind::Decompression)?
+            }
             Codec::Lz4 => {
                 let mut plain = vec![0; plain_bytes];
                 let length = decompress_into(&body, &mut plain).map_err(|_| DamageKind::Decompression)?;
@@ -98,6 +116,9 @@ pub(super) struct Packer {
     zstd: Option<Compressor<'static>>,
     /// As long as the largest result so far could have been, so that it is not filled with zeros for each frame.
     packed: Vec<u8>,
+    pub is_dense: bool,
+    /// Buffers of `dense::split`: each stream, and all of them together.
+    streams: (Vec<Vec<u8>>, Vec<u8>),
 }
 
 impl Packer {
@@ -105,18 +126,43 @@ impl Packer {
         let lz4 = (compression != Compression::None).then(|| Box::new(CompressTable::large()));
         // Without memory for zstd's tables blocks are stored as LZ4.
         let zstd = (compression == Compression::Zstd).then(|| zstd_compressor().ok()).flatten();
-        Packer { lz4, zstd, packed: Vec::new() }
+        Packer { lz4, zstd, packed: Vec::new(), is_dense: false, streams: Default::default() }
     }
 
     /// The codec and the body of a frame with these plain bytes.
     pub fn pack<'a>(&'a mut self, plain: &'a [u8]) -> (Codec, &'a [u8]) {
-        let zstd = self.pack_zstd(plain).map(|length| (Codec::Zstd, length));
-        match zstd.or_else(|| self.pack_lz4(plain).map(|length| (Codec::Lz4, length))) {
+        match self.pack_dense(plain).or_else(|| self.compress(plain)) {
             Some((codec, length)) if length + plain.len() / COMPRESSION_GAIN_SHARE < plain.len() => {
                 (codec, &self.packed[..length])
             }
             Some(_) | None => (Codec::Raw, plain),
         }
+    }
+
+    /// The codec, and the length of the result in `packed`.
+    fn compress(&mut self, plain: &[u8]) -> Option<(Codec, usize)> {
+        let zstd = self.pack_zstd(plain).map(|length| (Codec::Zstd, length));
+        zstd.or_else(|| self.pack_lz4(plain).map(|length| (Codec::Lz4, length)))
+    }
+
+    /// As `compress`, for the streams of a data block.
+    fn pack_dense(&mut self, plain: &[u8]) -> Option<(Codec, usize)> {
+        if !self.is_dense || self.lz4.is_none() {
+            return None;
+        }
+        let (mut buffers, mut streams) = std::mem::take(&mut self.streams);
+        streams.clear();
+        let split = dense::split(plain, &mut buffers, &mut streams);
+        let compressed =
+            split.filter(|()| streams.len() <= streams_bytes_max(plain.len())).and_then(|()| self.compress(&streams));
+        let mut header = Vec::new();
+        put_varint(streams.len() as u64, &mut header);
+        self.streams = (buffers, streams);
+        let (inner, length) = compressed.filter(|(_, length)| is_readable(plain, *length))?;
+        make_room(&mut self.packed, header.len() + length);
+        self.packed.copy_within(..length, header.len());
+        self.packed[..header.len()].copy_from_slice(&header);
+        Some((if inner == Codec::Lz4 { Codec::DenseLz4 } else { Codec::DenseZstd }, header.len() + length))
     }
 
     /// The length of the result in `packed`. None if a reader would refuse the ratio.
@@ -134,6 +180,10 @@ impl Packer {
         let length = compress_into_with_table(plain, &mut self.packed, lz4).ok()?;
         is_readable(plain, length).then_some(length)
     }
+}
+
+const fn streams_bytes_max(plain_bytes: usize) -> usize {
+    2 * plain_bytes + 256
 }
 
 fn make_room(buffer: &mut Vec<u8>, bytes: usize) {

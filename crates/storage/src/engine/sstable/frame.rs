@@ -12,8 +12,10 @@ use bytes::Bytes;
 use crc32c::{crc32c, crc32c_append};
 use kula_types::Cursor;
 
-/// The format version that this program writes, and the highest that it reads.
-pub const FORMAT_VERSION: u16 = 2;
+/// The highest format version that this program reads and writes.
+pub const FORMAT_VERSION: u16 = 3;
+/// The version that is written until the cluster's upgrade is finalized, because earlier releases read it.
+pub const FORMAT_BEFORE_FINALIZE: u16 = 2;
 pub(super) const FILE_HEADER_BYTES: usize = 48;
 pub(super) const FRAME_HEADER_BYTES: usize = 16;
 
@@ -108,6 +110,11 @@ pub(super) struct FrameWriter {
 impl FrameWriter {
     pub fn new(seed: Seed, compression: Compression) -> Self {
         FrameWriter { seed, packer: Packer::new(compression) }
+    }
+
+    /// Sets whether the next blocks are data blocks that are split into streams.
+    pub fn set_dense(&mut self, is_dense: bool) {
+        self.packer.is_dense = is_dense;
     }
 
     /// Appends `plain` to `out`, as several frames if it is longer than `FRAME_PLAIN_BYTES_MAX`. `offset` is the
@@ -224,7 +231,7 @@ fn open_frame(seed: &Seed, offset: u64, stored: &[u8], at: usize) -> Result<Fram
     let plain = usize::try_from(plain_bytes).map_err(|_| DamageKind::Truncated)?;
     let honest = match codec {
         Codec::Raw => plain == body,
-        Codec::Lz4 | Codec::Zstd => plain <= body.saturating_mul(FRAME_RATIO_MAX),
+        Codec::Lz4 | Codec::Zstd | Codec::DenseLz4 | Codec::DenseZstd => plain <= body.saturating_mul(FRAME_RATIO_MAX),
     };
     if !honest || plain > FRAME_PLAIN_BYTES_MAX {
         return Err(DamageKind::Bomb { stored: stored_bytes.into(), plain: plain_bytes.into() });
@@ -363,10 +370,10 @@ mod tests {
         let other = Seed::new(FileId([7; 16]), 4, Component::Data);
         assert!(matches!(other.check_file_header(&header), Err(DamageKind::Misplaced)));
         let mut newer = header;
-        newer[6] = 3;
+        newer[6] = 4;
         assert!(matches!(seed().check_file_header(&newer), Err(DamageKind::Checksum)));
         let crc = crc32c(&newer[..44]);
         newer[44..].copy_from_slice(&crc.to_le_bytes());
-        assert!(matches!(seed().check_file_header(&newer), Ok(FileHeader::TooNew { version: 3 })));
+        assert!(matches!(seed().check_file_header(&newer), Ok(FileHeader::TooNew { version: 4 })));
     }
 }

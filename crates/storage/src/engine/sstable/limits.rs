@@ -6,6 +6,14 @@ pub const BLOCK_BYTES_DEFAULT: usize = 4 << 10;
 /// Target size of a block with zstd, which makes tables of codes for each block: with blocks of 4 KiB a merge takes 1.4
 /// times as long, and its result is a tenth larger.
 pub const BLOCK_BYTES_ZSTD: usize = 16 << 10;
+/// Size below which a row counts as small, and its block is dense. The layout of a larger one is a small share of it.
+pub const DENSE_ROW_BYTES_MAX: usize = 768;
+/// Plain bytes of a dense block with LZ4, as a multiple of the target. It takes about the room of another block on disk.
+pub const DENSE_BLOCK_FACTOR: usize = 3;
+
+/// Slots that a table's statistics list. A table with more is never skipped for a newer row.
+pub const SLOTS_MAX: usize = 1_024;
+
 /// The smallest target that a writer accepts. Tests use it to get many blocks from little data.
 pub const BLOCK_BYTES_MIN: usize = 64;
 /// The largest target that a writer accepts. With larger blocks a point read would mostly read other rows.

@@ -46,6 +46,12 @@ pub(in crate::engine) struct Taken {
 impl Taken {
     /// Returns None if the piece has neither rows nor range deletes.
     pub fn of(partition: &Partition) -> Option<Self> {
+        if partition.rows.encoded().is_some() && partition.ranges.is_empty() {
+            return Some(Taken {
+                first: partition.rows.key_at(0)?.0,
+                end: just_after(partition.rows.last_key()?.as_bytes()),
+            });
+        }
         let (mut first, mut end) = (None, None);
         for Entry { position, step, row } in entries(None, partition) {
             first = first.or(Some(position));

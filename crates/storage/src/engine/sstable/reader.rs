@@ -16,7 +16,7 @@ use super::{
     filter::Filter,
     frame::{Extent, FILE_HEADER_BYTES},
     index::IndexBlock,
-    limits::STATISTICS_BYTES_MAX,
+    limits::{BLOCK_BYTES_ZSTD, STATISTICS_BYTES_MAX},
     name::Component,
     position::{put_partition, put_slice_end, put_slice_start},
     ranges::{self, just_after},
@@ -26,7 +26,7 @@ use super::{
 use bytes::Bytes;
 use crc32c::crc32c;
 use kula_disk::Disk;
-use kula_lattice::{Join, Partition, RangeFloors, Row, Slice, SliceLimit, SlicePage, SortedMap, codec};
+use kula_lattice::{Join, Partition, RangeFloors, Row, RowsBuilder, Slice, SliceLimit, SlicePage, codec};
 use kula_types::{ClusteringKey, DecoratedKey, Timestamp};
 use std::{
     cmp::Ordering,
@@ -205,7 +205,7 @@ impl Sstable {
         let (end, mut covers) = (slice_end(&position, slice), slice.clone());
         // The next block may have more of the slice.
         let reaches_on = |walk: &Walk| walk.below().is_none_or(|below| below < end.as_slice());
-        let mut rows = Vec::new();
+        let mut rows = RowsBuilder::default();
         let mut more = take_rows(&block, &segment, slice, &mut rows).map_err(|why| walk.damaged(why))?;
         if more && slice.from != Bound::Unbounded {
             let mut start = Vec::new();
@@ -220,7 +220,11 @@ impl Sstable {
         }
         let mut size = PageSize::default();
         while more && reaches_on(&walk) {
-            size.add(&block, &rows[size.rows..]);
+            size = PageSize {
+                rows: rows.len(),
+                row_bytes: rows.page_bytes(),
+                block_bytes: size.block_bytes + block.len(),
+            };
             if size.reaches(limit)
                 && let Some(end) = end_of(&rows, &partition.ranges)
             {
@@ -236,7 +240,7 @@ impl Sstable {
             more = take_continued(&block, key, slice, &mut partition.ranges, &mut rows)
                 .map_err(|why| walk.damaged(why))?;
         }
-        partition.rows = SortedMap::from_sorted(rows).ok_or_else(|| walk.damaged(DamageKind::Order))?;
+        partition.rows = rows.finish().ok_or_else(|| walk.damaged(DamageKind::Order))?;
         partition.ranges = partition.ranges.clip(&covers);
         Ok(Some(SlicePage { partition, covers }))
     }
@@ -255,7 +259,7 @@ impl Sstable {
         let (mut start, mut covers) = (Vec::new(), slice.clone());
         put_slice_start(&mut start, position, &slice.from);
         // The rows of each block, the last block first.
-        let mut blocks: Vec<Vec<(ClusteringKey, Row)>> = Vec::new();
+        let mut blocks: Vec<RowsBuilder> = Vec::new();
         let mut size = PageSize::default();
         loop {
             let block = walk.block()?;
@@ -263,7 +267,7 @@ impl Sstable {
             let segment = Block::parse(&block).and_then(|block| block.find(key.token, key.key.as_bytes()));
             let segment = segment.map_err(damaged)?.ok_or_else(|| damaged(DamageKind::Order))?;
             let ranges = read_header(&block, &segment).map_err(damaged)?.ranges;
-            let mut rows = Vec::new();
+            let mut rows = RowsBuilder::default();
             take_rows(&block, &segment, slice, &mut rows).map_err(damaged)?;
             size.add(&block, &rows);
             let first = start_of(&rows, &ranges);
@@ -283,9 +287,9 @@ impl Sstable {
             }
             walk.retreat_within_partition()?;
         }
-        let rows = blocks.into_iter().rev().flatten().collect();
-        partition.rows =
-            SortedMap::from_sorted(rows).ok_or_else(|| self.data.damaged(0, self.data.tokens, DamageKind::Order))?;
+        let mut rows = RowsBuilder::default();
+        blocks.into_iter().rev().for_each(|block| rows.append(block));
+        partition.rows = rows.finish().ok_or_else(|| self.data.damaged(0, self.data.tokens, DamageKind::Order))?;
         partition.ranges = partition.ranges.clip(&covers);
         Ok(SlicePage { partition, covers })
     }
@@ -303,9 +307,9 @@ struct PageSize {
 
 impl PageSize {
     /// Counts a block, and the rows that were taken from it.
-    fn add(&mut self, block: &Bytes, rows: &[(ClusteringKey, Row)]) {
+    fn add(&mut self, block: &Bytes, rows: &RowsBuilder) {
         self.rows += rows.len();
-        self.row_bytes += rows.iter().map(|(clustering, row)| SliceLimit::bytes_of(clustering, row)).sum::<usize>();
+        self.row_bytes += rows.page_bytes();
         self.block_bytes += block.len();
     }
 
@@ -322,15 +326,15 @@ fn slice_end(position: &[u8], slice: &Slice) -> Vec<u8> {
 }
 
 /// The lowest position that the block after these rows and range floors may have. None if there are none.
-fn end_of(rows: &[(ClusteringKey, Row)], ranges: &RangeFloors) -> Option<ClusteringKey> {
-    let after_rows = rows.last().map(|(clustering, _)| ClusteringKey(just_after(clustering.as_bytes())));
+fn end_of(rows: &RowsBuilder, ranges: &RangeFloors) -> Option<ClusteringKey> {
+    let after_rows = rows.last_key().map(|clustering| ClusteringKey(just_after(clustering)));
     // The floors of a block end where the next one begins.
     after_rows.max(ranges.iter().last().map(|(end, _)| ClusteringKey(end.clone())))
 }
 
 /// The first position of a block with these rows and range floors. None if there are none.
-fn start_of(rows: &[(ClusteringKey, Row)], ranges: &RangeFloors) -> Option<ClusteringKey> {
-    let first_row = rows.first().map(|(clustering, _)| clustering.clone());
+fn start_of(rows: &RowsBuilder, ranges: &RangeFloors) -> Option<ClusteringKey> {
+    let first_row = rows.first_key().map(ClusteringKey::copy_from);
     let first_range = ranges.iter().next().map(|(start, _)| ClusteringKey(start.clone()));
     first_row.into_iter().chain(first_range).min()
 }
@@ -356,12 +360,7 @@ pub(super) fn read_header(block: &Bytes, segment: &Segment) -> Result<Partition,
 }
 
 /// Adds the rows of the segment that are in the slice. Returns whether the slice may go on in the next block.
-fn take_rows(
-    block: &Bytes,
-    segment: &Segment,
-    slice: &Slice,
-    rows: &mut Vec<(ClusteringKey, Row)>,
-) -> Result<bool, DamageKind> {
+fn take_rows(block: &Bytes, segment: &Segment, slice: &Slice, rows: &mut RowsBuilder) -> Result<bool, DamageKind> {
     let (mut taken, mut past_end) = (None::<Range<usize>>, false);
     for row in segment.rows() {
         let row = row?;
@@ -375,7 +374,7 @@ fn take_rows(
         }
     }
     if let Some(taken) = taken {
-        decode_rows(&own(block, taken), rows)?;
+        copy_rows(block, taken, own, rows)?;
     }
     Ok(segment.continues && !past_end)
 }
@@ -386,7 +385,7 @@ fn take_continued(
     key: &DecoratedKey,
     slice: &Slice,
     ranges: &mut RangeFloors,
-    rows: &mut Vec<(ClusteringKey, Row)>,
+    rows: &mut RowsBuilder,
 ) -> Result<bool, DamageKind> {
     let segment = Block::parse(block)?.segment(0)?;
     if (segment.token, segment.key, segment.start) != (key.token, key.key.as_bytes(), false) {
@@ -394,6 +393,29 @@ fn take_continued(
     }
     ranges.join(read_header(block, &segment)?.ranges);
     take_rows(block, &segment, slice, rows)
+}
+
+/// Adds the successive rows in a part of a block. Those that cannot stay encoded are decoded from what `keep` makes of their part.
+pub(super) fn copy_rows(
+    block: &Bytes,
+    part: Range<usize>,
+    keep: impl FnOnce(&Bytes, Range<usize>) -> Bytes,
+    rows: &mut RowsBuilder,
+) -> Result<(), DamageKind> {
+    let bytes = &block[part.clone()];
+    if rows.is_empty() && bytes.len() <= BLOCK_BYTES_ZSTD {
+        *rows = RowsBuilder::with_capacity(bytes.len());
+    }
+    for row in Rows::of(bytes) {
+        let row = row?;
+        if !rows.try_push(row.clustering, &bytes[row.row]) {
+            let mut decoded = Vec::new();
+            decode_rows(&keep(block, part.start + row.whole.start..part.end), &mut decoded)?;
+            decoded.into_iter().for_each(|(clustering, row)| rows.push(clustering, row));
+            break;
+        }
+    }
+    Ok(())
 }
 
 /// Decodes successive rows. Their keys and values are slices of `bytes`.

@@ -6,12 +6,12 @@ use super::{
     component::ReadAhead,
     error::{DamageKind, SstableError},
     position::scan_start,
-    reader::{Sstable, decode_rows, read_header},
+    reader::{Sstable, copy_rows, read_header},
     walk::Walk,
 };
 use bytes::Bytes;
-use kula_lattice::{Join, Partition, Row, SortedMap};
-use kula_types::{ClusteringKey, DecoratedKey, PartitionKey, Token};
+use kula_lattice::{Join, Partition, RowsBuilder};
+use kula_types::{DecoratedKey, PartitionKey, Token};
 use std::{mem, ops::Bound};
 
 /// The end of a scan and the size of its pieces.
@@ -62,13 +62,13 @@ enum ScanState<'a> {
 struct Open {
     key: DecoratedKey,
     partition: Partition,
-    rows: Vec<(ClusteringKey, Row)>,
+    rows: RowsBuilder,
     bytes: usize,
 }
 
 impl Open {
     fn new(key: DecoratedKey) -> Self {
-        Open { key, partition: Partition::default(), rows: Vec::new(), bytes: 0 }
+        Open { key, partition: Partition::default(), rows: RowsBuilder::default(), bytes: 0 }
     }
 }
 
@@ -152,13 +152,13 @@ impl<'a> Scan<'a> {
         };
         open.partition.join(read_header(block, &segment).map_err(damaged)?);
         open.bytes = open.bytes.saturating_add(segment.bytes);
-        decode_rows(&block.slice(segment.rows_extent()), &mut open.rows).map_err(damaged)?;
+        copy_rows(block, segment.rows_extent(), Bytes::slice, &mut open.rows).map_err(damaged)?;
         if segment.continues && open.bytes < self.limits.piece_bytes {
             self.open = Some(open);
             return Ok(None);
         }
         let Open { key, mut partition, rows, .. } = open;
-        partition.rows = SortedMap::from_sorted(rows).ok_or_else(|| damaged(DamageKind::Order))?;
+        partition.rows = rows.finish().ok_or_else(|| damaged(DamageKind::Order))?;
         if segment.continues {
             self.open = Some(Open::new(key.clone()));
         }

@@ -6,12 +6,13 @@ use super::{
     error::{DamageKind, TokenSpan},
     frame::FILE_HEADER_BYTES,
     name::FileId,
+    slots,
     varint::ReadVarint,
 };
 use bytes::Bytes;
 use kula_disk::log::Position;
 use kula_lattice::{
-    Body, Cell, Dots, Lww, Partition, RangeFloors, Row,
+    Body, Cell, Dots, Lww, PartValue, Partition, RangeFloors, Row, RowPart, Slot,
     codec::{put_bytes, put_varint},
 };
 use kula_types::{
@@ -24,6 +25,7 @@ const FLAG_CAUSAL: u8 = 1;
 const FLAG_COUNTERS: u8 = 2;
 const FLAG_LOG: u8 = 4;
 const FLAG_SIBLINGS: u8 = 8;
+const FLAG_SLOTS: u8 = 16;
 /// Stands for "no timestamp". No valid timestamp is i64::MIN.
 const NO_TIMESTAMP: i64 = i64::MIN;
 /// Reserved space for the epoch of seals (`docs/mechanism/cell.md`, "Garbage collection").
@@ -114,6 +116,8 @@ pub struct Contents {
     /// counted.
     pub siblings_max: Option<Siblings>,
     pub partition_sizes: PartitionSizes,
+    /// The slots in use, in order; None before format 3.
+    pub slots: Option<Vec<Slot>>,
 }
 
 /// The lowest and the highest clustering key, both inclusive.
@@ -173,7 +177,8 @@ impl Statistics {
         let flags = flag(self.has_causal, FLAG_CAUSAL)
             | flag(self.has_counters, FLAG_COUNTERS)
             | flag(self.log.is_some(), FLAG_LOG)
-            | flag(self.contents().is_some_and(|contents| contents.siblings_max.is_some()), FLAG_SIBLINGS);
+            | flag(self.contents().is_some_and(|contents| contents.siblings_max.is_some()), FLAG_SIBLINGS)
+            | flag(self.contents().is_some_and(|contents| contents.slots.is_some()), FLAG_SLOTS);
         out.extend_from_slice(&[TOKENS_OF_64_BITS, flags]);
         for count in [self.partitions, self.rows, self.cells, self.blocks, self.plain_bytes] {
             out.extend_from_slice(&count.to_le_bytes());
@@ -211,7 +216,14 @@ impl Statistics {
         let mut fields = Cursor::new(bytes);
         let table = TableId(fields.array()?);
         let (partitioner, flags) = (fields.u8()?, fields.u8()?);
-        let known_flags = FLAG_CAUSAL | FLAG_COUNTERS | FLAG_LOG | if version == 1 { 0 } else { FLAG_SIBLINGS };
+        let known_flags = FLAG_CAUSAL
+            | FLAG_COUNTERS
+            | FLAG_LOG
+            | match version {
+                1 => 0,
+                2 => FLAG_SIBLINGS,
+                _ => FLAG_SIBLINGS | FLAG_SLOTS,
+            };
         if partitioner != TOKENS_OF_64_BITS || flags & !known_flags != 0 {
             return Err(DamageKind::Unsupported);
         }
@@ -223,7 +235,7 @@ impl Statistics {
         let contents = match version {
             1 => None,
             _ if fields.array()? != RESERVED => return Err(DamageKind::Unsupported),
-            _ => Some(Box::new(Contents::decode(partitions, rows, flags & FLAG_SIBLINGS != 0, &mut fields)?)),
+            _ => Some(Box::new(Contents::decode(partitions, rows, flags, &mut fields)?)),
         };
         let [data, index, filter] =
             [component_digest(&mut fields)?, component_digest(&mut fields)?, component_digest(&mut fields)?];
@@ -285,14 +297,18 @@ impl Contents {
             put_bytes(key.as_bytes(), out);
         }
         self.partition_sizes.encode(out);
+        self.slots.iter().for_each(|used| slots::encode(used, out));
     }
 
-    fn decode(partitions: u64, rows: u64, has_siblings: bool, fields: &mut Cursor) -> Result<Self, DamageKind> {
+    fn decode(partitions: u64, rows: u64, flags: u8, fields: &mut Cursor) -> Result<Self, DamageKind> {
         let expiries = timestamp_span(fields)?;
         let [lasting_bodies, floor_count, stubs, dead_dots] =
             [fields.u64()?, fields.u64()?, fields.u64()?, fields.u64()?];
-        let siblings_max =
-            if has_siblings { Some(Siblings { count: fields.length()?, bytes: fields.length()? }) } else { None };
+        let siblings_max = if flags & FLAG_SIBLINGS != 0 {
+            Some(Siblings { count: fields.length()?, bytes: fields.length()? })
+        } else {
+            None
+        };
         let clustering = if rows == 0 { None } else { Some(clustering_span(fields)?) };
         let partition_sizes = PartitionSizes::decode(fields)?;
         if partition_sizes.partitions() != Some(partitions) {
@@ -307,6 +323,7 @@ impl Contents {
             dead_dots,
             siblings_max,
             partition_sizes,
+            slots: (flags & FLAG_SLOTS != 0).then(|| slots::decode(fields)).transpose()?,
         })
     }
 }
@@ -474,14 +491,55 @@ impl Tally {
         if let Some(statics) = &partition.statics {
             self.row(statics);
         }
+        let has_statics = partition.statics.as_ref().is_some_and(|row| !row.is_bottom());
+        if partition.floor.is_some() || has_statics || !partition.ranges.is_empty() {
+            self.slot(Slot::Head);
+        }
         let mut span = None;
-        for (clustering, row) in partition.rows.iter().filter(|(_, row)| !row.is_bottom()) {
+        for (clustering, row) in partition.rows.unless_encoded().iter().filter(|(_, row)| !row.is_bottom()) {
             self.rows += 1;
             self.row(row);
-            span = Some((span.map_or(clustering, |(lowest, _)| lowest), clustering));
+            self.slots_of(row);
+            span = Some((span.map_or(clustering.as_bytes(), |(lowest, _)| lowest), clustering.as_bytes()));
+        }
+        if let Some(rows) = partition.rows.encoded() {
+            self.rows += rows.rows().len() as u64;
+            rows.for_each_part(|part| self.part(part));
+            span = rows.rows().next().zip(rows.rows().next_back()).map(|(first, last)| (first.0, last.0));
+            if self.has_causal {
+                self.contents.siblings_max.get_or_insert_default();
+            }
         }
         if let Some((lowest, highest)) = span {
             widen_clustering(&mut self.contents.clustering, lowest, highest);
+        }
+    }
+
+    fn slot(&mut self, slot: Slot) {
+        slots::add(self.contents.slots.get_or_insert_default(), slot);
+    }
+
+    fn slots_of(&mut self, row: &Row) {
+        row.floor.iter().for_each(|_| self.slot(Slot::RowFloor));
+        row.marker.iter().for_each(|_| self.slot(Slot::Marker));
+        row.collections.keys().for_each(|column| self.slot(Slot::Collection(*column)));
+        for (id, cell) in row.cells.iter() {
+            let (value, floor) = Slot::of_cell(id.column, &id.path);
+            cell.lww.iter().for_each(|_| self.slot(value));
+            cell.floor.iter().for_each(|_| self.slot(floor));
+        }
+    }
+
+    #[inline]
+    fn part(&mut self, RowPart { slot, key, value, begins_cell }: RowPart) {
+        self.cells += u64::from(begins_cell);
+        self.slot(slot);
+        match value {
+            Some(PartValue { exp, is_stub }) => {
+                widen(&mut self.values, key.ts());
+                self.expiry(is_stub, exp);
+            }
+            None => self.floor(Some(key)),
         }
     }
 
@@ -526,8 +584,12 @@ impl Tally {
     }
 
     fn body(&mut self, body: &Body, expiry: Option<Timestamp>) {
+        self.expiry(*body == Body::STUB, expiry);
+    }
+
+    fn expiry(&mut self, is_stub: bool, expiry: Option<Timestamp>) {
         match expiry {
-            _ if *body == Body::STUB => self.contents.stubs += 1,
+            _ if is_stub => self.contents.stubs += 1,
             Some(expiry) => widen(&mut self.contents.expiries, expiry),
             None => self.contents.lasting_bodies += 1,
         }
@@ -557,15 +619,15 @@ fn has_dead(dots: &Dots) -> bool {
 }
 
 /// Copies keys that it keeps, because they are slices of whole blocks.
-fn widen_clustering(span: &mut Option<ClusteringSpan>, lowest: &ClusteringKey, highest: &ClusteringKey) {
-    let copy = |key: &ClusteringKey| ClusteringKey::copy_from(key.as_bytes());
+fn widen_clustering(span: &mut Option<ClusteringSpan>, lowest: &[u8], highest: &[u8]) {
+    let copy = ClusteringKey::copy_from;
     match span {
         None => *span = Some(ClusteringSpan { lowest: copy(lowest), highest: copy(highest) }),
         Some(span) => {
-            if *lowest < span.lowest {
+            if !span.lowest.as_bytes().is_empty() && lowest < span.lowest.as_bytes() {
                 span.lowest = copy(lowest);
             }
-            if *highest > span.highest {
+            if !highest.is_empty() && highest > span.highest.as_bytes() {
                 span.highest = copy(highest);
             }
         }
@@ -621,6 +683,7 @@ mod tests {
                     dead_dots,
                     siblings_max,
                     partition_sizes,
+                    slots: None,
                 }
             },
         )

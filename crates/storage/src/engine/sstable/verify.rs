@@ -152,6 +152,7 @@ impl Sstable {
         // anything agrees.
         let mut contents = statistics.contents().unwrap_or(&seen.tally.contents).clone();
         contents.siblings_max = contents.siblings_max.or(seen.tally.contents.siblings_max);
+        contents.slots = contents.slots.or_else(|| seen.tally.contents.slots.clone());
         let expected = Tally {
             partitions: statistics.partitions,
             rows: statistics.rows,

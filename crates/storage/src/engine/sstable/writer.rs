@@ -10,11 +10,12 @@ use super::{
     compression_info::CompressionInfoBuilder,
     error::SstableError,
     filter::FilterBuilder,
-    frame::{Extent, FORMAT_VERSION, FrameWriter, Seed},
+    frame::{Extent, FORMAT_BEFORE_FINALIZE, FORMAT_VERSION, FrameWriter, Seed},
     index::IndexBuilder,
     limits::{
-        BLOCK_BYTES_DEFAULT, BLOCK_BYTES_MAX, BLOCK_BYTES_MIN, BLOCK_BYTES_ZSTD, ENTRY_BYTES_MAX,
-        INDEX_BLOCK_BYTES_MAX, INDEX_BLOCK_ENTRIES, SYNC_BYTES, WRITE_BUFFER_BYTES,
+        BLOCK_BYTES_DEFAULT, BLOCK_BYTES_MAX, BLOCK_BYTES_MIN, BLOCK_BYTES_ZSTD, DENSE_BLOCK_FACTOR,
+        DENSE_ROW_BYTES_MAX, ENTRY_BYTES_MAX, INDEX_BLOCK_BYTES_MAX, INDEX_BLOCK_ENTRIES, SYNC_BYTES,
+        WRITE_BUFFER_BYTES,
     },
     name::{Component, FileId},
     position::{put_partition, put_row, separator},
@@ -36,12 +37,14 @@ pub struct WriteOptions {
     pub compression: Compression,
     /// The span of the commit log that the table makes superfluous, if it comes from a memtable.
     pub log: Option<LogSpan>,
+    /// `FORMAT_BEFORE_FINALIZE` or `FORMAT_VERSION`.
+    pub format: u16,
 }
 
 impl WriteOptions {
     pub fn new(table: TableId, compression: Compression) -> Self {
         let block_bytes = if compression == Compression::Zstd { BLOCK_BYTES_ZSTD } else { BLOCK_BYTES_DEFAULT };
-        WriteOptions { table, block_bytes, compression, log: None }
+        WriteOptions { table, block_bytes, compression, log: None, format: FORMAT_BEFORE_FINALIZE }
     }
 }
 
@@ -52,6 +55,7 @@ struct TableFiles<'a> {
     prefix: &'a str,
     file: FileId,
     generation: u64,
+    format: u16,
 }
 
 impl TableFiles<'_> {
@@ -60,10 +64,10 @@ impl TableFiles<'_> {
         Ok(ComponentFile {
             file: self.disk.create(&component.file_name(self.prefix, self.file))?,
             frames: FrameWriter::new(seed, compression),
-            buffer: seed.file_header(FORMAT_VERSION).to_vec(),
+            buffer: seed.file_header(self.format).to_vec(),
             written_bytes: 0,
             synced_bytes: 0,
-            checksum: FileChecksum::new(component, FORMAT_VERSION),
+            checksum: FileChecksum::new(component, self.format),
         })
     }
 
@@ -98,6 +102,8 @@ pub struct SstableWriter<'a> {
     options: WriteOptions,
     data: ComponentFile,
     block: BlockBuilder,
+    /// Whether the open block has an entry that is not small.
+    has_large_entry: bool,
     /// The separator before the open block.
     block_separator: Vec<u8>,
     index: IndexWriter,
@@ -131,7 +137,8 @@ impl<'a> SstableWriter<'a> {
         options: WriteOptions,
     ) -> Result<Self, SstableError> {
         assert!((BLOCK_BYTES_MIN..=BLOCK_BYTES_MAX).contains(&options.block_bytes));
-        let table_files = TableFiles { disk, prefix, file, generation };
+        assert!((FORMAT_BEFORE_FINALIZE..=FORMAT_VERSION).contains(&options.format));
+        let table_files = TableFiles { disk, prefix, file, generation, format: options.format };
         Ok(SstableWriter {
             table_files,
             options,
@@ -139,6 +146,7 @@ impl<'a> SstableWriter<'a> {
             index: IndexWriter::new(table_files.create(Component::Index, Compression::None)?),
             filter: table_files.create(Component::Filter, Compression::None)?,
             block: BlockBuilder::default(),
+            has_large_entry: false,
             block_separator: Vec::new(),
             filter_keys: FilterBuilder::default(),
             block_extents: CompressionInfoBuilder::default(),
@@ -165,6 +173,18 @@ impl<'a> SstableWriter<'a> {
         let has_header = self.encode_header(partition)?;
         assert!(begins || !has_header, "only a partition's first piece has its header");
         let (mut begun, end) = (!begins, if begins { None } else { self.ranges.end.take() });
+        if let Some(rows) = partition.rows.encoded().filter(|_| partition.ranges.is_empty() && end.is_none()) {
+            for (clustering, row) in rows.rows() {
+                let need_bytes = entry_bytes(clustering, row.len());
+                if !std::mem::replace(&mut begun, true) {
+                    self.begin(key, has_header, need_bytes)?;
+                }
+                self.enter(key, clustering, need_bytes)?;
+                self.block.row(clustering, row);
+            }
+            self.tally.observe(partition, begins);
+            return Ok(());
+        }
         let mut entries = entries(end.as_ref(), partition).peekable();
         while let Some(Entry { position, step, row }) = entries.next() {
             if row.is_none() && step == Some(None) && entries.peek().is_none() {
@@ -224,7 +244,7 @@ impl<'a> SstableWriter<'a> {
         let (token, key) = (id.token, id.key.as_bytes());
         self.end_partition();
         let need_bytes = segment_bytes(key) + self.header_bytes.len() + entry_bytes;
-        if !self.block.is_empty() && self.block.len() + need_bytes > self.options.block_bytes {
+        if !self.block.is_empty() && self.is_full_with(need_bytes) {
             self.write_block()?;
         }
         self.partition_position.clear();
@@ -249,7 +269,7 @@ impl<'a> SstableWriter<'a> {
         position.clear();
         position.extend_from_slice(&self.partition_position);
         put_row(&mut position, clustering);
-        let full = self.block.len() + need_bytes > self.options.block_bytes;
+        let full = self.is_full_with(need_bytes);
         if full && self.block.may_cut() {
             // Both positions are of this partition, so what separates them is too.
             let cut = &separator(&self.last_position, &position)[self.partition_position.len() + 1..];
@@ -259,10 +279,24 @@ impl<'a> SstableWriter<'a> {
         }
         self.moved_to(&position);
         self.position = position;
+        self.has_large_entry |= need_bytes > DENSE_ROW_BYTES_MAX;
         if !self.block.is_open() {
             self.block.begin(key.token, key.key.as_bytes(), false, None);
         }
         Ok(())
+    }
+
+    fn is_dense(&self) -> bool {
+        self.options.format > FORMAT_BEFORE_FINALIZE
+            && self.options.compression != Compression::None
+            && !self.has_large_entry
+    }
+
+    fn is_full_with(&self, need_bytes: usize) -> bool {
+        // Blocks for zstd are larger anyway.
+        let is_larger =
+            self.is_dense() && need_bytes <= DENSE_ROW_BYTES_MAX && self.options.compression == Compression::Lz4;
+        self.block.len() + need_bytes > self.options.block_bytes * if is_larger { DENSE_BLOCK_FACTOR } else { 1 }
     }
 
     /// The next entry is at `position`; notes what separates a new block from the one before.
@@ -279,6 +313,8 @@ impl<'a> SstableWriter<'a> {
     }
 
     fn write_block(&mut self) -> Result<(), SstableError> {
+        self.data.frames.set_dense(self.is_dense());
+        self.has_large_entry = false;
         let block = self.block.finish();
         let extent = self.data.put(block)?;
         self.block_extents.add(extent, block.len());
@@ -324,6 +360,7 @@ impl<'a> SstableWriter<'a> {
         }
         let (table_files, mut files) = (self.table_files, Vec::with_capacity(Component::ALL.len()));
         let (index, summary) = self.index.finish()?;
+        self.tally.contents.slots.take_if(|_| self.options.format == FORMAT_BEFORE_FINALIZE);
         let (first_token, last_token) = (first.token, last.token);
         let statistics = Statistics {
             table: self.options.table,

@@ -29,6 +29,7 @@ macro_rules! fixture {
 
 const META_1: &[u8] = include_bytes!("../../../../testdata/sstable-v1/meta");
 const META_2: &[u8] = include_bytes!("../../../../testdata/sstable-v2/meta");
+const META_3: &[u8] = include_bytes!("../../../../testdata/sstable-v3/meta");
 const FILES_1: [(Component, &[u8]); 4] = [
     (Component::Data, fixture!(1, "Data.db")),
     (Component::Index, fixture!(1, "Index.db")),
@@ -44,6 +45,16 @@ const FILES_2: [(Component, &[u8]); 8] = [
     (Component::Statistics, fixture!(2, "Statistics.db")),
     (Component::Digest, fixture!(2, "Digest.crc32")),
     (Component::Toc, fixture!(2, "TOC.txt")),
+];
+const FILES_3: [(Component, &[u8]); 8] = [
+    (Component::Data, fixture!(3, "Data.db")),
+    (Component::Index, fixture!(3, "Index.db")),
+    (Component::Summary, fixture!(3, "Summary.db")),
+    (Component::Filter, fixture!(3, "Filter.db")),
+    (Component::CompressionInfo, fixture!(3, "CompressionInfo.db")),
+    (Component::Statistics, fixture!(3, "Statistics.db")),
+    (Component::Digest, fixture!(3, "Digest.crc32")),
+    (Component::Toc, fixture!(3, "TOC.txt")),
 ];
 
 /// The small model, and a partition with one of everything a cell can hold.
@@ -149,9 +160,6 @@ fn a_merge_makes_version_2_of_version_1() {
 
 #[test]
 fn golden_bytes_of_version_2_stay_readable() {
-    if std::env::var_os("KULA_BLESS").is_some() {
-        return bless(&golden_model(2));
-    }
     let (_, sstable) = open_golden(&golden_model(2), META_2, &FILES_2);
     let contents = sstable.statistics().contents().unwrap();
     assert_eq!((contents.stubs, contents.dead_dots), (2, 6), "as the model has them");
@@ -169,11 +177,21 @@ fn golden_bytes_of_version_2_stay_readable() {
     ");
 }
 
+#[test]
+fn golden_bytes_of_version_3_stay_readable() {
+    if std::env::var_os("KULA_BLESS").is_some() {
+        return bless(&golden_model(3));
+    }
+    let (_, sstable) = open_golden(&golden_model(3), META_3, &FILES_3);
+    assert_eq!(sstable.statistics().contents().unwrap().slots, Some(vec![kula_lattice::Slot::Head]));
+}
+
 fn bless(model: &Model) {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/sstable-v2");
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/sstable-v3");
     let disk = OsDisk::open_or_create(&root).unwrap();
     remove(&disk, "", FILE).unwrap();
-    let mut writer = SstableWriter::create(&disk, "", FILE, GENERATION, options(400, Compression::Zstd)).unwrap();
+    let options = WriteOptions { format: FORMAT_VERSION, ..options(400, Compression::Zstd) };
+    let mut writer = SstableWriter::create(&disk, "", FILE, GENERATION, options).unwrap();
     for (key, partition) in model {
         writer.add(key, partition).unwrap();
     }

@@ -1,12 +1,16 @@
 //! Properties of whole tables, on a simulated disk, against a `BTreeMap` of what was written.
 
 mod damage;
+mod dense;
 mod golden;
 mod rebuild;
 mod round_trip;
 mod wide;
 
-use super::{Compression, FileId, Sstable, SstableError, SstableMeta, SstableWriter, WriteOptions};
+use super::{
+    Compression, FORMAT_BEFORE_FINALIZE, FORMAT_VERSION, FileId, Sstable, SstableError, SstableMeta, SstableWriter,
+    WriteOptions,
+};
 use kula_disk::SimDisk;
 use kula_lattice::{Cell, CellId, Partition};
 use kula_types::{Actor, ClusteringKey, ColumnId, DecoratedKey, Dot, Key, PartitionKey, TableId, Timestamp, Token};

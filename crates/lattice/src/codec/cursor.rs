@@ -1,0 +1,251 @@
+//! Reads an encoded row in place, without allocating.
+//!
+//! The cursor knows rows without dots. It accepts only bytes that `decode_row` accepts, and leaves the naming of errors to it.
+
+use super::{parts::*, read_varint};
+use kula_types::{Actor, ColumnId, Key, Timestamp, limits::KEY_BYTES_MAX};
+
+/// A register or a marker.
+#[derive(Clone, Copy, Debug)]
+pub struct ValueRef<'a> {
+    pub key: Key,
+    pub exp: Option<Timestamp>,
+    /// None for a stub.
+    pub body: Option<&'a [u8]>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct CellRef<'a> {
+    pub column: ColumnId,
+    pub path: &'a [u8],
+    pub value: Option<ValueRef<'a>>,
+    pub floor: Option<Key>,
+}
+
+/// The head of a row, and an iterator over its cells. The iteration ends early at invalid bytes, which `rest` reports.
+#[derive(Clone)]
+pub struct RowCursor<'a> {
+    pub floor: Option<Key>,
+    pub marker: Option<ValueRef<'a>>,
+    collections: Collections<'a>,
+    reader: Reader<'a>,
+    cells_left: usize,
+    column: Option<ColumnId>,
+}
+
+/// The floors of a row's collections, by ascending column.
+#[derive(Clone)]
+pub struct Collections<'a> {
+    reader: Reader<'a>,
+    left: usize,
+}
+
+#[derive(Clone)]
+pub(super) struct Reader<'a> {
+    pub rest: &'a [u8],
+    last: Option<Key>,
+}
+
+impl<'a> RowCursor<'a> {
+    /// Opens the row at the start of `bytes`. None if its head is invalid.
+    #[inline]
+    pub fn open(bytes: &'a [u8]) -> Option<Self> {
+        let mut reader = Reader::new(bytes);
+        let flags = reader.byte().filter(|flags| flags & !ROW_ALL == 0)?;
+        let floor = if flags & ROW_FLOOR != 0 { Some(reader.floor()?) } else { None };
+        let marker = if flags & ROW_MARKER != 0 { Some(reader.value()?) } else { None };
+        let left = reader.count(flags & ROW_COLLECTIONS)?;
+        let collections = Collections { reader: reader.clone(), left };
+        for _ in 0..left {
+            reader.collection()?;
+        }
+        let cells_left = reader.count(flags & ROW_CELLS)?;
+        Some(RowCursor { floor, marker, collections, reader, cells_left, column: None })
+    }
+
+    #[inline]
+    pub fn collections(&self) -> Collections<'a> {
+        self.collections.clone()
+    }
+
+    /// The bytes after the row; None unless all its cells were read.
+    #[inline]
+    pub fn rest(&self) -> Option<&'a [u8]> {
+        (self.cells_left == 0).then_some(self.reader.rest)
+    }
+
+    /// The highest floor of the row and of a column's collection. The columns of successive calls must not descend.
+    #[inline]
+    pub(crate) fn floor_over(&mut self, column: ColumnId) -> Option<Key> {
+        while self.collections.left > 0 {
+            let mut next = self.collections.clone();
+            match next.next() {
+                Some((found, _)) if found < column => self.collections = next,
+                Some((found, floor)) if found == column => return self.floor.max(Some(floor)),
+                Some(_) | None => break,
+            }
+        }
+        self.floor
+    }
+
+    /// Whether the join with `old` has the same normal form as this row, which must be in normal form.
+    pub fn supersedes(mut self, mut old: RowCursor<'_>) -> bool {
+        let is_replaced = |old: Option<ValueRef>, new: Option<ValueRef>, floor: Option<Key>| {
+            old.is_none_or(|old| Some(old.key) <= floor || new.is_some_and(|new| old.key < new.key))
+        };
+        let mut floors = self.clone();
+        if old.floor > self.floor
+            || !is_replaced(old.marker, self.marker, self.floor)
+            || old.collections().any(|(column, floor)| Some(floor) > floors.floor_over(column))
+        {
+            return false;
+        }
+        let mut new = self.next();
+        let is_superseded = old.all(|old| {
+            let order = |new: &CellRef| new.column.cmp(&old.column).then_with(|| compare_paths(new.path, old.path));
+            while new.as_ref().is_some_and(|new| order(new).is_lt()) {
+                new = self.next();
+            }
+            let same = new.as_ref().filter(|new| order(new).is_eq());
+            let floor = self.floor_over(old.column).max(same.and_then(|new| new.floor));
+            old.floor <= floor && is_replaced(old.value, same.and_then(|new| new.value), floor)
+        });
+        // The cursor stops before a cell with dots, which no register replaces.
+        is_superseded && old.rest().is_some()
+    }
+}
+
+impl<'a> Iterator for RowCursor<'a> {
+    type Item = CellRef<'a>;
+
+    #[inline(always)]
+    fn next(&mut self) -> Option<CellRef<'a>> {
+        let left = self.cells_left.checked_sub(1)?;
+        let reader = &mut self.reader;
+        let flags = reader.byte().filter(|flags| flags & (CELL_DOTS | !CELL_ALL) == 0 && flags & CELL_PARTS != 0)?;
+        let column = match flags & CELL_SAME_COLUMN {
+            0 => Some(ColumnId(reader.word()?)).filter(|column| Some(*column) > self.column)?,
+            _ => self.column?,
+        };
+        let path = match flags & CELL_PATH {
+            0 => &[][..],
+            _ => reader.bytes().filter(|path| (1..=KEY_BYTES_MAX).contains(&path.len()))?,
+        };
+        let value = if flags & CELL_VALUE != 0 { Some(reader.value()?) } else { None };
+        let floor = if flags & CELL_FLOOR != 0 { Some(reader.floor()?) } else { None };
+        (self.cells_left, self.column) = (left, Some(column));
+        Some(CellRef { column, path, value, floor })
+    }
+}
+
+impl Iterator for Collections<'_> {
+    type Item = (ColumnId, Key);
+
+    #[inline]
+    fn next(&mut self) -> Option<(ColumnId, Key)> {
+        self.left = self.left.checked_sub(1)?;
+        self.reader.collection()
+    }
+}
+
+/// Most paths are empty, and `memcmp` of two empty slices takes 100 ns on some processors.
+#[inline]
+pub(crate) fn compare_paths(one: &[u8], other: &[u8]) -> std::cmp::Ordering {
+    if one.is_empty() || other.is_empty() { one.len().cmp(&other.len()) } else { one.cmp(other) }
+}
+
+/// The clustering key at the start of a row's entry, and the bytes after it.
+#[inline]
+pub fn split_clustering(entry: &[u8]) -> Option<(&[u8], &[u8])> {
+    let mut reader = Reader::new(entry);
+    Some((reader.bytes().filter(|key| key.len() <= KEY_BYTES_MAX)?, reader.rest))
+}
+
+impl<'a> Reader<'a> {
+    #[inline]
+    pub fn new(rest: &'a [u8]) -> Self {
+        Reader { rest, last: None }
+    }
+
+    #[inline(always)]
+    pub fn byte(&mut self) -> Option<u8> {
+        self.rest.split_off_first().copied()
+    }
+
+    #[inline(always)]
+    pub fn word(&mut self) -> Option<u64> {
+        let (word, rest) = self.rest.split_first_chunk()?;
+        self.rest = rest;
+        Some(u64::from_le_bytes(*word))
+    }
+
+    #[inline(always)]
+    pub fn varint(&mut self) -> Option<u64> {
+        match self.rest {
+            [byte @ 0..0x80, rest @ ..] => {
+                self.rest = rest;
+                Some(u64::from(*byte))
+            }
+            _ => read_varint(|| self.byte().ok_or(()), ()).ok(),
+        }
+    }
+
+    #[inline(always)]
+    pub fn take(&mut self, len: usize) -> Option<&'a [u8]> {
+        self.rest.split_off(..len)
+    }
+
+    #[inline(always)]
+    pub fn bytes(&mut self) -> Option<&'a [u8]> {
+        let len = usize::try_from(self.varint()?).ok()?;
+        self.take(len)
+    }
+
+    /// The length of a list that is present if `flag` is set.
+    #[inline(always)]
+    fn count(&mut self, flag: u8) -> Option<usize> {
+        if flag == 0 { Some(0) } else { usize::try_from(self.varint()?).ok().filter(|count| *count > 0) }
+    }
+
+    #[inline(always)]
+    fn timestamp(&mut self) -> Option<Timestamp> {
+        Timestamp::from_micros(self.word()?.cast_signed()).ok()
+    }
+
+    #[inline(always)]
+    fn key(&mut self, tag: u8) -> Option<Key> {
+        if tag & KEY_TAG_MASK == KEY_SAME { self.last } else { self.new_key(tag & KEY_TAG_MASK) }
+    }
+
+    #[inline]
+    fn new_key(&mut self, tag: u8) -> Option<Key> {
+        let ts = self.timestamp()?;
+        let mid = match tag {
+            KEY_DELETE => None,
+            KEY_DOT => Some((Actor(self.word()?), 0, self.varint()?)),
+            _ => Some((Actor(self.word()?), u32::try_from(self.varint()?).ok().filter(|it| *it > 0)?, self.varint()?)),
+        };
+        let key = Key::from_parts(ts, mid).ok()?;
+        (self.last.replace(key) != Some(key)).then_some(key)
+    }
+
+    #[inline]
+    fn floor(&mut self) -> Option<Key> {
+        let tag = self.byte().filter(|tag| tag & !KEY_TAG_MASK == 0)?;
+        self.key(tag)
+    }
+
+    #[inline]
+    fn collection(&mut self) -> Option<(ColumnId, Key)> {
+        Some((ColumnId(self.word()?), self.floor()?))
+    }
+
+    #[inline(always)]
+    fn value(&mut self) -> Option<ValueRef<'a>> {
+        let flags = self.byte().filter(|flags| flags & !VALUE_ALL == 0)?;
+        let key = self.key(flags)?;
+        let exp = if flags & VALUE_EXPIRES != 0 { Some(self.timestamp()?) } else { None };
+        let body = if flags & VALUE_STUB == 0 { Some(self.bytes()?) } else { None };
+        Some(ValueRef { key, exp, body })
+    }
+}

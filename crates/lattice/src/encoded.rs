@@ -1,0 +1,545 @@
+//! Rows that stay in the bytes of a mutation while nobody needs their structs (ADR 0030).
+//!
+//! An *entry* is a clustering key with its row, as a mutation has them. Only *plain* rows stay encoded: they are small and
+//! valid, have no dots, and their own floors hide nothing in them. So decoding them cannot fail, and changes no result.
+
+use crate::{
+    Cell, CellId, Row, Slice, SortedMap,
+    codec::{Input, RowCursor, ValueRef, compare_paths, decode_row, encode_row, put_bytes, split_clustering},
+    heap::value_heap_bytes,
+    limits::{ENCODED_ROW_BYTES_MAX, ENCODED_ROWS_BYTES_MAX},
+};
+use bytes::Bytes;
+use kula_types::{ClusteringKey, ColumnId, Key, Timestamp};
+use smallvec::SmallVec;
+use std::{
+    cmp::Ordering,
+    ops::{Bound, Range},
+};
+
+/// Invariant: at least one entry, all plain, in strictly ascending order.
+#[derive(Clone)]
+pub struct EncodedRows {
+    bytes: Bytes,
+    index: Index,
+    facts: Facts,
+}
+
+type Index = SmallVec<[Extent; 2]>;
+
+#[derive(Clone, Copy)]
+struct Extent {
+    /// Offset of the entry's end.
+    end: u32,
+    /// `SliceLimit::bytes_of` the decoded row, so that a page ends at the same row in both forms.
+    page_bytes: u32,
+}
+
+/// Properties that some row may have. A part of the rows inherits them from the whole.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+struct Facts {
+    has_floors: bool,
+    has_marker_bodies: bool,
+    /// The first time at which a value or a row is not shown.
+    first_end: Option<Timestamp>,
+}
+
+/// Any row with its clustering key, in one buffer of its own, and with what a page needs to know about it.
+pub struct EncodedRow {
+    entry: Box<[u8]>,
+    page_bytes: u32,
+    /// Whether the row is known to be plain and to have none of the `Facts`, so that a page takes it unread.
+    is_ordinary: bool,
+}
+
+/// One value or floor of a row.
+#[derive(Clone, Copy, Debug)]
+pub struct RowPart {
+    pub slot: Slot,
+    pub key: Key,
+    /// None for a floor.
+    pub value: Option<PartValue>,
+    /// Whether this is the first part of a cell.
+    pub begins_cell: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct PartValue {
+    pub exp: Option<Timestamp>,
+    pub is_stub: bool,
+}
+
+/// The place of a value or floor in a partition, by which a newer row hides it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Slot {
+    /// A place outside the rows, which no row hides.
+    Head,
+    RowFloor,
+    Marker,
+    /// The floor of a collection, and its elements.
+    Collection(ColumnId),
+    Value(ColumnId),
+    CellFloor(ColumnId),
+}
+
+/// Collects rows in ascending order, and keeps them encoded while all are plain.
+#[derive(Default)]
+pub struct RowsBuilder {
+    bytes: Vec<u8>,
+    index: Index,
+    facts: Facts,
+    /// Invariant: either this or `index` is empty.
+    decoded: Vec<(ClusteringKey, Row)>,
+    page_bytes: usize,
+}
+
+impl Facts {
+    fn add(&mut self, other: Facts) {
+        self.has_floors |= other.has_floors;
+        self.has_marker_bodies |= other.has_marker_bodies;
+        other.first_end.into_iter().for_each(|end| self.ends_at(end));
+    }
+
+    fn ends_at(&mut self, end: Timestamp) {
+        self.first_end = Some(self.first_end.map_or(end, |first| first.min(end)));
+    }
+
+    /// Notes a value, and returns the heap bytes of its body. None if a floor hides it.
+    #[inline(always)]
+    fn value(&mut self, value: ValueRef<'_>, floor: Option<Key>) -> Option<usize> {
+        match (value.body, value.exp) {
+            (None, _) => self.ends_at(Timestamp::MIN),
+            (Some(_), Some(exp)) => self.ends_at(exp),
+            (Some(_), None) => {}
+        }
+        floor.is_none_or(|floor| floor < value.key).then(|| value_heap_bytes(value.body.map_or(0, <[u8]>::len)))
+    }
+
+    /// Notes the row at the start of `bytes`, and returns its length and the heap bytes of its structs. None unless it is plain.
+    fn inspect(&mut self, bytes: &[u8]) -> Option<(usize, usize)> {
+        let mut row = RowCursor::open(bytes)?;
+        let (mut heap, mut has_floors, mut has_values) = (0, row.floor.is_some(), row.marker.is_some());
+        if let Some(marker) = row.marker {
+            heap += self.value(marker, row.floor)?;
+            self.has_marker_bodies |= heap > 0;
+        }
+        let mut last = None;
+        for (column, floor) in row.collections() {
+            if last.replace(column) >= Some(column) || Some(floor) <= row.floor {
+                return None;
+            }
+            (heap, has_floors) = (heap + size_of::<(ColumnId, Key)>(), true);
+        }
+        let (mut last, mut enclosing): (Option<(ColumnId, &[u8])>, _) = (None, None);
+        while let Some(cell) = row.next() {
+            match last.replace((cell.column, cell.path)) {
+                Some((column, path)) if column == cell.column => compare_paths(path, cell.path).is_lt().then_some(())?,
+                _ if has_floors => enclosing = row.floor_over(cell.column),
+                _ => {}
+            }
+            heap += size_of::<(CellId, Cell)>() + cell.path.len();
+            if cell.floor.is_some() {
+                (cell.floor > enclosing).then_some(())?;
+                has_floors = true;
+            }
+            if let Some(value) = cell.value {
+                heap += self.value(value, cell.floor.or(enclosing))?;
+                has_values = true;
+            }
+        }
+        if !has_values {
+            self.ends_at(Timestamp::MIN);
+        }
+        self.has_floors |= has_floors;
+        let len = bytes.len() - row.rest()?.len();
+        ((has_floors || has_values) && len <= ENCODED_ROW_BYTES_MAX).then_some((len, heap))
+    }
+}
+
+impl Extent {
+    fn new(end: usize, page_bytes: usize) -> Option<Extent> {
+        let end = u32::try_from(end).ok().filter(|_| end <= ENCODED_ROWS_BYTES_MAX)?;
+        Some(Extent { end, page_bytes: page_bytes.try_into().ok()? })
+    }
+}
+
+/// The key and the row of an entry that was checked before.
+#[inline]
+fn split(entry: &[u8]) -> (&[u8], &[u8]) {
+    split_clustering(entry).unwrap_or_else(|| unreachable!("the entry is plain"))
+}
+
+#[inline]
+fn open(row: &[u8]) -> RowCursor<'_> {
+    RowCursor::open(row).unwrap_or_else(|| unreachable!("the entry is plain"))
+}
+
+fn entry_at<'a>(bytes: &'a [u8], index: &[Extent], at: usize) -> &'a [u8] {
+    &bytes[start_of(index, at)..index[at].end as usize]
+}
+
+fn start_of(index: &[Extent], at: usize) -> usize {
+    at.checked_sub(1).map_or(0, |before| index[before].end as usize)
+}
+
+impl EncodedRows {
+    /// The first `count` entries of `bytes`, without a copy. None unless all are plain.
+    pub(crate) fn parse(bytes: &Bytes, count: usize) -> Option<EncodedRows> {
+        let (mut index, mut facts, mut end, mut last) = (Index::new(), Facts::default(), 0, None);
+        for _ in 0..count {
+            let (clustering, row) = split_clustering(&bytes[end..])?;
+            if last.replace(clustering).is_some_and(|last| last >= clustering) {
+                return None;
+            }
+            let (len, heap) = facts.inspect(row)?;
+            end = bytes.len() - row.len() + len;
+            index.push(Extent::new(end, clustering.len() + heap)?);
+        }
+        (count > 0).then(|| EncodedRows { bytes: bytes.slice(..end), index, facts })
+    }
+
+    /// A copy of each row.
+    pub fn copies(&self) -> impl Iterator<Item = EncodedRow> {
+        let is_ordinary = self.facts == Facts::default();
+        let extents = self.entries().zip(&self.index);
+        extents.map(move |(entry, extent)| EncodedRow {
+            entry: entry.into(),
+            page_bytes: extent.page_bytes,
+            is_ordinary,
+        })
+    }
+
+    /// All entries. The keys, paths and bodies that the iterators return are parts of this buffer.
+    pub fn bytes(&self) -> &Bytes {
+        &self.bytes
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.index.len()
+    }
+
+    fn entries(&self) -> impl DoubleEndedIterator<Item = &[u8]> + ExactSizeIterator {
+        (0..self.len()).map(|at| entry_at(&self.bytes, &self.index, at))
+    }
+
+    /// The clustering key and the bytes of each row.
+    pub fn rows(&self) -> impl DoubleEndedIterator<Item = (&[u8], &[u8])> + ExactSizeIterator {
+        self.entries().map(split)
+    }
+
+    pub(crate) fn cursors(&self) -> impl Iterator<Item = (&[u8], RowCursor<'_>)> {
+        self.rows().map(|(clustering, row)| (clustering, open(row)))
+    }
+
+    /// The clustering key of each row, and its `SliceLimit::bytes_of`.
+    pub(crate) fn sizes(&self) -> impl DoubleEndedIterator<Item = (&[u8], usize)> {
+        self.rows().zip(&self.index).map(|((clustering, _), extent)| (clustering, extent.page_bytes as usize))
+    }
+
+    pub(crate) fn page_bytes(&self) -> usize {
+        self.index.iter().map(|extent| extent.page_bytes as usize).sum()
+    }
+
+    pub(crate) fn key(&self, at: usize) -> &[u8] {
+        split(entry_at(&self.bytes, &self.index, at)).0
+    }
+
+    /// Calls `visit` with each value and floor.
+    #[inline]
+    pub fn for_each_part(&self, mut visit: impl FnMut(RowPart)) {
+        for (_, row) in self.cursors() {
+            let mut floor = |slot, key| visit(RowPart { slot, key, value: None, begins_cell: false });
+            row.floor.into_iter().for_each(|key| floor(Slot::RowFloor, key));
+            row.collections().for_each(|(column, key)| floor(Slot::Collection(column), key));
+            let of_value = |slot, ValueRef { key, exp, body }, begins_cell| RowPart {
+                slot,
+                key,
+                value: Some(PartValue { exp, is_stub: body.is_none() }),
+                begins_cell,
+            };
+            row.marker.into_iter().for_each(|marker| visit(of_value(Slot::Marker, marker, false)));
+            for cell in row {
+                let (value_slot, floor_slot) = Slot::of_cell(cell.column, cell.path);
+                if let Some(value) = cell.value {
+                    visit(of_value(value_slot, value, true));
+                }
+                if let Some(key) = cell.floor {
+                    visit(RowPart { slot: floor_slot, key, value: None, begins_cell: cell.value.is_none() });
+                }
+            }
+        }
+    }
+
+    pub fn any_part(&self, holds: impl Fn(&RowPart) -> bool) -> bool {
+        let mut is_found = false;
+        self.for_each_part(|part| is_found |= holds(&part));
+        is_found
+    }
+
+    /// Whether a floor over all rows hides nothing.
+    pub(crate) fn is_above(&self, floor: Option<Key>) -> bool {
+        floor.is_none_or(|floor| !self.any_part(|part| part.key <= floor))
+    }
+
+    /// False only if there is no floor, no stub and no value that expires.
+    pub(crate) fn may_have_garbage(&self) -> bool {
+        self.facts.has_floors || self.facts.first_end.is_some()
+    }
+
+    pub(crate) fn may_have_marker_bodies(&self) -> bool {
+        self.facts.has_marker_bodies
+    }
+
+    /// A time before which all rows exist and all values are shown; None if that is for ever.
+    pub(crate) fn first_end(&self) -> Option<Timestamp> {
+        self.facts.first_end
+    }
+
+    /// The positions of the rows between two bounds.
+    pub(crate) fn range_of(&self, Slice { from, to }: &Slice) -> Range<usize> {
+        let start = match from {
+            Bound::Unbounded => 0,
+            Bound::Included(from) => self.partition_point(from, Ordering::is_lt),
+            Bound::Excluded(from) => self.partition_point(from, Ordering::is_le),
+        };
+        let end = match to {
+            Bound::Unbounded => self.len(),
+            Bound::Included(to) => self.partition_point(to, Ordering::is_le),
+            Bound::Excluded(to) => self.partition_point(to, Ordering::is_lt),
+        };
+        start..end.max(start)
+    }
+
+    fn partition_point(&self, bound: &ClusteringKey, is_before: fn(Ordering) -> bool) -> usize {
+        let (mut low, mut high) = (0, self.len());
+        while low < high {
+            let middle = usize::midpoint(low, high);
+            if is_before(compare_paths(self.key(middle), bound.as_bytes())) { low = middle + 1 } else { high = middle }
+        }
+        low
+    }
+
+    pub(crate) fn part(&self, range: Range<usize>) -> SortedMap<ClusteringKey, Row> {
+        if range.is_empty() {
+            return SortedMap::new();
+        }
+        let bytes = self.bytes.slice(start_of(&self.index, range.start)..start_of(&self.index, range.end));
+        let start = range.start.checked_sub(1).map_or(0, |before| self.index[before].end);
+        let index = self.index[range].iter().map(|extent| Extent { end: extent.end - start, ..*extent }).collect();
+        EncodedRows { bytes, index, facts: self.facts }.into()
+    }
+
+    /// The join without what it hides. None if two versions of a row each have a part that the other does not replace.
+    pub(crate) fn join(&self, other: &EncodedRows) -> Option<EncodedRows> {
+        let mut picks: SmallVec<[(&EncodedRows, usize); 2]> = SmallVec::new();
+        let (mut mine, mut theirs) = (0, 0);
+        while mine < self.len() && theirs < other.len() {
+            let (key, row) = split(entry_at(&self.bytes, &self.index, mine));
+            let (other_key, other_row) = split(entry_at(&other.bytes, &other.index, theirs));
+            let order = compare_paths(key, other_key);
+            picks.push(match order {
+                Ordering::Less => (self, mine),
+                Ordering::Greater => (other, theirs),
+                Ordering::Equal if row == other_row || open(row).supersedes(open(other_row)) => (self, mine),
+                Ordering::Equal if open(other_row).supersedes(open(row)) => (other, theirs),
+                Ordering::Equal => return None,
+            });
+            (mine, theirs) = (mine + usize::from(order.is_le()), theirs + usize::from(order.is_ge()));
+        }
+        picks.extend((mine..self.len()).map(|at| (self, at)).chain((theirs..other.len()).map(|at| (other, at))));
+        if let Some(only) = [self, other].into_iter().find(|it| picks.iter().all(|(of, _)| std::ptr::eq(*of, *it))) {
+            return Some(only.clone());
+        }
+        let mut joined = RowsBuilder::with_capacity(self.bytes.len() + other.bytes.len());
+        for (rows, at) in picks {
+            joined.copy(rows, at)?;
+        }
+        Some(EncodedRows { bytes: joined.bytes.into(), index: joined.index, facts: joined.facts })
+    }
+
+    pub(crate) fn decode(&self) -> Vec<(ClusteringKey, Row)> {
+        self.rows().map(|entry| decode_entry(&self.bytes, entry)).collect()
+    }
+}
+
+impl EncodedRow {
+    pub fn of(clustering: &[u8], row: &Row) -> EncodedRow {
+        let mut entry = Vec::with_capacity(clustering.len() + row.heap_bytes() + 64);
+        put_bytes(clustering, &mut entry);
+        encode_row(row, &mut entry);
+        // The copy has no spare capacity.
+        let mut encoded = EncodedRow { entry: entry[..].into(), page_bytes: 0, is_ordinary: false };
+        let mut facts = Facts::default();
+        let plain = facts.inspect(split(&entry).1).map(|(_, heap)| heap);
+        let heap = plain.unwrap_or_else(|| encoded.decode().1.heap_bytes());
+        encoded.page_bytes = (clustering.len() + heap).try_into().unwrap_or(u32::MAX);
+        encoded.is_ordinary = plain.is_some() && facts == Facts::default();
+        encoded
+    }
+
+    #[inline]
+    pub fn clustering(&self) -> &[u8] {
+        split(&self.entry).0
+    }
+
+    pub fn encoded_bytes(&self) -> usize {
+        self.entry.len()
+    }
+
+    /// As `SliceLimit::bytes_of`.
+    pub fn page_bytes(&self) -> usize {
+        self.page_bytes as usize
+    }
+
+    /// Whether the join with `old` has the same normal form as this row, which must be plain.
+    pub fn supersedes(&self, old: &EncodedRow) -> bool {
+        let cursors = RowCursor::open(split(&self.entry).1).zip(RowCursor::open(split(&old.entry).1));
+        cursors.is_some_and(|(new, old)| new.supersedes(old))
+    }
+
+    /// The key, the paths and the bodies are slices of one copy of the buffer.
+    pub fn decode(&self) -> (ClusteringKey, Row) {
+        let entry = Bytes::copy_from_slice(&self.entry);
+        decode_entry(&entry, split(&entry))
+    }
+
+    pub fn copy_to(&self, rows: &mut RowsBuilder) {
+        let (clustering, row) = split(&self.entry);
+        if self.is_ordinary && rows.has_room_for(clustering) {
+            rows.bytes.extend_from_slice(&self.entry);
+            rows.end_entry(self.page_bytes());
+        } else if !rows.try_push(clustering, row) {
+            let (clustering, row) = self.decode();
+            rows.push(clustering, row);
+        }
+    }
+}
+
+fn decode_entry(buffer: &Bytes, (clustering, row): (&[u8], &[u8])) -> (ClusteringKey, Row) {
+    let row = decode_row(&mut Input::new(&buffer.slice_ref(row)));
+    let row = row.unwrap_or_else(|error| unreachable!("the entry is valid: {error}"));
+    (ClusteringKey(buffer.slice_ref(clustering)), row)
+}
+
+impl Slot {
+    /// The slots of a cell's value and of its floor.
+    #[inline]
+    pub fn of_cell(column: ColumnId, path: &[u8]) -> (Slot, Slot) {
+        match path {
+            [] => (Slot::Value(column), Slot::CellFloor(column)),
+            _ => (Slot::Collection(column), Slot::Collection(column)),
+        }
+    }
+
+    pub fn column(self) -> Option<ColumnId> {
+        match self {
+            Slot::Head | Slot::RowFloor | Slot::Marker => None,
+            Slot::Collection(column) | Slot::Value(column) | Slot::CellFloor(column) => Some(column),
+        }
+    }
+}
+
+impl RowsBuilder {
+    pub fn with_capacity(bytes: usize) -> Self {
+        RowsBuilder { bytes: Vec::with_capacity(bytes), ..RowsBuilder::default() }
+    }
+
+    /// Copies an encoded row in. Returns false if it must be decoded and passed to `push` instead.
+    pub fn try_push(&mut self, clustering: &[u8], row: &[u8]) -> bool {
+        let is_next = row.len() <= ENCODED_ROW_BYTES_MAX && self.has_room_for(clustering);
+        let Some((_, heap)) = is_next.then(|| self.facts.inspect(row)).flatten().filter(|(len, _)| *len == row.len())
+        else {
+            return false;
+        };
+        // Two bytes are enough for the length of most keys.
+        self.bytes.reserve(2 + clustering.len() + row.len());
+        put_bytes(clustering, &mut self.bytes);
+        self.bytes.extend_from_slice(row);
+        self.end_entry(clustering.len() + heap);
+        true
+    }
+
+    /// Whether a plain row with this key can follow in the buffer.
+    fn has_room_for(&self, clustering: &[u8]) -> bool {
+        self.decoded.is_empty()
+            && self.bytes.len() < ENCODED_ROWS_BYTES_MAX / 2
+            && self.last_key().is_none_or(|last| last < clustering)
+    }
+
+    fn end_entry(&mut self, page_bytes: usize) {
+        let extent = Extent::new(self.bytes.len(), page_bytes);
+        self.index.push(extent.unwrap_or_else(|| unreachable!("the row and those before it are bounded")));
+        self.page_bytes += page_bytes;
+    }
+
+    pub fn push(&mut self, clustering: ClusteringKey, row: Row) {
+        if let Some(encoded) = self.take_encoded() {
+            self.decoded = encoded.decode();
+        }
+        self.page_bytes += crate::SliceLimit::bytes_of(&clustering, &row);
+        self.decoded.push((clustering, row));
+    }
+
+    /// Adds the rows of a builder whose keys are all higher.
+    pub fn append(&mut self, mut other: RowsBuilder) {
+        let Some(encoded) = other.take_encoded() else {
+            return other.decoded.into_iter().for_each(|(clustering, row)| self.push(clustering, row));
+        };
+        let is_next = self.decoded.is_empty() && self.last_key().is_none_or(|last| last < encoded.key(0));
+        let copied = (0..encoded.len()).take_while(|at| is_next && self.copy(&encoded, *at).is_some()).count();
+        encoded.part(copied..encoded.len()).into_iter().for_each(|(clustering, row)| self.push(clustering, row));
+    }
+
+    fn copy(&mut self, rows: &EncodedRows, at: usize) -> Option<()> {
+        let (entry, page_bytes) = (entry_at(&rows.bytes, &rows.index, at), rows.index[at].page_bytes as usize);
+        self.index.push(Extent::new(self.bytes.len() + entry.len(), page_bytes)?);
+        self.bytes.extend_from_slice(entry);
+        self.facts.add(rows.facts);
+        self.page_bytes += page_bytes;
+        Some(())
+    }
+
+    pub fn len(&self) -> usize {
+        self.index.len() + self.decoded.len()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// The sum of `SliceLimit::bytes_of` the rows.
+    pub fn page_bytes(&self) -> usize {
+        self.page_bytes
+    }
+
+    pub fn first_key(&self) -> Option<&[u8]> {
+        self.key(0)
+    }
+
+    pub fn last_key(&self) -> Option<&[u8]> {
+        self.key(self.len().checked_sub(1)?)
+    }
+
+    fn key(&self, at: usize) -> Option<&[u8]> {
+        match at < self.index.len() {
+            true => Some(split(entry_at(&self.bytes, &self.index, at)).0),
+            false => self.decoded.get(at).map(|(clustering, _)| clustering.as_bytes()),
+        }
+    }
+
+    fn take_encoded(&mut self) -> Option<EncodedRows> {
+        (!self.index.is_empty()).then(|| EncodedRows {
+            bytes: std::mem::take(&mut self.bytes).into(),
+            index: std::mem::take(&mut self.index),
+            facts: self.facts,
+        })
+    }
+
+    /// None if the keys do not strictly ascend.
+    pub fn finish(mut self) -> Option<SortedMap<ClusteringKey, Row>> {
+        match self.take_encoded() {
+            Some(encoded) => Some(encoded.into()),
+            None => SortedMap::from_sorted(self.decoded),
+        }
+    }
+}

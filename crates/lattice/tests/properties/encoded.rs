@@ -1,0 +1,194 @@
+//! Rows that stay encoded give what their structs give (ADR 0030).
+
+use bytes::Bytes;
+use kula_lattice::{
+    EncodedRow, Join, Partition, Row, RowDigests, RowsBuilder, Slice, SliceLimit, SlicePage, Slot,
+    codec::{Input, ShownCell, ShownCells, decode_partition, encode_partition},
+};
+use kula_testkit::{lattice, property};
+use kula_types::{ClusteringKey, Horizon, Timestamp};
+use proptest::{prelude::*, sample::Index};
+
+fn bytes_of(partition: &Partition) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    encode_partition(partition, &mut bytes);
+    bytes
+}
+
+/// The same partition with encoded rows, if they are plain, and with structs.
+fn forms(partition: &Partition) -> (Partition, Partition) {
+    let bytes = Bytes::from(bytes_of(partition));
+    let decode = |mut input| decode_partition(&mut input).unwrap();
+    (decode(Input::new(&bytes).lazily()), decode(Input::new(&bytes)))
+}
+
+/// A row whose floors hide nothing in it.
+fn plain(mut row: Row) -> Row {
+    row.cells.iter_mut().for_each(|(_, cell)| cell.dots = None);
+    row.compact(None, None);
+    row
+}
+
+fn with_plain_rows(mut partition: Partition) -> Partition {
+    partition.rows.iter_mut().for_each(|(_, row)| *row = plain(row.clone()));
+    partition.pruned()
+}
+
+fn rows_alone(partition: Partition) -> Partition {
+    Partition { rows: partition.rows, ..Partition::default() }
+}
+
+fn partition() -> impl Strategy<Value = Partition> {
+    prop_oneof![
+        1 => lattice::partition(),
+        3 => lattice::partition().prop_map(with_plain_rows),
+        3 => lattice::partition().prop_map(with_plain_rows).prop_map(rows_alone),
+    ]
+}
+
+/// The parts of two writes of one history, in which equal keys have equal values.
+fn versions() -> impl Strategy<Value = (Partition, Partition)> {
+    (lattice::lww_history(12), any::<u16>(), any::<u16>()).prop_map(|(history, one, other)| {
+        let part = |chosen: u16| {
+            let mut joined = Partition::default();
+            let deltas = history.deltas().enumerate().filter(|(at, _)| chosen >> at & 1 == 1);
+            deltas.for_each(|(_, delta)| joined.join(delta.clone()));
+            with_plain_rows(joined)
+        };
+        (part(one), part(other))
+    })
+}
+
+fn horizon(date: Timestamp) -> Horizon {
+    Horizon { date, epoch: 1 }
+}
+
+fn slots_of(partition: &Partition) -> Vec<Slot> {
+    let mut slots = Vec::new();
+    partition.rows.encoded().into_iter().for_each(|rows| rows.for_each_part(|part| slots.push(part.slot)));
+    slots.sort_unstable();
+    slots.dedup();
+    slots
+}
+
+proptest! {
+    #![proptest_config(property())]
+
+    #[test]
+    fn plain_rows_stay_encoded(partition in lattice::partition().prop_map(with_plain_rows)) {
+        let (encoded, structs) = forms(&partition);
+        prop_assert_eq!(encoded.rows.encoded().is_some(), !structs.rows.is_empty());
+    }
+
+    #[test]
+    fn both_forms_say_the_same(partition in partition(), floor in lattice::table_floor(), slice in lattice::slice(), at in lattice::timestamp()) {
+        let (encoded, structs) = forms(&partition);
+        prop_assert_eq!(bytes_of(&encoded), bytes_of(&structs));
+        prop_assert_eq!(encoded.digest(floor), structs.digest(floor));
+        prop_assert_eq!(RowDigests::new(floor).next(&encoded, &slice), RowDigests::new(floor).next(&structs, &slice));
+        prop_assert_eq!(encoded.extent(), structs.extent());
+        prop_assert_eq!(encoded.date(), structs.date());
+        prop_assert_eq!(encoded.may_be_purged(), structs.may_be_purged());
+        prop_assert_eq!(encoded.reaches_below(horizon(at)), structs.reaches_below(horizon(at)));
+        prop_assert_eq!(encoded.rows.sizes().collect::<Vec<_>>(), structs.rows.sizes().collect::<Vec<_>>());
+        prop_assert_eq!(encoded, structs);
+    }
+
+    #[test]
+    fn both_forms_change_alike(
+        partition in partition(),
+        floor in lattice::table_floor(),
+        slice in lattice::slice(),
+        at in lattice::timestamp(),
+        key in lattice::clustering(),
+        id in lattice::cell_id(),
+        (rows, bytes, is_reverse) in (1usize..4, 0usize..1_000, any::<bool>()),
+    ) {
+        let changes: [&dyn Fn(Partition) -> Partition; 9] = [
+            &|it| it.clip(&slice),
+            &|it| it.normal(floor),
+            &|it| it.visible(at),
+            &|mut it| { it.compact(Some(at), floor); it },
+            &|mut it| { it.purge(floor, horizon(at)); it },
+            &|mut it| { it.forget_columns(&[id.column]); it },
+            &|mut it| it.split_off(&key),
+            &|mut it| { drop(it.split_off(&key)); it },
+            &|partition| {
+                let mut page = SlicePage { partition, covers: Slice::all() };
+                page.trim(SliceLimit { rows, bytes, is_reverse });
+                page.partition
+            },
+        ];
+        let (encoded, structs) = forms(&partition);
+        for (number, change) in changes.iter().enumerate() {
+            prop_assert_eq!(change(encoded.clone()), change(structs.clone()), "change {}", number);
+        }
+    }
+
+    #[test]
+    fn both_forms_join_alike((one, other) in versions()) {
+        let ((mut encoded, mut structs), (other_encoded, other_structs)) = (forms(&one), forms(&other));
+        encoded.join(other_encoded);
+        structs.join(other_structs);
+        prop_assert_eq!(encoded.digest(None), structs.digest(None));
+        prop_assert_eq!(encoded.normal(None), structs.normal(None));
+    }
+
+    #[test]
+    fn a_row_that_hides_or_supersedes_another_is_their_join((one, other) in versions()) {
+        for (key, new) in one.rows.iter() {
+            let Some(old) = other.rows.get(key) else { continue };
+            let [new_alone, old_alone] = [new, old].map(|row| forms(&Partition::of_row(key.clone(), row.clone())).0);
+            let highest = old_alone.highest_timestamp().unwrap();
+            let hides = new_alone.rows.hides(&slots_of(&old_alone), highest);
+            if hides || EncodedRow::of(key.as_bytes(), new).supersedes(&EncodedRow::of(key.as_bytes(), old)) {
+                let mut joined = new.clone();
+                joined.join(old.clone());
+                prop_assert_eq!(&plain(joined), new);
+            }
+        }
+    }
+
+    #[test]
+    fn a_row_of_its_own_returns_to_a_page(partition in partition()) {
+        let (_, structs) = forms(&partition);
+        let mut page = RowsBuilder::default();
+        for (key, row) in structs.rows.iter() {
+            let encoded = EncodedRow::of(key.as_bytes(), row);
+            prop_assert_eq!(encoded.page_bytes(), SliceLimit::bytes_of(key, row));
+            encoded.copy_to(&mut page);
+        }
+        prop_assert_eq!(page.finish().unwrap(), structs.rows);
+    }
+
+    #[test]
+    fn the_shown_cells_are_those_of_the_structs(row in lattice::row().prop_map(plain), now in lattice::timestamp()) {
+        let (encoded, _) = forms(&Partition::of_row(ClusteringKey::default(), row.clone()));
+        for (_, bytes) in encoded.rows.encoded().into_iter().flat_map(kula_lattice::EncodedRows::rows) {
+            let found = ShownCells::open(bytes, now);
+            prop_assert_eq!(found.has_marker, shown(row.marker.as_ref(), now).is_some());
+            let cells = row.cells.iter().filter_map(|(id, cell)| {
+                Some(ShownCell { column: id.column, path: &id.path, body: shown(cell.lww.as_ref(), now)? })
+            });
+            prop_assert_eq!(found.collect::<Vec<_>>(), cells.collect::<Vec<_>>());
+        }
+    }
+
+    #[test]
+    fn damaged_bytes_decode_alike_or_give_the_same_error(
+        partition in partition(),
+        damage in prop::collection::vec((any::<Index>(), prop_oneof![0u8..16, any::<u8>()]), 1..40),
+    ) {
+        for (at, byte) in damage {
+            let mut bytes = bytes_of(&partition);
+            let at = at.index(bytes.len());
+            bytes[at] = byte;
+            let bytes = Bytes::from(bytes);
+            prop_assert_eq!(decode_partition(&mut Input::new(&bytes).lazily()), decode_partition(&mut Input::new(&bytes)));
+        }
+    }
+}
+
+fn shown(value: Option<&kula_lattice::Lww>, now: Timestamp) -> Option<&[u8]> {
+    Some(value.filter(|value| value.exp.is_none_or(|exp| exp > now))?.body.bytes()?)
+}
