@@ -22,7 +22,7 @@ impl ValueVersion {
         let register = view.lww.as_ref().map(|lww| lww.key);
         let content_type = table.content_type_column().and_then(|column| Some(view_of(column).lww?.key));
         let siblings = view.siblings.iter().map(|sibling| sibling.dot).collect();
-        view.is_shown().then(|| ValueVersion { register, siblings, content_type })
+        view.is_shown().then_some(ValueVersion { register, siblings, content_type })
     }
 
     /// The ETag without quotes. An answer that shows only the newest sibling is another representation.

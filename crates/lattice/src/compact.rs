@@ -26,9 +26,10 @@ impl Partition {
             statics.compact(lowest_clock, over_all);
         }
         self.statics = self.statics.take().filter(|statics| !statics.is_bottom());
-        if self.unhidden_rows(over_all).is_some_and(|rows| !is_stub_time(rows.first_end(), lowest_clock))
-            && !planted(Mutant::ExpiryIntoFloor)
-        {
+        if planted(Mutant::ExpiryIntoFloor) {
+            self.rows.retain(|_, _| true);
+        }
+        if self.unhidden_rows(over_all).is_some_and(|rows| !is_stub_time(rows.first_end(), lowest_clock)) {
             return;
         }
         let ranges: &RangeFloors = &self.ranges;

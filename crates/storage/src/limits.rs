@@ -158,7 +158,7 @@ pub const LOSS_READS_BESIDE: usize = 4;
 pub const LOSS_READS_PER_SECOND: u32 = 500;
 /// Searches that a shard which had none for a while may begin at once.
 pub const LOSS_READS_BURST: u32 = 5_000;
-/// Overwrites with a client's timestamp and no context that a shard checks in a second, in memory or on disk. They are the
+/// Overwrites with a client's timestamp and no context that a shard checks in a second for each table. They are the
 /// ordinary work of CQL drivers, and a check costs about as much as a put.
 pub const LOSS_BLIND_CHECKS_PER_SECOND: u32 = 50;
 /// Such checks that a shard which had none for a while may make at once.

@@ -45,7 +45,7 @@ use kula_disk::log::Position;
 use kula_fault::{Mutant, planted};
 use kula_lattice::{Basis, Mutation};
 use kula_types::{Mono, Overload, TableId, TableSettings, Timestamp};
-use loss_budget::LossBudget;
+use loss_budget::{BlindChecks, LossBudget};
 use merge_state::MergeState;
 use repair::Scrubber;
 use row_sizes::RowSizes;
@@ -94,9 +94,7 @@ pub struct ShardMachine {
     settling: VecDeque<(usize, Reply<()>)>,
     waiting_siblings: WaitingSiblings,
     loss_budget: LossBudget,
-    blind_budget: LossBudget,
-    /// Writes that `blind_budget` left unchecked since the last survey, which reports them.
-    blind_unchecked: u64,
+    blind_checks: BlindChecks,
     /// Number of flushes begun since the start. The running flush has this number.
     flushes_begun: u64,
     /// Another flush must follow as soon as the manifest is free.
@@ -172,8 +170,7 @@ impl ShardMachine {
             settling: VecDeque::new(),
             waiting_siblings: WaitingSiblings::default(),
             loss_budget: LossBudget::default(),
-            blind_budget: LossBudget::of_blind_checks(),
-            blind_unchecked: 0,
+            blind_checks: BlindChecks::default(),
             flushes_begun: 0,
             flush_again: false,
             flush_waiters: Vec::new(),
@@ -324,12 +321,10 @@ impl ShardMachine {
                 until = None;
             }
             if let Some(until) = until {
-                if is_blind && !self.blind_budget.has_some(now) {
-                    self.blind_unchecked += 1;
-                } else if basis.is_some_and(|basis| self.search_loss(&mutation, basis, now, &mut checked, effects))
-                    && is_blind
+                let basis = basis.filter(|_| !is_blind || self.blind_checks.admit(mutation.table, now));
+                if basis.is_some_and(|basis| self.search_loss(&mutation, basis, now, &mut checked, effects)) && is_blind
                 {
-                    self.blind_budget.take(now);
+                    self.blind_checks.charge(mutation.table, now);
                 }
                 self.row_sizes.joined(&mutation);
                 self.shard.join(*until, mutation, encoded_bytes, now);

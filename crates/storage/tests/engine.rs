@@ -22,7 +22,7 @@ use kula_storage::{
     OpenedStorage, StorageConfig, StorageError,
     engine::{
         FlushJob, Manifest, PageBudget,
-        sstable::{Sstable, TimestampSpan, limits::ENTRY_BYTES_MAX},
+        sstable::{FORMAT_VERSION, Sstable, TimestampSpan, limits::ENTRY_BYTES_MAX},
     },
     open,
 };
@@ -305,7 +305,7 @@ fn while_the_disk_is_full_reads_go_on_and_writes_resume_when_there_is_room() {
 /// After a failure that is not a full disk nothing more is acknowledged by this process, and the next one has all that
 /// was.
 fn check_failure(target: Target, fault: Fault, survivors: Survivors, stride: usize) -> usize {
-    let batches = batches(5, 16);
+    let batches = batches(5, 20);
     let mut hit = 0;
     for calls_before in (0..).step_by(steps_of(stride)) {
         let disk = SimDisk::new(calls_before);
@@ -446,10 +446,12 @@ fn a_damaged_or_missing_manifest_is_said() {
 fn a_damaged_table_is_unknown_and_not_absent() {
     let (disk, model) = filled(9);
     let names = disk.list("shard-000").unwrap();
-    let data = names.iter().find(|name| name.ends_with("-Data.db")).unwrap();
-    let name = format!("shard-000/{data}");
-    let bytes = disk.open(&name, Access::Read).unwrap().len().unwrap();
-    (60..bytes).step_by(40).for_each(|byte| disk.flip_bit(&name, byte, 1).unwrap());
+    // All are damaged, because a read skips an SSTable that a later tombstone covers.
+    for data in names.iter().filter(|name| name.ends_with("-Data.db")) {
+        let name = format!("shard-000/{data}");
+        let bytes = disk.open(&name, Access::Read).unwrap().len().unwrap();
+        (60..bytes).step_by(40).for_each(|byte| disk.flip_bit(&name, byte, 1).unwrap());
+    }
     let storage = open_on(&disk).unwrap();
     assert!(model.check(&storage, &Slice::all()).unwrap_err().contains("is damaged here, so this range is unknown"));
 }
@@ -578,7 +580,7 @@ fn a_table_of_a_later_format_is_newer_and_not_damaged() {
         let mut header = [0; 48];
         file.read_exact_at(&mut header, 0).unwrap();
         let mut newer = header;
-        newer[6] += 1;
+        newer[6..8].copy_from_slice(&(FORMAT_VERSION + 1).to_le_bytes());
         let checksum = crc32c::crc32c(&newer[..44]);
         newer[44..].copy_from_slice(&checksum.to_le_bytes());
         disk.overwrite(&name, 0, &newer).unwrap();

@@ -21,7 +21,12 @@ pub fn with_table(sandboxes: &Sandboxes) -> Blocking {
 }
 
 fn answer(cql: &Blocking, text: &str) -> String {
-    cql.rows(text).expect(text).iter().map(|row| row.join(" ")).collect::<Vec<_>>().join("; ")
+    cql.rows(text)
+        .unwrap_or_else(|error| panic!("{text}: {error}"))
+        .iter()
+        .map(|row| row.join(" "))
+        .collect::<Vec<_>>()
+        .join("; ")
 }
 
 /// The sum of the samples of a metric that have this label value.

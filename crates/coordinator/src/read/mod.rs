@@ -172,9 +172,8 @@ impl Reading {
         if let Held::Data(partition) = &held {
             self.bytes += partition.heap_bytes();
         }
-        // Reports of rows show no digests, and `agree` needs none for a lone answer.
-        let is_needed =
-            !matches!(self.purpose, Purpose::Rows { .. }) || (self.stage == Stage::Asking && self.enough > 1);
+        // Reports of rows show no digests, and `agree` computes those that it needs.
+        let is_needed = !matches!(self.purpose, Purpose::Rows { .. });
         self.plan.owners[owner].digest = match &held {
             Held::Data(partition) => is_needed.then(|| partition.digest(None)),
             Held::Digest(digest) => Some(*digest),
@@ -312,11 +311,13 @@ impl Reading {
         if buggify(Site::ReadWidened) {
             return false;
         }
-        let own = self.plan.owners[data_owner].digest;
-        self.held.iter().zip(&self.plan.owners).enumerate().all(|(at, (held, owner))| match held {
-            None => true,
-            Some(Held::Data(_) | Held::Digest(_)) => at == data_owner || (own.is_some() && owner.digest == own),
-        })
+        let digest_of = |at: usize| match &self.held[at] {
+            Some(Held::Data(partition)) => self.plan.owners[at].digest.or_else(|| Some(partition.digest(None))),
+            Some(Held::Digest(digest)) => Some(*digest),
+            None => None,
+        };
+        let own = std::cell::LazyCell::new(|| digest_of(data_owner));
+        (0..self.held.len()).filter(|at| *at != data_owner).filter_map(digest_of).all(|other| Some(other) == *own)
     }
 
     /// Joins the owners' states, and repairs owners as the keyspace's `read_repair` says.

@@ -357,6 +357,7 @@ impl Rows {
     }
 }
 
+#[allow(clippy::mutable_key_type, reason = "rows are ordered by their clustering keys alone")]
 fn within<'a>(
     rows: &'a BTreeSet<StoredRow>,
     slice: &Slice,

@@ -593,7 +593,8 @@ impl Shard {
     pub fn scrub(&self, file: FileId, given_up: BTreeSet<BlockId>) -> Option<ScrubJob> {
         let meta = *self.manifest.tables.iter().find(|meta| meta.file == file)?;
         let (generation, compression) = (self.next_generation(), self.settings.compression(meta.table));
-        Some(ScrubJob { shard: self.index, meta, generation, compression, given_up, isolates: false })
+        let format = self.settings.format;
+        Some(ScrubJob { shard: self.index, meta, generation, compression, format, given_up, isolates: false })
     }
 
     pub fn live(&self) -> &[SstableMeta] {

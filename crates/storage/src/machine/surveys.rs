@@ -44,7 +44,7 @@ impl ShardMachine {
     /// Begins the surveys that are due. The caller repeats this every `limits::SURVEY_EVERY`.
     pub fn survey(&mut self, now: Mono, lowest_clock: Option<Timestamp>, effects: &mut Vec<Effect>) {
         self.row_sizes.tick(now, lowest_clock);
-        if let unchecked @ 1.. = std::mem::take(&mut self.blind_unchecked) {
+        if let unchecked @ 1.. = self.blind_checks.report(now) {
             effects.push(Effect::Checked { checked: crate::WritesChecked { findings: Vec::new(), unchecked } });
         }
         if self.is_stopping || self.merges_end || self.surveys.running_since.is_some() {

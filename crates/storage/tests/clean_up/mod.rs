@@ -74,8 +74,10 @@ fn has(storage: &OneThread, number: u64) -> bool {
 fn what_was_given_up_leaves_the_disk_and_the_rest_stays_as_it_was() {
     let disk = SimDisk::new(1);
     let mut storage = started(&disk);
-    write(&mut storage, 0..400, 1);
-    storage.flush().unwrap();
+    for keys in [0..200, 200..400] {
+        write(&mut storage, keys, 1);
+        storage.flush().unwrap();
+    }
     let all = |storage: &OneThread| -> Vec<_> {
         (0..400).flat_map(|number| [TABLE, OTHER].map(|table| stored(storage, table, number))).collect()
     };

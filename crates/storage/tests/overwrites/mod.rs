@@ -61,7 +61,9 @@ fn finalized(disk: &SimDisk) -> OpenedStorage {
 }
 
 fn flush(storage: &mut OpenedStorage) {
-    (0..storage.engine.sharding.shards()).for_each(|shard| drop(storage.engine.flush(shard).unwrap()));
+    for shard in 0..storage.engine.sharding.shards() {
+        storage.engine.flush(shard).unwrap();
+    }
 }
 
 proptest! {
