@@ -70,7 +70,11 @@ impl Markers {
             if values.len() != self.len() {
                 return Err(Reason::MarkerCount { expected: self.len(), found: values.len() }.into());
             }
-            return self.iter().zip(values.iter()).map(|(marker, sent)| marker.datum(values, sent.value)).collect();
+            let mut bound = Vec::with_capacity(self.len());
+            for (marker, sent) in self.iter().zip(values.iter()) {
+                bound.push(marker.datum(values, sent.value)?);
+            }
+            return Ok(bound);
         }
         let named: kula_types::Map<&str, BoundValue> =
             values.iter().filter_map(|sent| Some((sent.name?, sent.value))).collect();

@@ -109,6 +109,8 @@ fn set(gauge: &Gauge, value: u64) {
 
 #[allow(clippy::disallowed_methods, reason = "the kernel's account of the process, not a file of the database")]
 fn resident_bytes() -> Option<u64> {
-    let pages: u64 = std::fs::read_to_string("/proc/self/statm").ok()?.split(' ').nth(1)?.parse().ok()?;
-    Some(pages * rustix::param::page_size() as u64)
+    // Asking for the size of a page would end the process under Valgrind.
+    let status = std::fs::read_to_string("/proc/self/status").ok()?;
+    let kibibytes: u64 = status.split_once("VmRSS:")?.1.split_whitespace().next()?.parse().ok()?;
+    Some(kibibytes << 10)
 }

@@ -268,8 +268,8 @@ impl Step {
         key: &PartitionKey,
         row: Option<&ClusteringKey>,
     ) -> Result<Vec<CellChange>, Refusal> {
-        let mut cells = Vec::new();
         let assignments = || self.assignments().iter().filter(|assignment| assignment.is_static == row.is_none());
+        let mut cells = Vec::with_capacity(assignments().count());
         let mut changed: Map<ColumnId, ChangedList> = Map::default();
         for assignment in assignments().filter(|assignment| assignment.needs_list()) {
             let read = || ChangedList::new(lists.get(&self.list(key, row, assignment)).cloned().unwrap_or_default());
