@@ -42,7 +42,7 @@ pub struct BenchLoad {
     /// Open loop: requests a second, each timed from when it was due
     #[arg(long, value_name = "PER_SECOND")]
     pub rate: Option<f64>,
-    /// Rows as an application has them, written with a driver's timestamps; CQL only, with load, put, get and mixed
+    /// Rows as an application has them, written with a driver's timestamps; CQL only, with create, load, put, get and mixed
     #[arg(long)]
     pub shape: Option<LoadShape>,
 }

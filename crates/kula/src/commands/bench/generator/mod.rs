@@ -77,7 +77,7 @@ async fn measure(generator: &Rc<Generator>, wanted: &BenchLoad, global: &Global)
     let mut tasks = Vec::new();
     for node in wanted.nodes.iter().cycle().take(if has_requests { wanted.connections } else { 0 }) {
         let opened = Connection::open(wanted.protocol, wanted.shape, node).await;
-        let connection = Rc::new(opened.with_context(|| format!("no connection to {node}"))?);
+        let connection = Rc::new(opened.with_context(|| format!("cannot begin at {node}"))?);
         for _ in 0..wanted.pipeline {
             // Descriptors are opened before the clock runs: the kernel can take milliseconds to grow their table.
             let timer = generator.every.map(|_| Timer::new()).transpose()?;
@@ -104,7 +104,12 @@ async fn measure(generator: &Rc<Generator>, wanted: &BenchLoad, global: &Global)
     }
     let phase = generator.schedule.last_part()?.phase(&format!("{:?}", wanted.operation).to_lowercase(), now());
     let needed = if is_load { wanted.keys } else { u64::from(has_requests) };
-    ensure!(phase.operations >= needed, "only {} requests succeeded; errors: {:?}", phase.operations, phase.errors);
+    ensure!(
+        phase.operations >= needed,
+        "only {} requests succeeded within --span; errors: {:?}",
+        phase.operations,
+        phase.errors
+    );
     let client = Some((client_before, usage(std::process::id())?));
     Ok(Phase { node: nodes_before.zip(settle(&wanted.pids, wanted.settle)?), client, ..phase })
 }
@@ -134,7 +139,7 @@ impl Generator {
         ensure!(protocol != LoadProtocol::Http || wanted.pipeline == 1, "http has no --pipeline");
         let is_shaped = protocol == LoadProtocol::Cql
             && !matches!(operation, LoadOperation::Scan | LoadOperation::Conditional | LoadOperation::Serial);
-        ensure!(wanted.shape.is_none() || is_shaped, "--shape needs cql, with load, put, get or mixed");
+        ensure!(wanted.shape.is_none() || is_shaped, "--shape needs cql, with create, load, put, get or mixed");
         Ok(Generator {
             operation,
             first_key,
