@@ -57,7 +57,7 @@ pub struct EncodedRow {
 pub struct RowPart {
     pub slot: Slot,
     pub key: Key,
-    /// None for a floor.
+    /// The value's expiry and form; None if the part is a floor.
     pub value: Option<PartValue>,
     /// Whether this is the first part of a cell.
     pub begins_cell: bool,
@@ -535,7 +535,7 @@ impl RowsBuilder {
         })
     }
 
-    /// None if the keys do not strictly ascend.
+    /// The collected rows; None if their keys do not strictly ascend.
     pub fn finish(mut self) -> Option<SortedMap<ClusteringKey, Row>> {
         match self.take_encoded() {
             Some(encoded) => Some(encoded.into()),

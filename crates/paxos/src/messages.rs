@@ -12,7 +12,7 @@ use std::{sync::Arc, time::Duration};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Serial {
     Global,
-    /// Those in the data centre of the node that is asked.
+    /// The replicas in the data centre of the node that is asked.
     Local,
 }
 

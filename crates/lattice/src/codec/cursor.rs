@@ -10,7 +10,7 @@ use kula_types::{Actor, ColumnId, Key, Timestamp, limits::KEY_BYTES_MAX};
 pub struct ValueRef<'a> {
     pub key: Key,
     pub exp: Option<Timestamp>,
-    /// None for a stub.
+    /// The value's bytes; None for a stub, whose bytes were dropped after they expired.
     pub body: Option<&'a [u8]>,
 }
 

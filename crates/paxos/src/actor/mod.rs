@@ -37,7 +37,7 @@ use sweeper::{Sweep, SweeperActor};
 
 /// The parts of a node that Paxos needs.
 pub struct Spawn {
-    /// They replicate finished mutations, and give the ring, the schema and the time.
+    /// The coordinators replicate finished mutations, and give the ring, the schema and the time.
     pub coordinators: Coordinators,
     pub replicas: Replicas,
     pub storage: StorageHandles,

@@ -32,9 +32,9 @@ impl Protocol {
 /// Cassandra's `commitlog_sync`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum CommitLogSync {
-    /// It acknowledges after the sync, as Kula does
+    /// Cassandra acknowledges after the sync, as Kula does
     Batch,
-    /// Its default: it acknowledges before the sync
+    /// Cassandra's default, which acknowledges before the sync
     Periodic,
 }
 
