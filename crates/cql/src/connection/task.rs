@@ -23,13 +23,14 @@ use std::{
     collections::VecDeque,
     mem::{self, MaybeUninit},
     net::SocketAddr,
-    pin::Pin,
+    pin::{Pin, pin},
     sync::Arc,
     task::{Context, Poll},
 };
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     sync::OwnedSemaphorePermit,
+    task::yield_now,
     time::{Instant, Sleep, sleep_until},
 };
 use tokio_util::sync::PollSemaphore;
@@ -57,6 +58,8 @@ pub struct ConnectionTask {
     /// The reason to end the connection once its last messages are sent.
     parting: Option<Disconnect>,
     is_stopping: bool,
+    /// Whether the last poll only let the other tasks of the thread run.
+    has_yielded: bool,
     times: Times,
     timer: Pin<Box<Sleep>>,
 }
@@ -112,6 +115,7 @@ impl ConnectionTask {
             serving: 0,
             parting: None,
             is_stopping: false,
+            has_yielded: false,
             times: Times { opened: now, last_read: now, message_began: None, stalled: None, parted: None },
             timer: Box::pin(sleep_until(now + limits::STARTUP_TIME_MAX)),
         }
@@ -439,7 +443,14 @@ impl Future for ConnectionTask {
     type Output = Disconnect;
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Disconnect> {
-        match self.get_mut().drive(cx) {
+        let task = self.get_mut();
+        // The runtime runs a task that its own thread woke before those that other threads woke. Without the yield, each answer
+        // from another thread would get a system call of its own.
+        task.has_yielded = task.serving > 1 && !task.has_yielded && pin!(yield_now()).poll(cx).is_pending();
+        if task.has_yielded {
+            return Poll::Pending;
+        }
+        match task.drive(cx) {
             Ok(()) => Poll::Pending,
             Err(why) => Poll::Ready(why),
         }
