@@ -1,6 +1,6 @@
 //! The listener: accepts connections at the peer port and starts a session for each, up to `limits::SESSIONS_MAX`.
 
-use crate::{limits, preface::PeersOnly, session, shared::Shared};
+use crate::{limits, session, shared::Shared};
 use actix::prelude::{Actor, ActorFuture, AsyncContext};
 use kula_actor::KulaContext;
 use kula_net::Listener;
@@ -74,10 +74,6 @@ impl ListenerActor {
             debug!(self.shared.log, "too many connections"; "event" => "hung_up", "from" => from);
             shed.inc();
             return;
-        };
-        let socket = match self.shared.clients.get() {
-            Some(clients) => PeersOnly::wrap(socket, &from, clients),
-            None => socket,
         };
         if self.shared.nursery.start(session::spec(&self.shared, slot, socket, from)).is_err() {
             shed.inc();

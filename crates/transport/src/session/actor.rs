@@ -9,6 +9,7 @@ use crate::{
     handshake::{JudgedHello, judge_hello},
     limits,
     messages::{Inbound, InboundBatch, RefusedPeer},
+    preface::PeersOnly,
     shared::{Registration, Shared, Slot},
     timer::{StallDetector, Timer},
 };
@@ -59,25 +60,38 @@ pub(crate) fn spec(shared: &Arc<Shared>, slot: Slot, socket: Socket, from: Strin
     let path = format!("transport/session/{}", slot.number);
     let thread = shared.thread(slot.number);
     let mailbox = MailboxConfig { cap: limits::MAILBOX_SESSION };
-    let (socket, certified) = match &shared.tls {
-        Some(tls) => tls.accept_peer(socket),
-        None => (socket, PeerName::default()),
-    };
     let (own, name) = (Arc::clone(shared), path.clone());
-    let (_, spec) = child_passing(&shared.registry, &path, mailbox, thread, move || SessionActor {
-        machine: Machine::new(&name, own.clock.mono()),
-        socket: FramedSocket::new(socket),
-        certified,
-        shared: own,
-        slot,
-        registration: None,
-        hello: None,
-        from,
-        timer: Timer::default(),
-        stall_detector: StallDetector::default(),
-        batches: Vec::new(),
+    let (_, spec) = child_passing(&shared.registry, &path, mailbox, thread, move || {
+        let (socket, certified) = layered(&own, socket, &from);
+        SessionActor {
+            machine: Machine::new(&name, own.clock.mono()),
+            socket: FramedSocket::new(socket),
+            certified,
+            shared: own,
+            slot,
+            registration: None,
+            hello: None,
+            from,
+            timer: Timer::default(),
+            stall_detector: StallDetector::default(),
+            batches: Vec::new(),
+        }
     });
     spec
+}
+
+/// The socket with its preface and TLS. Runs on the session's thread: a socket that stayed with the listener's would need a
+/// wake-up of both threads for each read. One that cannot move counts as closed.
+fn layered(shared: &Shared, socket: Socket, from: &str) -> (Socket, PeerName) {
+    let socket = kula_net::move_to_this_thread(socket).unwrap_or_else(|_| Box::new(tokio::io::empty()));
+    let socket = match shared.clients.get() {
+        Some(clients) => PeersOnly::wrap(socket, from, clients),
+        None => socket,
+    };
+    match &shared.tls {
+        Some(tls) => tls.accept_peer(socket),
+        None => (socket, PeerName::default()),
+    }
 }
 
 struct Drive;
