@@ -1,8 +1,7 @@
 //! Linearizable reads and conditional writes of a table's keys. A write that may be applied is never sent again.
 
 use crate::{
-    ArgumentError, ClientError, Context, Read, Table, Value,
-    answer::{self, ForeignResponse},
+    ArgumentError, ClientError, Context, Read, Table, Value, answer,
     http::Message,
     machine::{Applied, Kind, Subject},
     table::{foreign, set},
@@ -82,9 +81,7 @@ impl SerialTable {
     pub async fn get(&self, key: impl AsRef<[u8]>) -> Result<Read, ClientError> {
         let (table, key) = (&self.table, PartitionKey::copy_from(key.as_ref()));
         let message = Message::new(Method::GET, table.path_of(&key), self.headers()?, Bytes::new());
-        let answer = table.client.send(self.subject(Kind::Page, &key), message, table.timeout).await?;
-        let read = answer::read(&answer.response, &answer.from).map_err(|error| foreign(&answer, error))?;
-        read.ok_or_else(|| foreign(&answer, ForeignResponse(format!("status {}", answer.response.status))))
+        table.read(self.subject(Kind::Page, &key), message).await
     }
 
     pub async fn put_if(

@@ -91,6 +91,10 @@ impl Table {
         let mut message = Message::new(Method::GET, self.path_of(&key), headers, Bytes::new());
         message.binary = Some(self.binary(&key, context, Operation::Get));
         let subject = self.subject(Kind::Read, Some(&key), context.owner());
+        self.read(subject, message).await
+    }
+
+    pub(crate) async fn read(&self, subject: Subject<'_>, message: Message) -> Result<Read, ClientError> {
         let answer = self.client.send(subject, message, self.timeout).await?;
         let read = answer::read(&answer.response, &answer.from).map_err(|error| foreign(&answer, error))?;
         read.ok_or_else(|| foreign(&answer, ForeignResponse(format!("status {}", answer.response.status))))

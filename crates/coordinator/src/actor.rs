@@ -30,7 +30,7 @@ use kula_handoff::{Handoff, HandoffError, Kept, StoreHint};
 use kula_replica::{OutcomeReply, Replicas, Request};
 use kula_ring::{RingActor, RingHandle};
 use kula_schema::Table;
-use kula_types::{Actor as Minting, Map, Mono, NodeId, PartitionKey, Token};
+use kula_types::{Actor as Minting, Map, Mono, NodeId, PartitionKey, Timestamp, Token};
 use std::{
     mem,
     sync::{Arc, Mutex, OnceLock, PoisonError},
@@ -343,11 +343,18 @@ fn draw(entropy: &dyn Entropy) -> u64 {
 
 impl CoordinatorActor {
     fn step(&mut self, event: Event, ctx: &mut KulaContext<Self>) {
+        self.step_at(self.clocks(), event, ctx);
+    }
+
+    fn clocks(&self) -> (Mono, Timestamp) {
+        (self.parts.clock.mono(), self.parts.clock.wall())
+    }
+
+    fn step_at(&mut self, (now, wall): (Mono, Timestamp), event: Event, ctx: &mut KulaContext<Self>) {
         assert!(!buggify(Site::CoordinatorPanics), "a planted panic");
         let parts = &self.parts;
         let (ring, schema) = (parts.ring.peek(), parts.schema.peek());
         let reaches = |node| parts.peers.reaches(node);
-        let (now, wall) = (parts.clock.mono(), parts.clock.wall());
         let view = View { now, wall, me: parts.me, ring: &ring, schema: &schema, reaches: &reaches };
         self.machine.step(&view, event, &mut self.effects);
         drop((ring, schema));
@@ -547,8 +554,10 @@ impl Handler<AnswersArrived> for CoordinatorActor {
 
     fn handle(&mut self, _: AnswersArrived, ctx: &mut Self::Context) {
         let mut answers = self.inbox.take(mem::take(&mut self.spare_answers));
+        // All these answers came before this reading, so it serves them all.
+        let clocks = self.clocks();
         for answer in answers.drain(..) {
-            self.step(answer, ctx);
+            self.step_at(clocks, answer, ctx);
         }
         answers.shrink_to(limits::SPARE_ANSWERS_MAX);
         self.spare_answers = answers;

@@ -20,6 +20,7 @@ use kula_values::{
     key::{element_path, element_value},
     parts,
 };
+use std::borrow::Cow;
 
 /// An element or a field in a cell of its own.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -94,20 +95,28 @@ pub fn value<'a>(
     ty: &Type,
     cells: impl IntoIterator<Item = (&'a Bytes, &'a Bytes)>,
 ) -> Result<Option<Vec<u8>>, ValueError> {
-    let mut parts: Vec<Option<Bytes>> = Vec::new();
+    value_of_slices(ty, cells.into_iter().map(|(path, value)| (&path[..], &value[..])))
+}
+
+/// As `value`, from cells that are parts of an encoded row.
+pub fn value_of_slices<'a>(
+    ty: &Type,
+    cells: impl Iterator<Item = (&'a [u8], &'a [u8])>,
+) -> Result<Option<Vec<u8>>, ValueError> {
+    let mut parts: Vec<Option<Cow<[u8]>>> = Vec::new();
     for (path, value) in cells {
         match ty {
             Type::Set(key) => parts.push(Some(element_value(key, path)?.into())),
-            Type::Map(key, _) => parts.extend([Some(element_value(key, path)?.into()), Some(value.clone())]),
+            Type::Map(key, _) => parts.extend([Some(element_value(key, path)?.into()), Some(value.into())]),
             Type::User(user) => {
-                let position = path[..].try_into().map_or(usize::MAX, |path| usize::from(u16::from_be_bytes(path)));
+                let position = path.try_into().map_or(usize::MAX, |path| usize::from(u16::from_be_bytes(path)));
                 if position < user.fields.len() {
                     // Some drivers leave a field out, and do not make it null, if the value ends before it.
                     parts.resize(user.fields.len(), None);
-                    parts[position] = Some(value.clone());
+                    parts[position] = Some(value.into());
                 }
             }
-            _ => parts.push(Some(value.clone())),
+            _ => parts.push(Some(value.into())),
         }
     }
     if parts.is_empty() { Ok(None) } else { assemble(ty, parts).map(Some) }

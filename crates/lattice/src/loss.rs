@@ -47,6 +47,10 @@ impl Partition {
     /// Checks whether joining `delta`, a client's write or delete of one row, into this state loses a write. `basis` is
     /// the version that the client had read. A delete without a context is meant for any version, so it loses nothing.
     pub fn finding(&self, delta: &Partition, basis: Basis) -> Option<Finding> {
+        // The delta of a new key stays encoded.
+        if basis == Basis::Nothing && self.is_empty() {
+            return None;
+        }
         let new = delta.rows.iter().next();
         let written = delta.floor.or_else(|| Some(new?.1.marker.as_ref()?.key))?;
         let clustering = new.map(|(clustering, _)| clustering).or_else(|| self.rows.keys().next());

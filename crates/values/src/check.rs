@@ -62,6 +62,9 @@ pub fn normal<'a>(ty: &Type, value: &'a [u8]) -> Result<Cow<'a, [u8]>, ValueErro
         return Ok(Cow::Borrowed(value));
     }
     let ty = ty.thawed();
+    if is_flat_and_sorted(ty, value)? {
+        return Ok(Cow::Borrowed(value));
+    }
     let mut normal_parts = Vec::new();
     for part in parts(ty, value)? {
         let Part { ty, value } = part?;
@@ -73,6 +76,17 @@ pub fn normal<'a>(ty: &Type, value: &'a [u8]) -> Result<Cow<'a, [u8]>, ValueErro
         _ => {}
     }
     assemble(ty, normal_parts).map(Cow::Owned)
+}
+
+/// Whether a checked set or map has no other within, and its elements or keys strictly ascend, as most drivers send them.
+fn is_flat_and_sorted(ty: &Type, value: &[u8]) -> Result<bool, ValueError> {
+    let (key, group_len) = match ty {
+        Type::Set(element) => (element, 1),
+        Type::Map(key, _) => (key, 2),
+        _ => return Ok(false),
+    };
+    let keys = parts(ty, value)?.step_by(group_len).filter_map(|part| part.ok()?.value);
+    Ok(!ty.parts().any(has_order_within) && keys.is_sorted_by(|a, b| compare(key, a, b).is_lt()))
 }
 
 /// Whether there is a set or a map within.

@@ -111,7 +111,8 @@ impl<'a> Iterator for Parts<'a> {
 /// map in their order and each once ([`crate::normal`] sees to that). Null within a collection or vector is refused.
 pub fn assemble<V: AsRef<[u8]>>(ty: &Type, parts: impl IntoIterator<Item = Option<V>>) -> Result<Vec<u8>, ValueError> {
     let ty = ty.thawed();
-    let (mut value, mut count) = (Vec::new(), 0_usize);
+    // Room for a small collection saves its first four reallocations.
+    let (mut value, mut count) = (Vec::with_capacity(64), 0_usize);
     let is_collection = matches!(ty, Type::List(_) | Type::Set(_) | Type::Map(..));
     if is_collection {
         value.extend_from_slice(&[0; 4]);

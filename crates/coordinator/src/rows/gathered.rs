@@ -99,8 +99,8 @@ impl Gathered {
     /// Returns the number of rows that fit, and unless all do the last of them in reading order. One row always fits.
     fn take(&mut self, rows: &SortedMap<ClusteringKey, Row>) -> (usize, Option<ClusteringKey>) {
         let (mut count, mut last) = (0, None);
-        if rows.len() <= self.rows_left && rows.page_bytes() <= self.bytes_left {
-            self.bytes_left -= rows.page_bytes();
+        if let Some(left) = self.bytes_left.checked_sub(rows.page_bytes()).filter(|_| rows.len() <= self.rows_left) {
+            self.bytes_left = left;
             return (rows.len(), None);
         }
         let mut rows = rows.sizes();

@@ -53,18 +53,27 @@ pub struct Rows {
 pub struct RowsWriter {
     metadata: RowsMetadata,
     value_count: usize,
-    values: BytesMut,
+    values: Vec<u8>,
 }
 
 impl RowsWriter {
     pub fn new(metadata: RowsMetadata) -> Self {
-        RowsWriter { metadata, value_count: 0, values: BytesMut::new() }
+        RowsWriter { metadata, value_count: 0, values: Vec::new() }
     }
 
     /// Appends the next value of the current row; `None` is null.
+    #[inline]
     pub fn push(&mut self, value: Option<&[u8]>) {
         self.value_count += 1;
-        put_bytes(&mut self.values, value);
+        let length = value.map_or(Ok(-1), |value| i32::try_from(value.len()));
+        let Ok(length) = length else { panic!("a value stays far below 2 GiB") };
+        self.values.extend_from_slice(&length.to_be_bytes());
+        self.values.extend_from_slice(value.unwrap_or_default());
+    }
+
+    /// Makes room for further values of about this many bytes.
+    pub fn reserve(&mut self, bytes: usize) {
+        self.values.reserve(bytes);
     }
 
     /// Bytes of the values so far.
@@ -78,7 +87,7 @@ impl RowsWriter {
         let row_count = self.value_count.checked_div(column_count).unwrap_or(0);
         assert_eq!(row_count * column_count, self.value_count, "each row has a value for each column");
         self.metadata.paging_state = paging_state;
-        Rows { metadata: self.metadata, column_count, row_count, values: self.values.freeze() }
+        Rows { metadata: self.metadata, column_count, row_count, values: self.values.into() }
     }
 }
 

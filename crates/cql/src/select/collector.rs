@@ -5,6 +5,7 @@ use super::{
     inputs::Cells,
     plan::{Page, PageRequest, Plan},
     position::Position,
+    projection::EncodedRow,
     restrictions::is_within,
     rows::{Content, Piece},
     sink::Sink,
@@ -20,9 +21,13 @@ use crate::{
 };
 use bytes::Bytes;
 use kula_coordinator::ScanPosition;
-use kula_lattice::Slice;
+use kula_lattice::{Slice, codec::ShownCells};
 use kula_types::{ClusteringKey, PartitionKey};
-use std::{borrow::Borrow, ops::Bound};
+use kula_values::key::ClusteringValues;
+use std::ops::Bound;
+
+/// Most room that a piece reserves in the page; a statement may show little of its rows.
+const RESERVED_BYTES_MAX: usize = 16 << 10;
 
 pub(super) struct Collector<'a> {
     plan: &'a Plan,
@@ -30,6 +35,7 @@ pub(super) struct Collector<'a> {
     context: Context<'a>,
     /// The inputs from the current row.
     inputs: Vec<Option<Bytes>>,
+    key_values: ClusteringValues,
     partition_filters: Vec<BoundFilter<'a>>,
     row_filters: Vec<BoundFilter<'a>>,
     /// The slices, if the reads do not keep to them, as those of a scan.
@@ -96,6 +102,7 @@ impl<'a> Collector<'a> {
             plan,
             context,
             inputs: vec![None; plan.inputs.count()],
+            key_values: ClusteringValues::default(),
             partition_filters: bind(&plan.restrictions.partition_filters)?,
             row_filters: bind(&plan.restrictions.row_filters)?,
             slices: None,
@@ -178,23 +185,21 @@ impl<'a> Collector<'a> {
                 let cells = |row| Cells::Stored { row, visible_at };
                 let statics = partition.statics.as_deref().map(cells).filter(|cells| cells.exist_in(&self.plan.table));
                 let Some(encoded) = partition.rows.encoded() else {
-                    return self.take_rows(piece, statics, partition.rows.iter().map(|(key, row)| (key, cells(row))));
+                    let rows = partition.rows.iter().map(|(key, row)| (key.as_bytes(), cells(row)));
+                    return self.take_rows(piece, statics, rows);
                 };
                 let buffer = encoded.bytes();
-                let of_row =
-                    |(key, row)| (ClusteringKey(buffer.slice_ref(key)), Cells::Encoded { row, buffer, visible_at });
+                self.page.reserve(buffer.len().min(RESERVED_BYTES_MAX));
+                let of_row = |(key, row)| (key, Cells::Encoded { row, buffer, visible_at });
                 self.take_rows(piece, statics, encoded.rows().map(of_row))
             }
-            Content::Bucket(sibling) => {
-                let key = ClusteringKey::default();
-                self.take_rows(
-                    piece,
-                    None,
-                    sibling.iter().map(|sibling| (&key, Cells::Sibling { sibling, visible_at })),
-                )
-            }
+            Content::Bucket(sibling) => self.take_rows(
+                piece,
+                None,
+                sibling.iter().map(|sibling| (&[][..], Cells::Sibling { sibling, visible_at })),
+            ),
             Content::Computed(rows) => {
-                self.take_rows(piece, None, rows.iter().map(|(key, row)| (key, Cells::Computed(row))))
+                self.take_rows(piece, None, rows.iter().map(|(key, row)| (key.as_bytes(), Cells::Computed(row))))
             }
         }
     }
@@ -203,7 +208,7 @@ impl<'a> Collector<'a> {
         &mut self,
         piece: &Piece,
         statics: Option<Cells>,
-        mut rows: impl DoubleEndedIterator<Item = (impl Borrow<ClusteringKey>, Cells<'p>)> + ExactSizeIterator,
+        mut rows: impl DoubleEndedIterator<Item = (&'p [u8], Cells<'p>)> + ExactSizeIterator,
     ) -> Result<Option<Bound<ClusteringKey>>, Refusal> {
         let plan = self.plan;
         let mut passed = self.open.take().filter(|open| open.key == piece.key).map_or(0, |open| open.rows);
@@ -217,13 +222,13 @@ impl<'a> Collector<'a> {
         }
         let mut rest = piece.rest.clone();
         while let Some((key, cells)) = if plan.is_reverse { rows.next_back() } else { rows.next() } {
-            passed += usize::from(self.offer(Some(key.borrow()), cells)?);
+            passed += usize::from(self.offer(Some(key), cells)?);
             if passed >= self.limits.of_partition {
                 self.rejected_rows += rows.len();
                 return Ok(None);
             }
             if self.is_full() && rows.len() > 0 {
-                rest = Some(Bound::Excluded(key.borrow().clone()));
+                rest = Some(Bound::Excluded(ClusteringKey::copy_from(key)));
                 break;
             }
         }
@@ -237,20 +242,35 @@ impl<'a> Collector<'a> {
     }
 
     /// Returns whether the row has passed.
-    fn offer(&mut self, key: Option<&ClusteringKey>, cells: Cells) -> Result<bool, Refusal> {
+    fn offer(&mut self, key: Option<&[u8]>, cells: Cells) -> Result<bool, Refusal> {
         let plan = self.plan;
         if key.is_some() && !cells.exist_in(&plan.table) {
             self.has_met_dropped = true;
-        } else if self.slices.zip(key).is_none_or(|(slices, key)| is_within(slices, key)) {
-            plan.inputs.take_row(&plan.table, key, cells, self.context, &mut self.inputs)?;
-            if self.row_filters.iter().all(|filter| filter.passes(&self.inputs)) {
-                self.sink.add(plan, Context { inputs: &self.inputs, ..self.context }, &mut self.page)?;
-                self.rows += 1;
-                return Ok(true);
-            }
+        } else if self.slices.zip(key).is_none_or(|(slices, key)| is_within(slices, &ClusteringKey::copy_from(key)))
+            && self.show(key, cells)?
+        {
+            self.rows += 1;
+            return Ok(true);
         }
         self.rejected_rows += 1;
         Ok(false)
+    }
+
+    /// Gives a row to the sink, unless a filter rejects it.
+    fn show(&mut self, key: Option<&[u8]>, cells: Cells) -> Result<bool, Refusal> {
+        let plan = self.plan;
+        if let (Some(projection), Sink::Direct, []) = (&plan.projection, &self.sink, &self.row_filters[..])
+            && let (Some(key), Cells::Encoded { row, visible_at, .. }) = (key, cells)
+        {
+            let row = EncodedRow { inputs: &self.inputs, key, cells: ShownCells::open(row, visible_at) };
+            return projection.write(&plan.table, row, &mut self.key_values, &mut self.page).map(|()| true);
+        }
+        plan.inputs.take_row(&plan.table, key, &mut self.key_values, cells, self.context, &mut self.inputs)?;
+        let passes = self.row_filters.iter().all(|filter| filter.passes(&self.inputs));
+        if passes {
+            self.sink.add(plan, Context { inputs: &self.inputs, ..self.context }, &mut self.page)?;
+        }
+        Ok(passes)
     }
 
     /// `next` is where the rows begin that were not looked at, if there may be any.

@@ -15,10 +15,10 @@ use kula_lattice::{
     Lww, Row,
     codec::{CellRef, RowCursor, ShownCells},
 };
-use kula_types::{ClusteringKey, ColumnId, Map, PartitionKey, Timestamp};
+use kula_types::{ColumnId, Map, PartitionKey, Timestamp};
 use kula_values::{
     Type, ValueError, assemble,
-    key::{clustering_values, partition_key_values},
+    key::{ClusteringValues, partition_key_values},
 };
 
 /// The inputs of a statement, each with its position among `Context::inputs`.
@@ -145,6 +145,13 @@ impl RowInputs {
         self.of_partition.iter().chain(&self.of_row).map(|input| input.column)
     }
 
+    /// For each input, the column whose value it is.
+    pub fn columns_by_position(&self) -> Vec<Option<usize>> {
+        let mut columns = vec![None; self.count];
+        self.values.iter().for_each(|(column, position)| columns[*position] = Some(*column));
+        columns
+    }
+
     pub fn has_statics(&self, table: &Table) -> bool {
         self.columns().any(|column| matches!(table.columns[column].location, ColumnLocation::Static(_)))
     }
@@ -179,12 +186,13 @@ impl RowInputs {
     pub fn take_row(
         &self,
         table: &Table,
-        key: Option<&ClusteringKey>,
+        key: Option<&[u8]>,
+        key_values: &mut ClusteringValues,
         cells: Cells,
         context: Context,
         values: &mut [Option<Bytes>],
     ) -> Result<(), Refusal> {
-        let mut key_values = Vec::new();
+        let mut is_key_read = false;
         // The inputs are in the order of their column ids, so one pass over an encoded row serves them all.
         let mut cursor = None;
         for input in &self.of_row {
@@ -206,12 +214,10 @@ impl RowInputs {
             }
             values[input.position] = match (column.location, key) {
                 (ColumnLocation::Clustering(at), Some(key)) => {
-                    if key_values.is_empty() {
-                        key_values =
-                            clustering_values(&table.clustering, key).map_err(|error| damaged(column, error))?;
+                    if !std::mem::replace(&mut is_key_read, true) {
+                        key_values.read(&table.clustering, key).map_err(|error| damaged(column, error))?;
                     }
-                    // A column's value is one input, however often the statement names it.
-                    key_values.get_mut(at).map(|value| std::mem::take(value).into())
+                    key_values.get(at).map(Bytes::copy_from_slice)
                 }
                 _ => input.of(table, cells, context)?,
             };
@@ -220,7 +226,7 @@ impl RowInputs {
     }
 }
 
-fn damaged(column: &Column, error: ValueError) -> Refusal {
+pub(super) fn damaged(column: &Column, error: ValueError) -> Refusal {
     Reason::Value { name: format!("the stored value of {}", column.name), error }.into()
 }
 
@@ -268,7 +274,7 @@ impl Input {
 }
 
 /// Whether the value is how a simple table stores that a value has no content type (`docs/format/value.md`).
-fn is_no_content_type(table: &Table, id: ColumnId, value: &Bytes) -> bool {
+pub(super) fn is_no_content_type(table: &Table, id: ColumnId, value: &[u8]) -> bool {
     value.is_empty()
         && matches!(&table.source, Source::Rows(stored) if stored.is_simple() && stored.content_type_column() == Some(id))
 }

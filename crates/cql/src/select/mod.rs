@@ -9,7 +9,7 @@
 //! | prepared | `selectors`, `names`, `inputs` | what a row shows, and what is taken from a stored row for it |
 //! | | `relations`, `restrictions` | which conditions choose partitions and slices, and which are filters |
 //! | each page | `plan`, `rows` | which reads are made, of which kind of table |
-//! | each row | `collector`, `filter`, `sink`, `aggregate` | whether the row is shown, and when the page ends |
+//! | each row | `collector`, `filter`, `projection`, `sink`, `aggregate` | whether the row is shown, and when the page ends |
 
 mod aggregate;
 mod collector;
@@ -19,6 +19,7 @@ mod names;
 mod plan;
 mod position;
 mod prepare;
+mod projection;
 mod reader;
 mod relations;
 mod restrictions;

@@ -4,6 +4,7 @@ use super::{
     collector::Collector,
     inputs::RowInputs,
     position::{NoPosition, Position},
+    projection::Projection,
     reader::{Reader, RowScan},
     restrictions::Restrictions,
     rows::{Content, Piece, Rows, Scanned},
@@ -35,6 +36,7 @@ pub struct Plan {
     pub columns: Arc<[protocol::Column]>,
     pub(super) selection: Selection,
     pub(super) inputs: RowInputs,
+    pub(super) projection: Option<Projection>,
     pub(super) restrictions: Restrictions,
     /// Whether static cells are read: to be shown or tested, or because a partition that has nothing else is a row.
     pub(super) has_statics: bool,
@@ -110,7 +112,8 @@ impl Plan {
             Partitions::Named(keys) => self.read_named(&rows, &keys, &slices, from, &mut page).await?,
             Partitions::Range(Some(tokens)) => {
                 page.keep_to(&slices);
-                self.scan(&rows, tokens, from, &mut page).await?
+                // The box keeps the future of a read by key small, and in the processor's cache.
+                Box::pin(self.scan(&rows, tokens, from, &mut page)).await?
             }
             Partitions::Range(None) => None,
         };

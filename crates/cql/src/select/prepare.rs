@@ -3,6 +3,7 @@
 use super::{
     inputs::RowInputs,
     plan::Plan,
+    projection::Projection,
     relations::{Relations, Restriction, Test},
     restrictions::{Filtering, Restrictions},
     selectors::selection,
@@ -67,6 +68,7 @@ fn plan(select: &Select, scope: Scope, table: &Arc<Table>) -> Result<Plan, Refus
         table: Arc::clone(table),
         columns: columns.into(),
         has_statics: has_static_column && (inputs.has_statics(table) || !restrictions.restricts_rows()),
+        projection: Projection::of(table, &selection, &inputs),
         selection,
         inputs,
         restrictions,

@@ -103,10 +103,10 @@ impl<'a, R: Reader> Rows<'a, R> {
                 Ok(Piece { key, content, visible_at: answer.visible_at, rest: answer.next })
             }
             Origin::Bucket(table) => {
-                let answer = self.reader.read_bucket(table, key.clone()).await.map_err(SelectError::Read)?;
+                let answer = Box::pin(self.reader.read_bucket(table, key.clone())).await.map_err(SelectError::Read)?;
                 Ok(of_bucket(table, key, &answer.partition, answer.visible_at)?)
             }
-            Origin::Typed(table) => self.read_typed(table, key).await,
+            Origin::Typed(table) => Box::pin(self.read_typed(table, key)).await,
             Origin::Computed(computed) => {
                 let from = selection.from.unwrap_or(Bound::Unbounded);
                 let rest = match selection.is_reverse {

@@ -117,7 +117,8 @@ fn fits_large_row(page: &RowsWriter, context: Context) -> bool {
     page.bytes() <= (row_bytes + 2 * PAGE_BYTES).min(RESPONSE_BYTES_MAX - PAGE_BYTES)
 }
 
-fn check_bytes(found: usize) -> Result<(), Refusal> {
+#[inline]
+pub(super) fn check_bytes(found: usize) -> Result<(), Refusal> {
     match found {
         ..=RESULT_BYTES_MAX => Ok(()),
         _ => Err(Reason::TooMany { what: "bytes of a result in one page", max: RESULT_BYTES_MAX, found }.into()),

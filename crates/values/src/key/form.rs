@@ -38,11 +38,17 @@ pub(super) fn put_column(column: &KeyColumn, value: &[u8], key: &mut Vec<u8>) ->
 }
 
 pub(super) fn take_column(column: &KeyColumn, rest: &mut &[u8]) -> Result<Vec<u8>, ValueError> {
+    let mut value = Vec::new();
+    append_column(column, rest, &mut value).map(|()| value)
+}
+
+/// As `take_column`, to the end of `out`.
+pub(super) fn append_column(column: &KeyColumn, rest: &mut &[u8], out: &mut Vec<u8>) -> Result<(), ValueError> {
     let inverted = if column.order == Order::Descending { 0xFF } else { 0 };
     let mut reader = Reader { rest, inverted };
-    let value = reader.value(&column.ty)?;
+    let is_there = reader.append_value(&column.ty, out)?;
     *rest = reader.rest;
-    value.ok_or_else(|| ValueError::bytes(&column.ty, "a key has no null", &[]))
+    is_there.then_some(()).ok_or_else(|| ValueError::bytes(&column.ty, "a key has no null", &[]))
 }
 
 /// The path of a cell that holds an element of a set or an entry of a map, from the element or the entry's key: in the
@@ -163,10 +169,16 @@ fn put_decimal(value: &[u8], out: &mut Vec<u8>) -> Result<(), ValueError> {
 
 impl Reader<'_> {
     fn take(&mut self, ty: &Type, len: usize) -> Result<Vec<u8>, ValueError> {
+        let mut taken = Vec::new();
+        self.append(ty, len, &mut taken).map(|()| taken)
+    }
+
+    fn append(&mut self, ty: &Type, len: usize, out: &mut Vec<u8>) -> Result<(), ValueError> {
         let too_short = || ValueError::bytes(ty, "the key ends within it", self.rest);
         let (taken, rest) = self.rest.split_at_checked(len).ok_or_else(too_short)?;
         self.rest = rest;
-        Ok(taken.iter().map(|byte| byte ^ self.inverted).collect())
+        out.extend(taken.iter().map(|byte| byte ^ self.inverted));
+        Ok(())
     }
 
     fn byte(&mut self, ty: &Type) -> Result<u8, ValueError> {
@@ -178,21 +190,29 @@ impl Reader<'_> {
 
     /// Reads one value; None stands for null.
     fn value(&mut self, ty: &Type) -> Result<Option<Vec<u8>>, ValueError> {
-        let ty = ty.thawed();
+        let mut value = Vec::new();
+        Ok(self.append_value(ty, &mut value)?.then_some(value))
+    }
+
+    /// As `value`, to the end of `out`. Returns false for null.
+    fn append_value(&mut self, ty: &Type, out: &mut Vec<u8>) -> Result<bool, ValueError> {
+        let (ty, start) = (ty.thawed(), out.len());
         match self.byte(ty)? {
-            NULL => return Ok(None),
-            EMPTY => return Ok(Some(Vec::new())),
+            NULL => return Ok(false),
+            EMPTY => return Ok(true),
             VALUE => {}
             _ => return Err(ValueError::bytes(ty, "the key has another byte in front of it", self.rest)),
         }
-        let value = match ty {
-            Type::Native(native) => self.native(*native)?,
-            compound => self.compound(compound)?,
-        };
-        check(ty, &value)?;
-        match value.is_empty() {
-            true => Err(ValueError::bytes(ty, "an empty value has one byte in a key", &value)),
-            false => Ok(Some(value)),
+        match ty {
+            Type::Native(native) => self.native(*native, ty, out)?,
+            compound => out.extend(self.compound(compound)?),
+        }
+        let value = &out[start..];
+        check(ty, value)?;
+        if value.is_empty() {
+            Err(ValueError::bytes(ty, "an empty value has one byte in a key", value))
+        } else {
+            Ok(true)
         }
     }
 
@@ -220,43 +240,42 @@ impl Reader<'_> {
         if is_in_order { Ok(value) } else { Err(ValueError::bytes(ty, "its elements are in order in a key", &value)) }
     }
 
-    fn native(&mut self, native: Native) -> Result<Vec<u8>, ValueError> {
-        let ty = Type::Native(native);
-        let value = match native {
-            Native::Ascii | Native::Blob | Native::Inet | Native::Text => return self.escaped(&ty),
-            Native::Varint => return self.varint(&ty),
-            Native::Decimal => return self.decimal(&ty),
+    fn native(&mut self, native: Native, ty: &Type, out: &mut Vec<u8>) -> Result<(), ValueError> {
+        let start = out.len();
+        match native {
+            Native::Ascii | Native::Blob | Native::Inet | Native::Text => return self.escaped(ty, out),
+            Native::Varint => return self.varint(ty).map(|value| out.extend(value)),
+            Native::Decimal => return self.decimal(ty).map(|value| out.extend(value)),
             Native::Counter | Native::Duration => return Err(ValueError::Unordered { ty: native.to_string() }),
-            _ => self.take(&ty, native.value_len().unwrap_or(0))?,
-        };
+            _ => self.append(ty, native.value_len().unwrap_or(0), out)?,
+        }
+        let value = &mut out[start..];
         let is_one_form = match native {
             Native::Boolean => value[0] <= 1,
-            Native::Float | Native::Double => float_key(&float_of_key(&value)).to_be_bytes().ends_with(&value),
+            Native::Float | Native::Double => float_key(&float_of_key(value)).to_be_bytes().ends_with(value),
             _ => true,
         };
         if !is_one_form {
-            return Err(ValueError::bytes(&ty, "the key has it in another form", &value));
+            return Err(ValueError::bytes(ty, "the key has it in another form", value));
         }
-        Ok(match native {
-            Native::Boolean | Native::Date => value,
-            Native::Float | Native::Double => float_of_key(&value),
-            Native::Uuid => uuid_of_key(halves(&value)).to_vec(),
-            Native::Timeuuid => timeuuid_of_key(halves(&value)).to_vec(),
-            _ => signed_of_key(value),
-        })
+        match native {
+            Native::Boolean | Native::Date => {}
+            Native::Float | Native::Double => value.copy_from_slice(&float_of_key(value)),
+            Native::Uuid => value.copy_from_slice(&uuid_of_key(halves(value))),
+            Native::Timeuuid => value.copy_from_slice(&timeuuid_of_key(halves(value))),
+            _ => value[0] ^= 0x80,
+        }
+        Ok(())
     }
 
-    fn escaped(&mut self, ty: &Type) -> Result<Vec<u8>, ValueError> {
-        let mut value = Vec::new();
+    fn escaped(&mut self, ty: &Type, out: &mut Vec<u8>) -> Result<(), ValueError> {
         loop {
-            let byte = self.byte(ty)?;
-            if byte != 0 {
-                value.push(byte);
-                continue;
-            }
+            let before_zero = self.rest.iter().take_while(|byte| **byte != self.inverted).count();
+            self.append(ty, before_zero, out)?;
+            self.byte(ty)?;
             match self.byte(ty)? {
-                0 => return Ok(value),
-                0xFF => value.push(0),
+                0 => return Ok(()),
+                0xFF => out.push(0),
                 _ => return Err(ValueError::bytes(ty, "a zero in a key is followed by 00 or FF", self.rest)),
             }
         }

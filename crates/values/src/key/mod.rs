@@ -11,7 +11,7 @@ use bytes::Bytes;
 use kula_lattice::Slice;
 use kula_types::{ClusteringKey, limits::KEY_BYTES_MAX};
 use serde::{Deserialize, Serialize};
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 
 pub use form::{element_path, element_value};
 pub use partition::{partition_key, partition_key_values};
@@ -48,11 +48,37 @@ pub fn clustering_key<V: AsRef<[u8]>>(columns: &[KeyColumn], values: &[V]) -> Re
 /// The value of each column from a row's clustering key. Values that compare as equal come back as one of them: 1.00 as
 /// 1, each NaN as the same one.
 pub fn clustering_values(columns: &[KeyColumn], key: &ClusteringKey) -> Result<Vec<Vec<u8>>, ValueError> {
-    let mut rest = key.as_bytes();
-    let values = columns.iter().map(|column| form::take_column(column, &mut rest)).collect::<Result<_, _>>()?;
-    match rest.is_empty() {
-        true => Ok(values),
-        false => Err(ValueError::ColumnCount { expected: columns.len(), found: columns.len() + 1 }),
+    let mut values = ClusteringValues::default();
+    values.read(columns, key.as_bytes())?;
+    Ok((0..columns.len()).filter_map(|column| values.get(column)).map(<[u8]>::to_vec).collect())
+}
+
+/// As `clustering_values`, in memory that serves one key after the other.
+#[derive(Default)]
+pub struct ClusteringValues {
+    bytes: Vec<u8>,
+    columns: Vec<Range<usize>>,
+}
+
+impl ClusteringValues {
+    pub fn read(&mut self, columns: &[KeyColumn], mut key: &[u8]) -> Result<(), ValueError> {
+        self.bytes.clear();
+        self.columns.clear();
+        for column in columns {
+            let start = self.bytes.len();
+            form::append_column(column, &mut key, &mut self.bytes)?;
+            self.columns.push(start..self.bytes.len());
+        }
+        match key.is_empty() {
+            true => Ok(()),
+            false => Err(ValueError::ColumnCount { expected: columns.len(), found: columns.len() + 1 }),
+        }
+    }
+
+    /// The value of a column of the key that was read last.
+    #[inline]
+    pub fn get(&self, column: usize) -> Option<&[u8]> {
+        self.columns.get(column).map(|range| &self.bytes[range.clone()])
     }
 }
 

@@ -18,7 +18,7 @@ use bytes::Bytes;
 use kula_coordinator::{
     ReadAnswer, RowSelection, RowsAnswer, ScanAnswer, ScanEntry, ScanPosition, ScanRowsAnswer, Timing, shown_siblings,
 };
-use kula_lattice::{Cell, CellId, Context as Seen, Join, NewSibling, Partition, Slice};
+use kula_lattice::{Cell, CellId, Context as Seen, EncodedRow, Join, NewSibling, Partition, RowsBuilder, Slice};
 use kula_placement::Partitioner;
 use kula_schema::Table;
 use kula_types::{Actor, ClusteringKey, ColumnId, DecoratedKey, Dot, Key, PartitionKey, TableId, Timestamp};
@@ -225,6 +225,22 @@ impl Store {
 
     /// The rows of a selection, and where the next ones begin. `row_budget` is at least 1.
     fn gather(
+        &self,
+        stored: &Partition,
+        selection: &RowSelection,
+        row_budget: &mut usize,
+    ) -> (Partition, Option<Bound<ClusteringKey>>) {
+        let (mut found, next) = self.gather_decoded(stored, selection, row_budget);
+        // A coordinator answers in either form.
+        if !self.turn.get().is_multiple_of(3) {
+            let mut rows = RowsBuilder::default();
+            found.rows.iter().for_each(|(key, row)| EncodedRow::of(key.as_bytes(), row).copy_to(&mut rows));
+            found.rows = rows.finish().unwrap();
+        }
+        (found, next)
+    }
+
+    fn gather_decoded(
         &self,
         stored: &Partition,
         selection: &RowSelection,

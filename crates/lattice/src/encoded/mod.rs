@@ -3,9 +3,15 @@
 //! An *entry* is a clustering key with its row, as a mutation has them. Only *plain* rows stay encoded: they are small and
 //! valid, have no dots, and their own floors hide nothing in them. So decoding them cannot fail, and changes no result.
 
+mod builder;
+mod row;
+
+pub use builder::RowsBuilder;
+pub use row::EncodedRow;
+
 use crate::{
     Cell, CellId, Row, Slice, SortedMap,
-    codec::{Input, RowCursor, ValueRef, compare_paths, decode_row, encode_row, put_bytes, split_clustering},
+    codec::{Input, RowCursor, ValueRef, compare_paths, decode_row, split_clustering},
     heap::value_heap_bytes,
     limits::{ENCODED_ROW_BYTES_MAX, ENCODED_ROWS_BYTES_MAX},
 };
@@ -44,14 +50,6 @@ struct Facts {
     first_end: Option<Timestamp>,
 }
 
-/// Any row with its clustering key, in one buffer of its own, and with what a page needs to know about it.
-pub struct EncodedRow {
-    entry: Box<[u8]>,
-    page_bytes: u32,
-    /// Whether the row is known to be plain and to have none of the `Facts`, so that a page takes it unread.
-    is_ordinary: bool,
-}
-
 /// One value or floor of a row.
 #[derive(Clone, Copy, Debug)]
 pub struct RowPart {
@@ -80,17 +78,6 @@ pub enum Slot {
     Collection(ColumnId),
     Value(ColumnId),
     CellFloor(ColumnId),
-}
-
-/// Collects rows in ascending order, and keeps them encoded while all are plain.
-#[derive(Default)]
-pub struct RowsBuilder {
-    bytes: Vec<u8>,
-    index: Index,
-    facts: Facts,
-    /// Invariant: either this or `index` is empty.
-    decoded: Vec<(ClusteringKey, Row)>,
-    page_bytes: usize,
 }
 
 impl Facts {
@@ -200,13 +187,9 @@ impl EncodedRows {
 
     /// A copy of each row.
     pub fn copies(&self) -> impl Iterator<Item = EncodedRow> {
-        let is_ordinary = self.facts == Facts::default();
+        let known = row::Known::of(self.facts);
         let extents = self.entries().zip(&self.index);
-        extents.map(move |(entry, extent)| EncodedRow {
-            entry: entry.into(),
-            page_bytes: extent.page_bytes,
-            is_ordinary,
-        })
+        extents.map(move |(entry, extent)| EncodedRow { entry: entry.into(), page_bytes: extent.page_bytes, known })
     }
 
     /// All entries. The keys, paths and bodies that the iterators return are parts of this buffer.
@@ -354,64 +337,11 @@ impl EncodedRows {
         for (rows, at) in picks {
             joined.copy(rows, at)?;
         }
-        Some(EncodedRows { bytes: joined.bytes.into(), index: joined.index, facts: joined.facts })
+        joined.take_encoded()
     }
 
     pub(crate) fn decode(&self) -> Vec<(ClusteringKey, Row)> {
         self.rows().map(|entry| decode_entry(&self.bytes, entry)).collect()
-    }
-}
-
-impl EncodedRow {
-    pub fn of(clustering: &[u8], row: &Row) -> EncodedRow {
-        let mut entry = Vec::with_capacity(clustering.len() + row.heap_bytes() + 64);
-        put_bytes(clustering, &mut entry);
-        encode_row(row, &mut entry);
-        // The copy has no spare capacity.
-        let mut encoded = EncodedRow { entry: entry[..].into(), page_bytes: 0, is_ordinary: false };
-        let mut facts = Facts::default();
-        let plain = facts.inspect(split(&entry).1).map(|(_, heap)| heap);
-        let heap = plain.unwrap_or_else(|| encoded.decode().1.heap_bytes());
-        encoded.page_bytes = (clustering.len() + heap).try_into().unwrap_or(u32::MAX);
-        encoded.is_ordinary = plain.is_some() && facts == Facts::default();
-        encoded
-    }
-
-    #[inline]
-    pub fn clustering(&self) -> &[u8] {
-        split(&self.entry).0
-    }
-
-    pub fn encoded_bytes(&self) -> usize {
-        self.entry.len()
-    }
-
-    /// As `SliceLimit::bytes_of`.
-    pub fn page_bytes(&self) -> usize {
-        self.page_bytes as usize
-    }
-
-    /// Whether the join with `old` has the same normal form as this row, which must be plain.
-    pub fn supersedes(&self, old: &EncodedRow) -> bool {
-        let cursors = RowCursor::open(split(&self.entry).1).zip(RowCursor::open(split(&old.entry).1));
-        cursors.is_some_and(|(new, old)| new.supersedes(old))
-    }
-
-    /// The key, the paths and the bodies are slices of one copy of the buffer.
-    pub fn decode(&self) -> (ClusteringKey, Row) {
-        let entry = Bytes::copy_from_slice(&self.entry);
-        decode_entry(&entry, split(&entry))
-    }
-
-    pub fn copy_to(&self, rows: &mut RowsBuilder) {
-        let (clustering, row) = split(&self.entry);
-        if self.is_ordinary && rows.has_room_for(clustering) {
-            rows.bytes.extend_from_slice(&self.entry);
-            rows.end_entry(self.page_bytes());
-        } else if !rows.try_push(clustering, row) {
-            let (clustering, row) = self.decode();
-            rows.push(clustering, row);
-        }
     }
 }
 
@@ -435,111 +365,6 @@ impl Slot {
         match self {
             Slot::Head | Slot::RowFloor | Slot::Marker => None,
             Slot::Collection(column) | Slot::Value(column) | Slot::CellFloor(column) => Some(column),
-        }
-    }
-}
-
-impl RowsBuilder {
-    pub fn with_capacity(bytes: usize) -> Self {
-        RowsBuilder { bytes: Vec::with_capacity(bytes), ..RowsBuilder::default() }
-    }
-
-    /// Copies an encoded row in. Returns false if it must be decoded and passed to `push` instead.
-    pub fn try_push(&mut self, clustering: &[u8], row: &[u8]) -> bool {
-        let is_next = row.len() <= ENCODED_ROW_BYTES_MAX && self.has_room_for(clustering);
-        let Some((_, heap)) = is_next.then(|| self.facts.inspect(row)).flatten().filter(|(len, _)| *len == row.len())
-        else {
-            return false;
-        };
-        // Two bytes are enough for the length of most keys.
-        self.bytes.reserve(2 + clustering.len() + row.len());
-        put_bytes(clustering, &mut self.bytes);
-        self.bytes.extend_from_slice(row);
-        self.end_entry(clustering.len() + heap);
-        true
-    }
-
-    /// Whether a plain row with this key can follow in the buffer.
-    fn has_room_for(&self, clustering: &[u8]) -> bool {
-        self.decoded.is_empty()
-            && self.bytes.len() < ENCODED_ROWS_BYTES_MAX / 2
-            && self.last_key().is_none_or(|last| last < clustering)
-    }
-
-    fn end_entry(&mut self, page_bytes: usize) {
-        let extent = Extent::new(self.bytes.len(), page_bytes);
-        self.index.push(extent.unwrap_or_else(|| unreachable!("the row and those before it are bounded")));
-        self.page_bytes += page_bytes;
-    }
-
-    pub fn push(&mut self, clustering: ClusteringKey, row: Row) {
-        if let Some(encoded) = self.take_encoded() {
-            self.decoded = encoded.decode();
-        }
-        self.page_bytes += crate::SliceLimit::bytes_of(&clustering, &row);
-        self.decoded.push((clustering, row));
-    }
-
-    /// Adds the rows of a builder whose keys are all higher.
-    pub fn append(&mut self, mut other: RowsBuilder) {
-        let Some(encoded) = other.take_encoded() else {
-            return other.decoded.into_iter().for_each(|(clustering, row)| self.push(clustering, row));
-        };
-        let is_next = self.decoded.is_empty() && self.last_key().is_none_or(|last| last < encoded.key(0));
-        let copied = (0..encoded.len()).take_while(|at| is_next && self.copy(&encoded, *at).is_some()).count();
-        encoded.part(copied..encoded.len()).into_iter().for_each(|(clustering, row)| self.push(clustering, row));
-    }
-
-    fn copy(&mut self, rows: &EncodedRows, at: usize) -> Option<()> {
-        let (entry, page_bytes) = (entry_at(&rows.bytes, &rows.index, at), rows.index[at].page_bytes as usize);
-        self.index.push(Extent::new(self.bytes.len() + entry.len(), page_bytes)?);
-        self.bytes.extend_from_slice(entry);
-        self.facts.add(rows.facts);
-        self.page_bytes += page_bytes;
-        Some(())
-    }
-
-    pub fn len(&self) -> usize {
-        self.index.len() + self.decoded.len()
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
-    }
-
-    /// The sum of `SliceLimit::bytes_of` the rows.
-    pub fn page_bytes(&self) -> usize {
-        self.page_bytes
-    }
-
-    pub fn first_key(&self) -> Option<&[u8]> {
-        self.key(0)
-    }
-
-    pub fn last_key(&self) -> Option<&[u8]> {
-        self.key(self.len().checked_sub(1)?)
-    }
-
-    fn key(&self, at: usize) -> Option<&[u8]> {
-        match at < self.index.len() {
-            true => Some(split(entry_at(&self.bytes, &self.index, at)).0),
-            false => self.decoded.get(at).map(|(clustering, _)| clustering.as_bytes()),
-        }
-    }
-
-    fn take_encoded(&mut self) -> Option<EncodedRows> {
-        (!self.index.is_empty()).then(|| EncodedRows {
-            bytes: std::mem::take(&mut self.bytes).into(),
-            index: std::mem::take(&mut self.index),
-            facts: self.facts,
-        })
-    }
-
-    /// The collected rows; None if their keys do not strictly ascend.
-    pub fn finish(mut self) -> Option<SortedMap<ClusteringKey, Row>> {
-        match self.take_encoded() {
-            Some(encoded) => Some(encoded.into()),
-            None => SortedMap::from_sorted(self.decoded),
         }
     }
 }

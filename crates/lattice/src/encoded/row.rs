@@ -1,0 +1,87 @@
+//! One encoded row in a buffer of its own, as a memtable keeps it.
+
+use super::{Facts, RowsBuilder, decode_entry, split};
+use crate::{
+    Row,
+    codec::{RowCursor, encode_row, put_bytes},
+};
+use bytes::Bytes;
+use kula_types::ClusteringKey;
+
+/// Any row with its clustering key, in one buffer of its own, and with what a page needs to know about it.
+pub struct EncodedRow {
+    pub(super) entry: Box<[u8]>,
+    pub(super) page_bytes: u32,
+    pub(super) known: Known,
+}
+
+/// The `Facts` of a row, if a page can take the row without reading it.
+#[derive(Clone, Copy)]
+pub(super) enum Known {
+    Nothing,
+    Plain { has_floors: bool },
+}
+
+impl EncodedRow {
+    pub fn of(clustering: &[u8], row: &Row) -> EncodedRow {
+        let mut entry = Vec::with_capacity(clustering.len() + row.heap_bytes() + 64);
+        put_bytes(clustering, &mut entry);
+        encode_row(row, &mut entry);
+        // The copy has no spare capacity.
+        let mut encoded = EncodedRow { entry: entry[..].into(), page_bytes: 0, known: Known::Nothing };
+        let mut facts = Facts::default();
+        let plain = facts.inspect(split(&entry).1).map(|(_, heap)| heap);
+        let heap = plain.unwrap_or_else(|| encoded.decode().1.heap_bytes());
+        encoded.page_bytes = (clustering.len() + heap).try_into().unwrap_or(u32::MAX);
+        encoded.known = plain.map_or(Known::Nothing, |_| Known::of(facts));
+        encoded
+    }
+
+    #[inline]
+    pub fn clustering(&self) -> &[u8] {
+        split(&self.entry).0
+    }
+
+    pub fn encoded_bytes(&self) -> usize {
+        self.entry.len()
+    }
+
+    /// As `SliceLimit::bytes_of`.
+    pub fn page_bytes(&self) -> usize {
+        self.page_bytes as usize
+    }
+
+    /// Whether the join with `old` has the same normal form as this row, which must be plain.
+    pub fn supersedes(&self, old: &EncodedRow) -> bool {
+        let cursors = RowCursor::open(split(&self.entry).1).zip(RowCursor::open(split(&old.entry).1));
+        cursors.is_some_and(|(new, old)| new.supersedes(old))
+    }
+
+    /// The key, the paths and the bodies are slices of one copy of the buffer.
+    pub fn decode(&self) -> (ClusteringKey, Row) {
+        let entry = Bytes::copy_from_slice(&self.entry);
+        decode_entry(&entry, split(&entry))
+    }
+
+    pub fn copy_to(&self, rows: &mut RowsBuilder) {
+        let (clustering, row) = split(&self.entry);
+        if let Known::Plain { has_floors } = self.known
+            && rows.has_room_for(clustering)
+        {
+            rows.push_entry(&self.entry, self.page_bytes(), has_floors);
+        } else if !rows.try_push(clustering, row) {
+            let (clustering, row) = self.decode();
+            rows.push(clustering, row);
+        }
+    }
+}
+
+impl Known {
+    /// Expiry times are not kept, because they would enlarge every row of a memtable.
+    pub fn of(facts: Facts) -> Known {
+        match facts {
+            Facts { has_floors, has_marker_bodies: false, first_end: None } => Known::Plain { has_floors },
+            Facts { .. } => Known::Nothing,
+        }
+    }
+}
