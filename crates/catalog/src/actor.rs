@@ -186,7 +186,7 @@ impl CatalogActor {
 
     fn tick(&mut self, ctx: &mut KulaContext<Self>) {
         self.run(Event::Tick, ctx);
-        ctx.run_later(limits::TICK, Self::tick);
+        ctx.run_later(self.parts.clock.mono().until_tick(limits::TICK), Self::tick);
     }
 }
 

@@ -269,7 +269,7 @@ impl HandoffActor {
         }
         self.attempt(ctx, HintService::tick);
         self.settle(ctx);
-        ctx.run_later(limits::COUNTS_EVERY, Self::tick);
+        ctx.run_later(self.clock.mono().until_tick(limits::COUNTS_EVERY), Self::tick);
     }
 
     /// Sets the timer for the next wake-up that a delivery needs.

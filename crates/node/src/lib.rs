@@ -41,7 +41,7 @@ use std::{net::SocketAddr, time::Duration};
 use vitals::{ServiceManager, Vitals};
 
 /// Interval at which a node looks whether it still belongs to the ring.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// Runs a node until SIGTERM, SIGINT or a fatal error.
 pub fn run(layers: &ConfigLayers, options: &StartOptions) -> Result<(), StartError> {

@@ -237,7 +237,7 @@ impl RepairActor {
         let sealed = seal::last_sealed(&self.parts.schema.peek());
         let age_us = sealed.map_or(0, |sealed| self.parts.clock.wall().micros() - sealed.date.micros());
         self.metrics.seal_age.set(age_us / 1_000_000);
-        ctx.run_later(limits::TICK, Self::tick);
+        ctx.run_later(self.parts.clock.mono().until_tick(limits::TICK), Self::tick);
     }
 
     /// Runs also between comparisons, because the latency before one is the measure for the latency during it.
@@ -245,7 +245,7 @@ impl RepairActor {
         let is_comparing = self.machine.as_ref().is_some_and(Machine::is_comparing);
         let foreground = self.latency_watch.tick(self.parts.latencies.counts(), is_comparing);
         self.run(Event::Foreground(foreground), ctx);
-        ctx.run_later(kula_streaming::limits::TICK, Self::watch_clients);
+        ctx.run_later(self.parts.clock.mono().until_tick(kula_streaming::limits::TICK), Self::watch_clients);
     }
 }
 

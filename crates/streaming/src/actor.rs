@@ -361,7 +361,7 @@ impl StreamingActor {
         self.foreground = self.latency_watch.tick(self.parts.latencies.counts(), self.start.is_some());
         self.run(Event::Tick, ctx);
         self.log_progress();
-        ctx.run_later(limits::TICK, Self::tick);
+        ctx.run_later(self.parts.clock.mono().until_tick(limits::TICK), Self::tick);
     }
 }
 

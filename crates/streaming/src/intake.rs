@@ -276,7 +276,7 @@ impl Intake {
         for partition in due {
             // Partitions whose source is unreachable do not count towards the limit of concurrent fetches.
             let is_active = |copying: &&Copying| copying.parts.front().is_none_or(|part| reaches(part.source));
-            if self.copies.values().filter(is_active).count() >= limits::FETCHES_MAX {
+            if self.copies.values().filter(is_active).count() >= self.throttle.fetches() {
                 return;
             }
             if self.copies.contains_key(&partition) {

@@ -22,6 +22,7 @@ mod metrics;
 mod model;
 mod pace;
 pub mod parts;
+mod restraint;
 pub mod source;
 #[cfg(test)]
 mod stories;

@@ -54,6 +54,14 @@ pub const MEETS_WITHIN: Duration = Duration::from_millis(500);
 /// Time after which partitions that went back, because their new owner was down, may move again. Members may disagree
 /// about a node for some seconds.
 pub const CALM_AFTER: Duration = Duration::from_secs(4);
+/// Time after a rise of the clients' 99th percentile during which ring changes and clean-ups are spaced out. It outlasts all
+/// clean-ups of a transfer.
+pub const RESTRAINED_FOR: Duration = Duration::from_secs(30);
+/// Least time between two steps of the ring meanwhile. A step delays the requests of about 10 ms, which then stay below 1 %.
+pub const RESTRAINED_STEP_EVERY: Duration = Duration::from_secs(2);
+/// Time between the clean-ups of two members meanwhile, which covers a flush, and the number of such places.
+pub const CLEAN_UP_APART: Duration = Duration::from_millis(1_500);
+pub const CLEAN_UP_PLACES: u32 = 8;
 /// Bounds of the time after which leftovers that are still there get another clean-up. Each one costs a flush.
 pub const LEFTOVERS_RETRY_MIN: Duration = Duration::from_secs(1);
 pub const LEFTOVERS_RETRY_MAX: Duration = Duration::from_secs(30);

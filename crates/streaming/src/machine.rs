@@ -9,6 +9,7 @@ use crate::{
     intake::{self, Intake, Ticket},
     leftovers::{Leftovers, Probe},
     limits,
+    restraint::Restraint,
     source::{Page, ShardRead, Within},
 };
 use kula_actor::Reply;
@@ -178,6 +179,7 @@ pub struct Machine {
     changed: Mono,
     /// Time when the transfer began, or a partition last went back to its old owners.
     set_back: Mono,
+    restraint: Restraint,
     /// The transfer in which this node leaves and makes no more hints, by `Transfer::begun`.
     drained: Option<u64>,
     is_draining: bool,
@@ -208,6 +210,7 @@ impl Machine {
             foreground: None,
             changed: Mono::default(),
             set_back: Mono::default(),
+            restraint: Restraint::default(),
             drained: None,
             is_draining: false,
             is_committing: false,
@@ -308,12 +311,14 @@ impl Machine {
     }
 
     fn tick(&mut self, view: View<'_>, effects: &mut Vec<Effect>) {
+        self.restraint.tick(view.now, view.foreground);
         let foreground = self.foreground.take().map(|others| sum(others, view.foreground));
         self.intake(view, foreground.map_or(intake::Event::Tick, intake::Event::Foreground), effects);
         let ring = Arc::clone(self.intake.ring());
         let Some(transfer) = &ring.transfer else {
             // After a start and after a transfer, other work comes first. Another transfer may follow at once.
-            if view.now.since(self.changed) >= limits::CALM_AFTER {
+            let member = ring.nodes.iter().position(|node| node.id == self.me).unwrap_or(0);
+            if view.now.since(self.changed) >= self.restraint.clean_up_after(view.now, member) {
                 self.clean_up.tick(self.me, &ring, view.schema, effects);
             }
             return;
@@ -342,7 +347,7 @@ impl Machine {
         self.members.entry(self.me).or_default().progress = Some(own);
         let calm = view.now.since(self.set_back);
         let next = conductor::next_change(self.intake.ring(), &self.moving_owners, self.me, &self.members, calm);
-        if let Some(change) = next {
+        if let Some(change) = next.filter(|change| !self.restraint.defers(view.now, self.changed, change)) {
             self.is_committing = true;
             effects.push(Effect::Commit { change });
         }

@@ -19,6 +19,8 @@ pub struct Throttle {
     /// Bytes since the last adjustment.
     recent_bytes: u64,
     is_yielding: bool,
+    /// Whether an adjustment has lowered the rate since the last tick without clients.
+    has_yielded: bool,
 }
 
 impl Default for Throttle {
@@ -29,13 +31,20 @@ impl Default for Throttle {
 
 impl Throttle {
     pub fn new() -> Throttle {
-        Throttle { bytes_s: limits::RATE_MIN, last: (Mono::default(), 0), recent_bytes: 0, is_yielding: false }
+        Throttle {
+            bytes_s: limits::RATE_MIN,
+            last: (Mono::default(), 0),
+            recent_bytes: 0,
+            is_yielding: false,
+            has_yielded: false,
+        }
     }
 
     /// Adjusts the rate to the requests of all members in the last tick.
     pub fn adjust(&mut self, foreground: Foreground) {
         let used_bytes_s = std::mem::take(&mut self.recent_bytes) * 1_000 / millis(limits::TICK);
         self.is_yielding = has_p99_risen(foreground);
+        self.has_yielded = foreground.requests > 0 && (self.has_yielded || self.is_yielding);
         let bytes_s = if foreground.requests == 0 {
             limits::RATE_MAX
         } else if is_strained(foreground) {
@@ -57,6 +66,14 @@ impl Throttle {
         began.after(Duration::from_micros(bytes * 1_000_000 / self.bytes_s))
     }
 
+    /// Partitions that may be fetched at the same time. Once clients have suffered, they are as many as the rate stores pages in a
+    /// tick: more would only make the sources read them in one burst.
+    pub fn fetches(&self) -> usize {
+        let pages =
+            usize::try_from(self.bytes_s * millis(limits::TICK) / 1_000).unwrap_or(usize::MAX) / limits::PAGE_BYTES;
+        if self.has_yielded { pages.clamp(1, limits::FETCHES_MAX) } else { limits::FETCHES_MAX }
+    }
+
     pub fn begun(&mut self, now: Mono, bytes: u64) {
         self.last = (now, bytes);
         self.recent_bytes += bytes;
@@ -71,6 +88,15 @@ impl Throttle {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn clients_that_suffer_leave_one_fetch_at_a_time() {
+        let mut throttle = Throttle::new();
+        throttle.adjust(Foreground { requests: 100, slow: 50 });
+        assert_eq!(throttle.fetches(), 1);
+        (0..40).for_each(|_| throttle.adjust(Foreground { requests: 100, slow: 0 }));
+        assert_eq!(throttle.fetches(), limits::FETCHES_MAX);
+    }
 
     #[test]
     fn the_rate_begins_low_grows_while_clients_fare_well_and_halves_when_they_suffer() {

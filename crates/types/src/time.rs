@@ -123,6 +123,13 @@ impl Mono {
     pub fn since(self, earlier: Mono) -> Duration {
         self.0.saturating_sub(earlier.0)
     }
+
+    /// The wait until the next multiple of `period` that is over half a period away. Periodic timers that wait so fire together, and
+    /// an idle node wakes once for all of them.
+    pub fn until_tick(self, period: Duration) -> Duration {
+        let past = Duration::from_nanos_u128(self.0.as_nanos().checked_rem(period.as_nanos()).unwrap_or(0));
+        if past < period / 2 { period - past } else { 2 * period - past }
+    }
 }
 
 impl fmt::Debug for Mono {
@@ -134,6 +141,12 @@ impl fmt::Debug for Mono {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn timers_that_began_apart_tick_together_and_never_twice_in_a_row() {
+        let next = |now| Mono::from_millis(now).after(Mono::from_millis(now).until_tick(Duration::from_millis(250)));
+        assert_eq!([0, 1, 124, 125, 249, 251].map(next), [250, 250, 250, 500, 500, 500].map(Mono::from_millis));
+    }
 
     #[test]
     fn any_timestamp_has_a_date() {

@@ -288,7 +288,7 @@ impl AccessActor {
     }
 
     fn tick(&mut self, ctx: &mut KulaContext<Self>) {
-        ctx.run_later(limits::TICK, Self::tick);
+        ctx.run_later(self.parts.clock.mono().until_tick(limits::TICK), Self::tick);
         self.advance(ctx);
         self.parts.audit.summarise(self.parts.clock.mono());
     }

@@ -70,7 +70,7 @@ impl IdentityActor {
     fn tick(&mut self, ctx: &mut KulaContext<Self>) {
         // `extend` has logged the failure or fenced the node. The next tick tries again.
         drop(self.extend(ctx));
-        ctx.run_later(limits::LEASE_CHECK, Self::tick);
+        ctx.run_later(self.clock.mono().until_tick(limits::LEASE_CHECK), Self::tick);
     }
 }
 

@@ -5,6 +5,7 @@
 //! panic in any of these actors fences the node.
 
 mod commit_log;
+mod courtesy;
 mod identity;
 mod losses;
 mod shard;
@@ -107,8 +108,10 @@ pub fn spawn(
 
     let is_stopping = Arc::new(AtomicBool::new(false));
     let worker = |path: &str, thread| {
-        let (disk, is_stopping) = (disk.clone(), is_stopping.clone());
-        child_once(registry, path, mailbox(limits::WORKER_MAILBOX), thread, move || WorkerActor::new(disk, is_stopping))
+        let (disk, clock, is_stopping) = (disk.clone(), clock.clone(), is_stopping.clone());
+        child_once(registry, path, mailbox(limits::WORKER_MAILBOX), thread, move || {
+            WorkerActor::new(disk, clock, is_stopping)
+        })
     };
     let (flush_actor, flush_child) = worker("storage/flush", threads.flush);
     let (compaction_actor, compaction_child) = worker("storage/compaction", threads.compaction);

@@ -1,6 +1,6 @@
 //! A worker: runs one job after another on its own thread, so that neither reads nor writes wait for it.
 
-use super::ShardActor;
+use super::{ShardActor, courtesy::Courtesy};
 use crate::{
     StorageError,
     engine::{Done, Job, JobError},
@@ -8,6 +8,7 @@ use crate::{
 };
 use actix::{Actor, Handler, Message};
 use kula_actor::{ActorRef, KulaContext};
+use kula_clock::Clock;
 use kula_disk::Disk;
 use std::{
     ops::ControlFlow,
@@ -20,6 +21,7 @@ use std::{
 /// Bounded by its senders: a shard has few jobs at a time.
 pub struct WorkerActor {
     disk: Arc<dyn Disk>,
+    clock: Arc<dyn Clock>,
     /// Set when the node stops. A running merge then ends and deletes its unfinished piece.
     is_stopping: Arc<AtomicBool>,
 }
@@ -76,8 +78,8 @@ impl Message for JobEnded {
 }
 
 impl WorkerActor {
-    pub(super) fn new(disk: Arc<dyn Disk>, is_stopping: Arc<AtomicBool>) -> Self {
-        WorkerActor { disk, is_stopping }
+    pub(super) fn new(disk: Arc<dyn Disk>, clock: Arc<dyn Clock>, is_stopping: Arc<AtomicBool>) -> Self {
+        WorkerActor { disk, clock, is_stopping }
     }
 }
 
@@ -91,9 +93,14 @@ impl Handler<RunJob> for WorkerActor {
     type Result = ();
 
     fn handle(&mut self, RunJob { mut job, shard }: RunJob, _ctx: &mut Self::Context) {
-        let mut pace = |_| match self.is_stopping.load(Ordering::Relaxed) {
-            true => ControlFlow::Break(()),
-            false => ControlFlow::Continue(()),
+        let mut courtesy = Courtesy::default();
+        let mut pace = |_| {
+            let now = self.clock.mono();
+            if courtesy.is_due(now) {
+                std::thread::yield_now();
+                courtesy.yielded(now, self.clock.mono());
+            }
+            if self.is_stopping.load(Ordering::Relaxed) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         };
         let outcome = job.run(&*self.disk, &mut pace);
         // Fails if the shard has stopped. The log still has all data, and the next start replays it.

@@ -85,11 +85,16 @@ impl FlushJob {
     }
 
     pub fn run(&mut self, disk: &dyn Disk) -> Result<Flushed, FlushError> {
+        self.run_paced(disk, &mut |_| ())
+    }
+
+    /// As `run`. `pace` gets the bytes of each partition.
+    pub(super) fn run_paced(&mut self, disk: &dyn Disk, pace: &mut dyn FnMut(usize)) -> Result<Flushed, FlushError> {
         let directory = layout::shard_dir(self.manifest.shard);
         let generation = self.manifest.generation + 1;
         let (new, may_be_named) = match self.written.take() {
             Some(written) => (written, true),
-            None => (self.write_tables(disk, &directory, generation)?, false),
+            None => (self.write_tables(disk, &directory, generation, pace)?, false),
         };
         let tables = match open_all(disk, &directory, &new) {
             Ok(tables) => tables,
@@ -127,12 +132,18 @@ impl FlushJob {
         give_back(disk, &layout::shard_dir(shard), written.filter(|file| !is_named(*file)));
     }
 
-    fn write_tables(&self, disk: &dyn Disk, directory: &str, generation: u64) -> Result<Vec<SstableMeta>, FlushError> {
+    fn write_tables(
+        &self,
+        disk: &dyn Disk,
+        directory: &str,
+        generation: u64,
+        pace: &mut dyn FnMut(usize),
+    ) -> Result<Vec<SstableMeta>, FlushError> {
         self.check_files(disk)?;
         let mut written: Vec<SstableMeta> = Vec::new();
         for table in self.memtable.tables() {
             let file = draw_file_id(disk)?;
-            match self.write_table(disk, directory, generation, table, file) {
+            match self.write_table(disk, directory, generation, table, file, pace) {
                 Ok(meta) => written.extend(meta),
                 Err(error) => {
                     give_back(disk, directory, written.iter().map(|meta| meta.file).chain([file]));
@@ -165,6 +176,7 @@ impl FlushJob {
         generation: u64,
         table: TableId,
         file: FileId,
+        pace: &mut dyn FnMut(usize),
     ) -> Result<Option<SstableMeta>, FlushError> {
         let log = self.memtable.until().map(|until| LogSpan { first: self.manifest.flushed, last: until });
         let options = WriteOptions {
@@ -187,6 +199,7 @@ impl FlushJob {
                 None => writer.insert(SstableWriter::create(disk, directory, file, generation, options)?),
             };
             writer.add(key, &partition)?;
+            pace(partition.heap_bytes());
         }
         Ok(writer.map(SstableWriter::finish).transpose()?)
     }

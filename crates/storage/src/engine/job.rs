@@ -76,10 +76,10 @@ impl Job {
         matches!(self, Job::Merge(_) | Job::Scrub(_) | Job::Survey(_))
     }
 
-    /// Runs the job. During a merge, `pace` is called with the number of bytes read; it may sleep, or end the merge.
+    /// Runs the job. During a flush or a merge, `pace` is called with the number of bytes read; it may sleep, or end a merge.
     pub fn run(&mut self, disk: &dyn Disk, pace: &mut dyn FnMut(usize) -> ControlFlow<()>) -> Result<Done, JobError> {
         match self {
-            Job::Flush(job) => Ok(Done::Flushed(job.run(disk)?)),
+            Job::Flush(job) => Ok(Done::Flushed(job.run_paced(disk, &mut |bytes| _ = pace(bytes))?)),
             Job::Merge(merge) => Ok(Done::Merged(merge.next_piece(disk, pace)?)),
             Job::Scrub(job) => Ok(Done::Scrubbed(job.run(disk)?)),
             Job::Edit(job) => Ok(Done::Edited(Box::new(job.run(disk)?))),

@@ -217,7 +217,8 @@ impl<'a> Scan<'a> {
     /// Reads partitions until the budget is used up, or one is wide. The page ends before damaged data, and the next page
     /// returns the error.
     pub fn page(mut self, budget: PageBudget) -> Result<RangePage, StorageError> {
-        let mut page = RangePage::default();
+        let rows = Vec::with_capacity(budget.partitions.min(limits::SHORT_PAGE_PARTITIONS));
+        let mut page = RangePage { rows, ..RangePage::default() };
         for _ in 0..budget.partitions {
             if page.resume.is_some() && buggify(Site::PageEndsEarly) {
                 return Ok(page);
