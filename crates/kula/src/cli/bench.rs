@@ -338,7 +338,16 @@ pub enum GrowPart {
 
 #[derive(Args, Debug)]
 pub struct BenchOverload {
-    /// Share of one core that the node gets
+    /// Nodes of the cluster; each has all keys
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=3))]
+    pub nodes: u32,
+    /// Requests of the overload, as a multiple of the peak
+    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u8).range(2..))]
+    pub factor: u8,
+    /// Time of ordinary load after the overload, until the nodes are measured again
+    #[arg(long, value_name = "SPAN", default_value = "5s", value_parser = humantime::parse_duration)]
+    pub recovery: Duration,
+    /// Share of one core that each node gets
     #[arg(long, value_name = "SHARE", default_value_t = 0.2)]
     pub cpu: f64,
     /// How long the overload lasts
@@ -350,7 +359,7 @@ pub struct BenchOverload {
     /// Connections before and after the overload: enough that the node uses all of its share
     #[arg(long, default_value_t = 256)]
     pub connections: usize,
-    /// Connections of the overload; a node takes at most 1,024
+    /// Connections of the overload at each node, which takes at most 1,024
     #[arg(long, value_name = "CONNECTIONS", default_value_t = 1000)]
     pub overload_connections: usize,
     /// Bytes of a value

@@ -53,6 +53,8 @@ pub enum LoadShape {
     Blob,
     /// Ten columns, one of them a map
     Row,
+    /// Fifteen small columns, 118 B in all
+    Wide,
     /// 200 partitions in descending time; a put appends a row, and a get reads the newest 100
     Series,
 }

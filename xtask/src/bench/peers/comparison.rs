@@ -69,6 +69,23 @@ impl<'a> Comparison<'a> {
     /// Measures `work` and prints a row for each pair of sides.
     pub fn rows(&mut self, name: &str, work: Work) -> Vec<Measured> {
         let all = self.measure(work, self.run.flags.rounds);
+        self.print(name, &all);
+        all
+    }
+
+    /// Writes and flushes each key of `work`, and prints by how much a row has enlarged the SSTables.
+    pub fn row_bytes(&mut self, name: &str, work: Work) {
+        let mut all = Vec::new();
+        self.at_each(|side| {
+            let turns = vec![serde_json::json!({ "row_bytes": side.flushed_bytes(work)? as f64 / work.keys as f64 })];
+            let series = Series { label: side.contender.label(), turns };
+            all.push(Measured { contender: side.contender.clone(), series });
+            Ok(())
+        });
+        self.print(name, &all);
+    }
+
+    fn print(&self, name: &str, all: &[Measured]) {
         for ours in all.iter().filter(|side| !side.contender.is_peer) {
             let mut peers = all.iter().filter(|other| ours.contender.is_compared_with(&other.contender));
             // The first row is there even without a peer.
@@ -76,7 +93,6 @@ impl<'a> Comparison<'a> {
                 println!("{}", table::row(name, self.columns, &ours.series, theirs.map(|theirs| &theirs.series)));
             }
         }
-        all
     }
 
     /// Prints Kula's figures beside its own `earlier` ones, which get the name `label`.

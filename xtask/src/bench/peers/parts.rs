@@ -16,6 +16,10 @@ pub enum Part {
     Basic,
     /// A blob, a row of ten columns and a time series over CQL, with a driver's timestamps
     Shapes,
+    /// The shapes at ten times the keys, beside Kula's own figures before
+    Scale,
+    /// Bytes of a row in SSTables, for each shape; one node
+    Disk,
     /// Keys by Zipf's law
     Zipf,
     /// 1 and 16 connections
@@ -46,6 +50,12 @@ pub enum Part {
 
 /// The parts that share the servers and the data of one table.
 const SHARING: [Part; 6] = [Part::Basic, Part::Zipf, Part::Connections, Part::Pipeline, Part::Open, Part::Scans];
+/// Each `--shape` with the names of its put and its get.
+const SHAPES: [(&str, &str, &str); 3] = [
+    ("blob", "1 KiB, put", "1 KiB, get"),
+    ("row", "10 columns, put", "10 columns, get"),
+    ("series", "series, append", "series, newest 100"),
+];
 /// Rows of the long run.
 const HOUR_INTERVALS: u32 = 12;
 /// The fewest keys of a table: each round of its load needs some.
@@ -61,6 +71,9 @@ impl Run<'_> {
             if self.has(Part::Shapes) {
                 self.shapes(nodes);
             }
+            if self.has(Part::Scale) {
+                self.scale(nodes);
+            }
             if self.has(Part::Conditions) {
                 self.conditions(nodes);
             }
@@ -71,6 +84,9 @@ impl Run<'_> {
             if self.has(Part::Cores) {
                 self.cores(nodes);
             }
+        }
+        if self.has(Part::Disk) {
+            self.disk();
         }
         if self.has(Part::Faults) {
             self.faults();
@@ -163,25 +179,57 @@ impl Run<'_> {
         }
     }
 
-    fn shapes(&self, nodes: u32) {
+    /// A table whose `sides` serve the shapes, and the work of its rows.
+    fn shaped(
+        &self,
+        detail: &str,
+        columns: &'static [table::Column],
+        sides: Vec<Contender>,
+        nodes: u32,
+    ) -> (Comparison<'_>, Work) {
         let work =
             Work { connections: 2 * nodes, pipeline: 64 / nodes, shape: Some("blob"), ..self.work(Operation::Put) };
         // With named cores Kula has a request thread for each, as Cassandra has.
         let limits = Limits { cpus: (nodes == 1).then(|| commas(allowed_cpus())), mebibytes: None };
-        let sides = self.contenders.iter().filter(|side| side.can_do(&work));
-        let sides = sides.map(|side| Contender { limits: limits.clone(), ..side.clone() }).collect();
-        let title =
-            format!("{} keys of each shape, {} requests under way", work.keys, work.connections * work.pipeline);
-        let mut comparison = Comparison::start(self, &title, table::REQUESTS, sides, nodes);
-        for (shape, put, get) in [
-            ("blob", "1 KiB, put", "1 KiB, get"),
-            ("row", "10 columns, put", "10 columns, get"),
-            ("series", "series, append", "series, newest 100"),
-        ] {
+        let sides = sides.into_iter().filter(|side| side.can_do(&work));
+        let sides = sides.map(|side| Contender { limits: limits.clone(), ..side }).collect();
+        let title = format!(
+            "{} keys of each shape, {} requests under way{detail}",
+            work.keys,
+            work.connections * work.pipeline
+        );
+        (Comparison::start(self, &title, columns, sides, nodes), work)
+    }
+
+    fn shapes(&self, nodes: u32) {
+        let (mut comparison, work) = self.shaped("", table::REQUESTS, self.contenders.clone(), nodes);
+        for (shape, put, get) in SHAPES {
             let work = Work { shape: Some(shape), ..work };
             comparison.fill(work);
             comparison.warm_rows(put, work);
             comparison.warm_rows(get, Work { operation: Operation::Get, ..work });
+        }
+    }
+
+    fn scale(&self, nodes: u32) {
+        let (mut comparison, work) = self.shaped(": ten times as many", table::REQUESTS, self.ours().collect(), nodes);
+        for (shape, put, get) in SHAPES {
+            let [few, many] = [work.keys, work.keys * 10].map(|keys| {
+                let work = Work { shape: Some(shape), keys, ..work };
+                comparison.fill(work);
+                // Gets come first, because appends add to the data.
+                [Operation::Get, Operation::Put]
+                    .map(|operation| comparison.measure(Work { operation, ..work }, self.flags.rounds))
+            });
+            comparison.rows_beside(put, &many[1], "a tenth", &few[1]);
+            comparison.rows_beside(get, &many[0], "a tenth", &few[0]);
+        }
+    }
+
+    fn disk(&self) {
+        let (mut comparison, work) = self.shaped(": one flush", table::ROW_BYTES, self.contenders.clone(), 1);
+        for (shape, name) in [("row", "10 columns"), ("wide", "15 columns"), ("series", "series")] {
+            comparison.row_bytes(name, Work { shape: Some(shape), ..work });
         }
     }
 

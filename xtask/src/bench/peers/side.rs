@@ -23,6 +23,8 @@ use std::{
 const READY_MAX: Duration = Duration::from_secs(240);
 const SCHEMA_MAX: Duration = Duration::from_secs(30);
 const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// A flush has ended once the SSTables keep their size for this long.
+const FLUSH_WITHIN: Duration = Duration::from_secs(2);
 /// Keys of the warm-up, which comes before the load.
 const WARM_UP_KEYS: u64 = 1_000;
 /// The warm-up of compiled servers; `--warm-up` is for Java.
@@ -198,6 +200,42 @@ impl<'a> Side<'a> {
             sleep(LOOK_EVERY);
         }
         Ok(())
+    }
+
+    /// The bytes by which a load of `work` and one flush enlarge the SSTables of the first server.
+    pub fn flushed_bytes(&mut self, work: Work) -> anyhow::Result<u64> {
+        let before = self.sstable_bytes()?;
+        for operation in [Operation::Create, Operation::Load] {
+            self.patient_turn(Work { operation, ..work })?;
+        }
+        let address = self.servers[0].address;
+        if self.contender.is_kula() {
+            kula(self.contender.store.program(), address, "flush")?;
+        } else {
+            // Without JMX, only a table's flush period makes Cassandra flush.
+            let alter =
+                |table| format!("ALTER TABLE IF EXISTS kula_load.{table} WITH memtable_flush_period_in_ms = 1000;");
+            let statements = ["users", "orders", "readings"].map(alter).concat();
+            let mut cql = command(&self.run.generator, None, None);
+            Process::piped(cql.args(["cql", &address.to_string(), "-e", &statements]))?.output()?;
+        }
+        let (began, mut last) = (Instant::now(), before);
+        loop {
+            sleep(FLUSH_WITHIN);
+            let bytes = self.sstable_bytes()?;
+            if bytes > before && bytes == std::mem::replace(&mut last, bytes) {
+                return Ok(bytes - before);
+            }
+            ensure!(began.elapsed() < SCHEMA_MAX, "the flush does not end");
+        }
+    }
+
+    /// All components of the SSTables, without those of Cassandra's system tables.
+    fn sstable_bytes(&self) -> anyhow::Result<u64> {
+        let find =
+            [".", "-name", "*.db", "-not", "-path", "*/system*", "-not", "-path", "*caches/*", "-printf", "%s\\n"];
+        let sizes = said(&self.directory.path, "find", &find).unwrap_or_default();
+        sizes.lines().map(|size| Ok(size.parse::<u64>()?)).sum()
     }
 
     /// Runs the generator once. Returns its JSON with the further keys that the columns of a table name.

@@ -27,6 +27,7 @@ const THREADS: Column = Column { title: "threads", key: "threads", show: |count|
 pub const REQUESTS: &[Column] = &[RATE, P50, P99, P999, CPU, RESIDENT, WRITTEN, GENERATOR];
 pub const MEMORY: &[Column] = &[RATE, P50, P99, P999, CPU, RESIDENT, WRITTEN, DISK, READS];
 pub const GROWTH: &[Column] = &[RATE, P99, P999, CPU, RESIDENT, WRITTEN, DISK, FILES, THREADS];
+pub const ROW_BYTES: &[Column] = &[Column { title: "bytes of a row", key: "row_bytes", show: short }];
 pub const IDLE: &[Column] = &[
     Column { title: "CPU of a node, % of a core", key: "cpu_percent_each", show: short },
     Column { title: "memory of a node, MiB", key: "resident_bytes_each", show: mebibytes },

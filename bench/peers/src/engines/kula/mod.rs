@@ -11,8 +11,8 @@ use anyhow::Context;
 use bytes::Bytes;
 use kula_clock::{Clock, SystemClock};
 use kula_disk::{OsDisk, log::Loss};
-use kula_lattice::{Cell, CellId, Mutation, Partition, Slice};
-use kula_storage::{OpenedStorage, StorageConfig, SyncMode, engine::PageBudget};
+use kula_lattice::{Cell, CellId, Mutation, Partition, Slice, codec::ShownCells};
+use kula_storage::{OpenedStorage, StorageConfig, SyncMode, engine::{PageBudget, Shard}};
 use kula_types::{
     Actor, ClusteringKey, ColumnId, DecoratedKey, Dot, Key as Version, PartitionKey, TableId, Timestamp, Token,
 };
@@ -75,7 +75,9 @@ fn open(store: &StoreOptions, sync: SyncMode) -> anyhow::Result<OpenedStorage> {
         ..StorageConfig::default()
     };
     let disk = OsDisk::open_or_create(&store.folder)?;
-    Ok(kula_storage::open(Arc::new(disk), &config, &SystemClock::new(), Loss::Refuse)?)
+    let mut opened = kula_storage::open(Arc::new(disk), &config, &SystemClock::new(), Loss::Refuse)?;
+    opened.engine.shards.iter_mut().for_each(Shard::use_newest_format);
+    Ok(opened)
 }
 
 /// The key's first bytes, which are even already: so a scan goes in the order of the keys, as with the peers.
@@ -90,6 +92,10 @@ fn decorated(key: &Key) -> DecoratedKey {
 
 /// Length of the value that a client would see.
 fn visible(partition: &Partition) -> Option<usize> {
+    // A SELECT reads encoded rows in the same way.
+    if let Some(encoded) = partition.rows.encoded() {
+        return ShownCells::open(encoded.rows().next()?.1, Timestamp::MAX).next().map(|cell| cell.body.len());
+    }
     let view = partition.view_cell(&ClusteringKey::default(), &VALUE, Timestamp::MAX, None);
     view.lww.and_then(|register| register.body.bytes().map(Bytes::len))
 }
@@ -122,6 +128,6 @@ impl Stamps {
         let DecoratedKey { token, key } = decorated(key);
         let made = Mutation { table: TABLE, token, key, mid: dot, previous: self.sequence - 1, delta };
         let encoded = made.encode();
-        Ok(Write { mutation: Mutation::decode(&encoded)?, encoded })
+        Ok(Write { mutation: Mutation::decode_lazily(&encoded)?, encoded })
     }
 }

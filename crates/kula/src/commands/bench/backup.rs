@@ -2,7 +2,7 @@
 
 use super::{
     cluster::OwnCluster,
-    load::{Load, Mix, Shape, make_table},
+    generator::{Load, Mix, Shape, make_table},
     own_node::{directory, remove},
     report::{Phase, count, page},
 };
@@ -26,7 +26,7 @@ use tokio::runtime::Runtime;
 
 const VALUE_BYTES: usize = 1_024;
 const WAIT: Duration = Duration::from_secs(60);
-/// The load's values are all alike, and would be compressed to almost nothing.
+/// Without compression the figures do not depend on the load's values.
 const UNCOMPRESSED: &str = "storage.compression=none";
 
 struct Stage<'a> {

@@ -3,28 +3,19 @@
 //! Like those of `kula bench http`, the requests have no idempotency key and are neither routed nor repeated.
 
 use super::{
-    client::{Drive, measure},
     cluster::OwnCluster,
+    generator::{Load, Mix, Shape, make_table},
     http::nodes_word,
-    load::{make_table, value},
     report::{Phase, show},
 };
 use crate::{
-    cli::{BenchBinary, Global},
+    cli::{BenchBinary, Global, LoadProtocol},
     cluster::operator,
 };
-use anyhow::{bail, ensure};
-use bytes::Bytes;
-use futures::{StreamExt, TryStreamExt};
-use kula_client::{Connection, limits::TIMEOUT_DEFAULT};
-use kula_wire::{
-    limits::{CLIENT_IN_FLIGHT_MAX, CLIENT_VALUE_BYTES_MAX},
-    verbs::client::{Answer, Operation, Request, Value, WriteOptions},
-};
-use std::cell::RefCell;
+use anyhow::ensure;
+use kula_wire::limits::{CLIENT_IN_FLIGHT_MAX, CLIENT_VALUE_BYTES_MAX};
 
-const KEYSPACE: &str = "bench";
-const TABLE: &str = "lww";
+const TABLE: &str = "bench.lww";
 
 pub fn run(wanted: &BenchBinary, global: &Global) -> anyhow::Result<()> {
     let BenchBinary { nodes, connections, pipeline, keys, value_bytes, secure, .. } = *wanted;
@@ -35,7 +26,7 @@ pub fn run(wanted: &BenchBinary, global: &Global) -> anyhow::Result<()> {
     let (own, _) = OwnCluster::start_with(nodes, &wanted.set, secure)?;
     let first = &own.members()[0];
     let global = Global { certs: first.certs.clone(), user: None, ..global.clone() };
-    make_table(&first.url(), &format!("{KEYSPACE}.{TABLE}"), &global)?;
+    make_table(&first.url(), TABLE, &global)?;
     let phases = tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(phases(wanted, &own))?;
     let title = format!(
         "binary, {}{}, {connections} connections, pipeline {pipeline}, {value_bytes} B values, {keys} keys, {level}, closed loop",
@@ -46,46 +37,12 @@ pub fn run(wanted: &BenchBinary, global: &Global) -> anyhow::Result<()> {
 }
 
 async fn phases(wanted: &BenchBinary, own: &OwnCluster) -> anyhow::Result<Vec<Phase>> {
-    // The list has each connection once for each further request that it may have in flight.
-    let mut free = Vec::new();
-    for member in own.members().iter().cycle().take(wanted.connections) {
-        let connection = Connection::open(&member.peer.to_string(), &operator(member)).await?;
-        free.extend(std::iter::repeat_n(connection, wanted.pipeline));
-    }
-    let drive = Drive { connections: free.len(), span: wanted.span, pids: &own.pids() };
-    let free = RefCell::new(free);
-    let value = Value { bytes: Bytes::from(value(wanted.value_bytes)).into(), content_type: None };
-    let put = Operation::Put(value, WriteOptions::default());
-    let fill = futures::stream::iter(0..wanted.keys).map(Ok);
-    fill.try_for_each_concurrent(drive.connections, |number| ask(&free, wanted, number, &put)).await?;
-    let mut phases = Vec::new();
-    for (name, operation) in [("put", &put), ("get", &Operation::Get)] {
-        phases.push(measure(name, drive, async |random| ask(&free, wanted, random, operation).await).await?);
-    }
-    Ok(phases)
-}
-
-async fn ask(
-    free: &RefCell<Vec<Connection>>,
-    wanted: &BenchBinary,
-    number: u64,
-    operation: &Operation,
-) -> anyhow::Result<()> {
-    let request = Request {
-        keyspace: KEYSPACE.into(),
-        table: TABLE.into(),
-        key: Bytes::from(format!("key-{:010}", number % wanted.keys)).into(),
-        consistency: wanted.consistency.clone(),
-        context: None,
-        operation: operation.clone(),
-    };
-    let Some(connection) = free.borrow_mut().pop() else { bail!("every pipeline is full") };
-    let answer = connection.ask(&request, TIMEOUT_DEFAULT).await;
-    free.borrow_mut().push(connection);
-    match answer? {
-        Answer::Served(served) if served.values.is_empty() && *operation == Operation::Get => bail!("not found"),
-        Answer::Served(_) => Ok(()),
-        Answer::Problem(problem) => bail!("status {}", problem.status),
-        Answer::TooLarge => bail!("too large"),
-    }
+    let BenchBinary { connections, pipeline, keys, value_bytes, span, .. } = *wanted;
+    let nodes = own.members().iter().map(|member| member.peer.to_string()).collect();
+    let (table, consistency) = (TABLE.into(), wanted.consistency.clone());
+    let shape = Shape { nodes, table, consistency, connections, keys, value_bytes, rate: None };
+    let mut load = Load { pipeline, ..Load::new(&shape)? }.with_credentials(operator(&own.members()[0]));
+    load.target.protocol = LoadProtocol::Binary;
+    load.fill().await?;
+    Ok(vec![load.phase(Mix::Put, span, &own.pids()).await?, load.phase(Mix::Get, span, &own.pids()).await?])
 }

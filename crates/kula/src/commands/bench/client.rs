@@ -4,22 +4,18 @@
 
 use super::{
     cluster::OwnCluster,
+    generator::{Driver, Load, Shape, Turn, WARM_UP, make_table},
     http::nodes_word,
-    load::{Load, Shape, WARM_UP, accounts, make_table},
-    meter::usage,
-    report::{Phase, histogram, page, write},
+    report::{Phase, page, write},
 };
 use crate::{
     cli::{BenchClient, Global},
     cluster::Member,
 };
 use anyhow::Context;
-use hdrhistogram::Histogram;
 use kula_client::{Client, Options, Table};
-use kula_clock::stopwatch::now;
-use kula_types::span::micros;
 use serde_json::json;
-use std::{collections::BTreeMap, fmt::Display, time::Duration};
+use std::{fmt::Display, time::Duration};
 
 const TABLE: &str = "bench.lww";
 const KEYSPACE: &str = "bench";
@@ -69,65 +65,15 @@ async fn phase(name: &str, table: &Table, wanted: &BenchClient, pids: &[u32]) ->
         Ok(read) if read.values.is_empty() => Err("not found".to_string()),
         read => read.map(drop).map_err(|error| error.to_string()),
     };
-    measure(name, Drive { connections: wanted.connections, span: wanted.span, pids }, get).await
-}
-
-/// The requests that are under way at once in a phase, its length, and the nodes whose CPU it counts.
-#[derive(Clone, Copy)]
-pub struct Drive<'a> {
-    pub connections: usize,
-    pub span: Duration,
-    pub pids: &'a [u32],
+    measure(name, (Driver { workers: wanted.connections, rate: None, pids }, wanted.span), get).await
 }
 
 /// A phase of requests in a closed loop, after a warm-up. `request` gets a random number.
 pub async fn measure<E: Display>(
     name: &str,
-    Drive { connections, span, pids }: Drive<'_>,
+    (driver, span): (Driver<'_>, Duration),
     request: impl AsyncFn(u64) -> Result<(), E>,
 ) -> anyhow::Result<Phase> {
-    drive(&request, connections, WARM_UP).await?;
-    let (nodes_before, client_before) = (accounts(pids)?, usage(std::process::id())?);
-    let started = now();
-    let (latency, errors) = drive(&request, connections, span).await?;
-    let wall = started.elapsed();
-    let (nodes_after, client_after) = (accounts(pids)?, usage(std::process::id())?);
-    Ok(Phase {
-        name: name.into(),
-        operations: latency.len(),
-        errors,
-        wall,
-        latency,
-        node: nodes_before.zip(nodes_after),
-        client: Some((client_before, client_after)),
-    })
-}
-
-/// Sends requests for this long. Returns their latencies and the errors by kind.
-async fn drive<E: Display>(
-    request: &impl AsyncFn(u64) -> Result<(), E>,
-    connections: usize,
-    span: Duration,
-) -> anyhow::Result<(Histogram<u64>, BTreeMap<String, u64>)> {
-    let (until, histogram) = (now() + span, histogram()?);
-    let workers = (0..connections).map(|index| {
-        let mut random = kula_clock::Random::new(u64::try_from(index).unwrap_or_default() ^ micros(span) << 32);
-        let (mut latency, mut errors) = (histogram.clone(), BTreeMap::new());
-        async move {
-            while now() < until {
-                let began = now();
-                match request(random.next()).await {
-                    Ok(()) => latency.saturating_record(micros(began.elapsed())),
-                    Err(error) => *errors.entry(error.to_string()).or_insert(0) += 1,
-                }
-            }
-            (latency, errors)
-        }
-    });
-    let (mut latency, mut errors) = (histogram.clone(), BTreeMap::new());
-    for (of_worker, failed) in futures::future::join_all(workers).await {
-        latency.add(of_worker)?;
-        failed.into_iter().for_each(|(kind, number)| *errors.entry(kind).or_insert(0) += number);
-    }
-    Ok((latency, errors))
+    let ask = async |turn: Turn| Ok(request(turn.random()).await.map_err(|error| error.to_string()));
+    driver.phase(name, [WARM_UP, span], ask).await
 }

@@ -2,8 +2,8 @@
 //! was killed is seen down by the others.
 
 use super::{
+    generator::{Load, Mix, Shape, make_table},
     http::nodes_word,
-    load::{Load, Mix, Shape, make_table},
     meter::usage,
     own_node::directory,
     report::{Phase, page, write},

@@ -2,10 +2,10 @@
 
 use super::{
     cluster::OwnCluster,
+    generator::{Driver, EVENT_MAX, Turn, WARM_UP, value},
     http::nodes_word,
-    load::{WARM_UP, accounts, value},
     meter::usage,
-    report::{Phase, count, histogram, page, write},
+    report::{Phase, count, page, write},
     statements,
 };
 use crate::{
@@ -14,20 +14,14 @@ use crate::{
     print,
 };
 use anyhow::{Context, ensure};
-use futures::{StreamExt, TryStreamExt, future::join_all, stream};
-use kula_clock::{Random, stopwatch::now};
+use futures::{StreamExt, TryStreamExt, stream};
 use kula_cql::{
     client::{Client, Config, Options, QueryAnswer, Statement},
     protocol::{BatchKind, BoundValue, Rows, Values},
 };
-use kula_types::span::micros;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::{Value, json};
-use std::{
-    cell::{Cell, RefCell},
-    collections::BTreeMap,
-    time::Duration,
-};
+use std::time::Duration;
 
 const TABLES: [&str; 3] = [
     "CREATE TABLE kula_bench.blobs (id bigint PRIMARY KEY, payload blob)",
@@ -224,15 +218,13 @@ impl<'a> Load<'a> {
 
     /// Creates `--tables` tables, one after the other.
     async fn creates(&self) -> anyhow::Result<Phase> {
-        let (mut latency, nodes_before, began) = (histogram()?, accounts(&self.pids)?, now());
-        for number in 0..self.wanted.tables {
+        let create = async |Turn { number, .. }| {
             let columns = "id uuid, at timestamp, owner text, amount decimal, tags set<text>, PRIMARY KEY (id, at)";
-            let (create, asked) = (format!("CREATE TABLE kula_bench.t{number} ({columns})"), now());
+            let create = format!("CREATE TABLE kula_bench.t{number} ({columns})");
             self.clients[0].query(&create, &self.options).await.with_context(|| create.clone())?;
-            latency.saturating_record(micros(asked.elapsed()));
-        }
-        let (node, wall, errors) = (nodes_before.zip(accounts(&self.pids)?), began.elapsed(), BTreeMap::new());
-        Ok(Phase { name: "create".into(), operations: latency.len(), errors, wall, latency, node, client: None })
+            Ok(Ok(()))
+        };
+        self.driver(1).fill("create", self.wanted.tables.try_into()?, EVENT_MAX, create).await
     }
 
     async fn connects(&self, address: &str) -> anyhow::Result<Phase> {
@@ -303,8 +295,8 @@ impl<'a> Load<'a> {
         in_flight: usize,
         write: impl AsyncFn(&Client, u64) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
-        let writes = stream::iter(self.clients.iter().cycle().zip(0..count)).map(|(client, id)| write(client, id));
-        writes.buffer_unordered(in_flight).try_collect::<()>().await.context("the table was not filled")
+        let ask = async |turn: Turn| self.ask(turn, turn.number, &write).await;
+        self.driver(in_flight).fill("fill", count, EVENT_MAX, ask).await.map(drop).context("the table was not filled")
     }
 
     /// Warms up, then measures `operation`, which gets a random number each time.
@@ -314,33 +306,28 @@ impl<'a> Load<'a> {
         in_flight: usize,
         operation: impl AsyncFn(&Client, u64) -> anyhow::Result<()>,
     ) -> anyhow::Result<Phase> {
-        let (latency, errors) = (RefCell::new(histogram()?), RefCell::new(BTreeMap::new()));
-        let (random, until) = (RefCell::new(Random::new(1)), Cell::new(now() + self.warm_up));
-        let worker = async |client: &Client| {
-            while now() < until.get() {
-                let (number, began) = (random.borrow_mut().next(), now());
-                match operation(client, number).await {
-                    Ok(()) => latency.borrow_mut().saturating_record(micros(began.elapsed())),
-                    Err(error) => *errors.borrow_mut().entry(error.to_string()).or_insert(0) += 1,
-                }
-                // A closed connection fails without a wait, and would keep the others from running.
-                if client.is_closed() {
-                    return;
-                }
-            }
-        };
-        let drive = || join_all(self.clients.iter().cycle().take(in_flight).map(&worker));
-        drive().await;
-        latency.borrow_mut().reset();
-        errors.borrow_mut().clear();
-        let (nodes_before, client_before, began) = (accounts(&self.pids)?, usage(std::process::id())?, now());
-        until.set(began + self.wanted.span);
-        drive().await;
-        let (wall, latency, errors) = (began.elapsed(), latency.into_inner(), errors.into_inner());
-        ensure!(!latency.is_empty(), "no {name} succeeded: {errors:?}");
-        let (node, client) =
-            (nodes_before.zip(accounts(&self.pids)?), Some((client_before, usage(std::process::id())?)));
-        Ok(Phase { name: name.into(), operations: latency.len(), errors, wall, latency, node, client })
+        let ask = async |turn: Turn| self.ask(turn, turn.random(), &operation).await;
+        let phase = self.driver(in_flight).phase(name, [self.warm_up, self.wanted.span], ask).await?;
+        ensure!(phase.operations > 0, "no {name} succeeded: {:?}", phase.errors);
+        Ok(phase)
+    }
+
+    fn driver(&self, workers: usize) -> Driver<'_> {
+        Driver { workers, rate: None, pids: &self.pids }
+    }
+
+    /// Runs `operation` on the worker's connection. A closed one ends the run.
+    async fn ask(
+        &self,
+        turn: Turn,
+        number: u64,
+        operation: &impl AsyncFn(&Client, u64) -> anyhow::Result<()>,
+    ) -> anyhow::Result<Result<(), String>> {
+        let client = &self.clients[turn.worker % self.clients.len()];
+        match operation(client, number).await {
+            Err(error) if client.is_closed() => Err(error),
+            outcome => Ok(outcome.map_err(|error| error.to_string())),
+        }
     }
 }
 

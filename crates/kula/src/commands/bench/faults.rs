@@ -6,7 +6,7 @@
 
 use super::{
     cluster::OwnCluster,
-    load::{EVENT_MAX, Load, Mix, Shape, make_table},
+    generator::{EVENT_MAX, Load, Mix, Shape, make_table},
     report::{Phase, count, write},
 };
 use crate::{

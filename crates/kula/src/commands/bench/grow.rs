@@ -2,9 +2,9 @@
 
 use super::{
     cluster::OwnCluster,
-    load::{Load, Mix, Shape, make_table},
+    generator::{Load, Mix, Shape, make_table},
     moves,
-    report::{Phase, page, write},
+    report::{Phase, count, page, write},
 };
 use crate::{
     cli::{BenchGrow, Global, GrowPart},
@@ -30,7 +30,11 @@ pub fn run(wanted: &BenchGrow, global: &Global) -> anyhow::Result<()> {
             rate,
         })
     };
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    // The kernel ends a node together with the thread that started it, so the threads of `resized` must stay.
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .thread_keep_alive(Duration::from_secs(86_400))
+        .build()?;
     runtime.block_on(load(None)?.fill())?;
 
     let title = format!("3 nodes, {} keys of {} B", wanted.keys, wanted.value_bytes);
@@ -71,10 +75,14 @@ fn under_load(
     }
 
     outln!("half gets and half puts at QUORUM, {} connections\n{}", wanted.connections, page(&phases));
+    let cores = count(std::thread::available_parallelism()?.get() as u64);
+    let cpu_share = phases[1].node_cpu_us().map_or(f64::NAN, |micros| micros * phases[1].per_second() / 1e6 / cores);
+    outln!("before, the nodes took {:.0} % of all cores", cpu_share * 100.0);
     let p99 = |at: usize| Duration::from_micros(phases[at].latency.value_at_quantile(0.99)).as_secs_f64();
     let [joining, five, leaving] = [2, 3, 4].map(|at| p99(at) / p99(1));
     outln!("p99 relative to before: {joining:.2} while nodes join, {five:.2} with five, {leaving:.2} while they leave");
     Ok(json!({
+        "cpu_share_before": cpu_share,
         "p99_of_before": { "joining": joining, "five_nodes": five, "leaving": leaving },
         "phases": phases.iter().map(Phase::json).collect::<Vec<_>>(),
     }))

@@ -1,7 +1,7 @@
 //! Puts and gets over HTTP against a node of the bench's own, or against nodes that run.
 
 use super::{
-    load::{Load, Mix, Shape, make_table},
+    generator::{Load, Mix, Shape, make_table},
     own_node::{OwnNode, directory},
     report::show,
 };

@@ -33,3 +33,15 @@ fn proc_file(pid: u32, name: &str) -> anyhow::Result<String> {
     std::fs::read_to_string(format!("/proc/{pid}/{name}"))
         .with_context(|| format!("cannot read the accounts of process {pid}"))
 }
+
+/// The accounts of these processes together; `None` if there is none to read.
+pub fn accounts(pids: &[u32]) -> anyhow::Result<Option<Usage>> {
+    let mut sum = Usage::default();
+    for &pid in pids {
+        let one = usage(pid)?;
+        sum.cpu += one.cpu;
+        sum.resident_bytes += one.resident_bytes;
+        sum.written_bytes += one.written_bytes;
+    }
+    Ok((!pids.is_empty()).then_some(sum))
+}

@@ -1,21 +1,23 @@
-//! Throughput of a small node that is asked for ten times as much as it can serve.
+//! Throughput of small nodes that are asked for several times as much as they can serve.
 //!
 //! The node gets a share of one core: the bench stops its process (SIGSTOP) whenever it has used more. So the generator always has more
 //! CPU than the node, and the figures compare the node with itself.
 
 use super::{
-    load::{Load, Mix, Shape, make_table},
+    cluster::OwnCluster,
+    generator::{Load, Mix, Shape, make_table},
+    http::nodes_word,
     meter::usage,
-    own_node::{OwnNode, directory},
     report::{Phase, page, write},
 };
 use crate::{
     cli::{BenchOverload, Global},
+    cluster::Member,
     print,
 };
 use anyhow::{Context, ensure};
 use kula_clock::stopwatch::now;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, setrlimit};
 use serde_json::json;
 use std::{
     sync::{
@@ -26,10 +28,6 @@ use std::{
     time::Duration,
 };
 
-/// Requests that are sent, as a multiple of what the node serves at its peak.
-const OVERLOAD: f64 = 10.0;
-/// Time after the overload until the node is measured again.
-const RECOVERY: Duration = Duration::from_secs(5);
 /// Interval at which the node's CPU time is looked at.
 const LOOK_EVERY: Duration = Duration::from_millis(5);
 /// CPU time that an idle node saves up, so that single requests are not delayed.
@@ -89,11 +87,15 @@ impl Drop for CpuLimit {
 
 pub fn run(wanted: &BenchOverload, global: &Global) -> anyhow::Result<()> {
     ensure!(wanted.cpu > 0.0 && wanted.cpu <= 1.0, "--cpu is a share of one core, such as 0.2");
-    let node = OwnNode::start(directory())?;
-    make_table(&node.at, &wanted.table, global)?;
+    let files = getrlimit(Resource::Nofile);
+    setrlimit(Resource::Nofile, Rlimit { current: files.maximum, ..files }).context("cannot allow more open files")?;
+    // All load comes from one address.
+    let (own, _) = OwnCluster::start(wanted.nodes, &["listen.connections_per_client=0".into()])?;
+    let nodes: Vec<String> = own.members().iter().map(Member::url).collect();
+    make_table(&nodes[0], &wanted.table, global)?;
     let load = |connections, rate| {
         Load::new(&Shape {
-            nodes: vec![node.at.clone()],
+            nodes: nodes.clone(),
             table: wanted.table.clone(),
             consistency: "quorum".into(),
             connections,
@@ -103,24 +105,30 @@ pub fn run(wanted: &BenchOverload, global: &Global) -> anyhow::Result<()> {
         })
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let (ordinary, pids) = (load(wanted.connections, None)?, [node.pid()]);
+    let (ordinary, pids) = (load(wanted.connections, None)?, own.pids());
     runtime.block_on(ordinary.fill())?;
-    let limit = CpuLimit::new(node.pid(), wanted.cpu)?;
+    let limits = pids.iter().map(|pid| CpuLimit::new(*pid, wanted.cpu)).collect::<anyhow::Result<Vec<_>>>()?;
     let named = |name: &str, phase: Phase| Phase { name: name.into(), ..phase };
 
     let peak = named("peak", runtime.block_on(ordinary.phase(Mix::Put, wanted.peak_span, &pids))?);
-    let much = load(wanted.overload_connections, Some(peak.per_second() * OVERLOAD))?;
+    let much = load(
+        wanted.overload_connections.saturating_mul(nodes.len()),
+        Some(peak.per_second() * f64::from(wanted.factor)),
+    )?;
     let overload = named("overload", runtime.block_on(much.measure(Mix::Put, wanted.span, &pids))?);
-    sleep(RECOVERY);
+    // A backlog must drain beside the ordinary load.
+    runtime.block_on(ordinary.measure(Mix::Put, wanted.recovery, &[]))?;
     let after = named("after", runtime.block_on(ordinary.measure(Mix::Put, wanted.peak_span, &pids))?);
 
-    let resident_max = limit.resident_max.load(Ordering::Relaxed);
+    let resident_max = limits.iter().map(|limit| limit.resident_max.load(Ordering::Relaxed)).max().unwrap_or(0);
     let share = |phase: &Phase| phase.per_second() / peak.per_second();
     let (served, recovered) = (share(&overload), share(&after));
     let title = format!(
-        "1 node at {:.0} % of a core, puts of {} B; {OVERLOAD} times the peak over {} connections for {}",
+        "{} at {:.0} % of a core, puts of {} B; {} times the peak over {} connections a node for {}",
+        nodes_word(wanted.nodes),
         wanted.cpu * 100.0,
         wanted.value_bytes,
+        wanted.factor,
         wanted.overload_connections,
         humantime::format_duration(wanted.span),
     );
@@ -129,7 +137,10 @@ pub fn run(wanted: &BenchOverload, global: &Global) -> anyhow::Result<()> {
         "phases": [peak.json(), overload.json(), after.json()],
     });
     outln!("{title}\n{}", page(&[peak, overload, after]));
-    outln!("served under overload, of the peak: {served:.2}; {}s afterwards: {recovered:.2}", RECOVERY.as_secs());
+    outln!(
+        "served under overload, of the peak: {served:.2}; {}s afterwards: {recovered:.2}",
+        wanted.recovery.as_secs()
+    );
     outln!("most memory: {}", print::bytes(resident_max));
     write(&json, wanted.json.as_deref())
 }

@@ -93,7 +93,7 @@ async fn load_for(
 ) -> anyhow::Result<Phase> {
     let before = usage(std::process::id())?;
     let began = now();
-    let value = Bytes::from(super::load::value(wanted.value_bytes));
+    let value = Bytes::from(super::generator::value(wanted.value_bytes));
     let (next, latency, errors) = (Cell::new(0u64), RefCell::new(histogram()?), Cell::new(0u64));
     let writer = || async {
         while began.elapsed() < span {

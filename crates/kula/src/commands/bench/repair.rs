@@ -6,7 +6,8 @@
 
 use super::{
     cluster::{OwnCluster, counter_sum},
-    load::{Load, Mix, REFILL_AFTER, REFILL_FOR, Shape, accounts, make_table},
+    generator::{Load, Mix, REFILL_AFTER, REFILL_FOR, Shape, make_table},
+    meter::accounts,
     report::{Phase, count, page},
 };
 use crate::{

@@ -39,7 +39,7 @@ fn measure(wanted: &BenchReplay, directory: &Path) -> anyhow::Result<(u64, u64, 
     let room = (wanted.mebibytes + 64) << 22;
     let config = StorageConfig { memtable_heap: room, commitlog_total: room.max(1 << 30), ..StorageConfig::default() };
     let clock = SystemClock::new();
-    let value = super::load::value(wanted.value_bytes);
+    let value = super::generator::value(wanted.value_bytes);
     let mut opened = open(disk.clone(), &config, &clock, Loss::Refuse)?;
     let (mut written, mut number) = (0u64, 0u64);
     while written < wanted.mebibytes << 20 {

@@ -2,7 +2,7 @@
 
 use super::{
     cluster::{OwnCluster, counter_sum},
-    load::{Load, Mix, Shape, make_table},
+    generator::{Load, Mix, Shape, make_table},
     login,
     report::{Phase, count, page},
 };

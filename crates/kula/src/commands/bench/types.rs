@@ -3,9 +3,9 @@
 //! At `quorum` the client sends an Idempotency-Key with every write; at `two` it asks as many owners and sends none.
 
 use super::{
-    client::{Drive, measure},
+    client::measure,
     cluster::OwnCluster,
-    load::make_table,
+    generator::{Driver, make_table},
     report::{Phase, page, write},
 };
 use crate::{
@@ -78,9 +78,10 @@ fn rates(wanted: &BenchTypes, global: &Global) -> anyhow::Result<Vec<Phase>> {
         [client.table("bench.lww")?, client.table("bench.counter")?, client.table("bench.set")?];
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(client.learn_ring("bench"))?;
-    let (shape, key) = (Drive { connections: wanted.connections, span: wanted.span, pids: &pids }, |random: u64| {
-        (random % wanted.keys).to_string()
-    });
+    let (shape, key) =
+        ((Driver { workers: wanted.connections, rate: None, pids: &pids }, wanted.span), |random: u64| {
+            (random % wanted.keys).to_string()
+        });
     let mut phases: Vec<Phase> = Vec::new();
     for (level, suffix) in [("two".parse()?, ""), (Consistency::Quorum, ", with key")] {
         let (values, counters) = (values.clone().at(level), counters.clone().at(level));

@@ -1,14 +1,16 @@
-//! One request in each protocol of the generator, at QUORUM where the protocol has levels.
+//! One request in each protocol of the generator.
 
 use super::{
-    super::{
-        cql::{replication, row_count, values},
-        load::{ANSWER_MAX, Head, make_table, refusal},
-    },
+    super::cql::{replication, row_count, values},
+    driver::Outcome,
+    http::{Form, make_table, read_http},
     pipeline::{Answer, Pipeline},
     shapes,
 };
-use crate::cli::{Global, LoadProtocol, LoadShape};
+use crate::{
+    cli::{Global, LoadProtocol, LoadShape},
+    commands::admin::split,
+};
 use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
 use kula_clock::{Clock, SystemClock};
@@ -16,8 +18,12 @@ use kula_cql::{
     client::{Client, Config, Options, Statement},
     protocol::Consistency,
 };
+use kula_tls::Credentials;
 use kula_wire::verbs::client as binary;
-use std::{cell::Cell, fmt::Display, io::Write};
+use std::{cell::Cell, fmt::Display, io::Write, time::Duration};
+
+/// An answer that takes longer will not come: a node answers within its deadline of 5 s.
+pub const ANSWER_MAX: Duration = Duration::from_secs(7);
 
 const KEYSPACE: &str = "bench";
 const TABLE: &str = "lww";
@@ -47,13 +53,36 @@ pub enum Request {
     },
 }
 
-/// Success, or the kind of an error after which the connection goes on.
-pub type Outcome = Result<(), String>;
+/// The protocol of a load, and where its requests go. CQL has tables of its own, and asks for QUORUM.
+#[derive(Clone)]
+pub struct Target {
+    pub protocol: LoadProtocol,
+    pub shape: Option<LoadShape>,
+    pub keyspace: String,
+    pub table: String,
+    pub consistency: kula_types::Consistency,
+    pub credentials: Credentials,
+}
+
+impl Target {
+    /// `bench.lww` at QUORUM, without TLS and roles.
+    pub fn new(protocol: LoadProtocol) -> Target {
+        let (consistency, credentials) = (kula_types::Consistency::Quorum, Credentials::default());
+        Target { protocol, shape: None, keyspace: KEYSPACE.into(), table: TABLE.into(), consistency, credentials }
+    }
+
+    /// `table` is `keyspace.table`.
+    pub fn at(self, table: &str, level: &str) -> anyhow::Result<Target> {
+        let (keyspace, table) = split(table)?;
+        let consistency = level.parse().map_err(|_| anyhow::anyhow!("{level:?} is not a level"))?;
+        Ok(Target { keyspace: keyspace.to_string(), table: table.to_string(), consistency, ..self })
+    }
+}
 
 /// A connection to one server. Any number of tasks of one thread may use it at once.
 pub enum Connection {
     Http(Pipeline),
-    Binary(kula_client::Connection),
+    Binary(kula_client::Connection, Box<Target>),
     Cql(Box<Cql>),
     Resp(Pipeline),
 }
@@ -105,11 +134,20 @@ pub async fn create_table(
 
 impl Connection {
     /// `node` is `host:port`.
-    pub async fn open(protocol: LoadProtocol, shape: Option<LoadShape>, node: &str) -> anyhow::Result<Self> {
-        Ok(match protocol {
-            LoadProtocol::Http => Connection::Http(Pipeline::open(node, write_http, read_http).await?),
-            LoadProtocol::Binary => Connection::Binary(kula_client::Connection::open(node, &Default::default()).await?),
-            LoadProtocol::Resp => Connection::Resp(Pipeline::open(node, write_resp, read_resp).await?),
+    pub async fn open(target: &Target, node: &str) -> anyhow::Result<Self> {
+        let (shape, credentials) = (target.shape, &target.credentials);
+        Ok(match target.protocol {
+            LoadProtocol::Http => {
+                let form = Form::new(target, node);
+                let encode = Box::new(move |request: &Request, out: &mut Vec<u8>| form.write(request, out));
+                Connection::Http(Pipeline::open(node, credentials, encode, read_http).await?)
+            }
+            LoadProtocol::Binary => {
+                Connection::Binary(kula_client::Connection::open(node, credentials).await?, target.clone().into())
+            }
+            LoadProtocol::Resp => {
+                Connection::Resp(Pipeline::open(node, credentials, Box::new(write_resp), read_resp).await?)
+            }
             LoadProtocol::Cql => {
                 let client = Client::connect(node, Config::default()).await?;
                 let (put, get) = match shape.map(shapes::statements) {
@@ -132,7 +170,7 @@ impl Connection {
     pub async fn ask(&self, request: &Request) -> anyhow::Result<Outcome> {
         match self {
             Connection::Http(pipeline) | Connection::Resp(pipeline) => pipeline.ask(request).await,
-            Connection::Binary(connection) => ask_binary(connection, request).await,
+            Connection::Binary(connection, target) => ask_binary(connection, target, request).await,
             Connection::Cql(cql) => cql.ask(request).await,
         }
     }
@@ -174,7 +212,11 @@ impl Cql {
     }
 }
 
-async fn ask_binary(connection: &kula_client::Connection, request: &Request) -> anyhow::Result<Outcome> {
+async fn ask_binary(
+    connection: &kula_client::Connection,
+    target: &Target,
+    request: &Request,
+) -> anyhow::Result<Outcome> {
     let (key, operation) = match request {
         Request::Put { key, value } => {
             let value = binary::Value { bytes: value.clone().into(), content_type: None };
@@ -186,8 +228,9 @@ async fn ask_binary(connection: &kula_client::Connection, request: &Request) -> 
         }
     };
     let is_get = operation == binary::Operation::Get;
-    let (keyspace, table, key) = (KEYSPACE.into(), TABLE.into(), Bytes::from(key_text(*key)).into());
-    let request = binary::Request { keyspace, table, key, consistency: "quorum".into(), context: None, operation };
+    let (keyspace, table, key) = (target.keyspace.clone(), target.table.clone(), Bytes::from(key_text(*key)).into());
+    let request =
+        binary::Request { keyspace, table, key, consistency: target.consistency.to_string(), context: None, operation };
     Ok(match connection.ask(&request, ANSWER_MAX).await? {
         binary::Answer::Served(served) if is_get && served.values.is_empty() => Err(NOT_FOUND.into()),
         binary::Answer::Served(_) => Ok(()),
@@ -196,7 +239,7 @@ async fn ask_binary(connection: &kula_client::Connection, request: &Request) -> 
     })
 }
 
-fn key_text(key: u64) -> String {
+pub fn key_text(key: u64) -> String {
     format!("key-{key:010}")
 }
 
@@ -205,27 +248,7 @@ fn kind(error: &dyn Display) -> String {
     error.to_string().chars().filter(|letter| !letter.is_ascii_digit()).take(KIND_CHARS_MAX).collect()
 }
 
-fn write_http(request: &Request, node: &str, out: &mut Vec<u8>) -> anyhow::Result<()> {
-    let (method, key, body) = match request {
-        Request::Put { key, value } => ("PUT", key, &value[..]),
-        Request::Get { key } => ("GET", key, &[][..]),
-        Request::Scan { .. } | Request::Conditional { .. } | Request::Serial { .. } => {
-            bail!("only cql has this operation")
-        }
-    };
-    write!(out, "{method} /kv/{KEYSPACE}/{TABLE}/{} HTTP/1.1\r\nHost: {node}\r\n", key_text(*key))?;
-    write!(out, "Kula-Consistency: quorum\r\nContent-Length: {}\r\n\r\n", body.len())?;
-    out.extend_from_slice(body);
-    Ok(())
-}
-
-fn read_http(input: &[u8]) -> anyhow::Result<Option<Answer>> {
-    let Some(Head { status, answer_bytes: bytes }) = Head::parse(input)? else { return Ok(None) };
-    let outcome = |answer| if (200..300).contains(&status) { Ok(()) } else { Err(refusal(status, answer)) };
-    Ok(input.get(..bytes).map(|answer| Answer { bytes, outcome: outcome(answer) }))
-}
-
-fn write_resp(request: &Request, _: &str, out: &mut Vec<u8>) -> anyhow::Result<()> {
+fn write_resp(request: &Request, out: &mut Vec<u8>) -> anyhow::Result<()> {
     let mut command = |words: &[&[u8]]| {
         write!(out, "*{}\r\n", words.len())?;
         for word in words {
@@ -284,7 +307,9 @@ mod tests {
     async fn pipelined_requests_get_their_own_answers_until_the_connection_breaks() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let connection =
-            Connection::open(LoadProtocol::Resp, None, &listener.local_addr().unwrap().to_string()).await.unwrap();
+            Connection::open(&Target::new(LoadProtocol::Resp), &listener.local_addr().unwrap().to_string())
+                .await
+                .unwrap();
         let server = async {
             let (mut socket, _) = listener.accept().await.unwrap();
             let mut request = *b"*2\r\n$3\r\nGET\r\n$14\r\nkey-0000000000\r\n";

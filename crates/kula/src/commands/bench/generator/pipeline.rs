@@ -4,13 +4,14 @@
 //! reads the next answer, which is its own.
 
 use super::{
-    super::load::ANSWER_MAX,
-    VALUE_BYTES_MAX,
-    connection::{Outcome, Request},
+    connection::{ANSWER_MAX, Request},
+    driver::Outcome,
+    requests::VALUE_BYTES_MAX,
 };
 use anyhow::{Context, ensure};
 use bytes::{Buf, BytesMut};
 use kula_net::{Net, OsNet, Socket};
+use kula_tls::Credentials;
 use std::cell::RefCell;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -22,8 +23,8 @@ use tokio::{
 /// Room for one read: a value of 64 KiB with its head fits.
 const READ_BYTES: usize = 80 << 10;
 
-/// Appends the bytes of a request to the server `host:port`.
-pub type Encode = fn(&Request, &str, &mut Vec<u8>) -> anyhow::Result<()>;
+/// Appends the bytes of a request.
+pub type Encode = Box<dyn Fn(&Request, &mut Vec<u8>) -> anyhow::Result<()>>;
 /// The answer at the start of the input; `None` until it is whole.
 pub type Decode = fn(&[u8]) -> anyhow::Result<Option<Answer>>;
 
@@ -33,7 +34,6 @@ pub struct Answer {
 }
 
 pub struct Pipeline {
-    node: String,
     encode: Encode,
     decode: Decode,
     unsent: RefCell<Vec<u8>>,
@@ -48,14 +48,15 @@ struct Stream {
 }
 
 impl Pipeline {
-    pub async fn open(node: &str, encode: Encode, decode: Decode) -> anyhow::Result<Self> {
-        let stream = Stream { socket: OsNet.connect(node).await?, output: Vec::new(), input: BytesMut::new() };
-        Ok(Pipeline { node: node.into(), encode, decode, unsent: RefCell::default(), stream: Mutex::new(Some(stream)) })
+    pub async fn open(node: &str, credentials: &Credentials, encode: Encode, decode: Decode) -> anyhow::Result<Self> {
+        let socket = credentials.secure(node, OsNet.connect(node).await?).await?;
+        let stream = Stream { socket, output: Vec::new(), input: BytesMut::new() };
+        Ok(Pipeline { encode, decode, unsent: RefCell::default(), stream: Mutex::new(Some(stream)) })
     }
 
     /// The future must run to its end: the answer to a dropped one would go to the next.
     pub async fn ask(&self, request: &Request) -> anyhow::Result<Outcome> {
-        (self.encode)(request, &self.node, &mut self.unsent.borrow_mut())?;
+        (self.encode)(request, &mut self.unsent.borrow_mut())?;
         // A task that yields before it queues would lose its place.
         let mut held = unconstrained(self.stream.lock()).await;
         let mut stream = held.take().context("the connection is broken")?;
@@ -74,6 +75,7 @@ impl Pipeline {
             output.clear();
             std::mem::swap(output, &mut self.unsent.borrow_mut());
             socket.write_all(output).await?;
+            socket.flush().await?;
             input.reserve(READ_BYTES);
             ensure!(socket.read_buf(input).await? > 0, "the server closed the connection");
         }

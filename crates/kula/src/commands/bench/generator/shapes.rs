@@ -27,6 +27,15 @@ pub const fn statements(shape: LoadShape) -> Statements {
                   options) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
             get: "SELECT * FROM kula_load.users WHERE id = ?",
         },
+        LoadShape::Wide => Statements {
+            create: "CREATE TABLE IF NOT EXISTS kula_load.orders (id bigint PRIMARY KEY, customer text, sku text, \
+                     state text, country text, currency text, quantity int, store int, priority int, placed bigint, \
+                     changed bigint, account bigint, price double, tax double, paid boolean, gift boolean)",
+            put: "INSERT INTO kula_load.orders (id, customer, sku, state, country, currency, quantity, store, \
+                  priority, placed, changed, account, price, tax, paid, gift) \
+                  VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
+            get: "SELECT * FROM kula_load.orders WHERE id = ?",
+        },
         LoadShape::Series => Statements {
             create: "CREATE TABLE IF NOT EXISTS kula_load.readings (sensor bigint, at bigint, reading double, \
                      quality int, PRIMARY KEY (sensor, at)) WITH CLUSTERING ORDER BY (at DESC)",
@@ -60,6 +69,15 @@ pub fn put_values(shape: LoadShape, key: u64, blob: &[u8], micros: i64) -> Value
             }
             let [name, email, street] = [&name, &email, &street].map(|text| text.as_bytes());
             values(&[&id, name, email, street, b"active", &id[4..], &at[4..], &at, &reading, &[1], &options])
+        }
+        LoadShape::Wide => {
+            let account = key.wrapping_mul(0x9E37_79B9) % 1_000_000_007;
+            let (customer, sku) = (format!("customer-{account:019}"), format!("sku-{:012}", key % 5_000));
+            let (account, store) = (account.to_be_bytes(), (key % 300).to_be_bytes());
+            let texts: [&[u8]; 6] = [&id, customer.as_bytes(), sku.as_bytes(), b"shipped", b"DE", b"EUR"];
+            let numbers: [&[u8]; 8] =
+                [&[0, 0, 0, at[7] % 8], &store[4..], &[0; 4], &at, &at, &account, &reading, &reading];
+            values(&[&texts[..], &numbers, &[&[1], &[0]]].concat())
         }
         LoadShape::Series => values(&[&id, &at, &reading, &1_u32.to_be_bytes()]),
     }

@@ -1,6 +1,6 @@
 //! When each request of a run is due, and what became of it: the part of a load that knows no protocol.
 
-use super::report::{Phase, count, histogram};
+use super::super::report::{Phase, count, histogram};
 use anyhow::Context;
 use hdrhistogram::Histogram;
 use kula_clock::stopwatch::now;
@@ -21,8 +21,8 @@ pub struct Slot {
 /// The state that a run's connections share: the next request, the time when it is due, and the results.
 pub struct Schedule {
     next: Cell<u64>,
-    limit: Cell<u64>,
-    start: Cell<Instant>,
+    limit: u64,
+    start: Instant,
     until: Cell<Instant>,
     /// Invariant: never empty while requests are under way, and in the order of time.
     parts: RefCell<Vec<Part>>,
@@ -55,31 +55,17 @@ impl Part {
 }
 
 impl Schedule {
-    /// A schedule without requests.
-    pub fn new() -> Self {
-        let (start, until) = (Cell::new(now()), Cell::new(now()));
-        Schedule { next: Cell::new(0), limit: Cell::new(0), start, until, parts: RefCell::default() }
-    }
-
-    /// The most requests of this run.
-    pub fn limit(&self) -> u64 {
-        self.limit.get()
+    /// Begins a run that ends after `span`, or after `limit` requests.
+    pub fn new(span: Duration, limit: u64) -> anyhow::Result<Self> {
+        let (parts, start) = (RefCell::new(vec![Part::new()?]), now());
+        let until = start.checked_add(span).context("--span is too long")?;
+        Ok(Schedule { next: Cell::new(0), limit, start, until: Cell::new(until), parts })
     }
 
     /// Counts requests apart from now on, and ends the run after `span`.
     pub fn begin_last_part(&self, span: Duration) -> anyhow::Result<()> {
         self.parts.borrow_mut().push(Part::new()?);
         self.until.set(now() + span);
-        Ok(())
-    }
-
-    /// Begins a run that ends after `span`, or after `limit` requests.
-    pub fn reset(&self, span: Duration, limit: u64) -> anyhow::Result<()> {
-        self.parts.replace(vec![Part::new()?]);
-        self.start.set(now());
-        self.until.set(now() + span);
-        self.next.set(0);
-        self.limit.set(limit);
         Ok(())
     }
 
@@ -90,12 +76,12 @@ impl Schedule {
     /// The next request: due at once, or `every` after the one before. `None`: the time is up.
     pub fn take(&self, every: Option<Duration>) -> Option<Slot> {
         let number = self.next.get();
-        if number >= self.limit.get() || now() >= self.until.get() {
+        if number >= self.limit || now() >= self.until.get() {
             return None;
         }
         self.next.set(number + 1);
         let Some(every) = every else { return Some(Slot { number, due: now() }) };
-        let due = self.start.get() + every.mul_f64(count(number));
+        let due = self.start + every.mul_f64(count(number));
         (due < self.until.get()).then_some(Slot { number, due })
     }
 
@@ -120,8 +106,7 @@ mod tests {
 
     #[test]
     fn a_request_counts_where_it_was_due() {
-        let schedule = Schedule::new();
-        schedule.reset(Duration::from_secs(2), 1).unwrap();
+        let schedule = Schedule::new(Duration::from_secs(2), 1).unwrap();
         let due = now();
         std::thread::sleep(Duration::from_millis(1));
         schedule.begin_last_part(Duration::ZERO).unwrap();
