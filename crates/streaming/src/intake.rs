@@ -276,7 +276,10 @@ impl Intake {
         for partition in due {
             // Partitions whose source is unreachable do not count towards the limit of concurrent fetches.
             let is_active = |copying: &&Copying| copying.parts.front().is_none_or(|part| reaches(part.source));
-            if self.copies.values().filter(is_active).count() >= self.throttle.fetches() {
+            let active = || self.copies.values().filter(is_active);
+            // A partition that is stuck at its source must not use up the few fetches of a throttled node.
+            let moving = active().filter(|copying| !copying.waits_to_retry(now));
+            if active().count() >= limits::FETCHES_MAX || moving.count() >= self.throttle.fetches() {
                 return;
             }
             if self.copies.contains_key(&partition) {
@@ -444,6 +447,10 @@ impl Copying {
         Copying { since, parts, stage, faulty: Vec::new(), has_begun: false }
     }
 
+    fn waits_to_retry(&self, now: Mono) -> bool {
+        matches!(self.stage, Stage::Waiting { until, page: None } if until > now)
+    }
+
     fn storing_bytes(&self) -> usize {
         if let Stage::Applying { rows, .. } = &self.stage { bytes_of(rows) } else { 0 }
     }
@@ -567,6 +574,15 @@ mod tests {
         let answer = Some(Fetched::Page { rows: Vec::new(), next: Some(after.clone()) });
         let (_, second) = asked(&step(&mut intake, 1_000, Event::Fetched { ticket, answer }));
         assert_eq!(second, Fetch { after: Some(after), ..first });
+    }
+
+    #[test]
+    fn a_throttled_node_fetches_one_partition_and_passes_it_if_it_is_stuck() {
+        let mut intake = Intake::new(node(4).id, Arc::new(joining(3, 4)), Arrived::default());
+        let effects = step(&mut intake, 1_000, Event::Foreground(Foreground { requests: 100, slow: 50 }));
+        let [Effect::Fetch { ticket, fetch: stuck, .. }] = &effects[..] else { panic!("{effects:?}") };
+        let effects = step(&mut intake, 1_000, Event::Fetched { ticket: *ticket, answer: Some(Fetched::NotYet) });
+        assert!(matches!(&effects[..], [Effect::Fetch { fetch, .. }] if fetch != stuck), "{effects:?}");
     }
 
     /// A wake-up that was due stayed due during the pause, so the actor woke itself without end.

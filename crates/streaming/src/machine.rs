@@ -311,7 +311,6 @@ impl Machine {
     }
 
     fn tick(&mut self, view: View<'_>, effects: &mut Vec<Effect>) {
-        self.restraint.tick(view.now, view.foreground);
         let foreground = self.foreground.take().map(|others| sum(others, view.foreground));
         self.intake(view, foreground.map_or(intake::Event::Tick, intake::Event::Foreground), effects);
         let ring = Arc::clone(self.intake.ring());
@@ -323,6 +322,7 @@ impl Machine {
             }
             return;
         };
+        self.restraint.tick(view.now, view.foreground);
         self.leftovers.tick(view, effects);
         if ring.has_handed_over(self.me) && self.may_make_hints() && !self.is_draining {
             self.is_draining = true;

@@ -2,7 +2,7 @@
 //!
 //! Each ring change costs every member three synced files, and each clean-up begins with a flush.
 
-use crate::{foreground::has_p99_risen, limits};
+use crate::{foreground::is_strained, limits};
 use kula_ring::RingChange;
 use kula_types::Mono;
 use kula_wire::verbs::streaming::Foreground;
@@ -15,9 +15,9 @@ pub struct Restraint {
 }
 
 impl Restraint {
-    /// Takes this node's requests in the last tick.
+    /// Takes this node's requests in the last tick of a transfer.
     pub fn tick(&mut self, now: Mono, foreground: Foreground) {
-        if has_p99_risen(foreground) {
+        if is_strained(foreground) {
             self.until = Some(now.after(limits::RESTRAINED_FOR));
         }
     }
