@@ -21,7 +21,7 @@ pub enum BenchKind {
     Faults(BenchFaults),
     /// Nodes join and leave a cluster of three: how long it takes, and what requests notice of it
     Grow(BenchGrow),
-    /// Ten times as many puts as a small node can take: what it serves meanwhile and afterwards
+    /// Several times as many puts as small nodes can take: what they serve meanwhile and afterwards
     Overload(BenchOverload),
     /// Gets through the Rust client, which asks owners, beside gets through random nodes, on a cluster of its own
     Client(BenchClient),

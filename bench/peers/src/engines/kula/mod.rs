@@ -12,7 +12,10 @@ use bytes::Bytes;
 use kula_clock::{Clock, SystemClock};
 use kula_disk::{OsDisk, log::Loss};
 use kula_lattice::{Cell, CellId, Mutation, Partition, Slice, codec::ShownCells};
-use kula_storage::{OpenedStorage, StorageConfig, SyncMode, engine::{PageBudget, Shard}};
+use kula_storage::{
+    OpenedStorage, StorageConfig, SyncMode,
+    engine::{PageBudget, Shard},
+};
 use kula_types::{
     Actor, ClusteringKey, ColumnId, DecoratedKey, Dot, Key as Version, PartitionKey, TableId, Timestamp, Token,
 };

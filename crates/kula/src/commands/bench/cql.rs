@@ -2,7 +2,7 @@
 
 use super::{
     cluster::OwnCluster,
-    generator::{Driver, EVENT_MAX, Turn, WARM_UP, value},
+    generator::{Driver, EVENT_MAX, Turn, VALUE_BYTES_MAX, WARM_UP, value},
     http::nodes_word,
     meter::usage,
     report::{Phase, count, page, write},
@@ -73,7 +73,11 @@ struct Idle {
 }
 
 pub fn run(wanted: &BenchCql) -> anyhow::Result<()> {
-    ensure!(wanted.in_flight > 0 && wanted.connections > 0 && wanted.keys > 0, "counts are more than 0");
+    ensure!(
+        wanted.in_flight > 0 && wanted.connections > 0 && wanted.keys > 0,
+        "--in-flight, --connections and --keys are more than 0"
+    );
+    ensure!(wanted.value_bytes <= VALUE_BYTES_MAX, "--value-bytes is at most {VALUE_BYTES_MAX}");
     ensure!(wanted.wide_rows >= SLICE_ROWS, "--wide-rows is at least {SLICE_ROWS}");
     let files = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: files.maximum, ..files }).context("cannot allow more open files")?;
@@ -224,7 +228,7 @@ impl<'a> Load<'a> {
             self.clients[0].query(&create, &self.options).await.with_context(|| create.clone())?;
             Ok(Ok(()))
         };
-        self.driver(1).fill("create", self.wanted.tables.try_into()?, EVENT_MAX, create).await
+        self.driver(1).fill("create", self.wanted.tables, EVENT_MAX, create).await
     }
 
     async fn connects(&self, address: &str) -> anyhow::Result<Phase> {

@@ -1,7 +1,7 @@
 //! Throughput of small nodes that are asked for several times as much as they can serve.
 //!
-//! The node gets a share of one core: the bench stops its process (SIGSTOP) whenever it has used more. So the generator always has more
-//! CPU than the node, and the figures compare the node with itself.
+//! Each node gets a share of one core: the bench stops its process (SIGSTOP) whenever it has used more. So the generator always has more
+//! CPU than the nodes, and the figures compare them with themselves.
 
 use super::{
     cluster::OwnCluster,
@@ -87,6 +87,7 @@ impl Drop for CpuLimit {
 
 pub fn run(wanted: &BenchOverload, global: &Global) -> anyhow::Result<()> {
     ensure!(wanted.cpu > 0.0 && wanted.cpu <= 1.0, "--cpu is a share of one core, such as 0.2");
+    ensure!((1..=1_024).contains(&wanted.overload_connections), "--overload-connections is 1 to 1024");
     let files = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: files.maximum, ..files }).context("cannot allow more open files")?;
     // All load comes from one address.

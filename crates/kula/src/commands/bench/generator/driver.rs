@@ -1,4 +1,4 @@
-//! The one loop of all benchmarks that send requests: workers, a closed or an open loop, repeated writes of a fill, and accounts.
+//! The loop of every measured load over a socket: workers, a closed or an open loop, repeated writes of a fill, and accounts.
 
 use super::{
     super::{
@@ -11,7 +11,10 @@ use anyhow::ensure;
 use futures::{TryStreamExt, stream::FuturesUnordered};
 use kula_clock::{Random, stopwatch::now};
 use rustix::time::{Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, timerfd_create, timerfd_settime};
-use std::time::{Duration, Instant};
+use std::{
+    cell::Cell,
+    time::{Duration, Instant},
+};
 use tokio::{io::AsyncReadExt, net::unix::pipe::Receiver, sync::Mutex, task::coop::unconstrained};
 
 /// Load before a phase is measured, for caches, branch predictors and recycled log segments.
@@ -21,6 +24,8 @@ pub const EVENT_MAX: Duration = Duration::from_secs(1_800);
 /// Wait before a refused write of a fill is repeated, and the longest that it is: flushes may fall behind for a while.
 pub const REFILL_AFTER: Duration = Duration::from_millis(100);
 pub const REFILL_FOR: Duration = Duration::from_secs(30);
+/// As `REFILL_FOR` before the first success, when the request itself is probably wrong.
+const FIRST_WRITE_WITHIN: Duration = Duration::from_secs(2);
 
 /// Success, or the kind of an error that is counted.
 pub type Outcome = Result<(), String>;
@@ -65,14 +70,12 @@ impl Driver<'_> {
     }
 
     pub async fn measure(self, name: &str, span: Duration, ask: impl Ask) -> anyhow::Result<Phase> {
-        let schedule = Schedule::new(span, u64::MAX)?;
-        self.accounted(name, &schedule, self.drive(&schedule, false, ask)).await
+        self.accounted(name, (span, u64::MAX), async |schedule| self.drive(schedule, false, ask).await).await
     }
 
     /// Makes each request with a number below `count` succeed within `span`.
     pub async fn fill(self, name: &str, count: u64, span: Duration, ask: impl Ask) -> anyhow::Result<Phase> {
-        let schedule = Schedule::new(span, count)?;
-        let phase = self.accounted(name, &schedule, self.drive(&schedule, true, ask)).await?;
+        let phase = self.accounted(name, (span, count), async |schedule| self.drive(schedule, true, ask).await).await?;
         let Phase { operations, errors, .. } = &phase;
         ensure!(
             *operations == count,
@@ -102,17 +105,19 @@ impl Driver<'_> {
 
     /// The accounts while `work` is done, which sends no measured request.
     pub async fn watch(self, name: &str, work: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<Phase> {
-        self.accounted(name, &Schedule::new(Duration::ZERO, 0)?, work).await
+        self.accounted(name, (Duration::ZERO, 0), async |_| work.await).await
     }
 
+    /// Runs `work` on a schedule of this span and limit, whose clock starts after the accounts are read.
     async fn accounted(
         self,
         name: &str,
-        schedule: &Schedule,
-        work: impl Future<Output = anyhow::Result<()>>,
+        (span, limit): (Duration, u64),
+        work: impl AsyncFnOnce(&Schedule) -> anyhow::Result<()>,
     ) -> anyhow::Result<Phase> {
         let (nodes_before, client_before) = (accounts(self.pids)?, usage(std::process::id())?);
-        work.await?;
+        let schedule = Schedule::new(span, limit)?;
+        work(&schedule).await?;
         let phase = schedule.last_part()?.phase(name, now());
         let client = Some((client_before, usage(std::process::id())?));
         Ok(Phase { node: nodes_before.zip(accounts(self.pids)?), client, ..phase })
@@ -123,6 +128,7 @@ impl Driver<'_> {
         let every = self.rate.map(|rate| Duration::try_from_secs_f64(1.0 / rate)).transpose()?;
         // Workers queue at the lock in the order of their slots, so one timer serves all.
         let timer = every.map(|_| Timer::new().map(Mutex::new)).transpose()?;
+        let patience = Cell::new(FIRST_WRITE_WITHIN);
         let work = async |worker| {
             while let Some(Slot { number, due }) = schedule.take(every) {
                 if let Some(timer) = timer.as_ref().filter(|_| due > now()) {
@@ -133,8 +139,12 @@ impl Driver<'_> {
                     let outcome = ask(Turn { worker, number }).await?;
                     let refusal = outcome.clone().err().filter(|_| repeats);
                     schedule.came(due, outcome.map(|()| due.elapsed()));
-                    let Some(refusal) = refusal else { break };
-                    ensure!(began.elapsed() < REFILL_FOR, "a write was refused for {REFILL_FOR:?}: {refusal}");
+                    let Some(refusal) = refusal else { break patience.set(REFILL_FOR) };
+                    ensure!(
+                        began.elapsed() < patience.get(),
+                        "a write was refused for {:?}: {refusal}",
+                        patience.get()
+                    );
                     tokio::time::sleep(REFILL_AFTER).await;
                 }
             }

@@ -2,7 +2,7 @@
 
 use super::{
     super::report::Phase,
-    connection::{Connection, Request, Target},
+    connection::{ANSWER_MAX, Connection, Request, Target},
     driver::{Ask, Driver, EVENT_MAX, Turn, WARM_UP},
     requests::Requests,
 };
@@ -150,7 +150,8 @@ impl Load {
                 Err(error) if !self.redials => Err(error),
                 Err(_) => {
                     tokio::time::sleep(REDIAL_AFTER).await;
-                    if let Ok(opened) = Connection::open(&self.target, &self.hosts[at]).await {
+                    let opening = tokio::time::timeout(ANSWER_MAX, Connection::open(&self.target, &self.hosts[at]));
+                    if let Ok(Ok(opened)) = opening.await {
                         connections[at].replace(Rc::new(opened));
                     }
                     Ok(Err("connection broken".into()))
@@ -162,7 +163,7 @@ impl Load {
 
 /// Returns `connections`, if the generator can keep that many pipelines.
 pub fn check_in_flight(connections: usize, pipeline: usize) -> anyhow::Result<usize> {
-    let in_flight = connections.saturating_mul(pipeline);
-    ensure!((1..=IN_FLIGHT_MAX).contains(&in_flight), "--connections times --pipeline is 1 to {IN_FLIGHT_MAX}");
+    let flags = if pipeline == 1 { "--connections" } else { "--connections times --pipeline" };
+    ensure!((1..=IN_FLIGHT_MAX).contains(&connections.saturating_mul(pipeline)), "{flags} is 1 to {IN_FLIGHT_MAX}");
     Ok(connections)
 }

@@ -16,7 +16,7 @@ mod zipf;
 pub use driver::{Driver, EVENT_MAX, REFILL_AFTER, REFILL_FOR, Turn, WARM_UP};
 pub use http::make_table;
 pub use load::{Load, Mix, Shape};
-pub use requests::value;
+pub use requests::{VALUE_BYTES_MAX, value};
 
 use super::{
     meter::{Usage, accounts},
@@ -92,7 +92,7 @@ async fn measure(load: &Load, wanted: &BenchLoad, global: &Global) -> anyhow::Re
         | LoadOperation::Conditional
         | LoadOperation::Serial => {
             let phase = driver.measure(&name, span, load.connect(operation).await?).await?;
-            ensure!(phase.operations > 0, "only 0 requests succeeded within --span; errors: {:?}", phase.errors);
+            ensure!(phase.operations > 0, "no request succeeded within --span; errors: {:?}", phase.errors);
             phase
         }
     };

@@ -8,7 +8,7 @@ use super::{
     driver::Outcome,
     requests::VALUE_BYTES_MAX,
 };
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use bytes::{Buf, BytesMut};
 use kula_net::{Net, OsNet, Socket};
 use kula_tls::Credentials;
@@ -59,7 +59,10 @@ impl Pipeline {
         (self.encode)(request, &mut self.unsent.borrow_mut())?;
         // A task that yields before it queues would lose its place.
         let mut held = unconstrained(self.stream.lock()).await;
-        let mut stream = held.take().context("the connection is broken")?;
+        let Some(mut stream) = held.take() else {
+            self.unsent.take();
+            bail!("the connection is broken");
+        };
         let outcome = timeout(ANSWER_MAX, self.next_answer(&mut stream)).await.context("no answer in time")??;
         *held = Some(stream);
         Ok(outcome)
