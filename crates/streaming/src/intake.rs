@@ -280,7 +280,7 @@ impl Intake {
             // A partition that is stuck at its source must not use up the few fetches of a throttled node.
             let moving = active().filter(|copying| !copying.waits_to_retry(now));
             if active().count() >= limits::FETCHES_MAX || moving.count() >= self.throttle.fetches() {
-                return;
+                break;
             }
             if self.copies.contains_key(&partition) {
                 continue;
