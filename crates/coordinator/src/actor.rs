@@ -554,7 +554,7 @@ impl Handler<AnswersArrived> for CoordinatorActor {
 
     fn handle(&mut self, _: AnswersArrived, ctx: &mut Self::Context) {
         let mut answers = self.inbox.take(mem::take(&mut self.spare_answers));
-        // All these answers came before this reading, so it serves them all.
+        // One reading of the clocks serves the batch, because all its answers came earlier.
         let clocks = self.clocks();
         for answer in answers.drain(..) {
             self.step_at(clocks, answer, ctx);

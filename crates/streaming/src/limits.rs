@@ -54,7 +54,7 @@ pub const MEETS_WITHIN: Duration = Duration::from_millis(500);
 /// Time after which partitions that went back, because their new owner was down, may move again. Members may disagree
 /// about a node for some seconds.
 pub const CALM_AFTER: Duration = Duration::from_secs(4);
-/// Time after a strain on the clients during which ring changes and clean-ups are spaced out. It outlasts all
+/// Time after a strain on the clients during which ring changes and clean-ups are spaced out. The span outlasts all
 /// clean-ups of a transfer.
 pub const RESTRAINED_FOR: Duration = Duration::from_secs(30);
 /// Least time between two steps of the ring meanwhile. A step delays the requests of about 10 ms, which then stay below 1 %.

@@ -47,7 +47,7 @@ pub(super) struct EncodedRow<'a> {
 }
 
 impl Projection {
-    /// None unless each selector is a column of the key, or a regular column other than a counter.
+    /// The projection of a statement whose selectors are all key columns, or regular columns other than counters.
     pub fn of(table: &Table, selection: &Selection, inputs: &RowInputs) -> Option<Projection> {
         let column_at = inputs.columns_by_position();
         let shown = selection.terms.iter().map(|term| term.input_position().and_then(|at| Some((at, column_at[at]?))));

@@ -81,7 +81,7 @@ pub(crate) fn spec(shared: &Arc<Shared>, slot: Slot, socket: Socket, from: Strin
 }
 
 /// The socket with its preface and TLS. Runs on the session's thread: a socket that stayed with the listener's would need a
-/// wake-up of both threads for each read. One that cannot move counts as closed.
+/// wake-up of both threads for each read. A socket that cannot move counts as closed.
 fn layered(shared: &Shared, socket: Socket, from: &str) -> (Socket, PeerName) {
     let socket = kula_net::move_to_this_thread(socket).unwrap_or_else(|_| Box::new(tokio::io::empty()));
     let socket = match shared.clients.get() {

@@ -1,4 +1,4 @@
-//! The load generator of all benchmarks, and `kula bench load`, which offers it to `cargo xtask bench peers` (`bench/README.md`).
+//! The generator of the loads that benchmarks measure over sockets, and `kula bench load`, which offers it to `cargo xtask bench peers` (`bench/README.md`).
 //!
 //! Keys, values, timing and accounts are decided here, on one thread and alike for all protocols; a `Connection` only
 //! carries a request. A benchmark with requests of its own gives them to a [`Driver`].
