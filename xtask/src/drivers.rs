@@ -3,7 +3,7 @@
 use crate::cluster::{Cluster, Nodes};
 use anyhow::{Context, bail, ensure};
 use clap::{Args, ValueEnum};
-use std::{path::Path, process::Command};
+use std::{fmt::Debug, path::Path, process::Command};
 
 /// Longest time that one client may take, with its installation. The bound only ends a client that hangs.
 const SECONDS_MAX: &str = "900";
@@ -35,8 +35,53 @@ enum Driver {
     Rust,
 }
 
-impl Driver {
-    /// The script that installs and runs the client, from `integration/drivers`.
+/// One of the clients that a chore runs against its nodes.
+pub trait Client: ValueEnum + Copy + Debug {
+    /// The script that installs and runs the client, from the chore's folder below `integration`.
+    fn command(self) -> &'static [&'static str];
+
+    /// The first program that the script needs and this machine lacks.
+    fn missing_program(self) -> Option<&'static str>;
+
+    /// The script with its time limit and the variables that every client reads.
+    fn script(self, chore: &str, seconds_max: &str, root: &Path, cluster: &Cluster) -> Command {
+        let mut script = Command::new("timeout");
+        script
+            .arg(seconds_max)
+            .args(self.command())
+            .current_dir(root.join("integration").join(chore))
+            .env("INSTALLS", root.join("target").join(chore))
+            .env("CONTACT", cluster.address(1).to_string());
+        script
+    }
+}
+
+/// Runs the script of each named client, or of all if none is named. A failure does not stop the later clients.
+pub fn run_each<C: Client>(
+    names: &[C],
+    cluster: &Cluster,
+    prepare: impl Fn(C) -> anyhow::Result<Command>,
+) -> anyhow::Result<()> {
+    let clients = if names.is_empty() { C::value_variants() } else { names };
+    let mut failed = Vec::new();
+    for &client in clients {
+        println!("-- {client:?}");
+        if let Some(program) = client.missing_program() {
+            ensure!(!std::env::var("CI").is_ok_and(|ci| ci == "true"), "{client:?} needs {program}");
+            println!("SKIPPED: {program} is not installed");
+            continue;
+        }
+        if !prepare(client)?.status().context("timeout did not start")?.success() {
+            failed.push(client);
+        }
+    }
+    if !failed.is_empty() {
+        bail!("failed: {failed:?}; the logs of the nodes are in {}", cluster.directory.display());
+    }
+    Ok(())
+}
+
+impl Client for Driver {
     fn command(self) -> &'static [&'static str] {
         match self {
             Driver::Python => &["python/run"],
@@ -49,7 +94,6 @@ impl Driver {
         }
     }
 
-    /// The first program that the script needs and this machine lacks.
     fn missing_program(self) -> Option<&'static str> {
         let programs: &[&str] = match self {
             Driver::Python | Driver::Cqlsh => &["python3"],
@@ -80,25 +124,11 @@ impl Drivers {
         if self.secure {
             make_role(&cluster)?;
         }
-        let drivers = if self.names.is_empty() { Driver::value_variants() } else { &self.names };
-        let mut failed = Vec::new();
-        for &driver in drivers {
-            println!("-- {driver:?}");
-            if let Some(program) = driver.missing_program() {
-                ensure!(!std::env::var("CI").is_ok_and(|ci| ci == "true"), "{driver:?} needs {program}");
-                println!("SKIPPED: {program} is not installed");
-                continue;
-            }
+        run_each(&self.names, &cluster, |driver| {
             // The client before has killed a node.
             cluster.control(&["up"])?;
-            if !passes(driver, root, &cluster)? {
-                failed.push(driver);
-            }
-        }
-        if !failed.is_empty() {
-            bail!("failed: {failed:?}; the logs of the nodes are in {}", cluster.directory.display());
-        }
-        Ok(())
+            Ok(scenario(driver, root, &cluster))
+        })
     }
 }
 
@@ -121,19 +151,14 @@ fn make_role(cluster: &Cluster) -> anyhow::Result<()> {
     cluster.kula(&["grant", "CREATE,DROP,SELECT", "on", "all", "keyspaces", "to", ROLE]).map(drop)
 }
 
-fn passes(driver: Driver, root: &Path, cluster: &Cluster) -> anyhow::Result<bool> {
-    let status = Command::new("timeout")
-        .arg(SECONDS_MAX)
-        .args(driver.command())
-        .current_dir(root.join("integration/drivers"))
-        .env("INSTALLS", root.join("target/drivers"))
-        .env("CONTACT", cluster.address(1).to_string())
+fn scenario(driver: Driver, root: &Path, cluster: &Cluster) -> Command {
+    let mut script = driver.script("drivers", SECONDS_MAX, root, cluster);
+    script
         .env("SURVIVOR", cluster.address(2).to_string())
         .env("KILL_NODE", r#""$KULA" cluster kill n1 --dir "$CLUSTER" >/dev/null"#)
         .env("KULA", &cluster.binary)
         .env("CLUSTER", &cluster.directory)
         .envs(cluster.certs.iter().map(|certs| ("CA", certs.join("ca.crt"))))
-        .envs([("ROLE", ROLE), ("PASSWORD", PASSWORD)])
-        .status();
-    Ok(status.context("timeout did not start")?.success())
+        .envs([("ROLE", ROLE), ("PASSWORD", PASSWORD)]);
+    script
 }

@@ -1,6 +1,7 @@
 //! `cargo xtask`: the project's own chores. Each subcommand is one file.
 
 mod actors;
+mod applications;
 mod bench;
 mod cluster;
 mod deny;
@@ -76,6 +77,8 @@ enum Chore {
     BuildLong,
     /// Run Cassandra's drivers and cqlsh against three nodes
     Drivers(drivers::Drivers),
+    /// Run Temporal, Spring Data, cqlengine, LangChain and Spark against three nodes
+    Applications(applications::Applications),
     /// Test the operations page in Chromium, and keep screenshots
     Page(page::Page),
     /// Send the same random statements to Kula and to a running Cassandra, and compare the answers
@@ -160,6 +163,7 @@ fn run() -> anyhow::Result<()> {
         Chore::Walkthrough { page } => walkthrough::run(&root, &page),
         Chore::BuildLong => long::build_all(&root),
         Chore::Drivers(drivers) => drivers.run(&root),
+        Chore::Applications(applications) => applications.run(&root),
         Chore::Page(page) => page.run(&root),
         Chore::Differential(differential) => differential.run(&root),
         Chore::Promises => promises::run(&root),
