@@ -9,6 +9,7 @@ from math import isclose, isnan
 from protocol import UNSET, elements, sized
 
 SERVER_ERROR, FUNCTION_FAILURE, INVALID = 0x0000, 0x1400, 0x2200
+PROTOCOL_ERROR, READ_FAILURE = 0x000A, 0x1300
 OUTCOME_UNKNOWN = 0x1100, 0x1500  # a write's timeout and failure
 DECIMAL, DOUBLE, FLOAT, VARINT, TIMEUUID, DATE = "0x6", "0x7", "0x8", "0xe", "0xf", "0x11"
 EPOCH_DAY = 2**31
@@ -64,6 +65,18 @@ def ignored_options(statement, *answers):
     return [replace(a, rows=[[re.sub(forms, b"", value, flags=re.S) for value in row] for row in a.rows]) for a in answers]
 
 
+def described_indexes(statement, *answers):
+    if not statement.text.startswith("DESCRIBE TABLE"):
+        return answers
+    return [replace(answer, rows=answer.rows[:1] + sorted(answer.rows[1:])) for answer in answers]
+
+
+def has_other_rounding(name, type, *values):
+    if not name.startswith("system.similarity_"):
+        return False
+    return isclose(*(struct.unpack(">f", value)[0] for value in values), rel_tol=1e-5, abs_tol=1e-5)
+
+
 def is_padded_varint(name, type, *values):
     kula, cassandra = (int.from_bytes(value, "big", signed=True) for value in values)
     return name == "a_varint" and kula == cassandra and len(values[0]) < len(values[1])
@@ -86,6 +99,11 @@ def of_values(is_intended):
 def of_errors(statement, kula, cassandra):
     if cassandra.error == SERVER_ERROR:
         return "Cassandra fails with an exception"
+    # Cassandra fails on groups that end within a range tombstone, and rejects some of its own states of protocol 3.
+    if kula.error is None and cassandra.error == READ_FAILURE and " GROUP BY " in statement.text:
+        return "Cassandra fails with an exception"
+    if kula.error is None and cassandra.error == PROTOCOL_ERROR and "paging state" in cassandra.message:
+        return "Cassandra fails with an exception"
     if "NumberFormatException" in cassandra.message and "1e400" in statement.text:
         return "Cassandra fails with an exception"
     if kula.error is None and re.search(r"a_(blob|bigint|varint) = \([a-z]|a_time = '\d+:\d+' ", statement.text):
@@ -93,6 +111,10 @@ def of_errors(statement, kula, cassandra):
     if kula.error == INVALID and cassandra.error is None:
         if re.search(r"a_inet = '\d+(\.\d+)?' |a_(blob|date|time) = (- 1|-0|\(bigint\))|int [-+] a_duration", statement.text):
             return "a number is no address, blob or time"
+    if kula.error is None and "LIKE restriction" in cassandra.message and re.search(r"LIKE '[^%']+%'", statement.text):
+        return "an index on text serves LIKE with a prefix"
+    if kula.error == INVALID and cassandra.error == READ_FAILURE and re.search(r"ANN OF \[(0, 0|NaN)", statement.text):
+        return "a vector without a similarity is an invalid request"
     if kula.error == INVALID and "Multiple incompatible setting" in cassandra.message:
         return "another of several faults is reported"
     if kula.error == INVALID and cassandra.error == FUNCTION_FAILURE:
@@ -177,7 +199,7 @@ def has_empty_for_null(name, type, kula, cassandra):
 
 def is_day_before(name, type, kula, cassandra):
     day, other = int.from_bytes(kula, "big"), int.from_bytes(cassandra, "big")
-    is_converted = type == DATE and name.startswith(("system.to_date(", "cast("))
+    is_converted = type in (DATE, "SimpleDateType") and name.startswith(("system.to_date(", "cast("))
     return is_converted and day < EPOCH_DAY and other == day + 1
 
 
@@ -237,4 +259,6 @@ RULES = {
     "ignored options are shown in another form": ignored_options,
     "a negated varint has its shortest form": of_values(is_padded_varint),
     "digits of computed numbers": of_values(has_other_digits),
+    "the order of a table's indexes": described_indexes,
+    "the last digits of a similarity": of_values(has_other_rounding),
 }

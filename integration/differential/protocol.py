@@ -1,4 +1,4 @@
-"""A client of protocol 4 that leaves values as bytes, so that no driver's conversion hides a difference."""
+"""A client of protocols 3 and 4 that leaves values as bytes, so that no driver's conversion hides a difference."""
 
 import socket
 import struct
@@ -103,7 +103,8 @@ class Refused(Exception):
 
 
 class Connection:
-    def __init__(self, address):
+    def __init__(self, address, version=4):
+        self.version = version
         host, port = address.rsplit(":", 1)
         self.socket = socket.create_connection((host, int(port)), timeout=120)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -111,11 +112,12 @@ class Connection:
         self.request(STARTUP, b"\0\1\0\x0bCQL_VERSION\0\0053.4.7")
 
     def request(self, opcode, body):
-        self.socket.sendall(struct.pack(">BBhBi", 4, 0, 0, opcode, len(body)) + body)
+        self.socket.sendall(struct.pack(">BBhBi", self.version, 0, 0, opcode, len(body)) + body)
         header = self.input.read(9)
         if len(header) < 9:
             raise ConnectionError(f"{self.socket.getpeername()} closed the connection")
-        _, flags, _, opcode, length = struct.unpack(">BBhBi", header)
+        version, flags, _, opcode, length = struct.unpack(">BBhBi", header)
+        assert version == 0x80 | self.version, f"an answer of version {version:#x} in protocol {self.version}"
         reader = Reader(self.input.read(length))
         self.warnings = [reader.string() for _ in range(reader.short() if flags & 8 else 0)]
         if opcode == ERROR:
@@ -150,7 +152,7 @@ class Connection:
         assert reader.int() == PREPARED
         id = reader.take(reader.short())
         flags, count = reader.int(), reader.int()
-        answer.key_markers = [reader.short() for _ in range(reader.int())]
+        answer.key_markers = [reader.short() for _ in range(reader.int() if self.version > 3 else 0)]
         answer.markers = reader.columns(flags, count)
         return struct.pack(">H", len(id)) + id
 
@@ -170,6 +172,7 @@ class Connection:
             answer.kind = reader.int()
             if answer.kind == SCHEMA_CHANGE:
                 answer.change = [reader.string(), reader.string(), reader.string()]
+                answer.change += [reader.string()] if answer.change[1] != "KEYSPACE" else []
             if answer.kind != ROWS:
                 return
             flags, count = reader.int(), reader.int()

@@ -1,0 +1,41 @@
+"""Which topic a seed has. The choice depends on the seed alone, so that a seed repeats its table in any run."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import conditions
+from groups import Groups
+from indexes import Indexes
+from json_forms import Json
+from topic import Topic
+from user_types import UserTypes
+from vectors import Vectors
+
+
+class Conditions(Topic):
+    def statement(self) -> Any:
+        return self.table.statement(conditions.statement)
+
+
+class Protocol3(Topic):
+    protocol = 3
+
+
+TOPICS: dict[str, type[Topic]] = {
+    "plain": Topic,
+    "conditions": Conditions,
+    "indexes": Indexes,
+    "json": Json,
+    "groups": Groups,
+    "types": UserTypes,
+    "vectors": Vectors,
+    "protocol3": Protocol3,
+}
+EVEN_SEEDS = "conditions", "plain"
+ODD_SEEDS = "indexes", "json", "groups", "indexes", "types", "vectors", "indexes", "protocol3"
+
+
+def topic_of(seed: int) -> str:
+    names = ODD_SEEDS if seed % 2 else EVEN_SEEDS
+    return names[seed // 2 % len(names)]
