@@ -20,7 +20,7 @@ SAI_SPELLINGS = (
     ("CUSTOM INDEX", " USING 'org.apache.cassandra.index.sai.StorageAttachedIndex'"),
 )
 TEXT_OPTIONS = "'case_sensitive': 'false'", "'normalize': 'true'", "'ascii': 'true'"
-BUILD_SECONDS_MAX = 120
+BUILD_SECONDS_MAX = 30
 
 
 @dataclass

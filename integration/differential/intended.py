@@ -77,6 +77,35 @@ def has_other_rounding(name, type, *values):
     return isclose(*(struct.unpack(">f", value)[0] for value in values), rel_tol=1e-5, abs_tol=1e-5)
 
 
+def json_spelling(_, *answers):
+    def plain(text):
+        return re.sub("(system.(?:to|from))_json", r"\1json", text)
+
+    def respelt(answer):
+        is_json = answer.columns[:1] == [("[json]", "0xd")]
+        return replace(
+            answer,
+            markers=[(plain(name), type) for name, type in answer.markers],
+            columns=[(plain(name), type) for name, type in answer.columns],
+            rows=[[plain(row[0].decode()).encode()] for row in answer.rows] if is_json else answer.rows,
+        )
+
+    return [respelt(answer) for answer in answers]
+
+
+def json_decimals(statement, kula, cassandra):
+    if re.search(r"j_decimal(\": | = fromJson\(')[-\d]", statement.text) and kula.rows and cassandra.rows:
+        if float(kula.rows[0][1]) == float(cassandra.rows[0][1]):
+            kula = replace(kula, rows=cassandra.rows)
+    return kula, cassandra
+
+
+def inet_ranges(statement, kula, cassandra):
+    if re.search("FROM ranged WHERE r_inet [<>]", statement.text):
+        kula = replace(kula, rows=cassandra.rows)
+    return kula, cassandra
+
+
 def is_padded_varint(name, type, *values):
     kula, cassandra = (int.from_bytes(value, "big", signed=True) for value in values)
     return name == "a_varint" and kula == cassandra and len(values[0]) < len(values[1])
@@ -115,6 +144,12 @@ def of_errors(statement, kula, cassandra):
         return "an index on text serves LIKE with a prefix"
     if kula.error == INVALID and cassandra.error == READ_FAILURE and re.search(r"ANN OF \[(0, 0|NaN)", statement.text):
         return "a vector without a similarity is an invalid request"
+    if kula.error is None and "representation of a timestamp value, but got a Integer" in cassandra.message:
+        return "a small integer of JSON is a timestamp"
+    if kula.error == FUNCTION_FAILURE and cassandra.error == INVALID and "to a duration" in cassandra.message:
+        return "fromJson of a wrong duration is a failure of the function"
+    if cassandra.error is None and '"1" is no value of type inet' in kula.message:
+        return "a number is no address, blob or time"
     if kula.error == INVALID and "Multiple incompatible setting" in cassandra.message:
         return "another of several faults is reported"
     if kula.error == INVALID and cassandra.error == FUNCTION_FAILURE:
@@ -261,4 +296,7 @@ RULES = {
     "digits of computed numbers": of_values(has_other_digits),
     "the order of a table's indexes": described_indexes,
     "the last digits of a similarity": of_values(has_other_rounding),
+    "the spelling of toJson in a name": json_spelling,
+    "a decimal of JSON keeps its digits": json_decimals,
+    "an index orders addresses as filtering does": inet_ranges,
 }

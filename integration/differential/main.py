@@ -72,7 +72,11 @@ def run_table(addresses, seed, transcripts):
     for _ in range(STATEMENTS_PER_TABLE):
         statement = topic.statement()
         kula, cassandra = (round_ttls(server.run(**vars(statement))) for server in servers)
-        await_build(servers[1], statement.text)
+        try:
+            await_build(servers[1], statement.text)
+        except TimeoutError:
+            # Cassandra's build sometimes loses a race with a flush, and its index then never serves.
+            return tally + Counter(["tables left because Cassandra failed to build an index"])
         if topic.has_twin and statement.text.startswith(("INSERT", "UPDATE", "DELETE", "BEGIN")):
             servers[1].run(topic.for_twin(statement.text), statement.values, statement.timestamp)
         details = f"{shown(statement.values)} at {statement.timestamp}, pages of {statement.page_rows}"

@@ -4,9 +4,9 @@
 //! the node.
 
 use crate::{
-    AdvanceSeals, AlterKeyspace, AlterTable, CatalogError, Change, Changed, CreateKeyspace, CreateTable, CreateType,
-    DropKeyspace, DropTable, DropType, Effect, Event, Get, Machine, OperationId, Peer, PeerMessage, Pull, Restore,
-    SchemaChanged, SchemaHandle, StepContext, Subscribe, limits, machine::Live, peer_messages::Unanswered,
+    AdvanceSeals, AlterKeyspace, AlterTable, AlterType, CatalogError, Change, Changed, CreateKeyspace, CreateTable,
+    CreateType, DropKeyspace, DropTable, DropType, Effect, Event, Get, Machine, OperationId, Peer, PeerMessage, Pull,
+    Restore, SchemaChanged, SchemaHandle, StepContext, Subscribe, limits, machine::Live, peer_messages::Unanswered,
 };
 use actix::prelude::{Actor, AsyncContext, Handler};
 use kula_actor::{
@@ -209,7 +209,10 @@ impl SchemaReply {
             (SchemaReply::Keyspace(reply), Ok(Changed::Keyspace(keyspace))) => reply.send(Ok(keyspace)),
             (SchemaReply::Table(reply), Ok(Changed::Table(table))) => reply.send(Ok(table)),
             (SchemaReply::Type(reply), Ok(Changed::Type(ty))) => reply.send(Ok(ty)),
-            (SchemaReply::Done(reply), Ok(Changed::Dropped | Changed::Seals | Changed::Restored)) => reply.send(Ok(())),
+            (
+                SchemaReply::Done(reply),
+                Ok(Changed::Altered | Changed::Dropped | Changed::Seals | Changed::Restored),
+            ) => reply.send(Ok(())),
             (SchemaReply::Keyspace(reply), Err(error)) => reply.send(Err(error)),
             (SchemaReply::Table(reply), Err(error)) => reply.send(Err(error)),
             (SchemaReply::Type(reply), Err(error)) => reply.send(Err(error)),
@@ -285,6 +288,14 @@ impl Handler<CreateType> for CatalogActor {
 
     fn handle(&mut self, CreateType { keyspace, name, fields, reply }: CreateType, ctx: &mut Self::Context) {
         self.ask(Change::CreateType { keyspace, name, fields }, SchemaReply::Type(reply), ctx);
+    }
+}
+
+impl Handler<AlterType> for CatalogActor {
+    type Result = ();
+
+    fn handle(&mut self, AlterType { keyspace, name, change, reply }: AlterType, ctx: &mut Self::Context) {
+        self.ask(Change::AlterType { keyspace, name, change }, SchemaReply::Done(reply), ctx);
     }
 }
 

@@ -133,6 +133,8 @@ impl From<ChangeError> for CatalogError {
             | ChangeError::TypeInUse { .. }
             | ChangeError::NativeType { .. }
             | ChangeError::NotFinalized { .. }
+            | ChangeError::FeatureNotFinalized { .. }
+            | ChangeError::Impossible { .. }
             | ChangeError::Type(_) => CatalogError::Refused(error),
         }
     }

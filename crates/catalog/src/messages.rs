@@ -5,7 +5,7 @@
 use crate::CatalogError;
 use kula_actor::{Message, Reply, Snapshot, Subscriber};
 use kula_placement::KeyspaceSettings;
-use kula_schema::{Keyspace, Schema, ShownName, Table, TableChange, TableDefinition};
+use kula_schema::{Keyspace, Schema, ShownName, Table, TableChange, TableDefinition, TypeChange};
 use kula_types::{Name, NodeId, Seal, TableId};
 use kula_values::{Field, Identifier, UserType};
 use std::sync::Arc;
@@ -73,6 +73,16 @@ pub struct CreateType {
     pub name: Identifier,
     pub fields: Vec<Field>,
     pub reply: Reply<Result<Arc<UserType>, CatalogError>>,
+}
+
+/// Adds a field to a user type, or renames its fields.
+#[derive(Debug, Message)]
+#[rtype(result = "()")]
+pub struct AlterType {
+    pub keyspace: Name,
+    pub name: Identifier,
+    pub change: TypeChange,
+    pub reply: Reply<Result<(), CatalogError>>,
 }
 
 /// Drops a user type that nothing uses.

@@ -155,6 +155,7 @@ fn effect_line(effect: &Effect) -> String {
             format!("announce {}", shown_digest(u128::from_le_bytes(value[..].try_into().unwrap())))
         }
         Effect::Answer { id, answer } => match answer {
+            Ok(Changed::Altered) => format!("answer {}: type altered", id.0),
             Ok(Changed::Keyspace(keyspace)) => {
                 format!("answer {}: keyspace {} generation {}", id.0, keyspace.name, keyspace.generation)
             }

@@ -11,7 +11,7 @@ use crate::{
     events::Operation,
     limits,
     machine::{Effect, Event, HintAnswer, Machine, ReplicaAnswer, Tag, View, coordinator_of, index_of},
-    messages::{Read, ReadRows, Scan, ScanPosition, ScanRows, Write},
+    messages::{Read, ReadRows, Scan, ScanPosition, ScanRows, SearchRows, Write},
     metrics::Metrics,
     peers::PeerSender,
     remote::suspect_of,
@@ -310,6 +310,14 @@ impl Coordinators {
         }
     }
 
+    /// As `scan`.
+    pub fn search_rows(&self, search: SearchRows) {
+        let message = submitted::SearchRows { at: self.clock.mono(), search };
+        if let Err(refused) = self.handle_at(message.at).try_tell(message) {
+            refused.message.search.reply.send(Err(refusal(refused.error)));
+        }
+    }
+
     fn handle_at(&self, submitted: Mono) -> &ActorRef<CoordinatorActor> {
         &self.handles[index_of(u64::from(submitted.0.subsec_nanos()), self.handles.len())]
     }
@@ -383,6 +391,7 @@ impl CoordinatorActor {
             Effect::AnswerRows { reply, answer, .. } => reply.send(answer),
             Effect::AnswerScan { reply, answer, .. } => reply.send(answer),
             Effect::AnswerScanRows { reply, answer, .. } => reply.send(answer),
+            Effect::AnswerSearch { reply, answer, .. } => reply.send(answer),
             Effect::ManySiblings { table, key, values, say: true } => {
                 slog::warn!(self.parts.log, "a key has {} siblings: somebody writes it without its context", values;
                     "event" => "many_siblings", "keyspace" => %table.keyspace, "table" => %table.name, "key" => ?key,
@@ -538,6 +547,14 @@ impl Handler<submitted::Scan> for CoordinatorActor {
 
     fn handle(&mut self, submitted::Scan { scan, at }: submitted::Scan, ctx: &mut Self::Context) {
         self.step(Event::Scan { scan, submitted: at }, ctx);
+    }
+}
+
+impl Handler<submitted::SearchRows> for CoordinatorActor {
+    type Result = ();
+
+    fn handle(&mut self, submitted::SearchRows { search, at }: submitted::SearchRows, ctx: &mut Self::Context) {
+        self.step(Event::SearchRows { search, submitted: at }, ctx);
     }
 }
 

@@ -75,6 +75,9 @@ pub enum CoordinatorError {
     /// Too many owners have damaged data, so the answer is unknown, not "not found".
     #[error("the data is damaged at {damaged} of its owners; {acked} of {need} replicas needed answered")]
     Damaged { need: u32, acked: u32, damaged: u32, replicas: Vec<ReplicaReport> },
+    /// Too many owners have not finished an index. The sizes are those of one of them, as in `ReplicaError::IndexBuilding`.
+    #[error("the index is being built: one replica has done {} %, with {} MiB left", 100 * total_bytes.saturating_sub(*left_bytes) / total_bytes.max(&1), left_bytes >> 20)]
+    IndexBuilding { left_bytes: u64, total_bytes: u64 },
 
     /// The owners that answered lack something that the reader's context names, and no other could be asked in time. It is
     /// at an owner that is away, or waits in a hint.
@@ -145,7 +148,7 @@ impl CoordinatorError {
             | CoordinatorError::DiskFull { applied } => *applied,
             // Only reads meet this error. In a delete it comes from the read before the write, so nothing was sent.
             CoordinatorError::Damaged { .. } => Applied::No,
-            CoordinatorError::ContextNotMet { .. } => Applied::No,
+            CoordinatorError::ContextNotMet { .. } | CoordinatorError::IndexBuilding { .. } => Applied::No,
             CoordinatorError::Timeout { .. } | CoordinatorError::NoHigherTimestamp => Applied::Unknown,
         }
     }

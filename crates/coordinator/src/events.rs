@@ -4,8 +4,8 @@ use crate::{
     error::CoordinatorError,
     limits,
     messages::{
-        Change, Read, ReadAnswer, ReadRows, RowsAnswer, Scan, ScanAnswer, ScanRows, ScanRowsAnswer, Timing, Write,
-        WriteAnswer,
+        Change, Read, ReadAnswer, ReadRows, RowsAnswer, Scan, ScanAnswer, ScanRows, ScanRowsAnswer, SearchAnswer,
+        SearchRows, Timing, Write, WriteAnswer,
     },
 };
 use bytes::Bytes;
@@ -106,6 +106,10 @@ pub enum Event {
         scan: ScanRows,
         submitted: Mono,
     },
+    SearchRows {
+        search: SearchRows,
+        submitted: Mono,
+    },
     Replied {
         tag: Tag,
         answer: ReplicaAnswer,
@@ -176,6 +180,11 @@ pub enum Effect {
         timing: Timing,
         reply: Reply<Result<ScanRowsAnswer, CoordinatorError>>,
         answer: Result<ScanRowsAnswer, CoordinatorError>,
+    },
+    AnswerSearch {
+        timing: Timing,
+        reply: Reply<Result<SearchAnswer, CoordinatorError>>,
+        answer: Result<SearchAnswer, CoordinatorError>,
     },
     /// A key has so many siblings that some client must be writing without reading. `say`: a log line is due.
     ManySiblings {

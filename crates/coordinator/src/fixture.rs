@@ -287,6 +287,7 @@ impl Double {
                 self.guests.entry(*owner).or_default().entry((table, key)).or_default().join(delta);
                 Ok(Outcome::Applied)
             }
+            (Op::Search(_), None) => unreachable!("the simulator tests searches"),
             (Op::ReadRange { table, after, through, partitions_max, .. }, None) => {
                 Ok(Outcome::Range(self.page(*table, after, *through, *partitions_max)))
             }

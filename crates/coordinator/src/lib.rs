@@ -52,7 +52,7 @@ pub use error::{Applied, CoordinatorError};
 pub use events::Operation;
 pub use messages::{
     Change, ClientDate, Delta, DeltaKind, Read, ReadAnswer, ReadRows, RowSelection, RowsAnswer, Scan, ScanAnswer,
-    ScanEntry, ScanPosition, ScanRows, ScanRowsAnswer, Timing, Write, WriteAnswer,
+    ScanEntry, ScanPosition, ScanRows, ScanRowsAnswer, SearchAnswer, SearchRows, Timing, Write, WriteAnswer,
 };
 pub use metrics::RequestCounts;
 pub use peers::{NoPeers, PeerSender};

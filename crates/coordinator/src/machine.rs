@@ -10,7 +10,7 @@ use crate::{
     config::RetryBudget,
     events::{Operation, Times},
     limits,
-    messages::{Read, ReadRows, Scan, ScanRows, Write},
+    messages::{Read, ReadRows, Scan, ScanRows, SearchRows, Write},
     mint::Minter,
     read::Reading,
     rows::RowsReading,
@@ -150,6 +150,7 @@ impl Machine {
             Event::ReadRows { read, submitted } => self.begin_read_rows(view, read, submitted, effects),
             Event::Scan { scan, submitted } => self.begin_scan(view, scan, submitted, effects),
             Event::ScanRows { scan, submitted } => self.begin_scan_rows(view, scan, submitted, effects),
+            Event::SearchRows { search, submitted } => self.begin_search(view, search, submitted, effects),
             Event::Replied { tag, answer } => match self.take(tag.request) {
                 None => effects.push(Effect::Late),
                 Some(pending) => self.turn(view, tag.request, effects, |turn| pending.replied(turn, tag, answer)),
@@ -280,6 +281,21 @@ impl Machine {
             None => {
                 let request = self.next_request();
                 self.turn(view, request, effects, |turn| Scanning::begin_rows(turn, scan, times));
+            }
+        }
+    }
+
+    /// A search holds only keys, so it counts as an ordinary request and not among the scans.
+    fn begin_search(&mut self, view: &View<'_>, search: SearchRows, submitted: Mono, effects: &mut Vec<Effect>) {
+        let times = Times::new(view.now, submitted, search.deadline);
+        match self.overload(times) {
+            Some(overload) => {
+                let timing = times.timing(view.now);
+                effects.push(Effect::AnswerSearch { timing, reply: search.reply, answer: Err(overload.into()) });
+            }
+            None => {
+                let request = self.next_request();
+                self.turn(view, request, effects, |turn| Scanning::begin_search(turn, search, times));
             }
         }
     }

@@ -3,9 +3,10 @@
 use crate::{error::CoordinatorError, report::ReplicaReport, row_change::RowChange};
 use bytes::Bytes;
 use kula_actor::Reply;
+use kula_index::Search;
 use kula_lattice::{Context, OpId, Partition, Slice};
 use kula_schema::Table;
-use kula_types::{ClusteringKey, Consistency, Key, Mono, PartitionKey, SealVersion, Timestamp, Token};
+use kula_types::{ClusteringKey, Consistency, DecoratedKey, Key, Mono, PartitionKey, SealVersion, Timestamp, Token};
 use std::{ops::Bound, sync::Arc, time::Duration};
 
 /// Change one partition.
@@ -252,6 +253,33 @@ pub struct ScanRowsAnswer {
     pub visible_at: Timestamp,
     /// `from` of the next page, which may turn out to be empty. None at the end of the range.
     pub next: Option<ScanPosition>,
+    pub timing: Timing,
+}
+
+/// Find the candidates of an index up to a token: the union of those that the owners report. The caller reads their rows.
+#[derive(Debug)]
+pub struct SearchRows {
+    pub table: Arc<Table>,
+    pub search: Search,
+    /// The key of a `kula_index::Place`. A search for vectors begins with a whole token.
+    pub after: DecoratedKey,
+    /// Last token.
+    pub through: Token,
+    /// Most candidates, up to `kula_index::limits::CANDIDATES_MAX`.
+    pub count_max: usize,
+    /// Number of owners of each key that must answer.
+    pub consistency: Consistency,
+    /// As in `Write`. At the deadline a search for terms ends with what was found.
+    pub deadline: Mono,
+    pub reply: Reply<Result<SearchAnswer, CoordinatorError>>,
+}
+
+#[derive(Debug)]
+pub struct SearchAnswer {
+    /// Ascending keys, as `kula_index::Wanted` describes them.
+    pub candidates: Vec<DecoratedKey>,
+    /// `after` of the next page, which may turn out to be empty. None at the end of the range, and for vectors.
+    pub next: Option<DecoratedKey>,
     pub timing: Timing,
 }
 

@@ -166,6 +166,9 @@ impl Metrics {
             Effect::AnswerScanRows { timing, answer, .. } => {
                 self.answered(Operation::Scan, timing, answer.as_ref().err())
             }
+            Effect::AnswerSearch { timing, answer, .. } => {
+                self.answered(Operation::Scan, timing, answer.as_ref().err())
+            }
             Effect::ManySiblings { .. } => drop(self.many_siblings.inc()),
             Effect::SiblingsGivenUp { siblings } => drop(self.siblings_lost.inc_by(*siblings)),
             Effect::OwnerBehind { table, age } => self.owner_behind(table, *age),
@@ -244,6 +247,7 @@ fn outcome(error: Option<&CoordinatorError>) -> usize {
             CoordinatorError::Unavailable { .. }
             | CoordinatorError::ClockLease
             | CoordinatorError::DiskFull { .. }
+            | CoordinatorError::IndexBuilding { .. }
             | CoordinatorError::Stopping,
         ) => 2,
         Some(CoordinatorError::Overloaded { .. }) => 3,

@@ -264,7 +264,10 @@ impl World {
                     assert!(!self.operations[operation].applied_at.is_empty(), "a hint of a write that nobody took");
                     self.hints_asked.push(Hinted { at, life: self.life[at], request, target, mutation });
                 }
-                Effect::AnswerRows { .. } | Effect::AnswerScan { .. } | Effect::AnswerScanRows { .. } => {
+                Effect::AnswerRows { .. }
+                | Effect::AnswerScan { .. }
+                | Effect::AnswerScanRows { .. }
+                | Effect::AnswerSearch { .. } => {
                     unreachable!("nobody scans")
                 }
                 Effect::ManySiblings { .. }

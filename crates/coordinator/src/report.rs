@@ -67,6 +67,7 @@ impl ReplicaOutcome {
                 ReplicaError::SiblingCap { .. } => "refused: too many siblings",
                 ReplicaError::TooLarge { .. } => "refused: too large",
                 ReplicaError::Damaged => "damaged",
+                ReplicaError::IndexBuilding { .. } => "index building",
                 ReplicaError::InvalidMutation(_) | ReplicaError::Malformed | ReplicaError::Misplaced => {
                     "refused: malformed"
                 }

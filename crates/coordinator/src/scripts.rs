@@ -263,7 +263,10 @@ impl Script {
                     self.hints.push((request, target));
                     line
                 }
-                Effect::AnswerRows { .. } | Effect::AnswerScan { .. } | Effect::AnswerScanRows { .. } => {
+                Effect::AnswerRows { .. }
+                | Effect::AnswerScan { .. }
+                | Effect::AnswerScanRows { .. }
+                | Effect::AnswerSearch { .. } => {
                     unreachable!("scans have scripts of their own")
                 }
                 // The effect only echoes the script's own `keep` line.
@@ -346,6 +349,7 @@ pub(crate) fn show_op(op: &Op) -> String {
         Op::Read { wanted: Wanted::Part(named), .. } => format!("read {} siblings", named.len()),
         Op::Read { wanted: Wanted::Page(limit), .. } => format!("read {} rows", limit.rows),
         Op::ReadRange { .. } => "read range".into(),
+        Op::Search(_) => "search".into(),
     }
 }
 

@@ -56,6 +56,9 @@ impl Shortfall<'_> {
                 CoordinatorError::SiblingCap { siblings: *siblings, bytes: *bytes, context: None, applied }
             }
             ReplicaError::DiskFull { .. } => CoordinatorError::DiskFull { applied },
+            &ReplicaError::IndexBuilding { left_bytes, total_bytes } => {
+                CoordinatorError::IndexBuilding { left_bytes, total_bytes }
+            }
             ReplicaError::Overloaded(overload) => CoordinatorError::Overloaded { overload: overload.clone(), applied },
             // The errors below say that nothing was written, so they do not fit.
             _ if applied == Applied::Unknown => self.timeout(),
@@ -108,7 +111,7 @@ fn rank(refusal: &ReplicaError) -> u8 {
         ReplicaError::SiblingCap { .. } => 0,
         ReplicaError::TooLarge { .. } => 1,
         ReplicaError::UnknownTable { .. } => 2,
-        ReplicaError::DiskFull { .. } => 3,
+        ReplicaError::DiskFull { .. } | ReplicaError::IndexBuilding { .. } => 3,
         ReplicaError::Overloaded(_) => 5,
         ReplicaError::Closed
         | ReplicaError::Unreachable

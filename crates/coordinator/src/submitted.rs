@@ -38,3 +38,10 @@ pub struct ScanRows {
     pub scan: messages::ScanRows,
     pub at: Mono,
 }
+
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct SearchRows {
+    pub search: messages::SearchRows,
+    pub at: Mono,
+}

@@ -3,6 +3,7 @@
 //! The definitions are made anew for each version of the schema, together with the virtual tables, and are shared by
 //! all statements that are prepared under it.
 
+use kula_index::Index;
 use kula_schema::{ColumnKind, Schema, TableKind};
 use kula_types::{ColumnId, Map};
 use kula_values::{KeyColumn, Type, UserType};
@@ -32,8 +33,20 @@ pub struct Table {
     pub clustering: Vec<KeyColumn>,
     /// Lifetime of values that are written without one of their own (`default_time_to_live`).
     pub default_ttl: Option<Duration>,
+    pub(crate) indexes: Vec<TableIndex>,
     partition_columns: usize,
     positions: Map<Arc<str>, usize>,
+}
+
+/// A secondary index of a table.
+#[derive(Clone, Debug)]
+pub(crate) struct TableIndex {
+    pub name: Arc<str>,
+    /// Position in `Table::columns`.
+    pub column: usize,
+    /// Whether it was created as an SAI. That decides only which queries need `ALLOW FILTERING`, and the size of values.
+    pub is_sai: bool,
+    pub index: Arc<Index>,
 }
 
 /// The source of a table's rows.
@@ -107,7 +120,17 @@ impl Table {
         let partition_columns =
             columns.iter().filter(|column| matches!(column.location, ColumnLocation::PartitionKey(_))).count();
         let (keyspace, name) = (keyspace.into(), name.into());
-        Table { keyspace, name, source, columns, clustering, default_ttl, partition_columns, positions }
+        Table {
+            keyspace,
+            name,
+            source,
+            columns,
+            clustering,
+            default_ttl,
+            indexes: Vec::new(),
+            partition_columns,
+            positions,
+        }
     }
 
     pub fn column(&self, name: &str) -> Option<&Column> {
@@ -166,7 +189,24 @@ impl Table {
         };
         let ttl = Some(stored.options.default_time_to_live()).filter(|seconds| *seconds > 0 && !stored.has_entries());
         let default_ttl = ttl.map(|seconds| Duration::from_secs(seconds.into()));
-        Table::new((keyspace, name), source, columns, stored.clustering_columns(), default_ttl)
+        let table = Table::new((keyspace, name), source, columns, stored.clustering_columns(), default_ttl);
+        let indexes = stored.indexes().filter_map(|(name, definition)| {
+            let index = stored.index(definition).ok()?;
+            let location = match index.source {
+                kula_index::Source::PartitionKey { position, .. } => ColumnLocation::PartitionKey(position),
+                kula_index::Source::Clustering { position, .. } => ColumnLocation::Clustering(position),
+                kula_index::Source::Static(id) => ColumnLocation::Static(id),
+                kula_index::Source::Regular(id) => ColumnLocation::Regular(id),
+            };
+            let column = table.columns.iter().position(|column| column.location == location)?;
+            Some(TableIndex {
+                name: name.as_str().into(),
+                column,
+                is_sai: definition.class.is_some(),
+                index: index.into(),
+            })
+        });
+        Table { indexes: indexes.collect(), ..table }
     }
 }
 

@@ -12,7 +12,9 @@ use bytes::Bytes;
 use kula_coordinator::{CellChange, RowAction, RowChange};
 use kula_lattice::{Cell, Join, Partition, RangeFloors, Row, Slice, SortedMap};
 use kula_placement::Partitioner;
-use kula_schema::{NewColumn, NewColumns, Schema, TableDefinition, TableKind, TableOptions};
+use kula_schema::{
+    IndexDefinition, IndexPart, NewColumn, NewColumns, Schema, TableDefinition, TableKind, TableOptions,
+};
 use kula_types::{Key, Timestamp};
 use kula_values::{Field, Order};
 use std::sync::LazyLock;
@@ -78,6 +80,30 @@ pub(crate) fn schema(statements: &[&str]) -> Schema {
                 let names = columns.iter().map(|column| column.text.parse().unwrap()).collect();
                 let change = kula_schema::TableChange::DropColumns(names);
                 schema.alter_table(&shop, &name.name.text.parse().unwrap(), &change, created).unwrap().0
+            }
+            Statement::CreateIndex(create) => {
+                let (name, target) = (create.table.name.text.parse().unwrap(), &create.targets[0]);
+                let table = schema.resolve("shop", &create.table.name.text).unwrap();
+                let (column, _) = table.column_to_index(&target.column.text.parse().unwrap()).unwrap();
+                let part = match target.part {
+                    Some(syntax::IndexPart::Keys) => IndexPart::Keys,
+                    Some(syntax::IndexPart::Values) => IndexPart::Values,
+                    Some(syntax::IndexPart::Entries) => IndexPart::Entries,
+                    Some(syntax::IndexPart::Full) => IndexPart::Full,
+                    None => IndexPart::Whole,
+                };
+                let entries = create.options.iter().flat_map(|option| match &option.value {
+                    OptionValue::Map(entries, _) => entries,
+                    OptionValue::Constant(..) => panic!("{option}"),
+                });
+                let options = entries.map(|entry| (entry.key.text.to_string(), entry.value.text.to_string())).collect();
+                let definition =
+                    IndexDefinition { column, part, class: create.class.as_deref().map(Into::into), options };
+                let change = kula_schema::TableChange::CreateIndex(
+                    create.name.as_ref().unwrap().text.parse().unwrap(),
+                    definition,
+                );
+                schema.alter_table(&shop, &name, &change, created).unwrap().0
             }
             other => panic!("{other}"),
         };

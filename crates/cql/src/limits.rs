@@ -44,3 +44,27 @@ const _: () = assert!(PAGE_BYTES + kula_types::limits::MUTATION_BYTES_MAX <= RES
 pub const COMPARISONS_MAX: usize = 1_000;
 /// Rows among which an unmet static condition looks for one to show, so that it never scans a large partition.
 pub const FIRST_ROWS_MAX: usize = 100;
+
+/// Bytes of a value that is written to a column with a plain index, as in Cassandra.
+pub const INDEXED_BYTES_MAX: usize = 65_535;
+
+/// The same for an SAI. Cassandra takes more, but leaves a value above 8 KiB out of the index.
+pub const SAI_INDEXED_BYTES_MAX: usize = 512 << 10;
+
+/// Candidates that a query asks an index for at once.
+pub const CANDIDATES_AT_ONCE: usize = 1_024;
+
+/// `LIMIT` of a query with `ANN OF`, as in Cassandra.
+pub const NEAREST_ROWS_MAX: usize = 1_000;
+
+/// Rows that a page reads for each one that it returns, from which the client gets a warning.
+pub const READ_PER_ROW_WARNED: usize = 100;
+
+/// Elements of one collection in JSON. Each takes memory beside its text while the value is read.
+pub const JSON_ELEMENTS_MAX: usize = 1 << 20;
+
+/// Positions that one `ALTER TYPE .. ADD` tries while other statements take them.
+pub const FIELD_CLAIMS_MAX: usize = 32;
+
+/// Indexes that one query searches. Further conditions are only tested on the rows.
+pub const LOOKUPS_MAX: usize = 8;

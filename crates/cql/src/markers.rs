@@ -2,6 +2,7 @@
 
 use crate::{
     definitions::Table,
+    function::json::Document,
     protocol::{BoundValue, Values},
     refusal::{Reason, Refusal},
     syntax,
@@ -37,6 +38,10 @@ pub struct Markers {
     /// The markers that are the columns of the partition key, in its order, so that drivers can find the owners. Empty if
     /// the key is not made of markers alone.
     pub partition_key: Vec<u16>,
+    /// The markers that are the texts of `INSERT JSON`. `bind` appends their columns, so each text is read once.
+    documents: Vec<(u16, Document)>,
+    /// The name that replaces those of targets. In a selection Cassandra gives all markers one name.
+    pub(crate) common_name: Option<&'static str>,
 }
 
 impl Markers {
@@ -46,8 +51,16 @@ impl Markers {
         if self.markers.len() <= at {
             self.markers.resize_with(at + 1, || None);
         }
-        let name = marker.name.as_ref().map_or_else(name, |name| Arc::from(&**name));
+        let name = marker.name.as_deref().or(self.common_name).map_or_else(name, Arc::from);
         self.markers[at] = Some(Marker { name, ty: ty.clone() });
+    }
+
+    /// Records a marker as the text of an `INSERT JSON`. Returns the distance of its first column from the end of the
+    /// bound values; the other columns come before it.
+    pub(crate) fn define_document(&mut self, marker: u16, document: Document) -> usize {
+        let from_end = self.documents.iter().map(|(_, document)| document.columns.len()).sum();
+        self.documents.push((marker, document));
+        from_end
     }
 
     pub fn len(&self) -> usize {
@@ -66,6 +79,15 @@ impl Markers {
     /// The value of each marker, checked and in its normal form. Values with names may come in any order, and one value
     /// serves all markers of its name.
     pub fn bind(&self, values: &Values) -> Result<Vec<Datum>, Refusal> {
+        let mut bound = self.bind_markers(values)?;
+        for (marker, document) in self.documents.iter().rev() {
+            let columns = document.read(&bound[usize::from(*marker)])?;
+            bound.extend(columns.into_iter().rev());
+        }
+        Ok(bound)
+    }
+
+    fn bind_markers(&self, values: &Values) -> Result<Vec<Datum>, Refusal> {
         if !values.has_names() {
             if values.len() != self.len() {
                 return Err(Reason::MarkerCount { expected: self.len(), found: values.len() }.into());

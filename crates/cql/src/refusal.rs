@@ -45,6 +45,9 @@ pub enum Reason {
     Arithmetic { operation: &'static str, problem: &'static str },
     #[error("{what} would be {found}; at most {max} are allowed")]
     TooMany { what: &'static str, max: usize, found: usize },
+    /// A function has failed on its argument.
+    #[error("{name}(..): {problem}")]
+    Function { name: &'static str, problem: String },
     /// A value that merges cannot be read or changed so.
     #[error("{problem}")]
     Typed { problem: String, code: &'static Code },
@@ -91,6 +94,11 @@ impl Refusal {
             }
             Reason::OptionForm { .. } | Reason::SetTwice { .. } => ErrorKind::Syntax,
             Reason::OptionValue { .. } => ErrorKind::Configuration,
+            Reason::Function { name, .. } => ErrorKind::Function {
+                keyspace: "system".into(),
+                name: (*name).into(),
+                argument_types: vec!["text".into()],
+            },
             Reason::SystemKeyspace { .. } => ErrorKind::Unauthorized,
             _ => ErrorKind::Invalid,
         }
@@ -106,7 +114,10 @@ impl Refusal {
             Reason::Mismatch { .. } | Reason::Untyped { .. } | Reason::Value { .. } | Reason::Type(_) => {
                 &codes::STATEMENT_VALUE
             }
-            Reason::MarkerCount { .. } | Reason::Unbound { .. } | Reason::Arithmetic { .. } => &codes::STATEMENT_VALUE,
+            Reason::MarkerCount { .. }
+            | Reason::Unbound { .. }
+            | Reason::Arithmetic { .. }
+            | Reason::Function { .. } => &codes::STATEMENT_VALUE,
             Reason::TooMany { .. } => &codes::STATEMENT_TOO_LARGE,
             Reason::Typed { code, .. } => code,
             Reason::Definition { .. } => &codes::STATEMENT_DEFINITION,

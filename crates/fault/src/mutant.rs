@@ -195,6 +195,8 @@ list! {
         ScanSkipsRestOfPartition,
         /// A scan passes over a partition that is too wide for an owner's page.
         ScanSkipsWidePartition,
+        /// A search of an index leaves out one SSTable.
+        SearchSkipsSstable,
         /// The replacement of a collection deletes its own new elements.
         ReplacementDeletesItself,
         /// A write of several changes lacks its last one.

@@ -31,6 +31,7 @@ fn of_refusal(refused: &Refused) -> Outcome {
         Refused::Fenced => Outcome::NotNow("it is fenced"),
         Refused::UnknownTable { .. } => Outcome::NotThis("it does not know the table"),
         Refused::Damaged => Outcome::NotThis("the range is damaged there"),
+        Refused::IndexBuilding { .. } => Outcome::NotThis("it is building an index"),
         // These refusals depend on conditions that no hint carries.
         Refused::Outranked { .. } => Outcome::NotThis("it holds a later write"),
         Refused::StaleSeal => Outcome::NotThis("it lies below the seal"),

@@ -88,8 +88,8 @@ pub async fn healed(front: &Front, target: &str, head: &Head<'_>) -> Result<Http
     Ok(HttpResponse::NoContent().finish())
 }
 
-pub fn table(front: &Front, table: &TableName<'_>) -> Result<HttpResponse, Problem> {
-    Ok(answer::json(&front.operator.table(&table.keyspace, &table.name)?))
+pub async fn table(front: &Front, table: &TableName<'_>) -> Result<HttpResponse, Problem> {
+    Ok(answer::json(&front.operator.table_with_indexes(&table.keyspace, &table.name).await?))
 }
 
 pub async fn alter_table(

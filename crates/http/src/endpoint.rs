@@ -321,7 +321,7 @@ async fn dispatch(front: &Front, route: Route<'_>, request: Request<'_>) -> Resu
         Route::Table { table } => match *method {
             Method::PATCH => admin::alter_table(front, &table, request).await,
             Method::DELETE => admin::drop_table(front, &table, head).await,
-            _ => admin::table(front, &table),
+            _ => admin::table(front, &table).await,
         },
         Route::Keyspaces => Ok(answer::json(&front.operator.keyspaces())),
         Route::Status => Ok(answer::json(&front.operator.status().await)),

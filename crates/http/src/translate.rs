@@ -160,6 +160,7 @@ impl From<CoordinatorError> for Problem {
                 about("ask for the level quorum, or leave Idempotency-Key out").fact("asked", need).fact("rf", rf)
             }
             CoordinatorError::NotFinalized => about("kula upgrade finalize"),
+            CoordinatorError::IndexBuilding { .. } => about("ask again when the index is built"),
             CoordinatorError::ReadAtAny => about("read at the level one, or a higher one"),
             CoordinatorError::Unavailable { need, alive, replicas } => Problem {
                 need: Some(need),

@@ -236,6 +236,7 @@ codes! {
     STATEMENT_DEFINITION = "K1215", None, "statement-definition", "A definition cannot be made";
     STATEMENT_OPTION = "K1216", None, "statement-option", "An option of a keyspace or table is wrong";
     SYSTEM_KEYSPACE = "K1217", None, "system-keyspace", "A keyspace of the system cannot be changed";
+    INDEX_BUILDING = "K1218", None, "index-building", "The index is still being built";
     // Tables with columns, outside of CQL.
     NEEDS_CQL = "K1220", Some(400), "needs-cql", "This needs CQL";
     RECORDS_UNLIKE_TABLE = "K1221", None, "records-unlike-table", "The records do not fit the table's columns";
@@ -266,6 +267,7 @@ pub const fn of_coordinator(error: &CoordinatorError) -> &'static Code {
         CoordinatorError::ClockAhead { .. } => &CLOCK_AHEAD,
         CoordinatorError::DiskFull { .. } => &DISK_FULL,
         CoordinatorError::Damaged { .. } => &RANGE_UNKNOWN,
+        CoordinatorError::IndexBuilding { .. } => &INDEX_BUILDING,
         CoordinatorError::ContextNotMet { .. } => &CONTEXT_NOT_MET,
         CoordinatorError::Timeout { .. } => &TIMEOUT,
     }

@@ -283,6 +283,7 @@ impl From<ReplicaError> for OperatorError {
                 OperatorError::Lost
             }
             ReplicaError::Outranked { .. }
+            | ReplicaError::IndexBuilding { .. }
             | ReplicaError::StaleSeal
             | ReplicaError::TriedBefore
             | ReplicaError::SiblingCap { .. }

@@ -29,6 +29,7 @@ mod stored;
 #[cfg(test)]
 mod stories;
 mod survey;
+mod table_sizes;
 mod tasks;
 mod tombstone;
 mod upgrade;
@@ -43,11 +44,13 @@ pub use codes::Code;
 pub use command_done::CommandDone;
 pub use commands::{AlterKeyspace, AlterTable, CreateKeyspace, CreateTable, SYSTEM_KEYSPACES};
 pub use error::OperatorError;
+pub use kula_storage::TableSize;
 pub use operator::{Operator, OperatorParts, ReplicaCell};
 pub use plan::{CommitPlan, PlanChange, PlanView, RecoverRing};
 pub use readiness::{Readiness, Stage};
 pub use schema_changes::Catalog;
 pub use survey::by_number;
+pub use table_sizes::{IndexView, IndexedTableView};
 pub use tasks::{
     MissingNode, SnapshotView, Snapshots, StartTask, StartedTask, TaskControl, TaskOutcome, TaskView, Tasks,
 };

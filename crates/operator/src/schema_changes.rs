@@ -4,7 +4,7 @@ use crate::{Operator, OperatorError, limits};
 use futures::future::{join, try_join_all};
 use kula_actor::{ActorRef, MailboxError, Reply};
 use kula_catalog::{
-    AlterKeyspace, AlterTable, CatalogActor, CatalogError, Change, CreateKeyspace, CreateTable, CreateType,
+    AlterKeyspace, AlterTable, AlterType, CatalogActor, CatalogError, Change, CreateKeyspace, CreateTable, CreateType,
     DropKeyspace, DropTable, DropType, Restore,
 };
 use kula_clock::{Clock, limits::CLIENT_AHEAD_MAX};
@@ -96,6 +96,10 @@ impl Operator {
             }
             Change::AdvanceSeals { .. } => {
                 Err(OperatorError::Internal { what: "only a round may advance a seal".into() })
+            }
+            Change::AlterType { keyspace, name, change } => {
+                self.ask_catalog(|catalog, reply| catalog.tell(AlterType { keyspace, name, change, reply }), timeout)
+                    .await
             }
             Change::DropType { keyspace, name } => {
                 self.ask_catalog(|catalog, reply| catalog.tell(DropType { keyspace, name, reply }), timeout).await

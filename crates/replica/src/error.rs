@@ -43,6 +43,9 @@ pub enum ReplicaError {
     /// The stored data is damaged, so what it was is *unknown*, not absent. The coordinator must ask other replicas.
     #[error("the data asked for is damaged here")]
     Damaged,
+    /// The index does not cover all data here yet. Both sizes are 0 if it is about to begin, or to replace a damaged file.
+    #[error("the index is being built here; {left_bytes} of {total_bytes} bytes are left")]
+    IndexBuilding { left_bytes: u64, total_bytes: u64 },
     #[error("not a mutation: {0}")]
     InvalidMutation(#[from] DecodeError),
     /// A peer could not decode the request, and did not say why.
@@ -79,6 +82,10 @@ impl From<StorageError> for ReplicaError {
             StorageError::TriedBefore => ReplicaError::TriedBefore,
             StorageError::SiblingCap { siblings, bytes } => ReplicaError::SiblingCap { siblings, bytes },
             StorageError::Damaged { .. } => ReplicaError::Damaged,
+            StorageError::IndexBuilding { left_bytes, total_bytes } => {
+                ReplicaError::IndexBuilding { left_bytes, total_bytes }
+            }
+            StorageError::IndexUnusable { .. } => ReplicaError::IndexBuilding { left_bytes: 0, total_bytes: 0 },
             StorageError::ShuttingDown => ReplicaError::Closed,
             // The other storage errors stop the node, or occur only at its start.
             _ => ReplicaError::Fenced,

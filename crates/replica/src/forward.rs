@@ -37,7 +37,7 @@ pub enum Delivery {
 pub fn mutation_of(request: &Request) -> Option<&Bytes> {
     match &request.op {
         Op::Apply { mutation, origin: Origin::Client { .. } } => Some(mutation),
-        Op::Apply { .. } | Op::KeepGuest { .. } | Op::Read { .. } | Op::ReadRange { .. } => None,
+        Op::Apply { .. } | Op::KeepGuest { .. } | Op::Read { .. } | Op::ReadRange { .. } | Op::Search(_) => None,
     }
 }
 

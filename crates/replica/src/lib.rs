@@ -18,13 +18,14 @@ mod schema_commands;
 #[cfg(test)]
 mod scripts;
 mod seal;
+pub mod search;
 pub mod verbs;
 mod votes;
 
 pub use actor::{ReplicaActor, Replicas, Spawn, spawn};
 pub use error::ReplicaError;
 pub use guest::GuestWrite;
-pub use kula_storage::RangePage;
+pub use kula_storage::{RangePage, engine::SearchSpan};
 pub use messages::{Fence, Op, Origin, Outcome, OutcomeReply, ReplicaBatch, Request, Wanted};
 pub use schema_commands::SchemaCommands;
 pub use seal::SchemaState;

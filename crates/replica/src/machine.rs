@@ -12,6 +12,7 @@ use crate::{
     messages::{Fence, Op, Origin, Outcome, OutcomeReply, ReplicaBatch, Request, Wanted},
     range::{Range, RangeOp},
     seal::{self, SchemaState},
+    search::SearchOp,
 };
 use bytes::Bytes;
 use kula_actor::Reply;
@@ -45,6 +46,7 @@ pub struct Effects {
     pub drop: Vec<TableId>,
     pub read: Vec<ReadOp>,
     pub ranges: Vec<RangeOp>,
+    pub searches: Vec<SearchOp>,
     pub refused: Vec<(OutcomeReply, ReplicaError)>,
     /// Hints for dropped tables, or below a fence. There is nothing to apply, so they are answered as applied.
     pub settled: Vec<OutcomeReply>,
@@ -205,6 +207,14 @@ impl Machine {
                     Err(refusal) => Err((reply, refusal)),
                 }
             }
+            Op::Search(search) => {
+                let (search, span) = *search;
+                match check_table(view.schema, span.table) {
+                    Ok(()) => effects.searches.push(SearchOp { search, span, reply }),
+                    Err(refusal) => return Err((reply, refusal)),
+                }
+                Ok(())
+            }
             // A range is read from all shards, so there is no shard to check.
             Op::ReadRange { table, after, through, partitions_max, bytes_max } => {
                 match check_table(view.schema, table) {
@@ -289,6 +299,7 @@ fn check_fence(ring: &Ring, fence: Fence, op: &Op) -> Result<(), ReplicaError> {
         Op::Apply { mutation, .. } => of_mutation(mutation),
         Op::Read { key, .. } => ring.owned_since(ring.token(key)),
         Op::ReadRange { after, through, .. } => ring.all_owned_since(after.token, *through),
+        Op::Search(search) => ring.all_owned_since(search.1.after.token, search.1.through),
         // A ring from before the transfer may name a fallback that is leaving now, and would take the write with it.
         Op::KeepGuest { mutation, .. } => {
             of_mutation(mutation).max(ring.transfer.as_ref().map_or(0, |transfer| transfer.begun))

@@ -3,8 +3,9 @@
 use crate::ReplicaError;
 use bytes::Bytes;
 use kula_actor::{MailboxError, Reply};
+use kula_index::Search;
 use kula_lattice::{Basis, Digest, Partition, Slice, SliceLimit, SlicePage};
-use kula_storage::RangePage;
+use kula_storage::{RangePage, engine::SearchSpan};
 use kula_types::{DecoratedKey, Dot, Mono, NodeId, PartitionKey, SealVersion, TableId, Timestamp, Token};
 
 /// The rings under which a request goes to the right nodes: that with which the sender planned, and those before it in which the
@@ -93,6 +94,8 @@ pub enum Op {
         partitions_max: usize,
         bytes_max: usize,
     },
+    /// Candidates of an index, from all shards of this replica's node. Answered as `Outcome::Range`.
+    Search(Box<(Search, SearchSpan)>),
 }
 
 /// Source of a mutation. Only a client's write may be refused for its timestamp or for too many siblings.

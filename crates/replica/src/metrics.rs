@@ -73,6 +73,7 @@ fn reason(refusal: &ReplicaError) -> usize {
         | ReplicaError::TriedBefore
         | ReplicaError::SiblingCap { .. }
         | ReplicaError::Damaged
+        | ReplicaError::IndexBuilding { .. }
         | ReplicaError::Unreachable
         | ReplicaError::Closed
         | ReplicaError::Fenced => 5,

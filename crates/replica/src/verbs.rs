@@ -6,10 +6,12 @@
 use crate::{Fence, Op, Origin, Outcome, OutcomeReply, RangePage, ReplicaError, Request, Wanted};
 use bytes::Bytes;
 use kula_actor::{Lost, Reply};
+use kula_index::{IndexId, Search};
 use kula_lattice::{
     Basis, Digest, Partition, Slice, SliceLimit, SlicePage,
     codec::{Input, decode_partition, encode_partition},
 };
+use kula_storage::engine::SearchSpan;
 use kula_transport::{BodyReply, Inbound, Outbound, TransportError};
 use kula_types::{ClusteringKey, DecoratedKey, Key, Mono, Overload, PartitionKey, SealVersion, Token, span::micros};
 use kula_wire::{
@@ -89,6 +91,7 @@ fn encode_op(fence: Fence, token: Token, op: &Op, now: Mono) -> Result<Encoded, 
             };
             if *of_guests { encoded(&verbs::ReadGuests { read }) } else { encoded(&read) }
         }
+        Op::Search(search) => encoded(&search_sent(fence, &search.0, &search.1)),
         Op::ReadRange { table, after, through, partitions_max, bytes_max } => encoded(&verbs::ReadRange {
             fence: fence.into(),
             table: *table,
@@ -98,6 +101,38 @@ fn encode_op(fence: Fence, token: Token, op: &Op, now: Mono) -> Result<Encoded, 
             bytes_max: wide(*bytes_max),
         }),
     }
+}
+
+fn search_sent(fence: Fence, search: &Search, span: &SearchSpan) -> verbs::SearchIndex {
+    let blob = |bytes: &[u8]| Blob(Bytes::copy_from_slice(bytes));
+    let sought = match &search.wanted {
+        kula_index::Wanted::Terms(ranges) => {
+            verbs::Sought::Terms(ranges.iter().map(|it| (blob(&it.start), blob(&it.end))).collect())
+        }
+        kula_index::Wanted::Nearest(vector) => verbs::Sought::Nearest(blob(vector)),
+    };
+    verbs::SearchIndex {
+        fence: fence.into(),
+        table: span.table,
+        index: search.index.0,
+        sought,
+        after: (span.after.token, Blob(span.after.key.0.clone())),
+        through: span.through,
+        candidates_max: wide(span.count_max),
+    }
+}
+
+fn search_of(
+    verbs::SearchIndex { table, index, sought, after, through, candidates_max, .. }: verbs::SearchIndex,
+) -> Op {
+    let wanted = match sought {
+        verbs::Sought::Terms(ranges) => {
+            kula_index::Wanted::Terms(ranges.iter().map(|(start, end)| start.0.to_vec()..end.0.to_vec()).collect())
+        }
+        verbs::Sought::Nearest(vector) => kula_index::Wanted::Nearest(vector.0.into()),
+    };
+    let (after, count_max) = (DecoratedKey::new(after.0, PartitionKey(after.1.0)), narrow(candidates_max));
+    Op::Search(Box::new((Search { index: IndexId(index), wanted }, SearchSpan { table, after, through, count_max })))
 }
 
 fn wanted_sent(wanted: &Wanted) -> verbs::Wanted {
@@ -180,6 +215,10 @@ fn request_of(inbound: Inbound, now: Mono) -> Result<(Token, Request), Inbound> 
             }
             Err(_) => Err(inbound),
         },
+        verbs::SearchIndex::CODE => match inbound.read::<verbs::SearchIndex>() {
+            Ok(search) => Ok((search.after.0, request::<verbs::SearchIndex>(inbound, search.fence, search_of(search)))),
+            Err(_) => Err(inbound),
+        },
         verbs::ReadRange::CODE => match inbound.read::<verbs::ReadRange>() {
             Ok(verbs::ReadRange { fence, table, after: (token, key), through, partitions_max, bytes_max }) => {
                 let after = DecoratedKey::new(token, PartitionKey(key.0));
@@ -228,6 +267,7 @@ fn refuse(inbound: Inbound, error: ReplicaError) {
         verbs::Read::CODE => inbound.reply_of::<verbs::Read>().send(answer_of(Err(error))),
         verbs::ReadGuests::CODE => inbound.reply_of::<verbs::ReadGuests>().send(answer_of(Err(error))),
         verbs::ReadRange::CODE => inbound.reply_of::<verbs::ReadRange>().send(answer_of(Err(error))),
+        verbs::SearchIndex::CODE => inbound.reply_of::<verbs::SearchIndex>().send(answer_of(Err(error))),
         _ => drop(inbound),
     }
 }
@@ -281,6 +321,7 @@ fn refused_of(error: ReplicaError) -> Refused {
             Refused::SiblingCap { siblings: wide(siblings), bytes: wide(bytes) }
         }
         ReplicaError::Damaged => Refused::Damaged,
+        ReplicaError::IndexBuilding { left_bytes, total_bytes } => Refused::IndexBuilding { left_bytes, total_bytes },
         ReplicaError::InvalidMutation(_) | ReplicaError::Malformed => Refused::InvalidMutation,
         ReplicaError::Misplaced => Refused::Misplaced,
         // A replica never says that there is no way to itself.
@@ -336,6 +377,7 @@ fn error_of(peer: &str, refused: Refused) -> ReplicaError {
             ReplicaError::SiblingCap { siblings: narrow(siblings), bytes: narrow(bytes) }
         }
         Refused::Damaged => ReplicaError::Damaged,
+        Refused::IndexBuilding { left_bytes, total_bytes } => ReplicaError::IndexBuilding { left_bytes, total_bytes },
         Refused::InvalidMutation => ReplicaError::Malformed,
         Refused::Misplaced => ReplicaError::Misplaced,
         Refused::Closed => ReplicaError::Closed,

@@ -1,7 +1,7 @@
-//! Changes of a table that exists: its columns, its options, and the delete of all that is in it.
+//! Changes of a table that exists: its columns, options and indexes, and the delete of all that is in it.
 
 use crate::{
-    ChangeError, Column, ColumnError, ColumnKind, Schema, Table, TableOptions,
+    ChangeError, Column, ColumnError, ColumnKind, IndexDefinition, Schema, Table, TableOptions,
     definition::{NewColumn, check_count, check_counters, check_takes_columns},
     limits,
     schema::{Keyspace, TableFact},
@@ -28,6 +28,8 @@ pub enum TableChange {
     Truncate {
         newest: Option<Timestamp>,
     },
+    CreateIndex(Identifier, IndexDefinition),
+    DropIndex(Identifier),
 }
 
 impl Schema {
@@ -47,11 +49,18 @@ impl Schema {
                 columns.iter().try_for_each(|(column, kind)| table.add_column(self, home, column, *kind))?;
             }
             TableChange::DropColumns(names) | TableChange::DropColumnsAt(names, _) => {
+                names.iter().try_for_each(|name| table.check_not_indexed(name))?;
                 names.iter().try_for_each(|name| table.drop_column(name))?
             }
             TableChange::RenameColumns(names) => {
+                names.iter().try_for_each(|(from, _)| table.check_not_indexed(from))?;
                 names.iter().try_for_each(|(from, to)| table.rename_column(from, to, now))?;
             }
+            TableChange::CreateIndex(index, _) if self.table_of_index(keyspace.as_str(), index.as_str()).is_some() => {
+                return crate::change::impossible(format!("keyspace {keyspace} has an index {index} already"));
+            }
+            TableChange::CreateIndex(index, definition) => table.create_index(index, definition, now)?,
+            TableChange::DropIndex(index) => table.drop_index(index, now)?,
             TableChange::Truncate { .. } if table.truncation.is_some() => {
                 return self.truncate_table(keyspace, name, now);
             }

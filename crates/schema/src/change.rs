@@ -40,6 +40,15 @@ pub enum ChangeError {
     Type(#[from] TypeError),
     #[error("the option {option} needs a newer cluster format; run `kula upgrade finalize` first")]
     NotFinalized { option: &'static str },
+    #[error("{feature} need a newer cluster format; run `kula upgrade finalize` first")]
+    FeatureNotFinalized { feature: &'static str },
+    /// An index, or a change of a user type, breaks a rule.
+    #[error("{problem}")]
+    Impossible { problem: String },
+}
+
+pub(crate) fn impossible<T>(problem: impl Into<String>) -> Result<T, ChangeError> {
+    Err(ChangeError::Impossible { problem: problem.into() })
 }
 
 impl Schema {

@@ -80,6 +80,8 @@ fn shop() -> Schema {
     created(&schema, &definition(&schema, &["customer text", "day date"], &["at timestamp"], &others)).unwrap()
 }
 
+mod indexes_and_types;
+
 #[derive(Clone, Debug)]
 enum Step {
     Alter(usize, TableChange),

@@ -208,6 +208,7 @@ impl TableDefinition {
             truncated: None,
             truncation: None,
             retention: None,
+            indexes: BTreeMap::new(),
             seal: kula_types::Seal::default(),
         };
         table.id = table.expected_id();

@@ -13,6 +13,7 @@ mod definition;
 mod dropped_columns;
 pub mod form;
 mod ids;
+mod indexes;
 #[cfg(test)]
 mod laws;
 pub mod limits;
@@ -22,6 +23,7 @@ mod schema;
 mod shown_name;
 mod table;
 mod truncation;
+mod type_changes;
 mod user_types;
 
 pub use alter::TableChange;
@@ -29,7 +31,9 @@ pub use change::ChangeError;
 pub use cql_options::{CQL_OPTIONS, CqlOption, GRACE, TIMESTAMPS};
 pub use definition::{ColumnError, NewColumn, NewColumns, TableDefinition};
 pub use dropped_columns::ColumnDrop;
+pub use indexes::{IndexDefinition, IndexPart, IndexedColumn, SAI_OPTIONS};
 pub use options::{OptionError, OptionRegisters, TIME_TO_LIVE_SECONDS_MAX, TableOptions};
 pub use schema::{BATCH_LOG_KEYSPACE, BATCH_LOG_TABLE, Keyspace, KeyspaceId, ResolveError, Schema, SchemaDigest};
 pub use shown_name::ShownName;
 pub use table::{Column, ColumnKind, KeyColumn, ROW_MARKER, Table, TableKind, TableKindError};
+pub use type_changes::{FieldClaim, TypeChange};

@@ -26,3 +26,9 @@ pub const GENERATIONS_KEPT: usize = 1_024;
 pub const ROUNDS_PER_GRACE: u32 = 4;
 /// Rounds that a table remembers at all, also if they follow each other without their interval.
 pub const ROUNDS_MAX: usize = 16;
+
+/// Indexes of a table. Each costs every write an entry in memory.
+pub const INDEXES_MAX: usize = 64;
+
+/// Names of a table's indexes, with the dropped ones, which stay so that a join does not bring them back.
+pub const INDEX_FACTS_MAX: usize = 4_096;

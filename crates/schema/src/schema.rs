@@ -9,11 +9,12 @@ use crate::{
     ids::TypeId,
     table::Table,
     truncation::{Truncation, in_generation},
+    type_changes::{AlteredTypes, with_types},
     user_types::{TypeDefinition, TypeFact},
 };
 use kula_lattice::Join;
 use kula_types::{Name, TableId, TableSettings, Timestamp};
-use kula_values::UserType;
+use kula_values::{Type, UserType};
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
 pub const BATCH_LOG_KEYSPACE: &str = "system_distributed";
@@ -86,7 +87,8 @@ pub struct Schema {
 struct Tables {
     keyspace: Keyspace,
     tables: BTreeMap<String, Arc<Table>>,
-    types: BTreeMap<String, TypeDefinition>,
+    /// Each definition with the present form of its type.
+    types: BTreeMap<String, (TypeDefinition, Arc<UserType>)>,
 }
 
 impl KeyspaceId {
@@ -151,8 +153,13 @@ impl Join for Schema {
 impl Schema {
     pub(crate) fn from_facts(
         keyspaces: BTreeMap<KeyspaceId, KeyspaceFact>,
-        tables: BTreeMap<TableId, TableFact>,
+        mut tables: BTreeMap<TableId, TableFact>,
     ) -> Schema {
+        for fact in tables.values_mut() {
+            if let TableFact::Alive(table) = fact {
+                *table = with_types(table.clone(), &Type::as_declared);
+            }
+        }
         let mut schema = Schema { keyspaces, tables, ..Schema::default() };
         schema.index();
         schema
@@ -227,18 +234,18 @@ impl Schema {
 
     /// The user type with this name.
     pub fn user_type(&self, keyspace: &str, name: &str) -> Option<&Arc<UserType>> {
-        self.type_definition(keyspace, name).map(|definition| &definition.ty)
+        self.names.get(keyspace)?.types.get(name).map(|(_, present)| present)
     }
 
     pub(crate) fn type_definition(&self, keyspace: &str, name: &str) -> Option<&TypeDefinition> {
-        self.names.get(keyspace)?.types.get(name)
+        self.names.get(keyspace)?.types.get(name).map(|(definition, _)| definition)
     }
 
     /// The user types of a keyspace in the order of their names. If two nodes created types of one name at the same time,
     /// the latest has it, and the other is found by `name@id` alone.
     pub fn types_of(&self, keyspace: &str) -> impl Iterator<Item = &Arc<UserType>> {
         let types = self.names.get(keyspace).into_iter().flat_map(|tables| tables.types.iter());
-        types.filter(|(shown, definition)| *shown == definition.ty.name.as_str()).map(|(_, definition)| &definition.ty)
+        types.filter(|(shown, (_, ty))| *shown == ty.name.as_str()).map(|(_, (_, ty))| ty)
     }
 
     /// Every table.
@@ -281,7 +288,9 @@ impl Schema {
             hash = hash.text("type").bytes(&id.0);
             hash = match fact {
                 TypeFact::Dropped(_) => hash.text("dropped"),
-                TypeFact::Alive(definition) => hash.number(definition.created.micros().cast_unsigned()),
+                TypeFact::Alive(definition) => {
+                    definition.alterations.hashed(hash.number(definition.created.micros().cast_unsigned()))
+                }
             };
         }
         SchemaDigest(hash.hash_128())
@@ -305,23 +314,21 @@ impl Schema {
                 tables.entry(table.keyspace_id()).or_default().push(table.clone());
             }
         }
-        self.alive.clear();
-        for (id, tables) in tables {
-            if let Some(keyspace) = by_id.get_mut(&id) {
-                self.alive.extend(tables.iter().map(|table| (table.id, table.clone())));
-                keyspace.tables = named(tables, |table| (table.name.as_str(), table.created, table.identity().0));
-            }
-        }
         let mut types: BTreeMap<KeyspaceId, Vec<TypeDefinition>> = BTreeMap::new();
         for fact in self.types.values() {
             if let TypeFact::Alive(definition) = fact {
                 types.entry(definition.keyspace_id()).or_default().push(definition.clone());
             }
         }
-        for (id, types) in types {
-            if let Some(keyspace) = by_id.get_mut(&id) {
-                keyspace.types = named(types, |ty| (ty.ty.name.as_str(), ty.created, ty.id.0));
-            }
+        self.alive.clear();
+        for (id, keyspace) in &mut by_id {
+            let types = types.remove(id).unwrap_or_default();
+            let altered = AlteredTypes::among(&types);
+            let tables = Vec::from_iter(tables.remove(id).into_iter().flatten().map(|table| altered.table(table)));
+            self.alive.extend(tables.iter().map(|table| (table.id, table.clone())));
+            keyspace.tables = named(tables, |table| (table.name.as_str(), table.created, table.identity().0));
+            let types = types.iter().map(|it| (it.clone(), Arc::new(altered.user_type(&it.ty)))).collect();
+            keyspace.types = named(types, |(it, _)| (it.ty.name.as_str(), it.created, it.id.0));
         }
         self.names = named(by_id.into_values().collect(), |tables| {
             (tables.keyspace.name.as_str(), tables.keyspace.created, tables.keyspace.id.0)

@@ -1,12 +1,13 @@
 //! The definition of a table.
 //!
 //! Two nodes that create the same table independently make the same id, so their data belongs to one table. Cells have
-//! column ids and not names. A column's type never changes, and a dropped id is never used again. A new column or table
+//! column ids and not names. A column's declared type never changes, and a dropped id is never used again. A new column or table
 //! with an old name gets a higher generation, and so another id.
 
 use crate::{
     canonical::Canonical,
     ids::{Shape, column_id},
+    indexes::IndexRegister,
     options::{OptionRegisters, TableOptions},
     retention::Retention,
     schema::KeyspaceId,
@@ -150,6 +151,7 @@ pub struct Table {
     pub seal: Seal,
     pub(crate) truncation: Option<Box<Truncation>>,
     pub(crate) retention: Option<Box<Retention>>,
+    pub(crate) indexes: BTreeMap<Identifier, IndexRegister>,
 }
 
 /// The key column of a simple table.
@@ -275,6 +277,7 @@ impl Table {
             truncated: None,
             truncation: None,
             retention: None,
+            indexes: BTreeMap::new(),
             seal: Seal::default(),
         };
         table.id = table.expected_id();
@@ -317,6 +320,7 @@ impl Table {
         };
         let hash = self.truncation.iter().fold(hash, |hash, truncation| truncation.hashed(hash));
         let hash = self.retention.iter().fold(hash, |hash, retention| retention.hashed(hash));
+        let hash = self.indexes.iter().fold(hash, |hash, (name, it)| it.hashed(hash.text("index").text(name.as_str())));
         let horizons = [self.seal.opened, self.seal.fenced, self.seal.sealed].into_iter().flatten();
         horizons.fold(hash, |hash, horizon| {
             hash.text("horizon").number(u64::from(horizon.epoch)).number(horizon.date.micros().cast_unsigned())
@@ -329,7 +333,7 @@ impl Table {
     }
 
     /// Joins another definition of the same table. The two can differ only in fields that the id does not cover: time
-    /// of creation, names of key columns, other columns, options, the latest truncate and the seal.
+    /// of creation, names of key columns, other columns, options, indexes, the latest truncate and the seal.
     pub(crate) fn join(&mut self, theirs: &Table) {
         self.created = self.created.max(theirs.created);
         let theirs_of_key = theirs.partition_key.iter().chain(&theirs.clustering);
@@ -344,6 +348,11 @@ impl Table {
         self.seal.join(theirs.seal);
         if theirs.retention > self.retention {
             self.retention.clone_from(&theirs.retention);
+        }
+        for (name, register) in &theirs.indexes {
+            if self.indexes.get(name) < Some(register) {
+                self.indexes.insert(name.clone(), register.clone());
+            }
         }
         for (id, dropped) in &theirs.dropped_columns {
             if self.dropped_columns.get(id) < Some(dropped) {
@@ -372,13 +381,19 @@ pub(crate) fn built_in<T: FromStr<Err: fmt::Display>>(name: &'static str) -> T {
 
 impl KeyColumn {
     pub(crate) fn first(name: Identifier, ty: Type, order: Order) -> KeyColumn {
-        KeyColumn { name, renamed: None, ty, order }
+        KeyColumn { name, renamed: None, ty: ty.redeclared(), order }
     }
 }
 
 impl Column {
     pub(crate) fn new(table: TableId, name: Identifier, generation: u64, kind: ColumnKind, ty: Type) -> Column {
-        Column { id: column_id(table, name.as_str(), generation, &ty, kind), name, generation, kind, ty }
+        Column {
+            id: column_id(table, name.as_str(), generation, &ty, kind),
+            name,
+            generation,
+            kind,
+            ty: ty.redeclared(),
+        }
     }
 }
 

@@ -1,6 +1,6 @@
 //! User types as facts of a keyspace.
 //!
-//! A type's definition never changes, and its id is a hash of it. Tables contain the definitions of the types that they
+//! A type's id is a hash of its first definition; `type_changes` has the later changes. Tables contain the definitions of the types that they
 //! use, so a table can be read whatever becomes of the type.
 
 use crate::{
@@ -9,6 +9,7 @@ use crate::{
     ids::{TypeId, type_id},
     limits,
     schema::KeyspaceId,
+    type_changes::Alterations,
 };
 use kula_types::{Name, Timestamp};
 use kula_values::{Field, Identifier, Native, Type, UserType};
@@ -24,7 +25,9 @@ pub(crate) struct TypeDefinition {
     /// Time of creation. If several nodes created the same id, the latest time. The latest of several types with one
     /// name keeps the name.
     pub(crate) created: Timestamp,
+    /// The type as it was declared.
     pub(crate) ty: Arc<UserType>,
+    pub(crate) alterations: Alterations,
 }
 
 /// The remains of a dropped type, which keep its id from being used again.
@@ -44,7 +47,14 @@ pub(crate) enum TypeFact {
 impl TypeDefinition {
     pub(crate) fn new(ty: UserType, keyspace_generation: u64, generation: u64, created: Timestamp) -> TypeDefinition {
         let id = type_id((&ty.keyspace, keyspace_generation), &ty, generation);
-        TypeDefinition { id, keyspace_generation, generation, created, ty: Arc::new(ty) }
+        TypeDefinition {
+            id,
+            keyspace_generation,
+            generation,
+            created,
+            ty: Arc::new(ty),
+            alterations: Alterations::default(),
+        }
     }
 
     pub(crate) fn keyspace_id(&self) -> KeyspaceId {
@@ -65,7 +75,10 @@ impl TypeFact {
         match (&mut *self, other) {
             (TypeFact::Dropped(_), _) => (),
             (_, other @ TypeFact::Dropped(_)) => *self = other,
-            (TypeFact::Alive(mine), TypeFact::Alive(theirs)) => mine.created = mine.created.max(theirs.created),
+            (TypeFact::Alive(mine), TypeFact::Alive(theirs)) => {
+                mine.created = mine.created.max(theirs.created);
+                mine.alterations.join(theirs.alterations);
+            }
         }
     }
 }
@@ -87,6 +100,7 @@ impl Schema {
         self.check_count("types", self.types.len(), limits::TYPES_MAX)?;
         let generations = self.types.values().filter_map(|fact| fact.is_named(home.id, name));
         let generation = generations.map(|generation| generation + 1).max().unwrap_or(0);
+        let fields = fields.into_iter().map(|field| Field { ty: field.ty.redeclared(), ..field }).collect();
         let ty = UserType { keyspace: keyspace.clone(), name: name.clone(), fields };
         let definition = TypeDefinition::new(ty, home.generation, generation, created);
         let ty = definition.ty.clone();
@@ -99,7 +113,7 @@ impl Schema {
         let definition = self.type_definition(keyspace.as_str(), name.as_str());
         let unknown = || ChangeError::UnknownType { keyspace: keyspace.clone(), name: name.clone() };
         let definition = definition.ok_or_else(unknown)?;
-        if let Some(user) = self.user_of(home, &definition.ty) {
+        if let Some(user) = self.user_type(keyspace.as_str(), name.as_str()).and_then(|ty| self.user_of(home, ty)) {
             return Err(ChangeError::TypeInUse { name: name.clone(), user });
         }
         let (name, generation) = (name.clone(), definition.generation);
@@ -107,11 +121,16 @@ impl Schema {
         Ok(Schema::of_type(definition.id, TypeFact::Dropped(dropped)))
     }
 
-    fn of_type(id: TypeId, fact: TypeFact) -> Schema {
+    pub(crate) fn of_type(id: TypeId, fact: TypeFact) -> Schema {
         Schema::default().with_types(BTreeMap::from([(id, fact)]))
     }
 
-    fn check_fields(&self, keyspace: &Keyspace, name: &Identifier, fields: &[Field]) -> Result<(), ChangeError> {
+    pub(crate) fn check_fields(
+        &self,
+        keyspace: &Keyspace,
+        name: &Identifier,
+        fields: &[Field],
+    ) -> Result<(), ChangeError> {
         if name.as_str().parse::<Native>().is_ok() {
             return Err(ChangeError::NativeType { name: name.clone() });
         }
@@ -130,10 +149,7 @@ impl Schema {
     /// The name of a table or type that uses this type.
     fn user_of(&self, keyspace: &Keyspace, ty: &Arc<UserType>) -> Option<String> {
         let uses = |used: &Type| used.user_types().contains(&ty);
-        let tables = self.tables_of(keyspace.name.as_str()).find(|(_, table)| {
-            let key = table.partition_key.iter().chain(&table.clustering).map(|column| &column.ty);
-            key.chain(table.columns.iter().map(|column| &column.ty)).any(uses)
-        });
+        let tables = self.tables_of(keyspace.name.as_str()).find(|(_, table)| table.types().any(uses));
         let mut types = self.types_of(keyspace.name.as_str());
         let ty = types.find(|other| other.fields.iter().any(|field| uses(&field.ty)));
         tables.map(|(name, _)| format!("table {name}")).or_else(|| ty.map(|ty| format!("type {}", ty.name)))

@@ -37,6 +37,12 @@ pub enum StorageError {
     /// Nothing has changed. The requested data is *unknown*, not absent: ask another replica.
     #[error("shard {shard}: table {table} is damaged here, so this range is unknown: {what}")]
     Damaged { shard: u16, table: TableId, file: Option<FileId>, what: Arc<str> },
+    /// Nothing has changed. The index lacks SSTables with `left_bytes` of the table's `total_bytes`: search again later.
+    #[error("the index is being built; {left_bytes} of {total_bytes} bytes are left")]
+    IndexBuilding { left_bytes: u64, total_bytes: u64 },
+    /// No data is affected. The index file cannot be read or written, and is built again.
+    #[error("sstable {file}: {what}")]
+    IndexUnusable { file: FileId, what: Arc<str> },
     /// Nothing has changed. The clock's durable lease could not be extended: no stamp may be given.
     #[error("the clock's lease could not be extended: {cause}")]
     LeaseLost { cause: Arc<DiskError> },

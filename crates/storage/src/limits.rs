@@ -229,3 +229,18 @@ pub const LARGE_PARTITION_BYTES: u64 = 100 << 20;
 pub const ROW_MEASURED_FOR: Duration = Duration::from_secs(60);
 /// Measurements of such rows that may follow each other at once. One more is allowed with each `SURVEY_EVERY`.
 pub const ROW_MEASUREMENTS_MAX: u32 = 2;
+
+/// Memory for the terms of the segments that one build has open, for all indexes of the SSTable together.
+pub const INDEX_BUILD_BYTES: usize = 16 << 20;
+
+/// Size from which a block of terms ends. A search for one term reads one block of each segment.
+pub const INDEX_BLOCK_BYTES: usize = 16 << 10;
+
+/// Size from which a block of vectors ends. It stays in the processor's cache from its read to its last score.
+pub const VECTOR_BLOCK_BYTES: usize = 128 << 10;
+
+/// Periods of `SURVEY_EVERY` after which a failed build of an index is tried again, such as one on a full disk.
+pub const INDEX_RETRY_TICKS: u32 = 5;
+
+/// The same for an SSTable with a damaged block, which usually lasts until a repair replaces the SSTable.
+pub const INDEX_DAMAGE_RETRY_TICKS: u32 = 150;

@@ -11,6 +11,7 @@ mod clean_up;
 mod command;
 pub mod commit_log;
 mod effect;
+mod indexes;
 mod jobs;
 mod loss_budget;
 mod merge_state;
@@ -131,6 +132,8 @@ pub struct ShardMachine {
     scrubber: Scrubber,
     seals: SealState,
     surveys: Surveys,
+    /// Whether a `Job::Index` is running.
+    is_indexing: bool,
     row_sizes: RowSizes,
     /// Acknowledgements that are delayed to slow writers down, oldest first. Each `Wake::HeldBack` sends one entry.
     held_back: VecDeque<Vec<Reply<Result<(), StorageError>>>>,
@@ -192,6 +195,7 @@ impl ShardMachine {
             scrubber: Scrubber::default(),
             seals: SealState::default(),
             surveys: Surveys::default(),
+            is_indexing: false,
             row_sizes: RowSizes::default(),
             held_back: VecDeque::new(),
             dropped: BTreeSet::new(),
@@ -604,6 +608,7 @@ impl ShardMachine {
                     }
                 }
             }
+            Ok(Done::Indexed(indexed)) => self.indexed(indexed, effects),
             Ok(Done::Surveyed(results)) => self.surveyed(results),
             Ok(Done::Linked(linked)) => {
                 self.shard.linked();
@@ -621,7 +626,7 @@ impl ShardMachine {
             Err(JobError::Full(error)) => {
                 let what = match &job {
                     Job::Flush(_) => "storage/flush",
-                    Job::Merge(_) | Job::Scrub(_) | Job::Edit(_) | Job::Link(_) | Job::Survey(_) => {
+                    Job::Merge(_) | Job::Scrub(_) | Job::Edit(_) | Job::Link(_) | Job::Survey(_) | Job::Index(_) => {
                         "storage/compaction"
                     }
                 };
@@ -756,6 +761,9 @@ impl ShardMachine {
 
     /// Remembers the damaged SSTable that made a read fail. The error of a `WaitingRead` must be reported here.
     pub fn met(&mut self, error: &StorageError) {
+        if let StorageError::IndexUnusable { file, .. } = error {
+            self.shard.detach_index(*file);
+        }
         if let StorageError::Damaged { file: Some(file), .. } = error {
             self.misread.retain(|file| self.shard.live().iter().any(|meta| meta.file == *file));
             self.misread.insert(*file);

@@ -3,13 +3,14 @@
 use crate::{
     Identity, Progress, SnapshotId, StorageError,
     engine::{
-        BlockId, ClaimId, DamagedBlock, DamagedRange, Incoming, Incomplete, IncompleteReads, KeyFinding, Leaf,
-        OwnedTokens, TreeRead, TreeStep,
+        BlockId, ClaimId, DamagedBlock, DamagedRange, Incoming, Incomplete, IncompleteReads, IndexesByTable,
+        KeyFinding, Leaf, OwnedTokens, SearchSpan, TreeRead, TreeStep,
     },
     snapshot::SnapshotAbout,
 };
 use bytes::Bytes;
 use kula_actor::{MailboxError, Reply};
+use kula_index::{IndexId, Search};
 use kula_lattice::{Basis, Mutation, Partition, Slice, SliceLimit, SlicePage};
 use kula_types::{ClusterId, ClusteringKey, DecoratedKey, Mono, TableId, TableSettings, Timestamp, Token};
 use std::{
@@ -419,4 +420,60 @@ pub struct DropColumns {
 #[rtype(result = "()")]
 pub struct GetLarge {
     pub reply: Reply<crate::engine::Sizes>,
+}
+
+/// The secondary indexes of all tables. Those that are missing are dropped.
+#[derive(Debug, kula_actor::Message)]
+#[rtype(result = "()")]
+pub struct SetIndexes {
+    pub indexes: Arc<IndexesByTable>,
+}
+
+/// Finds candidates by an index in this shard. They are the keys of a page whose partitions are empty.
+#[derive(Debug, kula_actor::Message)]
+#[rtype(result = "()")]
+pub struct SearchIndex {
+    pub search: Search,
+    pub span: SearchSpan,
+    pub reply: Reply<Result<RangePage, StorageError>>,
+}
+
+/// Asks for the sizes of the tables that have data or indexes in a shard.
+#[derive(Debug, kula_actor::Message)]
+#[rtype(result = "()")]
+pub struct GetTableSizes {
+    pub reply: Reply<BTreeMap<TableId, TableSize>>,
+}
+
+/// Estimates, in which a partition counts once for each memtable and SSTable that has a part of it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TableSize {
+    pub partitions: u64,
+    /// Bytes before compression.
+    pub plain_bytes: u64,
+    pub indexes: BTreeMap<IndexId, IndexSize>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct IndexSize {
+    pub disk_bytes: u64,
+    pub memory_bytes: u64,
+    /// Uncompressed bytes of the SSTables that lack the index, and of all.
+    pub left_bytes: u64,
+    pub total_bytes: u64,
+}
+
+impl TableSize {
+    /// Adds the same table's size in another shard.
+    pub fn add(&mut self, other: &TableSize) {
+        self.partitions += other.partitions;
+        self.plain_bytes += other.plain_bytes;
+        for (id, theirs) in &other.indexes {
+            let own = self.indexes.entry(*id).or_default();
+            own.disk_bytes += theirs.disk_bytes;
+            own.memory_bytes += theirs.memory_bytes;
+            own.left_bytes += theirs.left_bytes;
+            own.total_bytes += theirs.total_bytes;
+        }
+    }
 }

@@ -8,6 +8,7 @@
 
 mod back_pressure;
 mod clean_up;
+mod indexes;
 mod one_thread;
 mod seals;
 mod workload;

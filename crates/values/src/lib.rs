@@ -11,6 +11,7 @@ mod duration;
 mod error;
 #[cfg(test)]
 mod generate;
+mod history;
 mod identifier;
 pub mod key;
 pub mod limits;

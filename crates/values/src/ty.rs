@@ -158,7 +158,7 @@ impl Type {
     }
 
     /// Refuses a type that CQL does not allow.
-    pub(crate) fn checked(self) -> Result<Type, TypeError> {
+    pub fn checked(self) -> Result<Type, TypeError> {
         let mut parts_left = limits::TYPE_PARTS_MAX;
         self.check_size(limits::TYPE_DEPTH_MAX, &mut parts_left)?;
         self.check_parts()?;

@@ -9,21 +9,21 @@ use kula_cql::{
     protocol::{Consistency, ErrorKind, Version},
 };
 
-const CLIENT: Config = Config { version: Version::V5, timeout: HANG };
+pub const CLIENT: Config = Config { version: Version::V5, timeout: HANG };
 
-fn replicate(cql: &Blocking, verb: &str, copies: u32) {
+pub fn replicate(cql: &Blocking, verb: &str, copies: u32) {
     let replication = format!("{{'class': 'SimpleStrategy', 'replication_factor': {copies}}}");
     cql.query(&format!("{verb} KEYSPACE shop WITH replication = {replication}")).unwrap();
 }
 
 /// The values of the answer, row after row; None if the statement failed.
-fn read(cql: &Blocking, consistency: Consistency, text: &str) -> Option<Vec<String>> {
+pub fn read(cql: &Blocking, consistency: Consistency, text: &str) -> Option<Vec<String>> {
     let answer = cql.run(async |client| client.query(text, &Options { consistency, ..Options::default() }).await);
     Some(answer.ok()?.texts().unwrap().concat())
 }
 
 /// Runs `client` at each of the three nodes at the same time, with the node's number.
-fn at_once(sandboxes: &Sandboxes, client: impl Fn(&Blocking, usize) + Sync) {
+pub fn at_once(sandboxes: &Sandboxes, client: impl Fn(&Blocking, usize) + Sync) {
     let (start, client) = (&std::sync::Barrier::new(3), &client);
     std::thread::scope(|scope| {
         for number in 1..=3 {
@@ -71,6 +71,28 @@ fn nothing_from_before_a_truncate_or_of_a_dropped_column_returns() {
     cql.query("ALTER TABLE shop.t ADD v text").unwrap();
     assert!(all("SELECT k FROM shop.t WHERE v = 'later' ALLOW FILTERING").unwrap().is_empty());
     assert_eq!(all("SELECT s FROM shop.t").unwrap(), ["later"]);
+}
+
+#[test]
+fn fields_that_nodes_add_at_once_get_positions_of_their_own() {
+    let sandboxes = Sandboxes::new("cql_alter_type", 3);
+    let mut cluster = Cluster::start(&sandboxes);
+    let cql = sandboxes.cql(1, CLIENT);
+    replicate(&cql, "CREATE", 3);
+    cql.query("CREATE TYPE shop.u (first text)").unwrap();
+    cql.query("CREATE TABLE shop.t (k int, c frozen<u>, v u, PRIMARY KEY (k, c))").unwrap();
+    cql.query("INSERT INTO shop.t (k, c, v) VALUES (0, {first: 'key'}, {first: 'old'})").unwrap();
+    at_once(&sandboxes, |cql, number| {
+        cql.query(&format!("ALTER TYPE shop.u ADD f{number} text")).unwrap();
+        cql.query(&format!("UPDATE shop.t SET v.f{number} = 'of {number}' WHERE k = 0 AND c = {{first: 'key'}}"))
+            .unwrap();
+    });
+    cql.query("ALTER TYPE shop.u RENAME first TO zero").unwrap();
+    cluster.restart(3);
+    cluster.wait_linked();
+    let shown =
+        read(&sandboxes.cql(3, CLIENT), Consistency::Quorum, "SELECT c.zero, v.zero, v.f1, v.f2, v.f3 FROM shop.t");
+    assert_eq!(shown.unwrap(), ["key", "old", "of 1", "of 2", "of 3"]);
 }
 
 #[test]

@@ -13,6 +13,7 @@ mod cluster_classroom;
 mod cluster_clocks;
 mod cluster_command;
 mod cluster_cql;
+mod cluster_cql_indexes;
 mod cluster_cql_schema;
 mod cluster_cuts;
 mod cluster_datacentres;

@@ -90,7 +90,9 @@ impl Machine {
                 let other = existing.filter(|existing| *existing != ty).cloned();
                 return other.map_or(Ok(done), |existing| Err(ChangeError::TypeExists { existing }.into()));
             }
-            Changed::Keyspace(_) | Changed::Dropped | Changed::Seals | Changed::Restored => return Ok(done),
+            Changed::Keyspace(_) | Changed::Altered | Changed::Dropped | Changed::Seals | Changed::Restored => {
+                return Ok(done);
+            }
         };
         match self.schema.resolve(table.keyspace.as_str(), table.name.as_str()) {
             Ok(existing) if existing.identity() != table.identity() => Err(CatalogError::TableConflict { existing }),

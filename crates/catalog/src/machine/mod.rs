@@ -17,7 +17,8 @@ use kula_lattice::Join;
 use kula_placement::{KeyspaceSettings, Ring};
 use kula_ring::{RingChange, RingError};
 use kula_schema::{
-    ChangeError, Keyspace, Schema, SchemaDigest, ShownName, TIMESTAMPS, Table, TableChange, TableDefinition, form,
+    ChangeError, Keyspace, Schema, SchemaDigest, ShownName, TIMESTAMPS, Table, TableChange, TableDefinition,
+    TypeChange, form,
 };
 use kula_types::{Mono, Name, NodeId, Overload, Seal, TableId, Timestamp};
 use kula_values::{Field, Identifier, UserType};
@@ -38,6 +39,7 @@ pub enum Change {
     AlterTable { keyspace: Name, name: Name, change: TableChange },
     DropTable { keyspace: Name, name: ShownName },
     CreateType { keyspace: Name, name: Identifier, fields: Vec<Field> },
+    AlterType { keyspace: Name, name: Identifier, change: TypeChange },
     DropType { keyspace: Name, name: Identifier },
     AdvanceSeals { tables: Vec<TableId>, seal: Seal },
     Restore { schema: Arc<Schema> },
@@ -49,6 +51,7 @@ pub enum Changed {
     Keyspace(Keyspace),
     Table(Arc<Table>),
     Type(Arc<UserType>),
+    Altered,
     Dropped,
     Seals,
     Restored,
@@ -375,6 +378,11 @@ impl Machine {
             Change::AdvanceSeals { tables, seal } => {
                 Ok((vec![Action::Store(self.schema.advance_seals(&tables, seal))], Changed::Seals))
             }
+            Change::AlterType { keyspace, name, change } => {
+                let delta = self.schema.alter_type(&keyspace, &name, &change, now)?;
+                check_size(&self.joined(delta.clone()), limits::CREATED_BYTES_MAX)?;
+                Ok((vec![Action::Store(delta)], Changed::Altered))
+            }
             Change::DropType { keyspace, name } => {
                 Ok((vec![Action::Store(self.schema.drop_type(&keyspace, &name)?)], Changed::Dropped))
             }
@@ -478,11 +486,17 @@ impl Machine {
     }
 }
 
-/// Refuses an option that members of the cluster's format could not read.
+/// Refuses a definition that members of the cluster's format could not read.
 fn check_format(ring: &Ring, change: &Change) -> Result<(), ChangeError> {
     let options = match change {
         Change::CreateTable { definition, .. } => &definition.options,
         Change::AlterTable { change: TableChange::Options(options), .. } => options,
+        Change::AlterTable { change: TableChange::CreateIndex(..), .. } if !ring.has_epochs() => {
+            return Err(ChangeError::FeatureNotFinalized { feature: "indexes" });
+        }
+        Change::AlterType { .. } if !ring.has_epochs() => {
+            return Err(ChangeError::FeatureNotFinalized { feature: "changes of user types" });
+        }
         _ => return Ok(()),
     };
     if options.has(&TIMESTAMPS) && !ring.has_epochs() {

@@ -1,5 +1,6 @@
-//! The page that a scan is filling: keys with their values, or rows. A partition's rows may span several pages.
+//! The page that a scan is filling: keys with their values, rows, or candidates. A partition's rows may span several pages.
 
+use super::candidates::Candidates;
 use crate::{
     error::CoordinatorError,
     events::{Effect, Times},
@@ -19,6 +20,7 @@ use std::ops::Bound;
 pub(super) enum Listing {
     Keys(Keys),
     Rows(Rows),
+    Candidates(Candidates),
 }
 
 /// Whole partitions, as key-value clients see them.
@@ -68,6 +70,7 @@ impl Listing {
     ) -> OfferOutcome {
         match self {
             Listing::Keys(keys) => keys.take(id, partition, is_apart, table, now),
+            Listing::Candidates(candidates) => candidates.take(id),
             Listing::Rows(rows) if rows.is_full() => OfferOutcome::Full,
             Listing::Rows(_) if is_apart => OfferOutcome::Apart,
             Listing::Rows(rows) => rows.take(id, partition, now),
@@ -79,6 +82,7 @@ impl Listing {
         match self {
             Listing::Keys(keys) => keys.entries.len() >= keys.limit,
             Listing::Rows(rows) => rows.is_full(),
+            Listing::Candidates(candidates) => candidates.is_full(),
         }
     }
 
@@ -87,13 +91,22 @@ impl Listing {
         match self {
             Listing::Keys(keys) => keys.limit - keys.entries.len() + 1,
             Listing::Rows(rows) => rows.rows_left.saturating_add(1).min(limits::SCAN_PARTITIONS_MAX),
+            Listing::Candidates(candidates) => candidates.wanted(),
         }
     }
 
-    /// Answers the client. `last` is the last key that was read, if more may follow.
-    pub fn answer(self, turn: &mut Turn<'_, '_>, times: Times, visible_at: Timestamp, last: Option<PartitionKey>) {
+    /// Answers the client. If more may follow, `last` is the last key that was read, and `reached` the end of the page.
+    pub fn answer(
+        self,
+        turn: &mut Turn<'_, '_>,
+        times: Times,
+        visible_at: Timestamp,
+        last: Option<PartitionKey>,
+        reached: Option<DecoratedKey>,
+    ) {
         let timing = times.timing(turn.view.now);
         turn.effects.push(match self {
+            Listing::Candidates(candidates) => candidates.answer(timing, reached),
             Listing::Keys(Keys { reply, entries, .. }) => {
                 let answer = Ok(ScanAnswer { entries, visible_at, next: last, timing });
                 Effect::AnswerScan { timing, reply, answer }
@@ -118,6 +131,7 @@ impl Listing {
         let timing = times.timing(turn.view.now);
         turn.effects.push(match self {
             Listing::Keys(Keys { reply, .. }) => Effect::AnswerScan { timing, reply, answer: Err(error) },
+            Listing::Candidates(Candidates { reply, .. }) => Effect::AnswerSearch { timing, reply, answer: Err(error) },
             Listing::Rows(Rows { reply, .. }) => Effect::AnswerScanRows { timing, reply, answer: Err(error) },
         });
     }

@@ -7,6 +7,7 @@
 //! partition that is too wide for an owner's page. The number of runs and requests, and the bytes of requests and of the
 //! page, are bounded; a page that ends early says where the next one begins.
 
+mod candidates;
 mod listing;
 #[cfg(test)]
 mod model;
@@ -19,7 +20,7 @@ use crate::{
     events::{Effect, HintAnswer, ReplicaAnswer, Tag, Times, View},
     level::LevelRule,
     limits,
-    messages::{RowSelection, RowsAnswer, Scan, ScanPosition, ScanRows},
+    messages::{RowSelection, RowsAnswer, Scan, ScanPosition, ScanRows, SearchRows},
     plan::{Plan, check_read, passes},
     read::{EntryRead, Found, Purpose, Reading, RowsOptions},
     report::{ReplicaOutcome, ReplicaReport},
@@ -27,8 +28,9 @@ use crate::{
     shortfall::Shortfall,
     turn::{Pending, Request, Turn},
 };
+use candidates::Candidates;
 use kula_placement::ReadRepair;
-use kula_replica::{Fence, Op, Outcome};
+use kula_replica::{Fence, Op, Outcome, SearchSpan};
 use kula_schema::Table;
 use kula_types::{
     ClusteringKey, Consistency, DecoratedKey, Mono, NodeId, PartitionKey, Timestamp, Token, limits::KEY_BYTES_MAX,
@@ -113,6 +115,16 @@ impl Scanning {
         Scanning::begin_at(turn, listing, ScanRange { table, from, through }, scan.consistency, times)
     }
 
+    pub fn begin_search(turn: &mut Turn<'_, '_>, search: SearchRows, times: Times) -> Option<Pending> {
+        let SearchRows { table, search, after, through, count_max, consistency, deadline: _, reply } = search;
+        let listing = Listing::Candidates(Candidates::new(reply, search, count_max));
+        let scanning = Scanning::new(listing, (table, after, through), consistency, times, turn.view.wall);
+        match check_read(consistency) {
+            Ok(()) => scanning.begin_anew(turn),
+            Err(error) => scanning.fail(turn, error),
+        }
+    }
+
     fn begin_at(
         turn: &mut Turn<'_, '_>,
         listing: Listing,
@@ -132,14 +144,30 @@ impl Scanning {
             listing.refuse(turn, times, CoordinatorError::KeyLength { bytes, max: KEY_BYTES_MAX });
             return None;
         }
-        let scanning = Box::new(Scanning {
+        let scanning = Scanning::new(listing, (table, reached, through), consistency, times, turn.view.wall);
+        match (check_read(consistency), within) {
+            (Err(error), _) => scanning.fail(turn, error),
+            (Ok(()), Some((key, from))) => scanning.read_apart(turn, key, Some(from)),
+            (Ok(()), None) => scanning.begin_anew(turn),
+        }
+    }
+
+    /// A scan of a table after the key `reached`, up to the token `through`.
+    fn new(
+        listing: Listing,
+        (table, reached, through): (Arc<Table>, DecoratedKey, Token),
+        consistency: Consistency,
+        times: Times,
+        visible_at: Timestamp,
+    ) -> Box<Scanning> {
+        Box::new(Scanning {
             listing,
             times,
             table,
             consistency,
             through,
             repairs: false,
-            visible_at: turn.view.wall,
+            visible_at,
             ring_version: 0,
             need: 0,
             runs: VecDeque::new(),
@@ -152,12 +180,11 @@ impl Scanning {
             attempt: 0,
             retry_at: None,
             tries: 0,
-        });
-        match (check_read(consistency), within) {
-            (Err(error), _) => scanning.fail(turn, error),
-            (Ok(()), Some((key, from))) => scanning.read_apart(turn, key, Some(from)),
-            (Ok(()), None) => scanning.begin_anew(turn),
-        }
+        })
+    }
+
+    fn is_search(&self) -> bool {
+        matches!(self.listing, Listing::Candidates(_))
     }
 
     /// Asks again after an owner refused because it and this node knew different rings or schemas. Under a newer ring
@@ -186,7 +213,9 @@ impl Scanning {
             Ok(OwnerRange { need, .. }) => self.need = need,
             Err(error) => return self.fail(turn, error),
         }
-        self.repairs = self.consistency == Consistency::All && settings.read_repair != ReadRepair::Off;
+        // The reads of a search's candidates do the repairs.
+        self.repairs =
+            !self.is_search() && self.consistency == Consistency::All && settings.read_repair != ReadRepair::Off;
         self.ring_version = turn.view.ring.version;
         self.runs.clear();
         self.unplanned = Some(self.reached.clone()).filter(|reached| reached.token <= self.through);
@@ -273,6 +302,11 @@ impl Scanning {
                     Err(error) => self.fail(turn, error),
                 });
                 Reading::ask(turn, plan, times, Purpose::Entry { entry, then })
+            }
+            Listing::Candidates(_) => {
+                // Only a faulty peer calls a candidate wide.
+                let error = self.damaged(turn.view, self.need);
+                self.fail(turn, error)
             }
             Listing::Rows(rows) => {
                 let selection = RowSelection { from, ..rows.selection() };
@@ -378,13 +412,19 @@ impl Scanning {
         run.hedge_at = has_other.then(|| turn.view.now.after(limits::SCAN_HEDGE_AFTER).min(self.times.deadline));
         // One partition more than the page needs shows whether more keys follow. The number doubles each round, because
         // a run may hold mostly deleted keys.
-        let wanted = self.listing.partitions_wanted() << run.rounds.min(16);
-        let op = Op::ReadRange {
-            table: self.table.id,
-            after: run.after.clone(),
-            through: run.through,
-            partitions_max: wanted.min(limits::SCAN_PARTITIONS_MAX),
-            bytes_max: limits::SCAN_BYTES_MAX / width,
+        let (wanted, table, after, through) =
+            (self.listing.partitions_wanted(), self.table.id, run.after.clone(), run.through);
+        let op = match &self.listing {
+            Listing::Candidates(it) => {
+                Op::Search(Box::new((it.search.clone(), SearchSpan { table, after, through, count_max: wanted })))
+            }
+            Listing::Keys(_) | Listing::Rows(_) => Op::ReadRange {
+                table,
+                after,
+                through,
+                partitions_max: (wanted << run.rounds.min(16)).min(limits::SCAN_PARTITIONS_MAX),
+                bytes_max: limits::SCAN_BYTES_MAX / width,
+            },
         };
         // A hedge may be sent before the scan is planned anew under a newer ring.
         let since = turn.view.ring.all_owned_since(run.after.token, run.through).min(self.ring_version);
@@ -412,15 +452,15 @@ impl Scanning {
     }
 
     fn finish(self: Box<Self>, turn: &mut Turn<'_, '_>, more: bool) -> Option<Pending> {
-        let Scanning { listing, times, visible_at, last, .. } = *self;
-        listing.answer(turn, times, visible_at, last.filter(|_| more));
+        let Scanning { listing, times, visible_at, last, reached, .. } = *self;
+        listing.answer(turn, times, visible_at, last.filter(|_| more), more.then_some(reached));
         None
     }
 
     /// Ends the scan early. If any keys were read they become the page, and the next page meets the error. Else the
     /// error is the answer.
     fn fail(self: Box<Self>, turn: &mut Turn<'_, '_>, error: CoordinatorError) -> Option<Pending> {
-        if self.last.is_some() {
+        if self.last.is_some() && !matches!(&self.listing, Listing::Candidates(it) if it.is_ranked()) {
             return self.finish(turn, true);
         }
         let Scanning { listing, times, .. } = *self;
@@ -482,7 +522,7 @@ impl Request for Scanning {
     }
 
     fn is_of_scan(&self) -> bool {
-        true
+        !self.is_search()
     }
 
     fn is_answered(&self) -> bool {

@@ -31,8 +31,11 @@ const NATIVES: [(u16, Native); 20] = [
 
 pub fn put_type(out: &mut BytesMut, ty: &Type, version: Version) {
     match ty {
-        // Version 4 has no number for durations, and none has one for vectors.
-        Type::Native(Native::Duration) if version == Version::V4 => put_class(out, ty),
+        // Durations got their number in version 5, the next four types in version 4, and vectors have none.
+        Type::Native(Native::Duration) if version < Version::V5 => put_class(out, ty),
+        Type::Native(Native::Date | Native::Time | Native::Smallint | Native::Tinyint) if version == Version::V3 => {
+            put_class(out, ty)
+        }
         Type::Vector(..) => put_class(out, ty),
         Type::Native(native) => match NATIVES.iter().find(|(_, known)| known == native) {
             Some((code, _)) => out.put_u16(*code),

@@ -35,7 +35,7 @@ impl Compression {
 
     /// Version 5 knows LZ4 alone.
     pub fn is_spoken_in(self, version: Version) -> bool {
-        self == Compression::Lz4 || version == Version::V4
+        self == Compression::Lz4 || version < Version::V5
     }
 
     /// The body as it is sent, or `None` if that would not be shorter.

@@ -39,7 +39,7 @@ pub enum FramingError {
 }
 
 fn supported() -> String {
-    Version::ALL.map(|version| version.to_string()).join(", ")
+    Version::SPOKEN.map(|version| version.to_string()).join(", ")
 }
 
 /// Decodes the stream of one connection.

@@ -85,7 +85,7 @@ impl Framing {
     /// After STARTUP has agreed on a compression.
     pub fn agreed(version: Version, compression: Option<Compression>) -> Self {
         match version {
-            Version::V4 => Framing::Envelopes { compression },
+            Version::V3 | Version::V4 => Framing::Envelopes { compression },
             Version::V5 => Framing::Segments { is_compressed: compression.is_some() },
         }
     }

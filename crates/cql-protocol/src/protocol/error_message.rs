@@ -139,7 +139,20 @@ impl ErrorMessage {
         ErrorMessage { kind, text: text.into() }
     }
 
+    /// The kind that stands for this error in version 3, as in Cassandra; None if that version has the error's own.
+    fn kind_in_version_3(&self) -> Option<ErrorKind> {
+        match self.kind {
+            ErrorKind::ReadFailure { replicas, has_data, .. } => Some(ErrorKind::ReadTimeout { replicas, has_data }),
+            ErrorKind::WriteFailure { replicas, write, .. } => Some(ErrorKind::WriteTimeout { replicas, write }),
+            ErrorKind::Function { .. } => Some(ErrorKind::Invalid),
+            _ => None,
+        }
+    }
+
     pub(super) fn put(&self, out: &mut BytesMut, version: Version) {
+        if let Some(kind) = self.kind_in_version_3().filter(|_| version == Version::V3) {
+            return ErrorMessage::new(kind, &self.text).put(out, version);
+        }
         out.put_u32(self.kind.code());
         put_string(out, &self.text);
         match &self.kind {

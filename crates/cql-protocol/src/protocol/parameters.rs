@@ -121,7 +121,7 @@ impl RequestOptions {
         if let Some(micros) = self.timestamp_micros {
             out.put_i64(micros);
         }
-        if version == Version::V4 {
+        if version < Version::V5 {
             return;
         }
         if let Some(keyspace) = &self.keyspace {
@@ -193,7 +193,7 @@ fn union<const N: usize>(flags: [(bool, u32); N]) -> u32 {
 
 fn read_flags(reader: &mut Reader, version: Version) -> Result<u32, BodyError> {
     let (flags, known) = match version {
-        Version::V4 => (reader.u8("flags")?.into(), flag::OF_V4),
+        Version::V3 | Version::V4 => (reader.u8("flags")?.into(), flag::OF_V4),
         Version::V5 => (reader.u32("flags")?, flag::OF_V5),
     };
     if flags & !known != 0 {
@@ -205,7 +205,7 @@ fn read_flags(reader: &mut Reader, version: Version) -> Result<u32, BodyError> {
 /// Flags that version 4 lacks are not sent.
 fn put_flags(out: &mut BytesMut, version: Version, flags: u32) {
     match version {
-        Version::V4 => out.put_u8((flags & flag::OF_V4).to_be_bytes()[3]),
+        Version::V3 | Version::V4 => out.put_u8((flags & flag::OF_V4).to_be_bytes()[3]),
         Version::V5 => out.put_u32(flags),
     }
 }

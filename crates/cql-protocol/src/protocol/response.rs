@@ -76,16 +76,20 @@ impl Response {
             Message::Event(_) => (Opcode::Event, EVENT_STREAM),
         };
         let traced = if self.tracing_id.is_some() { flags::TRACING } else { 0 };
-        let warned = if self.warnings.is_empty() { 0 } else { flags::WARNINGS };
+        let warned = if self.has_warnings(version) { flags::WARNINGS } else { 0 };
         let head = Head { direction: RESPONSE, version, flags: traced | warned, stream, opcode };
         out.push(head, |body| self.put_body(body, version));
+    }
+
+    fn has_warnings(&self, version: Version) -> bool {
+        version > Version::V3 && !self.warnings.is_empty()
     }
 
     fn put_body(&self, out: &mut BytesMut, version: Version) {
         if let Some(id) = self.tracing_id {
             out.put_slice(id.as_bytes());
         }
-        if !self.warnings.is_empty() {
+        if self.has_warnings(version) {
             put_count(out, self.warnings.len());
             self.warnings.iter().for_each(|warning| put_string(out, warning));
         }

@@ -90,7 +90,7 @@ impl Prepared {
         let id = reader.short_bytes("id of a prepared statement")?;
         let result_metadata_id =
             if version >= Version::V5 { Some(reader.short_bytes("id of result metadata")?) } else { None };
-        let (markers, key_markers) = read_markers(reader)?;
+        let (markers, key_markers) = read_markers(reader, version)?;
         let (result, _) = RowsMetadata::read(reader)?;
         Ok(Prepared { id, result_metadata_id, markers, key_markers, result })
     }

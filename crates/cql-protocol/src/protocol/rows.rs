@@ -198,17 +198,19 @@ impl RowsMetadata {
 pub fn put_markers(out: &mut BytesMut, markers: &[Column], key: &[u16], version: Version) {
     out.put_i32(if one_table(markers).is_some() { flag::ONE_TABLE } else { 0 });
     put_length(out, markers.len());
-    put_length(out, key.len());
-    key.iter().for_each(|index| out.put_u16(*index));
+    if version > Version::V3 {
+        put_length(out, key.len());
+        key.iter().for_each(|index| out.put_u16(*index));
+    }
     put_columns(out, markers, version);
 }
 
 /// The markers, and the positions of those that make up the partition key.
-pub fn read_markers(reader: &mut Reader) -> Result<(Arc<[Column]>, Vec<u16>), BodyError> {
+pub fn read_markers(reader: &mut Reader, version: Version) -> Result<(Arc<[Column]>, Vec<u16>), BodyError> {
     let flags = reader.i32("flags of metadata")?;
     let count = read_length(reader, "number of markers")?;
     let mut key = Vec::new();
-    for _ in 0..read_length(reader, "length of the key")? {
+    for _ in 0..if version > Version::V3 { read_length(reader, "length of the key")? } else { 0 } {
         key.push(reader.u16("position in the key")?);
     }
     Ok((read_columns(reader, flags, count)?, key))

@@ -243,7 +243,7 @@ fn errors(version: Version) -> Vec<ErrorKind> {
     let replicas = ReplicaCount { consistency: Consistency::LocalQuorum, received: 1, required: 2 };
     let failure = |node: [u8; 4], reason| NodeFailure { node: node.into(), reason };
     let (contentions, failures) = match version {
-        Version::V4 => (0, Vec::new()),
+        Version::V3 | Version::V4 => (0, Vec::new()),
         Version::V5 => (7, vec![failure([10, 0, 0, 1], 0), failure([10, 0, 0, 2], 2)]),
     };
     let write_kinds = [

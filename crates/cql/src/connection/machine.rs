@@ -182,7 +182,7 @@ fn known(version: Version) -> String {
 
 fn supported() -> Vec<(String, Vec<String>)> {
     vec![
-        ("PROTOCOL_VERSIONS".into(), Version::ALL.map(|version| version.to_string()).into()),
+        ("PROTOCOL_VERSIONS".into(), Version::SPOKEN.map(|version| version.to_string()).into()),
         ("COMPRESSION".into(), Compression::ALL.map(|compression| compression.name().into()).into()),
         ("CQL_VERSION".into(), vec![CQL_VERSION.into()]),
     ]

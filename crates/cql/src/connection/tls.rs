@@ -27,7 +27,7 @@ async fn refuse_plain(mut socket: Socket, version: u8) {
     let mut flags_and_stream = [0; 3];
     let Ok(Ok(_)) = timeout(STARTUP_TIME_MAX, socket.read_exact(&mut flags_and_stream)).await else { return };
     let [_, stream @ ..] = flags_and_stream;
-    let version = if version == Version::V4.number() { Version::V4 } else { Version::V5 };
+    let version = Version::of_number(version).unwrap_or(Version::V5);
     let text = "this port speaks TLS: connect with it, as in kula cql --certs DIR or cqlsh --ssl (K1012)";
     let mut encoder = EnvelopeEncoder::default();
     Response::error(ErrorKind::Protocol, text).put(version, i16::from_be_bytes(stream), &mut encoder);

@@ -9,7 +9,8 @@ use crate::{
     refusal::{Reason, Refusal},
 };
 use kula_access::{Permission, Resource};
-use kula_operator::{Code, Operator, OperatorError};
+use kula_operator::{Code, Operator, OperatorError, SchemaCommand};
+use kula_schema::TypeChange;
 
 /// The failure of a statement. `text` does not yet end with the error code.
 #[derive(Debug)]
@@ -17,6 +18,25 @@ pub(super) struct Failure {
     pub kind: ErrorKind,
     pub text: String,
     pub code: &'static Code,
+}
+
+/// Decides between statements that ask for the same position of a user type, at any nodes.
+pub trait Arbiter {
+    /// The value that the cluster has agreed on for a key: this one, unless another came first.
+    fn agree(&self, key: Vec<u8>, value: Vec<u8>) -> impl Future<Output = Result<Vec<u8>, ErrorMessage>>;
+}
+
+/// The arbiter of a caller that cannot reach the cluster's data.
+struct NoArbiter;
+
+impl Arbiter for NoArbiter {
+    async fn agree(&self, _: Vec<u8>, _: Vec<u8>) -> Result<Vec<u8>, ErrorMessage> {
+        Err(coded::error(
+            ErrorKind::Invalid,
+            "a field is added over a CQL connection",
+            &kula_operator::codes::STATEMENT_FEATURE,
+        ))
+    }
 }
 
 impl Plan {
@@ -27,16 +47,59 @@ impl Plan {
         operator: &Operator,
         report: impl FnOnce(Option<&'static Code>),
     ) -> Result<Outcome, ErrorMessage> {
-        let outcome = match self.resolve(&operator.catalog()) {
+        self.carry_out_with(operator, &NoArbiter, report).await
+    }
+
+    /// As `carry_out`, for any statement. `ALTER TYPE .. ADD` needs the arbiter.
+    pub async fn carry_out_with(
+        &self,
+        operator: &Operator,
+        arbiter: &impl Arbiter,
+        report: impl FnOnce(Option<&'static Code>),
+    ) -> Result<Outcome, ErrorMessage> {
+        let outcome = match self.resolve_agreed(operator, arbiter).await? {
             Ok(Some(Resolved { command, warnings })) => {
                 let answer = operator.change_schema(command, limits::SCHEMA_CHANGE_TIMEOUT).await;
                 self.outcome(answer, warnings, &operator.catalog())
             }
             Ok(None) => Ok(Outcome::default()),
-            Err(reason) => Err(reason.into()),
+            Err(failure) => Err(failure),
         };
         report(outcome.as_ref().err().map(|failure| failure.code));
         outcome.map_err(|Failure { kind, text, code }| coded::error(kind, text, code))
+    }
+
+    /// As `resolve`, with a position for a new field that no other has. A field that has won a position first is added here,
+    /// because its own statement may have died. The outer error is the arbiter's.
+    async fn resolve_agreed(
+        &self,
+        operator: &Operator,
+        arbiter: &impl Arbiter,
+    ) -> Result<Result<Option<Resolved>, Failure>, ErrorMessage> {
+        let unreadable = |error| coded::error(ErrorKind::Server, error, &kula_operator::codes::SYSTEM_TABLE);
+        for _ in 0..limits::FIELD_CLAIMS_MAX {
+            let resolved = self.resolve(&operator.catalog());
+            let Ok(Some(Resolved {
+                command: SchemaCommand::AlterType { keyspace, name, change: TypeChange::Add(claim) },
+                ..
+            })) = &resolved
+            else {
+                return Ok(resolved.map_err(Failure::from));
+            };
+            let own = claim.value().map_err(unreadable)?;
+            let agreed = arbiter.agree(claim.key(), own.clone()).await?;
+            if agreed == own {
+                return Ok(resolved.map_err(Failure::from));
+            }
+            let change = TypeChange::Add(claim.with_value(keyspace, &agreed).map_err(unreadable)?);
+            let theirs = SchemaCommand::AlterType { keyspace: keyspace.clone(), name: name.clone(), change };
+            match operator.change_schema(theirs, limits::SCHEMA_CHANGE_TIMEOUT).await {
+                Ok(()) | Err(OperatorError::NotEverywhere { .. }) => {}
+                Err(error) => return Ok(Err(error.into())),
+            }
+        }
+        let text = "other statements keep adding fields to the type; send this one again".into();
+        Ok(Err(Failure { kind: ErrorKind::Overloaded, text, code: &kula_operator::codes::OVERLOADED }))
     }
 
     /// The meaning of the operator's answer. `after` is the catalog at the time of the answer.
@@ -77,11 +140,14 @@ impl Plan {
             Action::AlterKeyspace(_) => (Updated, SchemaTarget::Keyspace),
             Action::DropKeyspace => (Dropped, SchemaTarget::Keyspace),
             Action::CreateTable(name, _) => (Created, SchemaTarget::Table(name.to_string())),
-            Action::AlterTable(name, _) => (Updated, SchemaTarget::Table(name.to_string())),
+            Action::AlterTable(name, _) | Action::CreateIndex(name, _) | Action::DropIndex(_, Some(name)) => {
+                (Updated, SchemaTarget::Table(name.to_string()))
+            }
+            Action::AlterType(name, _) => (Updated, SchemaTarget::Type(name.as_str().into())),
             Action::DropTable(name) => (Dropped, SchemaTarget::Table(name.to_string())),
             Action::CreateType(name, _) => (Created, SchemaTarget::Type(name.as_str().into())),
             Action::DropType(name) => (Dropped, SchemaTarget::Type(name.as_str().into())),
-            Action::Truncate(_) => return None,
+            Action::Truncate(_) | Action::DropIndex(_, None) => return None,
         };
         Some(SchemaChange { kind, keyspace: self.keyspace.to_string(), target })
     }
@@ -90,7 +156,11 @@ impl Plan {
     pub fn permission(&self) -> Permission {
         match self.action {
             Action::CreateKeyspace(_) | Action::CreateTable(..) | Action::CreateType(..) => Permission::Create,
-            Action::AlterKeyspace(_) | Action::AlterTable(..) => Permission::Alter,
+            Action::AlterKeyspace(_)
+            | Action::AlterTable(..)
+            | Action::AlterType(..)
+            | Action::CreateIndex(..)
+            | Action::DropIndex(..) => Permission::Alter,
             Action::DropKeyspace | Action::DropTable(_) | Action::DropType(_) => Permission::Drop,
             Action::Truncate(_) => Permission::Modify,
         }
@@ -104,10 +174,13 @@ impl Plan {
             | Action::DropKeyspace
             | Action::CreateTable(..)
             | Action::CreateType(..)
+            | Action::AlterType(..)
+            | Action::DropIndex(_, None)
             | Action::DropType(_) => Resource::Keyspace(keyspace),
-            Action::AlterTable(table, _) | Action::Truncate(table) => {
-                Resource::Table { keyspace, table: table.to_string() }
-            }
+            Action::AlterTable(table, _)
+            | Action::Truncate(table)
+            | Action::CreateIndex(table, _)
+            | Action::DropIndex(_, Some(table)) => Resource::Table { keyspace, table: table.to_string() },
             Action::DropTable(table) => Resource::Table { keyspace, table: table.to_string() },
         }
     }
@@ -124,6 +197,9 @@ impl Plan {
             Action::DropTable(name) => format!("DROP TABLE {keyspace}.{name}"),
             Action::Truncate(name) => format!("TRUNCATE TABLE {keyspace}.{name}"),
             Action::CreateType(name, _) => format!("CREATE TYPE {keyspace}.{name:.64}", name = name.as_str()),
+            Action::AlterType(name, _) => format!("ALTER TYPE {keyspace}.{name:.64}", name = name.as_str()),
+            Action::CreateIndex(table, _) => format!("CREATE INDEX ON {keyspace}.{table}"),
+            Action::DropIndex(name, _) => format!("DROP INDEX {keyspace}.{name:.64}", name = name.as_str()),
             Action::DropType(name) => format!("DROP TYPE {keyspace}.{name:.64}", name = name.as_str()),
         }
     }

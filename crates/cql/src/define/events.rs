@@ -36,6 +36,10 @@ pub fn changes(before: &Catalog, after: &Catalog) -> Vec<SchemaChange> {
                 }
                 old.beyond(Some(&new)).into_iter().rev().for_each(|target| tell(Dropped, target));
                 new.beyond(Some(&old)).into_iter().for_each(|target| tell(Created, target));
+                for ty in new.types.iter().filter(|ty| old.types.iter().any(|old| old != *ty && is_same_type(old, ty)))
+                {
+                    tell(Updated, SchemaTarget::Type(ty.name.as_str().into()));
+                }
                 for (name, table) in &new.tables {
                     if old.tables.get(name).is_some_and(|old| is_altered(old, table)) {
                         tell(Updated, SchemaTarget::Table(name.to_string()));
@@ -75,7 +79,8 @@ impl Shown<'_> {
     fn beyond(&self, other: Option<&Shown>) -> Vec<SchemaTarget> {
         let their_types: BTreeMap<_, _> =
             other.iter().flat_map(|other| &other.types).map(|ty| (&ty.name, ty)).collect();
-        let types = self.types.iter().filter(|ty| their_types.get(&ty.name) != Some(ty));
+        let types =
+            self.types.iter().filter(|ty| !their_types.get(&ty.name).is_some_and(|theirs| is_same_type(theirs, ty)));
         let their_id = |name: &str| Some(other?.tables.get(name)?.identity());
         let tables = self.tables.iter().filter(|(name, table)| their_id(name) != Some(table.identity()));
         let mut targets = Vec::from_iter(other.is_none().then_some(SchemaTarget::Keyspace));
@@ -85,10 +90,16 @@ impl Shown<'_> {
     }
 }
 
-/// Whether the same table has other columns or options. A truncation changes nothing that drivers keep.
+/// Whether two types differ at most by `ALTER TYPE`.
+fn is_same_type(a: &UserType, b: &UserType) -> bool {
+    a.name == b.name && a.as_declared() == b.as_declared()
+}
+
+/// Whether the same table has other columns, options or indexes. A truncation changes nothing that drivers keep.
 fn is_altered(old: &Arc<Table>, new: &Arc<Table>) -> bool {
     !Arc::ptr_eq(old, new)
         && old.identity() == new.identity()
-        && (&old.partition_key, &old.clustering, &old.columns, &old.options)
+        && ((&old.partition_key, &old.clustering, &old.columns, &old.options)
             != (&new.partition_key, &new.clustering, &new.columns, &new.options)
+            || !old.indexes().eq(new.indexes()))
 }

@@ -5,6 +5,7 @@
 
 mod carry_out;
 mod events;
+mod indexes;
 mod option_warnings;
 mod options;
 mod prepare;
@@ -13,7 +14,9 @@ mod resolve;
 mod storage_options;
 #[cfg(test)]
 pub(crate) mod tests;
+mod user_types;
 
+pub use carry_out::Arbiter;
 pub use events::changes;
 pub(crate) use events::in_order_of_use;
 pub use kula_operator::Catalog;
@@ -37,7 +40,7 @@ use uuid::Uuid;
 pub struct Plan {
     keyspace: Name,
     action: Action,
-    /// `IF EXISTS` or `IF NOT EXISTS` stands before the name of the keyspace, table or type.
+    /// `IF EXISTS` or `IF NOT EXISTS` stands before the name of the keyspace, table, type or index.
     is_conditional: bool,
     option_warnings: Vec<String>,
 }
@@ -73,7 +76,11 @@ enum Action {
     DropTable(ShownName),
     Truncate(Name),
     CreateType(Identifier, Vec<Declared>),
+    AlterType(Identifier, user_types::Alteration),
     DropType(Identifier),
+    CreateIndex(Name, indexes::NewIndex),
+    /// The index, and its table when the statement was prepared; None if there was no such index.
+    DropIndex(Identifier, Option<Name>),
 }
 
 /// A column or field. Its type is text, because the user types in it may be others by the time the plan is carried out.

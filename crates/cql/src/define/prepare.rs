@@ -14,7 +14,8 @@ use kula_types::Name;
 use kula_values::{Identifier, Order};
 use std::str::FromStr;
 
-/// The plan of a schema statement; None for any other statement. `scope` gives only the keyspace in use.
+/// The plan of a schema statement; None for any other statement. `scope` gives the keyspace in use, and the table of
+/// an index, on which a role needs its permission.
 pub fn prepare(statement: &Statement, scope: Scope) -> Option<Result<Plan, Refusal>> {
     let within = |name: &QualifiedName, is_conditional, action: &dyn Fn() -> Result<Action, Refusal>| {
         Ok(Plan {
@@ -55,7 +56,16 @@ pub fn prepare(statement: &Statement, scope: Scope) -> Option<Result<Plan, Refus
             let fields = create.fields.iter().map(|field| declared(&field.name, &field.ty));
             Ok(Action::CreateType(parsed(&create.name.name)?, fields.collect::<Result<_, _>>()?))
         }),
-        Statement::AlterType(alter) => Err(not_there(&alter.name.name, "changes of user types")),
+        Statement::AlterType(alter) => within(&alter.name, alter.if_exists, &|| {
+            Ok(Action::AlterType(parsed(&alter.name.name)?, super::user_types::Alteration::of(&alter.change)?))
+        }),
+        Statement::CreateIndex(create) => within(&create.table, create.if_not_exists, &|| {
+            Ok(Action::CreateIndex(parsed(&create.table.name)?, super::indexes::NewIndex::of(create)?))
+        }),
+        Statement::DropIndex(drop) => within(&drop.name, drop.if_exists, &|| {
+            let table = super::indexes::table_of(scope, keyspace_of(&drop.name, scope)?.as_str(), &drop.name.name.text);
+            Ok(Action::DropIndex(parsed(&drop.name.name)?, table))
+        }),
         Statement::DropType(drop) => {
             within(&drop.name, drop.if_exists, &|| parsed(&drop.name.name).map(Action::DropType))
         }
@@ -77,11 +87,11 @@ fn option_warnings(statement: &Statement) -> Vec<String> {
     })
 }
 
-fn not_there(name: &syntax::Name, feature: &'static str) -> Refusal {
+pub(super) fn not_there(name: &syntax::Name, feature: &'static str) -> Refusal {
     Refusal::at(name.at, Reason::NotThere { feature })
 }
 
-fn parsed<T: FromStr<Err: ToString>>(name: &syntax::Name) -> Result<T, Refusal> {
+pub(super) fn parsed<T: FromStr<Err: ToString>>(name: &syntax::Name) -> Result<T, Refusal> {
     name.text.parse().map_err(|error| Refusal::at(name.at, impossible(error)))
 }
 
@@ -101,7 +111,7 @@ fn user_keyspace(name: &syntax::Name) -> Result<Name, Refusal> {
     parsed(name)
 }
 
-fn declared(name: &syntax::Name, ty: &syntax::Type) -> Result<Declared, Refusal> {
+pub(super) fn declared(name: &syntax::Name, ty: &syntax::Type) -> Result<Declared, Refusal> {
     match &ty.name {
         TypeName::Class(..) => Err(not_there(name, "types that are named by a Java class")),
         TypeName::Name(_) => Ok(Declared { name: parsed(name)?, ty: ty.to_string() }),

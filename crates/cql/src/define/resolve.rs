@@ -21,7 +21,7 @@ impl From<SchemaCommand> for Resolved {
 }
 
 /// The time of a change that is only tried.
-const ANY_TIME: Timestamp = Timestamp::MIN;
+pub(super) const ANY_TIME: Timestamp = Timestamp::MIN;
 
 impl Plan {
     /// The operator's command for this plan; None if a condition of the statement leaves nothing to do.
@@ -38,7 +38,9 @@ impl Plan {
                 let warnings = options.warnings(&settings, ring);
                 Ok(Some(Resolved { command: SchemaCommand::CreateKeyspace { name: keyspace, settings }, warnings }))
             }
-            Action::CreateTable(..) | Action::CreateType(..) if !has_keyspace => Err(no_keyspace()),
+            Action::CreateTable(..) | Action::CreateType(..) | Action::CreateIndex(..) if !has_keyspace => {
+                Err(no_keyspace())
+            }
             _ if !has_keyspace => self.unless_conditional(no_keyspace()),
             Action::AlterKeyspace(options) => {
                 let settings = options.settings(ring.settings(&keyspace), ring)?;
@@ -60,11 +62,14 @@ impl Plan {
             }
             Action::DropTable(name) => Ok(Some(SchemaCommand::DropTable { keyspace, name: name.clone() }.into())),
             Action::CreateType(name, fields) => self.create_type(schema, name, fields),
+            Action::AlterType(name, alteration) => self.alter_type(schema, name, alteration),
             Action::DropType(name) => self.drop_type(schema, name),
+            Action::CreateIndex(table, index) => self.create_index(schema, table, index),
+            Action::DropIndex(name, table) => self.drop_index(schema, name, table.as_ref()),
         }
     }
 
-    fn unless_conditional(&self, reason: Reason) -> Result<Option<Resolved>, Reason> {
+    pub(super) fn unless_conditional(&self, reason: Reason) -> Result<Option<Resolved>, Reason> {
         if self.is_conditional { Ok(None) } else { Err(reason) }
     }
 
@@ -72,11 +77,11 @@ impl Plan {
         Reason::Exists { keyspace: self.keyspace.to_string(), table: table.into() }
     }
 
-    fn no_table(&self, schema: &Schema, name: &str) -> Reason {
+    pub(super) fn no_table(&self, schema: &Schema, name: &str) -> Reason {
         Reason::unknown("table", name, schema.tables_of(self.keyspace.as_str()).map(|(name, _)| name))
     }
 
-    fn column(&self, schema: &Schema, Declared { name, ty }: &Declared) -> Result<NewColumn, Reason> {
+    pub(super) fn column(&self, schema: &Schema, Declared { name, ty }: &Declared) -> Result<NewColumn, Reason> {
         let find = |keyspace: Option<&str>, name: &str| {
             schema.user_type(keyspace.unwrap_or(self.keyspace.as_str()), name).cloned()
         };
@@ -117,7 +122,7 @@ impl Plan {
         Ok(Some(Resolved { command, warnings: warning.into_iter().collect() }))
     }
 
-    fn alter_table(
+    pub(super) fn alter_table(
         &self,
         schema: &Schema,
         name: &Name,
@@ -176,10 +181,13 @@ impl Plan {
         Ok(Some(SchemaCommand::CreateType { keyspace: self.keyspace.clone(), name: name.clone(), fields }.into()))
     }
 
+    pub(super) fn no_type(&self, schema: &Schema, name: &Identifier) -> Reason {
+        Reason::unknown("type", name.as_str(), schema.types_of(self.keyspace.as_str()).map(|ty| ty.name.as_str()))
+    }
+
     fn drop_type(&self, schema: &Schema, name: &Identifier) -> Result<Option<Resolved>, Reason> {
         if schema.user_type(self.keyspace.as_str(), name.as_str()).is_none() {
-            let known = schema.types_of(self.keyspace.as_str()).map(|ty| ty.name.as_str());
-            return self.unless_conditional(Reason::unknown("type", name.as_str(), known));
+            return self.unless_conditional(self.no_type(schema, name));
         }
         schema.drop_type(&self.keyspace, name).map_err(impossible)?;
         Ok(Some(SchemaCommand::DropType { keyspace: self.keyspace.clone(), name: name.clone() }.into()))

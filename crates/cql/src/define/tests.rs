@@ -73,6 +73,9 @@ impl Model {
             SchemaCommand::CreateType { keyspace, name, fields } => {
                 schema.create_type(&keyspace, &name, fields, now).unwrap().0
             }
+            SchemaCommand::AlterType { keyspace, name, change } => {
+                schema.alter_type(&keyspace, &name, &change, now).unwrap()
+            }
             SchemaCommand::Restore { .. } => unreachable!("no statement restores a schema"),
             SchemaCommand::AdvanceSeals { .. } => unreachable!("no statement advances a seal"),
             SchemaCommand::DropType { keyspace, name } => schema.drop_type(&keyspace, &name).unwrap(),

@@ -57,7 +57,8 @@ enum Kind {
     Keyspace,
     Type,
     Table,
-    /// Indexes, views, functions or aggregates, of which there are none.
+    Index,
+    /// Views, functions or aggregates, of which there are none.
     Absent(&'static str),
 }
 
@@ -67,6 +68,7 @@ impl Kind {
             Kind::Keyspace => "keyspace",
             Kind::Type => "type",
             Kind::Table => "table",
+            Kind::Index => "index",
             Kind::Absent(word) => word,
         }
     }
@@ -93,7 +95,7 @@ pub fn prepare(describe: &Describe, scope: Scope) -> Result<Plan, Refusal> {
         Described::Any(QualifiedName { keyspace: None, name }) => Subject::Any(name.text.to_string()),
         Described::Table(name) | Described::Any(name) => one(Kind::Table, name)?,
         Described::Type(name) => one(Kind::Type, name)?,
-        Described::Index(name) => one(Kind::Absent("index"), name)?,
+        Described::Index(name) => one(Kind::Index, name)?,
         Described::MaterializedView(name) => one(Kind::Absent("materialized view"), name)?,
         Described::Function(name) => one(Kind::Absent("function"), name)?,
         Described::Aggregate(name) => one(Kind::Absent("aggregate"), name)?,
@@ -165,9 +167,10 @@ impl Plan {
                 let wanted = |element: &Element| *with_contents || element.kind() == Kind::Keyspace;
                 in_keyspace()?.into_iter().filter(wanted).collect()
             }
-            Subject::One(kind, name) => vec![find(in_keyspace()?, *kind, name)?],
+            Subject::One(kind, name) => find(in_keyspace()?, *kind, name)?,
             Subject::Any(name) => match elements(view, name) {
-                Err(_) if self.keyspace.is_some() => vec![find(in_keyspace()?, Kind::Table, name)?],
+                Err(_) if self.keyspace.is_some() => find(in_keyspace()?, Kind::Table, name)
+                    .or_else(|error| find(in_keyspace()?, Kind::Index, name).map_err(|_| error))?,
                 keyspace => keyspace?,
             },
         };
@@ -224,7 +227,7 @@ fn no_keyspace(view: &ClusterView, name: &str) -> Reason {
     Reason::unknown("keyspace", name, keyspace_names(view).into_iter().filter(|known| *known != name))
 }
 
-/// A keyspace, its types and its tables, in an order in which they can be created.
+/// A keyspace, its types, tables and indexes, in an order in which they can be created.
 fn elements<'a>(view: &ClusterView<'a>, keyspace: &'a str) -> Result<Vec<Element<'a>>, Reason> {
     use statements::Definition;
     let element = |name, definition| Element { keyspace, name, definition };
@@ -237,12 +240,18 @@ fn elements<'a>(view: &ClusterView<'a>, keyspace: &'a str) -> Result<Vec<Element
     let mut elements = vec![element(keyspace, Definition::Keyspace(settings))];
     let types = in_order_of_use(view.schema.types_of(keyspace)).into_iter();
     elements.extend(types.map(|ty| element(ty.name.as_str(), Definition::Type(ty))));
-    elements.extend(view.schema.tables_of(keyspace).map(|(name, table)| element(name, Definition::Table(table))));
+    for (name, table) in view.schema.tables_of(keyspace) {
+        elements.push(element(name, Definition::Table(table)));
+        elements.extend(table.indexes().map(|(index, it)| element(index.as_str(), Definition::Index(name, table, it))));
+    }
     Ok(elements)
 }
 
-fn find<'a>(elements: Vec<Element<'a>>, kind: Kind, name: &str) -> Result<Element<'a>, Reason> {
+/// The element of this name. A table is followed by its indexes.
+fn find<'a>(elements: Vec<Element<'a>>, kind: Kind, name: &str) -> Result<Vec<Element<'a>>, Reason> {
     let of_kind = || elements.iter().filter(|element| element.kind() == kind);
     let unknown = || Reason::unknown(kind.word(), name, of_kind().map(|element| element.name));
-    of_kind().find(|element| element.name == name).copied().ok_or_else(unknown)
+    let at = elements.iter().position(|element| element.kind() == kind && element.name == name).ok_or_else(unknown)?;
+    let indexes = elements[at + 1..].iter().take_while(|next| kind == Kind::Table && next.kind() == Kind::Index);
+    Ok([&elements[at]].into_iter().chain(indexes).copied().collect())
 }

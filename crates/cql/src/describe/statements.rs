@@ -11,7 +11,7 @@ use crate::{
     system::{ColumnRole, SystemTable},
 };
 use kula_placement::{KeyspaceSettings, Ring};
-use kula_schema::{ColumnKind, CqlOption, Table, TableKind};
+use kula_schema::{ColumnKind, CqlOption, IndexDefinition, Table, TableKind};
 use kula_values::{Native, Order, Type, UserType, from_literal};
 use std::{collections::BTreeMap, sync::Arc};
 use uuid::Uuid;
@@ -31,6 +31,8 @@ pub enum Definition<'a> {
     Type(&'a UserType),
     Table(&'a Arc<Table>),
     SystemTable(&'a SystemTable),
+    /// An index, with the name of its table.
+    Index(&'a str, &'a Table, &'a IndexDefinition),
 }
 
 /// The options of a table in the order in which Cassandra prints them.
@@ -65,6 +67,7 @@ impl Element<'_> {
             Definition::Keyspace(_) | Definition::SystemKeyspace => Kind::Keyspace,
             Definition::Type(_) => Kind::Type,
             Definition::Table(_) | Definition::SystemTable(_) => Kind::Table,
+            Definition::Index(..) => Kind::Index,
         }
     }
 
@@ -93,6 +96,7 @@ impl Element<'_> {
                 let create = CreateTable { options, ..stored_table(qualified, &table) };
                 if with_internals { with_dropped_columns(&create, stored) } else { TableText(&create).to_string() }
             }
+            Definition::Index(on, table, definition) => index(qualified, on, table, definition),
             Definition::SystemTable(table) => TableText(&system_table(qualified, table)).to_string(),
         };
         match self.obstacle() {
@@ -111,6 +115,7 @@ impl Element<'_> {
             _ if self.keyspace.contains('@') => {
                 Some("Another keyspace was created at the same time, and has the name.")
             }
+            Definition::Index(table, ..) if table.contains('@') => Some("Its table has lost its name to another."),
             Definition::Table(_) if self.name.contains('@') => {
                 Some("Another table was created at the same time, and has the name.")
             }
@@ -120,9 +125,25 @@ impl Element<'_> {
             Definition::Table(table) if table.kind.is_typed() => {
                 Some("A typed table, whose values merge. `kula table create --type` makes one.")
             }
-            Definition::Keyspace(_) | Definition::Type(_) | Definition::Table(_) => None,
+            Definition::Keyspace(_) | Definition::Type(_) | Definition::Table(_) | Definition::Index(..) => None,
         }
     }
+}
+
+fn index(
+    QualifiedName { keyspace, name: called }: QualifiedName,
+    on: &str,
+    table: &Table,
+    definition: &IndexDefinition,
+) -> String {
+    let (on, target) = (QualifiedName { keyspace, name: name(on) }, table.index_target(definition));
+    let Some(class) = &definition.class else { return format!("CREATE INDEX {called} ON {on} ({target});") };
+    let string = |text: &String| Constant { kind: ConstantKind::String, text: text.clone().into() };
+    let options =
+        Vec::from_iter(definition.options.iter().map(|(key, value)| format!("{}: {}", string(key), string(value))));
+    let options =
+        if options.is_empty() { String::new() } else { format!(" WITH OPTIONS = {{{}}}", options.join(", ")) };
+    format!("CREATE CUSTOM INDEX {called} ON {on} ({target}) USING {}{options};", string(class))
 }
 
 /// The table with its dropped columns, followed by the statements that drop them and add their successors.

@@ -3,8 +3,10 @@
 //! Values are in their normal form, and never null. An empty value of a type that is no text counts as null.
 
 mod collection;
+pub(crate) mod json;
 mod number;
 mod resolve;
+mod similarity;
 mod text;
 mod time;
 
@@ -62,6 +64,12 @@ pub enum Function {
     Slice {
         has_from: bool,
     },
+    /// The start of the interval of time that contains a point in time.
+    Floor,
+    Similarity(kula_index::Similarity),
+    /// The only function that makes a value of null.
+    ToJson,
+    FromJson,
 }
 
 /// An argument that is not null.
@@ -98,7 +106,23 @@ impl Function {
                 collection::summary(self, first, returns)?
             }
             Function::Sum | Function::Average => collection::total(self, first, returns)?,
+            Function::ToJson => {
+                let mut text = String::new();
+                json::put_value(first.ty, Some(&first.value), &mut text)
+                    .map_err(|error| Reason::Value { name: "tojson".into(), error })?;
+                Some(text.into_bytes())
+            }
+            Function::FromJson => json::from_json(returns, &first.value)
+                .map_err(|problem| Reason::Function { name: "fromjson", problem })?,
             _ if first.value.is_empty() && !is_text(first.ty) => None,
+            Function::Floor => match arguments.get(1) {
+                Some(duration) => time::floor(first, duration, arguments.get(2), returns)?,
+                None => None,
+            },
+            Function::Similarity(kind) => match arguments.get(1) {
+                Some(second) => similarity::of(kind, &first.value, &second.value)?,
+                None => None,
+            },
             Function::MinTimeuuid | Function::MaxTimeuuid => time::bound(self, first),
             Function::ConvertTime => time::convert(first, returns)?,
             Function::Shift { is_back } => match arguments.get(1) {

@@ -2,6 +2,7 @@
 
 use super::{Function, number};
 use crate::{definitions::Table, refusal::Reason, syntax::ArithmeticOperator};
+use kula_index::Similarity;
 use kula_values::{Native, Type};
 
 /// A function that was chosen, with the types that its arguments must have.
@@ -19,7 +20,7 @@ impl Signature {
 }
 
 /// Names without the underscores that most of them may have: `toTimestamp` is `to_timestamp`.
-const NAMES: [&str; 26] = [
+const NAMES: [&str; 32] = [
     "now",
     "uuid",
     "currenttimeuuid",
@@ -46,6 +47,12 @@ const NAMES: [&str; 26] = [
     "collectionavg",
     "textasblob",
     "blobastext",
+    "floor",
+    "tojson",
+    "fromjson",
+    "similaritycosine",
+    "similaritydotproduct",
+    "similarityeuclidean",
 ];
 
 /// The function of this name. An argument has no type if it is null or a marker, and takes the one that is asked for.
@@ -64,7 +71,13 @@ pub fn resolve(
             let key = table.partition_key().iter().map(|column| column.ty.clone());
             Some(Signature::new(Function::Token, key, Native::Bigint))
         }
+        [Some(any)] if plain == "tojson" => Some(Signature::new(Function::ToJson, [(*any).clone()], Type::TEXT)),
+        [_] if plain == "fromjson" => {
+            wanted.map(|wanted| Signature::new(Function::FromJson, [Type::TEXT], wanted.clone()))
+        }
         [argument] => of_one(&plain, *argument, wanted),
+        [time, _, rest @ ..] if plain == "floor" => floor(time.or(wanted), !rest.is_empty()),
+        [a, b] => similarity(&plain, [*a, *b]),
         _ => None,
     };
     match signature {
@@ -75,12 +88,11 @@ pub fn resolve(
 
 fn refusal(name: &str, plain: &str, arguments: &[Option<&Type>]) -> Reason {
     match plain {
-        "tojson" | "fromjson" => return Reason::NotThere { feature: "functions of JSON" },
         "writetime" | "maxwritetime" | "ttl" | "count" | "min" | "max" | "sum" | "avg" => {
             return Reason::rule(format!("{name}(..)"), "stands only among what a SELECT shows");
         }
         _ if plain.starts_with("mask") => return Reason::NotThere { feature: "functions that mask values" },
-        _ if plain.starts_with("similarity") => return Reason::NotThere { feature: "functions that compare vectors" },
+
         _ => {}
     }
     if !NAMES.contains(&plain) && blob_conversion(plain).is_none() {
@@ -88,6 +100,29 @@ fn refusal(name: &str, plain: &str, arguments: &[Option<&Type>]) -> Reason {
     }
     let types: Vec<String> = arguments.iter().map(|ty| ty.map_or_else(|| "?".into(), Type::to_string)).collect();
     Reason::rule(format!("{name}({})", types.join(", ")), "does not exist: the function takes other arguments")
+}
+
+fn floor(time: Option<&Type>, has_start: bool) -> Option<Signature> {
+    let (time, returns) = match time? {
+        Type::Native(time @ (Native::Timestamp | Native::Timeuuid)) => (*time, Native::Timestamp),
+        Type::Native(Native::Date) => (Native::Date, Native::Date),
+        Type::Native(Native::Time) if !has_start => (Native::Time, Native::Time),
+        _ => return None,
+    };
+    let arguments = [time, Native::Duration].into_iter().chain(has_start.then_some(returns));
+    Some(Signature::new(Function::Floor, arguments.map(Type::from), returns))
+}
+
+fn similarity(name: &str, arguments: [Option<&Type>; 2]) -> Option<Signature> {
+    let similarity = match name {
+        "similaritycosine" => Similarity::Cosine,
+        "similaritydotproduct" => Similarity::DotProduct,
+        "similarityeuclidean" => Similarity::Euclidean,
+        _ => return None,
+    };
+    let is_of_floats = |ty: &&Type| matches!(ty, Type::Vector(element, _) if **element == Native::Float.into());
+    let vector = arguments.into_iter().flatten().find(is_of_floats)?;
+    Some(Signature::new(Function::Similarity(similarity), [vector.clone(), vector.clone()], Native::Float))
 }
 
 fn of_none(name: &str) -> Option<Signature> {

@@ -9,6 +9,9 @@ pub(super) fn cast_text(ty: &Type, value: &[u8]) -> Result<String, ValueError> {
     let spelled = match ty.thawed() {
         Type::Native(Native::Float | Native::Double) => text.parse().ok().map(|float| float_text(&text, float)),
         Type::Native(Native::Decimal) => text.parse().ok().map(|decimal| decimal_text(&decimal)),
+        Type::Native(Native::Date) => {
+            value.try_into().ok().map(|days| date_text(u32::from_be_bytes(days))).transpose()?
+        }
         Type::Native(Native::Inet) if value.len() == 16 => {
             let group = |pair: &[u8]| format!("{:x}", u16::from_be_bytes([pair[0], pair[1]]));
             Some(value.chunks_exact(2).map(group).collect::<Vec<_>>().join(":"))
@@ -16,6 +19,19 @@ pub(super) fn cast_text(ty: &Type, value: &[u8]) -> Result<String, ValueError> {
         _ => None,
     };
     Ok(spelled.unwrap_or(text))
+}
+
+/// A date of any year. The calendar repeats every 400 years, so month and day are those of a date near the epoch.
+fn date_text(stored: u32) -> Result<String, ValueError> {
+    const EPOCH: u32 = 1 << 31;
+    const CYCLE_DAYS: u32 = 146_097;
+    let first = EPOCH % CYCLE_DAYS;
+    let near = EPOCH + (stored % CYCLE_DAYS + CYCLE_DAYS - first) % CYCLE_DAYS;
+    let text = to_text(&Native::Date.into(), &near.to_be_bytes())?;
+    let (year, rest) = text.split_at(4);
+    let cycles = (i64::from(stored) - i64::from(near)) / i64::from(CYCLE_DAYS);
+    let year = year.parse::<i64>().unwrap_or_default() + 400 * cycles;
+    Ok(if (0..10_000).contains(&year) { format!("{year:04}{rest}") } else { format!("{year:+05}{rest}") })
 }
 
 /// `plain` from 0.001 up to ten million, else a form such as `1.0E10`.

@@ -72,14 +72,72 @@ pub(super) fn shift(start: &Argument, duration: &Argument, is_back: bool) -> Res
     from_millis(sum.ok_or(OUT_OF_RANGE)?, start.ty)
 }
 
+/// The latest time that is a whole number of durations after `start`, or after 1970, and not after `time`.
+pub(super) fn floor(
+    time: &Argument,
+    duration: &Argument,
+    start: Option<&Argument>,
+    to: &Type,
+) -> Result<Option<Vec<u8>>, Reason> {
+    let refused = |rule| Err(Reason::rule("floor(..)", rule));
+    let error = |error| Reason::Value { name: "a duration".into(), error };
+    let Duration { months, days, nanos } = Duration::from_bytes(&duration.value).map_err(error)?;
+    match to {
+        _ if months < 0 || days < 0 || nanos < 0 => return refused("takes no negative duration"),
+        Type::Native(Native::Time) if months > 0 || days > 0 || nanos > DAY_MS * 1_000_000 => {
+            return refused("of a time of day takes a duration of less than a day");
+        }
+        Type::Native(Native::Time) => {
+            let of_day = time.value[..].try_into().ok().map(i64::from_be_bytes);
+            return Ok(of_day.map(|time| (time - time.checked_rem(nanos).unwrap_or(0)).to_be_bytes().into()));
+        }
+        Type::Native(Native::Date) if nanos != 0 => return refused("of a date takes whole days"),
+        _ if nanos % 1_000_000 != 0 => return refused("takes whole milliseconds"),
+        _ => {}
+    }
+    let (Some(time), Some(start)) = (epoch_millis(time), start.map_or(Some(0), epoch_millis)) else { return Ok(None) };
+    if start > time {
+        return refused("takes no time before its start, which by default is 1970");
+    }
+    let step = i64::from(days) * DAY_MS + nanos / 1_000_000;
+    let floor = match months {
+        0 => time.checked_sub(start).map(|span| time - span.checked_rem(step).unwrap_or(0)),
+        _ => floor_by_months(time, start, months.into(), step),
+    };
+    from_millis(floor.ok_or(OUT_OF_RANGE)?, to)
+}
+
+/// Cassandra counts the months of the calendar, so a step of whole months may end after `time` in the same month.
+fn floor_by_months(time: i64, start: i64, months: i64, step: i64) -> Option<i64> {
+    let month_of = |millis: i64| date_of(millis.div_euclid(DAY_MS)).map(month_number);
+    let mut count = (month_of(time)? - month_of(start)?) / months;
+    let mut day = add_months(start.div_euclid(DAY_MS), count * months)?;
+    loop {
+        let floor = (day * DAY_MS + start.rem_euclid(DAY_MS)).saturating_add(count.saturating_mul(step));
+        if step == 0 || floor <= time {
+            return Some(floor.max(start));
+        }
+        (count, day) = (count - 1, add_months(day, -months)?);
+    }
+}
+
+const EPOCH_JULIAN_DAY: i64 = 2_440_588;
+
+fn date_of(day: i64) -> Option<Date> {
+    Date::from_julian_day(i32::try_from(day.checked_add(EPOCH_JULIAN_DAY)?).ok()?).ok()
+}
+
+fn month_number(date: Date) -> i64 {
+    i64::from(date.year()) * 12 + i64::from(u8::from(date.month())) - 1
+}
+
 /// Days count from 1970.
 fn add_months(day: i64, months: i64) -> Option<i64> {
-    const EPOCH_JULIAN_DAY: i64 = 2_440_588;
     if months == 0 {
         return Some(day);
     }
-    let date = Date::from_julian_day(i32::try_from(day.checked_add(EPOCH_JULIAN_DAY)?).ok()?).ok()?;
-    let month = i64::from(date.year()) * 12 + i64::from(u8::from(date.month())) - 1 + months;
+    let date = date_of(day)?;
+    let month = month_number(date) + months;
     let year = i32::try_from(month.div_euclid(12)).ok()?;
     let month = Month::try_from(u8::try_from(month.rem_euclid(12) + 1).ok()?).ok()?;
     let date = Date::from_calendar_date(year, month, date.day().min(days_in_month(month, year))).ok()?;

@@ -10,6 +10,7 @@
 mod assignment;
 mod changed_list;
 mod comparison;
+mod indexed;
 mod keys;
 mod merging;
 mod plan;

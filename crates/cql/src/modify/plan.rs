@@ -210,6 +210,7 @@ impl Step {
             };
             check_count(keys.len().saturating_mul(actions.len()))?;
             for action in &actions {
+                super::indexed::check(&self.table, action)?;
                 let bytes = size(action) + key.as_bytes().len();
                 let found = MUTATION_BYTES_MAX.saturating_sub(*bytes_left) + bytes;
                 let too_many = Reason::TooMany { what: "bytes of a write", max: MUTATION_BYTES_MAX, found };

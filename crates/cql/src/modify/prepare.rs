@@ -11,7 +11,8 @@ use super::{
 use crate::{
     condition::Condition,
     definitions::{ColumnLocation, Table},
-    markers::Markers,
+    function::json::Document,
+    markers::{Datum, Markers},
     refusal::{Reason, Refusal},
     scope::Scope,
     syntax::{self, Batch, Delete, Insert, InsertValues, Modification, Name, Target, Update, Using},
@@ -144,32 +145,22 @@ fn guard(preparer: &mut Preparer, condition: Option<&syntax::Condition>) -> Resu
 }
 
 fn insert<'t>(preparer: &mut Preparer, insert: &'t Insert<'t>) -> Result<Clauses<'t>, Refusal> {
-    let InsertValues::Columns { columns, values } = &insert.values else {
-        return Err(Reason::NotThere { feature: "rows as JSON" }.into());
-    };
     let table = preparer.table;
-    if columns.len() != values.len() {
-        let what = format!("{} columns and {} values", columns.len(), values.len());
-        return Err(Refusal::at(insert.table.name.at, Reason::rule(what, "are not equally many")));
-    }
-    let mut terms: Vec<Option<Term>> = table.columns.iter().map(|_| None).collect();
-    let (mut has_statics, mut has_rows) = (false, false);
-    for (name, value) in columns.iter().zip(values) {
-        let position = table.find(name)?;
-        let column = &table.columns[position];
-        match column.location {
-            ColumnLocation::PartitionKey(_) => {}
-            ColumnLocation::Static(_) => has_statics = true,
-            ColumnLocation::Clustering(_) | ColumnLocation::Regular(_) | ColumnLocation::ContentType => has_rows = true,
+    let terms = match &insert.values {
+        InsertValues::Columns { columns, values } => {
+            named_values(preparer, columns, values).map_err(|refusal| refusal.or_at(insert.table.name.at))?
         }
-        let term = preparer.term(value, &Label::Column(&column.name), &column.ty)?;
-        if terms[position].replace(term).is_some() {
-            return Err(twice(name));
-        }
-    }
+        InsertValues::Json { document, default_unset } => json_values(preparer, document, *default_unset)?,
+    };
+    let given =
+        || table.columns.iter().zip(&terms).filter(|(_, term)| term.is_some()).map(|(column, _)| column.location);
+    let has_statics = given().any(|location| matches!(location, ColumnLocation::Static(_)));
+    let has_rows =
+        given().any(|location| !matches!(location, ColumnLocation::PartitionKey(_) | ColumnLocation::Static(_)));
+    let mut assignments = Vec::with_capacity(given().filter(|location| !location.is_key()).count());
     let mut partition = Vec::with_capacity(table.partition_key().len());
     let mut clustering = Vec::with_capacity(table.clustering.len());
-    let mut assignments = Vec::with_capacity(columns.len().saturating_sub(table.partition_key().len()));
+
     for (column, term) in table.columns.iter().zip(terms) {
         match (column.location, term) {
             (ColumnLocation::PartitionKey(_), Some(term)) => partition.push(Condition::equal(column, term)),
@@ -190,6 +181,50 @@ fn insert<'t>(preparer: &mut Preparer, insert: &'t Insert<'t>) -> Result<Clauses
         action: Action::Insert(assignments),
         guard: insert.if_not_exists.then_some(Guard::Exists(false)),
     })
+}
+
+/// The term of each column of the table that an `INSERT` names.
+fn named_values(
+    preparer: &mut Preparer,
+    columns: &[Name],
+    values: &[syntax::Term],
+) -> Result<Vec<Option<Term>>, Refusal> {
+    let table = preparer.table;
+    if columns.len() != values.len() {
+        let what = format!("{} columns and {} values", columns.len(), values.len());
+        return Err(Reason::rule(what, "are not equally many").into());
+    }
+    let mut terms: Vec<Option<Term>> = table.columns.iter().map(|_| None).collect();
+    for (name, value) in columns.iter().zip(values) {
+        let position = table.find(name)?;
+        let column = &table.columns[position];
+        let term = preparer.term(value, &Label::Column(&column.name), &column.ty)?;
+        if terms[position].replace(term).is_some() {
+            return Err(twice(name));
+        }
+    }
+    Ok(terms)
+}
+
+/// A term for every column of the table, from the text of an `INSERT JSON`.
+fn json_values(
+    preparer: &mut Preparer,
+    text: &syntax::Term,
+    is_unset_by_default: bool,
+) -> Result<Vec<Option<Term>>, Refusal> {
+    let (columns, at) = (&preparer.table.columns, text.at);
+    let document = Document {
+        columns: columns.iter().map(|column| (column.name.clone(), column.ty.clone())).collect(),
+        default: if is_unset_by_default { Datum::Unset } else { Datum::Null },
+    };
+    let (text, types) = (preparer.boxed(text, "[json]", Native::Text)?, columns.iter().map(|column| column.ty.clone()));
+    if let Some(marker) = text.marker_number() {
+        let first = preparer.markers.define_document(marker, document);
+        return Ok((first..).zip(types).map(|(from_end, ty)| Some(Term::of_document(from_end, ty))).collect());
+    }
+    let values =
+        document.read(text.constant_value().unwrap_or(&Datum::Null)).map_err(|reason| Refusal::at(at, reason))?;
+    Ok(types.zip(values).map(|(ty, value)| Some(Term::constant(ty, value))).collect())
 }
 
 fn twice(name: &Name) -> Refusal {

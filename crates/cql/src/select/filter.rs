@@ -2,7 +2,11 @@
 //!
 //! The rows are the join of their owners' states, so a filter never sees the old row of a single owner.
 
-use super::{inputs::RowInputs, relations::Test};
+use super::{
+    access,
+    inputs::RowInputs,
+    relations::{Restriction, Test},
+};
 use crate::{
     condition::{NEEDS_VALUE, check_count, edge},
     definitions::Table,
@@ -11,12 +15,9 @@ use crate::{
     term::{Context, Term},
 };
 use bytes::Bytes;
+use kula_index::{Analyzer, Index, Search};
 use kula_values::{Type, compare, parts};
-use std::{
-    cmp::Ordering,
-    ops::{Bound, Range},
-    sync::Arc,
-};
+use std::{cmp::Ordering, ops::Bound, sync::Arc};
 
 #[derive(Clone, Debug)]
 pub(super) struct Filter {
@@ -25,13 +26,17 @@ pub(super) struct Filter {
     /// Position among the inputs, and type, of each column.
     columns: Vec<(usize, Type)>,
     test: Test,
+    /// The form in which texts are compared, by the column's index.
+    analyzer: Analyzer,
 }
 
 /// A filter with the values of one request.
 #[derive(Debug)]
 pub(super) struct BoundFilter<'a> {
     columns: &'a [(usize, Type)],
+    /// Its values have passed the analyzer.
     test: BoundTest,
+    analyzer: Analyzer,
 }
 
 #[derive(Debug)]
@@ -43,22 +48,37 @@ enum BoundTest {
         key: Option<Bytes>,
         value: Option<Bytes>,
     },
+    Prefix(Bytes),
 }
 
 impl Filter {
     /// Adds the columns to `inputs`.
-    pub fn new(table: &Table, columns: Range<usize>, test: Test, inputs: &mut RowInputs) -> Filter {
+    pub fn new(table: &Table, restriction: Restriction, inputs: &mut RowInputs) -> Filter {
+        let (analyzer, Restriction { columns, test, .. }) = (access::analyzer(table, &restriction), restriction);
         let name = table.columns[columns.start].name.clone();
         let columns = columns.map(|column| (inputs.value(table, column), table.columns[column].ty.clone()));
-        Filter { name, columns: columns.collect(), test }
+        Filter { name, columns: columns.collect(), test, analyzer }
     }
 
     pub fn bind(&self, context: Context) -> Result<BoundFilter<'_>, Refusal> {
+        let (mut test, analyzer) = (self.bound_test(context)?, self.analyzer);
+        let analyze = |value: &mut Bytes| *value = analyzer.apply(value).into_owned().into();
+        match &mut test {
+            _ if analyzer.is_identity() => {}
+            BoundTest::OneOf(values) => values.iter_mut().flatten().for_each(analyze),
+            BoundTest::Has { key, value } => key.iter_mut().chain(value).for_each(analyze),
+            BoundTest::Prefix(prefix) => analyze(prefix),
+            BoundTest::Between(..) => {}
+        }
+        Ok(BoundFilter { columns: &self.columns, test, analyzer })
+    }
+
+    fn bound_test(&self, context: Context) -> Result<BoundTest, Refusal> {
         let value = |term: &Term| match term.evaluate(context)? {
             Datum::Value(value) => Ok(value),
             Datum::Null | Datum::Unset => Err(Refusal::from(Reason::rule(&*self.name, NEEDS_VALUE))),
         };
-        let test = match &self.test {
+        Ok(match &self.test {
             Test::OneOf(condition) => {
                 let mut values = condition.values(context)?;
                 check_count(values.len())?;
@@ -71,9 +91,31 @@ impl Filter {
                 key: key.as_deref().map(value).transpose()?,
                 value: element.as_deref().map(value).transpose()?,
             },
-        };
-        Ok(BoundFilter { columns: &self.columns, test })
+            Test::Like(pattern) => match value(pattern)? {
+                pattern if pattern.is_empty() || pattern.starts_with(b"%") => {
+                    return Err(Reason::rule("LIKE", "takes a text or its beginning, such as 'ab%'").into());
+                }
+                pattern if pattern.ends_with(b"%") => BoundTest::Prefix(pattern.slice(..pattern.len() - 1)),
+                whole => BoundTest::OneOf(vec![vec![whole]]),
+            },
+        })
     }
+}
+
+/// The search of an index for the rows that may pass a filter on its column, or a lower and an upper bound.
+pub(super) fn search_for(index: &Index, filters: &[Filter], context: Context) -> Result<Search, Refusal> {
+    let (mut from, mut to) = (Bound::Unbounded, Bound::Unbounded);
+    for filter in filters {
+        match filter.bound_test(context)? {
+            BoundTest::Between(Bound::Unbounded, upper) => to = upper,
+            BoundTest::Between(lower, _) => from = lower,
+            BoundTest::OneOf(values) => return Ok(index.one_of(values.iter().flatten().map(|value| &value[..]))),
+            BoundTest::Has { key: Some(key), value: Some(value) } => return Ok(index.entry(&key, &value)),
+            BoundTest::Has { key, value } => return Ok(index.one_of(key.iter().chain(&value).map(|value| &value[..]))),
+            BoundTest::Prefix(prefix) => return Ok(index.with_prefix(&prefix)),
+        }
+    }
+    Ok(index.between(from.as_ref().map(|values| &values[0][..]), to.as_ref().map(|values| &values[0][..])))
 }
 
 impl BoundFilter<'_> {
@@ -89,9 +131,15 @@ impl BoundFilter<'_> {
             Bound::Unbounded => true,
         };
         match &self.test {
+            BoundTest::OneOf(values) if !self.analyzer.is_identity() => {
+                row().all(|text| *self.analyzer.apply(text) == values[0][0])
+            }
+            BoundTest::Prefix(prefix) => row().all(|text| self.analyzer.apply(text).starts_with(prefix)),
             BoundTest::OneOf(values) => values.binary_search_by(|values| order(values).reverse()).is_ok(),
             BoundTest::Between(from, to) => is_on_side(from, Ordering::Greater) && is_on_side(to, Ordering::Less),
-            BoundTest::Has { key, value } => row().all(|collection| has(&self.columns[0].1, collection, key, value)),
+            BoundTest::Has { key, value } => {
+                row().all(|collection| has(&self.columns[0].1, collection, (key, value), self.analyzer))
+            }
         }
     }
 }
@@ -107,9 +155,11 @@ pub(super) fn compare_all<'t, 'a, 'b>(
 }
 
 /// Whether a collection has an element with this key and this value. None matches any.
-fn has(ty: &Type, collection: &[u8], key: &Option<Bytes>, value: &Option<Bytes>) -> bool {
+fn has(ty: &Type, collection: &[u8], (key, value): (&Option<Bytes>, &Option<Bytes>), analyzer: Analyzer) -> bool {
     let is = |part: kula_values::Part, wanted: &Option<Bytes>| {
-        wanted.as_ref().is_none_or(|wanted| part.value.is_some_and(|value| compare(part.ty, value, wanted).is_eq()))
+        wanted.as_ref().is_none_or(|wanted| {
+            part.value.is_some_and(|value| compare(part.ty, &analyzer.apply(value), wanted).is_eq())
+        })
     };
     let mut parts = parts(ty, collection).into_iter().flatten().map_while(Result::ok);
     match ty.thawed() {

@@ -8,14 +8,21 @@
 //! |---|---|---|
 //! | prepared | `selectors`, `names`, `inputs` | what a row shows, and what is taken from a stored row for it |
 //! | | `relations`, `restrictions` | which conditions choose partitions and slices, and which are filters |
-//! | each page | `plan`, `rows` | which reads are made, of which kind of table |
-//! | each row | `collector`, `filter`, `projection`, `sink`, `aggregate` | whether the row is shown, and when the page ends |
+//! | | `access`, `ordering`, `groups` | the other steps of the `plan`: which indexes are searched, the order, the groups |
+//! | each page | `execute`, `by_index`, `nearest`, `rows` | which reads are made, of which kind of table |
+//! | each row | `collector`, `filter`, `projection`, `groups`, `aggregate`, `sink` | whether the row is shown, and when the page ends |
 
+mod access;
 mod aggregate;
+mod by_index;
 mod collector;
+mod execute;
 mod filter;
+mod groups;
 mod inputs;
 mod names;
+mod nearest;
+mod ordering;
 mod plan;
 mod position;
 mod prepare;
@@ -30,7 +37,8 @@ mod sink;
 mod tests;
 mod typed;
 
-pub use plan::{Page, PageRequest, Plan, SelectError};
+pub use execute::{Page, PageRequest, SelectError};
+pub use plan::Plan;
 pub use position::{NoPosition, Position};
 pub use prepare::prepare;
-pub use reader::{Reader, RowScan};
+pub use reader::{Reader, RowScan, RowSearch};

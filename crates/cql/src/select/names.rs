@@ -38,7 +38,7 @@ fn name(term: &Term) -> String {
         TermKind::Call(_) if is_count_of_one(term) => "count".into(),
         TermKind::Call(call) => match &*call.function.name.text {
             function @ ("writetime" | "maxwritetime" | "ttl") => format!("{function}({})", names(&call.arguments)),
-            function => format!("system.{function}({})", names(&call.arguments)),
+            function => format!("system.{}({})", function, names(&call.arguments)),
         },
         TermKind::Cast(cast) => format!("cast({} as {})", name(&cast.term), cast.ty),
         TermKind::TypeHint(hint) => format!("({}){}", hint.ty, name(&hint.term)),

@@ -1,13 +1,14 @@
 //! Checks a `SELECT` against its table.
 
 use super::{
+    access, groups,
     inputs::RowInputs,
-    plan::Plan,
+    ordering::{is_reverse, ranking, sort_columns},
+    plan::{Grouping, Order, Plan},
     projection::Projection,
-    relations::{Relations, Restriction, Test},
+    relations::{Relations, Restriction},
     restrictions::{Filtering, Restrictions},
-    selectors::selection,
-    sink::SortColumn,
+    selectors::{as_json, selection, terms},
 };
 use crate::{
     definitions::{ColumnLocation, Source, Table},
@@ -17,7 +18,7 @@ use crate::{
     syntax::{self, Select},
     term::{NoInputs, Preparer},
 };
-use kula_values::{Native, Order};
+use kula_values::Native;
 use std::sync::Arc;
 
 /// Makes the plan of a `SELECT`.
@@ -27,14 +28,9 @@ pub fn prepare(select: &Select, scope: Scope) -> Result<Plan, Refusal> {
 }
 
 fn plan(select: &Select, scope: Scope, table: &Arc<Table>) -> Result<Plan, Refusal> {
-    if select.json {
-        return Err(Reason::NotThere { feature: "rows as JSON" }.into());
-    }
-    if let Some(first) = select.group_by.first() {
-        return Err(Refusal::at(first.at, Reason::NotThere { feature: "groups (GROUP BY)" }));
-    }
     let (mut markers, mut inputs) = (Markers::default(), RowInputs::default());
-    let (selection, columns) = selection(&select.selectors, scope, table, &mut markers, &mut inputs)?;
+    let shown = selection(&select.selectors, scope, table, &mut markers, &mut inputs)?;
+    let (selection, columns) = if select.json { as_json(shown) } else { shown };
     let has_static_column = table.columns.iter().any(|column| matches!(column.location, ColumnLocation::Static(_)));
     // Only the rules for static columns and for `DISTINCT` ask which columns are shown.
     let shown: Vec<usize> = if has_static_column || select.distinct { inputs.columns().collect() } else { Vec::new() };
@@ -45,21 +41,38 @@ fn plan(select: &Select, scope: Scope, table: &Arc<Table>) -> Result<Plan, Refus
     };
     let per_partition_limit = count(&select.per_partition_limit, "[per_partition_limit]")?;
     let limit = count(&select.limit, "[limit]")?;
-    let is_aggregate = !selection.aggregates.is_empty();
-    if let Some(limit) = select.per_partition_limit.as_ref().filter(|_| select.distinct || is_aggregate) {
+    let is_grouped = !selection.aggregates.is_empty() || !select.group_by.is_empty();
+    let ranking = ranking(select, is_grouped, &mut preparer, &mut inputs)?;
+    groups::check(select, table, &relations.restrictions)?;
+    let grouping = match &select.group_by[..] {
+        [] if is_grouped => Grouping::All,
+        [] => Grouping::None,
+        group_by => Grouping::By(terms(group_by, scope, table, &mut markers, &mut inputs)?),
+    };
+    if let Some(limit) =
+        select.per_partition_limit.as_ref().filter(|_| select.distinct || matches!(grouping, Grouping::All))
+    {
         let reason = Reason::rule("PER PARTITION LIMIT", "goes neither with DISTINCT nor with an aggregate");
         return Err(Refusal::at(limit.at, reason));
     }
     check_statics_alone(table, &shown, &relations.restrictions)?;
-    let is_reverse = is_reverse(table, &select.order_by, &relations.restrictions)?;
-    let restrictions = Restrictions::new(table, relations, &mut inputs);
+    let is_reverse = ranking.is_none() && is_reverse(table, &select.order_by, &relations.restrictions)?;
+    let for_indexes = (!table.indexes.is_empty()).then(|| relations.restrictions.clone());
+    let mut restrictions = Restrictions::new(table, relations, &mut inputs);
+    let access = match for_indexes {
+        Some(conditions) => access::choose(select, table, &conditions, &mut restrictions, &mut inputs)?,
+        None => access::without_index(&restrictions),
+    };
     check_reach(select, table, &restrictions)?;
     if select.distinct {
         check_distinct(table, &shown, &restrictions)?;
     }
-    let sort_by = match restrictions.has_key_list() && !is_aggregate {
-        true => sort_columns(table, &select.order_by, is_reverse, &mut inputs)?,
-        false => Vec::new(),
+    let order = match ranking {
+        Some(ranking) => Order::Nearest(ranking),
+        None if restrictions.has_key_list() && !select.order_by.is_empty() && !matches!(grouping, Grouping::All) => {
+            Order::Merged { is_reverse, by: sort_columns(table, &select.order_by, is_reverse, &mut inputs)? }
+        }
+        None => Order::Stored { is_reverse },
     };
     markers.table = Some(Arc::clone(table));
     markers.partition_key = restrictions.markers();
@@ -73,8 +86,9 @@ fn plan(select: &Select, scope: Scope, table: &Arc<Table>) -> Result<Plan, Refus
         inputs,
         restrictions,
         is_distinct: select.distinct,
-        is_reverse,
-        sort_by,
+        access,
+        grouping,
+        order,
         per_partition_limit,
         limit,
     })
@@ -82,7 +96,7 @@ fn plan(select: &Select, scope: Scope, table: &Arc<Table>) -> Result<Plan, Refus
 
 /// Refuses a statement that reads more than it says.
 fn check_reach(select: &Select, table: &Table, restrictions: &Restrictions) -> Result<(), Refusal> {
-    if let Some(first) = select.order_by.first().filter(|_| restrictions.is_scan()) {
+    if let Some(first) = select.order_by.first().filter(|first| restrictions.is_scan() && first.nearest_to.is_none()) {
         let reason = Reason::rule("ORDER BY", "needs = or IN on each column of the partition key");
         return Err(Refusal::at(first.column.at, reason));
     }
@@ -126,46 +140,4 @@ fn check_statics_alone(table: &Table, shown: &[usize], restrictions: &[Restricti
     let Some(first) = restrictions.iter().find(is_on_clustering).filter(|_| is_static) else { return Ok(()) };
     let rule = "cannot be restricted: only static columns are shown, which belong to the whole partition";
     Err(Refusal::at(first.at, Reason::rule(&*table.columns[first.columns.start].name, rule)))
-}
-
-/// Whether `ORDER BY` asks for the rows of a partition from last to first. Columns that have one value may be left out.
-fn is_reverse(table: &Table, order_by: &[syntax::Ordering], restrictions: &[Restriction]) -> Result<bool, Refusal> {
-    let has_one_value = |clustering: usize| {
-        let column = table.partition_key().len() + clustering;
-        let is_single = |test: &Test| matches!(test, Test::OneOf(condition) if condition.is_single());
-        restrictions.iter().any(|of| of.columns.contains(&column) && is_single(&of.test))
-    };
-    let (mut next, mut is_reverse) = (0, None);
-    for syntax::Ordering { column, nearest_to, descending } in order_by {
-        let fault = |rule| Err(Refusal::at(column.at, Reason::rule(column.to_string(), rule)));
-        if nearest_to.is_some() {
-            return Err(Refusal::at(column.at, Reason::NotThere { feature: "indexes, which ANN OF needs," }));
-        }
-        let ColumnLocation::Clustering(position) = table.columns[table.find(column)?].location else {
-            return fault("is no clustering column, and rows are ordered only by these");
-        };
-        if position < next || !(next..position).all(has_one_value) {
-            return fault("is out of place: ORDER BY follows the order of the clustering key");
-        }
-        let is_against = *descending != (table.clustering[position].order == Order::Descending);
-        if *is_reverse.get_or_insert(is_against) != is_against {
-            return fault("has the wrong direction: ORDER BY takes the table's order, or its reverse in all columns");
-        }
-        next = position + 1;
-    }
-    Ok(is_reverse.unwrap_or(false))
-}
-
-fn sort_columns(
-    table: &Table,
-    order_by: &[syntax::Ordering],
-    is_reverse: bool,
-    inputs: &mut RowInputs,
-) -> Result<Vec<SortColumn>, Refusal> {
-    let sort_column = |ordering: &syntax::Ordering| {
-        let column = table.find(&ordering.column)?;
-        let (position, ty) = (inputs.value(table, column), table.columns[column].ty.clone());
-        Ok(SortColumn { position, ty, is_descending: ordering.descending, is_reverse })
-    };
-    order_by.iter().map(sort_column).collect()
 }

@@ -1,9 +1,10 @@
 //! The reads that a `SELECT` needs from the cluster.
 
 use crate::{definitions, system::SystemRow};
-use kula_coordinator::{ReadAnswer, RowSelection, RowsAnswer, ScanAnswer, ScanPosition, ScanRowsAnswer};
+use kula_coordinator::{ReadAnswer, RowSelection, RowsAnswer, ScanAnswer, ScanPosition, ScanRowsAnswer, SearchAnswer};
+use kula_index::Search;
 use kula_schema::Table;
-use kula_types::{PartitionKey, Token};
+use kula_types::{DecoratedKey, PartitionKey, Token};
 use std::sync::Arc;
 
 /// A range of rows of a table. The fields are those of `kula_coordinator::ScanRows`.
@@ -15,6 +16,15 @@ pub struct RowScan {
     pub rows_of_partition_max: usize,
     pub bytes_max: usize,
     pub has_statics: bool,
+}
+
+/// A search of an index. The fields are those of `kula_coordinator::SearchRows`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct RowSearch {
+    pub search: Search,
+    pub after: DecoratedKey,
+    pub through: Token,
+    pub count_max: usize,
 }
 
 /// The reads of one request. Each call is one request to a coordinator, at the client's consistency level and with a
@@ -41,6 +51,15 @@ pub trait Reader {
 
     fn scan_rows(&self, table: &Arc<Table>, scan: RowScan)
     -> impl Future<Output = Result<ScanRowsAnswer, Self::Error>>;
+
+    /// The candidates of an index; None if the table has no such index any more.
+    fn search_rows(
+        &self,
+        _table: &Arc<Table>,
+        _search: RowSearch,
+    ) -> impl Future<Output = Result<Option<SearchAnswer>, Self::Error>> {
+        async { Ok(None) }
+    }
 
     /// One key of a bucket, read with `resolve_lww`.
     fn read_bucket(

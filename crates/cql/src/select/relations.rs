@@ -2,7 +2,7 @@
 
 use crate::{
     condition::{Condition, NamedColumns, shown},
-    definitions::Column,
+    definitions::{Column, Table},
     refusal::{Reason, Refusal},
     syntax::{Left, Name, Offset, Operator, Relation},
     term::{Label, Preparer, Term},
@@ -32,6 +32,8 @@ pub(super) enum Test {
     To(Bound<Box<Condition>>),
     /// `CONTAINS`, `CONTAINS KEY`, and `map[key] =`: an element with this key, this value, or both.
     Has { key: Option<Box<Term>>, value: Option<Box<Term>> },
+    /// `LIKE`, with its pattern.
+    Like(Box<Term>),
 }
 
 /// The bounds of `token(..)`.
@@ -66,7 +68,9 @@ impl Relations {
                 Left::Column(name) | Left::Element(name, _) => checked.add(preparer, slice::from_ref(name), relation),
                 Left::Columns(names) => checked.add(preparer, names, relation),
                 Left::Token(names, at) => checked.tokens.add(preparer, names, relation).map_err(|no| no.or_at(*at)),
-                Left::Index(_) => Err(Refusal::at(relation.right.at, Reason::NotThere { feature: "indexes" })),
+                Left::Index(_) => {
+                    Err(Refusal::at(relation.right.at, Reason::NotThere { feature: "expressions of custom indexes" }))
+                }
                 Left::Field(name, _) => Err(Refusal::at(name.at, Reason::rule("a field", "cannot stand after WHERE"))),
             }?;
         }
@@ -95,6 +99,11 @@ impl Relations {
 }
 
 impl Restriction {
+    /// Whether the condition leaves a column one value.
+    pub fn fixes(&self, column: usize) -> bool {
+        self.columns.contains(&column) && matches!(&self.test, Test::OneOf(condition) if condition.is_single())
+    }
+
     /// A column takes one `=` or `IN`, or a lower and an upper bound, or any number of conditions on its elements.
     fn goes_with(&self, other: &Restriction) -> bool {
         let are_apart = self.columns.end <= other.columns.start || other.columns.end <= self.columns.start;
@@ -113,9 +122,12 @@ fn test(preparer: &mut Preparer, columns: &[Column], names: &[Name], relation: &
     let fault = |rule| Err(Reason::rule(shown(names), rule).into());
     let is_of_element = matches!(relation.left, Left::Element(..));
     let bound = match relation.operator {
-        Operator::Like | Operator::Matches => {
-            return Err(Reason::NotThere { feature: "indexes, which LIKE needs," }.into());
+        Operator::Like if matches!(relation.left, Left::Column(_)) && has_text_index(preparer.table, &columns[0]) => {
+            return Ok(Test::Like(
+                preparer.term(&relation.right, &Label::Column(&columns[0].name), &columns[0].ty)?.into(),
+            ));
         }
+        Operator::Like | Operator::Matches => return fault("is no text with an index, which LIKE needs"),
         Operator::NotEqual | Operator::IsNotNull => return fault("takes only =, IN, <, <=, >, >= and CONTAINS"),
         Operator::Contains | Operator::ContainsKey => return element_test(preparer, &columns[0], relation),
         _ if is_of_element => return element_test(preparer, &columns[0], relation),
@@ -130,6 +142,11 @@ fn test(preparer: &mut Preparer, columns: &[Column], names: &[Name], relation: &
     let bound = bound(Box::new(Condition::of_relation(preparer, columns, names, relation)?));
     let is_lower = matches!(relation.operator, Operator::Greater | Operator::GreaterOrEqual);
     Ok(if is_lower { Test::From(bound) } else { Test::To(bound) })
+}
+
+fn has_text_index(table: &Table, column: &Column) -> bool {
+    matches!(column.ty, Type::Native(Native::Text | Native::Ascii))
+        && table.indexes.iter().any(|of| table.columns[of.column] == *column)
 }
 
 fn element_test(preparer: &mut Preparer, column: &Column, relation: &Relation) -> Result<Test, Refusal> {

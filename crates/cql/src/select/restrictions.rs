@@ -2,7 +2,8 @@
 //!
 //! Conditions choose what is read as far as the order of keys allows: partitions by `=` or `IN` on their whole key, slices
 //! by `=` or `IN` on the first clustering columns and bounds on the next. All others are filters. The rules for
-//! `ALLOW FILTERING` are Cassandra's: it is needed for any filter, and for slices without a partition key.
+//! `ALLOW FILTERING` are Cassandra's: it is needed for any filter, and for slices without a partition key, unless
+//! `access` finds indexes for them.
 
 use super::{
     filter::{Filter, compare_all},
@@ -37,6 +38,8 @@ pub(super) struct Restrictions {
     /// On the partition key and on static columns.
     pub partition_filters: Vec<Filter>,
     pub row_filters: Vec<Filter>,
+    /// Whether one of them is about a clustering column.
+    pub filters_clustering: bool,
     /// The first condition that needs `ALLOW FILTERING`.
     pub filtering: Option<Filtering>,
 }
@@ -62,6 +65,7 @@ impl Restrictions {
             to: Bound::Unbounded,
             partition_filters: Vec::new(),
             row_filters: Vec::new(),
+            filters_clustering: false,
             filtering: None,
         };
         for Restriction { columns, test, at } in restrictions {
@@ -74,7 +78,8 @@ impl Restrictions {
                 (Test::From(bound), _) if is_next => all.from = bound,
                 (Test::To(bound), _) if is_next => all.to = bound,
                 (test, location) => {
-                    let filter = Filter::new(table, columns, test, inputs);
+                    all.filters_clustering |= matches!(location, ColumnLocation::Clustering(_));
+                    let filter = Filter::new(table, Restriction { columns, test, at }, inputs);
                     match location {
                         ColumnLocation::PartitionKey(_) | ColumnLocation::Static(_) => {
                             all.partition_filters.push(filter)
@@ -100,6 +105,11 @@ impl Restrictions {
     /// Whether the statement may name several partitions by `IN`.
     pub fn has_key_list(&self) -> bool {
         !self.partition.iter().all(Condition::is_single)
+    }
+
+    /// Whether the whole primary key is given, so that an index would find nothing new.
+    pub fn names_rows(&self, table: &Table) -> bool {
+        !self.is_scan() && width(&self.clustering) == table.clustering.len()
     }
 
     pub fn has_slices(&self) -> bool {

@@ -1,20 +1,21 @@
 //! The four kinds of table behind one pair of reads: rows of a partition, and partitions of a range of tokens.
 
 use super::{
+    execute::SelectError,
     inputs::{Sibling, Times},
-    plan::{Plan, SelectError},
-    reader::{Reader, RowScan},
+    plan::Plan,
+    reader::{Reader, RowScan, RowSearch},
     typed,
 };
 use crate::{
     condition::in_key,
-    definitions::Source,
+    definitions::{Source, TableIndex},
     refusal::{Reason, Refusal},
     system::SystemRow,
     term::Context,
 };
 use bytes::Bytes;
-use kula_coordinator::{RowSelection, ScanPosition, shown_siblings};
+use kula_coordinator::{RowSelection, ScanPosition, SearchAnswer, shown_siblings};
 use kula_lattice::{Partition, Slice};
 use kula_placement::Partitioner;
 use kula_schema::Table;
@@ -140,6 +141,13 @@ impl<'a, R: Reader> Rows<'a, R> {
             Origin::Typed(table) => self.scan_typed(table, scan).await,
             Origin::Computed(computed) => Ok(Scanned { pieces: self.scan_computed(computed, &scan), next: None }),
         }
+    }
+
+    pub async fn search(&self, index: &TableIndex, search: RowSearch) -> Result<SearchAnswer, SelectError<R::Error>> {
+        let Origin::Stored(table) = &self.origin else { unreachable!("only tables of rows have indexes") };
+        let answer = self.reader.search_rows(table, search).await.map_err(SelectError::Read)?;
+        Ok(answer
+            .ok_or_else(|| Refusal::from(Reason::rule(format!("index {}", index.name), "was dropped meanwhile")))?)
     }
 
     async fn read_typed(&self, table: &Arc<Table>, key: PartitionKey) -> Result<Piece, SelectError<R::Error>> {

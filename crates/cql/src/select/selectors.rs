@@ -20,7 +20,7 @@ use kula_values::{Native, Type};
 pub(super) struct Selection {
     /// One for each column of the result.
     pub terms: Vec<Term>,
-    /// With any, the result is one row, whose other inputs are those of the first row that was read.
+    /// Each is computed over the rows of a group.
     pub aggregates: Vec<Aggregate>,
 }
 
@@ -52,6 +52,7 @@ pub(super) fn selection(
     if selectors.is_empty() {
         table.columns.iter().enumerate().for_each(|(at, column)| show(String::from(&*column.name), finder.column(at)));
     }
+    markers.common_name = Some("[selection]");
     for selector in selectors {
         let term = match &selector.term.kind {
             TermKind::Column(name) => finder.column(table.find(name)?),
@@ -59,7 +60,30 @@ pub(super) fn selection(
         };
         show(column_name(selector, table, &term.ty), term);
     }
+    markers.common_name = None;
     Ok((Selection { terms, aggregates: finder.aggregates }, columns))
+}
+
+/// The selection of `SELECT JSON`: one column with all others.
+pub(super) fn as_json(
+    (selection, mut columns): (Selection, Vec<protocol::Column>),
+) -> (Selection, Vec<protocol::Column>) {
+    let row = Term::json_row(columns.iter().map(|column| column.name.as_str()).zip(selection.terms));
+    columns.truncate(1);
+    columns.iter_mut().for_each(|column| (column.name, column.ty) = ("[json]".into(), Type::TEXT));
+    (Selection { terms: vec![row], ..selection }, columns)
+}
+
+/// Terms over the columns of a row that are not shown, as those of `GROUP BY`. They have no aggregate.
+pub(super) fn terms(
+    terms: &[syntax::Term],
+    scope: Scope,
+    table: &Table,
+    markers: &mut Markers,
+    inputs: &mut RowInputs,
+) -> Result<Vec<Term>, Refusal> {
+    let mut finder = Finder { scope, table, inputs, aggregates: Vec::new(), is_within_aggregate: false };
+    terms.iter().map(|term| finder.term(term, &Label::Name("[selection]"), markers)).collect()
 }
 
 impl Inputs for Finder<'_> {
@@ -79,6 +103,9 @@ impl Inputs for Finder<'_> {
                     (_, Some(kind)) => self.aggregate(kind, Some((name, argument()?)), markers),
                     ("writetime", _) => self.stamp(Stamp::WriteTime, argument()?, markers),
                     ("maxwritetime", _) => self.stamp(Stamp::LatestWriteTime, argument()?, markers),
+                    ("fromjson" | "from_json", _) => {
+                        Err(Reason::rule("fromJson(..)", "cannot be shown by a SELECT").into())
+                    }
                     ("ttl", _) => self.stamp(Stamp::Ttl, argument()?, markers),
                     _ => return Ok(None),
                 }

@@ -1,6 +1,6 @@
-//! The receiver of the rows that pass the filters. Rows are written to the page, sorted first, or added to aggregates.
+//! The receiver of the rows that pass the filters. Rows are written to the page, or sorted first.
 
-use super::{aggregate::Accumulator, plan::Plan};
+use super::plan::Plan;
 use crate::{
     limits::{PAGE_BYTES, RESULT_BYTES_MAX},
     markers::Datum,
@@ -29,12 +29,8 @@ type Inputs = Vec<Option<Bytes>>;
 pub(super) enum Sink {
     /// Rows are shown in the order in which they are read.
     Direct,
-    /// Rows of several partitions are shown in the order of `Plan::sort_by`; equal ones in the order of reading.
+    /// Rows of several partitions are shown in the order of `Order::columns`; equal ones in the order of reading.
     Sorted(Sorted),
-    Aggregated {
-        first_row: Option<Inputs>,
-        so_far: Vec<Accumulator>,
-    },
 }
 
 pub(super) struct Sorted {
@@ -42,7 +38,7 @@ pub(super) struct Sorted {
     /// Approximate memory of `rows`.
     bytes: usize,
     /// The statement's `LIMIT`.
-    rows_max: usize,
+    pub rows_max: usize,
 }
 
 impl Sink {
@@ -50,16 +46,11 @@ impl Sink {
         Sink::Sorted(Sorted { rows: Vec::new(), bytes: 0, rows_max })
     }
 
-    pub fn aggregated(plan: &Plan) -> Sink {
-        let so_far = plan.selection.aggregates.iter().map(|_| Accumulator::default()).collect();
-        Sink::Aggregated { first_row: None, so_far }
-    }
-
     /// Approximate memory of the rows that wait for the end.
     pub fn memory_bytes(&self) -> usize {
         match self {
             Sink::Sorted(sorted) => sorted.bytes,
-            Sink::Direct | Sink::Aggregated { .. } => 0,
+            Sink::Direct => 0,
         }
     }
 
@@ -67,30 +58,18 @@ impl Sink {
     pub fn add(&mut self, plan: &Plan, context: Context, page: &mut RowsWriter) -> Result<(), Refusal> {
         match self {
             Sink::Direct => write(&plan.selection.terms, context, page),
-            Sink::Sorted(sorted) => sorted.add(&plan.sort_by, context.inputs),
-            Sink::Aggregated { first_row, so_far } => {
-                first_row.get_or_insert_with(|| context.inputs.to_vec());
-                let mut aggregates = plan.selection.aggregates.iter().zip(so_far);
-                aggregates.try_for_each(|(aggregate, so_far)| aggregate.add(so_far, context))
-            }
+            Sink::Sorted(sorted) => sorted.add(plan.order.columns(), context.inputs),
         }
     }
 
     /// Writes the rows that had to wait for the end.
     pub fn finish(self, plan: &Plan, context: Context, page: &mut RowsWriter) -> Result<(), Refusal> {
-        let mut write = |inputs: &Inputs| write(&plan.selection.terms, Context { inputs, ..context }, page);
+        let write = |inputs: &Inputs| write(&plan.selection.terms, Context { inputs, ..context }, page);
         match self {
             Sink::Direct => Ok(()),
             Sink::Sorted(mut sorted) => {
-                sorted.keep_first(&plan.sort_by);
+                sorted.keep_first(plan.order.columns());
                 sorted.rows.iter().try_for_each(write)
-            }
-            Sink::Aggregated { first_row, so_far } => {
-                let mut inputs = first_row.unwrap_or_else(|| vec![None; plan.inputs.count()]);
-                for (aggregate, total) in plan.selection.aggregates.iter().zip(so_far) {
-                    inputs[aggregate.position] = aggregate.result(total)?;
-                }
-                write(&inputs)
             }
         }
     }
@@ -126,6 +105,12 @@ pub(super) fn check_bytes(found: usize) -> Result<(), Refusal> {
 }
 
 impl Sorted {
+    /// The last row of the result so far; None while it has room for more.
+    pub fn last(&mut self, columns: &[SortColumn]) -> Option<&Inputs> {
+        self.keep_first(columns);
+        self.rows.get(self.rows_max - 1)
+    }
+
     fn add(&mut self, columns: &[SortColumn], inputs: &[Option<Bytes>]) -> Result<(), Refusal> {
         // Copies, because a value may share the memory of a whole answer.
         let row: Inputs = inputs.iter().map(|input| input.as_deref().map(Bytes::copy_from_slice)).collect();

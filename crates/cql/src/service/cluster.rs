@@ -4,6 +4,7 @@ use super::{
     conditional::serial_of,
     connection::Connection,
     failure::{self, Failure},
+    limits,
     page_memory::PageMemory,
     trace::Trace,
 };
@@ -12,20 +13,20 @@ use crate::{
     definitions,
     modify::{MergingWrite, PartitionWrite},
     protocol::{self, ErrorMessage},
-    select::{Reader, RowScan},
+    select::{Reader, RowScan, RowSearch},
     system::{SystemRow, system_table},
 };
 use kula_actor::Reply;
 use kula_coordinator::{
     Change, ClientDate, CoordinatorError, Coordinators, Read, ReadAnswer, ReadRows, RowSelection, RowsAnswer, Scan,
-    ScanAnswer, ScanRows, ScanRowsAnswer, Write,
+    ScanAnswer, ScanRows, ScanRowsAnswer, SearchAnswer, SearchRows, Write,
 };
 use kula_crdt::{Options, Target};
 use kula_operator::codes;
 use kula_schema::Table;
 use kula_types::{Consistency, Mono, PartitionKey, Timestamp};
 use std::{sync::Arc, time::Duration};
-use tokio::sync::SemaphorePermit;
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 #[derive(Clone, Copy)]
 pub struct Cluster<'a> {
@@ -137,8 +138,11 @@ impl<'a> Cluster<'a> {
     }
 
     async fn turn_to_scan(&self) -> Result<SemaphorePermit<'a>, ErrorMessage> {
-        let turn =
-            tokio::time::timeout(self.coordinators().config().read_timeout, self.connection.shared.scans.acquire());
+        self.turn_among(&self.connection.shared.scans).await
+    }
+
+    async fn turn_among(&self, turns: &'a Semaphore) -> Result<SemaphorePermit<'a>, ErrorMessage> {
+        let turn = tokio::time::timeout(self.coordinators().config().read_timeout, turns.acquire());
         turn.await.ok().and_then(Result::ok).ok_or_else(|| self.failed(&Failure::TooManyScans))
     }
 
@@ -246,6 +250,48 @@ impl Reader for Cluster<'_> {
         Ok(ScanRowsAnswer { visible_at: self.visible_at(answer.visible_at), ..answer })
     }
 
+    /// Waits for an index that is nearly built, as long as a read may take.
+    async fn search_rows(&self, table: &Arc<Table>, search: RowSearch) -> Result<Option<SearchAnswer>, ErrorMessage> {
+        let (clock, mut pause) = (self.coordinators().clock(), limits::INDEX_PAUSE_MIN);
+        let until = clock.mono().after(self.coordinators().config().read_timeout);
+        loop {
+            let send = |deadline, reply| {
+                let (RowSearch { search, after, through, count_max }, consistency) = (search.clone(), self.level);
+                let search = SearchRows {
+                    table: table.clone(),
+                    search,
+                    after,
+                    through,
+                    count_max,
+                    consistency,
+                    deadline,
+                    reply,
+                };
+                self.coordinators().search_rows(search);
+            };
+            let turn = self.turn_among(&self.connection.shared.searches).await?;
+            let answer = self.read(send).await;
+            drop(turn);
+            if let Err(Failure::Coordinator(CoordinatorError::IndexBuilding { left_bytes, .. })) = answer {
+                let has_it = |table: &Arc<Table>| {
+                    table.indexes().any(|(_, it)| table.index(it).is_ok_and(|it| it.id == search.search.index))
+                };
+                if !self.coordinators().schema().load().current(table.id).is_some_and(has_it) {
+                    return Ok(None);
+                }
+                if left_bytes <= limits::INDEX_AWAITED_BYTES_MAX && clock.mono().after(pause) < until {
+                    tokio::time::sleep(pause).await;
+                    pause = (pause * 2).min(limits::INDEX_PAUSE_MAX);
+                    continue;
+                }
+            }
+            if let Some(trace) = self.trace {
+                trace.note("search of an index", table, answer.as_ref().map(|answer| (answer.timing, &[][..])));
+            }
+            return answer.map(Some).map_err(|failure| self.failed(&failure));
+        }
+    }
+
     async fn read_bucket(&self, table: &Arc<Table>, key: PartitionKey) -> Result<ReadAnswer, ErrorMessage> {
         if let Some(serial) = serial_of(self.consistency) {
             return Box::pin(self.read_bucket_serially(table, key, serial))
@@ -289,8 +335,20 @@ impl Reader for Cluster<'_> {
         answer.map_err(|failure| self.failed(&failure))
     }
 
-    async fn virtual_rows(&self, table: &definitions::Table, _: Option<&[u8]>) -> Result<Vec<SystemRow>, ErrorMessage> {
+    async fn virtual_rows(
+        &self,
+        table: &definitions::Table,
+        first_key: Option<&[u8]>,
+    ) -> Result<Vec<SystemRow>, ErrorMessage> {
         let Some(table) = system_table(&table.keyspace, &table.name) else { return Ok(Vec::new()) };
+        if matches!(table.name, "size_estimates" | "table_estimates" | "IndexInfo") {
+            let sizes = self.connection.shared.parts.operator.table_sizes().await;
+            let sizes = sizes.map_err(|error| failure::error(protocol::ErrorKind::Overloaded, &error, error.code()))?;
+            return Ok(self.connection.shared.with_view(|view| match table.name {
+                "IndexInfo" => view.built_indexes(&sizes),
+                _ => view.estimates(table, first_key, &sizes),
+            }));
+        }
         let rows = self.connection.shared.with_view(|view| view.rows(table));
         rows.map_err(|not_ready| failure::not_serving(not_ready, &codes::NOT_READY))
     }

@@ -73,7 +73,7 @@ impl Failure {
             Failure::Coordinator(CoordinatorError::Timeout { .. }) | Failure::Lost => {
                 ErrorKind::ReadTimeout { replicas, has_data: replicas.received > 0 }
             }
-            Failure::Coordinator(CoordinatorError::Damaged { .. }) => {
+            Failure::Coordinator(CoordinatorError::Damaged { .. } | CoordinatorError::IndexBuilding { .. }) => {
                 ErrorKind::ReadFailure { replicas, failures: Vec::new(), has_data: replicas.received > 0 }
             }
             _ => self.kind_of_refusal(consistency),
@@ -137,7 +137,11 @@ impl Failure {
             | E::IdempotencyKeyNotKept { .. }
             | E::NotFinalized
             | E::ReadAtAny => ErrorKind::Invalid,
-            E::SiblingCap { .. } | E::Damaged { .. } | E::ContextNotMet { .. } | E::Timeout { .. } => ErrorKind::Server,
+            E::SiblingCap { .. }
+            | E::Damaged { .. }
+            | E::ContextNotMet { .. }
+            | E::IndexBuilding { .. }
+            | E::Timeout { .. } => ErrorKind::Server,
         }
     }
 

@@ -36,3 +36,13 @@ pub const BATCH_SEARCH_EVERY: Duration = Duration::from_secs(30);
 pub const BATCH_SEARCH_FIRST: Duration = Duration::from_secs(2);
 
 const _: () = assert!(PREPARED_TEXT_BYTES_MAX * PLAN_BYTES_PER_TEXT_BYTE <= PREPARED_BYTES_MAX / 8);
+
+/// Searches of indexes that this node's CQL clients run at once. Each holds up to a page of keys from each replica.
+pub const SEARCHES_AT_ONCE: usize = 64;
+
+/// Bytes that an index has left to read on a replica, up to which a query waits for it. They take a few seconds.
+pub const INDEX_AWAITED_BYTES_MAX: u64 = 256 << 20;
+
+/// Pause of a query that waits for an index. It doubles from the first to the second.
+pub const INDEX_PAUSE_MIN: std::time::Duration = std::time::Duration::from_millis(5);
+pub const INDEX_PAUSE_MAX: std::time::Duration = std::time::Duration::from_millis(100);

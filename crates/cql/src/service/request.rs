@@ -1,6 +1,7 @@
 //! The life of one request: from its text or id to a plan, from the plan and its values to a result.
 
 use super::{
+    arbiter::ClusterArbiter,
     caller::{self, Caller, Origin},
     client_clock,
     cluster::Cluster,
@@ -231,7 +232,9 @@ impl Request {
         {
             access.check_creation(principal).await.map_err(|error| caller::refused(&error))?;
         }
-        let outcome = plan.carry_out(&self.shared().parts.operator, report).await?;
+        let cluster = Cluster::internal(&self.connection, protocol::Consistency::Quorum);
+        let arbiter = ClusterArbiter { cluster, moment: self.moment(None) };
+        let outcome = plan.carry_out_with(&self.shared().parts.operator, &arbiter, report).await?;
         if let (Some(Caller { access, principal, .. }), Some(resource)) = (&self.caller, outcome.created())
             && let Err(error) = access.created(principal, resource, self.client.ip()).await
         {
@@ -289,10 +292,14 @@ impl Request {
         let (position, moment) = (self.position(&query, parameters)?, self.moment(cluster.now));
         let request =
             PageRequest { bound: &bound, moment: &moment, page_size: parameters.page_size, position, metadata };
+        if let Some(trace) = &self.trace {
+            trace.note_access(plan.access_path());
+        }
         let page = plan.page(&cluster, request).await.map_err(|error| match error {
             SelectError::Refused(refusal) => statement.refused(&refusal),
             SelectError::Read(error) => error,
         })?;
+        self.warnings.borrow_mut().extend(page.warning(plan));
         Ok(self.finish(page.rows, &query, page.next.as_deref()))
     }
 

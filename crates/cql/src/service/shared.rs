@@ -55,6 +55,7 @@ pub struct Shared {
     /// Addresses of the members, as far as they are known. Published by `ClusterActor`.
     pub addresses: Snapshot<BTreeMap<NodeId, NodeAddress>>,
     pub scans: Semaphore,
+    pub searches: Semaphore,
     /// The total of all `PageMemory`s.
     pub open_pages_bytes: AtomicUsize,
     pub slots: Mutex<Slots>,
@@ -80,6 +81,7 @@ impl Shared {
             metrics: Metrics::new(registry),
             addresses: Snapshot::new(Arc::default()),
             scans: Semaphore::new(limits::SCANS_AT_ONCE),
+            searches: Semaphore::new(limits::SEARCHES_AT_ONCE),
             open_pages_bytes: AtomicUsize::new(0),
             slots: Mutex::new(Slots::new(u128::from_le_bytes(process))),
             client_clocks: Mutex::default(),

@@ -21,6 +21,7 @@ use std::sync::{Arc, LazyLock};
 /// Identifies a prepared statement on all nodes, for ever: a hash of its text, and of the keyspace in use if the meaning
 /// of the text depends on it. Drivers give a statement up if its id changes. The types of the markers are hashed too: once a
 /// column has returned with another type, a driver must give up the statement for which it encodes values of the old one.
+/// `ALTER TYPE` keeps such values valid, and so it keeps the id.
 pub type StatementId = [u8; 16];
 
 pub struct Statement {
@@ -76,7 +77,7 @@ impl Statement {
         let mut hasher = blake3::Hasher::new();
         hasher.update(&(keyspace.len() as u64).to_le_bytes()).update(keyspace.as_bytes()).update(self.text.as_bytes());
         let mut types = BytesMut::new();
-        self.markers().iter().for_each(|marker| put_type(&mut types, &marker.ty, Version::V5));
+        self.markers().iter().for_each(|marker| put_type(&mut types, &marker.ty.as_declared(), Version::V5));
         hasher.update(&types);
         let mut id = StatementId::default();
         hasher.finalize_xof().fill(&mut id);

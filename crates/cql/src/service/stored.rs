@@ -1,4 +1,5 @@
-//! The system tables that are stored like any other: the log of batches, and traces. Each is created when it is first
+//! The system tables that are stored like any other: the log of batches, the fields that types have gained, and traces.
+//! Each is created when it is first
 //! needed, with the default replication, so a cluster that does not use them has none.
 
 use super::{failure, shared::Shared};
@@ -19,6 +20,14 @@ use std::{fmt::Display, str::FromStr, sync::Arc};
 pub async fn batch_log(shared: &Shared) -> Result<Arc<Table>, ErrorMessage> {
     table(shared, BATCH_LOG_KEYSPACE, BATCH_LOG_TABLE, || {
         TableDefinition::simple(name(BATCH_LOG_TABLE), TableKind::Lww, TableOptions::default())
+    })
+    .await
+}
+
+pub async fn type_fields(shared: &Shared) -> Result<Arc<Table>, ErrorMessage> {
+    const TABLE: &str = "type_fields";
+    table(shared, BATCH_LOG_KEYSPACE, TABLE, || {
+        TableDefinition::simple(name(TABLE), TableKind::Lww, TableOptions::default())
     })
     .await
 }

@@ -84,6 +84,10 @@ impl Trace {
         self.push(self.shared.parts.me, elapsed, format!("{what} of {}.{} {summary}", table.keyspace, table.name));
     }
 
+    pub fn note_access(&self, path: String) {
+        self.push(self.shared.parts.me, self.elapsed(), format!("access path: {path}"));
+    }
+
     pub fn note_phases(&self, phases: &[kula_paxos::Phase]) {
         for kula_paxos::Phase { name, took } in phases {
             self.push(self.shared.parts.me, self.elapsed(), format!("paxos: {name} took {took:?}"));

@@ -19,10 +19,11 @@ impl ClusterView<'_> {
             ("system_schema", "columns") => self.columns(),
             ("system_schema", "dropped_columns") => self.dropped_columns(),
             ("system_schema", "types") => self.types(),
+            ("system_schema", "indexes") => self.indexes(),
             ("system_virtual_schema", "keyspaces") => virtual_keyspaces(self.has_roles),
             ("system_virtual_schema", "tables") => virtual_tables(),
             ("system_virtual_schema", "columns") => virtual_columns(),
-            // There are no estimates, functions, indexes, triggers, views and traces.
+            // There are no functions, triggers, views and traces. Estimates need sizes: see `estimates`.
             _ => Vec::new(),
         })
     }

@@ -48,7 +48,8 @@ macro_rules! table_options {
     };
 }
 
-const DEFINITIONS: [Definition; 20] = [
+const DEFINITIONS: [Definition; 21] = [
+    ("system.IndexInfo", "table_name text", "index_name text", "value blob"),
     (
         "system.local",
         "key text",

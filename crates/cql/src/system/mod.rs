@@ -5,6 +5,7 @@
 
 mod contents;
 mod definitions;
+mod estimates;
 #[cfg(test)]
 pub(crate) mod fixture;
 mod node_tables;

@@ -70,6 +70,25 @@ impl ClusterView<'_> {
         rows
     }
 
+    pub(super) fn indexes(&self) -> Vec<SystemRow> {
+        let mut rows = Vec::new();
+        for (keyspace, name, table) in self.named_tables() {
+            rows.extend(table.indexes().map(|(index, definition)| {
+                let mut options = definition.options.clone();
+                options.insert("target".into(), table.index_target(definition));
+                options.extend(definition.class.clone().map(|class| ("class_name".into(), class)));
+                RowBuilder::new(SCHEMA, "indexes")
+                    .text("keyspace_name", keyspace)
+                    .text("table_name", name)
+                    .text("index_name", index.as_str())
+                    .text("kind", if definition.class.is_some() { "CUSTOM" } else { "COMPOSITES" })
+                    .texts("options", options.into_iter().flat_map(<[String; 2]>::from))
+                    .finish()
+            }));
+        }
+        rows
+    }
+
     pub(super) fn types(&self) -> Vec<SystemRow> {
         let types = self.schema.keyspaces().flat_map(|(keyspace, _)| {
             let types = self.schema.types_of(keyspace).map(move |ty| ((keyspace, ty.name.as_str()), ty));

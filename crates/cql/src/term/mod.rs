@@ -9,7 +9,8 @@ mod prepare;
 mod tests;
 
 use crate::{
-    function::{Argument, Function},
+    function::{Argument, Function, json},
+    limits::RESULT_BYTES_MAX,
     markers::Datum,
     moment::Moment,
     refusal::{Reason, Refusal},
@@ -37,6 +38,10 @@ enum Node {
     /// The parts of a compound value, in the order of `kula_values::parts`.
     Compound(Vec<Term>),
     Call(Function, Vec<Term>),
+    /// A column of an `INSERT JSON` whose text is a marker, by its distance from the end of `Context::bound`.
+    OfDocument(usize),
+    /// The row of a `SELECT JSON`: each value after its name and colon.
+    JsonRow(Vec<(String, Term)>),
 }
 
 /// The inputs for evaluating terms.
@@ -64,7 +69,21 @@ impl Term {
         Term::constant(ty, Datum::Null)
     }
 
-    fn constant(ty: Type, value: Datum) -> Term {
+    pub(crate) fn of_document(from_end: usize, ty: Type) -> Term {
+        Term { ty, node: Node::OfDocument(from_end) }
+    }
+
+    /// The JSON object with these members.
+    pub(crate) fn json_row<'a>(members: impl Iterator<Item = (&'a str, Term)>) -> Term {
+        let member = |(name, term)| {
+            let mut label = String::new();
+            json::put_name(name, &mut label);
+            (label, term)
+        };
+        Term { ty: Type::TEXT, node: Node::JsonRow(members.map(member).collect()) }
+    }
+
+    pub(crate) fn constant(ty: Type, value: Datum) -> Term {
         Term { ty, node: Node::Constant(value) }
     }
 
@@ -92,6 +111,8 @@ impl Term {
             }
             Node::Compound(parts) => self.put_together(parts, context),
             Node::Call(function, arguments) => self.call(function, arguments, context),
+            Node::OfDocument(from_end) => Ok(context.bound.iter().nth_back(*from_end).cloned().unwrap_or(Datum::Unset)),
+            Node::JsonRow(members) => json_row(members, context),
         }
     }
 
@@ -132,6 +153,7 @@ impl Term {
                     }
                 }
                 Datum::Unset => return Err(Reason::rule("an argument of a function", "cannot be unset").into()),
+                Datum::Null if *function == Function::ToJson => return Ok(Datum::Value(Bytes::from_static(b"null"))),
                 Datum::Null => return Ok(Datum::Null),
                 Datum::Value(value) => values.push(Argument { ty: &argument.ty, value }),
             }
@@ -139,4 +161,27 @@ impl Term {
         let value = function.call(&values, &self.ty, context.moment)?;
         Ok(value.map_or(Datum::Null, Datum::Value))
     }
+}
+
+fn json_row(members: &[(String, Term)], context: Context) -> Result<Datum, Refusal> {
+    let mut text = String::from("{");
+    for (position, (label, term)) in members.iter().enumerate() {
+        text.extend([if position == 0 { "" } else { ", " }, label]);
+        let written = match term.evaluate(context)? {
+            // Cassandra shows an empty value of any type but blob as an empty text.
+            Datum::Value(value) if value.is_empty() && term.ty != Type::BLOB => {
+                json::put_value(&Type::TEXT, Some(&value), &mut text)
+            }
+            Datum::Value(value) => json::put_value(&term.ty, Some(&value), &mut text),
+            Datum::Null | Datum::Unset => json::put_value(&term.ty, None, &mut text),
+        };
+        written.map_err(|error| Reason::Value { name: "a row as JSON".into(), error })?;
+        // A statement may name one large value many times.
+        if text.len() > RESULT_BYTES_MAX {
+            return Err(
+                Reason::TooMany { what: "bytes of a row as JSON", max: RESULT_BYTES_MAX, found: text.len() }.into()
+            );
+        }
+    }
+    Ok(Datum::Value((text + "}").into()))
 }

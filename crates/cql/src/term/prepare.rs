@@ -62,6 +62,14 @@ impl Draft<'_> {
         }
     }
 
+    /// Lets a list in brackets be a vector of floats.
+    fn take_list_as_vector(&mut self) {
+        if let Draft::Open { term: syntax::Term { kind: TermKind::List(elements), .. }, natural } = self {
+            *natural =
+                u16::try_from(elements.len()).ok().and_then(|count| Type::vector(Native::Float.into(), count).ok());
+        }
+    }
+
     /// The type as one side of an operator whose other side has the type `other`. None for a marker.
     fn beside(&self, other: Option<&Type>) -> Option<Type> {
         match (self, other) {
@@ -279,12 +287,15 @@ impl Preparer<'_> {
         if call.function.keyspace.as_ref().is_some_and(|keyspace| keyspace.text != "system") {
             return Err(Refusal::at(at, Reason::NotThere { feature: "functions of users" }));
         }
-        let drafts = call
+        let mut drafts = call
             .arguments
             .iter()
             .enumerate()
             .map(|(position, argument)| self.draft(argument, &Label::Argument(name, position)))
             .collect::<Result<Vec<_>, _>>()?;
+        if name.starts_with("similarity") {
+            drafts.iter_mut().for_each(Draft::take_list_as_vector);
+        }
         let types: Vec<Option<&Type>> = drafts.iter().map(Draft::ty).collect();
         let Signature { function, arguments, returns } =
             function::resolve(name, &types, self.table, wanted).map_err(|reason| Refusal::at(at, reason))?;
@@ -428,6 +439,8 @@ fn described(term: &syntax::Term) -> String {
 fn fitting(given: Term, wanted: Option<&Type>, term: &syntax::Term) -> Result<Term, Refusal> {
     match wanted {
         Some(wanted) if !is_assignable(wanted, &given.ty) => Err(mismatch(term, wanted, given.ty)),
+        // Of two equal types, the target's knows which fields were added after its column was declared.
+        Some(wanted) if *wanted == given.ty => Ok(Term { ty: wanted.clone(), ..given }),
         _ => Ok(given),
     }
 }
@@ -454,7 +467,7 @@ fn folded(term: Term) -> Result<Term, Refusal> {
         Node::Call(function, arguments) => {
             function.is_pure() && arguments.iter().all(|argument| argument.constant_value().is_some())
         }
-        Node::Constant(_) | Node::Marker(_) | Node::Input(_) => false,
+        Node::Constant(_) | Node::Marker(_) | Node::Input(_) | Node::OfDocument(_) | Node::JsonRow(_) => false,
     };
     if !is_fixed {
         return Ok(term);

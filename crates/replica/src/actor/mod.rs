@@ -11,7 +11,7 @@ use crate::{
     machine::{Effects, Machine, ShardOf, View},
     messages::{ReplicaBatch, Settle},
     metrics::Metrics,
-    range,
+    range, search,
     votes::{NoVotes, Votes},
 };
 use actix::prelude::{Actor, Handler};
@@ -207,7 +207,7 @@ impl ReplicaActor {
     fn flush(&mut self, _: &mut KulaContext<Self>) {
         self.metrics.count(&self.effects);
         self.effects.answer();
-        let Effects { apply, guests, drop: dropped, read, ranges, pull_ring, pull_schema, .. } =
+        let Effects { apply, guests, drop: dropped, read, ranges, searches, pull_ring, pull_schema, .. } =
             mem::take(&mut self.effects);
         // A busy actor may refuse the message. The next request that reveals the gap sends it again.
         if let Some(from) = pull_ring {
@@ -234,6 +234,7 @@ impl ReplicaActor {
             back.message.refuse(&back.error);
         }
         ranges.into_iter().for_each(|op| range::begin(&self.storage, op));
+        searches.into_iter().for_each(|op| search::begin(&self.storage, op));
     }
 }
 
@@ -266,6 +267,7 @@ impl Handler<SchemaCommands> for ReplicaActor {
         // Gathered writes may have been checked against an older seal.
         self.flush(ctx);
         drop(self.shard.tell_forced(commands.drop_columns));
+        drop(self.shard.tell_forced(commands.set_indexes));
         drop(self.shard.tell_forced(commands.set));
         if let Some(tables) = commands.drop {
             drop(self.shard.tell_forced(tables));

@@ -5,10 +5,12 @@
 
 #![doc = include_str!("../../../../docs/format/schema.md")]
 
+mod alterations;
 mod types;
 
 use crate::{
     ids::{Shape, TypeId},
+    indexes::IndexRegister,
     limits,
     options::OptionRegisters,
     retention::Retention,
@@ -17,6 +19,7 @@ use crate::{
     truncation::Truncation,
     user_types::{DroppedType, TypeDefinition, TypeFact},
 };
+use alterations::AlterationsForm;
 use kula_types::{ColumnId, Name, Seal, TableId, Timestamp};
 use kula_values::{Identifier, Order, Type, TypeError, UserType};
 use serde::{Deserialize, Serialize};
@@ -92,6 +95,8 @@ struct TableForm {
     truncation: Option<Box<Truncation>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     retention: Option<Box<Retention>>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    indexes: BTreeMap<Identifier, IndexRegister>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -139,6 +144,8 @@ struct TypeDefinitionForm {
     /// The user type itself, with the definitions of the types that it uses.
     #[serde(rename = "type")]
     ty: TypeForm,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    altered: Option<AlterationsForm>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -207,6 +214,7 @@ pub fn encode(schema: &Schema) -> Result<Vec<u8>, SchemaFormError> {
                 generation: definition.generation,
                 created: definition.created.micros(),
                 ty: TypeForm::of(&Type::User(definition.ty.clone())),
+                altered: AlterationsForm::of(&definition.alterations),
             }),
             TypeFact::Dropped(DroppedType { keyspace, name, generation }) => form.dropped_types.push(DroppedTypeForm {
                 id: Hex(id.0),
@@ -259,12 +267,13 @@ fn types_of(
     dropped: Vec<DroppedTypeForm>,
 ) -> Result<BTreeMap<TypeId, TypeFact>, SchemaFormError> {
     let mut types = BTreeMap::new();
-    for TypeDefinitionForm { id, keyspace, keyspace_generation, generation, created, ty } in alive {
+    for TypeDefinitionForm { id, keyspace, keyspace_generation, generation, created, ty, altered } in alive {
         let Type::User(user) = ty.read(&keyspace)? else {
             return check("a user type is no user type", false).map(|()| types);
         };
-        let definition =
+        let mut definition =
             TypeDefinition::new(UserType::clone(&user), keyspace_generation, generation, timestamp(created)?);
+        definition.alterations = altered.map(|form| form.read(&keyspace)).transpose()?.unwrap_or_default();
         check("a type has not the id of its definition", definition.id.0 == id.0)?;
         let twice = types.insert(definition.id, TypeFact::Alive(definition));
         check("a type is there twice", twice.is_none())?;
@@ -323,6 +332,7 @@ fn table_form(table: &Table) -> TableForm {
         seal: (table.seal != Seal::default()).then(|| Box::new(table.seal)),
         truncation: table.truncation.clone(),
         retention: table.retention.clone(),
+        indexes: table.indexes.clone(),
     }
 }
 
@@ -373,6 +383,7 @@ fn table_of(form: TableForm) -> Result<Table, SchemaFormError> {
         seal: form.seal.map(|seal| *seal).unwrap_or_default(),
         truncation: None,
         retention: form.retention,
+        indexes: form.indexes,
     };
     table.join_truncation(form.truncation.as_deref());
     check("a purge horizon is not sealed", table.retention.iter().all(|it| it.is_within(table.seal)))?;

@@ -9,9 +9,9 @@ use super::{
     worker::{Free, JobEnded, ReadEnded, RunJob, RunRead},
 };
 use crate::{
-    Apply, CleanUp, Drain, DropColumns, DropTables, FindSstables, Flush, GetLarge, GetNewest, Read, ReadRange,
-    RepairRequest, RunCommand, SetTables, Settle, Statistics, SteerCommand, StorageError, TakeSnapshot,
-    UseNewestFormat, WritesChecked,
+    Apply, CleanUp, Drain, DropColumns, DropTables, FindSstables, Flush, GetLarge, GetNewest, GetTableSizes, Read,
+    ReadRange, RepairRequest, RunCommand, SearchIndex, SetIndexes, SetTables, Settle, Statistics, SteerCommand,
+    StorageError, TakeSnapshot, UseNewestFormat, WritesChecked,
     engine::{Job, LossSearch, SpaceStatus},
     limits,
     machine::{Effect, ShardMachine, WaitingRead},
@@ -215,6 +215,7 @@ impl ShardActor {
                 slog::warn!(self.logger, "no room on the disk for {what}"; "event" => "flush_waits", "cause" => cause,
                     "retry_ms" => retry.as_millis());
             }
+            Effect::IndexFailed { error } => self.say_index_unusable(&error),
             Effect::Fence { why } => ctx.fence(why),
         }
     }
@@ -270,6 +271,10 @@ impl ShardActor {
         if self.damage_said.len() < limits::DAMAGE_SAID_MAX && self.damage_said.insert(what.clone()) {
             slog::warn!(self.logger, "some keys cannot be read here: {what}"; "event" => "damaged");
         }
+    }
+
+    fn say_index_unusable(&self, error: &StorageError) {
+        slog::warn!(self.logger, "an index will be built again: {error}"; "event" => "index_unusable");
     }
 
     fn answer_drain(&mut self) {
@@ -374,9 +379,14 @@ impl Handler<RepairRequest> for ShardActor {
 impl Handler<ReadEnded> for ShardActor {
     type Result = ();
 
-    fn handle(&mut self, ReadEnded { outcome }: ReadEnded, _ctx: &mut Self::Context) {
+    fn handle(&mut self, ReadEnded { outcome }: ReadEnded, ctx: &mut Self::Context) {
         match outcome {
             Ok(partitions) => partitions.into_iter().for_each(|partitions| self.metrics.read_range(partitions)),
+            Err(error @ StorageError::IndexUnusable { .. }) => {
+                self.say_index_unusable(&error);
+                self.machine.met(&error);
+                self.step(ctx, ShardMachine::begin_indexing);
+            }
             Err(error) => {
                 self.machine.met(&error);
                 self.say_damage(&error);
@@ -433,6 +443,32 @@ impl Handler<DropColumns> for ShardActor {
 
     fn handle(&mut self, DropColumns { columns }: DropColumns, _: &mut Self::Context) {
         self.machine.drop_columns(columns);
+    }
+}
+
+impl Handler<SetIndexes> for ShardActor {
+    type Result = ();
+
+    fn handle(&mut self, SetIndexes { indexes }: SetIndexes, ctx: &mut Self::Context) {
+        self.step(ctx, |machine, effects| machine.set_indexes(indexes, effects));
+    }
+}
+
+impl Handler<SearchIndex> for ShardActor {
+    type Result = ();
+
+    fn handle(&mut self, search: SearchIndex, ctx: &mut Self::Context) {
+        if let Some(read) = self.machine.search(search) {
+            self.read_elsewhere(read, ctx);
+        }
+    }
+}
+
+impl Handler<GetTableSizes> for ShardActor {
+    type Result = ();
+
+    fn handle(&mut self, GetTableSizes { reply }: GetTableSizes, _: &mut Self::Context) {
+        reply.send(self.machine.shard().table_sizes());
     }
 }
 

@@ -8,12 +8,13 @@ use super::{
     flush::FlushError,
     layout,
     manifest::Manifest,
+    secondary::IndexFile,
     sstable::{self, FileId, Sstable, SstableMeta},
     tables,
 };
 use kula_disk::Disk;
 use kula_types::Token;
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 /// Makes a piece live. After an error the job can be repeated.
 pub struct EditJob {
@@ -30,6 +31,8 @@ pub struct EditJob {
     purged: u64,
     /// Whether a table of the shard has a seal.
     has_seals: bool,
+    /// Whether the new SSTable may have an index file.
+    has_indexes: bool,
 }
 
 /// The result of an edit, which is durable.
@@ -92,7 +95,12 @@ impl EditJob {
             has_given_up,
             purged: piece.purged,
             has_seals,
+            has_indexes: false,
         }
+    }
+
+    pub(super) fn with_indexes(self, has_indexes: bool) -> EditJob {
+        EditJob { has_indexes, ..self }
     }
 
     pub fn shard(&self) -> u16 {
@@ -103,7 +111,10 @@ impl EditJob {
         let directory = layout::shard_dir(self.manifest.shard);
         // The new SSTable is opened before the manifest names it, because it might be unreadable or exceed the limit of
         // open files.
-        let added = self.added.as_ref().map(|meta| Sstable::open(disk, &directory, meta)).transpose()?;
+        let mut added = self.added.as_ref().map(|meta| Sstable::open(disk, &directory, meta)).transpose()?;
+        if let Some(added) = added.as_mut().filter(|_| self.has_indexes) {
+            added.secondary = IndexFile::open(disk, &directory, added.meta().file).ok().map(Arc::new);
+        }
         self.manifest.write(disk)?;
         self.remove(disk, &directory);
         let (manifest, removed) = (self.manifest.clone(), self.removed.clone());

@@ -9,6 +9,7 @@ use super::{
     layout,
     manifest::Manifest,
     memtable::Memtable,
+    secondary::{self, MemoryIndexes},
     settings::SettingsByTable,
     sstable::{self, Component, FileId, LogSpan, Sstable, SstableError, SstableMeta, SstableWriter, WriteOptions},
 };
@@ -16,7 +17,10 @@ use crate::{FlushReport, limits};
 use kula_disk::{Access, Disk, DiskError, Operation};
 use kula_fault::{Mutant, planted};
 use kula_types::TableId;
-use std::{ops::Bound, sync::Arc};
+use std::{
+    ops::{Bound, ControlFlow},
+    sync::Arc,
+};
 
 /// File descriptors that an open SSTable holds.
 const FILES_OF_A_TABLE: usize = 2;
@@ -28,6 +32,8 @@ pub struct FlushJob {
     settings: SettingsByTable,
     /// SSTables of an earlier attempt whose manifest may have reached the disk. The next attempt must reuse them.
     written: Option<Vec<SstableMeta>>,
+    /// The memtable's indexes, which are freed with the job.
+    _indexes: Arc<MemoryIndexes>,
 }
 
 /// The durable result of a flush.
@@ -66,7 +72,11 @@ impl From<DiskError> for FlushError {
 
 impl FlushJob {
     pub fn new(memtable: Arc<Memtable>, manifest: Manifest, settings: SettingsByTable) -> Self {
-        FlushJob { memtable, manifest, settings, written: None }
+        FlushJob { memtable, manifest, settings, written: None, _indexes: Arc::default() }
+    }
+
+    pub(super) fn holding(self, indexes: Arc<MemoryIndexes>) -> Self {
+        FlushJob { _indexes: indexes, ..self }
     }
 
     pub fn shard(&self) -> u16 {
@@ -96,7 +106,7 @@ impl FlushJob {
             Some(written) => (written, true),
             None => (self.write_tables(disk, &directory, generation, pace)?, false),
         };
-        let tables = match open_all(disk, &directory, &new) {
+        let mut tables = match open_all(disk, &directory, &new) {
             Ok(tables) => tables,
             Err(error) => {
                 if may_be_named {
@@ -119,8 +129,21 @@ impl FlushJob {
             self.written = Some(new);
             return Err(error.into());
         }
+        tables.iter_mut().for_each(|sstable| self.attach_indexes(disk, &directory, sstable, pace));
         let report = FlushReport { tables: new.len(), bytes: new.iter().map(SstableMeta::bytes).sum(), generation };
         Ok(Flushed { manifest, tables, report })
+    }
+
+    /// A failure is left to an `IndexJob`, because writes wait for the flush.
+    fn attach_indexes(&self, disk: &dyn Disk, directory: &str, sstable: &mut Sstable, pace: &mut dyn FnMut(usize)) {
+        let indexes = self.settings.indexes(sstable.meta().table);
+        let mut pace = |bytes| {
+            pace(bytes);
+            ControlFlow::Continue(())
+        };
+        if !indexes.is_empty() {
+            sstable.secondary = secondary::build(disk, directory, sstable, indexes, &mut pace).ok().map(Arc::new);
+        }
     }
 
     /// Deletes the SSTables of earlier attempts, unless the manifest on disk names them or cannot be read.

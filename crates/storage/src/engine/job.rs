@@ -6,6 +6,7 @@ use super::{
     flush::{FlushError, FlushJob, Flushed},
     link::LinkJob,
     scrub::{ScrubJob, Scrubbed},
+    secondary::{self, IndexJob, Indexed},
     sstable::FileId,
     survey::{SurveyJob, Surveyed},
 };
@@ -26,6 +27,8 @@ pub enum Job {
     Link(LinkJob),
     /// Samples SSTables for dead data and large rows.
     Survey(SurveyJob),
+    /// Builds the secondary indexes of an SSTable.
+    Index(IndexJob),
 }
 
 /// Durable result of a job.
@@ -37,6 +40,7 @@ pub enum Done {
     /// An error affects only the snapshot.
     Linked(Result<SnapshotPart, StorageError>),
     Surveyed(Vec<Surveyed>),
+    Indexed(Indexed),
 }
 
 /// Reason why a job did not finish. The log or the old SSTables still have all data.
@@ -68,19 +72,25 @@ impl Job {
             Job::Edit(job) => job.shard(),
             Job::Link(job) => job.shard(),
             Job::Survey(job) => job.shard,
+            Job::Index(job) => job.shard,
         }
     }
 
     /// Whether no request waits for the job.
     pub fn is_background(&self) -> bool {
-        matches!(self, Job::Merge(_) | Job::Scrub(_) | Job::Survey(_))
+        matches!(self, Job::Merge(_) | Job::Scrub(_) | Job::Survey(_) | Job::Index(_))
     }
 
     /// Runs the job. During a flush or a merge, `pace` is called with the number of bytes read; it may sleep, or end a merge.
     pub fn run(&mut self, disk: &dyn Disk, pace: &mut dyn FnMut(usize) -> ControlFlow<()>) -> Result<Done, JobError> {
         match self {
             Job::Flush(job) => Ok(Done::Flushed(job.run_paced(disk, &mut |bytes| _ = pace(bytes))?)),
-            Job::Merge(merge) => Ok(Done::Merged(merge.next_piece(disk, pace)?)),
+            Job::Merge(merge) => {
+                let piece = merge.next_piece(disk, pace)?;
+                secondary::build_for_piece(disk, &piece, &merge.indexes, pace);
+                Ok(Done::Merged(piece))
+            }
+            Job::Index(job) => Ok(Done::Indexed(job.run(disk, pace))),
             Job::Scrub(job) => Ok(Done::Scrubbed(job.run(disk)?)),
             Job::Edit(job) => Ok(Done::Edited(Box::new(job.run(disk)?))),
             Job::Link(job) => Ok(Done::Linked(job.run(disk))),

@@ -163,6 +163,15 @@ impl Memtable {
         self.tables.keys().copied()
     }
 
+    /// Each table with its number of partitions, and its bytes as the first few of them suggest.
+    pub(super) fn sizes(&self) -> impl Iterator<Item = (TableId, u64, u64)> {
+        const SAMPLES: usize = 32;
+        self.tables.iter().map(|(table, partitions)| {
+            let sampled: usize = partitions.values().take(SAMPLES).map(|entry| entry.rows.bytes()).sum();
+            (*table, partitions.len() as u64, (sampled * partitions.len() / partitions.len().clamp(1, SAMPLES)) as u64)
+        })
+    }
+
     /// The token of each partition, with its table.
     pub fn tokens(&self) -> impl Iterator<Item = (TableId, kula_types::Token)> {
         self.tables.iter().flat_map(|(table, partitions)| partitions.keys().map(|key| (*table, key.token)))
@@ -301,6 +310,15 @@ impl Rows {
             Rows::None | Rows::One(_) => *self = Rows::One(row),
         }
         Joined { before, after, siblings }
+    }
+
+    /// Estimate of the rows' memory, from the first one.
+    fn bytes(&self) -> usize {
+        match self {
+            Rows::None => 0,
+            Rows::One(row) => row.heap_bytes(),
+            Rows::Many(rows) => rows.len() * rows.first().map_or(0, StoredRow::heap_bytes),
+        }
     }
 
     /// The rows, if there are more than a page always takes.

@@ -4,6 +4,7 @@
 
 use super::{
     scan::{PageBudget, Scan, ScanOptions},
+    secondary::IndexRead,
     settings::ReadPurge,
     sstable::{Contents, Sstable, SstableError},
 };
@@ -59,10 +60,11 @@ pub struct PartRead {
     pub(crate) read: SliceRead,
 }
 
-/// A read that answers a `ReadRange`.
+/// A read that answers a `ReadRange` or a `SearchIndex`.
 pub enum PageRead {
     Whole(RangeRead),
     Part(PartRead),
+    Index(IndexRead),
 }
 
 impl PageRead {
@@ -71,6 +73,7 @@ impl PageRead {
         match self {
             PageRead::Whole(read) => read.run(),
             PageRead::Part(read) => read.run(),
+            PageRead::Index(read) => read.run(),
         }
     }
 }

@@ -1,5 +1,7 @@
 //! A shard's copy of the settings of each table of the schema, such as compaction and compression.
 
+use super::IndexesByTable;
+use kula_index::Index;
 use kula_lattice::Partition;
 use kula_types::{ColumnId, Compression, Horizon, Key, TableCompression, TableId, TableSettings, Timestamp};
 use std::{collections::BTreeMap, sync::Arc};
@@ -36,6 +38,7 @@ pub struct SettingsByTable {
     /// Tables that are missing have the default.
     tables: Arc<BTreeMap<TableId, TableSettings>>,
     pub(super) dropped_columns: Arc<DroppedColumns>,
+    pub(super) indexes: Arc<IndexesByTable>,
     /// The format of new SSTables.
     pub(super) format: u16,
 }
@@ -46,6 +49,7 @@ impl SettingsByTable {
             configured,
             tables: Arc::default(),
             dropped_columns: Arc::default(),
+            indexes: Arc::default(),
             format: super::sstable::FORMAT_BEFORE_FINALIZE,
         }
     }
@@ -76,6 +80,10 @@ impl SettingsByTable {
 
     pub(super) fn dropped_columns(&self, table: TableId) -> &[ColumnId] {
         self.dropped_columns.get(&table).map_or(&[], |columns| columns)
+    }
+
+    pub(super) fn indexes(&self, table: TableId) -> &[Index] {
+        self.indexes.get(&table).map_or(&[], |indexes| indexes)
     }
 
     /// Drops what a merge drops without a seal.

@@ -6,6 +6,7 @@
 //! log rebuilds the same shard.
 
 mod entries;
+mod indexes;
 mod outranking;
 mod purge;
 mod repair;
@@ -95,6 +96,7 @@ pub struct Shard {
     manifest: Manifest,
     owned: OwnedTokens,
     trees: HashTrees,
+    indexes: indexes::ShardIndexes,
     incomplete: Arc<Incomplete>,
     /// A job other than a flush holds the manifest (an edit, or hard links for a snapshot), so no flush may begin.
     is_editing: bool,
@@ -143,6 +145,7 @@ impl Shard {
             manifest,
             owned: OwnedTokens::default(),
             trees: HashTrees::default(),
+            indexes: indexes::ShardIndexes::default(),
             incomplete: Arc::default(),
             is_editing: false,
         };
@@ -159,6 +162,7 @@ impl Shard {
     pub fn join(&mut self, until: Position, mutation: Mutation, encoded_bytes: usize, now: Mono) {
         assert!(until >= self.manifest.flushed, "a record that is in tables is not joined again");
         self.trees.mark(mutation.table, mutation.token);
+        self.index_write(&mutation);
         if let Some(records) = mutation.records() {
             // The bodies have buffers of their own.
             self.active.join(until, records, 0, now);
@@ -421,7 +425,7 @@ impl Shard {
     /// Whether a flush is due and can begin.
     pub fn wants_flush(&self) -> bool {
         let ShardBudget { flush_at, flush_all_at, heap_max } = self.budget;
-        let active_bytes = self.active.heap_bytes();
+        let active_bytes = self.active.heap_bytes() + self.indexes.active.heap_bytes();
         // While other shards leave memory unused, a busy shard lets its memtable grow: fewer and larger SSTables.
         let is_due = active_bytes >= self.flush_at_most
             || (active_bytes >= flush_at
@@ -458,9 +462,10 @@ impl Shard {
         bytes > self.budget.heap_max || self.memory.sum_with(bytes) > self.memory.bytes_max()
     }
 
-    /// Memory of the active and the frozen memtable.
+    /// Memory of the active and the frozen memtable, with their indexes.
     fn heap_bytes(&self) -> usize {
-        self.active.heap_bytes() + self.frozen.as_ref().map_or(0, |frozen| frozen.heap_bytes())
+        let of_indexes = self.indexes.active.heap_bytes() + self.indexes.frozen.heap_bytes();
+        of_indexes + self.active.heap_bytes() + self.frozen.as_ref().map_or(0, |frozen| frozen.heap_bytes())
     }
 
     /// Freezes the active memtable and returns the job that flushes it. None if the memtable is empty or another job
@@ -471,7 +476,8 @@ impl Shard {
         }
         let memtable = Arc::new(mem::take(&mut self.active));
         self.frozen = Some(memtable.clone());
-        Some(FlushJob::new(memtable, self.manifest.clone(), self.settings.clone()))
+        self.indexes.frozen = Arc::new(mem::take(&mut self.indexes.active));
+        Some(FlushJob::new(memtable, self.manifest.clone(), self.settings.clone()).holding(self.indexes.frozen.clone()))
     }
 
     /// Undoes the last `freeze`, whose job was dropped. No write may have arrived since.
@@ -480,6 +486,7 @@ impl Shard {
         let memtable = memtable.unwrap_or_else(|| unreachable!("its job is gone"));
         assert!(self.active.is_empty(), "records are joined in the log's order");
         self.active = memtable;
+        self.indexes.active = Arc::unwrap_or_clone(mem::take(&mut self.indexes.frozen));
     }
 
     /// Makes the flushed SSTables live. Returns the log position before which this shard needs no record.
@@ -488,6 +495,7 @@ impl Shard {
         assert!(self.frozen.is_some(), "one flush at a time");
         assert_eq!(manifest.generation, self.manifest.generation + 1, "nobody else changes the manifest");
         self.frozen = None;
+        self.indexes.frozen = Arc::default();
         self.manifest = manifest;
         for sstable in tables {
             self.tables.entry(sstable.meta().table).or_default().push(Arc::new(sstable.with_cache(&self.cache)));
@@ -693,7 +701,8 @@ impl Shard {
             return None;
         }
         self.is_editing = true;
-        Some(EditJob::new(&self.manifest, piece, !self.seals().is_empty()))
+
+        Some(EditJob::new(&self.manifest, piece, !self.seals().is_empty()).with_indexes(self.indexes.were_any))
     }
 
     /// Adopts the manifest and the SSTables that the last `edit` made durable.
@@ -705,7 +714,8 @@ impl Shard {
         self.mark_dropped(&manifest, has_given_up || purged > 0);
         self.manifest = manifest;
         for sstables in self.tables.values_mut() {
-            sstables.retain(|sstable| !removed.contains(&sstable.meta().file));
+            let gone = sstables.extract_if(.., |sstable| removed.contains(&sstable.meta().file));
+            self.indexes.needless.extend(gone.filter(|sstable| sstable.secondary.is_some()).map(|it| it.meta().file));
         }
         for meta in partly_merged {
             let sstables = self.tables.get_mut(&meta.table).into_iter().flatten();

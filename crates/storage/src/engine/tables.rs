@@ -8,6 +8,7 @@ use super::{
     flush::draw_file_id,
     layout,
     manifest::Manifest,
+    secondary::{self, IndexFile},
     sstable::{
         self, Component, Compression, FileId, Rebuild, Rebuilt, Sstable, SstableError, SstableMeta, WriteOptions,
         unlisted,
@@ -15,7 +16,7 @@ use super::{
 };
 use crate::{StorageError, limits};
 use kula_disk::{Disk, DiskError, log::Loss};
-use std::{collections::BTreeSet, fmt};
+use std::{collections::BTreeSet, fmt, sync::Arc};
 
 /// Parameters for opening a shard.
 #[derive(Clone, Copy)]
@@ -130,7 +131,8 @@ impl ShardStart<'_> {
             damaged: manifest.damaged.clone(),
             findings: Vec::new(),
         };
-        let unlisted = finder.unlisted(&manifest)?;
+        let names = self.disk.list(&finder.directory)?;
+        let unlisted = Finder::unlisted(&names, &manifest);
         for meta in &manifest.tables {
             finder.serve(meta, Unreadable::Remember(self.loss))?;
         }
@@ -139,6 +141,7 @@ impl ShardStart<'_> {
         for file in unlisted {
             finder.look_at(file, may_be_leftover)?;
         }
+        finder.attach_indexes(&names);
         let Finder { tables, replaced, kept, damaged, findings, generation, .. } = finder;
         let metas: Vec<SstableMeta> = tables.iter().map(|table| *table.meta()).collect();
         if stored.is_some() && metas == manifest.tables && damaged == manifest.damaged {
@@ -313,10 +316,23 @@ impl Finder<'_> {
     }
 
     /// SSTables in the directory that the manifest does not name.
-    fn unlisted(&self, manifest: &Manifest) -> Result<BTreeSet<FileId>, DiskError> {
-        let names = self.start.disk.list(&self.directory)?;
+    fn unlisted(names: &[String], manifest: &Manifest) -> BTreeSet<FileId> {
         let files = names.iter().filter_map(|name| Component::parse_file_name(name)).map(|(file, _)| file);
-        Ok(files.filter(|file| !manifest.tables.iter().any(|meta| meta.file == *file)).collect())
+        files.filter(|file| !manifest.tables.iter().any(|meta| meta.file == *file)).collect()
+    }
+
+    /// Opens the index files of live SSTables, and deletes all others. An index is built again where its file is missing.
+    fn attach_indexes(&mut self, names: &[String]) {
+        let (disk, directory) = (self.start.disk, &self.directory);
+        for (name, (file, is_finished)) in
+            names.iter().filter_map(|name| Some((name, secondary::parse_file_name(name)?)))
+        {
+            let sstable = self.tables.iter_mut().find(|sstable| is_finished && sstable.meta().file == file);
+            match sstable.and_then(|sstable| Some((sstable, IndexFile::open(disk, directory, file).ok()?))) {
+                Some((sstable, opened)) => sstable.secondary = Some(Arc::new(opened)),
+                None => drop(disk.unlink(&format!("{directory}/{name}"))),
+            }
+        }
     }
 
     /// Records that an unnamed SSTable is live again. If an operator restored it, its lost blocks are readable again

@@ -1,7 +1,7 @@
 //! The instructions of a shard's machine to its actor.
 
 use crate::{
-    FlushReport, WritesChecked,
+    FlushReport, StorageError, WritesChecked,
     engine::{Job, LossSearch},
 };
 use bytes::Bytes;
@@ -30,6 +30,8 @@ pub enum Effect {
     CleanUpEnded { freed_bytes: u64 },
     /// Log what a scrub found.
     Scrubbed { found: String },
+    /// Log that the indexes of an SSTable could not be built.
+    IndexFailed { error: StorageError },
     /// Call `woken` after a delay.
     Wake { wake: Wake, after: Duration },
     /// Log that a job waits for disk space or file descriptors.

@@ -24,6 +24,7 @@ impl ShardMachine {
     /// waits for the manifest, a flush, a merge.
     pub(super) fn next_job(&mut self, lowest_clock: Option<Timestamp>, effects: &mut Vec<Effect>) {
         self.begin_snapshot(effects);
+        self.begin_indexing(effects);
         self.take_piece_up(effects);
         if self.flush_again || self.shard.wants_flush() {
             self.begin_flush(effects);

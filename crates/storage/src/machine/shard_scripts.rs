@@ -200,6 +200,7 @@ impl Script {
                         Job::Edit(_) => "edit",
                         Job::Link(_) => "link",
                         Job::Survey(_) => "survey",
+                        Job::Index(_) => "index",
                     };
                     self.jobs.push_back(job);
                     format!("run {name}")
@@ -211,6 +212,7 @@ impl Script {
                 Effect::CleanUpEnded { .. } => "clean-up ended".into(),
                 Effect::Scrubbed { found } => without_ids(&found),
                 Effect::Append { .. } => "append".into(),
+                Effect::IndexFailed { error } => format!("index failed: {error}"),
                 Effect::Wake { wake, .. } => format!("wake later: {wake:?}"),
                 Effect::Waits { cause, .. } => format!("waits: {cause}"),
                 Effect::Fence { why } => format!("fence: {why}"),

@@ -44,6 +44,8 @@ impl ShardMachine {
     /// Begins the surveys that are due. The caller repeats this every `limits::SURVEY_EVERY`.
     pub fn survey(&mut self, now: Mono, lowest_clock: Option<Timestamp>, effects: &mut Vec<Effect>) {
         self.row_sizes.tick(now, lowest_clock);
+        self.shard.tick_indexes();
+        self.begin_indexing(effects);
         if let unchecked @ 1.. = self.blind_checks.report(now) {
             effects.push(Effect::Checked { checked: crate::WritesChecked { findings: Vec::new(), unchecked } });
         }

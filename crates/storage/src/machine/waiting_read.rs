@@ -19,6 +19,7 @@ impl WaitingRead {
             WaitingRead::Slice { read, .. }
             | WaitingRead::Range { read: PageRead::Part(PartRead { read, .. }), .. } => read.purge = None,
             WaitingRead::Range { read: PageRead::Whole(read), .. } => read.purge = None,
+            WaitingRead::Range { read: PageRead::Index(_), .. } => {}
         }
         self
     }

@@ -154,6 +154,10 @@ impl OneThread {
         self.run_jobs()
     }
 
+    pub fn shards(&self) -> &[ShardMachine] {
+        &self.shards
+    }
+
     pub fn first_shard(&mut self) -> &mut ShardMachine {
         &mut self.shards[0]
     }
@@ -294,7 +298,7 @@ impl OneThread {
         self.log.log()
     }
 
-    fn each_shard(&mut self, event: impl Fn(&mut ShardMachine, &mut Vec<Effect>)) -> Result<(), StorageError> {
+    pub fn each_shard(&mut self, event: impl Fn(&mut ShardMachine, &mut Vec<Effect>)) -> Result<(), StorageError> {
         (0..self.sharding.shards()).try_for_each(|shard| self.shard(shard, &event))
     }
 
@@ -320,7 +324,7 @@ impl OneThread {
                 Effect::Checked { .. } | Effect::SearchLoss { .. } => {}
                 Effect::CleanUpBegan | Effect::CleanUpEnded { .. } => {}
                 Effect::Merged { purged, .. } => self.purged += purged,
-                Effect::Scrubbed { .. } | Effect::Waits { .. } => {}
+                Effect::Scrubbed { .. } | Effect::Waits { .. } | Effect::IndexFailed { .. } => {}
                 Effect::Fence { why } => return Err(StorageError::Fenced { cause: why.into() }),
             }
         }

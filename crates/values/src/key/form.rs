@@ -26,11 +26,13 @@ const EXPONENT_ZERO: i64 = 1 << 39;
 struct Reader<'a> {
     rest: &'a [u8],
     inverted: u8,
+    /// As in `put`.
+    depth: u8,
 }
 
 pub(super) fn put_column(column: &KeyColumn, value: &[u8], key: &mut Vec<u8>) -> Result<(), ValueError> {
     let start = key.len();
-    put(&column.ty, Some(value), key)?;
+    put(&column.ty, Some(value), 0, key)?;
     if column.order == Order::Descending {
         key[start..].iter_mut().for_each(|byte| *byte = !*byte);
     }
@@ -45,7 +47,7 @@ pub(super) fn take_column(column: &KeyColumn, rest: &mut &[u8]) -> Result<Vec<u8
 /// As `take_column`, to the end of `out`.
 pub(super) fn append_column(column: &KeyColumn, rest: &mut &[u8], out: &mut Vec<u8>) -> Result<(), ValueError> {
     let inverted = if column.order == Order::Descending { 0xFF } else { 0 };
-    let mut reader = Reader { rest, inverted };
+    let mut reader = Reader { rest, inverted, depth: 0 };
     let is_there = reader.append_value(&column.ty, out)?;
     *rest = reader.rest;
     is_there.then_some(()).ok_or_else(|| ValueError::bytes(&column.ty, "a key has no null", &[]))
@@ -55,7 +57,7 @@ pub(super) fn append_column(column: &KeyColumn, rest: &mut &[u8], out: &mut Vec<
 /// order of values, as the column of a clustering key is.
 pub fn element_path(ty: &Type, value: &[u8]) -> Result<Vec<u8>, ValueError> {
     let mut path = Vec::new();
-    put(ty, Some(value), &mut path)?;
+    put(ty, Some(value), 0, &mut path)?;
     super::bounded_form(path, value.len())
 }
 
@@ -69,7 +71,21 @@ pub fn element_value(ty: &Type, path: &[u8]) -> Result<Vec<u8>, ValueError> {
     }
 }
 
-fn put(ty: &Type, value: Option<&[u8]>, out: &mut Vec<u8>) -> Result<(), ValueError> {
+/// Appends bytes that sort as the value does: those of `element_path`, of any length.
+pub fn put_sortable(ty: &Type, value: &[u8], out: &mut Vec<u8>) -> Result<(), ValueError> {
+    put(ty, Some(value), 0, out)
+}
+
+/// The bytes before a field that `ALTER TYPE` has added; None for any other part. They sort above all that may follow a
+/// value without the field, so a null needs no bytes and stored keys stay valid.
+fn added_field_tag(ty: &Type, position: usize, depth: u8) -> Option<[u8; 4]> {
+    let Type::User(user) = ty else { return None };
+    let [high, low] = u16::try_from(position).map_or([0; 2], |position| (!position).to_be_bytes());
+    user.fields[position].is_added().then_some([AFTER, depth, high, low])
+}
+
+/// `depth` is the number of values that contain this one.
+fn put(ty: &Type, value: Option<&[u8]>, depth: u8, out: &mut Vec<u8>) -> Result<(), ValueError> {
     out.push(match value {
         None => NULL,
         Some([]) => EMPTY,
@@ -81,9 +97,13 @@ fn put(ty: &Type, value: Option<&[u8]>, out: &mut Vec<u8>) -> Result<(), ValueEr
         check(ty, value)?;
         return put_native(*native, value, out);
     }
-    for part in parts(ty, value)? {
-        let Part { ty, value } = part?;
-        put(ty, value, out)?;
+    for (position, part) in parts(ty, value)?.enumerate() {
+        let Part { ty: part, value } = part?;
+        match added_field_tag(ty, position, depth) {
+            Some(_) if value.is_none() => continue,
+            tag => out.extend(tag.into_iter().flatten()),
+        }
+        put(part, value, depth.saturating_add(1), out)?;
     }
     if has_end(ty) {
         out.push(END);
@@ -217,7 +237,8 @@ impl Reader<'_> {
     }
 
     fn compound(&mut self, ty: &Type) -> Result<Vec<u8>, ValueError> {
-        let mut values = Vec::new();
+        let (mut values, depth) = (Vec::new(), self.depth);
+        self.depth = depth.saturating_add(1);
         if has_end(ty) {
             let mut types = ty.parts().collect::<Vec<_>>().into_iter().cycle();
             while self.rest.first().is_some_and(|next| next ^ self.inverted != END) {
@@ -231,13 +252,25 @@ impl Reader<'_> {
                 values.push(self.value(element)?);
             }
         } else {
-            for part in ty.parts() {
-                values.push(self.value(part)?);
+            for (position, part) in ty.parts().enumerate() {
+                values.push(match added_field_tag(ty, position, depth) {
+                    Some(tag) => self.added_field(part, tag)?,
+                    None => self.value(part)?,
+                });
             }
         }
+        self.depth = depth;
         let value = assemble(ty, values)?;
         let is_in_order = !matches!(ty, Type::Set(_) | Type::Map(..)) || *normal(ty, &value)? == value[..];
         if is_in_order { Ok(value) } else { Err(ValueError::bytes(ty, "its elements are in order in a key", &value)) }
+    }
+
+    fn added_field(&mut self, ty: &Type, tag: [u8; 4]) -> Result<Option<Vec<u8>>, ValueError> {
+        let Some(rest) = self.rest.strip_prefix(&tag.map(|byte| byte ^ self.inverted)) else { return Ok(None) };
+        self.rest = rest;
+        self.value(ty)?
+            .map(Some)
+            .ok_or_else(|| ValueError::bytes(ty, "a key leaves out an added field that is null", rest))
     }
 
     fn native(&mut self, native: Native, ty: &Type, out: &mut Vec<u8>) -> Result<(), ValueError> {

@@ -13,7 +13,7 @@ use kula_types::{ClusteringKey, limits::KEY_BYTES_MAX};
 use serde::{Deserialize, Serialize};
 use std::ops::{Bound, Range};
 
-pub use form::{element_path, element_value};
+pub use form::{element_path, element_value, put_sortable};
 pub use partition::{partition_key, partition_key_values};
 
 /// The order in which the values of a clustering column are stored.

@@ -137,6 +137,27 @@ pub struct ReadRange {
     pub bytes_max: u64,
 }
 
+/// Searches a secondary index of the receiver. The answer is a `Served::Range` whose keys are the candidates (`kula_index`).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SearchIndex {
+    pub fence: Fence,
+    pub table: TableId,
+    pub index: u64,
+    pub sought: Sought,
+    /// As in `ReadRange`, with the key of a candidate.
+    pub after: (Token, Blob),
+    pub through: Token,
+    /// The receiver has a bound of its own.
+    pub candidates_max: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Sought {
+    /// Ranges of terms, each without its end.
+    Terms(#[serde(deserialize_with = "crate::list::grown")] Vec<(Blob, Blob)>),
+    Nearest(Blob),
+}
+
 /// The part of the partition that the coordinator wants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Wanted {
@@ -199,15 +220,33 @@ pub struct RangeRow {
 /// `DiskFull { wrote: true }` that is unknown.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Refused {
-    StaleRing { have: u64 },
+    StaleRing {
+        have: u64,
+    },
     Behind,
-    UnknownTable { table: TableId },
-    Overloaded { path: String, depth: u64, cap: u64 },
+    UnknownTable {
+        table: TableId,
+    },
+    Overloaded {
+        path: String,
+        depth: u64,
+        cap: u64,
+    },
     Expired,
-    Outranked { date: Timestamp },
-    DiskFull { wrote: bool },
-    TooLarge { bytes: u64, max: u64 },
-    SiblingCap { siblings: u64, bytes: u64 },
+    Outranked {
+        date: Timestamp,
+    },
+    DiskFull {
+        wrote: bool,
+    },
+    TooLarge {
+        bytes: u64,
+        max: u64,
+    },
+    SiblingCap {
+        siblings: u64,
+        bytes: u64,
+    },
     Damaged,
     InvalidMutation,
     Misplaced,
@@ -215,6 +254,11 @@ pub enum Refused {
     Fenced,
     TriedBefore,
     StaleSeal,
+    /// Only in answer to `SearchIndex`.
+    IndexBuilding {
+        left_bytes: u64,
+        total_bytes: u64,
+    },
 }
 
 pub type ReplicaResult = Result<Served, Refused>;
@@ -266,4 +310,11 @@ impl Verb for Forward {
     const NAME: &'static str = "forward";
     const LANE: Lane = Lane::Request;
     type Answer = Forwarded;
+}
+
+impl Verb for SearchIndex {
+    const CODE: u16 = 0x0508;
+    const NAME: &'static str = "search_index";
+    const LANE: Lane = Lane::Request;
+    type Answer = ReplicaResult;
 }

@@ -14,8 +14,9 @@ pub use data::{
 };
 pub use roles::{Privilege, Resource, RoleCommand, RoleOption, RoleStatement};
 pub use schema::{
-    AlterKeyspace, AlterTable, AlterType, ClusteringOrder, ColumnDefinition, CreateKeyspace, CreateTable, CreateType,
-    Describe, Described, Drop, FieldDefinition, OptionEntry, OptionValue, Rename, TableChange, TableOption, TypeChange,
+    AlterKeyspace, AlterTable, AlterType, ClusteringOrder, ColumnDefinition, CreateIndex, CreateKeyspace, CreateTable,
+    CreateType, Describe, Described, Drop, FieldDefinition, IndexPart, IndexTarget, OptionEntry, OptionValue, Rename,
+    TableChange, TableOption, TypeChange,
 };
 pub use term::{
     Arithmetic, ArithmeticOperator, Call, Cast, Constant, ConstantKind, Element, Entry, Field, FieldValue, Marker,
@@ -79,6 +80,8 @@ pub enum Statement<'a> {
     CreateType(CreateType<'a>),
     AlterType(AlterType<'a>),
     DropType(Drop<'a>),
+    CreateIndex(CreateIndex<'a>),
+    DropIndex(Drop<'a>),
     Describe(Describe<'a>),
     Role(RoleStatement<'a>),
     Unsupported(Unsupported<'a>),
@@ -95,6 +98,7 @@ pub struct Unsupported<'a> {
 /// A feature of CQL that has statements of its own and that Kula lacks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Feature {
+    /// No statement has this feature any more: see `Statement::CreateIndex`.
     SecondaryIndexes,
     MaterializedViews,
     Functions,

@@ -151,6 +151,33 @@ pub enum TypeChange<'a> {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
+pub struct CreateIndex<'a> {
+    pub is_custom: bool,
+    pub if_not_exists: bool,
+    pub name: Option<Name<'a>>,
+    pub table: QualifiedName<'a>,
+    pub targets: Vec<IndexTarget<'a>>,
+    /// The string after `USING`.
+    pub class: Option<super::Text<'a>>,
+    pub options: Vec<TableOption<'a>>,
+}
+
+/// `column`, or a part of it such as `keys(column)`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct IndexTarget<'a> {
+    pub part: Option<IndexPart>,
+    pub column: Name<'a>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum IndexPart {
+    Keys,
+    Values,
+    Entries,
+    Full,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Describe<'a> {
     pub what: Described<'a>,
     pub with_internals: bool,

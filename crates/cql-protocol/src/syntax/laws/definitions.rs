@@ -136,7 +136,7 @@ pub(super) fn definition() -> BoxedStrategy<Statement<'static>> {
             Statement::DropKeyspace(Drop { name: QualifiedName { keyspace: None, name }, if_exists })
         }),
         1 => drop().prop_map(Statement::DropTable),
-        1 => drop().prop_map(Statement::DropType),
+        1 => prop_oneof![drop().prop_map(Statement::DropType), drop().prop_map(Statement::DropIndex)],
         1 => qualified_name().prop_map(Statement::Truncate),
         1 => name().prop_map(Statement::Use),
     ]

@@ -4,6 +4,7 @@
 //! everything that could have stood there. Recursion is bounded by `NESTING_MAX`, memory by `TOKENS_MAX`.
 
 mod data;
+mod index;
 mod roles;
 mod schema;
 mod statement;

@@ -61,6 +61,7 @@ impl<'a> Parser<'a> {
                 Ok(Statement::CreateTable(self.create_table()?))
             }
             TokenKind::Keyword(Keyword::Type) => Ok(Statement::CreateType(self.create_type()?)),
+            TokenKind::Keyword(Keyword::Custom | Keyword::Index) => Ok(Statement::CreateIndex(self.create_index()?)),
             TokenKind::Keyword(Keyword::Role | Keyword::User) => self.role_statement(),
             _ => self.unsupported(),
         }
@@ -93,6 +94,7 @@ impl<'a> Parser<'a> {
                 Ok(Statement::DropTable(self.dropped("a table")?))
             }
             TokenKind::Keyword(Keyword::Type) => Ok(Statement::DropType(self.dropped("a type")?)),
+            TokenKind::Keyword(Keyword::Index) => Ok(Statement::DropIndex(self.dropped("an index")?)),
             TokenKind::Keyword(Keyword::Role | Keyword::User) => self.role_statement(),
             _ => self.unsupported(),
         }

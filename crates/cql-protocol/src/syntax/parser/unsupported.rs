@@ -1,6 +1,6 @@
 //! Statements about features that Kula does not have: their grammar is checked, and only the feature is kept.
 
-use super::{Parse, Parser, is_name};
+use super::{Parse, Parser};
 use crate::syntax::{
     ast::Feature,
     error::Expected,
@@ -46,9 +46,8 @@ impl Parser<'_> {
         if self.eat_keyword(Keyword::Aggregate) {
             return self.create_aggregate();
         }
-        if self.eat_keywords(&[Keyword::Custom, Keyword::Index])? || self.eat_keyword(Keyword::Index) {
-            return self.create_index();
-        }
+        self.note(Expected::Keyword(Keyword::Custom));
+        self.note(Expected::Keyword(Keyword::Index));
         if self.eat_keywords(&[Keyword::Materialized, Keyword::View])? {
             return self.create_view();
         }
@@ -114,32 +113,6 @@ impl Parser<'_> {
         Ok(())
     }
 
-    fn create_index(&mut self) -> Parse<Feature> {
-        self.if_not_exists()?;
-        if is_name(self.current.kind) {
-            self.name("an index")?;
-        }
-        self.expect_keyword(Keyword::On)?;
-        self.qualified_name("a table")?;
-        self.parenthesized(Self::index_target)?;
-        if self.eat_keyword(Keyword::Using) {
-            self.string("a class in a string")?;
-        }
-        self.options()?;
-        Ok(Feature::SecondaryIndexes)
-    }
-
-    fn index_target(&mut self) -> Parse<()> {
-        let is_called = self.next.kind == TokenKind::Symbol(Symbol::LeftParenthesis);
-        let is_part =
-            [Keyword::Values, Keyword::Keys, Keyword::Entries, Keyword::Full].iter().any(|k| self.is_keyword(*k));
-        if is_part && is_called {
-            self.advance();
-            return self.parenthesized(|parser| parser.name("a column")).map(|_| ());
-        }
-        self.name("a column").map(|_| ())
-    }
-
     fn create_view(&mut self) -> Parse<Feature> {
         self.if_not_exists()?;
         self.qualified_name("a view")?;
@@ -187,9 +160,7 @@ impl Parser<'_> {
         self.note(Expected::Keyword(Keyword::Keyspace));
         self.note(Expected::Keyword(Keyword::Table));
         self.note(Expected::Keyword(Keyword::Type));
-        if self.eat_keyword(Keyword::Index) {
-            return self.drop_named("an index", Feature::SecondaryIndexes);
-        }
+        self.note(Expected::Keyword(Keyword::Index));
         if self.eat_keywords(&[Keyword::Materialized, Keyword::View])? {
             return self.drop_named("a view", Feature::MaterializedViews);
         }

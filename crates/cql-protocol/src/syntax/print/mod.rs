@@ -49,6 +49,8 @@ impl Display for Statement<'_> {
             Statement::CreateType(create) => create.fmt(f),
             Statement::AlterType(alter) => alter.fmt(f),
             Statement::DropType(drop) => write!(f, "DROP TYPE {drop}"),
+            Statement::CreateIndex(create) => create.fmt(f),
+            Statement::DropIndex(drop) => write!(f, "DROP INDEX {drop}"),
             Statement::Describe(describe) => describe.fmt(f),
             Statement::Role(statement) => f.write_str(&statement.text),
             Statement::Unsupported(unsupported) => f.write_str(&unsupported.text),

@@ -3,9 +3,9 @@
 use super::{If, Joined, clause};
 use crate::syntax::{
     ast::{
-        AlterKeyspace, AlterTable, AlterType, ClusteringOrder, ColumnDefinition, CreateKeyspace, CreateTable,
-        CreateType, Describe, Described, Drop, FieldDefinition, OptionEntry, OptionValue, QualifiedName, Rename,
-        TableChange, TableOption, TypeChange,
+        AlterKeyspace, AlterTable, AlterType, ClusteringOrder, ColumnDefinition, Constant, ConstantKind, CreateIndex,
+        CreateKeyspace, CreateTable, CreateType, Describe, Described, Drop, FieldDefinition, IndexPart, IndexTarget,
+        OptionEntry, OptionValue, QualifiedName, Rename, TableChange, TableOption, TypeChange,
     },
     keyword::Keyword,
 };
@@ -146,6 +146,31 @@ impl Display for CreateType<'_> {
 impl Display for FieldDefinition<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}", self.name, self.ty)
+    }
+}
+
+impl Display for CreateIndex<'_> {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        write!(f, "CREATE {}INDEX {}", If(self.is_custom, "CUSTOM "), If(self.if_not_exists, IF_NOT_EXISTS))?;
+        self.name.iter().try_for_each(|name| write!(f, "{name} "))?;
+        write!(f, "ON {} ({})", self.table, Joined(&self.targets, ", "))?;
+        if let Some(class) = &self.class {
+            write!(f, " USING {}", Constant { kind: ConstantKind::String, text: class.clone() })?;
+        }
+        clause(f, "WITH", &self.options, " AND ")
+    }
+}
+
+impl Display for IndexTarget<'_> {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let part = match self.part {
+            None => return self.column.fmt(f),
+            Some(IndexPart::Keys) => "keys",
+            Some(IndexPart::Values) => "values",
+            Some(IndexPart::Entries) => "entries",
+            Some(IndexPart::Full) => "full",
+        };
+        write!(f, "{part}({})", self.column)
     }
 }
 

@@ -1,6 +1,7 @@
 //! `script`: statements and their results, as a person has read them. `model`: any query against a naive table. `stories`:
-//! markers, the reads that are made, and bounds.
+//! markers, the reads that are made, and bounds. `indexed`: queries by index against the same table.
 
+mod indexed;
 mod model;
 mod script;
 mod store;

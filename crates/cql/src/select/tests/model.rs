@@ -14,7 +14,7 @@ use std::{
 };
 
 #[derive(Clone, Debug)]
-struct Shape {
+pub(super) struct Shape {
     key_columns: usize,
     /// For each clustering column, whether it is descending.
     descending: Vec<bool>,
@@ -23,7 +23,7 @@ struct Shape {
 
 /// A write to one row, or from there. Values of key columns that the table lacks are left out.
 #[derive(Clone, Debug)]
-struct Write {
+pub(super) struct Write {
     key: Vec<i32>,
     row: Vec<i32>,
     change: Change,
@@ -64,7 +64,7 @@ enum Form {
 }
 
 #[derive(Clone, Debug)]
-struct Query {
+pub(super) struct Query {
     form: Form,
     key: Vec<Condition>,
     /// Bounds of the token, as keys.
@@ -82,19 +82,19 @@ struct Query {
 }
 
 #[derive(Clone, Default, Debug)]
-struct NaiveRow {
+pub(super) struct NaiveRow {
     is_inserted: bool,
     value: Option<i32>,
     tags: BTreeSet<i32>,
 }
 
 #[derive(Clone, Default, Debug)]
-struct NaivePartition {
+pub(super) struct NaivePartition {
     of_static: Option<i32>,
     rows: BTreeMap<Vec<i32>, NaiveRow>,
 }
 
-type NaiveTable = BTreeMap<Vec<i32>, NaivePartition>;
+pub(super) type NaiveTable = BTreeMap<Vec<i32>, NaivePartition>;
 type Shown = Vec<Option<i64>>;
 
 fn names(letter: char, positions: std::ops::Range<usize>) -> Vec<String> {
@@ -114,15 +114,15 @@ fn token(key: &[i32]) -> i64 {
 }
 
 impl Shape {
-    fn key(&self) -> Vec<String> {
+    pub fn key(&self) -> Vec<String> {
         names('k', 0..self.key_columns)
     }
 
-    fn clustering(&self) -> Vec<String> {
+    pub fn clustering(&self) -> Vec<String> {
         names('c', 0..self.descending.len())
     }
 
-    fn create(&self) -> String {
+    pub fn create(&self) -> String {
         let columns: String =
             [self.key(), self.clustering()].concat().iter().map(|name| format!("{name} int, ")).collect();
         let key = [vec![format!("({})", self.key().join(", "))], self.clustering()].concat().join(", ");
@@ -148,7 +148,7 @@ impl Shape {
 
 impl Write {
     /// Changes the naive table, and returns the statement that does the same. None if the table has no such column.
-    fn apply(&self, shape: &Shape, table: &mut NaiveTable) -> Option<String> {
+    pub fn apply(&self, shape: &Shape, table: &mut NaiveTable) -> Option<String> {
         let (key, row) = (&self.key[..shape.key_columns], &self.row[..shape.descending.len()]);
         let (columns, values) = ([shape.key(), shape.clustering()].concat(), [key, row].concat());
         let first = |count: usize| {
@@ -237,7 +237,7 @@ impl Condition {
 
 impl Query {
     /// Leaves out what the table lacks, and what CQL does not allow together.
-    fn fit(mut self, shape: &Shape) -> Query {
+    pub fn fit(mut self, shape: &Shape) -> Query {
         self.key.truncate(shape.key_columns);
         self.row.truncate(shape.descending.len());
         if !shape.has_static {
@@ -270,7 +270,7 @@ impl Query {
         relations
     }
 
-    fn text(&self, shape: &Shape, table: &str) -> String {
+    pub fn text(&self, shape: &Shape, table: &str) -> String {
         let (key, mut relations) = (shape.key(), self.row_relations(shape));
         relations.extend(
             self.key.iter().zip(key.chunks(1)).flat_map(|(condition, name)| condition.relations(name, &|side| side)),
@@ -341,7 +341,7 @@ impl Query {
         rows.iter().take(limit).map(|(key, row)| shown(key.iter().copied().map(Some).collect(), row)).collect()
     }
 
-    fn expected(&self, shape: &Shape, table: &NaiveTable) -> Vec<Shown> {
+    pub fn expected(&self, shape: &Shape, table: &NaiveTable) -> Vec<Shown> {
         let mut partitions: Vec<_> =
             table.iter().filter(|(key, partition)| self.has_partition(key, partition)).collect();
         if !self.names_keys() {
@@ -379,7 +379,7 @@ fn number() -> std::ops::Range<i32> {
     -1..2
 }
 
-fn shape() -> impl Strategy<Value = Shape> {
+pub(super) fn shape() -> impl Strategy<Value = Shape> {
     (1..=2_usize, vec(any::<bool>(), 0..=3), any::<bool>()).prop_map(|(key_columns, descending, has_static)| Shape {
         key_columns,
         has_static: has_static && !descending.is_empty(),
@@ -387,7 +387,7 @@ fn shape() -> impl Strategy<Value = Shape> {
     })
 }
 
-fn write() -> impl Strategy<Value = Write> {
+pub(super) fn write() -> impl Strategy<Value = Write> {
     let change = prop_oneof![
         12 => option::of(number()).prop_map(Change::Insert),
         3 => Just(Change::InsertExpiring),
@@ -420,7 +420,7 @@ fn condition(none: u32) -> impl Strategy<Value = Condition> {
     ]
 }
 
-fn query() -> impl Strategy<Value = Query> {
+pub(super) fn query() -> impl Strategy<Value = Query> {
     let form = prop_oneof![4 => Just(Form::Rows), 1 => Just(Form::Distinct), 1 => Just(Form::Aggregate)];
     let rare = || prop_oneof![4 => Just(Condition::Any), 1 => between()];
     let key = prop_oneof![Just(vec![Condition::Any; 2]), vec(condition(1), 2)];
@@ -434,11 +434,11 @@ fn query() -> impl Strategy<Value = Query> {
     })
 }
 
-fn integer(value: Vec<u8>) -> i64 {
+pub(super) fn integer(value: Vec<u8>) -> i64 {
     value[..].try_into().map_or_else(|_| i32::from_be_bytes(value[..].try_into().unwrap()).into(), i64::from_be_bytes)
 }
 
-fn check(store: &Store, text: &str, query: &Query, expected: &[Shown]) -> Result<(), TestCaseError> {
+pub(super) fn check(store: &Store, text: &str, query: &Query, expected: &[Shown]) -> Result<(), TestCaseError> {
     let sizes = (1..=expected.len().min(5) + 1).chain([expected.len().max(1)]);
     for size in sizes.map(|size| u32::try_from(size).ok()).chain([None]) {
         let rows = match store.pages(text, size) {

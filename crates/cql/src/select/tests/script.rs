@@ -31,13 +31,13 @@ fn result(store: &Store, text: &str) -> Vec<String> {
     lines
 }
 
-#[test]
-fn statements_give_the_results_that_a_person_has_read() {
-    let (mut store, mut output) = (Store::new(fixture::SHOP), String::new());
-    for line in include_str!("../../../testdata/selects.txt").lines() {
+/// The lines of a script, each with its result.
+fn transcript(mut store: Store, script: &str) -> String {
+    let mut output = String::new();
+    for line in script.lines() {
         writeln!(output, "{line}").unwrap();
         match line.split(' ').collect::<Vec<_>>()[..] {
-            ["" | "#", ..] => {}
+            ["" | "#" | "CREATE", ..] => {}
             ["SELECT", ..] => result(&store, line).iter().for_each(|line| writeln!(output, "    {line}").unwrap()),
             ["put", key, value] => store.put(key, "", value),
             ["put", key, value, content_type] => store.put(key, content_type, value),
@@ -46,5 +46,19 @@ fn statements_give_the_results_that_a_person_has_read() {
             _ => store.write(line),
         }
     }
+    output
+}
+
+#[test]
+fn statements_give_the_results_that_a_person_has_read() {
+    let output = transcript(Store::new(fixture::SHOP), include_str!("../../../testdata/selects.txt"));
     insta::assert_snapshot!("selects", output);
+}
+
+#[test]
+fn indexes_groups_and_json_give_the_recorded_results() {
+    let script = include_str!("../../../testdata/indexes.txt");
+    let schema: Vec<&str> = script.lines().filter(|line| line.starts_with("CREATE")).collect();
+    let output = transcript(Store::new(&schema), script);
+    insta::assert_snapshot!("indexes", output);
 }

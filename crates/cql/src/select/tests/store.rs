@@ -9,22 +9,24 @@ use crate::{
     protocol::RowsMetadata,
     refusal::Refusal,
     scope::Scope,
-    select::{PageRequest, Plan, Reader, RowScan, SelectError, prepare},
+    select::{PageRequest, Plan, Reader, RowScan, RowSearch, SelectError, prepare},
     syntax::{Statement, parse},
     system::SystemRow,
     term::Context,
 };
 use bytes::Bytes;
 use kula_coordinator::{
-    ReadAnswer, RowSelection, RowsAnswer, ScanAnswer, ScanEntry, ScanPosition, ScanRowsAnswer, Timing, shown_siblings,
+    ReadAnswer, RowSelection, RowsAnswer, ScanAnswer, ScanEntry, ScanPosition, ScanRowsAnswer, SearchAnswer, Timing,
+    shown_siblings,
 };
+use kula_index::{Entry, Form, Nearest, Probe, Wanted, put_place};
 use kula_lattice::{Cell, CellId, Context as Seen, EncodedRow, Join, NewSibling, Partition, RowsBuilder, Slice};
 use kula_placement::Partitioner;
 use kula_schema::Table;
 use kula_types::{Actor, ClusteringKey, ColumnId, DecoratedKey, Dot, Key, PartitionKey, TableId, Timestamp};
 use std::{
     cell::{Cell as Counter, RefCell},
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     convert::Infallible,
     ops::Bound,
     sync::Arc,
@@ -42,6 +44,8 @@ pub(super) struct Page {
 pub(super) struct Store {
     definitions: Definitions,
     tables: BTreeMap<TableId, BTreeMap<DecoratedKey, Partition>>,
+    /// Every write, of which some replica may still have the terms.
+    versions: Vec<(TableId, DecoratedKey, Partition)>,
     computed: Vec<SystemRow>,
     pub now: Timestamp,
     writes: u64,
@@ -58,6 +62,7 @@ pub(super) enum Read {
     Rows(RowSelection),
     Scan(RowScan),
     Bucket,
+    Search,
 }
 
 pub(super) fn decorated(key: PartitionKey) -> DecoratedKey {
@@ -70,6 +75,7 @@ impl Store {
         Store {
             definitions: Definitions::of(&fixture::schema(statements)),
             tables: BTreeMap::new(),
+            versions: Vec::new(),
             computed: Vec::new(),
             now: Timestamp::from_micros(fixture::NOW).unwrap(),
             writes: 0,
@@ -108,7 +114,8 @@ impl Store {
         let plan = modify::prepare(&statement, self.scope()).unwrap_or_else(|refusal| panic!("{text}: {refusal}"));
         let context = Context { bound: &[], inputs: &[], moment: &self.moment() };
         for write in plan.writes(context, &Lists::default()).unwrap() {
-            let partition = self.tables.entry(write.table.id).or_default().entry(decorated(write.key)).or_default();
+            let key = decorated(write.key);
+            let partition = self.tables.entry(write.table.id).or_default().entry(key.clone()).or_default();
             for change in write.changes {
                 let expires = change.ttl.map(|ttl| self.now.saturating_add(ttl));
                 let own = Key::of(change.timestamp.unwrap_or(self.now), dot);
@@ -117,6 +124,7 @@ impl Store {
                     let registers = row.cells.iter_mut().filter_map(|(_, cell)| cell.lww.as_mut());
                     registers.chain(&mut row.marker).for_each(|register| register.exp = expires);
                 }
+                self.versions.push((write.table.id, key.clone(), delta.clone()));
                 partition.join(delta);
             }
         }
@@ -340,6 +348,37 @@ impl Reader for Store {
             }
         }
         Ok(ScanRowsAnswer { entries, visible_at: self.now, next, timing: Timing::default() })
+    }
+
+    async fn search_rows(
+        &self,
+        table: &Arc<Table>,
+        RowSearch { search, after, through, count_max }: RowSearch,
+    ) -> Result<Option<SearchAnswer>, Infallible> {
+        let budget = self.begin(Read::Search);
+        let index = table.indexes().map(|(_, it)| table.index(it).unwrap()).find(|it| it.id == search.index).unwrap();
+        let (mut first, mut nearest) = (BTreeSet::new(), Nearest::new(count_max));
+        for (_, id, delta) in self.versions.iter().filter(|(of, id, _)| *of == table.id && id.token <= through) {
+            for entry in Entry::all_of(id.key.as_bytes(), delta) {
+                let mut place = Vec::new();
+                put_place(entry.key, entry.row, &mut place);
+                let place = DecoratedKey::new(id.token, PartitionKey(place.into()));
+                index.extract(entry, &mut Vec::new(), |bytes| match (&search.wanted, index.form) {
+                    _ if place <= after => {}
+                    (Wanted::Terms(ranges), _) => {
+                        first.extend(ranges.iter().any(|range| range.contains(&bytes.to_vec())).then(|| place.clone()))
+                    }
+                    (Wanted::Nearest(vector), Form::Vectors(similarity)) => {
+                        nearest.add(Probe::new(similarity, vector).unwrap().score(bytes), place.clone())
+                    }
+                    (Wanted::Nearest(_), Form::Terms(_)) => panic!("{index:?} has no vectors"),
+                });
+            }
+        }
+        let count = count_max.min(budget);
+        let first: Vec<DecoratedKey> = first.into_iter().take(count).collect();
+        let next = first.last().filter(|_| first.len() == count).cloned();
+        Ok(Some(SearchAnswer { candidates: [first, nearest.into_keys()].concat(), next, timing: Timing::default() }))
     }
 
     async fn read_bucket(&self, table: &Arc<Table>, key: PartitionKey) -> Result<ReadAnswer, Infallible> {

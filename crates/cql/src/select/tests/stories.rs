@@ -172,6 +172,32 @@ fn ranges_of_a_bucket_have_each_key_once_and_are_not_read_from_the_beginning() {
     assert!(reads <= 400 / 10 + 2 * 8, "{reads} reads");
 }
 
+/// Applications that store the paging state take an empty one for the first page.
+#[test]
+fn a_full_page_has_a_position_unless_the_limit_is_reached() {
+    let mut store = shop(2);
+    (1..=2).for_each(|id| store.write(&format!("INSERT INTO people (id) VALUES ({id})")));
+    let sizes = |text: &str| Vec::from_iter(store.pages(text, Some(2)).unwrap().iter().map(Vec::len));
+    for rows in ["orders", "orders WHERE customer = 'ada'", "people", "people WHERE id IN (1, 2)"] {
+        assert_eq!(sizes(&format!("SELECT * FROM {rows}")), [2, 0], "{rows}");
+        assert_eq!(sizes(&format!("SELECT * FROM {rows} LIMIT 2")), [2], "{rows}");
+    }
+}
+
+#[test]
+fn a_position_of_another_statement_shows_no_row_outside_this_one() {
+    let mut store = shop(4);
+    (0..20).for_each(|id| store.write(&format!("INSERT INTO people (id) VALUES ({id})")));
+    let continued = |first: &str, second: &str| {
+        let position = store.page(&store.plan(first).unwrap(), &[], Some(1), None).unwrap().next;
+        store.page(&store.plan(second).unwrap(), &[], Some(100), position.as_deref()).unwrap().rows
+    };
+    let items = "SELECT item FROM orders WHERE customer = 'ada'";
+    assert_eq!(continued(items, &format!("{items} AND at = 0 AND item < 4")), store.select(items)[1..3]);
+    let [low, high] = ["<=", ">"].map(|sign| format!("SELECT id FROM people WHERE token(id) {sign} 0"));
+    assert_eq!((continued(&low, &high), continued(&high, &low)), (store.select(&high), Vec::new()));
+}
+
 #[test]
 fn a_position_of_another_partition_is_refused() {
     let store = shop(3);

@@ -51,6 +51,8 @@ pub struct Merge {
     /// Floor of the table's latest truncate.
     table_floor: Option<Key>,
     dropped_columns: Vec<ColumnId>,
+    /// The secondary indexes of the next piece.
+    pub(in crate::engine) indexes: Vec<kula_index::Index>,
     owned: OwnedTokens,
     /// The merge only serves to drop what this node gave up. Without enough of that it writes nothing.
     is_clean_up: bool,
@@ -189,6 +191,7 @@ impl Merge {
             lowest_clock: None,
             table_floor: None,
             dropped_columns: Vec::new(),
+            indexes: Vec::new(),
             owned: OwnedTokens::default(),
             is_clean_up: false,
             purge_cause: None,

@@ -31,6 +31,7 @@ impl Shard {
     pub fn begin_piece(&self, merge: &mut Merge, lowest_clock: Option<Timestamp>) {
         merge.begin_piece(self.next_generation(), lowest_clock);
         merge.keep_owned(&self.owned);
+        merge.indexes = self.settings.indexes(merge.table).to_vec();
         let Some(sealed) = self.flushed_seals.get(&merge.table) else { return };
         let live = self.sstables(merge.table);
         // While this merge was paused, another one may have used up a part of an input and purged its tombstones.

@@ -15,6 +15,7 @@ mod codec;
 mod component;
 mod compression_info;
 mod dense;
+mod entries;
 mod error;
 mod filter;
 mod frame;
@@ -38,6 +39,7 @@ mod walk;
 mod writer;
 
 pub use cache::{BlockCache, CacheStatistics, Caching};
+pub(super) use entries::EntryBlock;
 pub use error::{DamageKind, SstableError, TokenSpan};
 pub use frame::{FORMAT_BEFORE_FINALIZE, FORMAT_VERSION};
 pub use kula_types::Compression;

@@ -47,7 +47,9 @@ pub struct Sstable {
     filter_damage: Option<SstableError>,
     /// Damage to the header of `Data.db`, which no read needs.
     pub(super) header_damage: Option<SstableError>,
-    cache: Option<Arc<CacheShare>>,
+    pub(super) cache: Option<Arc<CacheShare>>,
+    /// The file with the table's secondary indexes; None if it has none, or lacks them so far.
+    pub(in crate::engine) secondary: Option<Arc<crate::engine::secondary::IndexFile>>,
 }
 
 /// The upper level of the index: `Summary.db`, or the last block of the `Index.db` of format 1.
@@ -97,7 +99,18 @@ impl Sstable {
             Err(error) => return Err(error),
         };
         let (statistics, data, index) = (Arc::new(statistics), Arc::new(data), Arc::new(index));
-        Ok(Sstable { meta: *meta, statistics, data, index, top, filter, filter_damage, header_damage, cache: None })
+        Ok(Sstable {
+            meta: *meta,
+            statistics,
+            data,
+            index,
+            top,
+            filter,
+            filter_damage,
+            header_damage,
+            cache: None,
+            secondary: None,
+        })
     }
 
     /// This table with another entry in the manifest, after a merge has used up more of it.

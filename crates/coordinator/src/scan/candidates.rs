@@ -1,0 +1,77 @@
+//! The page that a search of an index is filling: the union of the owners' candidates.
+//!
+//! An owner reports a row if any version that it has matches one condition. An acknowledged cell is at one of the R owners,
+//! so the union lacks no row, whichever parts of it the others lack.
+
+use super::listing::OfferOutcome;
+use crate::{
+    error::CoordinatorError,
+    events::Effect,
+    limits,
+    messages::{SearchAnswer, Timing},
+};
+use kula_actor::Reply;
+use kula_index::{Nearest, Search, Wanted, limits::CANDIDATES_MAX};
+use kula_types::DecoratedKey;
+
+pub(super) struct Candidates {
+    pub reply: Reply<Result<SearchAnswer, CoordinatorError>>,
+    pub search: Search,
+    count_max: usize,
+    found: Found,
+}
+
+enum Found {
+    First { keys: Vec<DecoratedKey>, bytes: usize },
+    Best(Nearest),
+}
+
+impl Candidates {
+    pub fn new(reply: Reply<Result<SearchAnswer, CoordinatorError>>, search: Search, count_max: usize) -> Candidates {
+        let count_max = count_max.clamp(1, CANDIDATES_MAX);
+        let found = match search.wanted {
+            Wanted::Terms(_) => Found::First { keys: Vec::new(), bytes: 0 },
+            Wanted::Nearest(_) => Found::Best(Nearest::new(count_max)),
+        };
+        Candidates { reply, search, count_max, found }
+    }
+
+    /// Whether the page is worthless unless it covers the whole range.
+    pub fn is_ranked(&self) -> bool {
+        matches!(self.found, Found::Best(_))
+    }
+
+    pub fn is_full(&self) -> bool {
+        matches!(&self.found, Found::First { keys, bytes } if keys.len() >= self.count_max || *bytes >= limits::SCAN_BYTES_MAX)
+    }
+
+    /// Candidates to ask an owner for.
+    pub fn wanted(&self) -> usize {
+        match &self.found {
+            Found::First { keys, .. } => self.count_max - keys.len(),
+            Found::Best(_) => self.count_max,
+        }
+    }
+
+    pub fn take(&mut self, key: &DecoratedKey) -> OfferOutcome {
+        if self.is_full() {
+            return OfferOutcome::Full;
+        }
+        match &mut self.found {
+            Found::First { keys, bytes } => {
+                *bytes += key.key.as_bytes().len();
+                keys.push(key.clone());
+            }
+            Found::Best(nearest) => nearest.add_key(key.clone()),
+        }
+        OfferOutcome::Yes
+    }
+
+    pub fn answer(self, timing: Timing, next: Option<DecoratedKey>) -> Effect {
+        let candidates = match self.found {
+            Found::First { keys, .. } => keys,
+            Found::Best(nearest) => nearest.into_keys(),
+        };
+        Effect::AnswerSearch { timing, reply: self.reply, answer: Ok(SearchAnswer { candidates, next, timing }) }
+    }
+}

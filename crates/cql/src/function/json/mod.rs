@@ -1,0 +1,7 @@
+//! Values as JSON in Cassandra's spelling: `toJson`, `fromJson`, `SELECT JSON` and `INSERT JSON`.
+
+mod read;
+mod write;
+
+pub(crate) use read::{Document, from_json};
+pub(crate) use write::{put_name, put_value};

@@ -1,0 +1,250 @@
+//! Reads the rows that indexes name (`docs/mechanism/indexes.md`).
+//!
+//! Each condition is searched by itself, and its candidates are the union over the replicas. Only these unions are
+//! intersected, because one replica may have one column of a row and another replica the next (CASSANDRA-19018).
+
+use super::{
+    collector::Collector,
+    execute::{Execution, Next, SelectError},
+    filter::search_for,
+    plan::Lookup,
+    position::NoPosition,
+    reader::{Reader, RowSearch},
+    restrictions::is_within,
+    rows::Piece,
+};
+use crate::{
+    limits::CANDIDATES_AT_ONCE,
+    refusal::{Reason, Refusal},
+};
+use futures::future::try_join_all;
+use kula_coordinator::{RowSelection, ScanPosition, SearchAnswer};
+use kula_index::Place;
+use kula_lattice::Slice;
+use kula_types::{ClusteringKey, DecoratedKey, PartitionKey, Token};
+use std::{
+    cmp::Reverse,
+    ops::{Bound, RangeBounds, RangeInclusive},
+};
+
+/// The rows or partitions that no index rules out, up to the position `next`.
+pub(super) struct Candidates {
+    places: Vec<Place>,
+    /// None at the end of the range.
+    pub next: Option<ScanPosition>,
+}
+
+/// One page of one index.
+struct Listed {
+    is_of_partitions: bool,
+    keys: Vec<DecoratedKey>,
+    /// The page is complete through this key. None if it is so to the end of the range.
+    end: Option<DecoratedKey>,
+}
+
+pub(super) fn place_of(key: &DecoratedKey) -> Result<Place, Refusal> {
+    Place::of(key).ok_or_else(|| Reason::rule("a replica", "has sent a candidate that is no row").into())
+}
+
+impl Listed {
+    fn new(lookup: &Lookup, SearchAnswer { candidates, next, .. }: SearchAnswer) -> Listed {
+        let end = next.map(|next| match Place::of(&next) {
+            Some(Place::Partition(key)) => Place::After(key).at(next.token),
+            _ => next,
+        });
+        Listed { is_of_partitions: lookup.of.index.is_of_partitions(), keys: candidates, end }
+    }
+
+    /// Whether a candidate of another index is one of this index too, or lies beyond this page.
+    fn admits(&self, key: &DecoratedKey, place: &Place) -> bool {
+        let (first, last) = match (place, place.key()) {
+            (Place::Row(..), _) if !self.is_of_partitions => (key.clone(), key.clone()),
+            (_, Some(of)) => (Place::Before(of.clone()).at(key.token), Place::After(of.clone()).at(key.token)),
+            (_, None) => return false,
+        };
+        self.end.as_ref().is_some_and(|end| last > *end)
+            || self.keys.get(self.keys.partition_point(|key| *key < first)).is_some_and(|key| *key <= last)
+    }
+}
+
+impl<R: Reader> Execution<'_, R> {
+    pub async fn search_range(
+        &self,
+        lookups: &[Lookup],
+        tokens: RangeInclusive<Token>,
+        from: Option<ScanPosition>,
+        page: &mut Collector<'_>,
+    ) -> Next<R> {
+        self.search(lookups, from.unwrap_or(ScanPosition::From(*tokens.start())), *tokens.end(), None, page).await
+    }
+
+    pub async fn search_partition(
+        &self,
+        lookups: &[Lookup],
+        key: &PartitionKey,
+        from: Option<ScanPosition>,
+        page: &mut Collector<'_>,
+    ) -> Next<R> {
+        if from.as_ref().is_some_and(
+            |from| !matches!(from, ScanPosition::After(own) | ScanPosition::Within { key: own, .. } if own == key),
+        ) {
+            return Err(Refusal::from(NoPosition).into());
+        }
+        let first = || ScanPosition::Within { key: key.clone(), from: self.slices[0].from.clone() };
+        self.search(lookups, from.unwrap_or_else(first), self.token(key), Some(key), page).await
+    }
+
+    /// Reads the candidates in the order of a scan until the page is over. `only` is the partition that is named, if any.
+    async fn search(
+        &self,
+        lookups: &[Lookup],
+        mut from: ScanPosition,
+        through: Token,
+        only: Option<&PartitionKey>,
+        page: &mut Collector<'_>,
+    ) -> Next<R> {
+        while only.is_none_or(|only| self.has_rows_from(only, &from)) {
+            let count = page.rows_wanted().min(CANDIDATES_AT_ONCE);
+            let Candidates { mut places, next } = self.candidates(lookups, &from, through, count).await?;
+            places.retain(|place| only.is_none_or(|only| place.key() == Some(only)));
+            let stop = match places.first() {
+                Some(Place::Partition(_)) => self.read_partitions(&places, from, page).await?,
+                _ => self.read_candidates(&places, next.as_ref(), page).await?,
+            };
+            page.note_stopped_read(true);
+            match stop.or(next) {
+                Some(next) if !page.is_over() => from = next,
+                next => return Ok(next),
+            }
+        }
+        Ok(None)
+    }
+
+    /// Whether the slices of a partition have rows from a position on.
+    fn has_rows_from(&self, key: &PartitionKey, position: &ScanPosition) -> bool {
+        let ScanPosition::Within { key: within, from } = position else { return false };
+        let (Bound::Included(row) | Bound::Excluded(row)) = from else { return within == key };
+        within == key && self.slices.last().is_some_and(|last| (Bound::Unbounded, last.to.as_ref()).contains(row))
+    }
+
+    /// Asks each index for a page. The one that reaches furthest is the most selective here, and the others thin it out.
+    pub async fn candidates(
+        &self,
+        lookups: &[Lookup],
+        from: &ScanPosition,
+        through: Token,
+        count_max: usize,
+    ) -> Result<Candidates, SelectError<R::Error>> {
+        let pages = lookups.iter().map(|lookup| async move {
+            let search = search_for(&lookup.of.index, &lookup.conditions, self.context)?;
+            let after = self.place_before(from, lookup.of.index.is_of_partitions());
+            let answer = self.rows.search(&lookup.of, RowSearch { search, after, through, count_max }).await?;
+            Ok::<_, SelectError<R::Error>>(Listed::new(lookup, answer))
+        });
+        let mut pages = try_join_all(pages).await?;
+        pages.sort_by_key(|page| {
+            (page.end.is_none(), page.end.clone(), !page.is_of_partitions, Reverse(page.keys.len()))
+        });
+        let Some(best) = pages.pop() else { unreachable!("an access by index has a lookup") };
+        let mut places = Vec::with_capacity(best.keys.len());
+        for key in &best.keys {
+            let place = place_of(key)?;
+            places.extend(pages.iter().all(|other| other.admits(key, &place)).then_some(place));
+        }
+        Ok(Candidates { places, next: best.end.as_ref().map(position_after).transpose()? })
+    }
+
+    pub fn token(&self, key: &PartitionKey) -> Token {
+        self.context.moment.partitioner.token(key)
+    }
+
+    /// The key after which a search from a position begins.
+    fn place_before(&self, position: &ScanPosition, is_of_partitions: bool) -> DecoratedKey {
+        let (key, place) = match position.clone() {
+            ScanPosition::From(token) => return Place::Token.at(token),
+            ScanPosition::After(key) => (key.clone(), Place::After(key)),
+            ScanPosition::Within { key, from: Bound::Included(row) } if !is_of_partitions => {
+                (key.clone(), Place::BeforeRow(key, row))
+            }
+            ScanPosition::Within { key, from: Bound::Excluded(row) } if !is_of_partitions => {
+                (key.clone(), Place::Row(key, row))
+            }
+            ScanPosition::Within { key, .. } => (key.clone(), Place::Before(key)),
+        };
+        place.at(self.token(&key))
+    }
+
+    /// Reads whole partitions. Returns a position if the page is over before the last one is done.
+    async fn read_partitions(&self, places: &[Place], from: ScanPosition, page: &mut Collector<'_>) -> Next<R> {
+        let keys: Vec<PartitionKey> = places.iter().filter_map(Place::key).cloned().collect();
+        let within =
+            Some(from).filter(|from| matches!(from, ScanPosition::Within { key, .. } if Some(key) == keys.first()));
+        self.read_named(&keys, within, page).await
+    }
+
+    /// Reads single rows. Returns a position once the page is over, or if `next` lies in a partition that has no more to show.
+    async fn read_candidates(
+        &self,
+        mut places: &[Place],
+        next: Option<&ScanPosition>,
+        page: &mut Collector<'_>,
+    ) -> Next<R> {
+        let mut ended: Option<PartitionKey> = None;
+        while !places.is_empty() {
+            let batch = places.split_off(..page.reads_at_once().min(places.len())).unwrap_or_default();
+            for piece in self.read_places(batch.iter().filter(|place| place.key() != ended.as_ref()), page).await? {
+                if ended.as_ref() == Some(&piece.key) {
+                    continue;
+                }
+                let rest = page.take_candidate(&piece)?;
+                ended = rest.is_none().then(|| piece.key.clone());
+                if page.is_over() {
+                    let key = piece.key;
+                    return Ok(Some(
+                        rest.map_or(ScanPosition::After(key.clone()), |from| ScanPosition::Within { key, from }),
+                    ));
+                }
+            }
+        }
+        Ok(ended
+            .filter(|ended| matches!(next, Some(ScanPosition::Within { key, .. }) if key == ended))
+            .map(ScanPosition::After))
+    }
+
+    /// Reads rows at the same time, but none outside the slices.
+    pub async fn read_places(
+        &self,
+        places: impl Iterator<Item = &Place>,
+        page: &Collector<'_>,
+    ) -> Result<Vec<Piece>, SelectError<R::Error>> {
+        self.rows.hold(page.memory_bytes())?;
+        let rows = places.filter_map(|place| if let Place::Row(key, row) = place { Some((key, row)) } else { None });
+        try_join_all(rows.filter(|(_, row)| is_within(self.slices, row)).map(|(key, row)| self.read_row(key, row)))
+            .await
+    }
+
+    async fn read_row(&self, key: &PartitionKey, row: &ClusteringKey) -> Result<Piece, SelectError<R::Error>> {
+        let is_only_row = self.plan.table.clustering.is_empty();
+        let selection = RowSelection {
+            slices: vec![if is_only_row { Slice::all() } else { Slice::row(row.clone()) }],
+            is_reverse: false,
+            from: None,
+            rows_max: 1,
+            bytes_max: usize::MAX,
+            has_statics: self.plan.has_statics,
+        };
+        let piece = self.rows.read(key, selection).await?;
+        // Further candidates of the partition may follow.
+        Ok(Piece { rest: (!is_only_row).then(|| Bound::Excluded(row.clone())), ..piece })
+    }
+}
+
+fn position_after(end: &DecoratedKey) -> Result<ScanPosition, Refusal> {
+    Ok(match place_of(end)? {
+        Place::Token => ScanPosition::From(end.token),
+        Place::Before(key) => ScanPosition::Within { key, from: Bound::Unbounded },
+        Place::BeforeRow(key, row) => ScanPosition::Within { key, from: Bound::Included(row) },
+        Place::Row(key, row) if !row.as_bytes().is_empty() => ScanPosition::Within { key, from: Bound::Excluded(row) },
+        Place::Row(key, _) | Place::Partition(key) | Place::After(key) => ScanPosition::After(key),
+    })
+}

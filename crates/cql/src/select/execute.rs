@@ -1,0 +1,254 @@
+//! Carries a plan out: the reads that fill one page.
+
+use super::{
+    collector::Collector,
+    plan::{Access, Order, Plan},
+    position::{NoPosition, Position},
+    reader::{Reader, RowScan},
+    rows::{Content, Piece, Rows, Scanned},
+};
+use crate::{
+    condition::check_count,
+    definitions::Source,
+    limits::{READ_PER_ROW_WARNED, READS_AT_ONCE},
+    markers::Datum,
+    moment::Moment,
+    protocol::{RowsMetadata, RowsWriter},
+    refusal::{Reason, Refusal},
+    term::Context,
+};
+use futures::future::try_join_all;
+use kula_coordinator::{RowSelection, ScanPosition};
+use kula_lattice::Slice;
+use kula_types::{PartitionKey, Token};
+use std::ops::RangeInclusive;
+
+pub struct PageRequest<'a> {
+    /// The values of the markers (`Markers::bind`).
+    pub bound: &'a [Datum],
+    pub moment: &'a Moment,
+    /// Most rows of the page. With None or 0 the page holds the whole result, up to `limits::RESULT_BYTES_MAX`.
+    pub page_size: Option<u32>,
+    /// `Page::next` of the page before. Any bytes are safe, but only the caller can tell that they are of this statement.
+    pub position: Option<&'a [u8]>,
+    /// For `Page::rows`.
+    pub metadata: RowsMetadata,
+}
+
+pub struct Page {
+    /// At most `page_size` rows. There may be fewer, or none, although another page follows.
+    pub rows: RowsWriter,
+    /// The encoded `Position` of the next page; None after the last one.
+    pub next: Option<Vec<u8>>,
+    /// Rows that were read for this page, and those of them that met the conditions.
+    pub(super) read_rows: usize,
+    pub(super) passed_rows: usize,
+}
+
+impl Page {
+    /// The warning for a page that has read far more than it needed.
+    pub fn warning(&self, plan: &Plan) -> Option<String> {
+        let (read, passed, table) = (self.read_rows, self.passed_rows, &plan.table);
+        let is_wasteful = read >= READ_PER_ROW_WARNED * passed.max(1) && !matches!(table.source, Source::Virtual);
+        is_wasteful.then(|| {
+            let (keyspace, name, path) = (&table.keyspace, &table.name, plan.access_path());
+            format!("this page read {read} rows of {keyspace}.{name} to return {passed} ({path}); a selective key or index reads fewer")
+        })
+    }
+}
+
+/// Errors of reading a page. The same page may be asked for again.
+#[derive(Debug, thiserror::Error)]
+pub enum SelectError<E> {
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+    /// A read has failed.
+    #[error("{0}")]
+    Read(E),
+}
+
+/// The partitions that a request reads, by its values and the plan's conditions on the partition key.
+enum Partitions {
+    Named(Vec<PartitionKey>),
+    /// A range of tokens; None if it is empty.
+    Range(Option<RangeInclusive<Token>>),
+}
+
+/// The start of the next page; None after the last one.
+pub(super) type Next<R> = Result<Option<ScanPosition>, SelectError<<R as Reader>::Error>>;
+
+/// One request for a page of a plan.
+pub(super) struct Execution<'a, R> {
+    pub plan: &'a Plan,
+    pub rows: Rows<'a, R>,
+    pub slices: &'a [Slice],
+    pub context: Context<'a>,
+}
+
+impl Plan {
+    /// Reads one page. An aggregate reads all its rows for it, in bounded memory.
+    pub async fn page<R: Reader>(&self, reader: &R, request: PageRequest<'_>) -> Result<Page, SelectError<R::Error>> {
+        let context = Context { bound: request.bound, inputs: &[], moment: request.moment };
+        let before = request.position.map(Position::decode).transpose().map_err(Refusal::from)?;
+        let slices = self.restrictions.slices(&self.table, context)?;
+        let partitions = match self.restrictions.is_scan() {
+            true => Partitions::Range(self.restrictions.tokens(context)?),
+            false => Partitions::Named(self.restrictions.keys(&self.table, context)?),
+        };
+        let key_count = if let Partitions::Named(keys) = &partitions { keys.len() } else { 1 };
+        if reader.is_serial()
+            && (key_count > 1 || self.restrictions.is_scan())
+            && !matches!(self.table.source, Source::Virtual)
+        {
+            let rule = "read one partition at a time; name its key, or read at QUORUM";
+            return Err(Refusal::from(Reason::rule("SERIAL and LOCAL_SERIAL", rule)).into());
+        }
+        check_count(key_count.saturating_mul(slices.len()))?;
+        let mut page = Collector::new(self, request, before.as_ref(), key_count > 1)?;
+        let execution =
+            Execution { plan: self, rows: Rows::open(self, reader, context).await?, slices: &slices, context };
+        let from = before.map(|before| before.next);
+        // The boxes keep the future of a read by key small, and in the processor's cache.
+        let next = match (partitions, &self.access) {
+            _ if slices.is_empty() || page.is_full() => None,
+            // A serial read settles the partition's open rounds, which a search does not.
+            (Partitions::Named(keys), Access::Index(lookups)) if keys.len() == 1 && !reader.is_serial() => {
+                Box::pin(execution.search_partition(lookups, &keys[0], from, &mut page)).await?
+            }
+            (Partitions::Named(keys), _) => execution.read_named(&keys, from, &mut page).await?,
+            (Partitions::Range(Some(tokens)), _) => Box::pin(execution.read_range(tokens, from, &mut page)).await?,
+            (Partitions::Range(None), _) => None,
+        };
+        Ok(page.finish(next)?)
+    }
+}
+
+impl<'a, R: Reader> Execution<'a, R> {
+    async fn read_range(
+        &self,
+        tokens: RangeInclusive<Token>,
+        from: Option<ScanPosition>,
+        page: &mut Collector<'a>,
+    ) -> Next<R> {
+        page.keep_to(self.slices);
+        // A position may come from another statement, with other tokens.
+        let token = |position: &ScanPosition| match position {
+            ScanPosition::From(token) => *token,
+            ScanPosition::After(key) | ScanPosition::Within { key, .. } => self.token(key),
+        };
+        if from.as_ref().is_some_and(|from| token(from) > *tokens.end()) {
+            return Ok(None);
+        }
+        let from = from.filter(|from| token(from) >= *tokens.start());
+        if let Order::Nearest(ranking) = &self.plan.order
+            && self.read_nearest(ranking, &tokens, page).await?
+        {
+            return Ok(None);
+        }
+        match &self.plan.access {
+            Access::Index(lookups) => self.search_range(lookups, tokens, from, page).await,
+            Access::Keys | Access::Scan => self.scan(tokens, from, page).await,
+        }
+    }
+
+    /// Reads the partitions one after the other until the page is over. Returns where the next page begins.
+    pub async fn read_named(
+        &self,
+        keys: &[PartitionKey],
+        from: Option<ScanPosition>,
+        page: &mut Collector<'_>,
+    ) -> Next<R> {
+        let Execution { plan, rows, slices, .. } = self;
+        let index = |key: PartitionKey| keys.iter().position(|named| *named == key).ok_or(Refusal::from(NoPosition));
+        let (mut at, mut within) = match from {
+            None => (0, None),
+            Some(ScanPosition::After(key)) => (index(key)? + 1, None),
+            Some(ScanPosition::Within { key, from }) => (index(key)?, Some(from)),
+            Some(ScanPosition::From(_)) => return Err(Refusal::from(NoPosition).into()),
+        };
+        let is_one_row = plan.table.clustering.is_empty() || matches!(slices, [slice] if slice.is_row());
+        let has_one_row_each = is_one_row || page.rows_of_partition_wanted() == 1;
+        // Pieces of the keys from `at` on that were read ahead.
+        let mut ahead = Vec::new().into_iter();
+        while let Some(key) = keys.get(at) {
+            rows.hold(page.memory_bytes())?;
+            let selection = |from| RowSelection {
+                slices: slices.to_vec(),
+                is_reverse: plan.order.is_reverse(),
+                from,
+                rows_max: page.rows_wanted().min(page.rows_of_partition_wanted()),
+                bytes_max: page.bytes_wanted(),
+                has_statics: plan.has_statics,
+            };
+            let at_once =
+                if has_one_row_each { READS_AT_ONCE.min(keys.len() - at).min(page.rows_missing()) } else { 1 };
+            if within.is_none() && ahead.len() == 0 && at_once > 1 {
+                let reads = keys[at..][..at_once].iter().map(|key| rows.read(key, selection(None)));
+                ahead = try_join_all(reads).await?.into_iter();
+            }
+            let piece = match if within.is_none() { ahead.next() } else { None } {
+                Some(piece) => piece,
+                None => rows.read(key, selection(within)).await?,
+            };
+            within = page.take(&piece)?;
+            match &within {
+                Some(_) => page.note_stopped_read(has_rows(&piece)),
+                None => at += 1,
+            }
+            if page.is_full() || (page.is_over() && at < keys.len()) {
+                let key = piece.key;
+                return Ok(Some(match within {
+                    Some(from) => ScanPosition::Within { key, from },
+                    None => ScanPosition::After(key),
+                }));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Reads the partitions in the order of their tokens until the page is over. Returns where the next page begins.
+    async fn scan(
+        &self,
+        tokens: RangeInclusive<Token>,
+        from: Option<ScanPosition>,
+        page: &mut Collector<'_>,
+    ) -> Next<R> {
+        let Execution { plan, rows, .. } = self;
+        let mut from = from.unwrap_or(ScanPosition::From(*tokens.start()));
+        loop {
+            rows.hold(page.memory_bytes())?;
+            let scan = RowScan {
+                from,
+                through: *tokens.end(),
+                rows_max: page.rows_wanted(),
+                rows_of_partition_max: page.rows_of_partition_wanted(),
+                bytes_max: page.bytes_wanted(),
+                has_statics: plan.has_statics,
+            };
+            let scanned = rows.scan(scan).await?;
+            page.note_stopped_read(!scanned.pieces.is_empty());
+            match take_scanned(scanned, page)? {
+                Some(next) if !page.is_over() => from = next,
+                next => return Ok(next),
+            }
+        }
+    }
+}
+
+/// Takes the pieces until the page is full. Returns where the scan goes on.
+fn take_scanned(Scanned { pieces, next }: Scanned, page: &mut Collector) -> Result<Option<ScanPosition>, Refusal> {
+    for piece in pieces {
+        if let Some(from) = page.take(&piece)? {
+            return Ok(Some(ScanPosition::Within { key: piece.key, from }));
+        }
+        // The rest of a partition that has no more to show is not read.
+        if matches!(&next, Some(ScanPosition::Within { key, .. }) if *key == piece.key) || page.is_full() {
+            return Ok(Some(ScanPosition::After(piece.key)));
+        }
+    }
+    Ok(next)
+}
+
+fn has_rows(piece: &Piece) -> bool {
+    !matches!(&piece.content, Content::Stored(partition) if partition.rows.is_empty())
+}

@@ -1,0 +1,20 @@
+//! The part of secondary indexes that looks into values (`docs/mechanism/indexes.md`). Pure.
+//!
+//! An `Index` turns a row into terms or a vector, and a condition into a `Search`. A search finds *candidates*: the `Place`
+//! of each row of which some version matches. The reader of these rows decides whether they match now.
+
+mod analyzer;
+mod extract;
+pub mod limits;
+mod place;
+mod search;
+mod term;
+#[cfg(test)]
+mod tests;
+mod vector;
+
+pub use analyzer::Analyzer;
+pub use extract::{Cells, Entry, Form, Index, IndexId, Part, Source};
+pub use place::{Place, put_place};
+pub use search::{Nearest, Search, TermRange, Wanted};
+pub use vector::{Probe, Score, Similarity};

@@ -1,0 +1,72 @@
+//! A request to an index, and the best candidates of a search for vectors.
+
+use crate::{IndexId, Score};
+use kula_types::{DecoratedKey, PartitionKey};
+use std::{collections::BTreeSet, ops::Range};
+
+/// Terms from the first up to the second, which is excluded.
+pub type TermRange = Range<Vec<u8>>;
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Search {
+    pub index: IndexId,
+    pub wanted: Wanted,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Wanted {
+    /// The first candidates with a term in one of the ranges. Each is the key of a `Place`.
+    Terms(Vec<TermRange>),
+    /// The candidates nearest to a vector, which has the bytes of CQL. Each is a key of `Nearest::into_keys`.
+    Nearest(Vec<u8>),
+}
+
+/// The best pairs of a score and a place. Versions of a row with different vectors are different pairs.
+///
+/// The best pairs of a union are among the best of its parts. So one rule joins SSTables, shards, replicas and ranges, and no
+/// pair that is left out is better than the last one.
+#[derive(Debug)]
+pub struct Nearest {
+    count_max: usize,
+    best: BTreeSet<(Score, DecoratedKey)>,
+}
+
+impl Nearest {
+    pub fn new(count_max: usize) -> Nearest {
+        Nearest { count_max, best: BTreeSet::new() }
+    }
+
+    /// Whether a pair with this score would be kept.
+    pub fn takes(&self, score: Score) -> bool {
+        self.best.len() < self.count_max || self.best.first().is_some_and(|(worst, _)| score > *worst)
+    }
+
+    pub fn add(&mut self, score: Score, place: DecoratedKey) {
+        self.best.insert((score, place));
+        if self.best.len() > self.count_max {
+            self.best.pop_first();
+        }
+    }
+
+    /// Adds a key of `into_keys`.
+    pub fn add_key(&mut self, DecoratedKey { token, key }: DecoratedKey) {
+        if let Some((place, score)) = key.as_bytes().split_last_chunk() {
+            self.add(Score::from_bytes(*score), DecoratedKey::new(token, PartitionKey(key.0.slice_ref(place))));
+        }
+    }
+
+    /// The keys of the places in ascending order, each followed by its score.
+    pub fn into_keys(self) -> Vec<DecoratedKey> {
+        let key = |(score, DecoratedKey { token, key }): (Score, DecoratedKey)| {
+            DecoratedKey::new(token, PartitionKey([key.as_bytes(), &score.to_bytes()].concat().into()))
+        };
+        let mut keys: Vec<DecoratedKey> = self.best.into_iter().map(key).collect();
+        keys.sort_unstable();
+        keys
+    }
+
+    /// The pairs, the best one first.
+    pub fn into_ranking(self) -> Vec<(Score, DecoratedKey)> {
+        self.best.into_iter().rev().collect()
+    }
+}

@@ -1,0 +1,48 @@
+//! Secondary indexes of memtables and SSTables (`docs/mechanism/indexes.md`).
+//!
+//! `memory` indexes the writes of a memtable. `build` reads an SSTable and writes its `file`, with the blocks of `terms`
+//! and `vectors`. `search` finds candidates in both. A file only repeats its SSTable, so it is never synced: a missing or
+//! damaged one is built again.
+
+mod build;
+mod file;
+mod job;
+mod memory;
+mod search;
+mod terms;
+mod vectors;
+
+pub(super) use build::{build, build_for_piece};
+pub(super) use file::{IndexFile, parse_file_name};
+pub use job::{IndexJob, Indexed};
+pub(super) use memory::MemoryIndexes;
+pub use search::{IndexRead, SearchSpan};
+
+use super::sstable::SstableError;
+use kula_disk::DiskError;
+use kula_index::Index;
+use kula_types::TableId;
+use std::{collections::BTreeMap, sync::Arc};
+
+/// The indexes of each table that has any, sorted by id.
+pub type IndexesByTable = BTreeMap<TableId, Arc<[Index]>>;
+
+/// Errors of building or reading the indexes of an SSTable. No data is affected by them.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum IndexError {
+    /// The SSTable itself cannot be read.
+    #[error(transparent)]
+    Data(#[from] SstableError),
+    #[error(transparent)]
+    Disk(#[from] DiskError),
+    #[error("its index file is damaged")]
+    Damaged,
+    #[error("the node is stopping")]
+    Stopped,
+}
+
+impl From<bytes::TryGetError> for IndexError {
+    fn from(_: bytes::TryGetError) -> Self {
+        IndexError::Damaged
+    }
+}

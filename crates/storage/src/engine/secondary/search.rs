@@ -1,0 +1,266 @@
+//! A search of one index in one shard. Like a `RangeRead` it owns what it needs, and runs on any thread.
+
+use super::{
+    IndexError, IndexFile, MemoryIndexes,
+    file::{Located, Segment},
+    memory::Pack,
+    terms, vectors,
+};
+use crate::{RangePage, StorageError, engine::sstable::Sstable, limits};
+use kula_fault::{Mutant, planted};
+use kula_index::{Form, Index, IndexId, Nearest, Place, Probe, Search, TermRange, Wanted, put_place};
+use kula_lattice::Partition;
+use kula_types::{DecoratedKey, PartitionKey, TableId, Token};
+use std::{collections::VecDeque, iter::Peekable, ops::Range, sync::Arc};
+
+/// The part of a table that a search covers, and the size of its page.
+#[derive(Clone, Debug)]
+pub struct SearchSpan {
+    pub table: TableId,
+    /// The key of a `Place`. A search for vectors takes only its token, which is included.
+    pub after: DecoratedKey,
+    pub through: Token,
+    pub count_max: usize,
+}
+
+pub struct IndexRead {
+    shard: u16,
+    index: IndexId,
+    span: SearchSpan,
+    memory: FromMemory,
+    /// Each has the index.
+    sstables: Vec<Arc<Sstable>>,
+}
+
+enum FromMemory {
+    /// The candidates of each memtable.
+    Terms(Vec<TermRange>, Vec<Vec<DecoratedKey>>),
+    Vectors(Probe, Vec<Arc<Pack>>),
+}
+
+impl IndexRead {
+    /// Searches the memtables' terms. A search that does not fit the index finds nothing.
+    pub(in crate::engine) fn begin(
+        (shard, index): (u16, &Index),
+        Search { wanted, .. }: Search,
+        mut span: SearchSpan,
+        memtables: [&MemoryIndexes; 2],
+        sstables: Vec<Arc<Sstable>>,
+    ) -> IndexRead {
+        span.count_max = span.count_max.clamp(1, kula_index::limits::CANDIDATES_MAX);
+        let id = (span.table, index.id);
+        let memory = match (wanted, index.form) {
+            (Wanted::Terms(ranges), Form::Terms(_)) => {
+                let found = memtables.map(|it| it.first(id, &ranges, (&span.after, span.through), span.count_max));
+                Some(FromMemory::Terms(ranges, found.into()))
+            }
+            (Wanted::Nearest(vector), Form::Vectors(similarity)) => Probe::new(similarity, &vector).map(|probe| {
+                FromMemory::Vectors(probe, memtables.iter().flat_map(|it| it.packs(id)).cloned().collect())
+            }),
+            (Wanted::Terms(_), Form::Vectors(_)) | (Wanted::Nearest(_), Form::Terms(_)) => None,
+        };
+        let memory = memory.unwrap_or(FromMemory::Terms(Vec::new(), Vec::new()));
+        IndexRead { shard, index: index.id, span, memory, sstables }
+    }
+
+    /// Whether `run` reads no file and scores no vector.
+    pub fn is_quick(&self) -> bool {
+        self.sstables.is_empty() && matches!(self.memory, FromMemory::Terms(..))
+    }
+
+    /// The candidates as a page of partitions without contents. May wait for the device.
+    pub fn run(self) -> Result<RangePage, StorageError> {
+        let (keys, has_more) = match &self.memory {
+            FromMemory::Terms(ranges, found) => self.first(ranges, found)?,
+            FromMemory::Vectors(probe, packs) => (self.nearest(probe, packs)?, false),
+        };
+        let resume = keys.last().filter(|_| has_more).cloned();
+        Ok(RangePage { rows: keys.into_iter().map(|key| (key, Partition::default())).collect(), resume, rest: None })
+    }
+
+    fn sources(&self) -> impl Iterator<Item = Source<'_>> {
+        let mut sstables = self.sstables.iter();
+        if planted(Mutant::SearchSkipsSstable) {
+            sstables.next();
+        }
+        sstables.filter_map(|sstable| {
+            let file = sstable.secondary.as_deref()?;
+            Some(Source { sstable, file, segments: file.segments(self.index)? })
+        })
+    }
+
+    fn failed(&self, source: Source, error: IndexError) -> StorageError {
+        match error {
+            IndexError::Data(error) => StorageError::of_sstable(self.shard, self.span.table, error),
+            error => error.of_file(source.sstable.meta().file),
+        }
+    }
+
+    /// The first candidates of all sources, and whether more may follow.
+    fn first(
+        &self,
+        ranges: &[TermRange],
+        in_memory: &[Vec<DecoratedKey>],
+    ) -> Result<(Vec<DecoratedKey>, bool), StorageError> {
+        let of_memory = |found: &Vec<DecoratedKey>| (found.iter().cloned().collect(), None);
+        let mut lists: Vec<(VecDeque<DecoratedKey>, Option<Matches>)> = in_memory.iter().map(of_memory).collect();
+        lists.extend(self.sources().map(|source| (VecDeque::new(), Some(Matches::new(source, ranges, &self.span)))));
+        let (mut keys, mut bytes) = (Vec::new(), 0);
+        while keys.len() < self.span.count_max && bytes < limits::RANGE_BYTES_MAX {
+            for (ready, matches) in &mut lists {
+                if let Some(matches) = matches {
+                    matches.fill(ready).map_err(|error| self.failed(matches.source, error))?;
+                }
+            }
+            lists.retain(|(ready, _)| !ready.is_empty());
+            let Some(least) = lists.iter().filter_map(|(ready, _)| ready.front()).min().cloned() else {
+                return Ok((keys, false));
+            };
+            lists.iter_mut().for_each(|(ready, _)| drop(ready.pop_front_if(|key| *key == least)));
+            bytes += least.key.as_bytes().len();
+            keys.push(least);
+        }
+        Ok((keys, true))
+    }
+
+    fn nearest(&self, probe: &Probe, packs: &[Arc<Pack>]) -> Result<Vec<DecoratedKey>, StorageError> {
+        let (mut nearest, tokens) = (Nearest::new(self.span.count_max), self.span.after.token..=self.span.through);
+        packs.iter().for_each(|pack| pack.rank(probe, |token| tokens.contains(&token), &mut nearest));
+        let mut best = Vec::new();
+        for source in self.sources() {
+            let entries = source.entries_between(*tokens.start(), *tokens.end());
+            let own = entries
+                .and_then(|entries| vectors::best(source.file, source.segments, &entries, probe, self.span.count_max));
+            best.extend(
+                own.map_err(|error| self.failed(source, error))?
+                    .into_iter()
+                    .map(|(score, entry)| (score, entry, source)),
+            );
+        }
+        // The key of an entry costs a data block, so only the entries that stay are looked up.
+        best.sort_by_key(|(score, ..)| std::cmp::Reverse(*score));
+        for (score, entry, source) in best {
+            if !nearest.takes(score) {
+                break;
+            }
+            let block = source.block_of(entry).map_err(|error| self.failed(source, error))?;
+            let found = source.keys(&block, |number| number == entry, |key| nearest.add(score, key));
+            found.map_err(|error| self.failed(source, error))?;
+        }
+        Ok(nearest.into_keys())
+    }
+}
+
+/// The index of one SSTable.
+#[derive(Clone, Copy)]
+struct Source<'a> {
+    sstable: &'a Sstable,
+    file: &'a IndexFile,
+    segments: &'a [Segment],
+}
+
+impl Source<'_> {
+    fn block_of(self, entry: u32) -> Result<Located, IndexError> {
+        let block = self.file.locate(self.sstable, |start| start.entry <= entry)?;
+        if block.entries.contains(&entry) { Ok(block) } else { Err(IndexError::Damaged) }
+    }
+
+    /// The first block that may have an entry at or after a place.
+    fn block_at(self, token: Token, place: &Place) -> Result<Located, IndexError> {
+        let offset = self.sstable.block_offset(token, place)?;
+        self.file.locate(self.sstable, |start| start.offset <= offset)
+    }
+
+    /// Visits the keys of a block's entries whose numbers `is_wanted`.
+    fn keys(
+        self,
+        block: &Located,
+        mut is_wanted: impl FnMut(u32) -> bool,
+        mut visit: impl FnMut(DecoratedKey),
+    ) -> Result<(), IndexError> {
+        let mut numbers = block.entries.clone();
+        Ok(self.sstable.entry_block(block.stored.clone())?.for_each(false, |token, entry| {
+            if numbers.next().is_some_and(&mut is_wanted) {
+                let mut key = Vec::new();
+                put_place(entry.key, entry.row, &mut key);
+                visit(DecoratedKey::new(token, PartitionKey(key.into())));
+            }
+        })?)
+    }
+
+    /// The numbers of the entries with these tokens, without those that a merge has used up.
+    fn entries_between(self, first: Token, last: Token) -> Result<Range<u32>, IndexError> {
+        let entries_below = |token: Token| -> Result<u32, IndexError> {
+            let block = self.block_at(token, &Place::Token)?;
+            let mut below = block.entries.start;
+            self.sstable.entry_block(block.stored)?.for_each(false, |own, _| below += u32::from(own < token))?;
+            Ok(below)
+        };
+        let (meta, first) = (self.sstable.meta(), first.max(self.sstable.meta().first));
+        let start = if first > self.sstable.statistics().first.token { entries_below(first)? } else { 0 };
+        Ok(start..if last < meta.last { entries_below(Token(last.0 + 1))? } else { u32::MAX })
+    }
+}
+
+/// The candidates of one SSTable in order. Their keys are looked up block by block, as far as the page needs them.
+struct Matches<'a> {
+    source: Source<'a>,
+    ranges: &'a [TermRange],
+    span: &'a SearchSpan,
+    /// The segments that are left; None before the search has begun.
+    segments: Option<&'a [Segment]>,
+    /// No entry before this one is a candidate.
+    first_entry: u32,
+    entries: Peekable<roaring::bitmap::IntoIter>,
+}
+
+impl<'a> Matches<'a> {
+    fn new(source: Source<'a>, ranges: &'a [TermRange], span: &'a SearchSpan) -> Self {
+        let entries = roaring::RoaringBitmap::new().into_iter().peekable();
+        Matches { source, ranges, span, segments: None, first_entry: 0, entries }
+    }
+
+    /// The segments that may have entries of the span.
+    fn begin(&mut self) -> Result<&'a [Segment], IndexError> {
+        let (source, SearchSpan { after, through, .. }) = (self.source, self.span);
+        let (meta, used_up) = (source.sstable.meta(), DecoratedKey::before(source.sstable.meta().first));
+        let after = after.max(&used_up);
+        if *after > DecoratedKey::before(source.sstable.statistics().first.token) {
+            self.first_entry = source.block_at(after.token, &Place::of(after).unwrap_or(Place::Token))?.entries.start;
+        }
+        let end = if *through < meta.last {
+            source.block_at(Token(through.0 + 1), &Place::Token)?.entries.end
+        } else {
+            u32::MAX
+        };
+        let begun = &source.segments[..source.segments.partition_point(|segment| segment.entries.start < end)];
+        Ok(&begun[begun.partition_point(|segment| segment.entries.end <= self.first_entry)..])
+    }
+
+    /// Adds the next candidates to an empty list, unless there are none.
+    fn fill(&mut self, ready: &mut VecDeque<DecoratedKey>) -> Result<(), IndexError> {
+        let (source, span) = (self.source, self.span);
+        while ready.is_empty() {
+            let Some(next) = self.entries.peek().copied() else {
+                let segments = self.segments.map_or_else(|| self.begin(), Ok)?;
+                let Some((segment, rest)) = segments.split_first() else { return Ok(()) };
+                let mut entries = terms::matches((source.sstable, source.file), segment, self.ranges)?;
+                entries.remove_range(..self.first_entry);
+                (self.entries, self.segments) = (entries.into_iter().peekable(), Some(rest));
+                continue;
+            };
+            let (is_wanted, mut is_beyond) = (|number| self.entries.next_if_eq(&number).is_some(), false);
+            source.keys(&source.block_of(next)?, is_wanted, |key| {
+                is_beyond = key.token > span.through;
+                ready.extend((!is_beyond && key > span.after).then_some(key));
+            })?;
+            if self.entries.peek() == Some(&next) {
+                return Err(IndexError::Damaged);
+            }
+            if is_beyond {
+                *self = Matches { segments: Some(&[]), ..Matches::new(source, self.ranges, span) };
+            }
+        }
+        Ok(())
+    }
+}

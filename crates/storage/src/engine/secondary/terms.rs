@@ -1,0 +1,128 @@
+//! A segment of terms: blocks that each hold a dictionary (crate `fst`) and its posting lists (crate `roaring`).
+
+use super::{
+    IndexError,
+    file::{IndexFile, IndexWriter, Segment, count},
+};
+use crate::{engine::sstable::Sstable, limits};
+use bytes::{Buf, BufMut};
+use fst::{IntoStreamer, Streamer};
+use kula_index::TermRange;
+use roaring::RoaringBitmap;
+
+/// Entries up to which a posting list is a plain array, which is smaller than the header of a bitmap.
+const PLAIN_ENTRIES_MAX: u8 = 16;
+/// First byte of a posting list that is a bitmap. A plain one has its length there.
+const BITMAP: u8 = 0;
+
+/// The terms of the segment that is being built.
+#[derive(Default)]
+pub(super) struct TermsBuilder {
+    terms: Vec<u8>,
+    /// In the order of entries.
+    postings: Vec<Posting>,
+}
+
+struct Posting {
+    /// `prefix` of the term, which decides most comparisons.
+    prefix: u64,
+    start: u32,
+    end: u32,
+    entry: u32,
+}
+
+/// The first eight bytes of a term, in its order.
+pub(super) fn prefix(term: &[u8]) -> u64 {
+    let (mut bytes, length) = ([0; 8], term.len().min(8));
+    bytes[..length].copy_from_slice(&term[..length]);
+    u64::from_be_bytes(bytes)
+}
+
+impl TermsBuilder {
+    pub fn add(&mut self, term: &[u8], entry: u32) {
+        let start = count(self.terms.len());
+        self.terms.extend_from_slice(term);
+        self.postings.push(Posting { prefix: prefix(term), start, end: count(self.terms.len()), entry });
+    }
+
+    pub fn bytes(&self) -> usize {
+        self.terms.len() + size_of_val(&self.postings[..])
+    }
+
+    /// Writes the segment and begins the next. None if it has no term.
+    pub fn finish(&mut self, writer: &mut IndexWriter) -> Result<Option<Segment>, IndexError> {
+        let Some((first, last)) = self.postings.first().zip(self.postings.last()) else { return Ok(None) };
+        let mut segment = Segment { entries: first.entry..last.entry + 1, blocks: Vec::new() };
+        let term = |posting: &Posting| &self.terms[posting.start as usize..posting.end as usize];
+        let order = |a: &Posting, b: &Posting| a.prefix.cmp(&b.prefix).then_with(|| term(a).cmp(term(b)));
+        self.postings.sort_unstable_by(|a, b| order(a, b).then(a.entry.cmp(&b.entry)));
+        self.postings.dedup_by(|a, b| a.entry == b.entry && order(a, b).is_eq());
+
+        let mut lists = self.postings.chunk_by(|a, b| order(a, b).is_eq()).peekable();
+        while let Some(first) = lists.peek().map(|list| term(&list[0])) {
+            let (mut dictionary, mut postings) = (fst::MapBuilder::memory(), Vec::new());
+            while let Some(list) =
+                lists.next_if(|_| dictionary.get_ref().len() + postings.len() < limits::INDEX_BLOCK_BYTES)
+            {
+                let inserted = dictionary.insert(term(&list[0]), postings.len() as u64);
+                inserted.unwrap_or_else(|error| unreachable!("the terms ascend: {error}"));
+                put_list(list, &mut postings);
+            }
+            let dictionary = dictionary.into_inner().unwrap_or_else(|error| unreachable!("memory takes all: {error}"));
+            let at = writer.block(&[&count(dictionary.len()).to_le_bytes(), &dictionary, &postings])?;
+            segment.blocks.push((first.into(), at));
+        }
+        self.terms.clear();
+        self.postings.clear();
+        Ok(Some(segment))
+    }
+}
+
+fn put_list(list: &[Posting], out: &mut Vec<u8>) {
+    let entries = list.iter().map(|posting| posting.entry);
+    if let Ok(length @ ..=PLAIN_ENTRIES_MAX) = u8::try_from(list.len()) {
+        out.push(length);
+        entries.for_each(|entry| out.put_u32_le(entry));
+    } else {
+        out.push(BITMAP);
+        let bitmap = RoaringBitmap::from_sorted_iter(entries).unwrap_or_else(|_| unreachable!("the entries ascend"));
+        bitmap.serialize_into(out).unwrap_or_else(|error| unreachable!("memory takes all: {error}"));
+    }
+}
+
+/// The entries of a segment that have a term in one of the ranges.
+pub(super) fn matches(
+    (sstable, file): (&Sstable, &IndexFile),
+    segment: &Segment,
+    ranges: &[TermRange],
+) -> Result<RoaringBitmap, IndexError> {
+    let mut found = RoaringBitmap::new();
+    for range in ranges {
+        let begun = segment.blocks.partition_point(|(first, _)| **first <= *range.start);
+        for (_, at) in segment.blocks[begun.saturating_sub(1)..].iter().take_while(|(first, _)| **first < *range.end) {
+            let block = file.cached(sstable, *at)?;
+            let mut rest = &block[..];
+            let length = rest.try_get_u32_le()? as usize;
+            let (dictionary, postings) = rest.split_at_checked(length).ok_or(IndexError::Damaged)?;
+            let dictionary = fst::Map::new(dictionary).map_err(|_| IndexError::Damaged)?;
+            let mut terms = dictionary.range().ge(&range.start).lt(&range.end).into_stream();
+            while let Some((_, offset)) = terms.next() {
+                let list = usize::try_from(offset).ok().and_then(|offset| postings.get(offset..));
+                add_list(list.ok_or(IndexError::Damaged)?, &mut found)?;
+            }
+        }
+    }
+    Ok(found)
+}
+
+fn add_list(mut list: &[u8], found: &mut RoaringBitmap) -> Result<(), IndexError> {
+    match list.try_get_u8()? {
+        BITMAP => *found |= RoaringBitmap::deserialize_from(list).map_err(|_| IndexError::Damaged)?,
+        length => {
+            for _ in 0..length {
+                found.insert(list.try_get_u32_le()?);
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,177 @@
+//! The parts of a shard that keep its secondary indexes complete, and search them.
+
+use super::Shard;
+use crate::{
+    IndexSize, StorageError, TableSize,
+    engine::{
+        secondary::{IndexJob, IndexRead, Indexed, IndexesByTable, MemoryIndexes, SearchSpan},
+        sstable::{FileId, Sstable, TokenSpan},
+    },
+    limits,
+};
+use kula_index::{Index, IndexId, Search};
+use kula_lattice::Mutation;
+use kula_types::TableId;
+use std::{collections::BTreeMap, mem, ops::Bound, sync::Arc};
+
+/// Invariant: `active` and `frozen` have each index of `SettingsByTable::indexes` for all of their memtable.
+#[derive(Default)]
+pub(super) struct ShardIndexes {
+    pub active: MemoryIndexes,
+    /// Shared with the flush, so that it is freed on another thread.
+    pub frozen: Arc<MemoryIndexes>,
+    /// Whether the schema's indexes are known. Before that no file is needless.
+    is_told: bool,
+    /// Whether there have been indexes since the start, so that a piece of a merge may come with an index file.
+    pub were_any: bool,
+    /// SSTables whose index files are to be deleted.
+    pub needless: Vec<FileId>,
+    /// The last error of each SSTable whose build has failed, and the ticks until it is tried again.
+    failed: BTreeMap<FileId, (StorageError, u32)>,
+}
+
+fn has(sstable: &Sstable, index: IndexId) -> bool {
+    sstable.secondary.as_ref().is_some_and(|file| file.has(index))
+}
+
+fn live_bytes(sstable: &Sstable) -> u64 {
+    sstable.unmerged(sstable.statistics().plain_bytes)
+}
+
+impl Shard {
+    /// Replaces the indexes of all tables. A new one reads the memtables at once, and SSTables by `next_index_job`.
+    pub fn set_indexes(&mut self, wanted: Arc<IndexesByTable>) {
+        self.indexes.is_told = true;
+        self.indexes.were_any |= !wanted.is_empty();
+        if wanted == self.settings.indexes {
+            return;
+        }
+        let known = mem::replace(&mut self.settings.indexes, Arc::clone(&wanted));
+        let is_in =
+            |all: &IndexesByTable, table, id| all.get(&table).is_some_and(|of| of.iter().any(|index| index.id == id));
+        let frozen = self.frozen.as_deref().map(|frozen| (frozen, Arc::make_mut(&mut self.indexes.frozen)));
+        for (memtable, indexes) in [(&self.active, &mut self.indexes.active)].into_iter().chain(frozen) {
+            indexes.retain(|table, id| is_in(&wanted, table, id));
+            for (table, index) in wanted.iter().flat_map(|(table, of)| of.iter().map(|index| (*table, index))) {
+                if !is_in(&known, table, index.id) {
+                    let partitions = memtable.scan(table, Bound::Unbounded);
+                    partitions
+                        .for_each(|(key, partition)| indexes.add(table, index, (key.token, &key.key), &partition));
+                }
+            }
+        }
+    }
+
+    pub(super) fn index_write(&mut self, Mutation { table, token, key, delta, .. }: &Mutation) {
+        for index in self.settings.indexes(*table) {
+            self.indexes.active.add(*table, index, (*token, key), delta);
+        }
+    }
+
+    /// The job for the next SSTable that lacks an index, or else for one that has a dropped index; None if all is in order.
+    pub fn next_index_job(&mut self) -> Option<IndexJob> {
+        let mut outdated: Vec<(bool, Arc<Sstable>)> = Vec::new();
+        for (table, sstables) in self.tables.iter().filter(|_| self.indexes.is_told) {
+            let wanted = || self.settings.indexes(*table).iter().map(|index| index.id);
+            let differs = |it: &&Arc<Sstable>| !it.secondary.iter().flat_map(|file| file.ids()).eq(wanted());
+            outdated.extend(sstables.iter().filter(differs).map(|it| (wanted().all(|id| has(it, id)), it.clone())));
+        }
+        for (_, sstable) in
+            outdated.extract_if(.., |(_, it)| !self.settings.indexes.contains_key(&it.meta().table)).collect::<Vec<_>>()
+        {
+            self.detach_index(sstable.meta().file);
+        }
+        outdated.retain(|(_, sstable)| !self.indexes.failed.contains_key(&sstable.meta().file));
+        // Small SSTables come first, so that a small table does not wait for a large one.
+        let next = outdated.into_iter().min_by_key(|(is_complete, sstable)| (*is_complete, sstable.meta().bytes()));
+        let build = next.and_then(|(_, sstable)| {
+            Some((sstable.clone(), self.settings.indexes.get(&sstable.meta().table)?.clone()))
+        });
+        let needless = mem::take(&mut self.indexes.needless);
+        (build.is_some() || !needless.is_empty()).then_some(IndexJob { shard: self.index, needless, build })
+    }
+
+    /// Attaches the file that a job has built. An error is returned for the log, and the build is tried again later.
+    pub fn install_indexed(&mut self, Indexed(built): Indexed) -> Result<(), StorageError> {
+        let Some((file, built)) = built else { return Ok(()) };
+        let built = built.inspect_err(|error| {
+            let is_lasting = matches!(error, StorageError::Damaged { .. });
+            let ticks = if is_lasting { limits::INDEX_DAMAGE_RETRY_TICKS } else { limits::INDEX_RETRY_TICKS };
+            self.indexes.failed.insert(file, (error.clone(), ticks));
+        })?;
+        // The new file has taken the name of a needless one.
+        self.indexes.needless.retain(|needless| *needless != file);
+        match self.tables.values_mut().flatten().find(|sstable| sstable.meta().file == file) {
+            Some(sstable) => Arc::make_mut(sstable).secondary = Some(Arc::new(built)),
+            None => self.indexes.needless.push(file),
+        }
+        Ok(())
+    }
+
+    /// Gives up an SSTable's index file, because it is damaged or needless.
+    pub fn detach_index(&mut self, file: FileId) {
+        let sstable = self.tables.values_mut().flatten().find(|sstable| sstable.meta().file == file);
+        if sstable.and_then(|sstable| Arc::make_mut(sstable).secondary.take()).is_some() {
+            self.indexes.needless.push(file);
+        }
+    }
+
+    /// Brings failed builds nearer to their next try. The caller repeats this every `limits::SURVEY_EVERY`.
+    pub fn tick_indexes(&mut self) {
+        self.indexes.failed.retain(|_, (_, ticks)| ticks.checked_sub(1).map(|left| *ticks = left).is_some());
+    }
+
+    /// The part of a search that needs no disk. It is refused unless the index covers all data of the span.
+    pub fn begin_search(&self, search: Search, span: SearchSpan) -> Result<IndexRead, StorageError> {
+        let tokens = TokenSpan { first: span.after.token, last: span.through };
+        if let Some(unknown) = self.first_unknown(span.table, tokens) {
+            return Err(unknown.error);
+        }
+        // An unknown index is on its way here with the schema.
+        let index = self.settings.indexes(span.table).iter().find(|index| index.id == search.index);
+        let index = index.ok_or(StorageError::IndexBuilding { left_bytes: 0, total_bytes: 0 })?;
+        let is_within = |it: &&Arc<Sstable>| it.meta().tokens().overlaps(tokens) && !self.is_truncated(it);
+        let sstables: Vec<Arc<Sstable>> = self.sstables(span.table).iter().filter(is_within).cloned().collect();
+        let mut lacking = sstables.iter().filter(|sstable| !has(sstable, index.id)).peekable();
+        if lacking.peek().is_some() {
+            let mut errors = lacking.filter_map(|sstable| self.indexes.failed.get(&sstable.meta().file));
+            let damage =
+                errors.find_map(|(error, _)| matches!(error, StorageError::Damaged { .. }).then(|| error.clone()));
+            let IndexSize { left_bytes, total_bytes, .. } = self.index_size(span.table, index);
+            return Err(damage.unwrap_or(StorageError::IndexBuilding { left_bytes, total_bytes }));
+        }
+        Ok(IndexRead::begin((self.index, index), search, span, [&self.indexes.active, &self.indexes.frozen], sstables))
+    }
+
+    fn index_size(&self, table: TableId, index: &Index) -> IndexSize {
+        let in_memory = self.indexes.active.bytes_of(table, index.id) + self.indexes.frozen.bytes_of(table, index.id);
+        let mut size = IndexSize { memory_bytes: in_memory as u64, ..IndexSize::default() };
+        for sstable in self.sstables(table) {
+            size.total_bytes += live_bytes(sstable);
+            match sstable.secondary.as_ref().and_then(|file| file.bytes_of(index.id)) {
+                Some(bytes) => size.disk_bytes += bytes,
+                None => size.left_bytes += live_bytes(sstable).max(1),
+            }
+        }
+        size
+    }
+
+    /// Estimates for each table that has data or indexes here.
+    pub fn table_sizes(&self) -> BTreeMap<TableId, TableSize> {
+        let mut sizes: BTreeMap<TableId, TableSize> = BTreeMap::new();
+        for sstable in self.tables.values().flatten().filter(|sstable| !self.is_truncated(sstable)) {
+            let size = sizes.entry(sstable.meta().table).or_default();
+            size.partitions += sstable.unmerged(sstable.statistics().partitions);
+            size.plain_bytes += live_bytes(sstable);
+        }
+        for (table, partitions, bytes) in self.memtables().flat_map(|memtable| memtable.sizes()) {
+            let size = sizes.entry(table).or_default();
+            (size.partitions, size.plain_bytes) = (size.partitions + partitions, size.plain_bytes + bytes);
+        }
+        for (table, indexes) in self.settings.indexes.iter() {
+            sizes.entry(*table).or_default().indexes =
+                indexes.iter().map(|it| (it.id, self.index_size(*table, it))).collect();
+        }
+        sizes
+    }
+}

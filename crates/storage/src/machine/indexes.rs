@@ -1,0 +1,49 @@
+//! Decides when the secondary indexes of SSTables are built, and begins searches.
+
+use super::{ShardMachine, WaitingRead, effect::Effect};
+use crate::{
+    SearchIndex, StorageError,
+    engine::{Indexed, IndexesByTable, Job, PageRead},
+};
+use std::{sync::Arc, time::Duration};
+
+impl ShardMachine {
+    pub fn set_indexes(&mut self, indexes: Arc<IndexesByTable>, effects: &mut Vec<Effect>) {
+        self.shard.set_indexes(indexes);
+        self.shard.count_memory(self.pending_bytes);
+        self.begin_indexing(effects);
+    }
+
+    /// Answers a search from memory. Returns it if it needs a thread that may wait for the device.
+    pub fn search(&self, SearchIndex { search, span, reply }: SearchIndex) -> Option<WaitingRead> {
+        match self.shard.begin_search(search, span) {
+            Ok(read) if read.is_quick() => reply.send(read.run()),
+            Ok(read) => return Some(WaitingRead::Range { read: PageRead::Index(read), reply }),
+            Err(error) => reply.send(Err(error)),
+        }
+        None
+    }
+
+    /// Begins the next build, unless one is running. It changes no manifest, so it runs beside flushes and merges.
+    pub fn begin_indexing(&mut self, effects: &mut Vec<Effect>) {
+        if !(self.is_indexing || self.is_stopping || self.merges_end)
+            && let Some(job) = self.shard.next_index_job()
+        {
+            self.is_indexing = true;
+            effects.push(Effect::Run { job: Job::Index(job), after: Duration::ZERO });
+        }
+    }
+
+    pub(super) fn indexed(&mut self, indexed: Indexed, effects: &mut Vec<Effect>) {
+        self.is_indexing = false;
+        match self.shard.install_indexed(indexed) {
+            Ok(()) | Err(StorageError::ShuttingDown) => {}
+            Err(error) => {
+                if matches!(error, StorageError::Damaged { .. }) {
+                    self.met(&error);
+                }
+                effects.push(Effect::IndexFailed { error });
+            }
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! Secondary indexes on real nodes: stale replicas, damaged files, and bad input.
+
+use crate::{
+    cluster::{Cluster, Sandboxes, wait_for},
+    cluster_cql_schema::{CLIENT, read, replicate},
+    harness::HANG,
+};
+use kula_cql::protocol::{Consistency, ErrorKind};
+use std::{fs, path::PathBuf};
+
+#[test]
+fn a_quorum_finds_a_row_of_which_each_replica_lacks_a_part() {
+    let sandboxes = Sandboxes::new("cql_index_stale", 3);
+    let mut cluster = Cluster::start_with(&sandboxes, &["--set", "hints.max_bytes=1"]);
+    let cql = sandboxes.cql(2, CLIENT);
+    replicate(&cql, "CREATE", 3);
+    cluster.turn_anti_entropy_off("shop");
+    cql.query("CREATE TABLE shop.t (k int PRIMARY KEY, a int, b int)").unwrap();
+    for column in ["a", "b"] {
+        cql.query(&format!("CREATE INDEX ON shop.t ({column}) USING 'sai'")).unwrap();
+    }
+    let write = |level, text: &str| {
+        let options = kula_cql::client::Options { consistency: level, ..Default::default() };
+        wait_for(text, HANG, || cql.run(async |client| client.query(text, &options).await).is_ok());
+    };
+    write(Consistency::All, "INSERT INTO shop.t (k, a, b) VALUES (2, 1, 2)");
+    write(Consistency::All, "INSERT INTO shop.t (k, a, b) VALUES (3, 1, 2)");
+    cluster.kill(3);
+    write(Consistency::Quorum, "UPDATE shop.t SET a = 1 WHERE k = 1");
+    write(Consistency::Quorum, "DELETE FROM shop.t WHERE k = 2");
+    cluster.kill(1);
+    cluster.spawn(3);
+    cluster.wait_ready(3);
+    write(Consistency::Quorum, "UPDATE shop.t SET b = 2 WHERE k = 1");
+    write(Consistency::Quorum, "UPDATE shop.t SET b = 0 WHERE k = 3");
+    cluster.kill(2);
+
+    let third = sandboxes.cql(3, CLIENT);
+    let found = |level| {
+        let mut found = None;
+        wait_for("an answer", HANG, || {
+            found = read(&third, level, "SELECT k FROM shop.t WHERE a = 1 AND b = 2");
+            found.is_some()
+        });
+        found.unwrap()
+    };
+    assert_eq!(found(Consistency::One), ["2"], "the third node is stale");
+    cluster.spawn(1);
+    cluster.wait_ready(1);
+    assert_eq!(found(Consistency::Quorum), ["1"]);
+}
+
+fn index_files(sandboxes: &Sandboxes) -> Vec<PathBuf> {
+    let entries = |path: PathBuf| fs::read_dir(path).into_iter().flatten().map(|entry| entry.unwrap().path());
+    entries(sandboxes.of(1).data())
+        .flat_map(entries)
+        .filter(|path| path.to_str().unwrap().ends_with("Secondary.db"))
+        .collect()
+}
+
+#[test]
+fn an_index_covers_old_data_heals_its_files_and_refuses_bad_values() {
+    let sandboxes = Sandboxes::new("cql_index_files", 1);
+    let mut cluster = Cluster::start(&sandboxes);
+    let cql = sandboxes.cql(1, CLIENT);
+    replicate(&cql, "CREATE", 1);
+    cql.query("CREATE TABLE shop.t (k int PRIMARY KEY, name text, v vector<float, 2>)").unwrap();
+    let insert = |k: u32, name: &str, vector: &str| {
+        cql.query(&format!("INSERT INTO shop.t (k, name, v) VALUES ({k}, '{name}', {vector})"))
+    };
+    let long = "x".repeat(1 << 20);
+    insert(1_000, &long, "[1, 1000]").unwrap();
+    (0..300).for_each(|k| drop(insert(k, &format!("n{}", k % 100), &format!("[1, {k}]")).unwrap()));
+    assert!(cluster.node(1).kula(&["flush"]).status.success());
+    cql.query("CREATE INDEX by_name ON shop.t (name) USING 'sai'").unwrap();
+    cql.query("CREATE INDEX by_vector ON shop.t (v) USING 'sai' WITH OPTIONS = {'similarity_function': 'euclidean'}")
+        .unwrap();
+    let check = || {
+        let cql = sandboxes.cql(1, CLIENT);
+        let answer = |text: &str| {
+            wait_for(text, HANG, || cql.query(text).is_ok());
+            cql.rows(text).unwrap().concat()
+        };
+        assert_eq!(answer("SELECT sum(k) FROM shop.t WHERE name = 'n7'"), ["321"]);
+        assert_eq!(answer("SELECT k FROM shop.t WHERE name LIKE 'xx%'"), ["1000"]);
+        assert_eq!(answer("SELECT k FROM shop.t ORDER BY v ANN OF [0, 41.9] LIMIT 3"), ["42", "41", "43"]);
+    };
+    check();
+    let shown = String::from_utf8(cluster.node(1).kula(&["table", "show", "shop.t"]).stdout).unwrap();
+    assert!(shown.contains("by_name") && shown.contains("ready"), "{shown}");
+
+    let deep = format!("INSERT INTO shop.t JSON '{{\"k\": 7, \"v\": {}}}'", "[".repeat(100_000));
+    let refused = [
+        insert(7, &long, "[1, 7]"),
+        insert(7, "n", "[NaN, 7]"),
+        insert(7, "n", "[7]"),
+        cql.query(&deep),
+        cql.query("ALTER TABLE shop.t DROP name"),
+    ];
+    refused.into_iter().for_each(|answer| assert_eq!(answer.unwrap_err().kind(), Some(&ErrorKind::Invalid)));
+    let options = kula_cql::client::Options::default();
+    let wasteful =
+        cql.run(async |client| client.query("SELECT k FROM shop.t WHERE name > 'w' ALLOW FILTERING", &options).await);
+    assert!(wasteful.unwrap().warnings.is_empty(), "the index serves a range of text");
+
+    cluster.kill(1);
+    assert!(!index_files(&sandboxes).is_empty());
+    for path in index_files(&sandboxes) {
+        let mut bytes = fs::read(&path).unwrap();
+        bytes[10] ^= 1;
+        fs::write(path, bytes).unwrap();
+    }
+    cluster.spawn(1);
+    cluster.wait_ready(1);
+    check();
+    assert!(sandboxes.of(1).log().contains("index_unusable"));
+
+    let cql = sandboxes.cql(1, CLIENT);
+    ["by_name", "by_vector"].into_iter().for_each(|name| drop(cql.query(&format!("DROP INDEX shop.{name}")).unwrap()));
+    wait_for("the files to go", HANG, || index_files(&sandboxes).is_empty());
+    let wasteful = cql.query("SELECT k FROM shop.t WHERE name > 'w' ALLOW FILTERING").unwrap();
+    assert!(wasteful.warnings[0].contains("read 301 rows of shop.t to return 1"), "{:?}", wasteful.warnings);
+}
