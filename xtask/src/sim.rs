@@ -49,6 +49,9 @@ pub struct Sim {
     /// The series of seeds whose members join, leave and are lost, a quarter of them in two data centres. Also with --actors
     #[arg(long, conflicts_with_all = ["mutants", "rows", "types"])]
     members: bool,
+    /// The series of seeds with rows whose clients search indexes, which are created and dropped meanwhile
+    #[arg(long, conflicts_with_all = ["actors", "mutants", "rows", "types", "members"])]
+    indexes: bool,
     /// With --actors: the series of seeds with TLS and roles, strangers and revocations
     #[arg(long, requires = "actors", conflicts_with_all = ["mutants", "members"])]
     secure: bool,
@@ -80,6 +83,7 @@ impl Sim {
             ("--rows", self.rows),
             ("--types", self.types),
             ("--members", self.members),
+            ("--indexes", self.indexes),
             ("--secure", self.secure),
             ("--seals", self.seals),
         ];

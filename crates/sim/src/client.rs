@@ -773,6 +773,7 @@ impl Clients {
             }
             ClientAnswer::Schema(Ok(Changed::Restored)) => unreachable!("no client restores a schema"),
             ClientAnswer::Schema(Ok(Changed::Seals)) => unreachable!("no client advances a seal"),
+            ClientAnswer::Schema(Ok(Changed::Altered)) => unreachable!("no client alters a type"),
             ClientAnswer::Schema(Ok(Changed::Dropped)) => world.trace.count("tables dropped"),
             ClientAnswer::Schema(Ok(Changed::Keyspace(_))) => world.trace.count("keyspaces altered"),
             ClientAnswer::Schema(Ok(Changed::Type(_))) => world.trace.count("types created"),
@@ -880,6 +881,7 @@ pub(crate) fn refuse(event: Event, depth: usize) {
         Event::Scan { scan, .. } => scan.reply.send(Err(full())),
         Event::ReadRows { read, .. } => read.reply.send(Err(full())),
         Event::ScanRows { scan, .. } => scan.reply.send(Err(full())),
+        Event::SearchRows { search, .. } => search.reply.send(Err(full())),
         _ => unreachable!("a client asks nothing else"),
     }
 }

@@ -60,6 +60,9 @@ struct Arguments {
     /// The series of seeds whose members join, leave and are lost, a quarter of them in two data centres
     #[arg(long, conflicts_with_all = ["mutants", "rows", "types"])]
     members: bool,
+    /// The series of seeds with rows whose clients search indexes, which are created and dropped meanwhile
+    #[arg(long, conflicts_with_all = ["mutants", "rows", "types", "members"])]
+    indexes: bool,
     /// Every seed runs anti-entropy and rounds of the seal. Without this, half of the seeds of --rows, --types and --members do
     #[arg(long, conflicts_with = "mutants")]
     seals: bool,
@@ -81,9 +84,15 @@ impl Arguments {
 
     /// The chosen series; None for the main one.
     fn series(&self) -> Option<&'static Series> {
-        [(self.rows && self.types, &ROWS_AND_TYPES), (self.rows, &ROWS), (self.types, &TYPES), (self.members, &MEMBERS)]
-            .into_iter()
-            .find_map(|(is_chosen, series)| is_chosen.then_some(series))
+        [
+            (self.rows && self.types, &ROWS_AND_TYPES),
+            (self.rows, &ROWS),
+            (self.types, &TYPES),
+            (self.members, &MEMBERS),
+            (self.indexes, &INDEXES),
+        ]
+        .into_iter()
+        .find_map(|(is_chosen, series)| is_chosen.then_some(series))
     }
 
     /// The command that runs a seed of this series again.
@@ -114,6 +123,8 @@ static TYPES: Series =
     Series { flag: " --types", plan: Plan::with_types, ci_seeds: 40, events: &row_clients::MET_WITH_TYPES };
 static ROWS_AND_TYPES: Series =
     Series { flag: " --rows --types", plan: Plan::with_rows_and_types, ci_seeds: 80, events: &row_clients::MET };
+static INDEXES: Series =
+    Series { flag: " --indexes", plan: Plan::with_indexes, ci_seeds: 40, events: &row_clients::MET_WITH_INDEXES };
 static MEMBERS: Series = Series { flag: " --members", plan: Plan::with_members, ci_seeds: 300, events: &members::MET };
 
 /// The full size of the main series.

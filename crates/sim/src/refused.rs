@@ -118,6 +118,7 @@ pub fn coordinator(error: &CoordinatorError) -> RefusalKind {
         CoordinatorError::DiskFull { .. } => Sometimes("coordinator: DiskFull"),
         CoordinatorError::Damaged { .. } => Sometimes("coordinator: Damaged"),
         CoordinatorError::Timeout { .. } => Sometimes("coordinator: Timeout"),
+        CoordinatorError::IndexBuilding { .. } => Sometimes("coordinator: IndexBuilding"),
         CoordinatorError::ContextNotMet { .. } => Sometimes("coordinator: ContextNotMet"),
         // A node that forgot its schema with its disk is asked before it has pulled it.
         CoordinatorError::UnknownKeyspace { .. } => Sometimes("coordinator: UnknownKeyspace"),
@@ -147,6 +148,7 @@ pub fn replica(error: &ReplicaError) -> RefusalKind {
         ReplicaError::TooLarge { .. } => Sometimes("replica: TooLarge"),
         ReplicaError::SiblingCap { .. } => Sometimes("replica: SiblingCap"),
         ReplicaError::Damaged => Sometimes("replica: Damaged"),
+        ReplicaError::IndexBuilding { .. } => Sometimes("replica: IndexBuilding"),
         ReplicaError::Unreachable => Sometimes("replica: Unreachable"),
         ReplicaError::Fenced => Sometimes("replica: Fenced"),
         ReplicaError::InvalidMutation(_) | ReplicaError::Malformed => {
@@ -288,6 +290,8 @@ pub fn storage_start(error: &StorageError) -> RefusalKind {
         | StorageError::Outranked { .. }
         | StorageError::TriedBefore
         | StorageError::SiblingCap { .. }
+        | StorageError::IndexBuilding { .. }
+        | StorageError::IndexUnusable { .. }
         | StorageError::ShuttingDown => Never("an answer, never said at a start"),
         StorageError::Locked => Never("a process here is gone before its machine starts another"),
         StorageError::Config(_) | StorageError::ShardsFixed { .. } | StorageError::OtherCluster { .. } => {

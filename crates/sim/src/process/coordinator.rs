@@ -75,6 +75,7 @@ impl Process {
             Effect::AnswerRows { reply, answer, .. } => reply.send(answer),
             Effect::AnswerScan { reply, answer, .. } => reply.send(answer),
             Effect::AnswerScanRows { reply, answer, .. } => reply.send(answer),
+            Effect::AnswerSearch { reply, answer, .. } => reply.send(answer),
             Effect::Hedged => step.outs.push(Out::Observation(Observation::Hedged)),
             Effect::ManySiblings { .. }
             | Effect::Hinted(_)
@@ -117,6 +118,8 @@ fn seen(coordinator: usize, tag: Tag, op: &Op) -> Observation {
         Op::Apply { mutation, origin: Origin::Hint | Origin::Repair(_) | Origin::Comparison(_) | Origin::Stream } => {
             Observation::Repaired { mutation: mutation.clone() }
         }
-        Op::Read { .. } | Op::ReadRange { .. } => Observation::Sent { coordinator, request, mutation: None },
+        Op::Read { .. } | Op::ReadRange { .. } | Op::Search(_) => {
+            Observation::Sent { coordinator, request, mutation: None }
+        }
     }
 }

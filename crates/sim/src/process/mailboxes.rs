@@ -19,6 +19,7 @@ impl Process {
             Message::Apply { ops, .. } => Apply { ops }.refuse(&full),
             Message::Read { ops, .. } => Read { ops }.refuse(&full),
             Message::ReadRange { question, .. } => question.refuse(&full),
+            Message::Search { question, .. } => question.reply.send(Err((&full).into())),
             Message::RunRead { read } => read.refuse(&full),
             // The shard takes back the writes that it has just put down for the log.
             Message::Log { event: CommitLogEvent::Append { shard, .. } } => {

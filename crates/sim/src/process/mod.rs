@@ -34,7 +34,7 @@ use kula_replica::{ReplicaBatch, Request};
 use kula_ring::{MemberTracker, RingChange, RingError};
 use kula_schema::Schema;
 use kula_storage::{
-    ApplyOp, IdentityFile, ReadOp, ReadRange, StorageError,
+    ApplyOp, IdentityFile, ReadOp, ReadRange, SearchIndex, StorageError,
     engine::{Done, Job, JobError, Sharding, SpaceStatus},
     machine::{WaitingRead, Wake, commit_log::CommitLogEvent},
 };
@@ -60,6 +60,10 @@ pub enum Message {
     ReadRange {
         shard: usize,
         question: Box<ReadRange>,
+    },
+    Search {
+        shard: usize,
+        question: Box<SearchIndex>,
     },
     Log {
         event: CommitLogEvent,
@@ -256,6 +260,7 @@ impl Message {
             Message::Apply { shard, .. }
             | Message::Read { shard, .. }
             | Message::ReadRange { shard, .. }
+            | Message::Search { shard, .. }
             | Message::Logged { shard, .. }
             | Message::FlushForLog { shard }
             | Message::Settle { shard, .. }
@@ -551,6 +556,10 @@ impl Process {
                 let read = self.storage.shards[shard].read_range(*question);
                 step.later.extend(read.map(|read| (0, Message::RunRead { read: Box::new(read) })));
             }
+            Message::Search { shard, question } => {
+                let read = self.storage.shards[shard].search(*question);
+                step.later.extend(read.map(|read| (0, Message::RunRead { read: Box::new(read) })));
+            }
             Message::Log { event } => self.log(event, step),
             Message::Logged { shard, appends, outcome } => {
                 let now = self.now();
@@ -608,7 +617,14 @@ impl Process {
             Message::RepairTick => self.repair_tick(step),
             Message::RepairWoken { reply } => reply.send(()),
             Message::ForRepair { shard, request } => self.for_repair(shard, *request, step),
-            Message::Misread { error } => self.storage.shards.iter_mut().for_each(|shard| shard.met(&error)),
+            Message::Misread { error } => {
+                for shard in 0..self.storage.shards.len() {
+                    self.shard(shard, step, |machine, _, effects| {
+                        machine.met(&error);
+                        machine.begin_indexing(effects);
+                    });
+                }
+            }
             Message::Members => self.look_at_members(step),
             Message::Timer(timer) => self.timer(timer, step),
         }

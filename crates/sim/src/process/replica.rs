@@ -7,7 +7,7 @@ use kula_placement::Ring;
 use kula_replica::{
     GuestWrite, Op, Origin, Outcome, ReplicaBatch, ReplicaError, Request,
     machine::{Effects, View},
-    range, verbs,
+    range, search, verbs,
 };
 use kula_schema::Schema;
 use kula_transport::Inbound;
@@ -24,7 +24,7 @@ impl Process {
         let mut effects = Effects::default();
         self.replicas[shard].step(view, ReplicaBatch { requests }, &mut effects);
         effects.answer();
-        let Effects { apply, guests, drop: dropped, read, ranges, pull_ring, pull_schema, .. } = effects;
+        let Effects { apply, guests, drop: dropped, read, ranges, searches, pull_ring, pull_schema, .. } = effects;
         step.later.extend(pull_ring.map(|from| (0, Message::RingPull { from })));
         step.later.extend(pull_schema.map(|from| (0, Message::CatalogPull { from })));
         if !dropped.is_empty() {
@@ -50,6 +50,12 @@ impl Process {
                 post.message(Message::ReadRange { shard: usize::from(shard), question: Box::new(question) });
             };
             range::begin_over(self.sharding, Arc::new(ask), op);
+        }
+        for op in searches {
+            let ask = |shard: u16, question| {
+                self.post.message(Message::Search { shard: usize::from(shard), question: Box::new(question) })
+            };
+            search::begin_over(self.sharding, ask, op);
         }
     }
 

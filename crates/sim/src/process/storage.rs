@@ -106,7 +106,7 @@ impl Process {
                 Effect::Merged { tables, purged, .. } => {
                     step.outs.push(Out::Observation(Observation::Merged { tables, purged }))
                 }
-                Effect::Checked { .. } | Effect::SearchLoss { .. } => {}
+                Effect::Checked { .. } | Effect::SearchLoss { .. } | Effect::IndexFailed { .. } => {}
                 Effect::CleanUpBegan | Effect::CleanUpEnded { .. } => {}
                 Effect::Free { .. } | Effect::Scrubbed { .. } | Effect::Waits { .. } => {}
                 Effect::Fence { why } => fence(step, why),
@@ -130,7 +130,8 @@ impl Process {
         match self.storage.stall(self.now()) {
             Some(wait) => step.later.push((wait, Message::RunRead { read })),
             None => {
-                let error = read.run().err().filter(|_| self.repair.is_some());
+                let is_of_index = |error: &StorageError| matches!(error, StorageError::IndexUnusable { .. });
+                let error = read.run().err().filter(|error| self.repair.is_some() || is_of_index(error));
                 step.later.extend(error.map(|error| (0, Message::Misread { error })));
             }
         }

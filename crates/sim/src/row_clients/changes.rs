@@ -5,6 +5,7 @@ use bytes::Bytes;
 use kula_clock::Random;
 use kula_coordinator::{CellChange, RowAction, RowChange};
 use kula_lattice::{CellId, Slice};
+use kula_schema::Table;
 use kula_types::{ClusteringKey, ColumnId, PartitionKey};
 use std::{collections::BTreeSet, ops::Bound, time::Duration};
 
@@ -16,6 +17,25 @@ const NARROW_ROWS: usize = 3;
 const COLUMNS: [ColumnId; 2] = [ColumnId(1), ColumnId(2)];
 const COLLECTION: ColumnId = ColumnId(9);
 const ELEMENTS: [&str; 2] = ["a", "b"];
+pub const REGULAR_NAMES: [&str; 3] = ["first", "second", "map"];
+pub const STATIC_NAMES: [&str; 3] = ["static_first", "static_second", "static_map"];
+
+/// The columns that writes change: two simple ones and a collection.
+#[derive(Clone, Copy)]
+struct Columns {
+    simple: [ColumnId; 2],
+    collection: ColumnId,
+}
+
+impl Columns {
+    /// The table's columns of these names. Only plans with indexes declare them.
+    fn of(table: &Table, [first, second, collection]: [&str; 3]) -> Columns {
+        let id = |name: &str, undeclared| {
+            table.columns.iter().find(|column| column.name.as_str() == name).map_or(undeclared, |column| column.id)
+        };
+        Columns { simple: [id(first, COLUMNS[0]), id(second, COLUMNS[1])], collection: id(collection, COLLECTION) }
+    }
+}
 
 /// A partition, and the number of rows that it may have.
 pub struct Target {
@@ -59,17 +79,18 @@ impl Target {
 
     /// The changes of one write. No two are of the same cell. `wall` is the time, in microseconds, near which some of them
     /// are dated; None if the client dates none.
-    pub fn changes(&self, operation: usize, wall: Option<i64>, random: &mut Random) -> Vec<RowChange> {
+    pub fn changes(&self, table: &Table, operation: usize, wall: Option<i64>, random: &mut Random) -> Vec<RowChange> {
+        let (regular, statics) = (Columns::of(table, REGULAR_NAMES), Columns::of(table, STATIC_NAMES));
         let count = [1, 1, 1, 1, 2, 3, 4, 12][random.below(8)];
         let rows: BTreeSet<ClusteringKey> = (0..count).map(|_| self.row(random)).collect();
         let mut actions: Vec<RowAction> = Vec::new();
         for clustering in rows {
             let is_static = |action: &RowAction| matches!(action, RowAction::UpdateStatics { .. });
             actions.push(match random.below(if count > 4 { 75 } else { 100 }) {
-                0..45 => RowAction::Insert { clustering, cells: cells(operation, random) },
-                45..65 => RowAction::Update { clustering, cells: cells(operation, random) },
+                0..45 => RowAction::Insert { clustering, cells: cells(regular, operation, random) },
+                45..65 => RowAction::Update { clustering, cells: cells(regular, operation, random) },
                 80..90 if !actions.iter().any(is_static) => {
-                    RowAction::UpdateStatics { cells: cells(operation, random) }
+                    RowAction::UpdateStatics { cells: cells(statics, operation, random) }
                 }
                 90..98 => RowAction::DeleteRange { range: self.range(random) },
                 98 if self.rows == NARROW_ROWS || random.percent(30) => RowAction::DeletePartition,
@@ -102,7 +123,12 @@ pub fn lifetime(random: &mut Random) -> Option<Duration> {
 
 /// The put of a value that names its operation.
 pub fn put(id: CellId, operation: usize) -> CellChange {
-    CellChange::Put { id, value: Bytes::from(format!("op{operation:06}")) }
+    CellChange::Put { id, value: value_of(operation) }
+}
+
+/// The values ascend with the operations.
+pub fn value_of(operation: usize) -> Bytes {
+    Bytes::from(format!("op{operation:06}"))
 }
 
 pub fn first_column() -> CellId {
@@ -118,15 +144,15 @@ fn bound(number: usize, random: &mut Random) -> Bound<ClusteringKey> {
 }
 
 /// At least one change of a cell.
-fn cells(operation: usize, random: &mut Random) -> Vec<CellChange> {
+fn cells(Columns { simple, collection }: Columns, operation: usize, random: &mut Random) -> Vec<CellChange> {
     let mut cells = Vec::new();
     match random.below(12) {
-        0 => cells.push(CellChange::DeleteElements { column: COLLECTION }),
-        1 | 2 => cells.push(CellChange::ReplaceElements { column: COLLECTION }),
+        0 => cells.push(CellChange::DeleteElements { column: collection }),
+        1 | 2 => cells.push(CellChange::ReplaceElements { column: collection }),
         _ => {}
     }
-    let elements = ELEMENTS.map(|path| CellId::element(COLLECTION, Bytes::from_static(path.as_bytes())));
-    for id in COLUMNS.map(CellId::simple).into_iter().chain(elements) {
+    let elements = ELEMENTS.map(|path| CellId::element(collection, Bytes::from_static(path.as_bytes())));
+    for id in simple.map(CellId::simple).into_iter().chain(elements) {
         match random.below(10) {
             0..4 => cells.push(put(id, operation)),
             4 => cells.push(CellChange::Delete { id }),
@@ -134,7 +160,7 @@ fn cells(operation: usize, random: &mut Random) -> Vec<CellChange> {
         }
     }
     if cells.is_empty() {
-        cells.push(put(first_column(), operation));
+        cells.push(put(CellId::simple(simple[0]), operation));
     }
     cells
 }

@@ -8,6 +8,7 @@ mod changes;
 mod model;
 mod plan;
 mod reads;
+mod searches;
 mod typed;
 mod typed_oracle;
 mod writes;
@@ -24,12 +25,12 @@ use crate::{
 use batches::Batches;
 use kula_actor::{Lost, Reply};
 use kula_clock::Random;
-use kula_coordinator::{CoordinatorError, RowsAnswer, ScanRowsAnswer, WriteAnswer, machine::Event};
+use kula_coordinator::{CoordinatorError, RowsAnswer, ScanRowsAnswer, SearchAnswer, WriteAnswer, machine::Event};
 use kula_placement::Mode;
 use kula_schema::Table;
 use kula_types::{Consistency, Mono, PartitionKey};
 pub(crate) use model::hidden_by;
-pub use plan::{MET, MET_WITH_TYPES, TableCommand, definitions, plan_for};
+pub use plan::{MET, MET_WITH_INDEXES, MET_WITH_TYPES, TableCommand, definitions, plan_for};
 use reads::Reads;
 use std::{sync::Arc, time::Duration};
 use writes::Writes;
@@ -50,6 +51,7 @@ enum CoordinatorAnswer {
     Write(CoordinatorResult<WriteAnswer>),
     Page(CoordinatorResult<RowsAnswer>),
     Scan(CoordinatorResult<ScanRowsAnswer>),
+    Search(CoordinatorResult<SearchAnswer>),
     /// A scan of the log of batches, by this machine.
     Log(usize, CoordinatorResult<ScanRowsAnswer>),
 }
@@ -68,6 +70,7 @@ pub struct RowClients {
     answers: AnswerQueue<CoordinatorAnswer>,
     writes: Writes,
     reads: Reads,
+    searches: searches::Searches,
     batches: Batches,
     typed: typed::Typed,
     next_number: usize,
@@ -81,6 +84,7 @@ impl RowClients {
             answers: AnswerQueue::default(),
             writes: Writes::default(),
             reads: Reads::new(plan.is_calm()),
+            searches: searches::Searches::default(),
             batches: Batches::default(),
             typed: typed::Typed::default(),
             next_number: OWN_REQUESTS_FROM,
@@ -107,6 +111,8 @@ impl RowClients {
             TableCommand::Repeat => self.repeat(world, machine, random),
             TableCommand::Page => self.read_some(world, request, client, random),
             TableCommand::Scan => self.scan(world, request, client, random),
+            TableCommand::Search => self.search(world, request, client, random),
+            TableCommand::Reindex => searches::reindex(world, machine, random),
             TableCommand::Batch => self.batch(world, request, random),
             TableCommand::Typed => self.change_typed(world, machine, random),
             TableCommand::Replay => self.search_log(world, machine, kula_types::Token::MIN..=kula_types::Token::MAX),
@@ -119,6 +125,7 @@ impl RowClients {
         if std::mem::replace(&mut self.losses, world.losses) != world.losses {
             self.writes.forget_acknowledged();
             self.reads.void();
+            self.searches.void();
         }
         for (number, answer) in self.answers.take() {
             let Some(answer) = self.typed.answered(number, answer) else { continue };
@@ -129,6 +136,7 @@ impl RowClients {
                 }
                 CoordinatorAnswer::Page(answer) => self.page_read(world, number, answer),
                 CoordinatorAnswer::Scan(answer) => self.scanned(world, number, answer),
+                CoordinatorAnswer::Search(answer) => self.searches.answered(world, number, answer),
                 CoordinatorAnswer::Log(machine, answer) => self.log_searched(world, machine, answer),
             }
         }

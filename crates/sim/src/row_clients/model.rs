@@ -134,6 +134,20 @@ impl KnownState<'_> {
         Err(format!("no {} owners may have answered so of {at:?}:\n  {}", self.need, whys.join("\n  ")))
     }
 
+    /// Whether every read of the row would show a value that `matches`: whichever `need` owners answer, they have one
+    /// that no write so far replaces or deletes.
+    pub fn must_match(&self, at: At<'_>, matches: &dyn Fn(&CellId, &[u8]) -> bool) -> bool {
+        let is_certain = |(register, value): (Register<'_>, &Lww)| {
+            matches!((register, &value.body), (Some(id), Body::Full(bytes)) if matches(id, bytes))
+                && !self.sent.iter().any(|sent| at.hides(&sent.delta, register, value.key))
+        };
+        subsets(self.ledgers.len(), self.need).into_iter().all(|subset| {
+            let ledgers = subset.iter().map(|index| &self.ledgers[*index].1);
+            let least: Vec<&Partition> = ledgers.chain([self.sealed_tombstones, self.promised]).collect();
+            at.shown(&least, self.latest).into_iter().any(is_certain)
+        })
+    }
+
     fn explain(&self, at: At<'_>, shown: &[(Register<'_>, &Lww)], least: &[&Partition]) -> Result<(), String> {
         let is_hidden =
             |(register, value): &&(Register<'_>, &Lww)| least.iter().any(|part| at.hides(part, *register, value.key));

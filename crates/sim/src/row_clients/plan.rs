@@ -1,6 +1,9 @@
 //! Plans with rows: the cluster, faults and changes of members of a seed, and other commands of its clients.
 
-use super::{BATCH_LOG, EVENTS, TYPED};
+use super::{
+    BATCH_LOG, EVENTS, TYPED,
+    changes::{REGULAR_NAMES, STATIC_NAMES},
+};
 use crate::{
     plan::{Command, MemberChanges, Plan},
     run::name_of,
@@ -31,6 +34,10 @@ pub enum TableCommand {
     Replay,
     /// Changes, folds or a read of a map with counters, a set and a cart.
     Typed,
+    /// A page of the candidates of an index.
+    Search,
+    /// The creation or the drop of an index.
+    Reindex,
 }
 
 /// The events that a run of many seeds with rows must have met.
@@ -53,6 +60,16 @@ pub const MET: [&str; 13] = [
 /// The counts that seeds with types must meet.
 pub const MET_WITH_TYPES: [&str; 5] =
     ["typed changes acknowledged", "typed changes retried", "typed reads judged", "counters folded", "folds yielded"];
+
+/// The counts that seeds with indexes must meet.
+pub const MET_WITH_INDEXES: [&str; 6] = [
+    "indexes created",
+    "indexes dropped",
+    "searches judged",
+    "searches that must find a row",
+    "searches that end within a partition",
+    "coordinator: IndexBuilding",
+];
 
 /// Seconds under load. Rows cost more than keys, and meet in fewer operations.
 const SECONDS: Range<u64> = 60..100;
@@ -98,6 +115,27 @@ impl Plan {
         Plan::with_rows(seed).typed_where(|seed| seed % 2 == 1)
     }
 
+    /// The plan of a seed with rows whose clients search indexes in place of most reads. Indexes come and go meanwhile.
+    pub fn with_indexes(seed: u64) -> Plan {
+        let mut plan = Plan::with_rows(seed);
+        for operation in &mut plan.operations {
+            if let Command::Table { command: command @ TableCommand::Page, seed } = &mut operation.command {
+                *command = match *seed % 16 {
+                    0 => TableCommand::Reindex,
+                    1..4 => TableCommand::Page,
+                    _ => TableCommand::Search,
+                };
+            }
+        }
+        plan
+    }
+
+    pub fn has_indexes(&self) -> bool {
+        self.operations.iter().any(|one| {
+            matches!(one.command, Command::Table { command: TableCommand::Search | TableCommand::Reindex, .. })
+        })
+    }
+
     /// Turns the commands on rows into typed ones, where `is_typed` says so of the command's own seed.
     fn typed_where(mut self, is_typed: impl Fn(u64) -> bool) -> Plan {
         for operation in &mut self.operations {
@@ -140,7 +178,7 @@ fn command(random: &mut Random) -> TableCommand {
 }
 
 /// The tables of the clients of rows. Coordinators and replicas know cells by their ids alone, so `EVENTS` names only the
-/// columns of its key.
+/// columns of its key, unless indexes need the others.
 pub fn definitions(plan: &Plan) -> Vec<TableDefinition> {
     let column = |name: &str| {
         let name = name.parse().unwrap_or_else(|error| unreachable!("{name}: {error}"));
@@ -148,7 +186,12 @@ pub fn definitions(plan: &Plan) -> Vec<TableDefinition> {
     };
     let simple = |name| TableDefinition::simple(name_of(name), TableKind::Lww, TableOptions::default());
     let (partition_key, clustering) = (vec![column("source")], vec![(column("at"), Order::Ascending)]);
-    let columns = NewColumns { partition_key, clustering, ..NewColumns::default() };
+    let declared = |[first, second, map]: [&str; 3]| {
+        let map = NewColumn { ty: Type::Map(Type::BLOB.into(), Type::BLOB.into()), ..column(map) };
+        if plan.has_indexes() { vec![column(first), column(second), map] } else { Vec::new() }
+    };
+    let columns =
+        NewColumns { partition_key, clustering, statics: declared(STATIC_NAMES), regular: declared(REGULAR_NAMES) };
     let typed = plan.has_types().then(|| TableDefinition { kind: TableKind::Map, ..simple(TYPED) });
     // Half of the runs have a grace that covers the clients' clocks.
     let mut options = TableOptions::default();
@@ -169,6 +212,7 @@ pub fn plan_for(mutant: Mutant, seed: u64) -> Plan {
         | Mutant::FoldKeepsAdditions
         | Mutant::FoldForgetsTotal
         | Mutant::RemovalIgnoresContext => Plan::with_types(seed),
+        Mutant::SearchSkipsSstable => Plan::with_indexes(seed),
         _ if crate::members::is_hunted_with_members(mutant) => Plan::with_members(seed),
         _ if is_hunted_with_rows(mutant) => Plan::with_rows(seed),
         _ => Plan::of(seed),

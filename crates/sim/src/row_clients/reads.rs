@@ -9,7 +9,7 @@ use super::{
     table,
 };
 use crate::{
-    oracle::{Expectation, KeyId, is_strict_quorum},
+    oracle::{Expectation, KeyId, KeyState, is_strict_quorum},
     time::{WallClock, stamp},
     world::World,
 };
@@ -36,15 +36,15 @@ struct ScanSelection {
 }
 
 /// A read under way.
-struct OperationState<S> {
+pub(super) struct OperationState<S> {
     request: Request,
     /// The client that reads; None for the checker.
-    client: Option<usize>,
-    selection: S,
+    pub client: Option<usize>,
+    pub selection: S,
     owners_met: usize,
     is_repair_blocking: bool,
     /// One for each key that it may show.
-    expectations: Vec<Expectation>,
+    pub expectations: Vec<Expectation>,
     /// `World::refusals` when it began.
     refusals: u64,
 }
@@ -85,7 +85,7 @@ impl<S> OperationState<S> {
         is_strict_quorum(world.plan.mode, self.request.level) && !self.expectations.iter().any(|it| it.is_void)
     }
 
-    fn new(world: &World, request: Request, client: Option<usize>, selection: S, keys: Vec<KeyId>) -> Self {
+    pub fn new(world: &World, request: Request, client: Option<usize>, selection: S, keys: Vec<KeyId>) -> Self {
         let expect = |key: KeyId| {
             let owners = world.owners(request.machine, key.0, &key.1);
             world.oracle.expect(world.now, 0, key, &owners)
@@ -99,6 +99,31 @@ impl<S> OperationState<S> {
             is_repair_blocking: request.is_repair_blocking(world),
             expectations,
             refusals: world.refusals,
+        }
+    }
+
+    /// The knowledge of a partition by which an answer at `now` is judged. `none` is an empty partition.
+    pub fn known<'a>(
+        &self,
+        world: &World,
+        (expectation, state): (&'a Expectation, &'a KeyState),
+        none: &'a Partition,
+        now: Timestamp,
+    ) -> KnownState<'a> {
+        let (table, key) = &expectation.key;
+        // If the owners changed meanwhile, it is not known which of them were asked.
+        let owners = world.owners(self.request.machine, *table, key);
+        let is_known = !expectation.is_void && expectation.ledgers.iter().map(|(owner, _)| owner).eq(&owners);
+        let highest = stamp(WallClock::default().at(world.now) + world.plan.time_ahead_max());
+        KnownState {
+            ledgers: &expectation.ledgers,
+            sealed_tombstones: if expectation.is_void { none } else { &expectation.sealed_tombstones },
+            promised: if self.is_of_quorum(world) { &expectation.promised } else { none },
+            late: &state.late.keys,
+            need: if is_known { self.owners_met.min(owners.len()) } else { 0 },
+            sent: &state.mutations,
+            now,
+            latest: if world.plan.has_clock_faults() { now.max(highest) } else { now },
         }
     }
 }
@@ -239,27 +264,11 @@ impl RowClients {
         if answer.statics.is_some() && !covered.has_statics {
             return Err("it shows static cells, which were not asked for".into());
         }
-        let (table, key) = &expectation.key;
         let Some(state) = world.oracle.keys.get(&expectation.key) else {
             return if answer.is_empty() { Ok(()) } else { Err("it shows a key that nobody wrote".into()) };
         };
-        // If the owners changed meanwhile, it is not known which of them were asked.
-        let owners = world.owners(going.request.machine, *table, key);
-        let is_known = !expectation.is_void && expectation.ledgers.iter().map(|(owner, _)| owner).eq(&owners);
-        let need = if is_known { going.owners_met.min(owners.len()) } else { 0 };
         let none = Partition::default();
-        let sealed_tombstones = if expectation.is_void { &none } else { &expectation.sealed_tombstones };
-        let highest = stamp(WallClock::default().at(world.now) + world.plan.time_ahead_max());
-        let truth = KnownState {
-            ledgers: &expectation.ledgers,
-            sealed_tombstones,
-            promised: if going.is_of_quorum(world) { &expectation.promised } else { &none },
-            late: &state.late.keys,
-            need,
-            sent: &state.mutations,
-            now: covered.now,
-            latest: if world.plan.has_clock_faults() { covered.now.max(highest) } else { covered.now },
-        };
+        let truth = going.known(world, (expectation, state), &none, covered.now);
         let rows: BTreeSet<&ClusteringKey> = state.sent.rows.keys().chain(answer.rows.keys()).collect();
         let rows = rows.into_iter().filter(|row| (covered.has_row)(row)).map(At::Row);
         for at in rows.chain(covered.has_statics.then_some(At::Statics)) {
@@ -381,16 +390,16 @@ fn rows_from(position: &ScanPosition, key: &PartitionKey) -> Option<Bound<Cluste
     }
 }
 
-fn decorated(key: &PartitionKey) -> DecoratedKey {
+pub(super) fn decorated(key: &PartitionKey) -> DecoratedKey {
     DecoratedKey::new(Partitioner::Murmur3.token(key), key.clone())
 }
 
 /// Mostly `end`; else the token of one of the partitions.
-fn token_or(end: Token, random: &mut Random) -> Token {
+pub(super) fn token_or(end: Token, random: &mut Random) -> Token {
     if random.percent(80) { end } else { decorated(&Target::any(random).key).token }
 }
 
-fn rows_max(random: &mut Random) -> usize {
+pub(super) fn rows_max(random: &mut Random) -> usize {
     let most = if random.percent(25) { 60 } else { 8 };
     1 + random.below(most)
 }

@@ -107,7 +107,7 @@ impl RowClients {
     pub(super) fn write_some(&mut self, world: &mut World, request: Request, client: usize, random: &mut Random) {
         let wall = WALL_START + i64::try_from(world.now).unwrap_or(0) + CLOCKS_OFF[client % CLOCKS_OFF.len()];
         let target = Target::any(random);
-        let changes = target.changes(request.number, random.percent(10).then_some(wall), random);
+        let changes = target.changes(&table(world, EVENTS), request.number, random.percent(10).then_some(wall), random);
         let date = match random.below(20) {
             0 => Some(ClientDate::Fixed(stamp(wall))),
             1..7 => None,
@@ -120,7 +120,7 @@ impl RowClients {
     /// Writes to a narrow partition, because a delete far ahead would leave nothing to judge in a wide one.
     pub(super) fn write_arbitrary(&mut self, world: &mut World, request: Request, random: &mut Random) {
         let target = Target::first_narrow();
-        let mut changes = target.changes(request.number, None, random);
+        let mut changes = target.changes(&table(world, EVENTS), request.number, None, random);
         let given = stamp(ARBITRARY[random.below(ARBITRARY.len())]);
         let date = random.percent(50).then_some(ClientDate::OfRequest(given));
         changes[0].timestamp = date.is_none().then_some(given);

@@ -28,6 +28,15 @@ fn some_seeds_hold_every_promise() {
     }
 }
 
+#[test]
+fn searches_lack_no_row_that_matches() {
+    for seed in 1..=3 {
+        let report = run(&Plan::with_indexes(seed), false);
+        assert!(report.violations.is_empty(), "cargo xtask sim --indexes --seed {seed}: {}", report.violations[0]);
+        assert!(report.trace.counts().contains_key("searches that must find a row"), "seed {seed} does nothing");
+    }
+}
+
 /// One scan of the empty batch log asked so many replicas that one of them always refused.
 #[test]
 fn the_batch_log_is_emptied_though_replicas_go_on_refusing() {
