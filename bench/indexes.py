@@ -1,0 +1,300 @@
+#!/usr/bin/env python3
+"""Measures secondary indexes and vector search on one node, which it starts (bench/README.md)."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import os
+import random
+import socket
+import statistics
+import struct
+import subprocess
+import tempfile
+import time
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+
+ERROR, STARTUP, QUERY, PREPARE, EXECUTE, BATCH = 0x00, 0x01, 0x07, 0x09, 0x0A, 0x0D
+QUORUM = struct.pack(">H", 4)
+UNDER_WAY = 32
+DIMENSIONS = 384
+KEYSPACE = "kula_indexes"
+
+
+class Refused(Exception):
+    pass
+
+
+def sized(value: bytes) -> bytes:
+    return struct.pack(">i", len(value)) + value
+
+
+def listed(values: list[bytes]) -> bytes:
+    return struct.pack(">H", len(values)) + b"".join(map(sized, values))
+
+
+def number(value: int) -> bytes:
+    return struct.pack(">I", value % 2**32)
+
+
+class Server:
+    """A connection in protocol 4, and the process that serves it. A driver would be slower than the servers."""
+
+    def __init__(self, host: str, pid: int) -> None:
+        self.socket, self.pid = socket.create_connection((host, 9042), timeout=120), pid
+        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self.input = self.socket.makefile("rb")
+        self.ask(STARTUP, b"\0\1\0\x0bCQL_VERSION\0\x053.4.7")
+
+    def answers(self, opcode: int, bodies: Iterable[bytes], under_way: int = UNDER_WAY) -> Iterator[bytes]:
+        free = list(range(under_way))
+        for body in bodies:
+            if not free:
+                yield self.answer(free)
+            self.socket.sendall(struct.pack(">BBhBi", 4, 0, free.pop(), opcode, len(body)) + body)
+        while len(free) < under_way:
+            yield self.answer(free)
+
+    def answer(self, free: list[int]) -> bytes:
+        _, _, stream, opcode, length = struct.unpack(">BBhBi", self.input.read(9))
+        body = self.input.read(length)
+        free.append(stream)
+        if opcode == ERROR:
+            raise Refused(body[6:].decode(errors="replace"))
+        return body
+
+    def ask(self, opcode: int, body: bytes) -> bytes:
+        return next(self.answers(opcode, [body]))
+
+    def query(self, text: str) -> bytes:
+        return self.ask(QUERY, sized(text.encode()) + QUORUM + b"\0")
+
+    def prepare(self, text: str) -> bytes:
+        answer = self.ask(PREPARE, sized(text.encode()))
+        return answer[4 : 6 + int.from_bytes(answer[4:6], "big")]
+
+    def load(self, text: str, row: Callable[[int], list[bytes]], rows: int, at_once: int) -> None:
+        statement = b"\1" + self.prepare(text)
+        parts = ([statement + listed(row(key + n)) for n in range(at_once)] for key in range(0, rows, at_once))
+        batches = (struct.pack(">BH", 1, at_once) + b"".join(part) + QUORUM + b"\0" for part in parts)
+        for _ in self.answers(BATCH, batches, under_way=4):
+            pass
+
+    def select(self, text: str, values: Iterable[bytes], under_way: int) -> tuple[float, float]:
+        """Seconds of the clock and of the server's CPU for each query, which must return ten rows."""
+        statement, began, cpu, count = self.prepare(text), time.monotonic(), self.cpu(), 0
+        # The flags ask for values and no metadata, so the count of rows is at a fixed place.
+        bodies = (statement + QUORUM + b"\3" + listed([value]) for value in values)
+        for answer in self.answers(EXECUTE, bodies, under_way):
+            if answer[12:16] != number(10):
+                raise Refused(f"{text} has not returned ten rows")
+            count += 1
+        return (time.monotonic() - began) / count, (self.cpu() - cpu) / count
+
+    def wait_for(self, text: str) -> None:
+        """Repeats a query until its index is built."""
+        end = time.monotonic() + 600
+        while True:
+            try:
+                self.query(text)
+                return
+            except Refused:
+                if time.monotonic() > end:
+                    raise
+                time.sleep(0.02)
+
+    def cpu(self) -> float:
+        fields = Path(f"/proc/{self.pid}/stat").read_text().rpartition(")")[2].split()
+        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+    def settle(self) -> None:
+        before = -1.0
+        while self.cpu() - before > 0.03:
+            before = self.cpu()
+            time.sleep(0.3)
+
+
+@dataclass
+class Node:
+    binary: str
+    host: str
+    server: Server
+
+    def run(self, *words: str) -> str:
+        return subprocess.run([self.binary, *words], check=True, stdout=subprocess.PIPE, text=True).stdout
+
+    def command(self, *words: str) -> str:
+        return self.run(*words, "--at", f"http://{self.host}:7080")
+
+
+@contextmanager
+def started(binary: str, host: str) -> Iterator[Node]:
+    with tempfile.TemporaryDirectory() as data:
+        words = f"node --name n1 --address {host} --expect 1 --seed {host}:7000 --set log.level=error".split()
+        process = subprocess.Popen([binary, *words, "--data", f"{data}/n1"], stdout=subprocess.DEVNULL)
+        try:
+            yield Node(binary, host, connected(host, process))
+        finally:
+            process.kill()
+            process.wait()
+
+
+def connected(host: str, process: subprocess.Popen[bytes]) -> Server:
+    for _ in range(100):
+        time.sleep(0.3)
+        if process.poll() is not None:
+            break
+        try:
+            return with_keyspace(Server(host, process.pid))
+        except (OSError, Refused):
+            continue
+    raise SystemExit(f"no node has started at {host}")
+
+
+def with_keyspace(server: Server) -> Server:
+    server.query(f"DROP KEYSPACE IF EXISTS {KEYSPACE}")
+    server.query(f"CREATE KEYSPACE {KEYSPACE} WITH replication = {{'class':'SimpleStrategy','replication_factor':1}}")
+    server.query(f"USE {KEYSPACE}")
+    return server
+
+
+def puts(node: Node, seconds: int) -> None:
+    def load(*words: str) -> str:
+        return node.run("bench", "load", "cql", *words, "--shape", "row", "--nodes", f"{node.host}:9042")
+
+    rates: dict[int, list[float]] = {0: [], 1: [], 3: []}
+    costs: dict[int, list[float]] = {0: [], 1: [], 3: []}
+    for count in [*rates] * 5:
+        load("create")
+        for column in ["age", "email", "state"][:count]:
+            node.server.query(f"CREATE INDEX ON kula_load.users ({column}) USING 'sai'")
+        cpu = node.server.cpu()
+        turn = load("put", "--span", f"{seconds}s", "--keys", "10000000", "--connections", "4", "--pipeline", "32")
+        node.command("flush")
+        node.server.settle()
+        rates[count].append(json.loads(turn)["operations"] / seconds)
+        costs[count].append((node.server.cpu() - cpu) / json.loads(turn)["operations"])
+        node.server.query("DROP TABLE kula_load.users")
+    for count in rates:
+        ratios = sorted(own / plain for own, plain in zip(rates[count], rates[0]))
+        rate, cost = statistics.median(rates[count]), statistics.median(costs[count])
+        print(f"puts with {count} indexes: {rate:.0f}/s, {cost * 1e6:.1f} µs of CPU,", end=" ")
+        print(f"{statistics.median(ratios):.2f} x the rate without ({ratios[0]:.2f} to {ratios[-1]:.2f})")
+
+
+def fill(server: Server, rows: int) -> None:
+    """Ten rows share each value of v. The values of u are distinct."""
+    server.query(f"CREATE TABLE t{rows} (k int PRIMARY KEY, v int, u int, name text)")
+
+    def row(key: int) -> list[bytes]:
+        return [number(key), number(key % (rows // 10)), number(key * 0x9E3779B9), f"user-{key}@example.org".encode()]
+
+    server.load(f"INSERT INTO t{rows} (k, v, u, name) VALUES (?, ?, ?, ?)", row, rows, at_once=50)
+
+
+def build(node: Node, rows: int) -> None:
+    def timed(work: Callable[[], object]) -> float:
+        node.server.settle()
+        began = time.monotonic()
+        work()
+        return time.monotonic() - began
+
+    def index() -> None:
+        node.server.query(f"CREATE INDEX distinct_values ON t{rows} (u) USING 'sai'")
+        node.server.wait_for(f"SELECT k FROM t{rows} WHERE u = 0")
+
+    compaction, building = timed(lambda: node.command("compact")), timed(index)
+    [shown] = json.loads(node.command("table", "show", f"{KEYSPACE}.t{rows}", "--output", "json"))["indexes"]
+    print(f"index on {rows} distinct ints: {shown['disk_bytes'] / rows:.1f} B a row,", end=" ")
+    print(f"built in {building:.2f} s; a compaction took {compaction:.2f} s")
+    node.server.query("DROP INDEX distinct_values")
+
+
+def searches(node: Node, cassandra: Server | None, rows: int) -> None:
+    sides = [("Kula", node.server, rows), ("Kula", node.server, rows // 10)]
+    for _, server, size in sides:
+        fill(server, size)
+        node.command("flush")
+        if size == rows:
+            build(node, rows)
+    if cassandra:
+        fill(with_keyspace(cassandra), rows)
+        sides.append(("Cassandra", cassandra, rows))
+    for _, server, size in sides:
+        server.query(f"CREATE INDEX ON t{size} (v) USING 'sai'")
+        server.wait_for(f"SELECT k FROM t{size} WHERE v = 0")
+
+    def turn(server: Server, size: int) -> float:
+        values = (number(random.randrange(size // 10)) for _ in range(5_000))
+        return server.select(f"SELECT * FROM t{size} WHERE v = ?", values, UNDER_WAY)[1]
+
+    for _, server, size in sides:
+        costs = [turn(server, size) for _ in range(5)]
+        while min(costs[-4:]) < 0.95 * min(costs[:-4]):
+            costs.append(turn(server, size))
+    rounds = [[turn(server, size) for _, server, size in sides] for _ in range(5)]
+    for at, (name, _, size) in enumerate(sides):
+        cost, ratio = statistics.median(it[at] for it in rounds), statistics.median(it[0] / it[at] for it in rounds)
+        print(f"10 of {size} rows, {name}: {cost * 1e6:.0f} µs of CPU; the first line is {ratio:.2f} x this")
+    if cassandra:
+        cassandra.query(f"DROP KEYSPACE {KEYSPACE}")
+
+
+def vectors(node: Node, rows: int) -> None:
+    floats = struct.pack(f">{rows + DIMENSIONS}f", *(random.gauss(0, 1) for _ in range(rows + DIMENSIONS)))
+
+    def vector(key: int) -> bytes:
+        return floats[4 * key : 4 * (key + DIMENSIONS)]
+
+    node.server.query(f"CREATE TABLE vectors (k int PRIMARY KEY, v vector<float, {DIMENSIONS}>)")
+    node.server.query("CREATE INDEX ON vectors (v) USING 'sai'")
+    node.server.load("INSERT INTO vectors (k, v) VALUES (?, ?)", lambda key: [number(key), vector(key)], rows, 2)
+    node.command("flush")
+    node.server.settle()
+    memory, rounds = b"\1" * (4 * DIMENSIONS * rows), []
+    for _ in range(7):
+        began = time.monotonic()
+        for _ in range(10):
+            memory.find(0)
+        read = (time.monotonic() - began) / 10
+        probes = (vector(random.randrange(rows)) for _ in range(20))
+        clock, cpu = node.server.select("SELECT k FROM vectors ORDER BY v ANN OF ? LIMIT 10", probes, under_way=1)
+        rounds.append((clock, cpu, read, clock / read))
+    clock, cpu, read, ratio = map(statistics.median, zip(*rounds))
+    print(f"10 nearest of {rows} vectors: {clock * 1e3:.1f} ms, {cpu * 1e3:.1f} ms of CPU;", end=" ")
+    print(f"{ratio:.2f} x the {read * 1e3:.1f} ms in which one thread reads their bytes")
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("binary")
+    parser.add_argument("--address", default="127.93.0.1", help="a free loopback address for the node")
+    parser.add_argument("--only", choices=["puts", "searches", "vectors"])
+    parser.add_argument("--rows", type=int, default=1_000_000, help="a multiple of 500; a tenth are vectors")
+    parser.add_argument("--seconds", type=int, default=4, help="length of a turn of puts")
+    help = f"the loopback address and process of a Cassandra, whose keyspace {KEYSPACE} is replaced"
+    parser.add_argument("--cassandra", nargs=2, metavar=("ADDRESS", "PID"), help=help)
+    arguments = parser.parse_args()
+    if not all(host.startswith("127.") for host in [arguments.address, *(arguments.cassandra or [])[:1]]):
+        parser.error("only loopback addresses take load")
+    if arguments.rows <= 0 or arguments.rows % 500:
+        parser.error("--rows is a positive multiple of 500")
+    cassandra = Server(arguments.cassandra[0], int(arguments.cassandra[1])) if arguments.cassandra else None
+    parts: dict[str, Callable[[Node], None]] = {
+        "puts": lambda node: puts(node, arguments.seconds),
+        "searches": lambda node: searches(node, cassandra, arguments.rows),
+        "vectors": lambda node: vectors(node, arguments.rows // 10),
+    }
+    random.seed(1)
+    for name, part in parts.items():
+        if arguments.only in (None, name):
+            with started(arguments.binary, arguments.address) as node:
+                part(node)
+
+
+if __name__ == "__main__":
+    main()
