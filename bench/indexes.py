@@ -20,6 +20,7 @@ from pathlib import Path
 
 ERROR, STARTUP, QUERY, PREPARE, EXECUTE, BATCH = 0x00, 0x01, 0x07, 0x09, 0x0A, 0x0D
 QUORUM = struct.pack(">H", 4)
+WARNINGS = 0x08
 UNDER_WAY = 32
 DIMENSIONS = 384
 KEYSPACE = "kula_indexes"
@@ -41,6 +42,14 @@ def number(value: int) -> bytes:
     return struct.pack(">I", value % 2**32)
 
 
+def row_count(answer: bytes) -> int:
+    """Skips the metadata of a last page whose columns have native types."""
+    at = 12
+    for type_bytes in [0, 0] + [2] * int.from_bytes(answer[8:12], "big"):
+        at += 2 + int.from_bytes(answer[at : at + 2], "big") + type_bytes
+    return int.from_bytes(answer[at : at + 4], "big")
+
+
 class Server:
     """A connection in protocol 4, and the process that serves it. A driver would be slower than the servers."""
 
@@ -60,9 +69,13 @@ class Server:
             yield self.answer(free)
 
     def answer(self, free: list[int]) -> bytes:
-        _, _, stream, opcode, length = struct.unpack(">BBhBi", self.input.read(9))
+        _, flags, stream, opcode, length = struct.unpack(">BBhBi", self.input.read(9))
         body = self.input.read(length)
         free.append(stream)
+        if flags & WARNINGS:
+            count, body = int.from_bytes(body[:2], "big"), body[2:]
+            for _ in range(count):
+                body = body[2 + int.from_bytes(body[:2], "big") :]
         if opcode == ERROR:
             raise Refused(body[6:].decode(errors="replace"))
         return body
@@ -87,10 +100,9 @@ class Server:
     def select(self, text: str, values: Iterable[bytes], under_way: int) -> tuple[float, float]:
         """Seconds of the clock and of the server's CPU for each query, which must return ten rows."""
         statement, began, cpu, count = self.prepare(text), time.monotonic(), self.cpu(), 0
-        # The flags ask for values and no metadata, so the count of rows is at a fixed place.
-        bodies = (statement + QUORUM + b"\3" + listed([value]) for value in values)
+        bodies = (statement + QUORUM + b"\1" + listed([value]) for value in values)
         for answer in self.answers(EXECUTE, bodies, under_way):
-            if answer[12:16] != number(10):
+            if row_count(answer) != 10:
                 raise Refused(f"{text} has not returned ten rows")
             count += 1
         return (time.monotonic() - began) / count, (self.cpu() - cpu) / count
@@ -207,6 +219,10 @@ def build(node: Node, rows: int) -> None:
         node.server.query(f"CREATE INDEX distinct_values ON t{rows} (u) USING 'sai'")
         node.server.wait_for(f"SELECT k FROM t{rows} WHERE u = 0")
 
+    # A second run of SSTables gives the compaction something to merge.
+    for key in range(100):
+        node.server.query(f"UPDATE t{rows} SET name = '' WHERE k = {key}")
+    node.command("flush")
     compaction, building = timed(lambda: node.command("compact")), timed(index)
     [shown] = json.loads(node.command("table", "show", f"{KEYSPACE}.t{rows}", "--output", "json"))["indexes"]
     print(f"index on {rows} distinct ints: {shown['disk_bytes'] / rows:.1f} B a row,", end=" ")

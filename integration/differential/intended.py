@@ -77,6 +77,12 @@ def has_other_rounding(name, type, *values):
     return isclose(*(struct.unpack(">f", value)[0] for value in values), rel_tol=1e-5, abs_tol=1e-5)
 
 
+def selection_markers(_, kula, cassandra):
+    pairs = zip(kula.markers, cassandra.markers)
+    markers = [(other if other == "[selection]" else name, type) for (name, type), (other, _) in pairs]
+    return replace(kula, markers=markers + kula.markers[len(markers) :]), cassandra
+
+
 def json_spelling(_, *answers):
     def plain(text):
         return re.sub("(system.(?:to|from))_json", r"\1json", text)
@@ -295,6 +301,7 @@ RULES = {
     "a negated varint has its shortest form": of_values(is_padded_varint),
     "digits of computed numbers": of_values(has_other_digits),
     "the order of a table's indexes": described_indexes,
+    "the name of a marker in a selection": selection_markers,
     "the last digits of a similarity": of_values(has_other_rounding),
     "the spelling of toJson in a name": json_spelling,
     "a decimal of JSON keeps its digits": json_decimals,

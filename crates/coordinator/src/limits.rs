@@ -91,6 +91,8 @@ pub const SCAN_RUN_PARTITIONS_MAX: usize = 256;
 /// Wait for an owner's page of a scan before another owner is asked as well. Pages take longer than reads, so the
 /// latencies of reads say nothing about them.
 pub const SCAN_HEDGE_AFTER: Duration = Duration::from_millis(200);
+/// The same for a search for vectors, which reads all of them and is slow on every owner.
+pub const RANKED_HEDGE_AFTER: Duration = Duration::from_secs(2);
 /// Time for which a write that can no longer succeed waits for further refusals, to say `applied: no` for certain. A
 /// healthy owner refuses within a few milliseconds.
 pub const REFUSAL_LINGER: Duration = Duration::from_millis(50);

@@ -68,3 +68,6 @@ pub const FIELD_CLAIMS_MAX: usize = 32;
 
 /// Indexes that one query searches. Further conditions are only tested on the rows.
 pub const LOOKUPS_MAX: usize = 8;
+
+/// Bytes of one JSON text that a function writes; or of the texts and values that a function or the `INSERT JSON`s of a request read.
+pub const JSON_BYTES_MAX: usize = 64 << 20;

@@ -2,7 +2,7 @@
 
 use crate::{
     definitions::Table,
-    function::json::Document,
+    function::json::{Document, Room},
     protocol::{BoundValue, Values},
     refusal::{Reason, Refusal},
     syntax,
@@ -40,8 +40,6 @@ pub struct Markers {
     pub partition_key: Vec<u16>,
     /// The markers that are the texts of `INSERT JSON`. `bind` appends their columns, so each text is read once.
     documents: Vec<(u16, Document)>,
-    /// The name that replaces those of targets. In a selection Cassandra gives all markers one name.
-    pub(crate) common_name: Option<&'static str>,
 }
 
 impl Markers {
@@ -51,7 +49,7 @@ impl Markers {
         if self.markers.len() <= at {
             self.markers.resize_with(at + 1, || None);
         }
-        let name = marker.name.as_deref().or(self.common_name).map_or_else(name, Arc::from);
+        let name = marker.name.as_ref().map_or_else(name, |name| Arc::from(&**name));
         self.markers[at] = Some(Marker { name, ty: ty.clone() });
     }
 
@@ -80,8 +78,9 @@ impl Markers {
     /// serves all markers of its name.
     pub fn bind(&self, values: &Values) -> Result<Vec<Datum>, Refusal> {
         let mut bound = self.bind_markers(values)?;
+        let mut room = Room::default();
         for (marker, document) in self.documents.iter().rev() {
-            let columns = document.read(&bound[usize::from(*marker)])?;
+            let columns = document.read(&bound[usize::from(*marker)], &mut room)?;
             bound.extend(columns.into_iter().rev());
         }
         Ok(bound)

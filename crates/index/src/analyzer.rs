@@ -23,7 +23,8 @@ impl Analyzer {
         let Some(text) = (!self.is_identity()).then(|| str::from_utf8(value).ok()).flatten() else {
             return value.into();
         };
-        let mut text = if self.ignores_case { text.to_lowercase() } else { text.to_owned() };
+        // The small sigma has another form at the end of a word, where a prefix ends too.
+        let mut text = if self.ignores_case { text.to_lowercase().replace('ς', "σ") } else { text.to_owned() };
         if self.normalizes && !text.is_ascii() {
             text = text.nfc().collect();
         }

@@ -110,6 +110,7 @@ fn an_analyzer_makes_spellings_equal() {
         &*Analyzer { ignores_case: false, normalizes: false, ..all }.apply("Ǽe\u{301}".as_bytes()),
         "AEe\u{301}".as_bytes()
     );
+    assert!(all.apply("ΟΔΟΣΑ".as_bytes()).starts_with(&all.apply("ΟΔΟΣ".as_bytes())));
     let index = index(Type::TEXT, all);
     assert!(finds(&index, &index.with_prefix(b"STRAS"), "Straße".as_bytes()));
 }

@@ -11,7 +11,7 @@ use std::{
 };
 
 /// `deploy/prometheus/alerts.yml` has a rule for each.
-const EVENTS: [&str; 30] = [
+const EVENTS: [&str; 31] = [
     "accept_failed",
     "actor_failed",
     "anti_entropy_repaired",
@@ -27,6 +27,7 @@ const EVENTS: [&str; 30] = [
     "hints_kept",
     "hints_not_kept",
     "incomplete",
+    "index_unusable",
     "log_full",
     "loss_accepted",
     "mailbox",

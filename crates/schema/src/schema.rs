@@ -14,7 +14,7 @@ use crate::{
 };
 use kula_lattice::Join;
 use kula_types::{Name, TableId, TableSettings, Timestamp};
-use kula_values::{Type, UserType};
+use kula_values::UserType;
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
 pub const BATCH_LOG_KEYSPACE: &str = "system_distributed";
@@ -157,7 +157,7 @@ impl Schema {
     ) -> Schema {
         for fact in tables.values_mut() {
             if let TableFact::Alive(table) = fact {
-                *table = with_types(table.clone(), &Type::as_declared);
+                *table = with_types(table.clone(), &|ty, _| ty.as_declared());
             }
         }
         let mut schema = Schema { keyspaces, tables, ..Schema::default() };

@@ -82,23 +82,25 @@ impl<'a> AlteredTypes<'a> {
         if self.0.is_empty() {
             declared
         } else {
-            with_types(declared, &|ty| ty.map_user_types(&mut |it| self.user_type(it)))
+            with_types(declared, &|ty, may_grow| {
+                ty.map_user_types(&mut |it| self.within(it, may_grow, &mut Vec::new()))
+            })
         }
     }
 
     pub fn user_type(&self, declared: &UserType) -> UserType {
-        self.within(declared, &mut Vec::new())
+        self.within(declared, true, &mut Vec::new())
     }
 
     /// `enclosing` names the types around this one. Two nodes may have added two types to each other, and the inner one then
     /// stays as it was declared.
-    fn within(&self, declared: &UserType, enclosing: &mut Vec<Identifier>) -> UserType {
+    fn within(&self, declared: &UserType, may_grow: bool, enclosing: &mut Vec<Identifier>) -> UserType {
         if enclosing.contains(&declared.name) {
             return declared.clone();
         }
         let mut fields = declared.fields.clone();
         if let Some(definition) = self.0.iter().find(|definition| definition.has_version(declared)) {
-            let added = definition.fields().skip(fields.len());
+            let added = definition.fields().skip(fields.len()).filter(|_| may_grow);
             fields.extend(added.map(|field| Field::added(field.name.clone(), field.ty.clone())));
             for (position, field) in fields.iter_mut().enumerate() {
                 if let Some((_, name)) = definition.alterations.renamed.get(&position) {
@@ -108,7 +110,9 @@ impl<'a> AlteredTypes<'a> {
             tell_twins_apart(&mut fields);
         }
         enclosing.push(declared.name.clone());
-        fields.iter_mut().for_each(|field| field.ty = field.ty.map_user_types(&mut |it| self.within(it, enclosing)));
+        fields
+            .iter_mut()
+            .for_each(|field| field.ty = field.ty.map_user_types(&mut |it| self.within(it, may_grow, enclosing)));
         enclosing.pop();
         declared.with_fields(fields)
     }
@@ -125,12 +129,14 @@ fn tell_twins_apart(fields: &mut [Field]) {
     }
 }
 
-/// The table with each type replaced that contains a user type.
-pub(crate) fn with_types(mut table: Arc<Table>, replace: &dyn Fn(&Type) -> Type) -> Arc<Table> {
+/// The table with each type replaced that contains a user type. `replace` is told whether the column may gain fields: they would
+/// change the bytes of a partition key, and the order of a descending column. Only a race with `CREATE TABLE` offers them one.
+pub(crate) fn with_types(mut table: Arc<Table>, replace: &dyn Fn(&Type, bool) -> Type) -> Arc<Table> {
     if table.types().any(|ty| !matches!(ty, Type::Native(_)) && !ty.user_types().is_empty()) {
         let Table { partition_key, clustering, columns, .. } = Arc::make_mut(&mut table);
-        let key = partition_key.iter_mut().chain(clustering).map(|column| &mut column.ty);
-        key.chain(columns.iter_mut().map(|column| &mut column.ty)).for_each(|ty| *ty = replace(ty));
+        partition_key.iter_mut().for_each(|column| column.ty = replace(&column.ty, false));
+        clustering.iter_mut().for_each(|column| column.ty = replace(&column.ty, column.order == Order::Ascending));
+        columns.iter_mut().for_each(|column| column.ty = replace(&column.ty, true));
     }
     table
 }

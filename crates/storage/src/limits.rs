@@ -244,3 +244,9 @@ pub const INDEX_RETRY_TICKS: u32 = 5;
 
 /// The same for an SSTable with a damaged block, which usually lasts until a repair replaces the SSTable.
 pub const INDEX_DAMAGE_RETRY_TICKS: u32 = 150;
+
+/// Terms from which a run of a memtable's index is sorted and closed. A search reads all of the open run, and bisects each other.
+pub const INDEX_RUN_POSTINGS: usize = 2_048;
+
+/// Readers that take searches for vectors. The others stay free for reads of single partitions.
+pub const VECTOR_READERS: usize = READERS / 2;

@@ -61,7 +61,8 @@ fn index_files(sandboxes: &Sandboxes) -> Vec<PathBuf> {
 #[test]
 fn an_index_covers_old_data_heals_its_files_and_refuses_bad_values() {
     let sandboxes = Sandboxes::new("cql_index_files", 1);
-    let mut cluster = Cluster::start(&sandboxes);
+    let room = ["--set", "storage.commitlog_segment=4194304", "--set", "storage.commitlog_total=33554432"];
+    let mut cluster = Cluster::start_with(&sandboxes, &room);
     let cql = sandboxes.cql(1, CLIENT);
     replicate(&cql, "CREATE", 1);
     cql.query("CREATE TABLE shop.t (k int PRIMARY KEY, name text, v vector<float, 2>)").unwrap();

@@ -88,6 +88,7 @@ fn fields_that_nodes_add_at_once_get_positions_of_their_own() {
             .unwrap();
     });
     cql.query("ALTER TYPE shop.u RENAME first TO zero").unwrap();
+    cluster.kill(3);
     cluster.restart(3);
     cluster.wait_linked();
     let shown =

@@ -11,6 +11,7 @@ pub const CRATES: &[&str] = &[
     "clock",
     "lattice",
     "values",
+    "index",
     "schema",
     "placement",
     "wire",

@@ -400,6 +400,8 @@ impl Scanning {
     /// Asks one more owner of a run for its page. False if no owner is left.
     fn ask_spare(&mut self, turn: &mut Turn<'_, '_>, index: usize) -> bool {
         let width = self.width();
+        let is_ranked = matches!(&self.listing, Listing::Candidates(it) if it.is_ranked());
+        let hedge_after = if is_ranked { limits::RANKED_HEDGE_AFTER } else { limits::SCAN_HEDGE_AFTER };
         let run = &mut self.runs[index];
         let Some(spare) = run.spare() else {
             run.hedge_at = None;
@@ -409,7 +411,7 @@ impl Scanning {
         self.questions += 1;
         run.parts[spare].ask(question, turn.view.now);
         let has_other = run.spare().is_some();
-        run.hedge_at = has_other.then(|| turn.view.now.after(limits::SCAN_HEDGE_AFTER).min(self.times.deadline));
+        run.hedge_at = has_other.then(|| turn.view.now.after(hedge_after).min(self.times.deadline));
         // One partition more than the page needs shows whether more keys follow. The number doubles each round, because
         // a run may hold mostly deleted keys.
         let (wanted, table, after, through) =

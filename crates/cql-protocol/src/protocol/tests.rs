@@ -402,7 +402,7 @@ fn a_damaged_segment_ends_the_stream() {
 fn a_version_that_is_not_spoken_is_named_together_with_those_that_are() {
     let error = decoded(Framing::PLAIN, &[0x42, 0, 0, 3, 5, 0, 0, 0, 0]).unwrap_err();
     assert_eq!(error, FramingError::Version { version: 66, stream: 3 });
-    insta::assert_snapshot!(error, @"Invalid or unsupported protocol version (66); supported versions are (4/v4, 5/v5)");
+    insta::assert_snapshot!(error, @"Invalid or unsupported protocol version (66); supported versions are (3/v3, 4/v4, 5/v5)");
     // Versions 1 and 2 have shorter headers.
     assert_eq!(decoded(Framing::PLAIN, &[2]), Err(FramingError::Version { version: 2, stream: 0 }));
 }

@@ -109,10 +109,10 @@ impl Function {
             Function::ToJson => {
                 let mut text = String::new();
                 json::put_value(first.ty, Some(&first.value), &mut text)
-                    .map_err(|error| Reason::Value { name: "tojson".into(), error })?;
+                    .map_err(|error| Reason::Function { name: "tojson", problem: error.to_string() })?;
                 Some(text.into_bytes())
             }
-            Function::FromJson => json::from_json(returns, &first.value)
+            Function::FromJson => json::from_json(returns, &first.value, &mut json::Room::default())
                 .map_err(|problem| Reason::Function { name: "fromjson", problem })?,
             _ if first.value.is_empty() && !is_text(first.ty) => None,
             Function::Floor => match arguments.get(1) {

@@ -222,8 +222,9 @@ fn json_values(
         let first = preparer.markers.define_document(marker, document);
         return Ok((first..).zip(types).map(|(from_end, ty)| Some(Term::of_document(from_end, ty))).collect());
     }
-    let values =
-        document.read(text.constant_value().unwrap_or(&Datum::Null)).map_err(|reason| Refusal::at(at, reason))?;
+    let values = document
+        .read(text.constant_value().unwrap_or(&Datum::Null), &mut crate::function::json::Room::default())
+        .map_err(|reason| Refusal::at(at, reason))?;
     Ok(types.zip(values).map(|(ty, value)| Some(Term::constant(ty, value))).collect())
 }
 

@@ -112,7 +112,9 @@ impl Plan {
         let next = match (partitions, &self.access) {
             _ if slices.is_empty() || page.is_full() => None,
             // A serial read settles the partition's open rounds, which a search does not.
-            (Partitions::Named(keys), Access::Index(lookups)) if keys.len() == 1 && !reader.is_serial() => {
+            (Partitions::Named(keys), Access::Index(lookups))
+                if keys.len() == 1 && !reader.is_serial() && !reader.has_fallbacks(&self.table) =>
+            {
                 Box::pin(execution.search_partition(lookups, &keys[0], from, &mut page)).await?
             }
             (Partitions::Named(keys), _) => execution.read_named(&keys, from, &mut page).await?,

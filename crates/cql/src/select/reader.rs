@@ -52,6 +52,11 @@ pub trait Reader {
     fn scan_rows(&self, table: &Arc<Table>, scan: RowScan)
     -> impl Future<Output = Result<ScanRowsAnswer, Self::Error>>;
 
+    /// Whether other nodes may stand in for the replicas of a table's partition. They keep no indexes.
+    fn has_fallbacks(&self, _table: &definitions::Table) -> bool {
+        false
+    }
+
     /// The candidates of an index; None if the table has no such index any more.
     fn search_rows(
         &self,

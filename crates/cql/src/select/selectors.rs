@@ -52,7 +52,7 @@ pub(super) fn selection(
     if selectors.is_empty() {
         table.columns.iter().enumerate().for_each(|(at, column)| show(String::from(&*column.name), finder.column(at)));
     }
-    markers.common_name = Some("[selection]");
+
     for selector in selectors {
         let term = match &selector.term.kind {
             TermKind::Column(name) => finder.column(table.find(name)?),
@@ -60,7 +60,7 @@ pub(super) fn selection(
         };
         show(column_name(selector, table, &term.ty), term);
     }
-    markers.common_name = None;
+
     Ok((Selection { terms, aggregates: finder.aggregates }, columns))
 }
 

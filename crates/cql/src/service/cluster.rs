@@ -250,6 +250,15 @@ impl Reader for Cluster<'_> {
         Ok(ScanRowsAnswer { visible_at: self.visible_at(answer.visible_at), ..answer })
     }
 
+    fn has_fallbacks(&self, table: &definitions::Table) -> bool {
+        let definitions::Source::Rows(table) = &table.source else { return false };
+        self.coordinators()
+            .ring()
+            .peek()
+            .settings(&table.keyspace)
+            .is_some_and(|it| it.mode == kula_placement::Mode::Sloppy)
+    }
+
     /// Waits for an index that is nearly built, as long as a read may take.
     async fn search_rows(&self, table: &Arc<Table>, search: RowSearch) -> Result<Option<SearchAnswer>, ErrorMessage> {
         let (clock, mut pause) = (self.coordinators().clock(), limits::INDEX_PAUSE_MIN);

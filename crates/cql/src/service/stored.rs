@@ -1,6 +1,5 @@
 //! The system tables that are stored like any other: the log of batches, the fields that types have gained, and traces.
-//! Each is created when it is first
-//! needed, with the default replication, so a cluster that does not use them has none.
+//! Each is created when it is first needed, with the default replication, so a cluster that does not use them has none.
 
 use super::{failure, shared::Shared};
 use crate::{

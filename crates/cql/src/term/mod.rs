@@ -10,7 +10,6 @@ mod tests;
 
 use crate::{
     function::{Argument, Function, json},
-    limits::RESULT_BYTES_MAX,
     markers::Datum,
     moment::Moment,
     refusal::{Reason, Refusal},
@@ -175,13 +174,10 @@ fn json_row(members: &[(String, Term)], context: Context) -> Result<Datum, Refus
             Datum::Value(value) => json::put_value(&term.ty, Some(&value), &mut text),
             Datum::Null | Datum::Unset => json::put_value(&term.ty, None, &mut text),
         };
-        written.map_err(|error| Reason::Value { name: "a row as JSON".into(), error })?;
-        // A statement may name one large value many times.
-        if text.len() > RESULT_BYTES_MAX {
-            return Err(
-                Reason::TooMany { what: "bytes of a row as JSON", max: RESULT_BYTES_MAX, found: text.len() }.into()
-            );
-        }
+        written.map_err(|error| Reason::Typed {
+            problem: format!("SELECT JSON: {error}"),
+            code: &kula_operator::codes::STATEMENT_VALUE,
+        })?;
     }
     Ok(Datum::Value((text + "}").into()))
 }

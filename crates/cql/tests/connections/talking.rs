@@ -34,7 +34,7 @@ fn a_driver_tries_versions_until_one_is_spoken() {
             let mut client = house.dial("10.0.0.1").await;
             let options = options_of(client.ask(Request::Options).await);
             let of = |name: &str| options.iter().find(|(option, _)| option == name).unwrap().1.clone();
-            assert_eq!(of("PROTOCOL_VERSIONS"), ["4/v4", "5/v5"]);
+            assert_eq!(of("PROTOCOL_VERSIONS"), ["3/v3", "4/v4", "5/v5"]);
             assert_eq!(of("COMPRESSION"), ["snappy", "lz4"]);
             client.start(None).await;
             assert_eq!(client.query("echo hello").await, row(b"hello"));

@@ -72,10 +72,13 @@ fn an_indexed_column_is_dropped_only_by_a_node_that_lacks_the_index_and_takes_it
 }
 
 #[test]
-fn a_table_that_is_created_beside_an_alter_type_gets_the_new_field() {
+fn a_table_that_is_created_beside_an_alter_type_gets_the_new_field_outside_its_partition_key() {
     let mut bare = shop();
     bare.join(bare.drop_table(&kv(), &"orders".parse().unwrap()).unwrap());
-    let with_table = created(&bare, &definition(&bare, &["k text"], &[], &["home frozen<address>"])).unwrap();
+    let with_table =
+        created(&bare, &definition(&bare, &["k frozen<address>"], &[], &["home frozen<address>"])).unwrap();
     let with_field = retyped(&bare, &with_field(&bare, "city").unwrap(), 20).unwrap();
-    assert_eq!(fields(&joined(with_table, &with_field)), ["Zip", "city"]);
+    let met = joined(with_table, &with_field);
+    assert_eq!(fields(&met), ["Zip", "city"]);
+    assert_eq!(table(&met).partition_key[0].ty.user_types()[0].fields.len(), 1);
 }

@@ -12,7 +12,7 @@ use crate::{
     Apply, CleanUp, Drain, DropColumns, DropTables, FindSstables, Flush, GetLarge, GetNewest, GetTableSizes, Read,
     ReadRange, RepairRequest, RunCommand, SearchIndex, SetIndexes, SetTables, Settle, Statistics, SteerCommand,
     StorageError, TakeSnapshot, UseNewestFormat, WritesChecked,
-    engine::{Job, LossSearch, SpaceStatus},
+    engine::{Job, LossSearch, PageRead, SpaceStatus},
     limits,
     machine::{Effect, ShardMachine, WaitingRead},
     metrics::ShardMetrics,
@@ -237,9 +237,10 @@ impl ShardActor {
     /// is free.
     fn read_elsewhere(&mut self, read: WaitingRead, ctx: &KulaContext<Self>) {
         let unfinished = |reader: &&Reader| reader.unfinished.load(Ordering::Relaxed);
-        let Some(reader) = self.actors.readers.iter().min_by_key(unfinished) else {
-            unreachable!("storage has a reader")
-        };
+        let is_linear = matches!(&read, WaitingRead::Range { read: PageRead::Index(search), .. } if search.is_linear());
+        let readers =
+            self.actors.readers.iter().rev().take(if is_linear { limits::VECTOR_READERS } else { usize::MAX });
+        let Some(reader) = readers.rev().min_by_key(unfinished) else { unreachable!("storage has a reader") };
         reader.unfinished.fetch_add(1, Ordering::Relaxed);
         let run = RunRead { read, shard: ctx.actor_ref().clone(), unfinished: reader.unfinished.clone() };
         if let Err(refused) = reader.worker.try_tell(run) {

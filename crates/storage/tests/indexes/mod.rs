@@ -6,14 +6,14 @@ use crate::{
 };
 use kula_disk::{SimDisk, log::Loss, sim::Survivors};
 use kula_index::{Analyzer, Form, Index, IndexId, Part, Place, Source};
-use kula_lattice::{Cell, CellId, Mutation, Partition};
+use kula_lattice::{Cell, CellId, Join, Mutation, Partition};
 use kula_storage::{
     StorageConfig, StorageError,
     engine::{Job, SearchSpan},
     open,
 };
 use kula_types::{Actor, ClusteringKey, ColumnId, DecoratedKey, Dot, Key, PartitionKey, TableId, Timestamp, Token};
-use kula_values::Native;
+use kula_values::{Native, Type};
 use proptest::{collection::vec, prelude::*};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -224,4 +224,42 @@ fn an_index_on_distinct_integers_takes_at_most_16_bytes_a_row() {
     let bytes: u64 = it.index_files().iter().map(|(_, bytes)| bytes).sum();
     assert!((ROWS..=16 * ROWS).contains(&bytes), "{bytes}");
     assert_eq!(it.search(&(0..1 << 24), 50).unwrap(), it.matching(&(0..1 << 24)));
+}
+
+#[test]
+fn a_memtable_is_searched_exactly_in_all_its_runs() {
+    let mut it = Indexed::new();
+    it.set_indexed(true);
+    it.write((0..12_000).map(|row| (row, i32::try_from(row * 7 % 1_000).unwrap())));
+    assert_eq!(it.index_files(), []);
+    for values in [3..4, 100..140] {
+        assert_eq!(it.search(&values, 5).unwrap(), it.matching(&values));
+    }
+}
+
+#[test]
+fn the_elements_of_a_collection_share_their_long_key_in_memory() {
+    let mut it = Indexed::new();
+    let of_list = Index { ty: Type::List(Type::from(Native::Int).into()), part: Part::Values, ..index() };
+    let indexes = Arc::new(BTreeMap::from([(TABLE, Arc::from([of_list]))]));
+    it.storage.each_shard(|machine, effects| machine.set_indexes(Arc::clone(&indexes), effects)).unwrap();
+    let (mid, mut delta) = (Dot::new(Actor(9), 0, 1).unwrap(), Partition::default());
+    for number in 0..3_000_i32 {
+        let (value, written) =
+            (bytes::Bytes::from(number.to_be_bytes().to_vec()), Key::of(Timestamp::from_micros(1).unwrap(), mid));
+        delta.join(Partition::of_cell(
+            ClusteringKey::default(),
+            CellId::element(ColumnId(1), value.clone()),
+            Cell::put(written, None, value),
+        ));
+    }
+    let write =
+        Mutation { table: TABLE, token: Token(0), key: PartitionKey::copy_from(&[7; 60_000]), mid, previous: 0, delta };
+    it.storage.apply(vec![(write.clone(), write.encode())]).unwrap();
+    let sizes = it
+        .storage
+        .shards()
+        .iter()
+        .map(|machine| machine.shard().table_sizes()[&TABLE].indexes[&index().id].memory_bytes);
+    assert!((60_000..1 << 20).contains(&sizes.sum::<u64>()));
 }

@@ -3,5 +3,5 @@
 mod read;
 mod write;
 
-pub(crate) use read::{Document, from_json};
+pub(crate) use read::{Document, Room, from_json};
 pub(crate) use write::{put_name, put_value};

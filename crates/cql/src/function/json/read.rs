@@ -1,7 +1,11 @@
 //! Reads values from JSON. The type leads the way down, so recursion is as deep as the type, however deep the text is.
 //! Numbers stay text until their type is known, and lose no digit.
 
-use crate::{limits::JSON_ELEMENTS_MAX, markers::Datum, refusal::Reason};
+use crate::{
+    limits::{JSON_BYTES_MAX, JSON_ELEMENTS_MAX},
+    markers::Datum,
+    refusal::Reason,
+};
 use kula_values::{Native, Type, assemble, check, from_text, normal};
 use serde::de::{self, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
@@ -10,9 +14,24 @@ use std::{borrow::Cow, fmt, net::Ipv6Addr, sync::Arc};
 /// The fault of a text, for its author.
 type Problem = String;
 
+/// The bytes that were read and made so far. A short text can make a large value, since each omitted field takes room.
+#[derive(Default)]
+pub(crate) struct Room(usize);
+
+impl Room {
+    fn take(&mut self, bytes: usize) -> Result<(), Problem> {
+        self.0 += bytes;
+        if self.0 > JSON_BYTES_MAX {
+            Err(format!("JSON and its values take at most {JSON_BYTES_MAX} bytes together"))
+        } else {
+            Ok(())
+        }
+    }
+}
+
 /// The value of `fromJson`; None for null.
-pub(crate) fn from_json(ty: &Type, text: &[u8]) -> Result<Option<Vec<u8>>, Problem> {
-    let read = value(ty, serde_json::from_slice(text).map_err(|error| format!("the text is no JSON: {error}"))?)?;
+pub(crate) fn from_json(ty: &Type, text: &[u8], room: &mut Room) -> Result<Option<Vec<u8>>, Problem> {
+    let read = value(ty, serde_json::from_slice(text).map_err(|error| format!("the text is no JSON: {error}"))?, room)?;
     read.map(|read| normal(ty, &read).map(Cow::into_owned).map_err(|error| error.to_string())).transpose()
 }
 
@@ -26,18 +45,19 @@ pub(crate) struct Document {
 
 impl Document {
     /// A value for each column.
-    pub fn read(&self, text: &Datum) -> Result<Vec<Datum>, Reason> {
+    pub fn read(&self, text: &Datum, room: &mut Room) -> Result<Vec<Datum>, Reason> {
         let refused = |problem| Reason::Typed {
             problem: format!("INSERT JSON: {problem}"),
             code: &kula_operator::codes::STATEMENT_VALUE,
         };
         let Datum::Value(text) = text else { return Err(refused("the text cannot be null or unset".into())) };
+        room.take(text.len() + self.columns.len() * size_of::<Datum>()).map_err(refused)?;
         let mut values = vec![self.default.clone(); self.columns.len()];
         for (name, member) in members(&String::from_utf8_lossy(text)).map_err(refused)? {
             let name = folded(name.unwrap_or_default());
             let unknown = || Reason::unknown("column", &name, self.columns.iter().map(|(name, _)| &**name));
             let position = self.columns.iter().position(|(known, _)| **known == name).ok_or_else(unknown)?;
-            let read = from_json(&self.columns[position].1, member.get().as_bytes());
+            let read = from_json(&self.columns[position].1, member.get().as_bytes(), room);
             let read = read.map_err(|problem| refused(format!("column {name}: {problem}")))?;
             values[position] = read.map_or(Datum::Null, |value| Datum::Value(value.into()));
         }
@@ -50,19 +70,20 @@ fn folded(name: String) -> String {
     name.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).map_or_else(|| name.to_lowercase(), str::to_owned)
 }
 
-fn value(ty: &Type, json: &RawValue) -> Result<Option<Vec<u8>>, Problem> {
+fn value(ty: &Type, json: &RawValue, room: &mut Room) -> Result<Option<Vec<u8>>, Problem> {
     let json = json.get();
     match json.as_bytes().first() {
         Some(b'n') => Ok(None),
         Some(b'"') => {
-            of_string(ty, &serde_json::from_str::<String>(json).map_err(|error| error.to_string())?).map(Some)
+            of_string(ty, &serde_json::from_str::<String>(json).map_err(|error| error.to_string())?, room).map(Some)
         }
-        _ => of_other(ty, json).map(Some),
+        _ => of_other(ty, json, room).map(Some),
     }
 }
 
 /// Any value may stand in a string: a native one as its text, a compound one as JSON again.
-fn of_string(ty: &Type, text: &str) -> Result<Vec<u8>, Problem> {
+fn of_string(ty: &Type, text: &str, room: &mut Room) -> Result<Vec<u8>, Problem> {
+    room.take(text.len())?;
     let read = match ty.thawed() {
         Type::Native(Native::Blob) if !text.starts_with("0x") => return Err("a blob begins with 0x".into()),
         Type::Native(Native::Time) if text.parse::<u64>().is_ok() => {
@@ -72,12 +93,12 @@ fn of_string(ty: &Type, text: &str) -> Result<Vec<u8>, Problem> {
             from_text(ty, &address.to_canonical().to_string())
         }
         Type::Native(_) => from_text(ty, text),
-        _ => return of_other(ty, text.trim_start()),
+        _ => return of_other(ty, text.trim_start(), room),
     };
     read.map_err(|error| error.to_string())
 }
 
-fn of_other(ty: &Type, json: &str) -> Result<Vec<u8>, Problem> {
+fn of_other(ty: &Type, json: &str, room: &mut Room) -> Result<Vec<u8>, Problem> {
     use Native::{Bigint, Boolean, Counter, Decimal, Double, Float, Int, Smallint, Timestamp, Tinyint, Varint};
     let mut parts = Vec::new();
     match (ty.thawed(), json.as_bytes().first()) {
@@ -89,18 +110,19 @@ fn of_other(ty: &Type, json: &str) -> Result<Vec<u8>, Problem> {
             return from_text(ty, json).map_err(|error| error.to_string());
         }
         (Type::List(element) | Type::Set(element) | Type::Vector(element, _), Some(b'[')) => {
-            parts = elements(json)?.into_iter().map(|(_, json)| value(element, json)).collect::<Result<_, _>>()?;
+            parts =
+                elements(json)?.into_iter().map(|(_, json)| value(element, json, room)).collect::<Result<_, _>>()?;
         }
         (Type::Tuple(types), Some(b'[')) => {
             let found = elements(json)?;
             if found.len() != types.len() {
                 return Err(format!("a value of type {ty} has {} fields, not {}", types.len(), found.len()));
             }
-            parts = types.iter().zip(found).map(|(ty, (_, json))| value(ty, json)).collect::<Result<_, _>>()?;
+            parts = types.iter().zip(found).map(|(ty, (_, json))| value(ty, json, room)).collect::<Result<_, _>>()?;
         }
         (Type::Map(key, element), Some(b'{')) => {
             for (name, json) in members(json)? {
-                parts.extend([Some(of_string(key, &name.unwrap_or_default())?), value(element, json)?]);
+                parts.extend([Some(of_string(key, &name.unwrap_or_default(), room)?), value(element, json, room)?]);
             }
         }
         (Type::User(user), Some(b'{')) => {
@@ -108,11 +130,13 @@ fn of_other(ty: &Type, json: &str) -> Result<Vec<u8>, Problem> {
             for (name, json) in members(json)? {
                 let name = folded(name.unwrap_or_default());
                 let position = user.position(&name).ok_or_else(|| format!("type {ty} has no field {name:.64}"))?;
-                parts[position] = value(&user.fields[position].ty, json)?;
+                parts[position] = value(&user.fields[position].ty, json, room)?;
             }
         }
         _ => return Err(format!("{json:.40} is no value of type {ty}")),
     }
+    // Each part has a length, and a number has up to eight bytes.
+    room.take(12 * parts.len())?;
     assemble(ty, parts).map_err(|error| error.to_string())
 }
 

@@ -1,14 +1,28 @@
 //! Writes values as JSON. Applications compare these texts, so blanks and numbers are spelled as Cassandra spells them.
 
-use crate::function::text::cast_text;
+use crate::{function::text::cast_text, limits::JSON_BYTES_MAX};
 use kula_values::{Duration, Native, Part, Type, ValueError, parts};
 use std::fmt::Write;
 
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum WriteError {
+    #[error(transparent)]
+    Value(#[from] ValueError),
+    /// Each `toJson` of JSON doubles its backslashes, so a short statement can ask for any size.
+    #[error("JSON has at most {JSON_BYTES_MAX} bytes")]
+    TooLong,
+}
+
 /// Appends a value; None stands for null.
-pub(crate) fn put_value(ty: &Type, value: Option<&[u8]>, out: &mut String) -> Result<(), ValueError> {
-    let (Some(value), ty) = (value, ty.thawed()) else { return put_null(out) };
+pub(crate) fn put_value(ty: &Type, value: Option<&[u8]>, out: &mut String) -> Result<(), WriteError> {
+    put_unchecked(ty, value, out)?;
+    if out.len() > JSON_BYTES_MAX { Err(WriteError::TooLong) } else { Ok(()) }
+}
+
+fn put_unchecked(ty: &Type, value: Option<&[u8]>, out: &mut String) -> Result<(), WriteError> {
+    let (Some(value), ty) = (value, ty.thawed()) else { return Ok(put_null(out)?) };
     if let Type::Native(native) = ty {
-        return put_native(*native, value, out);
+        return Ok(put_native(*native, value, out)?);
     }
     let is_object = matches!(ty, Type::Map(..) | Type::User(_));
     out.push(if is_object { '{' } else { '[' });
@@ -74,6 +88,9 @@ fn put_string(text: &str, out: &mut String) {
             // Writing to a string does not fail.
             ..' ' => write!(out, "\\u{:04X}", u32::from(letter)).unwrap_or(()),
             _ => out.push(letter),
+        }
+        if out.len() > JSON_BYTES_MAX {
+            return;
         }
     }
     out.push('"');

@@ -202,7 +202,12 @@ impl Store {
         let (mut pages, mut position) = (Vec::new(), None);
         loop {
             let Page { rows, next } = self.page(&self.plan(text)?, &[], size, position.as_deref())?;
-            assert!(size.is_none_or(|size| rows.len() <= size as usize), "{text}: {} rows", rows.len());
+            // As in Cassandra, the nearest rows are always one page.
+            assert!(
+                size.is_none_or(|size| rows.len() <= size as usize) || text.contains(" ANN OF "),
+                "{text}: {} rows",
+                rows.len()
+            );
             assert!(next.is_none() || (size.is_some() && next != position), "{text}: the pages do not end");
             pages.push(rows);
             position = next;

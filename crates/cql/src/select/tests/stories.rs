@@ -222,3 +222,28 @@ proptest! {
         prop_assert!(page.is_err() || page.is_ok_and(|page| page.rows.len() <= 2));
     }
 }
+
+#[test]
+fn short_json_does_not_become_a_value_of_any_size() {
+    let fields = Vec::from_iter((0..500).map(|number| format!("f{number} int"))).join(", ");
+    let mut store = Store::new(&[
+        &format!("CREATE TYPE u ({fields})"),
+        "CREATE TABLE t (k int PRIMARY KEY, v frozen<list<frozen<u>>>)",
+    ]);
+    store.write("INSERT INTO t (k) VALUES (0)");
+    let doubled = format!("SELECT {}k{} FROM t", "toJson(".repeat(40), ")".repeat(40));
+    let omitted = format!("SELECT k FROM t WHERE v = fromJson('[{}{{}}]') ALLOW FILTERING", "{},".repeat(1_000_000));
+    for text in [doubled, omitted] {
+        let refusal = store.pages(&text, None).unwrap_err().to_string();
+        assert!(refusal.contains("at most 67108864 bytes"), "{refusal:.200}");
+    }
+}
+
+#[test]
+fn a_named_document_counts_each_time_that_a_batch_reads_it() {
+    let plan =
+        fixture::planned(&format!("BEGIN BATCH {} APPLY BATCH", "INSERT INTO people JSON :d;".repeat(100))).unwrap();
+    let text = format!("{{\"id\": 1, \"name\": \"{}\"}}", "x".repeat(1 << 20));
+    let values = crate::protocol::Values::named([("d", crate::protocol::BoundValue::Bytes(text.as_bytes()))]);
+    assert!(plan.markers.bind(&values).unwrap_err().to_string().contains("at most 67108864 bytes"));
+}

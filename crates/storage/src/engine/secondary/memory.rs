@@ -1,4 +1,4 @@
-//! The indexes of one memtable. A write adds its own terms and reads nothing, so those of older versions stay.
+//! The indexes of one memtable. A write appends its own terms and reads nothing, so those of older versions stay.
 
 use super::terms::prefix;
 use crate::limits;
@@ -6,8 +6,9 @@ use kula_index::{Entry, Form, Index, IndexId, Nearest, Probe, TermRange, put_pla
 use kula_lattice::Partition;
 use kula_types::{DecoratedKey, PartitionKey, TableId, Token};
 use std::{
-    cmp::Ordering,
     collections::{BTreeMap, BTreeSet},
+    mem,
+    ops::{Range, RangeInclusive},
     sync::Arc,
 };
 
@@ -18,61 +19,54 @@ pub(in crate::engine) struct MemoryIndexes {
     scratch: Vec<u8>,
 }
 
-/// One of the two is empty.
 #[derive(Clone, Default)]
-struct MemoryIndex {
-    postings: BTreeSet<Posting>,
-    /// Full packs never change, so a search scores them on another thread.
-    packs: Vec<Arc<Pack>>,
+pub(super) struct MemoryIndex {
+    /// The run that writes append to. It is small, so the shard's own thread searches it.
+    pub open: Run,
+    /// Full runs never change, so a search reads them on another thread.
+    pub full: Vec<Arc<Run>>,
     heap_bytes: usize,
 }
 
-/// A term and a place. Ordered by both.
-#[derive(Clone, PartialEq, Eq)]
-struct Posting {
-    prefix: u64,
-    term_bytes: usize,
-    /// The term, and then the position.
-    bytes: Box<[u8]>,
-}
-
-/// Packed vectors, each with its position.
+/// Terms or packed vectors, each with its row.
 #[derive(Clone, Default)]
-pub(super) struct Pack {
-    vectors: Vec<u8>,
-    positions: Vec<Box<[u8]>>,
+pub(super) struct Run {
+    terms: Vec<u8>,
+    /// Partition and clustering keys. The terms of one write share them, because a key may be far longer than a term.
+    keys: Vec<u8>,
+    postings: Vec<Posting>,
+    /// Whether the postings are in the order of their terms.
+    is_sorted: bool,
 }
 
-/// A token and the key of a place, as bytes in their order.
-fn put_position(token: Token, entry: Entry, out: &mut Vec<u8>) {
-    out.extend(token.to_ordered_bytes());
-    put_place(entry.key, entry.row, out);
+#[derive(Clone)]
+struct Posting {
+    /// `prefix` of the term, which decides most comparisons.
+    prefix: u64,
+    token: Token,
+    term: Range<u32>,
+    key: Range<u32>,
+    /// None for the partition itself.
+    row: Option<Range<u32>>,
 }
 
-fn token_of(position: &[u8]) -> Token {
-    Token::from_ordered_bytes(*position.first_chunk().unwrap_or_else(|| unreachable!("a position has a token")))
+/// The place of a posting, in the order of candidates.
+type Position<'a> = (Token, &'a [u8], Option<&'a [u8]>);
+
+fn appended(bytes: &[u8], to: &mut Vec<u8>) -> Range<u32> {
+    let start = super::file::count(to.len());
+    to.extend_from_slice(bytes);
+    start..super::file::count(to.len())
 }
 
-fn key_of(position: &[u8]) -> DecoratedKey {
-    DecoratedKey::new(token_of(position), PartitionKey::copy_from(&position[8..]))
+fn part<'a>(bytes: &'a [u8], range: &Range<u32>) -> &'a [u8] {
+    &bytes[range.start as usize..range.end as usize]
 }
 
-impl Posting {
-    fn parts(&self) -> (&[u8], &[u8]) {
-        self.bytes.split_at(self.term_bytes)
-    }
-}
-
-impl Ord for Posting {
-    fn cmp(&self, other: &Self) -> Ordering {
-        self.prefix.cmp(&other.prefix).then_with(|| self.parts().cmp(&other.parts()))
-    }
-}
-
-impl PartialOrd for Posting {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
+fn key_of((token, key, row): Position) -> DecoratedKey {
+    let mut place = Vec::new();
+    put_place(key, row, &mut place);
+    DecoratedKey::new(token, PartitionKey(place.into()))
 }
 
 impl MemoryIndexes {
@@ -86,15 +80,29 @@ impl MemoryIndexes {
 
     /// Indexes a write, or a partition of the memtable.
     pub fn add(&mut self, table: TableId, index: &Index, (token, key): (Token, &PartitionKey), partition: &Partition) {
-        let own = self.by_id.entry((table, index.id)).or_default();
-        let before = own.heap_bytes;
+        let MemoryIndex { open, full, heap_bytes } = self.by_id.entry((table, index.id)).or_default();
+        let (before, mut own_key) = (*heap_bytes, None);
         for entry in Entry::all_of(key.as_bytes(), partition) {
-            index.extract(entry, &mut self.scratch, |bytes| match index.form {
-                Form::Terms(_) => own.add_term(bytes, token, entry),
-                Form::Vectors(_) => own.add_vector(bytes, token, entry),
+            let mut own_row = None;
+            index.extract(entry, &mut self.scratch, |term| {
+                let bytes = open.bytes();
+                let key = own_key.get_or_insert_with(|| appended(entry.key, &mut open.keys)).clone();
+                let row = entry.row.map(|row| own_row.get_or_insert_with(|| appended(row, &mut open.keys)).clone());
+                open.postings.push(Posting {
+                    prefix: prefix(term),
+                    token,
+                    term: appended(term, &mut open.terms),
+                    key,
+                    row,
+                });
+                *heap_bytes += open.bytes() - bytes;
+                if open.postings.len() >= limits::INDEX_RUN_POSTINGS || open.terms.len() >= limits::VECTOR_BLOCK_BYTES {
+                    full.push(Arc::new(mem::take(open).closed(index.form)));
+                    (own_key, own_row) = (None, None);
+                }
             });
         }
-        self.heap_bytes += own.heap_bytes - before;
+        self.heap_bytes += *heap_bytes - before;
     }
 
     pub fn retain(&mut self, is_kept: impl Fn(TableId, IndexId) -> bool) {
@@ -102,78 +110,82 @@ impl MemoryIndexes {
         self.heap_bytes = self.by_id.values().map(|index| index.heap_bytes).sum();
     }
 
-    /// The first `count_max` candidates after a key and up to a token.
-    pub fn first(
-        &self,
-        index: (TableId, IndexId),
-        ranges: &[TermRange],
-        (after, through): (&DecoratedKey, Token),
-        count_max: usize,
-    ) -> Vec<DecoratedKey> {
-        let Some(MemoryIndex { postings, .. }) = self.by_id.get(&index) else { return Vec::new() };
-        let (after, mut first) = ([&after.token.to_ordered_bytes(), after.key.as_bytes()].concat(), BTreeSet::new());
-        for range in ranges {
-            let is_one_term = range.end.strip_suffix(&[0]) == Some(&range.start);
-            let bytes = [&range.start[..], &after].concat().into();
-            let start = Posting { prefix: prefix(&range.start), term_bytes: range.start.len(), bytes };
-            for (_, position) in
-                postings.range(start..).map(Posting::parts).take_while(|(term, _)| *term < &range.end[..])
+    pub(super) fn get(&self, table: TableId, index: IndexId) -> Option<&MemoryIndex> {
+        self.by_id.get(&(table, index))
+    }
+}
+
+impl Run {
+    fn bytes(&self) -> usize {
+        self.terms.len() + self.keys.len() + size_of_val(&self.postings[..])
+    }
+
+    fn closed(mut self, form: Form) -> Run {
+        self.is_sorted = matches!(form, Form::Terms(_));
+        if self.is_sorted {
+            let term = |posting: &Posting| part(&self.terms, &posting.term);
+            self.postings.sort_unstable_by(|a, b| a.prefix.cmp(&b.prefix).then_with(|| term(a).cmp(term(b))));
+        }
+        self.terms.shrink_to_fit();
+        self.keys.shrink_to_fit();
+        self.postings.shrink_to_fit();
+        self
+    }
+
+    fn position(&self, Posting { token, key, row, .. }: &Posting) -> Position<'_> {
+        (*token, part(&self.keys, key), row.as_ref().map(|row| part(&self.keys, row)))
+    }
+
+    fn matches<'a>(&'a self, range: &'a TermRange) -> impl Iterator<Item = &'a Posting> {
+        let is_below = |bound: &'a [u8]| {
+            let first = prefix(bound);
+            move |it: &Posting| it.prefix < first || (it.prefix == first && part(&self.terms, &it.term) < bound)
+        };
+        let (is_early, is_in_time) = (is_below(&range.start), is_below(&range.end));
+        let start = if self.is_sorted { self.postings.partition_point(is_early) } else { 0 };
+        let postings = self.postings[start..].iter().take_while(move |it| !self.is_sorted || is_in_time(it));
+        postings.filter(move |it| self.is_sorted || (!is_early(it) && is_in_time(it)))
+    }
+
+    /// Offers the vectors with these tokens.
+    pub fn rank(&self, probe: &Probe, tokens: &RangeInclusive<Token>, nearest: &mut Nearest) {
+        for posting in self.postings.iter().filter(|it| tokens.contains(&it.token) && it.term.len() == probe.bytes()) {
+            let score = probe.score(part(&self.terms, &posting.term));
+            if nearest.takes(score) {
+                nearest.add(score, key_of(self.position(posting)));
+            }
+        }
+    }
+}
+
+/// The first candidates of these runs after a key and up to a token. They end early if their keys fill a page.
+pub(super) fn first<'a>(
+    runs: impl Iterator<Item = &'a Run>,
+    ranges: &[TermRange],
+    (after, through): (&DecoratedKey, Token),
+    count_max: usize,
+) -> Vec<DecoratedKey> {
+    let (mut first, mut through) = (BTreeSet::new(), through);
+    for run in runs {
+        for posting in ranges.iter().flat_map(|range| run.matches(range)) {
+            if !(after.token..=through).contains(&posting.token) {
+                continue;
+            }
+            let position = run.position(posting);
+            if (posting.token > after.token || key_of(position) > *after)
+                && first.insert(position)
+                && first.len() > count_max
             {
-                let is_beyond =
-                    token_of(position) > through || (first.len() == count_max && first.last() < Some(&position));
-                if is_beyond && is_one_term {
-                    break;
-                }
-                if !is_beyond && position > &after[..] && first.insert(position) && first.len() > count_max {
-                    first.pop_last();
-                }
-            }
-        }
-        first.into_iter().map(key_of).collect()
-    }
-
-    pub(super) fn packs(&self, index: (TableId, IndexId)) -> &[Arc<Pack>] {
-        self.by_id.get(&index).map_or(&[], |index| &index.packs)
-    }
-}
-
-impl MemoryIndex {
-    fn add_term(&mut self, term: &[u8], token: Token, entry: Entry) {
-        // The capacity is exact unless a key has zeros.
-        let mut bytes =
-            Vec::with_capacity(term.len() + 11 + entry.key.len() + entry.row.map_or(0, |row| row.len() + 3));
-        bytes.extend_from_slice(term);
-        put_position(token, entry, &mut bytes);
-        let heap_bytes = bytes.capacity() + 2 * size_of::<Posting>();
-        if self.postings.insert(Posting { prefix: prefix(term), term_bytes: term.len(), bytes: bytes.into() }) {
-            self.heap_bytes += heap_bytes;
-        }
-    }
-
-    fn add_vector(&mut self, vector: &[u8], token: Token, entry: Entry) {
-        if let Some(full) = self.packs.last_mut().filter(|pack| pack.vectors.len() >= limits::VECTOR_BLOCK_BYTES) {
-            Arc::make_mut(full).vectors.shrink_to_fit();
-            self.packs.push(Arc::default());
-        } else if self.packs.is_empty() {
-            self.packs.push(Arc::default());
-        }
-        let Some(pack) = self.packs.last_mut().map(Arc::make_mut) else { return };
-        let mut position = Vec::new();
-        put_position(token, entry, &mut position);
-        self.heap_bytes += vector.len() + position.len() + 2 * size_of::<Box<[u8]>>();
-        pack.vectors.extend_from_slice(vector);
-        pack.positions.push(position.into());
-    }
-}
-
-impl Pack {
-    /// Offers the vectors whose tokens `is_within`.
-    pub fn rank(&self, probe: &Probe, is_within: impl Fn(Token) -> bool, nearest: &mut Nearest) {
-        for (vector, position) in self.vectors.chunks_exact(probe.bytes()).zip(&self.positions) {
-            let score = probe.score(vector);
-            if nearest.takes(score) && is_within(token_of(position)) {
-                nearest.add(score, key_of(position));
+                first.pop_last();
+                through = first.last().map_or(through, |(token, ..)| *token);
             }
         }
     }
+    let mut bytes = 0;
+    let fits = |key: &DecoratedKey| {
+        let before = bytes;
+        bytes += key.key.as_bytes().len();
+        before < limits::RANGE_BYTES_MAX
+    };
+    first.into_iter().map(key_of).take_while(fits).collect()
 }

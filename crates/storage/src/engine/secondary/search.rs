@@ -3,7 +3,7 @@
 use super::{
     IndexError, IndexFile, MemoryIndexes,
     file::{Located, Segment},
-    memory::Pack,
+    memory::{self, Run},
     terms, vectors,
 };
 use crate::{RangePage, StorageError, engine::sstable::Sstable, limits};
@@ -27,19 +27,21 @@ pub struct IndexRead {
     shard: u16,
     index: IndexId,
     span: SearchSpan,
-    memory: FromMemory,
+    goal: Goal,
+    /// The answer of the memtables' open runs.
+    in_open_runs: Vec<DecoratedKey>,
+    full_runs: Vec<Arc<Run>>,
     /// Each has the index.
     sstables: Vec<Arc<Sstable>>,
 }
 
-enum FromMemory {
-    /// The candidates of each memtable.
-    Terms(Vec<TermRange>, Vec<Vec<DecoratedKey>>),
-    Vectors(Probe, Vec<Arc<Pack>>),
+enum Goal {
+    Terms(Vec<TermRange>),
+    Vectors(Probe),
 }
 
 impl IndexRead {
-    /// Searches the memtables' terms. A search that does not fit the index finds nothing.
+    /// Searches the memtables' open runs. A search that does not fit the index finds nothing.
     pub(in crate::engine) fn begin(
         (shard, index): (u16, &Index),
         Search { wanted, .. }: Search,
@@ -48,31 +50,41 @@ impl IndexRead {
         sstables: Vec<Arc<Sstable>>,
     ) -> IndexRead {
         span.count_max = span.count_max.clamp(1, kula_index::limits::CANDIDATES_MAX);
-        let id = (span.table, index.id);
-        let memory = match (wanted, index.form) {
-            (Wanted::Terms(ranges), Form::Terms(_)) => {
-                let found = memtables.map(|it| it.first(id, &ranges, (&span.after, span.through), span.count_max));
-                Some(FromMemory::Terms(ranges, found.into()))
-            }
-            (Wanted::Nearest(vector), Form::Vectors(similarity)) => Probe::new(similarity, &vector).map(|probe| {
-                FromMemory::Vectors(probe, memtables.iter().flat_map(|it| it.packs(id)).cloned().collect())
-            }),
+        let goal = match (wanted, index.form) {
+            (Wanted::Terms(ranges), Form::Terms(_)) => Some(Goal::Terms(ranges)),
+            (Wanted::Nearest(vector), Form::Vectors(similarity)) => Probe::new(similarity, &vector).map(Goal::Vectors),
             (Wanted::Terms(_), Form::Vectors(_)) | (Wanted::Nearest(_), Form::Terms(_)) => None,
         };
-        let memory = memory.unwrap_or(FromMemory::Terms(Vec::new(), Vec::new()));
-        IndexRead { shard, index: index.id, span, memory, sstables }
+        let goal = goal.unwrap_or(Goal::Terms(Vec::new()));
+        let in_memory = || memtables.into_iter().filter_map(|it| it.get(span.table, index.id));
+        let open = in_memory().map(|it| &it.open);
+        let in_open_runs = match &goal {
+            Goal::Terms(ranges) => memory::first(open, ranges, (&span.after, span.through), span.count_max),
+            Goal::Vectors(probe) => {
+                let mut nearest = Nearest::new(span.count_max);
+                open.for_each(|run| run.rank(probe, &(span.after.token..=span.through), &mut nearest));
+                nearest.into_keys()
+            }
+        };
+        let full_runs = in_memory().flat_map(|it| &it.full).cloned().collect();
+        IndexRead { shard, index: index.id, span, goal, in_open_runs, full_runs, sstables }
     }
 
-    /// Whether `run` reads no file and scores no vector.
+    /// Whether `begin` has done all the work.
     pub fn is_quick(&self) -> bool {
-        self.sstables.is_empty() && matches!(self.memory, FromMemory::Terms(..))
+        self.sstables.is_empty() && self.full_runs.is_empty()
+    }
+
+    /// Whether `run` reads the whole index.
+    pub fn is_linear(&self) -> bool {
+        matches!(self.goal, Goal::Vectors(_))
     }
 
     /// The candidates as a page of partitions without contents. May wait for the device.
     pub fn run(self) -> Result<RangePage, StorageError> {
-        let (keys, has_more) = match &self.memory {
-            FromMemory::Terms(ranges, found) => self.first(ranges, found)?,
-            FromMemory::Vectors(probe, packs) => (self.nearest(probe, packs)?, false),
+        let (keys, has_more) = match &self.goal {
+            Goal::Terms(ranges) => self.first(ranges)?,
+            Goal::Vectors(probe) => (self.nearest(probe)?, false),
         };
         let resume = keys.last().filter(|_| has_more).cloned();
         Ok(RangePage { rows: keys.into_iter().map(|key| (key, Partition::default())).collect(), resume, rest: None })
@@ -97,13 +109,12 @@ impl IndexRead {
     }
 
     /// The first candidates of all sources, and whether more may follow.
-    fn first(
-        &self,
-        ranges: &[TermRange],
-        in_memory: &[Vec<DecoratedKey>],
-    ) -> Result<(Vec<DecoratedKey>, bool), StorageError> {
-        let of_memory = |found: &Vec<DecoratedKey>| (found.iter().cloned().collect(), None);
-        let mut lists: Vec<(VecDeque<DecoratedKey>, Option<Matches>)> = in_memory.iter().map(of_memory).collect();
+    fn first(&self, ranges: &[TermRange]) -> Result<(Vec<DecoratedKey>, bool), StorageError> {
+        let SearchSpan { after, through, count_max, .. } = &self.span;
+        let in_full_runs =
+            memory::first(self.full_runs.iter().map(|run| &**run), ranges, (after, *through), *count_max);
+        let mut lists: Vec<(VecDeque<DecoratedKey>, Option<Matches>)> =
+            vec![(self.in_open_runs.clone().into(), None), (in_full_runs.into(), None)];
         lists.extend(self.sources().map(|source| (VecDeque::new(), Some(Matches::new(source, ranges, &self.span)))));
         let (mut keys, mut bytes) = (Vec::new(), 0);
         while keys.len() < self.span.count_max && bytes < limits::RANGE_BYTES_MAX {
@@ -123,9 +134,10 @@ impl IndexRead {
         Ok((keys, true))
     }
 
-    fn nearest(&self, probe: &Probe, packs: &[Arc<Pack>]) -> Result<Vec<DecoratedKey>, StorageError> {
+    fn nearest(&self, probe: &Probe) -> Result<Vec<DecoratedKey>, StorageError> {
         let (mut nearest, tokens) = (Nearest::new(self.span.count_max), self.span.after.token..=self.span.through);
-        packs.iter().for_each(|pack| pack.rank(probe, |token| tokens.contains(&token), &mut nearest));
+        self.in_open_runs.iter().for_each(|key| nearest.add_key(key.clone()));
+        self.full_runs.iter().for_each(|run| run.rank(probe, &tokens, &mut nearest));
         let mut best = Vec::new();
         for source in self.sources() {
             let entries = source.entries_between(*tokens.start(), *tokens.end());

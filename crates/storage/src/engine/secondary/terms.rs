@@ -14,6 +14,8 @@ use roaring::RoaringBitmap;
 const PLAIN_ENTRIES_MAX: u8 = 16;
 /// First byte of a posting list that is a bitmap. A plain one has its length there.
 const BITMAP: u8 = 0;
+/// Lowest bit of a value in the dictionary whose other bits are the term's only entry. Otherwise they are the offset of a list.
+const ONLY_ENTRY: u64 = 1;
 
 /// The terms of the segment that is being built.
 #[derive(Default)]
@@ -64,9 +66,16 @@ impl TermsBuilder {
             while let Some(list) =
                 lists.next_if(|_| dictionary.get_ref().len() + postings.len() < limits::INDEX_BLOCK_BYTES)
             {
-                let inserted = dictionary.insert(term(&list[0]), postings.len() as u64);
+                let value = if let [only] = list {
+                    u64::from(only.entry) << 1 | ONLY_ENTRY
+                } else {
+                    (postings.len() as u64) << 1
+                };
+                let inserted = dictionary.insert(term(&list[0]), value);
                 inserted.unwrap_or_else(|error| unreachable!("the terms ascend: {error}"));
-                put_list(list, &mut postings);
+                if list.len() > 1 {
+                    put_list(list, &mut postings);
+                }
             }
             let dictionary = dictionary.into_inner().unwrap_or_else(|error| unreachable!("memory takes all: {error}"));
             let at = writer.block(&[&count(dictionary.len()).to_le_bytes(), &dictionary, &postings])?;
@@ -106,8 +115,12 @@ pub(super) fn matches(
             let (dictionary, postings) = rest.split_at_checked(length).ok_or(IndexError::Damaged)?;
             let dictionary = fst::Map::new(dictionary).map_err(|_| IndexError::Damaged)?;
             let mut terms = dictionary.range().ge(&range.start).lt(&range.end).into_stream();
-            while let Some((_, offset)) = terms.next() {
-                let list = usize::try_from(offset).ok().and_then(|offset| postings.get(offset..));
+            while let Some((_, value)) = terms.next() {
+                if value & ONLY_ENTRY != 0 {
+                    found.insert(u32::try_from(value >> 1).map_err(|_| IndexError::Damaged)?);
+                    continue;
+                }
+                let list = usize::try_from(value >> 1).ok().and_then(|offset| postings.get(offset..));
                 add_list(list.ok_or(IndexError::Damaged)?, &mut found)?;
             }
         }
