@@ -223,7 +223,8 @@ def build(node: Node, rows: int) -> None:
     for key in range(100):
         node.server.query(f"UPDATE t{rows} SET name = '' WHERE k = {key}")
     node.command("flush")
-    compaction, building = timed(lambda: node.command("compact")), timed(index)
+    compaction = timed(lambda: node.command("task", "watch", node.command("compact").strip()))
+    building = timed(index)
     [shown] = json.loads(node.command("table", "show", f"{KEYSPACE}.t{rows}", "--output", "json"))["indexes"]
     print(f"index on {rows} distinct ints: {shown['disk_bytes'] / rows:.1f} B a row,", end=" ")
     print(f"built in {building:.2f} s; a compaction took {compaction:.2f} s")

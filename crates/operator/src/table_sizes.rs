@@ -22,6 +22,11 @@ pub struct IndexView {
     pub name: String,
     /// As in `CREATE INDEX`, such as `keys(tags)`.
     pub target: String,
+    /// The class of SAI as it was spelt; absent for a plain index.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub class: Option<String>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub options: BTreeMap<String, String>,
     /// `ready` or `building`.
     pub state: &'static str,
     /// Share of the table's SSTables that have the index, by their bytes.
@@ -63,6 +68,8 @@ impl Operator {
             IndexView {
                 name: name.as_str().into(),
                 target: table.index_target(definition),
+                class: definition.class.clone(),
+                options: definition.options.clone(),
                 state: if built_percent == 100 { "ready" } else { "building" },
                 built_percent,
                 disk_bytes: size.map_or(0, |size| size.disk_bytes),

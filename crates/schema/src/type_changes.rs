@@ -169,6 +169,9 @@ impl Schema {
         if uses(&field.ty) {
             return impossible(format!("type {name} cannot contain itself"));
         }
+        if present.position(field.name.as_str()).is_some() {
+            return impossible(format!("type {name} has a field {} already", field.name));
+        }
         let fields = [&present.fields[..], std::slice::from_ref(&field)].concat();
         self.check_fields(self.existing(keyspace)?, name, &fields)?;
         let field = Field { ty: field.ty.redeclared(), ..field };

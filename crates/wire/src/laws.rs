@@ -8,7 +8,7 @@ use crate::{
         link::{Fault, Hello, Introduction, Ping, Refusal, Welcome},
         replica::{
             Apply, ApplyWatched, Fence, Forward, Forwarded, KeepGuest, Origin, RangePage, RangeRow, Read, ReadGuests,
-            ReadRange, Refused, ReplicaResult, Served, SlicePage, VersionKey, Wanted,
+            ReadRange, Refused, ReplicaResult, SearchIndex, Served, SlicePage, Sought, VersionKey, Wanted,
         },
         ring::{Accept, Accepted, Ballot, Learn, Prepare, Prepared, PullRing, PulledRing, Rejection, Vote},
         status::{self, AskView, Health, HintsFor, NodeView, PeerObservation, RefusedPeer, SlowestMailbox},
@@ -118,6 +118,7 @@ proptest! {
         drop(decode::<ReadGuests>(&body));
         drop(decode::<KeepGuest>(&body));
         drop(decode::<ReadRange>(&body));
+drop(decode::<SearchIndex>(&body));
         drop(decode::<ReplicaResult>(&body));
         drop(decode::<Syn>(&body));
         drop(decode::<Ack>(&body));
@@ -316,6 +317,24 @@ fn the_bytes_of_protocol_version_1() {
     writeln!(out, "frame {hex}").unwrap();
     insta::with_settings!({ snapshot_path => "../testdata", prepend_module_to_snapshot => false, omit_expression => true }, {
         insta::assert_snapshot!("protocol_1", out);
+    });
+}
+
+#[test]
+fn the_bytes_of_searches() {
+    let blob = |bytes: &'static [u8]| Blob(Bytes::from_static(bytes));
+    let (fence, table, mut out) = (Fence { ring_version: 6, since: 1 }, TableId([9; 16]), String::new());
+    for sought in [Sought::Terms(vec![(blob(b"a"), blob(b"b"))]), Sought::Nearest(blob(b"vect"))] {
+        let (after, through) = ((Token(7), blob(b"k")), Token(8));
+        golden(
+            &mut out,
+            "search_index",
+            &SearchIndex { fence, table, index: 5, sought, after, through, candidates_max: 9 },
+        );
+    }
+    golden::<ReplicaResult>(&mut out, "refused", &Err(Refused::IndexBuilding { left_bytes: 1, total_bytes: 2 }));
+    insta::with_settings!({ snapshot_path => "../testdata", prepend_module_to_snapshot => false, omit_expression => true }, {
+        insta::assert_snapshot!("searches_1", out);
     });
 }
 

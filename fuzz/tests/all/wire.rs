@@ -90,7 +90,15 @@ fn of_values(input: &Input, meter: &Meter) -> bool {
 }
 
 fn of_replicas(input: &Input, meter: &Meter) -> bool {
-    any_of!(input, meter, replica::Apply, replica::Read, replica::ReadRange, replica::ReplicaResult)
+    any_of!(
+        input,
+        meter,
+        replica::Apply,
+        replica::Read,
+        replica::ReadRange,
+        replica::SearchIndex,
+        replica::ReplicaResult
+    )
 }
 
 fn of_repair(input: &Input, meter: &Meter) -> bool {

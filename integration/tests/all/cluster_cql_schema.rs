@@ -152,3 +152,22 @@ fn nodes_that_create_one_table_at_once_agree_and_another_replication_moves_its_r
     wait_for("a read without the third node", HANG, || count().is_some());
     assert_eq!(count().unwrap(), ["60"]);
 }
+
+#[test]
+fn a_client_of_protocol_3_reads_rows_and_the_estimates_add_up_to_them() {
+    let sandboxes = Sandboxes::new("cql_estimates", 3);
+    let _cluster = Cluster::start(&sandboxes);
+    let old = |number| sandboxes.cql(number, Config { version: Version::V3, ..CLIENT });
+    let cql = old(1);
+    replicate(&cql, "CREATE", 1);
+    cql.query("CREATE TABLE shop.t (k int PRIMARY KEY, v text)").unwrap();
+    (0..200).for_each(|k| drop(cql.query(&format!("INSERT INTO shop.t JSON '{{\"k\": {k}, \"v\": \"x\"}}'")).unwrap()));
+    assert_eq!(cql.rows("SELECT JSON * FROM shop.t WHERE k = 7").unwrap(), [[r#"{"k": 7, "v": "x"}"#]]);
+    let estimate = |number| {
+        let text = "SELECT sum(partitions_count), min(mean_partition_size) FROM system.size_estimates WHERE keyspace_name = 'shop'";
+        let row = old(number).rows(text).unwrap().remove(0);
+        assert_ne!(row[1], "0");
+        row[0].parse::<u64>().unwrap()
+    };
+    assert_eq!((1..=3).map(estimate).sum::<u64>(), 200);
+}

@@ -59,8 +59,12 @@ impl NewIndex {
             options.iter().find(|(it, value)| !SAI_OPTIONS.contains(&it.as_str()) || value.len() > OPTION_BYTES_MAX)
         {
             return Err(wrong(
-                "options",
-                format!("{:?} is unknown or too long; there are {}", excerpt(option), SAI_OPTIONS.join(", ")),
+                "of the index",
+                format!(
+                    "{:?} is none of {}, or has a value above {OPTION_BYTES_MAX} bytes",
+                    excerpt(option),
+                    SAI_OPTIONS.join(", ")
+                ),
             ));
         }
         if create.name.iter().any(|name| !name.text.chars().all(is_word)) {

@@ -1,7 +1,7 @@
 //! The text that `CAST(a AS text)` makes of a value. Applications compare and store these texts, so they are spelled as
 //! Cassandra spells them, which is Java's way.
 
-use kula_values::{Decimal, Native, Type, ValueError, to_text};
+use kula_values::{Decimal, Native, Type, ValueError, from_text, to_text};
 use num_bigint::Sign;
 
 pub(super) fn cast_text(ty: &Type, value: &[u8]) -> Result<String, ValueError> {
@@ -21,10 +21,23 @@ pub(super) fn cast_text(ty: &Type, value: &[u8]) -> Result<String, ValueError> {
     Ok(spelled.unwrap_or(text))
 }
 
+/// The stored form of 1970-01-01.
+const EPOCH: u32 = 1 << 31;
+/// Days of 400 years.
+const CYCLE_DAYS: u32 = 146_097;
+
+/// The stored form of a `date_text` whose year has a sign; None for any other text.
+pub(super) fn far_date(text: &str) -> Option<u32> {
+    let (year, rest) =
+        text.split_at_checked(text.len().checked_sub("-01-01".len())?).filter(|_| text.starts_with(['+', '-']))?;
+    let year = i64::from(year.parse::<i32>().ok()?);
+    let near = from_text(&Native::Date.into(), &format!("{}{rest}", 2000 + year.rem_euclid(400))).ok()?;
+    let near = u32::from_be_bytes(near.try_into().ok()?);
+    u32::try_from(i64::from(near) + (year - 2000).div_euclid(400) * i64::from(CYCLE_DAYS)).ok()
+}
+
 /// A date of any year. The calendar repeats every 400 years, so month and day are those of a date near the epoch.
 fn date_text(stored: u32) -> Result<String, ValueError> {
-    const EPOCH: u32 = 1 << 31;
-    const CYCLE_DAYS: u32 = 146_097;
     let first = EPOCH % CYCLE_DAYS;
     let near = EPOCH + (stored % CYCLE_DAYS + CYCLE_DAYS - first) % CYCLE_DAYS;
     let text = to_text(&Native::Date.into(), &near.to_be_bytes())?;

@@ -20,11 +20,10 @@ pub(super) fn check(table: &Table, action: &RowAction) -> Result<(), Reason> {
         for cell in cells {
             match cell {
                 CellChange::Put { id, value } if id.column == column && value.len() > max => {
-                    return Err(Reason::TooMany {
-                        what: "bytes of a value in an indexed column",
-                        max,
-                        found: value.len(),
-                    });
+                    let (column, found) = (&table.columns[of.column].name, value.len());
+                    let problem =
+                        format!("the value of {column} has {found} bytes; its index {} takes at most {max}", of.name);
+                    return Err(Reason::Typed { problem, code: &kula_operator::codes::STATEMENT_TOO_LARGE });
                 }
                 CellChange::Put { id, value } if id.column == column && !value.is_empty() => {
                     if let Form::Vectors(similarity) = of.index.form

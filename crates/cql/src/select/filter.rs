@@ -93,7 +93,11 @@ impl Filter {
             },
             Test::Like(pattern) => match value(pattern)? {
                 pattern if pattern.is_empty() || pattern.starts_with(b"%") => {
-                    return Err(Reason::rule("LIKE", "takes a text or its beginning, such as 'ab%'").into());
+                    return Err(Reason::rule(
+                        "LIKE",
+                        "takes a pattern that is not empty and does not begin with %, such as 'ab%'",
+                    )
+                    .into());
                 }
                 pattern if pattern.ends_with(b"%") => BoundTest::Prefix(pattern.slice(..pattern.len() - 1)),
                 whole => BoundTest::OneOf(vec![vec![whole]]),

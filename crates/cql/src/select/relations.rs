@@ -127,7 +127,9 @@ fn test(preparer: &mut Preparer, columns: &[Column], names: &[Name], relation: &
                 preparer.term(&relation.right, &Label::Column(&columns[0].name), &columns[0].ty)?.into(),
             ));
         }
-        Operator::Like | Operator::Matches => return fault("is no text with an index, which LIKE needs"),
+        Operator::Like | Operator::Matches => {
+            return fault("takes no LIKE, which needs a column of text with an index");
+        }
         Operator::NotEqual | Operator::IsNotNull => return fault("takes only =, IN, <, <=, >, >= and CONTAINS"),
         Operator::Contains | Operator::ContainsKey => return element_test(preparer, &columns[0], relation),
         _ if is_of_element => return element_test(preparer, &columns[0], relation),

@@ -33,7 +33,12 @@ impl Arbiter for ClusterArbiter<'_> {
         let statement = Statement::new(text.into(), None, &shared.names())?.into();
         let claim = BoundStatement { statement, bound: [key, value.clone()].map(|it| Datum::Value(it.into())).into() };
         let answer =
-            conditional::carry_out(self.cluster, vec![claim], WriteKind::Simple, None, self.moment.clone()).await?;
+            conditional::carry_out(self.cluster, vec![claim], WriteKind::Simple, None, self.moment.clone()).await;
+        let explained = |error: ErrorMessage| ErrorMessage {
+            text: format!("a new field needs a quorum of {}: {}", table.keyspace, error.text),
+            ..error
+        };
+        let answer = answer.map_err(explained)?;
         // The answer is `[applied]` alone, or else the row that came first, whose last column is its value.
         let QueryResult::Rows(rows) = answer else { unreachable!("a conditional write answers a row") };
         let agreed = match rows.iter().next().as_deref() {

@@ -281,13 +281,17 @@ impl Reader for Cluster<'_> {
             let turn = self.turn_among(&self.connection.shared.searches).await?;
             let answer = self.read(send).await;
             drop(turn);
+            let mut subject = String::new();
             if let Err(Failure::Coordinator(CoordinatorError::IndexBuilding { left_bytes, .. })) = answer {
-                let has_it = |table: &Arc<Table>| {
-                    table.indexes().any(|(_, it)| table.index(it).is_ok_and(|it| it.id == search.search.index))
+                let name_in = |table: &Arc<Table>| {
+                    let found =
+                        table.indexes().find(|(_, it)| table.index(it).is_ok_and(|it| it.id == search.search.index));
+                    found.map(|(name, _)| format!("{}.{name}: ", table.keyspace))
                 };
-                if !self.coordinators().schema().load().current(table.id).is_some_and(has_it) {
+                let Some(name) = self.coordinators().schema().load().current(table.id).and_then(name_in) else {
                     return Ok(None);
-                }
+                };
+                subject = name;
                 if left_bytes <= limits::INDEX_AWAITED_BYTES_MAX && clock.mono().after(pause) < until {
                     tokio::time::sleep(pause).await;
                     pause = (pause * 2).min(limits::INDEX_PAUSE_MAX);
@@ -297,7 +301,8 @@ impl Reader for Cluster<'_> {
             if let Some(trace) = self.trace {
                 trace.note("search of an index", table, answer.as_ref().map(|answer| (answer.timing, &[][..])));
             }
-            return answer.map(Some).map_err(|failure| self.failed(&failure));
+            let named = |error: ErrorMessage| ErrorMessage { text: subject + &error.text, ..error };
+            return answer.map(Some).map_err(|failure| named(self.failed(&failure)));
         }
     }
 

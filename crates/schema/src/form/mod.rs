@@ -46,8 +46,7 @@ pub enum SchemaFormError {
 #[serde(deny_unknown_fields)]
 struct SchemaForm {
     keyspaces: Vec<KeyspaceForm>,
-    #[allow(clippy::vec_box, reason = "a list that doubles while it is read would allocate each large form twice")]
-    tables: Vec<Box<TableForm>>,
+    tables: Vec<TableForm>,
     dropped_tables: Vec<DroppedForm>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     types: Vec<TypeDefinitionForm>,
@@ -82,7 +81,8 @@ struct TableForm {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     partition_key: Vec<KeyColumnForm>,
     clustering: Vec<KeyColumnForm>,
-    columns: Vec<ColumnForm>,
+    #[allow(clippy::vec_box, reason = "a list is read into room for four, and many tables have two columns")]
+    columns: Vec<Box<ColumnForm>>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     dropped_columns: Vec<DroppedColumnForm>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -194,7 +194,7 @@ pub fn encode(schema: &Schema) -> Result<Vec<u8>, SchemaFormError> {
     }
     for (id, fact) in &schema.tables {
         match fact {
-            TableFact::Alive(table) => form.tables.push(Box::new(table_form(table))),
+            TableFact::Alive(table) => form.tables.push(table_form(table)),
             TableFact::Dropped(DroppedTable { keyspace, name, generation, truncation }) => {
                 form.dropped_tables.push(DroppedForm {
                     truncation: truncation.clone(),
@@ -246,7 +246,7 @@ pub fn decode(bytes: &[u8]) -> Result<Schema, SchemaFormError> {
         check("a keyspace is there twice", twice.is_none())?;
     }
     for table in form.tables {
-        let table = table_of(*table)?;
+        let table = table_of(table)?;
         let twice = tables.insert(table.identity(), TableFact::Alive(Arc::new(table)));
         check("a table is there twice", twice.is_none())?;
     }
@@ -325,7 +325,7 @@ fn table_form(table: &Table) -> TableForm {
         key_type: has_simple_key.then(|| Type::BLOB.to_string()),
         partition_key: partition_key.map(|column| key_column(column, None)).collect(),
         clustering: table.clustering.iter().map(|column| key_column(column, Some(column.order))).collect(),
-        columns: table.columns.iter().map(column).collect(),
+        columns: table.columns.iter().map(column).map(Box::new).collect(),
         dropped_columns: table.dropped_columns.iter().map(dropped).collect(),
         shape: table.shape.map(|shape| Hex(shape.0.to_be_bytes())),
         options: table.options.clone(),
@@ -349,7 +349,7 @@ fn table_of(form: TableForm) -> Result<Table, SchemaFormError> {
     check("an option has a value that it cannot have", form.options.are_valid())?;
     let id = TableId(form.id.0);
     let mut columns = Vec::with_capacity(form.columns.len());
-    for ColumnForm { id: column_id, name, generation, kind, ty } in form.columns {
+    for ColumnForm { id: column_id, name, generation, kind, ty } in form.columns.into_iter().map(|column| *column) {
         let column = Column::new(id, name, generation, kind, ty.read(&form.keyspace)?);
         check("a column has not the id of its definition", column.id == ColumnId(column_id.0))?;
         check("columns are sorted by id", columns.last().is_none_or(|last: &Column| last.id < column.id))?;

@@ -2,6 +2,7 @@
 //! Numbers stay text until their type is known, and lose no digit.
 
 use crate::{
+    function::text::far_date,
     limits::{JSON_BYTES_MAX, JSON_ELEMENTS_MAX},
     markers::Datum,
     refusal::Reason,
@@ -92,6 +93,7 @@ fn of_string(ty: &Type, text: &str, room: &mut Room) -> Result<Vec<u8>, Problem>
         Type::Native(Native::Inet) if let Ok(address) = text.parse::<Ipv6Addr>() => {
             from_text(ty, &address.to_canonical().to_string())
         }
+        Type::Native(Native::Date) if let Some(stored) = far_date(text) => Ok(stored.to_be_bytes().into()),
         Type::Native(_) => from_text(ty, text),
         _ => return of_other(ty, text.trim_start(), room),
     };
@@ -109,7 +111,14 @@ fn of_other(ty: &Type, json: &str, room: &mut Room) -> Result<Vec<u8>, Problem> 
         ) => {
             return from_text(ty, json).map_err(|error| error.to_string());
         }
-        (Type::List(element) | Type::Set(element) | Type::Vector(element, _), Some(b'[')) => {
+        (Type::Vector(element, dimension), Some(b'[')) => {
+            let found = elements(json)?;
+            if found.len() != *dimension as usize || found.iter().any(|(_, json)| json.get() == "null") {
+                return Err(format!("a value of type {ty} has {dimension} elements and no null, unlike {json:.40}"));
+            }
+            parts = found.into_iter().map(|(_, json)| value(element, json, room)).collect::<Result<_, _>>()?;
+        }
+        (Type::List(element) | Type::Set(element), Some(b'[')) => {
             parts =
                 elements(json)?.into_iter().map(|(_, json)| value(element, json, room)).collect::<Result<_, _>>()?;
         }
