@@ -6,7 +6,7 @@ from dataclasses import replace
 from decimal import Decimal
 from math import isclose, isnan
 
-from protocol import UNSET, elements, sized
+from protocol import OVERFULL, UNSET, elements, sized
 
 SERVER_ERROR, FUNCTION_FAILURE, INVALID = 0x0000, 0x1400, 0x2200
 PROTOCOL_ERROR, READ_FAILURE = 0x000A, 0x1300
@@ -28,7 +28,7 @@ def intended(statement, kula, cassandra):
 
 
 def routing(statement, kula, cassandra):
-    if re.search(r"BATCH| IN |FILTERING", statement.text):
+    if re.search(r"BATCH| IN |FILTERING| p\d [<>]", statement.text):
         kula = replace(kula, key_markers=cassandra.key_markers)
     return kula, cassandra
 
@@ -100,8 +100,8 @@ def json_spelling(_, *answers):
 
 
 def json_decimals(statement, kula, cassandra):
-    if re.search(r"j_decimal(\": | = fromJson\(')[-\d]", statement.text) and kula.rows and cassandra.rows:
-        if float(kula.rows[0][1]) == float(cassandra.rows[0][1]):
+    if statement.text.startswith("SELECT j_decimal, toJson") and kula.rows and cassandra.rows:
+        if kula.rows[0][0] and cassandra.rows[0][0] and float(kula.rows[0][1]) == float(cassandra.rows[0][1]):
             kula = replace(kula, rows=cassandra.rows)
     return kula, cassandra
 
@@ -137,6 +137,14 @@ def of_errors(statement, kula, cassandra):
     # Cassandra fails on groups that end within a range tombstone, and rejects some of its own states of protocol 3.
     if kula.error is None and cassandra.error == READ_FAILURE and " GROUP BY " in statement.text:
         return "Cassandra fails with an exception"
+    if "does not fit its type" in kula.message and cassandra.error == READ_FAILURE and " GROUP BY " in statement.text:
+        return "Cassandra fails with an exception"
+    if kula.error is None and "Multi-column slice restrictions cannot be used" in cassandra.message:
+        return "bounds of several columns go with an index"
+    if kula.error is None and cassandra.error == OVERFULL and re.search(" IN .* GROUP BY ", statement.text):
+        return "a page of groups keeps its size"
+    if kula.error is None and "on a list which is null" in cassandra.message and re.match("BEGIN.* IF ", statement.text):
+        return "a conditional batch sees the lists of rows without a condition"
     if kula.error is None and cassandra.error == PROTOCOL_ERROR and "paging state" in cassandra.message:
         return "Cassandra fails with an exception"
     if "NumberFormatException" in cassandra.message and "1e400" in statement.text:

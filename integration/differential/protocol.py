@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 ERROR, STARTUP, QUERY, PREPARE, EXECUTE = 0x00, 0x01, 0x07, 0x09, 0x0A
 QUORUM = 4
 UNPREPARED = 0x2500
+OVERFULL = 0xFFFF  # no code of the protocol: a page with more rows than were asked for
 ROWS, PREPARED, SCHEMA_CHANGE = 2, 4, 5
 UNSET = "unset"
 PAGES_MAX = 10_000
@@ -180,7 +181,8 @@ class Connection:
             answer.columns = reader.columns(flags, count)
             rows = [[reader.value() for _ in range(count)] for _ in range(reader.int())]
             is_paged = page_rows and answer.columns[0][0] != "[applied]"
-            assert not is_paged or len(rows) <= page_rows, f"{len(rows)} rows in a page of {page_rows}"
+            if is_paged and len(rows) > page_rows:
+                raise Refused(OVERFULL, f"{len(rows)} rows in a page of {page_rows}")
             answer.rows += rows
             if not state:
                 return

@@ -6,7 +6,7 @@ use crate::{
 };
 use kula_cql::{
     client::{Blocking, Config, Options},
-    protocol::{Consistency, ErrorKind, Version},
+    protocol::{BoundValue, Consistency, ErrorKind, Values, Version},
 };
 
 pub const CLIENT: Config = Config { version: Version::V5, timeout: HANG };
@@ -163,6 +163,11 @@ fn a_client_of_protocol_3_reads_rows_and_the_estimates_add_up_to_them() {
     cql.query("CREATE TABLE shop.t (k int PRIMARY KEY, v text)").unwrap();
     (0..200).for_each(|k| drop(cql.query(&format!("INSERT INTO shop.t JSON '{{\"k\": {k}, \"v\": \"x\"}}'")).unwrap()));
     assert_eq!(cql.rows("SELECT JSON * FROM shop.t WHERE k = 7").unwrap(), [[r#"{"k": 7, "v": "x"}"#]]);
+    // Version 3 has no unset values.
+    let update = cql.run(async |client| client.prepare("UPDATE shop.t SET v = ? WHERE k = 7").await).unwrap();
+    cql.run(async |client| client.execute(&update, Values::of([BoundValue::Unset]), &Options::default()).await)
+        .unwrap();
+    assert_eq!(cql.rows("SELECT count(v) FROM shop.t WHERE k = 7").unwrap(), [["0"]]);
     let estimate = |number| {
         let text = "SELECT sum(partitions_count), min(mean_partition_size) FROM system.size_estimates WHERE keyspace_name = 'shop'";
         let row = old(number).rows(text).unwrap().remove(0);

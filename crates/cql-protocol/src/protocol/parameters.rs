@@ -148,7 +148,11 @@ impl QueryParameters {
         let consistency = Consistency::of_code(reader.u16("consistency level")?)?;
         let flags = read_flags(reader, version)?;
         let has = |flag| flags & flag != 0;
-        let values = if has(flag::VALUES) { Values::read(reader, has(flag::NAMES))? } else { Values::default() };
+        let values = if has(flag::VALUES) {
+            Values::read(reader, has(flag::NAMES))?.as_meant_in(version)
+        } else {
+            Values::default()
+        };
         let page_size = if has(flag::PAGE_SIZE) { Some(reader.i32("page size")?) } else { None };
         let paging_state = if has(flag::PAGING_STATE) { reader.bytes("paging state")? } else { None };
         Ok(QueryParameters {

@@ -5,6 +5,7 @@
 
 use super::{
     reader::{BodyError, Reader},
+    version::Version,
     writer::{put_count, put_length, put_string},
 };
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -103,6 +104,15 @@ impl Values {
         }
         let bytes = reader.peek().len() - rest.len();
         Ok(Values { encoded: reader.take(bytes, "values")?, count, has_names: has_names && count > 0 })
+    }
+
+    /// Version 3 has no unset values, and Cassandra takes their length for null.
+    pub(super) fn as_meant_in(self, version: Version) -> Self {
+        if version > Version::V3 || self.iter().all(|sent| sent.value != BoundValue::Unset) {
+            return self;
+        }
+        let meant = |value| if value == BoundValue::Unset { BoundValue::Null } else { value };
+        Self::collect(self.iter().map(|sent| NamedValue { value: meant(sent.value), ..sent }), self.has_names)
     }
 
     pub(super) fn put(&self, out: &mut BytesMut) {

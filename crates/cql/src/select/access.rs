@@ -58,9 +58,17 @@ fn frees(of: &TableIndex, test: &Test) -> bool {
 
 /// The conditions that the order of keys does not serve, as Cassandra counts them.
 fn beyond_keys<'r>(table: &Table, all: &'r [Restriction], by_key: &Restrictions) -> Vec<&'r Restriction> {
-    let is_beyond = |of: &&Restriction| match table.columns[of.columns.start].location {
+    let location = |of: &Restriction| table.columns[of.columns.start].location;
+    // Within bounds of the token, slices count only beside a part of the partition key, or if an index serves one of them.
+    let makes_slices_count = |of: &Restriction| match location(of) {
+        ColumnLocation::PartitionKey(_) => true,
+        ColumnLocation::Clustering(_) => serving(table, of).iter().any(|it| frees(it, &of.test)),
+        ColumnLocation::Static(_) | ColumnLocation::Regular(_) | ColumnLocation::ContentType => false,
+    };
+    let slices_count = by_key.is_scan() && (!by_key.bounds_tokens() || all.iter().any(makes_slices_count));
+    let is_beyond = |of: &&Restriction| match location(of) {
         ColumnLocation::PartitionKey(_) => by_key.is_scan(),
-        ColumnLocation::Clustering(_) => by_key.is_scan() || by_key.filters_clustering,
+        ColumnLocation::Clustering(_) => slices_count || by_key.filters_clustering,
         ColumnLocation::Static(_) | ColumnLocation::Regular(_) | ColumnLocation::ContentType => true,
     };
     all.iter().filter(is_beyond).collect()
@@ -82,8 +90,14 @@ pub(super) fn choose(
     for condition in &conditions {
         check_indexed(table, condition, is_ranked)?;
     }
-    if is_ranked || conditions.iter().any(|of| is_freed(of, false)) {
-        if by_key.has_key_list() {
+    // Beside a condition outside the primary key, Cassandra also counts the indexes of conditions that the key serves.
+    let has_cells = all.iter().any(|of| !table.columns[of.columns.start].location.is_key());
+    if is_ranked || conditions.iter().copied().chain(all.iter().filter(|_| has_cells)).any(|of| is_freed(of, false)) {
+        let lists_keys = |of: &Restriction| {
+            matches!(table.columns[of.columns.start].location, ColumnLocation::PartitionKey(_))
+                && matches!(&of.test, Test::OneOf(values) if !values.is_single())
+        };
+        if by_key.has_key_list() || (!by_key.bounds_tokens() && all.iter().any(lists_keys)) {
             return Err(Reason::rule("IN on the partition key", "does not go with an index").into());
         }
         if let Some(first) = select.order_by.first().filter(|_| !is_ranked) {
@@ -92,7 +106,14 @@ pub(super) fn choose(
                 Reason::rule("ORDER BY", "does not go with an index, except with ANN OF"),
             ));
         }
-        if conditions.iter().all(|of| is_freed(of, conditions.len() > 1 || is_ranked)) {
+        // The conditions on the elements of one collection are freed together.
+        let is_freed_with_others = |of: &&Restriction| {
+            let is_alike =
+                |other: &&&Restriction| other.columns == of.columns && matches!(other.test, Test::Has { .. });
+            is_freed(of, conditions.len() > 1 || is_ranked)
+                || conditions.iter().filter(is_alike).any(|other| is_freed(other, true))
+        };
+        if conditions.iter().all(is_freed_with_others) {
             by_key.filtering = None;
         }
     }

@@ -107,6 +107,10 @@ impl Restrictions {
         !self.partition.iter().all(Condition::is_single)
     }
 
+    pub fn bounds_tokens(&self) -> bool {
+        !matches!((&self.tokens.from, &self.tokens.to), (Bound::Unbounded, Bound::Unbounded))
+    }
+
     /// Whether the whole primary key is given, so that an index would find nothing new.
     pub fn names_rows(&self, table: &Table) -> bool {
         !self.is_scan() && width(&self.clustering) == table.clustering.len()
