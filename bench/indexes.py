@@ -123,6 +123,12 @@ class Server:
         fields = Path(f"/proc/{self.pid}/stat").read_text().rpartition(")")[2].split()
         return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
+    def peak_mebibytes(self) -> float:
+        """The highest resident memory since the last call."""
+        status = Path(f"/proc/{self.pid}/status").read_text()
+        Path(f"/proc/{self.pid}/clear_refs").write_text("5")
+        return int(status.partition("VmHWM:")[2].split()[0]) / 1024
+
     def settle(self) -> None:
         before = -1.0
         while self.cpu() - before > 0.03:
@@ -209,11 +215,11 @@ def fill(server: Server, rows: int) -> None:
 
 
 def build(node: Node, rows: int) -> None:
-    def timed(work: Callable[[], object]) -> float:
+    def timed(work: Callable[[], object]) -> str:
         node.server.settle()
-        began = time.monotonic()
+        began, cpu = time.monotonic(), node.server.cpu()
         work()
-        return time.monotonic() - began
+        return f"{time.monotonic() - began:.2f} s with {node.server.cpu() - cpu:.2f} s of CPU"
 
     def index() -> None:
         node.server.query(f"CREATE INDEX distinct_values ON t{rows} (u) USING 'sai'")
@@ -224,10 +230,12 @@ def build(node: Node, rows: int) -> None:
         node.server.query(f"UPDATE t{rows} SET name = '' WHERE k = {key}")
     node.command("flush")
     compaction = timed(lambda: node.command("task", "watch", node.command("compact").strip()))
-    building = timed(index)
+    node.server.peak_mebibytes()
+    before, building = node.server.peak_mebibytes(), timed(index)
+    memory = node.server.peak_mebibytes() - before
     [shown] = json.loads(node.command("table", "show", f"{KEYSPACE}.t{rows}", "--output", "json"))["indexes"]
     print(f"index on {rows} distinct ints: {shown['disk_bytes'] / rows:.1f} B a row,", end=" ")
-    print(f"built in {building:.2f} s; a compaction took {compaction:.2f} s")
+    print(f"built in {building} and {memory:.0f} MiB more; a compaction took {compaction}")
     node.server.query("DROP INDEX distinct_values")
 
 
