@@ -1,6 +1,6 @@
 //! The memory of lattice values: what `heap_bytes` says, and what decoding may cost. The allocator's counters are
-//! global and the test runner's threads allocate now and then, so one test measures at a time, five times each, and the
-//! median counts.
+//! global and the test runner's threads allocate now and then, so one test measures at a time, several times each, and the
+//! median or the least counts.
 
 #[cfg(test)]
 mod tests {
@@ -28,6 +28,11 @@ mod tests {
         let mut measured: Vec<(T, usize)> = (0..5).map(|_| measure()).collect();
         measured.sort_by_key(|(_, bytes)| *bytes);
         measured.swap_remove(2)
+    }
+
+    /// The least of many measurements of a counter that only rises. Other threads can add to it, and never take from it.
+    fn least<T>(measure: impl Fn() -> (T, usize)) -> (T, usize) {
+        (0..2_000).map(|_| measure()).min_by_key(|(_, count)| *count).unwrap()
     }
 
     fn dot(seq: u64) -> Dot {
@@ -135,7 +140,7 @@ mod tests {
         let allocations = |columns: u64| {
             let cells = (0..columns).map(|column| (CellId::simple(ColumnId(column)), lww(1, 8))).collect();
             let bytes = mutation(Partition::of_row(ClusteringKey::default(), Row { cells, ..Row::default() })).encode();
-            let (again, allocations) = settled(|| {
+            let (again, allocations) = least(|| {
                 let region = Region::new(ALLOCATOR);
                 let mut read = Mutation::decode_lazily(&bytes).unwrap();
                 read.delta = read.delta.visible(Timestamp::MIN);
