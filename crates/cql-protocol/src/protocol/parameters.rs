@@ -149,7 +149,7 @@ impl QueryParameters {
         let flags = read_flags(reader, version)?;
         let has = |flag| flags & flag != 0;
         let values = if has(flag::VALUES) {
-            Values::read(reader, has(flag::NAMES))?.as_meant_in(version)
+            Values::read(reader, has(flag::NAMES))?.meant_in(version)
         } else {
             Values::default()
         };

@@ -224,7 +224,7 @@ impl Batch {
                 1 => StatementId::Prepared(reader.short_bytes("id of a prepared statement")?),
                 code => return Err(BodyError::Unknown { what: "kind of statement in a batch", code: code.into() }),
             };
-            Ok(BatchStatement { statement, values: Values::read(reader, false)?.as_meant_in(version) })
+            Ok(BatchStatement { statement, values: Values::read(reader, false)?.meant_in(version) })
         })?;
         Ok(Batch { kind, statements, options: RequestOptions::read_of_batch(reader, version)? })
     }

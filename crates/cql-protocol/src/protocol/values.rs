@@ -107,7 +107,7 @@ impl Values {
     }
 
     /// Version 3 has no unset values, and Cassandra takes their length for null.
-    pub(super) fn as_meant_in(self, version: Version) -> Self {
+    pub(super) fn meant_in(self, version: Version) -> Self {
         if version > Version::V3 || self.iter().all(|sent| sent.value != BoundValue::Unset) {
             return self;
         }
