@@ -73,7 +73,7 @@ pub struct Probe {
 }
 
 impl Probe {
-    /// None if the vector has a `Similarity::fault`.
+    /// The probe for a vector with the bytes of CQL; None if the vector has a `Similarity::fault`.
     pub fn new(similarity: Similarity, value: &[u8]) -> Option<Probe> {
         let mut packed = Vec::new();
         similarity.pack(value, &mut packed);

@@ -25,7 +25,7 @@ pub struct SearchOp {
 /// The answers so far. The thread that delivers the last one answers the request.
 struct Gathering {
     answers: Vec<Result<RangePage, StorageError>>,
-    /// None once an answer is lost, which makes the outcome *unknown*.
+    /// The request's reply. A lost answer drops it, which makes the outcome *unknown*.
     reply: Option<OutcomeReply>,
 }
 

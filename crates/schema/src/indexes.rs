@@ -58,7 +58,7 @@ pub enum IndexPart {
 #[serde(deny_unknown_fields)]
 pub(crate) struct IndexRegister {
     changed: Timestamp,
-    /// None after a drop.
+    /// The index of this name; None after a drop.
     definition: Option<IndexDefinition>,
 }
 

@@ -67,7 +67,7 @@ impl Field {
         self.declared_name().is_none()
     }
 
-    /// None for an added field.
+    /// The name that ids hash; None for an added field.
     fn declared_name(&self) -> Option<&Identifier> {
         match self.name.1.0.as_deref() {
             None => Some(&self.name),

@@ -3,7 +3,7 @@
 use crate::refusal::Reason;
 use kula_index::Similarity;
 
-/// None if a vector is empty.
+/// The similarity as a `float`; None if a vector is empty.
 pub(super) fn of(similarity: Similarity, a: &[u8], b: &[u8]) -> Result<Option<Vec<u8>>, Reason> {
     if a.is_empty() || b.is_empty() {
         return Ok(None);

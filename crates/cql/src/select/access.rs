@@ -1,7 +1,7 @@
 //! Chooses the access path of a `SELECT`, and applies Cassandra's rules for indexes.
 //!
 //! One implementation serves all indexes and any comparison. The spelling of an index decides only which conditions it
-//! *frees* from `ALLOW FILTERING`, so that a statement is refused here exactly if Cassandra refuses it.
+//! *frees* from `ALLOW FILTERING`, so that a statement needs it where Cassandra requires it.
 
 use super::{
     filter::Filter,

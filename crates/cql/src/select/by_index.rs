@@ -30,7 +30,7 @@ use std::{
 /// The rows or partitions that no index rules out, up to the position `next`.
 pub(super) struct Candidates {
     places: Vec<Place>,
-    /// None at the end of the range.
+    /// Start of the next search; None at the end of the range.
     pub next: Option<ScanPosition>,
 }
 

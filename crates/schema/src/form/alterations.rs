@@ -33,7 +33,7 @@ impl AddedForm {
 }
 
 impl AlterationsForm {
-    /// None for a type that was never altered, whose form earlier releases read.
+    /// The stored changes; None for a type that was never altered, so that earlier releases read its form.
     pub(super) fn of(alterations: &Alterations) -> Option<AlterationsForm> {
         let (added, renamed) = (alterations.added.iter().map(AddedForm::of).collect(), alterations.renamed.clone());
         (*alterations != Alterations::default()).then_some(AlterationsForm { added, renamed })

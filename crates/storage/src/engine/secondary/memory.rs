@@ -46,7 +46,7 @@ struct Posting {
     token: Token,
     term: Range<u32>,
     key: Range<u32>,
-    /// None for the partition itself.
+    /// The clustering key; None for the partition itself.
     row: Option<Range<u32>>,
 }
 
@@ -63,7 +63,7 @@ fn part<'a>(bytes: &'a [u8], range: &Range<u32>) -> &'a [u8] {
     &bytes[range.start as usize..range.end as usize]
 }
 
-fn key_of((token, key, row): Position) -> DecoratedKey {
+pub(super) fn key_of((token, key, row): Position) -> DecoratedKey {
     let mut place = Vec::new();
     put_place(key, row, &mut place);
     DecoratedKey::new(token, PartitionKey(place.into()))

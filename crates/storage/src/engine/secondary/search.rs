@@ -8,9 +8,9 @@ use super::{
 };
 use crate::{RangePage, StorageError, engine::sstable::Sstable, limits};
 use kula_fault::{Mutant, planted};
-use kula_index::{Form, Index, IndexId, Nearest, Place, Probe, Search, TermRange, Wanted, put_place};
+use kula_index::{Form, Index, IndexId, Nearest, Place, Probe, Search, TermRange, Wanted};
 use kula_lattice::Partition;
-use kula_types::{DecoratedKey, PartitionKey, TableId, Token};
+use kula_types::{DecoratedKey, TableId, Token};
 use std::{collections::VecDeque, iter::Peekable, ops::Range, sync::Arc};
 
 /// The part of a table that a search covers, and the size of its page.
@@ -193,9 +193,7 @@ impl Source<'_> {
         let mut numbers = block.entries.clone();
         Ok(self.sstable.entry_block(block.stored.clone())?.for_each(false, |token, entry| {
             if numbers.next().is_some_and(&mut is_wanted) {
-                let mut key = Vec::new();
-                put_place(entry.key, entry.row, &mut key);
-                visit(DecoratedKey::new(token, PartitionKey(key.into())));
+                visit(memory::key_of((token, entry.key, entry.row)));
             }
         })?)
     }
