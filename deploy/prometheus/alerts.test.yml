@@ -39,3 +39,17 @@ tests:
             exp_annotations:
               summary: More than 1 % of the requests at a fail
               runbook: docs/runbook.md#requests-fail
+  - name: a backup is old after two days, and a node that never made one raises nothing
+    interval: 5m
+    input_series:
+      - {series: 'kula_backup_newest_timestamp_seconds{instance="a"}', values: 1x600}
+      - {series: 'kula_backup_newest_timestamp_seconds{instance="b"}', values: 0x600}
+    alert_rule_test:
+      - {eval_time: 47h, alertname: KulaBackupOld, exp_alerts: []}
+      - eval_time: 49h
+        alertname: KulaBackupOld
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations:
+              summary: a has been in no backup for two days
+              runbook: docs/runbook.md#the-newest-backup-is-old

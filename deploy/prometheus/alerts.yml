@@ -60,6 +60,13 @@ groups:
         annotations:
           summary: "The certificate of {{ $labels.instance }} ends within 30 days; run kula cert rotate"
           runbook: docs/runbook.md#a-certificate-expires
+      # A cluster that has never made a backup has no alert. Replace "> 0" by ">= 0" if it must have one.
+      - alert: KulaBackupOld
+        expr: time() - (kula_backup_newest_timestamp_seconds > 0) > 2 * 24 * 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has been in no backup for two days"
+          runbook: docs/runbook.md#the-newest-backup-is-old
 
       # The second part finds the events of a start, which happen before the first scrape.
       - record: kula:log_events:recent

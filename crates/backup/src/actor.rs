@@ -3,9 +3,11 @@
 //! A job blocks on the disk and on the store, so it has a thread of its own. It is cancelled when this actor ends.
 
 use crate::{
-    BackupError, Backups, JobKind, Order,
+    AnyOrder, BackupError, Backups, JobKind,
+    dropped::{self, Kept, Serve},
     job::{self, Pacer},
     limits,
+    newest::NewestBackup,
 };
 use actix::prelude::{Actor, ActorFutureExt, AsyncContext, Handler, WrapFuture};
 use futures::lock::Mutex;
@@ -14,17 +16,21 @@ use kula_actor::{
     ActorThread, ChildSpec, KulaContext, Latencies, MailboxConfig, Message, OnPanic, Reply, Subscriber, child,
     supervised,
 };
-use kula_clock::Entropy;
+use kula_clock::{Clock, Entropy};
 use kula_operator::{Operator, Steer, TaskOutcome};
+use kula_storage::StorageConfig;
 use kula_streaming::{
     foreground::{LatencyWatch, sum},
     limits::TICK,
 };
-use kula_transport::InboundBatch;
+use kula_transport::{Inbound, InboundBatch};
 use kula_wire::{
     Service,
     verbs::{
-        backup::{AskBackupState, AskBackupStrain, BackupState, Busy, StartBackupJob},
+        backup::{
+            AskBackupState, AskBackupStrain, AskDropped, AskTableRestore, BackupState, Busy, ReadDropped,
+            StartBackupJob,
+        },
         streaming::Foreground,
         tasks::TaskId,
     },
@@ -42,11 +48,16 @@ pub struct Spawn {
     /// The thread of the actor, which reads a small file.
     pub thread: ActorThread,
     pub job_thread: ActorThread,
+    /// The thread for the snapshots of dropped and truncated tables, which it links, reads and deletes.
+    pub snapshot_thread: ActorThread,
+    pub storage: StorageConfig,
     pub log: slog::Logger,
 }
 
 pub(crate) struct BackupActor {
     parts: Spawn,
+    kept: Kept,
+    newest: NewestBackup,
     running: Option<Running>,
     /// The lock that a job holds. It outlasts a restart, so that a cancelled job cannot remove the next one's snapshot.
     job_lock: Arc<Mutex<()>>,
@@ -74,16 +85,20 @@ pub(crate) struct GetState {
 #[derive(Message)]
 #[rtype(result = "()")]
 pub(crate) struct Start {
-    pub order: Order,
+    pub order: AnyOrder,
     pub reply: Reply<Result<(), Busy>>,
 }
 
-/// Creates the actor at path `backup`. Call it before the actors run.
-pub fn spawn(parts: Spawn) -> (Backups, ChildSpec) {
+/// Creates the actors at the paths `backup` and `backup/snapshots`. Call it before the actors run.
+pub fn spawn(parts: Spawn) -> (Backups, [ChildSpec; 2]) {
+    let (kept, of_snapshots) = dropped::spawn(&parts);
+    let (own_kept, entropy, newest) = (kept.clone(), parts.entropy.clone(), NewestBackup::load(parts.operator.parts()));
     let (operator, thread) = (parts.operator.clone(), parts.thread.clone());
     let job_lock = Arc::new(Mutex::new(()));
     let factory = move || BackupActor {
         parts: parts.clone(),
+        kept: own_kept.clone(),
+        newest: newest.clone(),
         running: None,
         job_lock: Arc::clone(&job_lock),
         latest: None,
@@ -94,12 +109,12 @@ pub fn spawn(parts: Spawn) -> (Backups, ChildSpec) {
     let mailbox = MailboxConfig { cap: limits::MAILBOX };
     let (actor, spec) = child(&operator.parts().registry, "backup", mailbox, OnPanic::Restart, thread, factory);
     operator.parts().peers.register(Service::Backup, Subscriber::from(&actor));
-    (Backups { operator, actor }, spec)
+    (Backups { operator, actor, kept, entropy }, [of_snapshots, spec])
 }
 
 impl BackupActor {
-    fn start(&mut self, order: Order, ctx: &mut KulaContext<Self>) -> Result<(), Busy> {
-        let (task, kind) = (order.job.task, order.job.kind);
+    fn start(&mut self, order: AnyOrder, ctx: &mut KulaContext<Self>) -> Result<(), Busy> {
+        let (task, kind) = (order.task(), order.kind());
         if self.latest == Some(task) {
             return Ok(());
         }
@@ -109,13 +124,19 @@ impl BackupActor {
         let (parts, pacer) = (self.parts.clone(), Pacer::new(self.parts.operator.clock().clone()));
         (self.latest, self.running) = (Some(task), Some(Running { task, kind, pacer: pacer.clone() }));
         let tracked = parts.operator.track_task(task, kind.of_task(), pacer.control.clone());
-        let log = parts.log.new(slog::o!("kind" => kind.of_task().name(), "backup" => order.job.backup.to_string()));
-        slog::info!(log, "task {task} begins with {}", order.store.location.url; "event" => "backup_begun");
+        let backup = order.backup().map(|(_, name)| name.to_string()).unwrap_or_default();
+        let log = parts.log.new(slog::o!("kind" => kind.of_task().name(), "backup" => backup));
+        slog::info!(log, "task {task} begins with {}", order.source(); "event" => "backup_begun");
         let (reply, end) = Reply::pair();
-        let job_lock = Arc::clone(&self.job_lock);
+        let (job_lock, kept, newest) = (Arc::clone(&self.job_lock), self.kept.clone(), self.newest.clone());
         self.parts.job_thread.spawn(move || async move {
             let _held = job_lock.lock().await;
-            reply.send(job::run(parts, order, pacer).await);
+            let (operator, began) = (parts.operator.clone(), parts.operator.clock().wall());
+            let end = job::run(parts, kept, order, pacer).await;
+            if kind == JobKind::Backup && end.is_ok() {
+                newest.record(operator.parts(), began);
+            }
+            reply.send(end);
         });
         ctx.spawn(end.into_actor(self).map(move |end, actor, _| {
             actor.running = None;
@@ -127,6 +148,17 @@ impl BackupActor {
     fn answer_state(&mut self, reply: Reply<BackupState>, ctx: &mut KulaContext<Self>) {
         let (operator, running) = (self.parts.operator.clone(), self.running.as_ref().map(|running| running.task));
         ctx.spawn(async move { reply.send(job::state(&operator, running).await) }.into_actor(self));
+    }
+
+    /// Passes on the requests that need the disk. A refused one is answered as lost.
+    fn serve(&self, inbound: Inbound) {
+        if let Ok(ask) = inbound.read::<AskDropped>() {
+            self.kept.serve(Serve::List(ask, inbound.reply_of::<AskDropped>()));
+        } else if let Ok(read) = inbound.read::<ReadDropped>() {
+            self.kept.serve(Serve::Read(read, inbound.reply_of::<ReadDropped>()));
+        } else if let Ok(ask) = inbound.read::<AskTableRestore>() {
+            self.kept.serve(Serve::Restore(ask, inbound.reply_of::<AskTableRestore>()));
+        }
     }
 
     /// Runs also without a job, because the latency before a backup is the measure for the latency during it.
@@ -216,6 +248,8 @@ impl Handler<InboundBatch> for BackupActor {
                 && let Ok(order) = serde_json::from_slice(&order.0)
             {
                 inbound.reply_of::<StartBackupJob>().send(self.start(order, ctx));
+            } else {
+                self.serve(inbound);
             }
         }
     }

@@ -2,9 +2,11 @@
 
 use crate::{
     BackupError, BackupName, Manifest, Repository,
+    background::in_parallel,
+    coverage::Source,
     format::{Part, StoredSstable},
-    limits::OBJECT_BYTES,
-    stored_files::OpenSstable,
+    limits::{OBJECT_BYTES, OBJECTS_IN_FLIGHT},
+    stored_files::StoredFiles,
 };
 use kula_access::Roles;
 use kula_lattice::Join;
@@ -12,6 +14,7 @@ use kula_placement::{Partitioner, Ring};
 use kula_schema::Schema;
 use kula_storage::engine::sstable::FORMAT_VERSION;
 use kula_types::NodeId;
+use std::sync::Arc;
 
 pub struct Backup {
     pub name: BackupName,
@@ -41,7 +44,12 @@ impl NodeSnapshot {
             content.digests.len() as u64 == content.bytes().div_ceil(OBJECT_BYTES as u64)
                 && content.digests.iter().all(is_digest)
         };
-        if part.sstable_format > FORMAT_VERSION || !part.sstables.iter().all(is_sound) {
+        if part.sstables.iter().all(is_sound) { NodeSnapshot::of_local_files(node, part) } else { None }
+    }
+
+    /// As `decode`, for a snapshot on the node's own disk, whose SSTables have no digests.
+    pub fn of_local_files(node: NodeId, part: Part) -> Option<NodeSnapshot> {
+        if part.sstable_format > FORMAT_VERSION {
             return None;
         }
         let (ring, schema) = (part.ring.clone().try_into().ok()?, kula_schema::form::decode(&part.schema.0).ok()?);
@@ -66,12 +74,13 @@ impl Backup {
     }
 
     fn of_senders(repository: &Repository, name: &BackupName, senders: &[NodeId]) -> Result<Backup, BackupError> {
-        let read = |node: &NodeId| {
-            let object = name.part(*node);
+        let repository = repository.clone();
+        let read = move |(node, object): (NodeId, String)| {
             let Some(part) = repository.document(&object)? else { return Err(BackupError::Missing { object }) };
-            NodeSnapshot::decode(*node, part).ok_or(BackupError::Newer { object })
+            NodeSnapshot::decode(node, part).ok_or(BackupError::Newer { object })
         };
-        Backup::new(name.clone(), senders.iter().map(read).collect::<Result<_, _>>()?)
+        let parts = senders.iter().map(|node| (*node, name.part(*node)));
+        Backup::new(name.clone(), in_parallel(parts, OBJECTS_IN_FLIGHT, read).collect::<Result<_, _>>()?)
     }
 
     pub(crate) fn new(name: BackupName, nodes: Vec<NodeSnapshot>) -> Result<Backup, BackupError> {
@@ -115,23 +124,47 @@ impl Backup {
         mut advance: impl FnMut(u64),
     ) -> Result<Vec<BackupError>, BackupError> {
         let mut findings = Vec::new();
-        for sstable in self.sstables() {
-            for digest in &sstable.content.digests {
-                match repository.verify_data(digest) {
-                    Err(finding @ (BackupError::Damaged { .. } | BackupError::Missing { .. })) => {
-                        findings.push(finding)
-                    }
-                    verified => advance(verified?),
-                }
-            }
-            if findings.is_empty() {
-                OpenSstable::new(repository, sstable)?;
+        for verified in verify(repository, self.sources_of_all()) {
+            match verified {
+                Err(finding @ (BackupError::Damaged { .. } | BackupError::Missing { .. })) => findings.push(finding),
+                verified => advance(verified?),
             }
         }
+        // The opening of an SSTable meets the damage of its objects again.
+        findings.sort_by_key(BackupError::to_string);
+        findings.dedup();
         Ok(findings)
+    }
+
+    pub(crate) fn sources_of_all(&self) -> impl Iterator<Item = Source<'_>> {
+        self.nodes.iter().flat_map(|snapshot| {
+            snapshot.part.sstables.iter().map(|sstable| Source { node: snapshot.node, sstable, stale_below: None })
+        })
     }
 
     fn sstables(&self) -> impl Iterator<Item = &StoredSstable> {
         self.nodes.iter().flat_map(|node| &node.part.sstables)
     }
+}
+
+/// Reads each object of these SSTables and opens them. An item is the bytes of a good object, or an error.
+pub(crate) fn verify<'a>(
+    repository: &Repository,
+    sources: impl Iterator<Item = Source<'a>>,
+) -> impl Iterator<Item = Result<u64, BackupError>> {
+    let checks = sources.flat_map(|Source { node, sstable, .. }| {
+        sstable.content.digests.iter().cloned().map(Check::Object).chain([Check::Open(node, sstable.clone())])
+    });
+    let repository = repository.clone();
+    in_parallel(checks, 2 * OBJECTS_IN_FLIGHT, move |check| match check {
+        Check::Object(digest) => repository.verify_data(&digest),
+        Check::Open(node, sstable) => {
+            StoredFiles::new(Arc::new(repository.clone()), node, sstable).open_sstable().map(|_| 0)
+        }
+    })
+}
+
+enum Check {
+    Object(String),
+    Open(NodeId, StoredSstable),
 }

@@ -24,7 +24,10 @@ pub struct Gap {
 }
 
 /// An SSTable that is read for a range.
+#[derive(Clone, Copy)]
 pub(crate) struct Source<'a> {
+    /// The node whose snapshot has it.
+    pub node: NodeId,
     pub sstable: &'a StoredSstable,
     /// The seal below which its values are left out. Another source has all that was not deleted there, and may have
     /// purged the tombstones for the rest.
@@ -34,8 +37,12 @@ pub(crate) struct Source<'a> {
 impl Backup {
     /// Empty if the backup has every write that was acknowledged at QUORUM or LOCAL_QUORUM before it began.
     pub fn gaps(&self) -> Vec<Gap> {
+        self.gaps_of(self.schema.tables().map(|table| &**table))
+    }
+
+    pub(crate) fn gaps_of<'a>(&self, tables: impl IntoIterator<Item = &'a Table>) -> Vec<Gap> {
         let (ranges, mut gaps) = (self.ranges(), Vec::new());
-        for table in self.schema.tables() {
+        for table in tables {
             let mut by_nodes: BTreeMap<BTreeSet<String>, Vec<TokenSpan>> = BTreeMap::new();
             for range in &ranges {
                 if let Some(nodes) = self.missing_quorum(table, *range) {
@@ -96,7 +103,8 @@ impl Backup {
             let of_range =
                 snapshot.part.sstables.iter().filter(|it| it.table == table.id && it.meta.tokens().overlaps(range));
             for sstable in of_range.filter(|sstable| is_owner || sstable.is_guest()) {
-                sources.push(Source { sstable, stale_below: newest.filter(|_| sstable.is_guest() || !is_current) });
+                let stale_below = newest.filter(|_| sstable.is_guest() || !is_current);
+                sources.push(Source { node: snapshot.node, sstable, stale_below });
             }
         }
         sources

@@ -9,6 +9,8 @@ use std::fmt::Display;
 pub enum BackupError {
     #[error("{what}")]
     NotFound { what: String },
+    #[error("no member has a snapshot {}of {table}", id.as_ref().map(|id| format!("{:.16} ", id.escape_debug().to_string())).unwrap_or_default())]
+    NoSnapshot { table: String, id: Option<String> },
     #[error("the store refuses access: {why}")]
     Denied { why: String },
     #[error("the store is full: {why}")]
@@ -52,6 +54,7 @@ impl BackupError {
     pub fn code(&self) -> &'static Code {
         match self {
             BackupError::NotFound { .. } => &codes::BACKUP_NOT_FOUND,
+            BackupError::NoSnapshot { .. } => &codes::NO_AUTO_SNAPSHOT,
             BackupError::Denied { .. } => &codes::STORE_DENIED,
             BackupError::Full { .. } => &codes::STORE_FULL,
             BackupError::Silent { .. } => &codes::STORE_SILENT,
@@ -70,6 +73,9 @@ impl BackupError {
 pub fn next_step(code: &Code) -> &'static str {
     match *code {
         codes::BACKUP_NOT_FOUND => "kula backup list --from URL: the backups that are there",
+        codes::NO_AUTO_SNAPSHOT => {
+            "kula snapshot list: the snapshots that are there; kula backup restore --table reads a backup"
+        }
         codes::STORE_DENIED => {
             "check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_REGION, or the owner of the folder"
         }
@@ -82,7 +88,9 @@ pub fn next_step(code: &Code) -> &'static str {
         }
         codes::BACKUP_NEWER => "use the release that made the backup",
         codes::BACKUP_RUNNING => "kula task list: how far it is",
-        codes::BACKUP_REFUSED => "kula status: the state of the nodes; a restore needs a new cluster without data",
+        codes::BACKUP_REFUSED => {
+            "kula status: the state of the nodes; remove the cause, and run the same command again"
+        }
         _ => "kula status: the state of the nodes; remove the cause, and run the same command again",
     }
 }

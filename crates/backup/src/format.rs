@@ -13,6 +13,7 @@ pub const HEADER: &str = "kula-backup";
 pub const MANIFESTS: &str = "backups";
 pub const PARTS: &str = "parts";
 pub const DATA: &str = "data";
+pub const LOCKS: &str = "locks";
 const MAGIC: &[u8; 8] = b"KULABACK";
 const VERSION: u32 = 1;
 
@@ -120,6 +121,11 @@ impl BackupName {
     pub(crate) fn new(began: Timestamp, task: TaskId) -> BackupName {
         let digits: String = began.to_rfc3339().chars().filter(char::is_ascii_digit).collect();
         BackupName(format!("{}-{}-{}-{task}", &digits[..8], &digits[8..14], &digits[14..17]))
+    }
+
+    /// Whether the backup began before this time.
+    pub(crate) fn is_before(&self, time: Timestamp) -> bool {
+        *self < BackupName::new(time, TaskId(0))
     }
 
     pub(crate) fn manifest(&self) -> String {

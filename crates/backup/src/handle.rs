@@ -1,14 +1,15 @@
 //! `Backups`: the handle through which a front end starts a job on all members.
 
 use crate::{
-    BackupError, BackupName, Job, JobKind, Order, StoreAccess,
+    AnyOrder, Assignment, BackupError, BackupName, Job, JobKind, Order, StoreAccess, Work,
     actor::{BackupActor, GetState, Start},
+    dropped::Kept,
     limits::MEMBER_TIMEOUT,
-    order::States,
+    order::{States, all_members},
 };
 use futures::future::join_all;
 use kula_actor::{ActorRef, Reply};
-use kula_clock::Clock;
+use kula_clock::{Clock, Entropy};
 use kula_operator::{Operator, Steer};
 use kula_transport::TransportError;
 use kula_types::NodeId;
@@ -16,12 +17,15 @@ use kula_wire::{
     Blob,
     verbs::backup::{AskBackupState, Busy, StartBackupJob},
 };
+use std::sync::Arc;
 
 /// Cheap to clone, usable from any thread. A started job is a task of each member, whose cause tells of any later error.
 #[derive(Clone)]
 pub struct Backups {
     pub(crate) operator: Operator,
     pub(crate) actor: ActorRef<BackupActor>,
+    pub(crate) kept: Kept,
+    pub(crate) entropy: Arc<dyn Entropy>,
 }
 
 impl Backups {
@@ -42,22 +46,37 @@ impl Backups {
 
     /// Sends an order to its members. Those that know it do nothing, so it may be repeated for one that missed or forgot it.
     pub async fn start(&self, order: Order) -> Result<Job, BackupError> {
-        let nodes = order.job.nodes();
-        let Some((first, others)) = nodes.split_first() else {
+        let job = order.job.clone();
+        self.send(&AnyOrder::Whole(order)).await.map(|()| job)
+    }
+
+    /// Starts a verification of a backup that all members share, after the checks that its restore would meet.
+    pub async fn verify(&self, store: StoreAccess, backup: BackupName) -> Result<AnyOrder, BackupError> {
+        let (ring, states) = (self.operator.catalog().ring, self.states().await?);
+        let task = self.operator.new_task_id().map_err(BackupError::failed)?;
+        Job::new(JobKind::Restore, task, backup.clone(), &ring, states.clone())?;
+        let members = all_members(&ring, states)?;
+        let order = AnyOrder::Assignment(Assignment { task, members, work: Work::Verify { store, backup } });
+        self.send(&order).await.map(|()| order)
+    }
+
+    /// As `start`, for any order.
+    pub async fn send(&self, order: &AnyOrder) -> Result<(), BackupError> {
+        let Some((first, others)) = order.members().split_first() else {
             return Err(BackupError::refused("the job has no members"));
         };
         // Of two jobs that start at the same time, the first member takes one.
-        self.start_at(*first, &order).await?;
-        let answers = join_all(others.iter().map(|node| self.start_at(*node, &order))).await;
+        self.start_at(first.id, order).await?;
+        let answers = join_all(others.iter().map(|member| self.start_at(member.id, order))).await;
         if let Some(refusal) = answers.into_iter().find_map(Result::err) {
-            drop(self.operator.steer_task(&order.job.task.to_string(), Steer::Cancel).await);
+            drop(self.operator.steer_task(&order.task().to_string(), Steer::Cancel).await);
             return Err(refusal);
         }
-        Ok(order.job)
+        Ok(())
     }
 
     /// A missing answer is no error: the list of tasks shows whether the node has the job.
-    async fn start_at(&self, node: NodeId, order: &Order) -> Result<(), BackupError> {
+    async fn start_at(&self, node: NodeId, order: &AnyOrder) -> Result<(), BackupError> {
         let parts = self.operator.parts();
         let answer = if node == parts.me {
             let (reply, answer) = Reply::pair();
@@ -72,7 +91,7 @@ impl Backups {
         answer.unwrap_or(Ok(())).map_err(|Busy(task)| BackupError::Busy { node: parts.ring.load().name_of(node), task })
     }
 
-    async fn states(&self) -> Result<States, BackupError> {
+    pub(crate) async fn states(&self) -> Result<States, BackupError> {
         let (me, ring) = (self.operator.parts().me, self.operator.catalog().ring);
         let mut states = States::new();
         if ring.node(me).is_some() {

@@ -5,20 +5,26 @@
 //! and gives the result to its replicas like streamed data.
 
 mod actor;
+mod background;
 mod backup;
 mod coverage;
+mod dropped;
 mod error;
 mod format;
 mod handle;
 mod job;
 mod key;
 pub mod limits;
+mod lock;
 mod merge;
+mod newest;
 mod order;
+mod prune;
 mod repository;
 mod sample;
 mod store;
 mod stored_files;
+mod table;
 #[cfg(test)]
 mod tests;
 
@@ -29,7 +35,9 @@ pub use error::{BackupError, next_step};
 pub use format::{BackupName, Manifest};
 pub use handle::Backups;
 pub use job::restore::is_restoring;
-pub use order::{Job, JobKind, Member, Order};
+pub use order::{AnyOrder, Assignment, Job, JobKind, Member, Order, TableSource, Work};
+pub use prune::{Pruned, Removal};
 pub use repository::{Repository, StoreAccess};
 pub use sample::read_sample;
 pub use store::{Location, S3Settings, StoreUrl};
+pub use table::{TableRequest, TableRestore};

@@ -6,8 +6,17 @@ use std::time::Duration;
 pub const SEGMENT_BYTES: usize = 512 << 10;
 /// Plain bytes of one object. A larger one would hold up the commit log on the same disk for longer. Part of the format.
 pub const OBJECT_BYTES: usize = 8 * SEGMENT_BYTES;
-/// Segments that an open SSTable keeps: one of its index, and the two of its data that a read may span.
-pub const SEGMENTS_CACHED: usize = 3;
+/// Segments that a restore requests ahead of its reads, for all open SSTables together, and at least and most for one.
+/// Sixteen hide a round trip of 30 ms at 270 MB/s.
+pub const SEGMENTS_AHEAD: usize = 128;
+pub const SEGMENTS_AHEAD_EACH: std::ops::RangeInclusive<usize> = 1..=16;
+/// SSTables whose first segments are requested before a restore needs them.
+pub const SSTABLES_AHEAD: usize = 16;
+/// Requests that a job or a command has in flight, and whole objects among them.
+pub const REQUESTS_IN_FLIGHT: usize = 32;
+pub const OBJECTS_IN_FLIGHT: usize = 8;
+/// Size of a body that is sent without asking the server first: it fits into the buffers of the sockets.
+pub const UNANNOUNCED_BYTES_MAX: usize = 64 << 10;
 /// Size of a part or a manifest. A part takes some 20 MB for each terabyte of its node.
 pub const DOCUMENT_BYTES_MAX: u64 = 256 << 20;
 /// Names in one directory of a store: the parts of 64 nodes for 15,000 backups.
@@ -20,11 +29,16 @@ pub const URL_BYTES_MAX: usize = 512;
 pub const PASSPHRASE_MEMORY_KIB: u32 = 64 << 10;
 pub const PASSPHRASE_PASSES: u32 = 3;
 
-/// Attempts of one request to a store. The pause between two doubles, so they span 16 s.
-pub const ATTEMPTS_MAX: u32 = 7;
+/// Pauses between the attempts of a request, which double. The attempts go on until the store's timeout.
 pub const RETRY_PAUSE_MIN: Duration = Duration::from_millis(250);
-/// Longest timeout of a store, and the lifetime of a request's signature.
+pub const RETRY_PAUSE_MAX: Duration = Duration::from_secs(8);
+/// Longest timeout of a store.
 pub const STORE_TIMEOUT_MAX: Duration = Duration::from_secs(3_600);
+/// Shortest lease of a lock in a store. A lease lasts three timeouts of the store otherwise.
+pub const LEASE_MIN: Duration = Duration::from_secs(30);
+/// Interval at which a waiting backup or prune reads the other's lock, and the longest wait for the release of its own.
+pub const LOCK_POLL: Duration = Duration::from_millis(500);
+pub const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval at which a waiting job checks whether it may go on, or is cancelled.
 pub const POLL: Duration = Duration::from_millis(20);
 
@@ -47,8 +61,20 @@ pub const RESTORE_WAIT_MAX: Duration = Duration::from_secs(300);
 /// Partitions of each table and range that a scratch node is asked for.
 pub const SAMPLED_PER_RANGE: usize = 4;
 
+/// Snapshots of dropped and truncated tables on a node. Past it, the oldest of the table that has most of them goes.
+pub const AUTO_SNAPSHOTS_MAX: usize = 512;
+/// Interval at which a node checks their ages and its free space.
+pub const AUTO_SNAPSHOT_TICK: Duration = Duration::from_secs(1);
+/// Time after which a node forgets a drop whose schema it could not store.
+pub const DROP_STORED_WITHIN: Duration = Duration::from_secs(60);
+/// Longest wait for snapshots that are being made, within the timeout of the command that wants to restore them.
+pub const SNAPSHOT_WAIT_MAX: Duration = Duration::from_secs(20);
+/// Longest wait for a segment of another member's snapshot, with the repetitions.
+pub const SEGMENT_TIMEOUT: Duration = Duration::from_secs(60);
+
 /// Messages in the actor's mailbox: a question of each member in each tick.
 pub const MAILBOX: usize = 1_024;
 
+const _: () = assert!(2 * AUTO_SNAPSHOTS_MAX <= kula_wire::verbs::tasks::SNAPSHOTS_MAX);
 const _: () = assert!(BATCH_MUTATIONS <= kula_replica::limits::BATCH_REQUESTS_MAX);
 const _: () = assert!(PIECE_BYTES <= kula_streaming::limits::PART_BYTES);

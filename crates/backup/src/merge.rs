@@ -3,28 +3,75 @@
 //! No piece holds a value that a tombstone of the backup hides. So the new cluster may purge a sealed tombstone while
 //! the restore still runs, and an interrupted restore shows nothing that was deleted.
 
-use crate::{BackupError, Repository, coverage::Source, limits::PIECE_BYTES, stored_files::OpenSstable};
+use crate::{
+    BackupError,
+    coverage::Source,
+    limits::{self, PIECE_BYTES},
+    stored_files::{Segments, StoredFiles},
+};
 use kula_schema::Table;
 use kula_storage::engine::{
     Scan, ScanError, Scanned,
-    sstable::{Caching, FileId, ScanLimits, TokenSpan},
+    sstable::{Caching, FileId, ScanLimits, Sstable, TokenSpan},
 };
 use kula_types::{DecoratedKey, Token};
 use std::{
-    collections::{BTreeMap, btree_map::Entry},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     ops::Bound,
+    sync::Arc,
 };
 
 /// A reader of one range after the other.
-pub struct Merge<'a> {
-    repository: &'a Repository,
+pub(crate) struct Merge<'a> {
+    segments: Arc<dyn Segments>,
     /// The SSTables of the last range, most of which the next one needs too.
     open: BTreeMap<FileId, OpenSstable>,
+    /// The SSTables that later ranges need, in that order, and those among them whose first segments are requested.
+    expected: VecDeque<Source<'a>>,
+    requested: BTreeMap<FileId, StoredFiles>,
+}
+
+struct OpenSstable {
+    sstable: Sstable,
+    files: StoredFiles,
 }
 
 impl<'a> Merge<'a> {
-    pub fn new(repository: &'a Repository) -> Self {
-        Merge { repository, open: BTreeMap::new() }
+    pub fn new(segments: &(impl Segments + Clone + 'static)) -> Self {
+        let segments = Arc::new(segments.clone());
+        Merge { segments, open: BTreeMap::new(), expected: VecDeque::new(), requested: BTreeMap::new() }
+    }
+
+    /// Names the sources of the ranges to come. All of them must then be read.
+    pub fn expect(&mut self, sources: impl Iterator<Item = Source<'a>>) {
+        let mut known = BTreeSet::new();
+        self.expected = sources.filter(|source| known.insert(source.sstable.meta.file)).collect();
+    }
+
+    fn open_only(&mut self, sources: &[Source<'_>]) -> Result<(), BackupError> {
+        self.open.retain(|file, _| sources.iter().any(|source| source.sstable.meta.file == *file));
+        let request =
+            |source: &Source<'_>| StoredFiles::new(self.segments.clone(), source.node, source.sstable.clone());
+        let mut new = BTreeMap::new();
+        for source in sources.iter().filter(|source| !self.open.contains_key(&source.sstable.meta.file)) {
+            let file = source.sstable.meta.file;
+            new.entry(file).or_insert_with(|| self.requested.remove(&file).unwrap_or_else(|| request(source)));
+        }
+        while self.requested.len() < limits::SSTABLES_AHEAD
+            && let Some(source) = self.expected.pop_front()
+        {
+            let file = source.sstable.meta.file;
+            if !new.contains_key(&file) && !self.open.contains_key(&file) {
+                self.requested.insert(file, request(&source));
+            }
+        }
+        let each = limits::SEGMENTS_AHEAD_EACH;
+        let ahead = (limits::SEGMENTS_AHEAD / sources.len().max(1)).clamp(*each.start(), *each.end());
+        new.values().chain(self.open.values().map(|open| &open.files)).for_each(|files| files.read_ahead(ahead));
+        for (file, files) in new {
+            self.open.insert(file, OpenSstable { sstable: files.open_sstable()?, files });
+        }
+        Ok(())
     }
 
     /// The pieces of a range. An error ends them.
@@ -34,12 +81,7 @@ impl<'a> Merge<'a> {
         range: TokenSpan,
         sources: &[Source<'_>],
     ) -> Result<impl Iterator<Item = Result<Scanned, BackupError>>, BackupError> {
-        self.open.retain(|file, _| sources.iter().any(|source| source.sstable.meta.file == *file));
-        for Source { sstable, .. } in sources {
-            if let Entry::Vacant(entry) = self.open.entry(sstable.meta.file) {
-                entry.insert(OpenSstable::new(self.repository, sstable)?);
-            }
-        }
+        self.open_only(sources)?;
         let open = &self.open;
         let scans = sources.iter().map(|source| scan(&open[&source.sstable.meta.file], source, range));
         let (table_floor, mut last_key, mut floor) = (table.floor(), None, None);
@@ -58,7 +100,7 @@ impl<'a> Merge<'a> {
 
 fn scan<'a>(
     open: &'a OpenSstable,
-    &Source { sstable, stale_below }: &Source<'_>,
+    &Source { sstable, stale_below, .. }: &Source<'_>,
     range: TokenSpan,
 ) -> impl Iterator<Item = Result<Scanned, ScanError>> + use<'a> {
     let (shard, meta) = (sstable.shard, sstable.meta);

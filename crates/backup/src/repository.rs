@@ -2,9 +2,10 @@
 
 use crate::{
     BackupError, BackupName, Location, Manifest,
+    background::in_parallel,
     format::{self, Base64, Header, Part},
     key::{OVERHEAD_BYTES, StoreKey},
-    limits::{DOCUMENT_BYTES_MAX, OBJECT_BYTES, SEGMENT_BYTES},
+    limits::{DOCUMENT_BYTES_MAX, OBJECT_BYTES, REQUESTS_IN_FLIGHT, SEGMENT_BYTES},
     store::{Existing, Store},
 };
 use kula_clock::Entropy;
@@ -84,8 +85,9 @@ impl Repository {
 
     /// The members of `nodes` that have sent their part of a backup.
     pub fn senders(&self, backup: &BackupName, nodes: &[NodeId]) -> Result<Vec<NodeId>, BackupError> {
-        let sender = |node: &NodeId| self.store.size(&backup.part(*node)).map(|size| size.and(Some(*node))).transpose();
-        nodes.iter().filter_map(sender).collect()
+        let (store, backup) = (self.store.clone(), backup.clone());
+        let sender = move |node: NodeId| Ok(store.size(&backup.part(node))?.and(Some(node)));
+        in_parallel(nodes.iter().copied(), REQUESTS_IN_FLIGHT, sender).filter_map(Result::transpose).collect()
     }
 
     /// The newest part of a node; None if there is none, or it cannot be read.

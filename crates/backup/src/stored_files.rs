@@ -1,87 +1,156 @@
-//! An SSTable in a store, as a read-only `Disk`. Storage's own reader works on it, and a restore needs no local copy.
+//! An SSTable in a store or on another node, as a read-only `Disk`. Storage's own reader works on it, and a restore needs
+//! no local copy. Segments are requested ahead of the reads, so a scan does not wait for each round trip.
 
 use crate::{
     BackupError, Repository,
-    format::{Content, FILES, StoredSstable},
-    limits::{OBJECT_BYTES, SEGMENT_BYTES, SEGMENTS_CACHED},
+    background::Background,
+    format::{FILES, StoredSstable},
+    limits::{OBJECT_BYTES, SEGMENT_BYTES},
     repository::data_object,
 };
 use bytes::Bytes;
 use kula_disk::{Access, Disk, DiskError, DiskLock, File, Operation, Space};
 use kula_storage::engine::sstable::{Component, Sstable};
+use kula_types::NodeId;
 use std::{
-    collections::VecDeque,
+    collections::BTreeMap,
     fmt,
-    sync::{Arc, Mutex, OnceLock, PoisonError},
+    ops::Range,
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
 };
 
-pub struct OpenSstable {
-    pub sstable: Sstable,
-    pub files: StoredFiles,
+const SEGMENT: u64 = SEGMENT_BYTES as u64;
+const INDEX: usize = FILES.len() - 2;
+const DATA: usize = FILES.len() - 1;
+
+/// The place where the SSTables of a backup are.
+pub(crate) trait Segments: Send + Sync {
+    /// A whole segment of an SSTable's content. Blocks.
+    fn segment(&self, node: NodeId, sstable: &StoredSstable, number: u64) -> Result<Bytes, BackupError>;
 }
 
 #[derive(Clone)]
-pub struct StoredFiles(Arc<Shared>);
+pub(crate) struct StoredFiles(Arc<Shared>);
 
 struct Shared {
-    repository: Repository,
-    content: Content,
-    /// The most recently used segment is the last.
-    cache: Mutex<VecDeque<Segment>>,
+    segments: Arc<dyn Segments>,
+    node: NodeId,
+    sstable: Arc<StoredSstable>,
+    cache: Mutex<Cache>,
     /// The first error of the store, which a `DiskError` cannot carry.
     failure: OnceLock<BackupError>,
 }
 
-struct Segment {
-    /// Counted from the start of the content.
-    number: usize,
-    plain: Bytes,
+#[derive(Default)]
+struct Cache {
+    /// By their number, counted from the start of the content.
+    segments: BTreeMap<u64, Segment>,
+    /// For each file, the segments around its last read.
+    windows: [Range<u64>; FILES.len()],
+    ahead: u64,
+}
+
+enum Segment {
+    Requested(Background<Bytes>),
+    Here(Bytes),
 }
 
 struct StoredFile {
     files: StoredFiles,
     name: String,
+    /// Position in `FILES`.
+    index: usize,
     /// Offset of the file within the content.
     start: u64,
     bytes: u64,
 }
 
-impl OpenSstable {
-    pub fn new(repository: &Repository, stored: &StoredSstable) -> Result<OpenSstable, BackupError> {
-        let (repository, content) = (repository.clone(), stored.content.clone());
-        let files =
-            StoredFiles(Arc::new(Shared { repository, content, cache: Mutex::default(), failure: OnceLock::new() }));
-        let sstable = Sstable::open(&files, "", &stored.meta).map_err(|error| files.cause_of(&error))?;
-        Ok(OpenSstable { sstable, files })
+impl Segments for Repository {
+    fn segment(&self, _: NodeId, sstable: &StoredSstable, number: u64) -> Result<Bytes, BackupError> {
+        let per_object = (OBJECT_BYTES / SEGMENT_BYTES) as u64;
+        let digest = usize::try_from(number / per_object).ok().and_then(|object| sstable.content.digests.get(object));
+        let digest = digest.ok_or_else(|| BackupError::failed("an SSTable of the backup has too few objects"))?;
+        let plain = self.segments(digest, number % per_object..number % per_object + 1)?;
+        let is_whole = plain.len() as u64 == sstable.content.bytes().saturating_sub(number * SEGMENT).min(SEGMENT);
+        if is_whole { Ok(plain.into()) } else { Err(BackupError::damaged(&data_object(digest))) }
     }
 }
 
 impl StoredFiles {
+    /// Requests the first segment of each file, which the opening and the first read need.
+    pub fn new(segments: Arc<dyn Segments>, node: NodeId, sstable: StoredSstable) -> StoredFiles {
+        let (sstable, cache, failure) = (Arc::new(sstable), Mutex::default(), OnceLock::new());
+        let files = StoredFiles(Arc::new(Shared { segments, node, sstable, cache, failure }));
+        (0..FILES.len())
+            .for_each(|index| files.move_window(&mut files.cache(), index, files.bytes_of(index).start / SEGMENT));
+        files
+    }
+
+    pub fn open_sstable(&self) -> Result<Sstable, BackupError> {
+        let sstable = Sstable::open(self, "", &self.0.sstable.meta).map_err(|error| self.cause_of(&error))?;
+        // The other files are read only once.
+        self.cache().windows[..INDEX].fill(0..0);
+        Ok(sstable)
+    }
+
+    /// Sets the number of segments that are requested beyond the one that is read.
+    pub fn read_ahead(&self, segments: usize) {
+        let mut cache = self.cache();
+        cache.ahead = segments as u64;
+        let current = cache.windows[DATA].start;
+        self.move_window(&mut cache, DATA, current);
+    }
+
     /// The store's error behind an error of the SSTable's reader.
     pub fn cause_of(&self, error: &dyn fmt::Display) -> BackupError {
         self.0.failure.get().cloned().unwrap_or_else(|| BackupError::failed(format!("in the backup, {error}")))
     }
 
-    /// The content from `offset` to the end of its segment; never empty.
-    fn read_from(&self, offset: u64) -> Result<Bytes, BackupError> {
-        let offset = usize::try_from(offset).map_err(BackupError::failed)?;
-        let (number, within) = (offset / SEGMENT_BYTES, offset % SEGMENT_BYTES);
-        let digest = self.0.content.digests.get(offset / OBJECT_BYTES);
-        let digest = digest.ok_or_else(|| BackupError::failed("an SSTable of the backup has too few objects"))?;
-        let mut cache = self.0.cache.lock().unwrap_or_else(PoisonError::into_inner);
-        let cached = cache.iter().position(|segment| segment.number == number);
-        let plain = match cached.and_then(|index| cache.remove(index)) {
-            Some(segment) => segment.plain,
-            None => {
-                let in_object = (offset % OBJECT_BYTES / SEGMENT_BYTES) as u64;
-                self.0.repository.segments(digest, in_object..in_object + 1)?.into()
-            }
+    /// The content from `offset`, which lies in the file `index`, to the end of its segment; never empty.
+    fn read_from(&self, index: usize, offset: u64) -> Result<Bytes, BackupError> {
+        let (number, mut cache) = (offset / SEGMENT, self.cache());
+        self.move_window(&mut cache, index, number);
+        let plain = match cache.segments.remove(&number).unwrap_or_else(|| self.request(number)) {
+            Segment::Requested(request) => request.wait()?,
+            Segment::Here(plain) => plain,
         };
-        if cache.len() == SEGMENTS_CACHED {
-            cache.pop_front();
+        cache.segments.insert(number, Segment::Here(plain.clone()));
+        let within = usize::try_from(offset % SEGMENT).ok().filter(|within| *within < plain.len());
+        Ok(plain.slice(within.ok_or_else(|| BackupError::failed("an SSTable is shorter than its description"))?..))
+    }
+
+    /// Requests the segments of a file from `current` on, and forgets those that no file needs.
+    fn move_window(&self, cache: &mut Cache, index: usize, current: u64) {
+        let ahead = if index == INDEX { cache.ahead.min(1) } else { cache.ahead };
+        let window = current..(current + 1 + ahead).min(self.bytes_of(index).end.div_ceil(SEGMENT));
+        if cache.windows[index] == window {
+            return;
         }
-        cache.push_back(Segment { number, plain: plain.clone() });
-        if within < plain.len() { Ok(plain.slice(within..)) } else { Err(BackupError::damaged(&data_object(digest))) }
+        for number in window.clone() {
+            cache.segments.entry(number).or_insert_with(|| self.request(number));
+        }
+        cache.windows[index] = window;
+        // A block may begin in the segment before, and the next range may begin with the last block.
+        let Cache { segments, windows, .. } = cache;
+        segments.retain(|number, _| {
+            windows.iter().any(|window| (window.start.saturating_sub(1)..window.end).contains(number))
+        });
+    }
+
+    fn request(&self, number: u64) -> Segment {
+        let (segments, node, sstable) = (self.0.segments.clone(), self.0.node, self.0.sstable.clone());
+        Segment::Requested(Background::start(move || segments.segment(node, &sstable, number)))
+    }
+
+    /// The place of a file within the content.
+    fn bytes_of(&self, index: usize) -> Range<u64> {
+        let sum =
+            |count| self.0.sstable.content.file_bytes[..count].iter().fold(0, |sum: u64, it| sum.saturating_add(*it));
+        sum(index)..sum(index + 1)
+    }
+
+    fn cache(&self) -> MutexGuard<'_, Cache> {
+        self.0.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -98,9 +167,8 @@ impl Disk for StoredFiles {
     fn open(&self, name: &str, _: Access) -> Result<Box<dyn File>, DiskError> {
         let index = Component::parse_file_name(name).and_then(|(_, wanted)| FILES.iter().position(|it| *it == wanted));
         let index = index.ok_or_else(|| DiskError::NotFound { operation: Operation::Open, name: name.into() })?;
-        let lengths = &self.0.content.file_bytes;
-        let (start, bytes) = (lengths[..index].iter().sum(), lengths[index]);
-        Ok(Box::new(StoredFile { files: self.clone(), name: name.into(), start, bytes }))
+        let Range { start, end } = self.bytes_of(index);
+        Ok(Box::new(StoredFile { files: self.clone(), name: name.into(), index, start, bytes: end - start }))
     }
 
     unsupported! {
@@ -129,7 +197,7 @@ impl File for StoredFile {
         let wanted = buffer.len().min(usize::try_from(self.bytes.saturating_sub(offset)).unwrap_or(usize::MAX));
         let mut filled = 0;
         while filled < wanted {
-            let plain = self.files.read_from(self.start + offset + filled as u64).map_err(|error| {
+            let plain = self.files.read_from(self.index, self.start + offset + filled as u64).map_err(|error| {
                 self.files.0.failure.get_or_init(|| error);
                 DiskError::NotFound { operation: Operation::Read, name: self.name.clone() }
             })?;

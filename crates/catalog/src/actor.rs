@@ -29,6 +29,7 @@ pub struct CatalogActor {
     machine: Machine,
     parts: Parts,
     subscribers: Vec<Subscriber<SchemaChanged>>,
+    before_store: Option<crate::messages::StoreHook>,
     replies: BTreeMap<OperationId, SchemaReply>,
     operations: u64,
 }
@@ -96,6 +97,7 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> (ActorRef<CatalogActor>, Sche
         machine: Machine::new(parts.handle.load()),
         parts: parts.clone(),
         subscribers: Vec::new(),
+        before_store: None,
         replies: BTreeMap::new(),
         operations: 0,
     };
@@ -142,6 +144,9 @@ impl CatalogActor {
                 Effect::Notice { notice } => slog::warn!(self.parts.log, "{notice}"; "event" => "schema_notice"),
                 Effect::Fence { cause } => ctx.fence(cause.to_string()),
             }
+        }
+        if let Some((hook, next)) = self.before_store.as_ref().zip(self.machine.to_store()) {
+            hook(&self.parts.handle.load(), next);
         }
         if let Some(stored) = self.machine.make_durable(&*self.parts.disk) {
             self.run(stored, ctx);
@@ -362,6 +367,14 @@ impl Handler<Get> for CatalogActor {
 
     fn handle(&mut self, Get { reply }: Get, _: &mut Self::Context) {
         reply.send(self.machine.schema().clone());
+    }
+}
+
+impl Handler<crate::BeforeStore> for CatalogActor {
+    type Result = ();
+
+    fn handle(&mut self, crate::BeforeStore(hook): crate::BeforeStore, _: &mut Self::Context) {
+        self.before_store = Some(hook);
     }
 }
 

@@ -23,8 +23,8 @@ pub use actor::{CatalogActor, Spawn, live, spawn};
 pub use error::CatalogError;
 pub use machine::{Change, Changed, Effect, Event, Live, Machine, Notice, OperationId, Peer, PeerMessage, StepContext};
 pub use messages::{
-    AdvanceSeals, AlterKeyspace, AlterTable, AlterType, CreateKeyspace, CreateTable, CreateType, DropKeyspace,
-    DropTable, DropType, Get, Pull, Restore, SchemaChanged, SchemaHandle, Subscribe,
+    AdvanceSeals, AlterKeyspace, AlterTable, AlterType, BeforeStore, CreateKeyspace, CreateTable, CreateType,
+    DropKeyspace, DropTable, DropType, Get, Pull, Restore, SchemaChanged, SchemaHandle, Subscribe,
 };
 pub use peer_messages::Unanswered;
-pub use state::{FILE as STATE_FILE, load, open, store};
+pub use state::{FILE as STATE_FILE, load, load_in, open, store};

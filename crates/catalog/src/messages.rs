@@ -130,6 +130,14 @@ pub struct Get {
 #[rtype(result = "()")]
 pub struct Subscribe(pub Subscriber<SchemaChanged>);
 
+/// Calls a function with the schema in force and the next one, before the next one is stored. The definition of a dropped
+/// table is gone afterwards, so this is the last moment to record it.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct BeforeStore(pub StoreHook);
+
+pub type StoreHook = Box<dyn Fn(&Schema, &Schema) + Send>;
+
 /// A new schema is in force.
 #[derive(Clone, Debug, Message)]
 #[rtype(result = "()")]

@@ -33,7 +33,16 @@ pub fn open(disk: &dyn Disk, bound: Option<ClusterId>) -> Result<Schema, Catalog
 
 /// The schema of a directory that no node uses; None if it has none.
 pub fn load(disk: &dyn Disk) -> Result<Option<Schema>, CatalogError> {
-    atomic::read_atomic(disk, FILE, FORMAT)?.map(|bytes| Ok(form::decode(&bytes)?)).transpose()
+    read(disk, FILE)
+}
+
+/// The schema in the folder of a snapshot; None if it has none.
+pub fn load_in(disk: &dyn Disk, folder: &str) -> Result<Option<Schema>, CatalogError> {
+    read(disk, &format!("{folder}/{FILE}"))
+}
+
+fn read(disk: &dyn Disk, file: &str) -> Result<Option<Schema>, CatalogError> {
+    atomic::read_atomic(disk, file, FORMAT)?.map(|bytes| Ok(form::decode(&bytes)?)).transpose()
 }
 
 impl Machine {

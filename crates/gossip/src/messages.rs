@@ -31,6 +31,8 @@ impl FactKey {
     pub const RENEWAL_DUE: FactKey = FactKey(12);
     /// The IP address that CQL drivers are given for a node, as text. Absent if it is that of the peer port.
     pub const CQL_ADDRESS: FactKey = FactKey(13);
+    /// Bytes of a node's snapshots of dropped and truncated tables, 8 bytes, little endian. Absent until it has one.
+    pub const AUTO_SNAPSHOTS: FactKey = FactKey(14);
 }
 
 /// The ring that a node holds.

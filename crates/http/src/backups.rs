@@ -6,7 +6,7 @@
 use crate::{front::Front, problem::Problem, request::Request, roles::read_secret};
 use actix_web::HttpResponse;
 use kula_access::need_superuser;
-use kula_backup::{BackupError, BackupName, Order, StoreAccess};
+use kula_backup::{AnyOrder, BackupError, BackupName, StoreAccess, TableRequest};
 use serde::{Deserialize, de::DeserializeOwned};
 
 #[derive(Deserialize)]
@@ -35,9 +35,28 @@ pub async fn restore(front: &Front, mut request: Request<'_>) -> Result<HttpResp
 }
 
 pub async fn resume(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
-    let order: Order = read(front, &mut request, "store and job").await?;
-    describe(&request, format!("RESUME {} WITH {}", order.job.task, order.store.location.url));
-    Ok(HttpResponse::Accepted().json(front.backups.start(order).await?))
+    let order: AnyOrder = read(front, &mut request, "store and job").await?;
+    describe(&request, format!("RESUME {} WITH {}", order.task(), order.source()));
+    front.backups.send(&order).await?;
+    Ok(match order {
+        AnyOrder::Whole(order) => HttpResponse::Accepted().json(order.job),
+        AnyOrder::Assignment(assignment) => HttpResponse::Accepted().json(assignment),
+    })
+}
+
+pub async fn verify(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
+    let Restore { store, backup } = read(front, &mut request, "store and backup").await?;
+    describe(&request, format!("VERIFY {backup} FROM {}", store.location.url));
+    Ok(HttpResponse::Accepted().json(front.backups.verify(store, backup).await?))
+}
+
+pub async fn restore_table(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
+    let asked: TableRequest = read(front, &mut request, "keyspace and table").await?;
+    let from = asked.backup.as_ref().map(|(store, backup)| format!(" FROM {backup} IN {}", store.location.url));
+    let TableRequest { keyspace, table, new_name, .. } = &asked;
+    let name = new_name.as_ref().unwrap_or(table);
+    describe(&request, format!("RESTORE TABLE {keyspace}.{table} AS {name}{}", from.unwrap_or_default()));
+    Ok(HttpResponse::Accepted().json(front.backups.restore_table(asked).await?))
 }
 
 async fn read<T: DeserializeOwned>(front: &Front, request: &mut Request<'_>, fields: &str) -> Result<T, Problem> {

@@ -346,6 +346,8 @@ async fn dispatch(front: &Front, route: Route<'_>, request: Request<'_>) -> Resu
         Route::CreateBackup => backups::create(front, request).await,
         Route::RestoreBackup => backups::restore(front, request).await,
         Route::ResumeBackup => backups::resume(front, request).await,
+        Route::VerifyBackup => backups::verify(front, request).await,
+        Route::RestoreTable => backups::restore_table(front, request).await,
         Route::Snapshots => Ok(answer::json(&front.operator.snapshots().await)),
         Route::Snapshot { snapshot } => admin::remove_snapshot(front, &snapshot).await,
         Route::Roles if *method == Method::POST => roles::create(front, request).await,

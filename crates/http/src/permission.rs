@@ -58,6 +58,8 @@ impl<'a> Need<'a> {
             | Route::CreateBackup
             | Route::RestoreBackup
             | Route::ResumeBackup
+            | Route::VerifyBackup
+            | Route::RestoreTable
             | Route::Snapshots
             | Route::Snapshot { .. }
             | Route::Hints

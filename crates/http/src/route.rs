@@ -77,6 +77,8 @@ pub enum Route<'a> {
     CreateBackup,
     RestoreBackup,
     ResumeBackup,
+    VerifyBackup,
+    RestoreTable,
     Snapshots,
     /// One snapshot, on all nodes.
     Snapshot {
@@ -139,6 +141,8 @@ impl Route<'_> {
             | Route::CreateBackup
             | Route::RestoreBackup
             | Route::ResumeBackup
+            | Route::VerifyBackup
+            | Route::RestoreTable
             | Route::Grant { .. }
             | Route::Revoke { .. }
             | Route::RecoverRing => "POST",
@@ -266,6 +270,8 @@ fn path_of(path: &str) -> Option<Route<'_>> {
         "/v1/backups/create" => Route::CreateBackup,
         "/v1/backups/restore" => Route::RestoreBackup,
         "/v1/backups/resume" => Route::ResumeBackup,
+        "/v1/backups/verify" => Route::VerifyBackup,
+        "/v1/backups/restore-table" => Route::RestoreTable,
         "/v1/snapshots" => Route::Snapshots,
         "/v1/hints" => Route::Hints,
         "/v1/keyspaces" => Route::Keyspaces,

@@ -613,6 +613,16 @@ pub fn access(
 
 /// Creates the actor for backups and restores.
 pub fn backup(base: &mut Base, operator: Operator, roles: RoleStore) -> Backups {
+    backup_with(base, operator, roles, kula_storage::StorageConfig::default())
+}
+
+/// As `backup`, with the lifetime of the snapshots of dropped tables and the disk's reserve.
+pub fn backup_with(
+    base: &mut Base,
+    operator: Operator,
+    roles: RoleStore,
+    storage: kula_storage::StorageConfig,
+) -> Backups {
     let spawn = kula_backup::Spawn {
         operator,
         roles,
@@ -620,10 +630,12 @@ pub fn backup(base: &mut Base, operator: Operator, roles: RoleStore) -> Backups 
         latencies: base.latencies.clone(),
         thread: base.syncing.clone(),
         job_thread: base.threads.start_in_background(c"backup"),
+        snapshot_thread: base.threads.start(c"snapshots"),
+        storage,
         log: base.log_of("backup"),
     };
-    let (backups, child) = kula_backup::spawn(spawn);
-    base.add([child]);
+    let (backups, children) = kula_backup::spawn(spawn);
+    base.add(children);
     backups
 }
 

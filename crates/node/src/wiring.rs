@@ -124,7 +124,7 @@ pub async fn assemble(
     membership(&mut base, &cluster, &replication.data, readiness.clone());
     let operator = operation(&mut base, loaded, &cluster, &replication, readiness.clone());
     let AccessHandles { access, store } = access(&mut base, config, &cluster, files.roles, operator.clone())?;
-    let backups = layers::backup(&mut base, operator.clone(), store);
+    let backups = layers::backup_with(&mut base, operator.clone(), store, config.storage.clone());
     let services = Services { replication, operator, access };
     let cql_port = cql(&mut base, config, options.cql_connections, &cluster, &services).await?;
     let routes = extensions(&mut base, &cluster, &services, &config.actors.off);

@@ -193,6 +193,7 @@ codes! {
     BACKUP_REFUSED = "K0760", Some(409), "backup-refused", "The cluster cannot do this now";
     BACKUP_FAILED = "K0761", Some(503), "backup-failed", "A node could not do its part of a backup or restore";
     RESTORE_UNFINISHED = "K0762", None, "restore-unfinished", "A restore is unfinished";
+    NO_AUTO_SNAPSHOT = "K0763", Some(404), "no-auto-snapshot", "The table has no snapshot";
     // Mistakes in this program.
     INTERNAL = "K0801", Some(500), "internal", "Internal error";
     // Files of import and export.
@@ -209,6 +210,10 @@ codes! {
     FILE_FORMAT = "K0911", None, "file-format", "What the file holds cannot be told";
     // The simulator.
     SCENARIO = "K0912", None, "scenario", "This cluster cannot be simulated";
+    // `kula migrate`.
+    MIGRATE_GAVE_UP = "K0920", None, "migrate-gave-up", "A cluster does not answer";
+    MIGRATE_REFUSED = "K0921", None, "migrate-refused", "The keyspace cannot be copied as it is";
+    MIGRATE_DIFFERS = "K0922", None, "migrate-differs", "The two clusters differ";
     // Commands on this machine, and its development clusters.
     NO_ANSWER = "K1001", None, "no-answer", "No node answers at this address";
     FOREIGN_ANSWER = "K1002", None, "foreign-answer", "Something else answers at this address";

@@ -4,6 +4,8 @@ use crate::{Level, Operator, codes, limits, survey::listed, views::Status};
 use futures::future::{join, join_all};
 use kula_actor::Reply;
 use kula_disk::Disk;
+use kula_gossip::{FactKey, Membership};
+use kula_placement::{Ring, RingNode};
 use kula_schema::Schema;
 use kula_storage::{
     GetLarge,
@@ -70,6 +72,15 @@ impl Operator {
             format!("keyspace {name} has anti-entropy off, so its replicas can stay apart and its tombstones are never dropped")
         }));
     }
+}
+
+/// The room that each member announces for its snapshots of dropped and truncated tables.
+pub(crate) fn auto_snapshot_bytes(ring: &Ring, membership: &Membership) -> BTreeMap<String, u64> {
+    let announced = |node: &RingNode| {
+        let fact = membership.get(node.id)?.facts.get(&FactKey::AUTO_SNAPSHOTS)?;
+        Some((node.name.clone(), u64::from_le_bytes(fact[..].try_into().ok()?)))
+    };
+    ring.nodes.iter().filter_map(announced).filter(|(_, bytes)| *bytes > 0).collect()
 }
 
 /// The largest entries in falling order, each name once.

@@ -198,6 +198,7 @@ impl Operator {
                 crate::client_clocks::warnings(&membership, parts.clock.wall()),
             ]
             .concat(),
+            auto_snapshot_bytes: crate::findings::auto_snapshot_bytes(&ring, &membership),
             build: Some(self.build),
             format: (ring.version > 0).then_some(ring.format),
             ..survey.status()

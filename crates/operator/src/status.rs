@@ -21,6 +21,7 @@ impl Survey<'_> {
             nodes: self.nodes().iter().map(|node| self.row(node)).collect(),
             disagreements: sentences.chain(self.twins.iter().cloned()).collect(),
             warnings: Vec::new(),
+            auto_snapshot_bytes: Default::default(),
             build: None,
             format: None,
         }

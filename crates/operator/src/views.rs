@@ -19,6 +19,9 @@ pub struct Status {
     /// Faults to come, which do not change the verdict yet, such as certificates that expire soon.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+    /// Bytes of the snapshots of dropped and truncated tables, by the names of the nodes that have some.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub auto_snapshot_bytes: BTreeMap<String, u64>,
     /// The build of the node that answers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub build: Option<crate::Build>,

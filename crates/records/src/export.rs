@@ -44,11 +44,20 @@ pub struct Exported {
 impl Export<'_> {
     /// Writes every record. The caller must finish or abandon the output.
     pub fn write(&self, output: &mut Output) -> Result<Exported, TransferError> {
+        self.write_as(output, false)
+    }
+
+    /// As `write`. Rows get the timestamps and expiries of their cells, if `Table::can_have_stamps`.
+    pub fn write_with_timestamps(&self, output: &mut Output) -> Result<Exported, TransferError> {
+        self.write_as(output, self.table.can_have_stamps())
+    }
+
+    fn write_as(&self, output: &mut Output, has_stamps: bool) -> Result<Exported, TransferError> {
         self.table.check_key(self.key.as_deref())?;
         let mut writer = self.writer(self.format, self.key.as_deref());
         let mut buffer = Vec::new();
         let mut exported = if self.format == Format::Csv {
-            let (spool, exported) = self.spool(&mut writer)?;
+            let (spool, exported) = self.spool(&mut writer, has_stamps)?;
             writer.head(&mut buffer);
             output.write(&buffer)?;
             let spool = BufReader::with_capacity(FILE_BUFFER_BYTES, spool);
@@ -63,9 +72,10 @@ impl Export<'_> {
             }
             exported
         } else {
-            self.each(|stored| self.write_one(stored, &mut writer, &mut buffer, output))?
+            self.each(has_stamps, |stored| self.write_one(stored, &mut writer, &mut buffer, output))?
         };
-        (exported.turned_to_text, exported.expiring) = (writer.turned_to_text, writer.without_expiry);
+        exported.turned_to_text = writer.turned_to_text;
+        exported.expiring += writer.without_expiry;
         Ok(exported)
     }
 
@@ -86,11 +96,11 @@ impl Export<'_> {
     }
 
     /// Writes the table as jsonl to a temporary file, so that the writer has seen all columns.
-    fn spool(&self, writer: &mut Writer) -> Result<(File, Exported), TransferError> {
+    fn spool(&self, writer: &mut Writer, has_stamps: bool) -> Result<(File, Exported), TransferError> {
         let failed = || TransferError::file("write a temporary file");
         let mut spool = BufWriter::with_capacity(FILE_BUFFER_BYTES, nameless().map_err(failed())?);
         let (mut plain, mut buffer) = (self.writer(Format::Jsonl, None), Vec::new());
-        let exported = self.each(|stored| {
+        let exported = self.each(has_stamps, |stored| {
             buffer.clear();
             let taken = writer.look_at(stored).and_then(|()| plain.write(stored, &mut buffer));
             taken.map_err(|unfit| self.unfit(stored.key, unfit))?;
@@ -102,18 +112,23 @@ impl Export<'_> {
     }
 
     /// Calls `take` once for every record of the table.
-    fn each(&self, mut take: impl FnMut(Stored<'_>) -> Result<(), TransferError>) -> Result<Exported, TransferError> {
-        let ended = self.each_page(&mut take);
+    fn each(
+        &self,
+        has_stamps: bool,
+        mut take: impl FnMut(Stored<'_>) -> Result<(), TransferError>,
+    ) -> Result<Exported, TransferError> {
+        let ended = self.each_page(has_stamps, &mut take);
         self.observer.finished();
         ended
     }
 
     fn each_page(
         &self,
+        has_stamps: bool,
         take: &mut impl FnMut(Stored<'_>) -> Result<(), TransferError>,
     ) -> Result<Exported, TransferError> {
         let (retries, mut exported, mut bytes) = (Retries::default(), Exported::default(), 0);
-        let scan = Scan { table: self.table, consistency: self.consistency, newest: self.newest };
+        let scan = Scan { table: self.table, consistency: self.consistency, newest: self.newest, has_stamps };
         let mut pages = Pages::new(scan, self.nodes, None, &retries)?;
         while let Some(page) = pages.next()? {
             for entry in &page {
@@ -123,11 +138,12 @@ impl Export<'_> {
                 }
                 take(stored)?;
                 bytes += u64::try_from(stored.bytes()).unwrap_or(u64::MAX);
-                exported.digest.add(stored.hash());
+                exported.digest.add(self.table.hash_of(stored));
             }
             let (records, retries, last_failure) = (exported.digest.records, retries.count(), retries.last());
             self.observer.progress(&Progress { records, bytes, retries, last_failure, ..Progress::default() });
         }
+        exported.expiring = if has_stamps { 0 } else { pages.expiring_rows() };
         Ok(exported)
     }
 

@@ -43,6 +43,8 @@ pub struct Scan<'a> {
     pub consistency: Consistency,
     /// Whether only the newest sibling is read.
     pub newest: bool,
+    /// Whether rows come with the timestamps and expiries of their cells.
+    pub has_stamps: bool,
 }
 
 pub struct Pages<'a> {
@@ -112,6 +114,14 @@ enum PageError {
 }
 
 impl<'a> Pages<'a> {
+    /// Number of rows so far with a cell that expires.
+    pub fn expiring_rows(&self) -> u64 {
+        match &self.form {
+            Form::Rows(rows) => rows.expiring,
+            Form::Values(_) => 0,
+        }
+    }
+
     /// `through` is the index of the one node that is asked; with None any node is.
     pub fn new(
         scan: Scan<'a>,

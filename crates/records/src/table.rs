@@ -1,7 +1,7 @@
 //! The table of an import or export.
 
 use crate::{
-    Columns, Nodes, TransferError,
+    Columns, Nodes, Stored, TransferError,
     http::{RequestError, get_json},
 };
 use kula_types::Name;
@@ -37,6 +37,17 @@ impl Table {
         let columns = (found["holds"] == "rows").then(|| Columns::find(nodes, &name, &found)).transpose()?;
         let typed = found["kind"].as_str().filter(|kind| !["lww", "causal"].contains(kind)).map(str::to_string);
         Ok(Table { name, id, is_causal: found["kind"] == "causal", typed, columns })
+    }
+
+    /// Whether records can carry the timestamps of their cells: the table has columns, and none is called `_cells`.
+    pub fn can_have_stamps(&self) -> bool {
+        self.columns.as_ref().is_some_and(Columns::takes_stamps)
+    }
+
+    /// The hash of a record for digests, which leave out the stamps of a row.
+    pub(crate) fn hash_of(&self, stored: Stored<'_>) -> u128 {
+        let plain = self.columns.as_ref().and_then(|columns| columns.without_stamps(stored.value));
+        Stored { value: plain.as_deref().unwrap_or(stored.value), ..stored }.hash()
     }
 
     /// Refuses a field for the key that is not in the primary key of a table with columns.

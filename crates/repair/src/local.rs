@@ -9,9 +9,10 @@ use crate::{
 use futures::future::try_join_all;
 use kula_lattice::{Partition, RowDigest, RowDigests, Slice};
 use kula_storage::{
-    RangePage, ReadRange, RepairRequest, StorageError,
+    RangePage, RepairRequest, StorageError,
     engine::{ClaimId, IncompleteReads, RangeHash, TreeRead, TreeStep, sstable::TokenSpan},
 };
+use kula_streaming::bulk::ShardRead;
 use kula_types::{ClusteringKey, DecoratedKey, Key, Timestamp, Token};
 use kula_wire::verbs::repair::{Refused, Scope};
 use std::{
@@ -441,10 +442,9 @@ impl Local<'_> {
         within: Option<ClusteringKey>,
         through: Token,
     ) -> Result<Page, Refused> {
-        let (table, partitions_max, bytes_max) = (self.scope.table, limits::PAGE_PARTITIONS, limits::PAGE_BYTES);
+        let read = ShardRead { table: self.scope.table, shard, after, within, through, bytes_max: limits::PAGE_BYTES };
         let request = |reply| {
-            let (read, incomplete) =
-                (ReadRange { table, after, within, through, partitions_max, bytes_max, reply }, self.incomplete);
+            let (read, incomplete) = (read.request(limits::PAGE_PARTITIONS, reply), self.incomplete);
             if self.is_unpurged {
                 RepairRequest::ReadUnpurged { read, incomplete }
             } else {

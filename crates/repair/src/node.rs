@@ -13,15 +13,18 @@ use kula_actor::Reply;
 use kula_catalog::{AdvanceSeals, CatalogError};
 use kula_lattice::{Mutation, Partition};
 use kula_placement::Ring;
-use kula_replica::{Fence, Op, Origin, Outcome, Request, SchemaState};
+use kula_replica::{Origin, Outcome, SchemaState};
 use kula_schema::{Schema, Table};
 use kula_storage::{
     RepairRequest,
     engine::{DamagedRange, Incomplete, Sharding, TokenSet},
 };
-use kula_streaming::Pace;
+use kula_streaming::{
+    Pace,
+    bulk::{BulkWrite, MutationIds, by_shard},
+};
 use kula_transport::TransportError;
-use kula_types::{Actor, DecoratedKey, Dot, Mono, NodeId, Seal, TableId, Timestamp};
+use kula_types::{Actor, DecoratedKey, Mono, NodeId, Seal, TableId, Timestamp};
 use kula_wire::{
     Verb, decode, encode,
     verbs::{
@@ -64,8 +67,7 @@ pub struct Node {
     /// By node that stores rows, this one included: how fast it takes them.
     paces: RefCell<BTreeMap<NodeId, Pace>>,
     /// Source of the ids of mutations, and the number of the last one.
-    actor: Actor,
-    minted: Cell<u64>,
+    ids: RefCell<MutationIds>,
 }
 
 /// The facts with which a machine begins.
@@ -110,8 +112,7 @@ impl Node {
             single_reads_until: Cell::new(now),
             spent_until: Cell::new(now),
             paces: RefCell::default(),
-            actor,
-            minted: Cell::new(0),
+            ids: RefCell::new(MutationIds::new(actor)),
         }
     }
 
@@ -213,25 +214,20 @@ impl Node {
 
     /// Encodes rows as mutations. Each gets a new id; the values in it keep their own keys and dots.
     pub fn mutations(&self, table: TableId, key: &DecoratedKey, rows: Partition) -> Vec<Bytes> {
-        let mutation = |delta| {
-            self.minted.set(self.minted.get() % Dot::SEQ_MAX + 1);
-            let mid = Dot::new(self.actor, 0, self.minted.get()).unwrap_or_else(|error| unreachable!("{error}"));
-            Mutation { table, token: key.token, key: key.key.clone(), mid, previous: mid.seq() - 1, delta }.encode()
-        };
-        kula_streaming::parts::parts(rows, limits::PART_BYTES).into_iter().map(mutation).collect()
+        self.ids.borrow_mut().mutations(table, key, rows, limits::PART_BYTES)
     }
 
     /// Stores mutations through this node's replicas, and waits until all are durable.
     pub async fn apply(&self, scope: Scope, mutations: Vec<Bytes>) -> Result<(), Refused> {
-        let (fence, deadline) = (Fence::of(scope.ring_version), self.now.get().after(limits::ASK_TIMEOUT));
-        let (mut answers, mut batches) = (Vec::new(), BTreeMap::<u16, Vec<Request>>::new());
+        let (origin, deadline) = (Origin::Comparison(scope.seal.version()), self.now.get().after(limits::ASK_TIMEOUT));
+        let write = BulkWrite { origin, ring_version: scope.ring_version, deadline };
+        let (mut answers, mut requests) = (Vec::new(), Vec::new());
         for mutation in mutations {
-            let shard = self.sharding.shard_of(Mutation::token_of(&mutation).ok_or(Refused::Invalid)?);
             let (reply, answer) = Reply::pair();
-            let op = Op::Apply { mutation, origin: Origin::Comparison(scope.seal.version()) };
-            batches.entry(shard).or_default().push(Request { from: None, fence, deadline, op, reply });
+            requests.push((Mutation::token_of(&mutation).ok_or(Refused::Invalid)?, write.request(mutation, reply)));
             answers.push(answer);
         }
+        let batches = by_shard(requests, |token| self.sharding.shard_of(token));
         batches.into_iter().for_each(|(shard, requests)| self.effect(Effect::Apply { shard, requests }));
         let is_durable = join_all(answers).await.iter().all(|answer| matches!(answer, Ok(Ok(Outcome::Applied))));
         if is_durable { Ok(()) } else { Err(Refused::Storage) }

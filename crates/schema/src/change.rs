@@ -102,11 +102,15 @@ impl Schema {
             });
         }
         self.check_count("tables", self.tables().count(), limits::TABLES_MAX)?;
-        let of_this_name = |fact: &&TableFact| fact.keyspace_id() == home.id && *fact.name().0 == definition.name;
-        let generation = self.tables.values().filter(of_this_name).map(|fact| fact.name().1 + 1).max().unwrap_or(0);
+        let generation = self.next_generation(home, &definition.name);
         let table = Arc::new(definition.table(self, home, generation, created)?);
         let fact = BTreeMap::from([(table.id, TableFact::Alive(table.clone()))]);
         Ok((Schema::from_facts(BTreeMap::new(), fact), table))
+    }
+
+    pub(crate) fn next_generation(&self, home: &Keyspace, name: &Name) -> u64 {
+        let of_this_name = |fact: &&TableFact| fact.keyspace_id() == home.id && fact.name().0 == name;
+        self.tables.values().filter(of_this_name).map(|fact| fact.name().1 + 1).max().unwrap_or(0)
     }
 
     /// The delta that drops a table.

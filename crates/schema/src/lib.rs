@@ -18,6 +18,7 @@ mod indexes;
 mod laws;
 pub mod limits;
 mod options;
+mod recreate;
 mod retention;
 mod schema;
 mod shown_name;

@@ -98,8 +98,7 @@ impl Schema {
         }
         self.check_fields(home, name, &fields)?;
         self.check_count("types", self.types.len(), limits::TYPES_MAX)?;
-        let generations = self.types.values().filter_map(|fact| fact.is_named(home.id, name));
-        let generation = generations.map(|generation| generation + 1).max().unwrap_or(0);
+        let generation = self.next_type_generation(home, name);
         let fields = fields.into_iter().map(|field| Field { ty: field.ty.redeclared(), ..field }).collect();
         let ty = UserType { keyspace: keyspace.clone(), name: name.clone(), fields };
         let definition = TypeDefinition::new(ty, home.generation, generation, created);
@@ -119,6 +118,11 @@ impl Schema {
         let (name, generation) = (name.clone(), definition.generation);
         let dropped = DroppedType { keyspace: definition.keyspace_id(), name, generation };
         Ok(Schema::of_type(definition.id, TypeFact::Dropped(dropped)))
+    }
+
+    pub(crate) fn next_type_generation(&self, home: &Keyspace, name: &Identifier) -> u64 {
+        let generations = self.types.values().filter_map(|fact| fact.is_named(home.id, name));
+        generations.map(|generation| generation + 1).max().unwrap_or(0)
     }
 
     pub(crate) fn of_type(id: TypeId, fact: TypeFact) -> Schema {

@@ -3,6 +3,7 @@
 use crate::limits;
 use kula_types::Compression;
 use serde::{Deserialize, Serialize};
+use std::time::Duration;
 
 /// Sizes are in bytes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -29,6 +30,9 @@ pub struct StorageConfig {
     pub cache: u64,
     /// Free disk space below which values are refused, so that deletes, flushes and merges still have room.
     pub reserve: Reserve,
+    /// Time for which the data of a dropped or truncated table is kept; None if it is deleted at once.
+    #[serde(with = "kula_types::span::or_off")]
+    pub auto_snapshot: Option<Duration>,
 }
 
 /// A share of the disk, written `"5%"`, or a number of bytes. Never more than a quarter of the disk.
@@ -76,6 +80,7 @@ impl Default for StorageConfig {
             compression: Compression::Lz4,
             cache: limits::CACHE_DEFAULT,
             reserve: Reserve::Percent(limits::RESERVE_PERCENT_DEFAULT),
+            auto_snapshot: Some(limits::AUTO_SNAPSHOT_DEFAULT),
         }
     }
 }

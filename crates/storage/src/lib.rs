@@ -32,8 +32,8 @@ pub use messages::{
     Apply, ApplyOp, BindCluster, CleanUp, Command, CommandEnd, Drain, DropColumns, DropTables, ExtendLease,
     FindSstables, Flush, FlushReport, GetIdentity, GetLarge, GetNewest, GetTableSizes, IndexSize, Inspect, Inspected,
     RangePage, Read, ReadOp, ReadRange, RepairRequest, RunCommand, ScrubReport, SealSnapshot, SearchIndex, SetIndexes,
-    SetTables, Settle, ShardStatistics, SnapshotPart, Statistics, Steer, SteerCommand, TableSize, TakeSnapshot,
-    UseNewestFormat, WritesChecked,
+    SetTables, Settle, ShardStatistics, SnapshotPart, SnapshotTables, Statistics, Steer, SteerCommand, TableSize,
+    TakeSnapshot, UseNewestFormat, WritesChecked,
 };
 pub use open::{OpenedStorage, open, open_with_progress, renew_identity};
 pub use progress::{Progress, ProgressReport};

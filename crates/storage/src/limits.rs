@@ -178,6 +178,8 @@ pub const MANIFEST_FENCES_MAX: usize = 1 << 16;
 
 /// Most bytes of a table's name in a snapshot: keyspace and table of 48 bytes each, and more for later versions.
 pub const SNAPSHOT_TABLE_BYTES_MAX: usize = 256;
+/// Default lifetime of the snapshot of a dropped or truncated table: long enough for a mistake of the night to be noticed.
+pub const AUTO_SNAPSHOT_DEFAULT: Duration = Duration::from_secs(24 * 3_600);
 
 const _: () = assert!(MEMTABLE_HEAP_MIN < MEMTABLE_HEAP_DEFAULT);
 const _: () = assert!(COMMITLOG_SEGMENTS_MIN * COMMITLOG_SEGMENT_DEFAULT < COMMITLOG_TOTAL_DEFAULT);

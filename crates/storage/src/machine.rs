@@ -27,8 +27,8 @@ mod waiting_read;
 mod waiting_siblings;
 
 use crate::{
-    ApplyOp, FlushReport, ReadOp, ReadRange, RunCommand, ShardStatistics, SnapshotPart, Steer, StorageError,
-    TakeSnapshot, WritesChecked,
+    ApplyOp, FlushReport, ReadOp, ReadRange, RunCommand, ShardStatistics, SnapshotPart, SnapshotTables, Steer,
+    StorageError, WritesChecked,
     engine::{
         BlockId, Done, Flushed, IncompleteReads, Job, JobError, LossStep, OwnedTokens, PageBudget, PageRead, ReadStep,
         Scrubbed, Shard, Siblings, SpaceStatus,
@@ -113,7 +113,7 @@ pub struct ShardMachine {
     /// Damaged blocks that the last scrub reported. Only these can be given up.
     known_damage: BTreeSet<BlockId>,
     /// Snapshots that wait for the manifest, oldest first.
-    snapshots: VecDeque<TakeSnapshot>,
+    snapshots: VecDeque<SnapshotTables>,
     /// Reply to the snapshot whose hard links are being made.
     linking: Option<Reply<Result<SnapshotPart, StorageError>>>,
     /// A `Wake::Expiry` timer is running.
@@ -511,7 +511,13 @@ impl ShardMachine {
     }
 
     /// Adds the live SSTables to a snapshot as soon as no other job holds the manifest.
-    pub fn take_snapshot(&mut self, take: TakeSnapshot, lowest_clock: Option<Timestamp>, effects: &mut Vec<Effect>) {
+    pub fn take_snapshot(
+        &mut self,
+        take: impl Into<SnapshotTables>,
+        lowest_clock: Option<Timestamp>,
+        effects: &mut Vec<Effect>,
+    ) {
+        let take = take.into();
         if self.is_stopping {
             return take.reply.send(Err(StorageError::ShuttingDown));
         }

@@ -290,6 +290,22 @@ pub struct TakeSnapshot {
     pub reply: Reply<Result<SnapshotPart, StorageError>>,
 }
 
+/// As `TakeSnapshot`, for any set of tables.
+#[derive(Debug, kula_actor::Message)]
+#[rtype(result = "()")]
+pub struct SnapshotTables {
+    pub id: SnapshotId,
+    /// The tables; None for all.
+    pub tables: Option<Arc<BTreeSet<TableId>>>,
+    pub reply: Reply<Result<SnapshotPart, StorageError>>,
+}
+
+impl From<TakeSnapshot> for SnapshotTables {
+    fn from(TakeSnapshot { id, table, reply }: TakeSnapshot) -> Self {
+        SnapshotTables { id, tables: table.map(|table| Arc::new([table].into())), reply }
+    }
+}
+
 /// Size of the part that one shard added to a snapshot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SnapshotPart {

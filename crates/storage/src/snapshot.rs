@@ -86,6 +86,20 @@ pub fn remove(disk: &dyn Disk, id: SnapshotId) -> Result<bool, DiskError> {
     Ok(true)
 }
 
+/// Makes the empty folder of a snapshot, durably.
+pub fn make_folder(disk: &dyn Disk, id: SnapshotId) -> Result<(), DiskError> {
+    make_dir(disk, layout::SNAPSHOTS)?;
+    make_dir(disk, &id.folder())?;
+    ["", layout::SNAPSHOTS].into_iter().try_for_each(|directory| disk.sync_dir(directory))
+}
+
+/// Removes the links of a snapshot that was not finished, so that the shards can make them again.
+pub fn remove_links(disk: &dyn Disk, id: SnapshotId) -> Result<(), DiskError> {
+    let folder = id.folder();
+    let mut made = disk.list(&folder)?.into_iter().filter(|name| layout::is_shard(name) || name == layout::COMMIT_LOG);
+    made.try_for_each(|name| remove_below(disk, &inside(&folder, &name)))
+}
+
 fn remove_below(disk: &dyn Disk, directory: &str) -> Result<(), DiskError> {
     for name in disk.list(directory)? {
         let path = inside(directory, &name);

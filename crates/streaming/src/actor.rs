@@ -2,8 +2,9 @@
 //! effects.
 
 use crate::{
-    apply::{self, MutationIds},
+    apply,
     arrived::Arrived,
+    bulk::{self, MutationIds},
     clean_up::Flushed,
     conductor::MemberView,
     foreground::LatencyWatch,
@@ -28,7 +29,7 @@ use kula_handoff::{Handoff, HintCounts, route::OwnHint};
 use kula_placement::Phase;
 use kula_replica::{Replicas, Request};
 use kula_ring::{Commit, Pull, RingActor, RingChanged, RingHandle};
-use kula_storage::{CleanUp, Flush, FlushReport, RangePage, ReadRange, StorageError, StorageHandles};
+use kula_storage::{CleanUp, Flush, FlushReport, RangePage, StorageError, StorageHandles};
 use kula_transport::{InboundBatch, LinkState, Peers, TransportError};
 use kula_types::{Mono, NodeId, Token, span::millis};
 use kula_wire::{
@@ -330,21 +331,16 @@ impl StreamingActor {
     }
 
     fn apply(&self, requests: Vec<(Token, Request)>) {
-        let mut batches: BTreeMap<usize, Vec<Request>> = BTreeMap::new();
-        for (token, request) in requests {
-            batches.entry(self.parts.replicas.index_of(token)).or_default().push(request);
-        }
+        let batches = bulk::by_shard(requests, |token| self.parts.replicas.index_of(token));
         batches.into_iter().for_each(|(index, requests)| self.parts.replicas.send_or_refuse(index, requests));
     }
 
     fn read(&self, page: PageId, read: ShardRead, ctx: &KulaContext<Self>) {
-        let ShardRead { table, shard, after, within, through, bytes_max } = read;
         let reply = back(ctx, move |read: Result<Result<RangePage, StorageError>, Lost>| Event::Read {
             page,
             outcome: read.unwrap_or(Err(StorageError::ShuttingDown)),
         });
-        let partitions_max = kula_storage::limits::RANGE_PARTITIONS_MAX;
-        let read = ReadRange { table, after, within, through, partitions_max, bytes_max, reply };
+        let (shard, read) = (read.shard, read.request(kula_storage::limits::RANGE_PARTITIONS_MAX, reply));
         if let Err(back) = self.parts.storage.shards[usize::from(shard)].try_tell(read) {
             back.message.refuse(&back.error);
         }

@@ -7,6 +7,7 @@
 mod actor;
 mod apply;
 pub mod arrived;
+pub mod bulk;
 pub mod clean_up;
 pub mod conductor;
 #[cfg(test)]
@@ -31,7 +32,8 @@ mod throttle;
 pub use actor::{
     CleanUpExactly, DrainRequests, Spawn, StreamingActor, TransferHandle, TransferStart, TransferView, spawn,
 };
-pub use apply::{MutationIds, own_request, requests};
+pub use apply::{own_request, requests};
+pub use bulk::MutationIds;
 pub use inbound::event_of;
 pub use pace::Pace;
 pub use throttle::Throttle;

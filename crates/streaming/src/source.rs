@@ -4,12 +4,14 @@
 //! go out as they are stored, with every tombstone and every body; a wide one over several pages. A row that does not
 //! fit a frame is read once for each of its pages, so the source remembers nothing between two of them.
 
+pub use crate::bulk::ShardRead;
+
 use crate::{limits, parts};
 use kula_fault::{Mutant, Site, buggify, planted};
 use kula_lattice::{Partition, codec::encode_partition, idempotency};
 use kula_schema::Schema;
 use kula_storage::{RangePage, engine::Sharding};
-use kula_types::{ClusteringKey, DecoratedKey, PartitionKey, TableId, Token};
+use kula_types::{ClusteringKey, DecoratedKey, PartitionKey, TableId};
 use kula_wire::{
     Blob,
     verbs::streaming::{Cursor, Fetch, Fetched, FetchedRow, PartStart},
@@ -24,19 +26,6 @@ pub enum Within {
     Row(Blob),
     /// `from` of a `FetchFromPart`.
     Part(Box<PartStart>),
-}
-
-/// A read of one shard.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ShardRead {
-    pub table: TableId,
-    pub shard: u16,
-    /// The read begins right after this key.
-    pub after: DecoratedKey,
-    /// If set, the read begins at this position of the wide partition `after` instead.
-    pub within: Option<ClusteringKey>,
-    pub through: Token,
-    pub bytes_max: usize,
 }
 
 /// A page that is being gathered.

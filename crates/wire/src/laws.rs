@@ -682,6 +682,32 @@ fn the_bytes_of_clients() {
 }
 
 #[test]
+fn the_bytes_of_the_restore_of_a_table() {
+    use crate::verbs::backup::*;
+    fn bytes<T: serde::Serialize + serde::de::DeserializeOwned + PartialEq + std::fmt::Debug>(message: T) -> Vec<u8> {
+        let encoded = encode(&message).unwrap();
+        assert_eq!(decode::<T>(&encoded).unwrap(), message);
+        encoded.to_vec()
+    }
+    let (table, at) = (TableId([1; 16]), Timestamp::from_micros(3).unwrap());
+    assert_eq!(bytes(AskDropped { name: "a.b".into() }), b"\x03a.b");
+    let listed = DroppedTables(vec![DroppedTable { table, snapshot: TaskId(2), at, bytes: Some(4) }]);
+    assert_eq!(bytes(listed), [&[1; 17][..], &[2, 6, 1, 4]].concat());
+    let segment = Some(SstableSegment { shard: 2, file: [3; 16], number: 4 });
+    assert_eq!(bytes(ReadDropped { table, segment }), [&[1; 17][..], &[2], &[3; 16], &[4]].concat());
+    assert_eq!(
+        [DroppedBytes::NoSnapshot, DroppedBytes::Failed { cause: "x".into() }].map(bytes).concat(),
+        [1, 2, 1, b'x']
+    );
+    let restore = TableRestoreId { source: table, backup: 2, target: table };
+    assert_eq!(bytes(AskTableRestore { restore, begins: true }), [&[1; 16][..], &[2], &[1; 17]].concat());
+    let states =
+        [TableRestoreState::NotBegun { target_has_data: true }, TableRestoreState::Unfinished, TableRestoreState::Done];
+    assert_eq!(states.map(bytes).concat(), [0, 1, 1, 2]);
+    assert_eq!([AskDropped::CODE, ReadDropped::CODE, AskTableRestore::CODE], [0x0d04, 0x0d05, 0x0d06]);
+}
+
+#[test]
 fn the_bytes_of_backups() {
     use crate::verbs::backup::{AskBackupState, BackupState, Busy, RestoreState, StartBackupJob};
     let restore = Some(RestoreState { backup: "b".into(), is_done: true });

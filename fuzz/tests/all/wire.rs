@@ -86,6 +86,11 @@ fn of_values(input: &Input, meter: &Meter) -> bool {
         status::NodeView,
         kula_wire::verbs::access::CompareRoles,
         kula_wire::verbs::access::ComparedRoles,
+        kula_wire::verbs::backup::AskDropped,
+        kula_wire::verbs::backup::DroppedTables,
+        kula_wire::verbs::backup::ReadDropped,
+        kula_wire::verbs::backup::DroppedBytes,
+        kula_wire::verbs::backup::AskTableRestore,
     )
 }
 

@@ -41,11 +41,11 @@ pub fn write(node: &Client, method: &str, path: &str, headers: &[(&str, &str)], 
     assert!(answer.status < 300, "{path}: {}", answer.text());
 }
 
-fn store_in(sandbox: &Sandbox) -> String {
+pub fn store_in(sandbox: &Sandbox) -> String {
     format!("file://{}/store", sandbox.directory.display())
 }
 
-fn files(folder: &Path) -> Vec<PathBuf> {
+pub fn files(folder: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(folder).into_iter().flatten().map(|entry| entry.unwrap().path());
     entries.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
 }
@@ -255,4 +255,30 @@ fn the_cells_of_a_dropped_column_do_not_fail_a_trial_restore() {
     }
     succeeds(&mut backup(&node, "create --to", &store));
     assert_eq!(json_of(&mut backup(&node, "verify --restore --from", &store))["sampled"], 1);
+}
+
+#[test]
+fn a_prune_frees_what_only_old_backups_use_and_the_newest_one_is_a_metric_after_a_restart() {
+    let sandbox = Sandbox::new("backup_prune");
+    let (node, store) = (Node::start(&sandbox, &[]), store_in(&sandbox));
+    let names = ["a", "b", "c"].map(|table| {
+        node.make_table("shop", table, "lww");
+        write(&node, "PUT", &format!("/kv/shop/{table}/key"), &[], table);
+        let made = json_of(&mut backup(&node, "create --to", &store));
+        write(&node, "DELETE", &format!("/v1/keyspaces/shop/tables/{table}"), &[], "");
+        made["backup"].as_str().unwrap().to_owned()
+    });
+    let objects = || files(&sandbox.directory.join("store/data")).len();
+    assert_eq!(json_of(&mut backup(&node, "prune --keep-within 1d --from", &store))["removed"], json!([]));
+    assert_eq!(json_of(&mut backup(&node, "prune --keep-last 1 --dry-run --from", &store))["objects"], 2);
+    assert_eq!(objects(), 3);
+    succeeds(&mut backup(&node, &format!("remove {} --from", names[1]), &store));
+    assert_eq!(json_of(&mut backup(&node, "prune --keep-last 1 --from", &store))["removed"], json!([names[0]]));
+    assert_eq!(objects(), 1);
+    succeeds(&mut backup(&node, "verify --from", &store));
+
+    node.kill();
+    let metrics = Node::start(&sandbox, &[]).get("/metrics").text();
+    let newest = metrics.lines().find_map(|line| line.strip_prefix("kula_backup_newest_timestamp_seconds ")).unwrap();
+    assert!(newest.parse::<u64>().unwrap() > 1_700_000_000, "{newest}");
 }

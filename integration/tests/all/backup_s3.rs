@@ -26,8 +26,10 @@ enum Fault {
     Refuse(u16, &'static str),
     /// The server does not get the request.
     HoldRequest,
-    /// The server carries the request out.
-    HoldAnswer,
+    /// As `HoldRequest`, and all other requests are held too until `S3::thaw`.
+    FreezeBefore,
+    /// The same after the server has carried the request out.
+    FreezeAfter,
 }
 
 #[derive(Default)]
@@ -37,6 +39,12 @@ struct Proxy {
     held_count: usize,
     /// Objects of data that the server has got.
     data_puts: usize,
+    /// The heads of all requests.
+    heads: Vec<String>,
+    /// Connections are numbered as they come. Those of a frozen proxy, and those from before the last thaw, are held.
+    connections: usize,
+    is_frozen: bool,
+    thawed_at: usize,
 }
 
 /// A process that is killed on drop.
@@ -66,7 +74,12 @@ impl S3 {
         thread::spawn(move || {
             for client in listener.incoming().flatten() {
                 let (proxy, address) = (proxy.clone(), address.clone());
-                thread::spawn(move || serve(&client, &address, &proxy));
+                let number = proxy.lock().map(|mut it| {
+                    it.connections += 1;
+                    it.connections
+                });
+                let number = number.unwrap();
+                thread::spawn(move || serve(&client, number, &address, &proxy));
             }
         });
         Some(s3)
@@ -85,13 +98,18 @@ impl S3 {
         *self.proxy.lock().unwrap() = Proxy { faults: faults.iter().copied().collect(), ..Proxy::default() };
     }
 
+    /// Serves again, but no connection that a killed node has left behind.
+    fn thaw(&self) {
+        forward(self.endpoint.trim_start_matches("http://"), b"THAW\r\n\r\n").unwrap();
+    }
+
     fn wait_held(&self, count: usize) {
         wait_for(&format!("held request {count}"), HANG, || self.proxy.lock().unwrap().held_count >= count);
     }
 }
 
 /// Serves one request. The server closes each connection after its answer.
-fn serve(mut client: &TcpStream, server: &str, proxy: &Mutex<Proxy>) -> io::Result<()> {
+fn serve(mut client: &TcpStream, number: usize, server: &str, proxy: &Mutex<Proxy>) -> io::Result<()> {
     let (mut reader, mut head, mut body) = (BufReader::new(client), String::new(), Vec::new());
     for line in reader.by_ref().lines().map_while(Result::ok).take_while(|line| !line.is_empty()) {
         match line.to_lowercase().split_once(": ") {
@@ -109,18 +127,52 @@ fn serve(mut client: &TcpStream, server: &str, proxy: &Mutex<Proxy>) -> io::Resu
         proxy.lock().unwrap().data_puts += usize::from(head.starts_with("PUT /bucket/k/data/"));
         forward(server, &[head.as_bytes(), b"\r\n", &body].concat())
     };
-    let fault = proxy.lock().unwrap().faults.pop_front_if(|(start, _)| head.starts_with(*start));
+    let mut state = proxy.lock().unwrap();
+    if head.starts_with("THAW") {
+        (state.is_frozen, state.thawed_at) = (false, number);
+        return Ok(());
+    }
+    if state.is_frozen || number < state.thawed_at {
+        drop(state);
+        return reader.read_exact(&mut [0]);
+    }
+    state.heads.push(head.to_lowercase());
+    let fault = state.faults.pop_front_if(|(start, _)| head.starts_with(*start));
+    state.is_frozen = matches!(fault, Some((_, Fault::FreezeBefore | Fault::FreezeAfter)));
+    drop(state);
+    if let Some(answer) = instance_metadata(&head, number) {
+        return write!(client, "HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n{answer}");
+    }
     match fault.map(|(_, fault)| fault) {
+        // Google Cloud Storage lists in another namespace, which is padded to the same length here.
+        None if head.contains("list-type=2") => {
+            let listed = String::from_utf8(pass_on()?).unwrap();
+            let (amazon, google) =
+                ("http://s3.amazonaws.com/doc/2006-03-01/\"", "http://doc.s3.amazonaws.com/2006-03-01\" ");
+            return client.write_all(listed.replace(amazon, google).as_bytes());
+        }
         None => return client.write_all(&pass_on()?),
         Some(Fault::Refuse(status, code)) => {
             let error = format!("<Error><Code>{code}</Code><AWSAccessKeyId>{MARK}</AWSAccessKeyId></Error>");
             return write!(client, "HTTP/1.1 {status} No\r\nConnection: close\r\n\r\n{error}");
         }
-        Some(Fault::HoldAnswer) => drop(pass_on()?),
-        Some(Fault::HoldRequest) => {}
+        Some(Fault::FreezeAfter) => drop(pass_on()?),
+        Some(Fault::HoldRequest | Fault::FreezeBefore) => {}
     }
     proxy.lock().unwrap().held_count += 1;
     reader.read_exact(&mut [0])
+}
+
+/// The answer of EC2's metadata service, whose keys have always just expired and are new each time.
+fn instance_metadata(head: &str, number: usize) -> Option<String> {
+    Some(match head.split(' ').nth(1)?.strip_prefix("/latest/")? {
+        "meta-data/iam/security-credentials/role" => {
+            format!(
+                r#"{{"AccessKeyId":"role{number}","SecretAccessKey":"{MARK}","Token":"t","Expiration":"2020-01-01T00:00:00Z"}}"#
+            )
+        }
+        _ => "role".into(),
+    })
 }
 
 fn forward(server: &str, request: &[u8]) -> io::Result<Vec<u8>> {
@@ -162,28 +214,29 @@ fn latest_task(node: &Client) -> serde_json::Value {
 
 #[test]
 fn a_backup_continues_after_a_kill_at_ten_places_and_so_does_its_restore() {
-    use Fault::{HoldAnswer, HoldRequest};
+    use Fault::{FreezeAfter, FreezeBefore};
     let (old, new) = (Sandbox::new("backup_kills"), Sandbox::new("backup_kills_new"));
     let Some(s3) = S3::start(&old) else { return };
     let mut node = filled(&old);
     let places = [
         // Before and after the snapshot.
-        ("HEAD /bucket/k/parts/", HoldRequest),
-        ("GET /bucket/?", HoldRequest),
-        ("HEAD /bucket/k/data/", HoldRequest),
-        ("PUT /bucket/k/data/", HoldRequest),
-        ("PUT /bucket/k/data/", HoldAnswer),
-        ("PUT /bucket/k/data/", HoldAnswer),
-        ("PUT /bucket/k/parts/", HoldRequest),
-        ("PUT /bucket/k/parts/", HoldAnswer),
-        ("PUT /bucket/k/backups/", HoldRequest),
-        ("PUT /bucket/k/backups/", HoldAnswer),
+        ("HEAD /bucket/k/parts/", FreezeBefore),
+        ("GET /bucket?", FreezeBefore),
+        ("HEAD /bucket/k/data/", FreezeBefore),
+        ("PUT /bucket/k/data/", FreezeBefore),
+        ("PUT /bucket/k/data/", FreezeAfter),
+        ("PUT /bucket/k/data/", FreezeAfter),
+        ("PUT /bucket/k/parts/", FreezeBefore),
+        ("PUT /bucket/k/parts/", FreezeAfter),
+        ("PUT /bucket/k/backups/", FreezeBefore),
+        ("PUT /bucket/k/backups/", FreezeAfter),
     ];
     s3.plan(&places);
     let mut command = begin(s3.backup(&node, "create --wait 5m --to"), &old);
     for count in 1..=places.len() {
         s3.wait_held(count);
         node.kill();
+        s3.thaw();
         node = Node::start(&old, &[]);
     }
     assert!(command.0.wait().unwrap().success());
@@ -192,14 +245,16 @@ fn a_backup_continues_after_a_kill_at_ten_places_and_so_does_its_restore() {
 
     // First the node is killed, and then the node together with the command.
     let mut node = Node::start(&new, &[]);
-    s3.plan(&[("GET /bucket/k/data/", HoldRequest); 2]);
+    s3.plan(&[("GET /bucket/k/data/", FreezeBefore); 2]);
     let command = begin(s3.backup(&node, "restore --skip-verify --from"), &new);
     s3.wait_held(1);
     node.kill();
+    s3.thaw();
     node = Node::start(&new, &[]);
     s3.wait_held(2);
     drop(command);
     node.kill();
+    s3.thaw();
     node = Node::start(&new, &[]);
     let is_unfinished = || node.get("/v1/status").text().contains("a restore is unfinished");
     assert!(is_unfinished());
@@ -244,5 +299,42 @@ fn wrong_credentials_a_full_or_silent_store_and_a_second_backup_are_named() {
     wait_for("the backup", HANG, || latest_task(&node)["state"] == "done");
     assert_eq!(json_of(&mut s3.backup(&node, "verify --restore --from"))["sampled"], TABLES.len());
     assert!(!node.get("/v1/tasks").text().contains(MARK));
+    assert_nowhere(&sandbox.directory, MARK);
+}
+
+#[test]
+fn many_requests_are_in_flight_and_keys_renew_at_a_store_that_throttles_and_has_no_conditional_writes() {
+    let sandbox = Sandbox::new("backup_s3_providers");
+    let Some(s3) = S3::start(&sandbox) else { return };
+    let with_role = |mut command: Command| {
+        let others =
+            std::env::vars_os().map(|(name, _)| name).filter(|name| name.to_string_lossy().starts_with("AWS_"));
+        others.for_each(|name| _ = command.env_remove(name));
+        command.env("AWS_EC2_METADATA_SERVICE_ENDPOINT", &s3.endpoint).env("AWS_ENDPOINT_URL_S3", &s3.endpoint);
+        command
+    };
+    filled(&sandbox).kill();
+    let node = Node::from_command(&sandbox, with_role(sandbox.command(&[])));
+    let create = || with_role(backup(&node, "create --aws-role --store-timeout 10m --to", STORE));
+
+    s3.plan(&[("PUT /bucket/k/data/", Fault::HoldRequest); TABLES.len()]);
+    let mut held = Process(create().spawn().unwrap());
+    s3.wait_held(TABLES.len());
+    assert!(node.kula(&["task", "cancel", latest_task(&node)["id"].as_str().unwrap()]).status.success());
+    held.0.wait().unwrap();
+    wait_for("the end of the task", HANG, || latest_task(&node)["state"] == "cancelled");
+
+    // Only the timeout ends the attempts.
+    let throttled = [("PUT /bucket/k/parts/", Fault::Refuse(503, "SlowDown")); 7];
+    s3.plan(&[&throttled[..], &[("PUT /bucket/k/parts/", Fault::Refuse(501, "NotImplemented"))]].concat());
+    succeeds(&mut create());
+    let heads = std::mem::take(&mut s3.proxy.lock().unwrap().heads);
+    let puts = Vec::from_iter(heads.iter().filter(|head| head.starts_with("put /bucket/k/")));
+    assert!(puts.iter().all(|head| head.contains("x-amz-checksum-sha256")), "{puts:?}");
+    let keys = puts.iter().map(|head| head.split_once("credential=role").unwrap().1.split('/').next());
+    assert!(keys.collect::<std::collections::BTreeSet<_>>().len() > 7, "{puts:?}");
+    succeeds(&mut s3.backup(&node, "verify --from"));
+    succeeds(&mut s3.backup(&node, "create --to"));
+    assert_eq!(json_of(&mut s3.backup(&node, "prune --keep-last 1 --from"))["removed"].as_array().unwrap().len(), 1);
     assert_nowhere(&sandbox.directory, MARK);
 }

@@ -42,6 +42,7 @@ pub const CRATES: &[&str] = &[
     "cql",
     "node",
     "client",
+    "migrate",
     "records",
     "testkit",
     "seal-model",

@@ -1,22 +1,23 @@
 //! Gives restored partitions to this node's own replicas, in batches, as streaming does with fetched ones.
 
-use super::Context;
-use crate::{BackupError, limits};
+use super::Pacer;
+use crate::{Backup, BackupError, coverage::Source, limits, merge::Merge};
 use bytes::Bytes;
 use kula_actor::{Pending, Reply};
-use kula_clock::Clock;
-use kula_lattice::{Mutation, Partition};
+use kula_clock::{Clock, Entropy};
+use kula_lattice::Partition;
+use kula_operator::OperatorParts;
 use kula_placement::Ring;
-use kula_replica::{Fence, Op, Origin, Outcome, ReplicaError, Request};
-use kula_streaming::{MutationIds, parts::parts};
-use kula_types::{Actor, DecoratedKey, TableId};
-use std::{
-    collections::{BTreeMap, VecDeque},
-    sync::Arc,
-};
+use kula_replica::{Origin, Outcome, ReplicaError};
+use kula_schema::Table;
+use kula_storage::engine::{TokenSet, sstable::TokenSpan};
+use kula_streaming::bulk::{BulkWrite, MutationIds, by_shard};
+use kula_types::{Actor, DecoratedKey, TableId, Token};
+use std::{collections::VecDeque, sync::Arc};
 
 pub(super) struct Applier<'a> {
-    context: &'a Context,
+    node: &'a OperatorParts,
+    pacer: &'a Pacer,
     /// The ring by which this node chose its ranges.
     ring: Arc<Ring>,
     ids: MutationIds,
@@ -25,9 +26,16 @@ pub(super) struct Applier<'a> {
     in_flight: VecDeque<Vec<Sent>>,
 }
 
+/// The part of a backup's table that this node restores.
+pub(super) struct Share<'a> {
+    pub table: &'a Table,
+    pub owned: &'a TokenSet,
+    /// The table that takes the data.
+    pub target: TableId,
+}
+
 struct Encoded {
-    /// Index of the replica.
-    shard: usize,
+    token: Token,
     mutation: Bytes,
 }
 
@@ -37,19 +45,56 @@ struct Sent {
 }
 
 impl<'a> Applier<'a> {
-    pub fn new(context: &'a Context, ring: Arc<Ring>) -> Result<Self, BackupError> {
-        let drawn = context.repository.entropy.draw().map_err(BackupError::failed)?;
-        let ids = MutationIds::new(Actor::of(context.operator.parts().me, drawn));
-        Ok(Applier { context, ring, ids, batch: Vec::new(), batch_bytes: 0, in_flight: VecDeque::new() })
+    pub fn new(
+        node: &'a OperatorParts,
+        pacer: &'a Pacer,
+        entropy: &dyn Entropy,
+        ring: Arc<Ring>,
+    ) -> Result<Self, BackupError> {
+        let ids = MutationIds::new(Actor::of(node.me, entropy.draw().map_err(BackupError::failed)?));
+        Ok(Applier { node, pacer, ring, ids, batch: Vec::new(), batch_bytes: 0, in_flight: VecDeque::new() })
     }
 
-    pub async fn add(&mut self, table: TableId, key: &DecoratedKey, piece: Partition) -> Result<(), BackupError> {
-        let shard = self.context.operator.parts().replicas.index_of(key.token);
-        for delta in parts(piece, limits::PIECE_BYTES).into_iter().filter(|delta| !delta.is_empty()) {
-            let (mid, token, key) = (self.ids.mint(), key.token, key.key.clone());
-            let mutation = Mutation { table, token, key, mid, previous: mid.seq() - 1, delta }.encode();
+    /// Stores these shares of a backup, each piece as `convert` leaves it. Returns the number of partitions.
+    pub async fn restore<'b>(
+        mut self,
+        backup: &'b Backup,
+        mut merge: Merge<'b>,
+        shares: &[Share<'_>],
+        convert: impl Fn(&mut Partition) -> Result<(), BackupError>,
+    ) -> Result<u64, BackupError> {
+        let (ranges, progress) = (backup.ranges(), &self.pacer.control.progress);
+        let steps = || {
+            shares.iter().flat_map(|share| {
+                let owned = ranges.iter().flat_map(|range| share.owned.within(*range));
+                owned.map(move |range| (share, range, backup.sources(share.table, range)))
+            })
+        };
+        progress.expect(steps().map(|(_, range, sources)| bytes_of(&sources, range)).sum());
+        merge.expect(steps().flat_map(|(_, _, sources)| sources));
+        let mut partitions = 0;
+        for (share, range, sources) in steps() {
+            let mut last_key = None;
+            for scanned in merge.read(share.table, range, &sources)? {
+                let (key, mut piece) = scanned?;
+                partitions += u64::from(last_key.as_ref() != Some(&key));
+                convert(&mut piece)?;
+                self.add(share.target, last_key.insert(key), piece).await?;
+            }
+            progress.advance(bytes_of(&sources, range));
+            progress.wait_for(None);
+        }
+        self.finish().await?;
+        Ok(partitions)
+    }
+
+    async fn add(&mut self, table: TableId, key: &DecoratedKey, piece: Partition) -> Result<(), BackupError> {
+        if piece.is_empty() {
+            return Ok(());
+        }
+        for mutation in self.ids.mutations(table, key, piece, limits::PIECE_BYTES) {
             self.batch_bytes += mutation.len();
-            self.batch.push(Encoded { shard, mutation });
+            self.batch.push(Encoded { token: key.token, mutation });
             if self.batch.len() >= limits::BATCH_MUTATIONS || self.batch_bytes >= limits::BATCH_BYTES {
                 self.send_batch(limits::BATCHES_IN_FLIGHT).await?;
             }
@@ -58,13 +103,13 @@ impl<'a> Applier<'a> {
     }
 
     /// Waits until the replicas have acknowledged everything.
-    pub async fn finish(mut self) -> Result<(), BackupError> {
+    async fn finish(mut self) -> Result<(), BackupError> {
         self.send_batch(0).await?;
-        self.fence().map(drop)
+        self.ring_version().map(drop)
     }
 
     async fn send_batch(&mut self, in_flight_max: usize) -> Result<(), BackupError> {
-        self.context.pacer.proceed().await?;
+        self.pacer.proceed().await?;
         let batch = std::mem::take(&mut self.batch);
         self.batch_bytes = 0;
         self.in_flight.push_back(self.send(batch)?);
@@ -77,22 +122,22 @@ impl<'a> Applier<'a> {
     }
 
     fn send(&self, batch: Vec<Encoded>) -> Result<Vec<Sent>, BackupError> {
-        let node = self.context.operator.parts();
-        let (fence, deadline) = (self.fence()?, node.clock.mono().after(limits::RESTORE_WAIT_MAX));
-        let (mut by_shard, mut sent) = (BTreeMap::<usize, Vec<Request>>::new(), Vec::new());
+        let deadline = self.node.clock.mono().after(limits::RESTORE_WAIT_MAX);
+        let write = BulkWrite { origin: Origin::Stream, ring_version: self.ring_version()?, deadline };
+        let (mut requests, mut sent) = (Vec::new(), Vec::new());
         for encoded in batch {
             let (reply, answer) = Reply::pair();
-            let op = Op::Apply { mutation: encoded.mutation.clone(), origin: Origin::Stream };
-            by_shard.entry(encoded.shard).or_default().push(Request { from: None, fence, deadline, op, reply });
+            requests.push((encoded.token, write.request(encoded.mutation.clone(), reply)));
             sent.push(Sent { encoded, answer });
         }
-        by_shard.into_iter().for_each(|(shard, requests)| node.replicas.send_or_refuse(shard, requests));
+        let batches = by_shard(requests, |token| self.node.replicas.index_of(token));
+        batches.into_iter().for_each(|(shard, requests)| self.node.replicas.send_or_refuse(shard, requests));
         Ok(sent)
     }
 
     /// Waits for the answers to a batch, and repeats the mutations that were refused for the moment.
     async fn settle(&self, mut sent: Vec<Sent>) -> Result<(), BackupError> {
-        let clock = self.context.operator.clock();
+        let clock = &self.node.clock;
         let until = clock.mono().after(limits::RESTORE_WAIT_MAX);
         loop {
             let mut refused = Vec::new();
@@ -108,17 +153,26 @@ impl<'a> Applier<'a> {
             if refused.is_empty() {
                 return Ok(());
             }
-            self.context.pacer.wait_for("waits for flushes of this node").await?;
+            self.pacer.wait_for("waits for flushes of this node").await?;
             sent = self.send(refused)?;
         }
     }
 
     /// Fails if keys get other owners, who would fetch only what is restored so far.
-    fn fence(&self) -> Result<Fence, BackupError> {
-        let now = self.context.operator.parts().ring.load();
-        if now.transfer.is_some() || now.datacentres != self.ring.datacentres || now.keyspaces != self.ring.keyspaces {
+    fn ring_version(&self) -> Result<u64, BackupError> {
+        let now = self.node.ring.load();
+        let is_same = |(name, settings)| now.settings(name).is_none_or(|now| now == settings);
+        if now.transfer.is_some()
+            || now.datacentres != self.ring.datacentres
+            || !self.ring.keyspaces.iter().all(is_same)
+        {
             return Err(BackupError::refused("members or keyspaces changed during the restore"));
         }
-        Ok(Fence::of(now.version))
+        Ok(now.version)
     }
+}
+
+/// An estimate of the bytes that are read for a range.
+fn bytes_of(sources: &[Source<'_>], range: TokenSpan) -> u64 {
+    sources.iter().map(|Source { sstable, .. }| sstable.meta.tokens().share(sstable.content.bytes(), range)).sum()
 }

@@ -1,20 +1,21 @@
-//! One node's part of a backup (`snapshot`, `send`) or of a restore (`restore`, `apply`). Each may be repeated.
+//! One node's part of a backup (`snapshot`, `send`) or of a restore (`restore`, `assignment`, `apply`). Each may be repeated.
 
 mod apply;
+mod assignment;
 pub(crate) mod restore;
 pub(crate) mod send;
-mod snapshot;
+pub(crate) mod snapshot;
 
 pub use snapshot::remove as remove_snapshot;
 
-use crate::{BackupError, Job, JobKind, Order, Repository, Spawn, limits};
+use crate::{AnyOrder, BackupError, Job, JobKind, Order, Repository, Spawn, dropped::Kept, limits};
 use kula_clock::Clock;
 use kula_operator::{Operator, TaskControl};
 use kula_streaming::Throttle;
 use kula_wire::verbs::{backup::BackupState, streaming::Foreground, tasks::TaskId};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// The surroundings of a running job.
+/// The surroundings of a backup, or of the restore of a cluster.
 struct Context {
     operator: Operator,
     job: Job,
@@ -31,16 +32,24 @@ pub struct Pacer {
 }
 
 /// Carries out an order. Returns the note for the task.
-pub async fn run(parts: Spawn, Order { store, job }: Order, pacer: Pacer) -> Result<String, BackupError> {
+pub async fn run(parts: Spawn, kept: Kept, order: AnyOrder, pacer: Pacer) -> Result<String, BackupError> {
+    let progress = pacer.control.progress.clone();
+    let end = match order {
+        AnyOrder::Whole(order) => run_whole(parts, order, pacer).await,
+        AnyOrder::Assignment(assignment) => assignment::run(&parts, &kept, assignment, &pacer).await,
+    };
+    progress.wait_for(None);
+    end
+}
+
+async fn run_whole(parts: Spawn, Order { store, job }: Order, pacer: Pacer) -> Result<String, BackupError> {
     let Spawn { operator, roles, entropy, .. } = parts;
     let repository = Repository::of_job(store, pacer.control.clone(), entropy)?;
     let context = Context { operator, job, repository, pacer };
-    let end = match context.job.kind {
+    match context.job.kind {
         JobKind::Backup => send::run(&context).await,
         JobKind::Restore => restore::run(&context, &roles).await,
-    };
-    context.pacer.control.progress.wait_for(None);
-    end
+    }
 }
 
 /// This node's answer to the member that wants to start a job.

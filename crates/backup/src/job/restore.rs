@@ -3,8 +3,11 @@
 //! Every step is a join, so an interrupted restore is simply run again. The file `restore.state` allows that in a
 //! cluster that is no longer new.
 
-use super::{Context, apply::Applier};
-use crate::{Backup, BackupError, Job, coverage::Source, limits, merge::Merge};
+use super::{
+    Context,
+    apply::{Applier, Share},
+};
+use crate::{Backup, BackupError, Job, limits, merge::Merge};
 use kula_access::RoleStore;
 use kula_clock::Clock;
 use kula_disk::{
@@ -16,7 +19,7 @@ use kula_operator::{Catalog, Operator, SchemaCommand};
 use kula_placement::{KeyspaceSettings, Ring};
 use kula_ring::RingChange;
 use kula_schema::Schema;
-use kula_storage::engine::sstable::TokenSpan;
+
 use kula_types::Name;
 use kula_wire::verbs::{
     backup::{AskBackupState, BackupState, RestoreState},
@@ -81,9 +84,9 @@ pub fn load_state(disk: &dyn Disk) -> Option<RestoreState> {
     read_state(disk).map(|StoredState { backup, is_done, .. }| RestoreState { backup, is_done })
 }
 
-/// Whether this node has begun a restore and not finished it.
+/// Whether this node has begun a restore, of the cluster or of a table, and not finished it.
 pub fn is_restoring(disk: &dyn Disk) -> bool {
-    read_state(disk).is_some_and(|state| !state.is_done)
+    read_state(disk).is_some_and(|state| !state.is_done) || !crate::table::ledger::unfinished(disk).is_empty()
 }
 
 /// Whether this node has finished its part of this job. A later job for the same backup may give it other ranges.
@@ -174,32 +177,12 @@ pub fn fitted(mut settings: KeyspaceSettings, ring: &Ring) -> KeyspaceSettings {
 
 /// Returns the number of partitions.
 async fn restore_data(context: &Context, backup: &Backup, ring: Arc<Ring>) -> Result<u64, BackupError> {
-    let owned = kula_streaming::clean_up::owned(context.operator.parts().me, &ring, &backup.schema);
-    let (ranges, progress) = (backup.ranges(), &context.pacer.control.progress);
-    let steps = || {
-        let tables = backup.schema.tables().filter_map(|table| Some((table, owned.get(&table.id)?)));
-        tables.flat_map(|(table, owned)| {
-            ranges.iter().flat_map(|range| owned.within(*range)).map(move |range| (table, range))
-        })
-    };
-    progress.expect(steps().map(|(table, range)| bytes_of(&backup.sources(table, range), range)).sum());
-    let (mut merge, mut applier) = (Merge::new(&context.repository), Applier::new(context, ring)?);
-    let mut partitions = 0;
-    for (table, range) in steps() {
-        let (sources, mut last_key) = (backup.sources(table, range), None);
-        for scanned in merge.read(table, range, &sources)? {
-            let (key, piece) = scanned?;
-            partitions += u64::from(last_key.as_ref() != Some(&key));
-            applier.add(table.id, last_key.insert(key), piece).await?;
-        }
-        progress.advance(bytes_of(&sources, range));
-        progress.wait_for(None);
-    }
-    applier.finish().await?;
-    Ok(partitions)
-}
-
-/// An estimate of the bytes that are read for a range.
-fn bytes_of(sources: &[Source<'_>], range: TokenSpan) -> u64 {
-    sources.iter().map(|Source { sstable, .. }| sstable.meta.tokens().share(sstable.content.bytes(), range)).sum()
+    let Context { operator, repository, pacer, .. } = context;
+    let owned = kula_streaming::clean_up::owned(operator.parts().me, &ring, &backup.schema);
+    let shares = backup
+        .schema
+        .tables()
+        .filter_map(|table| Some(Share { table, owned: owned.get(&table.id)?, target: table.id }));
+    let applier = Applier::new(operator.parts(), pacer, &*repository.entropy, ring)?;
+    applier.restore(backup, Merge::new(repository), &Vec::from_iter(shares), |_| Ok(())).await
 }

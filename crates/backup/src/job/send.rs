@@ -3,12 +3,14 @@
 use super::{Context, Pacer, snapshot};
 use crate::{
     Backup, BackupError, Repository,
+    background::{Background, in_parallel},
     format::{Content, FILES, StoredSstable},
-    limits::{OBJECT_BYTES, SEGMENT_BYTES},
+    limits::{self, OBJECT_BYTES, SEGMENT_BYTES},
+    lock::{Holder, Lock, Waiter},
 };
 use kula_disk::{Access, Disk, File};
 use kula_storage::engine::sstable::{Component, FileCheck, FileId, Format, Sstable, SstableMeta};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 pub(super) async fn run(context: &Context) -> Result<String, BackupError> {
     let Context { operator, job, repository, .. } = context;
@@ -29,15 +31,18 @@ async fn send_part(context: &Context) -> Result<String, BackupError> {
         return Ok("sent before the restart".into());
     }
     let mut part = snapshot::take(context).await?;
+    // Releases before format 4 take no locks, and no prune runs in their stores.
+    let lock = if node.ring.load().has_epochs() { Some(lock(repository, pacer).await?) } else { None };
     let earlier = repository.latest_part(node.me)?.into_iter().flat_map(|part| part.sstables);
     let mut earlier: BTreeMap<FileId, Content> = earlier.map(|sstable| (sstable.meta.file, sstable.content)).collect();
+    let live: BTreeSet<FileId> = part.sstables.iter().map(|sstable| sstable.meta.file).collect();
+    earlier.retain(|file, _| live.contains(file));
+    keep_stored(repository, &mut earlier)?;
     let mut new = Vec::new();
     for sstable in std::mem::take(&mut part.sstables) {
         match earlier.remove(&sstable.meta.file) {
-            Some(content) if is_stored(repository, &content)? => {
-                part.sstables.push(StoredSstable { content, ..sstable })
-            }
-            _ => new.push(sstable),
+            Some(content) => part.sstables.push(StoredSstable { content, ..sstable }),
+            None => new.push(sstable),
         }
     }
     pacer.control.progress.expect(new.iter().map(|sstable| sstable.meta.bytes()).sum());
@@ -55,22 +60,37 @@ async fn send_part(context: &Context) -> Result<String, BackupError> {
     if damaged_count > 0 {
         note += &format!("; {damaged_count} damaged on this node and left out: run kula scrub");
     }
-    part.sent_bytes = sender.sent_bytes;
+    part.sent_bytes = sender.finish()?;
     pacer.proceed().await?;
+    lock.iter().try_for_each(Lock::check)?;
     repository.put_document(&job.backup.part(node.me), &part)?;
     Ok(note)
 }
 
-fn is_stored(repository: &Repository, content: &Content) -> Result<bool, BackupError> {
-    let mut bytes_left = content.bytes();
-    for digest in &content.digests {
-        let bytes = bytes_left.min(OBJECT_BYTES as u64);
-        if !repository.has_data(digest, bytes)? {
-            return Ok(false);
-        }
-        bytes_left -= bytes;
+/// Locks the store, and waits until no prune deletes objects that this backup might count on.
+async fn lock(repository: &Repository, pacer: &Pacer) -> Result<Lock, BackupError> {
+    let (lock, mut prunes) = (Lock::take(repository, Holder::Backup)?, Waiter::new(&repository.store, Holder::Prune));
+    while prunes.is_locked()? {
+        pacer.control.progress.wait_for(Some("waits for a prune of the store"));
+        tokio::time::sleep(limits::LOCK_POLL).await;
     }
-    Ok(true)
+    Ok(lock)
+}
+
+/// Keeps the SSTables of which the store has all objects.
+fn keep_stored(repository: &Repository, contents: &mut BTreeMap<FileId, Content>) -> Result<(), BackupError> {
+    let objects = contents.iter().flat_map(|(file, content)| {
+        let starts = (0..content.bytes()).step_by(OBJECT_BYTES);
+        let sizes = starts.map(|start| (content.bytes() - start).min(OBJECT_BYTES as u64));
+        content.digests.iter().zip(sizes).map(|(digest, bytes)| (*file, digest.clone(), bytes))
+    });
+    let repository = repository.clone();
+    let lacks =
+        move |(file, digest, bytes): (FileId, String, u64)| Ok((!repository.has_data(&digest, bytes)?).then_some(file));
+    let lacking = in_parallel(objects, limits::REQUESTS_IN_FLIGHT, lacks).filter_map(Result::transpose);
+    let lacking: BTreeSet<FileId> = lacking.collect::<Result<_, _>>()?;
+    contents.retain(|file, _| !lacking.contains(file));
+    Ok(())
 }
 
 /// A writer of SSTables as objects.
@@ -80,16 +100,17 @@ pub struct Sender<'a> {
     /// The object that is being filled, and the digests of the SSTable's objects before it.
     object: Vec<u8>,
     digests: Vec<String>,
-    /// Plain bytes of the objects that the store did not have.
-    pub sent_bytes: u64,
+    /// The objects on their way with their plain bytes, oldest first. Each answers the bytes that it had to send.
+    in_flight: VecDeque<(usize, Background<u64>)>,
+    sent_bytes: u64,
 }
 
 impl<'a> Sender<'a> {
     pub fn new(repository: &'a Repository, pacer: &'a Pacer) -> Self {
-        Sender { repository, pacer, object: Vec::new(), digests: Vec::new(), sent_bytes: 0 }
+        Sender { repository, pacer, object: Vec::new(), digests: Vec::new(), in_flight: VecDeque::new(), sent_bytes: 0 }
     }
 
-    /// The result of sending; None if the SSTable is damaged on the disk: damage is never copied into a backup.
+    /// The content, which is stored once `finish` returns; None if the SSTable is damaged on the disk: damage is never copied into a backup.
     pub async fn send(
         &mut self,
         disk: &dyn Disk,
@@ -144,13 +165,34 @@ impl<'a> Sender<'a> {
 
     /// An object is named by its content, so one that an interrupted backup has sent is not sent again.
     fn put_object(&mut self) -> Result<(), BackupError> {
-        let (digest, bytes) = (self.repository.access.key.digest(&self.object), self.object.len() as u64);
-        if !self.repository.has_data(&digest, bytes)? {
-            self.repository.put_data(&digest, &self.object)?;
-            self.sent_bytes += bytes;
+        while self.in_flight.len() >= limits::REQUESTS_IN_FLIGHT
+            || self.in_flight.iter().map(|(bytes, _)| bytes).sum::<usize>() >= limits::OBJECTS_IN_FLIGHT * OBJECT_BYTES
+        {
+            self.wait_for_oldest()?;
         }
-        self.digests.push(digest);
-        self.object.clear();
+        let (repository, object) = (self.repository.clone(), std::mem::take(&mut self.object));
+        let (digest, bytes) = (repository.access.key.digest(&object), object.len());
+        self.digests.push(digest.clone());
+        let put = move || {
+            if repository.has_data(&digest, bytes as u64)? {
+                return Ok(0);
+            }
+            repository.put_data(&digest, &object).map(|()| bytes as u64)
+        };
+        self.in_flight.push_back((bytes, Background::start(put)));
         Ok(())
+    }
+
+    fn wait_for_oldest(&mut self) -> Result<(), BackupError> {
+        self.sent_bytes += self.in_flight.pop_front().map_or(Ok(0), |(_, put)| put.wait())?;
+        Ok(())
+    }
+
+    /// Waits until the store has all objects. Returns the plain bytes of those that it did not have.
+    pub fn finish(mut self) -> Result<u64, BackupError> {
+        while !self.in_flight.is_empty() {
+            self.wait_for_oldest()?;
+        }
+        Ok(self.sent_bytes)
     }
 }

@@ -98,7 +98,7 @@ async fn attempt(Context { operator, job, .. }: &Context) -> Result<Option<Part>
     for table in schema.tables() {
         incomplete.of(table.id).spans().iter().for_each(|tokens| part.lacks(table.id, false, *tokens));
     }
-    add_shards(&mut part, node, &tables_by_stored_id(&schema, &guests))?;
+    add_shards(&mut part, node, ID, &tables_by_stored_id(&schema, &guests))?;
     Ok(Some(part))
 }
 
@@ -122,10 +122,15 @@ fn tables_by_stored_id(schema: &Schema, guests: &[GuestEpoch]) -> BTreeMap<Table
     tables
 }
 
-fn add_shards(part: &mut Part, node: &OperatorParts, tables: &BTreeMap<TableId, TableId>) -> Result<(), BackupError> {
+pub(crate) fn add_shards(
+    part: &mut Part,
+    node: &OperatorParts,
+    id: SnapshotId,
+    tables: &BTreeMap<TableId, TableId>,
+) -> Result<(), BackupError> {
     for shard in (0..).take(node.storage.shards.len()) {
-        let manifest = Manifest::read_in(&*node.disk, &ID.folder(), shard).map_err(BackupError::failed)?;
-        let manifest = manifest.ok_or_else(|| BackupError::failed(format!("the snapshot {ID} was removed")))?;
+        let manifest = Manifest::read_in(&*node.disk, &id.folder(), shard).map_err(BackupError::failed)?;
+        let manifest = manifest.ok_or_else(|| BackupError::failed(format!("the snapshot {id} was removed")))?;
         for meta in manifest.tables {
             let stored = |&table| StoredSstable { shard, table, meta, content: Content::default() };
             part.sstables.extend(tables.get(&meta.table).map(stored));

@@ -1,6 +1,6 @@
 //! A store in a folder. An object gets its name only after its bytes are synced, so a crash leaves no partial one.
 
-use super::{Existing, Objects};
+use super::{Existing, Listed, Objects, Page};
 use crate::BackupError;
 use kula_disk::{Access, Disk, DiskError, OsDisk};
 use std::{io::ErrorKind, ops::Range, path::Path};
@@ -54,8 +54,17 @@ impl Objects for Folder {
         written.map_err(of_disk)
     }
 
-    fn list(&self, directory: &str) -> Result<Vec<String>, BackupError> {
-        Ok(found(self.0.list(directory))?.unwrap_or_default())
+    fn list(&self, directory: &str, _: Option<String>) -> Result<Page, BackupError> {
+        let mut page = Page::default();
+        for name in found(self.0.list(directory))?.unwrap_or_default() {
+            page.objects.extend(self.size(&format!("{directory}/{name}"))?.map(|bytes| Listed { name, bytes }));
+        }
+        Ok(page)
+    }
+
+    fn delete(&self, name: &str) -> Result<(), BackupError> {
+        let directory = name.rsplit_once('/').map_or("", |(directory, _)| directory);
+        found(self.0.unlink(name).and_then(|()| self.0.sync_dir(directory))).map(drop)
     }
 }
 

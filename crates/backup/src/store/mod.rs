@@ -4,6 +4,7 @@
 //! one runs on a thread of its own, which the caller can abandon.
 
 mod folder;
+mod http;
 mod s3;
 
 pub(crate) use folder::Folder;
@@ -11,7 +12,7 @@ pub use s3::S3Settings;
 
 use crate::{BackupError, limits};
 use bytes::Bytes;
-use kula_clock::stopwatch::now;
+use kula_clock::{Entropy, SystemEntropy, stopwatch::now};
 use kula_operator::TaskControl;
 use serde::{Deserialize, Serialize};
 use std::{
@@ -59,8 +60,22 @@ pub(crate) trait Objects: Send + Sync {
     fn get(&self, name: &str, range: Range<u64>) -> Result<Option<Vec<u8>>, BackupError>;
     fn size(&self, name: &str) -> Result<Option<u64>, BackupError>;
     fn put(&self, name: &str, bytes: &[u8], existing: Existing) -> Result<(), BackupError>;
-    /// The names in a directory, without the directory.
-    fn list(&self, directory: &str) -> Result<Vec<String>, BackupError>;
+    /// The page of a directory that begins at `from`, which is `next` of the page before.
+    fn list(&self, directory: &str, from: Option<String>) -> Result<Page, BackupError>;
+    /// Succeeds also if the object does not exist.
+    fn delete(&self, name: &str) -> Result<(), BackupError>;
+}
+
+#[derive(Default)]
+pub(crate) struct Page {
+    pub objects: Vec<Listed>,
+    pub next: Option<String>,
+}
+
+pub(crate) struct Listed {
+    /// The name without the directory.
+    pub name: String,
+    pub bytes: u64,
 }
 
 /// `Objects` with repetitions, a timeout and cancellation.
@@ -103,8 +118,44 @@ impl Store {
         self.call(name, move |objects, name| objects.put(name, &bytes, existing))
     }
 
+    pub fn delete(&self, name: &str) -> Result<(), BackupError> {
+        self.call(name, |objects, name| objects.delete(name))
+    }
+
+    /// The objects of a directory of any size, page by page.
+    pub fn pages(&self, directory: &str) -> impl Iterator<Item = Result<Vec<Listed>, BackupError>> {
+        let mut next = Some(None);
+        std::iter::from_fn(move || {
+            let from: Option<String> = next.take()?;
+            let page = self.call(directory, move |objects, directory| objects.list(directory, from.clone()));
+            Some(page.map(|page| {
+                next = page.next.map(Some);
+                page.objects
+            }))
+        })
+    }
+
+    pub fn listed(&self, directory: &str) -> Result<Vec<Listed>, BackupError> {
+        let mut all = Vec::new();
+        for page in self.pages(directory) {
+            all.extend(page?);
+            if all.len() > limits::LISTED_MAX {
+                return Err(BackupError::Full {
+                    why: format!("{directory} has more than {} objects", limits::LISTED_MAX),
+                });
+            }
+        }
+        Ok(all)
+    }
+
+    /// The names in a directory, without the directory.
     pub fn list(&self, directory: &str) -> Result<Vec<String>, BackupError> {
-        self.call(directory, |objects, directory| objects.list(directory))
+        Ok(self.listed(directory)?.into_iter().map(|object| object.name).collect())
+    }
+
+    /// The same store for requests that do not end with the task.
+    pub fn detached(&self, timeout: Duration) -> Store {
+        Store { objects: self.objects.clone(), patience: Patience { timeout, control: TaskControl::default() } }
     }
 
     fn call<T: Send + 'static>(
@@ -126,13 +177,16 @@ impl Patience {
         let waiting = Arc::new(());
         let caller = Arc::downgrade(&waiting);
         let attempts = move || {
-            for attempt in (1..=limits::ATTEMPTS_MAX).take_while(|_| caller.strong_count() > 0) {
+            let mut pause = limits::RETRY_PAUSE_MIN;
+            while caller.strong_count() > 0 {
                 let answer = request();
-                let is_last = attempt == limits::ATTEMPTS_MAX || !matches!(answer, Err(BackupError::Silent { .. }));
+                let is_last = !matches!(answer, Err(BackupError::Silent { .. }));
                 if sender.send(answer).is_err() || is_last {
                     return;
                 }
-                thread::sleep(limits::RETRY_PAUSE_MIN * (1 << (attempt - 1)));
+                // The jitter keeps the requests that a throttled store has refused together from returning together.
+                thread::sleep(pause.mul_f64(0.5 + SystemEntropy.roll() / 2.0));
+                pause = (pause * 2).min(limits::RETRY_PAUSE_MAX);
             }
         };
         thread::Builder::new().name("backup-store".into()).spawn(attempts).map_err(BackupError::failed)?;

@@ -1,15 +1,32 @@
-//! A store in an S3 bucket. Requests are signed in their URLs, so no error may quote a URL.
+//! A store in an S3 bucket, through `object_store`, which signs requests and renews credentials.
 
-use super::{Existing, Objects};
-use crate::{BackupError, limits};
-use rusty_s3::{Bucket, Credentials, S3Action, UrlStyle, actions::ListObjectsV2};
-use serde::{Deserialize, Serialize};
-use std::{net::IpAddr, ops::Range, time::Duration};
-use ureq::{
-    Agent, Body, Proxy,
-    http::Response,
-    tls::{Certificate, RootCerts, TlsConfig},
+use super::{
+    Existing, Listed, Objects, Page,
+    http::{Http, Refusal},
 };
+use crate::BackupError;
+use bytes::Bytes;
+use object_store::{
+    GetOptions, ObjectStore, ObjectStoreExt, PutMode, RetryConfig,
+    aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Key, Checksum},
+    list::{PaginatedListOptions, PaginatedListStore},
+    path::Path,
+};
+use serde::{Deserialize, Serialize};
+use std::{ops::Range, time::Duration};
+use ureq::http::Uri;
+
+/// The variables by which AWS tells a process where its role's keys are. Without any, the instance's metadata has them.
+const ROLE_VARIABLES: [(&str, Key); 8] = [
+    ("AWS_WEB_IDENTITY_TOKEN_FILE", Key::WebIdentityTokenFile),
+    ("AWS_ROLE_ARN", Key::RoleArn),
+    ("AWS_ROLE_SESSION_NAME", Key::RoleSessionName),
+    ("AWS_ENDPOINT_URL_STS", Key::StsEndpoint),
+    ("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", Key::ContainerCredentialsRelativeUri),
+    ("AWS_CONTAINER_CREDENTIALS_FULL_URI", Key::ContainerCredentialsFullUri),
+    ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", Key::ContainerAuthorizationTokenFile),
+    ("AWS_EC2_METADATA_SERVICE_ENDPOINT", Key::MetadataEndpoint),
+];
 
 /// The server and the credentials. There is no `Debug`, so that no log can show them.
 #[derive(Clone, Serialize, Deserialize)]
@@ -18,190 +35,149 @@ pub struct S3Settings {
     /// URL of the server; None for Amazon's.
     pub endpoint: Option<String>,
     pub region: String,
+    /// The key's id; empty if each process gets and renews the keys of its own role.
     pub access_key: String,
     pub secret_key: String,
     pub session_token: Option<String>,
 }
 
 pub struct S3 {
-    agent: Agent,
-    bucket: Bucket,
+    store: AmazonS3,
     prefix: String,
-    credentials: Credentials,
 }
 
 impl S3 {
     pub fn new(bucket: String, prefix: String, settings: &S3Settings, timeout: Duration) -> Result<S3, BackupError> {
-        let S3Settings { endpoint, region, access_key, secret_key, session_token } = settings.clone();
+        settings.check()?;
+        let S3Settings { endpoint, region, access_key, secret_key, session_token } = settings;
+        let needs_roots = access_key.is_empty() || !endpoint.as_ref().is_some_and(|url| url.starts_with("http://"));
         // Amazon's certificate does not cover the host of a bucket with a dot in its name.
-        let style = if endpoint.is_some() || bucket.contains('.') { UrlStyle::Path } else { UrlStyle::VirtualHost };
-        let endpoint = endpoint.unwrap_or_else(|| format!("https://s3.{region}.amazonaws.com"));
-        let bucket = endpoint.parse().ok().and_then(|endpoint| Bucket::new(endpoint, style, bucket, region).ok());
-        let what = "the S3 endpoint is not a URL like https://host:port".into();
-        let bucket = bucket.ok_or(BackupError::NotFound { what })?;
-        let credentials = match session_token {
-            Some(token) => Credentials::new_with_token(access_key, secret_key, token),
-            None => Credentials::new(access_key, secret_key),
-        };
-        Ok(S3 { agent: agent(&bucket, timeout)?, bucket, prefix, credentials })
-    }
-
-    fn key(&self, name: &str) -> String {
-        format!("{}{name}", self.prefix)
-    }
-}
-
-/// The roots to trust. The container image has none of its own, but an operator's choice of them is never widened.
-fn roots(of_system: &[impl AsRef<[u8]>], is_chosen: bool) -> Result<Vec<Certificate<'static>>, BackupError> {
-    let owned = |root: &[u8]| Certificate::from_der(root).to_owned();
-    match of_system {
-        [] if is_chosen => {
-            Err(BackupError::NotFound { what: "SSL_CERT_FILE and SSL_CERT_DIR name no root certificate".into() })
+        let is_virtual_hosted = endpoint.is_none() && !bucket.contains('.');
+        let builder = AmazonS3Builder::new()
+            .with_bucket_name(bucket)
+            .with_region(region)
+            .with_virtual_hosted_style_request(is_virtual_hosted)
+            // A bucket with Object Lock takes no object without a checksum.
+            .with_checksum_algorithm(Checksum::SHA256)
+            // Google Cloud Storage has no bulk deletes.
+            .with_disable_bulk_delete(true)
+            // `Patience` repeats the requests of all stores alike.
+            .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
+            .with_http_connector(Http::new(timeout, needs_roots)?);
+        let mut options = vec![(Key::Endpoint, endpoint.clone())];
+        if access_key.is_empty() {
+            let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
+            options.extend(ROLE_VARIABLES.map(|(name, key)| (key, variable(name))));
+        } else {
+            let (id, secret) = (Some(access_key.clone()), Some(secret_key.clone()));
+            options.extend([
+                (Key::AccessKeyId, id),
+                (Key::SecretAccessKey, secret),
+                (Key::Token, session_token.clone()),
+            ]);
         }
-        [] => Ok(webpki_root_certs::TLS_SERVER_ROOT_CERTS.iter().map(|root| owned(root)).collect()),
-        _ => Ok(of_system.iter().map(|root| owned(root.as_ref())).collect()),
+        let given = options.into_iter().filter_map(|(key, value)| Some((key, value?)));
+        let built = given.fold(builder, |builder, (key, value)| builder.with_config(key, value)).build();
+        Ok(S3 {
+            store: built.map_err(|_| BackupError::Denied { why: "the settings of S3 are invalid".into() })?,
+            prefix,
+        })
+    }
+
+    fn path(&self, name: &str) -> Path {
+        Path::from(format!("{}{name}", self.prefix))
+    }
+
+    /// Carries out a request on this thread.
+    fn run<T>(&self, request: impl Future<Output = object_store::Result<T>>) -> Result<T, Refusal> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
+        let runtime = runtime.map_err(|error| Refusal { status: None, error: BackupError::failed(error) })?;
+        // The keys are fetched first, so that a refusal of their service is not taken for one of the bucket.
+        runtime.block_on(self.store.credentials().get_credential()).map_err(without_keys)?;
+        Ok(runtime.block_on(request)?)
+    }
+
+    fn put_as(&self, name: &str, bytes: &[u8], mode: PutMode) -> Result<(), Refusal> {
+        self.run(self.store.put_opts(&self.path(name), Bytes::copy_from_slice(bytes).into(), mode.into())).map(drop)
     }
 }
 
-fn agent(bucket: &Bucket, timeout: Duration) -> Result<Agent, BackupError> {
-    let url = bucket.base_url();
-    let is_chosen = ["SSL_CERT_FILE", "SSL_CERT_DIR"].iter().any(|name| std::env::var_os(name).is_some());
-    let roots = if url.scheme() == "https" {
-        roots(&rustls_native_certs::load_native_certs().certs, is_chosen)?
-    } else {
-        Vec::new()
+impl S3Settings {
+    /// Refuses text that cannot stand in a URL or a header, on which the library would panic.
+    fn check(&self) -> Result<(), BackupError> {
+        let is_url = |url: &String| {
+            !url.contains(['?', '#', '@'])
+                && url.parse().is_ok_and(|url: Uri| matches!(url.scheme_str(), Some("http" | "https")))
+        };
+        if !self.endpoint.as_ref().is_none_or(is_url) {
+            return Err(BackupError::NotFound { what: "the S3 endpoint is not a URL like https://host:port".into() });
+        }
+        let mut texts = [&self.access_key].into_iter().chain(&self.session_token);
+        if !texts.all(|text| text.bytes().all(|byte| byte.is_ascii_graphic()))
+            || !self.region.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
+        {
+            return Err(BackupError::Denied {
+                why: "the region, key or token has a character that none can have".into(),
+            });
+        }
+        Ok(())
+    }
+}
+
+fn without_keys(error: object_store::Error) -> Refusal {
+    let about = |why: &str| format!("the AWS role gives no keys: {why}");
+    let error = match Refusal::from(error) {
+        Refusal { error: BackupError::Silent { why }, .. } => BackupError::Silent { why: about(&why) },
+        Refusal { status, .. } => BackupError::Denied { why: about(&format!("status {}", status.unwrap_or(0))) },
     };
-    let tls = TlsConfig::builder().unversioned_rustls_crypto_provider(kula_tls::provider());
-    let host = url.host_str().unwrap_or_default();
-    let is_local = host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback());
-    let config = Agent::config_builder()
-        .http_status_as_error(false)
-        .max_redirects(0)
-        .max_redirects_will_error(false)
-        .tls_config(tls.root_certs(RootCerts::new_with_certs(&roots)).build())
-        .proxy(Proxy::try_from_env().filter(|_| !is_local))
-        .timeout_global(Some(timeout))
-        .build();
-    Ok(config.into())
+    Refusal { status: None, error }
+}
+
+fn found<T>(answer: Result<T, Refusal>) -> Result<Option<T>, BackupError> {
+    match answer {
+        Err(Refusal { status: Some(404), .. }) => Ok(None),
+        answer => answer.map(Some).map_err(|refusal| refusal.error),
+    }
 }
 
 impl Objects for S3 {
     fn get(&self, name: &str, range: Range<u64>) -> Result<Option<Vec<u8>>, BackupError> {
-        let url = signed(&self.bucket.get_object(Some(&self.credentials), &self.key(name)));
-        let request = self.agent.get(url).header("Range", format!("bytes={}-{}", range.start, range.end - 1));
-        let answer = request.call().map_err(silent)?;
-        match answer.status().as_u16() {
-            200 | 206 => read(answer, range.end - range.start).map(Some),
-            404 => Ok(None),
+        let options = GetOptions { range: Some(range.into()), ..GetOptions::default() };
+        match self.run(async { self.store.get_opts(&self.path(name), options).await?.bytes().await }) {
             // The object ends before the range.
-            416 => Ok(Some(Vec::new())),
-            _ => Err(refusal(answer)),
+            Err(Refusal { status: Some(416), .. }) => Ok(Some(Vec::new())),
+            answer => found(answer.map(Vec::from)),
         }
     }
 
     fn size(&self, name: &str) -> Result<Option<u64>, BackupError> {
-        let url = signed(&self.bucket.head_object(Some(&self.credentials), &self.key(name)));
-        let answer = self.agent.head(url).call().map_err(silent)?;
-        let length = answer.headers().get("content-length").and_then(|length| length.to_str().ok()?.parse().ok());
-        match answer.status().as_u16() {
-            200 => Ok(Some(length.unwrap_or(0))),
-            404 => Ok(None),
-            _ => Err(refusal(answer)),
-        }
+        found(self.run(self.store.head(&self.path(name))).map(|object| object.size))
     }
 
     fn put(&self, name: &str, bytes: &[u8], existing: Existing) -> Result<(), BackupError> {
-        let key = self.key(name);
-        let mut action = self.bucket.put_object(Some(&self.credentials), &key);
-        let request = match existing {
-            Existing::Kept => {
-                action.headers_mut().insert("if-none-match", "*");
-                self.agent.put(signed(&action)).header("if-none-match", "*")
-            }
-            Existing::Replaced => self.agent.put(signed(&action)),
-        };
-        // A server that refuses a body on its way closes the connection, and its reason would be lost.
-        let request = request.header("Expect", "100-continue").content_type("application/octet-stream");
-        let answer = request.send(bytes).map_err(silent)?;
-        match answer.status().as_u16() {
-            200 => Ok(()),
-            412 if existing == Existing::Kept => Ok(()),
-            _ => Err(refusal(answer)),
-        }
-    }
-
-    fn list(&self, directory: &str) -> Result<Vec<String>, BackupError> {
-        let prefix = self.key(directory) + "/";
-        let (mut names, mut token) = (Vec::new(), None::<String>);
-        for _ in 0..limits::LISTED_MAX / PAGE_NAMES {
-            let mut action = self.bucket.list_objects_v2(Some(&self.credentials));
-            action.with_prefix(&prefix);
-            token.into_iter().for_each(|token| action.with_continuation_token(token));
-            let answer = self.agent.get(signed(&action)).call().map_err(silent)?;
-            if answer.status() != 200 {
-                return Err(refusal(answer));
-            }
-            let body = read(answer, limits::S3_ANSWER_BYTES_MAX)?;
-            let page = ListObjectsV2::parse_response(&String::from_utf8_lossy(&body));
-            let page = page.map_err(|_| BackupError::Silent { why: "its list of objects cannot be read".into() })?;
-            names.extend(page.contents.iter().filter_map(|object| object.key.strip_prefix(&prefix)).map(str::to_owned));
-            token = page.next_continuation_token;
-            if token.is_none() {
-                return Ok(names);
+        if existing == Existing::Kept {
+            match self.put_as(name, bytes, PutMode::Create) {
+                Ok(()) | Err(Refusal { status: Some(304 | 412), .. }) => return Ok(()),
+                // Backblaze B2 has no conditional writes.
+                Err(Refusal { status: Some(501), .. }) if self.size(name)?.is_some() => return Ok(()),
+                Err(Refusal { status: Some(501), .. }) => {}
+                Err(refusal) => return Err(refusal.error),
             }
         }
-        Err(BackupError::Full { why: format!("{directory} has more than {} objects", limits::LISTED_MAX) })
+        self.put_as(name, bytes, PutMode::Overwrite).map_err(|refusal| refusal.error)
     }
-}
 
-/// Names in one page of a list, by the protocol.
-const PAGE_NAMES: usize = 1_000;
-
-fn signed<'a>(action: &impl S3Action<'a>) -> String {
-    action.sign(limits::STORE_TIMEOUT_MAX).into()
-}
-
-fn read(mut answer: Response<Body>, bytes_max: u64) -> Result<Vec<u8>, BackupError> {
-    // The library refuses a body of exactly its limit.
-    answer.body_mut().with_config().limit(bytes_max + 1).read_to_vec().map_err(silent)
-}
-
-fn silent(error: ureq::Error) -> BackupError {
-    let why = match error {
-        ureq::Error::Io(error) => error.to_string(),
-        ureq::Error::Timeout(_) => "no answer in time".into(),
-        ureq::Error::BadUri(_) => "the endpoint is no valid URL".into(),
-        other => other.to_string(),
-    };
-    BackupError::Silent { why }
-}
-
-/// Only the code of the server's error is quoted, because its message may repeat the credentials.
-fn refusal(answer: Response<Body>) -> BackupError {
-    let status = answer.status().as_u16();
-    let body = read(answer, limits::S3_ANSWER_BYTES_MAX).unwrap_or_default();
-    let body = String::from_utf8_lossy(&body);
-    let code = body.split_once("<Code>").unwrap_or_default().1;
-    let code: String = code.chars().take_while(char::is_ascii_alphanumeric).take(64).collect();
-    let why = format!("status {status} {code}").trim_end().to_owned();
-    match status {
-        _ if status == 507 || code.contains("Quota") => BackupError::Full { why },
-        _ if code == "RequestTimeout" => BackupError::Silent { why },
-        404 => BackupError::NotFound { what: format!("the bucket does not exist: {why}") },
-        408 | 409 | 429 | 500.. => BackupError::Silent { why },
-        _ => BackupError::Denied { why },
+    fn list(&self, directory: &str, from: Option<String>) -> Result<Page, BackupError> {
+        let prefix = format!("{}{directory}/", self.prefix);
+        let options = PaginatedListOptions { page_token: from, ..PaginatedListOptions::default() };
+        let page = self.run(self.store.list_paginated(Some(&prefix), options)).map_err(|refusal| refusal.error)?;
+        let objects = page.result.objects.iter().filter_map(|object| {
+            Some(Listed { name: object.location.as_ref().strip_prefix(&prefix)?.to_owned(), bytes: object.size })
+        });
+        Ok(Page { objects: objects.collect(), next: page.page_token })
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_system_without_roots_gets_the_bundled_ones_unless_the_operator_chose_them() {
-        let none: [&[u8]; 0] = [];
-        assert!(roots(&none, false).unwrap().len() > 50);
-        assert!(roots(&none, true).unwrap_err().to_string().contains("SSL_CERT_FILE"));
-        assert_eq!(roots(&[b"own"], false).unwrap().len(), 1);
+    fn delete(&self, name: &str) -> Result<(), BackupError> {
+        found(self.run(self.store.delete(&self.path(name)))).map(drop)
     }
 }

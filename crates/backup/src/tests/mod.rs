@@ -2,7 +2,9 @@
 
 mod coverage;
 mod objects;
+mod prune;
 mod restored;
+mod tables;
 
 use crate::{
     Backup, BackupError, BackupName, Location, Repository, StoreAccess, StoreUrl,
@@ -107,7 +109,9 @@ fn send(repository: &Repository, disk: &SimDisk, meta: &SstableMeta) -> Result<O
     let pacer = Pacer::new(Arc::new(ManualClock::at(at(1))));
     pacer.adjust(Foreground::default());
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-    runtime.block_on(Sender::new(repository, &pacer).send(disk, "", meta))
+    let mut sender = Sender::new(repository, &pacer);
+    let content = runtime.block_on(sender.send(disk, "", meta))?;
+    sender.finish().map(|_| content)
 }
 
 fn stored(repository: &Repository, file: u8, partition: &Partition) -> StoredSstable {

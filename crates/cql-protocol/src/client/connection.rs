@@ -9,7 +9,7 @@ use super::{
 };
 use crate::protocol::{
     Decoded, EnvelopeDecoder, EnvelopeEncoder, ErrorKind, ErrorMessage, Event, Framing, Message, Request, Response,
-    Version, limits::RESPONSE_BYTES_MAX,
+    Version,
 };
 use bytes::BytesMut;
 use kula_net::Socket;
@@ -36,9 +36,14 @@ pub struct Connection {
 
 impl Connection {
     /// Sends STARTUP, logs in if the node asks for it, and leaves the socket to a task.
-    pub async fn start(mut socket: Socket, version: Version, login: Option<&Login>) -> Result<Self, ClientError> {
+    pub async fn start(
+        mut socket: Socket,
+        version: Version,
+        login: Option<&Login>,
+        response_bytes_max: usize,
+    ) -> Result<Self, ClientError> {
         let (events, received_events) = mpsc::channel(EVENTS_MAX);
-        let mut streams = Streams::new(version, events);
+        let mut streams = Streams::new(version, events, response_bytes_max);
         let options =
             [("CQL_VERSION", "3.4.7"), ("DRIVER_NAME", "kula"), ("DRIVER_VERSION", env!("CARGO_PKG_VERSION"))];
         let request = Request::Startup(options.map(|(key, value)| (key.into(), value.into())).into());
@@ -152,8 +157,8 @@ struct Streams {
 }
 
 impl Streams {
-    fn new(version: Version, events: mpsc::Sender<Event>) -> Self {
-        let decoder = EnvelopeDecoder::of_responses(RESPONSE_BYTES_MAX);
+    fn new(version: Version, events: mpsc::Sender<Event>, response_bytes_max: usize) -> Self {
+        let decoder = EnvelopeDecoder::of_responses(response_bytes_max);
         Streams { version, encoder: EnvelopeEncoder::default(), decoder, callers: Vec::new(), free: Vec::new(), events }
     }
 
@@ -186,7 +191,9 @@ impl Streams {
                 Decoded::Envelope(envelope) => {
                     self.deliver(envelope.stream, Response::read(envelope).map_err(ClientError::protocol))?;
                 }
-                Decoded::Unreadable { stream, error, .. } => self.deliver(stream, Err(ClientError::protocol(error)))?,
+                Decoded::Unreadable { stream, error, .. } => {
+                    self.deliver(stream, Err(ClientError::unreadable(&error)))?
+                }
             }
         }
         Ok(())

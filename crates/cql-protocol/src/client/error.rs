@@ -1,7 +1,9 @@
 //! Errors of a CQL client's request.
 
-use crate::protocol::{ErrorKind, ErrorMessage, Message, Response};
+use crate::protocol::{BodyError, ErrorKind, ErrorMessage, Message, Response};
 use std::time::Duration;
+
+const TOO_LARGE: &str = "it is too large: ";
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ClientError {
@@ -38,6 +40,16 @@ impl ClientError {
             ClientError::Node(error) => Some(&error.kind),
             _ => None,
         }
+    }
+
+    /// Whether the answer was dropped because it passed the connection's bound.
+    pub fn is_too_large(&self) -> bool {
+        matches!(self, ClientError::Protocol { why } if why.starts_with(TOO_LARGE))
+    }
+
+    pub(super) fn unreadable(error: &BodyError) -> Self {
+        let prefix = if matches!(error, BodyError::TooLarge { .. }) { TOO_LARGE } else { "" };
+        ClientError::Protocol { why: format!("{prefix}{error}") }
     }
 
     pub(super) fn unexpected(expected: &str) -> Self {

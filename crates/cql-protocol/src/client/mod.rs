@@ -30,6 +30,7 @@ pub use statement::Statement;
 use crate::protocol::{
     Batch, BatchKind, BatchStatement, Consistency, ErrorKind, Event, EventKinds, Message, Operation, Prepared,
     QueryParameters, QueryResult, Request, RequestOptions, Response, StatementId, StatementRequest, Values, Version,
+    limits::RESPONSE_BYTES_MAX,
 };
 use bytes::Bytes;
 use connection::Connection;
@@ -109,11 +110,22 @@ impl Client {
 
     /// As `connect`, with TLS and a login as far as `credentials` have them.
     pub async fn connect_with(address: &str, config: Config, credentials: &Credentials) -> Result<Self, ClientError> {
+        Self::connect_bounded(address, config, credentials, RESPONSE_BYTES_MAX).await
+    }
+
+    /// As `connect_with`. A larger answer is skipped without taking memory, and its error [`ClientError::is_too_large`].
+    pub async fn connect_bounded(
+        address: &str,
+        config: Config,
+        credentials: &Credentials,
+        response_bytes_max: usize,
+    ) -> Result<Self, ClientError> {
         let unreachable = |why: String| ClientError::Unreachable { address: address.into(), why };
         let connect = async {
             let socket = OsNet.connect(address).await.map_err(|error| unreachable(error.to_string()))?;
             let socket = credentials.secure(address, socket).await.map_err(|error| unreachable(error.to_string()))?;
-            let started = Connection::start(socket, config.version, credentials.login.as_ref()).await;
+            let started =
+                Connection::start(socket, config.version, credentials.login.as_ref(), response_bytes_max).await;
             started.map(|connection| Client { connection, config }).map_err(|error| match error {
                 ClientError::Lost { why } | ClientError::Protocol { why } => unreachable(why),
                 other => other,
@@ -125,7 +137,7 @@ impl Client {
 
     /// Starts the conversation on a connected socket. Has no timeout.
     pub async fn start(socket: Socket, config: Config) -> Result<Self, ClientError> {
-        Ok(Client { connection: Connection::start(socket, config.version, None).await?, config })
+        Ok(Client { connection: Connection::start(socket, config.version, None, RESPONSE_BYTES_MAX).await?, config })
     }
 
     /// Whether the connection has ended, so that no request can be sent any more.

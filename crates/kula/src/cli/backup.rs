@@ -6,7 +6,7 @@ use std::time::Duration;
 pub const ENVIRONMENT: &str = "\
 A store is file:///path, a folder that this command and all nodes share, or s3://bucket/path.
 Backups are encrypted with the passphrase in KULA_BACKUP_PASSPHRASE; a terminal is asked for it.
-S3 needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and takes AWS_SESSION_TOKEN, AWS_REGION and AWS_ENDPOINT_URL.";
+S3 needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or --aws-role, and takes AWS_SESSION_TOKEN, AWS_REGION and AWS_ENDPOINT_URL.";
 
 #[derive(Subcommand, Debug)]
 pub enum Backup {
@@ -40,11 +40,50 @@ pub enum Backup {
         #[arg(long)]
         restore: bool,
     },
-    /// Verify a backup, and fill a new cluster of any size from it
+    /// Delete backups, and the data that no other backup uses; needs no cluster
+    #[command(after_help = ENVIRONMENT)]
+    Remove {
+        /// The store
+        #[arg(long, value_name = "URL")]
+        from: String,
+        /// The backups, as `kula backup list` names them
+        #[arg(value_name = "NAME", required = true)]
+        backups: Vec<String>,
+        /// Only show what would be deleted
+        #[arg(long)]
+        dry_run: bool,
+        #[command(flatten)]
+        store: StoreOptions,
+    },
+    /// Delete the backups that no rule keeps, and their data; needs no cluster. The newest complete backup always stays
+    #[command(after_help = ENVIRONMENT)]
+    Prune {
+        /// The store
+        #[arg(long, value_name = "URL")]
+        from: String,
+        /// Keep this many complete backups, and all that are newer
+        #[arg(long, value_name = "N", required_unless_present = "keep_within", value_parser = clap::value_parser!(u32).range(1..))]
+        keep_last: Option<u32>,
+        /// Keep the backups of this last span, such as 30d
+        #[arg(long, value_name = "SPAN", value_parser = humantime::parse_duration)]
+        keep_within: Option<Duration>,
+        /// Only show what would be deleted
+        #[arg(long)]
+        dry_run: bool,
+        #[command(flatten)]
+        store: StoreOptions,
+    },
+    /// Verify a backup and fill a new cluster of any size from it, or restore one table into a running cluster
     #[command(after_help = ENVIRONMENT)]
     Restore {
         #[command(flatten)]
         of: OfBackup,
+        /// Restore only this table, into a running cluster. Damage stops the restore midway
+        #[arg(long, value_name = "KEYSPACE.TABLE")]
+        table: Option<String>,
+        /// The table that takes the data, in the same keyspace; it is created if it is missing
+        #[arg(long = "as", value_name = "NAME", requires = "table")]
+        target: Option<String>,
         /// Restore a backup that may lack acknowledged writes
         #[arg(long)]
         accept_loss: bool,
@@ -74,6 +113,27 @@ pub struct StoreOptions {
     /// How long one request to the store may take, with its repetitions
     #[arg(long, value_name = "SPAN", default_value = "60s", value_parser = humantime::parse_duration)]
     pub store_timeout: Duration,
+    /// Let this command and each node get and renew S3 keys of their own: by web identity, from ECS or EKS, or from the EC2 instance
+    #[arg(long)]
+    pub aws_role: bool,
+}
+
+#[derive(Args, Debug)]
+pub struct RestoreTable {
+    #[arg(value_name = "KEYSPACE.TABLE")]
+    pub name: String,
+    /// The table that takes the data, in the same keyspace; it is created if it is missing
+    #[arg(long = "as", value_name = "NAME")]
+    pub target: Option<String>,
+    /// The snapshot, as `kula snapshot list` names it; the latest one with data by default
+    #[arg(long, value_name = "ID")]
+    pub snapshot: Option<String>,
+    /// Restore snapshots that may lack acknowledged writes
+    #[arg(long)]
+    pub accept_loss: bool,
+    /// How long to wait for a node that stops answering, before the restore fails
+    #[arg(long, value_name = "SPAN", default_value = "60s", value_parser = humantime::parse_duration)]
+    pub wait: Duration,
 }
 
 #[derive(Args, Debug)]

@@ -11,7 +11,7 @@ pub const GROUPS: &[Group] = &[
     Group { title: "Run nodes", commands: &["demo", "node", "cluster", "config", "doctor"] },
     Group {
         title: "Read and write",
-        commands: &["cql", "get", "put", "del", "update", "history", "resolve", "import", "export"],
+        commands: &["cql", "get", "put", "del", "update", "history", "resolve", "import", "export", "migrate"],
     },
     Group { title: "Define the schema", commands: &["keyspace", "table"] },
     Group { title: "Control access", commands: &["role", "grant", "revoke", "cert"] },

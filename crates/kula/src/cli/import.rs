@@ -137,4 +137,7 @@ pub struct Export {
     /// Of several siblings the newest alone; without it jsonl holds all of them, and other formats refuse such a key
     #[arg(long)]
     pub newest: bool,
+    /// Write the timestamp and expiry of each cell too, which an import then keeps; for tables with columns
+    #[arg(long)]
+    pub timestamps: bool,
 }

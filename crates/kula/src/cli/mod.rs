@@ -10,6 +10,7 @@ pub mod groups;
 mod import;
 mod load;
 mod log;
+mod migrate;
 mod plan;
 mod roles;
 mod sim;
@@ -20,7 +21,7 @@ mod upgrade;
 mod versions;
 
 pub use autoscale::Autoscale;
-pub use backup::{Backup, BenchBackup, OfBackup, StoreOptions};
+pub use backup::{Backup, BenchBackup, OfBackup, RestoreTable, StoreOptions};
 pub use bench::{
     Bench, BenchBinary, BenchClient, BenchCluster, BenchCql, BenchFaults, BenchGrow, BenchHttp, BenchKind,
     BenchOverload, BenchOwners, BenchProcess, BenchRepair, BenchReplay, BenchSecurity, BenchStart, BenchTypes, CqlPart,
@@ -32,6 +33,7 @@ pub use cql::Cql;
 pub use import::{Export, Import};
 pub use load::{BenchLoad, LoadOperation, LoadProtocol, LoadShape};
 pub use log::Log;
+pub use migrate::{Between, Clusters, Migrate};
 pub use plan::Plan;
 pub use roles::{Grant, Role, RoleSettings};
 pub use sim::{Repair, Sim, Sync};
@@ -132,6 +134,9 @@ pub enum Command {
     Cql(Cql),
     Import(Import),
     Export(Export),
+    /// Move a keyspace from Cassandra or ScyllaDB to Kula, or back
+    #[command(subcommand)]
+    Migrate(Migrate),
     /// Say how the cluster is: one verdict sentence, then the table; the exit code is the health
     Status(Watch),
     Top(Top),
@@ -473,6 +478,8 @@ pub enum Table {
         #[arg(value_name = "KEYSPACE.TABLE")]
         name: String,
     },
+    /// Bring back a dropped or truncated table from its snapshots, with timestamps, TTLs and counters
+    Restore(RestoreTable),
     /// List the tables of every keyspace
     List,
     /// Show one table

@@ -70,6 +70,7 @@ pub fn table(command: &Table, global: &Global) -> Result<Verdict, Failure> {
             let altered = altered.json(&client.at)?;
             shown(global, &altered, || format!("altered table {name}: {}", words(&altered["options"])));
         }
+        Table::Restore(command) => return super::backup::table::from_snapshot(command, global),
         Table::Drop { name } => {
             let path = table_path(name)?;
             confirm(global, &format!("drop table {name} and its data"))?;

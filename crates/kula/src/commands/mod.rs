@@ -13,6 +13,7 @@ mod doctor;
 mod explain;
 mod kv;
 mod log;
+mod migrate;
 mod node;
 mod plan;
 mod roles;
@@ -54,6 +55,7 @@ pub fn run(arguments: &Arguments) -> Result<Verdict, Failure> {
         Command::Cql(cql) => cql::run(cql, global),
         Command::Import(import) => transfer::import(import, global),
         Command::Export(export) => transfer::export(export, global),
+        Command::Migrate(migrate) => migrate::run(migrate, global),
         Command::Status(watch) => views::status(watch, global),
         Command::Ring(watch) => views::ring(watch, global),
         Command::Hints(hints) => views::hints(hints, global),

@@ -139,6 +139,7 @@ pub const KEYS: &[Key] = &[
         "5%",
         "Free disk space, a share or bytes, below which values are refused so that deletes and merges have room.",
     ),
+    text("storage.auto_snapshot", "24h", "How long a dropped or truncated table can be restored, or off."),
     text(
         "coordinator.write_timeout",
         "5s",

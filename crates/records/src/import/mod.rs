@@ -177,7 +177,7 @@ impl Imported<'_> {
     /// an error.
     pub fn read_back(&self, observer: &dyn Observer) -> Result<Vec<ReadBack>, TransferError> {
         let Import { table, consistency, nodes, .. } = self.import;
-        let scan = Scan { table, consistency, newest: false };
+        let scan = Scan { table, consistency, newest: false, has_stamps: false };
         verify::read_back(scan, &self.ledger, self.totals.digest.records, nodes, observer)
     }
 }
@@ -237,7 +237,7 @@ impl<'a> Import<'a> {
             let Ok(Some(record)) = begun.input.next(false) else { return Ok(None) };
             begun.checkpoint.digest.add(record.stored().hash());
             if let Some(record) = self.unexpired(record, &begun.lifetimes) {
-                enter(&mut begun.ledger, &record)?;
+                enter(&mut begun.ledger, self.table, &record)?;
             } else {
                 begun.expired += 1;
             }
@@ -348,7 +348,7 @@ impl<'a> Import<'a> {
                 expired += 1;
                 continue;
             };
-            let key_hash = enter(&mut ledger, &record)?;
+            let key_hash = enter(&mut ledger, self.table, &record)?;
             let lane = usize::try_from(key_hash % lane_count).unwrap_or(0);
             if lanes[lane].send(QueuedRecord::new(number, record, &lifetimes)).is_err() {
                 break;
@@ -360,9 +360,9 @@ impl<'a> Import<'a> {
 }
 
 /// Enters a record in the ledger and returns the hash of its key.
-fn enter(ledger: &mut Ledger, record: &Record) -> Result<u128, TransferError> {
+fn enter(ledger: &mut Ledger, table: &Table, record: &Record) -> Result<u128, TransferError> {
     let key_hash = key_hash(&record.key);
-    ledger.add(key_hash, record.stored().hash()).map_err(TransferError::file("write a temporary file"))?;
+    ledger.add(key_hash, table.hash_of(record.stored())).map_err(TransferError::file("write a temporary file"))?;
     Ok(key_hash)
 }
 

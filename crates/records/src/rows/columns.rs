@@ -1,6 +1,10 @@
 //! The columns of a table, and which field of a record goes into which. Pure.
 
-use super::{Remarks, json::value_of};
+use super::{
+    Remarks,
+    json::value_of,
+    stamps::{self, Stamps},
+};
 use crate::{
     ReadError, Record,
     format::{JSON, walk},
@@ -82,9 +86,17 @@ impl Columns {
 
     /// A record of a file as the row that it becomes.
     pub(crate) fn normal(&self, record: &Record, remarks: &mut Remarks) -> Result<Record, ReadError> {
-        let (line, row) = (record.line, self.row(record.line, &record.value, Some(remarks))?);
+        let (line, (row, stamps)) = (record.line, self.row(record.line, &record.value, Some(remarks))?);
+        let malformed = |what| ReadError::Malformed { line, what };
         let record = self.record(line, &row.iter().map(Option::as_deref).collect::<Vec<_>>());
-        record.map_err(|error| ReadError::Malformed { line, what: error.to_string() })
+        let mut record = record.map_err(|error| malformed(error.to_string()))?;
+        match stamps {
+            Some(stamps) => {
+                self.cells(&row, &stamps).map(|_| stamps::append(&mut record.value, &stamps)).map_err(malformed)?
+            }
+            None => remarks.replaces_rows |= !self.has_counters(),
+        }
+        Ok(record)
     }
 
     /// The record of a row. Its key is the object of the primary key's columns.
@@ -97,14 +109,27 @@ impl Columns {
         Ok(Record::new(line, members(key_columns)?, members(row.len())?, JSON.into()))
     }
 
-    /// The values of a JSON object's members. Without `remarks` the object is one that `normal` has made.
-    pub(super) fn row(&self, line: u64, json: &[u8], mut remarks: Option<&mut Remarks>) -> Result<Row, ReadError> {
+    /// The values of a JSON object's members, and its stamps. Without `remarks` the object is one that `normal` has made.
+    pub(super) fn row(
+        &self,
+        line: u64,
+        json: &[u8],
+        mut remarks: Option<&mut Remarks>,
+    ) -> Result<(Row, Option<Stamps>), ReadError> {
         let malformed = |what: String| ReadError::Malformed { line, what };
         let mut members = Vec::new();
         let text = std::str::from_utf8(json).map_err(|_| malformed("it is not UTF-8".into()))?;
         walk(text, |name, value| members.push((name, value))).map_err(|error| malformed(error.to_string()))?;
         let mut row: Row = vec![None; self.all.len()];
+        let mut stamps = None;
         for (field, json) in members {
+            if field == stamps::MEMBER && self.takes_stamps() {
+                let given = crate::format::text_of(json).and_then(|text| serde_json::from_str(&text).ok());
+                stamps = Some(
+                    given.ok_or_else(|| malformed(format!("{field} is not as kula export --timestamps writes it")))?,
+                );
+                continue;
+            }
             let at = self.position(&field).ok_or_else(|| ReadError::NoColumn { line, field: shortened(&field) })?;
             let Column { name, ty, .. } = &self.all[at];
             let value = match &mut remarks {
@@ -118,7 +143,7 @@ impl Columns {
             }
         }
         self.check_key(line, &row)?;
-        Ok(row)
+        Ok((row, stamps))
     }
 
     /// Whether a row is a partition with static columns and no rows, as `SELECT` shows one.

@@ -10,6 +10,7 @@ mod link;
 mod pages;
 mod remarks;
 mod spelling;
+mod stamps;
 mod writer;
 
 pub use columns::Columns;

@@ -18,11 +18,13 @@ pub struct Remarks {
     doubts: BTreeMap<(usize, &'static str), u64>,
     /// Positions of the columns for which some record has a field.
     given: BTreeSet<usize>,
+    /// Whether some record has no stamps, and so replaces its row.
+    pub(super) replaces_rows: bool,
 }
 
 impl Remarks {
     pub fn new(format: Format) -> Remarks {
-        Remarks { format, doubts: BTreeMap::new(), given: BTreeSet::new() }
+        Remarks { format, doubts: BTreeMap::new(), given: BTreeSet::new(), replaces_rows: false }
     }
 
     pub fn notes(&self, columns: &Columns) -> Vec<String> {
@@ -36,7 +38,7 @@ impl Remarks {
         let absent = Vec::from_iter(absent.map(|(_, column)| column.name.as_str()));
         let erased =
             format!("a record replaces its row, so these columns are null in all imported rows: {}", absent.join(", "));
-        doubts.chain((!absent.is_empty() && !self.given.is_empty()).then_some(erased)).collect()
+        doubts.chain((!absent.is_empty() && !self.given.is_empty() && self.replaces_rows).then_some(erased)).collect()
     }
 
     /// The value of a field as files spell it.

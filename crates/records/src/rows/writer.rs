@@ -15,6 +15,7 @@ use kula_cql_protocol::{
     client::{Client, ClientError, Options, Statement},
     protocol::{BoundValue, Values},
 };
+use kula_migrate::rows::{Row, Writer};
 use kula_types::Consistency;
 
 /// The prepared statements of one import.
@@ -22,7 +23,10 @@ pub struct RowWriter<'a> {
     columns: &'a Columns,
     nodes: &'a Nodes<'a>,
     port: u16,
-    replace: Statement,
+    /// None for a table with counters.
+    replace: Option<Statement>,
+    /// The writer of counters, and of records with stamps, which add to their rows.
+    cells: Writer,
     /// For a partition without rows; None if the table has no static column.
     set_statics: Option<Statement>,
     options: Options,
@@ -44,6 +48,10 @@ impl<'a> RowWriter<'a> {
         nodes: &'a Nodes<'a>,
     ) -> Result<Self, TransferError> {
         let consistency = level(consistency).ok_or(TransferError::Level(consistency))?;
+        let default_ttl = format!(
+            "SELECT default_time_to_live FROM system_schema.tables WHERE keyspace_name = '{}' AND table_name = '{}'",
+            table.keyspace, table.table
+        );
         let table = table.quoted();
         let insert = |is_named: fn(&&Column) -> bool| {
             let names: Vec<String> = columns.all.iter().filter(is_named).map(Column::quoted).collect();
@@ -54,14 +62,18 @@ impl<'a> RowWriter<'a> {
         let delete = format!("DELETE FROM {table} USING TIMESTAMP ? WHERE {}", key.collect::<Vec<_>>().join(" AND "));
         let replace = format!("BEGIN UNLOGGED BATCH {delete}; {}; APPLY BATCH", insert(|_| true));
         let has_statics = columns.all.iter().any(|column| column.kind == Kind::Static);
-        let set_statics = has_statics.then(|| insert(|column| is_of_partition(column)));
+        let set_statics = (has_statics && !columns.has_counters()).then(|| insert(|column| is_of_partition(column)));
         let mut link = nodes.link(0, nodes.cql_timeout())?;
+        let shape = columns
+            .shape(table.clone(), link.ask_any(|cql| cql.rows(&default_ttl))?.concat().concat().parse().unwrap_or(0));
+        let cells = link.ask_any(|cql| cql.run(async |client| Writer::prepare(client, shape.clone()).await))?;
         let mut prepare = |text: String| link.ask_any(|cql| cql.prepare(&text));
         Ok(RowWriter {
             columns,
             nodes,
             port: nodes.cql_port()?,
-            replace: prepare(replace)?,
+            replace: (!columns.has_counters()).then(|| prepare(replace)).transpose()?,
+            cells,
             set_statics: set_statics.map(prepare).transpose()?,
             options: Options { consistency, ..Options::default() },
         })
@@ -88,8 +100,17 @@ impl<'a> RowWriter<'a> {
     }
 
     async fn put(&self, client: &Client, put: &RowPut<'_>) -> Result<(), ClientError> {
-        let row =
+        let (row, stamps) =
             self.columns.row(0, put.json, None).map_err(|error| ClientError::Values { why: error.to_string() })?;
+        let Some(replace) = self.replace.as_ref().filter(|_| stamps.is_none()) else {
+            let cells =
+                self.columns.cells(&row, &stamps.unwrap_or_default()).map_err(|why| ClientError::Values { why })?;
+            let key = Vec::from_iter(row.iter().take(self.cells.shape().key.len()).map(Option::as_deref));
+            for part in Row::split(self.cells.shape(), &key, cells).iter().flatten() {
+                self.cells.write(client, part, &self.options).await?;
+            }
+            return Ok(());
+        };
         let (deleted, inserted) = (put.micros.to_be_bytes(), put.micros.saturating_add(1).to_be_bytes());
         let values = |is_named: fn(&Column) -> bool| {
             let named = self.columns.all.iter().zip(&row).filter(move |(column, _)| is_named(column));
@@ -102,7 +123,7 @@ impl<'a> RowWriter<'a> {
             }
             _ => {
                 let of_delete = deleted.into_iter().chain(values(Column::is_key));
-                (&self.replace, Values::of(of_delete.chain(values(|_| true)).chain(inserted)))
+                (replace, Values::of(of_delete.chain(values(|_| true)).chain(inserted)))
             }
         };
         client.execute(statement, values, &self.options).await.map(drop)

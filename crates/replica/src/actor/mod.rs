@@ -27,11 +27,12 @@ use kula_ring::{RingActor, RingHandle};
 use kula_schema::Schema;
 use kula_storage::{Apply, ApplyOp, DropTables, Read, ShardActor, StorageHandles, UseNewestFormat};
 use kula_transport::Peers;
-use kula_types::Token;
+use kula_types::{TableId, Token};
 use kula_wire::Service;
 use std::{
+    collections::BTreeSet,
     mem,
-    sync::{Arc, OnceLock},
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
 };
 
 pub struct ReplicaActor {
@@ -80,6 +81,8 @@ pub struct Replicas {
     shard_of: ShardOf,
     schema_state: Snapshot<SchemaState>,
     votes: Arc<OnceLock<Box<dyn Votes>>>,
+    /// Dropped tables whose files stay until they are in a snapshot.
+    spared: Arc<Mutex<BTreeSet<TableId>>>,
 }
 
 /// Creates the actors `replica/0` to `replica/n` and `replica/inbound`. Must be called before the supervisor tree runs.
@@ -121,6 +124,7 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> (Replicas, Vec<ChildSpec>) {
         shard_of,
         schema_state,
         votes: Arc::default(),
+        spared: Arc::default(),
     };
 
     let (own, own_peers, own_clock) = (replicas.clone(), peers.clone(), Arc::clone(&clock));
@@ -161,10 +165,30 @@ impl Replicas {
 
     /// Passes the options of tables to the shards, which also delete the files of dropped tables. The schema must be published.
     pub fn tell_shards(&self, schema: &Schema) {
-        for (handle, commands) in self.handles.iter().zip(SchemaCommands::for_shards(schema, self.handles.len())) {
+        let spared = self.spared().clone();
+        for (handle, mut commands) in self.handles.iter().zip(SchemaCommands::for_shards(schema, self.handles.len())) {
+            commands.drop.iter_mut().for_each(|drop| drop.tables.retain(|table| !spared.contains(table)));
             // Forced past the mailbox's bound, because changes of the schema are rare. Fails only if the node is ending.
             drop(handle.tell_forced(commands));
         }
+    }
+
+    /// Keeps the files of these tables, also once they are dropped.
+    pub fn spare(&self, tables: impl IntoIterator<Item = TableId>) {
+        self.spared().extend(tables);
+    }
+
+    /// Ends `spare`, and deletes the files of those tables that are dropped.
+    pub fn release(&self, tables: &BTreeSet<TableId>, schema: &SchemaHandle) {
+        self.spared().retain(|table| !tables.contains(table));
+        let schema = schema.load();
+        let dropped = Vec::from_iter(tables.iter().copied().filter(|table| schema.is_dropped(*table)));
+        // Forced past the mailbox's bound, because drops are rare. Fails only if the node is ending.
+        self.shards.iter().for_each(|shard| drop(shard.tell_forced(DropTables { tables: dropped.clone() })));
+    }
+
+    fn spared(&self) -> MutexGuard<'_, BTreeSet<TableId>> {
+        self.spared.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Lets the shards write the newest format of SSTables. The ring that allows it must be durable.

@@ -6,14 +6,14 @@ use kula_clock::Clock;
 use kula_gossip::PeerView;
 use kula_handoff::{HintCounts, TargetHints};
 use kula_ring::Pull;
-use kula_storage::{FlushReport, RangePage, ReadRange, StorageError};
+use kula_storage::{FlushReport, RangePage, StorageError};
 use kula_streaming::{
     MutationIds,
     clean_up::Flushed,
     intake::{self, Ticket},
     limits,
     machine::{Effect, Event, Machine, View},
-    source::{ShardRead, Within},
+    source::Within,
 };
 use kula_transport::{Inbound, LinkState, Outbound, TransportError};
 use kula_types::{Actor, NodeId};
@@ -121,13 +121,12 @@ impl Process {
                 }
             }
             Effect::Read { page, read } => {
-                let ShardRead { table, shard, after, within, through, bytes_max } = read;
+                let shard = read.shard;
                 let reply = Reply::new(move |read: Result<Result<RangePage, StorageError>, Lost>| {
                     let outcome = read.unwrap_or(Err(StorageError::ShuttingDown));
                     post.message(Event::Read { page, outcome });
                 });
-                let partitions_max = kula_storage::limits::RANGE_PARTITIONS_MAX;
-                let question = Box::new(ReadRange { table, after, within, through, partitions_max, bytes_max, reply });
+                let question = Box::new(read.request(kula_storage::limits::RANGE_PARTITIONS_MAX, reply));
                 step.later.push((0, Message::ReadRange { shard: usize::from(shard), question }));
             }
             Effect::Probe(probe) => {

@@ -10,8 +10,8 @@ use super::{
 };
 use crate::{
     Apply, CleanUp, Drain, DropColumns, DropTables, FindSstables, Flush, GetLarge, GetNewest, GetTableSizes, Read,
-    ReadRange, RepairRequest, RunCommand, SearchIndex, SetIndexes, SetTables, Settle, Statistics, SteerCommand,
-    StorageError, TakeSnapshot, UseNewestFormat, WritesChecked,
+    ReadRange, RepairRequest, RunCommand, SearchIndex, SetIndexes, SetTables, Settle, SnapshotTables, Statistics,
+    SteerCommand, StorageError, TakeSnapshot, UseNewestFormat, WritesChecked,
     engine::{Job, LossSearch, PageRead, SpaceStatus},
     limits,
     machine::{Effect, ShardMachine, WaitingRead},
@@ -522,6 +522,15 @@ impl Handler<SteerCommand> for ShardActor {
     fn handle(&mut self, SteerCommand { steer }: SteerCommand, ctx: &mut Self::Context) {
         let lowest_clock = self.clock.lowest();
         self.step(ctx, |machine, effects| machine.steer_command(steer, lowest_clock, effects));
+    }
+}
+
+impl Handler<SnapshotTables> for ShardActor {
+    type Result = ();
+
+    fn handle(&mut self, take: SnapshotTables, ctx: &mut Self::Context) {
+        let lowest_clock = self.clock.lowest();
+        self.step(ctx, |machine, effects| machine.take_snapshot(take, lowest_clock, effects));
     }
 }
 

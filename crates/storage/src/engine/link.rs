@@ -8,6 +8,7 @@ use super::{
 use crate::{SnapshotId, SnapshotPart, StorageError, snapshot::make_dir};
 use kula_disk::{Disk, log::Position};
 use kula_types::TableId;
+use std::collections::BTreeSet;
 
 /// The tables to be linked. They stay live until the job has ended.
 pub struct LinkJob {
@@ -16,10 +17,10 @@ pub struct LinkJob {
 }
 
 impl LinkJob {
-    pub(super) fn new(live: &Manifest, snapshot: SnapshotId, table: Option<TableId>) -> LinkJob {
+    pub(super) fn new(live: &Manifest, snapshot: SnapshotId, tables: Option<&BTreeSet<TableId>>) -> LinkJob {
         let mut manifest = live.clone();
-        manifest.tables.retain(|meta| table.is_none_or(|table| meta.table == table));
-        manifest.damaged.retain(|range| table.is_none_or(|table| range.table == table));
+        manifest.tables.retain(|meta| tables.is_none_or(|tables| tables.contains(&meta.table)));
+        manifest.damaged.retain(|range| tables.is_none_or(|tables| tables.contains(&range.table)));
         // The snapshot has a log of its own, which is empty.
         manifest.flushed = Position::START;
         LinkJob { manifest, snapshot }

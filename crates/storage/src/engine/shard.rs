@@ -733,11 +733,16 @@ impl Shard {
     /// Starts to hard-link the live SSTables into a snapshot: all of them, or those of one table of the schema. None
     /// while another job holds the manifest.
     pub fn link(&mut self, snapshot: SnapshotId, table: Option<TableId>) -> Option<LinkJob> {
+        self.link_tables(snapshot, table.map(|table| [table].into()).as_ref())
+    }
+
+    /// As `link`, for any set of tables.
+    pub fn link_tables(&mut self, snapshot: SnapshotId, tables: Option<&BTreeSet<TableId>>) -> Option<LinkJob> {
         if self.frozen.is_some() || self.is_editing {
             return None;
         }
         self.is_editing = true;
-        Some(LinkJob::new(&self.manifest, snapshot, table))
+        Some(LinkJob::new(&self.manifest, snapshot, tables))
     }
 
     /// Ends the last `link` and releases the manifest.

@@ -8,7 +8,7 @@ use super::{
     merge_state::MergeState,
 };
 use crate::{
-    TakeSnapshot,
+    SnapshotTables,
     engine::{
         Job, SpaceStatus,
         compaction::{Merge, MergeBounds, Piece},
@@ -97,8 +97,8 @@ impl ShardMachine {
     }
 
     pub(super) fn begin_snapshot(&mut self, effects: &mut Vec<Effect>) {
-        let Some(TakeSnapshot { id, table, .. }) = self.snapshots.front() else { return };
-        if let Some(job) = self.shard.link(*id, *table) {
+        let Some(SnapshotTables { id, tables, .. }) = self.snapshots.front() else { return };
+        if let Some(job) = self.shard.link_tables(*id, tables.as_deref()) {
             self.linking = self.snapshots.pop_front().map(|take| take.reply);
             effects.push(Effect::Run { job: Job::Link(job), after: Duration::ZERO });
         }

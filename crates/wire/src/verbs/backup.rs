@@ -5,7 +5,7 @@ use crate::{
     blob::Blob,
     verb::{Lane, Verb},
 };
-use kula_types::NodeId;
+use kula_types::{NodeId, TableId, Timestamp};
 use serde::{Deserialize, Serialize};
 
 /// Asks for the facts that decide whether a job may start.
@@ -53,6 +53,72 @@ pub struct Busy(pub TaskId);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AskBackupStrain;
 
+/// Asks for the receiver's snapshots of the dropped or truncated tables that had this name.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AskDropped {
+    /// As `keyspace.table`.
+    pub name: String,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DroppedTables(#[serde(deserialize_with = "crate::list::grown")] pub Vec<DroppedTable>);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DroppedTable {
+    pub table: TableId,
+    pub snapshot: TaskId,
+    /// Time at which the receiver learnt of the drop.
+    pub at: Timestamp,
+    /// Bytes of the table's SSTables; None while the snapshot is being made.
+    pub bytes: Option<u64>,
+}
+
+/// Reads from the receiver's snapshot of a dropped or truncated table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReadDropped {
+    pub table: TableId,
+    /// The bytes to read; None for the JSON of the snapshot's part (`docs/format/backup.md`).
+    pub segment: Option<SstableSegment>,
+}
+
+/// A segment of an SSTable's content, as a store would hold it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SstableSegment {
+    pub shard: u16,
+    pub file: [u8; 16],
+    pub number: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum DroppedBytes {
+    Found(Blob),
+    NoSnapshot,
+    Failed { cause: String },
+}
+
+/// Asks how far the receiver is with the restore of one table, and with `begins` records it as unfinished first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AskTableRestore {
+    pub restore: TableRestoreId,
+    pub begins: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TableRestoreId {
+    /// The id that the data was stored under.
+    pub source: TableId,
+    /// A hash of the backup's name; 0 for a snapshot.
+    pub backup: u64,
+    pub target: TableId,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TableRestoreState {
+    NotBegun { target_has_data: bool },
+    Unfinished,
+    Done,
+}
+
 impl Verb for AskBackupState {
     const CODE: u16 = 0x0d01;
     const NAME: &'static str = "backup_state";
@@ -72,4 +138,25 @@ impl Verb for AskBackupStrain {
     const NAME: &'static str = "backup_strain";
     const LANE: Lane = Lane::Request;
     type Answer = Foreground;
+}
+
+impl Verb for AskDropped {
+    const CODE: u16 = 0x0d04;
+    const NAME: &'static str = "backup_dropped";
+    const LANE: Lane = Lane::Request;
+    type Answer = DroppedTables;
+}
+
+impl Verb for ReadDropped {
+    const CODE: u16 = 0x0d05;
+    const NAME: &'static str = "backup_read_dropped";
+    const LANE: Lane = Lane::Bulk;
+    type Answer = DroppedBytes;
+}
+
+impl Verb for AskTableRestore {
+    const CODE: u16 = 0x0d06;
+    const NAME: &'static str = "backup_table_restore";
+    const LANE: Lane = Lane::Request;
+    type Answer = Result<TableRestoreState, String>;
 }

@@ -7,8 +7,9 @@ use crate::{
     exit::Verdict,
     print,
 };
-use kula_backup::{BackupError, Job, JobKind, Order, Repository};
+use kula_backup::{AnyOrder, BackupError, Job, JobKind, Order, Repository};
 use kula_clock::stopwatch::now;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use std::{
     collections::BTreeMap,
@@ -25,18 +26,26 @@ const LINE_EVERY: Duration = Duration::from_secs(10);
 
 pub fn start(client: &Client, route: &str, mut body: Value, repository: &Repository) -> Result<Order, Failure> {
     body["store"] = json!(repository.access);
-    let job: Result<Job, _> = serde_json::from_value(client.post_json(&format!("/v1/backups/{route}"), &body)?);
-    let job = job.map_err(|error| Failure::Strange { at: client.at.clone(), why: error.to_string() })?;
-    errln!("task {0} has begun, and goes on if this command ends; kula task cancel {0} stops it", job.task);
+    let job: Job = post(client, route, &body)?;
+    announce(job.task);
     Ok(Order { store: repository.access.clone(), job })
+}
+
+pub fn post<T: DeserializeOwned>(client: &Client, route: &str, body: &Value) -> Result<T, Failure> {
+    let answer = serde_json::from_value(client.post_json(&format!("/v1/backups/{route}"), body)?);
+    answer.map_err(|error| Failure::Strange { at: client.at.clone(), why: error.to_string() })
+}
+
+pub fn announce(task: impl std::fmt::Display) {
+    errln!("task {task} has begun, and goes on if this command ends; kula task cancel {task} stops it");
 }
 
 /// Waits until each member has ended its task, or has been away for `wait`. Returns the failures of a backup's tasks. A
 /// restore needs every member, so its first failure cancels the rest.
-pub fn until_over(client: &Client, order: &Order, wait: Duration) -> Result<Vec<Failure>, Failure> {
-    let (id, is_restore) = (order.job.task.to_string(), order.job.kind == JobKind::Restore);
+pub fn until_over(client: &Client, order: &AnyOrder, wait: Duration) -> Result<Vec<Failure>, Failure> {
+    let (id, is_restore) = (order.task().to_string(), order.kind() == JobKind::Restore);
     // The members that have not ended, with the time at which their task was last seen.
-    let mut open: BTreeMap<&str, Instant> = order.job.members.iter().map(|member| (&*member.name, now())).collect();
+    let mut open: BTreeMap<&str, Instant> = order.members().iter().map(|member| (&*member.name, now())).collect();
     let (mut line, mut failures) = (ProgressLine::new(), Vec::new());
     let mut resumed: Option<Instant> = None;
     loop {
@@ -112,7 +121,7 @@ impl ProgressLine {
     }
 
     /// Prints a line that stays.
-    fn note(&mut self, line: &str) {
+    pub fn note(&mut self, line: &str) {
         replace_on_terminal("");
         errln!("{line}");
         self.shown = now();

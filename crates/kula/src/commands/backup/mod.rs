@@ -1,8 +1,10 @@
 //! `kula backup`. The nodes move the data; this command opens the store, watches their tasks, and judges the result.
 
 mod follow;
+mod prune;
 mod scratch;
 mod store;
+pub mod table;
 
 use crate::{
     cli::{self, Global, OfBackup, Output},
@@ -10,12 +12,13 @@ use crate::{
     exit::Verdict,
     print,
 };
-use follow::ProgressLine;
-use kula_backup::{Backup, BackupError, BackupName, Gap, Repository};
+pub use follow::ProgressLine;
+use kula_backup::{AnyOrder, Backup, BackupError, BackupName, Gap, Repository, TableRequest};
 use kula_operator::{Code, codes};
 use serde_json::{Value, json};
 use std::time::Duration;
 
+const VERIFIES_FROM_FORMAT: u64 = 4;
 /// Gaps or damaged objects that are printed for people.
 const LINES_MAX: usize = 20;
 /// The start of a job waits three times for members that hang.
@@ -42,14 +45,24 @@ pub fn run(command: &cli::Backup, global: &Global) -> Result<Verdict, Failure> {
                 global,
             ))
         }
-        cli::Backup::Restore { of, accept_loss, skip_verify, wait } => {
+        cli::Backup::Remove { from, backups, dry_run, store } => prune::remove(from, backups, *dry_run, store, global),
+        cli::Backup::Prune { from, keep_last, keep_within, dry_run, store } => {
+            prune::keep(&store::open(from, store)?, *keep_last, *keep_within, *dry_run, global)
+        }
+        cli::Backup::Restore { of, table: Some(name), target, accept_loss, wait, .. } => {
+            let (request, client) = (table::request(name, target.as_deref(), *accept_loss)?, client(global)?);
+            let repository = store::open(&of.from, &of.store)?;
+            let backup = Some((repository.access.clone(), chosen(&repository, of)?.name));
+            table::restore(&client, &TableRequest { backup, ..request }, *wait, global)
+        }
+        cli::Backup::Restore { of, table: None, accept_loss, skip_verify, wait, .. } => {
             let (client, repository) = (client(global)?, store::open(&of.from, &of.store)?);
             let backup = chosen(&repository, of)?;
             if !accept_loss && !backup.gaps().is_empty() {
                 return Ok(report(&backup, "not restored without --accept-loss", json!({ "restored": false }), global));
             }
             if !skip_verify {
-                verify(&repository, &backup)?;
+                verify_on_nodes(&client, &repository, &backup, *wait)?;
             }
             restore(&client, &repository, &backup.name, *wait)?;
             Ok(report(&backup, "restored", json!({ "restored": true }), global))
@@ -67,7 +80,7 @@ fn client(global: &Global) -> Result<Client, Failure> {
 /// Makes a backup, which may have gaps. Fails if a node's task does.
 pub fn create(client: &Client, repository: &Repository, wait: Duration) -> Result<Backup, Failure> {
     let order = follow::start(client, "create", json!({}), repository)?;
-    let failures = follow::until_over(client, &order, wait)?;
+    let failures = follow::until_over(client, &AnyOrder::Whole(order.clone()), wait)?;
     let name = &order.job.backup;
     let finished =
         repository.senders(name, &order.job.nodes()).and_then(|senders| Backup::finish(repository, name, &senders));
@@ -83,8 +96,20 @@ pub fn create(client: &Client, repository: &Repository, wait: Duration) -> Resul
 
 pub fn restore(client: &Client, repository: &Repository, name: &BackupName, wait: Duration) -> Result<(), Failure> {
     let order = follow::start(client, "restore", json!({ "backup": name }), repository)?;
-    let end = follow::until_over(client, &order, wait);
+    let end = follow::until_over(client, &AnyOrder::Whole(order), wait);
     end.map(drop).inspect_err(|_| errln!("note: the restore is not finished; keep clients away from this cluster"))
+}
+
+/// Shares the reading among the members. A cluster before format 4 cannot, so this command reads all then.
+fn verify_on_nodes(client: &Client, repository: &Repository, backup: &Backup, wait: Duration) -> Result<(), Failure> {
+    let status = client.ask("GET", "/v1/status", &[], b"")?.json(&client.at)?;
+    if status["format"].as_u64() < Some(VERIFIES_FROM_FORMAT) {
+        return verify(repository, backup);
+    }
+    let order: AnyOrder =
+        follow::post(client, "verify", &json!({ "store": repository.access, "backup": backup.name }))?;
+    errln!("task {} verifies the backup first", order.task());
+    follow::until_over(client, &order, wait).map(drop)
 }
 
 pub fn verify(repository: &Repository, backup: &Backup) -> Result<(), Failure> {

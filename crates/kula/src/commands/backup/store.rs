@@ -28,18 +28,21 @@ pub fn open_or_create(url: &str, options: &StoreOptions) -> Result<Repository, F
 
 fn location(url: &str, options: &StoreOptions) -> Result<Location, Failure> {
     let url = StoreUrl::try_from(url.to_owned()).map_err(|accepts| Failure::Usage(accepts.into()))?;
-    let s3 = matches!(url, StoreUrl::S3 { .. }).then(s3_settings).transpose()?;
+    let s3 = matches!(url, StoreUrl::S3 { .. }).then(|| s3_settings(options.aws_role)).transpose()?;
     Ok(Location { url, s3, timeout_ms: millis(options.store_timeout) })
 }
 
-fn s3_settings() -> Result<S3Settings, Failure> {
-    let needed = |name| variable(name).ok_or_else(|| Failure::Usage(format!("an s3:// store needs {name}")));
+fn s3_settings(has_role: bool) -> Result<S3Settings, Failure> {
+    let needed = |name| {
+        let value = if has_role { Some(String::new()) } else { variable(name) };
+        value.ok_or_else(|| Failure::Usage(format!("an s3:// store needs {name}, or --aws-role")))
+    };
     Ok(S3Settings {
         endpoint: variable("AWS_ENDPOINT_URL_S3").or_else(|| variable("AWS_ENDPOINT_URL")),
         region: variable("AWS_REGION").or_else(|| variable("AWS_DEFAULT_REGION")).unwrap_or_else(|| "us-east-1".into()),
         access_key: needed("AWS_ACCESS_KEY_ID")?,
         secret_key: needed("AWS_SECRET_ACCESS_KEY")?,
-        session_token: variable("AWS_SESSION_TOKEN"),
+        session_token: variable("AWS_SESSION_TOKEN").filter(|_| !has_role),
     })
 }
 

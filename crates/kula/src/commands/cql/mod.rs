@@ -49,7 +49,7 @@ pub fn run(wanted: &Cql, global: &Global) -> Result<Verdict, Failure> {
 }
 
 /// `host:port` from the argument, or else from the URL of `--at`.
-fn address(given: Option<&str>, at: &str) -> Result<String, Failure> {
+pub(super) fn address(given: Option<&str>, at: &str) -> Result<String, Failure> {
     let of_url = at.parse::<ureq::http::Uri>().ok().and_then(|url| Some(url.host()?.to_string()));
     let given = given.or(of_url.as_deref()).unwrap_or_default();
     if given.parse::<Ipv6Addr>().is_ok() {

@@ -13,7 +13,7 @@ use crate::{
     streams::{self, Stdout},
 };
 use kula_clock::stopwatch::now;
-use kula_records::{Export, Exported, Format, Output, Table};
+use kula_records::{Columns, Export, Exported, Format, Output, Table};
 use kula_types::span::{micros, micros_text};
 use serde_json::json;
 use std::time::Duration;
@@ -26,6 +26,11 @@ pub fn run(wanted: &cli::Export, global: &Global) -> Result<Verdict, Failure> {
     let http = HttpClients(client.credentials.clone());
     let nodes = kula_records::Nodes::find(&http, &client.at, global.timeout)?;
     let table = Table::find(&nodes, table)?;
+    if wanted.timestamps && !table.can_have_stamps() {
+        let why =
+            "--timestamps needs a table with columns, none of them called _cells; a backup keeps those of any table";
+        return Err(Failure::Usage(why.into()));
+    }
     let mut output = if is_standard(&wanted.file) {
         Output::stream(Box::new(Stdout), "standard output")
     } else {
@@ -41,7 +46,7 @@ pub fn run(wanted: &cli::Export, global: &Global) -> Result<Verdict, Failure> {
         newest: wanted.newest,
         observer: &ProgressLine::new("export", global),
     };
-    let written = export.write(&mut output);
+    let written = if wanted.timestamps { export.write_with_timestamps(&mut output) } else { export.write(&mut output) };
     let bytes = output.bytes();
     let finished = match written {
         Ok(exported) => output.finish().map(|()| exported),
@@ -55,7 +60,7 @@ pub fn run(wanted: &cli::Export, global: &Global) -> Result<Verdict, Failure> {
         Err(_) if !streams::is_read() => Ok(Verdict::Ok),
         Err(error) => Err(error.into()),
         Ok(exported) => {
-            let text = summary(&exported, bytes, began.elapsed(), format, wanted, global);
+            let text = summary(&exported, &table, bytes, began.elapsed(), format, wanted, global);
             // Beside the records if those go to standard output.
             if is_standard(&wanted.file) {
                 errln!("{text}")
@@ -69,6 +74,7 @@ pub fn run(wanted: &cli::Export, global: &Global) -> Result<Verdict, Failure> {
 
 fn summary(
     exported: &Exported,
+    of: &Table,
     bytes: u64,
     took: Duration,
     format: Format,
@@ -94,7 +100,11 @@ fn summary(
         let fields = many(*turned_to_text, "field");
         text.push_str(&format!("\nnote: {fields} held no text and would come back as text; jsonl keeps them"));
     }
-    if *expiring > 0 {
+    if of.can_have_stamps() && !wanted.timestamps && !of.columns.as_ref().is_some_and(Columns::has_counters) {
+        let ttls =
+            if *expiring > 0 { format!(", and lacks the TTLs of {}", many(*expiring, "row")) } else { String::new() };
+        text.push_str(&format!("\nnote: the file has no write times{ttls}; --timestamps keeps them"));
+    } else if *expiring > 0 {
         let records = many(*expiring, "record");
         text.push_str(&format!("\nnote: {records} will expire in the table; jsonl without --key would say when"));
     }

@@ -30,6 +30,11 @@ pub fn page(status: &Value, output_style: OutputStyle) -> String {
     for disagreement in list(&status["disagreements"]) {
         page.push_str(&format!("\ndisagree: {}", text(disagreement)));
     }
+    if let Some(kept) = status["auto_snapshot_bytes"].as_object() {
+        let each = kept.iter().map(|(node, bytes)| format!("{node} {}", print::bytes(bytes.as_u64().unwrap_or(0))));
+        let each = Vec::from_iter(each).join(", ");
+        page.push_str(&format!("\nsnapshots of dropped and truncated tables: {each} (kula snapshot list)"));
+    }
     for warning in list(&status["warnings"]) {
         page.push_str(&format!("\nwarning: {}", text(warning)));
     }

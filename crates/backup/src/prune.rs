@@ -1,0 +1,152 @@
+//! Deletes backups, and then the data that no remaining part names.
+//!
+//! A manifest goes before its parts, and parts before data. So a kill leaves an unfinished backup or unused data, and the
+//! same command deletes the rest.
+
+use crate::{
+    BackupError, BackupName, Repository,
+    background::in_parallel,
+    format::{self, Part},
+    limits,
+    lock::{Holder, Lock, Waiter},
+    repository::data_object,
+};
+use kula_types::{Set, Timestamp};
+use serde::Serialize;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The backups to delete.
+#[derive(Clone, Debug)]
+pub enum Removal {
+    Named(BTreeSet<BackupName>),
+    /// All that are older than both the `last` complete backups and the time `since`. The newest complete one always stays.
+    Keeping {
+        last: usize,
+        since: Option<Timestamp>,
+    },
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Pruned {
+    pub removed: Vec<BackupName>,
+    pub kept: Vec<BackupName>,
+    /// Number and stored bytes of the objects of data that no kept backup uses.
+    pub objects: u64,
+    pub bytes: u64,
+}
+
+impl Removal {
+    /// The chosen ones of `backups`, which says of each whether it is complete.
+    fn choose(&self, backups: &BTreeMap<BackupName, bool>) -> Result<BTreeSet<BackupName>, BackupError> {
+        match self {
+            Removal::Named(names) => match names.iter().find(|name| !backups.contains_key(name)) {
+                Some(name) => Err(BackupError::NotFound {
+                    what: format!(
+                        "backup {name} does not exist; if its removal was interrupted, a prune frees its data"
+                    ),
+                }),
+                None => Ok(names.clone()),
+            },
+            Removal::Keeping { last, since } => {
+                let complete = backups.iter().rev().filter(|(_, is_complete)| **is_complete).map(|(name, _)| name);
+                let oldest_kept = complete.take((*last).max(1)).last();
+                let is_old =
+                    |name: &&BackupName| Some(*name) < oldest_kept && since.is_none_or(|since| name.is_before(since));
+                Ok(backups.keys().filter(is_old).cloned().collect())
+            }
+        }
+    }
+}
+
+impl Repository {
+    /// The effect that `prune` would have now. Writes nothing.
+    pub fn dry_run(&self, removal: &Removal) -> Result<Pruned, BackupError> {
+        self.check_backups_lock()?;
+        self.sweep(removal, None)
+    }
+
+    /// Deletes backups and their data. Waits until no backup runs, and calls `on_wait` once if it has to.
+    pub fn prune(&self, removal: &Removal, on_wait: impl FnOnce()) -> Result<Pruned, BackupError> {
+        self.check_backups_lock()?;
+        let (mut backups, mut on_wait) = (Waiter::new(&self.store, Holder::Backup), Some(on_wait));
+        loop {
+            // A backup keeps its lock while it waits, so this side must give way.
+            if !backups.is_locked()? {
+                let lock = Lock::take(self, Holder::Prune)?;
+                if !backups.is_locked()? {
+                    return self.sweep(removal, Some(&lock));
+                }
+            }
+            on_wait.take().into_iter().for_each(|call| call());
+            std::thread::sleep(limits::LOCK_POLL);
+        }
+    }
+
+    /// The lock of an earlier backup, even a released one, proves that the store's cluster takes locks.
+    fn check_backups_lock(&self) -> Result<(), BackupError> {
+        if self.store.list(format::LOCKS)?.iter().any(|name| name.starts_with(Holder::Backup.prefix())) {
+            return Ok(());
+        }
+        Err(BackupError::refused(
+            "a backup of release 0.1.0 could be running unseen: make one backup after `kula upgrade finalize` first",
+        ))
+    }
+
+    /// Deletes nothing without a `lock`.
+    fn sweep(&self, removal: &Removal, lock: Option<&Lock>) -> Result<Pruned, BackupError> {
+        let backups = self.completeness()?;
+        let removed = removal.choose(&backups)?;
+        let is_removed = |part: &String| removed.iter().any(|name| part.starts_with(&format!("{name}.")));
+        let (removed_parts, kept_parts): (Vec<_>, Vec<_>) =
+            self.store.list(format::PARTS)?.into_iter().partition(is_removed);
+        let used = self.used_data(kept_parts)?;
+        self.delete(removed.iter().map(BackupName::manifest), lock)?;
+        self.delete(removed_parts.iter().map(|part| format!("{}/{part}", format::PARTS)), lock)?;
+        let kept = backups.into_keys().filter(|name| !removed.contains(name)).collect();
+        let mut pruned = Pruned { removed: removed.into_iter().collect(), kept, ..Pruned::default() };
+        for page in self.store.pages(format::DATA) {
+            let mut unused = page?;
+            unused.retain(|object| short(&object.name).is_some_and(|digest| !used.contains(&digest)));
+            self.delete(unused.iter().map(|object| data_object(&object.name)), lock)?;
+            pruned.objects += unused.len() as u64;
+            pruned.bytes += unused.iter().map(|object| object.bytes).sum::<u64>();
+        }
+        // The names are sorted, so the lock that stays for `check_backups_lock` is that of a backup.
+        let locks = self.store.listed(format::LOCKS)?.into_iter().filter(|lock| lock.bytes == 0);
+        let released: BTreeSet<String> = locks.map(|lock| format!("{}/{}", format::LOCKS, lock.name)).collect();
+        self.delete(released.into_iter().skip(1), lock)?;
+        Ok(pruned)
+    }
+
+    fn completeness(&self) -> Result<BTreeMap<BackupName, bool>, BackupError> {
+        let repository = self.clone();
+        let read = move |name: BackupName| match repository.manifest(&name) {
+            Err(BackupError::Damaged { .. }) => Ok((name, false)),
+            manifest => Ok((name, manifest?.is_some_and(|manifest| manifest.is_complete))),
+        };
+        in_parallel(self.names()?, limits::REQUESTS_IN_FLIGHT, read).collect()
+    }
+
+    /// Fails at a part that cannot be read, because any object could be its data.
+    fn used_data(&self, parts: Vec<String>) -> Result<Set<u64>, BackupError> {
+        let (repository, mut used) = (self.clone(), Set::default());
+        let read = move |part: String| repository.document::<Part>(&format!("{}/{part}", format::PARTS));
+        for part in in_parallel(parts, limits::OBJECTS_IN_FLIGHT, read) {
+            let sstables = part?.into_iter().flat_map(|part| part.sstables);
+            used.extend(sstables.flat_map(|sstable| sstable.content.digests).filter_map(|digest| short(&digest)));
+        }
+        Ok(used)
+    }
+
+    fn delete(&self, objects: impl Iterator<Item = String>, lock: Option<&Lock>) -> Result<(), BackupError> {
+        let Some(lock) = lock else { return Ok(()) };
+        let store = self.store.clone();
+        let allowed = objects.map(|object| lock.check().map(|()| object));
+        in_parallel(allowed, limits::REQUESTS_IN_FLIGHT, move |object| store.delete(&object?)).collect()
+    }
+}
+
+/// The first 64 bits of a digest; None for another name. A collision only spares an unused object.
+fn short(digest: &str) -> Option<u64> {
+    blake3::Hash::from_hex(digest).ok()?.as_bytes().first_chunk().copied().map(u64::from_le_bytes)
+}

@@ -1,0 +1,87 @@
+//! The file `table-restores.state`: the restores of single tables that this node has begun or finished.
+//!
+//! An unfinished one holds up seal rounds, so a repetition meets the dots of its first attempt and adds no counter twice. A
+//! finished one is not repeated. A record ends with the table that took the data.
+
+use crate::{BackupError, limits};
+use kula_catalog::SchemaHandle;
+use kula_disk::{
+    Disk,
+    atomic::{self, Format},
+};
+use kula_operator::Operator;
+use kula_schema::Schema;
+use kula_wire::verbs::backup::{AskTableRestore, TableRestoreId, TableRestoreState};
+use serde::{Deserialize, Serialize};
+use std::sync::{Mutex, PoisonError};
+
+const FILE: &str = "table-restores.state";
+const FORMAT: Format = Format { magic: *b"KULATRES", version: 1 };
+
+/// The lock of a change, which the job's thread and the actor's both make.
+static CHANGING: Mutex<()> = Mutex::new(());
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Record {
+    restore: TableRestoreId,
+    is_done: bool,
+}
+
+/// The state of a restore; None if this node has not begun it.
+pub(crate) fn state(disk: &dyn Disk, restore: TableRestoreId) -> Result<Option<TableRestoreState>, BackupError> {
+    let record = read(disk)?.into_iter().find(|record| record.restore == restore);
+    Ok(record.map(|record| if record.is_done { TableRestoreState::Done } else { TableRestoreState::Unfinished }))
+}
+
+/// A file that cannot be read has none, and allows no restore.
+pub(crate) fn unfinished(disk: &dyn Disk) -> Vec<TableRestoreId> {
+    read(disk).into_iter().flatten().filter(|record| !record.is_done).map(|record| record.restore).collect()
+}
+
+pub(crate) fn record(
+    disk: &dyn Disk,
+    restore: TableRestoreId,
+    is_done: bool,
+    schema: &Schema,
+) -> Result<(), BackupError> {
+    change(disk, schema, |records| {
+        records.retain(|record| record.restore != restore);
+        records.push(Record { restore, is_done });
+    })
+}
+
+/// Ends the unfinished restores whose table was dropped or truncated. A failure leaves them to the next call.
+pub(crate) fn forget_abandoned(disk: &dyn Disk, schema: &SchemaHandle) {
+    if unfinished(disk).iter().any(|restore| schema.load().is_dropped(restore.target)) {
+        drop(change(disk, &schema.load(), |_| ()));
+    }
+}
+
+pub(crate) async fn answer(operator: &Operator, ask: AskTableRestore) -> Result<TableRestoreState, BackupError> {
+    let (AskTableRestore { restore, begins }, disk) = (ask, &*operator.parts().disk);
+    if begins {
+        record(disk, restore, false, &operator.catalog().schema)?;
+    }
+    if let Some(state) = state(disk, restore)? {
+        return Ok(state);
+    }
+    let newest = operator.own_newest(restore.target, limits::MEMBER_TIMEOUT / 2).await.map_err(BackupError::failed)?;
+    Ok(TableRestoreState::NotBegun { target_has_data: newest.is_some() })
+}
+
+fn change(disk: &dyn Disk, schema: &Schema, edit: impl FnOnce(&mut Vec<Record>)) -> Result<(), BackupError> {
+    let _changing = CHANGING.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut records = read(disk)?;
+    edit(&mut records);
+    records.retain(|record| !schema.is_dropped(record.restore.target));
+    let json = serde_json::to_vec(&records).map_err(BackupError::failed)?;
+    atomic::write_atomic(disk, FILE, FORMAT, &json).map_err(BackupError::failed)
+}
+
+fn read(disk: &dyn Disk) -> Result<Vec<Record>, BackupError> {
+    let json = atomic::read_atomic(disk, FILE, FORMAT).map_err(BackupError::failed)?;
+    json.map_or(Ok(Vec::new()), |json| {
+        serde_json::from_slice(&json).map_err(|_| BackupError::Newer { object: FILE.into() })
+    })
+}

@@ -1,0 +1,57 @@
+//! The snapshots of dropped tables that go first, and a counter on its way into a table that has counted on.
+
+use super::*;
+use crate::{
+    dropped::retention::{Candidate, Circumstances, next_to_go},
+    limits::AUTO_SNAPSHOTS_MAX,
+    table::Conversion,
+};
+use kula_lattice::{
+    Body, Dots, Join, Live, Tally,
+    entry::{Entry, EntryCell, Total},
+};
+use kula_schema::TableKind;
+use kula_storage::SnapshotId;
+use kula_types::TableId;
+use kula_wire::verbs::backup::TableRestoreId;
+
+#[test]
+fn the_oldest_snapshot_goes_by_age_or_for_room_and_a_busy_table_pushes_out_only_its_own() {
+    let candidate = |id: u32| Candidate {
+        id: SnapshotId(id),
+        name: if id == 0 { "shop.orders" } else { "shop.staging" },
+        at: at(i64::from(id) * 1_000_000),
+        is_empty: false,
+    };
+    let all = Vec::from_iter((0..).map(candidate).take(AUTO_SNAPSHOTS_MAX + 1));
+    let goes = |all: &[Candidate<'_>], lifetime: Option<u64>, is_disk_tight| {
+        let given =
+            Circumstances { now: at(1_000_000_000), lifetime: lifetime.map(Duration::from_secs), is_disk_tight };
+        next_to_go(all, &given).map(|(id, _)| id.0)
+    };
+    assert_eq!([Some(1_001), Some(1_000), None].map(|it| goes(&all[..3], it, false)), [None, Some(0), Some(0)]);
+    assert_eq!(goes(&all[..3], Some(1_001), true), Some(0));
+    assert_eq!(goes(&all, Some(1_001), false), Some(1));
+}
+
+#[test]
+fn a_restored_counter_adds_to_a_folded_one_once() {
+    let [source, mut target] = [1, 2].map(|id| Table::unnamed(TableId([id; 16]), TableKind::Counter));
+    target.columns[0].id = ColumnId(7);
+    let folded = |column, actor, sum| {
+        let body = Body::Full(Entry::Folded(Total { count: 3, sum }).encode());
+        let live = Live { hlc: at(actor), op_id: None, exp: None, body, prev: 0 };
+        let dots = Dots::one(Dot::new(Actor(actor.cast_unsigned()), 0, 1).unwrap(), live);
+        let cell = Cell { dots: Some(Box::new(dots)), ..Cell::default() };
+        Partition::of_cell(ClusteringKey::default(), EntryCell::Counter.id(column), cell)
+    };
+    let restore = TableRestoreId { source: source.id, backup: 0, target: target.id };
+    for sum in [10, 0, i128::from(i64::MIN) - 2] {
+        let (mut restored, mut live) = (folded(source.columns[0].id, 1, sum), folded(ColumnId(7), 2, 5));
+        Conversion::new(&source, &target, restore).unwrap().apply(&mut restored).unwrap();
+        live.join(restored.clone());
+        live.join(restored);
+        let cell = live.cell(&ClusteringKey::default(), &EntryCell::Counter.id(ColumnId(7))).unwrap();
+        assert_eq!(Tally::of(cell.dots.as_ref().unwrap()).unwrap().sum(), Some(sum + 5));
+    }
+}

@@ -1,0 +1,58 @@
+//! `kula backup remove` and `kula backup prune`.
+
+use super::store;
+use crate::{
+    cli::{Global, Output, StoreOptions},
+    client::Failure,
+    commands::admin::confirm,
+    exit::Verdict,
+    print,
+};
+use kula_backup::{BackupName, Removal, Repository};
+use kula_clock::{Clock, SystemClock};
+use serde_json::json;
+use std::time::Duration;
+
+pub fn remove(
+    url: &str,
+    names: &[String],
+    is_dry: bool,
+    options: &StoreOptions,
+    global: &Global,
+) -> Result<Verdict, Failure> {
+    let parsed = names.iter().cloned().map(BackupName::try_from).collect::<Result<_, _>>();
+    let removal = Removal::Named(parsed.map_err(|accepts| Failure::Usage(accepts.into()))?);
+    let repository = store::open(url, options)?;
+    if !is_dry {
+        confirm(global, &format!("delete {} for good", names.join(", ")))?;
+    }
+    run(&repository, &removal, is_dry, global)
+}
+
+pub fn keep(
+    repository: &Repository,
+    last: Option<u32>,
+    within: Option<Duration>,
+    is_dry: bool,
+    global: &Global,
+) -> Result<Verdict, Failure> {
+    let since = within.map(|span| SystemClock::new().wall().saturating_sub(span));
+    run(repository, &Removal::Keeping { last: last.unwrap_or(1) as usize, since }, is_dry, global)
+}
+
+fn run(repository: &Repository, removal: &Removal, is_dry: bool, global: &Global) -> Result<Verdict, Failure> {
+    let on_wait = || {
+        errln!("note: waiting for a backup to end; the lock of a killed one lapses after three of its --store-timeout")
+    };
+    let pruned = if is_dry { repository.dry_run(removal) } else { repository.prune(removal, on_wait) }?;
+    if global.output == Output::Json {
+        let mut facts = json!(pruned);
+        facts["dry_run"] = json!(is_dry);
+        outln!("{facts}");
+        return Ok(Verdict::Ok);
+    }
+    let (removed, freed) = if is_dry { ("would remove", "would free") } else { ("removed", "freed") };
+    pruned.removed.iter().for_each(|name| outln!("{removed} {name}"));
+    outln!("{freed} {} (objects: {}); backups kept: {}", print::bytes(pruned.bytes), pruned.objects, pruned.kept.len());
+    Ok(Verdict::Ok)
+}

@@ -1,0 +1,252 @@
+//! Connections to the nodes of one data centre. A request goes to the next node in turn, and is repeated at others.
+
+use crate::{MigrateError, limits, ranges::Partitioner};
+use futures::{future::join_all, lock::Mutex};
+use kula_clock::{Entropy, SystemEntropy, stopwatch::now};
+use kula_cql_protocol::{
+    client::{Client, ClientError, Config, Options},
+    protocol::{Consistency, ErrorKind, Version, limits::RESPONSE_BYTES_MAX},
+};
+use kula_tls::Credentials;
+use serde_json::Value;
+use std::{
+    cell::Cell,
+    collections::BTreeSet,
+    net::{IpAddr, SocketAddr},
+    rc::Rc,
+    time::{Duration, Instant},
+};
+
+/// The way to a cluster.
+#[derive(Clone)]
+pub struct Contact {
+    /// `host:port` of some nodes of one data centre. Its other nodes are found through them.
+    pub addresses: Vec<String>,
+    pub credentials: Credentials,
+    pub consistency: Consistency,
+    /// Time for all attempts of a request.
+    pub patience: Duration,
+}
+
+pub struct Cluster {
+    contact: Contact,
+    nodes: Vec<Node>,
+    turn: Cell<usize>,
+    pub release: String,
+    pub(crate) partitioner: Partitioner,
+    pub(crate) datacentres: BTreeSet<String>,
+    pub(crate) host_ids: BTreeSet<String>,
+}
+
+struct Node {
+    address: String,
+    /// The connections for ordinary answers, and for single rows of any size.
+    connections: [Mutex<Option<Rc<Client>>>; 2],
+    failed: Cell<Option<Instant>>,
+}
+
+impl Node {
+    fn new(address: String) -> Node {
+        Node { address, connections: Default::default(), failed: Cell::new(None) }
+    }
+
+    async fn client(&self, credentials: &Credentials, is_unbounded: bool) -> Result<Rc<Client>, ClientError> {
+        let asked = now();
+        let mut connection = self.connections[usize::from(is_unbounded)].lock().await;
+        if let Some(client) = connection.as_ref().filter(|client| !client.is_closed()) {
+            return Ok(client.clone());
+        }
+        let unreachable =
+            || ClientError::Unreachable { address: self.address.clone(), why: "it takes no connection".into() };
+        // The requests that have waited for one attempt do not make one each.
+        if self.failed.get() > Some(asked) {
+            return Err(unreachable());
+        }
+        // Version 4 is the newest that ScyllaDB and Cassandra 3 speak.
+        let config = Config { version: Version::V4, timeout: limits::REQUEST_TIMEOUT };
+        let bytes_max = if is_unbounded { RESPONSE_BYTES_MAX } else { limits::ANSWER_BYTES_MAX };
+        let connecting = Client::connect_bounded(&self.address, config, credentials, bytes_max);
+        let connected =
+            tokio::time::timeout(limits::CONNECT_TIMEOUT, connecting).await.unwrap_or_else(|_| Err(unreachable()));
+        let client = connected.inspect_err(|_| self.failed.set(Some(now())))?;
+        Ok(connection.insert(Rc::new(client)).clone())
+    }
+
+    fn rests(&self) -> bool {
+        self.failed.get().is_some_and(|failed| failed.elapsed() < limits::NODE_RESTS)
+    }
+}
+
+impl Cluster {
+    /// Fails at once if no contact point answers. Nodes that cannot be reached now are not used.
+    pub async fn connect(contact: Contact) -> Result<Cluster, MigrateError> {
+        let mut cluster = Cluster {
+            nodes: Vec::new(),
+            turn: Cell::new(0),
+            release: String::new(),
+            partitioner: Partitioner::Murmur3,
+            datacentres: BTreeSet::new(),
+            host_ids: BTreeSet::new(),
+            contact,
+        };
+        if let Some(error) = cluster.add(cluster.contact.addresses.clone()).await.filter(|_| cluster.nodes.is_empty()) {
+            return Err(cluster.error(&error));
+        }
+        let both = cluster.run(async |client| {
+            let local = "SELECT release_version, partitioner, data_center, host_id FROM system.local";
+            Ok((
+                rows(client, local).await?,
+                rows(client, "SELECT peer, rpc_address, data_center, host_id FROM system.peers").await?,
+            ))
+        });
+        let (local, peers) = both.await?;
+        let own = local.first().cloned().unwrap_or_default();
+        let texts = |name| local.iter().chain(&peers).filter_map(|row| row[name].as_str().map(str::to_owned)).collect();
+        (cluster.datacentres, cluster.host_ids) = (texts("data_center"), texts("host_id"));
+        cluster.release = own["release_version"].as_str().unwrap_or_default().to_owned();
+        cluster.partitioner = Partitioner::named(own["partitioner"].as_str().unwrap_or_default());
+        let port = cluster.nodes.first().and_then(|node| node.address.rsplit(':').next()?.parse().ok()).unwrap_or(0);
+        let address = |peer: &Value| {
+            let mut both =
+                ["rpc_address", "peer"].into_iter().filter_map(|name| peer[name].as_str()?.parse::<IpAddr>().ok());
+            both.find(|ip| !ip.is_unspecified()).map(|ip| SocketAddr::new(ip, port).to_string())
+        };
+        let near = peers.iter().filter(|peer| peer["data_center"] == own["data_center"]).filter_map(address);
+        cluster.add(near.filter(|address| !cluster.contact.addresses.contains(address)).collect()).await;
+        Ok(cluster)
+    }
+
+    /// Adds the nodes that take a connection. Returns the error of one that does not.
+    async fn add(&mut self, addresses: Vec<String>) -> Option<ClientError> {
+        let nodes = Vec::from_iter(addresses.into_iter().map(Node::new));
+        let connected = join_all(nodes.iter().map(|node| node.client(&self.contact.credentials, false))).await;
+        self.nodes.extend(nodes.into_iter().zip(&connected).filter(|(_, client)| client.is_ok()).map(|(node, _)| node));
+        connected.into_iter().find_map(Result::err)
+    }
+
+    pub fn is_same_as(&self, other: &Cluster) -> bool {
+        !self.host_ids.is_disjoint(&other.host_ids)
+    }
+
+    /// The contact points, for messages.
+    pub fn name(&self) -> String {
+        self.contact.addresses.join(",")
+    }
+
+    pub(crate) fn options(&self) -> Options {
+        Options { consistency: self.contact.consistency, ..Options::default() }
+    }
+
+    /// Repeats `attempt` until it succeeds, is refused for good, or the patience is over.
+    pub(crate) async fn run<T>(
+        &self,
+        attempt: impl AsyncFn(&Client) -> Result<T, ClientError>,
+    ) -> Result<T, MigrateError> {
+        let (began, mut pause, mut is_unbounded) = (now(), limits::RETRY_PAUSE_MIN, false);
+        loop {
+            let node = self.next_node();
+            let answer = async { attempt(&*node.client(&self.contact.credentials, is_unbounded).await?).await };
+            let error = match answer.await {
+                Ok(answer) => return Ok(answer),
+                Err(error) if error.is_too_large() && !is_unbounded => {
+                    is_unbounded = true;
+                    continue;
+                }
+                Err(error) => error,
+            };
+            if !is_temporary(&error) || began.elapsed() >= self.contact.patience {
+                return Err(self.error(&error));
+            }
+            if let ClientError::Timeout { .. } = error {
+                // A host that has lost its power closes no connection.
+                node.connections.iter().filter_map(Mutex::try_lock).for_each(|mut connection| *connection = None);
+            }
+            if error.kind().is_none() {
+                node.failed.set(Some(now()));
+            }
+            tokio::time::sleep(pause.mul_f64(0.5 + SystemEntropy.roll() / 2.0)).await;
+            pause = (pause * 2).min(limits::RETRY_PAUSE_MAX);
+        }
+    }
+
+    fn next_node(&self) -> &Node {
+        let turn = self.turn.replace(self.turn.get().wrapping_add(1)) % self.nodes.len();
+        let mut in_turn = self.nodes[turn..].iter().chain(&self.nodes[..turn]);
+        in_turn.find(|node| !node.rests()).unwrap_or(&self.nodes[turn])
+    }
+
+    /// All rows of a query of the system's tables, as JSON objects.
+    pub(crate) async fn rows(&self, query: &str) -> Result<Vec<Value>, MigrateError> {
+        self.run(async |client| rows(client, query).await).await
+    }
+
+    /// Changes the schema, and waits until the nodes that answer have the same one.
+    pub(crate) async fn define(&self, statement: &str) -> Result<(), MigrateError> {
+        self.run(async |client| client.query(statement, &self.options()).await).await?;
+        let version = async |node: &Node| {
+            let client = node.client(&self.contact.credentials, false).await.ok()?;
+            Some(rows(&client, "SELECT schema_version FROM system.local").await.ok()?.pop()?.to_string())
+        };
+        let began = now();
+        loop {
+            let versions = join_all(self.nodes.iter().filter(|node| !node.rests()).map(version)).await;
+            // A cluster that changes its schema all the time may never agree, and the next statement shows whether that matters.
+            if BTreeSet::from_iter(versions.into_iter().flatten()).len() <= 1
+                || began.elapsed() >= self.contact.patience
+            {
+                return Ok(());
+            }
+            tokio::time::sleep(limits::RETRY_PAUSE_MIN).await;
+        }
+    }
+
+    fn error(&self, error: &ClientError) -> MigrateError {
+        let (cluster, why) = (self.name(), error.to_string());
+        match error.kind() {
+            _ if is_temporary(error) => MigrateError::GaveUp { cluster, why },
+            Some(ErrorKind::BadCredentials) if self.contact.credentials.login.is_none() => MigrateError::Refused {
+                cluster,
+                why: "it asks for a login: --remote-user for the other cluster, --user for Kula".into(),
+            },
+            _ => MigrateError::Refused { cluster, why },
+        }
+    }
+}
+
+async fn rows(client: &Client, query: &str) -> Result<Vec<Value>, ClientError> {
+    let (mut options, mut all) = (Options { consistency: Consistency::One, ..Options::default() }, Vec::new());
+    loop {
+        let page = client.query(query, &options).await?;
+        for row in page.rows().into_iter().flat_map(|rows| rows.iter()) {
+            let members = page.columns().iter().zip(row).filter_map(|(column, value)| {
+                Some((column.name.clone(), kula_values::to_json(&column.ty, value?).ok()?))
+            });
+            all.push(Value::Object(members.collect()));
+        }
+        options.paging_state = page.paging_state();
+        if options.paging_state.is_none() {
+            return Ok(all);
+        }
+    }
+}
+
+fn is_temporary(error: &ClientError) -> bool {
+    use ErrorKind::{
+        Bootstrapping, Overloaded, ReadFailure, ReadTimeout, Server, Unavailable, Unprepared, WriteFailure,
+        WriteTimeout,
+    };
+    match error {
+        ClientError::Node(error) => {
+            matches!(error.kind, Server | Overloaded | Bootstrapping | Unprepared { .. } | Unavailable { .. })
+                || matches!(
+                    error.kind,
+                    WriteTimeout { .. } | WriteFailure { .. } | ReadTimeout { .. } | ReadFailure { .. }
+                )
+        }
+        ClientError::Unreachable { .. }
+        | ClientError::Closed
+        | ClientError::Lost { .. }
+        | ClientError::Timeout { .. } => true,
+        ClientError::Protocol { .. } | ClientError::IdChanged { .. } | ClientError::Values { .. } => false,
+    }
+}

@@ -1,0 +1,49 @@
+//! Bounds of a migration, each with its reason.
+
+use std::time::Duration;
+
+/// Size that a page aims at. CQL pages by rows, so their number follows from the pages before.
+pub const PAGE_BYTES: usize = 512 << 10;
+/// Rows of a range's first page, and of any page.
+pub const PAGE_ROWS_FIRST: u32 = 64;
+pub const PAGE_ROWS_MAX: u32 = 2_000;
+/// Size from which an answer is skipped and asked for in smaller pages. A single row may be larger.
+pub const ANSWER_BYTES_MAX: usize = 4 << 20;
+/// Rows of one range that are written or compared at a time.
+pub const ROWS_IN_FLIGHT: usize = 64;
+/// Size from which a row is written in several requests, far below the 16 MiB that either database takes.
+pub const REQUEST_BYTES: usize = 1 << 20;
+/// Statements of one request. Each cell of a row may have a timestamp of its own.
+pub const REQUEST_STATEMENTS_MAX: usize = 256;
+
+/// Estimated size of a token range, and the most ranges of a table, which the checkpoint lists.
+pub const RANGE_BYTES: u64 = 32 << 20;
+pub const RANGES_MAX: u64 = 4_096;
+/// Most ranges in flight: with the bounds above their pages fit into 256 MiB.
+pub const PARALLEL_MAX: u32 = 16;
+pub const CHECKPOINT_EVERY: Duration = Duration::from_millis(500);
+
+/// Memory of the rows of one range that wait for their counterpart in the other cluster.
+pub const UNMATCHED_BYTES_MAX: usize = 4 << 20;
+/// Pauses before the further reads of a row that differs. A write to both clusters reaches them at different times.
+pub const RECHECK_PAUSES: [Duration; 2] = [Duration::from_millis(250), Duration::from_secs(1)];
+/// Difference in µs up to which two expiries are equal: two seconds, and half of the second to which each TTL is rounded.
+pub const EXPIRY_TOLERANCE_MICROS: u64 = 2_500_000;
+/// Differing or refused rows of a table that are named.
+pub const NAMED_ROWS_MAX: usize = 100;
+/// Characters of a key in a message.
+pub const KEY_CHARS_MAX: usize = 200;
+
+/// Longest wait for a node's connection, and for an answer.
+pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
+/// Time for which a node that has failed gets no requests while others answer.
+pub const NODE_RESTS: Duration = Duration::from_secs(10);
+/// Pauses between the attempts of a request, which double.
+pub const RETRY_PAUSE_MIN: Duration = Duration::from_millis(20);
+pub const RETRY_PAUSE_MAX: Duration = Duration::from_secs(2);
+/// Pause after an addition or a list whose outcome is unknown, so that the next read sees it. Kula gives a write up after 5 s.
+pub const UNKNOWN_SETTLES: Duration = Duration::from_secs(6);
+
+/// `gc_grace_seconds` of a table while it is copied. The odd second tells it from a user's ten days.
+pub const GRACE_DURING_COPY: u64 = 864_001;

@@ -1,0 +1,213 @@
+//! The prepared statements of one table in one cluster. Each call is one attempt, which the caller may repeat.
+
+use super::{
+    Cell, Row, Shape, Stamp,
+    shape::Form,
+    writes::{Mode, Write, plan},
+};
+use crate::limits;
+use futures::lock::Mutex;
+use kula_clock::{Clock, SystemClock};
+use kula_cql_protocol::{
+    client::{Client, ClientError, Options, Statement},
+    protocol::{BatchKind, BoundValue, ErrorKind, Values},
+};
+use kula_values::{Quoted, Type};
+use std::collections::BTreeMap;
+
+pub struct Reader {
+    pub shape: Shape,
+    /// For each column, whether the cluster shows the timestamps and TTLs of its cells.
+    pub(crate) shows_times: Vec<bool>,
+    /// The reads of one row, and of the static columns of one partition.
+    get: [Statement; 2],
+}
+
+pub struct Writer {
+    pub(crate) reader: Reader,
+    statements: BTreeMap<(Form, bool), Statement>,
+    /// The turn to change static lists and counters, which the rows of one partition share.
+    statics: Mutex<()>,
+}
+
+/// This machine's time in µs since 1970. Expiries are read and written by the same clock, so its offset does not matter.
+pub fn wall_micros() -> i64 {
+    SystemClock::new().wall().micros()
+}
+
+impl Reader {
+    pub async fn prepare(client: &Client, shape: Shape) -> Result<Reader, ClientError> {
+        let mut shows_times = Vec::new();
+        for column in &shape.columns {
+            shows_times.push(match &column.ty {
+                Type::Native(_) => !column.ty.is_counter(),
+                // Releases before Cassandra 5.0 refuse collections, or show one timestamp for all fields.
+                ty => match client
+                    .prepare(&format!("SELECT writetime({}) FROM {}", Quoted(&column.name), shape.table))
+                    .await
+                {
+                    Ok(probe) => {
+                        probe.columns().iter().all(|it| matches!(it.ty, Type::Native(_)) != ty.is_multi_cell())
+                    }
+                    Err(error) if error.kind() == Some(&ErrorKind::Invalid) => false,
+                    Err(error) => return Err(error),
+                },
+            });
+        }
+        let get = |is_static| {
+            format!(
+                "SELECT {} FROM {} WHERE {} LIMIT 1",
+                shape.selectors(&shows_times),
+                shape.table,
+                shape.condition(is_static)
+            )
+        };
+        let get = [client.prepare(&get(false)).await?, client.prepare(&get(true)).await?];
+        Ok(Reader { shape, shows_times, get })
+    }
+
+    /// The list of a `SELECT` whose rows `cells` reads.
+    pub fn selectors(&self) -> String {
+        self.shape.selectors(&self.shows_times)
+    }
+
+    /// The cells of each column in the values of `selectors`. `asked` is the time at which the request was sent.
+    pub fn cells(&self, values: &[Option<&[u8]>], asked: i64) -> Result<Vec<Vec<Cell>>, ClientError> {
+        self.shape
+            .decode(&self.shows_times, values, asked)
+            .map_err(|error| ClientError::Protocol { why: error.to_string() })
+    }
+
+    /// The values of the key and of the columns among those of `selectors`.
+    pub fn without_times<'a>(&self, values: &[Option<&'a [u8]>]) -> Vec<Option<&'a [u8]>> {
+        let of_columns =
+            self.shows_times.iter().flat_map(|shows| [true, false, false].into_iter().take(if *shows { 3 } else { 1 }));
+        let is_value = self.shape.key.iter().map(|_| true).chain(of_columns);
+        values.iter().zip(is_value).filter_map(|(value, is_value)| is_value.then_some(*value)).collect()
+    }
+
+    /// The static columns and the row, as `Row::split` has them.
+    pub(crate) fn rows(&self, values: &[Option<&[u8]>], asked: i64) -> Result<[Option<Row>; 2], ClientError> {
+        Ok(Row::split(&self.shape, values.get(..self.shape.key.len()).unwrap_or_default(), self.cells(values, asked)?))
+    }
+
+    pub(crate) async fn get(
+        &self,
+        client: &Client,
+        key: &[Vec<u8>],
+        options: &Options,
+    ) -> Result<Option<Row>, ClientError> {
+        let (is_static, asked) = (key.len() < self.shape.key.len(), wall_micros());
+        let values = Values::of(key.iter().map(|value| BoundValue::Bytes(value)));
+        let answer = client.execute(&self.get[usize::from(is_static)], values, options).await?;
+        let Some(values) = answer.rows().and_then(|rows| rows.iter().next()) else { return Ok(None) };
+        let [statics, row] = self.rows(&values, asked)?;
+        Ok(if is_static { statics } else { row })
+    }
+}
+
+impl Writer {
+    pub async fn prepare(client: &Client, shape: Shape) -> Result<Writer, ClientError> {
+        let mut statements = BTreeMap::new();
+        for form in [Form::Insert, Form::Set, Form::Add, Form::Delete] {
+            for is_static in [false, true] {
+                if let Some(text) = shape.statement(form, is_static) {
+                    statements.insert((form, is_static), client.prepare(&text).await?);
+                }
+            }
+        }
+        Ok(Writer { reader: Reader::prepare(client, shape).await?, statements, statics: Mutex::new(()) })
+    }
+
+    pub fn shape(&self) -> &Shape {
+        &self.reader.shape
+    }
+
+    /// Writes the cells of a row with their stamps, and sets its counters. A repetition changes nothing.
+    pub async fn write(&self, client: &Client, row: &Row, options: &Options) -> Result<(), ClientError> {
+        self.write_as(client, row, Mode::Add, options).await
+    }
+
+    pub(crate) async fn write_as(
+        &self,
+        client: &Client,
+        row: &Row,
+        mode: Mode,
+        options: &Options,
+    ) -> Result<(), ClientError> {
+        let shape = self.shape();
+        let needs_read =
+            shape.columns.iter().zip(&row.cells).any(|(column, cells)| column.needs_read() && !cells.is_empty());
+        if !needs_read {
+            return self.send(client, &row.key, &plan(shape, row, None, mode, wall_micros()), options).await;
+        }
+        let _turn = if row.is_static(shape) { Some(self.statics.lock().await) } else { None };
+        let held = self.reader.get(client, &row.key, options).await?;
+        let sent = self.send(client, &row.key, &plan(shape, row, held.as_ref(), mode, wall_micros()), options).await;
+        if sent.as_ref().is_err_and(is_unknown) {
+            tokio::time::sleep(limits::UNKNOWN_SETTLES).await;
+        }
+        sent
+    }
+
+    /// Deletes the target's row, and writes `row` above the delete, whatever timestamps either has.
+    pub(crate) async fn overwrite(
+        &self,
+        client: &Client,
+        key: &[Vec<u8>],
+        row: Option<&Row>,
+        options: &Options,
+    ) -> Result<(), ClientError> {
+        if let Some(row) = row.filter(|_| self.shape().has_counters()) {
+            return self.write(client, row, options).await;
+        }
+        let (held, now) = (self.reader.get(client, key, options).await?, wall_micros());
+        let timestamp = held.iter().flat_map(Row::stamps).map(|stamp| stamp.timestamp).fold(now, i64::max);
+        let delete = Write { form: Form::Delete, stamp: Stamp { timestamp, expires: None }, values: BTreeMap::new() };
+        let mut writes = row.map(|row| plan(self.shape(), row, None, Mode::Add, now)).unwrap_or_default();
+        // A write that only clears a collection has nothing left to clear, and raised it would hide the new elements.
+        writes.retain(|write| !write.values.values().any(Option::is_none));
+        writes
+            .iter_mut()
+            .for_each(|write| write.stamp.timestamp = write.stamp.timestamp.max(timestamp.saturating_add(1)));
+        writes.insert(0, delete);
+        self.send(client, key, &writes, options).await
+    }
+
+    /// The statements of one request are one mutation, because they have one partition.
+    async fn send(
+        &self,
+        client: &Client,
+        key: &[Vec<u8>],
+        writes: &[Write<'_>],
+        options: &Options,
+    ) -> Result<(), ClientError> {
+        let (shape, mut writes) = (self.shape(), writes.iter().peekable());
+
+        while writes.peek().is_some() {
+            let (mut request, mut bytes, now) = (Vec::new(), 0, wall_micros());
+            // Two additions to one counter in a batch could overflow together.
+            let statements_max = if shape.has_counters() { 1 } else { limits::REQUEST_STATEMENTS_MAX };
+            while let Some(write) = writes.next_if(|_| bytes < limits::REQUEST_BYTES && request.len() < statements_max)
+            {
+                let values = write.bind(shape, key, now);
+                bytes += values.bytes();
+                request.push((&self.statements[&(write.form, key.len() < shape.key.len())], values));
+            }
+            match &request[..] {
+                [(statement, values)] => client.execute(statement, values.clone(), options).await?,
+                batch => client.batch(BatchKind::Unlogged, batch, options).await?,
+            };
+        }
+        Ok(())
+    }
+}
+
+/// Whether a write may have taken effect, or may still do so.
+fn is_unknown(error: &ClientError) -> bool {
+    matches!(error, ClientError::Lost { .. } | ClientError::Timeout { .. })
+        || matches!(
+            error.kind(),
+            Some(ErrorKind::WriteTimeout { .. } | ErrorKind::WriteFailure { .. } | ErrorKind::Server)
+        )
+}

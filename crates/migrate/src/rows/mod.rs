@@ -1,0 +1,15 @@
+//! Rows as their cells, each with its timestamp and expiry: how they are selected, compared and written through CQL.
+
+mod access;
+mod compare;
+mod row;
+mod shape;
+#[cfg(test)]
+mod tests;
+mod writes;
+
+pub use access::{Reader, Writer, wall_micros};
+pub(crate) use compare::{Likeness, compare};
+pub use row::{Cell, Row, Stamp, cells_of};
+pub use shape::{Column, Shape};
+pub(crate) use writes::Mode;

@@ -1,0 +1,151 @@
+//! A row as its cells, and its making from the values of a `SELECT`. Pure.
+
+use super::Shape;
+use crate::limits::KEY_CHARS_MAX;
+use kula_values::{Type, ValueError, parts, to_literal};
+
+/// The timestamp of data for which CQL shows none. Every write or delete of an application wins over it.
+const UNKNOWN_TIMESTAMP: i64 = 1;
+const MICROS: i64 = 1_000_000;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Stamp {
+    pub timestamp: i64,
+    /// The expiry in µs since 1970, by this machine's clock.
+    pub expires: Option<i64>,
+}
+
+/// A whole value, an element of a collection, or a field.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Cell {
+    /// The key of a map's entry; otherwise empty.
+    pub key: Vec<u8>,
+    /// The position of a field; otherwise 0.
+    pub field: usize,
+    pub value: Vec<u8>,
+    /// None for a counter, and where the cluster does not show it.
+    pub stamp: Option<Stamp>,
+}
+
+/// A row without its static columns, or the static columns of a partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Row {
+    /// The values of the primary key; for the static columns those of the partition key.
+    pub key: Vec<Vec<u8>>,
+    /// For each of `Shape::columns`, in the order of the value.
+    pub cells: Vec<Vec<Cell>>,
+}
+
+/// The cells of a column's value, without stamps.
+pub fn cells_of(ty: &Type, value: &[u8]) -> Result<Vec<Cell>, ValueError> {
+    let cell = |key: &[u8], field, value: &[u8]| Cell { key: key.to_vec(), field, value: value.to_vec(), stamp: None };
+    if !ty.is_multi_cell() {
+        return Ok(vec![cell(&[], 0, value)]);
+    }
+    let parts: Vec<Option<&[u8]>> = parts(ty, value)?.map(|part| Ok(part?.value)).collect::<Result<_, ValueError>>()?;
+    Ok(match ty {
+        Type::User(_) => {
+            parts.iter().enumerate().filter_map(|(field, value)| Some(cell(&[], field, (*value)?))).collect()
+        }
+        Type::Map(..) => {
+            parts.chunks(2).map(|entry| cell(entry[0].unwrap_or_default(), 0, entry[1].unwrap_or_default())).collect()
+        }
+        _ => parts.iter().map(|value| cell(&[], 0, value.unwrap_or_default())).collect(),
+    })
+}
+
+impl Row {
+    /// The static columns, if any has a value, and the row, unless the partition has none. `key` has a null for a
+    /// partition without rows.
+    pub fn split(shape: &Shape, key: &[Option<&[u8]>], mut cells: Vec<Vec<Cell>>) -> [Option<Row>; 2] {
+        let key: Vec<Vec<u8>> = key.iter().map_while(|value| value.map(<[u8]>::to_vec)).collect();
+        let statics = shape.columns_of(true).any(|(at, _)| !cells[at].is_empty()).then(|| {
+            let mut statics = vec![Vec::new(); cells.len()];
+            shape.columns_of(true).for_each(|(at, _)| std::mem::swap(&mut statics[at], &mut cells[at]));
+            Row { key: key.iter().take(shape.partition_columns).cloned().collect(), cells: statics }
+        });
+        [statics, (key.len() == shape.key.len()).then_some(Row { key, cells })]
+    }
+
+    pub(crate) fn is_static(&self, shape: &Shape) -> bool {
+        self.key.len() < shape.key.len()
+    }
+
+    pub(crate) fn stamps(&self) -> impl Iterator<Item = Stamp> {
+        self.cells.iter().flatten().filter_map(|cell| cell.stamp)
+    }
+
+    /// The stamp of the row's own existence, which CQL does not show. The oldest cell most likely came with the `INSERT`.
+    pub(super) fn marker(&self, shape: &Shape, now: i64) -> Stamp {
+        let by_default = (shape.default_ttl > 0).then(|| now + i64::from(shape.default_ttl) * MICROS);
+        self.stamps().min().unwrap_or(Stamp { timestamp: UNKNOWN_TIMESTAMP, expires: by_default })
+    }
+
+    /// The stamp for cells that have none. It expires only after all other cells have, so a wrong guess loses nothing early.
+    pub(super) fn guess(&self, marker: Stamp) -> Stamp {
+        let last = self.stamps().map(|stamp| stamp.expires.unwrap_or(i64::MAX)).max();
+        Stamp { expires: last.map_or(marker.expires, |last| (last < i64::MAX).then_some(last)), ..marker }
+    }
+
+    /// An estimate of the row's memory.
+    pub(crate) fn bytes(&self) -> usize {
+        let cells = self.cells.iter().flatten().map(|cell| size_of::<Cell>() + cell.key.len() + cell.value.len());
+        let key = self.key.iter().map(|value| 2 * (value.len() + size_of::<Vec<u8>>()));
+        cells.chain(key).sum::<usize>() + size_of::<Row>() + size_of_val(&self.cells[..])
+    }
+}
+
+impl Shape {
+    /// The cells in the values of `selectors`, which were asked for at `asked`.
+    pub(super) fn decode(
+        &self,
+        shows_times: &[bool],
+        values: &[Option<&[u8]>],
+        asked: i64,
+    ) -> Result<Vec<Vec<Cell>>, ValueError> {
+        let mut values = values.iter().copied().skip(self.key.len());
+        let mut next = || values.next().flatten();
+        let column = |(column, shows_times): (&super::Column, &bool)| {
+            let mut cells = next().map(|value| cells_of(&column.ty, value)).transpose()?.unwrap_or_default();
+            if *shows_times {
+                let is_list = column.ty.is_multi_cell();
+                let (timestamps, ttls) = (numbers(next(), is_list), numbers(next(), is_list));
+                for (position, cell) in cells.iter_mut().enumerate() {
+                    let at = if matches!(column.ty, Type::User(_)) { cell.field } else { position };
+                    let expires = ttls.get(at).copied().flatten().map(|ttl| asked + ttl * MICROS);
+                    cell.stamp = timestamps.get(at).copied().flatten().map(|timestamp| Stamp { timestamp, expires });
+                }
+            }
+            Ok(cells)
+        };
+        self.columns.iter().zip(shows_times).map(column).collect()
+    }
+
+    /// A key for people, as in `id = 7 AND day = '2026-01-02'`.
+    pub(crate) fn key_text(&self, key: &[Vec<u8>]) -> String {
+        let equal = self.key.iter().zip(key).map(|(column, value)| {
+            format!("{} = {}", column.name, to_literal(&column.ty, value).unwrap_or_else(|_| "?".into()))
+        });
+        let shown: String = Vec::from_iter(equal).join(" AND ").chars().take(KEY_CHARS_MAX).collect();
+        if key.len() < self.key.len() { format!("{shown} (static columns)") } else { shown }
+    }
+}
+
+/// The numbers of `writetime` or `ttl`. Their list has nulls, which no other list has, so `parts` would refuse it.
+fn numbers(value: Option<&[u8]>, is_list: bool) -> Vec<Option<i64>> {
+    let number = |bytes: &[u8]| {
+        let int = || bytes.try_into().ok().map(i32::from_be_bytes).map(i64::from);
+        bytes.try_into().ok().map(i64::from_be_bytes).or_else(int)
+    };
+    if !is_list {
+        return vec![value.and_then(number)];
+    }
+    let mut rest = value.and_then(|value| value.get(4..)).unwrap_or_default();
+    let elements = std::iter::from_fn(|| {
+        let (length, after) = rest.split_first_chunk()?;
+        let (element, after) = after.split_at_checked(usize::try_from(i32::from_be_bytes(*length)).unwrap_or(0))?;
+        rest = after;
+        Some(number(element))
+    });
+    elements.collect()
+}

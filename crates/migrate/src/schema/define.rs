@@ -1,0 +1,161 @@
+//! The statements that create a keyspace of the source in the target. Each leaves what exists as it is.
+
+use super::{Keyspace, Table, literal, text};
+use crate::{MigrateError, Migration, rows::Column};
+use kula_values::{Quoted, UserType};
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The options that change what a table holds, and those that only tune its files.
+const OPTIONS: [&str; 3] = ["comment", "default_time_to_live", "gc_grace_seconds"];
+const STORAGE_OPTIONS: [&str; 3] = ["compaction", "compression", "allow_auto_snapshot"];
+
+impl Keyspace {
+    pub async fn create_in(&self, migration: &Migration<'_>) -> Result<(), MigrateError> {
+        let Migration { target, observer, datacentres, .. } = migration;
+        let existing = Keyspace::read(target, &self.name).await?;
+        let exists = |table: &Table| existing.iter().flat_map(|it| &it.tables).any(|it| it.name == table.name);
+        self.tables
+            .iter()
+            .filter(|table| exists(table))
+            .try_for_each(|table| table.counterpart(existing.as_ref()).map(drop))?;
+        if existing.is_none() {
+            let replication = self.replication_in(&target.datacentres, datacentres).map_err(MigrateError::unfit)?;
+            target
+                .define(&format!(
+                    "CREATE KEYSPACE IF NOT EXISTS {} WITH replication = {replication}",
+                    Quoted(&self.name)
+                ))
+                .await?;
+            observer.note(&format!("created keyspace {} with replication {replication}", self.name));
+        }
+        for ty in self.types.iter().filter(|ty| !existing.iter().flat_map(|it| &it.types).any(|it| it.name == ty.name))
+        {
+            target.define(&create_type(ty)).await?;
+        }
+        for table in self.tables.iter().filter(|table| !exists(table)) {
+            if let Err(MigrateError::Refused { why, .. }) =
+                refusal(target.define(&table.create(&[OPTIONS, STORAGE_OPTIONS].concat())).await)?
+            {
+                target.define(&table.create(&OPTIONS)).await?;
+                observer.note(&format!("table {} has the target's compaction and compression: {why}", table.name));
+            }
+        }
+        for (table, index) in self.tables.iter().flat_map(|table| table.indexes.iter().map(move |index| (table, index)))
+        {
+            let held = existing.iter().flat_map(|it| &it.tables).flat_map(|it| &it.indexes);
+            if !held.into_iter().any(|it| it["index_name"] == index["index_name"])
+                && let Err(MigrateError::Refused { why, .. }) =
+                    refusal(target.define(&create_index(table, index)).await)?
+            {
+                observer.note(&format!("index {} is left out: {why}", text(index, "index_name")));
+            }
+        }
+        self.left_out.iter().for_each(|what| observer.note(&format!("{what} is left out")));
+        Ok(())
+    }
+
+    /// The replication as a literal, with the target's data centres. If both sides have one, it needs no mapping.
+    pub(super) fn replication_in(
+        &self,
+        there: &BTreeSet<String>,
+        mapped: &BTreeMap<String, String>,
+    ) -> Result<String, String> {
+        let class = text(&self.replication, "class").rsplit('.').next().unwrap_or_default();
+        if !["SimpleStrategy", "NetworkTopologyStrategy"].contains(&class) {
+            return Err(format!("Kula has no {class}; create keyspace {} in the target first", self.name));
+        }
+        let factors =
+            Vec::from_iter(self.replication.as_object().into_iter().flatten().filter(|(key, _)| *key != "class"));
+        let mut options = serde_json::Map::from_iter([("class".to_owned(), class.into())]);
+        for (name, factor) in &factors {
+            let only = there.first().filter(|_| there.len() == 1 && factors.len() == 1);
+            let new = match mapped.get(*name).or(only) {
+                _ if *name == "replication_factor" => name,
+                Some(new) if there.contains(new) => new,
+                None if there.contains(*name) => name,
+                other => {
+                    let (missing, known) = (other.unwrap_or(name), Vec::from_iter(there.clone()).join(", "));
+                    return Err(format!("the target has no data centre {missing}, only {known}; give --dc {name}=NEW"));
+                }
+            };
+            if options.insert(new.clone(), (*factor).clone()).is_some() {
+                return Err(format!(
+                    "two data centres become {new}; create keyspace {} in the target first",
+                    self.name
+                ));
+            }
+        }
+        Ok(literal_of(&options.into()))
+    }
+}
+
+/// The result if it is a success or a refusal; any other error is passed on.
+fn refusal(result: Result<(), MigrateError>) -> Result<Result<(), MigrateError>, MigrateError> {
+    if matches!(result, Err(MigrateError::Refused { .. })) { Ok(result) } else { result.map(Ok) }
+}
+
+fn create_type(ty: &UserType) -> String {
+    let fields = Vec::from_iter(ty.fields.iter().map(|field| format!("{} {}", Quoted(field.name.as_str()), field.ty)));
+    format!(
+        "CREATE TYPE IF NOT EXISTS {}.{} ({})",
+        Quoted(ty.keyspace.as_str()),
+        Quoted(ty.name.as_str()),
+        fields.join(", ")
+    )
+}
+
+impl Table {
+    fn create(&self, options: &[&str]) -> String {
+        let (shape, name) = (&self.shape, |column: &Column| Quoted(&column.name).to_string());
+        let column = |it: &Column| format!("{} {}{}, ", name(it), it.ty, if it.is_static { " STATIC" } else { "" });
+        let columns: String = shape.key.iter().chain(&shape.columns).map(column).collect();
+        let (partition, clustering) = shape.key.split_at(shape.partition_columns);
+        let partition = format!("({})", Vec::from_iter(partition.iter().map(name)).join(", "));
+        let key = Vec::from_iter([partition].into_iter().chain(clustering.iter().map(name))).join(", ");
+        let orders = clustering
+            .iter()
+            .zip(&self.descending)
+            .map(|(it, desc)| format!("{} {}", name(it), if *desc { "DESC" } else { "ASC" }));
+        let order =
+            (!clustering.is_empty()).then(|| format!("CLUSTERING ORDER BY ({})", Vec::from_iter(orders).join(", ")));
+        let given =
+            options.iter().filter_map(|option| Some(format!("{option} = {}", literal_of(self.options.get(option)?))));
+        let with = Vec::from_iter(order.into_iter().chain(given)).join(" AND ");
+        format!("CREATE TABLE IF NOT EXISTS {} ({columns}PRIMARY KEY ({key})) WITH {with}", shape.table)
+    }
+}
+
+fn create_index(table: &Table, index: &Value) -> String {
+    let mut options = index["options"].as_object().cloned().unwrap_or_default();
+    let (target, class) = (options.remove("target").unwrap_or_default(), options.remove("class_name"));
+    let on = format!(
+        "IF NOT EXISTS {} ON {} ({})",
+        Quoted(text(index, "index_name")),
+        table.shape.table,
+        target.as_str().unwrap_or_default()
+    );
+    match class {
+        None => format!("CREATE INDEX {on}"),
+        Some(class) if options.is_empty() => format!("CREATE CUSTOM INDEX {on} USING {}", literal_of(&class)),
+        Some(class) => format!(
+            "CREATE CUSTOM INDEX {on} USING {} WITH OPTIONS = {}",
+            literal_of(&class),
+            literal_of(&options.into())
+        ),
+    }
+}
+
+fn literal_of(option: &Value) -> String {
+    match option {
+        Value::String(text) => literal(text),
+        Value::Object(map) => {
+            format!(
+                "{{{}}}",
+                Vec::from_iter(map.iter().map(|(key, value)| format!("{}: {}", literal(key), literal_of(value))))
+                    .join(", ")
+            )
+        }
+        other => other.to_string(),
+    }
+}
