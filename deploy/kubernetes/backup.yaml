@@ -9,6 +9,7 @@ spec:
   jobTemplate:
     spec:
       backoffLimit: 2
+      activeDeadlineSeconds: 82800 # A stuck run must end before the next one is due.
       template:
         spec:
           restartPolicy: Never

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"log"
+	"slices"
 	"strings"
 
 	gocql "github.com/apache/cassandra-gocql-driver/v2"
@@ -46,6 +47,9 @@ func compare(source, target *gocql.Session, table string) {
 		}
 		for at := 1; at < len(selectors); at++ {
 			isEqual := bytes.Equal(one[at], other[at]) && (one[at] == nil) == (other[at] == nil)
+			if strings.HasPrefix(selectors[at], "writetime(") && len(one[at]) > 8 {
+				isEqual = slices.Equal(numbers(one[at]), numbers(other[at]))
+			}
 			if strings.HasPrefix(selectors[at], "ttl(") {
 				distance := distanceOf(expiries(one[at], one[0]), expiries(other[at], other[0]))
 				isEqual, furthest = distance <= 2, max(furthest, distance)
@@ -73,20 +77,27 @@ func scanner(session *gocql.Session, query string, width int) func() []raw {
 	}
 }
 
+// numbers reads the list of a collection's write times or TTLs. For a missing one Cassandra sends null, Kula no bytes.
+func numbers(list raw) (all []int64) {
+	for rest := list[min(4, len(list)):]; len(rest) > 0; {
+		size, number := max(0, int32(binary.BigEndian.Uint32(rest))), int64(0)
+		for _, digit := range rest[4 : 4+size] {
+			number = number<<8 | int64(digit)
+		}
+		all, rest = append(all, number), rest[4+size:]
+	}
+	return all
+}
+
 // expiries turns a TTL, or a list of them, into seconds since 1970; 0 stands for none.
 func expiries(ttl, now raw) []int64 {
-	expiry := func(ttl raw) int64 {
-		return int64(binary.BigEndian.Uint64(now)/1000) + int64(binary.BigEndian.Uint32(ttl))
-	}
+	all := numbers(ttl)
 	if len(ttl) == 4 {
-		return []int64{expiry(ttl)}
+		all = []int64{int64(binary.BigEndian.Uint32(ttl))}
 	}
-	var all []int64
-	for rest := ttl[min(4, len(ttl)):]; len(rest) > 0; rest = rest[4:] {
-		all = append(all, 0)
-		if binary.BigEndian.Uint32(rest) == 4 {
-			rest = rest[4:]
-			all[len(all)-1] = expiry(rest[:4])
+	for at := range all {
+		if all[at] > 0 {
+			all[at] += int64(binary.BigEndian.Uint64(now) / 1000)
 		}
 	}
 	return all

@@ -16,7 +16,7 @@ use kula_actor::{
     ActorThread, ChildSpec, KulaContext, Latencies, MailboxConfig, Message, OnPanic, Reply, Subscriber, child,
     supervised,
 };
-use kula_clock::{Clock, Entropy};
+use kula_clock::Entropy;
 use kula_operator::{Operator, Steer, TaskOutcome};
 use kula_storage::StorageConfig;
 use kula_streaming::{
@@ -131,12 +131,7 @@ impl BackupActor {
         let (job_lock, kept, newest) = (Arc::clone(&self.job_lock), self.kept.clone(), self.newest.clone());
         self.parts.job_thread.spawn(move || async move {
             let _held = job_lock.lock().await;
-            let (operator, began) = (parts.operator.clone(), parts.operator.clock().wall());
-            let end = job::run(parts, kept, order, pacer).await;
-            if kind == JobKind::Backup && end.is_ok() {
-                newest.record(operator.parts(), began);
-            }
-            reply.send(end);
+            reply.send(job::run(parts, kept, newest, order, pacer).await);
         });
         ctx.spawn(end.into_actor(self).map(move |end, actor, _| {
             actor.running = None;

@@ -4,7 +4,14 @@
 
 use crate::BackupError;
 use kula_actor::Reply;
-use std::{collections::VecDeque, thread};
+use std::{
+    collections::VecDeque,
+    sync::{
+        Arc, Mutex, PoisonError,
+        mpsc::{Receiver, sync_channel},
+    },
+    thread,
+};
 
 pub(crate) struct Background<T>(std::io::Result<thread::JoinHandle<Result<T, BackupError>>>);
 
@@ -18,6 +25,68 @@ impl<T: Send + 'static> Background<T> {
             .map_err(BackupError::failed)?
             .join()
             .unwrap_or_else(|_| Err(BackupError::failed("a request has panicked")))
+    }
+}
+
+/// A bound on the threads of calls that are started far ahead of their use. Calls begin in their order.
+#[derive(Clone)]
+pub(crate) struct Pool(Arc<Mutex<Queue>>);
+
+struct Queue {
+    calls: VecDeque<Box<dyn FnOnce() + Send>>,
+    /// Threads that may still be started. A thread ends when no call waits.
+    spare_threads: usize,
+}
+
+pub(crate) struct Queued<T> {
+    result: Receiver<Result<T, BackupError>>,
+    /// The sign that the result is wanted. A call whose handle is dropped does not begin.
+    _wanted: Arc<()>,
+}
+
+impl Pool {
+    pub fn new(threads: usize) -> Pool {
+        Pool(Arc::new(Mutex::new(Queue { calls: VecDeque::new(), spare_threads: threads })))
+    }
+
+    pub fn start<T: Send + 'static>(
+        &self,
+        call: impl FnOnce() -> Result<T, BackupError> + Send + 'static,
+    ) -> Queued<T> {
+        let ((sender, result), wanted, pool) = (sync_channel(1), Arc::new(()), self.clone());
+        let (handle, mut queue) = (Arc::downgrade(&wanted), self.0.lock().unwrap_or_else(PoisonError::into_inner));
+        if queue.spare_threads > 0 {
+            if let Err(error) = thread::Builder::new().name("backup-request".into()).spawn(move || pool.work()) {
+                drop(sender.send(Err(BackupError::failed(error))));
+                return Queued { result, _wanted: wanted };
+            }
+            queue.spare_threads -= 1;
+        }
+        queue.calls.push_back(Box::new(move || {
+            if handle.strong_count() > 0 {
+                drop(sender.send(call()));
+            }
+        }));
+        Queued { result, _wanted: wanted }
+    }
+
+    fn work(&self) {
+        loop {
+            let mut queue = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let Some(call) = queue.calls.pop_front() else {
+                queue.spare_threads += 1;
+                return;
+            };
+            drop(queue);
+            // The caller sees a panic as a missing result, and the thread is needed for the other calls.
+            drop(std::panic::catch_unwind(std::panic::AssertUnwindSafe(call)));
+        }
+    }
+}
+
+impl<T> Queued<T> {
+    pub fn wait(self) -> Result<T, BackupError> {
+        self.result.recv().unwrap_or_else(|_| Err(BackupError::failed("a request has panicked")))
     }
 }
 

@@ -2,10 +2,10 @@
 
 use crate::{
     BackupError, BackupName, Manifest, Repository,
-    background::in_parallel,
+    background::{Pool, in_parallel},
     coverage::Source,
     format::{Part, StoredSstable},
-    limits::{OBJECT_BYTES, OBJECTS_IN_FLIGHT},
+    limits::{OBJECT_BYTES, OBJECTS_IN_FLIGHT, REQUESTS_IN_FLIGHT},
     stored_files::StoredFiles,
 };
 use kula_access::Roles;
@@ -155,11 +155,11 @@ pub(crate) fn verify<'a>(
     let checks = sources.flat_map(|Source { node, sstable, .. }| {
         sstable.content.digests.iter().cloned().map(Check::Object).chain([Check::Open(node, sstable.clone())])
     });
-    let repository = repository.clone();
+    let (repository, pool) = (repository.clone(), Pool::new(REQUESTS_IN_FLIGHT));
     in_parallel(checks, 2 * OBJECTS_IN_FLIGHT, move |check| match check {
         Check::Object(digest) => repository.verify_data(&digest),
         Check::Open(node, sstable) => {
-            StoredFiles::new(Arc::new(repository.clone()), node, sstable).open_sstable().map(|_| 0)
+            StoredFiles::new(Arc::new(repository.clone()), pool.clone(), node, sstable).open_sstable().map(|_| 0)
         }
     })
 }

@@ -1,7 +1,7 @@
 //! `Backups`: the handle through which a front end starts a job on all members.
 
 use crate::{
-    AnyOrder, Assignment, BackupError, BackupName, Job, JobKind, Order, StoreAccess, Work,
+    AnyOrder, BackupError, BackupName, Job, JobKind, Order, Started, StoreAccess, Work,
     actor::{BackupActor, GetState, Start},
     dropped::Kept,
     limits::MEMBER_TIMEOUT,
@@ -51,13 +51,12 @@ impl Backups {
     }
 
     /// Starts a verification of a backup that all members share, after the checks that its restore would meet.
-    pub async fn verify(&self, store: StoreAccess, backup: BackupName) -> Result<AnyOrder, BackupError> {
+    pub async fn verify(&self, store: StoreAccess, backup: BackupName) -> Result<Started, BackupError> {
         let (ring, states) = (self.operator.catalog().ring, self.states().await?);
         let task = self.operator.new_task_id().map_err(BackupError::failed)?;
         Job::new(JobKind::Restore, task, backup.clone(), &ring, states.clone())?;
-        let members = all_members(&ring, states)?;
-        let order = AnyOrder::Assignment(Assignment { task, members, work: Work::Verify { store, backup } });
-        self.send(&order).await.map(|()| order)
+        let started = Started { task, members: all_members(&ring, states)? };
+        self.send(&started.with(Work::Verify { store, backup })).await.map(|()| started)
     }
 
     /// As `start`, for any order.

@@ -35,7 +35,7 @@ pub use error::{BackupError, next_step};
 pub use format::{BackupName, Manifest};
 pub use handle::Backups;
 pub use job::restore::is_restoring;
-pub use order::{AnyOrder, Assignment, Job, JobKind, Member, Order, TableSource, Work};
+pub use order::{AnyOrder, Assignment, Job, JobKind, Member, Order, Started, TableSource, Work};
 pub use prune::{Pruned, Removal};
 pub use repository::{Repository, StoreAccess};
 pub use sample::read_sample;

@@ -5,6 +5,7 @@
 
 use crate::{
     BackupError,
+    background::Pool,
     coverage::Source,
     limits::{self, PIECE_BYTES},
     stored_files::{Segments, StoredFiles},
@@ -24,6 +25,7 @@ use std::{
 /// A reader of one range after the other.
 pub(crate) struct Merge<'a> {
     segments: Arc<dyn Segments>,
+    pool: Pool,
     /// The SSTables of the last range, most of which the next one needs too.
     open: BTreeMap<FileId, OpenSstable>,
     /// The SSTables that later ranges need, in that order, and those among them whose first segments are requested.
@@ -39,7 +41,13 @@ struct OpenSstable {
 impl<'a> Merge<'a> {
     pub fn new(segments: &(impl Segments + Clone + 'static)) -> Self {
         let segments = Arc::new(segments.clone());
-        Merge { segments, open: BTreeMap::new(), expected: VecDeque::new(), requested: BTreeMap::new() }
+        Merge {
+            segments,
+            pool: Pool::new(limits::REQUESTS_IN_FLIGHT),
+            open: BTreeMap::new(),
+            expected: VecDeque::new(),
+            requested: BTreeMap::new(),
+        }
     }
 
     /// Names the sources of the ranges to come. All of them must then be read.
@@ -50,8 +58,9 @@ impl<'a> Merge<'a> {
 
     fn open_only(&mut self, sources: &[Source<'_>]) -> Result<(), BackupError> {
         self.open.retain(|file, _| sources.iter().any(|source| source.sstable.meta.file == *file));
-        let request =
-            |source: &Source<'_>| StoredFiles::new(self.segments.clone(), source.node, source.sstable.clone());
+        let request = |source: &Source<'_>| {
+            StoredFiles::new(self.segments.clone(), self.pool.clone(), source.node, source.sstable.clone())
+        };
         let mut new = BTreeMap::new();
         for source in sources.iter().filter(|source| !self.open.contains_key(&source.sstable.meta.file)) {
             let file = source.sstable.meta.file;

@@ -1,4 +1,4 @@
-//! The time of the newest backup to which this node has sent its part, as a metric that survives restarts.
+//! The time of the newest backup to which this node has sent all of its data, as a metric that survives restarts.
 
 use kula_actor::Gauge;
 use kula_disk::atomic::{self, Format};
@@ -13,7 +13,7 @@ pub(crate) struct NewestBackup(Gauge);
 
 impl NewestBackup {
     pub fn load(node: &OperatorParts) -> NewestBackup {
-        let help = "Start of the newest backup to which this node has sent its part, in seconds since 1970; 0 if there is none.";
+        let help = "Start of the newest backup to which this node has sent all of its data, in seconds since 1970; 0 if there is none.";
         let gauge = node.registry.gauge("kula_backup_newest_timestamp_seconds", help, &[]);
         let stored = atomic::read_atomic(&*node.disk, FILE, FORMAT).ok().flatten();
         gauge.set(stored.and_then(|bytes| bytes.try_into().ok()).map_or(0, i64::from_le_bytes));

@@ -82,6 +82,19 @@ pub enum AnyOrder {
     Assignment(Assignment),
 }
 
+/// The part of an order that an answer repeats. It has no secrets.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Started {
+    pub task: TaskId,
+    pub members: Vec<Member>,
+}
+
+impl Started {
+    pub fn with(&self, work: Work) -> AnyOrder {
+        AnyOrder::Assignment(Assignment { task: self.task, members: self.members.clone(), work })
+    }
+}
+
 impl AnyOrder {
     pub fn task(&self) -> TaskId {
         match self {

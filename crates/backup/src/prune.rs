@@ -4,7 +4,7 @@
 //! same command deletes the rest.
 
 use crate::{
-    BackupError, BackupName, Repository,
+    BackupError, BackupName, Manifest, Repository,
     background::in_parallel,
     format::{self, Part},
     limits,
@@ -94,11 +94,20 @@ impl Repository {
 
     /// Deletes nothing without a `lock`.
     fn sweep(&self, removal: &Removal, lock: Option<&Lock>) -> Result<Pruned, BackupError> {
-        let backups = self.completeness()?;
-        let removed = removal.choose(&backups)?;
+        let backups = self.manifests()?;
+        let is_complete = |manifest: &Option<Manifest>| manifest.as_ref().is_some_and(|it| it.is_complete);
+        let removed = removal.choose(&backups.iter().map(|(name, it)| (name.clone(), is_complete(it))).collect())?;
         let is_removed = |part: &String| removed.iter().any(|name| part.starts_with(&format!("{name}.")));
         let (removed_parts, kept_parts): (Vec<_>, Vec<_>) =
             self.store.list(format::PARTS)?.into_iter().partition(is_removed);
+        let listed = BTreeSet::from_iter(kept_parts.iter().map(|part| format!("{}/{part}", format::PARTS)));
+        for (name, manifest) in backups.iter().filter(|(name, _)| !removed.contains(name)) {
+            // A backup that cannot be restored must not take the place of an older one.
+            let mut named = manifest.iter().flat_map(|it| &it.parts).map(|node| name.part(*node));
+            if let Some(object) = named.find(|object| !listed.contains(object)) {
+                return Err(BackupError::Missing { object });
+            }
+        }
         let used = self.used_data(kept_parts)?;
         self.delete(removed.iter().map(BackupName::manifest), lock)?;
         self.delete(removed_parts.iter().map(|part| format!("{}/{part}", format::PARTS)), lock)?;
@@ -118,11 +127,12 @@ impl Repository {
         Ok(pruned)
     }
 
-    fn completeness(&self) -> Result<BTreeMap<BackupName, bool>, BackupError> {
+    /// None for a backup whose manifest is missing or damaged.
+    fn manifests(&self) -> Result<BTreeMap<BackupName, Option<Manifest>>, BackupError> {
         let repository = self.clone();
         let read = move |name: BackupName| match repository.manifest(&name) {
-            Err(BackupError::Damaged { .. }) => Ok((name, false)),
-            manifest => Ok((name, manifest?.is_some_and(|manifest| manifest.is_complete))),
+            Err(BackupError::Damaged { .. }) => Ok((name, None)),
+            manifest => Ok((name, manifest?)),
         };
         in_parallel(self.names()?, limits::REQUESTS_IN_FLIGHT, read).collect()
     }

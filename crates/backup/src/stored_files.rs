@@ -3,7 +3,7 @@
 
 use crate::{
     BackupError, Repository,
-    background::Background,
+    background::{Pool, Queued},
     format::{FILES, StoredSstable},
     limits::{OBJECT_BYTES, SEGMENT_BYTES},
     repository::data_object,
@@ -27,6 +27,11 @@ const DATA: usize = FILES.len() - 1;
 pub(crate) trait Segments: Send + Sync {
     /// A whole segment of an SSTable's content. Blocks.
     fn segment(&self, node: NodeId, sstable: &StoredSstable, number: u64) -> Result<Bytes, BackupError>;
+
+    /// The error for an SSTable of `node` that its reader refuses.
+    fn damaged(&self, _node: NodeId, why: &dyn fmt::Display) -> BackupError {
+        BackupError::failed(format!("in the backup, {why}"))
+    }
 }
 
 #[derive(Clone)]
@@ -34,6 +39,7 @@ pub(crate) struct StoredFiles(Arc<Shared>);
 
 struct Shared {
     segments: Arc<dyn Segments>,
+    pool: Pool,
     node: NodeId,
     sstable: Arc<StoredSstable>,
     cache: Mutex<Cache>,
@@ -51,7 +57,7 @@ struct Cache {
 }
 
 enum Segment {
-    Requested(Background<Bytes>),
+    Requested(Queued<Bytes>),
     Here(Bytes),
 }
 
@@ -78,9 +84,9 @@ impl Segments for Repository {
 
 impl StoredFiles {
     /// Requests the first segment of each file, which the opening and the first read need.
-    pub fn new(segments: Arc<dyn Segments>, node: NodeId, sstable: StoredSstable) -> StoredFiles {
+    pub fn new(segments: Arc<dyn Segments>, pool: Pool, node: NodeId, sstable: StoredSstable) -> StoredFiles {
         let (sstable, cache, failure) = (Arc::new(sstable), Mutex::default(), OnceLock::new());
-        let files = StoredFiles(Arc::new(Shared { segments, node, sstable, cache, failure }));
+        let files = StoredFiles(Arc::new(Shared { segments, pool, node, sstable, cache, failure }));
         (0..FILES.len())
             .for_each(|index| files.move_window(&mut files.cache(), index, files.bytes_of(index).start / SEGMENT));
         files
@@ -103,7 +109,7 @@ impl StoredFiles {
 
     /// The store's error behind an error of the SSTable's reader.
     pub fn cause_of(&self, error: &dyn fmt::Display) -> BackupError {
-        self.0.failure.get().cloned().unwrap_or_else(|| BackupError::failed(format!("in the backup, {error}")))
+        self.0.failure.get().cloned().unwrap_or_else(|| self.0.segments.damaged(self.0.node, error))
     }
 
     /// The content from `offset`, which lies in the file `index`, to the end of its segment; never empty.
@@ -139,7 +145,7 @@ impl StoredFiles {
 
     fn request(&self, number: u64) -> Segment {
         let (segments, node, sstable) = (self.0.segments.clone(), self.0.node, self.0.sstable.clone());
-        Segment::Requested(Background::start(move || segments.segment(node, &sstable, number)))
+        Segment::Requested(self.0.pool.start(move || segments.segment(node, &sstable, number)))
     }
 
     /// The place of a file within the content.

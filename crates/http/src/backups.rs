@@ -6,7 +6,7 @@
 use crate::{front::Front, problem::Problem, request::Request, roles::read_secret};
 use actix_web::HttpResponse;
 use kula_access::need_superuser;
-use kula_backup::{AnyOrder, BackupError, BackupName, StoreAccess, TableRequest};
+use kula_backup::{AnyOrder, Assignment, BackupError, BackupName, Started, StoreAccess, TableRequest};
 use serde::{Deserialize, de::DeserializeOwned};
 
 #[derive(Deserialize)]
@@ -40,7 +40,9 @@ pub async fn resume(front: &Front, mut request: Request<'_>) -> Result<HttpRespo
     front.backups.send(&order).await?;
     Ok(match order {
         AnyOrder::Whole(order) => HttpResponse::Accepted().json(order.job),
-        AnyOrder::Assignment(assignment) => HttpResponse::Accepted().json(assignment),
+        AnyOrder::Assignment(Assignment { task, members, .. }) => {
+            HttpResponse::Accepted().json(Started { task, members })
+        }
     })
 }
 

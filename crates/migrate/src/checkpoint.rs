@@ -32,6 +32,10 @@ pub(crate) struct TableProgress {
     pub done: BTreeSet<u32>,
     /// The ranges that are begun, each with the paging state of its first page that is not stored, in base64.
     pub begun: BTreeMap<u32, String>,
+    /// The share that is read of each range that is begun.
+    pub shares: BTreeMap<u32, f64>,
+    /// The key of a row that was copied. Its absence from the target shows a truncate, which keeps the table's id.
+    pub witness: Option<Vec<Vec<u8>>>,
     pub counts: Counts,
 }
 

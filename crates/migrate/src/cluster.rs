@@ -10,7 +10,7 @@ use kula_cql_protocol::{
 use kula_tls::Credentials;
 use serde_json::Value;
 use std::{
-    cell::Cell,
+    cell::{Cell, OnceCell},
     collections::BTreeSet,
     net::{IpAddr, SocketAddr},
     rc::Rc,
@@ -43,11 +43,13 @@ struct Node {
     /// The connections for ordinary answers, and for single rows of any size.
     connections: [Mutex<Option<Rc<Client>>>; 2],
     failed: Cell<Option<Instant>>,
+    /// The node's row of `system.local` at the first connection. Another node at its address is not used.
+    local: OnceCell<Value>,
 }
 
 impl Node {
     fn new(address: String) -> Node {
-        Node { address, connections: Default::default(), failed: Cell::new(None) }
+        Node { address, connections: Default::default(), failed: Cell::new(None), local: OnceCell::new() }
     }
 
     async fn client(&self, credentials: &Credentials, is_unbounded: bool) -> Result<Rc<Client>, ClientError> {
@@ -65,7 +67,17 @@ impl Node {
         // Version 4 is the newest that ScyllaDB and Cassandra 3 speak.
         let config = Config { version: Version::V4, timeout: limits::REQUEST_TIMEOUT };
         let bytes_max = if is_unbounded { RESPONSE_BYTES_MAX } else { limits::ANSWER_BYTES_MAX };
-        let connecting = Client::connect_bounded(&self.address, config, credentials, bytes_max);
+        let connecting = async {
+            let client = Client::connect_bounded(&self.address, config, credentials, bytes_max).await?;
+            let local = rows(&client, "SELECT host_id, data_center FROM system.local").await?.pop().unwrap_or_default();
+            if *self.local.get_or_init(|| local.clone()) == local {
+                return Ok(client);
+            }
+            Err(ClientError::Unreachable {
+                address: self.address.clone(),
+                why: "another node has this address now".into(),
+            })
+        };
         let connected =
             tokio::time::timeout(limits::CONNECT_TIMEOUT, connecting).await.unwrap_or_else(|_| Err(unreachable()));
         let client = connected.inspect_err(|_| self.failed.set(Some(now())))?;
@@ -112,7 +124,21 @@ impl Cluster {
             both.find(|ip| !ip.is_unspecified()).map(|ip| SocketAddr::new(ip, port).to_string())
         };
         let near = peers.iter().filter(|peer| peer["data_center"] == own["data_center"]).filter_map(address);
+        let is_near = |node: &Node, host_ids: &BTreeSet<String>| {
+            node.local.get().is_some_and(|it| {
+                it["data_center"] == own["data_center"]
+                    && it["host_id"].as_str().is_some_and(|id| host_ids.contains(id))
+            })
+        };
+        if !cluster.nodes.iter().all(|node| is_near(node, &cluster.host_ids)) {
+            return Err(MigrateError::unfit(format!(
+                "{} are not nodes of one data centre of one cluster",
+                cluster.name()
+            )));
+        }
         cluster.add(near.filter(|address| !cluster.contact.addresses.contains(address)).collect()).await;
+        // Behind a tunnel, a peer's address with the contact point's port may belong to another cluster.
+        cluster.nodes.retain(|node| is_near(node, &cluster.host_ids));
         Ok(cluster)
     }
 
@@ -231,18 +257,8 @@ async fn rows(client: &Client, query: &str) -> Result<Vec<Value>, ClientError> {
 }
 
 fn is_temporary(error: &ClientError) -> bool {
-    use ErrorKind::{
-        Bootstrapping, Overloaded, ReadFailure, ReadTimeout, Server, Unavailable, Unprepared, WriteFailure,
-        WriteTimeout,
-    };
     match error {
-        ClientError::Node(error) => {
-            matches!(error.kind, Server | Overloaded | Bootstrapping | Unprepared { .. } | Unavailable { .. })
-                || matches!(
-                    error.kind,
-                    WriteTimeout { .. } | WriteFailure { .. } | ReadTimeout { .. } | ReadFailure { .. }
-                )
-        }
+        ClientError::Node(error) => error.kind.is_temporary(),
         ClientError::Unreachable { .. }
         | ClientError::Closed
         | ClientError::Lost { .. }

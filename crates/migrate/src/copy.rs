@@ -1,7 +1,7 @@
 //! `kula migrate copy`: the schema, and then the rows of each table.
 
 use crate::{
-    MigrateError, Migration, Outcome,
+    Cluster, MigrateError, Migration, Outcome,
     checkpoint::{Counts, TableProgress},
     limits::{self, GRACE_DURING_COPY},
     ranges::Range,
@@ -63,8 +63,12 @@ impl Migration<'_> {
         let reader = self.source.run(async |client| Reader::prepare(client, table.shape.clone()).await).await?;
         let writer = self.target.run(async |client| Writer::prepare(client, table.shape.clone()).await).await?;
         let source = Source::prepare(self.source, &reader, run.page_rows_max()).await?;
-        // A truncate keeps the table's id.
-        if run.change(table, |progress| progress.counts.rows > 0) && self.is_empty_in_target(table).await? {
+        run.settle(table).await;
+        if let Some(key) = run.change(table, |progress| progress.witness.clone())
+            && self.target_lacks(&key, &reader, &writer).await?
+        {
+            self.observer
+                .note(&format!("the target has lost copied rows of {}, so that table begins anew", table.name));
             run.change(table, |progress| *progress = TableProgress::default());
         }
         let copy = TableCopy { run, table, source: &source, writer: &writer, refused: Cell::new(0) };
@@ -72,10 +76,11 @@ impl Migration<'_> {
         run.each_range(table, identity, async |range, from| copy.range(range, from).await).await
     }
 
-    async fn is_empty_in_target(&self, table: &Table) -> Result<bool, MigrateError> {
-        let query = format!("SELECT {} FROM {} LIMIT 1", table.shape.token(), table.shape.table);
-        let answer = self.target.run(async |client| client.query(&query, &self.target.options()).await).await?;
-        Ok(answer.rows().is_none_or(|rows| rows.is_empty()) && answer.paging_state().is_none())
+    async fn target_lacks(&self, key: &[Vec<u8>], reader: &Reader, writer: &Writer) -> Result<bool, MigrateError> {
+        let has = async |cluster: &Cluster, reader: &Reader| {
+            cluster.run(async |client| reader.get(client, key, &cluster.options()).await).await.map(|row| row.is_some())
+        };
+        Ok(!has(self.target, &writer.reader).await? && has(self.source, reader).await?)
     }
 }
 
@@ -107,12 +112,16 @@ impl TableCopy<'_> {
         let options = target.options();
         let write = async |(_, row): (f64, Row)| {
             let written = target.run(async |client| self.writer.write(client, &row, &options).await).await;
-            written.map_err(|error| (row, error))
+            match written {
+                Ok(()) => Ok(row),
+                Err(error) => Err((row, error)),
+            }
         };
         let mut written = stream::iter(rows).map(write).buffer_unordered(limits::ROWS_IN_FLIGHT);
+        let mut witness = None;
         while let Some(written) = written.next().await {
             match written {
-                Ok(()) => {}
+                Ok(row) => witness = Some(row.key),
                 Err((row, MigrateError::Refused { why, .. })) if self.refused.get() < limits::NAMED_ROWS_MAX => {
                     self.refused.set(self.refused.get() + 1);
                     counts.fault(format!("{} {}: {why}", self.table.name, self.table.shape.key_text(&row.key)));
@@ -120,6 +129,7 @@ impl TableCopy<'_> {
                 Err((_, error)) => return Err(error),
             }
         }
+        self.run.change(self.table, |progress| progress.witness = witness.or(progress.witness.take()));
         Ok(counts)
     }
 }

@@ -16,6 +16,9 @@ pub const REQUEST_BYTES: usize = 1 << 20;
 /// Statements of one request. Each cell of a row may have a timestamp of its own.
 pub const REQUEST_STATEMENTS_MAX: usize = 256;
 
+/// Locks for the static lists and counters of a table: a prime above the rows in flight.
+pub const STATIC_LOCKS: usize = 1_031;
+
 /// Estimated size of a token range, and the most ranges of a table, which the checkpoint lists.
 pub const RANGE_BYTES: u64 = 32 << 20;
 pub const RANGES_MAX: u64 = 4_096;

@@ -5,6 +5,7 @@ use crate::{
     checkpoint::{Checkpoint, CheckpointFile, Counts, TableProgress},
     limits,
     ranges::Range,
+    rows::Column,
     schema::Table,
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -34,6 +35,8 @@ pub struct Migration<'a> {
     pub checkpoint: PathBuf,
     /// Whether an existing checkpoint is ignored.
     pub restarts: bool,
+    /// Whether the user has said that the source's role reads masked columns in the clear.
+    pub is_unmasked: bool,
     pub observer: &'a dyn Observer,
 }
 
@@ -71,17 +74,20 @@ pub(crate) struct Run<'a> {
     tables: &'a [Table],
     file: CheckpointFile,
     pub checkpoint: RefCell<Checkpoint>,
-    /// The table at work, and the share that is done of each of its ranges in flight.
-    current: RefCell<(String, BTreeMap<u32, f64>)>,
+    /// The name of the table at work.
+    current: RefCell<String>,
     began: Instant,
     /// The share and the rows of earlier runs.
     before: (f64, u64),
     next_read: Cell<Instant>,
+    /// Whether an earlier run did not end, so that its last writes may still arrive.
+    follows_kill: bool,
 }
 
 impl<'a> Run<'a> {
     pub fn open(migration: &'a Migration<'a>, tables: &'a [Table], job: String) -> Result<Run<'a>, MigrateError> {
         let (file, earlier) = CheckpointFile::open(&migration.checkpoint, migration.restarts)?;
+        let follows_kill = earlier.is_some();
         let hosts = [migration.source, migration.target].map(|cluster| cluster.host_ids.clone());
         let earlier = earlier
             .filter(|it| it.hosts.iter().zip(&hosts).all(|(then, now)| !then.is_disjoint(now)))
@@ -104,6 +110,7 @@ impl<'a> Run<'a> {
             began: now(),
             before: (0.0, 0),
             next_read: Cell::new(now()),
+            follows_kill,
         };
         run.before = (run.share(), run.counts().rows);
         if run.before.1 > 0 {
@@ -125,15 +132,22 @@ impl<'a> Run<'a> {
         let ended: Result<(), MigrateError> = tokio::select! { ended = work => ended, failed = ticks => failed };
         if let Err(error) = ended {
             self.save()?;
-            let (table, path) = (&self.current.borrow().0, self.migration.checkpoint.display());
+            let (table, path) = (self.current.borrow(), self.migration.checkpoint.display());
             let percent = self.share() * 100.0;
             self.migration
                 .observer
                 .note(&format!("stopped at {percent:.0} %, in table {table}; the same command resumes from {path}"));
             return Err(error);
         }
-        self.file.remove()?;
         let Counts { rows, faulty, named, mended, later } = self.counts();
+        let mut rest = self.checkpoint.take();
+        rest.tables.retain(|name, _| self.tables.iter().all(|table| table.name != *name));
+        // The file may also have the place of an interrupted run for other tables.
+        if rest.tables.is_empty() && rest.graces.is_empty() {
+            self.file.remove()?;
+        } else {
+            self.file.save(&rest)?;
+        }
         Ok(Outcome {
             tables: self.tables.len(),
             rows,
@@ -152,7 +166,7 @@ impl<'a> Run<'a> {
         identity: String,
         work: impl AsyncFn(Range, Option<Bytes>) -> Result<Counts, MigrateError>,
     ) -> Result<(), MigrateError> {
-        self.current.replace((table.name.clone(), BTreeMap::new()));
+        self.current.replace(table.name.clone());
         let ranges = (table.bytes / limits::RANGE_BYTES).clamp(u64::from(self.migration.parallel), limits::RANGES_MAX);
         let left: Vec<_> = self.change(table, |progress| {
             if progress.identity != identity {
@@ -166,15 +180,23 @@ impl<'a> Run<'a> {
         });
         let one = async |(range, state): (Range, _)| {
             let counts = work(range, state).await?;
-            self.current.borrow_mut().1.remove(&range.index);
+
             self.change(table, |progress| {
                 progress.begun.remove(&range.index);
+                progress.shares.remove(&range.index);
                 progress.done.insert(range.index);
                 progress.counts.add(counts);
             });
             Ok(())
         };
         stream::iter(left).map(one).buffer_unordered(self.migration.parallel as usize).try_collect().await
+    }
+
+    /// Waits for the last writes of a killed run, if a repetition would add them again.
+    pub async fn settle(&self, table: &Table) {
+        if self.follows_kill && table.shape.columns.iter().any(Column::needs_read) {
+            tokio::time::sleep_until((self.began + limits::UNKNOWN_SETTLES).into()).await;
+        }
     }
 
     /// Records that a range is stored up to the page `next`.
@@ -187,7 +209,9 @@ impl<'a> Run<'a> {
 
     /// Shows the position of a range, and waits until the rate allows these rows.
     pub async fn pace(&self, range: Range, position: f64, rows: usize) {
-        self.current.borrow_mut().1.insert(range.index, range.done_at(position));
+        if let Some(progress) = self.checkpoint.borrow_mut().tables.get_mut(&*self.current.borrow()) {
+            progress.shares.insert(range.index, range.done_at(position));
+        }
         if self.migration.rate > 0 {
             let begins = self.next_read.get().max(now());
             self.next_read.set(begins + Duration::from_secs_f64(rows as f64 / f64::from(self.migration.rate)));
@@ -219,11 +243,11 @@ impl<'a> Run<'a> {
     }
 
     fn share(&self) -> f64 {
-        let (checkpoint, (current, in_flight)) = (self.checkpoint.borrow(), &*self.current.borrow());
+        let checkpoint = self.checkpoint.borrow();
         let weight = |table: &Table| table.bytes.max(1 << 20) as f64;
         let done = self.tables.iter().filter_map(|table| {
             let progress = checkpoint.tables.get(&table.name).filter(|progress| progress.ranges > 0)?;
-            let begun: f64 = in_flight.values().filter(|_| *current == table.name).sum();
+            let begun: f64 = progress.shares.values().sum();
             Some(weight(table) * (progress.done.len() as f64 + begun) / f64::from(progress.ranges))
         });
         done.fold(0.0, |sum, done| sum + done) / self.tables.iter().map(weight).sum::<f64>().max(1.0)
@@ -234,7 +258,7 @@ impl<'a> Run<'a> {
         let time_left = Duration::try_from_secs_f64(seconds * (1.0 - share) / (share - self.before.0)).ok();
         let rows_per_second = rows.saturating_sub(self.before.1) as f64 / seconds;
         self.migration.observer.progress(&Progress {
-            table: &self.current.borrow().0,
+            table: &self.current.borrow(),
             rows,
             rows_per_second,
             share,

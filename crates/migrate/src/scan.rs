@@ -81,9 +81,10 @@ impl<'a> Source<'a> {
         client: &Client,
         bounds: &Values,
         from: Option<Bytes>,
+        is_single: &Cell<bool>,
     ) -> Result<(Option<Rows>, i64), ClientError> {
         loop {
-            let (page_rows, asked) = (self.page_rows.get(), wall_micros());
+            let (page_rows, asked) = (if is_single.get() { 1 } else { self.page_rows.get() }, wall_micros());
             let options = Options { page_rows: Some(page_rows), paging_state: from.clone(), ..self.cluster.options() };
             let answer = client.execute(&self.statement, bounds.clone(), &options).await;
             let rows = answer.as_ref().ok().and_then(|answer| answer.rows());
@@ -94,6 +95,8 @@ impl<'a> Source<'a> {
                 self.page_rows.set(page_rows.div_ceil(8));
             }
             if !answer.as_ref().is_err_and(|error| error.is_too_large() && page_rows > 1) {
+                // The next attempt has a connection without a bound, and other ranges may raise `page_rows` meanwhile.
+                is_single.set(is_single.get() || answer.as_ref().is_err_and(ClientError::is_too_large));
                 let rows = rows.cloned();
                 return answer.map(|_| (rows, asked));
             }
@@ -109,8 +112,10 @@ impl Scan<'_> {
     /// The next page; None after the last one.
     pub async fn next(&mut self) -> Result<Option<Page>, MigrateError> {
         let (Source { cluster, reader, .. }, Some(bounds)) = (self.source, &self.bounds) else { return Ok(None) };
-        let (page, asked) =
-            cluster.run(async |client| self.source.page(client, bounds, self.paging_state.clone()).await).await?;
+        let is_single = Cell::new(false);
+        let (page, asked) = cluster
+            .run(async |client| self.source.page(client, bounds, self.paging_state.clone(), &is_single).await)
+            .await?;
         let mut rows = Vec::new();
         for values in page.iter().flat_map(Rows::iter) {
             let unreadable =

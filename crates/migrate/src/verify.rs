@@ -76,6 +76,7 @@ impl Migration<'_> {
         let writer = match mend {
             Mend::Nothing => None,
             Mend::Copy | Mend::Overwrite => {
+                run.settle(table).await;
                 Some(self.target.run(async |client| Writer::prepare(client, table.shape.clone()).await).await?)
             }
         };

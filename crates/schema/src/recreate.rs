@@ -108,7 +108,7 @@ impl Schema {
         }
         let mut delta = Schema::of_tables([Arc::new(copy)]);
         for used in table.types().flat_map(Type::user_types) {
-            delta.join(self.recreate_type(earlier, home, &used.name, now));
+            delta.join(self.recreate_type(earlier, home, &used.name, now)?);
         }
         let mut next = self.clone();
         next.join(delta.clone());
@@ -116,13 +116,25 @@ impl Schema {
         Ok(delta)
     }
 
-    /// The delta is empty if the keyspace has a type of this name.
-    fn recreate_type(&self, earlier: &Schema, home: &Keyspace, name: &Identifier, now: Timestamp) -> Schema {
+    /// The delta is empty if the keyspace has the type, and another type of its name is an error.
+    fn recreate_type(
+        &self,
+        earlier: &Schema,
+        home: &Keyspace,
+        name: &Identifier,
+        now: Timestamp,
+    ) -> Result<Schema, ChangeError> {
         let definition = |schema: &Schema| schema.type_definition(home.name.as_str(), name.as_str()).cloned();
-        let (None, Some(old)) = (definition(self), definition(earlier)) else { return Schema::default() };
+        let old = match (definition(self), definition(earlier)) {
+            (None, Some(old)) => old,
+            (Some(now), Some(old)) if now.ty.fields != old.ty.fields => {
+                return impossible(format!("keyspace {} has another type {name} now; drop that first", home.name));
+            }
+            _ => return Ok(Schema::default()),
+        };
         let generation = self.next_type_generation(home, name);
         let new = TypeDefinition::new((*old.ty).clone(), home.generation, generation, now);
-        Schema::of_type(new.id, TypeFact::Alive(TypeDefinition { alterations: old.alterations, ..new }))
+        Ok(Schema::of_type(new.id, TypeFact::Alive(TypeDefinition { alterations: old.alterations, ..new })))
     }
 
     fn free_index_name(&self, table: &Table, index: &Identifier) -> Result<Identifier, ChangeError> {

@@ -20,6 +20,10 @@ use std::{fmt, str::FromStr};
 
 /// Says that a folder is a whole snapshot.
 pub const FILE: &str = "snapshot";
+/// The record in the snapshot of dropped tables. Without `FILE` beside it, their links are still to be made.
+pub const DROPPED: &str = "dropped";
+/// The name of that record during the snapshot's removal.
+const REMOVED: &str = "removed";
 const FORMAT: Format = Format { magic: *b"KULASNAP", version: 1 };
 
 /// The number of a snapshot, which is in the name of its folder.
@@ -74,6 +78,10 @@ pub fn remove(disk: &dyn Disk, id: SnapshotId) -> Result<bool, DiskError> {
         return Ok(true);
     }
     let lock = disk.lock(&inside(&folder, crate::identity::LOCK))?;
+    match disk.rename(&inside(&folder, DROPPED), &inside(&folder, REMOVED)) {
+        Err(error) if error.is_not_found() => {}
+        renamed => renamed.and_then(|()| disk.sync_dir(&folder))?,
+    }
     // The description goes first, so a crash leaves an unfinished snapshot and not a damaged one.
     match disk.unlink(&inside(&folder, FILE)) {
         Err(error) if error.is_not_found() => {}
@@ -84,6 +92,16 @@ pub fn remove(disk: &dyn Disk, id: SnapshotId) -> Result<bool, DiskError> {
     drop(lock);
     disk.sync_dir(layout::SNAPSHOTS)?;
     Ok(true)
+}
+
+/// Removes the snapshots of dropped tables whose removal was interrupted.
+pub fn finish_removals(disk: &dyn Disk) -> Result<(), DiskError> {
+    for Snapshot { id, .. } in list(disk)? {
+        if disk.exists(&inside(&id.folder(), REMOVED))? {
+            remove(disk, id)?;
+        }
+    }
+    Ok(())
 }
 
 /// Makes the empty folder of a snapshot, durably.
@@ -101,7 +119,9 @@ pub fn remove_links(disk: &dyn Disk, id: SnapshotId) -> Result<(), DiskError> {
 }
 
 fn remove_below(disk: &dyn Disk, directory: &str) -> Result<(), DiskError> {
-    for name in disk.list(directory)? {
+    let mut names = disk.list(directory)?;
+    names.sort_by_key(|name| name == REMOVED);
+    for name in names {
         let path = inside(directory, &name);
         // A link is removed, and its target stays. Only a directory can be listed and not unlinked.
         match disk.unlink(&path) {

@@ -701,9 +701,12 @@ fn the_bytes_of_the_restore_of_a_table() {
     );
     let restore = TableRestoreId { source: table, backup: 2, target: table };
     assert_eq!(bytes(AskTableRestore { restore, begins: true }), [&[1; 16][..], &[2], &[1; 17]].concat());
-    let states =
-        [TableRestoreState::NotBegun { target_has_data: true }, TableRestoreState::Unfinished, TableRestoreState::Done];
-    assert_eq!(states.map(bytes).concat(), [0, 1, 1, 2]);
+    let states = [
+        TableRestoreState::NotBegun { target_has_data: true, target_was_restored: false },
+        TableRestoreState::Unfinished,
+        TableRestoreState::Done,
+    ];
+    assert_eq!(states.map(bytes).concat(), [0, 1, 0, 1, 2]);
     assert_eq!([AskDropped::CODE, ReadDropped::CODE, AskTableRestore::CODE], [0x0d04, 0x0d05, 0x0d06]);
 }
 

@@ -58,6 +58,10 @@ fn every_kind_of_cell_moves_there_and_back_and_differences_are_named_and_mended(
     fails_with(&mut from("verify"), &["K0921", "no table"]);
     fails_with(&mut from("copy --dc dc1=south"), &["K0921", "south", "north"]);
     fails_with(&mut migrate(&source, &new, &format!("copy --from {}", old.address)), &["K0921", "same cluster"]);
+    fails_with(
+        &mut migrate(&target, &new, &format!("copy --from {},{}", old.address, new.address)),
+        &["K0921", "one cluster"],
+    );
     for _ in 0..2 {
         assert_eq!(json_of(&mut from("copy"))["rows"], 7);
         assert_eq!(shown(&here), shown(&there));
@@ -181,6 +185,23 @@ fn a_file_carries_timestamps_ttls_and_counters_or_the_export_says_that_it_does_n
             assert_eq!(shown(&cql), before, "{format}");
         }
     }
+    script(
+        &cql,
+        "CREATE TABLE shop.e (k int PRIMARY KEY, i int); INSERT INTO shop.e (k, i) VALUES (1, blobAsInt(0x)) USING TIMESTAMP 7",
+    );
+    in_sandbox("export e.csv -t shop.e --timestamps");
+    script(&cql, "TRUNCATE shop.e");
+    in_sandbox("import e.csv -t shop.e --verify");
+    assert_eq!(cql.rows("SELECT writetime(i) FROM shop.e").unwrap(), [["7"]]);
+    let expired = r#"{"k":"old","c":1,"v":"x","_cells":{"v":[[5,9]]}}
+{"k":"old","c":2,"e":["a","b"],"m":{"1":"a"},"u":{"It's":"a","z":{"n":1}},"_cells":{"e":[[5,9],[6]],"m":[[6]],"u":[[5,9],[6]]}}"#;
+    fs::write(sandbox.directory.join("expired.jsonl"), expired).unwrap();
+    script(&cql, "TRUNCATE shop.t");
+    in_sandbox("import expired.jsonl -t shop.t --verify --columns");
+    assert_eq!(
+        cql.rows("SELECT c, e, m, u.z, writetime(e) FROM shop.t").unwrap(),
+        [["2", "{'b'}", "{1: 'a'}", "{n: 1}", "[6]"]]
+    );
     fs::write(sandbox.directory.join("bad.jsonl"), r#"{"k":"a","c":1,"l":[1,2],"_cells":{"l":[[5]]}}"#).unwrap();
     fails_with(
         kula(&node, "import bad.jsonl -t shop.t").current_dir(&sandbox.directory),

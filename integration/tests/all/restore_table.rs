@@ -100,7 +100,7 @@ fn a_truncated_table_and_a_dropped_keyspace_come_back_with_timestamps_ttls_and_c
 #[test]
 fn a_table_of_a_backup_comes_back_beside_the_running_one() {
     let sandbox = Sandbox::new("restore_one_table");
-    let (node, store) = (Node::start(&sandbox, &[]), store_in(&sandbox));
+    let (node, store) = (Node::start(&sandbox, &["--set", "storage.reserve=0"]), store_in(&sandbox));
     let cql = crate::columns::cql(&node);
     script(&cql, SHOP);
     let before = shown(&cql, "t");
@@ -111,8 +111,22 @@ fn a_table_of_a_backup_comes_back_beside_the_running_one() {
     fails_with(&mut backup(&node, "restore --table shop.n --from", &store), &["K0760", "--as"]);
     succeeds(&mut backup(&node, "restore --table shop.n --as shop.m --from", &store));
     assert_eq!([counter(&cql, "n"), counter(&cql, "m")], ["11", "10"]);
+    fails_with(&mut backup(&node, "restore --table shop.t --from", &store), &["K0760", "still in use"]);
+    script(&cql, "TRUNCATE shop.n");
+    succeeds(&mut backup(&node, "restore --table shop.n --from", &store));
+    fails_with(&mut kula(&node, "table restore shop.n"), &["K0760", "another source"]);
+    assert_eq!(counter(&cql, "n"), "10");
     fails_with(&mut backup(&node, "restore --table shop.none --from", &store), &["K0750", "none"]);
     assert!(!node.get("/v1/status").text().contains("unfinished"));
+
+    script(&cql, "DROP TABLE shop.t; DROP TABLE shop.old; DROP TYPE shop.tag; CREATE TYPE shop.tag (weight int)");
+    fails_with(&mut kula(&node, "table restore shop.t"), &["K0760", "another type tag"]);
+    for line in
+        ["table create shop.b --causal", "put -t shop.b k old", "table truncate shop.b --yes", "put -t shop.b k new"]
+    {
+        succeeds(&mut kula(&node, line));
+    }
+    fails_with(&mut kula(&node, "table restore shop.b"), &["K0760", "siblings"]);
 }
 
 #[test]

@@ -1,37 +1,18 @@
 //! The shell of `backup/snapshots`: links the files of dropped tables, serves them to restores, and deletes them.
 
-use super::{
-    folder::{self, Dropped},
-    retention::{Candidate, Circumstances, next_to_go},
-};
-use crate::{BackupError, Spawn, limits, table::ledger};
+use super::keeper::Keeper;
+use crate::{Spawn, limits, table::ledger};
 use actix::prelude::{Actor, ActorFutureExt, AsyncContext, Handler, WrapFuture};
-use futures::future::join_all;
 use kula_actor::{ActorRef, ChildSpec, Gauge, KulaContext, MailboxConfig, Message, OnPanic, Reply, child, supervised};
 use kula_catalog::BeforeStore;
 use kula_clock::Clock;
 use kula_gossip::FactKey;
-use kula_operator::{Operator, OperatorParts};
 use kula_schema::Schema;
-use kula_storage::{
-    SealSnapshot, SnapshotId, SnapshotTables,
-    engine::SpaceRule,
-    snapshot::{self, SnapshotAbout},
+use kula_storage::SnapshotId;
+use kula_wire::verbs::backup::{
+    AskDropped, AskTableRestore, DroppedBytes, DroppedTables, ReadDropped, TableRestoreState,
 };
-use kula_wire::{
-    Blob,
-    verbs::{
-        backup::{
-            AskDropped, AskTableRestore, DroppedBytes, DroppedTable, DroppedTables, ReadDropped, TableRestoreState,
-        },
-        tasks::TaskId,
-    },
-};
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::sync::Arc;
 
 /// The handle to this node's snapshots of dropped tables.
 #[derive(Clone)]
@@ -52,51 +33,24 @@ pub(crate) enum Serve {
 struct Recorded;
 
 pub(crate) struct SnapshotsActor {
-    shared: Arc<Shared>,
+    keeper: Arc<Keeper>,
     bytes: Gauge,
     /// The snapshot whose links are being made.
     linking: Option<SnapshotId>,
 }
 
-/// The state that the catalog's thread shares with the actor.
-struct Shared {
-    operator: Operator,
-    lifetime: Option<Duration>,
-    space: SpaceRule,
-    snapshots: Mutex<BTreeMap<SnapshotId, Entry>>,
-    log: slog::Logger,
-}
-
-#[derive(Clone)]
-struct Entry {
-    dropped: Arc<Dropped>,
-    /// Bytes of the SSTables; None until they are linked, and the shards spare them so long.
-    bytes: Option<u64>,
-}
-
 /// Creates the actor. Call it before the actors run, so that no shard deletes what a killed process has not linked.
 pub(crate) fn spawn(parts: &Spawn) -> (Kept, ChildSpec) {
-    let (node, mut snapshots) = (parts.operator.parts(), BTreeMap::new());
-    for (id, dropped, bytes) in folder::list(&*node.disk) {
-        node.replicas.spare(dropped.ids().into_iter().filter(|_| bytes.is_none()));
-        snapshots.insert(id, Entry { dropped: Arc::new(dropped), bytes });
-    }
-    let shared = Arc::new(Shared {
-        operator: parts.operator.clone(),
-        lifetime: parts.storage.auto_snapshot,
-        space: SpaceRule::new(parts.storage.reserve, parts.storage.commitlog_segment),
-        snapshots: Mutex::new(snapshots),
-        log: parts.log.clone(),
-    });
+    let (node, keeper) = (parts.operator.parts(), Arc::new(Keeper::open(parts)));
     let bytes =
         node.registry.gauge("kula_auto_snapshot_bytes", "Bytes of the snapshots of dropped and truncated tables.", &[]);
-    let own = shared.clone();
-    let factory = move || SnapshotsActor { shared: own.clone(), bytes: bytes.clone(), linking: None };
+    let own = keeper.clone();
+    let factory = move || SnapshotsActor { keeper: own.clone(), bytes: bytes.clone(), linking: None };
     let (mailbox, thread) = (MailboxConfig { cap: limits::MAILBOX }, parts.snapshot_thread.clone());
     let (actor, spec) = child(&node.registry, "backup/snapshots", mailbox, OnPanic::Restart, thread, factory);
     let woken = actor.clone();
     let hook = Box::new(move |stored: &Schema, next: &Schema| {
-        if shared.record(stored, next) {
+        if keeper.record(stored, next) {
             // A full mailbox only leaves the work to the next tick.
             drop(woken.tell(Recorded));
         }
@@ -112,205 +66,34 @@ impl Kept {
     }
 }
 
-impl Shared {
-    fn node(&self) -> &OperatorParts {
-        self.operator.parts()
-    }
-
-    fn snapshots(&self) -> MutexGuard<'_, BTreeMap<SnapshotId, Entry>> {
-        self.snapshots.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Begins the snapshot of the tables that `next` ends. Returns whether there is one. A failure does not stop the
-    /// drop, which may be the operator's way to free a full disk.
-    fn record(&self, stored: &Schema, next: &Schema) -> bool {
-        let node = self.node();
-        let is_ended = |table: &&Arc<kula_schema::Table>| next.is_dropped(table.id) && table.allows_auto_snapshot();
-        let tables = Vec::from_iter(stored.tables().filter(is_ended));
-        let Some(first) = tables.first().filter(|_| self.lifetime.is_some() && node.ring.load().has_epochs()) else {
-            return false;
-        };
-        let (mut id, mut snapshots) = (folder::id_of(first.id), self.snapshots());
-        // The id is taken if the schema of an earlier attempt could not be stored.
-        while snapshots.contains_key(&id) || matches!(node.disk.exists(&id.folder()), Ok(true)) {
-            id.0 = id.0.wrapping_add(1);
-        }
-        match folder::begin(node, id, &tables, tables.iter().all(|table| next.current(table.id).is_some())) {
-            Ok(dropped) => {
-                node.replicas.spare(dropped.ids());
-                snapshots.insert(id, Entry { dropped: Arc::new(dropped), bytes: None });
-                true
-            }
-            Err(error) => {
-                drop(snapshot::remove(&*node.disk, id));
-                slog::warn!(self.log, "no snapshot of {}.{} is kept: {error}", first.keyspace, first.name;
-                    "event" => "auto_snapshot_failed");
-                false
-            }
-        }
-    }
-
-    /// Links the files of the dropped tables, and returns their bytes.
-    async fn link(&self, id: SnapshotId, dropped: &Dropped) -> Result<u64, BackupError> {
-        let (node, tables) = (self.node(), Arc::new(dropped.ids()));
-        let (reply, settled) = Reply::pair();
-        node.replicas.settle(reply);
-        if settled.await != Ok(true) {
-            return Err(BackupError::failed("the node is stopping"));
-        }
-        for table in tables.iter() {
-            if !matches!(self.operator.own_newest(*table, limits::MEMBER_TIMEOUT).await, Ok(None)) {
-                self.operator.flush_own().await.map_err(BackupError::failed)?;
-                break;
-            }
-        }
-        snapshot::remove_links(&*node.disk, id).map_err(BackupError::failed)?;
-        let linked = node.storage.shards.iter().map(|shard| {
-            let (reply, part) = Reply::pair();
-            drop(shard.tell_forced(SnapshotTables { id, tables: Some(tables.clone()), reply }));
-            part
-        });
-        let mut bytes = 0;
-        for part in join_all(linked).await {
-            bytes += part.map_err(BackupError::failed)?.map_err(BackupError::failed)?.bytes;
-        }
-        let ((reply, sealed), about) =
-            (Reply::pair(), SnapshotAbout { made: dropped.at, bytes, table: Some(dropped.title()) });
-        drop(node.storage.identity.tell_forced(SealSnapshot { id, about, state_files: Vec::new(), reply }));
-        sealed.await.map_err(BackupError::failed)?.map_err(BackupError::failed)?;
-        Ok(bytes)
-    }
-
-    /// Lets the shards delete the files of these tables, unless another snapshot still waits for them.
-    fn release(&self, dropped: &Dropped) {
-        let (snapshots, mut tables) = (self.snapshots(), dropped.ids());
-        for waiting in snapshots.values().filter(|entry| entry.bytes.is_none()) {
-            waiting.dropped.tables.iter().for_each(|(table, _)| _ = tables.remove(table));
-        }
-        self.node().replicas.release(&tables, &self.node().schema);
-    }
-
-    fn list(&self, AskDropped { name }: &AskDropped) -> DroppedTables {
-        let (node, snapshots, mut found) = (self.node(), self.snapshots().clone(), Vec::new());
-        let schema = node.schema.load();
-        for (id, Entry { dropped, bytes }) in snapshots {
-            let named = dropped.tables.iter().filter(|(table, called)| called == name && schema.is_dropped(*table));
-            for &(table, _) in named.filter(|_| !folder::is_removed(&*node.disk, id)) {
-                let own =
-                    || folder::part(node, id, table).map(|part| part.sstables.iter().map(|it| it.meta.bytes()).sum());
-                let bytes = bytes.map(|all| if dropped.tables.len() == 1 { all } else { own().unwrap_or(all) });
-                found.push(DroppedTable { table, snapshot: TaskId(id.0), at: dropped.at, bytes });
-            }
-        }
-        DroppedTables(found)
-    }
-
-    fn read(&self, ReadDropped { table, segment }: ReadDropped) -> DroppedBytes {
-        let holds = |entry: &Entry| entry.bytes.is_some() && entry.dropped.tables.iter().any(|(id, _)| *id == table);
-        let latest =
-            self.snapshots().iter().filter(|(_, it)| holds(it)).max_by_key(|(_, it)| it.dropped.at).map(|(id, _)| *id);
-        let Some(id) = latest.filter(|id| !folder::is_removed(&*self.node().disk, *id)) else {
-            return DroppedBytes::NoSnapshot;
-        };
-        let read = match segment {
-            Some(segment) => folder::segment(&*self.node().disk, id, segment).map_err(BackupError::failed),
-            None => folder::part(self.node(), id, table)
-                .and_then(|part| serde_json::to_vec(&part).map_err(BackupError::failed)),
-        };
-        read.map_or_else(
-            |error| DroppedBytes::Failed { cause: error.to_string() },
-            |it| DroppedBytes::Found(Blob(it.into())),
-        )
-    }
-}
-
 impl SnapshotsActor {
     fn tick(&mut self, ctx: &mut KulaContext<Self>) {
-        ctx.run_later(self.shared.node().clock.mono().until_tick(limits::AUTO_SNAPSHOT_TICK), Self::tick);
-        ledger::forget_abandoned(&*self.shared.node().disk, &self.shared.node().schema);
-        while let Some((id, why)) = self.next_to_go() {
-            if !self.remove(id, why) {
-                break;
-            }
-        }
+        ctx.run_later(self.keeper.node().clock.mono().until_tick(limits::AUTO_SNAPSHOT_TICK), Self::tick);
+        ledger::forget_abandoned(&*self.keeper.node().disk, &self.keeper.node().schema);
+        let operator = self.keeper.operator.clone();
+        ctx.spawn(async move { ledger::settle(&operator).await }.into_actor(self));
+        self.keeper.expire(self.linking);
         self.link_next(ctx);
         self.publish();
     }
 
-    fn next_to_go(&self) -> Option<(SnapshotId, &'static str)> {
-        let (node, mut snapshots) = (self.shared.node(), self.shared.snapshots().clone());
-        snapshots.retain(|id, _| Some(*id) != self.linking);
-        if snapshots.is_empty() {
-            return None;
-        }
-        let (schema, now, restored) = (node.schema.load(), node.clock.wall(), ledger::unfinished(&*node.disk));
-        let mut candidates = Vec::new();
-        for (id, Entry { dropped, bytes }) in &snapshots {
-            let tables = || dropped.tables.iter().map(|(table, _)| *table);
-            if folder::is_removed(&*node.disk, *id) {
-                return Some((*id, "an operator has removed it"));
-            }
-            if !tables().all(|table| schema.is_dropped(table))
-                && dropped.at.saturating_add(limits::DROP_STORED_WITHIN) < now
-            {
-                return Some((*id, "the drop did not take effect"));
-            }
-            if !tables().any(|table| restored.iter().any(|restore| restore.source == table)) {
-                candidates.push(Candidate {
-                    id: *id,
-                    name: dropped.name(),
-                    at: dropped.at,
-                    is_empty: *bytes == Some(0),
-                });
-            }
-        }
-        let is_disk_tight = node.disk.space().is_ok_and(|space| self.shared.space.judge(space, false).is_tight);
-        next_to_go(&candidates, &Circumstances { now, lifetime: self.shared.lifetime, is_disk_tight })
-    }
-
-    /// Returns false if the next snapshot should wait: this one is still there, or its room is not free yet.
-    fn remove(&self, id: SnapshotId, why: &str) -> bool {
-        let shared = &self.shared;
-        if snapshot::remove(&*shared.node().disk, id).is_err() {
-            return false;
-        }
-        let Some(Entry { dropped, bytes }) = shared.snapshots().remove(&id) else { return false };
-        slog::info!(shared.log, "the snapshot {id} of {} is deleted: {why}", dropped.title(); "event" => "auto_snapshot_removed");
-        shared.release(&dropped);
-        bytes.is_some()
-    }
-
     fn link_next(&mut self, ctx: &mut KulaContext<Self>) {
-        let (shared, schema) = (self.shared.clone(), self.shared.node().schema.load());
-        let is_due =
-            |entry: &Entry| entry.bytes.is_none() && entry.dropped.tables.iter().all(|(id, _)| schema.is_dropped(*id));
-        let next =
-            shared.snapshots().iter().find(|(_, entry)| is_due(entry)).map(|(id, entry)| (*id, entry.dropped.clone()));
-        let Some((id, dropped)) = next.filter(|_| self.linking.is_none()) else { return };
+        let Some((id, dropped)) = self.keeper.next_to_link().filter(|_| self.linking.is_none()) else { return };
         self.linking = Some(id);
-        let linked = async move {
-            let bytes = shared.link(id, &dropped).await?;
-            shared.snapshots().insert(id, Entry { dropped: dropped.clone(), bytes: Some(bytes) });
-            shared.release(&dropped);
-            slog::info!(shared.log, "the snapshot {id} keeps {}", dropped.title(); "event" => "auto_snapshot_taken", "bytes" => bytes);
-            Ok(())
-        };
-        ctx.spawn(linked.into_actor(self).map(move |linked: Result<(), BackupError>, actor, ctx| {
+        let keeper = self.keeper.clone();
+        ctx.spawn(async move { keeper.finish(id, dropped).await }.into_actor(self).map(|is_linked, actor, ctx| {
             actor.linking = None;
             actor.publish();
-            match linked {
-                Ok(()) => actor.link_next(ctx),
-                Err(error) => {
-                    slog::warn!(actor.shared.log, "the snapshot {id} waits: {error}"; "event" => "auto_snapshot_failed")
-                }
+            if is_linked {
+                actor.link_next(ctx);
             }
         }));
     }
 
     fn publish(&self) {
-        let bytes: u64 = self.shared.snapshots().values().filter_map(|entry| entry.bytes).sum();
+        let bytes = self.keeper.bytes();
         if self.bytes.set(bytes.cast_signed()) != bytes.cast_signed() {
-            self.shared.node().gossip.announce(FactKey::AUTO_SNAPSHOTS, bytes.to_le_bytes().to_vec().into());
+            self.keeper.node().gossip.announce(FactKey::AUTO_SNAPSHOTS, bytes.to_le_bytes().to_vec().into());
         }
     }
 }
@@ -331,7 +114,7 @@ impl Handler<Recorded> for SnapshotsActor {
     /// The schema is stored after the record, so the catalog is asked for it first.
     fn handle(&mut self, _: Recorded, ctx: &mut Self::Context) {
         let (reply, stored) = Reply::pair();
-        drop(self.shared.node().catalog.tell(kula_catalog::Get { reply }));
+        drop(self.keeper.node().catalog.tell(kula_catalog::Get { reply }));
         ctx.spawn(stored.into_actor(self).map(|_, actor, ctx| actor.link_next(ctx)));
     }
 }
@@ -341,10 +124,10 @@ impl Handler<Serve> for SnapshotsActor {
 
     fn handle(&mut self, request: Serve, ctx: &mut Self::Context) {
         match request {
-            Serve::List(ask, reply) => reply.send(self.shared.list(&ask)),
-            Serve::Read(read, reply) => reply.send(self.shared.read(read)),
+            Serve::List(ask, reply) => reply.send(self.keeper.list(&ask)),
+            Serve::Read(read, reply) => reply.send(self.keeper.read(read)),
             Serve::Restore(ask, reply) => {
-                let operator = self.shared.operator.clone();
+                let operator = self.keeper.operator.clone();
                 let answer =
                     async move { reply.send(ledger::answer(&operator, ask).await.map_err(|it| it.to_string())) };
                 ctx.spawn(answer.into_actor(self));

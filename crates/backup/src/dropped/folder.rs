@@ -5,6 +5,7 @@ use crate::{
     format::{Base64, FILES, Lack, Part},
     job::snapshot::{add_shards, guests},
     limits::SEGMENT_BYTES,
+    table::ledger,
 };
 use kula_clock::Clock;
 use kula_disk::{
@@ -16,7 +17,7 @@ use kula_placement::form::RingForm;
 use kula_schema::Table;
 use kula_storage::{
     SnapshotId,
-    engine::sstable::{FORMAT_VERSION, FileId},
+    engine::sstable::{FORMAT_VERSION, FileId, TokenSpan},
     snapshot,
 };
 use kula_types::{TableId, Timestamp};
@@ -24,7 +25,6 @@ use kula_wire::verbs::backup::SstableSegment;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, sync::Arc};
 
-const FILE: &str = "dropped";
 const FORMAT: Format = Format { magic: *b"KULADROP", version: 1 };
 
 /// The tables that one change of the schema has ended.
@@ -37,7 +37,7 @@ pub(super) struct Dropped {
     pub is_truncate: bool,
 }
 
-/// The payload of `FILE`.
+/// The payload of `snapshot::DROPPED`.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Record {
@@ -81,12 +81,11 @@ pub(super) fn begin(
     let names = tables.iter().map(|table| (table.id, format!("{}.{}", table.keyspace, table.name)));
     let dropped = Dropped { at: node.clock.wall(), tables: names.collect(), is_truncate };
     let (incomplete, mut lacking) = (kula_repair::incomplete::load(disk).map_err(BackupError::failed)?, Vec::new());
+    let restoring = ledger::unfinished(disk);
     for table in dropped.ids() {
-        lacking.extend(incomplete.of(table).spans().iter().map(|span| Lack {
-            table,
-            first: span.first,
-            last: span.last,
-        }));
+        let is_half_restored = restoring.iter().any(|restore| restore.target == table);
+        let lacked = if is_half_restored { vec![TokenSpan::ALL] } else { incomplete.of(table).spans().to_vec() };
+        lacking.extend(lacked.iter().map(|span| Lack { table, first: span.first, last: span.last }));
     }
     let record = Record { dropped, ring: (&*node.ring.load()).into(), lacking, has_no_guests: guests(node).is_empty() };
     let make_folder = || {
@@ -170,5 +169,5 @@ fn read(disk: &dyn Disk, id: SnapshotId) -> Result<Record, BackupError> {
 }
 
 fn file_of(id: SnapshotId) -> String {
-    format!("{}/{FILE}", id.folder())
+    format!("{}/{}", id.folder(), snapshot::DROPPED)
 }

@@ -8,12 +8,13 @@ use bytes::Bytes;
 use kula_actor::{Lost, Reply};
 use kula_clock::Clock;
 use kula_operator::{Operator, TaskControl};
+use kula_placement::Ring;
 use kula_types::{NodeId, TableId};
 use kula_wire::verbs::{
     backup::{DroppedBytes, ReadDropped, SstableSegment},
     tasks::TaskId,
 };
-use std::sync::mpsc::sync_channel;
+use std::{fmt::Display, sync::mpsc::sync_channel};
 
 #[derive(Clone)]
 pub(crate) struct Members {
@@ -35,7 +36,7 @@ impl Members {
             snapshot.ok_or_else(|| BackupError::Newer { object: format!("snapshot of {}", self.name_of(*node)) })
         };
         let name = BackupName::new(self.operator.clock().wall(), TaskId(0));
-        Backup::new(name, holders.iter().map(snapshot).collect::<Result<_, _>>()?)
+        Backup::new(name, with_keyspace(holders.iter().map(snapshot).collect::<Result<_, _>>()?, table)?)
     }
 
     /// Repeats the request while the member is away, as it is during a restart.
@@ -45,9 +46,9 @@ impl Members {
         while !self.control.is_cancelled() {
             let why = match self.ask(node, read) {
                 Some(DroppedBytes::Found(bytes)) => return Ok(bytes.0),
-                Some(DroppedBytes::NoSnapshot) => "has deleted its snapshot".into(),
-                Some(DroppedBytes::Failed { cause }) => format!("cannot read its snapshot: {cause}"),
-                None if clock.mono() >= until => "does not answer".into(),
+                Some(DroppedBytes::NoSnapshot) => "has deleted its snapshot",
+                Some(DroppedBytes::Failed { cause }) => return Err(self.damaged(node, &cause)),
+                None if clock.mono() >= until => "does not answer",
                 None => {
                     std::thread::sleep(limits::RETRY_PAUSE_MIN);
                     continue;
@@ -82,4 +83,34 @@ impl Segments for Members {
         let segment = SstableSegment { shard: sstable.shard, file: sstable.meta.file.0, number };
         self.read(node, ReadDropped { table: sstable.table, segment: Some(segment) })
     }
+
+    fn damaged(&self, node: NodeId, why: &dyn Display) -> BackupError {
+        BackupError::failed(format!(
+            "the snapshot of {} cannot be read: {why}; to go on without it, move its folder out of snapshots/ on that node",
+            self.name_of(node)
+        ))
+    }
+}
+
+/// Gives the keyspace of `table` to the rings that lack it. A node may learn of a keyspace's drop by the ring before the
+/// schema, and would then seem to own none of its data.
+pub(crate) fn with_keyspace(
+    mut snapshots: Vec<NodeSnapshot>,
+    table: TableId,
+) -> Result<Vec<NodeSnapshot>, BackupError> {
+    let known = snapshots.iter().filter_map(|snapshot| {
+        let keyspace = &snapshot.schema.table(table)?.keyspace;
+        Some((snapshot.ring.version, keyspace.clone(), snapshot.ring.settings(keyspace)?.clone()))
+    });
+    let (_, keyspace, settings) = known.max_by_key(|(version, ..)| *version).ok_or_else(|| {
+        BackupError::refused(
+            "the snapshot of the node that dropped the keyspace is gone, and no other has its replication",
+        )
+    })?;
+    for snapshot in snapshots.iter_mut().filter(|snapshot| snapshot.ring.settings(&keyspace).is_none()) {
+        let mut facts = snapshot.ring.facts().clone();
+        facts.keyspaces.insert(keyspace.clone(), settings.clone());
+        snapshot.ring = Ring::new(facts).map_err(BackupError::failed)?;
+    }
+    Ok(snapshots)
 }

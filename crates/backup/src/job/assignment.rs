@@ -68,8 +68,10 @@ async fn restore_table<'a>(
 ) -> Result<String, BackupError> {
     let (node, catalog) = (operator.parts(), operator.catalog());
     let table = backup.schema.table(restore.source).ok_or_else(|| BackupError::failed("the backup lacks the table"))?;
-    let target = catalog.schema.table(restore.target);
-    let target = target.ok_or_else(|| BackupError::refused("the table was dropped or truncated during the restore"))?;
+    let dropped = || BackupError::refused("the table was dropped or truncated during the restore");
+    // Replicas acknowledge streamed data of a dropped table.
+    let check_target = || if node.schema.load().is_dropped(restore.target) { Err(dropped()) } else { Ok(()) };
+    let target = catalog.schema.table(restore.target).ok_or_else(dropped)?;
     if !catalog.ring.nodes.iter().map(|node| &node.id).eq(members) {
         return Err(BackupError::refused("the members changed during the restore"));
     }
@@ -77,9 +79,12 @@ async fn restore_table<'a>(
     let owned = kula_streaming::clean_up::owned(node.me, &catalog.ring, &catalog.schema);
     let share = owned.get(&target.id).map(|owned| Share { table, owned, target: target.id });
     let applier = Applier::new(node, pacer, &**entropy, catalog.ring.clone())?;
-    let partitions = applier.restore(backup, merge, share.as_slice(), |piece| conversion.apply(piece)).await?;
+    let partitions = applier
+        .restore(backup, merge, share.as_slice(), |piece| check_target().and_then(|()| conversion.apply(piece)))
+        .await?;
     // A commit log that is synced by periods acknowledges data before it is durable.
     operator.flush_own().await.map_err(BackupError::failed)?;
+    check_target()?;
     ledger::record(&*node.disk, restore, true, &operator.catalog().schema)?;
     Ok(format!("partitions restored: {partitions}"))
 }

@@ -8,7 +8,9 @@ pub(crate) mod snapshot;
 
 pub use snapshot::remove as remove_snapshot;
 
-use crate::{AnyOrder, BackupError, Job, JobKind, Order, Repository, Spawn, dropped::Kept, limits};
+use crate::{
+    AnyOrder, BackupError, Job, JobKind, Order, Repository, Spawn, dropped::Kept, limits, newest::NewestBackup,
+};
 use kula_clock::Clock;
 use kula_operator::{Operator, TaskControl};
 use kula_streaming::Throttle;
@@ -32,22 +34,33 @@ pub struct Pacer {
 }
 
 /// Carries out an order. Returns the note for the task.
-pub async fn run(parts: Spawn, kept: Kept, order: AnyOrder, pacer: Pacer) -> Result<String, BackupError> {
+pub async fn run(
+    parts: Spawn,
+    kept: Kept,
+    newest: NewestBackup,
+    order: AnyOrder,
+    pacer: Pacer,
+) -> Result<String, BackupError> {
     let progress = pacer.control.progress.clone();
     let end = match order {
-        AnyOrder::Whole(order) => run_whole(parts, order, pacer).await,
+        AnyOrder::Whole(order) => run_whole(parts, &newest, order, pacer).await,
         AnyOrder::Assignment(assignment) => assignment::run(&parts, &kept, assignment, &pacer).await,
     };
     progress.wait_for(None);
     end
 }
 
-async fn run_whole(parts: Spawn, Order { store, job }: Order, pacer: Pacer) -> Result<String, BackupError> {
+async fn run_whole(
+    parts: Spawn,
+    newest: &NewestBackup,
+    Order { store, job }: Order,
+    pacer: Pacer,
+) -> Result<String, BackupError> {
     let Spawn { operator, roles, entropy, .. } = parts;
     let repository = Repository::of_job(store, pacer.control.clone(), entropy)?;
     let context = Context { operator, job, repository, pacer };
     match context.job.kind {
-        JobKind::Backup => send::run(&context).await,
+        JobKind::Backup => send::run(&context, newest).await,
         JobKind::Restore => restore::run(&context, &roles).await,
     }
 }

@@ -39,6 +39,20 @@ struct StoredState {
     is_done: bool,
 }
 
+/// Fails unless a cluster with this ring can take the backup's data.
+pub(crate) fn check_fit(backup: &Backup, ring: &Ring) -> Result<(), BackupError> {
+    if ring.partitioner != backup.partitioner() {
+        return Err(BackupError::refused(format!(
+            "the backup needs a cluster with partitioner {}",
+            backup.partitioner()
+        )));
+    }
+    if backup.ring.format > ring.format {
+        return Err(BackupError::refused("the backup has a newer cluster format; run `kula upgrade finalize` first"));
+    }
+    Ok(())
+}
+
 pub(super) async fn run(context: &Context, roles: &RoleStore) -> Result<String, BackupError> {
     let Context { operator, job, repository, .. } = context;
     let node = operator.parts();
@@ -47,15 +61,7 @@ pub(super) async fn run(context: &Context, roles: &RoleStore) -> Result<String, 
         return Ok("restored already".into());
     }
     let backup = Backup::load(repository, &job.backup)?;
-    if node.ring.load().partitioner != backup.partitioner() {
-        return Err(BackupError::refused(format!(
-            "the backup needs a cluster with partitioner {}",
-            backup.partitioner()
-        )));
-    }
-    if backup.ring.format > node.ring.load().format {
-        return Err(BackupError::refused("the backup has a newer cluster format; run `kula upgrade finalize` first"));
-    }
+    check_fit(&backup, &node.ring.load())?;
     if !is_begun(load_state(&*node.disk).as_ref(), job) && !is_new(operator).await && !is_unfinished(context).await {
         return Err(BackupError::refused("a restore needs a new cluster, and this node has data or a changed schema"));
     }

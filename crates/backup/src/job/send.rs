@@ -7,14 +7,16 @@ use crate::{
     format::{Content, FILES, StoredSstable},
     limits::{self, OBJECT_BYTES, SEGMENT_BYTES},
     lock::{Holder, Lock, Waiter},
+    newest::NewestBackup,
 };
+use kula_clock::Clock;
 use kula_disk::{Access, Disk, File};
 use kula_storage::engine::sstable::{Component, FileCheck, FileId, Format, Sstable, SstableMeta};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-pub(super) async fn run(context: &Context) -> Result<String, BackupError> {
+pub(super) async fn run(context: &Context, newest: &NewestBackup) -> Result<String, BackupError> {
     let Context { operator, job, repository, .. } = context;
-    let sent = send_part(context).await;
+    let sent = send_part(context, newest).await;
     let removed = snapshot::remove(&*operator.parts().disk);
     let note = sent?;
     let nodes = job.nodes();
@@ -24,9 +26,9 @@ pub(super) async fn run(context: &Context) -> Result<String, BackupError> {
     removed.map(|()| note)
 }
 
-async fn send_part(context: &Context) -> Result<String, BackupError> {
+async fn send_part(context: &Context, newest: &NewestBackup) -> Result<String, BackupError> {
     let Context { operator, job, repository, pacer } = context;
-    let node = operator.parts();
+    let (node, began) = (operator.parts(), operator.clock().wall());
     if !repository.senders(&job.backup, &[node.me])?.is_empty() {
         return Ok("sent before the restart".into());
     }
@@ -64,6 +66,9 @@ async fn send_part(context: &Context) -> Result<String, BackupError> {
     pacer.proceed().await?;
     lock.iter().try_for_each(Lock::check)?;
     repository.put_document(&job.backup.part(node.me), &part)?;
+    if part.lacking.is_empty() {
+        newest.record(node, began);
+    }
     Ok(note)
 }
 

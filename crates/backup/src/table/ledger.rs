@@ -26,6 +26,8 @@ static CHANGING: Mutex<()> = Mutex::new(());
 struct Record {
     restore: TableRestoreId,
     is_done: bool,
+    /// Whether every member is done, so that none reads this node's snapshot any more.
+    is_settled: bool,
 }
 
 /// The state of a restore; None if this node has not begun it.
@@ -39,6 +41,24 @@ pub(crate) fn unfinished(disk: &dyn Disk) -> Vec<TableRestoreId> {
     read(disk).into_iter().flatten().filter(|record| !record.is_done).map(|record| record.restore).collect()
 }
 
+/// The restores that some member may not have finished.
+pub(crate) fn unsettled(disk: &dyn Disk) -> Vec<TableRestoreId> {
+    read(disk).into_iter().flatten().filter(|record| !record.is_settled).map(|record| record.restore).collect()
+}
+
+/// Asks the members about the restores that this node has finished. A failure leaves them to the next call.
+pub(crate) async fn settle(operator: &Operator) {
+    let disk = &*operator.parts().disk;
+    for Record { restore, .. } in read(disk).into_iter().flatten().filter(|it| it.is_done && !it.is_settled) {
+        let answers = operator.ask_members(&AskTableRestore { restore, begins: false }, limits::MEMBER_TIMEOUT).await;
+        if answers.into_iter().all(|(_, it)| matches!(it, Ok(Ok(state)) if state != TableRestoreState::Unfinished)) {
+            drop(change(disk, &operator.catalog().schema, |records| {
+                records.iter_mut().filter(|it| it.restore == restore).for_each(|it| it.is_settled = it.is_done);
+            }));
+        }
+    }
+}
+
 pub(crate) fn record(
     disk: &dyn Disk,
     restore: TableRestoreId,
@@ -47,13 +67,13 @@ pub(crate) fn record(
 ) -> Result<(), BackupError> {
     change(disk, schema, |records| {
         records.retain(|record| record.restore != restore);
-        records.push(Record { restore, is_done });
+        records.push(Record { restore, is_done, is_settled: false });
     })
 }
 
-/// Ends the unfinished restores whose table was dropped or truncated. A failure leaves them to the next call.
+/// Ends the unsettled restores whose table was dropped or truncated. A failure leaves them to the next call.
 pub(crate) fn forget_abandoned(disk: &dyn Disk, schema: &SchemaHandle) {
-    if unfinished(disk).iter().any(|restore| schema.load().is_dropped(restore.target)) {
+    if unsettled(disk).iter().any(|restore| schema.load().is_dropped(restore.target)) {
         drop(change(disk, &schema.load(), |_| ()));
     }
 }
@@ -67,7 +87,8 @@ pub(crate) async fn answer(operator: &Operator, ask: AskTableRestore) -> Result<
         return Ok(state);
     }
     let newest = operator.own_newest(restore.target, limits::MEMBER_TIMEOUT / 2).await.map_err(BackupError::failed)?;
-    Ok(TableRestoreState::NotBegun { target_has_data: newest.is_some() })
+    let target_was_restored = read(disk)?.iter().any(|record| record.restore.target == restore.target);
+    Ok(TableRestoreState::NotBegun { target_has_data: newest.is_some(), target_was_restored })
 }
 
 fn change(disk: &dyn Disk, schema: &Schema, edit: impl FnOnce(&mut Vec<Record>)) -> Result<(), BackupError> {

@@ -2,11 +2,11 @@
 
 use super::Conversion;
 use crate::{
-    AnyOrder, Assignment, Backup, BackupError, BackupName, Backups, Gap, Member, Repository, StoreAccess, TableSource,
+    AnyOrder, Backup, BackupError, BackupName, Backups, Gap, Member, Repository, Started, StoreAccess, TableSource,
     Work,
     background::unblocked,
     dropped::{Members, Serve},
-    job::restore::fitted,
+    job::restore::{check_fit, fitted},
     limits::{self, MEMBER_TIMEOUT},
     order::all_members,
 };
@@ -44,7 +44,10 @@ pub struct TableRequest {
 
 #[derive(Serialize, Deserialize)]
 pub struct TableRestore {
-    pub order: AnyOrder,
+    pub started: Started,
+    pub restore: TableRestoreId,
+    /// The members whose snapshots are read; none for a backup.
+    pub holders: Vec<NodeId>,
     /// The source in words.
     pub from: String,
     /// Ids of the table's other snapshots with data, latest first.
@@ -53,10 +56,21 @@ pub struct TableRestore {
     pub has_gaps: bool,
 }
 
+impl TableRestore {
+    /// The order, of which an answer leaves out the request's secrets.
+    pub fn order(&self, request: &TableRequest) -> AnyOrder {
+        let source = match request.backup.clone() {
+            Some((store, backup)) => TableSource::Backup { store, backup },
+            None => TableSource::Snapshots { holders: self.holders.clone() },
+        };
+        self.started.with(Work::RestoreTable { source, restore: self.restore })
+    }
+}
+
 struct Found {
     backup: Backup,
     table: Arc<Table>,
-    source: TableSource,
+    holders: Vec<NodeId>,
     from: String,
     other_snapshots: Vec<String>,
 }
@@ -68,20 +82,19 @@ impl Backups {
     /// Starts to restore one table, or continues such a restore. `Refused` unless all members are up.
     pub async fn restore_table(&self, request: TableRequest) -> Result<TableRestore, BackupError> {
         let members = all_members(&self.operator.catalog().ring, self.states().await?)?;
-        let Found { backup, table, source, from, other_snapshots } = match request.backup.clone() {
+        let Found { backup, table, holders, from, other_snapshots } = match request.backup.clone() {
             Some((store, name)) => self.find_in_backup(&request, store, name).await?,
             None => self.find_snapshots(&request).await?,
         };
-        if self.operator.catalog().ring.partitioner != backup.partitioner() {
-            return Err(BackupError::refused(format!(
-                "the backup needs a cluster with partitioner {}",
-                backup.partitioner()
-            )));
-        }
+        check_fit(&backup, &self.operator.catalog().ring)?;
         let gaps = backup.gaps_of([&*table]);
         if let Some(Gap { nodes, .. }) = gaps.first().filter(|_| !request.accept_loss) {
+            let other = other_snapshots
+                .first()
+                .map(|id| format!(", and --snapshot {id} takes another snapshot"))
+                .unwrap_or_default();
             return Err(BackupError::refused(format!(
-                "{from} may lack acknowledged writes, because it lacks the data of {}; --accept-loss restores the rest",
+                "{from} may lack acknowledged writes, because it lacks data of {}; --accept-loss restores the rest{other}",
                 Vec::from_iter(nodes.clone()).join(" and ")
             )));
         }
@@ -91,9 +104,15 @@ impl Backups {
         Conversion::new(&table, &target, restore)?;
         self.begin(restore, &table, &target, &members).await?;
         let task = self.operator.new_task_id().map_err(BackupError::failed)?;
-        let order = AnyOrder::Assignment(Assignment { task, members, work: Work::RestoreTable { source, restore } });
-        self.send(&order).await?;
-        Ok(TableRestore { order, from, other_snapshots, has_gaps: !gaps.is_empty() })
+        let begun = TableRestore {
+            started: Started { task, members },
+            restore,
+            holders,
+            from,
+            other_snapshots,
+            has_gaps: !gaps.is_empty(),
+        };
+        self.send(&begun.order(&request)).await.map(|()| begun)
     }
 
     async fn find_in_backup(
@@ -103,13 +122,13 @@ impl Backups {
         name: BackupName,
     ) -> Result<Found, BackupError> {
         let (from, entropy) = (format!("backup {name}"), self.entropy.clone());
-        let source = TableSource::Backup { store: store.clone(), backup: name.clone() };
+
         let backup =
             unblocked(move || Backup::load(&Repository::of_job(store, TaskControl::default(), entropy)?, &name))
                 .await?;
         let table = backup.schema.resolve(request.keyspace.as_str(), request.table.as_str());
         let table = table.map_err(|error| BackupError::NotFound { what: format!("in {from}, {error}") })?;
-        Ok(Found { backup, table, source, from, other_snapshots: Vec::new() })
+        Ok(Found { backup, table, holders: Vec::new(), from, other_snapshots: Vec::new() })
     }
 
     async fn find_snapshots(&self, request: &TableRequest) -> Result<Found, BackupError> {
@@ -125,14 +144,14 @@ impl Backups {
         let none = || BackupError::NoSnapshot { table: name.clone(), id: request.snapshot.clone() };
         let generation = generations.remove(chosen.ok_or_else(none)?);
         let (first, holders) = (earliest(&generation).ok_or_else(none)?, Vec::from_iter(generation.keys().copied()));
-        let source = TableSource::Snapshots { holders: holders.clone() };
+
         let members = Members::new(self.operator.clone(), self.kept.clone(), TaskControl::default());
-        let backup = unblocked(move || members.backup(first.table, &holders)).await?;
+        let (backup, holders) = unblocked(move || Ok((members.backup(first.table, &holders)?, holders))).await?;
         let others = generations.iter().filter(|generation| has_data(generation)).filter_map(earliest);
         Ok(Found {
             table: backup.schema.table(first.table).ok_or_else(none)?.clone(),
             backup,
-            source,
+            holders,
             from: format!("snapshot {} of {:.19}Z", first.snapshot, first.at.to_rfc3339()),
             other_snapshots: others.map(|it| it.snapshot.to_string()).collect(),
         })
@@ -185,20 +204,8 @@ impl Backups {
     ) -> Result<(), BackupError> {
         let (states, name) =
             (self.restore_states(restore, false).await?, format!("{}.{}", target.keyspace, target.name));
-        let refused =
-            |why: String| Err(BackupError::refused(format!("{why}; restore under another name with --as NAME")));
-        if !states.contains(&TableRestoreState::Unfinished) {
-            if states.contains(&TableRestoreState::Done) {
-                return refused(format!("{name} was restored from this source already"));
-            }
-            // A snapshot ends where its table's new generation begins, but a backup may overlap with the table's data.
-            let has_dots = table.has_entries() || table.kind != TableKind::Lww;
-            if restore.backup != 0
-                && has_dots
-                && states.contains(&TableRestoreState::NotBegun { target_has_data: true })
-            {
-                return refused(format!("{name} has data, which the backup's counters or siblings could repeat"));
-            }
+        if let Some(why) = obstacle(restore, table, &states) {
+            return Err(BackupError::refused(format!("{name} {why}; restore under another name with --as NAME")));
         }
         if target.seal.opened < table.seal.opened {
             let seal = Seal { opened: table.seal.opened, ..Seal::default() };
@@ -244,6 +251,30 @@ impl Backups {
 
     async fn change(&self, change: SchemaCommand) -> Result<(), BackupError> {
         self.operator.change_schema(change, MEMBER_TIMEOUT).await.map_err(BackupError::failed)
+    }
+}
+
+/// The reason why the target cannot take the data, by the members' states.
+fn obstacle(restore: TableRestoreId, table: &Table, states: &[TableRestoreState]) -> Option<&'static str> {
+    use TableRestoreState::{Done, NotBegun, Unfinished};
+    if states.contains(&Unfinished) {
+        return None;
+    }
+    let has_dots = table.has_entries() || table.kind != TableKind::Lww;
+    let has_data = states.iter().any(|it| matches!(it, NotBegun { target_has_data: true, .. }));
+    // A snapshot ends where its table's next generation begins, but a backup may overlap with the table's data.
+    let may_overlap = restore.backup != 0 && has_data;
+    if states.contains(&Done) {
+        Some("was restored from this source already")
+    } else if has_dots && states.iter().any(|it| matches!(it, NotBegun { target_was_restored: true, .. })) {
+        Some("was restored from another source, whose counters or siblings this one could repeat")
+    } else if has_data && table.kind == TableKind::Causal {
+        Some("has values, which would replace some restored ones instead of becoming their siblings")
+    } else if may_overlap && has_dots {
+        Some("has data, which the backup's counters or siblings could repeat")
+    } else {
+        (may_overlap && restore.source == restore.target)
+            .then_some("is still in use, and only some of the rows deleted since the backup would come back")
     }
 }
 

@@ -126,3 +126,18 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_pool_runs_any_number_of_calls_on_its_few_threads() {
+    use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+    let (pool, running) = (crate::background::Pool::new(3), Arc::new(AtomicUsize::new(0)));
+    let queued = Vec::from_iter((0..200).map(|_| {
+        let running = running.clone();
+        pool.start(move || {
+            running.fetch_add(1, SeqCst);
+            std::thread::yield_now();
+            Ok(running.fetch_sub(1, SeqCst))
+        })
+    }));
+    assert!(queued.into_iter().all(|call| call.wait().unwrap() <= 3));
+}

@@ -114,3 +114,14 @@ fn the_lock_of_a_killed_process_lapses_after_its_lease() {
 fn a_store_whose_backups_take_no_locks_is_not_pruned() {
     assert!(matches!(repository(&SimDisk::new(1)).prune(&keeping(1), || ()), Err(BackupError::Refused { .. })));
 }
+
+#[test]
+fn a_backup_that_has_lost_a_part_pushes_out_no_older_one() {
+    let disk = five();
+    let (repository, object) = (repository(&disk), of_day(5).part(member(1, "dc1").id));
+    repository.store.delete(&object).unwrap();
+    assert_eq!(repository.prune(&keeping(1), || ()), Err(BackupError::Missing { object }));
+    assert_eq!(data_count(&disk), 6);
+    repository.prune(&Removal::Named([of_day(5)].into()), || ()).unwrap();
+    assert_whole(&repository, 3);
+}

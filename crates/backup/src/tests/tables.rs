@@ -2,16 +2,23 @@
 
 use super::*;
 use crate::{
-    dropped::retention::{Candidate, Circumstances, next_to_go},
+    dropped::{
+        members::with_keyspace,
+        retention::{Candidate, Circumstances, next_to_go},
+    },
     limits::AUTO_SNAPSHOTS_MAX,
     table::Conversion,
+};
+use kula_disk::{
+    Disk, Survivors,
+    sim::{Fault, Target},
 };
 use kula_lattice::{
     Body, Dots, Join, Live, Tally,
     entry::{Entry, EntryCell, Total},
 };
 use kula_schema::TableKind;
-use kula_storage::SnapshotId;
+use kula_storage::{SnapshotId, snapshot};
 use kula_types::TableId;
 use kula_wire::verbs::backup::TableRestoreId;
 
@@ -53,5 +60,41 @@ fn a_restored_counter_adds_to_a_folded_one_once() {
         live.join(restored);
         let cell = live.cell(&ClusteringKey::default(), &EntryCell::Counter.id(ColumnId(7))).unwrap();
         assert_eq!(Tally::of(cell.dots.as_ref().unwrap()).unwrap().sum(), Some(sum + 5));
+    }
+}
+
+#[test]
+fn a_node_that_saw_the_ring_without_the_keyspace_first_still_has_its_data() {
+    let (before, repository) = (ring(2, 1, Mode::Strict), repository(&SimDisk::new(1)));
+    let mut facts = before.facts().clone();
+    facts.keyspaces.clear();
+    facts.version += 1;
+    let (after, owner) = (Ring::new(facts).unwrap(), owners(&before, TOKEN)[0]);
+    let mut all = snapshots(&before);
+    let late = all.iter_mut().find(|it| it.node == owner).unwrap();
+    late.ring = after.clone();
+    late.part.sstables.push(stored(&repository, 1, &row(1, value(10, 9))));
+    let backup = Backup::new(name(), with_keyspace(all, table().id).unwrap()).unwrap();
+    assert_eq!(pieces(&repository, &backup).unwrap(), [row(1, value(10, 9))]);
+    assert_eq!(backup.ring.settings(&table().keyspace).unwrap().rf, 1);
+    assert!(with_keyspace(snapshots(&after), table().id).is_err());
+}
+
+#[test]
+fn a_removal_that_is_cut_off_leaves_no_empty_snapshot_and_no_data() {
+    let (first, id) = (SimDisk::new(1), SnapshotId(1));
+    snapshot::make_folder(&first, id).unwrap();
+    first.create_dir(&id.shard_folder(0)).unwrap();
+    let [record, about, data] =
+        [snapshot::DROPPED, snapshot::FILE, "shard-000/data"].map(|name| format!("{}/{name}", id.folder()));
+    [&record, &about, &data].into_iter().for_each(|name| drop(first.create(name).unwrap()));
+    for call in 0..20 {
+        let disk = first.crash(Survivors::All);
+        disk.inject(Target::Any, call, Fault::Full);
+        drop(snapshot::remove(&disk, id));
+        let disk = disk.crash(Survivors::All);
+        snapshot::finish_removals(&disk).unwrap();
+        let left = [&record, &about, &data].map(|name| disk.exists(name).unwrap());
+        assert!(left == [true; 3] || left == [false; 3], "call {call}: {left:?}");
     }
 }

@@ -108,6 +108,16 @@ pub enum WriteKind {
 }
 
 impl ErrorKind {
+    /// Whether the same request may succeed later, or at another node.
+    pub fn is_temporary(&self) -> bool {
+        use ErrorKind::{
+            Bootstrapping, Overloaded, ReadFailure, ReadTimeout, Server, Unavailable, Unprepared, WriteFailure,
+            WriteTimeout,
+        };
+        matches!(self, Server | Overloaded | Bootstrapping | Unprepared { .. } | Unavailable { .. })
+            || matches!(self, WriteTimeout { .. } | WriteFailure { .. } | ReadTimeout { .. } | ReadFailure { .. })
+    }
+
     pub fn code(&self) -> u32 {
         match self {
             ErrorKind::Server => 0x0000,

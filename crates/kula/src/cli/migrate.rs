@@ -70,6 +70,9 @@ pub struct Between {
     /// Begin at the beginning, whatever the checkpoint says
     #[arg(long)]
     pub restart: bool,
+    /// Take tables with masked columns: the source's role has UNMASK
+    #[arg(long)]
+    pub unmasked: bool,
     #[command(flatten)]
     pub clusters: Clusters,
 }

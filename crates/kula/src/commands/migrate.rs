@@ -31,6 +31,11 @@ pub fn run(command: &Migrate, global: &Global) -> Result<Verdict, Failure> {
             }
             Migrate::Verify { of, fix, overwrite } => {
                 if *overwrite {
+                    if of.clusters.consistency.to_ascii_lowercase().ends_with("one") {
+                        return Err(Failure::Usage(
+                            "--overwrite needs a quorum, because one replica may lack rows".into(),
+                        ));
+                    }
                     confirm(global, &format!("delete all data of {} that only the target has", of.keyspace))?;
                 }
                 let mend =
@@ -63,6 +68,7 @@ async fn between(
         rate: of.rate,
         checkpoint: of.checkpoint.clone().unwrap_or_else(|| format!("{}.kula-copy", of.keyspace).into()),
         restarts: of.restart,
+        is_unmasked: of.unmasked,
         observer: &Terminal(RefCell::new(ProgressLine::new())),
     };
     work(migration).await.map(|()| Verdict::Ok)
@@ -124,10 +130,9 @@ async fn check(
 ) -> Result<Verdict, Failure> {
     let (of_source, of_target) = (remote(from, clusters)?, kula(clusters, global)?);
     let (source, target) = (Cluster::connect(of_source).await?, Cluster::connect(of_target).await);
-    let target = target.ok().filter(|target| !target.is_same_as(&source));
-    if target.is_none() {
-        errln!("note: no Kula is within reach, so its data centres and tables are not checked");
-    }
+    let other = |target: Cluster| if target.is_same_as(&source) { Err("it is the source".into()) } else { Ok(target) };
+    let target = target.map_err(|error| printable(&error.to_string())).and_then(other);
+    let target = target.inspect_err(|why| errln!("note: Kula's data centres and tables are not checked: {why}")).ok();
     let reports =
         kula_migrate::check(&source, target.as_ref(), keyspace, &clusters.datacentres.iter().cloned().collect())
             .await?;
@@ -213,9 +218,10 @@ fn problem(code: &Code, detail: &str, hint: &str) -> Failure {
 impl From<MigrateError> for Failure {
     fn from(error: MigrateError) -> Failure {
         let (code, hint) = match error {
-            MigrateError::GaveUp { .. } => {
-                (&codes::MIGRATE_GAVE_UP, "check the address and the nodes, and run the same command again")
-            }
+            MigrateError::GaveUp { .. } => (
+                &codes::MIGRATE_GAVE_UP,
+                "check the address, the nodes and --remote-certs, and run the same command again",
+            ),
             MigrateError::Refused { .. } | MigrateError::Unfit { .. } => {
                 (&codes::MIGRATE_REFUSED, "remove the cause, and run the same command again")
             }

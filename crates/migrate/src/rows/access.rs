@@ -10,7 +10,7 @@ use futures::lock::Mutex;
 use kula_clock::{Clock, SystemClock};
 use kula_cql_protocol::{
     client::{Client, ClientError, Options, Statement},
-    protocol::{BatchKind, BoundValue, ErrorKind, Values},
+    protocol::{BatchKind, BoundValue, Consistency, ErrorKind, Values},
 };
 use kula_values::{Quoted, Type};
 use std::collections::BTreeMap;
@@ -26,8 +26,8 @@ pub struct Reader {
 pub struct Writer {
     pub(crate) reader: Reader,
     statements: BTreeMap<(Form, bool), Statement>,
-    /// The turn to change static lists and counters, which the rows of one partition share.
-    statics: Mutex<()>,
+    /// The turns to change static lists and counters, which the rows of one partition share, by a hash of its key.
+    statics: Vec<Mutex<()>>,
 }
 
 /// This machine's time in µs since 1970. Expiries are read and written by the same clock, so its offset does not matter.
@@ -116,7 +116,11 @@ impl Writer {
                 }
             }
         }
-        Ok(Writer { reader: Reader::prepare(client, shape).await?, statements, statics: Mutex::new(()) })
+        Ok(Writer {
+            reader: Reader::prepare(client, shape).await?,
+            statements,
+            statics: (0..limits::STATIC_LOCKS).map(|_| Mutex::new(())).collect(),
+        })
     }
 
     pub fn shape(&self) -> &Shape {
@@ -141,7 +145,15 @@ impl Writer {
         if !needs_read {
             return self.send(client, &row.key, &plan(shape, row, None, mode, wall_micros()), options).await;
         }
-        let _turn = if row.is_static(shape) { Some(self.statics.lock().await) } else { None };
+        let stripe =
+            row.key.iter().flatten().fold(0, |hash, byte| (hash * 31 + usize::from(*byte)) % self.statics.len());
+        let _turn = if row.is_static(shape) { Some(self.statics[stripe].lock().await) } else { None };
+        // A stale replica would make a repetition add again.
+        let is_weak = matches!(options.consistency, Consistency::Any | Consistency::One | Consistency::LocalOne);
+        let options = &Options {
+            consistency: if is_weak { Consistency::LocalQuorum } else { options.consistency },
+            ..options.clone()
+        };
         let held = self.reader.get(client, &row.key, options).await?;
         let sent = self.send(client, &row.key, &plan(shape, row, held.as_ref(), mode, wall_micros()), options).await;
         if sent.as_ref().is_err_and(is_unknown) {

@@ -10,6 +10,6 @@ mod writes;
 
 pub use access::{Reader, Writer, wall_micros};
 pub(crate) use compare::{Likeness, compare};
-pub use row::{Cell, Row, Stamp, cells_of};
+pub use row::{Cell, Row, Stamp, cells_of, value_of};
 pub use shape::{Column, Shape};
 pub(crate) use writes::Mode;

@@ -54,6 +54,28 @@ pub fn cells_of(ty: &Type, value: &[u8]) -> Result<Vec<Cell>, ValueError> {
     })
 }
 
+/// The inverse of `cells_of`; None without cells.
+pub fn value_of(ty: &Type, cells: &[Cell]) -> Option<Vec<u8>> {
+    let first = cells.first()?;
+    if !ty.is_multi_cell() {
+        return Some(first.value.clone());
+    }
+    let length = |length: usize| i32::try_from(length).unwrap_or(i32::MAX).to_be_bytes();
+    let part = |bytes: &[u8]| [&length(bytes.len()), bytes].concat();
+    Some(match ty {
+        Type::User(user) => {
+            let field = |at| cells.iter().find(|cell| cell.field == at).map_or(vec![0xff; 4], |cell| part(&cell.value));
+            (0..user.fields.len()).flat_map(field).collect()
+        }
+        _ => {
+            let parts = cells
+                .iter()
+                .flat_map(|cell| [&cell.key, &cell.value].into_iter().skip(usize::from(!matches!(ty, Type::Map(..)))));
+            length(cells.len()).into_iter().chain(parts.flat_map(|bytes| part(bytes))).collect()
+        }
+    })
+}
+
 impl Row {
     /// The static columns, if any has a value, and the row, unless the partition has none. `key` has a null for a
     /// partition without rows.
@@ -81,10 +103,12 @@ impl Row {
         self.stamps().min().unwrap_or(Stamp { timestamp: UNKNOWN_TIMESTAMP, expires: by_default })
     }
 
-    /// The stamp for cells that have none. It expires only after all other cells have, so a wrong guess loses nothing early.
-    pub(super) fn guess(&self, marker: Stamp) -> Stamp {
-        let last = self.stamps().map(|stamp| stamp.expires.unwrap_or(i64::MAX)).max();
-        Stamp { expires: last.map_or(marker.expires, |last| (last < i64::MAX).then_some(last)), ..marker }
+    /// The stamp for cells that have none. A TTL of another cell says nothing of theirs, so only a default TTL lets them
+    /// expire, and no sooner than one that was written now.
+    pub(super) fn guess(&self, shape: &Shape, now: i64) -> Stamp {
+        let by_default = (shape.default_ttl > 0).then(|| now + i64::from(shape.default_ttl) * MICROS);
+        let expires = self.stamps().fold(by_default, |last, stamp| Some(last?.max(stamp.expires?)));
+        Stamp { expires, ..self.marker(shape, now) }
     }
 
     /// An estimate of the row's memory.

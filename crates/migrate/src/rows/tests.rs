@@ -14,20 +14,23 @@ fn shape(ty: &str) -> Shape {
     }
 }
 
+/// The timestamp of a cell whose cluster shows none.
+const HIDDEN: i64 = -1;
+
 /// A row of numbers, each with its timestamp.
 fn row(cells: &[(i64, i64)]) -> Row {
     let cell = |&(value, timestamp): &(i64, i64)| Cell {
         key: Vec::new(),
         field: 0,
         value: value.to_be_bytes().into(),
-        stamp: Some(Stamp { timestamp, expires: None }),
+        stamp: (timestamp != HIDDEN).then_some(Stamp { timestamp, expires: None }),
     };
     Row { key: vec![vec![0; 4]], cells: vec![cells.iter().map(cell).collect()] }
 }
 
 fn writes(ty: &str, source: &[(i64, i64)], target: &[(i64, i64)], mode: Mode) -> String {
     let (shape, source) = (shape(ty), row(source));
-    let texts = plan(&shape, &source, Some(&row(target)), mode, 0).into_iter().filter_map(|write| {
+    let texts = plan(&shape, &source, Some(&row(target)), mode, 100).into_iter().filter_map(|write| {
         let value = write
             .values
             .into_values()
@@ -69,13 +72,16 @@ fn a_counter_gets_its_difference() {
 }
 
 #[test]
-fn an_expired_cell_is_not_written_and_a_guess_outlives_the_cells_beside_it() {
+fn an_expired_cell_is_not_written_and_only_a_default_ttl_lets_a_guess_expire() {
     let (shape, mut source) = (shape("bigint"), row(&[(1, 10)]));
     source.cells[0][0].stamp = Some(Stamp { timestamp: 10, expires: Some(5_000_000) });
     assert_eq!(plan(&shape, &source, None, Mode::Add, 4_000_000).len(), 1);
     assert_eq!(plan(&shape, &source, None, Mode::Add, 5_000_000), []);
+    assert_eq!(source.guess(&shape, 0), Stamp { timestamp: 10, expires: None });
+    let shape = Shape { default_ttl: 60, ..shape };
+    assert_eq!(source.guess(&shape, 0).expires, Some(60_000_000));
     source.cells.push(row(&[(2, 20)]).cells.remove(0));
-    assert_eq!(source.guess(source.marker(&shape, 0)), Stamp { timestamp: 10, expires: None });
+    assert_eq!(source.guess(&shape, 0).expires, None);
 }
 
 #[test]
@@ -90,4 +96,11 @@ fn values_earlier_timestamps_and_expiries_beyond_two_seconds_differ() {
     for target in [expiring(2, 10, 100), expiring(1, 9, 100), expiring(1, 10, 103), row(&[(1, 10)]), row(&[])] {
         assert!(matches!(against(target), Likeness::Differs(_)));
     }
+}
+
+#[test]
+fn a_list_with_hidden_timestamps_is_replaced_from_above() {
+    assert_eq!(writes("list<bigint>", &[(2, 10)], &[(1, HIDDEN), (2, HIDDEN)], Mode::Add), "Set [2] @103");
+    let appended = |mode| writes("list<bigint>", &[(1, HIDDEN), (3, HIDDEN)], &[(3, 50)], mode);
+    assert_eq!([appended(Mode::Add), appended(Mode::Replace)], ["", "Set [1, 3] @53"]);
 }

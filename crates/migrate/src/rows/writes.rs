@@ -35,12 +35,14 @@ struct Writes<'a> {
     /// The statement that takes further cells of each form and stamp, with its bytes so far.
     open: BTreeMap<(Form, Stamp), (usize, usize)>,
     guess: Stamp,
+    mode: Mode,
+    now: i64,
 }
 
 /// The writes for `row`. `target` is the target's row, of which only lists and counters matter.
 pub(super) fn plan<'a>(shape: &Shape, row: &'a Row, target: Option<&Row>, mode: Mode, now: i64) -> Vec<Write<'a>> {
     let (is_static, marker) = (row.is_static(shape), row.marker(shape, now));
-    let mut writes = Writes { all: Vec::new(), open: BTreeMap::new(), guess: row.guess(marker) };
+    let mut writes = Writes { all: Vec::new(), open: BTreeMap::new(), guess: row.guess(shape, now), mode, now };
     if !is_static && !shape.has_counters() {
         writes.open.insert((Form::Set, marker), (0, 0));
         writes.all.push(Write { form: Form::Insert, stamp: marker, values: BTreeMap::new() });
@@ -51,7 +53,7 @@ pub(super) fn plan<'a>(shape: &Shape, row: &'a Row, target: Option<&Row>, mode: 
             ty if ty.is_counter() => writes.counter(at, cells, held),
             _ if cells.is_empty() => {}
             Type::List(_) => writes.list(at, column, cells, held),
-            ty if ty.is_multi_cell() => writes.elements(at, ty, cells, mode),
+            ty if ty.is_multi_cell() => writes.elements(at, ty, cells),
             _ => writes.put(Form::Set, writes.stamp_of(&cells[0]), (at, 0), Some(cells[0].value[..].into())),
         }
     }
@@ -97,10 +99,10 @@ impl<'a> Writes<'a> {
         }
     }
 
-    fn elements(&mut self, at: usize, ty: &Type, cells: &'a [Cell], mode: Mode) {
+    fn elements(&mut self, at: usize, ty: &Type, cells: &'a [Cell]) {
         let mut sorted = Vec::from_iter(cells.iter().map(|cell| (self.stamp_of(cell), cell)));
         sorted.sort_by_key(|(stamp, _)| *stamp);
-        if mode == Mode::Replace {
+        if self.mode == Mode::Replace {
             self.clear_below(at, sorted[0].0.timestamp);
         }
         if let Type::User(_) = ty {
@@ -116,10 +118,14 @@ impl<'a> Writes<'a> {
     fn list(&mut self, at: usize, column: &Column, cells: &[Cell], held: &[Cell]) {
         let mut stamped = Vec::from_iter(cells.iter().map(|cell| (self.stamp_of(cell), cell)));
         let timestamps = || stamped.iter().map(|(stamp, _)| stamp.timestamp);
-        let held_newest = held.iter().filter_map(|cell| cell.stamp).map(|stamp| stamp.timestamp).max();
+        let held_newest = held.iter().map(|cell| cell.stamp.map_or(self.now, |stamp| stamp.timestamp)).max();
+        // A guessed timestamp does not prove that the target's list is the newer one. A copy still leaves it to `--fix`.
+        let trusts_source = self.mode == Mode::Add || cells.iter().all(|cell| cell.stamp.is_some());
+        let is_newer =
+            held_newest > timestamps().max() && trusts_source && held.iter().all(|cell| cell.stamp.is_some());
         let is_start =
             cells.get(..held.len()).is_some_and(|start| compare_column(column, start, held) <= Likeness::Later);
-        if held_newest > timestamps().max() || (is_start && held.len() == cells.len()) {
+        if is_newer || (is_start && held.len() == cells.len()) {
             return;
         }
         if is_start && !held.is_empty() {
@@ -192,9 +198,11 @@ impl Write<'_> {
         let columns = shape.columns_of(key.len() < shape.key.len());
         let values =
             columns.flat_map(|(at, column)| (0..markers(column)).map(move |field| (at, field))).map(|marker| {
-                self.values
-                    .get(&marker)
-                    .map_or(BoundValue::Unset, |value| value.as_deref().map_or(BoundValue::Null, BoundValue::Bytes))
+                // Cassandra fails at an unset value in `list = list + ?`, and appends nothing for a null.
+                let is_append = self.form == Form::Add && matches!(shape.columns[marker.0].ty, Type::List(_));
+                self.values.get(&marker).map_or(if is_append { BoundValue::Null } else { BoundValue::Unset }, |value| {
+                    value.as_deref().map_or(BoundValue::Null, BoundValue::Bytes)
+                })
             });
         let (before, after) = if self.form == Form::Insert { (&[][..], using) } else { (using, &[][..]) };
         let key = key.iter().map(|value| BoundValue::Bytes(value));

@@ -91,7 +91,7 @@ impl Keyspace {
             ));
         }
         let hidden = [
-            "CQL shows no row markers: each row exists as if it had been inserted with its oldest cell",
+            "CQL shows no row markers: each row exists as if it had been inserted with its oldest cell, and a row whose cells all have a TTL expires with them",
             "a row with only a key gets the timestamp 1, and the table's default TTL",
             "tombstones and the ids of list elements are not copied",
         ];
@@ -129,8 +129,7 @@ impl Table {
         );
         let hidden =
             shape.columns.iter().zip(shows_times).filter(|(column, shows)| !**shows && !column.ty.is_counter());
-        let guessed =
-            "the source shows no timestamps and TTLs, so these take the row's oldest timestamp and last expiry";
+        let guessed = "the source shows no timestamps and TTLs, so these take the row's oldest timestamp, and expire only by a default TTL";
         about(Severity::Approximated, hidden.map(|(column, _)| column).collect(), guessed);
         let only_key = shape.key.iter().filter(|_| shape.columns.iter().all(|column| column.is_static));
         about(Severity::Approximated, only_key.collect(), "all columns are in the key, so CQL shows no TTL of any row");

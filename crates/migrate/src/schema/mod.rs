@@ -23,6 +23,8 @@ pub(crate) struct Keyspace {
     refused: Vec<(String, String)>,
     /// Views, functions and the like, which are left out, in words.
     left_out: Vec<String>,
+    /// The tables with masked columns.
+    masked: Vec<String>,
 }
 
 pub(crate) struct Table {
@@ -65,8 +67,14 @@ impl Keyspace {
             tables: Vec::new(),
             refused: Vec::new(),
             left_out: Vec::new(),
+            masked: Vec::new(),
         };
-        for options in rows("system_schema.tables").await? {
+        // ScyllaDB keeps a CDC log as a table, and an index as a view.
+        let is_log = |row: &Value| text(row, "table_name").ends_with("_scylla_cdc_log");
+        let is_index = |row: &Value| {
+            indexes.iter().any(|it| text(row, "view_name").strip_suffix("_index") == Some(text(it, "index_name")))
+        };
+        for options in rows("system_schema.tables").await?.into_iter().filter(|row| !is_log(row)) {
             let name = text(&options, "table_name").to_owned();
             let own = |rows: &[Value]| Vec::from_iter(rows.iter().filter(|row| row["table_name"] == name).cloned());
             match keyspace.table(options, own(&columns)) {
@@ -79,7 +87,8 @@ impl Keyspace {
             }
         }
         for kind in ["view", "function", "aggregate", "trigger"] {
-            let found = rows(&format!("system_schema.{kind}s")).await?;
+            let mut found = rows(&format!("system_schema.{kind}s")).await?;
+            found.retain(|row| !is_index(row));
             keyspace.left_out.extend(found.iter().map(|row| format!("{kind} {}", text(row, &format!("{kind}_name")))));
         }
         match rows("system_schema.column_masks").await {
@@ -87,7 +96,9 @@ impl Keyspace {
             Err(MigrateError::Refused { .. }) => {}
             masks => {
                 let named = |row: &Value| format!("mask of {}.{}", text(row, "table_name"), text(row, "column_name"));
-                keyspace.left_out.extend(masks?.iter().map(named));
+                let masks = masks?;
+                keyspace.left_out.extend(masks.iter().map(named));
+                keyspace.masked.extend(masks.iter().map(|row| text(row, "table_name").to_owned()));
             }
         }
         Ok(Some(keyspace))
@@ -162,6 +173,11 @@ impl Migration<'_> {
         }
         if let Some(name) = self.tables.iter().find(|name| keyspace.tables.iter().all(|table| table.name != **name)) {
             return Err(MigrateError::unfit(format!("keyspace {} has no table {name} in the source", self.keyspace)));
+        }
+        if let Some(name) = keyspace.masked.iter().find(|name| is_chosen(name) && !self.is_unmasked) {
+            return Err(MigrateError::unfit(format!(
+                "table {name} has masked columns, and a role without UNMASK reads the masks as values; grant that, and pass --unmasked"
+            )));
         }
         keyspace.tables.retain(|table| is_chosen(&table.name));
         Ok(keyspace)

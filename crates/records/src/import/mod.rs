@@ -249,6 +249,9 @@ impl<'a> Import<'a> {
     /// The part of a record that is to be stored: what has not expired, and in a last-writer-wins table the newest
     /// value alone. None if all of it has expired.
     fn unexpired(&self, mut record: Record, lifetimes: &Lifetimes) -> Option<Record> {
+        if let Some(columns) = &self.table.columns {
+            return columns.unexpired(record, lifetimes.now_us());
+        }
         record.siblings.retain(|sibling| !lifetimes.is_over(sibling.expires));
         if lifetimes.is_over(record.expires) {
             let Sibling { value, content_type, expires } = record.siblings.pop()?;

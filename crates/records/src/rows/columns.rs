@@ -121,7 +121,7 @@ impl Columns {
         let text = std::str::from_utf8(json).map_err(|_| malformed("it is not UTF-8".into()))?;
         walk(text, |name, value| members.push((name, value))).map_err(|error| malformed(error.to_string()))?;
         let mut row: Row = vec![None; self.all.len()];
-        let mut stamps = None;
+        let (mut stamps, mut blank): (Option<Stamps>, _) = (None, Vec::new());
         for (field, json) in members {
             if field == stamps::MEMBER && self.takes_stamps() {
                 let given = crate::format::text_of(json).and_then(|text| serde_json::from_str(&text).ok());
@@ -138,9 +138,20 @@ impl Columns {
             };
             let value = value.map_err(|why| malformed(format!("{}: {why}", shortened(&field))))?;
             let value = value.filter(|value| !is_stored_as_null(ty, value));
+            blank.extend(
+                (value.is_none()
+                    && !ty.is_multi_cell()
+                    && crate::format::text_of(json).is_some_and(|it| it.is_empty()))
+                .then_some(at),
+            );
             if value.is_some() && std::mem::replace(&mut row[at], value).is_some() {
                 return Err(malformed(format!("two fields go into the column {name}")));
             }
+        }
+        // An empty field of a number is null, unless a stamp shows that it is CQL's empty value.
+        for at in blank.into_iter().filter(|at| stamps.as_ref().is_some_and(|it| it.contains_key(&self.all[*at].name)))
+        {
+            row[at].get_or_insert_default();
         }
         self.check_key(line, &row)?;
         Ok((row, stamps))

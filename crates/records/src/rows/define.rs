@@ -96,7 +96,10 @@ pub fn define_columns_skipping(
     let names = known.map_or_else(of_new_table, Columns::names);
     let reader = || source.read().map(|text| Reader::of_rows(text, format).expecting(source.dialect, names.clone()));
     let fields = fields(reader()?).map_err(|error| unreadable(source, error))?;
-    let unknown = fields.iter().filter(|field| known.is_none_or(|columns| columns.position(field).is_none()));
+    let unknown = fields
+        .iter()
+        .filter(|field| *field != super::stamps::MEMBER)
+        .filter(|field| known.is_none_or(|columns| columns.position(field).is_none()));
     let mut added = new_columns(unknown).map_err(|error| unreadable(source, error))?;
     let key_column = key.map(|key| column_name(key.trim()));
     let statement = if found.is_some() {

@@ -4,7 +4,7 @@ use crate::{Node, RequestError};
 use kula_client::Credentials;
 use kula_cql_protocol::{
     client::{Blocking, ClientError, Config},
-    protocol::{Consistency as Level, ErrorKind},
+    protocol::Consistency as Level,
 };
 use kula_types::Consistency;
 use serde_json::json;
@@ -67,7 +67,7 @@ impl<'a> Link<'a> {
             ClientError::Node(error) => {
                 let coded = error.text.strip_suffix(')').and_then(|text| text.rsplit_once(" ("));
                 let (title, code) = coded.filter(|(_, code)| code.starts_with('K')).unwrap_or((&error.text, ""));
-                let status = if is_temporary(&error.kind) || code == UNKNOWN_NAME { 503 } else { 400 };
+                let status = if error.kind.is_temporary() || code == UNKNOWN_NAME { 503 } else { 400 };
                 RequestError::Problem(json!({ "status": status, "title": title, "code": code }))
             }
             ClientError::Unreachable { why, .. } => RequestError::Unreachable { url, why },
@@ -83,15 +83,6 @@ impl<'a> Link<'a> {
     fn address(&self) -> String {
         format!("{}:{}", self.nodes[self.home % self.nodes.len()].host(), self.port)
     }
-}
-
-fn is_temporary(kind: &ErrorKind) -> bool {
-    use ErrorKind::{
-        Bootstrapping, Overloaded, ReadFailure, ReadTimeout, Server, Unavailable, Unprepared, WriteFailure,
-        WriteTimeout,
-    };
-    matches!(kind, Server | Overloaded | Bootstrapping | Unprepared { .. } | Unavailable { .. })
-        || matches!(kind, WriteTimeout { .. } | WriteFailure { .. } | ReadTimeout { .. } | ReadFailure { .. })
 }
 
 /// The protocol's name of a level; None for a number of replicas that has none.

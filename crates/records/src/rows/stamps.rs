@@ -6,7 +6,8 @@ use super::{
     Columns,
     columns::{Kind, Row},
 };
-use kula_migrate::rows::{self, Cell, Shape, Stamp, cells_of};
+use crate::Record;
+use kula_migrate::rows::{self, Cell, Shape, Stamp, cells_of, value_of};
 use std::collections::BTreeMap;
 
 pub(super) const MEMBER: &str = "_cells";
@@ -39,10 +40,48 @@ impl Columns {
 
     /// The record of `normal` without its stamps.
     pub(crate) fn without_stamps(&self, json: &[u8]) -> Option<Vec<u8>> {
+        self.split_stamps(json).map(|(values, _)| [values, b"}"].concat())
+    }
+
+    fn split_stamps<'a>(&self, json: &'a [u8]) -> Option<(&'a [u8], Stamps)> {
         // A user type can have a field of this name, but then more than one brace follows its object.
         let start = json.windows(START.len()).rposition(|window| window == START).filter(|_| self.takes_stamps())?;
-        serde_json::from_slice::<Stamps>(json[start + START.len() - 1..].strip_suffix(b"}")?).ok()?;
-        Some([&json[..start], b"}"].concat())
+        Some((&json[..start], serde_json::from_slice(json[start + START.len() - 1..].strip_suffix(b"}")?).ok()?))
+    }
+
+    /// A record of `normal` without the cells that have expired by `now`; None if none is left.
+    pub(crate) fn unexpired(&self, record: Record, now: i64) -> Option<Record> {
+        let is_over = |entry: &Vec<i64>| entry.get(1).is_some_and(|seconds| seconds.saturating_mul(MICROS) <= now);
+        if !self.split_stamps(&record.value).is_some_and(|(_, stamps)| stamps.values().flatten().any(is_over)) {
+            return Some(record);
+        }
+        let Ok((mut row, Some(mut stamps))) = self.row(record.line, &record.value, None) else { return Some(record) };
+        let Ok(cells) = self.cells(&row, &stamps) else { return Some(record) };
+        let has =
+            |row: &Row, kind| self.all.iter().zip(row).any(|(column, value)| column.kind == kind && value.is_some());
+        let had_cells = has(&row, Kind::Regular);
+        for ((column, value), mut cells) in
+            self.all.iter().zip(&mut row).filter(|(column, _)| !column.is_key()).zip(cells)
+        {
+            cells.retain(|cell| cell.stamp.and_then(|stamp| stamp.expires).is_none_or(|expires| expires > now));
+            *value = value_of(&column.ty, &cells);
+        }
+        if !has(&row, Kind::Regular) && (had_cells || !has(&row, Kind::Clustering)) {
+            if !has(&row, Kind::Static) {
+                return None;
+            }
+            self.all
+                .iter()
+                .zip(&mut row)
+                .filter(|(column, _)| column.kind == Kind::Clustering)
+                .for_each(|(_, value)| *value = None);
+        }
+        stamps.values_mut().for_each(|entries| entries.retain(|entry| !is_over(entry)));
+        let Ok(mut rest) = self.record(record.line, &Vec::from_iter(row.iter().map(Option::as_deref))) else {
+            return Some(record);
+        };
+        append(&mut rest.value, &stamps);
+        Some(rest)
     }
 
     /// The cells of each column outside of the key. Fails unless `stamps` has one for each, or the cell is a counter.

@@ -114,7 +114,11 @@ pub struct TableRestoreId {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TableRestoreState {
-    NotBegun { target_has_data: bool },
+    NotBegun {
+        target_has_data: bool,
+        /// Whether the target has taken data of another source.
+        target_was_restored: bool,
+    },
     Unfinished,
     Done,
 }

@@ -106,8 +106,10 @@ fn verify_on_nodes(client: &Client, repository: &Repository, backup: &Backup, wa
     if status["format"].as_u64() < Some(VERIFIES_FROM_FORMAT) {
         return verify(repository, backup);
     }
-    let order: AnyOrder =
+    let started: kula_backup::Started =
         follow::post(client, "verify", &json!({ "store": repository.access, "backup": backup.name }))?;
+    let order =
+        started.with(kula_backup::Work::Verify { store: repository.access.clone(), backup: backup.name.clone() });
     errln!("task {} verifies the backup first", order.task());
     follow::until_over(client, &order, wait).map(drop)
 }
@@ -131,7 +133,12 @@ fn chosen(repository: &Repository, of: &OfBackup) -> Result<Backup, Failure> {
             repository.names()?.pop_last().ok_or(BackupError::NotFound { what: "the store has no backups".into() })?
         }
     };
-    Ok(Backup::load(repository, &name)?)
+    Backup::load(repository, &name).map_err(|error| match error {
+        BackupError::NotFound { what } => {
+            BackupError::NotFound { what: format!("{what}; --backup NAME takes another") }.into()
+        }
+        error => error.into(),
+    })
 }
 
 fn list(repository: &Repository, global: &Global) -> Result<Verdict, Failure> {

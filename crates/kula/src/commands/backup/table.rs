@@ -43,12 +43,12 @@ pub(super) fn restore(
     wait: Duration,
     global: &Global,
 ) -> Result<Verdict, Failure> {
-    let TableRestore { order, from, other_snapshots, has_gaps } =
-        follow::post(client, "restore-table", &json!(request))?;
+    let begun: TableRestore = follow::post(client, "restore-table", &json!(request))?;
+    let (order, TableRestore { from, other_snapshots, has_gaps, .. }) = (begun.order(request), begun);
     let table = format!("{}.{}", request.keyspace, request.new_name.as_ref().unwrap_or(&request.table));
     follow::announce(order.task());
     follow::until_over(client, &order, wait).inspect_err(|_| {
-        errln!("note: {table} has only a part of the data; the same command continues, and dropping the table gives up")
+        errln!("note: {table} has only a part of the data; the same command continues, and `kula explain K0762` says how to give up")
     })?;
     match global.output {
         Output::Json => outln!(

@@ -1,0 +1,245 @@
+//! This node's snapshots of dropped tables: their record, their links, their contents for a restore, and their end.
+
+use super::{
+    folder::{self, Dropped},
+    retention::{Candidate, Circumstances, next_to_go},
+};
+use crate::{BackupError, Spawn, limits, table::ledger};
+use futures::future::join_all;
+use kula_actor::Reply;
+use kula_clock::Clock;
+use kula_operator::{Operator, OperatorParts};
+use kula_schema::Schema;
+use kula_storage::{
+    SealSnapshot, SnapshotId, SnapshotTables,
+    engine::SpaceRule,
+    snapshot::{self, SnapshotAbout},
+};
+use kula_wire::{
+    Blob,
+    verbs::{
+        backup::{AskDropped, DroppedBytes, DroppedTable, DroppedTables, ReadDropped},
+        tasks::TaskId,
+    },
+};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+/// The state that the catalog's thread shares with the actor.
+pub(super) struct Keeper {
+    pub operator: Operator,
+    lifetime: Option<Duration>,
+    space: SpaceRule,
+    snapshots: Mutex<BTreeMap<SnapshotId, Entry>>,
+    log: slog::Logger,
+}
+
+#[derive(Clone)]
+struct Entry {
+    dropped: Arc<Dropped>,
+    /// Bytes of the SSTables; None until they are linked, and the shards spare them so long.
+    bytes: Option<u64>,
+}
+
+impl Keeper {
+    /// Spares the files that a killed process has not linked, and finishes its removals.
+    pub fn open(parts: &Spawn) -> Keeper {
+        let (node, mut snapshots) = (parts.operator.parts(), BTreeMap::new());
+        if let Err(error) = snapshot::finish_removals(&*node.disk) {
+            slog::warn!(parts.log, "a snapshot is only partly deleted: {error}"; "event" => "auto_snapshot_failed");
+        }
+        for (id, dropped, bytes) in folder::list(&*node.disk) {
+            node.replicas.spare(dropped.ids().into_iter().filter(|_| bytes.is_none()));
+            snapshots.insert(id, Entry { dropped: Arc::new(dropped), bytes });
+        }
+        Keeper {
+            operator: parts.operator.clone(),
+            lifetime: parts.storage.auto_snapshot,
+            space: SpaceRule::new(parts.storage.reserve, parts.storage.commitlog_segment),
+            snapshots: Mutex::new(snapshots),
+            log: parts.log.clone(),
+        }
+    }
+
+    pub fn bytes(&self) -> u64 {
+        self.snapshots().values().filter_map(|entry| entry.bytes).sum()
+    }
+
+    /// A snapshot whose drop is stored, and whose files are not linked.
+    pub fn next_to_link(&self) -> Option<(SnapshotId, Arc<Dropped>)> {
+        let schema = self.node().schema.load();
+        let is_due =
+            |entry: &Entry| entry.bytes.is_none() && entry.dropped.tables.iter().all(|(id, _)| schema.is_dropped(*id));
+        self.snapshots().iter().find(|(_, entry)| is_due(entry)).map(|(id, entry)| (*id, entry.dropped.clone()))
+    }
+
+    /// Links the files, and lets the shards delete theirs. Returns false after a failure, which is logged.
+    pub async fn finish(&self, id: SnapshotId, dropped: Arc<Dropped>) -> bool {
+        let failed = |error: &BackupError| slog::warn!(self.log, "the snapshot {id} waits: {error}"; "event" => "auto_snapshot_failed");
+        let Ok(bytes) = self.link(id, &dropped).await.inspect_err(failed) else { return false };
+        self.snapshots().insert(id, Entry { dropped: dropped.clone(), bytes: Some(bytes) });
+        self.release(&dropped);
+        slog::info!(self.log, "the snapshot {id} keeps {}", dropped.title(); "event" => "auto_snapshot_taken", "bytes" => bytes);
+        true
+    }
+
+    /// Deletes the snapshots that must go, but not the one whose links are being made.
+    pub fn expire(&self, linking: Option<SnapshotId>) {
+        while self.next_to_go(linking).is_some_and(|(id, why)| self.remove(id, why)) {}
+    }
+
+    pub fn node(&self) -> &OperatorParts {
+        self.operator.parts()
+    }
+
+    fn snapshots(&self) -> MutexGuard<'_, BTreeMap<SnapshotId, Entry>> {
+        self.snapshots.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Begins the snapshot of the tables that `next` ends. Returns whether there is one. A failure does not stop the
+    /// drop, which may be the operator's way to free a full disk.
+    pub fn record(&self, stored: &Schema, next: &Schema) -> bool {
+        let node = self.node();
+        let is_ended = |table: &&Arc<kula_schema::Table>| next.is_dropped(table.id) && table.allows_auto_snapshot();
+        let tables = Vec::from_iter(stored.tables().filter(is_ended));
+        let Some(first) = tables.first().filter(|_| self.lifetime.is_some() && node.ring.load().has_epochs()) else {
+            return false;
+        };
+        let (mut id, mut snapshots) = (folder::id_of(first.id), self.snapshots());
+        // The id is taken if the schema of an earlier attempt could not be stored.
+        while snapshots.contains_key(&id) || matches!(node.disk.exists(&id.folder()), Ok(true)) {
+            id.0 = id.0.wrapping_add(1);
+        }
+        match folder::begin(node, id, &tables, tables.iter().all(|table| next.current(table.id).is_some())) {
+            Ok(dropped) => {
+                node.replicas.spare(dropped.ids());
+                snapshots.insert(id, Entry { dropped: Arc::new(dropped), bytes: None });
+                true
+            }
+            Err(error) => {
+                drop(snapshot::remove(&*node.disk, id));
+                slog::warn!(self.log, "no snapshot of {}.{} is kept: {error}", first.keyspace, first.name;
+                    "event" => "auto_snapshot_failed");
+                false
+            }
+        }
+    }
+
+    /// Links the files of the dropped tables, and returns their bytes.
+    async fn link(&self, id: SnapshotId, dropped: &Dropped) -> Result<u64, BackupError> {
+        let (node, tables) = (self.node(), Arc::new(dropped.ids()));
+        let (reply, settled) = Reply::pair();
+        node.replicas.settle(reply);
+        if settled.await != Ok(true) {
+            return Err(BackupError::failed("the node is stopping"));
+        }
+        for table in tables.iter() {
+            if !matches!(self.operator.own_newest(*table, limits::MEMBER_TIMEOUT).await, Ok(None)) {
+                self.operator.flush_own().await.map_err(BackupError::failed)?;
+                break;
+            }
+        }
+        snapshot::remove_links(&*node.disk, id).map_err(BackupError::failed)?;
+        let linked = node.storage.shards.iter().map(|shard| {
+            let (reply, part) = Reply::pair();
+            drop(shard.tell_forced(SnapshotTables { id, tables: Some(tables.clone()), reply }));
+            part
+        });
+        let mut bytes = 0;
+        for part in join_all(linked).await {
+            bytes += part.map_err(BackupError::failed)?.map_err(BackupError::failed)?.bytes;
+        }
+        let ((reply, sealed), about) =
+            (Reply::pair(), SnapshotAbout { made: dropped.at, bytes, table: Some(dropped.title()) });
+        drop(node.storage.identity.tell_forced(SealSnapshot { id, about, state_files: Vec::new(), reply }));
+        sealed.await.map_err(BackupError::failed)?.map_err(BackupError::failed)?;
+        Ok(bytes)
+    }
+
+    /// Lets the shards delete the files of these tables, unless another snapshot still waits for them.
+    fn release(&self, dropped: &Dropped) {
+        let (snapshots, mut tables) = (self.snapshots(), dropped.ids());
+        for waiting in snapshots.values().filter(|entry| entry.bytes.is_none()) {
+            waiting.dropped.tables.iter().for_each(|(table, _)| _ = tables.remove(table));
+        }
+        self.node().replicas.release(&tables, &self.node().schema);
+    }
+
+    pub fn list(&self, AskDropped { name }: &AskDropped) -> DroppedTables {
+        let (node, snapshots, mut found) = (self.node(), self.snapshots().clone(), Vec::new());
+        let schema = node.schema.load();
+        for (id, Entry { dropped, bytes }) in snapshots {
+            let named = dropped.tables.iter().filter(|(table, called)| called == name && schema.is_dropped(*table));
+            for &(table, _) in named.filter(|_| !folder::is_removed(&*node.disk, id)) {
+                let own =
+                    || folder::part(node, id, table).map(|part| part.sstables.iter().map(|it| it.meta.bytes()).sum());
+                let bytes = bytes.map(|all| if dropped.tables.len() == 1 { all } else { own().unwrap_or(all) });
+                found.push(DroppedTable { table, snapshot: TaskId(id.0), at: dropped.at, bytes });
+            }
+        }
+        DroppedTables(found)
+    }
+
+    pub fn read(&self, ReadDropped { table, segment }: ReadDropped) -> DroppedBytes {
+        let holds = |entry: &Entry| entry.bytes.is_some() && entry.dropped.tables.iter().any(|(id, _)| *id == table);
+        let latest =
+            self.snapshots().iter().filter(|(_, it)| holds(it)).max_by_key(|(_, it)| it.dropped.at).map(|(id, _)| *id);
+        let Some(id) = latest.filter(|id| !folder::is_removed(&*self.node().disk, *id)) else {
+            return DroppedBytes::NoSnapshot;
+        };
+        let read = match segment {
+            Some(segment) => folder::segment(&*self.node().disk, id, segment).map_err(BackupError::failed),
+            None => folder::part(self.node(), id, table)
+                .and_then(|part| serde_json::to_vec(&part).map_err(BackupError::failed)),
+        };
+        read.map_or_else(
+            |error| DroppedBytes::Failed { cause: error.to_string() },
+            |it| DroppedBytes::Found(Blob(it.into())),
+        )
+    }
+
+    fn next_to_go(&self, linking: Option<SnapshotId>) -> Option<(SnapshotId, &'static str)> {
+        let (node, mut snapshots) = (self.node(), self.snapshots().clone());
+        snapshots.retain(|id, _| Some(*id) != linking);
+        if snapshots.is_empty() {
+            return None;
+        }
+        let (schema, now, restored) = (node.schema.load(), node.clock.wall(), ledger::unsettled(&*node.disk));
+        let mut candidates = Vec::new();
+        for (id, Entry { dropped, bytes }) in &snapshots {
+            let tables = || dropped.tables.iter().map(|(table, _)| *table);
+            if folder::is_removed(&*node.disk, *id) {
+                return Some((*id, "an operator has removed it"));
+            }
+            if !tables().all(|table| schema.is_dropped(table))
+                && dropped.at.saturating_add(limits::DROP_STORED_WITHIN) < now
+            {
+                return Some((*id, "the drop did not take effect"));
+            }
+            if !tables().any(|table| restored.iter().any(|restore| restore.source == table)) {
+                candidates.push(Candidate {
+                    id: *id,
+                    name: dropped.name(),
+                    at: dropped.at,
+                    is_empty: *bytes == Some(0),
+                });
+            }
+        }
+        let is_disk_tight = node.disk.space().is_ok_and(|space| self.space.judge(space, false).is_tight);
+        next_to_go(&candidates, &Circumstances { now, lifetime: self.lifetime, is_disk_tight })
+    }
+
+    /// Returns false if the next snapshot should wait: this one is still there, or its room is not free yet.
+    fn remove(&self, id: SnapshotId, why: &str) -> bool {
+        if snapshot::remove(&*self.node().disk, id).is_err() {
+            return false;
+        }
+        let Some(Entry { dropped, bytes }) = self.snapshots().remove(&id) else { return false };
+        slog::info!(self.log, "the snapshot {id} of {} is deleted: {why}", dropped.title(); "event" => "auto_snapshot_removed");
+        self.release(&dropped);
+        bytes.is_some()
+    }
+}
