@@ -276,6 +276,7 @@ fn every_command_ends_quietly_when_its_reader_has_enough() {
         &["snapshot", "shop.carts"],
         &["snapshot", "list"],
         &["backup", "list", "--from", "file:///nothing-here"],
+        &["migrate", "copy", "--keyspace", "shop"],
         &["task", "list"],
         &["plan", "show"],
         &["autoscale", "status"],

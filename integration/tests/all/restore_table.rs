@@ -121,9 +121,13 @@ fn a_table_of_a_backup_comes_back_beside_the_running_one() {
 
     script(&cql, "DROP TABLE shop.t; DROP TABLE shop.old; DROP TYPE shop.tag; CREATE TYPE shop.tag (weight int)");
     fails_with(&mut kula(&node, "table restore shop.t"), &["K0760", "another type tag"]);
-    for line in
-        ["table create shop.b --causal", "put -t shop.b k old", "table truncate shop.b --yes", "put -t shop.b k new"]
-    {
+    for line in [
+        "table create shop.b --causal",
+        "put -t shop.b k old",
+        "table drop shop.b --yes",
+        "table create shop.b --causal",
+        "put -t shop.b k new",
+    ] {
         succeeds(&mut kula(&node, line));
     }
     fails_with(&mut kula(&node, "table restore shop.b"), &["K0760", "siblings"]);

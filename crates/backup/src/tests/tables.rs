@@ -90,7 +90,7 @@ fn a_removal_that_is_cut_off_leaves_no_empty_snapshot_and_no_data() {
     [&record, &about, &data].into_iter().for_each(|name| drop(first.create(name).unwrap()));
     for call in 0..20 {
         let disk = first.crash(Survivors::All);
-        disk.inject(Target::Any, call, Fault::Full);
+        disk.inject(Target::Any, call, Fault::Io);
         drop(snapshot::remove(&disk, id));
         let disk = disk.crash(Survivors::All);
         snapshot::finish_removals(&disk).unwrap();
