@@ -163,11 +163,7 @@ fn a_client_of_protocol_3_reads_rows_and_the_estimates_add_up_to_them() {
     cql.query("CREATE TABLE shop.t (k int PRIMARY KEY, v text)").unwrap();
     (0..200).for_each(|k| drop(cql.query(&format!("INSERT INTO shop.t JSON '{{\"k\": {k}, \"v\": \"x\"}}'")).unwrap()));
     assert_eq!(cql.rows("SELECT JSON * FROM shop.t WHERE k = 7").unwrap(), [[r#"{"k": 7, "v": "x"}"#]]);
-    // Version 3 has no unset values.
-    let update = cql.run(async |client| client.prepare("UPDATE shop.t SET v = ? WHERE k = 7").await).unwrap();
-    cql.run(async |client| client.execute(&update, Values::of([BoundValue::Unset]), &Options::default()).await)
-        .unwrap();
-    assert_eq!(cql.rows("SELECT count(v) FROM shop.t WHERE k = 7").unwrap(), [["0"]]);
+    // The update comes later, because a flush before it would make its partition count twice.
     let estimate = |number| {
         let text = "SELECT sum(partitions_count), min(mean_partition_size) FROM system.size_estimates WHERE keyspace_name = 'shop'";
         let row = old(number).rows(text).unwrap().remove(0);
@@ -175,4 +171,9 @@ fn a_client_of_protocol_3_reads_rows_and_the_estimates_add_up_to_them() {
         row[0].parse::<u64>().unwrap()
     };
     assert_eq!((1..=3).map(estimate).sum::<u64>(), 200);
+    // Version 3 has no unset values.
+    let update = cql.run(async |client| client.prepare("UPDATE shop.t SET v = ? WHERE k = 7").await).unwrap();
+    cql.run(async |client| client.execute(&update, Values::of([BoundValue::Unset]), &Options::default()).await)
+        .unwrap();
+    assert_eq!(cql.rows("SELECT count(v) FROM shop.t WHERE k = 7").unwrap(), [["0"]]);
 }
