@@ -90,6 +90,8 @@ spec:
             # A pod sees all cores of its machine. Threads, shards and the autoscaler follow its request instead.
             - name: KULA_NODE_THREADS
               valueFrom: {resourceFieldRef: {resource: requests.cpu}}
+            - name: KULA_NODE_MEMORY
+              valueFrom: {resourceFieldRef: {resource: requests.memory}}
             - {name: KULA_NODE_DATA, value: /data/kula}
             - {name: KULA_TLS_CERTS, value: "/certs/$(KULA_NODE_NAME)"}
             - {name: KULA_AUTH_ROLES, value: "true"}

@@ -81,6 +81,8 @@ def environment(name, address):
         if "resourceFieldRef" in source:
             kind, resource = source["resourceFieldRef"]["resource"].split(".")
             value = container["resources"][kind][resource]
+            if value.endswith("Gi"):
+                value = str(int(value.removesuffix("Gi")) << 30)
         else:
             value = variable.get("value") or fields[source["fieldRef"]["fieldPath"]]
         value = re.sub(r"\$\((\w+)\)", lambda reference: variables[reference[1]], value)
@@ -184,6 +186,9 @@ def rehearse():
     writer.join()
     is_there = lambda number: ask(hosts[names[-1]], tls, "GET", f"/kv/kv/default/{number}") == (200, str(number).encode())
     wait_for(f"all {len(acknowledged)} acknowledged writes are there", lambda: all(map(is_there, acknowledged)))
+    for panel in json.loads((DEPLOY / "grafana/kula.json").read_text())["panels"]:
+        query = panel["targets"][0]["expr"].replace("$__rate_interval", "1m")
+        wait_for(f"the dashboard's panel \"{panel['title']}\" has data", lambda query=query: series(query))
 
 
 try:

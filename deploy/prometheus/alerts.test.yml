@@ -53,3 +53,17 @@ tests:
             exp_annotations:
               summary: a has been in no backup for two days
               runbook: docs/runbook.md#the-newest-backup-is-old
+  - name: an old seal raises one alert for the cluster
+    interval: 5m
+    input_series:
+      - {series: 'kula_repair_seal_age_seconds{job="kula",instance="a"}', values: 0+300x320}
+      - {series: 'kula_repair_seal_age_seconds{job="kula",instance="b"}', values: 0+300x320}
+    alert_rule_test:
+      - {eval_time: 23h, alertname: KulaSealOld, exp_alerts: []}
+      - eval_time: 25h
+        alertname: KulaSealOld
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kula}
+            exp_annotations:
+              summary: No seal round has ended for a day, so tombstones pile up
+              runbook: docs/runbook.md#tombstones-are-not-dropped

@@ -3,7 +3,7 @@
 const assert = require("node:assert/strict");
 const { test } = require("node:test");
 const { setTimeout: sleep } = require("node:timers/promises");
-const { ORIGIN, cluster, inspect, newTab, open, sees } = require("./harness.js");
+const { ORIGIN, cluster, inspect, kula, newTab, open, sees } = require("./harness.js");
 
 test("markup in an event stays text, and a refused stream is explained in its tile only", async () => {
   const page = await newTab();
@@ -15,6 +15,15 @@ test("markup in an event stays text, and a refused stream is explained in its ti
   await sees(await open(page), "#events .problem", "too many (kula explain K0311)");
   assert.equal(await page.locator(".problem:visible").count(), 1);
   assert.deepEqual(page.faults, []);
+});
+
+test("a hot key and a statement are shown as text, and the statement without its values", async () => {
+  await kula("cql", "-e", "CREATE TABLE kv.hot (k text PRIMARY KEY, v int)");
+  await kula("cql", "-e", "INSERT INTO kv.hot (k, v) VALUES ('<img src=x>', 7);".repeat(9));
+  const page = await open(await newTab());
+  await sees(page, "#tables tr", /kv\.hot.*100% k = '<img src=x>'/);
+  await sees(page, "#statements tr", "INSERT INTO kv.hot (k, v) VALUES (?, ..)");
+  await inspect(page, "usage");
 });
 
 test("the policy forbids other hosts and markup from scripts, and no other origin may frame the page", async () => {

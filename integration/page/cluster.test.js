@@ -34,6 +34,16 @@ test("the page needs a role with MONITOR", async () => {
   await kula("flush");
 });
 
+test("a hot key is shown only to a role that may read its table", async () => {
+  await kula("cql", "-e", "CREATE TABLE kv.hot (k text PRIMARY KEY)");
+  await kula("cql", "-e", "INSERT INTO kv.hot (k) VALUES ('secret');".repeat(9));
+  const { request } = await tabOf("watcher");
+  const hottest = async () => (await (await request.get("/v1/usage?table=kv.hot")).json()).tables[0].hottest[0].key;
+  assert.equal(await hottest(), null);
+  await kula("cql", "-e", "GRANT SELECT ON TABLE kv.hot TO watcher");
+  assert.equal(await hottest(), "k = 'secret'");
+});
+
 test("the first view weighs at most 150 kB; the node's costs are printed", async (t) => {
   const page = await tabOf("watcher");
   t.diagnostic(`n1 without a page:    ${await cost()}`);

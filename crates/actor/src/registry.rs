@@ -27,6 +27,7 @@ pub struct Registry {
 struct Shared {
     actors: Mutex<BTreeMap<Arc<str>, Metered>>,
     metrics: Mutex<Metrics>,
+    usage: Arc<kula_usage::Usage>,
 }
 
 /// A meter with the marks that rates are taken from.
@@ -47,7 +48,14 @@ struct Mark {
 
 impl Registry {
     pub fn new() -> Self {
-        Registry { shared: Arc::new(Shared { actors: Mutex::default(), metrics: Mutex::default() }) }
+        Registry {
+            shared: Arc::new(Shared { actors: Mutex::default(), metrics: Mutex::default(), usage: Arc::default() }),
+        }
+    }
+
+    /// The meters of tables and statements, which come and go and so are no labels here.
+    pub fn usage(&self) -> &Arc<kula_usage::Usage> {
+        &self.shared.usage
     }
 
     /// A report on every actor since the last mark, or since the one before if the last is too young. Ordered by path.

@@ -48,6 +48,17 @@ impl<T: Send + 'static> Reply<T> {
         (reply, Pending { answer })
     }
 
+    /// The same reply, which first shows its answer to `look`. That must be quick and must not panic.
+    pub fn inspect(self, look: impl FnOnce(&T) + Send + 'static) -> Self {
+        Reply::new(move |answer: Result<T, Lost>| {
+            // On `Lost` this reply is dropped, which reports the same.
+            if let Ok(answer) = answer {
+                look(&answer);
+                self.send(answer);
+            }
+        })
+    }
+
     /// A reply whose answer nobody waits for.
     pub fn ignored() -> Self {
         Reply::new(|_| ())

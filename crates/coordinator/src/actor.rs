@@ -16,6 +16,7 @@ use crate::{
     peers::PeerSender,
     remote::suspect_of,
     submitted,
+    table_usage::TableUsage,
 };
 use actix::prelude::{Actor, AsyncContext, Handler, SpawnHandle};
 use kula_actor::{
@@ -31,12 +32,14 @@ use kula_replica::{OutcomeReply, Replicas, Request};
 use kula_ring::{RingActor, RingHandle};
 use kula_schema::Table;
 use kula_types::{Actor as Minting, Map, Mono, NodeId, PartitionKey, Timestamp, Token};
+use kula_usage::Access;
 use std::{
     mem,
     sync::{Arc, Mutex, OnceLock, PoisonError},
 };
 
 pub struct CoordinatorActor {
+    usage: TableUsage,
     machine: Machine,
     parts: Parts,
     inbox: Arc<Inbox>,
@@ -163,8 +166,9 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> (Coordinators, Vec<ChildSpec>
             metrics: Metrics::new(registry, latencies.clone(), &path),
             log: log.new(slog::o!("actor" => path.to_string())),
         };
-        let (hlc, name) = (Arc::clone(&hlc), Arc::clone(&path));
+        let (hlc, name, meters) = (Arc::clone(&hlc), Arc::clone(&path), registry.clone());
         let (handle, spec) = child(registry, &path, mailbox, OnPanic::Restart, thread, move || CoordinatorActor {
+            usage: TableUsage::new(&meters, parts.clock.clone()),
             machine: Machine::new(
                 Arc::clone(&name),
                 Arc::clone(&hlc),
@@ -521,7 +525,8 @@ supervised!(CoordinatorActor);
 impl Handler<submitted::Write> for CoordinatorActor {
     type Result = ();
 
-    fn handle(&mut self, submitted::Write { write, at }: submitted::Write, ctx: &mut Self::Context) {
+    fn handle(&mut self, submitted::Write { mut write, at }: submitted::Write, ctx: &mut Self::Context) {
+        write.reply = self.usage.watch(write.table.id, Access::Write, Some(write.key.as_bytes()), at, write.reply);
         self.step(Event::Write { write, submitted: at }, ctx);
     }
 }
@@ -529,7 +534,8 @@ impl Handler<submitted::Write> for CoordinatorActor {
 impl Handler<submitted::Read> for CoordinatorActor {
     type Result = ();
 
-    fn handle(&mut self, submitted::Read { read, at }: submitted::Read, ctx: &mut Self::Context) {
+    fn handle(&mut self, submitted::Read { mut read, at }: submitted::Read, ctx: &mut Self::Context) {
+        read.reply = self.usage.watch(read.table.id, Access::Read, Some(read.key.as_bytes()), at, read.reply);
         self.step(Event::Read { read, submitted: at }, ctx);
     }
 }
@@ -537,7 +543,8 @@ impl Handler<submitted::Read> for CoordinatorActor {
 impl Handler<submitted::ReadRows> for CoordinatorActor {
     type Result = ();
 
-    fn handle(&mut self, submitted::ReadRows { read, at }: submitted::ReadRows, ctx: &mut Self::Context) {
+    fn handle(&mut self, submitted::ReadRows { mut read, at }: submitted::ReadRows, ctx: &mut Self::Context) {
+        read.reply = self.usage.watch(read.table.id, Access::Read, Some(read.key.as_bytes()), at, read.reply);
         self.step(Event::ReadRows { read, submitted: at }, ctx);
     }
 }
@@ -545,7 +552,8 @@ impl Handler<submitted::ReadRows> for CoordinatorActor {
 impl Handler<submitted::Scan> for CoordinatorActor {
     type Result = ();
 
-    fn handle(&mut self, submitted::Scan { scan, at }: submitted::Scan, ctx: &mut Self::Context) {
+    fn handle(&mut self, submitted::Scan { mut scan, at }: submitted::Scan, ctx: &mut Self::Context) {
+        scan.reply = self.usage.watch(scan.table.id, Access::Read, None, at, scan.reply);
         self.step(Event::Scan { scan, submitted: at }, ctx);
     }
 }
@@ -553,7 +561,8 @@ impl Handler<submitted::Scan> for CoordinatorActor {
 impl Handler<submitted::SearchRows> for CoordinatorActor {
     type Result = ();
 
-    fn handle(&mut self, submitted::SearchRows { search, at }: submitted::SearchRows, ctx: &mut Self::Context) {
+    fn handle(&mut self, submitted::SearchRows { mut search, at }: submitted::SearchRows, ctx: &mut Self::Context) {
+        search.reply = self.usage.watch(search.table.id, Access::Read, None, at, search.reply);
         self.step(Event::SearchRows { search, submitted: at }, ctx);
     }
 }
@@ -561,7 +570,8 @@ impl Handler<submitted::SearchRows> for CoordinatorActor {
 impl Handler<submitted::ScanRows> for CoordinatorActor {
     type Result = ();
 
-    fn handle(&mut self, submitted::ScanRows { scan, at }: submitted::ScanRows, ctx: &mut Self::Context) {
+    fn handle(&mut self, submitted::ScanRows { mut scan, at }: submitted::ScanRows, ctx: &mut Self::Context) {
+        scan.reply = self.usage.watch(scan.table.id, Access::Read, None, at, scan.reply);
         self.step(Event::ScanRows { scan, submitted: at }, ctx);
     }
 }

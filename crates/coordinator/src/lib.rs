@@ -39,6 +39,7 @@ mod speed;
 #[cfg(test)]
 mod standing_still;
 mod submitted;
+mod table_usage;
 mod turn;
 #[cfg(test)]
 mod two_tries;

@@ -12,6 +12,7 @@ import { addSamples, latestSampleMs } from "./plots.js";
 import { showRing } from "./ring.js";
 import { showStatus, showUnknown } from "./status.js";
 import { showTasks } from "./tasks.js";
+import { showUsage } from "./usage.js";
 
 const PAUSE_MS_PER_MEMBER = 150;
 
@@ -51,6 +52,7 @@ async function updateMailboxes(signal) {
 }
 
 const updateTasks = async (signal) => showTasks(await get("v1/tasks", signal));
+const updateUsage = async (signal) => showUsage(await get("v1/usage", signal));
 const updatePlots = async (signal) => addSamples(await get(`v1/samples?after_ms=${latestSampleMs()}`, signal));
 const updateEvents = (signal) => showEvents(follow("v1/events", signal));
 
@@ -59,6 +61,7 @@ const pollers = [
   status,
   new Poller({ update: updateRing, pauseMs: () => 1000, report: reportIn("#ring") }),
   new Poller({ update: updateTasks, pauseMs: clusterPauseMs, report: reportIn("#tasks") }),
+  new Poller({ update: updateUsage, pauseMs: () => 2 * clusterPauseMs(), report: reportIn("#usage") }),
   new Poller({ update: updateMailboxes, pauseMs: () => 2000, report: reportIn("#mailboxes") }),
   new Poller({ update: updatePlots, pauseMs: () => 3000, report: reportIn("#plots") }),
   new Poller({ update: updateEvents, pauseMs: () => 3000, report: reportIn("#events") }),

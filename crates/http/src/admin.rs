@@ -35,8 +35,22 @@ pub fn openapi() -> HttpResponse {
     HttpResponse::Ok().content_type(ContentType::json()).body(OPENAPI)
 }
 
-pub fn metrics(front: &Front) -> HttpResponse {
-    HttpResponse::Ok().content_type(METRICS_CONTENT_TYPE).body(front.operator.metrics())
+pub async fn metrics(front: &Front) -> HttpResponse {
+    HttpResponse::Ok().content_type(METRICS_CONTENT_TYPE).body(front.operator.metrics_with_tables().await)
+}
+
+/// Keys are data, so they need the permission to read their table.
+pub async fn usage(front: &Front, request: &Request<'_>) -> Result<HttpResponse, Problem> {
+    let mut table = None;
+    for Parameter { name, value } in route::parameters(request.query) {
+        match name.as_ref() {
+            "table" => table = Some(value.text().into_owned()),
+            other => return Err(route::parameter(other, "the route of usage knows table").into()),
+        }
+    }
+    let may_read =
+        |keyspace: &str, table: &str| request.need(Permission::Select, Resource::Table { keyspace, table }).is_ok();
+    Ok(answer::json(&front.operator.usage(table.as_deref(), may_read).await?))
 }
 
 pub fn ring(front: &Front, query: &str) -> Result<HttpResponse, Problem> {

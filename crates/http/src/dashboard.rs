@@ -41,6 +41,7 @@ const FILES: &[PageFile] = &[
     page_file!("plots.js", SCRIPT),
     page_file!("mailboxes.js", SCRIPT),
     page_file!("tasks.js", SCRIPT),
+    page_file!("usage.js", SCRIPT),
     page_file!("events.js", SCRIPT),
 ];
 

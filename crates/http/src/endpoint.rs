@@ -366,7 +366,8 @@ async fn dispatch(front: &Front, route: Route<'_>, request: Request<'_>) -> Resu
             front.open()?;
             Ok(answer::text("ready\n"))
         }
-        Route::Metrics => Ok(admin::metrics(front)),
+        Route::Metrics => Ok(admin::metrics(front).await),
+        Route::Usage => admin::usage(front, &request).await,
         Route::OpenApi => Ok(admin::openapi()),
         Route::Added { actor } => admin::added(front, &actor, request).await,
     }

@@ -70,6 +70,7 @@ impl<'a> Need<'a> {
             | Route::Dashboard
             | Route::DashboardFile(_)
             | Route::Samples
+            | Route::Usage
             | Route::Added { .. } => Need::Permission(if reads { Monitor } else { Operate }, Resource::Everything),
         }
     }

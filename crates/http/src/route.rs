@@ -119,6 +119,8 @@ pub enum Route<'a> {
     Dashboard,
     DashboardFile(&'a str),
     Samples,
+    /// The recent use of tables, keys and statements.
+    Usage,
     /// The route of an added actor, if the node has one of this name.
     Added {
         actor: Cow<'a, str>,
@@ -171,6 +173,7 @@ impl Route<'_> {
             | Route::Dashboard
             | Route::DashboardFile(_)
             | Route::Samples
+            | Route::Usage
             | Route::Added { .. } => "GET, HEAD",
         }
     }
@@ -285,6 +288,7 @@ fn path_of(path: &str) -> Option<Route<'_>> {
         "/openapi.json" => Route::OpenApi,
         "/" => Route::Dashboard,
         "/v1/samples" => Route::Samples,
+        "/v1/usage" => Route::Usage,
         _ => {
             let actor = path.strip_prefix("/v1/").filter(|actor| !actor.is_empty() && !actor.contains('/'))?;
             Route::Added { actor: name(actor) }

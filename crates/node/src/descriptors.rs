@@ -3,9 +3,10 @@
 //! Clients that open many connections must never take the file descriptors that the commit log needs. So the front
 //! end's share is fixed before its port opens.
 
-use crate::StartError;
+use crate::{StartError, config::Config};
 use kula_cql::connection::limits as cql_limits;
 use kula_http::limits;
+use kula_storage::Pools;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use slog::Logger;
 
@@ -13,6 +14,9 @@ use slog::Logger;
 /// With fewer the runtime panics when it cannot open one.
 const NEEDED: u64 = 192;
 const NEEDED_PER_THREAD: u64 = 16;
+/// Descriptors of each thread of storage's pools, beyond those of a node with two cores.
+const NEEDED_PER_WORKER: u64 = 4;
+const WORKERS_INCLUDED: usize = 10;
 
 /// Most connections of each front end.
 #[derive(Clone, Copy, Debug)]
@@ -22,7 +26,7 @@ pub struct Connections {
 }
 
 /// Raises the soft limit to the hard limit and logs the result.
-pub fn raise(request_threads: usize, log: &Logger) -> Result<Connections, StartError> {
+pub fn raise(config: &Config, log: &Logger) -> Result<Connections, StartError> {
     let before = getrlimit(Resource::Nofile);
     if before.current != before.maximum {
         let wanted = Rlimit { current: before.maximum, maximum: before.maximum };
@@ -31,7 +35,7 @@ pub fn raise(request_threads: usize, log: &Logger) -> Result<Connections, StartE
         }
     }
     let limit = getrlimit(Resource::Nofile).current;
-    let needed = NEEDED + NEEDED_PER_THREAD * request_threads as u64;
+    let needed = needed(config);
     if let Some(limit) = limit.filter(|limit| *limit < needed) {
         return Err(StartError::Descriptors { limit, needed });
     }
@@ -44,6 +48,22 @@ pub fn raise(request_threads: usize, log: &Logger) -> Result<Connections, StartE
         slog::info!(log, "open files"; "event" => "descriptors", "limit" => shown, "connections" => connections);
     }
     Ok(Connections { http: connections, cql: cql_connections(limit) })
+}
+
+/// Gives storage its smallest pools, unless they are set, if the default ones need more descriptors than there are.
+pub fn fit_pools(config: &mut Config) {
+    if getrlimit(Resource::Nofile).maximum.is_some_and(|limit| limit < needed(config)) {
+        config.storage.flush_threads.get_or_insert(1);
+        config.storage.compaction_threads.get_or_insert(1);
+        config.storage.read_threads.get_or_insert(kula_storage::limits::READERS);
+    }
+}
+
+fn needed(Config { storage, node, .. }: &Config) -> u64 {
+    let Pools { flush, compaction, read } =
+        storage.pools(node.threads, storage.shards.map_or(node.threads, usize::from));
+    let workers = (flush + compaction + read).saturating_sub(WORKERS_INCLUDED);
+    NEEDED + NEEDED_PER_THREAD * node.threads as u64 + NEEDED_PER_WORKER * workers as u64
 }
 
 /// Most connections: with the front end's reserve at most half of the descriptors. The other half is for logs, tables
@@ -73,7 +93,7 @@ mod tests {
 
     #[test]
     fn the_soft_limit_is_raised_to_the_hard_one() {
-        raise(2, &Logger::root(slog::Discard, slog::o!())).unwrap();
+        raise(&Config::default(), &Logger::root(slog::Discard, slog::o!())).unwrap();
         let limit = getrlimit(Resource::Nofile);
         assert_eq!(limit.current, limit.maximum);
     }

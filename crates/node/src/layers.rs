@@ -43,7 +43,7 @@ use kula_repair::{Repair, RepairConfig};
 use kula_replica::Replicas;
 use kula_ring::{FoundingRandoms, Join, JoinHandle, RingActor, RingHandle};
 use kula_schema::Schema;
-use kula_storage::{OpenedStorage, StorageHandles, StorageThreads, engine::Incomplete};
+use kula_storage::{MoreThreads, OpenedStorage, Pools, StorageHandles, StorageThreads, engine::Incomplete};
 use kula_streaming::{StreamingActor, TransferHandle};
 use kula_tls::NodeTls;
 use kula_transport::{Admission, LocalNode, Peers};
@@ -370,7 +370,26 @@ pub fn alone(base: &mut Base, listener: Box<dyn Listener>, parts: ControlParts) 
 }
 
 /// Creates storage, and the replicas that serve it to this node and its peers.
-pub fn data(base: &mut Base, peers: &Peers, control: &Control, handoff: Handoff, mut opened: OpenedStorage) -> Data {
+pub fn data(base: &mut Base, peers: &Peers, control: &Control, handoff: Handoff, opened: OpenedStorage) -> Data {
+    data_with(
+        base,
+        peers,
+        control,
+        handoff,
+        opened,
+        Pools { flush: 1, compaction: 1, read: kula_storage::limits::READERS },
+    )
+}
+
+/// As `data`, with this many threads that may block.
+pub fn data_with(
+    base: &mut Base,
+    peers: &Peers,
+    control: &Control,
+    handoff: Handoff,
+    mut opened: OpenedStorage,
+    pools: Pools,
+) -> Data {
     opened.engine.set_tables(&Arc::new(control.schema.load().table_settings()));
     let shards = base.threads.deal_out(opened.identity().shards.into());
     let threads = StorageThreads {
@@ -378,10 +397,15 @@ pub fn data(base: &mut Base, peers: &Peers, control: &Control, handoff: Handoff,
         commit_log: base.threads.start(c"commit-log"),
         flush: base.threads.start(c"flush"),
         compaction: base.threads.start_in_background(c"compaction"),
-        readers: (0..kula_storage::limits::READERS).map(|_| base.threads.start(c"disk-reads")).collect(),
+        readers: (0..pools.read).map(|_| base.threads.start(c"disk-reads")).collect(),
         identity: base.syncing.clone(),
     };
-    let (storage, children) = kula_storage::spawn(opened, &base.registry, threads, base.clock.clone(), &base.log);
+    let more = MoreThreads {
+        flush: (1..pools.flush).map(|_| base.threads.start(c"flush")).collect(),
+        compaction: (1..pools.compaction).map(|_| base.threads.start_in_background(c"compaction")).collect(),
+    };
+    let (storage, children) =
+        kula_storage::spawn_with(opened, &base.registry, threads, more, base.clock.clone(), &base.log);
     base.add(children);
     let spawn = kula_replica::Spawn {
         ring: control.ring.clone(),

@@ -45,7 +45,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// Runs a node until SIGTERM, SIGINT or a fatal error.
 pub fn run(layers: &ConfigLayers, options: &StartOptions) -> Result<(), StartError> {
-    let loaded = load(layers)?;
+    let loaded = load(layers)?.fitted(config::memory_bytes());
     certificates::check_exposure(&loaded.config, options.insecure)?;
     let options = &StartOptions { tls: certificates::load(&loaded.config)?, ..options.clone() };
     let log = &loaded.config.log;
@@ -57,7 +57,7 @@ pub fn run(layers: &ConfigLayers, options: &StartOptions) -> Result<(), StartErr
         slog::warn!(actor_log(&logging.log, "node"), "{}", renamed; "event" => "setting_renamed");
     }
     // The runtime opens files too.
-    let connections = descriptors::raise(loaded.config.node.threads, &actor_log(&logging.log, "node"))?;
+    let connections = descriptors::raise(&loaded.config, &actor_log(&logging.log, "node"))?;
     let system = actix_rt::System::new();
     let stop = signals::watch(actor_log(&logging.log, "node"), logging.last_words()).map_err(StartError::Signals)?;
     system.block_on(until_stopped(&loaded, options, connections, &stop, &logging))

@@ -112,6 +112,7 @@ pub async fn assemble(
     let identity = storage.identity();
     let mut base = Base::new(world, Some(storage.hlc.last()), log);
     base.tls.clone_from(&options.tls);
+    base.registry.usage().statements.set_slow_from(config.log.slow_statement);
     let port = PeerPort::open(config, &*base.net, log).await?;
     let me = port.ring_node(config, identity.node);
     let files = directory::open_state_files(&base, config, me, &mut storage, options.accept_loss)?;
@@ -217,7 +218,8 @@ fn replication(
 ) -> Result<Replication, StartError> {
     let Cluster { me, peers, gossip, control, .. } = cluster;
     let handoff = layers::handoff(base, peers, gossip, control, config.hints)?;
-    let data = layers::data(base, peers, control, handoff.clone(), storage);
+    let pools = config.storage.pools(config.node.threads, storage.identity().shards.into());
+    let data = layers::data_with(base, peers, control, handoff.clone(), storage, pools);
     let streaming =
         layers::streaming(base, peers, gossip, control, &data, handoff.clone()).map_err(RingError::Unreadable)?;
     let coordinators = coordination(base, config, cluster, &data, handoff.clone());

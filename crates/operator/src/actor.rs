@@ -14,7 +14,9 @@ use kula_wire::{
     Service,
     verbs::{
         seal::{AskRounds, Rounds},
-        status::{AskFindings, AskIncomplete, AskNewest, AskPlainBytes, AskView, IncompleteRanges, Newest, NodeView},
+        status::{
+            AskFindings, AskIncomplete, AskNewest, AskPlainBytes, AskUsage, AskView, IncompleteRanges, Newest, NodeView,
+        },
         tasks::{AskSnapshots, AskTasks, RemoveSnapshot, StartTask, SteerTask},
     },
 };
@@ -79,6 +81,13 @@ impl OperatorActor {
         } else if inbound.read::<AskFindings>().is_ok() {
             let (operator, reply) = (self.operator.clone(), inbound.reply_of::<AskFindings>());
             ctx.spawn(async move { reply.send(operator.own_findings().await) }.into_actor(self));
+        } else if let Ok(ask) = inbound.read::<AskUsage>() {
+            let (operator, reply) = (self.operator.clone(), inbound.reply_of::<AskUsage>());
+            let answered = async move {
+                let json = serde_json::to_vec(&operator.own_usage(ask).await).unwrap_or_default();
+                reply.send(kula_wire::Blob(json.into()));
+            };
+            ctx.spawn(answered.into_actor(self));
         } else if inbound.read::<AskIncomplete>().is_ok() {
             let ranges = self.operator.parts().repair.incomplete.load();
             inbound.reply_of::<AskIncomplete>().send(IncompleteRanges::clone(&ranges));

@@ -20,7 +20,7 @@ use kula_wire::verbs::status::{AskFindings, Findings, NAMED_MAX};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Characters of a key in a status.
-const KEY_CHARS_MAX: usize = 120;
+pub(crate) const KEY_CHARS_MAX: usize = 120;
 
 /// The test for an unfinished restore, which belongs to a higher crate.
 pub type IsRestoring = fn(&dyn Disk) -> bool;
@@ -107,10 +107,15 @@ fn name(Item { table, key, scope }: &Item, schema: &Schema) -> Option<String> {
             "row"
         }
     };
-    let columns = table.partition_key.iter().chain(&table.clustering).zip(&values);
-    let equal = columns
-        .map(|(column, value)| format!("{} = {}", column.name, to_literal(&column.ty, value).unwrap_or_default()));
+    Some(format!("the {what} of {}.{} with {}", table.keyspace, table.name, key_text(table, &values)))
+}
+
+/// `id = 7 AND day = 3`, for the first columns of a primary key.
+pub(crate) fn key_text(table: &kula_schema::Table, values: &[impl AsRef<[u8]>]) -> String {
+    let columns = table.partition_key.iter().chain(&table.clustering).zip(values);
+    let equal = columns.map(|(column, value)| {
+        format!("{} = {}", column.name, to_literal(&column.ty, value.as_ref()).unwrap_or_default())
+    });
     let printable = |char: char| if char.is_control() { char::REPLACEMENT_CHARACTER } else { char };
-    let key: String = Vec::from_iter(equal).join(" AND ").chars().take(KEY_CHARS_MAX).map(printable).collect();
-    Some(format!("the {what} of {}.{} with {key}", table.keyspace, table.name))
+    Vec::from_iter(equal).join(" AND ").chars().take(KEY_CHARS_MAX).map(printable).collect()
 }

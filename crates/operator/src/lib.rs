@@ -33,6 +33,7 @@ mod table_sizes;
 mod tasks;
 mod tombstone;
 mod upgrade;
+pub mod usage;
 mod verdict;
 mod version;
 mod view;

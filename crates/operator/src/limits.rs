@@ -2,6 +2,14 @@
 
 use std::time::Duration;
 
+/// Longest wait for a member's figures of use. It waits for its shards first.
+pub const USAGE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time for which the sizes of tables are reused, so that many observers cost the shards no more than one.
+pub const FOOTPRINTS_KEPT: Duration = Duration::from_secs(3);
+/// Hottest and largest partitions of a table, and costliest and slowest statements, that are shown.
+pub const USAGE_KEYS_MAX: usize = 5;
+pub const USAGE_STATEMENTS_MAX: usize = 10;
+
 /// Time for which a status waits for one part of its own node. A slower part is shown as silent.
 pub const PART_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time for which a status waits for the view of another node. A person waits for the slowest one.

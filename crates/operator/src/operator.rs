@@ -90,6 +90,7 @@ pub struct Operator {
     subscribers: Arc<Mutex<Vec<Subscriber<CommandDone>>>>,
     pub(crate) sample_log: Arc<Mutex<SampleLog>>,
     pub(crate) is_restoring: Arc<std::sync::OnceLock<crate::findings::IsRestoring>>,
+    pub(crate) footprints: Arc<Mutex<crate::usage::KnownFootprints>>,
     started: Mono,
     build: crate::Build,
 }
@@ -121,6 +122,7 @@ impl Operator {
             subscribers: Arc::default(),
             sample_log: Arc::default(),
             is_restoring: Arc::default(),
+            footprints: Arc::default(),
             started,
             build: crate::Build::default(),
         };

@@ -33,6 +33,10 @@ pub struct StorageConfig {
     /// Time for which the data of a dropped or truncated table is kept; None if it is deleted at once.
     #[serde(with = "kula_types::span::or_off")]
     pub auto_snapshot: Option<Duration>,
+    /// Threads of each kind; if absent, they follow the shards or the request threads (`StorageConfig::pools`).
+    pub flush_threads: Option<usize>,
+    pub compaction_threads: Option<usize>,
+    pub read_threads: Option<usize>,
 }
 
 /// A share of the disk, written `"5%"`, or a number of bytes. Never more than a quarter of the disk.
@@ -81,6 +85,9 @@ impl Default for StorageConfig {
             cache: limits::CACHE_DEFAULT,
             reserve: Reserve::Percent(limits::RESERVE_PERCENT_DEFAULT),
             auto_snapshot: Some(limits::AUTO_SNAPSHOT_DEFAULT),
+            flush_threads: None,
+            compaction_threads: None,
+            read_threads: None,
         }
     }
 }
@@ -131,7 +138,22 @@ pub enum ConfigError {
     SyncPeriod { ms: u64 },
 }
 
+/// The numbers of storage's threads that may block.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Pools {
+    pub flush: usize,
+    pub compaction: usize,
+    pub read: usize,
+}
+
 impl StorageConfig {
+    /// A shard has one flush and one merge at a time, so more threads than shards would idle.
+    pub fn pools(&self, request_threads: usize, shards: usize) -> Pools {
+        let of_shards = |given: Option<usize>| given.unwrap_or(shards.div_ceil(limits::SHARDS_PER_WORKER)).min(shards);
+        let read = self.read_threads.unwrap_or(limits::READERS.max(limits::READERS_PER_THREAD * request_threads));
+        Pools { flush: of_shards(self.flush_threads), compaction: of_shards(self.compaction_threads), read }
+    }
+
     /// Whether every value lies in its range.
     pub fn check(&self) -> Result<(), ConfigError> {
         if let Some(shards) = self.shards

@@ -19,9 +19,10 @@ pub mod snapshot;
 pub mod votes;
 
 pub use actor::{
-    CommitLogActor, IdentityActor, Losses, ShardActor, StorageHandles, StorageThreads, WorkerActor, spawn,
+    CommitLogActor, IdentityActor, Losses, MoreThreads, ShardActor, StorageHandles, StorageThreads, WorkerActor, spawn,
+    spawn_with,
 };
-pub use config::{ConfigError, Reserve, StorageConfig, SyncMode};
+pub use config::{ConfigError, Pools, Reserve, StorageConfig, SyncMode};
 pub use engine::KeyFinding;
 pub use error::StorageError;
 pub use identity::{
@@ -30,10 +31,10 @@ pub use identity::{
 pub use kula_types::Compression;
 pub use messages::{
     Apply, ApplyOp, BindCluster, CleanUp, Command, CommandEnd, Drain, DropColumns, DropTables, ExtendLease,
-    FindSstables, Flush, FlushReport, GetIdentity, GetLarge, GetNewest, GetTableSizes, IndexSize, Inspect, Inspected,
-    RangePage, Read, ReadOp, ReadRange, RepairRequest, RunCommand, ScrubReport, SealSnapshot, SearchIndex, SetIndexes,
-    SetTables, Settle, ShardStatistics, SnapshotPart, SnapshotTables, Statistics, Steer, SteerCommand, TableSize,
-    TakeSnapshot, UseNewestFormat, WritesChecked,
+    FindSstables, Flush, FlushReport, GetFootprints, GetIdentity, GetLarge, GetNewest, GetTableSizes, IndexSize,
+    Inspect, Inspected, RangePage, Read, ReadOp, ReadRange, RepairRequest, RunCommand, ScrubReport, SealSnapshot,
+    SearchIndex, SetIndexes, SetTables, Settle, ShardStatistics, SnapshotPart, SnapshotTables, Statistics, Steer,
+    SteerCommand, TableSize, TakeSnapshot, UseNewestFormat, WritesChecked,
 };
 pub use open::{OpenedStorage, open, open_with_progress, renew_identity};
 pub use progress::{Progress, ProgressReport};

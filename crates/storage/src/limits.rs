@@ -164,8 +164,14 @@ pub const LOSS_BLIND_CHECKS_PER_SECOND: u32 = 50;
 /// Such checks that a shard which had none for a while may make at once.
 pub const LOSS_BLIND_CHECKS_BURST: u32 = 1_000;
 
-/// Threads for reads that wait for the device.
+/// Fewest threads, by default, for reads that wait for the device.
 pub const READERS: usize = 4;
+/// Such threads for each request thread. A disk of 1 ms then gives a core 4,000 cold reads a second.
+pub const READERS_PER_THREAD: usize = 4;
+/// Shards for each thread of flushes, and for each of merges, by default.
+pub const SHARDS_PER_WORKER: usize = 4;
+/// Most threads of one kind.
+pub const POOL_THREADS_MAX: usize = 256;
 pub const WORKER_MAILBOX: usize = 2 * SHARDS_MAX as usize;
 pub const IDENTITY_MAILBOX: usize = 256;
 

@@ -461,6 +461,12 @@ pub struct GetTableSizes {
     pub reply: Reply<BTreeMap<TableId, TableSize>>,
 }
 
+/// Asks for the room and the pending work of each table.
+#[derive(Debug)]
+pub struct GetFootprints {
+    pub reply: Reply<BTreeMap<TableId, crate::engine::TableFootprint>>,
+}
+
 /// Estimates, in which a partition counts once for each memtable and SSTable that has a part of it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TableSize {

@@ -711,6 +711,12 @@ fn the_bytes_of_the_restore_of_a_table() {
 }
 
 #[test]
+fn the_bytes_of_a_question_for_usage() {
+    let ask = status::AskUsage { table: Some(kula_types::TableId([1; 16])) };
+    assert_eq!((&crate::encode(&ask).unwrap()[..], status::AskUsage::CODE), (&[1; 17][..], 0x070c));
+}
+
+#[test]
 fn the_bytes_of_backups() {
     use crate::verbs::backup::{AskBackupState, BackupState, Busy, RestoreState, StartBackupJob};
     let restore = Some(RestoreState { backup: "b".into(), is_done: true });

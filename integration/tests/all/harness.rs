@@ -37,7 +37,10 @@ pub const SMALL_STORE: &[&str] = &[
 
 /// Settings that make a node independent of the machine. They are variables, so that `--set` overrides them and nodes
 /// that another command starts inherit them.
-pub const SETTINGS: [(&str, &str); 4] = [
+pub const SETTINGS: [(&str, &str); 6] = [
+    // The defaults follow the machine, and bounds of memory in tests must not.
+    ("KULA_STORAGE_MEMTABLE_HEAP", "268435456"),
+    ("KULA_STORAGE_CACHE", "268435456"),
     ("KULA_NODE_THREADS", "2"),
     // The default, a share of the disk, is more than a rather full machine has.
     ("KULA_STORAGE_RESERVE", "1073741824"),

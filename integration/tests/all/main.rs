@@ -68,4 +68,5 @@ mod tls;
 mod tls_tutorial;
 mod top;
 mod upgrade;
+mod usage;
 mod wan;

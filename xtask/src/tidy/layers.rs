@@ -19,6 +19,7 @@ pub const CRATES: &[&str] = &[
     "net",
     "tls",
     "cql-protocol",
+    "usage",
     "actor",
     "transport",
     "storage",

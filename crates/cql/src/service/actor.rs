@@ -20,7 +20,6 @@ use crate::{
 };
 use actix::prelude::{Actor, ActorFutureExt, AsyncContext, Handler, WrapFuture};
 use bytes::Bytes;
-use futures::future::join_all;
 use kula_actor::{ActorRef, ActorThread, ChildSpec, KulaContext, MailboxConfig, OnPanic, Registry, child, supervised};
 use kula_catalog::SchemaChanged;
 use kula_clock::EntropyError;
@@ -143,11 +142,9 @@ impl ClusterActor {
             return;
         }
         self.is_resolving = true;
-        let net = &self.shared.parts.net;
-        let lookups =
-            join_all(names.iter().map(|name| tokio::time::timeout(limits::RESOLVE_TIME_MAX, net.resolve(name))));
-        ctx.spawn(lookups.into_actor(self).map(|found, actor, ctx| {
-            let first = found.into_iter().map(|found| found.ok()?.ok()?.first().copied());
+        let net = self.shared.parts.net.clone();
+        let lookups = super::lookups::first_addresses(names.clone(), move |name| net.resolve(name));
+        ctx.spawn(lookups.into_actor(self).map(|first, actor, ctx| {
             let known = std::mem::take(&mut actor.resolved);
             let entry = |(name, found): (String, Option<SocketAddr>)| {
                 Some((name.clone(), found.or(known.get(&name).copied())?))

@@ -30,6 +30,10 @@ pub const READY_CHECK_EVERY: Duration = Duration::from_millis(50);
 /// Interval at which host names of members are looked up again, and the time that one lookup may take.
 pub const RESOLVE_EVERY: Duration = Duration::from_secs(5);
 pub const RESOLVE_TIME_MAX: Duration = Duration::from_secs(2);
+/// Lookups in flight: a quarter of what the process allows, because links to peers need theirs too.
+pub const RESOLVES_AT_ONCE: usize = 16;
+/// Characters of a statement in statistics and in the log of slow ones.
+pub const SHOWN_TEXT_CHARS_MAX: usize = 400;
 /// Interval at which a node looks for logged batches that were left unfinished.
 pub const BATCH_SEARCH_EVERY: Duration = Duration::from_secs(30);
 /// Pause before the first search. A node that starts may be the owner for which a batch has waited.

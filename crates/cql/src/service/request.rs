@@ -13,6 +13,7 @@ use super::{
     prepared::PreparedStatement,
     shared::Shared,
     statement::{BoundStatement, Plan, Statement, StatementId},
+    timing::Timed,
     trace::Trace,
     write,
 };
@@ -182,6 +183,7 @@ impl Request {
             trace.begin(&statement.text, parameters.options.consistency);
         }
         self.authorize(&statement.plan)?;
+        let _timed = Timed::begin(self.shared(), &**statement, false);
         match &statement.plan {
             Plan::Select(plan) => self.select(statement, plan, columns, parameters).await,
             Plan::Modify(plan) => {
@@ -377,6 +379,7 @@ impl Request {
             self.authorize(&statement.plan)?;
             steps.push(BoundStatement { bound: bind(&statement, &values)?, statement });
         }
+        let _timed = steps.first().and_then(|first| Timed::begin(self.shared(), first.statement.clone(), true));
         let plans = || steps.iter().filter_map(|step| Some((step, step.statement.modification()?)));
         if plans().any(|(_, plan)| plan.is_conditional()) {
             return conditional::carry_out(cluster, steps, kind, options.serial_consistency, self.moment(cluster.now))

@@ -59,6 +59,8 @@ pub struct Shared {
     /// The total of all `PageMemory`s.
     pub open_pages_bytes: AtomicUsize,
     pub slots: Mutex<Slots>,
+    /// The bound on lines about slow statements, which come in floods.
+    pub slow_lines: Mutex<kula_actor::LineBudget>,
     /// The fact about wrong clocks that this node announced last.
     pub client_clocks: Mutex<Vec<u8>>,
     /// Held while system tables are created, so that concurrent requests ask the catalog once.
@@ -85,6 +87,7 @@ impl Shared {
             open_pages_bytes: AtomicUsize::new(0),
             slots: Mutex::new(Slots::new(u128::from_le_bytes(process))),
             client_clocks: Mutex::default(),
+            slow_lines: Mutex::default(),
             creating: tokio::sync::Mutex::new(()),
             names: Snapshot::new(Arc::new(Names::new(parts.coordinators.schema().load(), 1))),
             renaming: Mutex::new(()),

@@ -480,6 +480,12 @@ pub enum Table {
     },
     /// Bring back a dropped or truncated table from its snapshots, with timestamps, TTLs and counters
     Restore(RestoreTable),
+    /// Show what tables and statements cost: rates, latencies, sizes, tombstones, hot and large partitions
+    Stats {
+        /// Show this table in detail, with its keys
+        #[arg(value_name = "KEYSPACE.TABLE")]
+        name: Option<String>,
+    },
     /// List the tables of every keyspace
     List,
     /// Show one table

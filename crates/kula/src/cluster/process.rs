@@ -11,6 +11,7 @@ use super::{
     settings::Settings,
 };
 use kula_clock::stopwatch::now;
+use kula_storage::limits::{CACHE_DEFAULT, MEMTABLE_HEAP_DEFAULT};
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
     fd::OwnedFd,
@@ -127,7 +128,16 @@ pub fn spawn(member: &Member, words: &[String], nodes: u32) -> Result<Process, C
     let program = std::env::current_exe().map_err(refused)?;
     let share = (kula_node::config::cores() / (nodes as usize + 1)).clamp(1, 64);
     let threads = [THREADS, THREADS_FORMER].into_iter().find_map(std::env::var_os);
+    // Each node would otherwise size itself for the whole machine.
+    let is_sized =
+        std::env::var_os("KULA_NODE_MEMORY").is_some() || words.iter().any(|word| word.contains("node.memory"));
+    let sizes =
+        [("KULA_STORAGE_MEMTABLE_HEAP", MEMTABLE_HEAP_DEFAULT), ("KULA_STORAGE_CACHE", CACHE_DEFAULT)].into_iter();
+    let sizes = sizes
+        .filter(|(name, _)| !is_sized && std::env::var_os(name).is_none())
+        .map(|(name, bytes)| (name, bytes.to_string()));
     let child = process::Command::new(program)
+        .envs(sizes)
         .env(THREADS, threads.unwrap_or_else(|| share.to_string().into()))
         .env(LAUNCHER_PID, process::id().to_string())
         .args(words)

@@ -77,6 +77,14 @@ pub fn table(command: &Table, global: &Global) -> Result<Verdict, Failure> {
             client.expect("DELETE", &path, &[], b"")?;
             outln!("dropped table {name}");
         }
+        Table::Stats { name } => {
+            let query = name.as_deref().map(|name| table_path(name).map(|_| format!("?table={name}"))).transpose()?;
+            let usage =
+                client.expect("GET", &format!("/v1/usage{}", query.unwrap_or_default()), &[], b"")?.json(&client.at)?;
+            let strange = |error: serde_json::Error| Failure::Strange { at: client.at.clone(), why: error.to_string() };
+            let view = serde_json::from_value(usage.clone()).map_err(strange)?;
+            shown(global, &usage, || super::table_stats::page(&view, name.is_some()));
+        }
         Table::List => {
             let all = keyspaces(&client)?;
             let rows = list(&all).iter().flat_map(tables_of).collect();

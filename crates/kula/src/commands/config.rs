@@ -25,7 +25,7 @@ pub fn run(command: &Config, global: &Global) -> Result<Verdict, Failure> {
                 Ok(loaded) => loaded,
                 Err(refused) => return Ok(refused),
             };
-            let values = effective(&loaded);
+            let values = effective(&loaded.fitted(kula_node::config::memory_bytes()));
             if global.output == Output::Json {
                 let entry = |(key, value, origin): &(&keys::Key, String, _)| json!({ "key": key.name, "value": value, "origin": origin });
                 outln!("{}", json!(values.iter().map(entry).collect::<Vec<_>>()));

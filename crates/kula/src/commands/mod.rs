@@ -20,6 +20,7 @@ mod roles;
 mod sim;
 mod sstable;
 mod staleness;
+mod table_stats;
 mod tasks;
 pub mod top;
 pub mod transfer;

@@ -70,6 +70,11 @@ pub const KEYS: &[Key] = &[
         "",
         "Threads that serve requests, 1 to 64; as many as cores. Nodes on one machine should share them out.",
     ),
+    number(
+        "node.memory",
+        "",
+        "Bytes of memory by which the node sizes its memtables and cache, from 256 MiB; those of the machine or cgroup.",
+    ),
     text(
         "listen.address",
         "127.0.0.1",
@@ -118,7 +123,11 @@ pub const KEYS: &[Key] = &[
     number("repair.budget", "33554432", "Bytes a second that comparisons read on this node, at least 1 MiB."),
     text("repair.seal_every", "1h", "How often a round lets old tombstones go. off, or 1s to 720h."),
     number("storage.shards", "", "Storage shards; as many as node.threads; fixed when the directory is made."),
-    number("storage.memtable_heap", "268435456", "Bytes of memory that the memtables of all shards may take together."),
+    number(
+        "storage.memtable_heap",
+        "",
+        "Bytes of memory that the memtables of all shards may take together; an eighth of node.memory, up to 2 GiB.",
+    ),
     number(
         "storage.memtable_cleanup_threshold",
         "0.4",
@@ -133,7 +142,22 @@ pub const KEYS: &[Key] = &[
         "Milliseconds between syncs in periodic mode, 10 unless told otherwise; writers wait once a sync is 1.5 of them late.",
     ),
     text("storage.compression", "lz4", "How blocks are compressed: lz4, zstd (smaller, more CPU) or none."),
-    number("storage.cache", "268435456", "Bytes of memory for blocks, indexes and filters of tables on disk."),
+    number(
+        "storage.cache",
+        "",
+        "Bytes of memory for blocks, indexes and filters of tables on disk; an eighth of node.memory.",
+    ),
+    number(
+        "storage.flush_threads",
+        "",
+        "Threads that write memtables to disk, 1 to 256; one for four shards, and at most one for each.",
+    ),
+    number(
+        "storage.compaction_threads",
+        "",
+        "Threads for compaction, 1 to 256; one for four shards, and at most one for each.",
+    ),
+    number("storage.read_threads", "", "Threads for reads that wait for the disk, 1 to 256; four times node.threads."),
     text(
         "storage.reserve",
         "5%",
@@ -212,6 +236,7 @@ pub const KEYS: &[Key] = &[
     },
     text("log.format", "term", "term for people, json for machines: one object a line."),
     text("log.level", "info", "trace, debug, info, warning, error or critical."),
+    text("log.slow_statement", "500ms", "Time from which a CQL statement is logged, without its values; or off."),
     text(
         "log.mailbox_every",
         "10s",

@@ -87,7 +87,8 @@ pub fn load(layers: &Layers) -> Result<Loaded, ConfigError> {
     }
     let config: Config = table.try_into().map_err(|error| blame(&overrides, &error))?;
     config.check()?;
-    Ok(Loaded { config, origins })
+    let loaded = Loaded { config, origins };
+    loaded.check_memory().map(|()| loaded)
 }
 
 /// One value from the environment or from a flag.

@@ -4,8 +4,10 @@
 mod environment;
 pub mod keys;
 mod load;
+mod memory;
 
 pub use load::{Layers, Loaded, Origin, effective, load};
+pub use memory::memory_bytes;
 
 use kula_actor::ActorConfig;
 use kula_autoscale::AutoscaleConfig;
@@ -49,6 +51,9 @@ pub struct NodeSection {
     pub data: PathBuf,
     /// Threads that serve requests (`Threads`).
     pub threads: usize,
+    /// Bytes of memory by which the node sizes itself; None for those of the machine (`Loaded::fitted`).
+    #[serde(deserialize_with = "memory::deserialize")]
+    pub memory: Option<u64>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -112,6 +117,9 @@ pub struct LogSection {
     pub level: LogLevel,
     #[serde(with = "kula_types::span")]
     pub mailbox_every: Duration,
+    /// Time from which a CQL statement is logged; None for never.
+    #[serde(with = "kula_types::span::or_off")]
+    pub slow_statement: Option<Duration>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -199,6 +207,7 @@ impl Default for NodeSection {
             weight: 1,
             data: "./kula-data".into(),
             threads: cores().min(64),
+            memory: None,
         }
     }
 }
@@ -233,7 +242,12 @@ impl Default for JoinSection {
 
 impl Default for LogSection {
     fn default() -> Self {
-        LogSection { format: LogFormat::Term, level: LogLevel::Info, mailbox_every: Duration::from_secs(10) }
+        LogSection {
+            format: LogFormat::Term,
+            level: LogLevel::Info,
+            mailbox_every: Duration::from_secs(10),
+            slow_statement: Some(kula_usage::limits::SLOW_DEFAULT),
+        }
     }
 }
 
@@ -277,6 +291,17 @@ impl Config {
         }
         if !(1..=64).contains(&self.node.threads) {
             return out("node.threads", &self.node.threads, "1 to 64");
+        }
+        let StorageConfig { flush_threads, compaction_threads, read_threads, .. } = self.storage;
+        let pools = [
+            ("storage.flush_threads", flush_threads),
+            ("storage.compaction_threads", compaction_threads),
+            ("storage.read_threads", read_threads),
+        ];
+        for (key, threads) in pools {
+            if let Some(threads) = threads.filter(|it| !(1..=kula_storage::limits::POOL_THREADS_MAX).contains(it)) {
+                return out(key, &threads, "1 to 256");
+            }
         }
         if !(1..=64).contains(&self.coordinators()) {
             return out("actors.coordinator.instances", &self.coordinators(), "1 to 64");

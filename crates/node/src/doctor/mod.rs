@@ -5,6 +5,7 @@
 mod directory;
 mod seeds;
 
+use crate::config::memory_bytes;
 use crate::{
     Port, StartError, StartOptions, advertise, certificates,
     config::{Config, Layers, load},
@@ -16,7 +17,6 @@ use kula_tls::NodeTls;
 use rustix::process::{Resource, getrlimit};
 use serde::Serialize;
 use slog::Logger;
-use std::path::Path;
 
 /// The subject of a group of checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -110,7 +110,9 @@ impl Report {
 /// Examines this machine for a node with these settings. Needs a Tokio runtime; every wait for the network is bounded.
 pub async fn examine(layers: Result<Layers, StartError>, options: &StartOptions) -> Report {
     let mut report = Report::default();
-    let Some(loaded) = report.require(Check::Configuration, layers.and_then(|layers| Ok(load(&layers)?))) else {
+    let Some(loaded) =
+        report.require(Check::Configuration, layers.and_then(|layers| Ok(load(&layers)?.fitted(memory_bytes()))))
+    else {
         report.skip(Check::Configuration, "all other checks need a valid configuration");
         return report;
     };
@@ -154,7 +156,7 @@ async fn ports(config: &Config, advertised: &str, report: &mut Report) {
 }
 
 fn limits(config: &Config, quiet: &Logger, report: &mut Report) {
-    let connections = report.require(Check::Limits, descriptors::raise(config.node.threads, quiet));
+    let connections = report.require(Check::Limits, descriptors::raise(config, quiet));
     let mut warn = |page, what, next| report.add(Check::Limits, Severity::Warning, page, what, next);
     let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     if let Some(few) = connections.filter(|connections| connections.http < kula_http::limits::CONNECTIONS_MAX) {
@@ -171,17 +173,6 @@ fn limits(config: &Config, quiet: &Logger, report: &mut Report) {
         warn(codes::LIMIT_TOO_LOW, what, "lower them: --set storage.memtable_heap=BYTES --set storage.cache=BYTES");
     }
     report.conclude(Check::Limits, format!("{files} open files, {memory_mib} MiB of memory"));
-}
-
-/// The memory of the machine, or the lowest limit of this process's control groups (version 2).
-#[allow(clippy::disallowed_methods, reason = "the kernel's account of the process, not a file of the database")]
-fn memory_bytes() -> u64 {
-    let machine = rustix::system::sysinfo();
-    let groups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    let own = Path::new(groups.lines().find_map(|line| line.strip_prefix("0::/")).unwrap_or_default());
-    let files = own.ancestors().map(|group| Path::new("/sys/fs/cgroup").join(group).join("memory.max"));
-    let limits = files.filter_map(|file| std::fs::read_to_string(file).ok()?.trim().parse().ok());
-    limits.fold(machine.totalram.saturating_mul(machine.mem_unit.into()), u64::min)
 }
 
 fn certificate(config: &Config, host: &str, report: &mut Report) -> Option<NodeTls> {

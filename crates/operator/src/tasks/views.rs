@@ -279,7 +279,7 @@ impl Operator {
         parts.peers.ask_all(others, verb, parts.clock.mono().after(timeout)).await
     }
 
-    fn table_id(&self, name: &str) -> Result<TableId, OperatorError> {
+    pub(crate) fn table_id(&self, name: &str) -> Result<TableId, OperatorError> {
         let accepts = || OperatorError::Setting { name: "table", accepts: "a table is named KEYSPACE.TABLE".into() };
         let (keyspace, table) = name.split_once('.').ok_or_else(accepts)?;
         Ok(self.parts().schema.load().resolve(keyspace, table)?.id)

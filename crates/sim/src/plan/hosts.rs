@@ -22,6 +22,9 @@ pub(super) fn hosts(nodes: usize, shape: Shape, random: &mut Random) -> Vec<Host
     let shards = u16::try_from(1 + random.below(3)).unwrap_or(1);
     let coordinators = 1 + random.below(2);
     let storage = StorageConfig {
+        flush_threads: None,
+        compaction_threads: None,
+        read_threads: None,
         auto_snapshot: None,
         shards: Some(shards),
         memtable_heap: (if shape == Shape::Blind { 1 << 20 } else { 64 << 10 }) * u64::from(shards),

@@ -1,5 +1,5 @@
-//! The actors of storage: one for each shard, one each for the commit log, flushes, merges and the identity file, and
-//! some for reads that wait for the device.
+//! The actors of storage: one for each shard, one each for the commit log and the identity file, and some for flushes,
+//! merges and reads that wait for the device.
 //!
 //! A shard sends the writes that it accepts to the log, joins them into memory once they are durable, and answers. A
 //! panic in any of these actors fences the node.
@@ -8,6 +8,7 @@ mod commit_log;
 mod courtesy;
 mod identity;
 mod losses;
+mod read_costs;
 mod shard;
 mod worker;
 
@@ -47,6 +48,13 @@ pub struct StorageThreads {
     pub identity: ActorThread,
 }
 
+/// Threads beside `StorageThreads::flush` and `compaction`. The shards are dealt out to them.
+#[derive(Default)]
+pub struct MoreThreads {
+    pub flush: Vec<ActorThread>,
+    pub compaction: Vec<ActorThread>,
+}
+
 /// The handles to the actors of storage.
 #[derive(Clone)]
 pub struct StorageHandles {
@@ -75,6 +83,18 @@ pub fn spawn(
     opened: OpenedStorage,
     registry: &Registry,
     threads: StorageThreads,
+    clock: Arc<dyn Clock>,
+    log: &slog::Logger,
+) -> (StorageHandles, Vec<ChildSpec>) {
+    spawn_with(opened, registry, threads, MoreThreads::default(), clock, log)
+}
+
+/// As `spawn`, with several workers for flushes and for merges.
+pub fn spawn_with(
+    opened: OpenedStorage,
+    registry: &Registry,
+    threads: StorageThreads,
+    more: MoreThreads,
     clock: Arc<dyn Clock>,
     log: &slog::Logger,
 ) -> (StorageHandles, Vec<ChildSpec>) {
@@ -113,8 +133,12 @@ pub fn spawn(
             WorkerActor::new(disk, clock, is_stopping)
         })
     };
-    let (flush_actor, flush_child) = worker("storage/flush", threads.flush);
-    let (compaction_actor, compaction_child) = worker("storage/compaction", threads.compaction);
+    let pool = |path: &str, first, others: Vec<ActorThread>| -> (Vec<_>, Vec<_>) {
+        let others = (1..).zip(others).map(|(number, thread)| worker(&format!("{path}/{number}"), thread));
+        [worker(path, first)].into_iter().chain(others).unzip()
+    };
+    let (flushers, flush_children) = pool("storage/flush", threads.flush, more.flush);
+    let (compactors, compaction_children) = pool("storage/compaction", threads.compaction, more.compaction);
 
     let (readers, reader_children): (Vec<Reader>, Vec<ChildSpec>) = (0..)
         .zip(threads.readers)
@@ -127,16 +151,29 @@ pub fn spawn(
     let losses = Losses::default();
     let (identity, commit_log) = (identity_actor, log_actor.clone());
     let mut handles = StorageHandles { shards: Vec::new(), identity, commit_log, losses: losses.clone(), sharding };
-    let (log, flush, compaction) = (log_actor.clone(), flush_actor, compaction_actor);
-    let actors = Actors { log, flush, compaction, readers, losses, disk, is_stopping };
-    let mut children = vec![identity_child, drained(log_child, log_actor), flush_child, compaction_child];
-    children.extend(reader_children);
+    let (log, flush, compaction) = (log_actor.clone(), flushers[0].clone(), compactors[0].clone());
+    let shared_compaction = compaction.clone();
+    let actors = Actors {
+        log,
+        flush,
+        compaction,
+        shared_compaction,
+        readers,
+        losses,
+        usage: registry.usage().clone(),
+        disk,
+        is_stopping,
+    };
+    let mut children = vec![identity_child, drained(log_child, log_actor)];
+    children.extend(flush_children.into_iter().chain(compaction_children).chain(reader_children));
     for (shard, thread) in shards.into_iter().zip(threads.shards) {
         let path = format!("storage/shard/{}", shard.index());
         let metrics = ShardMetrics::new(registry, shard.index());
         let merges = MergeConfig::of(&shard);
         let machine = ShardMachine::new(shard, path.as_str().into(), mutation_bytes_max, merges);
-        let (actors, clock, actor_log) = (actors.clone(), clock.clone(), logger(&path));
+        let own = |pool: &[ActorRef<WorkerActor>]| pool[handles.shards.len() % pool.len()].clone();
+        let actors = Actors { flush: own(&flushers), compaction: own(&compactors), ..actors.clone() };
+        let (clock, actor_log) = (clock.clone(), logger(&path));
         let (handle, shard_child) = child_once(registry, &path, mailbox(limits::SHARD_MAILBOX), thread, move || {
             ShardActor::new(machine, clock, actors, metrics, actor_log)
         });

@@ -6,12 +6,13 @@
 use super::{
     CommitLogActor, Losses, WorkerActor,
     commit_log::{Append, Attach, ShardFlushed},
+    read_costs::{watch_range, watch_read},
     worker::{Free, JobEnded, ReadEnded, RunJob, RunRead},
 };
 use crate::{
-    Apply, CleanUp, Drain, DropColumns, DropTables, FindSstables, Flush, GetLarge, GetNewest, GetTableSizes, Read,
-    ReadRange, RepairRequest, RunCommand, SearchIndex, SetIndexes, SetTables, Settle, SnapshotTables, Statistics,
-    SteerCommand, StorageError, TakeSnapshot, UseNewestFormat, WritesChecked,
+    Apply, CleanUp, Drain, DropColumns, DropTables, FindSstables, Flush, GetFootprints, GetLarge, GetNewest,
+    GetTableSizes, Read, ReadRange, RepairRequest, RunCommand, SearchIndex, SetIndexes, SetTables, Settle,
+    SnapshotTables, Statistics, SteerCommand, StorageError, TakeSnapshot, UseNewestFormat, WritesChecked,
     engine::{Job, LossSearch, PageRead, SpaceStatus},
     limits,
     machine::{Effect, ShardMachine, WaitingRead},
@@ -23,6 +24,7 @@ use kula_actor::{ActorRef, KulaContext, Lost, Reply};
 use kula_clock::Clock;
 use kula_disk::{Disk, log::Position};
 use kula_lattice::SlicePage;
+use kula_usage::{TableMeters, Usage};
 use slog::Logger;
 use std::{
     collections::BTreeSet,
@@ -42,6 +44,8 @@ pub struct ShardActor {
     /// Damage that was logged already.
     damage_said: BTreeSet<Arc<str>>,
     metrics: ShardMetrics,
+    meters: TableMeters,
+    is_disk_tight: bool,
     logger: Logger,
 }
 
@@ -53,9 +57,12 @@ pub(super) struct Actors {
     pub flush: ActorRef<WorkerActor>,
     /// Runs merges and scrubs.
     pub compaction: ActorRef<WorkerActor>,
+    /// Runs the merges of all shards while the disk is tight, because merges at once would count on the same free space.
+    pub shared_compaction: ActorRef<WorkerActor>,
     /// Run reads that wait for the device.
     pub readers: Vec<Reader>,
     pub losses: Losses,
+    pub usage: Arc<Usage>,
     /// Takes the hash trees when the node stops.
     pub disk: Arc<dyn Disk>,
     /// Makes the running merge stop.
@@ -129,6 +136,10 @@ impl Message for TakeSnapshot {
     type Result = ();
 }
 
+impl Message for GetFootprints {
+    type Result = ();
+}
+
 impl Message for GetNewest {
     type Result = ();
 }
@@ -157,7 +168,18 @@ impl ShardActor {
         metrics: ShardMetrics,
         logger: Logger,
     ) -> Self {
-        ShardActor { machine, clock, actors, draining: None, damage_said: BTreeSet::new(), metrics, logger }
+        let meters = TableMeters::new(actors.usage.clone());
+        ShardActor {
+            machine,
+            meters,
+            is_disk_tight: false,
+            clock,
+            actors,
+            draining: None,
+            damage_said: BTreeSet::new(),
+            metrics,
+            logger,
+        }
     }
 
     /// Runs a step of the machine and carries out its effects.
@@ -228,7 +250,11 @@ impl ShardActor {
     }
 
     fn hand_over(&self, job: Job, ctx: &KulaContext<Self>) {
-        let worker = if job.is_background() { &self.actors.compaction } else { &self.actors.flush };
+        let worker = match job {
+            Job::Merge(_) | Job::Scrub(_) if self.is_disk_tight => &self.actors.shared_compaction,
+            _ if job.is_background() => &self.actors.compaction,
+            _ => &self.actors.flush,
+        };
         // Past the bound: a shard has few jobs at a time. A worker that is gone means the node is ending.
         drop(worker.tell_forced(RunJob { job, shard: ctx.actor_ref().clone() }));
     }
@@ -238,8 +264,11 @@ impl ShardActor {
     fn read_elsewhere(&mut self, read: WaitingRead, ctx: &KulaContext<Self>) {
         let unfinished = |reader: &&Reader| reader.unfinished.load(Ordering::Relaxed);
         let is_linear = matches!(&read, WaitingRead::Range { read: PageRead::Index(search), .. } if search.is_linear());
-        let readers =
-            self.actors.readers.iter().rev().take(if is_linear { limits::VECTOR_READERS } else { usize::MAX });
+        let readers = self.actors.readers.iter().rev().take(if is_linear {
+            limits::VECTOR_READERS.max(self.actors.readers.len() / 2)
+        } else {
+            usize::MAX
+        });
         let Some(reader) = readers.rev().min_by_key(unfinished) else { unreachable!("storage has a reader") };
         reader.unfinished.fetch_add(1, Ordering::Relaxed);
         let run = RunRead { read, shard: ctx.actor_ref().clone(), unfinished: reader.unfinished.clone() };
@@ -345,8 +374,10 @@ impl Handler<Read> for ShardActor {
     type Result = ();
 
     fn handle(&mut self, Read { ops }: Read, ctx: &mut Self::Context) {
+        let now = self.clock.mono();
         for op in ops {
             self.metrics.read();
+            let op = watch_read(&mut self.meters, self.machine.shard(), op, now);
             match self.machine.read(op) {
                 Ok(None) => {}
                 Ok(Some(read)) => self.read_elsewhere(read, ctx),
@@ -360,6 +391,7 @@ impl Handler<ReadRange> for ShardActor {
     type Result = ();
 
     fn handle(&mut self, read: ReadRange, ctx: &mut Self::Context) {
+        let read = watch_range(&mut self.meters, self.machine.shard(), read, self.clock.mono());
         if let Some(read) = self.machine.read_range(read) {
             self.read_elsewhere(read, ctx);
         }
@@ -417,6 +449,7 @@ impl Handler<SpaceChanged> for ShardActor {
 
     fn handle(&mut self, SpaceChanged { space }: SpaceChanged, ctx: &mut Self::Context) {
         let (now, lowest_clock) = (self.clock.mono(), self.clock.lowest());
+        self.is_disk_tight = space.is_tight;
         self.step(ctx, |machine, effects| machine.disk_has(space, now, lowest_clock, effects));
     }
 }
@@ -470,6 +503,14 @@ impl Handler<GetTableSizes> for ShardActor {
 
     fn handle(&mut self, GetTableSizes { reply }: GetTableSizes, _: &mut Self::Context) {
         reply.send(self.machine.shard().table_sizes());
+    }
+}
+
+impl Handler<GetFootprints> for ShardActor {
+    type Result = ();
+
+    fn handle(&mut self, GetFootprints { reply }: GetFootprints, _: &mut Self::Context) {
+        reply.send(self.machine.footprints());
     }
 }
 

@@ -59,6 +59,7 @@ pub use scrub::{BlockId, DamagedBlock, ScrubJob, Scrubbed};
 pub use secondary::{IndexJob, IndexRead, Indexed, IndexesByTable, SearchSpan};
 pub use settings::{DroppedColumns, Seals, SettingsByTable};
 pub(crate) use shard::Circumstances;
+pub use shard::{Footprint, TableFootprint};
 pub use shard::{Incoming, Shard, ShardBudget};
 pub use sharding::Sharding;
 pub use siblings::Siblings;

@@ -6,12 +6,14 @@
 //! log rebuilds the same shard.
 
 mod entries;
+mod footprint;
 mod indexes;
 mod outranking;
 mod purge;
 mod repair;
 mod survey;
 
+pub use footprint::{Footprint, TableFootprint};
 pub(crate) use survey::Circumstances;
 
 use super::{

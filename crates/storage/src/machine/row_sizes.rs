@@ -5,11 +5,11 @@
 use super::ShardMachine;
 use crate::{
     StorageError,
-    engine::{Item, Scope, Sizes, add_sizes},
+    engine::{Item, Scope, Sizes, TableFootprint, add_sizes},
     limits,
 };
 use kula_lattice::{CellId, Mutation, Row};
-use kula_types::{ColumnId, DecoratedKey, Mono, Timestamp, limits::ROW_BYTES_MAX};
+use kula_types::{ColumnId, DecoratedKey, Mono, TableId, Timestamp, limits::ROW_BYTES_MAX};
 use std::collections::BTreeMap;
 
 #[derive(Default)]
@@ -88,6 +88,17 @@ impl ShardMachine {
             Scope::Row(_) => *bytes >= limits::LARGE_ROW_BYTES,
         });
         sum
+    }
+
+    /// The footprint of each table, with its large partitions. A large row shows the least size of its partition.
+    pub fn footprints(&self) -> BTreeMap<TableId, TableFootprint> {
+        let (mut all, mut sum) = (self.shard.footprints(self.merges.level_bytes), self.row_sizes.on_disk.clone());
+        self.shard.sizes_in_memory().for_each(|sizes| add_sizes(&mut sum, sizes));
+        for (item, bytes) in sum {
+            let known = all.entry(item.table).or_default().large.entry(item.key.key).or_default();
+            *known = bytes.max(*known);
+        }
+        all
     }
 
     /// Keeps the sizes of the frozen memtable until its SSTables are surveyed.

@@ -221,6 +221,19 @@ pub struct Findings {
     pub large: Vec<(u64, String)>,
 }
 
+/// Asks for the recent use of all tables, or of one. The answer is JSON, so that later releases can add figures.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AskUsage {
+    pub table: Option<TableId>,
+}
+
+impl Verb for AskUsage {
+    const CODE: u16 = 0x070c;
+    const NAME: &'static str = "ask_usage";
+    const LANE: Lane = Lane::Request;
+    type Answer = crate::Blob;
+}
+
 impl Verb for AskFindings {
     const CODE: u16 = 0x070b;
     const NAME: &'static str = "ask_findings";

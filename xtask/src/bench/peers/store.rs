@@ -132,6 +132,8 @@ impl Store {
                     // Nodes and generator share the cores, as with `kula cluster up`.
                     words.push(format!("--set=node.threads={}", (cores() / (count + 1)).clamp(1, 64)));
                 }
+                // The defaults follow the machine, and results of two machines must stay comparable.
+                words.extend(["memtable_heap", "cache"].map(|key| format!("--set=storage.{key}=268435456")));
                 words.extend(set.iter().map(|setting| format!("--set={setting}")));
                 words
             }

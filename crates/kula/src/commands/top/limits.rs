@@ -2,6 +2,11 @@
 
 use std::time::Duration;
 
+/// Interval between two readings of tables and statements, for which the node asks every member.
+pub const USAGE_EVERY: Duration = Duration::from_secs(3);
+/// Tables of a sample.
+pub const USAGE_TABLES_MAX: usize = 20;
+
 /// Interval between samples, and between two readings of one node.
 pub const SAMPLE_EVERY: Duration = Duration::from_secs(1);
 /// Interval of the readings until there is something to show.

@@ -3,12 +3,16 @@
 //! A sample is made of the latest readings, so a node that hangs delays neither the screen nor the figures of others.
 
 use super::{
-    limits::{FIRST_READINGS_EVERY, HISTORY_SECONDS, MAILBOXES_MAX, NODES_MAX, SAMPLE_EVERY, STALE_AFTER},
+    limits::{
+        FIRST_READINGS_EVERY, HISTORY_SECONDS, MAILBOXES_MAX, NODES_MAX, SAMPLE_EVERY, STALE_AFTER, USAGE_EVERY,
+        USAGE_TABLES_MAX,
+    },
     sample::{Counters, FORMAT, Mailbox, Node, Sample},
     terminal::background,
 };
 use crate::client::{Client, Failure};
 use kula_clock::stopwatch::now;
+use kula_operator::usage::UsageView;
 use kula_tls::Credentials;
 use serde::{Deserialize, de::DeserializeOwned};
 use std::{
@@ -36,6 +40,7 @@ struct Readings {
     failure: Option<String>,
     nodes: BTreeMap<String, NodeReading>,
     history: Vec<u64>,
+    usage: Option<UsageView>,
 }
 
 struct NodeReading {
@@ -76,6 +81,8 @@ impl Monitor {
         let Actors { node, .. } = get(client, "/v1/actors")?;
         let monitor = Monitor::start(&client.at, client.credentials.clone(), timeout)?;
         monitor.reach_at(&node, &client.at)?;
+        let own = monitor.clone();
+        background("usage", move || own.follow_usage())?;
         monitor.read_status(client)?;
         Ok(monitor)
     }
@@ -125,7 +132,7 @@ impl Monitor {
             }
         }
         let (time, history) = (kula_tls::date(kula_tls::now()), readings.history.clone());
-        Sample { format: FORMAT, time, requests: total.rates(), history, ..sample }
+        Sample { format: FORMAT, time, requests: total.rates(), history, usage: readings.usage.clone(), ..sample }
     }
 
     fn lock(&self) -> MutexGuard<'_, Readings> {
@@ -159,6 +166,23 @@ impl Monitor {
             let every = if readings.history.is_empty() { FIRST_READINGS_EVERY } else { SAMPLE_EVERY };
             drop(readings);
             sleep(every.saturating_sub(began.elapsed()));
+        }
+    }
+
+    /// A node of an earlier release has no such route, and its tables are then left out.
+    fn follow_usage(&self) {
+        loop {
+            let source = self.lock().source.clone();
+            let mut usage = get::<UsageView>(&self.client(&source), "/v1/usage").ok();
+            if let Some(usage) = &mut usage {
+                usage.tables.truncate(USAGE_TABLES_MAX);
+                for table in &mut usage.tables {
+                    table.hottest.iter_mut().for_each(|it| it.key = None);
+                    table.largest.iter_mut().for_each(|it| it.key = None);
+                }
+            }
+            self.lock().usage = usage;
+            sleep(USAGE_EVERY);
         }
     }
 

@@ -33,8 +33,10 @@ pub fn screen(title: &str, sample: &Sample, view: &View, footer: Vec<Line>, size
 /// The page for a pipe or a file, with every node, hint and task.
 pub fn page(sample: &Sample, columns: usize) -> Vec<Line> {
     let mut lines = header("kula top", sample, columns);
-    let heights = [usize::MAX, usize::MAX, usize::MAX, PRINTED_MAILBOX_LINES];
-    for (table, height) in tables(sample, View::default().orders, "").iter().zip(heights) {
+    let heights = [usize::MAX, usize::MAX, usize::MAX, PRINTED_MAILBOX_LINES, usize::MAX, usize::MAX];
+    for (table, height) in
+        tables(sample, View::default().orders, "").iter().zip(heights).filter(|(table, _)| table.is_shown())
+    {
         lines.push(Line::default());
         lines.extend(table.lines(columns, height, None));
     }
@@ -71,7 +73,7 @@ fn heights(tables: &[Table; TABLES], &View { focus, is_brief, .. }: &View, mut l
     with_rows().for_each(|index| grow(index, TABLE_LINES_MIN));
     grow(focus, usize::MAX);
     with_rows().for_each(|index| grow(index, FOCUS_LINES_MIN - 1));
-    (0..TABLES).filter(|_| !is_brief).for_each(|index| grow(index, usize::MAX));
+    (0..TABLES).filter(|index| !is_brief && tables[*index].is_shown()).for_each(|index| grow(index, usize::MAX));
     heights
 }
 

@@ -23,6 +23,9 @@ pub struct Sample {
     /// Requests a second of the last samples, oldest first.
     pub history: Vec<u64>,
     pub nodes: Vec<Node>,
+    /// The busiest tables and statements, without keys: a recording may be passed on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub usage: Option<kula_operator::usage::UsageView>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

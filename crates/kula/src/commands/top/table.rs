@@ -1,4 +1,4 @@
-//! The four tables of a sample: their cells, order and lines. Pure.
+//! The tables of a sample: their cells, order and lines. Pure.
 
 use super::{
     sample::{Hints, Mailbox, Node, Sample, rounded},
@@ -6,7 +6,10 @@ use super::{
     view::Order,
 };
 use crate::print;
-use kula_operator::by_number;
+use kula_operator::{
+    by_number,
+    usage::{StatementView, TableUsageView},
+};
 use kula_types::span::{in_words, micros_text};
 use std::cmp::Reverse;
 use unicode_width::UnicodeWidthStr;
@@ -19,10 +22,12 @@ pub enum Column {
 }
 use Column::{Number, Text};
 
-pub const TABLES: usize = 4;
+pub const TABLES: usize = 6;
 /// Index of the table of mailboxes.
 pub const MAILBOXES: usize = 3;
-/// The columns of nodes, hints, tasks and mailboxes.
+/// The number of tables whose rows come from the nodes. The others are left out while they are empty.
+pub const OF_NODES: usize = 4;
+/// The columns of nodes, hints, tasks, mailboxes, the schema's tables, and statements.
 #[rustfmt::skip]
 pub const COLUMNS: [&[Column]; TABLES] = [
     &[Text("NODE", 6), Text("STATE", 12), Number("GET/S", 6), Number("PUT/S", 7), Number("ERR/S", 7), Number("P50", 8),
@@ -31,8 +36,11 @@ pub const COLUMNS: [&[Column]; TABLES] = [
     &[Text("TASKS AT", 10), Text("PROGRESS", 10)],
     &[Text("MAILBOX", 25), Text("NODE", 7), Number("DEPTH", 7), Number("IN/S", 7), Number("WAIT P99", 11),
         Number("BUSY", 7), Number("SHED", 7)],
+    &[Text("TABLE", 16), Number("GET/S", 7), Number("P99", 8), Number("PUT/S", 7), Number("P99", 8), Number("DISK", 9),
+        Number("TOMB/GET", 9), Number("HOT", 5), Number("LARGEST", 9)],
+    &[Text("STATEMENT", 20), Number("RUNS/S", 8), Number("P99", 8), Number("LONGEST", 9), Number("MS/S", 8)],
 ];
-const WHEN_EMPTY: [&str; TABLES] = ["no nodes", "no hints", "no tasks", "no mailboxes"];
+const WHEN_EMPTY: [&str; TABLES] = ["no nodes", "no hints", "no tasks", "no mailboxes", "no tables", "no statements"];
 
 struct Cell {
     text: String,
@@ -112,7 +120,7 @@ fn mailbox_row(node: &Node, mailbox: &Mailbox) -> Vec<Cell> {
 }
 
 /// The rows that one node adds to each table.
-fn rows_of(node: &Node) -> [Vec<Vec<Cell>>; TABLES] {
+fn rows_of(node: &Node) -> [Vec<Vec<Cell>>; OF_NODES] {
     let hints = |hints: &Hints| vec![text(&node.name), text(&hints.target), number(Some(hints.count), print::count)];
     [
         vec![node_row(node)],
@@ -122,9 +130,34 @@ fn rows_of(node: &Node) -> [Vec<Vec<Cell>>; TABLES] {
     ]
 }
 
+fn table_row(it: &TableUsageView) -> Vec<Cell> {
+    vec![
+        text(&it.table),
+        number(Some(rounded(it.reads.per_second)), print::count),
+        number(it.reads.p99_us, latency),
+        number(Some(rounded(it.writes.per_second)), print::count),
+        number(it.writes.p99_us, latency),
+        number(Some(it.stored.disk_bytes), print::bytes),
+        number(Some(rounded(it.tombstones_per_read)), print::count),
+        number(it.hottest.first().map(|key| rounded(key.amount)), |percent| format!("{percent}%")),
+        number(it.largest.first().map(|key| key.amount), print::bytes),
+    ]
+}
+
+fn statement_row(StatementView { text: statement, executions }: &StatementView) -> Vec<Cell> {
+    vec![
+        text(statement),
+        number(Some(rounded(executions.per_second)), print::count),
+        number(executions.p99_us, latency),
+        number(executions.max_us, latency),
+        number(Some(rounded(executions.concurrency * 1e3)), print::count),
+    ]
+}
+
 /// The tables, with the rows that contain `filter` or whose node's data centre or rack does.
 pub fn tables(sample: &Sample, orders: [Order; TABLES], filter: &str) -> [Table; TABLES] {
-    let mut tables = std::array::from_fn(|index| Table { index, order: orders[index], rows: Vec::new() });
+    let mut tables: [Table; TABLES] =
+        std::array::from_fn(|index| Table { index, order: orders[index], rows: Vec::new() });
     let filter = filter.to_lowercase();
     let matches = |text: &str| text.to_lowercase().contains(&filter);
     for node in &sample.nodes {
@@ -132,6 +165,13 @@ pub fn tables(sample: &Sample, orders: [Order; TABLES], filter: &str) -> [Table;
             |row: &Vec<Cell>| matches(&node.dc) || matches(&node.rack) || row.iter().any(|cell| matches(&cell.text));
         for (table, rows) in tables.iter_mut().zip(rows_of(node)) {
             table.rows.extend(rows.into_iter().filter(is_wanted));
+        }
+    }
+    if let Some(usage) = &sample.usage {
+        let rows: [Vec<_>; 2] =
+            [usage.tables.iter().map(table_row).collect(), usage.costliest.iter().map(statement_row).collect()];
+        for (table, rows) in tables[OF_NODES..].iter_mut().zip(rows) {
+            table.rows.extend(rows.into_iter().filter(|row| matches(&row[0].text)));
         }
     }
     for Table { order, rows, .. } in &mut tables {
@@ -144,6 +184,10 @@ pub fn tables(sample: &Sample, orders: [Order; TABLES], filter: &str) -> [Table;
 }
 
 impl Table {
+    pub fn is_shown(&self) -> bool {
+        self.index < OF_NODES || !self.rows.is_empty()
+    }
+
     pub fn row_count(&self) -> usize {
         self.rows.len()
     }

@@ -31,9 +31,9 @@ pub struct View {
 }
 
 impl Default for View {
-    /// Nodes and tasks by name, hints by count, mailboxes by waiting time.
+    /// Nodes and tasks by name, hints by count, mailboxes by waiting time, tables by reads, statements by time.
     fn default() -> Self {
-        let orders = [0, 2, 0, 4].map(|column| Order { column, is_reversed: false });
+        let orders = [0, 2, 0, 4, 1, 4].map(|column| Order { column, is_reversed: false });
         View { focus: 0, cursor: 0, orders, filter: String::new(), is_typing: false, is_brief: false }
     }
 }
@@ -53,8 +53,12 @@ impl View {
             KeyCode::Char('s') => *order = Order { column: (order.column + 1) % columns, is_reversed: false },
             KeyCode::Char('S') => *order = Order { column: (order.column + columns - 1) % columns, is_reversed: false },
             KeyCode::Char('r') => order.is_reversed = !order.is_reversed,
-            KeyCode::Tab => self.focus = (self.focus + 1) % TABLES,
-            KeyCode::BackTab => self.focus = (self.focus + TABLES - 1) % TABLES,
+            KeyCode::Tab | KeyCode::BackTab => {
+                let (tables, step) =
+                    (tables(sample, self.orders, ""), if key == KeyCode::Tab { 1 } else { TABLES - 1 });
+                let mut others = (1..TABLES).map(|steps| (self.focus + steps * step) % TABLES);
+                self.focus = others.find(|index| tables[*index].is_shown()).unwrap_or(0);
+            }
             KeyCode::Up => self.cursor = cursor.saturating_sub(1),
             KeyCode::Down => self.cursor = cursor + 1,
             KeyCode::PageUp => self.cursor = cursor.saturating_sub(PAGE_ROWS),

@@ -1,0 +1,104 @@
+//! Measures executions by their statement's text without values, and logs the slow ones (`docs/slow-requests.md`).
+
+use super::{
+    limits::SHOWN_TEXT_CHARS_MAX,
+    shared::Shared,
+    statement::{Plan, Statement},
+};
+use crate::{
+    definitions::Source,
+    syntax::{Keyword, Symbol, TokenKind, tokens},
+};
+use kula_types::Mono;
+use std::{
+    ops::Deref,
+    sync::{Arc, PoisonError},
+};
+
+/// An execution, which is measured when this is dropped.
+pub struct Timed<'a, S: Deref<Target = Statement>> {
+    shared: &'a Shared,
+    /// The statement; for a batch, its first one.
+    statement: S,
+    is_batch: bool,
+    began: Mono,
+}
+
+impl<'a, S: Deref<Target = Statement>> Timed<'a, S> {
+    /// None unless the statement reads or writes stored rows. The others are rare, and some hold a password.
+    pub fn begin(shared: &'a Shared, statement: S, is_batch: bool) -> Option<Self> {
+        let is_timed = match &statement.plan {
+            Plan::Select(plan) => !matches!(plan.table.source, Source::Virtual),
+            Plan::Modify(_) => true,
+            Plan::Define(_) | Plan::Describe(_) | Plan::Roles(_) | Plan::Use(_) => false,
+        };
+        is_timed.then(|| Timed { shared, statement, is_batch, began: shared.parts.coordinators.clock().mono() })
+    }
+
+    fn text(&self) -> Arc<str> {
+        let Statement { text, keyspace, .. } = &*self.statement;
+        let keyspace = keyspace.as_ref().map(|keyspace| format!("USE {keyspace}; ")).unwrap_or_default();
+        format!("{keyspace}{}{}", if self.is_batch { "BATCH beginning with " } else { "" }, without_values(text)).into()
+    }
+}
+
+impl<S: Deref<Target = Statement>> Drop for Timed<'_, S> {
+    fn drop(&mut self) {
+        let (parts, now) = (&self.shared.parts, self.shared.parts.coordinators.clock().mono());
+        let took = now.since(self.began);
+        if let Some(text) = parts.operator.parts().registry.usage().statements.record(took, now, || self.text())
+            && self.shared.slow_lines.lock().unwrap_or_else(PoisonError::into_inner).admits(now)
+        {
+            slog::info!(parts.log, "a statement took {} ms: {text}", took.as_millis(); "event" => "slow_statement", "took_ms" => kula_types::span::millis(took));
+        }
+    }
+}
+
+/// The start of a statement, without comments, with `?` for each constant, and with `?, ..` for any list of them.
+fn without_values(text: &str) -> String {
+    let (mut shown, mut end) = (String::new(), 0);
+    for token in tokens(text).filter(|token| token.kind != TokenKind::Comment) {
+        let is_value = matches!(
+            token.kind,
+            TokenKind::Constant(_)
+                | TokenKind::Invalid(_)
+                | TokenKind::Symbol(Symbol::Question)
+                | TokenKind::Keyword(Keyword::True | Keyword::False | Keyword::Nan | Keyword::Infinity)
+        );
+        let is_sign =
+            token.kind == TokenKind::Symbol(Symbol::Minus) && shown.ends_with(['=', '<', '>', '(', '[', '{', ',', ':']);
+        if is_sign {
+            continue;
+        }
+        if is_value && shown.ends_with("?, ..,") {
+            shown.pop();
+        } else if is_value && shown.ends_with("?,") {
+            shown.push_str(" ..");
+        } else {
+            shown.extend((token.start > end && !shown.is_empty()).then_some(' '));
+            let word = if is_value { "?" } else { &text[token.start..token.end] };
+            shown.extend(word.chars().map(|it| if it.is_control() { char::REPLACEMENT_CHARACTER } else { it }));
+        }
+        end = token.end;
+        if shown.len() > SHOWN_TEXT_CHARS_MAX {
+            return shown.chars().take(SHOWN_TEXT_CHARS_MAX).chain(['…']).collect();
+        }
+    }
+    shown
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_value_or_comment_is_left_and_lists_of_any_length_look_alike() {
+        let text = "UPDATE t /* secret */ USING TTL 7 SET a = 'it''s', b = -1.5, \"c\u{1b}\" = true, m = {$$k$$: 0xff}, n = n - 2
+            WHERE k IN (1, -2, ?, 4) AND u = 123e4567-e89b-12d3-a456-426614174000 -- secret";
+        assert_eq!(
+            without_values(text),
+            "UPDATE t USING TTL ? SET a = ?, b = ?, \"c\u{fffd}\" = ?, m = {?: ?}, n = n - ? WHERE k IN (?, ..) AND u = ?"
+        );
+        assert_eq!(without_values(&"SELECT a, ".repeat(999)).chars().count(), SHOWN_TEXT_CHARS_MAX + 1);
+    }
+}

@@ -1,0 +1,108 @@
+//! The setting `node.memory`, and the shares of it that memtables and the cache get by default (`docs/sizing.md`).
+
+use super::{ConfigError, Loaded};
+use serde::Deserializer;
+use std::path::{Path, PathBuf};
+
+/// Memtables and the cache get an eighth each. Requests need about as much again, and the page cache takes the rest.
+const SHARE: u64 = 8;
+/// Largest share of the memtables. The commit log has them flushed before they are much larger.
+const MEMTABLES_MAX: u64 = 2 << 30;
+/// Memory of an idle process, and room for a few requests.
+const BASE: u64 = 192 << 20;
+const MEMORY_MIN: u64 = 256 << 20;
+
+impl Loaded {
+    /// The configuration on a machine with this much memory. Sizes and pools that the user has set stay.
+    pub fn fitted(mut self, machine_bytes: u64) -> Loaded {
+        let memory = *self.config.node.memory.get_or_insert(machine_bytes.max(MEMORY_MIN));
+        (self.config.storage.memtable_heap, self.config.storage.cache) = self.shares(memory);
+        crate::descriptors::fit_pools(&mut self.config);
+        self
+    }
+
+    /// Only a stated `node.memory` refuses a start, so that a node that ran before an upgrade still starts.
+    pub(super) fn check_memory(&self) -> Result<(), ConfigError> {
+        let Some(memory) = self.config.node.memory else { return Ok(()) };
+        let (memtables, cache) = self.shares(memory);
+        if memory >= MEMORY_MIN && BASE.saturating_add(memtables).saturating_add(cache) <= memory {
+            return Ok(());
+        }
+        let [memory, least, base, memtables, cache] =
+            [memory, MEMORY_MIN, BASE, memtables, cache].map(|bytes| bytes >> 20);
+        let why = format!(
+            "{memory} MiB are too few: a node needs {base} MiB, {memtables} MiB for storage.memtable_heap and {cache} MiB for storage.cache, and at least {least} MiB"
+        );
+        Err(ConfigError::Value { at: "node.memory".into(), shown: String::new(), why })
+    }
+
+    /// Bytes of the memtables and of the cache.
+    fn shares(&self, memory: u64) -> (u64, u64) {
+        let given_or = |key: &str, given, share| if self.origins.contains_key(key) { given } else { share };
+        let (storage, share) = (&self.config.storage, memory / SHARE);
+        (
+            given_or("storage.memtable_heap", storage.memtable_heap, share.min(MEMTABLES_MAX)),
+            given_or("storage.cache", storage.cache, share),
+        )
+    }
+}
+
+pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
+    kula_types::size::deserialize(deserializer).map(Some)
+}
+
+/// The memory of the machine, or the lowest limit of this process's control groups.
+#[allow(clippy::disallowed_methods, reason = "the kernel's account of the process, not a file of the database")]
+pub fn memory_bytes() -> u64 {
+    let machine = rustix::system::sysinfo();
+    let groups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    let limits = limit_files(&groups).filter_map(|file| std::fs::read_to_string(file).ok()?.trim().parse().ok());
+    limits.fold(machine.totalram.saturating_mul(machine.mem_unit.into()), u64::min)
+}
+
+/// The files with the limits of the groups in `/proc/self/cgroup` and of their ancestors, in version 1 or 2.
+fn limit_files(groups: &str) -> impl Iterator<Item = PathBuf> {
+    let places = groups.lines().filter_map(|line| match line.split_once(':')?.1.split_once(":/")? {
+        ("", own) => Some(("/sys/fs/cgroup", own, "memory.max")),
+        (controllers, own) => controllers.split(',').any(|it| it == "memory").then_some((
+            "/sys/fs/cgroup/memory",
+            own,
+            "memory.limit_in_bytes",
+        )),
+    });
+    places.flat_map(|(root, own, file)| {
+        Path::new(own).ancestors().map(move |group| Path::new(root).join(group).join(file))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::config::{Layers, load};
+
+    #[test]
+    fn the_limits_of_both_versions_of_control_groups_are_read() {
+        let files = super::limit_files("5:cpu:/x\n4:memory:/pod\n0::/\n").map(|file| file.display().to_string());
+        let expected = ["memory/pod/memory.limit_in_bytes", "memory/memory.limit_in_bytes", "memory.max"];
+        assert_eq!(Vec::from_iter(files), expected.map(|file| format!("/sys/fs/cgroup/{file}")));
+    }
+
+    fn mebibytes(flags: &[(&str, &str)], machine_mib: u64) -> Result<[u64; 2], String> {
+        let flags = flags.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect();
+        let loaded = load(&Layers { flags, ..Layers::default() }).map_err(|error| error.to_string())?;
+        let storage = loaded.fitted(machine_mib << 20).config.storage;
+        Ok([storage.memtable_heap >> 20, storage.cache >> 20])
+    }
+
+    #[test]
+    fn the_shares_follow_the_machine_unless_they_are_set_and_must_fit_a_stated_memory() {
+        assert_eq!(
+            [512, 2_048, 65_536].map(|mib| mebibytes(&[], mib).unwrap()),
+            [[64, 64], [256, 256], [2_048, 8_192]]
+        );
+        assert_eq!(mebibytes(&[("node.memory", "8GiB"), ("storage.cache", "5MiB")], 512), Ok([1_024, 5]));
+        assert_eq!(mebibytes(&[("storage.cache", "1GiB")], 512), Ok([64, 1_024]));
+        let refusal = mebibytes(&[("node.memory", "512MiB"), ("storage.cache", "1GiB")], 512).unwrap_err();
+        assert!(refusal.contains("512 MiB are too few") && refusal.contains("1024 MiB for storage.cache"), "{refusal}");
+        assert!(mebibytes(&[("node.memory", "100MiB")], 512).is_err());
+    }
+}

@@ -1,0 +1,140 @@
+//! The use of tables, keys and statements (`docs/slow-requests.md`): each node's figures, and the cluster's sum.
+
+mod figures;
+mod metrics;
+mod view;
+
+pub use view::{KeyView, RequestsView, StatementView, TableUsageView, UsageView};
+
+use crate::{
+    Operator, OperatorError,
+    findings::{KEY_CHARS_MAX, key_text},
+    limits,
+};
+use figures::{Figures, Load, TableFigures};
+use futures::future::{join, join_all};
+use kula_actor::Reply;
+use kula_clock::Clock;
+use kula_schema::Table;
+use kula_storage::{GetFootprints, engine::TableFootprint};
+use kula_types::{Mono, PartitionKey, TableId};
+use kula_usage::{Access, HotKey, TableMeter};
+use kula_values::key::partition_key_values;
+use kula_wire::verbs::status::AskUsage;
+use std::{collections::BTreeMap, sync::PoisonError};
+
+type Footprints = BTreeMap<TableId, TableFootprint>;
+
+/// The last answer of each shard.
+#[derive(Default)]
+pub(crate) struct KnownFootprints {
+    asked: Option<Mono>,
+    of_shards: BTreeMap<usize, Footprints>,
+}
+
+impl Operator {
+    /// The sum over the members, for all tables or for `keyspace.table`. Keys are shown where `may_read` allows it.
+    pub async fn usage(
+        &self,
+        table: Option<&str>,
+        may_read: impl Fn(&str, &str) -> bool,
+    ) -> Result<UsageView, OperatorError> {
+        let ask = AskUsage { table: table.map(|name| self.table_id(name)).transpose()? };
+        let (mut sum, others) = join(self.own_usage(ask), self.ask_members(&ask, limits::USAGE_TIMEOUT)).await;
+        let mut silent = Vec::new();
+        for (node, answer) in others {
+            match answer.ok().and_then(|json| serde_json::from_slice(&json.0).ok()) {
+                Some(theirs) => sum.add(theirs),
+                None => silent.push(self.name_of(node)),
+            }
+        }
+        Ok(UsageView::of(sum, silent, may_read))
+    }
+
+    /// As `metrics`, with those of tables.
+    pub async fn metrics_with_tables(&self) -> String {
+        let figures = self.own_usage(AskUsage { table: None }).await;
+        metrics::inserted(&self.metrics(), &figures.tables)
+    }
+
+    pub(crate) async fn own_usage(&self, ask: AskUsage) -> Figures {
+        let (footprints, parts) = (self.footprints().await, self.parts());
+        let (schema, now, usage) = (parts.schema.load(), parts.clock.mono(), parts.registry.usage());
+        let mut figures = Figures::default();
+        for table in schema.tables().filter(|table| ask.table.is_none_or(|id| id == table.id)) {
+            let (meter, held) = (usage.tables.get(table.id), footprints.get(&table.id));
+            if meter.is_some() || held.is_some() || ask.table.is_some() {
+                let of_table =
+                    of_table(table, &meter.unwrap_or_default(), held.unwrap_or(&TableFootprint::default()), now);
+                figures.tables.insert(format!("{}.{}", table.keyspace, table.name), of_table);
+            }
+        }
+        if ask.table.is_none() {
+            let recent = usage.statements.recent(now);
+            figures
+                .statements
+                .extend(recent.summary.into_iter().map(|(text, it)| (text.to_string(), Load::of(it, recent.span))));
+        }
+        figures
+    }
+
+    /// The sum over the shards. One that does not answer in time counts with its last answer.
+    async fn footprints(&self) -> Footprints {
+        let (known, now) = (|| self.footprints.lock().unwrap_or_else(PoisonError::into_inner), self.clock().mono());
+        if known().asked.is_none_or(|asked| now.since(asked) >= limits::FOOTPRINTS_KEPT) {
+            let asked = self.parts().storage.shards.iter().enumerate().map(|(index, shard)| async move {
+                let (reply, answer) = Reply::pair();
+                shard.tell(GetFootprints { reply }).ok()?;
+                Some((index, tokio::time::timeout(limits::PART_TIMEOUT_OF_A_VIEW, answer).await.ok()?.ok()?))
+            });
+            let answers = join_all(asked).await;
+            known().of_shards.extend(answers.into_iter().flatten());
+            known().asked = Some(now);
+        }
+        let mut all = Footprints::new();
+        for (table, of_shard) in known().of_shards.values().flatten() {
+            let sum = all.entry(*table).or_default();
+            sum.footprint.add(&of_shard.footprint);
+            sum.large.extend(of_shard.large.clone());
+        }
+        all
+    }
+}
+
+fn of_table(table: &Table, meter: &TableMeter, held: &TableFootprint, now: Mono) -> TableFigures {
+    // Figures are added up by a key's text, so one that is cut short needs the hash.
+    let named = |key: &PartitionKey, bytes: usize, hash: u64| {
+        let values =
+            partition_key_values(table.partition_key.len(), key).ok().filter(|_| key.as_bytes().len() == bytes);
+        match values.map(|values| key_text(table, &values)) {
+            Some(text) if text.chars().count() < KEY_CHARS_MAX => text,
+            cut => format!("{}… (hash {hash:016x})", cut.unwrap_or_else(|| format!("a key of {bytes} bytes"))),
+        }
+    };
+    let mut submitted = 0.0;
+    let mut hot = BTreeMap::<String, f64>::new();
+    let [reads, writes] = [Access::Read, Access::Write].map(|access| {
+        let recent = meter.recent(access, now);
+        submitted += recent.summary.submitted as f64 / recent.span.as_secs_f64();
+        for key in recent.summary.keys.iter() {
+            *hot.entry(named(&PartitionKey::copy_from(&key.start), key.bytes, key.hash)).or_default() +=
+                key.requests as f64 / recent.span.as_secs_f64();
+        }
+        Load { all: meter.count(access), ..Load::of(recent.summary.timings, recent.span) }
+    });
+    let mut large = Vec::from_iter(&held.large);
+    large.sort_by_key(|(_, bytes)| std::cmp::Reverse(**bytes));
+    let large = large
+        .into_iter()
+        .take(limits::USAGE_KEYS_MAX)
+        .map(|(key, bytes)| (named(key, key.as_bytes().len(), HotKey::hash_of(key.as_bytes())), *bytes));
+    TableFigures {
+        reads,
+        writes,
+        submitted,
+        costs: meter.recent_costs(now),
+        footprint: held.footprint,
+        hot,
+        large: large.collect(),
+    }
+}

@@ -1,0 +1,116 @@
+//! The answer of `GET /v1/usage`, a contract with clients. Pure.
+
+use super::figures::{Figures, Load, TableFigures};
+use crate::limits::{USAGE_KEYS_MAX, USAGE_STATEMENTS_MAX};
+use kula_storage::engine::Footprint;
+use serde::{Deserialize, Serialize};
+use std::cmp::Reverse;
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct UsageView {
+    /// The table whose requests take the most time first.
+    pub tables: Vec<TableUsageView>,
+    /// The statements with the most time in all, and those with the longest execution.
+    pub costliest: Vec<StatementView>,
+    pub slowest: Vec<StatementView>,
+    /// Names of the members whose figures are missing.
+    pub silent: Vec<String>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TableUsageView {
+    pub table: String,
+    pub reads: RequestsView,
+    pub writes: RequestsView,
+    /// Means over the pages that replicas have read.
+    pub sstables_per_read: f64,
+    pub tombstones_per_read: f64,
+    /// The sum over all replicas.
+    pub stored: Footprint,
+    /// Partitions with their share of the table's requests in percent, and with their bytes.
+    pub hottest: Vec<KeyView<f64>>,
+    pub largest: Vec<KeyView<u64>>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RequestsView {
+    pub per_second: f64,
+    /// The mean number of requests under way: their rate times their mean latency.
+    pub concurrency: f64,
+    /// None without recent requests.
+    pub p50_us: Option<u64>,
+    pub p99_us: Option<u64>,
+    pub max_us: Option<u64>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct KeyView<T> {
+    /// As in a `WHERE` clause; None for a role that may not read the table.
+    pub key: Option<String>,
+    pub amount: T,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct StatementView {
+    pub text: String,
+    pub executions: RequestsView,
+}
+
+impl UsageView {
+    pub(super) fn of(figures: Figures, silent: Vec<String>, may_read: impl Fn(&str, &str) -> bool) -> UsageView {
+        let shows_keys = |name: &str| name.split_once('.').is_some_and(|(keyspace, table)| may_read(keyspace, table));
+        let mut tables =
+            Vec::from_iter(figures.tables.iter().map(|(name, it)| TableUsageView::of(name, it, shows_keys(name))));
+        let time = |table: &TableUsageView| table.reads.concurrency + table.writes.concurrency;
+        tables.sort_by(|one, other| {
+            time(other).total_cmp(&time(one)).then(other.stored.disk_bytes.cmp(&one.stored.disk_bytes))
+        });
+        let first_by = |rank: fn(&Load) -> u64| {
+            let mut all = Vec::from_iter(&figures.statements);
+            all.sort_by_key(|(_, load)| Reverse(rank(load)));
+            let first = all.into_iter().take(USAGE_STATEMENTS_MAX);
+            first.map(|(text, load)| StatementView { text: text.clone(), executions: load.into() }).collect()
+        };
+        UsageView {
+            tables,
+            costliest: first_by(|it| it.timings.total_us),
+            slowest: first_by(|it| it.timings.max_us),
+            silent,
+        }
+    }
+}
+
+impl TableUsageView {
+    fn of(name: &str, figures: &TableFigures, shows_keys: bool) -> TableUsageView {
+        let (key, all) = (|text: &String| shows_keys.then(|| text.clone()), figures.submitted);
+        let shares =
+            figures.hot.iter().map(|(text, rate)| KeyView { key: key(text), amount: 100.0 * rate / all.max(*rate) });
+        let mut hottest = Vec::from_iter(shares.filter(|it| it.amount >= 1.0));
+        hottest.sort_by(|one, other| other.amount.total_cmp(&one.amount));
+        hottest.truncate(USAGE_KEYS_MAX);
+        let mut largest =
+            Vec::from_iter(figures.large.iter().map(|(text, bytes)| KeyView { key: key(text), amount: *bytes }));
+        largest.sort_by_key(|it| Reverse(it.amount));
+        largest.truncate(USAGE_KEYS_MAX);
+        TableUsageView {
+            table: name.into(),
+            reads: (&figures.reads).into(),
+            writes: (&figures.writes).into(),
+            sstables_per_read: figures.per_read(figures.costs.sstables),
+            tombstones_per_read: figures.per_read(figures.costs.tombstones),
+            stored: figures.footprint,
+            hottest,
+            largest,
+        }
+    }
+}
+
+impl From<&Load> for RequestsView {
+    fn from(&Load { ref timings, per_second, concurrency, .. }: &Load) -> RequestsView {
+        let [p50_us, p99_us, max_us] = [50, 99, 100].map(|percent| timings.percentile_us(percent));
+        RequestsView { per_second, concurrency, p50_us, p99_us, max_us }
+    }
+}

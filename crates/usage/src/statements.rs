@@ -1,0 +1,45 @@
+//! The meter of CQL statements, by their text without values.
+
+use crate::{Recent, Timings, limits, window::Windowed};
+use kula_types::Mono;
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+#[derive(Default)]
+pub struct StatementMeter {
+    by_text: Windowed<BTreeMap<Arc<str>, Timings>>,
+    slow_from: OnceLock<Option<Duration>>,
+}
+
+impl StatementMeter {
+    /// Sets the time from which a statement is slow; None for never. Only the first call counts.
+    pub fn set_slow_from(&self, threshold: Option<Duration>) {
+        self.slow_from.get_or_init(|| threshold);
+    }
+
+    /// Counts an execution. Returns the text of a slow one, none of which is left to sampling.
+    pub fn record(&self, took: Duration, now: Mono, text: impl FnOnce() -> Arc<str>) -> Option<Arc<str>> {
+        let is_slow = self.slow_from.get().copied().unwrap_or(Some(limits::SLOW_DEFAULT)).is_some_and(|it| took >= it);
+        let weight = if is_slow { 1 } else { self.by_text.sample(now)? };
+        let text = text();
+        self.by_text.record(now, |all| {
+            if all.len() >= limits::STATEMENTS_MAX
+                && !all.contains_key(&text)
+                && let Some(cheapest) = all.iter().min_by_key(|(_, it)| it.total_us).map(|(text, _)| text.clone())
+            {
+                all.remove(&cheapest);
+            }
+            all.entry(text.clone()).or_default().record(took, weight);
+        });
+        is_slow.then_some(text)
+    }
+
+    pub fn recent(&self, now: Mono) -> Recent<BTreeMap<Arc<str>, Timings>> {
+        self.by_text.recent(now, |sum, earlier| {
+            earlier.iter().for_each(|(text, timings)| sum.entry(text.clone()).or_default().add(timings));
+        })
+    }
+}
