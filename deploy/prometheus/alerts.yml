@@ -60,13 +60,13 @@ groups:
         annotations:
           summary: "The certificate of {{ $labels.instance }} ends within 30 days; run kula cert rotate"
           runbook: docs/runbook.md#a-certificate-expires
-      # A cluster that has never made a backup has no alert. Replace "> 0" by ">= 0" if it must have one.
-- alert: KulaSealOld
+      - alert: KulaSealOld
         expr: max by (job) (kula_repair_seal_age_seconds) > 24 * 3600
         labels: {severity: warning}
         annotations:
           summary: No seal round has ended for a day, so tombstones pile up
           runbook: docs/runbook.md#tombstones-are-not-dropped
+      # A cluster that has never made a backup has no alert. Replace "> 0" by ">= 0" if it must have one.
       - alert: KulaBackupOld
         expr: time() - (kula_backup_newest_timestamp_seconds > 0) > 2 * 24 * 3600
         labels: {severity: warning}
