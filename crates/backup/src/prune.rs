@@ -127,7 +127,7 @@ impl Repository {
         Ok(pruned)
     }
 
-    /// None for a backup whose manifest is missing or damaged.
+    /// Each backup with its manifest; None where that is missing or damaged.
     fn manifests(&self) -> Result<BTreeMap<BackupName, Option<Manifest>>, BackupError> {
         let repository = self.clone();
         let read = move |name: BackupName| match repository.manifest(&name) {

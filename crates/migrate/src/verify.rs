@@ -19,9 +19,9 @@ use kula_types::Map;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Mend {
     Nothing,
-    /// They are copied again, and newer data of the target stays.
+    /// The rows are copied again, and newer data of the target stays.
     Copy,
-    /// Those that still differ then are deleted and written anew.
+    /// Rows that still differ after `Copy` are deleted and written anew.
     Overwrite,
 }
 

@@ -33,7 +33,7 @@ impl Timings {
         self.buckets.values().sum()
     }
 
-    /// None without requests.
+    /// The duration that this share of the requests stays within; None without requests.
     pub fn percentile_us(&self, percent: u64) -> Option<u64> {
         let (rank, mut seen) = ((self.count() * percent).div_ceil(100), 0);
         let reaches = |(_, count): &(&u64, &u64)| {

@@ -25,7 +25,7 @@ pub struct Timed<'a, S: Deref<Target = Statement>> {
 }
 
 impl<'a, S: Deref<Target = Statement>> Timed<'a, S> {
-    /// None unless the statement reads or writes stored rows. The others are rare, and some hold a password.
+    /// Only statements that read or write stored rows are timed. The others are rare, and some hold a password.
     pub fn begin(shared: &'a Shared, statement: S, is_batch: bool) -> Option<Self> {
         let is_timed = match &statement.plan {
             Plan::Select(plan) => !matches!(plan.table.source, Source::Virtual),

@@ -23,7 +23,7 @@ pub struct Cell {
     /// The position of a field; otherwise 0.
     pub field: usize,
     pub value: Vec<u8>,
-    /// None for a counter, and where the cluster does not show it.
+    /// The timestamp and expiry; None for a counter, and where the cluster does not show them.
     pub stamp: Option<Stamp>,
 }
 

@@ -49,7 +49,7 @@ fn literal(text: &str) -> String {
 }
 
 impl Keyspace {
-    /// None if the cluster has no keyspace of this name.
+    /// The keyspace's definitions; None if the cluster has no keyspace of this name.
     pub async fn read(cluster: &Cluster, name: &str) -> Result<Option<Keyspace>, MigrateError> {
         let rows = async |table: &str| {
             cluster.rows(&format!("SELECT * FROM {table} WHERE keyspace_name = {}", literal(name))).await

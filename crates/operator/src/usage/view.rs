@@ -40,7 +40,7 @@ pub struct RequestsView {
     pub per_second: f64,
     /// The mean number of requests under way: their rate times their mean latency.
     pub concurrency: f64,
-    /// None without recent requests.
+    /// Latencies; None without recent requests.
     pub p50_us: Option<u64>,
     pub p99_us: Option<u64>,
     pub max_us: Option<u64>,

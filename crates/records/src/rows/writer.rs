@@ -23,7 +23,7 @@ pub struct RowWriter<'a> {
     columns: &'a Columns,
     nodes: &'a Nodes<'a>,
     port: u16,
-    /// None for a table with counters.
+    /// The batch that replaces a row; None for a table with counters.
     replace: Option<Statement>,
     /// The writer of counters, and of records with stamps, which add to their rows.
     cells: Writer,
