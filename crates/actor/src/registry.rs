@@ -28,6 +28,7 @@ struct Shared {
     actors: Mutex<BTreeMap<Arc<str>, Metered>>,
     metrics: Mutex<Metrics>,
     usage: Arc<kula_usage::Usage>,
+    rates: Arc<crate::Rates>,
 }
 
 /// A meter with the marks that rates are taken from.
@@ -49,13 +50,23 @@ struct Mark {
 impl Registry {
     pub fn new() -> Self {
         Registry {
-            shared: Arc::new(Shared { actors: Mutex::default(), metrics: Mutex::default(), usage: Arc::default() }),
+            shared: Arc::new(Shared {
+                actors: Mutex::default(),
+                metrics: Mutex::default(),
+                usage: Arc::default(),
+                rates: Arc::default(),
+            }),
         }
     }
 
     /// The meters of tables and statements, which come and go and so are no labels here.
     pub fn usage(&self) -> &Arc<kula_usage::Usage> {
         &self.shared.usage
+    }
+
+    /// The rates of the node's background work.
+    pub fn rates(&self) -> &Arc<crate::Rates> {
+        &self.shared.rates
     }
 
     /// A report on every actor since the last mark, or since the one before if the last is too young. Ordered by path.

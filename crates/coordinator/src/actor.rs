@@ -147,6 +147,8 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> (Coordinators, Vec<ChildSpec>
     let Spawn { me, ring, schema, hlc, clock, entropy, replicas, peers, handoff, gossip, ring_actor, .. } = spawn;
     let Spawn { threads, mailbox, config, latencies, log, .. } = spawn;
     assert!(!threads.is_empty(), "a node has a coordinator");
+    let bounds =
+        config.memory.map(|bytes| crate::machine::Bounds::within(bytes / threads.len() as u64)).unwrap_or_default();
     let siblings = Siblings::default();
     let metrics = Metrics::new(registry, latencies.clone(), "coordinator/0");
     let each = |(index, thread): (usize, ActorThread)| {
@@ -175,7 +177,8 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> (Coordinators, Vec<ChildSpec>
                 Minting::of(parts.me, draw(&*parts.entropy)),
                 draw(&*parts.entropy),
             )
-            .with_retry_budget(parts.retry_budget),
+            .with_retry_budget(parts.retry_budget)
+            .with_bounds(bounds),
             batches: (0..parts.replicas.count()).map(|_| Vec::new()).collect(),
             parts: parts.clone(),
             inbox: Arc::default(),

@@ -17,6 +17,9 @@ pub struct CoordinatorConfig {
     /// Share of reads that may ask one more owner because an answer takes long. Writes need no budget, because they go
     /// to all owners at once.
     pub retry_budget: RetryBudget,
+    /// Bytes that the open requests of all coordinators may hold; None for the most that each can use.
+    #[serde(deserialize_with = "kula_types::size::deserialize_some")]
+    pub memory: Option<u64>,
 }
 
 /// A share of all reads, written `"10%"`.
@@ -29,7 +32,12 @@ pub struct RetryBudget {
 impl Default for CoordinatorConfig {
     fn default() -> Self {
         let timeout = Duration::from_millis(DEADLINE_MS_DEFAULT);
-        CoordinatorConfig { write_timeout: timeout, read_timeout: timeout, retry_budget: RetryBudget::default() }
+        CoordinatorConfig {
+            write_timeout: timeout,
+            read_timeout: timeout,
+            retry_budget: RetryBudget::default(),
+            memory: None,
+        }
     }
 }
 

@@ -8,6 +8,8 @@ pub const IN_FLIGHT_MAX: usize = 8_192;
 /// Bytes of open writes, and of data that open reads have received, of a coordinator. Bounds the memory that stalled
 /// replicas can take; further requests are refused.
 pub const IN_FLIGHT_BYTES_MAX: usize = 128 << 20;
+/// Fewest bytes for the open and the answered requests of a coordinator: one large read must leave room for others.
+pub const MEMORY_MIN: usize = 25 << 20;
 /// Most that one read counts towards those bytes, so that a very large row does not shut all other requests out.
 pub const READ_COUNTED_BYTES_MAX: usize = IN_FLIGHT_BYTES_MAX / 8;
 /// Slots of the table with the last sequence minted for a key. A dot's interval stays whole as long as fewer keys than

@@ -73,6 +73,15 @@ impl Default for Bounds {
     }
 }
 
+impl Bounds {
+    /// The bounds of a coordinator whose requests may hold so many bytes. A single request may always exceed them.
+    pub fn within(bytes: u64) -> Bounds {
+        let bytes = usize::try_from(bytes).unwrap_or(usize::MAX).max(limits::MEMORY_MIN);
+        let in_flight_bytes = (bytes / 5 * 4).min(limits::IN_FLIGHT_BYTES_MAX);
+        Bounds { in_flight_bytes, stragglers_bytes: (bytes / 5).min(limits::STRAGGLERS_BYTES_MAX), ..Bounds::default() }
+    }
+}
+
 /// Index of the coordinator, of `count`, that serves a key. One key always has the same coordinator, so the chain of
 /// its dots is unbroken. Coordinators use the low bits of the token, shards the high ones.
 pub fn coordinator_of(token: Token, count: usize) -> usize {
@@ -110,7 +119,6 @@ impl Machine {
         Machine { speeds: Speeds::new(budget), ..self }
     }
 
-    #[cfg(test)]
     pub fn with_bounds(mut self, bounds: Bounds) -> Self {
         self.bounds = bounds;
         self

@@ -6,6 +6,7 @@
 pub mod atomic;
 mod descriptor;
 mod error;
+mod file_pool;
 pub mod limits;
 pub mod log;
 mod name;

@@ -20,3 +20,5 @@ pub(crate) const ZERO_FILL_BYTES: usize = 256 << 10;
 pub(crate) const CLOSED_ELSEWHERE_BYTES: i64 = 1 << 20;
 /// Deleted files that wait to be closed. Each still holds a file descriptor.
 pub(crate) const CLOSES_QUEUED_MAX: usize = 32;
+/// Files for reading share this part (1/4) of the process's descriptors. Clients may take a half.
+pub(crate) const POOLED_FILES_SHARE: u64 = 4;

@@ -6,6 +6,7 @@
 use crate::{
     Access, Disk, DiskError, DiskLock, File, Operation, Space,
     descriptor::Descriptor,
+    file_pool::FilePool,
     limits,
     name::{check_dir, check_name},
 };
@@ -15,14 +16,15 @@ use rustix::{
     io::{self, Errno, IoSliceMut, ReadWriteFlags, retry_on_intr},
     process::{Resource, getrlimit},
 };
-use std::{num::NonZeroU64, panic, path::Path, thread};
+use std::{num::NonZeroU64, panic, path::Path, sync::Arc, thread};
 
 /// Direct reads begin and end at multiples of this, and so does their memory; no device asks for more.
 const DIRECT_ALIGNMENT: usize = 4096;
 
 #[derive(Debug)]
 pub struct OsDisk {
-    root: OwnedFd,
+    root: Arc<OwnedFd>,
+    pool: Arc<FilePool>,
 }
 
 /// Turns an errno into what the caller can do about it.
@@ -58,7 +60,15 @@ impl OsDisk {
         let flags = OFlags::DIRECTORY | OFlags::RDONLY | OFlags::CLOEXEC;
         let shown = root.to_string_lossy();
         let root = retry_on_intr(|| fs::openat(CWD, root, flags, Mode::empty()));
-        Ok(OsDisk { root: root.map_err(root_failed(Operation::Open, &shown))? })
+        let root = Arc::new(root.map_err(root_failed(Operation::Open, &shown))?);
+        let own = root.clone();
+        let open = move |name: &str| -> Result<Arc<dyn File>, DiskError> {
+            let file = retry_on_intr(|| fs::openat(&*own, name, OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty()));
+            let file = file.map_err(failed(Operation::Open, name))?;
+            Ok(Arc::new(OsFile { file: file.into(), name: name.to_owned(), is_direct: false }))
+        };
+        let share = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX) / limits::POOLED_FILES_SHARE;
+        Ok(OsDisk { root, pool: FilePool::new(usize::try_from(share).unwrap_or(usize::MAX), Box::new(open)) })
     }
 
     /// As `open`; makes the directory, and those above it, where they are missing, and makes their names durable.
@@ -133,15 +143,26 @@ impl Disk for OsDisk {
         Ok(Box::new(OsFile { file: file.into(), name: name.to_owned(), is_direct: false }))
     }
 
+    fn open_pooled(&self, name: &str) -> Result<Box<dyn File>, DiskError> {
+        check_name(name)?;
+        self.pool.open(name)
+    }
+
+    fn pooled_descriptors(&self) -> Option<usize> {
+        Some(self.pool.descriptors_max())
+    }
+
     fn rename(&self, from: &str, to: &str) -> Result<(), DiskError> {
         check_name(from)?;
         check_name(to)?;
+        [from, to].into_iter().for_each(|name| self.pool.release(name));
         retry_on_intr(|| fs::renameat(&self.root, from, &self.root, to)).map_err(failed(Operation::Rename, from))
     }
 
     fn exchange(&self, one: &str, other: &str) -> Result<(), DiskError> {
         check_name(one)?;
         check_name(other)?;
+        [one, other].into_iter().for_each(|name| self.pool.release(name));
         let exchange = || fs::renameat_with(&self.root, one, &self.root, other, RenameFlags::EXCHANGE);
         retry_on_intr(exchange).map_err(|errno| match errno {
             Errno::INVAL | Errno::NOSYS | Errno::NOTSUP => DiskError::Unsupported { operation: Operation::Exchange },
@@ -179,6 +200,7 @@ impl Disk for OsDisk {
 
     fn unlink(&self, name: &str) -> Result<(), DiskError> {
         check_name(name)?;
+        self.pool.release(name);
         let unlinked = retry_on_intr(|| fs::unlinkat(&self.root, name, AtFlags::empty()));
         unlinked.map_err(failed(Operation::Unlink, name))
     }

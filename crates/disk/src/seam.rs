@@ -31,6 +31,14 @@ pub trait Disk: Send + Sync + 'static {
     /// A new empty file, open for reading and writing. It must not exist.
     fn create(&self, name: &str) -> Result<Box<dyn File>, DiskError>;
     fn open(&self, name: &str, access: Access) -> Result<Box<dyn File>, DiskError>;
+    /// As `open` with `Access::Read`, for a file that stays open for long. The disk may close its descriptor between reads.
+    fn open_pooled(&self, name: &str) -> Result<Box<dyn File>, DiskError> {
+        self.open(name, Access::Read)
+    }
+    /// Descriptors that the files of `open_pooled` share; None if each of them has its own.
+    fn pooled_descriptors(&self) -> Option<usize> {
+        None
+    }
     /// Replaces `to` if there is one. Files stay open under either name. Durable after `sync_dir` of both directories.
     fn rename(&self, from: &str, to: &str) -> Result<(), DiskError>;
     /// Gives each of two files the other's name, which takes no space. Durable after `sync_dir` of both directories.

@@ -33,9 +33,13 @@ pub const QUARANTINE_MAX: usize = 64;
 /// Hints read ahead for one target. They are read again when its link is lost.
 pub const READ_RECORDS: usize = 4_096;
 /// Bytes read ahead for one target, or one record if that is larger.
-pub const READ_BYTES: usize = 1 << 20;
+pub const READ_BYTES: usize = 2 << 20;
 /// Hints in flight to one target: half of a link's bulk lane, so that streams have the other half.
-pub const IN_FLIGHT_MAX: usize = 128;
+pub const IN_FLIGHT_MAX: usize = 4_096;
+/// Hints in flight to a target that answers at once. Its clients' writes wait behind them.
+pub const IN_FLIGHT_NEAR: usize = 128;
+/// So many are in flight for each such time that the quickest answer took, because most of them are then on the network.
+pub const IN_FLIGHT_ROUND_TRIP: Duration = Duration::from_micros(2_500);
 /// Bytes in flight to one target, or one hint if that is larger.
 pub const IN_FLIGHT_BYTES_MAX: usize = 8 << 20;
 /// The largest burst is what the rate allows in one eighth of a second, so that coarse timers do not lower the rate.

@@ -57,6 +57,10 @@ pub struct Delivery {
     next_ticket: u64,
     in_flight: usize,
     in_flight_bytes: usize,
+    /// The first hint of a series with the time of its sending, and the shortest time that such a hint has taken since
+    /// the target became reachable.
+    timed: Option<(Ticket, Mono)>,
+    round_trip: Option<Duration>,
     /// Time before which nothing is sent or read, because the target refused a hint or this node's disk had no room.
     hold: Option<Mono>,
     backoff: Duration,
@@ -123,6 +127,8 @@ impl Delivery {
             next_ticket: 0,
             in_flight: 0,
             in_flight_bytes: 0,
+            timed: None,
+            round_trip: None,
             hold: None,
             backoff: limits::BACKOFF_FIRST,
             next_run: None,
@@ -205,6 +211,7 @@ impl Delivery {
             return;
         }
         (self.in_flight, self.in_flight_bytes) = (0, 0);
+        (self.timed, self.round_trip) = (None, None);
         if let Some(run) = &mut self.run {
             if planted(Mutant::HintDoneBeforeAck) {
                 run.pass_in_flight();
@@ -291,9 +298,16 @@ impl Delivery {
         }
     }
 
+    /// The window grows with the round trip, so that a distant target gets its hints as fast as a near one.
+    fn in_flight_max(&self) -> usize {
+        let times = self.round_trip.unwrap_or_default().as_micros() / limits::IN_FLIGHT_ROUND_TRIP.as_micros();
+        let more = usize::try_from(times).unwrap_or(usize::MAX).saturating_mul(limits::IN_FLIGHT_NEAR);
+        more.max(limits::IN_FLIGHT_NEAR).min(self.window.in_flight)
+    }
+
     /// Sends as many hints as the window and the rate allow. Refused hints whose wait is over come first.
     fn send(&mut self, now: Mono, effects: &mut Vec<Effect>) {
-        while self.in_flight < self.window.in_flight {
+        while self.in_flight < self.in_flight_max() {
             let Some(run) = &mut self.run else { return };
             let retries = run.retries.first().copied().filter(|(at, _)| *at <= now);
             let ticket = match retries {
@@ -316,6 +330,7 @@ impl Delivery {
                 None => run.unsent += 1,
             }
             self.bucket.take(bytes);
+            self.timed.get_or_insert((ticket, now));
             self.in_flight += 1;
             self.in_flight_bytes += bytes;
             effects.push(Effect::Send { ticket, hint });
@@ -330,6 +345,11 @@ impl Delivery {
         };
         let bytes = slot.bytes;
         self.in_flight -= 1;
+        if let Some((_, sent)) = self.timed.take_if(|(timed, _)| *timed == ticket)
+            && matches!(outcome, Outcome::Applied)
+        {
+            self.round_trip = Some(self.round_trip.unwrap_or(Duration::MAX).min(now.since(sent)));
+        }
         self.in_flight_bytes -= bytes;
         if planted(Mutant::HintFailureIsSuccess) {
             outcome = Outcome::Applied;

@@ -333,6 +333,8 @@ async fn dispatch(front: &Front, route: Route<'_>, request: Request<'_>) -> Resu
         Route::Restart { actor } => actors::restart(front, &actor, head).await,
         Route::LogLevels if *method == Method::POST => log::set_level(front, request).await,
         Route::LogLevels => Ok(log::levels(front)),
+        Route::Rates if *method == Method::POST => crate::rates::set(front, request).await,
+        Route::Rates => Ok(crate::rates::show(front)),
         Route::Tasks if *method == Method::POST => admin::start_task(front, request).await,
         Route::Tasks => Ok(answer::json(&front.operator.tasks().await)),
         Route::Task { task, steer } => admin::steer_task(front, &task, steer).await,

@@ -31,6 +31,7 @@ mod origin;
 mod outgoing;
 mod permission;
 mod problem;
+mod rates;
 mod refusal;
 mod request;
 mod roles;

@@ -47,6 +47,7 @@ impl<'a> Need<'a> {
             | Route::Tap { .. }
             | Route::Restart { .. }
             | Route::LogLevels
+            | Route::Rates
             | Route::Tasks
             | Route::Task { .. }
             | Route::Plan

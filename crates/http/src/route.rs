@@ -61,6 +61,7 @@ pub enum Route<'a> {
         actor: Cow<'a, str>,
     },
     LogLevels,
+    Rates,
     Tasks,
     /// A command about one task.
     Task {
@@ -148,7 +149,9 @@ impl Route<'_> {
             | Route::Grant { .. }
             | Route::Revoke { .. }
             | Route::RecoverRing => "POST",
-            Route::LogLevels | Route::Keyspaces | Route::Roles | Route::Tasks | Route::Plan => "GET, HEAD, POST",
+            Route::LogLevels | Route::Rates | Route::Keyspaces | Route::Roles | Route::Tasks | Route::Plan => {
+                "GET, HEAD, POST"
+            }
             Route::NotKept { .. } | Route::Snapshot { .. } => "DELETE",
             Route::Keyspace { .. } | Route::Table { .. } | Route::Role { .. } => "GET, HEAD, PATCH, DELETE",
             Route::Scan { .. }
@@ -263,6 +266,7 @@ fn path_of(path: &str) -> Option<Route<'_>> {
         "/v1/ring" => Route::Ring,
         "/v1/actors" => Route::Actors,
         "/v1/log/levels" => Route::LogLevels,
+        "/v1/rates" => Route::Rates,
         "/v1/tasks" => Route::Tasks,
         "/v1/upgrade" => Route::Upgrade,
         "/v1/upgrade/finalize" => Route::FinalizeUpgrade,

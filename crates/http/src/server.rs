@@ -37,8 +37,7 @@ pub struct HttpConfig {
     pub address: SocketAddr,
     /// Threads that take the connections in turn; at least one.
     pub threads: Vec<ActorThread>,
-    /// Most open connections, at most `limits::CONNECTIONS_MAX`, because the disk needs file descriptors too. The
-    /// reserve is in addition.
+    /// Most open connections. The reserve is in addition.
     pub connections: usize,
     /// Most connections from one address; 0 for no bound, as a proxy needs it.
     pub connections_per_client: usize,
@@ -113,7 +112,7 @@ pub fn open(config: &HttpConfig, clock: Arc<dyn Clock>, log: slog::Logger) -> Re
     let address = listener.local_addr().map_err(refused)?;
     let endpoint = web::Data::new(Endpoint::new(config.hosts.clone(), clock, log.clone()));
     let bounds = Bounds {
-        all: config.connections.clamp(1, limits::CONNECTIONS_MAX),
+        all: config.connections.max(1),
         per_client: Some(config.connections_per_client).filter(|max| *max > 0),
         reserve: limits::CONNECTIONS_RESERVE,
         has_logins: config.has_logins,

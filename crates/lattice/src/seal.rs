@@ -68,6 +68,32 @@ impl Partition {
         self.prune();
     }
 
+    /// The lowest timestamp of a marker or a last-writer-wins value.
+    pub fn lowest_value_timestamp(&self) -> Option<Timestamp> {
+        let values = self
+            .rows_with_dots()
+            .flat_map(|row| row.marker.iter().chain(row.cells.values().flat_map(|cell| &cell.lww)));
+        let mut lowest = values.map(|value| value.key.ts()).min();
+        if let Some(rows) = self.rows.encoded() {
+            rows.for_each_part(|part| lowest = lowest.into_iter().chain(part.value.map(|_| part.key.ts())).min());
+        }
+        lowest
+    }
+
+    /// Removes all that is below `sealed`, tombstones too. Every write that a replica takes after that seal keeps all its parts.
+    /// A cell with later dots stays whole, because such a write names old dots.
+    pub fn keep_unsealed(&mut self, sealed: Horizon) {
+        self.floor.take_if(|floor| is_below(*floor, sealed));
+        self.ranges = std::mem::take(&mut self.ranges).filter(|floor| !is_below(floor, sealed));
+        self.statics.iter_mut().for_each(|row| row.keep_unsealed(sealed));
+        match self.rows.encoded() {
+            Some(rows) if !rows.any_part(|part| is_below(part.key, sealed)) => {}
+            Some(rows) if !rows.any_part(|part| !is_below(part.key, sealed)) => self.rows = crate::SortedMap::new(),
+            Some(_) | None => self.rows.iter_mut().for_each(|(_, row)| row.keep_unsealed(sealed)),
+        }
+        self.prune();
+    }
+
     /// The delta that deletes the values below `sealed` which `self` has and `whole` lacks.
     ///
     /// All whole owners hold the same below a seal. So such a value was deleted, and its tombstone is purged there and lost
@@ -133,6 +159,17 @@ impl Row {
             }
             !cell.is_bottom()
         });
+    }
+
+    fn keep_unsealed(&mut self, sealed: Horizon) {
+        self.floor.take_if(|floor| is_below(*floor, sealed));
+        self.marker.take_if(|marker| is_below(marker.key, sealed));
+        self.collections.retain(|_, floor| !is_below(*floor, sealed));
+        for (_, cell) in self.cells.iter_mut().filter(|(_, cell)| !cell.has_later_dots(sealed)) {
+            cell.floor.take_if(|floor| is_below(*floor, sealed));
+            cell.lww.take_if(|lww| is_below(lww.key, sealed));
+            cell.dots = None;
+        }
     }
 
     fn tombstones_for_stale(&self, whole: &Row, sealed: Horizon) -> Row {

@@ -11,7 +11,7 @@ use std::{
 };
 
 /// `deploy/prometheus/alerts.yml` has a rule for each.
-const EVENTS: [&str; 31] = [
+const EVENTS: [&str; 32] = [
     "accept_failed",
     "actor_failed",
     "anti_entropy_repaired",
@@ -23,6 +23,7 @@ const EVENTS: [&str; 31] = [
     "cut_off",
     "damaged",
     "escalated",
+    "filters_full",
     "flush_waits",
     "hints_kept",
     "hints_not_kept",

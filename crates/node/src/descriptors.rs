@@ -35,19 +35,31 @@ pub fn raise(config: &Config, log: &Logger) -> Result<Connections, StartError> {
         }
     }
     let limit = getrlimit(Resource::Nofile).current;
-    let needed = needed(config);
+    let needed = needed(config).max(needed_for_clients(config));
     if let Some(limit) = limit.filter(|limit| *limit < needed) {
         return Err(StartError::Descriptors { limit, needed });
     }
-    let connections = connections(limit);
+    // A front end without a setting gets no more than the other leaves of their half.
+    let left = limit.map_or(u64::MAX, |limit| (limit - needed_for_clients(config)) / 2);
+    let left = usize::try_from(left).unwrap_or(usize::MAX).max(1);
+    let connections = config.listen.http_connections.unwrap_or(connections(limit).min(left));
     let shown = limit.map_or("unlimited".to_string(), |limit| limit.to_string());
-    if connections < limits::CONNECTIONS_MAX {
+    if config.listen.http_connections.is_none() && connections < limits::CONNECTIONS_MAX {
         slog::warn!(log, "few files may be open at once: the node takes fewer connections, see ulimit -n or LimitNOFILE";
             "event" => "descriptors", "limit" => shown, "connections" => connections);
     } else {
         slog::info!(log, "open files"; "event" => "descriptors", "limit" => shown, "connections" => connections);
     }
-    Ok(Connections { http: connections, cql: cql_connections(limit) })
+    Ok(Connections {
+        http: connections,
+        cql: config.listen.cql_connections.unwrap_or(cql_connections(limit).min(left)),
+    })
+}
+
+/// Twice the connections that the settings state, with their reserves.
+fn needed_for_clients(Config { listen, .. }: &Config) -> u64 {
+    let http = listen.http_connections.map_or(0, |count| count + limits::CONNECTIONS_RESERVE);
+    2 * (http + listen.cql_connections.map_or(0, |count| count + cql_limits::REFUSING_MAX)) as u64
 }
 
 /// Gives storage its smallest pools, unless they are set, if the default ones need more descriptors than there are.

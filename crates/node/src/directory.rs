@@ -41,6 +41,13 @@ pub(crate) fn open_state_files(
     let is_bound = storage.identity().cluster.is_some();
     let drawn = kula_ring::draw(&*base.entropy)?;
     let (ring, schema) = found_cluster(config, me.clone(), drawn.clone(), disk, storage, accept_loss)?;
+    if ring.has_epochs() {
+        // A seal makes the shards flush at once, before any actor could tell them the format.
+        storage.engine.shards.iter_mut().for_each(kula_storage::engine::Shard::use_newest_format);
+    } else if !ring.is_none() && !storage.leave_out_stripes()? && storage.engine.sharding.is_striped() {
+        slog::warn!(base.log_of("node"), "this directory has data in stripes, so the node can go back to an earlier release only by being replaced";
+            "event" => "stripes_kept");
+    }
     let accepts_alone = accept_loss && (ring.nodes.len() == 1 || storage.identity().cluster.is_none());
     let incomplete = open_incomplete(disk, accepts_alone, storage)?;
     base.clock.set_members(ring.nodes.iter().map(|node| node.id).filter(|node| *node != me.id));

@@ -61,6 +61,8 @@ pub struct Base {
     pub clock: Arc<ClusterClock>,
     pub entropy: Arc<dyn Entropy>,
     pub registry: Registry,
+    /// Bound for the messages of CQL clients in memory.
+    pub(crate) buffer_bytes: usize,
     /// The latencies of clients' requests.
     latencies: Latencies,
     drain_requests: kula_streaming::DrainRequests,
@@ -225,6 +227,7 @@ impl Base {
             disk,
             net,
             tls: None,
+            buffer_bytes: usize::MAX,
             clock: Arc::new(ClusterClock::new(clock, leased)),
             entropy,
             registry: Registry::new(),
@@ -407,6 +410,7 @@ pub fn data_with(
     let (storage, children) =
         kula_storage::spawn_with(opened, &base.registry, threads, more, base.clock.clone(), &base.log);
     base.add(children);
+    let more_inbound = base.threads.for_requests()[1..].to_vec();
     let spawn = kula_replica::Spawn {
         ring: control.ring.clone(),
         schema: control.schema.clone(),
@@ -419,7 +423,7 @@ pub fn data_with(
         handoff,
         threads: shards,
     };
-    let (replicas, children) = kula_replica::spawn(spawn, &base.registry);
+    let (replicas, children) = kula_replica::spawn_with(spawn, more_inbound, &base.registry);
     base.add(children);
     Data { storage, replicas }
 }
@@ -695,7 +699,7 @@ pub fn cql(
     };
     let threads = base.threads.for_requests().to_vec();
     let spawn = kula_cql::service::Spawn { parts, listener, port, tls: base.tls.clone(), bounds, threads };
-    let (cluster, children) = kula_cql::service::spawn(spawn, &base.registry)?;
+    let (cluster, children) = kula_cql::service::spawn_within(spawn, base.buffer_bytes, &base.registry)?;
     peers.listen(Subscriber::from(&cluster));
     gossip.subscribe(Subscriber::from(&cluster));
     let subscribed = control.ring_actor.tell(kula_ring::Subscribe(Subscriber::from(&cluster)));

@@ -42,10 +42,14 @@ use vitals::{ServiceManager, Vitals};
 
 /// Interval at which a node looks whether it still belongs to the ring.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// Interval at which a new node looks for its first ring. Far shorter than a transfer takes to send the first row.
+const FIRST_RING_LOOK_EVERY: Duration = Duration::from_millis(20);
 
 /// Runs a node until SIGTERM, SIGINT or a fatal error.
 pub fn run(layers: &ConfigLayers, options: &StartOptions) -> Result<(), StartError> {
-    let loaded = load(layers)?.fitted(config::memory_bytes());
+    let (loaded, machine_bytes) = (load(layers)?, config::memory_bytes());
+    loaded.check_machine(machine_bytes)?;
+    let loaded = loaded.fitted(machine_bytes);
     certificates::check_exposure(&loaded.config, options.insecure)?;
     let options = &StartOptions { tls: certificates::load(&loaded.config)?, ..options.clone() };
     let log = &loaded.config.log;
@@ -60,7 +64,15 @@ pub fn run(layers: &ConfigLayers, options: &StartOptions) -> Result<(), StartErr
     let connections = descriptors::raise(&loaded.config, &actor_log(&logging.log, "node"))?;
     let system = actix_rt::System::new();
     let stop = signals::watch(actor_log(&logging.log, "node"), logging.last_words()).map_err(StartError::Signals)?;
-    system.block_on(until_stopped(&loaded, options, connections, &stop, &logging))
+    while system.block_on(until_stopped(&loaded, options, connections, &stop, &logging))? == Ended::StartsAgain {}
+    Ok(())
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Ended {
+    Stopped,
+    /// The cluster has an older format than the new directory, which the next start adapts.
+    StartsAgain,
 }
 
 async fn until_stopped(
@@ -69,7 +81,7 @@ async fn until_stopped(
     connections: Connections,
     asked_to_stop: &Stop,
     logging: &logging::Logging,
-) -> Result<(), StartError> {
+) -> Result<Ended, StartError> {
     let (config, log) = (&loaded.config, &logging.log);
     let world = World::system(config)?;
     let disk = world.disk.clone();
@@ -125,8 +137,14 @@ async fn until_stopped(
     let membership = assembled.join.clone();
     let (registry, operator, events) = (assembled.registry.clone(), assembled.operator.clone(), logging.events.clone());
     let vitals = Vitals { registry, disk, operator, events, manager: ServiceManager::of_environment() };
+    let (first_ring, how) =
+        (assembled.has_new_stripes.then(|| assembled.ring.clone()), std::cell::Cell::new(Ended::Stopped));
     let stop = async {
         tokio::select! {
+            () = has_older_format(first_ring) => {
+                slog::info!(actor_log(log, "node"), "starts again, because the cluster's upgrade is not finalized"; "event" => "starts_again");
+                how.set(Ended::StartsAgain);
+            }
             never = vitals.report() => match never {},
             never = vitals.operator.take_samples() => match never {},
             () = asked_to_stop.asked() => {}
@@ -134,7 +152,9 @@ async fn until_stopped(
         }
         slog::info!(actor_log(log, "node"), "stopping: requests under way are finished"; "event" => "stopping");
         readiness.set_stopping();
-        vitals.manager.notify("STOPPING=1");
+        if how.get() == Ended::Stopped {
+            vitals.manager.notify("STOPPING=1");
+        }
         tokio::join!(server.stop(), rpc.stop());
     };
     let ended = assembled.supervise(started, stop).await;
@@ -149,7 +169,18 @@ async fn until_stopped(
             slog::crit!(actor_log(log, "node"), "the node ends: {}", error; "event" => "failed", "code" => error.code())
         }
     }
-    ended
+    ended.map(|()| how.get())
+}
+
+/// Ends if the first ring has a format from before stripes.
+async fn has_older_format(ring: Option<kula_ring::RingHandle>) {
+    while let Some(ring) = ring.as_ref().map(|ring| ring.load()).filter(|ring| !ring.has_epochs()) {
+        if !ring.is_none() {
+            return;
+        }
+        tokio::time::sleep(FIRST_RING_LOOK_EVERY).await;
+    }
+    std::future::pending().await
 }
 
 /// Ends once the members have removed this node from the ring.

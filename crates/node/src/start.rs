@@ -129,6 +129,9 @@ impl StartError {
             StartError::Port { .. } | StartError::Http(HttpError::Address { .. }) => {
                 "choose an address of this machine: --address 127.0.0.1".into()
             }
+            StartError::Descriptors { needed: needed @ 4_097.., .. } => {
+                format!("ulimit -n {needed}, or lower listen.cql_connections, listen.http_connections or the threads")
+            }
             StartError::Descriptors { .. } => "allow the process at least 4,096: ulimit -n 4096".into(),
             StartError::Directory(DiskError::NotADirectory { .. }) => "give the node a directory: --data DIR".into(),
             StartError::Storage(StorageError::Locked) => {

@@ -7,7 +7,7 @@
 //!       ├─ certificates                   under TLS: loads new files, a thread
 //!       ├─ ring · catalog                 on one thread: they sync small files
 //!       ├─ storage/identity               beside ring and catalog: it syncs a small file
-//!       ├─ storage/commitlog · flush · compaction · reader/0..3      a thread each: they block
+//!       ├─ storage/commitlog · flush · compaction · reader/0..n      a thread each: they block
 //!       ├─ storage/shard/0..n · replica/0..n      one of each on each request thread
 //!       ├─ handoff                        a thread: it syncs hints
 //!       ├─ streaming                      beside ring and catalog: data on its way to new owners
@@ -96,6 +96,8 @@ pub struct Assembled {
     /// Port for CQL; None if the node does not serve CQL.
     pub cql_port: Option<u16>,
     pub registry: kula_actor::Registry,
+    /// Whether the directory is new and has stripes, which the first ring may not allow yet.
+    pub(crate) has_new_stripes: bool,
     supervisor: Supervisor,
     threads: Threads,
 }
@@ -116,6 +118,9 @@ pub async fn assemble(
     let port = PeerPort::open(config, &*base.net, log).await?;
     let me = port.ring_node(config, identity.node);
     let files = directory::open_state_files(&base, config, me, &mut storage, options.accept_loss)?;
+    let has_new_stripes = files.control.ring.is_none() && storage.engine.sharding.is_striped();
+    set_rates(base.registry.rates(), config);
+    base.buffer_bytes = config.buffer_bytes();
     let observed = ObserverConfig { mailbox_every: config.log.mailbox_every };
     base.add([Observer::child(&base.registry, observed, log.clone()).1]);
 
@@ -148,9 +153,16 @@ pub async fn assemble(
         clock,
         cql_port,
         registry,
+        has_new_stripes,
         supervisor,
         threads,
     })
+}
+
+fn set_rates(rates: &kula_actor::Rates, config: &Config) {
+    rates.compaction.set(config.storage.compaction_rate);
+    rates.repair.set(config.repair.budget);
+    rates.streaming.set(config.streaming.rate);
 }
 
 /// This node as a member of its cluster: the handles that every higher layer needs.

@@ -83,6 +83,7 @@ codes! {
     NOT_PERMITTED = "K0152", Some(403), "not-permitted", "The role lacks a permission";
     ROLE_COMMAND = "K0153", Some(400), "role-command", "The command about roles is not valid";
     LOG_LEVEL = "K0170", Some(400), "log-level", "The log level cannot be set";
+    RATE = "K0171", Some(400), "rate", "The rate cannot be set";
     // Health.
     NOT_READY = "K0201", Some(503), "not-ready", "The node is not ready";
     ACTOR_STUCK = "K0202", None, "actor-stuck", "A part of the node does not answer";

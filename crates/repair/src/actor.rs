@@ -4,7 +4,7 @@ use crate::{
     CompareError, Heal, RepairConfig, RunRepair, SteerRepair, incomplete, limits,
     machine::{Effect, Event, Init, Machine, Note, View},
     metrics::Metrics,
-    seal,
+    progress, seal,
 };
 use actix::prelude::{Actor, AsyncContext, Handler};
 use kula_actor::{
@@ -113,6 +113,11 @@ impl RepairActor {
         let parts = &self.parts;
         let (now, ring, schema, hints) =
             (parts.clock.mono(), parts.ring.load(), parts.schema.load(), self.hints.load());
+        let load = || progress::at_start(&*parts.disk, parts.storage.sync_mode(), &self.incomplete.load());
+        let start = match self.machine.is_none().then(load).transpose() {
+            Ok(start) => start,
+            Err(error) => return ctx.fence(format!("{} cannot be removed: {error}", progress::FILE)),
+        };
         let machine = self.machine.get_or_insert_with(|| {
             let (me, handle) = (parts.peers.me().node, ctx.actor_ref().clone());
             let init = Init {
@@ -128,8 +133,9 @@ impl RepairActor {
                 now,
             };
             // Past the mailbox's bound: the machine wakes once until it is polled again. Fails only while the node stops.
-            Machine::new(init, move || drop(handle.tell_forced(Woken)))
+            Machine::new(init, move || drop(handle.tell_forced(Woken))).resuming(start.unwrap_or_default())
         });
+        machine.set_budget(parts.registry.rates().repair.get().unwrap_or(parts.config.budget));
         let linked_since = |node| match parts.peers.link_state(node)? {
             LinkState::Up { since } => Some(since),
             LinkState::Connecting | LinkState::Refused(_) | LinkState::Down { .. } => None,
@@ -158,6 +164,11 @@ impl RepairActor {
                         "event" => "incomplete_not_stored");
                 }
                 self.incomplete.store(state);
+            }
+            Effect::StoreProgress(stored) => {
+                if let Err(error) = progress::store(&*parts.disk, stored.as_deref()) {
+                    ctx.fence(format!("{} cannot be removed: {error}", progress::FILE));
+                }
             }
             Effect::Publish(ranges) => self.publish(ranges),
             Effect::CaughtUp { target } => {
@@ -215,6 +226,10 @@ impl RepairActor {
                     "spans" => tokens.spans().len());
             }
             Note::Whole { .. } => {}
+            Note::Read { unsealed_bytes, other_bytes } => {
+                self.metrics.unsealed_read_bytes.inc_by(unsealed_bytes);
+                self.metrics.other_read_bytes.inc_by(other_bytes);
+            }
             Note::Sealed { horizon } => {
                 slog::info!(log, "tombstones up to {} may be dropped", horizon.date.to_rfc3339(); "event" => "sealed",
                     "epoch" => horizon.epoch);

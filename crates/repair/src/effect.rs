@@ -41,6 +41,8 @@ pub enum Effect {
     },
     /// Write `incomplete.state`.
     Store(Arc<Incomplete>),
+    /// Write `round.state`, or remove it. A removal that fails must end the process.
+    StoreProgress(Option<Box<crate::progress::Progress>>),
     /// Show these ranges to operators.
     Publish(IncompleteRanges),
     /// Tell hand-off that a node has the writes for which no hints were kept.
@@ -100,6 +102,11 @@ pub enum Note {
     },
     Trees {
         leaves: usize,
+    },
+    /// Bytes that were read since the last such note, as they are in memory.
+    Read {
+        unsealed_bytes: u64,
+        other_bytes: u64,
     },
     /// A round that this node led is complete.
     Sealed {

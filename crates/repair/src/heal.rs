@@ -6,7 +6,7 @@
 use crate::{
     CompareError, HealError, Healed,
     effect::{Effect, Note},
-    exchange::{Direction, Exchange},
+    exchange::{Direction, Exchange, Lanes},
     limits,
     node::Node,
     owners::{self, meets_every_majority},
@@ -295,7 +295,7 @@ async fn pull_from_owners(
     let (mut whole, mut failure) = (TokenSet::default(), None);
     for peer in others {
         let asked = tokens.without(&whole);
-        let mut exchange = Exchange::new(node, peer, scope, Direction::Pull, &asked);
+        let mut exchange = Lanes::new(Exchange::new(node, peer, scope, Direction::Pull, &asked));
         let mut broke_off = None;
         while !exchange.is_done() && broke_off.is_none() {
             broke_off = exchange.step().await.err();

@@ -30,8 +30,21 @@ pub const HEAL_RETRY: Duration = Duration::from_secs(5);
 pub const SHARD_WAIT_MAX: Duration = Duration::from_secs(120);
 /// Comparisons that run in the background at a time. With two, a slow peer does not hold up all others.
 pub const PASSES_MAX: usize = 2;
-/// Requests of peers that are served at a time. Further ones are answered `Busy`.
+/// Requests of peers that are served at a time for each `BUDGET_MIN` of the budget. Further ones are answered `Busy`.
 pub const SERVED_MAX: usize = 8;
+/// Bound for that number with a large budget: the lanes of two peers in other data centres.
+pub const SERVED_AT_ALL_MAX: usize = 2 * LANES_MAX;
+/// Requests under way in one comparison with another data centre. Each brings up to `ROWS_BYTES`, so they fill 100 ms at
+/// twice the default budget.
+pub const LANES_MAX: usize = 64;
+/// Time of a step from which the lanes are halved: the budget or large rows bound the rate then, and not the round trip.
+pub const LANE_STEP_MAX: Duration = Duration::from_secs(2);
+/// Narrowest range, in tokens, that is halved for a further lane: 1/65,536 of the ring.
+pub const LANE_TOKENS_MIN: u64 = 1 << 48;
+/// Interval at which a member stores how far it has compared for a round.
+pub const PROGRESS_EVERY: Duration = Duration::from_secs(10);
+/// Bytes of this node's data that explain one more request for unsealed data, whose answers may all be empty.
+pub const UNSEALED_STEP_BYTES: u64 = 64 << 10;
 /// Longest time that a peer may take for an answer.
 pub const ASK_TIMEOUT: Duration = Duration::from_secs(60);
 /// Wait before a failed step is repeated. Doubles with each failure in a row.

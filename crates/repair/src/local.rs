@@ -7,13 +7,13 @@ use crate::{
     node::Node,
 };
 use futures::future::try_join_all;
-use kula_lattice::{Partition, RowDigest, RowDigests, Slice};
+use kula_lattice::{Digest, Partition, RowDigest, RowDigests, Slice};
 use kula_storage::{
-    RangePage, RepairRequest, StorageError,
+    RangePage, RepairRequest, StorageError, UnsealedRequest,
     engine::{ClaimId, IncompleteReads, RangeHash, TreeRead, TreeStep, sstable::TokenSpan},
 };
 use kula_streaming::bulk::ShardRead;
-use kula_types::{ClusteringKey, DecoratedKey, Key, Timestamp, Token};
+use kula_types::{ClusteringKey, DecoratedKey, Horizon, Key, Timestamp, Token};
 use kula_wire::verbs::repair::{Refused, Scope};
 use std::{
     collections::BTreeMap,
@@ -31,6 +31,8 @@ pub struct Local<'a> {
     pub yields: bool,
     /// Whether reads include the purged tombstones that are still on disk.
     pub is_unpurged: bool,
+    /// The horizon below which data is left out; None to compare all.
+    pub sealed: Option<Horizon>,
 }
 
 /// The beginning of a range of tokens.
@@ -121,7 +123,7 @@ impl Local<'_> {
         self.scope.truncated.map(Key::delete_at)
     }
 
-    /// The view for rows that differ. A purged tombstone that one replica still has would swallow every repair of a write
+    /// The view for rows that differ, which has them whole. A purged tombstone that one replica still has would swallow every repair of a write
     /// that came after its grace, so the tombstone is sent too (ADR 0027).
     pub fn for_transfer(self) -> Self {
         let takes_late_writes = self
@@ -129,7 +131,7 @@ impl Local<'_> {
             .schema()
             .table(self.scope.table)
             .is_some_and(|table| table.takes_timestamps() && table.purged().is_some());
-        Local { is_unpurged: takes_late_writes && self.node.ring().has_epochs(), ..self }
+        Local { is_unpurged: takes_late_writes && self.node.ring().has_epochs(), sealed: None, ..self }
     }
 
     /// Waits until the throttle admits the work of storing so many bytes.
@@ -198,11 +200,15 @@ impl Local<'_> {
         budget: &mut Budget,
     ) -> Result<Prefix, Refused> {
         let Scope { table, truncated, .. } = self.scope;
-        let sealed = self.node.schema().table(table).and_then(|table| table.purged());
+        let sealed = self.sealed.or_else(|| self.node.schema().table(table)?.purged());
         let (mut whole, mut reached) = (RangeHash::default(), None);
         loop {
             let read = TreeRead { table, truncated, sealed, tokens, keeps, incomplete: self.incomplete };
-            let next = match self.node.ask_shard(shard, |reply| RepairRequest::ReadTree { read, reply }).await? {
+            let request = |reply| match self.sealed {
+                Some(_) => RepairRequest::Unsealed(UnsealedRequest::ReadTree { read, reply }),
+                None => RepairRequest::ReadTree { read, reply },
+            };
+            let next = match self.node.ask_shard(shard, request).await? {
                 TreeStep::Known { last, sum } => Prefix { last, sum: Some(sum) },
                 TreeStep::Unknown { last } => Prefix { last, sum: None },
                 TreeStep::Marked { last, claim, leaf_bytes } => {
@@ -280,7 +286,11 @@ impl Local<'_> {
         let (leaves, mut sum) = (cutter.finish(last), RangeHash::default());
         leaves.iter().for_each(|leaf| sum += leaf.sum);
         if let Some(claim) = claim {
-            self.node.effect(Effect::Shard { shard, request: RepairRequest::KeepLeaves { claim, leaves } });
+            let request = match self.sealed {
+                Some(_) => RepairRequest::Unsealed(UnsealedRequest::KeepLeaves { claim, leaves }),
+                None => RepairRequest::KeepLeaves { claim, leaves },
+            };
+            self.node.effect(Effect::Shard { shard, request });
         }
         Ok(Prefix { last, sum: Some(sum) })
     }
@@ -296,10 +306,12 @@ impl Local<'_> {
     /// A partition that is too large for one answer gets a hash that no other node has. Every comparison therefore descends
     /// to its chunks, which take as many answers as they need.
     async fn hash_wide(&self, key: DecoratedKey) -> Result<PartitionHash, Refused> {
-        let bytes_max = self.node.config.budget.saturating_mul(limits::WIDE_HASH_TIME_MAX.as_secs());
+        let bytes_max = self.node.budget.get().saturating_mul(limits::WIDE_HASH_TIME_MAX.as_secs());
         let mut hashed = PartitionHash { sum: None, bytes: size_of::<Partition>() };
         let add = |row: RowDigest| {
-            hashed.add(row.digest.0);
+            if row.digest != Digest(0) {
+                hashed.add(row.digest.0);
+            }
             hashed.bytes += row.bytes;
             if hashed.bytes as u64 > bytes_max {
                 hashed.sum = Some(self.node.me.0.as_u128());
@@ -320,10 +332,17 @@ impl Local<'_> {
     ) -> Result<(), Refused> {
         let mut digests = RowDigests::new(self.floor());
         loop {
-            let Part { partition, rest } = self.part(&rows).await?;
+            let (Part { partition, rest }, sealed_bytes) = self.part_and_sealed_bytes(&rows).await?;
+            // Rows that were read and left out count for the budgets, without a digest.
+            let left_out = (sealed_bytes > 0).then(|| RowDigest {
+                position: rows.from.clone(),
+                digest: Digest(0),
+                bytes: sealed_bytes,
+            });
             let head = partition.head_digest(self.floor()).filter(|_| rows.from.as_bytes().is_empty());
             let head = head.map(|digest| RowDigest { position: ClusteringKey::default(), digest, bytes: 0 });
-            let mut all = head.into_iter().chain(digests.next(&partition, &rows.slice_before(rest.as_ref())));
+            let mut all =
+                head.into_iter().chain(left_out).chain(digests.next(&partition, &rows.slice_before(rest.as_ref())));
             let goes_on = all.try_for_each(&mut visit).is_continue();
             let Some(rest) = rest.filter(|_| goes_on) else { return Ok(()) };
             rows.from = rest;
@@ -338,7 +357,9 @@ impl Local<'_> {
         let mut listing = Listing::default();
         for shard in shards {
             let last = listing.through.as_ref().map_or(keys.last, |through| through.token);
-            let RangePage { rows, resume, rest } = self.page(shard, keys.after.clone(), None, last).await?.read;
+            let page = self.page(shard, keys.after.clone(), None, last).await?;
+            let RangePage { rows, resume, rest } = page.read;
+            budget.spend(page.purged_bytes);
             for (key, partition) in rows {
                 let hashed = self.hash_whole(&partition);
                 budget.spend(hashed.bytes);
@@ -351,6 +372,23 @@ impl Local<'_> {
         listing.keys.retain(|(key, _)| listing.through.as_ref().is_none_or(|through| key <= through));
         listing.keys.sort_unstable();
         Ok(listing)
+    }
+
+    /// Whether a partition has one of these tokens. The shards are asked at once, because a round asks this of every table.
+    pub async fn has_keys(&self, tokens: TokenSpan) -> Result<bool, Refused> {
+        let in_shard = async |shard| {
+            let mut after = Some(DecoratedKey::before(tokens.first));
+            while let Some(position) = after {
+                let page = self.page(shard, position, None, tokens.last).await?;
+                after = page.read.resume.clone();
+                if page.into_partitions().any(|(_, found)| found.is_none_or(|it| self.hash_whole(&it).sum.is_some())) {
+                    return Ok(true);
+                }
+            }
+            Ok::<_, Refused>(false)
+        };
+        let shards = self.node.sharding.shards_of(tokens.first, tokens.last);
+        Ok(try_join_all(shards.into_iter().map(in_shard)).await?.contains(&true))
     }
 
     /// The partitions that have a value, each with its latest date. For small tables with one row a key.
@@ -428,11 +466,17 @@ impl Local<'_> {
     }
 
     pub async fn part(&self, rows: &Rows) -> Result<Part, Refused> {
+        Ok(self.part_and_sealed_bytes(rows).await?.0)
+    }
+
+    async fn part_and_sealed_bytes(&self, rows: &Rows) -> Result<(Part, usize), Refused> {
         let (key, from) = (rows.key.clone(), Some(rows.from.clone()));
-        let mut page = self.page(self.node.sharding.shard_of(key.token), key, from, rows.key.token).await?.read;
+        let Page { read: mut page, purged_bytes } =
+            self.page(self.node.sharding.shard_of(key.token), key, from, rows.key.token).await?;
         let rest = page.rest.filter(|rest| rows.is_inside(rest));
         let partition = page.rows.pop().map(|(_, partition)| partition).unwrap_or_default();
-        Ok(Part { partition: partition.clip(&rows.slice_before(rest.as_ref())).normal(self.floor()), rest })
+        let partition = partition.clip(&rows.slice_before(rest.as_ref())).normal(self.floor());
+        Ok((Part { partition, rest }, self.sealed.map_or(0, |_| purged_bytes)))
     }
 
     async fn page(
@@ -445,13 +489,15 @@ impl Local<'_> {
         let read = ShardRead { table: self.scope.table, shard, after, within, through, bytes_max: limits::PAGE_BYTES };
         let request = |reply| {
             let (read, incomplete) = (read.request(limits::PAGE_PARTITIONS, reply), self.incomplete);
-            if self.is_unpurged {
+            if let Some(sealed) = self.sealed {
+                RepairRequest::Unsealed(UnsealedRequest::Read { read, sealed })
+            } else if self.is_unpurged {
                 RepairRequest::ReadUnpurged { read, incomplete }
             } else {
                 RepairRequest::Read { read, incomplete }
             }
         };
-        let page = self.node.ask_shard(shard, request).await?.map_err(|error| match error {
+        let mut page = self.node.ask_shard(shard, request).await?.map_err(|error| match error {
             StorageError::Damaged { .. } => Refused::Unknown,
             _ => Refused::Storage,
         })?;
@@ -459,9 +505,17 @@ impl Local<'_> {
         // A page ends early only when it is full, so the rest of a full one was sealed.
         let is_full = self.scope.seal.sealed.is_some() && page.resume.is_some() && page.rest.is_none();
         let full_bytes = if is_full { limits::PAGE_PARTITIONS * size_of::<Partition>() } else { 0 };
-        let purged_bytes = full_bytes.saturating_sub(shown_bytes);
+        let mut purged_bytes = full_bytes.saturating_sub(shown_bytes);
+        let counted = if self.sealed.is_some() { &self.node.unsealed_read_bytes } else { &self.node.other_read_bytes };
+        counted.update(|bytes| bytes + (shown_bytes + purged_bytes) as u64);
         self.node.spend(shown_bytes + purged_bytes).await;
         self.yield_to_clients((shown_bytes + purged_bytes) as u64 / limits::READS_PER_STORE).await;
+        if let Some(sealed) = self.sealed {
+            page.rows.iter_mut().for_each(|(_, partition)| partition.keep_unsealed(sealed));
+            page.rows.retain(|(_, partition)| !partition.is_empty());
+            let kept_bytes: usize = page.rows.iter().map(|(_, partition)| bytes_in_memory(partition)).sum();
+            purged_bytes += shown_bytes.saturating_sub(kept_bytes);
+        }
         Ok(Page { read: page, purged_bytes })
     }
 }

@@ -10,8 +10,8 @@ use crate::{
     node::Node,
     pass::{self, Pass},
     schedule::{DuePass, Schedule},
-    seal::{self, ClockWatch, Comparison},
-    serve,
+    seal::{self, ClockWatch, Comparison, progress},
+    serve::{self, Data},
 };
 use futures::{
     FutureExt, StreamExt,
@@ -23,13 +23,16 @@ use kula_handoff::HintCounts;
 use kula_placement::Ring;
 use kula_replica::SchemaState;
 use kula_schema::Schema;
-use kula_storage::{Steer, engine::Incomplete};
+use kula_storage::{
+    RepairRequest, Steer, UnsealedRequest,
+    engine::{Incomplete, Seals},
+};
 use kula_transport::Inbound;
 use kula_types::{Mono, NodeId, Timestamp, span::millis};
 use kula_wire::{
     Verb,
     verbs::{
-        repair::{AskVersions, CatchUp, FetchRows, HashRanges, HashRows, ListKeys, Push, Refused, Versions},
+        repair::{AskVersions, CatchUp, FetchRows, HashRanges, HashRows, ListKeys, Push, Refused, Unsealed, Versions},
         seal::{Blocker, DoStep},
         status::IncompleteRanges,
         streaming::Foreground,
@@ -140,6 +143,8 @@ pub struct Machine {
     accepts_alone: bool,
     /// The operator's last word on the running task.
     steer: Rc<Cell<Steer>>,
+    /// The seals that the shards were last told.
+    agreed_seals: Arc<Seals>,
 }
 
 struct Wake<F>(F);
@@ -183,8 +188,23 @@ impl Machine {
             missed: BTreeMap::new(),
             accepts_alone: init.accepts_alone && init.ring.nodes.len() == 1,
             steer: Rc::new(Cell::new(Steer::Resume)),
+            agreed_seals: Arc::default(),
             node: Rc::new(Node::new(init)),
         }
+    }
+
+    /// Goes on with the round of the last process, if `start` has it, and stores progress from now on if that is durable.
+    #[must_use]
+    pub fn resuming(self, start: progress::Start) -> Machine {
+        self.node.is_progress_durable.set(start.is_durable);
+        self.node.is_progress_stored.set(start.stored.is_some());
+        start.stored.into_iter().for_each(|stored| drop(self.node.progress.replace(stored)));
+        self
+    }
+
+    /// Replaces `repair.budget`.
+    pub fn set_budget(&mut self, bytes_per_second: u64) {
+        self.node.budget.set(bytes_per_second.max(limits::BUDGET_MIN));
     }
 
     /// The ranges that count for no read here, as of the last step.
@@ -292,12 +312,30 @@ impl Machine {
         self.begin_passes(now);
         self.ask_to_catch_up(view);
         self.begin_round(now);
+        self.tell_seals(view.schema);
+        let (unsealed_bytes, other_bytes) = (self.node.unsealed_read_bytes.take(), self.node.other_read_bytes.take());
+        if unsealed_bytes + other_bytes > 0 {
+            self.node.note(Note::Read { unsealed_bytes, other_bytes });
+        }
+    }
+
+    /// Lets merges keep sealed SSTables apart.
+    fn tell_seals(&mut self, schema: &Schema) {
+        let seals = seal::agreed_seals(schema);
+        if seals != *self.agreed_seals {
+            self.agreed_seals = Arc::new(seals);
+            for shard in 0..self.node.sharding.shards() {
+                let request = RepairRequest::Unsealed(UnsealedRequest::SetSeals(self.agreed_seals.clone()));
+                self.node.effect(Effect::Shard { shard, request });
+            }
+        }
     }
 
     fn begin_round(&mut self, now: Mono) {
         let Some(interval) = self.node.config.seal_every else { return };
         let is_steady = self.clock_watch.is_steady(now, self.node.wall.get(), interval);
-        if is_steady && seal::is_due(&self.node, interval) && self.sealing.begin(now) {
+        let is_due = || seal::unfinished(&self.node).is_some() || (is_steady && seal::is_due(&self.node, interval));
+        if !self.sealing.is_running && is_due() && self.sealing.begin(now) {
             self.spawn(async move |node| {
                 if let Err(blocked) = seal::lead(node, interval).await {
                     node.note(Note::SealBlocked(blocked));
@@ -394,9 +432,30 @@ impl Machine {
     /// A request that cannot be decoded is dropped, so the peer gets no answer.
     fn serve(&mut self, inbound: Inbound) {
         match inbound.verb {
-            HashRanges::CODE => self.answer(inbound, Refused::Busy, serve::hash_ranges),
-            ListKeys::CODE => self.answer(inbound, Refused::Busy, serve::list_keys),
-            HashRows::CODE => self.answer(inbound, Refused::Busy, serve::hash_rows),
+            HashRanges::CODE => self.answer(inbound, Refused::Busy, async |node, asked: HashRanges| {
+                serve::hash_ranges(node, asked, Data::All).await
+            }),
+            Unsealed::<HashRanges>::CODE => {
+                self.answer(inbound, Refused::Busy, async |node, asked: Unsealed<HashRanges>| {
+                    serve::hash_ranges(node, asked.0, Data::Unsealed).await
+                })
+            }
+            ListKeys::CODE => self.answer(inbound, Refused::Busy, async |node, asked: ListKeys| {
+                serve::list_keys(node, asked, Data::All).await
+            }),
+            Unsealed::<ListKeys>::CODE => {
+                self.answer(inbound, Refused::Busy, async |node, asked: Unsealed<ListKeys>| {
+                    serve::list_keys(node, asked.0, Data::Unsealed).await
+                })
+            }
+            HashRows::CODE => self.answer(inbound, Refused::Busy, async |node, asked: HashRows| {
+                serve::hash_rows(node, asked, Data::All).await
+            }),
+            Unsealed::<HashRows>::CODE => {
+                self.answer(inbound, Refused::Busy, async |node, asked: Unsealed<HashRows>| {
+                    serve::hash_rows(node, asked.0, Data::Unsealed).await
+                })
+            }
             FetchRows::CODE => self.answer(inbound, Refused::Busy, serve::fetch_rows),
             Push::CODE => self.answer(inbound, Refused::Busy, serve::push),
             DoStep::CODE => self.answer(inbound, Blocker::Busy, seal::do_step),
@@ -421,7 +480,8 @@ impl Machine {
     ) {
         let Ok(request) = inbound.read::<V>() else { return };
         let reply = inbound.reply_of::<V>();
-        if self.serving >= limits::SERVED_MAX {
+        // Comparisons must not crowd out the leader of a round, which has one step under way.
+        if self.serving >= self.node.served_max() + usize::from(V::CODE == DoStep::CODE) {
             return reply.send(Err(busy));
         }
         self.serving += 1;

@@ -10,6 +10,8 @@ pub(crate) struct Metrics {
     pub seal_age: Gauge,
     pub incomplete: Gauge,
     pub leaves: Gauge,
+    pub unsealed_read_bytes: Counter,
+    pub other_read_bytes: Counter,
     keys: Counter,
     differences: Counter,
     fetched_bytes: Counter,
@@ -27,7 +29,13 @@ impl Metrics {
             let help = "Bytes of rows that repair stored here or at a peer, and of all its messages.";
             registry.counter("kula_repair_bytes", help, &[("kind", kind)])
         };
+        let read = |data| {
+            let help = "Bytes that comparisons read here, as in memory: of seal rounds that leave out sealed data, and others.";
+            registry.counter("kula_repair_read_bytes", help, &[("data", data)])
+        };
         Metrics {
+            unsealed_read_bytes: read("unsealed"),
+            other_read_bytes: read("all"),
             passes: passes("complete"),
             unfinished: passes("unfinished"),
             rounds: registry.counter(

@@ -4,7 +4,7 @@ use crate::{
     CompareError, RepairConfig,
     effect::{Effect, Note},
     limits,
-    seal::{self, Comparison},
+    seal::{self, Comparison, progress::Progress},
     throttle::RepairThrottle,
 };
 use bytes::Bytes;
@@ -56,7 +56,16 @@ pub struct Node {
     pub damaged: RefCell<Vec<Vec<DamagedRange>>>,
     /// Bytes in memtables and SSTables at that time.
     pub data_bytes: Cell<u64>,
-    pub loss_counter: Cell<LossCounter>,
+    /// The loss counter, and the work that is done under it.
+    pub progress: RefCell<Progress>,
+    /// Whether `progress` may be stored, and whether a file with its loss counter may exist.
+    pub is_progress_durable: Cell<bool>,
+    pub is_progress_stored: Cell<bool>,
+    /// `repair.budget`, or what an operator has set since.
+    pub budget: Cell<u64>,
+    /// Bytes that were read for comparisons of unsealed data and for others, and are not reported yet.
+    pub unsealed_read_bytes: Cell<u64>,
+    pub other_read_bytes: Cell<u64>,
     pub comparison: RefCell<Comparison>,
     pub effects: RefCell<Vec<Effect>>,
     pub throttle: RefCell<RepairThrottle>,
@@ -105,7 +114,16 @@ impl Node {
             incomplete: RefCell::new(incomplete),
             damaged: RefCell::new(vec![Vec::new(); usize::from(sharding.shards())]),
             data_bytes: Cell::new(0),
-            loss_counter: Cell::new(LossCounter { process: actor.0, losses: 0 }),
+            progress: RefCell::new(Progress {
+                loss_counter: LossCounter { process: actor.0, losses: 0 },
+                led: None,
+                compared: None,
+            }),
+            is_progress_durable: Cell::new(false),
+            is_progress_stored: Cell::new(false),
+            budget: Cell::new(config.budget),
+            unsealed_read_bytes: Cell::new(0),
+            other_read_bytes: Cell::new(0),
             comparison: RefCell::default(),
             effects: RefCell::default(),
             throttle: RefCell::default(),
@@ -179,7 +197,7 @@ impl Node {
     /// Counts bytes that were read, and waits as long as `repair.budget` demands.
     pub async fn spend(&self, bytes: usize) {
         let now = self.now.get();
-        let cost = Duration::from_micros((bytes as u64).saturating_mul(1_000_000) / self.config.budget.max(1));
+        let cost = Duration::from_micros((bytes as u64).saturating_mul(1_000_000) / self.budget.get().max(1));
         let until = self.spent_until.get().max(now).after(cost);
         self.spent_until.set(until);
         if until.since(now) > limits::BURST {
@@ -235,7 +253,36 @@ impl Node {
 
     /// Ends the running round of the seal, which may have counted on data that is gone now.
     pub fn count_loss(&self) {
-        self.loss_counter.update(|loss_counter| LossCounter { losses: loss_counter.losses + 1, ..loss_counter });
+        self.progress.borrow_mut().loss_counter.losses += 1;
+        if self.is_progress_stored.take() {
+            self.effect(Effect::StoreProgress(None));
+        }
+    }
+
+    /// Stores `progress`, so that the running round outlasts a restart. An earlier release would not remove the file after
+    /// a loss, so none is written while the upgrade can be undone.
+    pub fn store_progress(&self) {
+        if self.is_progress_durable.get() && self.ring.borrow().has_epochs() {
+            self.is_progress_stored.set(true);
+            self.effect(Effect::StoreProgress(Some(Box::new(self.progress.borrow().clone()))));
+        }
+    }
+
+    /// Requests of peers that the budget can answer in time.
+    pub fn served_max(&self) -> usize {
+        let times = usize::try_from(self.budget.get() / limits::BUDGET_MIN).unwrap_or(usize::MAX);
+        times.saturating_mul(limits::SERVED_MAX).clamp(limits::SERVED_MAX, limits::SERVED_AT_ALL_MAX)
+    }
+
+    /// Requests that a comparison with this peer may have under way. Earlier releases serve `limits::SERVED_MAX` in all.
+    pub fn lanes_to(&self, peer: NodeId) -> usize {
+        let ring = self.ring.borrow();
+        let dc_of = |node| ring.node(node).map(|node| &node.dc);
+        match dc_of(peer) == dc_of(self.me) {
+            true => 1,
+            false if ring.has_epochs() => self.served_max() / 2,
+            false => limits::SERVED_MAX / 2,
+        }
     }
 
     /// Joins `seal` into the seals of these tables. Returns whether this node has stored that; others may lack it still.

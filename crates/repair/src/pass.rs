@@ -3,10 +3,11 @@
 use crate::{
     CompareError, RepairEnd, Totals,
     effect::Note,
-    exchange::{Direction, Exchange},
+    exchange::{Direction, Exchange, Lanes},
     limits,
     node::Node,
     owners,
+    seal::progress::PassLeft,
 };
 use kula_placement::Ring;
 use kula_schema::Table;
@@ -15,7 +16,10 @@ use kula_storage::{
     engine::{TokenSet, sstable::TokenSpan},
 };
 use kula_types::{NodeId, TableId};
-use std::{cell::Cell, collections::VecDeque};
+use std::{
+    cell::Cell,
+    collections::{BTreeMap, BTreeSet, VecDeque},
+};
 
 #[derive(Debug)]
 pub struct Pass {
@@ -36,6 +40,15 @@ pub struct Control<'a> {
     pub table_bytes: u64,
 }
 
+/// A seal round's hold on its passes, which compare only unsealed data.
+pub struct InRound<'a> {
+    /// The tables of which all data is compared nevertheless.
+    pub whole_tables: &'a BTreeSet<TableId>,
+    /// Takes the rest of the pass once in `limits::PROGRESS_EVERY`, while nothing was left out.
+    pub keep: &'a dyn Fn(PassLeft),
+    pub kept_at: Cell<kula_types::Mono>,
+}
+
 /// The tables that are compared in the background.
 pub fn background_tables(node: &Node) -> Vec<TableId> {
     let ring = node.ring();
@@ -51,13 +64,43 @@ impl Pass {
         Pass { peer, tables: tables.into(), left: TokenSpan::ALL.into(), skipped: None, totals: Totals::default() }
     }
 
+    /// The pass that compares what is `left` of a round's tables.
+    pub fn resumed(left: &PassLeft, tables: &[TableId]) -> Pass {
+        let pass = Pass::new(left.peer, tables[tables.len().saturating_sub(left.tables)..].to_vec());
+        Pass { left: left.tokens.iter().map(|&(first, last)| TokenSpan { first, last }).collect(), ..pass }
+    }
+
+    /// The rest of the pass.
+    pub fn rest(&self) -> PassLeft {
+        self.rest_with(&self.left)
+    }
+
+    fn rest_with(&self, tokens: &TokenSet) -> PassLeft {
+        let tokens = tokens.spans().iter().map(|span| (span.first, span.last)).collect();
+        PassLeft { peer: self.peer, tables: self.tables.len(), tokens }
+    }
+
     /// Compares the tables that are left, and reports the work of this call.
     ///
     /// # Errors
     /// The reason why the pass is put off.
     pub async fn run(&mut self, node: &Node, control: Option<&Control<'_>>) -> Result<(), CompareError> {
+        self.run_with(node, control, None).await
+    }
+
+    /// As `run`, for a seal round.
+    pub async fn run_in(&mut self, node: &Node, round: &InRound<'_>) -> Result<(), CompareError> {
+        self.run_with(node, None, Some(round)).await
+    }
+
+    async fn run_with(
+        &mut self,
+        node: &Node,
+        control: Option<&Control<'_>>,
+        round: Option<&InRound<'_>>,
+    ) -> Result<(), CompareError> {
         let mut totals = Totals::default();
-        let ended = self.compare_tables(node, control, &mut totals).await;
+        let ended = self.compare_tables(node, control, round, &mut totals).await;
         self.totals += totals;
         node.note(Note::Compared { peer: self.peer, totals, failure: ended.err().or(self.skipped) });
         ended
@@ -67,19 +110,35 @@ impl Pass {
         &mut self,
         node: &Node,
         control: Option<&Control<'_>>,
+        round: Option<&InRound<'_>>,
         totals: &mut Totals,
     ) -> Result<(), CompareError> {
+        // The tables of a keyspace have the same owners, and finding those walks the whole ring.
+        let mut shared_by_keyspace = BTreeMap::new();
         while let Some(id) = self.tables.front().copied() {
             let mut shown_bytes = 0;
             // A table that was dropped meanwhile needs no comparison.
             while let Some(table) = node.schema().table(id).cloned().filter(|_| !self.left.is_empty()) {
                 let (scope, unknown) = (node.scope(&table), node.unknown(id));
-                let shared = owners::shared(&node.ring(), &table, node.me, self.peer).intersection(&self.left);
+                let shared = shared_by_keyspace.entry((scope.ring_version, table.keyspace.clone()));
+                let shared = shared.or_insert_with(|| owners::shared(&node.ring(), &table, node.me, self.peer));
+                let shared = shared.intersection(&self.left);
                 if !shared.intersection(&unknown).is_empty() {
                     self.skipped.get_or_insert(CompareError::Unknown);
                 }
                 let mut exchange = Exchange::new(node, self.peer, scope, Direction::Both, &shared.without(&unknown));
-                let ended = drive(node, &mut exchange, control, &mut shown_bytes).await;
+                if round.is_some_and(|round| !round.whole_tables.contains(&id)) && node.ring().has_epochs() {
+                    exchange = exchange.of_unsealed();
+                }
+                let mut exchange = Lanes::new(exchange);
+                let keep = |lanes: &Lanes<'_>| {
+                    let is_due = |round: &&InRound| node.now.get().since(round.kept_at.get()) >= limits::PROGRESS_EVERY;
+                    if let Some(round) = round.filter(is_due).filter(|_| self.skipped.or(lanes.failure).is_none()) {
+                        round.kept_at.set(node.now.get());
+                        (round.keep)(self.rest_with(&lanes.left()));
+                    }
+                };
+                let ended = drive(node, &mut exchange, control, &mut shown_bytes, keep).await;
                 (self.left, self.skipped) = (exchange.left(), self.skipped.or(exchange.failure));
                 *totals += exchange.totals;
                 // After a change of this node's ring or table, the rest is compared under the new one.
@@ -98,9 +157,10 @@ impl Pass {
 /// Steps an exchange to its end. `shown_bytes` is the progress that was reported for its table.
 async fn drive(
     node: &Node,
-    exchange: &mut Exchange<'_>,
+    exchange: &mut Lanes<'_>,
     control: Option<&Control<'_>>,
     shown_bytes: &mut u64,
+    after_step: impl Fn(&Lanes<'_>),
 ) -> Result<(), CompareError> {
     let bytes_of = |tokens: TokenSet, table_bytes| -> u64 {
         tokens.spans().iter().map(|span| TokenSpan::ALL.share(table_bytes, *span)).sum()
@@ -110,9 +170,16 @@ async fn drive(
     while !exchange.is_done() {
         match control.map_or(Steer::Resume, |control| control.steer.get()) {
             Steer::Resume => exchange.step().await?,
-            Steer::Pause => node.sleep(limits::RETRY).await,
-            Steer::Cancel => return Err(CompareError::Cancelled),
+            Steer::Pause => {
+                exchange.settle().await;
+                node.sleep(limits::RETRY).await;
+            }
+            Steer::Cancel => {
+                exchange.settle().await;
+                return Err(CompareError::Cancelled);
+            }
         }
+        after_step(exchange);
         if let Some(control) = control {
             let compared_bytes = asked_bytes.saturating_sub(bytes_of(exchange.left(), control.table_bytes));
             let done_bytes = (shown_before + compared_bytes).clamp(*shown_bytes, control.table_bytes);

@@ -19,23 +19,32 @@ use kula_wire::{
 use std::ops::ControlFlow;
 use xxhash_rust::xxh3::Xxh3;
 
+/// The part of a table that a request is about.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Data {
+    All,
+    Unsealed,
+}
+
 /// Runs `answer` on the table of the scope. The scope must also hold afterwards: a node that has given a range up meanwhile
 /// may have answered with less than an owner has.
 async fn within<T>(
     node: &Node,
     scope: Scope,
+    data: Data,
     answer: impl AsyncFnOnce(Local<'_>) -> Result<T, Refused>,
 ) -> Result<T, Refused> {
     if !node.has_scope(scope) {
         return Err(Refused::OtherScope);
     }
-    let answer =
-        answer(Local { node, scope, incomplete: IncompleteReads::Refused, yields: false, is_unpurged: false }).await;
+    let sealed = (data == Data::Unsealed).then(|| scope.seal.agreed().ok_or(Refused::Invalid)).transpose()?;
+    let incomplete = IncompleteReads::Refused;
+    let answer = answer(Local { node, scope, incomplete, yields: false, is_unpurged: false, sealed }).await;
     if node.has_scope(scope) { answer } else { Err(Refused::OtherScope) }
 }
 
-pub async fn hash_ranges(node: &Node, request: HashRanges) -> Result<RangeHashes, Refused> {
-    within(node, request.scope, async |local| {
+pub async fn hash_ranges(node: &Node, request: HashRanges, data: Data) -> Result<RangeHashes, Refused> {
+    within(node, request.scope, data, async |local| {
         let (mut hashes, mut budget) = (Vec::new(), Budget::of_an_answer());
         for Tokens { first, last } in request.ranges.into_iter().take(limits::RANGES_MAX) {
             if first > last {
@@ -54,8 +63,8 @@ pub async fn hash_ranges(node: &Node, request: HashRanges) -> Result<RangeHashes
     .await
 }
 
-pub async fn list_keys(node: &Node, request: ListKeys) -> Result<KeyLists, Refused> {
-    within(node, request.scope, async |local| {
+pub async fn list_keys(node: &Node, request: ListKeys, data: Data) -> Result<KeyLists, Refused> {
+    within(node, request.scope, data, async |local| {
         let (mut lists, mut budget) = (Vec::new(), Budget::of_an_answer());
         let (mut listed, mut listed_bytes) = (0, 0);
         for KeyRange { after, last } in request.ranges.into_iter().take(limits::RANGES_MAX) {
@@ -76,8 +85,8 @@ pub async fn list_keys(node: &Node, request: ListKeys) -> Result<KeyLists, Refus
     .await
 }
 
-pub async fn hash_rows(node: &Node, request: HashRows) -> Result<ChunkHashes, Refused> {
-    within(node, request.scope, async |local| {
+pub async fn hash_rows(node: &Node, request: HashRows, data: Data) -> Result<ChunkHashes, Refused> {
+    within(node, request.scope, data, async |local| {
         let rows = rows_of(node, request.rows)?;
         let chunk_bytes = request.chunk_bytes.max(limits::CHUNK_BYTES_SMALL) as usize;
         let (mut chunks, mut budget) = (Vec::new(), Budget::of_an_answer());
@@ -107,7 +116,7 @@ pub async fn hash_rows(node: &Node, request: HashRows) -> Result<ChunkHashes, Re
 }
 
 pub async fn fetch_rows(node: &Node, request: FetchRows) -> Result<FetchedRanges, Refused> {
-    within(node, request.scope, async |local| {
+    within(node, request.scope, Data::All, async |local| {
         let (mut ranges, mut bytes) = (Vec::new(), 0);
         let asked = request.ranges.into_iter().take(limits::RANGES_MAX).map(|range| rows_of(node, range));
         for Part { partition, rest } in
@@ -157,7 +166,7 @@ fn some_parts(parts: Vec<Blob>, skip: u32, rest: Option<Blob>) -> FetchedRange {
 }
 
 pub async fn push(node: &Node, Push { scope, mutations }: Push) -> Result<(), Refused> {
-    within(node, scope, async |_| {
+    within(node, scope, Data::All, async |_| {
         let (ring, schema) = (node.ring(), node.schema());
         let settings = schema.table(scope.table).and_then(|table| ring.settings(&table.keyspace));
         let is_ours = |Blob(bytes): &Blob| {

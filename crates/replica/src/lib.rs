@@ -22,7 +22,7 @@ pub mod search;
 pub mod verbs;
 mod votes;
 
-pub use actor::{ReplicaActor, Replicas, Spawn, spawn};
+pub use actor::{ReplicaActor, Replicas, Spawn, spawn, spawn_with};
 pub use error::ReplicaError;
 pub use guest::GuestWrite;
 pub use kula_storage::{RangePage, engine::SearchSpan};

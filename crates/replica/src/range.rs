@@ -2,8 +2,8 @@
 //!
 //! The token space is divided into slots, and each slot lies in one shard. So no partition comes from two shards, and
 //! merging is sorting. The page is filled in rounds: the first round reads one slot, and each further round twice as
-//! many. In a large table one shard therefore fills the page, and nothing is read in vain; in a small table nine rounds
-//! cover all slots. Memory is bounded: only one round is under way, with one request for each shard, and no shard
+//! many, or 16 times after a round without rows. In a large table one shard therefore fills the page, and nothing is read
+//! in vain; in a small table few rounds cover all slots. Memory is bounded: only one round is under way, with one request for each shard, and no shard
 //! returns more than the page has room for.
 
 use crate::{
@@ -97,6 +97,9 @@ impl Gather {
         }
         let pages = std::mem::take(&mut self.pages);
         let RangePage { rows, resume, rest } = merge(pages);
+        if rows.is_empty() {
+            self.slots = self.slots.saturating_mul(8);
+        }
         for (key, mut partition) in rows {
             let bytes = key.key.as_bytes().len() + partition.heap_bytes();
             // The shards together may return more than the page has room for. The first partition always fits.

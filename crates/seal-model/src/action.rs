@@ -42,6 +42,7 @@ pub enum Action {
 
     Merge(NodeId),
     Fail(NodeId, Fault),
+    Restart(NodeId),
     Pull { node: NodeId, source: NodeId },
 
     BeginTransfer,
@@ -91,6 +92,7 @@ impl World {
             Action::Retry(write) => self.retry(setup, write),
             Action::Merge(node) => self.merge(setup, node),
             Action::Fail(node, fault) => self.fail(setup, node, fault),
+            Action::Restart(node) => self.restart(setup, node),
             Action::Pull { node, source } => self.pull(setup, node, source),
             Action::BeginTransfer => self.begin_transfer(setup),
             Action::Stream => self.stream(setup),
@@ -122,6 +124,7 @@ impl Scenario {
             actions.extend([Action::BeginTransfer, Action::Stream, Action::FinishTransfer, Action::AbortTransfer]);
             actions.extend(NODES.map(Action::CleanUp));
         }
+        actions.extend(self.restarting_nodes.iter().copied().map(Action::Restart));
         if self.is_n_joining {
             actions.extend(NODES.map(|from| Action::FetchSchema { node: NodeId::N, from }));
         }

@@ -96,6 +96,15 @@ impl Cell {
         has_old_value || (has_old_tombstone && !self.has_later_dots(horizon))
     }
 
+    /// The parts that are not below the horizon. Dots stay together.
+    pub fn unsealed(self, horizon: Epoch) -> Cell {
+        if self.has_later_dots(horizon) {
+            return self;
+        }
+        let (puts, floors) = (self.puts - self.puts.below(horizon), self.floors - self.floors.below(horizon));
+        Cell { puts, floors, ..Cell::default() }
+    }
+
     pub fn tombstones_below(self, horizon: Epoch) -> Cell {
         Cell { floors: self.floors.below(horizon), dead: self.dead.below(horizon), ..Cell::default() }
     }

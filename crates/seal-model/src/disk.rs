@@ -79,6 +79,25 @@ impl World {
         Some(())
     }
 
+    /// The process is killed, and starts again on its own directory. Its requests end, and a write that waited for the log is lost.
+    pub(crate) fn restart(&mut self, setup: &Setup, node: NodeId) -> Option<()> {
+        for write in self.writes.iter_mut().flatten().filter(|write| write.coordinator == node) {
+            write.request = None;
+        }
+        self.read.take_if(|read| read.coordinator == node);
+        self.queued.take_if(|queued| queued.node == node);
+        if !setup.obeys(Rule::KeepCounterOnlyIfDurable) && self.round.is_some() && !self.has_had_fault {
+            self.has_had_fault = true;
+            self[node].stored = setup.backup[node].stored;
+            // Such a log promises nothing about a single acknowledgement.
+            for write in self.writes.iter_mut().flatten() {
+                write.is_acknowledged = false;
+                write.request = None;
+            }
+        }
+        Some(())
+    }
+
     /// The node starts again, on the directory that it had in `past`.
     fn go_back(&mut self, node: NodeId, past: &World) {
         let ring_version = self.ring.version;

@@ -150,15 +150,21 @@ impl World {
         has_write || self.read.is_some_and(|read| read.coordinator == member && read.is_awaited)
     }
 
-    /// The comparison of one pair: each of the two gets the state of the other.
+    /// The comparison of one pair: if their unsealed parts differ, each of the two gets the whole state of the other.
     pub(crate) fn compare(&mut self, setup: &Setup, [one, other]: [NodeId; 2]) -> Option<()> {
         let mut round = self.round.filter(|round| round.step == Step::Compare)?;
         require(!round.compared[one as usize].contains(other))?;
         require(self.whole_owners().contains(one) && self.whole_owners().contains(other))?;
+        let unsealed = |node: NodeId| {
+            let seal = self[node].seal;
+            let horizon = if setup.obeys(Rule::CompareAllUnsealed) { seal.sealed } else { seal.fenced };
+            self.view(setup, node).unsealed(horizon)
+        };
+        let differs = unsealed(one) != unsealed(other);
         for (sender, receiver) in [(one, other), (other, one)] {
             let state = self.view(setup, sender);
             require(self.admits_state(setup, receiver, state, Envelope::of(setup, self, sender)))?;
-            self.store(receiver, state);
+            self.store(receiver, if differs { state } else { Cell::default() });
         }
         round.compared[one as usize] = round.compared[one as usize].with(other);
         self.round = Some(round);

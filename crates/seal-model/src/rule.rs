@@ -36,6 +36,11 @@ pub enum Rule {
     SameRing,
     /// Each step wants the loss counters of the check.
     SameLossCounter,
+    /// A restart keeps the loss counter only if every stored write was durable. Without this, one restart loses all that came
+    /// after the prelude, as with a log that is synced by periods.
+    KeepCounterOnlyIfDurable,
+    /// A comparison leaves out only what is below `sealed`. Without this, it leaves out what is below `fenced`.
+    CompareAllUnsealed,
     /// Coordinators stamp writes in the epoch of `opened`.
     StampAboveOpened,
     /// A finder does not send a batch below `fenced`.

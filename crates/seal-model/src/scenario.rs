@@ -21,6 +21,8 @@ pub struct Scenario {
     /// One of these faults happens at most, on one of `faulty_nodes`.
     pub faults: Vec<Fault>,
     pub faulty_nodes: Vec<NodeId>,
+    /// Nodes that may be killed and started at any time, any number of times, without a new loss counter.
+    pub restarting_nodes: Vec<NodeId>,
     /// Number of transfers. The first is from C to N, the second back again unless the first was aborted.
     pub transfers: u8,
     /// Whether N becomes a member only with the first transfer.

@@ -28,6 +28,12 @@ pub struct StorageConfig {
     /// Bytes of memory for blocks, indexes and filters of SSTables, for all shards together.
     #[serde(deserialize_with = "kula_types::size::deserialize")]
     pub cache: u64,
+    /// Bytes of memory for the Bloom filters, also beyond `cache`; None for no bound.
+    #[serde(deserialize_with = "kula_types::size::deserialize_some")]
+    pub filters: Option<u64>,
+    /// Bytes a second that all merges together read, as they are in memory; 0 for no bound.
+    #[serde(deserialize_with = "kula_types::size::deserialize")]
+    pub compaction_rate: u64,
     /// Free disk space below which values are refused, so that deletes, flushes and merges still have room.
     pub reserve: Reserve,
     /// Time for which the data of a dropped or truncated table is kept; None if it is deleted at once.
@@ -83,6 +89,8 @@ impl Default for StorageConfig {
             sync: SyncMode::Group {},
             compression: Compression::Lz4,
             cache: limits::CACHE_DEFAULT,
+            filters: None,
+            compaction_rate: 0,
             reserve: Reserve::Percent(limits::RESERVE_PERCENT_DEFAULT),
             auto_snapshot: Some(limits::AUTO_SNAPSHOT_DEFAULT),
             flush_threads: None,
@@ -150,7 +158,8 @@ impl StorageConfig {
     /// A shard has one flush and one merge at a time, so more threads than shards would idle.
     pub fn pools(&self, request_threads: usize, shards: usize) -> Pools {
         let of_shards = |given: Option<usize>| given.unwrap_or(shards.div_ceil(limits::SHARDS_PER_WORKER)).min(shards);
-        let read = self.read_threads.unwrap_or(limits::READERS.max(limits::READERS_PER_THREAD * request_threads));
+        let readers = (limits::READERS_PER_THREAD * request_threads).clamp(limits::READERS, limits::POOL_THREADS_MAX);
+        let read = self.read_threads.unwrap_or(readers);
         Pools { flush: of_shards(self.flush_threads), compaction: of_shards(self.compaction_threads), read }
     }
 

@@ -23,6 +23,8 @@ use std::{collections::BTreeMap, sync::Arc};
 
 pub(crate) const FILE: &str = "identity";
 pub(crate) const LOCK: &str = "lock";
+/// An empty file in a directory with stripes, for the case that the identity is lost.
+const STRIPES: &str = "stripes";
 const FORMAT: Format = Format { magic: *b"KULAIDEN", version: 2 };
 /// The format before directories had ages.
 const FORMAT_1: Format = Format { version: 1, ..FORMAT };
@@ -109,12 +111,13 @@ pub fn remake_identity(
         (Some((identity, ages)), _) => (Identity { lease: identity.lease.max(Some(lease)), ..identity }, ages),
         (None, Some((node, cluster))) => {
             let shards = disk.list("")?.iter().filter(|name| layout::is_shard(name)).count();
+            let shards = u16::try_from(shards).unwrap_or(u16::MAX);
             let identity = Identity {
                 node,
                 cluster: Some(cluster),
                 life: Life(disk.salt()?),
-                shards: u16::try_from(shards).unwrap_or(u16::MAX),
-                shard_bits: limits::SHARD_BITS,
+                shards,
+                shard_bits: find_shard_bits(disk, shards)?,
                 lease: Some(lease),
                 log: LogExtent::NONE,
             };
@@ -123,6 +126,24 @@ pub fn remake_identity(
         (None, None) => return Ok(()),
     };
     Ok(atomic::write_atomic(disk, FILE, FORMAT, &encode(&identity, &ages))?)
+}
+
+/// The map to shards of a directory without identity. Its keys decide, because its SSTables may come from another directory.
+fn find_shard_bits(disk: &dyn Disk, shards: u16) -> Result<u8, StorageError> {
+    let (plain, striped) = (limits::SHARD_BITS, Sharding::striped_bits(shards));
+    let is_in = |bits, token, shard| Sharding::new(shards, bits).is_some_and(|it| it.shard_of(token) == shard);
+    for files in crate::offline::find_in_shards(disk, 0..shards)? {
+        let Ok(sstable) = files.open(disk) else { continue };
+        let partitions = crate::offline::scan(files.shard, sstable.meta().table, std::slice::from_ref(&sstable));
+        for (key, _) in partitions.map_while(Result::ok).take(usize::from(limits::SHARDS_MAX)) {
+            match (is_in(plain, key.token, files.shard), is_in(striped, key.token, files.shard)) {
+                (true, false) => return Ok(plain),
+                (false, true) => return Ok(striped),
+                (true, true) | (false, false) => {}
+            }
+        }
+    }
+    Ok(if disk.exists(STRIPES)? { striped } else { plain })
 }
 
 impl IdentityFile {
@@ -138,10 +159,14 @@ impl IdentityFile {
                     cluster: None,
                     life: Life(disk.salt()?),
                     shards,
-                    shard_bits: limits::SHARD_BITS,
+                    shard_bits: Sharding::striped_bits(shards),
                     lease: None,
                     log: LogExtent::NONE,
                 };
+                if identity.shard_bits != limits::SHARD_BITS && !disk.exists(STRIPES)? {
+                    // The write of the identity makes the name durable.
+                    disk.create(STRIPES)?;
+                }
                 atomic::write_atomic(&*disk, FILE, FORMAT, &encode(&identity, &StoredAges::default()))?;
                 (identity, StoredAges::default())
             }
@@ -177,6 +202,16 @@ impl IdentityFile {
     /// Stores what the commit log holds now. Called before an orderly stop, after which files may be moved by hand.
     pub fn note_log(&mut self) -> Result<(), StorageError> {
         self.renew(None, self.ages.clone())
+    }
+
+    /// Gives a directory without data the map to shards that earlier releases read.
+    pub(crate) fn leave_out_stripes(&mut self) -> Result<(), StorageError> {
+        if self.disk.exists(STRIPES)? {
+            self.disk.unlink(STRIPES)?;
+        }
+        // Two writes replace the previous version of the file too, which stands in for a damaged one.
+        let identity = Identity { shard_bits: limits::SHARD_BITS, ..self.current };
+        (0..2).try_for_each(|_| self.store(identity, self.ages.clone()))
     }
 
     /// Says which cluster this directory belongs to. Durable when it returns.

@@ -34,7 +34,7 @@ pub use messages::{
     FindSstables, Flush, FlushReport, GetFootprints, GetIdentity, GetLarge, GetNewest, GetTableSizes, IndexSize,
     Inspect, Inspected, RangePage, Read, ReadOp, ReadRange, RepairRequest, RunCommand, ScrubReport, SealSnapshot,
     SearchIndex, SetIndexes, SetTables, Settle, ShardStatistics, SnapshotPart, SnapshotTables, Statistics, Steer,
-    SteerCommand, TableSize, TakeSnapshot, UseNewestFormat, WritesChecked,
+    SteerCommand, TableSize, TakeSnapshot, UnsealedRequest, UseNewestFormat, WritesChecked,
 };
 pub use open::{OpenedStorage, open, open_with_progress, renew_identity};
 pub use progress::{Progress, ProgressReport};

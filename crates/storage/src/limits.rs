@@ -4,8 +4,7 @@ use std::time::Duration;
 
 /// Most shards of a data directory. The default is one for each core.
 pub const SHARDS_MAX: u16 = 64;
-/// Number of top bits of a token that determine its shard. At most log2 of the smallest number of ring partitions, so
-/// that a ring partition is in one shard. With 64 shards their sizes differ by at most a quarter.
+/// Number of top bits of a token that determine its shard in a directory without stripes (`engine/sharding.rs`).
 pub const SHARD_BITS: u8 = 8;
 /// Bytes of the memtables of all shards together, active and frozen. Shards share it, and refuse writes past it.
 pub const MEMTABLE_HEAP_DEFAULT: u64 = 256 << 20;
@@ -88,6 +87,18 @@ pub const OPEN_FILES_LEFT: usize = 96;
 
 /// Most inputs of a merge. Each takes up to 256 KiB of memory for what is read ahead, and two open files.
 pub const MERGE_INPUTS_MAX: usize = 32;
+/// Size below which an SSTable costs more as a file than a merge of it does.
+pub const SMALL_SSTABLE_BYTES: u64 = 1 << 20;
+/// SSTables below that size, of one table and time window, that a shard keeps although they do not overlap.
+pub const SMALL_SSTABLES_MAX: usize = 8;
+/// Input up to which a merge shares its change of the manifest with those of other tables.
+pub const SMALL_MERGE_BYTES: u64 = 4 << 20;
+/// SSTables that such a change removes, or one for dropped data. Each of them holds its descriptors meanwhile.
+pub const EDIT_SSTABLES_MAX: usize = 128;
+
+/// Bytes that a merge reads between two waits for `storage.compaction_rate`, and the longest sleep, which a stop must wait for.
+pub const COMPACTION_RATE_STEP_BYTES: u64 = 128 << 10;
+pub const COMPACTION_SLEEP_MAX: Duration = Duration::from_millis(50);
 /// Most SSTables over one token with the default scaling, which bounds the work of a read. Beyond this number some are
 /// merged earlier than their levels require.
 pub const OVERLAP_MAX_DEFAULT: usize = 12;
@@ -166,8 +177,10 @@ pub const LOSS_BLIND_CHECKS_BURST: u32 = 1_000;
 
 /// Fewest threads, by default, for reads that wait for the device.
 pub const READERS: usize = 4;
-/// Such threads for each request thread. A disk of 1 ms then gives a core 4,000 cold reads a second.
-pub const READERS_PER_THREAD: usize = 4;
+/// Such threads for each request thread. A disk of 1 ms then gives a core up to 16,000 cold reads a second.
+pub const READERS_PER_THREAD: usize = 16;
+/// Share (1/8) of the readers that linear searches may take, because these need a core and no disk.
+pub const LINEAR_READERS_SHARE: usize = 8;
 /// Shards for each thread of flushes, and for each of merges, by default.
 pub const SHARDS_PER_WORKER: usize = 4;
 /// Most threads of one kind.
@@ -194,6 +207,10 @@ const _: () = assert!(LEASE_CHECK.as_millis() * 2 < kula_clock::limits::LEASE_RE
 
 /// Most leaves of the hash trees of all shards together. A leaf takes up to 80 bytes of memory, so that is 60 MiB.
 pub const TREE_LEAVES_MAX: usize = 3 << 18;
+/// The trees of unsealed data may have this part (1/8) as many leaves.
+pub const UNSEALED_LEAVES_SHARE: usize = 8;
+/// Share (1/10) of a table in SSTables without epochs, from which a round uses the ordinary hash trees.
+pub const WITHOUT_EPOCHS_SHARE: u64 = 10;
 /// Size of the data under one leaf, as it is in memory. A write costs a read of that much at the next comparison.
 pub const TREE_LEAF_BYTES_MIN: usize = 64 << 10;
 /// Size up to which leaves grow on a node with so much data that it has `TREE_LEAVES_MAX`.
@@ -201,7 +218,7 @@ pub const TREE_LEAF_BYTES_MAX: usize = 64 << 20;
 /// Most leaves that one request adds up. Keeps the shard's thread busy for some 50 µs.
 pub const TREE_STEP_LEAVES_MAX: usize = 4_096;
 /// Most reads of marked ranges at a time in a shard: more than repair makes. A further one takes the place of the oldest.
-pub const TREE_CLAIMS_MAX: usize = 16;
+pub const TREE_CLAIMS_MAX: usize = 128;
 /// Most tokens that may be written in a range while it is read. Past it the leaves of that read are not kept.
 pub const TREE_CLAIM_WRITES_MAX: usize = 4_096;
 /// Hash trees are stored only if they take at most this part (1/100) of the shard's SSTables.

@@ -590,10 +590,15 @@ impl ShardMachine {
                 self.flush_waits = None;
                 let added = edited.added.as_ref().map(|table| *table.meta());
                 let removed = edited.removed.clone();
-                let bytes = added.map_or(0, |meta| meta.data_bytes);
+                let also_added: Vec<_> = edited.also_added.iter().map(|table| *table.meta()).collect();
+                let bytes = added.iter().chain(&also_added).map(|meta| meta.data_bytes).sum();
                 effects.push(Effect::Merged { tables: removed.len(), bytes, purged: edited.purged });
                 if let Some(clean_up) = &mut self.clean_up {
                     clean_up.count(self.shard.live(), &removed, added.as_ref());
+                }
+                for meta in &also_added {
+                    self.clean_up.iter_mut().for_each(|clean_up| clean_up.count(&[], &[], Some(meta)));
+                    self.command.iter_mut().for_each(|command| command.took_other(Some(meta), false));
                 }
                 self.shard.install_edit(*edited);
                 let merge = match std::mem::replace(&mut self.merge, MergeState::Idle) {

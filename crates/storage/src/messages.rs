@@ -200,6 +200,32 @@ pub enum RepairRequest {
         blocks: Vec<BlockId>,
     },
     Flush(Flush),
+    Unsealed(UnsealedRequest),
+}
+
+/// The requests with which a seal round compares only the data that is not below a table's seal.
+#[derive(Debug)]
+pub enum UnsealedRequest {
+    /// Reads all but the SSTables that are wholly below `sealed`. The answer may still have some older data.
+    Read {
+        read: ReadRange,
+        sealed: kula_types::Horizon,
+    },
+    /// As in `RepairRequest`, for a second tree. `read.sealed` is the horizon.
+    ReadTree {
+        read: TreeRead,
+        reply: Reply<TreeStep>,
+    },
+    KeepLeaves {
+        claim: ClaimId,
+        leaves: Vec<Leaf>,
+    },
+    /// Asks for the tables of which much is in SSTables that no such read can leave out, because of their format.
+    FindTablesWithoutEpochs {
+        reply: Reply<BTreeSet<TableId>>,
+    },
+    /// Sets the horizons by which merges keep sealed SSTables apart.
+    SetSeals(Arc<crate::engine::Seals>),
 }
 
 /// Asks a shard for its damage, and lets it verify the SSTables that are due.

@@ -79,6 +79,7 @@ pub(crate) struct ShardMetrics {
     memtable_bytes: Gauge,
     sstables: Gauge,
     sstable_bytes: Gauge,
+    pub without_filter: Gauge,
 }
 
 impl ShardMetrics {
@@ -100,6 +101,10 @@ impl ShardMetrics {
             memtable_bytes: gauge("kula_storage_memtable_bytes", "Memory held by active and frozen memtables."),
             sstables: gauge("kula_storage_sstables", "Live SSTables."),
             sstable_bytes: gauge("kula_storage_sstable_bytes", "Disk that live SSTables take."),
+            without_filter: gauge(
+                "kula_storage_sstables_without_filter",
+                "SSTables whose Bloom filter is not in memory.",
+            ),
         }
     }
 

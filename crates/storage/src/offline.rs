@@ -4,7 +4,9 @@ use crate::{
     StorageError,
     engine::{
         DamagedRange, Manifest, Scan, Scanned, layout,
-        sstable::{Component, DamageKind, FileId, Sstable, SstableError, SstableMeta, TokenSpan, unlisted},
+        sstable::{
+            Component, ComponentFiles, DamageKind, FileId, Sstable, SstableError, SstableMeta, TokenSpan, unlisted,
+        },
         unlisted_error,
     },
 };
@@ -34,6 +36,13 @@ pub fn find(disk: &dyn Disk) -> Result<Vec<SstableFiles>, StorageError> {
         // A running node deletes files while they are read.
         crate::check_unlocked(disk)?;
     }
+    find_in_shards(disk, shards)
+}
+
+pub(crate) fn find_in_shards(
+    disk: &dyn Disk,
+    shards: impl IntoIterator<Item = u16>,
+) -> Result<Vec<SstableFiles>, StorageError> {
     let mut found = Vec::new();
     for shard in shards {
         let directory = layout::shard_dir(shard);
@@ -83,9 +92,13 @@ fn unlisted_in(
 impl SstableFiles {
     pub fn open(&self, disk: &dyn Disk) -> Result<Sstable, SstableError> {
         let Some(meta) = &self.meta else {
-            let component = Component::Statistics;
-            let is_there = disk.exists(&component.file_name(&self.directory, self.file))?;
-            let why = if is_there { DamageKind::Checksum } else { DamageKind::Missing };
+            let files = ComponentFiles::find(disk, &self.directory, self.file)?;
+            let (component, why) = match [Component::Statistics, Component::Index].map(|it| files.open(it).is_ok()) {
+                [true, _] => (Component::Statistics, DamageKind::Checksum),
+                [false, true] => (Component::Statistics, DamageKind::Missing),
+                // The SSTable is one file, whose trailer is damaged or cut off.
+                [false, false] => (Component::Data, DamageKind::Checksum),
+            };
             return Err(SstableError::Damaged { file: self.file, component, block: 0, tokens: TokenSpan::ALL, why });
         };
         Sstable::open(disk, &self.directory, meta)
@@ -123,7 +136,7 @@ mod tests {
         let config = StorageConfig { shards: Some(2), ..StorageConfig::default() };
         let date = Timestamp::from_micros(1_000_000).unwrap();
         let mut opened = open(Arc::new(disk.clone()), &config, &ManualClock::at(date), Loss::Refuse).unwrap();
-        for (number, token) in (1..).zip([i64::MIN, -5, 5, i64::MAX]) {
+        for (number, token) in (1..).zip([i64::MIN, i64::MIN + (1 << 55), 5, i64::MAX]) {
             let mid = Dot::new(Actor(9), 0, number).unwrap();
             let cell = Cell::put(Key::of(date, mid), None, bytes::Bytes::from_static(b"value"));
             let delta = Partition::of_cell(ClusteringKey::default(), CellId::simple(ColumnId(1)), cell);

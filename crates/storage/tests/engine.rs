@@ -305,7 +305,7 @@ fn while_the_disk_is_full_reads_go_on_and_writes_resume_when_there_is_room() {
 /// After a failure that is not a full disk nothing more is acknowledged by this process, and the next one has all that
 /// was.
 fn check_failure(target: Target, fault: Fault, survivors: Survivors, stride: usize) -> usize {
-    let batches = batches(5, 20);
+    let batches = batches(5, 50);
     let mut hit = 0;
     for calls_before in (0..).step_by(steps_of(stride)) {
         let disk = SimDisk::new(calls_before);
@@ -597,7 +597,10 @@ fn a_table_of_a_later_format_is_newer_and_not_damaged() {
 #[test]
 fn an_error_at_any_call_while_a_table_is_made_anew_loses_nothing() {
     let (damaged, model) = filled(19);
-    damaged.flip_bit(&table_files(&damaged, "shard-001", "-Statistics.db")[0], 60, 2).unwrap();
+    damaged.flip_bit(&table_files(&damaged, "shard-000", "-Statistics.db")[0], 60, 2).unwrap();
+    // The other shard has its statistics in one file with the data, before a trailer of 32 bytes.
+    let one_file = &table_files(&damaged, "shard-001", "-Data.db")[0];
+    damaged.flip_bit(one_file, damaged.open(one_file, Access::Read).unwrap().len().unwrap() - 60, 2).unwrap();
     damage::after_an_error_at_any_call_of_a_start(&damaged, |call, disk| {
         model.check(&open_on(&disk).unwrap(), &Slice::all()).unwrap_or_else(|error| panic!("call {call}: {error}"));
     });

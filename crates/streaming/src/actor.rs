@@ -170,6 +170,7 @@ impl StreamingActor {
         };
         let mut effects = Vec::new();
         self.machine.votes_moved_through = self.parts.replicas.votes().moved_through();
+        self.machine.set_rate(self.parts.registry.rates().streaming.get());
         self.machine.step(view, event, &mut effects);
         effects.into_iter().for_each(|effect| self.carry_out(effect, ctx));
         let begun = self.parts.ring.peek().transfer.as_ref().map(|transfer| transfer.begun);

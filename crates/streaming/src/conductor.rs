@@ -27,6 +27,8 @@ pub struct MemberView {
 pub struct MovingOwners {
     /// For each partition, the owners that must fetch it, and all its old and new owners.
     partitions: BTreeMap<u32, PartitionOwners>,
+    /// Whether the members are in several data centres.
+    is_spread: bool,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -43,8 +45,9 @@ struct Share {
 }
 
 impl Share {
-    fn has_room(&self) -> bool {
-        self.fetching < limits::FETCHES_MAX + 2 * self.completed
+    fn has_room(&self, is_spread: bool) -> bool {
+        let factor = if is_spread { limits::DISTANT_FETCHES_FACTOR } else { 1 };
+        self.fetching < factor * (limits::FETCHES_MAX + 2 * self.completed)
     }
 }
 
@@ -65,7 +68,8 @@ impl MovingOwners {
             owners.all.retain(|node| !ring.is_lost(*node));
             owners
         };
-        MovingOwners { partitions: moving.map(|(partition, _)| (partition, owners(partition))).collect() }
+        let is_spread = ring.nodes.windows(2).any(|pair| pair[0].dc != pair[1].dc);
+        MovingOwners { partitions: moving.map(|(partition, _)| (partition, owners(partition))).collect(), is_spread }
     }
 
     /// The `ready` partitions that begin to move, while those of `ending` leave `Phase::Both`.
@@ -107,7 +111,9 @@ impl MovingOwners {
             ready.into_iter().partition(|step| waits(&self.partitions[&step.partition]));
         wave.retain(|step| {
             let new = &self.partitions[&step.partition].new;
-            let has_room = new.iter().all(|node| is_stuck(node) || shares.get(node).is_none_or(Share::has_room));
+            let has_room = new
+                .iter()
+                .all(|node| is_stuck(node) || shares.get(node).is_none_or(|share| share.has_room(self.is_spread)));
             new.iter().filter(|_| has_room).for_each(|node| shares.entry(*node).or_default().fetching += 1);
             has_room
         });

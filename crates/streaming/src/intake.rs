@@ -87,6 +87,8 @@ pub struct Intake {
     unsaved_bytes: u64,
     pace: Pace,
     throttle: Throttle,
+    /// `streaming.rate`; None for no bound.
+    rate_max: Option<u64>,
     /// Earliest time at which the next page may be stored; None if no page waits for the pace.
     next_page: Option<Mono>,
     copies: BTreeMap<u32, Copying>,
@@ -105,6 +107,8 @@ struct Copying {
     /// The parts that are left, the current one first.
     parts: VecDeque<Part>,
     stage: Stage,
+    /// The portions of the current page that follow the one in `stage`.
+    portions: VecDeque<Vec<FetchedRow>>,
     /// Sources that could not read the partition, or sent something else.
     faulty: Vec<NodeId>,
     /// Whether a page is durable, so that a checkpoint saves work.
@@ -151,6 +155,7 @@ impl Intake {
             unsaved_bytes: 0,
             pace: Pace::new(),
             throttle: Throttle::new(),
+            rate_max: None,
             next_page: None,
             copies,
             next_ticket: 0,
@@ -160,6 +165,10 @@ impl Intake {
         };
         intake.take_ring(ring);
         intake
+    }
+
+    pub fn set_rate(&mut self, bytes_per_second: Option<u64>) {
+        self.rate_max = bytes_per_second;
     }
 
     pub fn ring(&self) -> &Arc<Ring> {
@@ -279,7 +288,12 @@ impl Intake {
             let active = || self.copies.values().filter(is_active);
             // A partition that is stuck at its source must not use up the few fetches of a throttled node.
             let moving = active().filter(|copying| !copying.waits_to_retry(now));
-            if active().count() >= limits::FETCHES_MAX || moving.count() >= self.throttle.fetches() {
+            let dc_of = |node| self.ring.node(node).map(|node| &node.dc);
+            let is_distant =
+                |copying: &Copying| copying.parts.front().is_none_or(|part| dc_of(part.source) != dc_of(self.me));
+            let is_throttled = self.throttle.fetches() < limits::FETCHES_MAX;
+            let factor = if !is_throttled && active().all(is_distant) { limits::DISTANT_FETCHES_FACTOR } else { 1 };
+            if active().count() >= factor * limits::FETCHES_MAX || moving.count() >= factor * self.throttle.fetches() {
                 break;
             }
             if self.copies.contains_key(&partition) {
@@ -314,7 +328,11 @@ impl Intake {
             }
             if let Some((rows, _)) = page {
                 let bytes = bytes_of(rows);
-                match self.pace.begins(now, busy, bytes).map(|begins| begins.max(self.throttle.opens_at())) {
+                match self
+                    .pace
+                    .begins(now, busy, bytes)
+                    .map(|begins| begins.max(self.throttle.opens_within(self.rate_max)))
+                {
                     Some(begins) if begins <= now => {
                         busy += bytes;
                         self.throttle.begun(now, bytes as u64);
@@ -371,7 +389,8 @@ impl Intake {
                 return Stage::Waiting { until: now, page: None };
             }
             self.bytes += bytes_of(&rows) as u64;
-            Stage::Waiting { until: now, page: Some((rows, next)) }
+            copying.portions = portions(rows);
+            Stage::Waiting { until: now, page: copying.portions.pop_front().map(|rows| (rows, next)) }
         };
         let (stage, cause) = match answer {
             _ if is_faulty => {
@@ -414,6 +433,10 @@ impl Intake {
         }
         if is_done {
             self.unsaved_bytes += bytes_of(&rows) as u64;
+            if let Some(rows) = copying.portions.pop_front() {
+                copying.stage = Stage::Waiting { until: now, page: Some((rows, next)) };
+                return;
+            }
             copying.has_begun = true;
             return copying.pass(next);
         }
@@ -433,6 +456,22 @@ impl Intake {
     }
 }
 
+/// Divides a page into portions of about `limits::PAGE_BYTES`, because clients' writes wait behind each.
+fn portions(rows: Vec<FetchedRow>) -> VecDeque<Vec<FetchedRow>> {
+    let (mut portions, mut bytes) = (VecDeque::<Vec<FetchedRow>>::new(), limits::PAGE_BYTES);
+    for row in rows {
+        if bytes >= limits::PAGE_BYTES {
+            portions.push_back(Vec::new());
+            bytes = 0;
+        }
+        bytes += row.partition.0.len();
+        if let Some(portion) = portions.back_mut() {
+            portion.push(row);
+        }
+    }
+    portions
+}
+
 fn is_readable(row: &FetchedRow) -> bool {
     decode_partition(&mut Input::new(&row.partition.0)).is_ok()
 }
@@ -444,7 +483,7 @@ fn bytes_of(rows: &[FetchedRow]) -> usize {
 impl Copying {
     fn new(since: u64, parts: VecDeque<Part>) -> Copying {
         let stage = Stage::Waiting { until: Mono::default(), page: None };
-        Copying { since, parts, stage, faulty: Vec::new(), has_begun: false }
+        Copying { since, parts, stage, portions: VecDeque::new(), faulty: Vec::new(), has_begun: false }
     }
 
     fn waits_to_retry(&self, now: Mono) -> bool {
@@ -518,7 +557,7 @@ mod tests {
     use super::*;
     use crate::fixture::{joining, node};
     use kula_disk::SimDisk;
-    use kula_placement::PhaseStep;
+    use kula_placement::{Phase, PhaseStep, RingNode, StagedChange};
     use kula_wire::Blob;
 
     fn step(intake: &mut Intake, now: u64, event: Event) -> Vec<Effect> {
@@ -574,6 +613,20 @@ mod tests {
         let answer = Some(Fetched::Page { rows: Vec::new(), next: Some(after.clone()) });
         let (_, second) = asked(&step(&mut intake, 1_000, Event::Fetched { ticket, answer }));
         assert_eq!(second, Fetch { after: Some(after), ..first });
+    }
+
+    #[test]
+    fn a_node_fetches_more_partitions_at_once_from_another_data_centre() {
+        let fetches = |dc: &str| {
+            let joins = StagedChange::Join { node: RingNode { dc: dc.into(), ..node(4) } };
+            let ring = crate::fixture::ring(2, 64, 3).with_staged(joins).unwrap().begin_transfer(false).unwrap();
+            let steps: Vec<_> =
+                (0..64).map(|partition| PhaseStep { partition, from: Phase::Old, is_back: false }).collect();
+            let mut intake =
+                Intake::new(node(4).id, Arc::new(ring.with_steps(&steps).unwrap().unwrap()), Arrived::default());
+            step(&mut intake, 1_000, Event::Tick).iter().filter(|effect| matches!(effect, Effect::Fetch { .. })).count()
+        };
+        assert_eq!([fetches("dc1"), fetches("dc2")], [8, 32]);
     }
 
     #[test]

@@ -32,6 +32,8 @@ pub struct Probe {
     pub shard: u16,
     table: TableId,
     tokens: TokenSpan,
+    /// Whether the tokens enclose several incoming ranges. A new node then needs one probe for all of them.
+    is_hull: bool,
 }
 
 impl Probe {
@@ -143,6 +145,15 @@ impl Leftovers {
                 probes.pop();
                 self.probe(view, effects);
             }
+            Ok(_) | Err(StorageError::Damaged { .. }) if probe.is_hull => {
+                probes.pop();
+                let tokens = tokens_of(&self.incoming);
+                let of_table = of_fenced_tables(&tokens, view.schema).filter(|(table, _)| *table == probe.table);
+                let spans = of_table.flat_map(|(_, all)| all.spans());
+                let spans = spans.filter(|span| self.sharding.shards_of(span.first, span.last).contains(&probe.shard));
+                probes.extend(spans.map(|&tokens| Probe { tokens, is_hull: false, ..probe }));
+                self.probe(view, effects);
+            }
             Ok(_) => {
                 self.cause = Some(if self.incoming.iter().all(|arrival| is_held_elsewhere(arrival, view.reaches)) {
                     "drops old data of ranges that it gets; that needs room, undamaged SSTables, and no other merge"
@@ -226,10 +237,10 @@ fn of_fenced_tables<'a>(tokens: &'a ByKeyspace, schema: &'a Schema) -> impl Iter
 fn plan(incoming: &[Arrival], schema: &Schema, sharding: Sharding) -> Vec<Probe> {
     let mut probes = Vec::new();
     for (table, all) in of_fenced_tables(&tokens_of(incoming), schema) {
-        for &tokens in all.spans() {
-            let shards = sharding.shards_of(tokens.first, tokens.last);
-            probes.extend(shards.into_iter().map(|shard| Probe { shard, table, tokens }));
-        }
+        let Some((first, last)) = all.spans().first().zip(all.spans().last()) else { continue };
+        let (tokens, is_hull) = (TokenSpan { first: first.first, last: last.last }, first != last);
+        let shards = sharding.shards_of(tokens.first, tokens.last);
+        probes.extend(shards.into_iter().map(|shard| Probe { shard, table, tokens, is_hull }));
     }
     probes
 }

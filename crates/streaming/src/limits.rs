@@ -6,11 +6,18 @@ use std::time::Duration;
 /// Partitions that a node fetches at the same time. Small partitions overlap their round trips and syncs; large ones
 /// each keep one page in memory.
 pub const FETCHES_MAX: usize = 8;
+/// So many times as many come from another data centre, because even an empty partition costs a round trip for each keyspace.
+pub const DISTANT_FETCHES_FACTOR: usize = 4;
 /// Pages that a node reads for others at the same time: those of two receivers. Further requests are answered `NotYet`.
 pub const SERVED_MAX: usize = 2 * FETCHES_MAX;
 /// Memory of the partitions in one page, not counting the last. A client's request waits behind a page in a shard, so a
 /// page is only some milliseconds of work.
 pub const PAGE_BYTES: usize = 128 << 10;
+/// The same for a receiver in another data centre, which stores such a page in portions of `PAGE_BYTES`. The pages under way
+/// then fill 100 ms at 160 MB/s.
+pub const DISTANT_PAGE_BYTES: usize = 512 << 10;
+/// Reads of shards for one page. With many tables and shards most of them may be empty, and a page must not outlast its deadline.
+pub const PAGE_READS_MAX: usize = 512;
 /// Bytes of the pages that are stored at the same time on a node that does nothing else.
 pub const STORING_BYTES_MAX: usize = FETCHES_MAX * PAGE_BYTES;
 /// Time that a page may wait for other work before fewer are stored.
@@ -37,8 +44,8 @@ pub const CHECKPOINT_BYTES: u64 = 16 << 20;
 pub const PART_BYTES: usize = 8 << 20;
 /// Encoded size at which a page takes no further part. With its last part the page still fits a frame.
 pub const PAGE_CUT_BYTES: usize = 4 << 20;
-/// Longest time that a page may take.
-pub const FETCH_TIMEOUT: Duration = Duration::from_secs(30);
+/// Longest time that a page may take. Distant pages thus need a link of 300 kB/s.
+pub const FETCH_TIMEOUT: Duration = Duration::from_secs(60);
 /// Wait before a page is asked for again, or applied again.
 pub const RETRY: Duration = Duration::from_millis(100);
 /// Interval at which nodes exchange their progress, and the ring may go on.

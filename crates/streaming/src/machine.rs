@@ -264,7 +264,7 @@ impl Machine {
                 if fetch.since > view.ring_version {
                     effects.push(Effect::PullRing { from });
                 }
-                self.asked(view, &fetch, within, reply, effects);
+                self.asked(view, from, &fetch, within, reply, effects);
             }
             Event::AskedProgress { reply } => reply.send(self.progress(view)),
             Event::AskedForeground { reply } => reply.send(view.foreground),
@@ -375,9 +375,15 @@ impl Machine {
         }
     }
 
+    /// Bounds the bytes a second that this node stores of a transfer; None for no bound.
+    pub fn set_rate(&mut self, bytes_per_second: Option<u64>) {
+        self.intake.set_rate(bytes_per_second);
+    }
+
     fn asked(
         &mut self,
         view: View<'_>,
+        from: NodeId,
         fetch: &Fetch,
         within: Option<Within>,
         reply: Reply<Fetched>,
@@ -393,7 +399,11 @@ impl Machine {
         }
         let page = PageId(self.next_page);
         self.next_page += 1;
-        self.pages.insert(page, (Page::new(fetch, within, view.schema, self.sharding), reply));
+        let gathered = Page::new(fetch, within, view.schema, self.sharding);
+        let dc_of = |node| self.intake.ring().node(node).map(|node| &node.dc);
+        // Earlier releases give a page half the time.
+        let is_distant = self.intake.ring().has_epochs() && dc_of(from).is_some_and(|dc| Some(dc) != dc_of(self.me));
+        self.pages.insert(page, (if is_distant { gathered.distant() } else { gathered }, reply));
         self.go_on(page, effects);
     }
 

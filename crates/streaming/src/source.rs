@@ -33,11 +33,14 @@ pub enum Within {
 pub struct Page {
     /// The reads that are left, the next one first.
     reads: VecDeque<ShardRead>,
+    reads_done: usize,
     /// If set, the next read continues a partition that was cut, and what it finds before this position is left out.
     cut: Option<PartStart>,
     rows: Vec<FetchedRow>,
     /// Memory of the partitions that were read.
     bytes: usize,
+    /// Bound for `bytes`, beside the last partition.
+    bytes_max: usize,
     /// Bytes of `rows` in the answer.
     encoded_bytes: usize,
 }
@@ -64,22 +67,32 @@ impl Page {
             let within = cursor.and(within.clone());
             ShardRead { table, shard, after, within, through: fetch.last, bytes_max: limits::PAGE_BYTES }
         };
-        let mut places: Vec<(TableId, u16)> =
-            tables.into_iter().flat_map(|table| shards.iter().map(move |shard| (table, *shard))).collect();
-        places.sort_unstable();
-        places.retain(|place| start.is_none_or(|start| *place >= start));
-        let reads: VecDeque<ShardRead> = places.into_iter().map(read).collect();
+        let tables = tables.into_iter().filter(|table| start.is_none_or(|(first, _)| *table >= first));
+        let places = tables.flat_map(|table| shards.iter().map(move |shard| (table, *shard)));
+        let places = places.filter(|place| start.is_none_or(|start| *place >= start));
+        // The place after the last read is the cursor of the next page.
+        let reads: VecDeque<ShardRead> = places.take(limits::PAGE_READS_MAX + 1).map(read).collect();
         // The cursor's table may have been dropped since.
         let cut = cut.filter(|_| reads.front().is_some_and(|read| read.within.is_some()));
-        Page { reads, cut, rows: Vec::new(), bytes: 0, encoded_bytes: 0 }
+        Page { reads, reads_done: 0, cut, rows: Vec::new(), bytes: 0, bytes_max: limits::PAGE_BYTES, encoded_bytes: 0 }
+    }
+
+    /// The page for a receiver in another data centre. Each read of a shard stays as small.
+    #[must_use]
+    pub fn distant(self) -> Page {
+        Page { bytes_max: limits::DISTANT_PAGE_BYTES, ..self }
     }
 
     /// The next read, or the page if it is full or the range is over.
     pub fn next_read(&mut self) -> Result<ShardRead, Fetched> {
-        let bytes_max = if buggify(Site::FetchedPageShort) { 1 } else { limits::PAGE_BYTES };
+        let bytes_max = if buggify(Site::FetchedPageShort) { 1 } else { self.bytes_max };
         match self.reads.front() {
-            Some(read) if self.bytes < bytes_max && self.encoded_bytes < limits::PAGE_CUT_BYTES => {
-                Ok(ShardRead { bytes_max: limits::PAGE_BYTES - self.bytes, ..read.clone() })
+            Some(read)
+                if self.reads_done < limits::PAGE_READS_MAX
+                    && self.bytes < bytes_max
+                    && self.encoded_bytes < limits::PAGE_CUT_BYTES =>
+            {
+                Ok(ShardRead { bytes_max: limits::PAGE_BYTES.min(self.bytes_max - self.bytes), ..read.clone() })
             }
             next => {
                 let within = next.and_then(|read| read.within.clone());
@@ -102,6 +115,7 @@ impl Page {
     /// Takes the answer to the read that `next_read` returned.
     pub fn take(&mut self, RangePage { rows, resume, mut rest }: RangePage) {
         let Some(read) = self.reads.pop_front() else { return };
+        self.reads_done += 1;
         // Storage adds the static row to each part of a wide partition. The first part has brought it.
         let later_row = read.within.as_ref().filter(|row| !row.as_bytes().is_empty());
         let start = self.cut.take().or(later_row.map(|row| PartStart { row: Some(Blob(row.0.clone())), cell: None }));

@@ -66,6 +66,13 @@ impl Throttle {
         began.after(Duration::from_micros(bytes * 1_000_000 / self.bytes_s))
     }
 
+    /// As `opens_at`, with an operator's bound on the rate.
+    pub fn opens_within(&self, bytes_s_max: Option<u64>) -> Mono {
+        let (began, bytes) = self.last;
+        let paid = bytes_s_max.map(|rate| began.after(Duration::from_micros(bytes * 1_000_000 / rate.max(1))));
+        self.opens_at().max(paid.unwrap_or(began))
+    }
+
     /// Partitions that may be fetched at the same time. Once clients have suffered, they are as many as the rate stores pages in a
     /// tick: more would only make the sources read them in one burst.
     pub fn fetches(&self) -> usize {

@@ -25,8 +25,9 @@ pub const RECONNECT_FIRST: Duration = Duration::from_millis(50);
 pub const RECONNECT_MAX: Duration = Duration::from_secs(2);
 /// Interval between checks of the requests' deadlines. Clients' deadlines are seconds.
 pub const SWEEP_EVERY: Duration = Duration::from_millis(25);
-/// Requests of one link that wait to be sent or answered: as many as the fastest measured peer answers in 400 ms.
-pub const REQUESTS_MAX: usize = 8_192;
+/// Requests of one link that wait to be sent or answered: as many as the fastest measured peer answers in 400 ms,
+/// and the hints for a distant one.
+pub const REQUESTS_MAX: usize = 8_192 + 4_096;
 /// Requests of one session that are being served. Further ones are answered with `Overloaded`.
 pub const SERVING_MAX: usize = REQUESTS_MAX;
 /// Bytes of those requests: as many as the peer's request lane may hold.
@@ -49,7 +50,7 @@ pub const PART_BYTES: usize = 256 << 10;
 /// Bytes of large answers that may wait for a peer. An empty queue takes an answer of any size.
 pub const LARGE_ANSWERS_BYTES_MAX: usize = 256 << 20;
 /// Frames that may wait in the lanes: urgent, request, bulk.
-pub const LANE_FRAMES_MAX: [usize; 3] = [1_024, 8_192, 256];
+pub const LANE_FRAMES_MAX: [usize; 3] = [1_024, 8_192, 8_192];
 /// Bytes that may wait in the lanes. An empty lane takes a frame of any size.
 pub const LANE_BYTES_MAX: [usize; 3] = [8 << 20, 64 << 20, 32 << 20];
 /// Number of request frames after which one bulk frame is sent, so that requests cannot starve bulk transfers.

@@ -175,7 +175,13 @@ impl Peers {
 
     /// Sends the messages for a crate to its subscriber. Call it before the actors run.
     pub fn register(&self, service: Service, subscriber: Subscriber<InboundBatch>) {
-        self.shared.register(service, subscriber);
+        self.register_pool(service, vec![subscriber]);
+    }
+
+    /// As `register`, with several subscribers. Each session keeps to one: that of its own thread, if each thread of
+    /// transport has one, in their order.
+    pub fn register_pool(&self, service: Service, subscribers: Vec<Subscriber<InboundBatch>>) {
+        self.shared.register(service, subscribers);
     }
 
     /// Sends link events to a subscriber. Call it before the actors run.

@@ -52,7 +52,7 @@ pub(crate) struct Shared {
     /// States of the links by address.
     link_states: Mutex<BTreeMap<String, PeerState>>,
     seeds: Mutex<Vec<SeedState>>,
-    services: Snapshot<Map<Service, Subscriber<InboundBatch>>>,
+    services: Snapshot<Map<Service, Vec<Subscriber<InboundBatch>>>>,
     listeners: Mutex<Vec<Subscriber<LinkEvent>>>,
     slots: Mutex<Slots>,
     stranger_lines: Mutex<kula_actor::LineBudget>,
@@ -160,14 +160,17 @@ impl Shared {
         self.tls.is_none() || certified::may_send(&self.admission.peek(), peer, verb)
     }
 
-    pub fn register(&self, service: Service, subscriber: Subscriber<InboundBatch>) {
+    pub fn register(&self, service: Service, subscribers: Vec<Subscriber<InboundBatch>>) {
         let mut services = (*self.services.load()).clone();
-        services.insert(service, subscriber);
+        services.insert(service, subscribers);
         self.services.store(Arc::new(services));
     }
 
-    pub fn service(&self, service: Service) -> Option<Subscriber<InboundBatch>> {
-        self.services.peek().get(&service).cloned()
+    /// The subscriber for the session with this number.
+    pub fn service(&self, service: Service, session: usize) -> Option<Subscriber<InboundBatch>> {
+        let services = self.services.peek();
+        let subscribers = services.get(&service)?;
+        subscribers.get(session.checked_rem(subscribers.len())?).cloned()
     }
 
     pub fn listen(&self, subscriber: Subscriber<LinkEvent>) {

@@ -7,6 +7,11 @@ pub fn parse(text: &str) -> Option<u64> {
     parse_size::parse_size(text).ok()
 }
 
+/// As `deserialize`, for a setting that may be absent.
+pub fn deserialize_some<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
+    deserialize(deserializer).map(Some)
+}
+
 pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
     #[derive(Deserialize)]
     #[serde(untagged)]

@@ -513,6 +513,7 @@ fn the_bytes_of_repair() {
     }
     golden(&mut out, "versions", &Versions { ring_version: 1, schema: 5 });
     golden(&mut out, "catch_up", &CatchUp { missed_ms_ago: 10 });
+    golden(&mut out, "hash_unsealed_ranges", &Unsealed(HashRanges { scope, ranges: Vec::new(), are_roots: true }));
     let round = SealRound { ring_version: 1, horizon, tables: vec![TableId([2; 16])] };
     golden(&mut out, "seal_step", &DoStep { round, step: Step::Confirm });
     for answer in [Ok(LossCounter { process: 13, losses: 14 }), Err(Blocker::Busy)] {

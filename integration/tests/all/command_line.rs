@@ -249,6 +249,7 @@ fn every_command_ends_quietly_when_its_reader_has_enough() {
         &["actors", "gossip", "--tap"],
         &["log", "follow"],
         &["log", "level"],
+        &["rate"],
         &["keyspace", "create", "shop"],
         &["keyspace", "create", "shop", "--rf", "9"],
         &["keyspace", "list"],

@@ -78,7 +78,7 @@ fn a_node_serves_after_each_of_its_actors_was_restarted_or_refused_by_name() {
         let owns_data = ["ring", "catalog", "handoff", "access"].contains(&path)
             || path.starts_with("storage/")
             || path.starts_with("paxos/acceptor/")
-            || (path.starts_with("replica/") && path != "replica/inbound");
+            || (path.starts_with("replica/") && !path.starts_with("replica/inbound"));
         assert_eq!(said.contains(&format!("{path} owns data")), owns_data, "{path}: {said}");
         let is_connection =
             path.starts_with("transport/") && (said.contains("K0420") || said.contains("one connection"));

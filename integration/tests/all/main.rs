@@ -59,6 +59,7 @@ mod overload;
 mod released;
 mod restore_table;
 mod roles;
+mod scale;
 mod scylla_bench;
 mod start;
 mod start_and_stop;

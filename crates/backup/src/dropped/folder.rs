@@ -9,7 +9,7 @@ use crate::{
 };
 use kula_clock::Clock;
 use kula_disk::{
-    Access, Disk, DiskError, File,
+    Disk, DiskError, File,
     atomic::{self, Format},
 };
 use kula_operator::OperatorParts;
@@ -153,11 +153,11 @@ type SizedFile = (Box<dyn File>, u64);
 
 /// The `FILES` of an SSTable; None for one that its format lacks.
 fn open(disk: &dyn Disk, id: SnapshotId, shard: u16, file: FileId) -> Result<Vec<Option<SizedFile>>, DiskError> {
-    let opened = FILES.iter().map(|component| {
-        match disk.open(&component.file_name(&id.shard_folder(shard), file), Access::Read) {
-            Err(error) if error.is_not_found() => Ok(None),
-            opened => opened.and_then(|file| file.len().map(|bytes| Some((file, bytes)))),
-        }
+    let folder = id.shard_folder(shard);
+    let files = kula_storage::engine::sstable::ComponentFiles::find(disk, &folder, file)?;
+    let opened = FILES.iter().map(|component| match files.open(*component) {
+        Err(error) if error.is_not_found() => Ok(None),
+        opened => opened.and_then(|file| file.len().map(|bytes| Some((file, bytes)))),
     });
     opened.collect()
 }

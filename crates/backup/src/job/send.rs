@@ -10,8 +10,8 @@ use crate::{
     newest::NewestBackup,
 };
 use kula_clock::Clock;
-use kula_disk::{Access, Disk, File};
-use kula_storage::engine::sstable::{Component, FileCheck, FileId, Format, Sstable, SstableMeta};
+use kula_disk::{Disk, File};
+use kula_storage::engine::sstable::{Component, ComponentFiles, FileCheck, FileId, Format, Sstable, SstableMeta};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 pub(super) async fn run(context: &Context, newest: &NewestBackup) -> Result<String, BackupError> {
@@ -128,12 +128,13 @@ impl<'a> Sender<'a> {
             Err(error) if error.is_damage() => return Ok(None),
             opened => opened.map_err(BackupError::failed)?,
         };
+        let files = ComponentFiles::find(disk, folder, meta.file).map_err(BackupError::failed)?;
         let mut file_bytes = [0; FILES.len()];
         for (component, bytes) in FILES.into_iter().zip(&mut file_bytes) {
             if component == Component::Summary && matches!(sstable.statistics().format, Format::V1 { .. }) {
                 continue;
             }
-            let file = disk.open(&component.file_name(folder, meta.file), Access::Read).map_err(BackupError::failed)?;
+            let file = files.open(component).map_err(BackupError::failed)?;
             *bytes = file.len().map_err(BackupError::failed)?;
             if !self.append(&*file, *bytes, sstable.file_check(component)).await? {
                 return Ok(None);

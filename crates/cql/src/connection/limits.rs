@@ -24,8 +24,9 @@ pub const IDLE_TIME_MAX: Duration = Duration::from_secs(3_600);
 pub const PARTING_TIME_MAX: Duration = Duration::from_secs(1);
 /// Time for which a stop waits for the answers to open requests.
 pub const STOP_TIME_MAX: Duration = Duration::from_secs(10);
-/// Messages up to this size need no share of their client's memory. Their number is bounded by the mailboxes that they
-/// wait in.
+/// Messages up to this size are not counted in any memory. Their number is bounded by the mailboxes that they wait in.
+pub const UNCOUNTED_BYTES: usize = 4 << 10;
+/// Messages up to this size count only in the node's buffers, of which a client may take half.
 pub const SMALL_BYTES: usize = 64 << 10;
 /// Bytes of one client's large requests that are received or served. Further ones are not read yet.
 pub const REQUEST_BYTES_PER_CLIENT: usize = 64 << 20;

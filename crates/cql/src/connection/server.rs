@@ -61,6 +61,11 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> (CqlServer, Vec<ChildSpec>) {
 }
 
 impl CqlServer {
+    /// Bounds the bytes of all clients' large answers, of their large requests, and of their other messages. Call it before the workers run.
+    pub fn bound_buffers(&self, bytes: usize) {
+        self.shared.bound_buffers(bytes);
+    }
+
     /// Sends an event to all clients that registered for its kind. An answer that is sent after this call reaches each
     /// client behind the event.
     pub fn publish(&self, event: &Event) {

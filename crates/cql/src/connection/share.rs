@@ -1,45 +1,92 @@
-//! The memory that the large messages of one client may take, over all its connections.
+//! The memory that the messages of one client may take, over all its connections.
 
-use super::limits::{ANSWER_BYTES_MAX, ANSWER_BYTES_PER_CLIENT, REQUEST_BYTES_PER_CLIENT, SMALL_BYTES};
+use super::limits::{
+    ANSWER_BYTES_MAX, ANSWER_BYTES_PER_CLIENT, REQUEST_BYTES_PER_CLIENT, SMALL_BYTES, UNCOUNTED_BYTES,
+};
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// The memory of all clients' large answers.
-pub struct AnswerMemory(Arc<Semaphore>);
+/// The memory for the messages of all clients.
+pub struct AnswerMemory {
+    /// Bytes of large answers.
+    answers: Budget,
+    /// Bytes of large requests. These wait for their permits, so other messages would find none in the same budget.
+    requests: Budget,
+    /// Bytes of the messages that are not large.
+    buffers: Budget,
+}
+
+#[derive(Clone)]
+pub struct Budget {
+    pub left: Arc<Semaphore>,
+    bytes_max: usize,
+}
 
 impl AnswerMemory {
     pub fn new() -> Self {
-        AnswerMemory(Arc::new(Semaphore::new(ANSWER_BYTES_MAX)))
+        Self::within(Semaphore::MAX_PERMITS)
+    }
+
+    /// The memory of a node with so many bytes for large answers, for large requests, and for other messages.
+    pub fn within(bytes: usize) -> Self {
+        AnswerMemory {
+            answers: Budget::new(bytes.min(ANSWER_BYTES_MAX)),
+            requests: Budget::new(bytes),
+            buffers: Budget::new(bytes),
+        }
+    }
+}
+
+impl Budget {
+    fn new(bytes: usize) -> Self {
+        let bytes_max = bytes.min(Semaphore::MAX_PERMITS);
+        Budget { left: Arc::new(Semaphore::new(bytes_max)), bytes_max }
+    }
+
+    /// The permits for a message. One that is larger than the whole budget goes alone.
+    pub fn permits(&self, bytes: usize) -> u32 {
+        permits(bytes.min(self.bytes_max))
+    }
+
+    fn take(&self, permits: u32) -> Result<OwnedSemaphorePermit, NoMemory> {
+        self.left.clone().try_acquire_many_owned(permits).map_err(|_| NoMemory)
     }
 }
 
 pub struct Share {
-    pub requests: Arc<Semaphore>,
-    answers: Arc<Semaphore>,
-    answers_of_all: Arc<Semaphore>,
+    pub requests: Budget,
+    pub requests_of_all: Budget,
+    answers: Budget,
+    answers_of_all: Budget,
+    buffers: Budget,
+    buffers_of_all: Budget,
 }
 
-/// Memory that a large answer holds until it is sent.
+/// Memory that a message holds until it is sent or answered.
 pub struct AnswerPermit {
     _of_client: OwnedSemaphorePermit,
     _of_all: OwnedSemaphorePermit,
 }
 
 impl Share {
-    pub fn new(answers: &AnswerMemory) -> Self {
-        Self::with(answers, REQUEST_BYTES_PER_CLIENT, ANSWER_BYTES_PER_CLIENT)
+    pub fn new(all: &AnswerMemory) -> Self {
+        let (answers, buffers) = (all.answers.bytes_max / 2, all.buffers.bytes_max / 2);
+        Self::with(all, REQUEST_BYTES_PER_CLIENT.min(buffers), answers.min(ANSWER_BYTES_PER_CLIENT), buffers)
     }
 
     /// The share of a proxy, behind which there are many clients.
-    pub fn of_many(answers: &AnswerMemory) -> Self {
-        Self::with(answers, Semaphore::MAX_PERMITS, ANSWER_BYTES_MAX)
+    pub fn of_many(all: &AnswerMemory) -> Self {
+        Self::with(all, all.buffers.bytes_max, all.answers.bytes_max, all.buffers.bytes_max)
     }
 
-    fn with(answers: &AnswerMemory, request_bytes: usize, answer_bytes: usize) -> Self {
+    fn with(all: &AnswerMemory, request_bytes: usize, answer_bytes: usize, buffer_bytes: usize) -> Self {
         Share {
-            requests: Arc::new(Semaphore::new(request_bytes)),
-            answers: Arc::new(Semaphore::new(answer_bytes)),
-            answers_of_all: answers.0.clone(),
+            requests: Budget::new(request_bytes),
+            requests_of_all: all.requests.clone(),
+            answers: Budget::new(answer_bytes),
+            answers_of_all: all.answers.clone(),
+            buffers: Budget::new(buffer_bytes),
+            buffers_of_all: all.buffers.clone(),
         }
     }
 
@@ -47,16 +94,30 @@ impl Share {
     /// answer larger than the whole share is sent alone.
     pub fn take_for_answer(&self, bytes: usize) -> Result<Option<AnswerPermit>, NoMemory> {
         if bytes <= SMALL_BYTES {
-            return Ok(None);
+            return self.take_buffer(bytes);
         }
-        let permits = permits(bytes.min(ANSWER_BYTES_PER_CLIENT));
-        let take = |semaphore: &Arc<Semaphore>| semaphore.clone().try_acquire_many_owned(permits).map_err(|_| NoMemory);
-        Ok(Some(AnswerPermit { _of_client: take(&self.answers)?, _of_all: take(&self.answers_of_all)? }))
+        Self::take(&self.answers, &self.answers_of_all, bytes.min(ANSWER_BYTES_PER_CLIENT)).map(Some)
     }
 
-    /// Memory for the growth of a request when it is decompressed.
-    pub fn take_for_request(&self, bytes: usize) -> Result<OwnedSemaphorePermit, NoMemory> {
-        self.requests.clone().try_acquire_many_owned(permits(bytes)).map_err(|_| NoMemory)
+    /// As `take_for_answer`, for any message that is not large.
+    pub fn take_buffer(&self, bytes: usize) -> Result<Option<AnswerPermit>, NoMemory> {
+        (bytes > UNCOUNTED_BYTES).then(|| Self::take(&self.buffers, &self.buffers_of_all, bytes)).transpose()
+    }
+
+    /// Whether half of the client's buffers are taken. The rest is for its answers and its idle connections.
+    pub fn is_short(&self) -> bool {
+        self.buffers.left.available_permits() < self.buffers.bytes_max / 2
+    }
+
+    /// Memory for the growth of a request from `held` bytes when it is decompressed.
+    pub fn take_for_request(&self, bytes: usize, held: usize) -> Result<Option<AnswerPermit>, NoMemory> {
+        let growth = bytes.min(self.requests.bytes_max).saturating_sub(held);
+        (growth > 0).then(|| Self::take(&self.requests, &self.requests_of_all, growth)).transpose()
+    }
+
+    fn take(of_client: &Budget, of_all: &Budget, bytes: usize) -> Result<AnswerPermit, NoMemory> {
+        let permits = of_client.permits(bytes);
+        Ok(AnswerPermit { _of_client: of_client.take(permits)?, _of_all: of_all.take(permits)? })
     }
 }
 
@@ -64,6 +125,23 @@ impl Share {
 pub struct NoMemory;
 
 /// A message has far less than 4 GiB.
-pub fn permits(bytes: usize) -> u32 {
+fn permits(bytes: usize) -> u32 {
     u32::try_from(bytes).unwrap_or(u32::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clients_share_the_buffers_of_a_node_and_none_takes_more_than_half() {
+        let all = AnswerMemory::within(1 << 20);
+        let fill =
+            |share: &Share, bytes| -> Vec<_> { (0..99).map_while(|_| share.take_for_answer(bytes).ok()).collect() };
+        for (bytes, fitting) in [(SMALL_BYTES, 8), (2 * SMALL_BYTES, 4), (16 << 20, 1)] {
+            let held = [(); 3].map(|()| fill(&Share::new(&all), bytes));
+            assert_eq!(held.each_ref().map(Vec::len), [fitting, fitting, 0]);
+            assert_eq!(fill(&Share::new(&all), UNCOUNTED_BYTES).len(), 99);
+        }
+    }
 }

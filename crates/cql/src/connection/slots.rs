@@ -60,6 +60,11 @@ impl Slots {
         Slots { bounds, answers: AnswerMemory::new(), clients: Map::default(), open: 0, refusing: 0 }
     }
 
+    /// Bounds the memory of the clients that connect from now on.
+    pub fn bound_buffers(&mut self, bytes: usize) {
+        self.answers = AnswerMemory::within(bytes);
+    }
+
     /// `None` if the connection must be closed at once.
     pub fn enter(&mut self, client: IpAddr) -> Option<Entry> {
         let client = client.to_canonical();

@@ -9,7 +9,7 @@ use super::{
     machine::{Machine, Reaction},
     outbox::{Outbox, OutboxState, Outgoing},
     service::{RequestHandler, Service, Session},
-    share::{AnswerPermit, Share, permits},
+    share::{AnswerPermit, Share},
 };
 use crate::protocol::{
     Decoded, EnvelopeDecoder, EnvelopeEncoder, ErrorKind, Message, Response, StatementRequest,
@@ -41,7 +41,9 @@ pub struct ConnectionTask {
     encoder: EnvelopeEncoder,
     /// Encoded bytes that the socket has not taken yet.
     output: BytesMut,
-    /// Memory of the large answers in `output`, and of those in `encoder`.
+    /// Whether `output` and the encoder have grown for large answers.
+    has_large_buffers: bool,
+    /// Memory of the answers in `output`, and of those in `encoder`.
     sending: Vec<AnswerPermit>,
     encoded: Vec<AnswerPermit>,
     machine: Machine,
@@ -57,6 +59,8 @@ pub struct ConnectionTask {
     upload: Upload,
     /// The reason to end the connection once its last messages are sent.
     parting: Option<Disconnect>,
+    /// `Share::is_short` at the last look. Other threads change it, which would lose a wake-up within a poll.
+    is_short: bool,
     is_stopping: bool,
     /// Whether the last poll only let the other tasks of the thread run.
     has_yielded: bool,
@@ -66,8 +70,10 @@ pub struct ConnectionTask {
 
 /// Memory for a large request that is being received.
 struct Upload {
-    memory: PollSemaphore,
-    permit: Option<OwnedSemaphorePermit>,
+    /// The client's memory, and the node's.
+    memory: [PollSemaphore; 2],
+    /// The permits that were taken so far, in that order.
+    permits: Vec<OwnedSemaphorePermit>,
 }
 
 /// The starts of the connection's timeouts.
@@ -103,6 +109,7 @@ impl ConnectionTask {
             decoder: EnvelopeDecoder::of_requests(limits::SMALL_BYTES),
             encoder: EnvelopeEncoder::default(),
             output: BytesMut::new(),
+            has_large_buffers: false,
             sending: Vec::new(),
             encoded: Vec::new(),
             machine: Machine::new(Session { certificate, ..Session::new(client) }, refusal),
@@ -110,10 +117,14 @@ impl ConnectionTask {
             handler: None,
             outbox,
             answers: VecDeque::new(),
-            upload: Upload { memory: PollSemaphore::new(share.requests.clone()), permit: None },
+            upload: Upload {
+                memory: [&share.requests, &share.requests_of_all].map(|budget| PollSemaphore::new(budget.left.clone())),
+                permits: Vec::new(),
+            },
             share,
             serving: 0,
             parting: None,
+            is_short: false,
             is_stopping: false,
             has_yielded: false,
             times: Times { opened: now, last_read: now, message_began: None, stalled: None, parted: None },
@@ -124,6 +135,7 @@ impl ConnectionTask {
     fn drive(&mut self, cx: &mut Context<'_>) -> Result<(), Disconnect> {
         // Registered before the outbox is looked into, so that nothing is missed.
         self.outbox.register(cx.waker());
+        self.is_short = self.share.is_short();
         if !self.may_read() {
             self.times.forgive_wait();
         }
@@ -142,7 +154,8 @@ impl ConnectionTask {
 
     /// Whether the client takes its answers, and few enough of them are due.
     fn may_read(&self) -> bool {
-        self.output_bytes() < limits::OUTPUT_BYTES && self.serving < self.service.requests_max() && !self.is_stopping
+        let requests_max = if self.is_short { 1 } else { self.service.requests_max() };
+        self.output_bytes() < limits::OUTPUT_BYTES && self.serving < requests_max && !self.is_stopping
     }
 
     fn read(&mut self, cx: &mut Context<'_>) -> Result<(), Disconnect> {
@@ -176,19 +189,17 @@ impl ConnectionTask {
     /// Whether there is memory for the request that is being received. Small ones need none.
     fn has_memory(&mut self, cx: &mut Context<'_>) -> bool {
         let bytes = self.decoder.awaited_bytes();
-        if bytes <= limits::SMALL_BYTES || self.upload.permit.is_some() {
-            return true;
-        }
-        match self.upload.memory.poll_acquire_many(cx, permits(bytes)) {
-            Poll::Ready(permit) => {
-                self.upload.permit = permit;
-                true
-            }
-            Poll::Pending => {
+        while bytes > limits::SMALL_BYTES
+            && let Some(memory) = self.upload.memory.get_mut(self.upload.permits.len())
+        {
+            // These semaphores are never closed.
+            let Poll::Ready(Some(permit)) = memory.poll_acquire_many(cx, self.share.requests.permits(bytes)) else {
                 self.times.forgive_wait();
-                false
-            }
+                return false;
+            };
+            self.upload.permits.push(permit);
         }
+        true
     }
 
     fn take_messages(&mut self) {
@@ -199,8 +210,8 @@ impl ConnectionTask {
             match self.decoder.next_envelope() {
                 Ok(Some(decoded)) => {
                     self.times.message_began = None;
-                    let permit = self.upload.permit.take();
-                    self.hear(decoded, permit);
+                    let permits = mem::take(&mut self.upload.permits);
+                    self.hear(decoded, permits);
                 }
                 Ok(None) => break,
                 Err(error) => {
@@ -217,7 +228,7 @@ impl ConnectionTask {
         }
     }
 
-    fn hear(&mut self, decoded: Decoded, permit: Option<OwnedSemaphorePermit>) {
+    fn hear(&mut self, decoded: Decoded, permits: Vec<OwnedSemaphorePermit>) {
         let bytes = match &decoded {
             Decoded::Envelope(envelope) => envelope.body.len(),
             Decoded::Unreadable { .. } => 0,
@@ -252,7 +263,7 @@ impl ConnectionTask {
                 self.serving += 1;
                 handler.log_in(token, self.machine.session(), Reply::new(move |answer| outbox.answer(stream, answer)));
             }
-            Reaction::Serve(request) => self.serve(stream, request, bytes, permit),
+            Reaction::Serve(request) => self.serve(stream, request, bytes, permits),
             Reaction::Part(response) => {
                 self.respond(stream, &response);
                 self.part(Disconnect::Refused);
@@ -264,24 +275,22 @@ impl ConnectionTask {
         self.handler.as_ref().is_some_and(|handler| handler.has_lost_login())
     }
 
-    fn serve(&mut self, stream: i16, request: StatementRequest, bytes: usize, permit: Option<OwnedSemaphorePermit>) {
-        let held = permit.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
-        let mut permits: Vec<OwnedSemaphorePermit> = permit.into_iter().collect();
-        if bytes > limits::SMALL_BYTES && bytes > held {
-            // The request was compressed, and has grown.
-            match self.share.take_for_request(bytes - held) {
-                Ok(permit) => permits.push(permit),
-                Err(_) => {
-                    let text = "your requests that are not answered yet take all memory there is for them";
-                    return self.respond(stream, &Response::error(ErrorKind::Overloaded, text));
-                }
-            }
-        }
+    fn serve(&mut self, stream: i16, request: StatementRequest, bytes: usize, permits: Vec<OwnedSemaphorePermit>) {
+        let held = permits.first().map_or(0, OwnedSemaphorePermit::num_permits);
+        // A large request that was compressed has grown. One that came in a single segment has no permit.
+        let is_large = held > 0 || bytes > 2 * limits::SMALL_BYTES;
+        let Ok(more) =
+            (if is_large { self.share.take_for_request(bytes, held) } else { self.share.take_buffer(bytes) })
+        else {
+            let text = "your requests that are not answered yet take all memory there is for them";
+            return self.respond(stream, &Response::error(ErrorKind::Overloaded, text));
+        };
+        self.is_short |= more.is_some() && self.share.is_short();
         let Some(handler) = &mut self.handler else { unreachable!("statements are served after STARTUP") };
         self.serving += 1;
         let outbox = self.outbox.clone();
         let reply = Reply::new(move |answer| {
-            drop(permits);
+            drop((permits, more));
             outbox.answer(stream, answer);
         });
         handler.answer(request, self.machine.session(), reply);
@@ -305,6 +314,12 @@ impl ConnectionTask {
             if self.output.is_empty() {
                 self.output = self.encoder.take();
                 self.sending = mem::take(&mut self.encoded);
+                self.has_large_buffers |= self.output.len() > limits::SMALL_BYTES;
+                if self.output.is_empty() && mem::take(&mut self.has_large_buffers) {
+                    // No permit covers the buffers any more.
+                    self.encoder.release();
+                    self.output = BytesMut::new();
+                }
             }
             if self.output.is_empty() {
                 return self.flush(cx);

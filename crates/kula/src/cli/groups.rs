@@ -19,7 +19,7 @@ pub const GROUPS: &[Group] = &[
     Group { title: "Change the cluster", commands: &["plan", "autoscale", "upgrade"] },
     Group {
         title: "Maintain data",
-        commands: &["repair", "flush", "compact", "scrub", "snapshot", "backup", "task", "sstable"],
+        commands: &["repair", "flush", "compact", "scrub", "snapshot", "backup", "task", "rate", "sstable"],
     },
     Group { title: "Other tools", commands: &["explain", "bench", "sim", "completions"] },
 ];

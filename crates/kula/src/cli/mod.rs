@@ -149,6 +149,12 @@ pub enum Command {
     /// Follow the events of all nodes, and change log levels
     #[command(subcommand)]
     Log(Log),
+    /// Show or change the rates of compaction, repair and streaming on the node of --at, until it restarts
+    Rate {
+        /// Bytes a second, such as compaction=64MiB; `off` lifts the bound of compaction or streaming
+        #[arg(value_name = "WORK=RATE")]
+        settings: Vec<String>,
+    },
     /// Create, alter, list and show keyspaces
     #[command(subcommand)]
     Keyspace(Keyspace),

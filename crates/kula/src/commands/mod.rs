@@ -16,6 +16,7 @@ mod log;
 mod migrate;
 mod node;
 mod plan;
+mod rate;
 mod roles;
 mod sim;
 mod sstable;
@@ -62,6 +63,7 @@ pub fn run(arguments: &Arguments) -> Result<Verdict, Failure> {
         Command::Hints(hints) => views::hints(hints, global),
         Command::Actors(actors) => views::actors(actors, global),
         Command::Log(log) => log::run(log, global),
+        Command::Rate { settings } => rate::run(settings, global),
         Command::Keyspace(keyspace) => admin::keyspace(keyspace, global),
         Command::Table(table) => admin::table(table, global),
         Command::Role(role) => roles::role(role, global),

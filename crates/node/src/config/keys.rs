@@ -99,6 +99,16 @@ pub const KEYS: &[Key] = &[
         "Host names under which clients reach the HTTP port, .example.org for all below it. Without any: on loopback the node's own names, elsewhere all.",
     ),
     number(
+        "listen.http_connections",
+        "",
+        "Connections of HTTP and binary clients; 1024, or fewer if the limit of open files is low.",
+    ),
+    number(
+        "listen.cql_connections",
+        "",
+        "Connections of CQL drivers; 8192, or fewer if the limit of open files is low.",
+    ),
+    number(
         "listen.connections_per_client",
         "256",
         "Connections that one client's address may hold, of HTTP and of CQL each; 0 sets no bound, for a proxy that brings many clients.",
@@ -122,6 +132,7 @@ pub const KEYS: &[Key] = &[
     text("repair.interval", "10m", "How often each pair of owners compares all that it shares: 1s to 720h."),
     number("repair.budget", "33554432", "Bytes a second that comparisons read on this node, at least 1 MiB."),
     text("repair.seal_every", "1h", "How often a round lets old tombstones go. off, or 1s to 720h."),
+    number("streaming.rate", "0", "Bytes a second that this node stores of data that moves to it; 0 sets no bound."),
     number("storage.shards", "", "Storage shards; as many as node.threads; fixed when the directory is made."),
     number(
         "storage.memtable_heap",
@@ -146,6 +157,16 @@ pub const KEYS: &[Key] = &[
         "storage.cache",
         "",
         "Bytes of memory for blocks, indexes and filters of tables on disk; an eighth of node.memory.",
+    ),
+    number(
+        "storage.filters",
+        "",
+        "Bytes of memory that Bloom filters may take, also beyond storage.cache; a quarter of node.memory.",
+    ),
+    number(
+        "storage.compaction_rate",
+        "0",
+        "Bytes a second that compaction reads, as they are in memory; 0 sets no bound.",
     ),
     number(
         "storage.flush_threads",
@@ -173,6 +194,11 @@ pub const KEYS: &[Key] = &[
         "coordinator.read_timeout",
         "5s",
         "How long a read may take unless its client says so (Kula-Deadline-Ms): 1ms to 60s.",
+    ),
+    number(
+        "coordinator.memory",
+        "",
+        "Bytes that open requests may hold; an eighth of node.memory, and 25 to 160 MiB for each thread.",
     ),
     text(
         "coordinator.retry_budget",

@@ -1,37 +1,66 @@
-//! The setting `node.memory`, and the shares of it that memtables and the cache get by default (`docs/sizing.md`).
+//! The setting `node.memory`, and the shares of it that the parts of a node get by default (`docs/sizing.md`).
 
 use super::{ConfigError, Loaded};
-use serde::Deserializer;
+
 use std::path::{Path, PathBuf};
 
-/// Memtables and the cache get an eighth each. Requests need about as much again, and the page cache takes the rest.
+/// Memtables, the cache and requests get an eighth each. Requests take as much again in buffers, and the page cache has the rest.
 const SHARE: u64 = 8;
+const BUFFERS_SHARE: u64 = 2 * SHARE;
+/// Bloom filters may grow to a quarter. They count towards the cache until they fill most of it.
+const FILTERS_SHARE: u64 = 4;
 /// Largest share of the memtables. The commit log has them flushed before they are much larger.
 const MEMTABLES_MAX: u64 = 2 << 30;
 /// Memory of an idle process, and room for a few requests.
 const BASE: u64 = 192 << 20;
 const MEMORY_MIN: u64 = 256 << 20;
 
+impl super::Config {
+    /// Bytes for the large answers to CQL clients, and as many for their other messages.
+    pub(crate) fn buffer_bytes(&self) -> usize {
+        self.node.memory.and_then(|memory| usize::try_from(memory / BUFFERS_SHARE).ok()).unwrap_or(usize::MAX)
+    }
+}
+
 impl Loaded {
     /// The configuration on a machine with this much memory. Sizes and pools that the user has set stay.
     pub fn fitted(mut self, machine_bytes: u64) -> Loaded {
         let memory = *self.config.node.memory.get_or_insert(machine_bytes.max(MEMORY_MIN));
         (self.config.storage.memtable_heap, self.config.storage.cache) = self.shares(memory);
+        self.config.storage.filters.get_or_insert(memory / FILTERS_SHARE);
+        self.config.coordinator.memory.get_or_insert(memory / SHARE);
         crate::descriptors::fit_pools(&mut self.config);
         self
+    }
+
+    /// Refuses a stated `node.memory` that the machine lacks. A machine reports a little less than it is sold with.
+    pub(crate) fn check_machine(&self, machine_bytes: u64) -> Result<(), ConfigError> {
+        let Some(memory) = self.config.node.memory.filter(|memory| memory - memory / SHARE > machine_bytes) else {
+            return Ok(());
+        };
+        let why =
+            format!("{} MiB are more than the {} MiB of this machine or cgroup", memory >> 20, machine_bytes >> 20);
+        Err(ConfigError::Value { at: "node.memory".into(), shown: String::new(), why })
     }
 
     /// Only a stated `node.memory` refuses a start, so that a node that ran before an upgrade still starts.
     pub(super) fn check_memory(&self) -> Result<(), ConfigError> {
         let Some(memory) = self.config.node.memory else { return Ok(()) };
         let (memtables, cache) = self.shares(memory);
-        if memory >= MEMORY_MIN && BASE.saturating_add(memtables).saturating_add(cache) <= memory {
+        let (filters, requests) =
+            (self.config.storage.filters.unwrap_or(0), self.config.coordinator.memory.unwrap_or(0));
+        let needed = [memtables, cache.max(filters), requests].into_iter().fold(BASE, u64::saturating_add);
+        if memory >= MEMORY_MIN && needed <= memory {
             return Ok(());
         }
         let [memory, least, base, memtables, cache] =
             [memory, MEMORY_MIN, BASE, memtables, cache].map(|bytes| bytes >> 20);
+        let stated = [("storage.filters", filters), ("coordinator.memory", requests)]
+            .into_iter()
+            .filter(|(_, bytes)| *bytes > 0);
+        let stated: String = stated.map(|(key, bytes)| format!(", {} MiB for {key}", bytes >> 20)).collect();
         let why = format!(
-            "{memory} MiB are too few: a node needs {base} MiB, {memtables} MiB for storage.memtable_heap and {cache} MiB for storage.cache, and at least {least} MiB"
+            "{memory} MiB are too few: a node needs {base} MiB{stated}, {memtables} MiB for storage.memtable_heap and {cache} MiB for storage.cache, and at least {least} MiB"
         );
         Err(ConfigError::Value { at: "node.memory".into(), shown: String::new(), why })
     }
@@ -45,10 +74,6 @@ impl Loaded {
             given_or("storage.cache", storage.cache, share),
         )
     }
-}
-
-pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
-    kula_types::size::deserialize(deserializer).map(Some)
 }
 
 /// The memory of the machine, or the lowest limit of this process's control groups.

@@ -32,6 +32,7 @@ pub struct Config {
     pub gossip: GossipConfig,
     pub hints: HandoffConfig,
     pub repair: RepairConfig,
+    pub streaming: StreamingSection,
     pub storage: StorageConfig,
     pub coordinator: CoordinatorConfig,
     pub actors: ActorsSection,
@@ -52,7 +53,7 @@ pub struct NodeSection {
     /// Threads that serve requests (`Threads`).
     pub threads: usize,
     /// Bytes of memory by which the node sizes itself; None for those of the machine (`Loaded::fitted`).
-    #[serde(deserialize_with = "memory::deserialize")]
+    #[serde(deserialize_with = "kula_types::size::deserialize_some")]
     pub memory: Option<u64>,
 }
 
@@ -73,6 +74,9 @@ pub struct ListenSection {
     pub cql: u16,
     /// Host names under which clients reach the HTTP port, in addition to the node's own.
     pub http_hosts: Vec<String>,
+    /// Most connections of HTTP and binary clients, and of CQL drivers; None for the defaults (`descriptors`).
+    pub http_connections: Option<usize>,
+    pub cql_connections: Option<usize>,
     /// Most connections from one address; 0 for no bound.
     pub connections_per_client: usize,
 }
@@ -92,6 +96,14 @@ pub struct ActorsSection {
     pub coordinator: ActorConfig,
     /// Names of the added actors that are not started.
     pub off: Vec<String>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct StreamingSection {
+    /// Bytes a second that the node stores of a transfer; 0 for no bound.
+    #[serde(deserialize_with = "kula_types::size::deserialize")]
+    pub rate: u64,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -187,6 +199,7 @@ impl Default for Config {
             gossip: GossipConfig::default(),
             hints: HandoffConfig::default(),
             repair: RepairConfig::default(),
+            streaming: StreamingSection::default(),
             storage: StorageConfig::default(),
             coordinator: CoordinatorConfig::default(),
             actors: ActorsSection::default(),
@@ -223,6 +236,8 @@ impl Default for ListenSection {
             http_workers: cores().min(64),
             cql: 9042,
             http_hosts: Vec::new(),
+            http_connections: None,
+            cql_connections: None,
             connections_per_client: kula_http::limits::CONNECTIONS_PER_CLIENT_DEFAULT,
         }
     }
@@ -301,6 +316,20 @@ impl Config {
         for (key, threads) in pools {
             if let Some(threads) = threads.filter(|it| !(1..=kula_storage::limits::POOL_THREADS_MAX).contains(it)) {
                 return out(key, &threads, "1 to 256");
+            }
+        }
+        let ListenSection { http_connections, cql_connections, .. } = self.listen;
+        for (key, count) in [("listen.http_connections", http_connections), ("listen.cql_connections", cql_connections)]
+        {
+            if let Some(count) = count.filter(|count| !(1..=1 << 20).contains(count)) {
+                return out(key, &count, "1 to 1048576");
+            }
+        }
+        for (key, rate) in
+            [("storage.compaction_rate", self.storage.compaction_rate), ("streaming.rate", self.streaming.rate)]
+        {
+            if (1..kula_actor::Rate::MIN).contains(&rate) {
+                return out(key, &rate, "at least 1 MiB a second, or 0 for no bound");
             }
         }
         if !(1..=64).contains(&self.coordinators()) {

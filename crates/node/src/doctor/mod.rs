@@ -159,7 +159,9 @@ fn limits(config: &Config, quiet: &Logger, report: &mut Report) {
     let connections = report.require(Check::Limits, descriptors::raise(config, quiet));
     let mut warn = |page, what, next| report.add(Check::Limits, Severity::Warning, page, what, next);
     let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-    if let Some(few) = connections.filter(|connections| connections.http < kula_http::limits::CONNECTIONS_MAX) {
+    if let Some(few) =
+        connections.filter(|it| it.http < config.listen.http_connections.unwrap_or(kula_http::limits::CONNECTIONS_MAX))
+    {
         let what = format!("with {files} open files the node takes only {} HTTP connections", few.http);
         warn(codes::TOO_FEW_FILES, what, "allow the process at least 4,096: ulimit -n 4096");
     }

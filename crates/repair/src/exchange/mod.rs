@@ -9,11 +9,13 @@
 //! join, so a wrong guess costs only bytes: the keys are listed again, and those that still differ are fetched.
 
 mod direction;
+mod lanes;
 mod queue;
 mod ranges;
 mod rows;
 
 pub use direction::Direction;
+pub use lanes::Lanes;
 
 use crate::{
     CompareError, Totals, leaves, limits,
@@ -24,10 +26,10 @@ use kula_storage::engine::{IncompleteReads, TokenSet, sstable::TokenSpan};
 use kula_types::{Horizon, NodeId, Token};
 use kula_wire::{
     Verb,
-    verbs::repair::{Refused, Scope},
+    verbs::repair::{Refused, Scope, Unsealed},
 };
 use queue::{Chunked, in_order_of_pair, replace_front};
-use std::collections::VecDeque;
+use std::{cell::Cell, collections::VecDeque, rc::Rc};
 
 pub struct Exchange<'a> {
     local: Local<'a>,
@@ -53,10 +55,12 @@ pub struct Exchange<'a> {
     waits: u32,
     /// Whether no step has succeeded since a range was skipped for its failures.
     has_just_skipped: bool,
-    /// Steps that the peer may still cause (`limits::IDLE_STEPS_MAX`).
-    credit: u64,
+    /// Whether a step has succeeded. Only its answer can show that there is work for more than one request.
+    has_stepped: bool,
+    /// Steps that the peer may still cause (`limits::IDLE_STEPS_MAX`), in all lanes together.
+    credit: Rc<Cell<u64>>,
     /// Steps that ranges which one side cannot read may still add to the credit (`limits::UNREADABLE_STEPS_MAX`).
-    unreadable_credit: u64,
+    unreadable_credit: Rc<Cell<u64>>,
     /// Tokens that could not be compared, and the first reason.
     pub skipped: TokenSet,
     pub failure: Option<CompareError>,
@@ -79,7 +83,14 @@ impl<'a> Exchange<'a> {
             Direction::Pull => IncompleteReads::Served,
         };
         Exchange {
-            local: Local { node, scope, incomplete, yields: direction == Direction::Both, is_unpurged: false },
+            local: Local {
+                node,
+                scope,
+                incomplete,
+                yields: direction == Direction::Both,
+                is_unpurged: false,
+                sealed: None,
+            },
             peer,
             direction,
             roots: in_order_of_pair(node.me, peer, tokens.spans().iter().copied()).into(),
@@ -96,12 +107,20 @@ impl<'a> Exchange<'a> {
             failures: 0,
             waits: 0,
             has_just_skipped: false,
-            credit: limits::IDLE_STEPS_MAX,
-            unreadable_credit: limits::UNREADABLE_STEPS_MAX,
+            has_stepped: false,
+            credit: Rc::new(limits::IDLE_STEPS_MAX.into()),
+            unreadable_credit: Rc::new(limits::UNREADABLE_STEPS_MAX.into()),
             skipped: TokenSet::default(),
             failure: None,
             totals: Totals::default(),
         }
+    }
+
+    /// Leaves out the data below the table's seal, which all owners hold alike.
+    pub fn of_unsealed(mut self) -> Self {
+        self.local.sealed = self.local.scope.seal.agreed();
+        self.earn(self.local.node.data_bytes.get() / limits::UNSEALED_STEP_BYTES);
+        self
     }
 
     pub fn is_done(&self) -> bool {
@@ -127,7 +146,7 @@ impl<'a> Exchange<'a> {
         if !node.has_scope(self.local.scope) {
             return Err(CompareError::OtherScope);
         }
-        self.credit = self.credit.checked_sub(1).ok_or(CompareError::Endless)?;
+        self.credit.set(self.credit.get().checked_sub(1).ok_or(CompareError::Endless)?);
         let stepped = match stage {
             Stage::Roots => self.compare_ranges(true).await,
             Stage::Children => self.compare_ranges(false).await,
@@ -138,10 +157,12 @@ impl<'a> Exchange<'a> {
         match stepped {
             Ok(()) => {
                 self.batch = (2 * self.batch).min(limits::RANGES_MAX);
+                self.has_stepped = true;
                 (self.failures, self.waits, self.has_just_skipped) = (0, 0, false);
             }
             Err(failure @ (CompareError::Busy | CompareError::OtherScope)) => {
-                (self.waits, self.credit) = (self.waits + 1, self.credit + 1);
+                self.waits += 1;
+                self.earn(1);
                 if self.waits > limits::WAITS_MAX {
                     return Err(failure);
                 }
@@ -224,15 +245,23 @@ impl<'a> Exchange<'a> {
 
     /// Allows further steps, because this node's own data has shown that there is something to compare.
     fn earn(&mut self, steps: u64) {
-        self.credit = self.credit.saturating_add(steps);
+        self.credit.update(|credit| credit.saturating_add(steps));
     }
 
     /// Allows a further step for a range that cannot be read. One damaged block of a small table spans thousands of them.
     fn earn_for_unreadable(&mut self) {
-        if let Some(left) = self.unreadable_credit.checked_sub(1) {
-            self.unreadable_credit = left;
+        if let Some(left) = self.unreadable_credit.get().checked_sub(1) {
+            self.unreadable_credit.set(left);
             self.earn(1);
         }
+    }
+
+    /// Asks about the data that this exchange compares.
+    async fn ask_about_data<T, V: Verb<Answer = Result<T, Refused>>>(&mut self, verb: V) -> Result<T, CompareError>
+    where
+        Unsealed<V>: Verb<Answer = Result<T, Refused>>,
+    {
+        if self.local.sealed.is_some() { self.ask(&Unsealed(verb)).await } else { self.ask(&verb).await }
     }
 
     async fn ask<T, V: Verb<Answer = Result<T, Refused>>>(&mut self, verb: &V) -> Result<T, CompareError> {

@@ -82,7 +82,7 @@ impl Exchange<'_> {
         let count = if are_roots { self.batch.min(self.roots_max) } else { self.batch };
         let asked: Vec<TokenSpan> = queue.iter().take(count).copied().collect();
         let ranges = asked.iter().map(|&TokenSpan { first, last }| Tokens { first, last }).collect();
-        let hashes = self.ask(&HashRanges { scope: self.local.scope, ranges, are_roots }).await?.hashes;
+        let hashes = self.ask_about_data(HashRanges { scope: self.local.scope, ranges, are_roots }).await?.hashes;
         check_count(hashes.len(), asked.len())?;
         let (mut rests, mut differing, mut unknown) = (Vec::new(), Vec::new(), Vec::new());
         let mut keys = 0;
@@ -138,13 +138,16 @@ impl Exchange<'_> {
     pub(super) async fn compare_keys(&mut self) -> Result<(), CompareError> {
         let asked: Vec<Keys> = self.listings.iter().take(self.batch.min(self.listings_max)).cloned().collect();
         let range = |keys: &Keys| KeyRange { after: position_of(keys.after.clone()), last: keys.last };
-        let lists =
-            self.ask(&ListKeys { scope: self.local.scope, ranges: asked.iter().map(range).collect() }).await?.lists;
+        let lists = self
+            .ask_about_data(ListKeys { scope: self.local.scope, ranges: asked.iter().map(range).collect() })
+            .await?
+            .lists;
         check_count(lists.len(), asked.len())?;
         let answered = lists.len();
         let Matched { done, rests, mut sides, needed } = self.match_lists(asked, lists).await?;
         self.listings_max = if done < answered { done } else { (2 * self.listings_max).min(limits::RANGES_MAX) };
-        let may_push = self.direction == Direction::Both;
+        // A listing of unsealed data has only parts of rows, and rows are sent whole.
+        let may_push = self.direction == Direction::Both && self.local.sealed.is_none();
         if may_push && self.peer_behind_count >= limits::PUSH_FIRST_AFTER && !self.is_listing_again {
             // A key that the peer does not list may have a purged tombstone there, which swallows the push.
             let mut has_other_versions = self.local.for_transfer().is_unpurged && !needed.is_empty();
@@ -201,6 +204,10 @@ impl Exchange<'_> {
         let rows = Rows::all_of(key);
         match (sides.mine, sides.theirs) {
             (_, Listed::Absent) if self.direction == Direction::Pull && self.stale_below().is_none() => {}
+            // All rows of a wide partition may be sealed, and so absent from a listing.
+            (Listed::Wide, _) | (_, Listed::Wide) if self.local.sealed.is_some() => {
+                self.chunks.push_back(Chunked { rows, chunk_bytes: limits::CHUNK_BYTES_LARGE });
+            }
             (Listed::Absent, _) | (_, Listed::Absent) => self.transfers.push_back(rows),
             (Listed::Wide, _) | (_, Listed::Wide) => {
                 self.chunks.push_back(Chunked { rows, chunk_bytes: limits::CHUNK_BYTES_LARGE });

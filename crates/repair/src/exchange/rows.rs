@@ -29,7 +29,8 @@ impl Exchange<'_> {
     pub(super) async fn compare_chunks(&mut self) -> Result<(), CompareError> {
         let Some(Chunked { rows, chunk_bytes }) = self.chunks.front() else { return Ok(()) };
         let (rows, chunk_bytes) = (rows.clone(), *chunk_bytes);
-        let theirs = self.ask(&HashRows { scope: self.local.scope, rows: range_of(&rows), chunk_bytes }).await?.chunks;
+        let theirs =
+            self.ask_about_data(HashRows { scope: self.local.scope, rows: range_of(&rows), chunk_bytes }).await?.chunks;
         let ends = ends_of(&theirs, &rows)?;
         let rest = ends.last().cloned().flatten();
         let (mut mine, mut at, mut read_rows) = (vec![0_u128; ends.len()], 0, 0);

@@ -1,6 +1,6 @@
-//! The leader's part of a round. A leader that dies leaves nothing to undo: the next round has a higher horizon.
+//! The leader's part of a round. A leader that dies leaves nothing to undo: it repeats the steps, or begins a round with a higher horizon.
 
-use super::{do_step, is_in_rounds, last_sealed, leader};
+use super::{do_step, is_in_rounds, last_sealed, leader, progress::Led};
 use crate::{effect::Note, limits, node::Node};
 use futures::future::join_all;
 use kula_fault::{Mutant, planted};
@@ -20,13 +20,40 @@ pub fn is_due(node: &Node, interval: Duration) -> bool {
     leads && has_paused() && last.is_none_or(|last| last.date.saturating_add(2 * interval) <= now || last.date > now)
 }
 
-/// Runs one round, whose horizon lies `interval` in the past.
-pub async fn lead(node: &Node, interval: Duration) -> Result<(), Blocked> {
-    let Some(round) = next_round(node, node.wall.get().saturating_sub(interval)) else { return Ok(()) };
-    let (horizon, members) = (Some(round.horizon), node.ring().nodes.iter().map(|member| member.id).collect());
-    let mut leader = Leader { node, round, members, loss_counters: BTreeMap::new() };
+/// The round that this node led before it restarted, if that round is still open.
+pub fn unfinished(node: &Node) -> Option<Led> {
+    let led = node.progress.borrow().led.clone()?;
+    let (schema, horizon) = (node.schema(), Some(led.round.horizon));
+    let is_open = |table: &&TableId| {
+        schema.table(**table).is_some_and(|it| it.seal.opened == horizon && it.seal.sealed < horizon)
+    };
+    led.round.tables.iter().find(is_open)?;
+    Some(led)
+}
 
-    leader.on_all(Step::Check).await?;
+/// Runs one round: the unfinished one, or a new one whose horizon lies `interval` in the past.
+pub async fn lead(node: &Node, interval: Duration) -> Result<(), Blocked> {
+    let members = node.ring().nodes.iter().map(|member| member.id).collect();
+    let mut leader = if let Some(Led { round, loss_counters }) = unfinished(node) {
+        Leader { node, round, members, loss_counters: loss_counters.into_iter().collect() }
+    } else {
+        let Some(round) = next_round(node, node.wall.get().saturating_sub(interval)) else { return Ok(()) };
+        let mut leader = Leader { node, round, members, loss_counters: BTreeMap::new() };
+        leader.on_all(Step::Check).await?;
+        let loss_counters = leader.loss_counters.clone().into_iter().collect();
+        node.progress.borrow_mut().led = Some(Led { round: leader.round.clone(), loss_counters });
+        node.store_progress();
+        leader
+    };
+    let outcome = run_steps(&mut leader).await;
+    // The file may keep a round that has failed. A repetition finds the same cause, or is safe without it.
+    node.progress.borrow_mut().led = None;
+    outcome
+}
+
+/// The steps after the check. Each may be repeated, so a leader that restarts begins here.
+async fn run_steps(leader: &mut Leader<'_>) -> Result<(), Blocked> {
+    let (node, horizon) = (leader.node, Some(leader.round.horizon));
     leader.publish(Seal { opened: horizon, ..Seal::default() }).await?;
     if planted(Mutant::SealedByAge) {
         return leader.publish(Seal { sealed: horizon, ..Seal::default() }).await;
@@ -71,8 +98,8 @@ impl Leader<'_> {
         if is_stored { Ok(()) } else { Err(Blocked { member: self.node.me, by: Blocker::Busy }) }
     }
 
-    /// Has every member do a step. Members that are only not ready yet are asked again, for as long as it takes. A link that
-    /// breaks gets a few tries, because it would otherwise end a round of hours.
+    /// Has every member do a step. Members that are not ready or not reachable are asked again, for as long as it
+    /// takes. Before a round is open they get only a few tries.
     async fn on_all(&mut self, step: Step) -> Result<(), Blocked> {
         let (mut left, mut wait, mut silent_tries) = (self.members.clone(), limits::RETRY, 0);
         let began = self.node.now.get();
@@ -93,6 +120,10 @@ impl Leader<'_> {
                 }
             }
             let Some(blocked) = first_blocked else { return Ok(()) };
+            // A member that is away may have been replaced.
+            if self.node.ring().version != self.round.ring_version {
+                return Err(Blocked { member: self.node.me, by: Blocker::OtherRing });
+            }
             // A single answer may take `SEAL_STEP_MAX`, so the number of polls says little.
             if self.node.now.get().since(began) >= limits::SEAL_POLL_MAX {
                 self.node.note(Note::SealBlocked(blocked));
@@ -114,7 +145,7 @@ impl Leader<'_> {
 /// Whether a member's answer to a step ends the round. Otherwise the member is asked again.
 fn ends_round(blocker: Blocker, step: Step, silent_tries: u32) -> bool {
     match blocker {
-        Blocker::Unreachable => silent_tries > limits::FAILURES_MAX,
+        Blocker::Unreachable => step == Step::Check && silent_tries > limits::FAILURES_MAX,
         Blocker::SchemaBehind
         | Blocker::Requests
         | Blocker::Batches

@@ -3,19 +3,23 @@
 use crate::{
     effect::Effect,
     heal, limits,
-    local::{Budget, Keys, Local},
+    local::Local,
     node::Node,
     owners,
-    pass::Pass,
+    pass::{InRound, Pass},
+    seal::progress::{Compared, PassLeft},
 };
-use futures::future::{Either, select};
+use futures::future::{Either, join_all, select};
 use kula_actor::Reply;
 use kula_fault::{Mutant, planted};
 use kula_schema::Table;
-use kula_storage::engine::{IncompleteReads, TokenSet, sstable::TokenSpan};
-use kula_types::{DecoratedKey, Horizon, Mono, NodeId, Seal};
+use kula_storage::{
+    RepairRequest, UnsealedRequest,
+    engine::{IncompleteReads, TokenSet, sstable::TokenSpan},
+};
+use kula_types::{Horizon, Mono, NodeId, Seal, TableId};
 use kula_wire::verbs::seal::{Blocker, DoStep, LossCounter, SealRound, Step};
-use std::pin::pin;
+use std::{cell::Cell, collections::BTreeSet, pin::pin};
 
 /// The comparisons of a round that this node leads. They outlast a request, so the machine runs them as a task.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -33,13 +37,16 @@ pub enum Comparison {
 
 pub async fn do_step(node: &Node, DoStep { round, step }: DoStep) -> Result<LossCounter, Blocker> {
     check_ring(node, &round)?;
+    if node.config.seal_every.is_none() || node.ring().format < limits::SEAL_FORMAT_MIN {
+        return Err(Blocker::RoundsOff);
+    }
     match step {
         Step::Check => {
-            if node.config.seal_every.is_none() || node.ring().format < limits::SEAL_FORMAT_MIN {
-                return Err(Blocker::RoundsOff);
-            }
             check_horizon(node, &round)?;
             check_data(node, &round).await?;
+            if !node.is_progress_stored.get() {
+                node.store_progress();
+            }
         }
         Step::DrainRequests => {
             check_phase(node, &round, |seal| seal.opened)?;
@@ -71,7 +78,7 @@ pub async fn do_step(node: &Node, DoStep { round, step }: DoStep) -> Result<Loss
         }
     }
     check_ring(node, &round)?;
-    Ok(node.loss_counter.get())
+    Ok(node.progress.borrow().loss_counter)
 }
 
 fn check_ring(node: &Node, round: &SealRound) -> Result<(), Blocker> {
@@ -110,19 +117,13 @@ async fn check_data(node: &Node, round: &SealRound) -> Result<(), Blocker> {
         return Err(Blocker::Incomplete);
     }
     let (ring, schema) = (node.ring(), node.schema());
+    let mut foreign_by_keyspace = std::collections::BTreeMap::new();
     for table in round.tables.iter().filter_map(|id| schema.table(*id)) {
-        let foreign = TokenSet::from(TokenSpan::ALL).without(&owners::owned(&ring, table, node.me));
-        for tokens in foreign.spans() {
-            let mut keys = Keys { after: DecoratedKey::before(tokens.first), last: tokens.last };
-            loop {
-                let listed = local(node, table).list(&keys, &mut Budget::of_an_answer()).await;
-                let listing = listed.map_err(|_| Blocker::Busy)?;
-                if !listing.keys.is_empty() {
-                    node.effect(Effect::CleanUp);
-                    return Err(Blocker::ForeignData);
-                }
-                let Some(through) = listing.through else { break };
-                keys.after = through;
+        let foreign = || TokenSet::from(TokenSpan::ALL).without(&owners::owned(&ring, table, node.me));
+        for tokens in foreign_by_keyspace.entry(&table.keyspace).or_insert_with(foreign).spans() {
+            if local(node, table).has_keys(*tokens).await.map_err(|_| Blocker::Busy)? {
+                node.effect(Effect::CleanUp);
+                return Err(Blocker::ForeignData);
             }
         }
     }
@@ -137,7 +138,14 @@ async fn is_restoring(node: &Node) -> bool {
 }
 
 fn local<'a>(node: &'a Node, table: &Table) -> Local<'a> {
-    Local { node, scope: node.scope(table), incomplete: IncompleteReads::Refused, yields: false, is_unpurged: false }
+    Local {
+        node,
+        scope: node.scope(table),
+        incomplete: IncompleteReads::Refused,
+        yields: false,
+        is_unpurged: false,
+        sealed: None,
+    }
 }
 
 async fn drain_requests(node: &Node) -> Result<(), Blocker> {
@@ -209,17 +217,48 @@ impl Comparison {
         Some(round)
     }
 
-    /// Compares the round's tables with each peer of a higher id. The passes are new, because one that began before the fence
-    /// may have missed a write.
+    /// Compares the round's tables with each peer of a higher id, or what is left of that. The passes are the round's own,
+    /// because one that began before the fence may have missed a write.
     pub async fn run(node: &Node, round: SealRound) {
-        let mut outcome = Comparison::Complete(round.horizon);
-        for peer in node.peers().into_iter().filter(|peer| node.me < *peer) {
-            let mut pass = Pass::new(peer, round.tables.clone());
-            if pass.run(node, None).await.is_err() || pass.skipped.is_some() {
-                outcome = Comparison::Failed { peer, again_at: node.now.get().after(limits::HEAL_RETRY) };
-                break;
+        let known = node.progress.borrow().compared.clone().filter(|compared| compared.horizon == round.horizon);
+        let left = known.map(|compared| compared.left).unwrap_or_else(|| {
+            let peers = node.peers().into_iter().filter(|peer| node.me < *peer);
+            peers.map(|peer| Pass::new(peer, round.tables.clone()).rest()).collect()
+        });
+        node.progress.borrow_mut().compared = Some(Compared { horizon: round.horizon, left: left.clone() });
+        let keep = |rest| {
+            note_rest(node, rest);
+            node.store_progress();
+        };
+        let whole_tables = &tables_without_epochs(node).await;
+        let in_round = InRound { whole_tables, keep: &keep, kept_at: Cell::new(node.now.get()) };
+        let mut failed = None;
+        for rest in left {
+            let mut pass = Pass::resumed(&rest, &round.tables);
+            let outcome = pass.run_in(node, &in_round).await;
+            // After a skipped range the pass begins again where it was last kept.
+            if pass.skipped.is_none() {
+                note_rest(node, pass.rest());
             }
+            failed = failed.or((outcome.is_err() || pass.skipped.is_some()).then_some(rest.peer));
         }
-        node.comparison.replace(outcome);
+        node.comparison.replace(match failed {
+            Some(peer) => Comparison::Failed { peer, again_at: node.now.get().after(limits::HEAL_RETRY) },
+            None => Comparison::Complete(round.horizon),
+        });
     }
+}
+
+fn note_rest(node: &Node, rest: PassLeft) {
+    if let Some(Compared { left, .. }) = &mut node.progress.borrow_mut().compared {
+        left.iter_mut().filter(|known| known.peer == rest.peer).for_each(|known| *known = rest.clone());
+        left.retain(|rest| rest.tables > 0);
+    }
+}
+
+/// The tables for which a comparison of all data reads less than one of the unsealed data.
+async fn tables_without_epochs(node: &Node) -> BTreeSet<TableId> {
+    let request = |reply| RepairRequest::Unsealed(UnsealedRequest::FindTablesWithoutEpochs { reply });
+    let answers = join_all((0..node.sharding.shards()).map(|shard| node.ask_shard(shard, request))).await;
+    answers.into_iter().flatten().flatten().collect()
 }

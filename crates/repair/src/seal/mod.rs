@@ -6,9 +6,10 @@
 mod clock_watch;
 mod leader;
 mod member;
+pub mod progress;
 
 pub use clock_watch::ClockWatch;
-pub use leader::{is_due, lead};
+pub use leader::{is_due, lead, unfinished};
 pub use member::{Comparison, do_step};
 
 use crate::{limits, pass::has_anti_entropy};
@@ -27,6 +28,11 @@ pub fn leader(ring: &Ring) -> Option<NodeId> {
 /// The horizon of the latest round that has ended; None before the first.
 pub fn last_sealed(schema: &Schema) -> Option<Horizon> {
     schema.tables().filter_map(|table| table.seal.sealed).max()
+}
+
+/// The horizon below which all owners hold the same, for each table that has one.
+pub fn agreed_seals(schema: &Schema) -> kula_storage::engine::Seals {
+    schema.tables().filter_map(|table| Some((table.id, table.seal.agreed()?))).collect()
 }
 
 /// The state of the schema with which a node starts. An ordinary restart keeps all fences, so it needs no other member.
@@ -59,7 +65,7 @@ pub fn describe(Blocked { member, by }: Blocked, ring: &Ring) -> String {
         }
         Blocker::Incomplete => "has damaged or incomplete ranges, or an unfinished restore".into(),
         Blocker::ForeignData => "is still dropping data of ranges that it no longer owns".into(),
-        Blocker::MayHaveLostData => "has restarted or found damage during the round".into(),
+        Blocker::MayHaveLostData => "has found damage during the round, or may have lost writes in a restart".into(),
         Blocker::SchemaBehind => "does not have the latest schema".into(),
         Blocker::Requests => "has requests from before the round".into(),
         Blocker::Batches => "has logged batches that are not finished".into(),

@@ -18,7 +18,7 @@ use kula_placement::{KeyspaceSettings, Partitioner, Ring, RingContextKey, RingNo
 use kula_replica::{Op, Outcome};
 use kula_schema::Schema;
 use kula_storage::{
-    ApplyOp, Progress, RepairRequest, StorageConfig, StorageError,
+    ApplyOp, Progress, RepairRequest, StorageConfig, StorageError, SyncMode,
     engine::{Incomplete, Sharding},
     machine::{self as storage, MergeConfig, ShardMachine},
 };
@@ -39,6 +39,8 @@ use uuid::Uuid;
 
 /// Answers in a node's place, if it returns bytes.
 pub type Lie = Box<dyn FnMut(u16, &Bytes) -> Option<Bytes>>;
+
+type Delayed = (Mono, Reply<()>);
 
 pub struct Member {
     pub disk: SimDisk,
@@ -65,17 +67,23 @@ pub struct Cluster {
     /// The error of all wall clocks.
     pub clock_ahead: Duration,
     pub is_restoring: bool,
+    pub sync: SyncMode,
+    /// Time that a request to another member takes.
+    pub round_trip: Duration,
     pub members: Vec<Member>,
     pub ring: Arc<Ring>,
     pub schema: Arc<Schema>,
     pub config: RepairConfig,
     pub table: TableId,
     pub now: Mono,
+    pub tick: Duration,
     /// Copy of `now` for replies, which cannot borrow the cluster.
     now_of_replies: Arc<Mutex<Mono>>,
     next_tick: Mono,
     effects: VecDeque<(usize, Effect)>,
     timers: BTreeMap<(Mono, usize), Reply<()>>,
+    /// Answers on their way, which become timers.
+    delayed: Arc<Mutex<Vec<Delayed>>>,
     written: u64,
 }
 
@@ -103,8 +111,8 @@ fn ring(members: usize, rf: u32) -> Ring {
         RingNode { id: id(member), name, address, dc: "dc1".into(), rack: "r1".into(), weight: 1 }
     };
     let key = RingContextKey { id: 1, secret: Secret::new([0xab; 32]), retired: None };
-    let nodes = (0..members).map(node).collect();
-    let ring = Ring::first(ClusterId(Uuid::from_u128(99)), "test".into(), Partitioner::Murmur3, 16, nodes, key);
+    let (nodes, partitions) = ((0..members).map(node).collect(), if members > 16 { 256 } else { 16 });
+    let ring = Ring::first(ClusterId(Uuid::from_u128(99)), "test".into(), Partitioner::Murmur3, partitions, nodes, key);
     let mut facts = ring.unwrap().facts().clone();
     facts.format = kula_placement::form::FORMAT_NEWEST;
     facts.keyspaces.insert("kv".parse().unwrap(), KeyspaceSettings { rf, ..KeyspaceSettings::default() });
@@ -126,12 +134,16 @@ impl Cluster {
             table: schema.resolve("kv", "default").unwrap().id,
             schema,
             now: Mono::default(),
+            tick: crate::limits::TICK,
             now_of_replies: Arc::default(),
             next_tick: Mono::default(),
             effects: VecDeque::new(),
             timers: BTreeMap::new(),
+            delayed: Arc::default(),
             written: 0,
             is_restoring: false,
+            sync: SyncMode::Group {},
+            round_trip: Duration::ZERO,
             clock_ahead: Duration::ZERO,
         };
         for member in 0..members {
@@ -147,6 +159,8 @@ impl Cluster {
         let opened = kula_storage::open(Arc::new(disk.clone()), &config, &ManualClock::at(at(1)), Loss::Refuse);
         let (incomplete, mut engine) = (Arc::new(incomplete), opened.unwrap().engine);
         engine.set_incomplete(&incomplete);
+        engine.shards.iter_mut().for_each(|shard| shard.use_newest_format());
+        let progress = crate::progress::at_start(&disk, self.sync, &incomplete).unwrap();
         let logged = engine.shards.iter().map(|shard| shard.flushed().offset).max().unwrap_or(0);
         let machine = |shard| {
             let merges = MergeConfig::of(&shard);
@@ -170,7 +184,7 @@ impl Cluster {
             disk,
             shards: engine.shards.into_iter().map(machine).collect(),
             sharding,
-            machine: Machine::new(init, move || flag.store(true, Ordering::Relaxed)),
+            machine: Machine::new(init, move || flag.store(true, Ordering::Relaxed)).resuming(progress),
             is_woken,
             is_up: true,
             lie: None,
@@ -190,9 +204,16 @@ impl Cluster {
         let Member { disk, mut shards, .. } = self.members.remove(member);
         shards.iter_mut().for_each(|shard| shard.store_trees(&disk).unwrap());
         drop(shards);
+        self.effects.retain(|(of, _)| *of != member);
         let started = self.start(member, disk, incomplete);
         self.members.insert(member, started);
         self.tell_shards(member);
+    }
+
+    /// Starts a member again without the hash trees of an ordered stop.
+    pub fn crash(&mut self, member: usize) {
+        self.members[member].shards.clear();
+        self.restart(member, Incomplete::default());
     }
 
     pub fn advance_seals(&mut self, tables: &[TableId], seal: kula_types::Seal) {
@@ -261,7 +282,7 @@ impl Cluster {
         let end = self.now.after(span);
         while self.now < end {
             if self.now >= self.next_tick {
-                self.next_tick = self.now.after(crate::limits::TICK);
+                self.next_tick = self.now.after(self.tick);
                 (0..self.members.len()).for_each(|member| self.step(member, Event::Tick));
             }
             self.settle();
@@ -285,9 +306,9 @@ impl Cluster {
 
     pub fn step(&mut self, member: usize, event: Event) {
         *self.now_of_replies.lock().unwrap() = self.now;
-        let up: Vec<NodeId> = (0..self.members.len()).filter(|it| self.members[*it].is_up).map(id).collect();
+        let down: Vec<NodeId> = (0..self.members.len()).filter(|it| !self.members[*it].is_up).map(id).collect();
         let Member { machine, hints, .. } = &mut self.members[member];
-        let linked_since = |node| (up.contains(&node) && up.contains(&id(member))).then_some(Mono::default());
+        let linked_since = |node| (!down.contains(&node) && !down.contains(&id(member))).then_some(Mono::default());
         let (now, ring, schema) = (self.now, &self.ring, &self.schema);
         let mut effects = Vec::new();
         let wall = at(1).saturating_add(now.0 + self.clock_ahead);
@@ -300,6 +321,10 @@ impl Cluster {
         loop {
             while let Some((member, effect)) = self.effects.pop_front() {
                 self.carry_out(member, effect);
+            }
+            for (due, reply) in std::mem::take(&mut *self.delayed.lock().unwrap()) {
+                self.written += 1;
+                self.timers.insert((due, usize::try_from(self.written).unwrap()), reply);
             }
             let woken = self.members.iter().position(|member| member.is_woken.swap(false, Ordering::Relaxed));
             let Some(member) = woken else { return };
@@ -318,10 +343,15 @@ impl Cluster {
                     return reply.send(Ok(answer));
                 }
                 let now = self.now_of_replies.clone();
+                let (round_trip, delayed) = (self.round_trip, self.delayed.clone());
                 let reply = Reply::new(move |answer: Result<Bytes, _>| {
                     let now = *now.lock().unwrap();
                     assert!(answer.is_err() || now <= deadline, "verb {verb:#x} was answered after its deadline");
-                    reply.send(answer.map_err(|_| TransportError::Lost));
+                    let send = move |_| reply.send(answer.map_err(|_| TransportError::Lost));
+                    match round_trip.is_zero() {
+                        true => send(Ok(())),
+                        false => delayed.lock().unwrap().push((now.after(round_trip), Reply::new(send))),
+                    }
                 });
                 self.step(to, Event::Inbound(Inbound { from: id(member), verb, body, deadline, trace: 0, reply }));
             }
@@ -348,6 +378,9 @@ impl Cluster {
                 advance.reply.send(Ok(()));
             }
             Effect::Note(note) => self.members[member].notes.push(note),
+            Effect::StoreProgress(stored) => {
+                crate::progress::store(&self.members[member].disk, stored.as_deref()).unwrap()
+            }
             Effect::Store(_) | Effect::Publish(_) => {}
         }
     }

@@ -2,6 +2,7 @@
 
 use super::{cluster::Cluster, fill, value};
 use crate::{CompareError, Heal, HealError, Healed, machine::Event};
+use kula_storage::engine::sstable::{Component, ComponentFiles};
 use kula_storage::{StorageError, engine::Incomplete};
 use kula_wire::{
     Verb, encode,
@@ -19,7 +20,10 @@ fn is_unknown(cluster: &Cluster, member: usize, key: u32) -> bool {
 pub fn damage(cluster: &mut Cluster, member: usize, percent: u64) {
     cluster.members[member].flush();
     let disk = cluster.members[member].disk.clone();
-    let (name, bytes) = disk.files().into_iter().find(|(name, _)| name.ends_with("-Data.db")).unwrap();
+    let (name, _) = disk.files().into_iter().find(|(name, _)| name.ends_with("-Data.db")).unwrap();
+    let (directory, file) = name.split_once('/').unwrap();
+    let files = ComponentFiles::find(&disk, directory, Component::parse_file_name(file).unwrap().0).unwrap();
+    let bytes = files.open(Component::Data).unwrap().len().unwrap();
     disk.flip_bit(&name, bytes * percent / 100, 0).unwrap();
 }
 

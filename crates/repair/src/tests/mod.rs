@@ -2,6 +2,7 @@
 
 mod cluster;
 mod healing;
+mod large;
 mod lies;
 mod rounds;
 

@@ -98,8 +98,9 @@ fn a_round_waits_for_hints_before_and_after_it_waits_for_batches() {
 
 // Promise: R25
 #[test]
-fn a_member_that_restarts_ends_the_round() {
+fn a_member_that_may_have_lost_writes_in_a_restart_ends_the_round() {
     let mut cluster = cluster(3, 3);
+    cluster.sync = kula_storage::SyncMode::Periodic { ms: 10 };
     cluster.members[1].owed = Some(id(2));
     cluster.run_for(WHILE);
     cluster.restart(2, Incomplete::default());

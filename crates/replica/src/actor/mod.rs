@@ -87,6 +87,11 @@ pub struct Replicas {
 
 /// Creates the actors `replica/0` to `replica/n` and `replica/inbound`. Must be called before the supervisor tree runs.
 pub fn spawn(spawn: Spawn, registry: &Registry) -> (Replicas, Vec<ChildSpec>) {
+    spawn_with(spawn, Vec::new(), registry)
+}
+
+/// As `spawn`, with `replica/inbound/1` and so on for further threads that decode peers' messages.
+pub fn spawn_with(spawn: Spawn, more_inbound: Vec<ActorThread>, registry: &Registry) -> (Replicas, Vec<ChildSpec>) {
     let Spawn { ring, schema, clock, storage, threads, peers, inbound, ring_actor, catalog_actor, handoff } = spawn;
     assert_eq!(threads.len(), storage.shards.len(), "a replica beside each shard");
     let handles = storage.shards.clone();
@@ -127,13 +132,17 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> (Replicas, Vec<ChildSpec>) {
         spared: Arc::default(),
     };
 
-    let (own, own_peers, own_clock) = (replicas.clone(), peers.clone(), Arc::clone(&clock));
-    let mailbox = MailboxConfig { cap: limits::INBOUND_MAILBOX };
-    let (handle, spec) = child(registry, "replica/inbound", mailbox, OnPanic::Restart, inbound, move || {
-        InboundActor::new(own.clone(), own_peers.clone(), Arc::clone(&own_clock), metrics.clone())
-    });
-    peers.register(Service::Replica, Subscriber::from(&handle));
-    specs.push(spec);
+    let (mailbox, mut subscribers) = (MailboxConfig { cap: limits::INBOUND_MAILBOX }, Vec::new());
+    for (number, thread) in [inbound].into_iter().chain(more_inbound).enumerate() {
+        let path = if number == 0 { "replica/inbound".to_owned() } else { format!("replica/inbound/{number}") };
+        let (replicas, peers, clock, metrics) = (replicas.clone(), peers.clone(), Arc::clone(&clock), metrics.clone());
+        let (handle, spec) = child(registry, &path, mailbox, OnPanic::Restart, thread, move || {
+            InboundActor::new(replicas.clone(), peers.clone(), Arc::clone(&clock), metrics.clone())
+        });
+        subscribers.push(Subscriber::from(&handle));
+        specs.push(spec);
+    }
+    peers.register_pool(Service::Replica, subscribers);
     (replicas, specs)
 }
 

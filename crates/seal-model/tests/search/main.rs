@@ -48,6 +48,9 @@ mod safe {
         batch,
         owner_fails,
         owner_of_siblings_fails,
+        restarts,
+        batch_meets_restart,
+        delete_after_a_seal,
         hint_is_lost,
         guest_is_restored,
         two_transfers,
@@ -87,6 +90,8 @@ mod without {
         confirm_requests: ConfirmRequests, slow_read => Resurrected;
         same_ring: SameRing, two_transfers => Diverged;
         same_loss_counter: SameLossCounter, owner_fails => Diverged;
+        keep_counter_only_if_durable: KeepCounterOnlyIfDurable, restarts => Diverged;
+        compare_all_unsealed: CompareAllUnsealed, late_writes => Diverged;
         stamp_above_opened: StampAboveOpened, late_writes => WriteRefused;
         fence_writes: FenceWrites, late_writes => Diverged;
         confirm_schema_of_owner: ConfirmSchema, owner_fails => Diverged;

@@ -95,6 +95,20 @@ pub fn owner_of_siblings_fails() -> Scenario {
     with_any_fault_at_c(after_first(&[CausalPut { context: &[] }, CausalPut { context: &[0] }].map(write)))
 }
 
+/// An owner with slow storage restarts, and so does the coordinator.
+pub fn restarts() -> Scenario {
+    Scenario { restarting_nodes: vec![C, N], ..late_state() }
+}
+
+pub fn batch_meets_restart() -> Scenario {
+    Scenario { restarting_nodes: vec![N], ..batch() }
+}
+
+/// The second round leaves out the value, which the first one has brought to all owners.
+pub fn delete_after_a_seal() -> Scenario {
+    Scenario { rounds: 2, restarting_nodes: vec![C], ..one_round(&[write(Put), write(Delete)], &[done(0, &[A], &[])]) }
+}
+
 pub fn hint_is_lost() -> Scenario {
     Scenario { faults: vec![Fault::Lost], faulty_nodes: vec![N], ..after_first(&[write(Put), at_any(Delete)]) }
 }

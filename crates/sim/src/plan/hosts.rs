@@ -35,6 +35,8 @@ pub(super) fn hosts(nodes: usize, shape: Shape, random: &mut Random) -> Vec<Host
         sync,
         compression: if random.percent(70) { Compression::Lz4 } else { Compression::None },
         cache: 4 << 20,
+        filters: None,
+        compaction_rate: 0,
         // Without a reserve the disk fills to the last byte.
         reserve: if random.percent(50) { Reserve::Percent(5) } else { Reserve::Bytes(0) },
     };

@@ -55,6 +55,11 @@ impl Process {
             }
             Effect::Wake { after, reply } => step.later.push((micros(after), Message::RepairWoken { reply })),
             Effect::Store(state) => drop(incomplete::store(&self.storage.disk, &state)),
+            Effect::StoreProgress(stored) => {
+                if let Err(error) = kula_repair::progress::store(&self.storage.disk, stored.as_deref()) {
+                    super::fence(step, error);
+                }
+            }
             Effect::DrainRequests { reply } => self.drain_requests(reply, step),
             Effect::SettleVotes { reply, .. } | Effect::MarkVotesLost { reply } => reply.send(true),
             Effect::IsRestoring { reply } => reply.send(false),

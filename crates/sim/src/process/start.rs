@@ -123,11 +123,13 @@ pub fn start(
         let accepts_alone = loss == Loss::Accept && (ring.nodes.len() == 1 || opened.identity().cluster.is_none());
         let incomplete = Arc::new(incomplete::at_start(disk, accepts_alone)?);
         opened.engine.set_incomplete(&incomplete);
+        let progress = kula_repair::progress::at_start(disk, host.storage.sync, &incomplete)?;
         let (me, actor, post) = (identity.node, Actor::of(identity.node, !id.boot), post.clone());
         let (sharding, ring, schema) = (replay_sharding, ring.clone(), schema.clone());
         let init =
             kula_repair::machine::Init { me, sharding, config, ring, schema, incomplete, accepts_alone, actor, now };
-        Ok(kula_repair::machine::Machine::new(init, move || post.message(kula_repair::machine::Event::Woken)))
+        Ok(kula_repair::machine::Machine::new(init, move || post.message(kula_repair::machine::Event::Woken))
+            .resuming(progress))
     });
     let repair = repair.transpose().map_err(|error: StateError| StartFailure::Ring(error.into()))?;
     let (identity_file, sync, engine, _) = opened.into_parts();

@@ -64,12 +64,17 @@ pub struct StorageHandles {
     /// Reports of lost writes in last-writer-wins tables.
     pub losses: Losses,
     sharding: Sharding,
+    sync: crate::SyncMode,
 }
 
 impl StorageHandles {
     /// The shard that owns a token. The assignment was fixed when the data directory was made.
     pub fn shard_of(&self, token: Token) -> usize {
         usize::from(self.sharding.shard_of(token))
+    }
+
+    pub fn sync_mode(&self) -> crate::SyncMode {
+        self.sync
     }
 
     pub fn sharding(&self) -> Sharding {
@@ -129,8 +134,9 @@ pub fn spawn_with(
     let is_stopping = Arc::new(AtomicBool::new(false));
     let worker = |path: &str, thread| {
         let (disk, clock, is_stopping) = (disk.clone(), clock.clone(), is_stopping.clone());
+        let rates = registry.rates().clone();
         child_once(registry, path, mailbox(limits::WORKER_MAILBOX), thread, move || {
-            WorkerActor::new(disk, clock, is_stopping)
+            WorkerActor::new(disk, clock, is_stopping, rates)
         })
     };
     let pool = |path: &str, first, others: Vec<ActorThread>| -> (Vec<_>, Vec<_>) {
@@ -150,7 +156,8 @@ pub fn spawn_with(
 
     let losses = Losses::default();
     let (identity, commit_log) = (identity_actor, log_actor.clone());
-    let mut handles = StorageHandles { shards: Vec::new(), identity, commit_log, losses: losses.clone(), sharding };
+    let mut handles =
+        StorageHandles { shards: Vec::new(), identity, commit_log, losses: losses.clone(), sharding, sync };
     let (log, flush, compaction) = (log_actor.clone(), flushers[0].clone(), compactors[0].clone());
     let shared_compaction = compaction.clone();
     let actors = Actors {

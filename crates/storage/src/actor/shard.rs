@@ -212,6 +212,7 @@ impl ShardActor {
                 let shard = self.machine.shard().index();
                 drop(self.actors.log.tell_forced(ShardFlushed { shard, until }));
                 self.metrics.flushed(report.bytes);
+                self.watch_filters();
                 self.metrics.holds(&self.machine.statistics());
                 slog::info!(self.logger, "flushed"; "event" => "flushed", "tables" => report.tables, "bytes" => report.bytes);
             }
@@ -220,6 +221,7 @@ impl ShardActor {
             Effect::Free { flushed } => drop(self.actors.flush.tell_forced(Free { flushed })),
             Effect::Merged { tables, bytes, purged } => {
                 self.metrics.merged(bytes, purged);
+                self.watch_filters();
                 self.metrics.holds(&self.machine.statistics());
                 slog::debug!(self.logger, "merged"; "event" => "merged", "tables" => tables, "bytes" => bytes);
             }
@@ -265,7 +267,7 @@ impl ShardActor {
         let unfinished = |reader: &&Reader| reader.unfinished.load(Ordering::Relaxed);
         let is_linear = matches!(&read, WaitingRead::Range { read: PageRead::Index(search), .. } if search.is_linear());
         let readers = self.actors.readers.iter().rev().take(if is_linear {
-            limits::VECTOR_READERS.max(self.actors.readers.len() / 2)
+            limits::VECTOR_READERS.max(self.actors.readers.len() / limits::LINEAR_READERS_SHARE)
         } else {
             usize::MAX
         });
@@ -303,6 +305,15 @@ impl ShardActor {
         }
     }
 
+    /// Warns when the first SSTable goes without its filter.
+    fn watch_filters(&self) {
+        let count = i64::try_from(self.machine.shard().sstables_without_filter()).unwrap_or(i64::MAX);
+        if self.metrics.without_filter.set(count) == 0 && count > 0 {
+            slog::warn!(self.logger, "SSTables have no Bloom filter in memory, which slows reads; raise node.memory or storage.filters";
+                "event" => "filters_full", "sstables" => count);
+        }
+    }
+
     fn say_index_unusable(&self, error: &StorageError) {
         slog::warn!(self.logger, "an index will be built again: {error}"; "event" => "index_unusable");
     }
@@ -330,6 +341,7 @@ impl Actor for ShardActor {
         }
         let lowest_clock = self.clock.lowest();
         self.step(ctx, |machine, effects| machine.start(lowest_clock, effects));
+        self.watch_filters();
         ctx.run_interval(limits::SURVEY_EVERY, |actor, ctx| {
             let (now, lowest_clock) = (actor.clock.mono(), actor.clock.lowest());
             actor.step(ctx, |machine, effects| machine.survey(now, lowest_clock, effects));

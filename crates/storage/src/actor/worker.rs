@@ -4,10 +4,11 @@ use super::{ShardActor, courtesy::Courtesy};
 use crate::{
     StorageError,
     engine::{Done, Job, JobError},
+    limits,
     machine::WaitingRead,
 };
 use actix::{Actor, Handler, Message};
-use kula_actor::{ActorRef, KulaContext};
+use kula_actor::{ActorRef, KulaContext, Rates};
 use kula_clock::Clock;
 use kula_disk::Disk;
 use std::{
@@ -24,6 +25,7 @@ pub struct WorkerActor {
     clock: Arc<dyn Clock>,
     /// Set when the node stops. A running merge then ends and deletes its unfinished piece.
     is_stopping: Arc<AtomicBool>,
+    rates: Arc<Rates>,
 }
 
 /// Runs a job. Answered by `JobEnded`.
@@ -78,8 +80,24 @@ impl Message for JobEnded {
 }
 
 impl WorkerActor {
-    pub(super) fn new(disk: Arc<dyn Disk>, clock: Arc<dyn Clock>, is_stopping: Arc<AtomicBool>) -> Self {
-        WorkerActor { disk, clock, is_stopping }
+    pub(super) fn new(
+        disk: Arc<dyn Disk>,
+        clock: Arc<dyn Clock>,
+        is_stopping: Arc<AtomicBool>,
+        rates: Arc<Rates>,
+    ) -> Self {
+        WorkerActor { disk, clock, is_stopping, rates }
+    }
+
+    /// Waits until the rate of compaction has paid for these bytes, or the node stops.
+    #[allow(clippy::disallowed_methods, reason = "a worker has its own thread, which may block")]
+    fn keep_rate(&self, bytes: u64) {
+        let mut left = self.rates.compaction.spend(self.clock.mono(), bytes);
+        while !left.is_zero() && !self.is_stopping.load(Ordering::Relaxed) {
+            let sleep = left.min(limits::COMPACTION_SLEEP_MAX);
+            std::thread::sleep(sleep);
+            left -= sleep;
+        }
     }
 }
 
@@ -94,7 +112,12 @@ impl Handler<RunJob> for WorkerActor {
 
     fn handle(&mut self, RunJob { mut job, shard }: RunJob, _ctx: &mut Self::Context) {
         let mut courtesy = Courtesy::default();
-        let mut pace = |_| {
+        let (is_merge, mut unpaid_bytes) = (matches!(job, Job::Merge(_)), 0);
+        let mut pace = |bytes: usize| {
+            unpaid_bytes += bytes as u64;
+            if is_merge && unpaid_bytes >= limits::COMPACTION_RATE_STEP_BYTES {
+                self.keep_rate(std::mem::take(&mut unpaid_bytes));
+            }
             let now = self.clock.mono();
             if courtesy.is_due(now) {
                 std::thread::yield_now();

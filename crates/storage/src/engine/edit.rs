@@ -21,6 +21,7 @@ pub struct EditJob {
     /// The new manifest.
     manifest: Manifest,
     added: Option<SstableMeta>,
+    also_added: Vec<SstableMeta>,
     removed: Vec<FileId>,
     partly_merged: Vec<SstableMeta>,
     /// Removed SSTables that may have the only copy of a damaged block.
@@ -40,6 +41,8 @@ pub struct Edited {
     pub manifest: Manifest,
     /// The new table, open.
     pub added: Option<Sstable>,
+    /// As in `Piece`, open.
+    pub also_added: Vec<Sstable>,
     pub removed: Vec<FileId>,
     /// New manifest entries of the SSTables whose beginning a merge has used up.
     pub partly_merged: Vec<SstableMeta>,
@@ -62,7 +65,7 @@ impl EditJob {
                 }
             }
         }
-        manifest.tables.extend(piece.added);
+        manifest.tables.extend(piece.added.iter().chain(&piece.also_added));
         if piece.purged > 0 {
             manifest.purged_through = Some(manifest.generation);
         }
@@ -88,6 +91,7 @@ impl EditJob {
         EditJob {
             manifest,
             added,
+            also_added: piece.also_added.clone(),
             removed,
             partly_merged,
             set_aside,
@@ -111,16 +115,22 @@ impl EditJob {
         let directory = layout::shard_dir(self.manifest.shard);
         // The new SSTable is opened before the manifest names it, because it might be unreadable or exceed the limit of
         // open files.
-        let mut added = self.added.as_ref().map(|meta| Sstable::open(disk, &directory, meta)).transpose()?;
-        if let Some(added) = added.as_mut().filter(|_| self.has_indexes) {
-            added.secondary = IndexFile::open(disk, &directory, added.meta().file).ok().map(Arc::new);
-        }
+        let open = |meta: &SstableMeta| -> Result<Sstable, FlushError> {
+            let mut added = Sstable::open(disk, &directory, meta)?;
+            if self.has_indexes {
+                added.secondary = IndexFile::open(disk, &directory, meta.file).ok().map(Arc::new);
+            }
+            Ok(added)
+        };
+        let added = self.added.as_ref().map(open).transpose()?;
+        let also_added = self.also_added.iter().map(open).collect::<Result<_, _>>()?;
         self.manifest.write(disk)?;
         self.remove(disk, &directory);
         let (manifest, removed) = (self.manifest.clone(), self.removed.clone());
         Ok(Edited {
             manifest,
             added,
+            also_added,
             removed,
             partly_merged: self.partly_merged.clone(),
             has_given_up: self.has_given_up,

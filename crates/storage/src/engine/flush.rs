@@ -184,6 +184,9 @@ impl FlushJob {
     /// Fails if too few file descriptors would remain after opening the new SSTables. The check comes first, because
     /// running out of descriptors, even for a moment, would make other parts of the node fail.
     fn check_files(&self, disk: &dyn Disk) -> Result<(), DiskError> {
+        if disk.pooled_descriptors().is_some() {
+            return Ok(());
+        }
         let wanted = FILES_OF_A_TABLE * self.memtable.tables().count() + limits::OPEN_FILES_LEFT;
         match disk.files_left() {
             Some(left) if left < wanted => Err(DiskError::too_many_files(Operation::Open, "new tables")),

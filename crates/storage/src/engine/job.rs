@@ -86,8 +86,9 @@ impl Job {
         match self {
             Job::Flush(job) => Ok(Done::Flushed(job.run_paced(disk, &mut |bytes| _ = pace(bytes))?)),
             Job::Merge(merge) => {
-                let piece = merge.next_piece(disk, pace)?;
+                let mut piece = merge.next_piece(disk, pace)?;
                 secondary::build_for_piece(disk, &piece, &merge.indexes, pace);
+                merge.run_companions(&mut piece, disk, pace)?;
                 Ok(Done::Merged(piece))
             }
             Job::Index(job) => Ok(Done::Indexed(job.run(disk, pace))),

@@ -11,7 +11,7 @@ use super::{
 use crate::{RangePage, StorageError};
 use kula_fault::{Mutant, planted};
 use kula_lattice::{Partition, Slice, SliceLimit, SlicePage, Slot};
-use kula_types::{ClusteringKey, DecoratedKey, Key, TableId, Token};
+use kula_types::{ClusteringKey, DecoratedKey, Horizon, Key, TableId, Timestamp, Token};
 use std::{
     ops::{Bound, RangeBounds},
     sync::Arc,
@@ -96,6 +96,10 @@ impl ReadStep {
 }
 
 impl SliceRead {
+    pub(crate) fn leave_out_sealed(&mut self, sealed: Horizon) {
+        leave_out_sealed(&mut self.sstables, sealed, self.found.partition.lowest_value_timestamp());
+    }
+
     /// Finishes the read. May wait for the device.
     pub fn run(mut self) -> Result<SlicePage, StorageError> {
         join_sstables(&mut self.found, &self.sstables, &self.key, self.limit, true)
@@ -105,6 +109,11 @@ impl SliceRead {
 }
 
 impl RangeRead {
+    pub(crate) fn leave_out_sealed(&mut self, sealed: Horizon) {
+        let in_memory = self.memory.rows.iter().filter_map(|(_, partition)| partition.lowest_value_timestamp()).min();
+        leave_out_sealed(&mut self.sstables, sealed, in_memory);
+    }
+
     /// Reads the page. May wait for the device.
     pub fn run(self) -> Result<RangePage, StorageError> {
         let RangeRead { shard, table, after, through, damage, budget, wide_bytes, memory, sstables, purge } = self;
@@ -140,6 +149,19 @@ impl RangeRead {
         }
         Ok(page)
     }
+}
+
+/// Removes the SSTables that are wholly below `sealed`, except those whose tombstones may hide a later write with an old
+/// timestamp: another owner may have purged them, and would then show that write (ADR 0027).
+fn leave_out_sealed(sstables: &mut Vec<Arc<Sstable>>, sealed: Horizon, lowest_in_memory: Option<Timestamp>) {
+    let unsealed = sstables.iter().filter(|sstable| !sstable.is_below(sealed));
+    let lowest = unsealed.filter_map(|it| Some(it.statistics().values?.lowest)).chain(lowest_in_memory).min();
+    sstables.retain(|sstable| {
+        let statistics = sstable.statistics();
+        let has_expiries = statistics.contents().is_some_and(|it| it.expiries.is_some() || it.stubs > 0);
+        let tombstones = statistics.floors.into_iter().chain(statistics.values.filter(|_| has_expiries));
+        !sstable.is_below(sealed) || (lowest.is_some() && tombstones.map(|span| span.highest).max() >= lowest)
+    });
 }
 
 /// The answer to a read that has joined all sources of `found.covers`. The purge comes first, so that purged rows take no

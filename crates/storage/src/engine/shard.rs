@@ -12,6 +12,7 @@ mod outranking;
 mod purge;
 mod repair;
 mod survey;
+mod unsealed;
 
 pub use footprint::{Footprint, TableFootprint};
 pub(crate) use survey::Circumstances;
@@ -98,6 +99,10 @@ pub struct Shard {
     manifest: Manifest,
     owned: OwnedTokens,
     trees: HashTrees,
+    /// The horizons below which all owners hold the same, as repair last told them.
+    agreed_seals: Arc<Seals>,
+    /// The hash trees of the data that is not below those.
+    unsealed_trees: HashTrees,
     indexes: indexes::ShardIndexes,
     incomplete: Arc<Incomplete>,
     /// A job other than a flush holds the manifest (an edit, or hard links for a snapshot), so no flush may begin.
@@ -128,7 +133,7 @@ impl Shard {
             disk.create_dir(&directory)?;
             disk.sync_dir("")?;
         }
-        let ShardTables { manifest, tables, findings } = start.run()?;
+        let ShardTables { manifest, tables, findings } = start.run_with(shared.cache)?;
         let mut shard = Shard {
             index,
             budget,
@@ -147,12 +152,14 @@ impl Shard {
             manifest,
             owned: OwnedTokens::default(),
             trees: HashTrees::default(),
+            agreed_seals: Arc::default(),
+            unsealed_trees: HashTrees::default(),
             indexes: indexes::ShardIndexes::default(),
             incomplete: Arc::default(),
             is_editing: false,
         };
         for sstable in tables {
-            shard.tables.entry(sstable.meta().table).or_default().push(Arc::new(sstable.with_cache(&shard.cache)));
+            shard.tables.entry(sstable.meta().table).or_default().push(Arc::new(sstable));
         }
         shard.sort_tables();
         Ok((shard, findings))
@@ -164,6 +171,7 @@ impl Shard {
     pub fn join(&mut self, until: Position, mutation: Mutation, encoded_bytes: usize, now: Mono) {
         assert!(until >= self.manifest.flushed, "a record that is in tables is not joined again");
         self.trees.mark(mutation.table, mutation.token);
+        self.unsealed_trees.mark(mutation.table, mutation.token);
         self.index_write(&mutation);
         if let Some(records) = mutation.records() {
             // The bodies have buffers of their own.
@@ -514,8 +522,53 @@ impl Shard {
 
     /// Merge that saves reads the most, if one is due. Only SSTables for which `free` holds take part.
     pub fn plan_merge(&self, level_bytes: u64, bounds: MergeBounds, free: impl Fn(FileId) -> bool) -> Option<Merge> {
-        let settings = |table| self.settings.of(table);
-        compaction::plan(&self.candidates(free), level_bytes, bounds, settings).map(|plan| self.merge_of(&plan))
+        self.due_merges(level_bytes, 0, bounds, free).first().map(|plan| self.merge_of(plan))
+    }
+
+    /// As `plan_merge`. A small merge takes those of other tables along, because with many tables a change of the manifest
+    /// costs more than the merge. Each keeps `keep_free_bytes` of the disk free.
+    pub(crate) fn plan_merges(
+        &self,
+        level_bytes: u64,
+        small_bytes: u64,
+        bounds: MergeBounds,
+        keep_free_bytes: u64,
+        free: impl Fn(FileId) -> bool,
+    ) -> Option<Merge> {
+        let plans = self.due_merges(level_bytes, small_bytes, bounds, free);
+        let (first, others) = plans.split_first()?;
+        let merge_of = |plan| self.merge_of(plan).keeping_free(keep_free_bytes);
+        let is_small = |plan: &Plan| plan.bytes <= limits::SMALL_MERGE_BYTES;
+        let (mut merge, mut inputs, mut bytes) = (merge_of(first), first.inputs.len(), first.bytes);
+        for plan in others.iter().filter(|plan| is_small(first) && is_small(plan)) {
+            (inputs, bytes) = (inputs + plan.inputs.len(), bytes + plan.bytes);
+            if inputs > limits::EDIT_SSTABLES_MAX || bytes > bounds.input_bytes_max.min(bounds.extra_bytes_max) {
+                break;
+            }
+            merge.companions.push(merge_of(plan));
+        }
+        Some(merge)
+    }
+
+    fn due_merges(
+        &self,
+        level_bytes: u64,
+        small_bytes: u64,
+        bounds: MergeBounds,
+        free: impl Fn(FileId) -> bool,
+    ) -> Vec<Plan> {
+        let is_sealed = |candidate: &Candidate| {
+            let Some(sealed) = self.agreed_seals.get(&candidate.table) else { return false };
+            self.sstables(candidate.table).iter().any(|it| it.meta().file == candidate.file && it.is_below(*sealed))
+        };
+        compaction::plans(
+            &self.candidates(free),
+            level_bytes,
+            small_bytes,
+            bounds,
+            |table| self.settings.of(table),
+            is_sealed,
+        )
     }
 
     /// Next merge on the way to one run (SSTables that do not overlap) for each table of the schema, and whether its
@@ -574,7 +627,8 @@ impl Shard {
     /// Manifest change that removes the SSTables in which everything was given up; None if there are none.
     pub fn piece_without_given_up(&self) -> Option<Piece> {
         let is_one = |meta: &&SstableMeta| self.owned.of(meta).is_some_and(|owned| !owned.overlaps(meta.tokens()));
-        let used_up: Vec<FileId> = self.live().iter().filter(is_one).map(|meta| meta.file).collect();
+        let used_up: Vec<FileId> =
+            self.live().iter().filter(is_one).map(|meta| meta.file).take(limits::EDIT_SSTABLES_MAX).collect();
         (!used_up.is_empty()).then(|| Piece { used_up, ..Piece::of_nothing(self.index) })
     }
 
@@ -623,6 +677,11 @@ impl Shard {
         self.settings.format = super::sstable::FORMAT_VERSION;
     }
 
+    /// Number of live SSTables whose filter is not in memory.
+    pub fn sstables_without_filter(&self) -> usize {
+        self.tables.values().flatten().filter(|sstable| !sstable.has_filter()).count()
+    }
+
     /// Largest number of live SSTables that share a token.
     pub fn overlap(&self) -> usize {
         self.overlap
@@ -645,13 +704,14 @@ impl Shard {
         self.memtables().map(|memtable| memtable.newest(table)).chain(on_disk).max().flatten()
     }
 
-    /// Manifest change that removes all SSTables and damaged ranges of dropped tables, and the SSTables that a truncate
+    /// Manifest change that removes SSTables and damaged ranges of dropped tables, and SSTables that a truncate
     /// hides; None if there are none.
     pub fn piece_without(&self, dropped: &BTreeSet<TableId>) -> Option<Piece> {
         let gone = self.manifest.tables.iter().filter(|meta| dropped.contains(&meta.table));
         let truncated = self.tables.values().flatten().filter(|sstable| self.is_truncated(sstable));
         let truncated = truncated.map(|sstable| sstable.meta()).filter(|meta| !dropped.contains(&meta.table));
-        let used_up: Vec<FileId> = gone.chain(truncated).map(|meta| meta.file).collect();
+        let used_up: Vec<FileId> =
+            gone.chain(truncated).map(|meta| meta.file).take(limits::EDIT_SSTABLES_MAX).collect();
         let ranges = self.manifest.damaged.iter().filter(|range| dropped.contains(&range.table));
         let damage: Vec<DamageChange> = ranges.map(|range| DamageChange::GivenUp(range.block)).collect();
         let has_any = !used_up.is_empty() || !damage.is_empty();
@@ -709,7 +769,7 @@ impl Shard {
 
     /// Adopts the manifest and the SSTables that the last `edit` made durable.
     pub fn install_edit(&mut self, edited: Edited) {
-        let Edited { manifest, added, removed, partly_merged, has_given_up, purged } = edited;
+        let Edited { manifest, added, also_added, removed, partly_merged, has_given_up, purged } = edited;
         assert!(self.is_editing, "an edit was begun");
         assert_eq!(manifest.generation, self.manifest.generation + 1, "nobody else changes the manifest");
         self.is_editing = false;
@@ -726,7 +786,7 @@ impl Shard {
             });
         }
         self.tables.retain(|_, sstables| !sstables.is_empty());
-        if let Some(sstable) = added {
+        for sstable in added.into_iter().chain(also_added) {
             self.tables.entry(sstable.meta().table).or_default().push(Arc::new(sstable.with_cache(&self.cache)));
         }
         self.sort_tables();

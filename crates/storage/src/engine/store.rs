@@ -85,7 +85,8 @@ impl Engine {
         };
         let pool = MemtablePool::new(bytes(config.memtable_heap));
         let merge_space = Arc::default();
-        let cache = Arc::new(BlockCache::new(usize::try_from(config.cache).unwrap_or(usize::MAX)));
+        let cache = BlockCache::new(bytes(config.cache)).with_filters_up_to(config.filters.map_or(usize::MAX, bytes));
+        let cache = Arc::new(cache);
         // A new directory gets its manifests first, then the log, then its first write. So a log without manifests
         // means damage.
         let is_new = !disk.exists(layout::COMMIT_LOG)?;

@@ -10,8 +10,8 @@ use super::{
     manifest::Manifest,
     secondary::{self, IndexFile},
     sstable::{
-        self, Component, Compression, FileId, Rebuild, Rebuilt, Sstable, SstableError, SstableMeta, WriteOptions,
-        unlisted,
+        self, BlockCache, Component, Compression, FileId, Rebuild, Rebuilt, Sstable, SstableError, SstableMeta,
+        WriteOptions, unlisted,
     },
 };
 use crate::{StorageError, limits};
@@ -117,10 +117,20 @@ impl ShardStart<'_> {
     /// Opens the shard's SSTables, and writes a new manifest if their set changed. On a full disk the next start writes
     /// it.
     pub fn run(self) -> Result<ShardTables, StorageError> {
+        self.open(None)
+    }
+
+    /// As `run`. Each SSTable joins the cache as soon as it is open, so that the filters never pass their bound.
+    pub(super) fn run_with(self, cache: &Arc<BlockCache>) -> Result<ShardTables, StorageError> {
+        self.open(Some(cache.clone()))
+    }
+
+    fn open(self, cache: Option<Arc<BlockCache>>) -> Result<ShardTables, StorageError> {
         let stored = self.manifest()?;
         let mut manifest = stored.clone().unwrap_or_else(|| Manifest::new(self.shard));
         let mut finder = Finder {
             start: self,
+            cache,
             directory: layout::shard_dir(self.shard),
             generation: manifest.generation + 1,
             has_manifest: stored.is_some(),
@@ -216,6 +226,7 @@ enum Unreadable {
 
 struct Finder<'a> {
     start: ShardStart<'a>,
+    cache: Option<Arc<BlockCache>>,
     directory: String,
     /// Generation of rebuilt SSTables.
     generation: u64,
@@ -237,6 +248,13 @@ impl Finder<'_> {
         self.findings.push(TableFinding { shard: self.start.shard, file, outcome });
     }
 
+    fn add(&mut self, table: Sstable) {
+        self.tables.push(match &self.cache {
+            Some(cache) => table.with_cache(cache),
+            None => table,
+        });
+    }
+
     /// Opens a live SSTable. If it is damaged, rebuilds it from its data.
     fn serve(&mut self, meta: &SstableMeta, unreadable: Unreadable) -> Result<(), StorageError> {
         let ShardStart { disk, shard, .. } = self.start;
@@ -256,7 +274,7 @@ impl Finder<'_> {
         }
         // If its data blocks are damaged too, the old SSTable stays: its index still finds more than a rebuild could
         // keep.
-        self.tables.push(table);
+        self.add(table);
         Ok(())
     }
 
@@ -292,7 +310,7 @@ impl Finder<'_> {
         } else {
             self.replaced.push(meta.file);
         }
-        self.tables.extend(table);
+        table.into_iter().for_each(|table| self.add(table));
         self.found(meta.file, outcome);
         Ok(())
     }
@@ -318,7 +336,8 @@ impl Finder<'_> {
     /// SSTables in the directory that the manifest does not name.
     fn unlisted(names: &[String], manifest: &Manifest) -> BTreeSet<FileId> {
         let files = names.iter().filter_map(|name| Component::parse_file_name(name)).map(|(file, _)| file);
-        files.filter(|file| !manifest.tables.iter().any(|meta| meta.file == *file)).collect()
+        let listed: BTreeSet<FileId> = manifest.tables.iter().map(|meta| meta.file).collect();
+        files.filter(|file| !listed.contains(file)).collect()
     }
 
     /// Opens the index files of live SSTables, and deletes all others. An index is built again where its file is missing.

@@ -147,8 +147,12 @@ impl ShardMachine {
         let is_kept = |file: FileId| self.command.as_ref().is_some_and(|command| command.keeps(file));
         let is_free = |file: FileId| is_whole(file) && !is_kept(file);
         let bounds = MergeBounds { input_bytes_max: self.merge_bytes_max, extra_bytes_max: self.extra_bytes_max() };
-        if let Some(due) = self.shard.plan_merge(self.merges.level_bytes, bounds, is_free) {
-            return Some(due.keeping_free(self.keep_free_bytes()));
+        // A merge of small SSTables must end in one piece, or its pieces would be merged again.
+        let small_bytes = limits::SMALL_SSTABLE_BYTES.min(self.piece_bytes() / (2 * limits::MERGE_INPUTS_MAX as u64));
+        if let Some(due) =
+            self.shard.plan_merges(self.merges.level_bytes, small_bytes, bounds, self.keep_free_bytes(), is_free)
+        {
+            return Some(due);
         }
         if let Some(clean_up) = &self.clean_up
             && let Some(merge) = clean_up.next(&self.shard, is_free)

@@ -3,7 +3,7 @@
 
 use super::{ShardMachine, command::Step, effect::Effect, merge_state::MergeState, waiting_read::WaitingRead};
 use crate::{
-    Inspect, Inspected, RepairRequest, StorageError,
+    Inspect, Inspected, RepairRequest, StorageError, UnsealedRequest,
     engine::{
         BlockId, DamageChange, Done, IncompleteReads, Job, JobError, ScrubJob, Scrubbed,
         compaction::Piece,
@@ -52,6 +52,7 @@ impl ShardMachine {
             }
             RepairRequest::ReadTree { read, reply } => reply.send(self.shard.read_tree(read)),
             RepairRequest::KeepLeaves { claim, leaves } => self.shard.keep_leaves(claim, &leaves),
+            RepairRequest::Unsealed(request) => return self.serve_unsealed(request, lowest_clock, effects),
             RepairRequest::SetIncomplete(incomplete) => self.shard.set_incomplete(incomplete),
             RepairRequest::Flush(flush) => self.flush(flush.reply, effects),
             RepairRequest::Inspect { inspect, reply } => {
@@ -63,6 +64,25 @@ impl ShardMachine {
             RepairRequest::Restored { blocks } => {
                 self.scrubber.restored.retain(|block| !blocks.contains(block));
                 self.scrubber.restored.extend(blocks);
+                self.next_job(lowest_clock, effects);
+            }
+        }
+        None
+    }
+
+    fn serve_unsealed(
+        &mut self,
+        request: UnsealedRequest,
+        lowest_clock: Option<Timestamp>,
+        effects: &mut Vec<Effect>,
+    ) -> Option<WaitingRead> {
+        match request {
+            UnsealedRequest::Read { read, sealed } => return Some(self.read_range(read)?.without_sealed(sealed)),
+            UnsealedRequest::ReadTree { read, reply } => reply.send(self.shard.read_unsealed_tree(read)),
+            UnsealedRequest::KeepLeaves { claim, leaves } => self.shard.keep_unsealed_leaves(claim, leaves),
+            UnsealedRequest::FindTablesWithoutEpochs { reply } => reply.send(self.shard.tables_without_epochs()),
+            UnsealedRequest::SetSeals(seals) => {
+                self.shard.set_agreed_seals(seals);
                 self.next_job(lowest_clock, effects);
             }
         }

@@ -24,6 +24,17 @@ impl WaitingRead {
         self
     }
 
+    /// The same read, without the SSTables that cannot change what it finds above `sealed`.
+    pub(super) fn without_sealed(mut self, sealed: kula_types::Horizon) -> WaitingRead {
+        match &mut self {
+            WaitingRead::Slice { read, .. }
+            | WaitingRead::Range { read: PageRead::Part(PartRead { read, .. }), .. } => read.leave_out_sealed(sealed),
+            WaitingRead::Range { read: PageRead::Whole(read), .. } => read.leave_out_sealed(sealed),
+            WaitingRead::Range { read: PageRead::Index(_), .. } => {}
+        }
+        self
+    }
+
     /// Reads and answers. Returns the number of partitions in a page of them.
     pub fn run(self) -> Result<Option<usize>, StorageError> {
         match self {

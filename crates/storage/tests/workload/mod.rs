@@ -63,7 +63,7 @@ pub fn partition_ids() -> impl Iterator<Item = PartitionId> {
 
 pub fn partition_id(table: u8, key: u8) -> PartitionId {
     // Spread over shards, and a key's token is its own.
-    let token = Token(i64::from(key).wrapping_mul(0x3333_3333_3333_3333));
+    let token = Token(i64::from(key).wrapping_mul(0x33e0_3333_3333_3333));
     (TableId([table; 16]), DecoratedKey::new(token, PartitionKey::copy_from(&[key; 3])))
 }
 

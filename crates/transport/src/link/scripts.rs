@@ -162,7 +162,8 @@ fn requests_that_wait_to_be_sent_or_answered_are_bounded() {
     assert_eq!(story.frames().len(), half);
     (0..half).for_each(|_| assert!(story.step(ask("one", Lane::Request, 900)).is_empty()));
     let more = story.step(ask("more", Lane::Urgent, 900));
-    assert_eq!(more, [r#"more: Err(Overloaded(Overload { what: "link", load: Count { waiting: 8192, max: 8192 } }))"#]);
+    let full = r#"more: Err(Overloaded(Overload { what: "link", load: Count { waiting: 12288, max: 12288 } }))"#;
+    assert_eq!(more, [full]);
     assert_eq!(story.step(heard(Kind::Response, 0x0501, 2)), ["one: Ok(b\"\")"]);
     assert!(story.step(ask("again", Lane::Request, 900)).is_empty());
 }

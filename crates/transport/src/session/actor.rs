@@ -291,7 +291,7 @@ impl SessionActor {
         for (service, frames) in std::mem::take(&mut self.batches) {
             let (requests, frames): (Vec<_>, Vec<_>) =
                 frames.into_iter().map(|(request, inbound)| ((request, inbound.verb), inbound)).unzip();
-            let refused = match self.shared.service(service) {
+            let refused = match self.shared.service(service, self.slot.number) {
                 None => None,
                 Some(subscriber) => match subscriber.try_publish(InboundBatch { frames }) {
                     Ok(()) => continue,

@@ -209,6 +209,10 @@ pub struct CatchUp {
     pub missed_ms_ago: u64,
 }
 
+/// The same question about the data that is not below the seal of its scope. From cluster format 4 on.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Unsealed<V>(pub V);
+
 macro_rules! verbs {
     ($($verb:ty = $code:literal, $name:literal, $answer:ty;)*) => {$(
         impl Verb for $verb {
@@ -228,4 +232,7 @@ verbs! {
     Push = 0x0905, "push_rows", Result<(), Refused>;
     AskVersions = 0x0906, "ask_versions", Versions;
     CatchUp = 0x0907, "catch_up", bool;
+    Unsealed<HashRanges> = 0x0909, "hash_unsealed_ranges", Result<RangeHashes, Refused>;
+    Unsealed<ListKeys> = 0x090a, "list_unsealed_keys", Result<KeyLists, Refused>;
+    Unsealed<HashRows> = 0x090b, "hash_unsealed_rows", Result<ChunkHashes, Refused>;
 }

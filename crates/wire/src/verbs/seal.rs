@@ -35,7 +35,7 @@ pub struct DoStep {
     pub step: Step,
 }
 
-/// Changes whenever a member may have lost data: at each start, and with each damage that it finds.
+/// Changes whenever a member may have lost data: at a start that cannot rule that out, and with each damage that it finds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LossCounter {
     pub process: u64,

@@ -60,6 +60,8 @@ pub struct Merge {
     purge_cause: Option<FileId>,
     /// Valid for the next piece alone, because the other SSTables change between pieces.
     purge: Option<Purge>,
+    /// Small merges of other tables. They join the first piece, so that all share one change of the manifest.
+    pub(crate) companions: Vec<Merge>,
 }
 
 /// The result of `Merge::write`.
@@ -107,6 +109,8 @@ pub struct Piece {
     pub shard: u16,
     /// The new SSTable; None if all data of this token range was dropped.
     pub added: Option<SstableMeta>,
+    /// The new SSTables of small merges in other tables.
+    pub also_added: Vec<SstableMeta>,
     /// Inputs that are merged completely.
     pub used_up: Vec<FileId>,
     /// The other inputs are merged up to this token.
@@ -125,6 +129,7 @@ impl Piece {
         Piece {
             shard,
             added: None,
+            also_added: Vec::new(),
             used_up: Vec::new(),
             partly_merged: None,
             damage: Vec::new(),
@@ -196,6 +201,7 @@ impl Merge {
             is_clean_up: false,
             purge_cause: None,
             purge: None,
+            companions: Vec::new(),
         }
     }
 
@@ -327,6 +333,30 @@ impl Merge {
         Ok(Piece { added, used_up, partly_merged, purged, is_last: end.is_none(), ..Piece::of_nothing(self.shard) })
     }
 
+    /// Runs the companions and adds their results to `piece`. One that cannot end is left out, and planned again later.
+    pub(in crate::engine) fn run_companions(
+        &mut self,
+        piece: &mut Piece,
+        disk: &dyn Disk,
+        pace: &mut dyn FnMut(usize) -> ControlFlow<()>,
+    ) -> Result<(), MergeError> {
+        for companion in std::mem::take(&mut self.companions) {
+            let mut companion = companion.in_pieces_of(u64::MAX / 2);
+            let whole = match companion.next_piece(disk, pace) {
+                Ok(whole) => whole,
+                Err(failed @ MergeError::Failed(_)) => return Err(failed),
+                Err(MergeError::Damaged { .. }) => continue,
+                Err(MergeError::Scarce { .. } | MergeError::Full(_) | MergeError::Stopped) => break,
+            };
+            assert!(whole.is_last, "a plan has no more inputs than a piece takes");
+            crate::engine::secondary::build_for_piece(disk, &whole, &companion.indexes, pace);
+            piece.also_added.extend(whole.added);
+            piece.used_up.extend(whole.used_up);
+            piece.purged += whole.purged;
+        }
+        Ok(())
+    }
+
     /// Whether the merge has a single purpose, and would achieve too little of it.
     fn is_in_vain(&self, inputs: &[Sstable], purge: Option<&Purge>) -> bool {
         if self.is_clean_up {
@@ -412,8 +442,11 @@ impl Merge {
             if planted(Mutant::DamageMergedAway) && scanned.is_err() {
                 break;
             }
-            let (key, mut partition): Scanned =
-                scanned.map_err(|ScanError { file, error }| MergeError::Damaged { file, error })?;
+            let (key, mut partition): Scanned = scanned.map_err(|ScanError { file, error }| match error {
+                // The pool could not open an input again.
+                StorageError::Disk(cause) if cause.is_temporary() => MergeError::Full((*cause).clone()),
+                error => MergeError::Damaged { file, error },
+            })?;
             let written = writer.as_ref().map_or(0, SstableWriter::data_bytes);
             if written >= check_space_at {
                 check_space_at = written + limits::MERGE_SPACE_CHECK_BYTES;

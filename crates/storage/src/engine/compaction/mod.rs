@@ -17,7 +17,7 @@ mod run;
 
 pub use extra::{MergeSpace, MergeSpaceShare};
 pub use merge::{Merge, MergeError, MergeInput, PartlyMerged, Piece};
-pub use plan::{Candidate, MergeBounds, Plan, plan};
+pub use plan::{Candidate, MergeBounds, Plan, plan, plans};
 pub use purge::{Purge, PurgePlan, plan_purge};
 pub use relief::plan_relief;
 pub use run::{RunStep, plan_run};

@@ -79,18 +79,41 @@ pub fn plan(
     bounds: MergeBounds,
     settings: impl Fn(TableId) -> TableSettings,
 ) -> Option<Plan> {
+    plans(candidates, level_bytes, 0, bounds, settings, |_| false).into_iter().next()
+}
+
+/// As `plan`: one merge for each table of the schema that needs one, the most urgent first. Above the lowest level,
+/// sealed SSTables are merged only with each other, so that seal rounds need not read their data again. SSTables below
+/// `small_bytes` are merged once there are many, also if they do not overlap.
+pub fn plans(
+    candidates: &[Candidate],
+    level_bytes: u64,
+    small_bytes: u64,
+    bounds: MergeBounds,
+    settings: impl Fn(TableId) -> TableSettings,
+    is_sealed: impl Fn(&Candidate) -> bool,
+) -> Vec<Plan> {
     let mut tables: BTreeMap<TableId, Vec<&Candidate>> = BTreeMap::new();
     for candidate in candidates {
         tables.entry(candidate.table).or_default().push(candidate);
     }
-    let choices = tables.iter().flat_map(|(table, candidates)| choices(candidates, level_bytes, settings(*table)));
-    // The cheaper of two equally urgent merges wins.
-    let ranked = choices.map(|choice| ((choice.past, Reverse(density_of(&choice.crowd))), choice.plan(bounds)));
-    let best = ranked.filter(|(_, plan)| plan.bytes <= bounds.input_bytes_max).max_by_key(|(rank, _)| *rank);
-    best.map(|(_, plan)| plan).or_else(|| {
-        let neighbours = tables.iter().filter_map(|(table, all)| smallest_neighbours(all, settings(*table)));
-        neighbours.map(|choice| choice.plan(bounds)).find(|plan| plan.bytes <= bounds.input_bytes_max)
-    })
+    let fits = |plan: &Plan| plan.bytes <= bounds.input_bytes_max;
+    let (mut due, mut crowded) = (Vec::new(), Vec::new());
+    for (table, candidates) in &tables {
+        let choices = choices(candidates, level_bytes, settings(*table), &is_sealed).into_iter();
+        // The cheaper of two equally urgent merges wins.
+        let ranked = choices.map(|choice| ((choice.past, Reverse(density_of(&choice.crowd))), choice.plan(bounds)));
+        match ranked.filter(|(_, plan)| fits(plan)).max_by_key(|(rank, _)| *rank) {
+            Some(best) => due.push(best),
+            None => {
+                let choice = smallest_neighbours(candidates, settings(*table));
+                let choice = choice.or_else(|| many_small_ones(candidates, small_bytes, settings(*table)));
+                crowded.extend(choice.map(|choice| choice.plan(bounds)));
+            }
+        }
+    }
+    due.sort_by_key(|(rank, _)| *rank);
+    due.into_iter().rev().map(|(_, plan)| plan).chain(crowded.into_iter().filter(fits)).collect()
 }
 
 /// The largest set of SSTables that share a token.
@@ -99,7 +122,12 @@ pub(super) fn largest_crowd<'a>(candidates: &[&'a Candidate]) -> Vec<&'a Candida
 }
 
 /// Possible merges in one table of the schema.
-fn choices<'a>(candidates: &[&'a Candidate], level_bytes: u64, settings: TableSettings) -> Vec<Choice<'a>> {
+fn choices<'a>(
+    candidates: &[&'a Candidate],
+    level_bytes: u64,
+    settings: TableSettings,
+    is_sealed: impl Fn(&Candidate) -> bool,
+) -> Vec<Choice<'a>> {
     let mut windows: BTreeMap<i64, Vec<&Candidate>> = BTreeMap::new();
     for candidate in candidates {
         windows.entry(window_of(candidate, settings)).or_default().push(candidate);
@@ -110,9 +138,10 @@ fn choices<'a>(candidates: &[&'a Candidate], level_bytes: u64, settings: TableSe
         if Some(window) != newest {
             choices.extend(best_crowd(&candidates, 2, is_worth_a_run));
         }
-        let mut levels: BTreeMap<u32, Vec<&Candidate>> = BTreeMap::new();
+        let mut levels: BTreeMap<(u32, bool), Vec<&Candidate>> = BTreeMap::new();
         for candidate in candidates {
-            levels.entry(level(candidate, level_bytes, settings)).or_default().push(candidate);
+            let level = level(candidate, level_bytes, settings);
+            levels.entry((level, level > 0 && is_sealed(candidate))).or_default().push(candidate);
         }
         let threshold = settings.scaling.threshold();
         choices.extend(levels.values().filter_map(|candidates| best_crowd(candidates, threshold, |_| true)));
@@ -174,6 +203,17 @@ fn smallest_neighbours<'a>(candidates: &[&'a Candidate], settings: TableSettings
     let between = order(smallest[0])..=order(smallest[NEIGHBOURS - 1]);
     let others = candidates.iter().filter(|table| between.contains(&order(table))).copied().collect();
     Some(Choice { past: 0, crowd: smallest.to_vec(), others })
+}
+
+/// The small SSTables of a window that has too many. A quiet table flushes a few keys at a time, which seldom overlap.
+fn many_small_ones<'a>(candidates: &[&'a Candidate], small_bytes: u64, settings: TableSettings) -> Option<Choice<'a>> {
+    let mut windows: BTreeMap<i64, Vec<&Candidate>> = BTreeMap::new();
+    for candidate in candidates.iter().filter(|candidate| candidate.bytes < small_bytes) {
+        windows.entry(window_of(candidate, settings)).or_default().push(candidate);
+    }
+    let max = limits::SMALL_SSTABLES_MAX.max(settings.scaling.threshold());
+    let crowd = windows.into_values().find(|small| small.len() > max)?;
+    Some(Choice { past: 0, crowd, others: Vec::new() })
 }
 
 impl Plan {
@@ -259,6 +299,28 @@ mod tests {
         let last = Token(token(slots.end).0.wrapping_sub(1));
         let (file, table) = (FileId([number; 16]), TableId([7; 16]));
         Candidate { file, table, bytes, partitions: 0, first: token(slots.start), last, highest: None }
+    }
+
+    #[test]
+    fn sealed_sstables_are_merged_only_with_each_other_except_on_the_lowest_level() {
+        let inputs = |bytes, sealed: u8| {
+            let candidates = [1, 2, 3, 4].map(|number| table(number, bytes, 0..256));
+            let is_sealed = |candidate: &Candidate| candidate.file.0[0] <= sealed;
+            let plans = plans(&candidates, 1_000, 0, MergeBounds::ANY, |_| TableSettings::default(), is_sealed);
+            plans.first().map_or(0, |plan| plan.inputs.len())
+        };
+        assert_eq!([0, 3, 4].map(|sealed| inputs(1 << 20, sealed)), [4, 0, 4]);
+        assert_eq!(inputs(100, 3), 4);
+    }
+
+    #[test]
+    fn many_small_sstables_are_merged_although_none_overlaps_another() {
+        let inputs = |count: u8, bytes| {
+            let apart: Vec<_> = (0..count).map(|it| table(it, bytes, it.into()..u64::from(it) + 1)).collect();
+            let plans = plans(&apart, LEVEL, 500, MergeBounds::ANY, |_| TableSettings::default(), |_| false);
+            plans.first().map_or(0, |plan| plan.inputs.len())
+        };
+        assert_eq!([inputs(8, 499), inputs(9, 499), inputs(9, 500)], [0, 9, 0]);
     }
 
     /// A table over all tokens whose newest data is of this hour.

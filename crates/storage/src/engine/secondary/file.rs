@@ -4,7 +4,7 @@
 use super::IndexError;
 use crate::engine::sstable::{FileId, Sstable};
 use bytes::{Buf, BufMut, Bytes};
-use kula_disk::{Access, Disk, File};
+use kula_disk::{Disk, File};
 use kula_index::IndexId;
 use std::ops::Range;
 
@@ -96,7 +96,7 @@ impl Seed {
 
 impl IndexFile {
     pub fn open(disk: &dyn Disk, directory: &str, sstable: FileId) -> Result<IndexFile, IndexError> {
-        let file = disk.open(&file_name(directory, sstable), Access::Read)?;
+        let file = disk.open_pooled(&file_name(directory, sstable))?;
         let (end, mut trailer) =
             (file.len()?.checked_sub(TRAILER_BYTES as u64).ok_or(IndexError::Damaged)?, [0; TRAILER_BYTES]);
         file.read_exact_at(&mut trailer, end)?;

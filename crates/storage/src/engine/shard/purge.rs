@@ -29,6 +29,7 @@ impl Shard {
 
     /// Tells a merge what its next piece may drop. `lowest_clock` is a time that all clocks of the cluster have passed.
     pub fn begin_piece(&self, merge: &mut Merge, lowest_clock: Option<Timestamp>) {
+        merge.companions.iter_mut().for_each(|companion| self.begin_piece(companion, lowest_clock));
         merge.begin_piece(self.next_generation(), lowest_clock);
         merge.keep_owned(&self.owned);
         merge.indexes = self.settings.indexes(merge.table).to_vec();

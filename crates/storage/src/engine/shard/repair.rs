@@ -49,13 +49,20 @@ impl Shard {
         damaged.into_iter().chain(incomplete).min_by_key(|unknown| unknown.tokens.first)
     }
 
+    /// Ends `read` before its first unknown token. Returns the answer if it begins with one.
+    pub(super) fn skip_unknown(&self, read: &mut TreeRead) -> Option<TreeStep> {
+        let unknown = self.first_unknown(read.table, read.tokens);
+        let Unknown { tokens, .. } = unknown.filter(|_| read.incomplete == IncompleteReads::Refused)?;
+        if tokens.first <= read.tokens.first {
+            return Some(TreeStep::Unknown { last: tokens.last.min(read.tokens.last) });
+        }
+        read.tokens.last = Token(tokens.first.0 - 1);
+        None
+    }
+
     pub fn read_tree(&mut self, mut read: TreeRead) -> TreeStep {
-        match self.first_unknown(read.table, read.tokens).filter(|_| read.incomplete == IncompleteReads::Refused) {
-            Some(Unknown { tokens, .. }) if tokens.first <= read.tokens.first => {
-                return TreeStep::Unknown { last: tokens.last.min(read.tokens.last) };
-            }
-            Some(Unknown { tokens, .. }) => read.tokens.last = Token(tokens.first.0 - 1),
-            None => {}
+        if let Some(unknown) = self.skip_unknown(&mut read) {
+            return unknown;
         }
         if read.sealed != self.settings.of(read.table).sealed {
             // Reads are purged under the shard's seal, so their hashes are not valid as leaves under the asker's seal.
@@ -70,6 +77,7 @@ impl Shard {
 
     pub fn drop_tree(&mut self, table: TableId) {
         self.trees.remove(table);
+        self.unsealed_trees.remove(table);
     }
 
     pub fn tree_leaves(&self) -> usize {
@@ -80,14 +88,17 @@ impl Shard {
     /// `has_lost_parts` is set if blocks were given up or tombstones purged. Reads still show the sealed dead dots of a cell
     /// with later dots, which a merge without these drops.
     pub(super) fn mark_dropped(&mut self, next: &Manifest, has_lost_parts: bool) {
-        for range in next.damaged.iter().filter(|range| !self.manifest.damaged.contains(range)) {
-            self.trees.mark_where(range.table, |leaf| leaf.overlaps(range.tokens));
-        }
-        for meta in self.manifest.tables.iter().filter(|meta| !next.tables.contains(meta)) {
-            if has_lost_parts {
-                self.trees.mark_where(meta.table, |leaf| leaf.overlaps(meta.tokens()));
-            } else if let Some(owned) = self.owned.of(meta).filter(|owned| !owned.covers(meta.tokens())) {
-                self.trees.mark_where(meta.table, |leaf| leaf.overlaps(meta.tokens()) && !owned.covers(leaf));
+        let kept: kula_types::Map<_, _> = next.tables.iter().map(|meta| (meta.file, meta)).collect();
+        for trees in [&mut self.trees, &mut self.unsealed_trees] {
+            for range in next.damaged.iter().filter(|range| !self.manifest.damaged.contains(range)) {
+                trees.mark_where(range.table, |leaf| leaf.overlaps(range.tokens));
+            }
+            for meta in self.manifest.tables.iter().filter(|meta| kept.get(&meta.file) != Some(meta)) {
+                if has_lost_parts {
+                    trees.mark_where(meta.table, |leaf| leaf.overlaps(meta.tokens()));
+                } else if let Some(owned) = self.owned.of(meta).filter(|owned| !owned.covers(meta.tokens())) {
+                    trees.mark_where(meta.table, |leaf| leaf.overlaps(meta.tokens()) && !owned.covers(leaf));
+                }
             }
         }
     }
@@ -104,6 +115,7 @@ impl Shard {
         // A shard without SSTables stores no trees.
         let stored = if self.live().is_empty() { None } else { stored() };
         self.trees = stored.unwrap_or_else(|| HashTrees::new(leaves_max));
+        self.unsealed_trees = HashTrees::new(leaves_max / limits::UNSEALED_LEAVES_SHARE);
     }
 
     /// Writes the leaves that describe SSTables alone. The file is not synced, because it is a cache with a checksum.

@@ -1,13 +1,14 @@
 //! A cache of uncompressed blocks, bounded in bytes and shared by all tables of a node.
 //!
-//! Eviction is CLOCK (second chance). Blocks never change, so none is ever invalidated; those of a table are removed
-//! when it closes. Point reads and short scans fill the cache, long scans only use it. The filters and indexes that
+//! Eviction is CLOCK (second chance). Blocks never change, so none is ever invalidated; those of closed tables are removed
+//! together. Point reads and short scans fill the cache, long scans only use it. The filters and indexes that
 //! open tables keep in memory count too: blocks get the rest.
 
 use super::name::{Component, FileId};
 use bytes::Bytes;
 use kula_fault::{Site, buggify};
 use kula_types::Map;
+use std::collections::BTreeSet;
 use std::sync::{
     Arc, Mutex, MutexGuard, PoisonError,
     atomic::{AtomicUsize, Ordering},
@@ -25,6 +26,11 @@ const STRIPE_BYTES: usize = 4 << 20;
 const STRIPES_MAX: usize = 16;
 /// Blocks keep at least this share (1/4) of the cache, however much memory open tables take.
 const BLOCKS_SHARE_MIN: usize = 4;
+/// Blocks of closed tables are removed once they may be this share (1/8) of all, because that walks the whole cache.
+const CLOSED_SHARE_MAX: usize = 8;
+/// Part (1/8) of the memory for filters that is kept for small ones. Those of new SSTables save the most reads for their size.
+const SMALL_FILTERS_SHARE: usize = 8;
+const SMALL_FILTER_BYTES: usize = 256 << 10;
 
 /// Whether a scan adds blocks to the cache. Every scan reads from the cache.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -41,6 +47,9 @@ pub struct BlockCache {
     bytes_max: usize,
     /// Bytes that open tables keep in memory.
     pinned_bytes: AtomicUsize,
+    /// Bound for those bytes. Further tables go without their filters.
+    pinned_bytes_max: usize,
+    closed: Mutex<Closed>,
     /// Each block belongs to one stripe, by its file and place.
     stripes: Vec<Mutex<Slots>>,
 }
@@ -51,6 +60,15 @@ pub(super) struct CacheShare {
     pub cache: Arc<BlockCache>,
     file: FileId,
     pinned_bytes: usize,
+    /// Blocks that were added, some of them several times.
+    added: AtomicUsize,
+}
+
+/// The closed tables whose blocks may still be in the cache.
+#[derive(Debug, Default)]
+struct Closed {
+    files: BTreeSet<FileId>,
+    blocks_max: usize,
 }
 
 /// Counts since the cache was created.
@@ -85,7 +103,32 @@ impl BlockCache {
     pub fn new(bytes_max: usize) -> Self {
         let stripes = (bytes_max / STRIPE_BYTES).clamp(1, STRIPES_MAX);
         let stripes = (0..stripes).map(|_| Mutex::default()).collect();
-        BlockCache { bytes_max, pinned_bytes: AtomicUsize::new(0), stripes }
+        let (pinned_bytes, closed) = (AtomicUsize::new(0), Mutex::default());
+        BlockCache { bytes_max, pinned_bytes, pinned_bytes_max: usize::MAX, closed, stripes }
+    }
+
+    /// Bounds the memory of the open tables' filters.
+    #[must_use]
+    pub fn with_filters_up_to(self, pinned_bytes_max: usize) -> Self {
+        BlockCache { pinned_bytes_max, ..self }
+    }
+
+    pub(super) fn has_room_for_filter(&self, bytes: usize) -> bool {
+        let kept = if bytes > SMALL_FILTER_BYTES { self.pinned_bytes_max / SMALL_FILTERS_SHARE } else { 0 };
+        self.pinned_bytes.load(Ordering::Relaxed).saturating_add(bytes) <= self.pinned_bytes_max - kept
+    }
+
+    /// Notes a closed table that has added so many blocks. Such blocks would otherwise fill the whole cache, however small
+    /// the data is.
+    fn close(&self, file: FileId, added: usize) {
+        let mut closed = lock(&self.closed);
+        closed.files.insert(file);
+        closed.blocks_max += added;
+        if closed.blocks_max.saturating_mul(CLOSED_SHARE_MAX) >= self.statistics().blocks {
+            let Closed { files, .. } = std::mem::take(&mut *closed);
+            drop(closed);
+            self.stripes.iter().for_each(|stripe| lock(stripe).remove_files(&files));
+        }
     }
 
     pub fn statistics(&self) -> CacheStatistics {
@@ -103,7 +146,7 @@ impl BlockCache {
     /// Counts `pinned_bytes` of a table's memory as part of the cache.
     pub(super) fn share(self: &Arc<Self>, file: FileId, pinned_bytes: usize) -> CacheShare {
         self.pinned_bytes.fetch_add(pinned_bytes, Ordering::Relaxed);
-        CacheShare { cache: Arc::clone(self), file, pinned_bytes }
+        CacheShare { cache: Arc::clone(self), file, pinned_bytes, added: AtomicUsize::new(0) }
     }
 
     /// Bytes that the blocks of one stripe may take now.
@@ -151,16 +194,22 @@ impl BlockCache {
 }
 
 /// A poisoned lock is harmless, because no code under it can panic halfway through a change.
-fn lock(stripe: &Mutex<Slots>) -> MutexGuard<'_, Slots> {
-    stripe.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl CacheShare {
+    pub fn insert(&self, key: BlockKey, block: Bytes) {
+        self.added.fetch_add(1, Ordering::Relaxed);
+        self.cache.insert(key, block);
+    }
 }
 
 impl Drop for CacheShare {
     fn drop(&mut self) {
         self.cache.pinned_bytes.fetch_sub(self.pinned_bytes, Ordering::Relaxed);
-        // Blocks of merged tables would otherwise fill the whole cache, however small the data is.
-        for stripe in &self.cache.stripes {
-            lock(stripe).remove_file(self.file);
+        if let added @ 1.. = *self.added.get_mut() {
+            self.cache.close(self.file, added);
         }
     }
 }
@@ -182,11 +231,11 @@ impl Slots {
         self.remove(self.hand);
     }
 
-    fn remove_file(&mut self, file: FileId) {
+    fn remove_files(&mut self, files: &BTreeSet<FileId>) {
         // The walk goes backwards, because a removal moves the last slot into the gap.
         for index in (0..self.clock.len()).rev() {
             let (of_file, ..) = self.clock[index].key;
-            if of_file == file {
+            if files.contains(&of_file) {
                 self.remove(index);
             }
         }
@@ -255,7 +304,7 @@ mod tests {
         let key = |file, number: u8| (file, Component::Data, u64::from(number) << 12);
         let share = cache.share(closed, 0);
         for number in 0..100 {
-            cache.insert(key(closed, number), Bytes::from(vec![0; 50]));
+            share.insert(key(closed, number), Bytes::from(vec![0; 50]));
             cache.insert(key(open, number), Bytes::from(vec![number]));
         }
         drop(share);

@@ -6,10 +6,11 @@ use super::{
     index::IndexBlock,
     limits::{READ_AHEAD_BYTES_MAX, READ_AHEAD_BYTES_MIN, READ_BYTES},
     name::{Component, FileId},
+    one_file::ComponentFiles,
     statistics::{ComponentDigest, SstableMeta},
 };
 use bytes::Bytes;
-use kula_disk::{Access, Disk, DiskError, File};
+use kula_disk::{DiskError, File};
 
 /// The open file of one component.
 #[derive(Debug)]
@@ -28,13 +29,12 @@ pub(super) struct ComponentReader {
 impl ComponentReader {
     /// Checks the file's length and header.
     pub fn open(
-        disk: &dyn Disk,
-        prefix: &str,
+        files: &ComponentFiles<'_>,
         meta: &SstableMeta,
         component: Component,
         bytes: u64,
     ) -> Result<Self, SstableError> {
-        let mut reader = Self::open_unchecked(disk, prefix, meta, component, bytes)?;
+        let mut reader = Self::open_unchecked(files, meta, component, bytes)?;
         let actual = reader.file.len()?;
         // The version is checked before the length, which may differ in a later version.
         if actual >= FILE_HEADER_BYTES as u64 {
@@ -47,12 +47,11 @@ impl ComponentReader {
     /// Opens `Data.db` also if its header cannot be read, and returns that damage. The manifest and the statistics, which
     /// have the same `version`, know everything that the header says.
     pub fn open_data(
-        disk: &dyn Disk,
-        prefix: &str,
+        files: &ComponentFiles<'_>,
         meta: &SstableMeta,
         version: u16,
     ) -> Result<(Self, Option<SstableError>), SstableError> {
-        let mut reader = Self::open_unchecked(disk, prefix, meta, Component::Data, meta.data_bytes)?;
+        let mut reader = Self::open_unchecked(files, meta, Component::Data, meta.data_bytes)?;
         reader.version = version;
         let damage = match reader.read_version() {
             Ok(_) => None,
@@ -66,14 +65,13 @@ impl ComponentReader {
     }
 
     fn open_unchecked(
-        disk: &dyn Disk,
-        prefix: &str,
+        files: &ComponentFiles<'_>,
         meta: &SstableMeta,
         component: Component,
         bytes: u64,
     ) -> Result<Self, SstableError> {
         let tokens = meta.tokens();
-        let file = match disk.open(&component.file_name(prefix, meta.file), Access::Read) {
+        let file = match files.open(component) {
             Ok(file) => file,
             Err(error) if error.is_not_found() => {
                 return Err(SstableError::Damaged {

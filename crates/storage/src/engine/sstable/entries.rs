@@ -3,7 +3,7 @@
 
 use super::{
     block::{Block, Segment},
-    cache::{CacheShare, Caching},
+    cache::Caching,
     component::ReadAhead,
     error::{DamageKind, SstableError},
     frame::Extent,
@@ -95,9 +95,9 @@ impl Sstable {
         id: u64,
         read: impl FnOnce() -> Result<Bytes, E>,
     ) -> Result<Bytes, E> {
-        let Some(CacheShare { cache, .. }) = self.cache.as_deref() else { return read() };
+        let Some(share) = &self.cache else { return read() };
         // No block of `TOC.txt` is ever cached, so its keys are free.
         let key = (self.meta.file, Component::Toc, id);
-        cache.get(&key).map_or_else(|| read().inspect(|block| cache.insert(key, block.clone())), Ok)
+        share.cache.get(&key).map_or_else(|| read().inspect(|block| share.insert(key, block.clone())), Ok)
     }
 }

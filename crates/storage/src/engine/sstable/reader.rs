@@ -18,6 +18,7 @@ use super::{
     index::IndexBlock,
     limits::{BLOCK_BYTES_ZSTD, STATISTICS_BYTES_MAX},
     name::Component,
+    one_file::ComponentFiles,
     position::{put_partition, put_slice_end, put_slice_start},
     ranges::{self, just_after},
     statistics::{Format, SstableMeta, Statistics},
@@ -27,7 +28,7 @@ use bytes::Bytes;
 use crc32c::crc32c;
 use kula_disk::Disk;
 use kula_lattice::{Join, Partition, RangeFloors, Row, RowsBuilder, Slice, SliceLimit, SlicePage, codec};
-use kula_types::{ClusteringKey, DecoratedKey, Timestamp};
+use kula_types::{ClusteringKey, DecoratedKey, Horizon, Timestamp};
 use std::{
     cmp::Ordering,
     ops::{Bound, Range},
@@ -42,11 +43,12 @@ pub struct Sstable {
     pub(super) data: Arc<ComponentReader>,
     pub(super) index: Arc<ComponentReader>,
     pub(super) top: Top,
-    /// The Bloom filter; None if it is damaged, in which case any key may be in the table.
+    /// The Bloom filter; None if it is damaged or has no room in memory, in which case any key may be in the table.
     filter: Option<Arc<Filter>>,
     filter_damage: Option<SstableError>,
     /// Damage to the header of `Data.db`, which no read needs.
     pub(super) header_damage: Option<SstableError>,
+    pub(super) is_one_file: bool,
     pub(super) cache: Option<Arc<CacheShare>>,
     /// The file with the table's secondary indexes; None if it has none, or lacks them so far.
     pub(in crate::engine) secondary: Option<Arc<crate::engine::secondary::IndexFile>>,
@@ -77,10 +79,11 @@ impl Sstable {
     /// Opens the table that `meta` describes, in the directory `prefix`. Fails if the statistics or the summary are
     /// damaged. A table with a damaged filter works without it (see `filter_damage`).
     pub fn open(disk: &dyn Disk, prefix: &str, meta: &SstableMeta) -> Result<Self, SstableError> {
-        let open = |component, bytes| ComponentReader::open(disk, prefix, meta, component, bytes);
+        let files = ComponentFiles::find(disk, prefix, meta.file)?;
+        let open = |component, bytes| ComponentReader::open(&files, meta, component, bytes);
         let statistics_file = open(Component::Statistics, meta.statistics_bytes)?;
         let statistics = read_statistics(&statistics_file, meta)?;
-        let (data, header_damage) = ComponentReader::open_data(disk, prefix, meta, statistics_file.version)?;
+        let (data, header_damage) = ComponentReader::open_data(&files, meta, statistics_file.version)?;
         let index = open(Component::Index, meta.index_bytes)?;
         let filter_file = open(Component::Filter, meta.filter_bytes)?;
         let top = match &statistics.format {
@@ -108,6 +111,7 @@ impl Sstable {
             filter,
             filter_damage,
             header_damage,
+            is_one_file: files.is_one_file(),
             cache: None,
             secondary: None,
         })
@@ -128,13 +132,15 @@ impl Sstable {
 
     /// The highest timestamp in a table of which perhaps only the statistics can be read. None if they cannot.
     pub fn highest_timestamp_of(disk: &dyn Disk, prefix: &str, meta: &SstableMeta) -> Option<Timestamp> {
-        let file = ComponentReader::open(disk, prefix, meta, Component::Statistics, meta.statistics_bytes).ok()?;
+        let files = ComponentFiles::find(disk, prefix, meta.file).ok()?;
+        let file = ComponentReader::open(&files, meta, Component::Statistics, meta.statistics_bytes).ok()?;
         read_statistics(&file, meta).ok()?.highest_timestamp()
     }
 
-    /// Reads blocks through `cache`, which several tables may share.
+    /// Reads blocks through `cache`, which several tables may share. The filter is dropped if the cache has no room for it.
     #[must_use]
     pub fn with_cache(mut self, cache: &Arc<BlockCache>) -> Self {
+        self.filter.take_if(|filter| !cache.has_room_for_filter(filter.heap_bytes()));
         self.cache = Some(Arc::new(cache.share(self.meta.file, self.heap_bytes())));
         self
     }
@@ -150,6 +156,17 @@ impl Sstable {
     /// The damage to the filter, if it is damaged. Reads are then slower until the table is rewritten.
     pub fn filter_damage(&self) -> Option<&SstableError> {
         self.filter_damage.as_ref()
+    }
+
+    /// Whether reads can tell without the disk that a key is absent.
+    pub fn has_filter(&self) -> bool {
+        self.filter.is_some()
+    }
+
+    /// Whether all data is below the horizon. False for an SSTable that does not say, as those before format 3.
+    pub fn is_below(&self, horizon: Horizon) -> bool {
+        let ceiling = self.statistics.contents().and_then(|contents| contents.ceiling);
+        ceiling.is_some_and(|ceiling| ceiling.epoch <= horizon.epoch && ceiling.date <= horizon.date)
     }
 
     /// Bytes of memory that an open table takes, without the cache.
@@ -481,8 +498,8 @@ impl Sstable {
     }
 
     pub(super) fn cache_block(&self, extent: Extent, block: &Bytes) {
-        if let Some(CacheShare { cache, .. }) = self.cache.as_deref() {
-            cache.insert((self.meta.file, Component::Data, extent.offset), block.clone());
+        if let Some(share) = &self.cache {
+            share.insert((self.meta.file, Component::Data, extent.offset), block.clone());
         }
     }
 
@@ -515,13 +532,13 @@ impl Sstable {
         may_wait: bool,
     ) -> Result<Bytes, SstableError> {
         let read = || if may_wait { from.read(extent, tokens) } else { from.read_cached(extent, tokens) };
-        let Some(CacheShare { cache, .. }) = self.cache.as_deref() else { return read() };
+        let Some(share) = &self.cache else { return read() };
         let key = (self.meta.file, from.component, extent.offset);
-        if let Some(block) = cache.get(&key) {
+        if let Some(block) = share.cache.get(&key) {
             return Ok(block);
         }
         let block = read()?;
-        cache.insert(key, block.clone());
+        share.insert(key, block.clone());
         Ok(block)
     }
 }

@@ -16,7 +16,7 @@ use kula_lattice::{
     codec::{put_bytes, put_varint},
 };
 use kula_types::{
-    ClusteringKey, Cursor, DecoratedKey, Key, PartitionKey, TableId, Timestamp, Token, limits::KEY_BYTES_MAX,
+    ClusteringKey, Cursor, DecoratedKey, Horizon, Key, PartitionKey, TableId, Timestamp, Token, limits::KEY_BYTES_MAX,
 };
 
 /// Tokens of 64 bits, whichever partitioner made them (ADR 3).
@@ -26,10 +26,12 @@ const FLAG_COUNTERS: u8 = 2;
 const FLAG_LOG: u8 = 4;
 const FLAG_SIBLINGS: u8 = 8;
 const FLAG_SLOTS: u8 = 16;
+const FLAG_CEILING: u8 = 32;
 /// Stands for "no timestamp". No valid timestamp is i64::MIN.
 const NO_TIMESTAMP: i64 = i64::MIN;
 /// Reserved space for the epoch of seals (`docs/mechanism/cell.md`, "Garbage collection").
 const RESERVED: [u8; 4] = [0; 4];
+const BELOW_ALL: Horizon = Horizon { epoch: 0, date: Timestamp::MIN };
 /// Powers of two that a size of 64 bits can have.
 const SIZES_MAX: usize = 64;
 
@@ -118,6 +120,8 @@ pub struct Contents {
     pub partition_sizes: PartitionSizes,
     /// The slots in use, in order; None before format 3.
     pub slots: Option<Vec<Slot>>,
+    /// The lowest epoch and the earliest date of a horizon that has all data below it; None before format 3.
+    pub ceiling: Option<Horizon>,
 }
 
 /// The lowest and the highest clustering key, both inclusive.
@@ -178,7 +182,8 @@ impl Statistics {
             | flag(self.has_counters, FLAG_COUNTERS)
             | flag(self.log.is_some(), FLAG_LOG)
             | flag(self.contents().is_some_and(|contents| contents.siblings_max.is_some()), FLAG_SIBLINGS)
-            | flag(self.contents().is_some_and(|contents| contents.slots.is_some()), FLAG_SLOTS);
+            | flag(self.contents().is_some_and(|contents| contents.slots.is_some()), FLAG_SLOTS)
+            | flag(self.contents().is_some_and(|contents| contents.ceiling.is_some()), FLAG_CEILING);
         out.extend_from_slice(&[TOKENS_OF_64_BITS, flags]);
         for count in [self.partitions, self.rows, self.cells, self.blocks, self.plain_bytes] {
             out.extend_from_slice(&count.to_le_bytes());
@@ -222,7 +227,7 @@ impl Statistics {
             | match version {
                 1 => 0,
                 2 => FLAG_SIBLINGS,
-                _ => FLAG_SIBLINGS | FLAG_SLOTS,
+                _ => FLAG_SIBLINGS | FLAG_SLOTS | FLAG_CEILING,
             };
         if partitioner != TOKENS_OF_64_BITS || flags & !known_flags != 0 {
             return Err(DamageKind::Unsupported);
@@ -298,6 +303,10 @@ impl Contents {
         }
         self.partition_sizes.encode(out);
         self.slots.iter().for_each(|used| slots::encode(used, out));
+        if let Some(Horizon { epoch, date }) = self.ceiling {
+            out.extend_from_slice(&epoch.to_le_bytes());
+            out.extend_from_slice(&date.micros().to_le_bytes());
+        }
     }
 
     fn decode(partitions: u64, rows: u64, flags: u8, fields: &mut Cursor) -> Result<Self, DamageKind> {
@@ -324,6 +333,7 @@ impl Contents {
             siblings_max,
             partition_sizes,
             slots: (flags & FLAG_SLOTS != 0).then(|| slots::decode(fields)).transpose()?,
+            ceiling: (flags & FLAG_CEILING != 0).then(|| horizon(fields)).transpose()?,
         })
     }
 }
@@ -388,6 +398,11 @@ fn timestamp_span(fields: &mut Cursor) -> Result<Option<TimestampSpan>, DamageKi
         (Ok(lowest), Ok(highest)) if lowest <= highest => Ok(Some(TimestampSpan { lowest, highest })),
         (Ok(_) | Err(_), Ok(_) | Err(_)) => Err(DamageKind::Contradiction),
     }
+}
+
+fn horizon(fields: &mut Cursor) -> Result<Horizon, DamageKind> {
+    let (epoch, micros) = (fields.u32()?, fields.i64()?);
+    Ok(Horizon { epoch, date: Timestamp::from_micros(micros).map_err(|_| DamageKind::Contradiction)? })
 }
 
 fn log_span(fields: &mut Cursor) -> Result<LogSpan, DamageKind> {
@@ -538,6 +553,7 @@ impl Tally {
             Some(PartValue { exp, is_stub }) => {
                 widen(&mut self.values, key.ts());
                 self.expiry(is_stub, exp);
+                self.raise_ceiling(key);
             }
             None => self.floor(Some(key)),
         }
@@ -575,6 +591,8 @@ impl Tally {
         self.register(&cell.lww);
         if let Some(dots) = &cell.dots {
             self.has_causal = true;
+            let ceiling = self.contents.ceiling.get_or_insert(BELOW_ALL);
+            ceiling.epoch = dots.seen.iter().map(|run| run.epoch + 1).fold(ceiling.epoch, u32::max);
             self.contents.dead_dots += u64::from(has_dead(dots));
             for live in dots.live.values() {
                 widen(&mut self.values, live.hlc);
@@ -598,6 +616,7 @@ impl Tally {
     fn register(&mut self, register: &Option<Lww>) {
         if let Some(register) = register {
             widen(&mut self.values, register.key.ts());
+            self.raise_ceiling(register.key);
             self.body(&register.body, register.exp);
         }
     }
@@ -606,6 +625,16 @@ impl Tally {
         if let Some(floor) = floor {
             widen(&mut self.floors, floor.ts());
             self.contents.floor_count += 1;
+            self.raise_ceiling(floor);
+        }
+    }
+
+    /// The inverse of `Key::is_below`.
+    fn raise_ceiling(&mut self, key: Key) {
+        let ceiling = self.contents.ceiling.get_or_insert(BELOW_ALL);
+        match key.epoch() {
+            0 => ceiling.date = ceiling.date.max(key.ts()),
+            epoch => ceiling.epoch = ceiling.epoch.max(epoch + 1),
         }
     }
 }
@@ -684,6 +713,7 @@ mod tests {
                     siblings_max,
                     partition_sizes,
                     slots: None,
+                    ceiling: None,
                 }
             },
         )

@@ -5,12 +5,13 @@ use super::{
     frame::{FILE_HEADER_BYTES, FileHeader, Seed, open_run},
     limits::STATISTICS_BYTES_MAX,
     name::{Component, FileId},
+    one_file::ComponentFiles,
     statistics::{SstableMeta, Statistics},
     text,
 };
 use bytes::Bytes;
 use crc32c::crc32c;
-use kula_disk::{Access, Disk};
+use kula_disk::Disk;
 
 /// A table that no manifest lists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,8 +30,9 @@ pub struct Unlisted {
 pub fn unlisted(disk: &dyn Disk, prefix: &str, file: FileId) -> Result<Unlisted, SstableError> {
     let mut found = Unlisted { generation: None, meta: None, is_finished: false };
     let (mut has_data, mut is_format_1) = (false, false);
+    let files = ComponentFiles::find(disk, prefix, file)?;
     for component in Component::FRAMED {
-        let opened = match disk.open(&component.file_name(prefix, file), Access::Read) {
+        let opened = match files.open(component) {
             Err(error) if error.is_not_found() => continue,
             opened => opened?,
         };
@@ -53,7 +55,8 @@ pub fn unlisted(disk: &dyn Disk, prefix: &str, file: FileId) -> Result<Unlisted,
         }
     }
     // Format 1 has no `TOC.txt`, and is no longer written.
-    found.is_finished = has_data && (is_format_1 || text::has_table_of_contents(disk, prefix, file)?);
+    found.is_finished =
+        has_data && (is_format_1 || files.is_one_file() || text::has_table_of_contents(disk, prefix, file)?);
     Ok(found)
 }
 

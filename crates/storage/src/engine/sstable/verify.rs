@@ -9,6 +9,7 @@ use super::{
     frame::{FILE_HEADER_BYTES, FORMAT_VERSION},
     index::{IndexBlock, IndexCursor},
     name::Component,
+    one_file::ComponentFiles,
     position::{put_partition, put_row},
     reader::{Sstable, decode_rows, read_header},
     statistics::{ComponentDigest, Format, Statistics, Tally},
@@ -63,7 +64,8 @@ impl Sstable {
         }
         self.verify_entries()?;
         self.verify_restarts()?;
-        let filter_file = ComponentReader::open(disk, prefix, &self.meta, Component::Filter, self.meta.filter_bytes)?;
+        let files = ComponentFiles::find(disk, prefix, self.meta.file)?;
+        let filter_file = ComponentReader::open(&files, &self.meta, Component::Filter, self.meta.filter_bytes)?;
         let Statistics { data, index, filter, .. } = self.statistics();
         self.data.check_digest(*data)?;
         self.index.check_digest(*index)?;
@@ -94,8 +96,9 @@ impl Sstable {
     /// Checks the files of format 2 that are in memory or repeat what the index says.
     fn verify_small_files(&self, disk: &dyn Disk, prefix: &str) -> Result<(), SstableError> {
         let Format::V2 { summary, compression_info, .. } = &self.statistics().format else { return Ok(()) };
+        let files = ComponentFiles::find(disk, prefix, self.meta.file)?;
         for (component, digest) in [(Component::Summary, summary), (Component::CompressionInfo, compression_info)] {
-            ComponentReader::open(disk, prefix, &self.meta, component, digest.bytes)?.check_digest(*digest)?;
+            ComponentReader::open(&files, &self.meta, component, digest.bytes)?.check_digest(*digest)?;
         }
         Ok(())
     }
@@ -103,6 +106,9 @@ impl Sstable {
     /// Checks the files of plain text, which format 2 has.
     fn verify_texts(&self, disk: &dyn Disk, prefix: &str) -> Result<(), SstableError> {
         let Statistics { data, format: Format::V2 { .. }, .. } = self.statistics() else { return Ok(()) };
+        if self.is_one_file {
+            return Ok(());
+        }
         text::check(disk, prefix, &self.meta, Component::Digest, &text::digest(data.crc))?;
         text::check(disk, prefix, &self.meta, Component::Toc, &text::table_of_contents())
     }
@@ -112,7 +118,8 @@ impl Sstable {
         let Format::V2 { compression_info: ComponentDigest { bytes, .. }, .. } = self.statistics().format else {
             return Ok(());
         };
-        let file = ComponentReader::open(disk, prefix, &self.meta, Component::CompressionInfo, bytes)?;
+        let files = ComponentFiles::find(disk, prefix, self.meta.file)?;
+        let file = ComponentReader::open(&files, &self.meta, Component::CompressionInfo, bytes)?;
         let damaged = |why| file.damaged(FILE_HEADER_BYTES as u64, file.tokens, why);
         let stored = file.read(file.body(), file.tokens)?;
         let mut extents = BlockExtents::new(&stored).map_err(damaged)?;
@@ -153,6 +160,7 @@ impl Sstable {
         let mut contents = statistics.contents().unwrap_or(&seen.tally.contents).clone();
         contents.siblings_max = contents.siblings_max.or(seen.tally.contents.siblings_max);
         contents.slots = contents.slots.or_else(|| seen.tally.contents.slots.clone());
+        contents.ceiling = contents.ceiling.or(seen.tally.contents.ceiling);
         let expected = Tally {
             partitions: statistics.partitions,
             rows: statistics.rows,

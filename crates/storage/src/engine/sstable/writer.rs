@@ -18,6 +18,7 @@ use super::{
         WRITE_BUFFER_BYTES,
     },
     name::{Component, FileId},
+    one_file,
     position::{put_partition, put_row, separator},
     ranges::{Entry, OpenRanges, entries},
     statistics::{ComponentDigest, Format, LogSpan, SstableMeta, Statistics, Tally},
@@ -39,12 +40,21 @@ pub struct WriteOptions {
     pub log: Option<LogSpan>,
     /// `FORMAT_BEFORE_FINALIZE` or `FORMAT_VERSION`.
     pub format: u16,
+    /// Whether a small table becomes one file, if the format allows it.
+    pub may_be_one_file: bool,
 }
 
 impl WriteOptions {
     pub fn new(table: TableId, compression: Compression) -> Self {
         let block_bytes = if compression == Compression::Zstd { BLOCK_BYTES_ZSTD } else { BLOCK_BYTES_DEFAULT };
-        WriteOptions { table, block_bytes, compression, log: None, format: FORMAT_BEFORE_FINALIZE }
+        WriteOptions {
+            table,
+            block_bytes,
+            compression,
+            log: None,
+            format: FORMAT_BEFORE_FINALIZE,
+            may_be_one_file: true,
+        }
     }
 }
 
@@ -56,13 +66,29 @@ struct TableFiles<'a> {
     file: FileId,
     generation: u64,
     format: u16,
+    /// Whether files are created only once their buffer is full, because the table may become one file.
+    is_deferred: bool,
 }
 
-impl TableFiles<'_> {
-    fn create(self, component: Component, compression: Compression) -> Result<ComponentFile, SstableError> {
+/// The components that are complete.
+enum Finished {
+    /// Their files, which are synced later.
+    Files(Vec<Box<dyn File>>),
+    /// Their bytes, which become one file.
+    Parts(Vec<(Component, Vec<u8>)>),
+}
+
+impl<'a> TableFiles<'a> {
+    fn create_file(self, component: Component) -> Result<Box<dyn File>, DiskError> {
+        self.disk.create(&component.file_name(self.prefix, self.file))
+    }
+
+    fn create(self, component: Component, compression: Compression) -> Result<ComponentFile<'a>, SstableError> {
         let seed = Seed::new(self.file, self.generation, component);
         Ok(ComponentFile {
-            file: self.disk.create(&component.file_name(self.prefix, self.file))?,
+            table_files: self,
+            component,
+            file: (!self.is_deferred).then(|| self.create_file(component)).transpose()?,
             frames: FrameWriter::new(seed, compression),
             buffer: seed.file_header(self.format).to_vec(),
             written_bytes: 0,
@@ -76,23 +102,17 @@ impl TableFiles<'_> {
         self,
         component: Component,
         block: &[u8],
-        finished: &mut Vec<Box<dyn File>>,
+        finished: &mut Finished,
     ) -> Result<ComponentDigest, SstableError> {
         let mut file = self.create(component, Compression::None)?;
-        file.put(block)?;
+        file.append(block);
         file.finish(finished)
     }
 
-    fn write_text(
-        self,
-        component: Component,
-        text: &str,
-        finished: &mut Vec<Box<dyn File>>,
-    ) -> Result<(), SstableError> {
-        let file = self.disk.create(&component.file_name(self.prefix, self.file))?;
-        file.write_at(text.as_bytes(), 0)?;
-        finished.push(file);
-        Ok(())
+    fn write_whole(self, component: Component, bytes: &[u8]) -> Result<Box<dyn File>, DiskError> {
+        let file = self.create_file(component)?;
+        file.write_at(bytes, 0)?;
+        Ok(file)
     }
 }
 
@@ -100,14 +120,14 @@ impl TableFiles<'_> {
 pub struct SstableWriter<'a> {
     table_files: TableFiles<'a>,
     options: WriteOptions,
-    data: ComponentFile,
+    data: ComponentFile<'a>,
     block: BlockBuilder,
     /// Whether the open block has an entry that is not small.
     has_large_entry: bool,
     /// The separator before the open block.
     block_separator: Vec<u8>,
-    index: IndexWriter,
-    filter: ComponentFile,
+    index: IndexWriter<'a>,
+    filter: ComponentFile<'a>,
     filter_keys: FilterBuilder,
     block_extents: CompressionInfoBuilder,
     tally: Tally,
@@ -128,7 +148,7 @@ pub struct SstableWriter<'a> {
 }
 
 impl<'a> SstableWriter<'a> {
-    /// Creates the first files in the directory `prefix`. No file of this id may exist.
+    /// Begins a table in the directory `prefix`. No file of this id may exist.
     pub fn create(
         disk: &'a dyn Disk,
         prefix: &'a str,
@@ -138,7 +158,8 @@ impl<'a> SstableWriter<'a> {
     ) -> Result<Self, SstableError> {
         assert!((BLOCK_BYTES_MIN..=BLOCK_BYTES_MAX).contains(&options.block_bytes));
         assert!((FORMAT_BEFORE_FINALIZE..=FORMAT_VERSION).contains(&options.format));
-        let table_files = TableFiles { disk, prefix, file, generation, format: options.format };
+        let is_deferred = options.may_be_one_file && options.format > FORMAT_BEFORE_FINALIZE;
+        let table_files = TableFiles { disk, prefix, file, generation, format: options.format, is_deferred };
         Ok(SstableWriter {
             table_files,
             options,
@@ -358,9 +379,11 @@ impl<'a> SstableWriter<'a> {
         if let Some(part) = self.filter_keys.finish() {
             self.filter.put(&part)?;
         }
-        let (table_files, mut files) = (self.table_files, Vec::with_capacity(Component::ALL.len()));
-        let (index, summary) = self.index.finish()?;
+        let (table_files, (index, summary)) = (self.table_files, self.index.finish()?);
+        let is_small = [&self.data, &index, &self.filter].iter().all(|component| component.file.is_none());
+        let mut files = if is_small { Finished::Parts(Vec::new()) } else { Finished::Files(Vec::new()) };
         self.tally.contents.slots.take_if(|_| self.options.format == FORMAT_BEFORE_FINALIZE);
+        self.tally.contents.ceiling.take_if(|_| self.options.format == FORMAT_BEFORE_FINALIZE);
         let (first_token, last_token) = (first.token, last.token);
         let statistics = Statistics {
             table: self.options.table,
@@ -390,8 +413,16 @@ impl<'a> SstableWriter<'a> {
             },
         };
         let digest = table_files.write(Component::Statistics, &statistics.encode(), &mut files)?;
-        table_files.write_text(Component::Digest, &text::digest(statistics.data.crc), &mut files)?;
-        table_files.write_text(Component::Toc, &text::table_of_contents(), &mut files)?;
+        let files = match files {
+            Finished::Files(mut files) => {
+                files.push(table_files.write_whole(Component::Digest, text::digest(statistics.data.crc).as_bytes())?);
+                files.push(table_files.write_whole(Component::Toc, text::table_of_contents().as_bytes())?);
+                files
+            }
+            Finished::Parts(parts) => {
+                vec![table_files.write_whole(Component::Data, &one_file::join(table_files.file, &parts))?]
+            }
+        };
         let meta = SstableMeta {
             file: table_files.file,
             generation: table_files.generation,
@@ -428,16 +459,16 @@ pub fn remove(disk: &dyn Disk, prefix: &str, file: FileId) -> Result<(), DiskErr
 }
 
 /// Index blocks, written as they fill, and the summary of them.
-struct IndexWriter {
-    file: ComponentFile,
+struct IndexWriter<'a> {
+    file: ComponentFile<'a>,
     block: IndexBuilder,
     /// The first separator of the open index block.
     separator: Vec<u8>,
     summary: IndexBuilder,
 }
 
-impl IndexWriter {
-    fn new(file: ComponentFile) -> Self {
+impl<'a> IndexWriter<'a> {
+    fn new(file: ComponentFile<'a>) -> Self {
         IndexWriter { file, block: IndexBuilder::default(), separator: Vec::new(), summary: IndexBuilder::default() }
     }
 
@@ -458,7 +489,7 @@ impl IndexWriter {
     }
 
     /// The finished file, and the contents of `Summary.db`.
-    fn finish(mut self) -> Result<(ComponentFile, Vec<u8>), SstableError> {
+    fn finish(mut self) -> Result<(ComponentFile<'a>, Vec<u8>), SstableError> {
         if !self.block.is_empty() {
             self.write_block()?;
         }
@@ -467,8 +498,11 @@ impl IndexWriter {
 }
 
 /// One component's file: frames collected for large writes, and the checksum of all bytes.
-struct ComponentFile {
-    file: Box<dyn File>,
+struct ComponentFile<'a> {
+    table_files: TableFiles<'a>,
+    component: Component,
+    /// The file; None while all bytes are in `buffer` and its creation is deferred.
+    file: Option<Box<dyn File>>,
     frames: FrameWriter,
     buffer: Vec<u8>,
     written_bytes: u64,
@@ -476,37 +510,55 @@ struct ComponentFile {
     checksum: FileChecksum,
 }
 
-impl ComponentFile {
+impl ComponentFile<'_> {
     fn offset(&self) -> u64 {
         self.written_bytes + self.buffer.len() as u64
     }
 
     /// Appends a block as frames.
     fn put(&mut self, plain: &[u8]) -> Result<Extent, SstableError> {
-        let offset = self.offset();
-        let bytes = self.frames.put(offset, plain, &mut self.buffer);
+        let extent = self.append(plain);
         if self.buffer.len() >= WRITE_BUFFER_BYTES {
             self.write()?;
         }
-        Ok(Extent { offset, bytes })
+        Ok(extent)
+    }
+
+    /// As `put`, into the buffer alone.
+    fn append(&mut self, plain: &[u8]) -> Extent {
+        let offset = self.offset();
+        Extent { offset, bytes: self.frames.put(offset, plain, &mut self.buffer) }
     }
 
     fn write(&mut self) -> Result<(), SstableError> {
-        self.file.write_at(&self.buffer, self.written_bytes)?;
+        let file = match &self.file {
+            Some(file) => file,
+            None => self.file.insert(self.table_files.create_file(self.component)?),
+        };
+        file.write_at(&self.buffer, self.written_bytes)?;
         self.checksum.update(&self.buffer);
         self.written_bytes += self.buffer.len() as u64;
         self.buffer.clear();
         if self.written_bytes - self.synced_bytes >= SYNC_BYTES {
-            self.file.sync_data()?;
+            file.sync_data()?;
             self.synced_bytes = self.written_bytes;
         }
         Ok(())
     }
 
-    /// Writes what is left and hands the file over to `finished`, which is synced later.
-    fn finish(mut self, finished: &mut Vec<Box<dyn File>>) -> Result<ComponentDigest, SstableError> {
-        self.write()?;
-        finished.push(self.file);
-        Ok(ComponentDigest { bytes: self.written_bytes, crc: self.checksum.finish() })
+    /// Writes what is left and hands the file over to `finished`, or hands over the bytes.
+    fn finish(mut self, finished: &mut Finished) -> Result<ComponentDigest, SstableError> {
+        let bytes = self.offset();
+        match finished {
+            Finished::Files(files) => {
+                self.write()?;
+                files.extend(self.file);
+            }
+            Finished::Parts(parts) => {
+                self.checksum.update(&self.buffer);
+                parts.push((self.component, self.buffer));
+            }
+        }
+        Ok(ComponentDigest { bytes, crc: self.checksum.finish() })
     }
 }

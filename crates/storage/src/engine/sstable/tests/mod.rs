@@ -3,6 +3,7 @@
 mod damage;
 mod dense;
 mod golden;
+mod one_file;
 mod rebuild;
 mod round_trip;
 mod wide;
@@ -22,7 +23,7 @@ const FILE: FileId = FileId([0xa1; 16]);
 const GENERATION: u64 = 7;
 
 fn options(block_bytes: usize, compression: Compression) -> WriteOptions {
-    WriteOptions { block_bytes, ..WriteOptions::new(TableId([5; 16]), compression) }
+    WriteOptions { block_bytes, may_be_one_file: false, ..WriteOptions::new(TableId([5; 16]), compression) }
 }
 
 fn write(
