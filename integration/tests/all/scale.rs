@@ -18,10 +18,10 @@ fn files_in(directory: &Path) -> usize {
     std::fs::read_dir(directory).unwrap().count()
 }
 
-fn metric(node: &Node, name: &str) -> f64 {
+fn metric(node: &Node, name: &str) -> usize {
     let text = node.get("/metrics").text();
     let lines = text.lines().filter(|line| line.strip_prefix(name).is_some_and(|rest| rest.starts_with(['{', ' '])));
-    lines.map(|line| line.rsplit(' ').next().unwrap().parse::<f64>().unwrap()).sum()
+    lines.map(|line| line.rsplit(' ').next().unwrap().parse::<usize>().unwrap()).sum()
 }
 
 #[test]
@@ -44,8 +44,8 @@ fn more_sstables_than_descriptors_are_flushed_merged_and_read() {
             assert!(files_in(&sandbox.data().join("shard-000")) <= TABLES + 2, "a small SSTable is one file");
         }
     }
-    let sstables = || metric(&node, "kula_storage_sstables") as usize;
-    wait_for("merges", HANG, || sstables() <= 8 * 8 * TABLES && metric(&node, "kula_storage_merged_bytes_total") > 0.0);
+    let sstables = || metric(&node, "kula_storage_sstables");
+    wait_for("merges", HANG, || sstables() <= 8 * 8 * TABLES && metric(&node, "kula_storage_merged_bytes_total") > 0);
     assert!(sstables() > 400, "{}", sstables());
     node.kill();
     let node = start();

@@ -27,7 +27,7 @@ fn stamp(cluster: &Cluster, micros: i64) -> Key {
 }
 
 fn cell(key: Key, row: u32, column: u64, bytes: usize) -> Partition {
-    let id = CellId::simple(ColumnId(column.try_into().unwrap()));
+    let id = CellId::simple(ColumnId(column));
     Partition::of_cell(position(row), id, Cell::put(key, None, vec![b'v'; bytes].into()))
 }
 

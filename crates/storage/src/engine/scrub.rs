@@ -59,6 +59,7 @@ pub struct ScrubJob {
 
 /// Result of scrubbing one SSTable.
 #[derive(Debug)]
+#[allow(clippy::large_enum_variant, reason = "a shard has one at a time")]
 pub enum Scrubbed {
     Whole,
     /// The table was written anew, without the blocks in `lost`.

@@ -38,6 +38,7 @@ pub(super) struct RunningCommand {
     reply: Reply<Result<CommandEnd, StorageError>>,
 }
 
+#[allow(clippy::large_enum_variant, reason = "a shard has one at a time")]
 enum Work {
     Compact {
         /// The unfinished merge, while none of its pieces is being written.

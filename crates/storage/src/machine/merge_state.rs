@@ -2,6 +2,7 @@
 
 use crate::engine::compaction::{Merge, Piece};
 
+#[allow(clippy::large_enum_variant, reason = "a shard has one at a time")]
 pub(super) enum MergeState {
     Idle,
     /// A worker writes a piece, or scrubs an SSTable.

@@ -11,6 +11,7 @@ const TRAILER_BYTES: usize = 4 * Component::FRAMED.len() + 8;
 
 /// The lengths of `Component::FRAMED`.
 type Lengths = [u32; Component::FRAMED.len()];
+type OneFile = (Arc<dyn File>, Lengths);
 
 /// The components of one SSTable.
 pub struct ComponentFiles<'a> {
@@ -18,7 +19,7 @@ pub struct ComponentFiles<'a> {
     prefix: &'a str,
     id: FileId,
     /// The file that has all components; None if each has its own.
-    one_file: Option<(Arc<dyn File>, Lengths)>,
+    one_file: Option<OneFile>,
 }
 
 /// One component within a file.
@@ -62,7 +63,7 @@ impl<'a> ComponentFiles<'a> {
     }
 }
 
-fn open_one_file(disk: &dyn Disk, prefix: &str, id: FileId) -> Result<Option<(Arc<dyn File>, Lengths)>, DiskError> {
+fn open_one_file(disk: &dyn Disk, prefix: &str, id: FileId) -> Result<Option<OneFile>, DiskError> {
     let file = disk.open_pooled(&Component::Data.file_name(prefix, id))?;
     let Some(end) = file.len()?.checked_sub(TRAILER_BYTES as u64) else { return Ok(None) };
     let mut stored = [0; TRAILER_BYTES];

@@ -40,7 +40,7 @@ fn a_small_table_is_one_file_and_a_large_one_eight() {
 fn the_bytes_of_one_file_stay_as_they_are() {
     let (disk, ..) = table_of(newest(), &model_of(1, 4));
     let file = disk.open(&Component::Data.file_name("", FILE), kula_disk::Access::Read).unwrap();
-    let mut bytes = vec![0; file.len().unwrap() as usize];
+    let mut bytes = vec![0; usize::try_from(file.len().unwrap()).unwrap()];
     file.read_exact_at(&mut bytes, 0).unwrap();
     let line = |line: &[u8]| line.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     insta::assert_snapshot!(bytes.chunks(48).map(line).collect::<Vec<_>>().join("\n"));
