@@ -14,6 +14,9 @@ from indexes import EXECUTE, QUORUM, Refused, Server, listed, number
 from nodes import Node, wait_for
 
 VALUE_BYTES = 5_000
+STORED_VALUE_BYTES = 4_096
+SIZES_LOAD = f"--value-bytes {STORED_VALUE_BYTES} --connections 4 --pipeline 16"
+SIZES_MEMORY = "node.memory=2GiB"
 
 
 def with_tables(server: Server, count: int) -> list[bytes]:
@@ -86,28 +89,37 @@ def memory(options: argparse.Namespace) -> None:
                 print(f"{size}, {turn}: at most {server.peak_mebibytes():.0f} MiB; {counts}", flush=True)
 
 
+def fill(node: Node, gigabytes: float) -> int:
+    """Returns the number of keys."""
+    keys = int(gigabytes * 1e9 / STORED_VALUE_BYTES)
+    node.start()
+    node.load("create")
+    result = node.load(f"load --keys {keys} {SIZES_LOAD} --span 60m")
+    if result["operations"] != keys:
+        raise SystemExit(f"the load has failed: {result}")
+    node.task("flush")
+    return keys
+
+
 def sizes(options: argparse.Namespace) -> None:
-    with Node(options.binary, "n1", options.address, "node.memory=2GiB") as node:
-        node.start()
-        node.load("create")
-        keys = 0
-        for gigabytes in options.gigabytes:
-            while node.metric("kula_storage_sstable_bytes") < gigabytes * 1e9:
-                result = node.load(f"load --first-key {keys} --keys 250000 --connections 4 --pipeline 32 --span 10m")
-                keys += 0 if result["errors"] else 250_000
-            node.task("flush")
+    prefix = options.address.rpartition(".")[0]
+    with ExitStack() as stack:
+        filled = []
+        for index, gigabytes in enumerate(options.gigabytes, 1):
+            node = stack.enter_context(Node(options.binary, f"{gigabytes:.0f}gb", f"{prefix}.{index}", SIZES_MEMORY))
+            filled.append((node, fill(node, gigabytes)))
+        for node, keys in filled:
             node.cql().settle()
             node.stop()
             took, idle = node.start(), node.mebibytes()
             stored, sstables = node.metric("kula_storage_sstable_bytes") / 1e9, node.metric("kula_storage_sstables{")
             print(f"{stored:.1f} GB, {keys} keys, {sstables:.0f} SSTables: start {took:.2f} s, then {idle:.0f} MiB")
-            for work in ["get", "get", "put"]:
+        for work in ["get", "get", "get", "put"]:
+            for node, keys in filled:
                 server = node.cql()
-                cpu, result = server.cpu(), node.load(f"{work} --keys {keys} --connections 4 --pipeline 32 --span 8s")
+                cpu, result = server.cpu(), node.load(f"{work} --keys {keys} {SIZES_LOAD} --span 4s")
                 each = (server.cpu() - cpu) / result["operations"] * 1e6
-                print(
-                    f"  {work}: {each:.1f} us of CPU, {result['errors']} errors, {node.mebibytes():.0f} MiB", flush=True
-                )
+                print(f"{node.name}, {work}: {each:.1f} us, {result['errors']} refused, {node.mebibytes():.0f} MiB")
 
 
 def seal(options: argparse.Namespace) -> None:
@@ -147,7 +159,9 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("binary")
     parser.add_argument("part", choices=parts)
-    parser.add_argument("--address", default="127.94.0.1", help="on loopback; seal also takes the next two")
+    parser.add_argument(
+        "--address", default="127.94.0.1", help="on loopback; seal and sizes take the first ones of its /24"
+    )
     parser.add_argument("--seconds", type=int, default=300, help="length of the part tables")
     parser.add_argument("--gigabytes", type=float, nargs="+", default=[2, 20], help="data of the part sizes")
     parser.add_argument("--memory", nargs="+", default=["512MiB", "8GiB"], help="node.memory of the part memory")
