@@ -31,7 +31,7 @@ impl Rate {
     /// Lowest bound that an operator may set. Below it a single step of the work would wait for seconds.
     pub const MIN: u64 = 1 << 20;
 
-    /// None if the work has no bound.
+    /// The rate in bytes a second; None if the work has no bound.
     pub fn get(&self) -> Option<u64> {
         Some(self.bytes_per_second.load(Ordering::Relaxed)).filter(|rate| *rate > 0)
     }

@@ -25,7 +25,7 @@ pub(crate) struct FilePool {
 struct Slots {
     /// The files of the pool, by name and number.
     named: BTreeMap<(Arc<str>, u64), Arc<Slot>>,
-    /// Those of them that have a descriptor, by number.
+    /// The files that have a descriptor, by number.
     open: BTreeMap<u64, Arc<Slot>>,
     hand: u64,
     next_number: u64,

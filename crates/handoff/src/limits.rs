@@ -38,7 +38,7 @@ pub const READ_BYTES: usize = 2 << 20;
 pub const IN_FLIGHT_MAX: usize = 4_096;
 /// Hints in flight to a target that answers at once. Its clients' writes wait behind them.
 pub const IN_FLIGHT_NEAR: usize = 128;
-/// So many are in flight for each such time that the quickest answer took, because most of them are then on the network.
+/// Part of the shortest round trip that earns `IN_FLIGHT_NEAR` hints in flight, because most are then on the network.
 pub const IN_FLIGHT_ROUND_TRIP: Duration = Duration::from_micros(2_500);
 /// Bytes in flight to one target, or one hint if that is larger.
 pub const IN_FLIGHT_BYTES_MAX: usize = 8 << 20;

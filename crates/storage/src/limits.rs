@@ -177,7 +177,7 @@ pub const LOSS_BLIND_CHECKS_BURST: u32 = 1_000;
 
 /// Fewest threads, by default, for reads that wait for the device.
 pub const READERS: usize = 4;
-/// Such threads for each request thread. A disk of 1 ms then gives a core up to 16,000 cold reads a second.
+/// Reader threads for each request thread. A disk of 1 ms then gives a core up to 16,000 cold reads a second.
 pub const READERS_PER_THREAD: usize = 16;
 /// Share (1/8) of the readers that linear searches may take, because these need a core and no disk.
 pub const LINEAR_READERS_SHARE: usize = 8;

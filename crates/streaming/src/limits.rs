@@ -6,7 +6,7 @@ use std::time::Duration;
 /// Partitions that a node fetches at the same time. Small partitions overlap their round trips and syncs; large ones
 /// each keep one page in memory.
 pub const FETCHES_MAX: usize = 8;
-/// So many times as many come from another data centre, because even an empty partition costs a round trip for each keyspace.
+/// Factor on `FETCHES_MAX` for another data centre, because even an empty partition costs a round trip for each keyspace.
 pub const DISTANT_FETCHES_FACTOR: usize = 4;
 /// Pages that a node reads for others at the same time: those of two receivers. Further requests are answered `NotYet`.
 pub const SERVED_MAX: usize = 2 * FETCHES_MAX;

@@ -4,8 +4,9 @@ use super::{ConfigError, Loaded};
 
 use std::path::{Path, PathBuf};
 
-/// Memtables, the cache and requests get an eighth each. Requests take as much again in buffers, and the page cache has the rest.
+/// Memtables, the cache and requests get an eighth each. Buffers and the page cache have the rest.
 const SHARE: u64 = 8;
+/// Each budget for the messages of CQL clients gets a sixteenth.
 const BUFFERS_SHARE: u64 = 2 * SHARE;
 /// Bloom filters may grow to a quarter. They count towards the cache until they fill most of it.
 const FILTERS_SHARE: u64 = 4;
@@ -16,7 +17,7 @@ const BASE: u64 = 192 << 20;
 const MEMORY_MIN: u64 = 256 << 20;
 
 impl super::Config {
-    /// Bytes for the large answers to CQL clients, and as many for their other messages.
+    /// Bytes for each of the three budgets of CQL clients: large requests, large answers and other messages.
     pub(crate) fn buffer_bytes(&self) -> usize {
         self.node.memory.and_then(|memory| usize::try_from(memory / BUFFERS_SHARE).ok()).unwrap_or(usize::MAX)
     }

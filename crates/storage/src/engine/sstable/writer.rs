@@ -72,9 +72,9 @@ struct TableFiles<'a> {
 
 /// The components that are complete.
 enum Finished {
-    /// Their files, which are synced later.
+    /// The files of the components, which are synced later.
     Files(Vec<Box<dyn File>>),
-    /// Their bytes, which become one file.
+    /// The bytes of the components, which become one file.
     Parts(Vec<(Component, Vec<u8>)>),
 }
 
