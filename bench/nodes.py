@@ -9,11 +9,13 @@ import subprocess
 import tempfile
 import time
 import urllib.request
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
 from indexes import Server
+
+PORTS = {"cql": 9042, "http": 7080, "binary": 7000}
 
 
 def wait_for(what: str, condition: Callable[[], bool], seconds: float = 600, every: float = 0.05) -> None:
@@ -95,9 +97,10 @@ class Node:
 
         wait_for(kind, is_done, seconds=3600, every=0.1)
 
-    def load(self, words: str) -> Any:
-        """One turn of `kula bench load cql`."""
-        run = ["bench", "load", "cql", *words.split(), "--nodes", f"{self.host}:9042", "--pids", str(self.pid)]
+    def load(self, words: str, protocol: str = "cql", nodes: Sequence[Node] = ()) -> Any:
+        """One turn of `kula bench load` at `nodes`, or else at this node."""
+        addresses = ",".join(f"{node.host}:{PORTS[protocol]}" for node in nodes or [self])
+        run = ["bench", "load", protocol, *words.split(), "--nodes", addresses, "--pids", str(self.pid)]
         return json.loads(self.command(*run) or "{}")
 
     def cql(self) -> Server:
@@ -105,6 +108,9 @@ class Node:
 
     def mebibytes(self, field: str = "VmRSS") -> float:
         return int(Path(f"/proc/{self.pid}/status").read_text().partition(f"{field}:")[2].split()[0]) / 1024
+
+    def forget_peak(self) -> None:
+        Path(f"/proc/{self.pid}/clear_refs").write_text("5")
 
     def descriptors(self) -> int:
         return len(os.listdir(f"/proc/{self.pid}/fd"))

@@ -4,19 +4,26 @@
 from __future__ import annotations
 
 import argparse
+import itertools
 import os
 import random
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack
+from subprocess import CalledProcessError
 
 from indexes import EXECUTE, QUORUM, Refused, Server, listed, number
-from nodes import Node, wait_for
+from nodes import PORTS, Node, wait_for
 
 VALUE_BYTES = 5_000
 STORED_VALUE_BYTES = 4_096
+# To each node: nearly as many as it takes at 512 MiB.
+HTTP_CONNECTIONS = 240
+BINARY_VALUE_BYTES = 65_536
 SIZES_LOAD = f"--value-bytes {STORED_VALUE_BYTES} --connections 4 --pipeline 16"
 SIZES_MEMORY = "node.memory=2GiB"
+# Bytes of a value, keys, and requests under way on each connection. Each turn exceeds the cache at 512 MiB.
+MEMORY_TURNS = [(1_024, 200_000, 64), (60_000, 3_000, 16), (1_000_000, 200, 2)]
 
 
 def with_tables(server: Server, count: int) -> list[bytes]:
@@ -68,25 +75,51 @@ def tables(options: argparse.Namespace) -> None:
         print(f"start: {node.start():.1f} s, {node.mebibytes():.0f} MiB")
 
 
-def memory(options: argparse.Namespace) -> None:
-    turns = [
-        "load --keys 1000000 --connections 64 --pipeline 128 --span 10m",
-        "get --keys 1000000 --connections 256 --pipeline 64",
-        "mixed --keys 1000000 --connections 256 --pipeline 64",
-        "put --keys 10000 --value-bytes 60000 --connections 256 --pipeline 16",
-        "get --keys 10000 --value-bytes 60000 --connections 256 --pipeline 16",
-        "put --keys 200 --value-bytes 1000000 --connections 256 --pipeline 2",
-        "get --keys 200 --value-bytes 1000000 --connections 256 --pipeline 2",
+def cluster(stack: ExitStack, options: argparse.Namespace, count: int, *settings: str) -> list[Node]:
+    """Ready nodes, each of which is a replica of all keys of the CQL loads."""
+    prefix = options.address.rpartition(".")[0]
+    joining = [f"join.seeds={prefix}.1:7000", f"join.expect={count}"]
+    nodes = [
+        stack.enter_context(Node(options.binary, f"n{n}", f"{prefix}.{n}", *joining, *settings))
+        for n in range(1, count + 1)
     ]
-    for size in options.memory:
-        with Node(options.binary, "n1", options.address, f"node.memory={size}") as node:
-            node.start()
-            node.load("create")
-            server = node.cql()
-            for turn in turns:
-                result = node.load(turn if "--span" in turn else f"{turn} --span 5s")
-                counts = f"{result['operations']} served, {result['errors']} refused"
-                print(f"{size}, {turn}: at most {server.peak_mebibytes():.0f} MiB; {counts}", flush=True)
+    for node in nodes:
+        node.spawn()
+    wait_for("a ring", lambda: all(node.is_ready() for node in nodes))
+    replication = f"{{'class': 'SimpleStrategy', 'replication_factor': {count}}}"
+    nodes[0].cql().query(f"CREATE KEYSPACE kula_load WITH replication = {replication}")
+    return nodes
+
+
+def overload(nodes: list[Node], words: str, protocol: str) -> str:
+    """The counts of one turn. A body may wait for memory longer than the load waits for an answer."""
+    try:
+        result = nodes[0].load(words, protocol, nodes)
+    except CalledProcessError:
+        wait_for("ready nodes", lambda: all(node.is_ready() for node in nodes))
+        return "the load gave up"
+    return f"{result['operations']} served, {result['errors']} refused"
+
+
+def memory(options: argparse.Namespace) -> None:
+    for size, protocol in itertools.product(options.memory, options.protocols):
+        with ExitStack() as stack:
+            nodes = cluster(stack, options, options.nodes, f"node.memory={size}")
+            nodes[0].load("create", protocol)
+            for value_bytes, keys, pipeline in MEMORY_TURNS:
+                values = f"--keys {keys} --value-bytes {value_bytes}"
+                # HTTP has one request under way on each connection.
+                of_http = f"--connections {HTTP_CONNECTIONS * len(nodes)}"
+                flood = of_http if protocol == "http" else f"--connections 240 --pipeline {pipeline}"
+                # The binary protocol reads larger values than it writes, from the table of HTTP.
+                writer = "http" if protocol == "binary" and value_bytes > BINARY_VALUE_BYTES else protocol
+                nodes[0].load(f"load {values} --connections {4 * pipeline} --span 10m", writer, nodes)
+                for work in ["put", "get", "mixed"] if writer == protocol else ["get"]:
+                    counts = overload(nodes, f"{work} {values} {flood} --span 4s", protocol)
+                    peak = max(node.mebibytes("VmHWM") for node in nodes)
+                    print(f"{size}, {protocol}, {work} of {value_bytes} B: {peak:.0f} MiB; {counts}", flush=True)
+                    for node in nodes:
+                        node.forget_peak()
 
 
 def fill(node: Node, gigabytes: float) -> int:
@@ -123,16 +156,9 @@ def sizes(options: argparse.Namespace) -> None:
 
 
 def seal(options: argparse.Namespace) -> None:
-    prefix, keys = options.address.rpartition(".")[0], 300_000
-    settings = [f"join.seeds={prefix}.1:7000", "join.expect=3", "repair.seal_every=5s", "repair.interval=720h"]
+    keys = 300_000
     with ExitStack() as stack:
-        nodes = [stack.enter_context(Node(options.binary, f"n{n}", f"{prefix}.{n}", *settings)) for n in (1, 2, 3)]
-        for node in nodes:
-            node.spawn()
-        wait_for("a ring", lambda: all(node.is_ready() for node in nodes))
-        nodes[0].cql().query(
-            "CREATE KEYSPACE kula_load WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}"
-        )
+        nodes = cluster(stack, options, 3, "repair.seal_every=5s", "repair.interval=720h")
 
         def read_in_rounds() -> list[float]:
             def rounds() -> float:
@@ -160,11 +186,13 @@ def main() -> None:
     parser.add_argument("binary")
     parser.add_argument("part", choices=parts)
     parser.add_argument(
-        "--address", default="127.94.0.1", help="on loopback; seal and sizes take the first ones of its /24"
+        "--address", default="127.94.0.1", help="on loopback; memory, seal and sizes take the first ones of its /24"
     )
     parser.add_argument("--seconds", type=int, default=300, help="length of the part tables")
     parser.add_argument("--gigabytes", type=float, nargs="+", default=[2, 20], help="data of the part sizes")
     parser.add_argument("--memory", nargs="+", default=["512MiB", "8GiB"], help="node.memory of the part memory")
+    parser.add_argument("--protocols", nargs="+", choices=PORTS, default=list(PORTS), help="of the part memory")
+    parser.add_argument("--nodes", type=int, choices=[1, 3], default=3, help="of the part memory")
     options = parser.parse_args()
     if not options.address.startswith("127."):
         parser.error(f"{options.address} is no loopback address")

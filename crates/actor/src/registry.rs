@@ -14,7 +14,7 @@ use prometheus_client::metrics::{counter::Counter, gauge::Gauge, histogram::Hist
 use std::{
     collections::BTreeMap,
     fmt,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
 };
 use tokio::time::Instant;
 
@@ -29,6 +29,7 @@ struct Shared {
     metrics: Mutex<Metrics>,
     usage: Arc<kula_usage::Usage>,
     rates: Arc<crate::Rates>,
+    buffer_bytes: OnceLock<usize>,
 }
 
 /// A meter with the marks that rates are taken from.
@@ -55,6 +56,7 @@ impl Registry {
                 metrics: Mutex::default(),
                 usage: Arc::default(),
                 rates: Arc::default(),
+                buffer_bytes: OnceLock::new(),
             }),
         }
     }
@@ -67,6 +69,16 @@ impl Registry {
     /// The rates of the node's background work.
     pub fn rates(&self) -> &Arc<crate::Rates> {
         &self.shared.rates
+    }
+
+    /// Sets `buffer_bytes`, before the actors are created. Only the first call counts.
+    pub fn set_buffer_bytes(&self, bytes: usize) {
+        self.shared.buffer_bytes.get_or_init(|| bytes);
+    }
+
+    /// The size for each of the node's `Budget`s. Without one that is set, they have only their fixed limits.
+    pub fn buffer_bytes(&self) -> usize {
+        self.shared.buffer_bytes.get().copied().unwrap_or(usize::MAX)
     }
 
     /// A report on every actor since the last mark, or since the one before if the last is too young. Ordered by path.

@@ -9,6 +9,7 @@ use crate::{
     config::{CoordinatorConfig, RetryBudget},
     error::CoordinatorError,
     events::Operation,
+    inbox::Inbox,
     limits,
     machine::{Effect, Event, HintAnswer, Machine, ReplicaAnswer, Tag, View, coordinator_of, index_of},
     messages::{Read, ReadRows, Scan, ScanPosition, ScanRows, SearchRows, Write},
@@ -35,7 +36,7 @@ use kula_types::{Actor as Minting, Map, Mono, NodeId, PartitionKey, Timestamp, T
 use kula_usage::Access;
 use std::{
     mem,
-    sync::{Arc, Mutex, OnceLock, PoisonError},
+    sync::{Arc, OnceLock},
 };
 
 pub struct CoordinatorActor {
@@ -115,13 +116,6 @@ pub struct Coordinators {
     metrics: Metrics,
 }
 
-/// Answers of replicas and hand-off on their way back. One message announces many, because a group commit answers all
-/// its writes at once. Bounded by the number of sends.
-#[derive(Default)]
-struct Inbox {
-    answers: Mutex<Vec<Event>>,
-}
-
 /// Announces that `Inbox` has answers.
 #[derive(actix::Message)]
 #[rtype(result = "()")]
@@ -181,7 +175,7 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> (Coordinators, Vec<ChildSpec>
             .with_bounds(bounds),
             batches: (0..parts.replicas.count()).map(|_| Vec::new()).collect(),
             parts: parts.clone(),
-            inbox: Arc::default(),
+            inbox: Arc::new(Inbox::new(Arc::clone(&name), bounds.in_flight_bytes)),
             spare_answers: Vec::new(),
             effects: Vec::new(),
             to_peers: Map::default(),
@@ -505,20 +499,6 @@ impl CoordinatorActor {
     }
 }
 
-impl Inbox {
-    /// Adds an answer. True if the inbox was empty, so that its coordinator must be told.
-    fn put(&self, answer: Event) -> bool {
-        let mut answers = self.answers.lock().unwrap_or_else(PoisonError::into_inner);
-        answers.push(answer);
-        answers.len() == 1
-    }
-
-    /// Takes all answers. Later ones go into `empty`.
-    fn take(&self, empty: Vec<Event>) -> Vec<Event> {
-        mem::replace(&mut self.answers.lock().unwrap_or_else(PoisonError::into_inner), empty)
-    }
-}
-
 impl Actor for CoordinatorActor {
     type Context = KulaContext<Self>;
 }
@@ -583,14 +563,13 @@ impl Handler<AnswersArrived> for CoordinatorActor {
     type Result = ();
 
     fn handle(&mut self, _: AnswersArrived, ctx: &mut Self::Context) {
-        let mut answers = self.inbox.take(mem::take(&mut self.spare_answers));
-        // One reading of the clocks serves the batch, because all its answers came earlier.
-        let clocks = self.clocks();
-        for answer in answers.drain(..) {
+        let (inbox, mut spare, mut clocks) = (Arc::clone(&self.inbox), mem::take(&mut self.spare_answers), None);
+        inbox.drain(&mut spare, |answer| {
+            // One reading of the clocks serves the batch, because all its answers came earlier.
+            let clocks = *clocks.get_or_insert_with(|| self.clocks());
             self.step_at(clocks, answer, ctx);
-        }
-        answers.shrink_to(limits::SPARE_ANSWERS_MAX);
-        self.spare_answers = answers;
+        });
+        self.spare_answers = spare;
     }
 }
 

@@ -54,6 +54,28 @@ pub enum ReplicaAnswer {
     Lost,
 }
 
+impl ReplicaAnswer {
+    /// Bytes of the data of one partition, or 0 if they are too few to be refused. Scans have their own bounds.
+    pub(crate) fn counted_bytes(&self) -> usize {
+        let bytes = match self {
+            ReplicaAnswer::Served(Outcome::Data(partition)) => partition.heap_bytes(),
+            ReplicaAnswer::Served(Outcome::Page(page)) => page.partition.heap_bytes(),
+            ReplicaAnswer::Served(_) | ReplicaAnswer::Refused(_) | ReplicaAnswer::Lost => 0,
+        };
+        if bytes > kula_replica::limits::UNCOUNTED_ANSWER_BYTES {
+            bytes.min(crate::limits::READ_COUNTED_BYTES_MAX)
+        } else {
+            0
+        }
+    }
+}
+
+impl From<kula_types::Overload> for ReplicaAnswer {
+    fn from(overload: kula_types::Overload) -> Self {
+        ReplicaAnswer::Refused(ReplicaError::Overloaded(overload))
+    }
+}
+
 impl From<Result<Result<Outcome, ReplicaError>, Lost>> for ReplicaAnswer {
     fn from(answer: Result<Result<Outcome, ReplicaError>, Lost>) -> Self {
         match answer {

@@ -12,6 +12,7 @@ mod events;
 #[cfg(test)]
 mod fixture;
 mod forward;
+mod inbox;
 mod level;
 pub mod limits;
 #[cfg(test)]

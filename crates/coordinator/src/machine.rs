@@ -161,7 +161,10 @@ impl Machine {
             Event::SearchRows { search, submitted } => self.begin_search(view, search, submitted, effects),
             Event::Replied { tag, answer } => match self.take(tag.request) {
                 None => effects.push(Effect::Late),
-                Some(pending) => self.turn(view, tag.request, effects, |turn| pending.replied(turn, tag, answer)),
+                Some(pending) => {
+                    let answer = self.unless_full(answer);
+                    self.turn(view, tag.request, effects, |turn| pending.replied(turn, tag, answer));
+                }
             },
             Event::Hinted { request, target, answer } => {
                 effects.push(Effect::Hinted(answer));
@@ -327,7 +330,17 @@ impl Machine {
     ) {
         let (hlc, minter, speeds) = (&*self.hlc, &mut self.minter, &mut self.speeds);
         let (sibling_log_at, pull_ring_at) = (&mut self.sibling_log_at, &mut self.pull_ring_at);
-        let pending = act(&mut Turn { view, hlc, minter, speeds, request, effects, sibling_log_at, pull_ring_at });
+        let pending = act(&mut Turn {
+            view,
+            path: &self.path,
+            hlc,
+            minter,
+            speeds,
+            request,
+            effects,
+            sibling_log_at,
+            pull_ring_at,
+        });
         if let Some(pending) = pending {
             if pending.is_answered() {
                 self.stragglers.insert(request);
@@ -357,6 +370,14 @@ impl Machine {
     fn next_request(&mut self) -> u64 {
         let next = self.next_request.wrapping_add(1);
         mem::replace(&mut self.next_request, next)
+    }
+
+    /// Turns a large answer into a refusal while the other requests hold all bytes. Their sizes were unknown when they began.
+    fn unless_full(&self, answer: ReplicaAnswer) -> ReplicaAnswer {
+        if self.bytes >= self.bounds.in_flight_bytes && answer.counted_bytes() > 0 {
+            return Overload::bytes(&self.path, self.bytes, self.bounds.in_flight_bytes).into();
+        }
+        answer
     }
 
     /// As `overload`, for a scan.
@@ -447,6 +468,25 @@ mod tests {
         coordinator.step(Event::Replied { tag: digest, answer: agrees });
         let (_, effects) = coordinator.write(put("default", "e", "v"));
         assert_eq!(effects.len(), 3, "it is answered, and there is room again");
+    }
+
+    #[test]
+    fn reads_that_began_together_keep_no_more_than_the_bound_of_what_they_find() {
+        let mut coordinator = Coordinator::new(1, 1, 0, ring(1, 3, 3, ReadRepair::Blocking));
+        let mut owner = Double::default();
+        let (_, written) = coordinator.write(put("default", "k", &"x".repeat(100_000)));
+        written.iter().for_each(|sent| drop(serve(&mut owner, sent)));
+        coordinator.advance(limits::DEADLINE_MAX);
+        coordinator.wake();
+        coordinator.machine = coordinator.machine.with_bounds(Bounds { in_flight_bytes: 250_000, ..Bounds::default() });
+        let asked: Vec<_> = (0..20).map(|_| coordinator.read(get("default", "k")).1).collect();
+        let mut effects = Vec::new();
+        for sends in asked {
+            let (tag, answer) = serve(&mut owner, &sends[0]);
+            effects.extend(coordinator.step(Event::Replied { tag, answer }));
+        }
+        assert_eq!((effects.len(), refusals(&effects).len()), (17, 17), "no other owner is asked in vain");
+        assert!((250_000..350_000).contains(&coordinator.machine.bytes), "{}", coordinator.machine.bytes);
     }
 
     /// An owner's answer to one send.

@@ -53,6 +53,8 @@ pub(crate) type Pending = Box<dyn Request>;
 /// The parts of the coordinator that a request uses in one step, and the effects of the step.
 pub(crate) struct Turn<'a, 'v> {
     pub view: &'a View<'v>,
+    /// The coordinator's path, which names its own refusals.
+    pub path: &'a str,
     pub hlc: &'a Hlc,
     pub minter: &'a mut Minter,
     pub speeds: &'a mut Speeds,

@@ -253,7 +253,7 @@ pub async fn read_command<T: DeserializeOwned>(front: &Front, request: &mut Requ
     request.head.check_json()?;
     let past = |max| Refusal::Json { what: format!("a command has at most {max} bytes") };
     let limit = SizeLimit { bytes_max: limits::COMMAND_BYTES_MAX, past };
-    Ok(parse(&request.body(limit, front.clock()).await?)?)
+    Ok(parse(&request.body(limit, front.clock()).await?.0)?)
 }
 
 /// Strict JSON: the refusal names line and column.

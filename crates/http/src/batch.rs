@@ -244,7 +244,7 @@ pub async fn run(front: &Front, table: &TableName<'_>, mut request: Request<'_>)
     let _turn = share.bulk(front.clock(), turn_by).await?;
     let past = |_| Refusal::BatchTooLarge { what: "the batch has more than 16 MiB" };
     let limit = SizeLimit { bytes_max: limits::BATCH_BYTES_MAX, past };
-    let body = request.body(limit, front.clock()).await?;
+    let (body, _memory) = request.body(limit, front.clock()).await?;
     let items = parse(&body)?;
     for item in &items {
         request.need(if item.op == Op::Get { Permission::Select } else { Permission::Modify }, table.resource())?;

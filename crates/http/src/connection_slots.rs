@@ -6,6 +6,7 @@ use crate::{
     share::Share,
 };
 use futures::channel::oneshot;
+use kula_actor::Budget;
 use kula_tls::ClientCertificate;
 use kula_types::Map;
 use std::{
@@ -25,6 +26,8 @@ pub struct ConnectionSlots(Mutex<Table>);
 struct Table {
     connections: Connections,
     is_bounded: bool,
+    /// Bytes of the large request bodies of all clients.
+    bodies: Budget,
     /// Clients with at least one connection.
     clients: Map<IpAddr, Client>,
     /// By number of an anonymous or reserved connection: the channel that tells a connection to end.
@@ -61,9 +64,15 @@ struct SlotGuard(Rc<HeldSlot>);
 
 impl ConnectionSlots {
     pub fn new(bounds: Bounds) -> Arc<Self> {
+        ConnectionSlots::within(bounds, usize::MAX)
+    }
+
+    /// The slots of a server with so many bytes for large request bodies, and for large responses.
+    pub(crate) fn within(bounds: Bounds, buffer_bytes: usize) -> Arc<Self> {
         Arc::new(ConnectionSlots(Mutex::new(Table {
             connections: Connections::new(bounds),
             is_bounded: bounds.per_client.is_some(),
+            bodies: Budget::new(buffer_bytes),
             clients: Map::default(),
             cuts: Map::default(),
         })))
@@ -110,7 +119,7 @@ impl Table {
 
     /// Counts one more connection of this client.
     fn share_of(&mut self, client: IpAddr) -> Arc<Share> {
-        let new = || if self.is_bounded { Share::new() } else { Share::unbounded() };
+        let new = || if self.is_bounded { Share::within(&self.bodies) } else { Share::of_many(&self.bodies) };
         let client = self.clients.entry(client).or_insert_with(|| Client { connections: 0, share: Arc::new(new()) });
         client.connections += 1;
         client.share.clone()

@@ -79,10 +79,8 @@ pub async fn put(front: &Front, key: Keyed, mut request: Request<'_>) -> Result<
     if head.encoded {
         return Err(Refusal::BodyEncoded.into());
     }
-    let share = request.share;
-    let _memory = share.upload(head.content_length, front.clock()).await?;
     let limit = SizeLimit { bytes_max: VALUE_BYTES_MAX, past: |max| Refusal::ValueTooLarge { max } };
-    let value = request.body(limit, front.clock()).await?;
+    let (value, _memory) = request.body(limit, front.clock()).await?;
     let content_type = head.content_type.map(str::to_string);
     write(front, key, Change::Put { value, content_type }, &request).await
 }

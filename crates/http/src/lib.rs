@@ -48,4 +48,4 @@ mod typed;
 pub use error::HttpError;
 pub use front::NodeHandles;
 pub use origin::HostNames;
-pub use server::{HttpConfig, HttpServer, open};
+pub use server::{HttpConfig, HttpServer, open, open_within};

@@ -11,21 +11,21 @@ use actix_web::{
     body::{BodySize, BoxBody, MessageBody},
 };
 use bytes::Bytes;
+use kula_actor::Budget;
 use kula_types::Overload;
 use std::{
     convert::Infallible,
     pin::Pin,
-    sync::Arc,
     task::{Context, Poll},
 };
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::OwnedSemaphorePermit;
 
 /// Name of the budget in a problem, in place of a full mailbox.
 const PATH: &str = "http/answers";
 
 /// Bytes that large responses may take, all workers together.
 pub struct ResponseBudget {
-    left: Arc<Semaphore>,
+    left: Budget,
 }
 
 /// A part of the node's budget and of a client's share, which is returned on drop.
@@ -35,10 +35,14 @@ pub struct Reservation {
 
 impl ResponseBudget {
     pub(crate) fn new() -> Self {
-        ResponseBudget { left: Arc::new(Semaphore::new(limits::ANSWERS_BYTES_MAX as usize)) }
+        ResponseBudget::of(usize::MAX)
     }
 
-    /// Puts a response under the budget. A response larger than the budget needs all of it.
+    pub(crate) fn of(buffer_bytes: usize) -> Self {
+        ResponseBudget { left: Budget::new(buffer_bytes.min(limits::ANSWERS_BYTES_MAX as usize)) }
+    }
+
+    /// Puts a response under the budget. A response larger than the client's share needs all of that.
     pub fn within(&self, response: HttpResponse, share: &Share) -> Result<HttpResponse, Overload> {
         let (response, body) = response.into_parts();
         let rest = match body.try_into_bytes() {
@@ -54,12 +58,8 @@ impl ResponseBudget {
 
     /// Takes `bytes` of the budget and of the client's share, unless one of them has less left.
     pub fn reserve(&self, bytes: usize, share: &Share) -> Result<Reservation, Overload> {
-        let needed = u32::try_from(bytes).unwrap_or(u32::MAX).min(limits::ANSWERS_BYTES_MAX);
-        let of_client = share.answer(needed)?;
-        let permit = self.left.clone().try_acquire_many_owned(needed).map_err(|_| {
-            let max = limits::ANSWERS_BYTES_MAX as usize;
-            Overload::bytes(&PATH.into(), max.saturating_sub(self.left.available_permits()), max)
-        })?;
+        let of_client = share.answer(u32::try_from(bytes).unwrap_or(u32::MAX))?;
+        let permit = self.left.take(share.counted(bytes)).ok_or_else(|| self.left.overload(PATH))?;
         Ok(Reservation { _permits: [permit, of_client] })
     }
 }

@@ -6,7 +6,7 @@ use crate::{
     head::Head,
     permission::Need,
     problem::Problem,
-    share::Share,
+    share::{BodyMemory, Share},
 };
 use actix_web::{http::Method, web::Payload};
 use bytes::Bytes;
@@ -27,17 +27,21 @@ pub struct Request<'a> {
     pub need: Need<'a>,
 }
 
-impl Request<'_> {
-    /// The whole body. A client may take a minute to send it, so its permission is checked once more afterwards.
-    pub async fn body(&mut self, limit: SizeLimit, clock: &dyn Clock) -> Result<Bytes, Problem> {
-        let body = body::read(self.payload, self.head.content_length, limit, clock).await?;
+impl<'a> Request<'a> {
+    /// The whole body, and its memory. A client may take a minute to send it, so its permission is checked once more afterwards.
+    pub async fn body(
+        &mut self,
+        limit: SizeLimit,
+        clock: &dyn Clock,
+    ) -> Result<(Bytes, Option<BodyMemory<'a>>), Problem> {
+        let (body, memory) = body::read(self.payload, self.head.content_length, limit, self.share, clock).await?;
         if let Some(caller) = self.caller {
             caller.charge(body.len());
         }
         if let Need::Permission(permission, resource) = self.need {
             self.need(permission, resource)?;
         }
-        Ok(body)
+        Ok((body, memory))
     }
 
     /// Refuses a role that lacks the permission now.

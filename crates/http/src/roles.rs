@@ -110,7 +110,7 @@ pub async fn read_secret<T: DeserializeOwned>(
 ) -> Result<T, Problem> {
     request.head.check_json()?;
     let past = |max| Refusal::Json { what: format!("a command has at most {max} bytes") };
-    let body = request.body(SizeLimit { bytes_max: limits::COMMAND_BYTES_MAX, past }, front.clock()).await?;
+    let (body, _) = request.body(SizeLimit { bytes_max: limits::COMMAND_BYTES_MAX, past }, front.clock()).await?;
     serde_json::from_slice(&body).map_err(|error| {
         let what = format!("at line {} column {}: expected an object with {fields}", error.line(), error.column());
         Refusal::Json { what }.into()

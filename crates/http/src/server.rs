@@ -7,6 +7,7 @@ use crate::{
     connections::Bounds,
     endpoint::{self, Endpoint},
     limits,
+    outgoing::ResponseBudget,
     tls::{self, Secured},
     turns::OneByOne,
 };
@@ -107,10 +108,22 @@ impl Acceptor {
 /// Opens the port and serves on `config.threads`. Until `HttpServer::admit` is called, every request for data is answered
 /// that the node is starting.
 pub fn open(config: &HttpConfig, clock: Arc<dyn Clock>, log: slog::Logger) -> Result<HttpServer, HttpError> {
+    open_within(config, usize::MAX, clock, log)
+}
+
+/// As `open`, with at most `buffer_bytes` for all large request bodies, and as many for all large responses.
+pub fn open_within(
+    config: &HttpConfig,
+    buffer_bytes: usize,
+    clock: Arc<dyn Clock>,
+    log: slog::Logger,
+) -> Result<HttpServer, HttpError> {
     let refused = |source| refused(config.address, source);
     let listener = listen(config.address).map_err(refused)?;
     let address = listener.local_addr().map_err(refused)?;
-    let endpoint = web::Data::new(Endpoint::new(config.hosts.clone(), clock, log.clone()));
+    let mut endpoint = Endpoint::new(config.hosts.clone(), clock, log.clone());
+    endpoint.budget = ResponseBudget::of(buffer_bytes);
+    let endpoint = web::Data::new(endpoint);
     let bounds = Bounds {
         all: config.connections.max(1),
         per_client: Some(config.connections_per_client).filter(|max| *max > 0),
@@ -119,7 +132,7 @@ pub fn open(config: &HttpConfig, clock: Arc<dyn Clock>, log: slog::Logger) -> Re
     };
     // More than the connections with a slot, so that the server never stops accepting: a refused client must learn why.
     let places = bounds.all + bounds.reserve + config.threads.len() * limits::CONNECTIONS_ARRIVING;
-    let slots = ConnectionSlots::new(bounds);
+    let slots = ConnectionSlots::within(bounds, buffer_bytes);
     let (tls, answer_gap) = (config.tls.clone(), config.answer_gap);
     let acceptor = Acceptor { slots: slots.clone(), endpoint: endpoint.clone(), tls, answer_gap, log: log.clone() };
     let stopping = endpoint.stopping.clone();

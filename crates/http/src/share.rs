@@ -9,37 +9,68 @@ use crate::{
     problem::{Applied, Problem},
     translate,
 };
+use kula_actor::Budget;
 use kula_clock::Clock;
 use kula_types::{Load, Mono, Overload, limits::VALUE_BYTES_MAX};
-use std::sync::Arc;
 use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 
 /// Name of the share in a problem, in place of a full mailbox.
 const PATH: &str = "http/client";
+const BODIES_PATH: &str = "http/bodies";
 
 pub struct Share {
     pipelined: Semaphore,
     bulk: Semaphore,
     upload_bytes: Semaphore,
     write_bytes: Semaphore,
-    answer_bytes: Arc<Semaphore>,
+    answer_bytes: Budget,
+    /// Bytes of the large request bodies of all clients.
+    bodies: Budget,
+}
+
+/// The memory of a large request body, which is returned on drop.
+pub struct BodyMemory<'a> {
+    of_client: Option<SemaphorePermit<'a>>,
+    of_all: OwnedSemaphorePermit,
+}
+
+impl BodyMemory<'_> {
+    /// Returns the memory that a body without a length did not need.
+    pub(crate) fn shrink_to(&mut self, bytes: usize) {
+        drop(self.of_client.as_mut().and_then(|permit| permit.split(permit.num_permits().saturating_sub(bytes))));
+        drop(self.of_all.split(self.of_all.num_permits().saturating_sub(bytes)));
+    }
 }
 
 impl Share {
+    #[cfg(test)]
     pub(crate) fn new() -> Self {
+        Share::within(&Budget::new(usize::MAX))
+    }
+
+    /// A share with at most half of the node's `bodies`, and as many bytes for responses.
+    pub(crate) fn within(bodies: &Budget) -> Self {
+        let half = bodies.bytes_max() / 2;
         Share {
             pipelined: Semaphore::new(limits::PIPELINED_PER_CLIENT),
             bulk: Semaphore::new(limits::BULK_PER_CLIENT),
-            upload_bytes: Semaphore::new(limits::UPLOAD_BYTES_PER_CLIENT),
+            upload_bytes: Semaphore::new(half.clamp(VALUE_BYTES_MAX, limits::UPLOAD_BYTES_PER_CLIENT)),
             write_bytes: Semaphore::new(limits::WRITE_BYTES_PER_CLIENT as usize),
-            answer_bytes: Arc::new(Semaphore::new(limits::ANSWERS_BYTES_PER_CLIENT as usize)),
+            answer_bytes: Budget::new(half.min(limits::ANSWERS_BYTES_PER_CLIENT as usize)),
+            bodies: bodies.clone(),
         }
     }
 
     /// The share behind a proxy, where many clients have one address.
     pub fn unbounded() -> Self {
+        Share::of_many(&Budget::new(usize::MAX))
+    }
+
+    /// As `unbounded`, within the node's `bodies`.
+    pub(crate) fn of_many(bodies: &Budget) -> Self {
         let all = || Semaphore::new(Semaphore::MAX_PERMITS);
-        Share { pipelined: all(), bulk: all(), upload_bytes: all(), write_bytes: all(), answer_bytes: Arc::new(all()) }
+        let (answer_bytes, bodies) = (Budget::new(usize::MAX), bodies.clone());
+        Share { pipelined: all(), bulk: all(), upload_bytes: all(), write_bytes: all(), answer_bytes, bodies }
     }
 
     /// Waits until a further request of the binary protocol may go to the coordinators.
@@ -70,6 +101,15 @@ impl Share {
         within(clock, deadline, self.upload_bytes.acquire_many(bytes)).await.map(Some)
     }
 
+    /// As `upload`, and until the node has room for the body too. A batch counts at most as the largest value.
+    pub(crate) async fn body(&self, bytes: usize, clock: &dyn Clock) -> Result<BodyMemory<'_>, Problem> {
+        let (deadline, bytes) = (clock.mono().after(limits::BODY_TIME_MAX), bytes.min(VALUE_BYTES_MAX));
+        let of_client = self.upload(Some(bytes as u64), clock).await?;
+        let of_all = tokio::time::timeout(deadline.since(clock.mono()), self.bodies.clone().wait(bytes)).await;
+        let of_all = of_all.map_err(|_| translate::overloaded(&self.bodies.overload(BODIES_PATH), Applied::No))?;
+        Ok(BodyMemory { of_client, of_all })
+    }
+
     /// Waits until a write of this size may go to the coordinators. Small writes do not wait.
     pub async fn write(
         &self,
@@ -84,13 +124,15 @@ impl Share {
         within(clock, deadline, self.write_bytes.acquire_many(bytes)).await.map(Some)
     }
 
+    /// The part of a response that counts in the node's budget.
+    pub(crate) fn counted(&self, bytes: usize) -> usize {
+        bytes.min(self.answer_bytes.bytes_max())
+    }
+
     /// Takes the permit for a large response, which holds it until it is sent.
     pub fn answer(&self, bytes: u32) -> Result<OwnedSemaphorePermit, Overload> {
-        let bytes = bytes.min(limits::ANSWERS_BYTES_PER_CLIENT);
-        self.answer_bytes.clone().try_acquire_many_owned(bytes).map_err(|_| {
-            let max = limits::ANSWERS_BYTES_PER_CLIENT as usize;
-            Overload::bytes(&PATH.into(), max.saturating_sub(self.answer_bytes.available_permits()), max)
-        })
+        let bytes = bytes.min(limits::ANSWERS_BYTES_PER_CLIENT) as usize;
+        self.answer_bytes.take(bytes).ok_or_else(|| self.answer_bytes.overload(PATH))
     }
 }
 

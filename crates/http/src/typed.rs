@@ -119,9 +119,8 @@ async fn write(front: &Front, named: Named, mut request: Request<'_>) -> Result<
         Method::DELETE => (Operation::clear(), 0),
         _ => {
             head.check_json()?;
-            let _memory = share.upload(head.content_length, front.clock()).await?;
             let limit = SizeLimit { bytes_max: BODY_BYTES_MAX, past: |max| Refusal::ValueTooLarge { max } };
-            let body = request.body(limit, front.clock()).await?;
+            let (body, _memory) = request.body(limit, front.clock()).await?;
             let json = serde_json::from_slice(&body).map_err(|error| Refusal::Json { what: error.to_string() })?;
             let read = if *request.method == Method::PUT { Operation::assign } else { Operation::parse };
             (read(&named.target.table, &json)?, body.len())

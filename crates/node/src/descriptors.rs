@@ -25,8 +25,8 @@ pub struct Connections {
     pub cql: usize,
 }
 
-/// Raises the soft limit to the hard limit and logs the result.
-pub fn raise(config: &Config, log: &Logger) -> Result<Connections, StartError> {
+/// Raises the soft limit to the hard limit and logs the result. Memory allows `http_max` connections by default.
+pub fn raise(config: &Config, http_max: usize, log: &Logger) -> Result<Connections, StartError> {
     let before = getrlimit(Resource::Nofile);
     if before.current != before.maximum {
         let wanted = Rlimit { current: before.maximum, maximum: before.maximum };
@@ -42,9 +42,9 @@ pub fn raise(config: &Config, log: &Logger) -> Result<Connections, StartError> {
     // A front end without a setting gets no more than the other leaves of their half.
     let left = limit.map_or(u64::MAX, |limit| (limit - needed_for_clients(config)) / 2);
     let left = usize::try_from(left).unwrap_or(usize::MAX).max(1);
-    let connections = config.listen.http_connections.unwrap_or(connections(limit).min(left));
+    let connections = config.listen.http_connections.unwrap_or(connections(limit).min(left).min(http_max));
     let shown = limit.map_or("unlimited".to_string(), |limit| limit.to_string());
-    if config.listen.http_connections.is_none() && connections < limits::CONNECTIONS_MAX {
+    if config.listen.http_connections.is_none() && connections < limits::CONNECTIONS_MAX.min(http_max) {
         slog::warn!(log, "few files may be open at once: the node takes fewer connections, see ulimit -n or LimitNOFILE";
             "event" => "descriptors", "limit" => shown, "connections" => connections);
     } else {
@@ -105,7 +105,7 @@ mod tests {
 
     #[test]
     fn the_soft_limit_is_raised_to_the_hard_one() {
-        raise(&Config::default(), &Logger::root(slog::Discard, slog::o!())).unwrap();
+        raise(&Config::default(), usize::MAX, &Logger::root(slog::Discard, slog::o!())).unwrap();
         let limit = getrlimit(Resource::Nofile);
         assert_eq!(limit.current, limit.maximum);
     }

@@ -61,8 +61,6 @@ pub struct Base {
     pub clock: Arc<ClusterClock>,
     pub entropy: Arc<dyn Entropy>,
     pub registry: Registry,
-    /// Bound for the messages of CQL clients in memory.
-    pub(crate) buffer_bytes: usize,
     /// The latencies of clients' requests.
     latencies: Latencies,
     drain_requests: kula_streaming::DrainRequests,
@@ -227,7 +225,6 @@ impl Base {
             disk,
             net,
             tls: None,
-            buffer_bytes: usize::MAX,
             clock: Arc::new(ClusterClock::new(clock, leased)),
             entropy,
             registry: Registry::new(),
@@ -699,7 +696,7 @@ pub fn cql(
     };
     let threads = base.threads.for_requests().to_vec();
     let spawn = kula_cql::service::Spawn { parts, listener, port, tls: base.tls.clone(), bounds, threads };
-    let (cluster, children) = kula_cql::service::spawn_within(spawn, base.buffer_bytes, &base.registry)?;
+    let (cluster, children) = kula_cql::service::spawn(spawn, &base.registry)?;
     peers.listen(Subscriber::from(&cluster));
     gossip.subscribe(Subscriber::from(&cluster));
     let subscribed = control.ring_actor.tell(kula_ring::Subscribe(Subscriber::from(&cluster)));

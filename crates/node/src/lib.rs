@@ -61,7 +61,8 @@ pub fn run(layers: &ConfigLayers, options: &StartOptions) -> Result<(), StartErr
         slog::warn!(actor_log(&logging.log, "node"), "{}", renamed; "event" => "setting_renamed");
     }
     // The runtime opens files too.
-    let connections = descriptors::raise(&loaded.config, &actor_log(&logging.log, "node"))?;
+    let connections =
+        descriptors::raise(&loaded.config, loaded.http_connections_max(), &actor_log(&logging.log, "node"))?;
     let system = actix_rt::System::new();
     let stop = signals::watch(actor_log(&logging.log, "node"), logging.last_words()).map_err(StartError::Signals)?;
     while system.block_on(until_stopped(&loaded, options, connections, &stop, &logging))? == Ended::StartsAgain {}
@@ -92,13 +93,13 @@ async fn until_stopped(
         address: SocketAddr::new(config.listen.address, config.listen.http),
         threads: world.threads.for_requests().to_vec(),
         connections: connections.http,
-        connections_per_client: config.listen.connections_per_client,
+        connections_per_client: loaded.http_connections_per_client(),
         has_logins: config.auth.roles,
         answer_gap: kula_http::limits::ANSWER_GAP_MAX,
         hosts: hosts::names(config),
         tls: options.tls.clone(),
     };
-    let server = kula_http::open(&http, world.clock.clone(), actor_log(log, "http"))?;
+    let server = kula_http::open_within(&http, config.buffer_bytes(), world.clock.clone(), actor_log(log, "http"))?;
     Port::Cql.check(config, &*world.net).await?;
     let options =
         StartOptions { cql_connections: connections.cql, replay: server.replay_progress(), ..options.clone() };

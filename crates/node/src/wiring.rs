@@ -120,7 +120,7 @@ pub async fn assemble(
     let files = directory::open_state_files(&base, config, me, &mut storage, options.accept_loss)?;
     let has_new_stripes = files.control.ring.is_none() && storage.engine.sharding.is_striped();
     set_rates(base.registry.rates(), config);
-    base.buffer_bytes = config.buffer_bytes();
+    base.registry.set_buffer_bytes(config.buffer_bytes());
     let observed = ObserverConfig { mailbox_every: config.log.mailbox_every };
     base.add([Observer::child(&base.registry, observed, log.clone()).1]);
 

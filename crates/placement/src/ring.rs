@@ -421,6 +421,11 @@ impl Ring {
         self.index_of(id).map(|index| &self.nodes[index])
     }
 
+    /// Whether two members are in different data centres.
+    pub fn are_distant(&self, one: NodeId, other: NodeId) -> bool {
+        self.node(one).zip(self.node(other)).is_some_and(|(one, other)| one.dc != other.dc)
+    }
+
     /// The share of its data centre's partitions that a node owns, 0.0 to 1.0.
     pub fn load(&self, id: NodeId) -> f64 {
         let Some(index) = self.index_of(id) else { return 0.0 };

@@ -277,11 +277,10 @@ impl Node {
     /// Requests that a comparison with this peer may have under way. Earlier releases serve `limits::SERVED_MAX` in all.
     pub fn lanes_to(&self, peer: NodeId) -> usize {
         let ring = self.ring.borrow();
-        let dc_of = |node| ring.node(node).map(|node| &node.dc);
-        match dc_of(peer) == dc_of(self.me) {
-            true => 1,
-            false if ring.has_epochs() => self.served_max() / 2,
-            false => limits::SERVED_MAX / 2,
+        match ring.are_distant(peer, self.me) {
+            false => 1,
+            true if ring.has_epochs() => self.served_max() / 2,
+            true => limits::SERVED_MAX / 2,
         }
     }
 

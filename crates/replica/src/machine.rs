@@ -294,6 +294,10 @@ fn check_fence(ring: &Ring, fence: Fence, op: &Op) -> Result<(), ReplicaError> {
     if planted(Mutant::StaleRingServed) && fence.ring_version < ring.version {
         return Ok(());
     }
+    // No key has its owners since a later ring than this one, so the usual request needs no token.
+    if fence.ring_version == ring.version && fence.since <= ring.version {
+        return Ok(());
+    }
     let of_mutation = |bytes| Mutation::token_of(bytes).map_or(ring.version, |token| ring.owned_since(token));
     let owned_since = match op {
         Op::Apply { mutation, .. } => of_mutation(mutation),

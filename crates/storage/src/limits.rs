@@ -90,7 +90,7 @@ pub const MERGE_INPUTS_MAX: usize = 32;
 /// Size below which an SSTable costs more as a file than a merge of it does.
 pub const SMALL_SSTABLE_BYTES: u64 = 1 << 20;
 /// SSTables below that size, of one table and time window, that a shard keeps although they do not overlap.
-pub const SMALL_SSTABLES_MAX: usize = 8;
+pub const SMALL_SSTABLES_MAX: usize = 4;
 /// Input up to which a merge shares its change of the manifest with those of other tables.
 pub const SMALL_MERGE_BYTES: u64 = 4 << 20;
 /// SSTables that such a change removes, or one for dropped data. Each of them holds its descriptors meanwhile.

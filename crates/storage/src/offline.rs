@@ -133,9 +133,14 @@ mod tests {
 
     /// Writes one SSTable in each of two shards, with four keys together.
     fn written(disk: &SimDisk) -> OpenedStorage {
+        written_as(disk, |_| ())
+    }
+
+    fn written_as(disk: &SimDisk, prepare: fn(&mut crate::engine::Shard)) -> OpenedStorage {
         let config = StorageConfig { shards: Some(2), ..StorageConfig::default() };
         let date = Timestamp::from_micros(1_000_000).unwrap();
         let mut opened = open(Arc::new(disk.clone()), &config, &ManualClock::at(date), Loss::Refuse).unwrap();
+        opened.engine.shards.iter_mut().for_each(prepare);
         for (number, token) in (1..).zip([i64::MIN, i64::MIN + (1 << 55), 5, i64::MAX]) {
             let mid = Dot::new(Actor(9), 0, number).unwrap();
             let cell = Cell::put(Key::of(date, mid), None, bytes::Bytes::from_static(b"value"));
@@ -154,6 +159,21 @@ mod tests {
         let found = find(disk).unwrap();
         let opened = found.iter().map(|files| (files.shard, [files.open(disk).unwrap()]));
         opened.map(|(shard, tables)| scan(shard, TABLE, &tables).map(Result::unwrap).count()).sum()
+    }
+
+    #[test]
+    fn an_sstable_of_one_file_that_is_cut_off_is_not_said_to_lack_its_statistics() {
+        let disk = SimDisk::new(1);
+        drop(written_as(&disk, crate::engine::Shard::use_newest_format));
+        disk.unlink("shard-001/manifest").unwrap();
+        let shard = disk.copy_of("shard-001").unwrap();
+        let [name] = &shard.list("").unwrap()[..] else { panic!("one file") };
+        let file = shard.open(name, kula_disk::Access::ReadWrite).unwrap();
+        file.set_len(file.len().unwrap() / 2).unwrap();
+        let damage = find(&shard).unwrap()[0].verify(&shard).unwrap_err();
+        let is_of_the_file =
+            matches!(damage, SstableError::Damaged { component: Component::Data, why: DamageKind::Checksum, .. });
+        assert!(is_of_the_file, "{damage}");
     }
 
     #[test]

@@ -288,9 +288,9 @@ impl Intake {
             let active = || self.copies.values().filter(is_active);
             // A partition that is stuck at its source must not use up the few fetches of a throttled node.
             let moving = active().filter(|copying| !copying.waits_to_retry(now));
-            let dc_of = |node| self.ring.node(node).map(|node| &node.dc);
-            let is_distant =
-                |copying: &Copying| copying.parts.front().is_none_or(|part| dc_of(part.source) != dc_of(self.me));
+            let is_distant = |copying: &Copying| {
+                copying.parts.front().is_none_or(|part| self.ring.are_distant(part.source, self.me))
+            };
             let is_throttled = self.throttle.fetches() < limits::FETCHES_MAX;
             let factor = if !is_throttled && active().all(is_distant) { limits::DISTANT_FETCHES_FACTOR } else { 1 };
             if active().count() >= factor * limits::FETCHES_MAX || moving.count() >= factor * self.throttle.fetches() {

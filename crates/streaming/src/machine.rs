@@ -400,9 +400,8 @@ impl Machine {
         let page = PageId(self.next_page);
         self.next_page += 1;
         let gathered = Page::new(fetch, within, view.schema, self.sharding);
-        let dc_of = |node| self.intake.ring().node(node).map(|node| &node.dc);
         // Earlier releases give a page half the time.
-        let is_distant = self.intake.ring().has_epochs() && dc_of(from).is_some_and(|dc| Some(dc) != dc_of(self.me));
+        let is_distant = self.intake.ring().has_epochs() && self.intake.ring().are_distant(from, self.me);
         self.pages.insert(page, (if is_distant { gathered.distant() } else { gathered }, reply));
         self.go_on(page, effects);
     }

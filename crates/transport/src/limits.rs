@@ -32,6 +32,8 @@ pub const REQUESTS_MAX: usize = 8_192 + 4_096;
 pub const SERVING_MAX: usize = REQUESTS_MAX;
 /// Bytes of those requests: as many as the peer's request lane may hold.
 pub const SERVING_BYTES_MAX: usize = LANE_BYTES_MAX[1];
+/// Requests up to this size are served also while large ones fill the memory of a small node.
+pub const SMALL_REQUEST_BYTES: usize = 4 << 10;
 /// Messages to a link that wait for its thread.
 pub const MAILBOX_LINK: usize = 8_192;
 /// Messages to a session. Answers are forced past this bound; there are at most `SERVING_MAX`.

@@ -6,7 +6,7 @@ use std::time::Duration;
 pub const WINDOW: Duration = Duration::from_secs(30);
 /// Requests of a window that are all measured, so that a quiet table has exact figures.
 pub const EXACT_REQUESTS: u64 = 64;
-/// Further requests of which one is measured. A measurement takes a lock, and decodes the rows of a read.
+/// Further requests of which one is measured. A measurement takes a lock, and looks through the rows of a read.
 pub const SAMPLED_ONE_IN: u64 = 32;
 /// Keys that a table's window tracks. Any key with more than a seventeenth of the requests is among them.
 pub const HOT_KEYS_MAX: usize = 16;

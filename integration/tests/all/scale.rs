@@ -45,7 +45,7 @@ fn more_sstables_than_descriptors_are_flushed_merged_and_read() {
         }
     }
     let sstables = || metric(&node, "kula_storage_sstables");
-    wait_for("merges", HANG, || sstables() <= 8 * 8 * TABLES && metric(&node, "kula_storage_merged_bytes_total") > 0);
+    wait_for("merges", HANG, || sstables() <= 4 * 8 * TABLES && metric(&node, "kula_storage_merged_bytes_total") > 0);
     assert!(sstables() > 400, "{}", sstables());
     node.kill();
     let node = start();

@@ -777,6 +777,10 @@ impl Request for Reading {
             ReplicaAnswer::Refused(ReplicaError::UnknownTable { table: idempotency::TABLE }) => {
                 ReplicaAnswer::Served(Outcome::Data(Partition::default()))
             }
+            // This coordinator had no room for the data, and would have none for that of another owner.
+            ReplicaAnswer::Refused(ReplicaError::Overloaded(overload)) if *overload.what == *turn.path => {
+                return self.fail(turn, overload.into());
+            }
             answer => answer,
         };
         let (outcome, held) = match (self.stage, answer) {

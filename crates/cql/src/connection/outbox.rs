@@ -2,7 +2,7 @@
 
 use super::{
     limits::EVENTS_WAITING_MAX,
-    share::{AnswerPermit, Share},
+    share::{Permit, Share},
 };
 use crate::protocol::{ErrorKind, Event, EventKinds, Message, QueryResult, Response};
 use futures::task::AtomicWaker;
@@ -45,7 +45,7 @@ pub struct Outgoing {
     pub stream: Option<i16>,
     pub response: Response,
     /// Held until the response is sent.
-    pub permit: Option<AnswerPermit>,
+    pub permit: Option<Permit>,
 }
 
 impl Outbox {

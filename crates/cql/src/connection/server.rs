@@ -38,7 +38,8 @@ pub struct CqlServer {
 pub fn spawn(spawn: Spawn, registry: &Registry) -> (CqlServer, Vec<ChildSpec>) {
     let Spawn { listener, tls, bounds, service, threads, log } = spawn;
     assert!(!threads.is_empty(), "connections run somewhere");
-    let shared = Arc::new(Shared::new(listener, tls, service, Slots::new(bounds), registry.clone(), log));
+    let slots = Slots::new(bounds).with_buffers(registry.buffer_bytes());
+    let shared = Arc::new(Shared::new(listener, tls, service, slots, registry.clone(), log));
     let workers = Arc::new(Workers::default());
     let worker = |(number, thread): (usize, ActorThread)| {
         let (workers, shared) = (workers.clone(), shared.clone());
@@ -61,11 +62,6 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> (CqlServer, Vec<ChildSpec>) {
 }
 
 impl CqlServer {
-    /// Bounds the bytes of all clients' large answers, of their large requests, and of their other messages. Call it before the workers run.
-    pub fn bound_buffers(&self, bytes: usize) {
-        self.shared.bound_buffers(bytes);
-    }
-
     /// Sends an event to all clients that registered for its kind. An answer that is sent after this call reaches each
     /// client behind the event.
     pub fn publish(&self, event: &Event) {

@@ -104,10 +104,6 @@ impl Shared {
         Some((accepted, Registration { number, slot: entry.slot, shared: self.clone() }))
     }
 
-    pub fn bound_buffers(&self, bytes: usize) {
-        lock(&self.slots).bound_buffers(bytes);
-    }
-
     pub fn ended(&self, from: &str, why: &Disconnect) {
         let help = "Connections of CQL clients that ended, by reason";
         self.registry.counter("kula_cql_cuts", help, &[("why", why.word())]).inc();

@@ -2,7 +2,7 @@
 
 use super::{
     limits::REFUSING_MAX,
-    share::{AnswerMemory, Share},
+    share::{MessageMemory, Share},
 };
 use kula_types::Map;
 use std::{net::IpAddr, sync::Arc};
@@ -28,7 +28,7 @@ pub enum Refusal {
 
 pub struct Slots {
     bounds: Bounds,
-    answers: AnswerMemory,
+    answers: MessageMemory,
     /// Invariant: the connections of all clients are `open`, and none has 0.
     clients: Map<IpAddr, Client>,
     open: usize,
@@ -57,12 +57,11 @@ pub struct Entry {
 impl Slots {
     pub fn new(bounds: Bounds) -> Self {
         assert!(bounds.all > 0 && bounds.per_client != Some(0));
-        Slots { bounds, answers: AnswerMemory::new(), clients: Map::default(), open: 0, refusing: 0 }
+        Slots { bounds, answers: MessageMemory::within(usize::MAX), clients: Map::default(), open: 0, refusing: 0 }
     }
 
-    /// Bounds the memory of the clients that connect from now on.
-    pub fn bound_buffers(&mut self, bytes: usize) {
-        self.answers = AnswerMemory::within(bytes);
+    pub fn with_buffers(self, bytes: usize) -> Self {
+        Slots { answers: MessageMemory::within(bytes), ..self }
     }
 
     /// `None` if the connection must be closed at once.

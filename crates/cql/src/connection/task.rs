@@ -9,13 +9,14 @@ use super::{
     machine::{Machine, Reaction},
     outbox::{Outbox, OutboxState, Outgoing},
     service::{RequestHandler, Service, Session},
-    share::{AnswerPermit, Share},
+    share::{Permit, Share},
 };
 use crate::protocol::{
     Decoded, EnvelopeDecoder, EnvelopeEncoder, ErrorKind, Message, Response, StatementRequest,
     limits::REQUEST_BYTES_MAX,
 };
 use bytes::{Buf, BytesMut};
+use futures::future::{BoxFuture, MaybeDone};
 use kula_actor::Reply;
 use kula_net::Socket;
 use kula_tls::ClientCertificate;
@@ -29,11 +30,9 @@ use std::{
 };
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
-    sync::OwnedSemaphorePermit,
     task::yield_now,
     time::{Instant, Sleep, sleep_until},
 };
-use tokio_util::sync::PollSemaphore;
 
 pub struct ConnectionTask {
     socket: Socket,
@@ -44,8 +43,8 @@ pub struct ConnectionTask {
     /// Whether `output` and the encoder have grown for large answers.
     has_large_buffers: bool,
     /// Memory of the answers in `output`, and of those in `encoder`.
-    sending: Vec<AnswerPermit>,
-    encoded: Vec<AnswerPermit>,
+    sending: Vec<Permit>,
+    encoded: Vec<Permit>,
     machine: Machine,
     service: Arc<dyn Service>,
     /// Made at STARTUP.
@@ -69,12 +68,7 @@ pub struct ConnectionTask {
 }
 
 /// Memory for a large request that is being received.
-struct Upload {
-    /// The client's memory, and the node's.
-    memory: [PollSemaphore; 2],
-    /// The permits that were taken so far, in that order.
-    permits: Vec<OwnedSemaphorePermit>,
-}
+type Upload = MaybeDone<BoxFuture<'static, Permit>>;
 
 /// The starts of the connection's timeouts.
 struct Times {
@@ -117,10 +111,7 @@ impl ConnectionTask {
             handler: None,
             outbox,
             answers: VecDeque::new(),
-            upload: Upload {
-                memory: [&share.requests, &share.requests_of_all].map(|budget| PollSemaphore::new(budget.left.clone())),
-                permits: Vec::new(),
-            },
+            upload: MaybeDone::Gone,
             share,
             serving: 0,
             parting: None,
@@ -189,17 +180,17 @@ impl ConnectionTask {
     /// Whether there is memory for the request that is being received. Small ones need none.
     fn has_memory(&mut self, cx: &mut Context<'_>) -> bool {
         let bytes = self.decoder.awaited_bytes();
-        while bytes > limits::SMALL_BYTES
-            && let Some(memory) = self.upload.memory.get_mut(self.upload.permits.len())
-        {
-            // These semaphores are never closed.
-            let Poll::Ready(Some(permit)) = memory.poll_acquire_many(cx, self.share.requests.permits(bytes)) else {
-                self.times.forgive_wait();
-                return false;
-            };
-            self.upload.permits.push(permit);
+        if bytes <= limits::SMALL_BYTES {
+            return true;
         }
-        true
+        if matches!(self.upload, MaybeDone::Gone) {
+            self.upload = MaybeDone::Future(Box::pin(self.share.wait_for_request(bytes)));
+        }
+        let has_memory = Pin::new(&mut self.upload).poll(cx).is_ready();
+        if !has_memory {
+            self.times.forgive_wait();
+        }
+        has_memory
     }
 
     fn take_messages(&mut self) {
@@ -210,8 +201,8 @@ impl ConnectionTask {
             match self.decoder.next_envelope() {
                 Ok(Some(decoded)) => {
                     self.times.message_began = None;
-                    let permits = mem::take(&mut self.upload.permits);
-                    self.hear(decoded, permits);
+                    let permit = Pin::new(&mut mem::replace(&mut self.upload, MaybeDone::Gone)).take_output();
+                    self.hear(decoded, permit);
                 }
                 Ok(None) => break,
                 Err(error) => {
@@ -228,7 +219,7 @@ impl ConnectionTask {
         }
     }
 
-    fn hear(&mut self, decoded: Decoded, permits: Vec<OwnedSemaphorePermit>) {
+    fn hear(&mut self, decoded: Decoded, permit: Option<Permit>) {
         let bytes = match &decoded {
             Decoded::Envelope(envelope) => envelope.body.len(),
             Decoded::Unreadable { .. } => 0,
@@ -263,7 +254,7 @@ impl ConnectionTask {
                 self.serving += 1;
                 handler.log_in(token, self.machine.session(), Reply::new(move |answer| outbox.answer(stream, answer)));
             }
-            Reaction::Serve(request) => self.serve(stream, request, bytes, permits),
+            Reaction::Serve(request) => self.serve(stream, request, bytes, permit),
             Reaction::Part(response) => {
                 self.respond(stream, &response);
                 self.part(Disconnect::Refused);
@@ -275,13 +266,14 @@ impl ConnectionTask {
         self.handler.as_ref().is_some_and(|handler| handler.has_lost_login())
     }
 
-    fn serve(&mut self, stream: i16, request: StatementRequest, bytes: usize, permits: Vec<OwnedSemaphorePermit>) {
-        let held = permits.first().map_or(0, OwnedSemaphorePermit::num_permits);
+    fn serve(&mut self, stream: i16, request: StatementRequest, bytes: usize, permit: Option<Permit>) {
         // A large request that was compressed has grown. One that came in a single segment has no permit.
-        let is_large = held > 0 || bytes > 2 * limits::SMALL_BYTES;
-        let Ok(more) =
-            (if is_large { self.share.take_for_request(bytes, held) } else { self.share.take_buffer(bytes) })
-        else {
+        let is_large = permit.is_some() || bytes > 2 * limits::SMALL_BYTES;
+        let Ok(more) = (if is_large {
+            self.share.take_for_request(bytes, permit.as_ref())
+        } else {
+            self.share.take_buffer(bytes)
+        }) else {
             let text = "your requests that are not answered yet take all memory there is for them";
             return self.respond(stream, &Response::error(ErrorKind::Overloaded, text));
         };
@@ -290,7 +282,7 @@ impl ConnectionTask {
         self.serving += 1;
         let outbox = self.outbox.clone();
         let reply = Reply::new(move |answer| {
-            drop((permits, more));
+            drop((permit, more));
             outbox.answer(stream, answer);
         });
         handler.answer(request, self.machine.session(), reply);

@@ -68,22 +68,12 @@ struct Published {
 
 /// Creates the CQL front end. The caller subscribes the actor to changes of ring, schema, membership and links.
 pub fn spawn(spawn: Spawn, registry: &Registry) -> Result<(ActorRef<ClusterActor>, Vec<ChildSpec>), EntropyError> {
-    spawn_within(spawn, usize::MAX, registry)
-}
-
-/// As `spawn`, with the bytes of `CqlServer::bound_buffers`.
-pub fn spawn_within(
-    spawn: Spawn,
-    buffer_bytes: usize,
-    registry: &Registry,
-) -> Result<(ActorRef<ClusterActor>, Vec<ChildSpec>), EntropyError> {
     let Spawn { parts, listener, port, tls, bounds, threads } = spawn;
     let (thread, log) = (threads[0].clone(), parts.log.clone());
     let shared = Arc::new(Shared::new(parts, registry)?);
     let service = Arc::new(StatementService(shared.clone()));
     let (server, workers) =
         connection::spawn(connection::Spawn { listener, tls, bounds, service, threads, log }, registry);
-    server.bound_buffers(buffer_bytes);
     let published = Arc::new(Mutex::new(Published {
         catalog: catalog(&shared),
         topology: Topology::new(),

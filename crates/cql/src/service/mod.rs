@@ -28,5 +28,5 @@ mod topology;
 mod trace;
 mod write;
 
-pub use actor::{ClusterActor, Spawn, spawn, spawn_within};
+pub use actor::{ClusterActor, Spawn, spawn};
 pub use shared::Parts;

@@ -283,7 +283,7 @@ impl Request {
         metadata: RowsMetadata,
         parameters: &QueryParameters,
     ) -> Result<QueryResult, ErrorMessage> {
-        let memory = PageMemory::new(&self.shared().open_pages_bytes);
+        let memory = PageMemory::new(&self.shared().open_pages_bytes, self.shared().buffer_bytes);
         let cluster = Cluster { page_memory: Some(&memory), ..self.cluster(&parameters.options)? };
         let bound = bind(statement, &parameters.values)?;
         let table = match &plan.table.source {

@@ -58,6 +58,8 @@ pub struct Shared {
     pub searches: Semaphore,
     /// The total of all `PageMemory`s.
     pub open_pages_bytes: AtomicUsize,
+    /// As `Registry::buffer_bytes`.
+    pub buffer_bytes: usize,
     pub slots: Mutex<Slots>,
     /// The bound on lines about slow statements, which come in floods.
     pub slow_lines: Mutex<kula_actor::LineBudget>,
@@ -85,6 +87,7 @@ impl Shared {
             scans: Semaphore::new(limits::SCANS_AT_ONCE),
             searches: Semaphore::new(limits::SEARCHES_AT_ONCE),
             open_pages_bytes: AtomicUsize::new(0),
+            buffer_bytes: registry.buffer_bytes(),
             slots: Mutex::new(Slots::new(u128::from_le_bytes(process))),
             client_clocks: Mutex::default(),
             slow_lines: Mutex::default(),

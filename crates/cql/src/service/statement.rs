@@ -16,7 +16,7 @@ use crate::{
 };
 use bytes::{Bytes, BytesMut};
 use bytestring::ByteString;
-use std::sync::{Arc, LazyLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 
 /// Identifies a prepared statement on all nodes, for ever: a hash of its text, and of the keyspace in use if the meaning
 /// of the text depends on it. Drivers give a statement up if its id changes. The types of the markers are hashed too: once a
@@ -32,6 +32,8 @@ pub struct Statement {
     pub plan: Plan,
     /// `Names::generation` of the schema that the plan was made for.
     pub generation: u64,
+    /// The text without values, once an execution was measured.
+    pub shown: OnceLock<Arc<str>>,
 }
 
 #[allow(
@@ -63,7 +65,7 @@ impl Statement {
         drop(parsed);
         let text =
             if let Plan::Roles(roles::Plan::Change { change, .. }) = &plan { change.to_string().into() } else { text };
-        Ok(Statement { text, keyspace, plan, generation: names.generation })
+        Ok(Statement { text, keyspace, plan, generation: names.generation, shown: OnceLock::new() })
     }
 
     /// The statement with a plan for a later schema. None if its markers have other types there.

@@ -36,9 +36,12 @@ impl<'a, S: Deref<Target = Statement>> Timed<'a, S> {
     }
 
     fn text(&self) -> Arc<str> {
-        let Statement { text, keyspace, .. } = &*self.statement;
-        let keyspace = keyspace.as_ref().map(|keyspace| format!("USE {keyspace}; ")).unwrap_or_default();
-        format!("{keyspace}{}{}", if self.is_batch { "BATCH beginning with " } else { "" }, without_values(text)).into()
+        let Statement { text, keyspace, shown, .. } = &*self.statement;
+        let after = |start: &str| {
+            let keyspace = keyspace.as_ref().map(|keyspace| format!("USE {keyspace}; ")).unwrap_or_default();
+            format!("{keyspace}{start}{}", without_values(text)).into()
+        };
+        if self.is_batch { after("BATCH beginning with ") } else { shown.get_or_init(|| after("")).clone() }
     }
 }
 

@@ -44,21 +44,27 @@ static TURN: RwLock<()> = RwLock::new(());
 
 /// Runs a story with a server that has two workers.
 pub fn house(bounds: Bounds, story: impl FnOnce(Rc<House>) -> LocalBoxFuture<'static, ()>) {
+    house_within(usize::MAX, bounds, story);
+}
+
+/// As `house`, on a node with so many bytes for each budget of messages.
+pub fn house_within(buffer_bytes: usize, bounds: Bounds, story: impl FnOnce(Rc<House>) -> LocalBoxFuture<'static, ()>) {
     let _shared = TURN.read().unwrap_or_else(PoisonError::into_inner);
-    run(bounds, story);
+    run(buffer_bytes, bounds, story);
 }
 
 /// Runs a story while no other one runs.
 pub fn house_alone(bounds: Bounds, story: impl FnOnce(Rc<House>) -> LocalBoxFuture<'static, ()>) {
     let _alone = TURN.write().unwrap_or_else(PoisonError::into_inner);
-    run(bounds, story);
+    run(usize::MAX, bounds, story);
 }
 
-fn run(bounds: Bounds, story: impl FnOnce(Rc<House>) -> LocalBoxFuture<'static, ()>) {
+fn run(buffer_bytes: usize, bounds: Bounds, story: impl FnOnce(Rc<House>) -> LocalBoxFuture<'static, ()>) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
     LocalSet::new().block_on(&runtime, async {
         let (port, accepted) = mpsc::channel(64);
         let (service, registry) = (TestService::default(), Registry::new());
+        registry.set_buffer_bytes(buffer_bytes);
         let log = slog::Logger::root(slog::Discard, slog::o!());
         let (threads, listener) = (vec![ActorThread::Local; 2], Box::new(Pipes(accepted)));
         let spawned =
@@ -160,6 +166,11 @@ impl Client {
                 Ok(count) => self.decoder.extend(&bytes[..count]),
             }
         }
+    }
+
+    /// Frees the client's own buffers, which the allocator counts with those of the server.
+    pub fn release(&mut self) {
+        self.decoder.release();
     }
 
     pub async fn ask(&mut self, request: Request) -> Message {

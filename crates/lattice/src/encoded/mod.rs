@@ -253,6 +253,16 @@ impl EncodedRows {
         }
     }
 
+    /// The number of deleted rows and cells, without the tombstones of whole collections.
+    pub fn tombstones(&self) -> usize {
+        if !self.facts.has_floors {
+            return 0;
+        }
+        let of_row =
+            |row: RowCursor<'_>| usize::from(row.floor.is_some()) + row.filter(|cell| cell.floor.is_some()).count();
+        self.cursors().map(|(_, row)| of_row(row)).sum()
+    }
+
     pub fn any_part(&self, holds: impl Fn(&RowPart) -> bool) -> bool {
         let mut is_found = false;
         self.for_each_part(|part| is_found |= holds(&part));

@@ -88,6 +88,8 @@ proptest! {
         prop_assert_eq!(RowDigests::new(floor).next(&encoded, &slice), RowDigests::new(floor).next(&structs, &slice));
         prop_assert_eq!(encoded.extent(), structs.extent());
         prop_assert_eq!(encoded.date(), structs.date());
+        let floors = structs.rows.values().flat_map(|row| row.cells.values().map(|cell| cell.floor).chain([row.floor]));
+        prop_assert!(encoded.rows.encoded().is_none_or(|rows| rows.tombstones() == floors.flatten().count()));
         prop_assert_eq!(encoded.may_be_purged(), structs.may_be_purged());
         prop_assert_eq!(encoded.reaches_below(horizon(at)), structs.reaches_below(horizon(at)));
         prop_assert_eq!(encoded.rows.sizes().collect::<Vec<_>>(), structs.rows.sizes().collect::<Vec<_>>());

@@ -101,7 +101,7 @@ pub const KEYS: &[Key] = &[
     number(
         "listen.http_connections",
         "",
-        "Connections of HTTP and binary clients; 1024, or fewer if the limit of open files is low.",
+        "Connections of HTTP and binary clients; 1024, or fewer if the limit of open files is low or node.memory is set below 2 GiB.",
     ),
     number(
         "listen.cql_connections",
@@ -178,7 +178,11 @@ pub const KEYS: &[Key] = &[
         "",
         "Threads for compaction, 1 to 256; one for four shards, and at most one for each.",
     ),
-    number("storage.read_threads", "", "Threads for reads that wait for the disk, 1 to 256; four times node.threads."),
+    number(
+        "storage.read_threads",
+        "",
+        "Threads for reads that wait for the disk, 1 to 256; 16 for each of node.threads, and at most one for 64 MiB of node.memory.",
+    ),
     text(
         "storage.reserve",
         "5%",

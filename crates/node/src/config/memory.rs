@@ -6,20 +6,26 @@ use std::path::{Path, PathBuf};
 
 /// Memtables, the cache and requests get an eighth each. Buffers and the page cache have the rest.
 const SHARE: u64 = 8;
-/// Each budget for the messages of CQL clients gets a sixteenth.
+/// Each budget for the messages of clients and peers gets a sixteenth of the memory beyond `BASE`, and room for the largest value.
 const BUFFERS_SHARE: u64 = 2 * SHARE;
 /// Bloom filters may grow to a quarter. They count towards the cache until they fill most of it.
 const FILTERS_SHARE: u64 = 4;
 /// Largest share of the memtables. The commit log has them flushed before they are much larger.
 const MEMTABLES_MAX: u64 = 2 << 30;
+/// Memory for each default reader thread, whose allocator keeps a few of the largest blocks that it has read.
+const BYTES_PER_READER: u64 = 64 << 20;
+/// Memory for each default HTTP connection. The library buffers up to an eighth of that while a body waits.
+const BYTES_PER_CONNECTION: u64 = 2 << 20;
 /// Memory of an idle process, and room for a few requests.
 const BASE: u64 = 192 << 20;
 const MEMORY_MIN: u64 = 256 << 20;
 
 impl super::Config {
-    /// Bytes for each of the three budgets of CQL clients: large requests, large answers and other messages.
+    /// Bytes for each budget of messages.
     pub(crate) fn buffer_bytes(&self) -> usize {
-        self.node.memory.and_then(|memory| usize::try_from(memory / BUFFERS_SHARE).ok()).unwrap_or(usize::MAX)
+        let share =
+            self.node.memory.and_then(|memory| usize::try_from(memory.saturating_sub(BASE) / BUFFERS_SHARE).ok());
+        share.unwrap_or(usize::MAX).max(kula_types::limits::VALUE_BYTES_MAX)
     }
 }
 
@@ -31,7 +37,23 @@ impl Loaded {
         self.config.storage.filters.get_or_insert(memory / FILTERS_SHARE);
         self.config.coordinator.memory.get_or_insert(memory / SHARE);
         crate::descriptors::fit_pools(&mut self.config);
+        let readers_max = usize::try_from(memory / BYTES_PER_READER).unwrap_or(usize::MAX);
+        let readers = self.config.storage.pools(self.config.node.threads, 1).read;
+        self.config.storage.read_threads.get_or_insert(readers.min(readers_max));
         self
+    }
+
+    /// Most HTTP connections without a setting. Only a stated `node.memory` lowers them, so that an upgrade refuses no client.
+    pub(crate) fn http_connections_max(&self) -> usize {
+        let stated = self.config.node.memory.filter(|_| self.origins.contains_key("node.memory"));
+        stated.and_then(|memory| usize::try_from(memory / BYTES_PER_CONNECTION).ok()).unwrap_or(usize::MAX)
+    }
+
+    /// Most HTTP connections of one client, which by default leaves half of those that memory allows to others.
+    pub(crate) fn http_connections_per_client(&self) -> usize {
+        let listen = &self.config.listen;
+        let is_set = listen.http_connections.is_some() || self.origins.contains_key("listen.connections_per_client");
+        listen.connections_per_client.min(if is_set { usize::MAX } else { self.http_connections_max() / 2 })
     }
 
     /// Refuses a stated `node.memory` that the machine lacks. A machine reports a little less than it is sold with.
@@ -51,19 +73,25 @@ impl Loaded {
         let (filters, requests) =
             (self.config.storage.filters.unwrap_or(0), self.config.coordinator.memory.unwrap_or(0));
         let needed = [memtables, cache.max(filters), requests].into_iter().fold(BASE, u64::saturating_add);
-        if memory >= MEMORY_MIN && needed <= memory {
+        let refusal = |why| Err(ConfigError::Value { at: "node.memory".into(), shown: String::new(), why });
+        if memory < MEMORY_MIN {
+            return refusal(format!(
+                "{} MiB are too few: a node needs at least {} MiB",
+                memory >> 20,
+                MEMORY_MIN >> 20
+            ));
+        }
+        if needed <= memory {
             return Ok(());
         }
-        let [memory, least, base, memtables, cache] =
-            [memory, MEMORY_MIN, BASE, memtables, cache].map(|bytes| bytes >> 20);
+        let [memory, base, memtables, cache] = [memory, BASE, memtables, cache].map(|bytes| bytes >> 20);
         let stated = [("storage.filters", filters), ("coordinator.memory", requests)]
             .into_iter()
             .filter(|(_, bytes)| *bytes > 0);
         let stated: String = stated.map(|(key, bytes)| format!(", {} MiB for {key}", bytes >> 20)).collect();
-        let why = format!(
-            "{memory} MiB are too few: a node needs {base} MiB{stated}, {memtables} MiB for storage.memtable_heap and {cache} MiB for storage.cache, and at least {least} MiB"
-        );
-        Err(ConfigError::Value { at: "node.memory".into(), shown: String::new(), why })
+        refusal(format!(
+            "{memory} MiB are too few: a node needs {base} MiB{stated}, {memtables} MiB for storage.memtable_heap and {cache} MiB for storage.cache"
+        ))
     }
 
     /// Bytes of the memtables and of the cache.
@@ -117,6 +145,27 @@ mod tests {
         let loaded = load(&Layers { flags, ..Layers::default() }).map_err(|error| error.to_string())?;
         let storage = loaded.fitted(machine_mib << 20).config.storage;
         Ok([storage.memtable_heap >> 20, storage.cache >> 20])
+    }
+
+    #[test]
+    fn a_node_with_little_memory_has_fewer_readers() {
+        let readers = |mib: u64| {
+            let flags = vec![("node.threads".to_string(), "2".to_string())];
+            load(&Layers { flags, ..Layers::default() }).unwrap().fitted(mib << 20).config.storage.read_threads
+        };
+        assert_eq!([100, 512, 8_192].map(readers), [4, 8, 32].map(Some));
+    }
+
+    #[test]
+    fn only_a_stated_memory_lowers_the_http_connections() {
+        let most = |flags| {
+            let loaded = load(&Layers { flags, ..Layers::default() }).unwrap().fitted(512 << 20);
+            (loaded.http_connections_max(), loaded.http_connections_per_client())
+        };
+        assert_eq!(
+            [most(vec![("node.memory".into(), "512MiB".into())]), most(Vec::new())],
+            [(256, 128), (usize::MAX, 256)]
+        );
     }
 
     #[test]

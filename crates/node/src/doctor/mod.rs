@@ -156,7 +156,7 @@ async fn ports(config: &Config, advertised: &str, report: &mut Report) {
 }
 
 fn limits(config: &Config, quiet: &Logger, report: &mut Report) {
-    let connections = report.require(Check::Limits, descriptors::raise(config, quiet));
+    let connections = report.require(Check::Limits, descriptors::raise(config, usize::MAX, quiet));
     let mut warn = |page, what, next| report.add(Check::Limits, Severity::Warning, page, what, next);
     let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     if let Some(few) =

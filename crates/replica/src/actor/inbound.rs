@@ -7,21 +7,30 @@
 use crate::{
     ReplicaError, Replicas, Request,
     forward::{ForOwner, Forwarder},
+    limits,
     metrics::Metrics,
     verbs,
 };
 use actix::prelude::{Actor, Handler};
-use kula_actor::{KulaContext, supervised};
+use bytes::Bytes;
+use kula_actor::{Budget, KulaContext, Lost, Reply, supervised};
 use kula_clock::Clock;
 use kula_transport::{Inbound, InboundBatch, Peers};
-use kula_types::Mono;
-use kula_wire::{Verb, verbs::replica::Forward};
+use kula_types::{Map, Mono, NodeId};
+use kula_wire::{
+    Verb, encode,
+    verbs::replica::{Forward, Read, ReadGuests},
+};
 use std::{mem, sync::Arc};
 
 pub(crate) struct InboundActor {
     replicas: Replicas,
     peers: Peers,
     forwarder: Forwarder,
+    /// Bytes of the data that waits to be sent, to all peers together.
+    answers: Budget,
+    /// The half of `answers` that each peer may take, so that one which stalls leaves room for the others.
+    of_peers: Map<NodeId, Budget>,
     clock: Arc<dyn Clock>,
     /// Requests decoded from the current batch of frames, by shard.
     batches: Vec<Vec<Request>>,
@@ -29,9 +38,18 @@ pub(crate) struct InboundActor {
 }
 
 impl InboundActor {
-    pub fn new(replicas: Replicas, peers: Peers, clock: Arc<dyn Clock>, metrics: Metrics) -> Self {
+    pub fn new(replicas: Replicas, peers: Peers, answers: Budget, clock: Arc<dyn Clock>, metrics: Metrics) -> Self {
         let batches = (0..replicas.count()).map(|_| Vec::new()).collect();
-        InboundActor { replicas, peers, forwarder: Forwarder::default(), clock, batches, metrics }
+        InboundActor {
+            replicas,
+            peers,
+            forwarder: Forwarder::default(),
+            answers,
+            of_peers: Map::default(),
+            clock,
+            batches,
+            metrics,
+        }
     }
 
     fn forward(&mut self, inbound: Inbound, now: Mono) {
@@ -47,6 +65,39 @@ impl InboundActor {
     }
 }
 
+/// The reply to a read, whose data holds a part of both budgets until the socket has taken it. Without room it is refused.
+fn within([of_peer, of_all]: [Budget; 2], reply: Reply<Bytes>) -> Reply<Bytes> {
+    Reply::new(move |answer: Result<Bytes, Lost>| {
+        // On `Lost` the peer's reply is dropped, which reports the same.
+        let Ok(body) = answer else { return };
+        if body.len() <= limits::UNCOUNTED_ANSWER_BYTES {
+            return reply.send(body);
+        }
+        // One huge answer must not wait until the peer has no other.
+        let bytes = body.len().min(of_peer.bytes_max() / 2);
+        let full = match (of_peer.take(bytes), of_all.take(bytes)) {
+            (Some(own), Some(all)) => return reply.send(Bytes::from_owner(Counted { body, _permit: [own, all] })),
+            (None, _) => of_peer,
+            (_, None) => of_all,
+        };
+        let refusal = verbs::answer_of(Err(ReplicaError::Overloaded(full.overload("replica/answers"))));
+        if let Ok(body) = encode(&refusal) {
+            reply.send(body);
+        }
+    })
+}
+
+struct Counted<P> {
+    body: Bytes,
+    _permit: P,
+}
+
+impl<P> AsRef<[u8]> for Counted<P> {
+    fn as_ref(&self) -> &[u8] {
+        &self.body
+    }
+}
+
 impl Actor for InboundActor {
     type Context = KulaContext<Self>;
 }
@@ -58,10 +109,15 @@ impl Handler<InboundBatch> for InboundActor {
 
     fn handle(&mut self, batch: InboundBatch, _: &mut Self::Context) {
         let now = self.clock.mono();
-        for inbound in batch.frames {
+        for mut inbound in batch.frames {
             if inbound.verb == Forward::CODE {
                 self.forward(inbound, now);
                 continue;
+            }
+            if [Read::CODE, ReadGuests::CODE].contains(&inbound.verb) {
+                let of_peer =
+                    self.of_peers.entry(inbound.from).or_insert_with(|| Budget::new(self.answers.bytes_max() / 2));
+                inbound.reply = within([of_peer.clone(), self.answers.clone()], inbound.reply);
             }
             match verbs::receive(inbound, now) {
                 Ok((token, request)) => self.batches[self.replicas.index_of(token)].push(request),
@@ -74,5 +130,34 @@ impl Handler<InboundBatch> for InboundActor {
                 self.replicas.send_or_refuse(index, mem::take(&mut self.batches[index]));
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use kula_wire::verbs::replica::{Refused, ReplicaResult};
+    use std::sync::mpsc;
+
+    #[test]
+    fn data_for_peers_is_refused_by_name_while_earlier_answers_fill_the_budget() {
+        let (all, peers) = (Budget::new(200_000), [(); 3].map(|()| Budget::new(100_000)));
+        let answer = |peer: usize, bytes: usize| {
+            let (sender, sent) = mpsc::channel();
+            let reply = Reply::new(move |body| sender.send(body).unwrap());
+            within([peers[peer].clone(), all.clone()], reply).send(vec![7; bytes].into());
+            sent.recv().unwrap().unwrap()
+        };
+        let is_refused = |peer| {
+            let answer = kula_wire::decode::<ReplicaResult>(&answer(peer, 40_000));
+            matches!(answer, Ok(Err(Refused::Overloaded { path, .. })) if path == "replica/answers")
+        };
+        let sizes = [40_000, 9_000_000, 100];
+        let stalled = sizes.map(|bytes| answer(0, bytes));
+        assert_eq!([0, 1].map(is_refused), [true, false]);
+        let unsent = sizes.map(|bytes| answer(1, bytes));
+        assert!(is_refused(2) && [&stalled, &unsent].iter().all(|it| it.each_ref().map(Bytes::len) == sizes));
+        drop(unsent);
+        assert!(!is_refused(2));
     }
 }

@@ -133,11 +133,13 @@ pub fn spawn_with(spawn: Spawn, more_inbound: Vec<ActorThread>, registry: &Regis
     };
 
     let (mailbox, mut subscribers) = (MailboxConfig { cap: limits::INBOUND_MAILBOX }, Vec::new());
+    let answers = kula_actor::Budget::new(registry.buffer_bytes());
     for (number, thread) in [inbound].into_iter().chain(more_inbound).enumerate() {
         let path = if number == 0 { "replica/inbound".to_owned() } else { format!("replica/inbound/{number}") };
         let (replicas, peers, clock, metrics) = (replicas.clone(), peers.clone(), Arc::clone(&clock), metrics.clone());
+        let answers = answers.clone();
         let (handle, spec) = child(registry, &path, mailbox, OnPanic::Restart, thread, move || {
-            InboundActor::new(replicas.clone(), peers.clone(), Arc::clone(&clock), metrics.clone())
+            InboundActor::new(replicas.clone(), peers.clone(), answers.clone(), Arc::clone(&clock), metrics.clone())
         });
         subscribers.push(Subscriber::from(&handle));
         specs.push(spec);

@@ -4,7 +4,7 @@ use crate::{
     RangePage, ReadOp, ReadRange,
     engine::{Shard, sstable::TokenSpan},
 };
-use kula_lattice::{Partition, Row};
+use kula_lattice::{EncodedRows, Partition, Row};
 use kula_types::Mono;
 use kula_usage::TableMeters;
 
@@ -36,7 +36,8 @@ fn tombstones(partition: &Partition) -> u64 {
     let of_row = |row: &Row| {
         usize::from(row.floor.is_some()) + row.cells.iter().filter(|(_, cell)| cell.floor.is_some()).count()
     };
-    let of_rows: usize = partition.rows.iter().map(|(_, row)| of_row(row)).sum();
+    let of_decoded = || partition.rows.values().map(of_row).sum();
+    let of_rows = partition.rows.encoded().map_or_else(of_decoded, EncodedRows::tombstones);
     let of_ranges = partition.ranges.iter().filter(|(_, floor)| floor.is_some()).count();
     (usize::from(partition.floor.is_some()) + of_ranges + partition.statics.as_deref().map_or(0, of_row) + of_rows)
         as u64

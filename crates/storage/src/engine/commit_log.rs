@@ -239,28 +239,18 @@ impl CommitLog {
         held.holds(position);
     }
 
-    /// Appends all records in one write, and returns the position behind them. They are durable after `sync`.
+    /// Appends all records, and returns the position behind them. They are durable after `sync`. A write takes about
+    /// `limits::LOG_BATCH_BYTES_MAX` of them, because it needs two copies in memory.
     pub fn append(&mut self, batch: &[Records<'_>]) -> Result<Position, LogError> {
-        self.buffer.clear();
-        let mut lengths = Vec::new();
-        for records in batch {
-            for encoded in records.encoded {
-                self.buffer.push(MUTATION);
-                self.buffer.extend_from_slice(&records.shard.to_le_bytes());
-                self.buffer.extend_from_slice(encoded);
-                lengths.push(HEADER_BYTES + encoded.len());
-            }
+        let all = batch.iter().flat_map(|records| records.encoded.iter().map(|encoded| (records.shard, encoded)));
+        let mut rest = all.peekable();
+        let first = self.append_some(&mut rest)?;
+        while rest.peek().is_some() {
+            self.append_some(&mut rest).map_err(|error| match error {
+                LogError::Full { source, .. } => LogError::Full { wrote: true, source },
+                error => error,
+            })?;
         }
-        let mut rest = &self.buffer[..];
-        let payloads: Vec<&[u8]> = lengths
-            .into_iter()
-            .map(|length| {
-                let (payload, tail) = rest.split_at(length);
-                rest = tail;
-                payload
-            })
-            .collect();
-        let first = self.log.append(&payloads)?;
         let end = self.log.end();
         for records in batch {
             let held = &mut self.shards[usize::from(records.shard)];
@@ -276,6 +266,33 @@ impl CommitLog {
             self.buffer = Vec::new();
         }
         Ok(end)
+    }
+
+    /// Writes the next records, and returns the position of the first.
+    fn append_some<'a>(
+        &mut self,
+        rest: &mut impl Iterator<Item = (u16, &'a bytes::Bytes)>,
+    ) -> Result<Position, LogError> {
+        self.buffer.clear();
+        let mut lengths = Vec::new();
+        while self.buffer.len() < limits::LOG_BATCH_BYTES_MAX
+            && let Some((shard, encoded)) = rest.next()
+        {
+            self.buffer.push(MUTATION);
+            self.buffer.extend_from_slice(&shard.to_le_bytes());
+            self.buffer.extend_from_slice(encoded);
+            lengths.push(HEADER_BYTES + encoded.len());
+        }
+        let mut rest = &self.buffer[..];
+        let payloads: Vec<&[u8]> = lengths
+            .into_iter()
+            .map(|length| {
+                let (payload, tail) = rest.split_at(length);
+                rest = tail;
+                payload
+            })
+            .collect();
+        self.log.append(&payloads)
     }
 
     /// Makes the appended records durable.
@@ -448,6 +465,33 @@ mod tests {
         let until = log.append(&[Records { shard, encoded: &encoded }]).unwrap();
         log.sync().unwrap();
         until
+    }
+
+    #[test]
+    fn a_batch_of_several_writes_is_replayed_whole_and_is_unknown_if_a_later_one_finds_no_space() {
+        let encoded = Vec::from_iter((0..12).map(|number| bytes::Bytes::from(vec![number; 1 << 20])));
+        let batch = [Records { shard: 0, encoded: &encoded[..5] }, Records { shard: 1, encoded: &encoded[5..] }];
+        let config =
+            CommitLogConfig { total: 64 << 20, segment: 6 << 20, extent: LogExtent::NONE, reserve: Reserve::Bytes(0) };
+        let replayed = |disk: &SimDisk| {
+            let (log, replay) = CommitLog::open(Arc::new(disk.clone()), config, &[Position::START; 2]).unwrap();
+            let mut found = Vec::new();
+            let each = |_, record: &[u8]| {
+                found.extend(parse_record(record, 2).unwrap().map(|(shard, bytes)| (shard, bytes[0])));
+                Ok::<_, LogError>(())
+            };
+            replay.run(Position::START, Loss::Refuse, each).unwrap();
+            (log, found)
+        };
+        let disk = SimDisk::new(1);
+        let (mut log, _) = replayed(&disk);
+        log.append(&batch).unwrap();
+        log.sync().unwrap();
+        assert_eq!(replayed(&disk).1, Vec::from_iter((0..12).map(|number| (u16::from(number >= 5), number))));
+
+        let small = SimDisk::new(1);
+        small.set_space(Some(14 << 20));
+        assert!(matches!(replayed(&small).0.append(&batch), Err(LogError::Full { wrote: true, .. })));
     }
 
     #[test]

@@ -44,7 +44,8 @@ impl CleanUp {
 
     /// SSTables that are gone need no rewrite. A damaged one cannot be read.
     pub fn is_over(&mut self, live: &[SstableMeta], damaged: &BTreeMap<FileId, StorageError>) -> bool {
-        self.left.retain(|file| !damaged.contains_key(file) && live.iter().any(|meta| meta.file == *file));
+        let live = SstableMeta::files(live);
+        self.left.retain(|file| !damaged.contains_key(file) && live.contains(file));
         self.left.is_empty()
     }
 

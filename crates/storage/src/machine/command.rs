@@ -131,7 +131,8 @@ impl RunningCommand {
         if self.is_working {
             return false;
         }
-        self.left.retain(|file| shard.live().iter().any(|meta| meta.file == *file));
+        let live = SstableMeta::files(shard.live());
+        self.left.retain(|file| live.contains(file));
         let has_ranges = matches!(&self.work, Work::Scrub { ranges, .. } if !ranges.is_empty());
         self.is_cancelled || (self.left.is_empty() && !has_ranges && !self.awaits_merge)
     }

@@ -10,7 +10,7 @@ use crate::{
     engine::{
         Seals,
         compaction::{Merge, MergeBounds, Piece},
-        sstable::FileId,
+        sstable::{FileId, SstableMeta},
     },
 };
 use kula_disk::log::Position;
@@ -106,8 +106,8 @@ impl ShardMachine {
 
     /// Records that a merge from `next_purge` begins.
     pub(super) fn begin_purge(&mut self, merge: &Merge) {
-        let live = self.shard.live();
-        self.seals.examined.retain(|file, _| live.iter().any(|meta| meta.file == *file));
+        let live = SstableMeta::files(self.shard.live());
+        self.seals.examined.retain(|file, _| live.contains(file));
         self.seals.examined.extend(merge.purge_cause().map(|file| (file, merge.table)));
     }
 }

@@ -425,3 +425,23 @@ fn a_read_that_failed_once_does_not_leave_the_only_copy_damaged() {
     script.line("run all");
     assert_eq!(script.machine.statistics().damaged_sstables, 0);
 }
+
+#[test]
+fn merges_of_small_sstables_end_although_a_tiny_reserve_keeps_their_pieces_small() {
+    let mut script = Script::on(SimDisk::new(1));
+    script.machine.merges.piece_bytes = 1 << 30;
+    let space = crate::engine::SpaceStatus { reserve_bytes: 1, ..Default::default() };
+    script.event(|machine, lowest, effects| machine.disk_has(space, Mono::default(), lowest, effects));
+    for turn in 0..60 {
+        (0..100).for_each(|key| script.write(&(turn * 100 + key).to_string(), None));
+        script.line("flush");
+        for jobs in 0.. {
+            assert!(jobs < 200, "the merges after flush {turn} do not end");
+            if script.jobs.is_empty() {
+                break;
+            }
+            script.run_job();
+        }
+    }
+    script.check(&["0", "5999"]);
+}

@@ -52,6 +52,8 @@ pub struct Machine {
     large: Option<LargeAnswers>,
     serving: Map<u64, Serving>,
     serving_bytes: usize,
+    /// Bytes in service from which only small and urgent requests are taken.
+    large_bytes_max: usize,
     path: String,
 }
 
@@ -59,7 +61,12 @@ impl Machine {
     pub fn new(path: &str, now: Mono) -> Self {
         let state = State::Handshaking { until: now.after(limits::HANDSHAKE_TIMEOUT) };
         let (lanes, serving, path) = (Lanes::new(), Map::default(), path.to_owned());
-        Machine { state, heard: now, lanes, large: None, serving, serving_bytes: 0, path }
+        Machine { state, heard: now, lanes, large: None, serving, serving_bytes: 0, large_bytes_max: usize::MAX, path }
+    }
+
+    /// The session of a node with this `Registry::buffer_bytes`, of which one peer's large requests may take half.
+    pub fn with_buffers(self, bytes: usize) -> Self {
+        Machine { large_bytes_max: bytes / 2, ..self }
     }
 
     pub fn hear(&mut self, now: Mono, frame: Frame) -> Result<FrameAction, Disconnect> {
@@ -100,7 +107,9 @@ impl Machine {
                 Ok(FrameAction::Pinged { body })
             }
             (Kind::Request, Some(service)) if service != Service::Link => {
-                if let Some((depth, cap)) = self.is_full() {
+                if let Some((depth, cap)) =
+                    self.is_full(lane != Lane::Urgent && frame.body.len() > limits::SMALL_REQUEST_BYTES)
+                {
                     let (path, depth, cap) = (self.path.clone(), count(depth), count(cap));
                     self.push_fault(request, lane, verb, &Fault::Overloaded { path, depth, cap });
                     return Ok(FrameAction::Done);
@@ -185,9 +194,10 @@ impl Machine {
     }
 
     /// Depth and bound of what is full, if this peer has too many requests or bytes being served.
-    fn is_full(&self) -> Option<(usize, usize)> {
+    fn is_full(&self, is_large: bool) -> Option<(usize, usize)> {
         let requests = (self.serving.len(), limits::SERVING_MAX);
-        let bytes = (self.serving_bytes, limits::SERVING_BYTES_MAX);
+        let bytes_max = if is_large { self.large_bytes_max } else { usize::MAX };
+        let bytes = (self.serving_bytes, bytes_max.min(limits::SERVING_BYTES_MAX));
         if buggify(Site::SessionFull) {
             return Some(requests);
         }
@@ -245,6 +255,17 @@ mod tests {
         assert_eq!(kula_wire::decode(&fault.body), Ok(Fault::Overloaded { path, depth: cap, cap }));
         machine.respond(2, Ok(Bytes::new()));
         assert!(matches!(ask(&mut machine, cap + 3), FrameAction::Inbound { .. }));
+    }
+
+    #[test]
+    fn a_small_node_takes_fewer_large_requests_and_still_all_small_ones() {
+        let mut machine = up().with_buffers(8 << 20);
+        let mut is_taken = |request: u64, bytes: usize| {
+            let asked = Frame { body: vec![0; bytes].into(), ..frame(Kind::Request, 0x0501, request) };
+            matches!(machine.hear(Mono::default(), asked), Ok(FrameAction::Inbound { .. }))
+        };
+        assert_eq!((2..99).take_while(|request| is_taken(*request, 1 << 20)).count(), 4);
+        assert!(is_taken(99, limits::SMALL_REQUEST_BYTES));
     }
 
     // Promise: P9

@@ -320,7 +320,7 @@ mod tests {
             let plans = plans(&apart, LEVEL, 500, MergeBounds::ANY, |_| TableSettings::default(), |_| false);
             plans.first().map_or(0, |plan| plan.inputs.len())
         };
-        assert_eq!([inputs(8, 499), inputs(9, 499), inputs(9, 500)], [0, 9, 0]);
+        assert_eq!([inputs(4, 499), inputs(5, 499), inputs(5, 500)], [0, 5, 0]);
     }
 
     /// A table over all tokens whose newest data is of this hour.

@@ -431,6 +431,11 @@ impl SstableMeta {
         TokenSpan { first: self.first, last: self.last }
     }
 
+    /// The files of these SSTables, for many lookups: a shard with a thousand tables has several thousand.
+    pub(crate) fn files(metas: &[SstableMeta]) -> kula_types::Set<FileId> {
+        metas.iter().map(|meta| meta.file).collect()
+    }
+
     /// Encodes the entry for a manifest: little-endian fields in the order of the struct, and tokens in their
     /// order-preserving form.
     pub fn to_bytes(&self) -> [u8; Self::ENCODED_BYTES] {
