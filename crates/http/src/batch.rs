@@ -253,7 +253,7 @@ pub async fn run(front: &Front, table: &TableName<'_>, mut request: Request<'_>)
     let timeout = if reads { front.read_timeout(head) } else { front.write_timeout(head) };
     let deadline = front.clock().mono().after(timeout);
     let _room = if reads { None } else { share.write(body.len(), front.clock(), deadline).await? };
-    let budget = Cell::new(limits::BATCH_ANSWER_BYTES_MAX);
+    let budget = Cell::new(share.batch_answer_bytes());
     let trace = front.trace(head.trace);
     let run = Run { front, table, consistency: head.consistency, deadline, trace, budget };
     let answers = items.into_iter().map(|item| run.one(item));

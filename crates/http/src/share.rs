@@ -124,6 +124,11 @@ impl Share {
         within(clock, deadline, self.write_bytes.acquire_many(bytes)).await.map(Some)
     }
 
+    /// Bytes of values that one batch may gather. Its response needs several copies of them.
+    pub(crate) fn batch_answer_bytes(&self) -> usize {
+        (self.bodies.bytes_max() / 2).min(limits::BATCH_ANSWER_BYTES_MAX)
+    }
+
     /// The part of a response that counts in the node's budget.
     pub(crate) fn counted(&self, bytes: usize) -> usize {
         bytes.min(self.answer_bytes.bytes_max())
@@ -156,6 +161,12 @@ mod tests {
     use futures::FutureExt;
     use kula_clock::SystemClock;
     use std::time::Duration;
+
+    #[test]
+    fn a_batch_gathers_less_on_a_small_node() {
+        let bytes = [20 << 20, usize::MAX].map(|bytes| Share::of_many(&Budget::new(bytes)).batch_answer_bytes());
+        assert_eq!(bytes, [10 << 20, limits::BATCH_ANSWER_BYTES_MAX]);
+    }
 
     // Promise: P24
     #[actix_rt::test]

@@ -600,7 +600,11 @@ impl ShardMachine {
                     self.clean_up.iter_mut().for_each(|clean_up| clean_up.count(&[], &[], Some(meta)));
                     self.command.iter_mut().for_each(|command| command.took_other(Some(meta), false));
                 }
-                self.shard.install_edit(*edited);
+                let replaced = self.shard.replace_sstables(*edited);
+                if let Job::Edit(mut edit) = job {
+                    edit.replaced = replaced;
+                    effects.push(Effect::Free { flushed: Job::Edit(edit) });
+                }
                 let merge = match std::mem::replace(&mut self.merge, MergeState::Idle) {
                     MergeState::Editing { merge } => merge,
                     MergeState::Idle | MergeState::Writing | MergeState::Written { .. } => None,

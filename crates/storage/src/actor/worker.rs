@@ -48,7 +48,7 @@ pub(super) struct RunRead {
     pub unfinished: Arc<AtomicUsize>,
 }
 
-/// Frees memory on the worker's thread.
+/// Frees memory or files on the worker's thread.
 pub(super) struct Free {
     pub flushed: Job,
 }

@@ -34,6 +34,8 @@ pub struct EditJob {
     has_seals: bool,
     /// Whether the new SSTable may have an index file.
     has_indexes: bool,
+    /// The removed SSTables, once the shard has given them up. The last close of a deleted file frees its blocks, which waits for the device.
+    pub(crate) replaced: Vec<Arc<Sstable>>,
 }
 
 /// The result of an edit, which is durable.
@@ -100,6 +102,7 @@ impl EditJob {
             purged: piece.purged,
             has_seals,
             has_indexes: false,
+            replaced: Vec::new(),
         }
     }
 

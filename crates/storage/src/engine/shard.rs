@@ -769,16 +769,24 @@ impl Shard {
 
     /// Adopts the manifest and the SSTables that the last `edit` made durable.
     pub fn install_edit(&mut self, edited: Edited) {
+        drop(self.replace_sstables(edited));
+    }
+
+    /// As `install_edit`. Returns the SSTables that were removed, which are still open.
+    pub(crate) fn replace_sstables(&mut self, edited: Edited) -> Vec<Arc<Sstable>> {
         let Edited { manifest, added, also_added, removed, partly_merged, has_given_up, purged } = edited;
         assert!(self.is_editing, "an edit was begun");
         assert_eq!(manifest.generation, self.manifest.generation + 1, "nobody else changes the manifest");
         self.is_editing = false;
         self.mark_dropped(&manifest, has_given_up || purged > 0);
         self.manifest = manifest;
+        let mut gone = Vec::new();
         for sstables in self.tables.values_mut() {
-            let gone = sstables.extract_if(.., |sstable| removed.contains(&sstable.meta().file));
-            self.indexes.needless.extend(gone.filter(|sstable| sstable.secondary.is_some()).map(|it| it.meta().file));
+            gone.extend(sstables.extract_if(.., |sstable| removed.contains(&sstable.meta().file)));
         }
+        self.indexes
+            .needless
+            .extend(gone.iter().filter(|sstable| sstable.secondary.is_some()).map(|it| it.meta().file));
         for meta in partly_merged {
             let sstables = self.tables.get_mut(&meta.table).into_iter().flatten();
             sstables.filter(|sstable| sstable.meta().file == meta.file).for_each(|sstable| {
@@ -790,6 +798,7 @@ impl Shard {
             self.tables.entry(sstable.meta().table).or_default().push(Arc::new(sstable.with_cache(&self.cache)));
         }
         self.sort_tables();
+        gone
     }
 
     /// Starts to hard-link the live SSTables into a snapshot: all of them, or those of one table of the schema. None

@@ -20,7 +20,8 @@ pub enum Effect {
     Checked { checked: WritesChecked },
     /// Finish this search on a thread that may wait for the device.
     SearchLoss { search: Box<LossSearch> },
-    /// Drop the job on another thread: it owns the flushed memtable, whose many small allocations take long to free.
+    /// Drop the job on another thread: it owns the flushed memtable, whose many small allocations take long to free,
+    /// or deleted SSTables, whose closing waits for the device.
     Free { flushed: Job },
     /// Count the SSTables that a merge replaced, and the tombstones that it purged.
     Merged { tables: usize, bytes: u64, purged: u64 },

@@ -445,3 +445,19 @@ fn merges_of_small_sstables_end_although_a_tiny_reserve_keeps_their_pieces_small
     }
     script.check(&["0", "5999"]);
 }
+
+#[test]
+fn the_sstables_that_a_merge_has_replaced_are_closed_on_another_thread() {
+    let mut script = Script::on(SimDisk::new(1));
+    ["write 1", "flush", "run all", "write 1", "flush", "run all", "compact", "run"]
+        .into_iter()
+        .for_each(|line| script.line(line));
+    let (mut job, mut effects) = (script.jobs.pop_front().unwrap(), Vec::new());
+    let outcome = job.run(&script.disk, &mut |_| ControlFlow::Continue(()));
+    script.machine.ended(job, outcome, None, &mut effects);
+    let last_owners = effects.iter().flat_map(|effect| match effect {
+        Effect::Free { flushed: Job::Edit(edit) } => edit.replaced.iter().map(Arc::strong_count).collect(),
+        _ => Vec::new(),
+    });
+    assert_eq!(Vec::from_iter(last_owners), [1, 1]);
+}
