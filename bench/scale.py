@@ -106,6 +106,7 @@ def memory(options: argparse.Namespace) -> None:
         with ExitStack() as stack:
             nodes = cluster(stack, options, options.nodes, f"node.memory={size}")
             nodes[0].load("create", protocol)
+            servers = [node.cql() for node in nodes]
             for value_bytes, keys, pipeline in MEMORY_TURNS:
                 values = f"--keys {keys} --value-bytes {value_bytes}"
                 # HTTP has one request under way on each connection.
@@ -116,10 +117,8 @@ def memory(options: argparse.Namespace) -> None:
                 nodes[0].load(f"load {values} --connections {4 * pipeline} --span 10m", writer, nodes)
                 for work in ["put", "get", "mixed"] if writer == protocol else ["get"]:
                     counts = overload(nodes, f"{work} {values} {flood} --span 4s", protocol)
-                    peak = max(node.mebibytes("VmHWM") for node in nodes)
+                    peak = max(server.peak_mebibytes() for server in servers)
                     print(f"{size}, {protocol}, {work} of {value_bytes} B: {peak:.0f} MiB; {counts}", flush=True)
-                    for node in nodes:
-                        node.forget_peak()
 
 
 def fill(node: Node, gigabytes: float) -> int:
