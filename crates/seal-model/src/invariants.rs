@@ -23,6 +23,10 @@ pub enum Violation {
     HalfBatch,
     /// The fence has passed a client's write that is still in hand, although no disk failed and no node joined.
     WriteRefused,
+    /// A replica knows that a restore has finished and counts as whole, but lacks the restored row.
+    FalselyWhole,
+    /// Two incomplete replicas each need the other as a source, so only an operator can make them whole.
+    Stuck,
 }
 
 pub(crate) fn ensure(condition: bool, violation: Violation) -> Result<(), Violation> {

@@ -4,7 +4,8 @@
 //! has the actions of one part of the protocol. An action returns `None` where it cannot happen. Each step and each rule of
 //! the protocol is a [`Rule`], which a search can take away to show what the rule prevents.
 //!
-//! A second model, [`epochs`], builds on these results and checks tables whose timestamps come from clients.
+//! A second model, [`epochs`], builds on these results and checks tables whose timestamps come from clients. A third,
+//! [`restore`], checks the restore of a table that already has a seal.
 //!
 //! The model shares no code with the store. It checks the design; the simulation checks the code.
 
@@ -18,6 +19,7 @@ mod invariants;
 mod node;
 mod read;
 mod replica;
+pub mod restore;
 mod round;
 mod rule;
 mod scenario;

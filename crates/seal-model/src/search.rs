@@ -20,7 +20,7 @@ use std::{
 /// A scenario past this is too large for a test, and its search ends as `Outcome::TooLarge`.
 const STATES_MAX: usize = 1_500_000;
 
-/// A state machine with invariants. Both models implement it, so that they share the search.
+/// A state machine with invariants. All models implement it, so that they share the search.
 pub(crate) trait Model {
     type Action: Copy;
     type World: Copy;
@@ -30,7 +30,7 @@ pub(crate) trait Model {
     /// The next state; `None` if the action cannot happen.
     fn after(&self, world: &Self::World, action: Self::Action) -> Option<Self::World>;
     fn check(&self, world: &Self::World) -> Result<(), Violation>;
-    fn has_purged(&self, world: &Self::World) -> bool;
+    fn is_goal(&self, world: &Self::World) -> bool;
     /// States with the same canonical form have the same future, so the search visits only one of them.
     fn canonical(world: Self::World) -> impl Hash;
 }
@@ -39,8 +39,8 @@ pub enum Outcome<A = Action, W = World> {
     /// All reachable states keep the invariants.
     Safe {
         state_count: usize,
-        /// States in which a tombstone has been purged. A scenario without any proves nothing.
-        purged_count: usize,
+        /// States in which the protocol has done its work, such as a purge. A scenario without any proves nothing.
+        goal_count: usize,
     },
     Violated(Counterexample<A, W>),
     TooLarge,
@@ -71,7 +71,7 @@ pub(crate) fn explore<M: Model>(model: &M) -> Outcome<M::Action, M::World> {
     visited.insert(fingerprints.hash_one(M::canonical(model.start())));
     let mut edges = Vec::new();
     let mut frontier = VecDeque::from([(None, model.start())]);
-    let mut purged_count = 0;
+    let mut goal_count = 0;
     while let Some((parent, world)) = frontier.pop_front() {
         for &action in &actions {
             let Some(next) = model.after(&world, action) else { continue };
@@ -82,14 +82,14 @@ pub(crate) fn explore<M: Model>(model: &M) -> Outcome<M::Action, M::World> {
             if let Err(violation) = model.check(&next) {
                 return Outcome::Violated(Counterexample { violation, trace: trace_to_last(model, &edges) });
             }
-            purged_count += usize::from(model.has_purged(&next));
+            goal_count += usize::from(model.is_goal(&next));
             frontier.push_back((Some(edges.len() - 1), next));
         }
         if visited.len() > STATES_MAX {
             return Outcome::TooLarge;
         }
     }
-    Outcome::Safe { state_count: visited.len(), purged_count }
+    Outcome::Safe { state_count: visited.len(), goal_count }
 }
 
 fn set_up<'a>(scenario: &'a Scenario, removed_rules: &'a [Rule]) -> Setup<'a> {
@@ -122,7 +122,7 @@ impl Model for Setup<'_> {
         world.check(self)
     }
 
-    fn has_purged(&self, world: &World) -> bool {
+    fn is_goal(&self, world: &World) -> bool {
         world.purged != self.backup.purged
     }
 

@@ -105,7 +105,7 @@ impl Model for Setup<'_> {
         world.check(self)
     }
 
-    fn has_purged(&self, world: &World) -> bool {
+    fn is_goal(&self, world: &World) -> bool {
         !world.history.purged.is_empty()
     }
 

@@ -11,8 +11,8 @@ use kula_seal_model::{
 
 fn assert_safe(scenario: &Scenario, removed_rules: &[Rule]) -> usize {
     match search(scenario, removed_rules) {
-        Outcome::Safe { state_count, purged_count } => {
-            assert!(purged_count > 0, "no round of this scenario purges anything");
+        Outcome::Safe { state_count, goal_count } => {
+            assert!(goal_count > 0, "no round of this scenario purges anything");
             state_count
         }
         Outcome::Violated(counterexample) => panic!("{scenario:?}\n{counterexample}"),

@@ -1,15 +1,16 @@
 //! The searches behind "What the model has checked" in `docs/mechanism/seal.md`. `--nocapture` shows counts and traces.
 
 mod epochs;
+mod restore;
 mod scenarios;
 
 use kula_seal_model::{Outcome, Rule, Scenario, Violation, search};
 
 fn assert_safe(scenario: &Scenario, removed_rules: &[Rule]) {
     match search(scenario, removed_rules) {
-        Outcome::Safe { state_count, purged_count } => {
-            println!("{state_count} states, {purged_count} of them after a purge");
-            assert!(purged_count > 0, "no round of this scenario purges anything");
+        Outcome::Safe { state_count, goal_count } => {
+            println!("{state_count} states, {goal_count} of them after a purge");
+            assert!(goal_count > 0, "no round of this scenario purges anything");
         }
         Outcome::Violated(counterexample) => panic!("{counterexample}"),
         Outcome::TooLarge => panic!("the scenario has too many states: make it smaller"),
