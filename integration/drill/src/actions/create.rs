@@ -1,0 +1,117 @@
+//! New keyspaces, types and tables, and dropped ones that are created again, the same or nearly the same.
+
+use super::{Action, when, write};
+use crate::{
+    draw,
+    drill::Drill,
+    failure::Outcome,
+    model::{
+        keyspace::{Keyspace, Table},
+        schema::{Definition, KEYSPACE},
+        value::UserType,
+    },
+};
+
+const TABLES_MAX: usize = 3;
+
+pub const CREATE: Action = Action {
+    weight: |drill| match drill.table_names().count() {
+        _ if !can_create(drill) => 0,
+        0 => 30,
+        tables => when(tables < TABLES_MAX, 3),
+    },
+    run: |drill| {
+        let dropped = drill.snapshots.iter().rev().find(|snapshot| drill.table(&snapshot.name).is_none());
+        match dropped.map(|it| (it.name.clone(), it.table.definition.clone())).filter(|_| drill.dice.percent(60)) {
+            Some((name, definition)) => again(drill, &name, definition),
+            None => table(drill),
+        }
+    },
+    is_optional: false,
+};
+
+fn can_create(drill: &Drill) -> bool {
+    drill.serves() || (drill.keyspace.is_none() && drill.cluster.has_quorum(3))
+}
+
+/// Creates a table of a new name with rows, and some user types first.
+pub fn table(drill: &mut Drill) -> Outcome {
+    keyspace(drill)?;
+    for name in ["a", "b"] {
+        if drill.dice.percent(60) && !drill.keyspace_mut().types.contains_key(name) {
+            let (identity, inner) = (drill.next_serial(), drill.keyspace_mut().user_types());
+            let inner = if name == "a" { Vec::new() } else { inner };
+            let user = draw::schema::user_type(&mut drill.dice, name, identity, &inner);
+            create_type(drill, user)?;
+        }
+    }
+    let (name, user_types) = (drill.fresh_name("t"), drill.keyspace_mut().user_types());
+    let definition = draw::schema::table(&mut drill.dice, &user_types, drill.is_sealed);
+    create_table(drill, &name, definition)?;
+    write::burst(drill, &name, 12)
+}
+
+/// Creates a dropped table again. The types that only it used may be dropped and created again too.
+pub fn again(drill: &mut Drill, name: &str, mut definition: Definition) -> Outcome {
+    keyspace(drill)?;
+    if drill.dice.percent(60) {
+        drop_unused_types(drill)?;
+    }
+    let fresh_name = drill.fresh_name("x");
+    draw::schema::vary_table(&mut drill.dice, &mut definition, fresh_name);
+    let mut outcome = Ok(());
+    definition.each_user_type(&mut |user| {
+        if let Some(present) = drill.keyspace_mut().types.get(&user.name) {
+            *user = present.clone();
+        } else if outcome.is_ok() {
+            let fresh_name = drill.fresh_name("f");
+            if drill.dice.percent(60) {
+                draw::schema::vary_type(&mut drill.dice, user, fresh_name);
+            }
+            user.identity = drill.next_serial();
+            outcome = create_type(drill, user.clone());
+        }
+    });
+    outcome?;
+    create_table(drill, name, definition)?;
+    drill.count("tables created again");
+    if drill.dice.percent(60) { write::burst(drill, name, 5) } else { Ok(()) }
+}
+
+pub fn drop_unused_types(drill: &mut Drill) -> Outcome {
+    let unused = |keyspace: &Keyspace| keyspace.types.keys().find(|name| !keyspace.is_used(name)).cloned();
+    while let Some(name) = unused(drill.keyspace_mut()) {
+        drill.execute(&format!("DROP TYPE {KEYSPACE}.{name}"))?;
+        drill.keyspace_mut().types.remove(&name);
+    }
+    Ok(())
+}
+
+pub fn index(drill: &mut Drill, table: &str, column: &str) -> Outcome {
+    let (name, using) = (drill.fresh_name("i"), drill.dice.pick(&["", " USING 'sai'"]));
+    drill.execute(&format!("CREATE INDEX {name} ON {KEYSPACE}.{table} ({column}){using}")).map(drop)
+}
+
+fn keyspace(drill: &mut Drill) -> Outcome {
+    if drill.keyspace.is_none() {
+        let factor = if drill.cluster.is_whole() { drill.dice.pick(&[1, 2, 3, 3, 3, 3, 3, 3]) } else { 3 };
+        let replication = format!("{{'class': 'SimpleStrategy', 'replication_factor': {factor}}}");
+        drill.execute(&format!("CREATE KEYSPACE {KEYSPACE} WITH replication = {replication}"))?;
+        drill.keyspace = Some(Keyspace::new(factor));
+    }
+    Ok(())
+}
+
+fn create_type(drill: &mut Drill, user: UserType) -> Outcome {
+    drill.execute(&user.create_type())?;
+    drill.keyspace_mut().types.insert(user.name.clone(), user);
+    Ok(())
+}
+
+fn create_table(drill: &mut Drill, name: &str, definition: Definition) -> Outcome {
+    drill.execute(&definition.create_table(name))?;
+    definition.columns.iter().filter(|it| it.is_indexed).try_for_each(|it| index(drill, name, &it.name))?;
+    let table = Table::new(definition, drill.next_serial(), drill.cluster.down());
+    drill.keyspace_mut().tables.insert(name.into(), table);
+    Ok(())
+}

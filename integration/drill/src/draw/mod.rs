@@ -1,0 +1,5 @@
+//! Definitions, values and statements, drawn from a seed. Pure.
+
+pub mod schema;
+pub mod values;
+pub mod writes;

@@ -1,0 +1,141 @@
+//! The state of one seed: the real cluster and store beside their model, and the story so far.
+
+use crate::{
+    dice::Dice,
+    failure::{Failure, Outcome, wrong},
+    model::{
+        keyspace::{Keyspace, Table},
+        sources::{Backup, Snapshot},
+    },
+    world::{
+        cluster::Cluster,
+        command::{Ended, Running},
+        node::Node,
+        sandbox::Sandbox,
+        store::Store,
+    },
+};
+use kula_cql_protocol::protocol::Consistency;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// What a seed has done. It outlives the seed's processes.
+#[derive(Default)]
+pub struct Record {
+    pub story: Vec<String>,
+    pub tally: BTreeMap<&'static str, u64>,
+}
+
+pub struct Drill<'a> {
+    pub dice: Dice,
+    pub sandbox: &'a Sandbox,
+    pub record: &'a mut Record,
+    pub cluster: Cluster,
+    pub store: Store,
+    /// Whether the clusters of this seed run seal rounds.
+    pub is_sealed: bool,
+    /// Position among the running nodes of the one that takes this step's requests. One coordinator keeps the
+    /// timestamps of a step's writes in their order.
+    pub coordinator: usize,
+    /// The last number that was given to a write, a definition or a name.
+    pub serial: u64,
+    pub keyspace: Option<Keyspace>,
+    /// The snapshots of this cluster's dropped and truncated tables, oldest first.
+    pub snapshots: Vec<Snapshot>,
+    /// The backups in the store, oldest first.
+    pub backups: Vec<Backup>,
+    /// The backups that lie in this cluster's past.
+    pub history: BTreeSet<String>,
+    /// Whether every replica of this cluster has had every write.
+    pub is_even: bool,
+    /// Whether the story has ended early, because no cluster with known rows is left.
+    pub is_over: bool,
+}
+
+impl Drill<'_> {
+    pub fn tell(&mut self, line: impl Into<String>) {
+        self.record.story.push(line.into());
+    }
+
+    pub fn count(&mut self, what: &'static str) {
+        self.count_if(true, what);
+    }
+
+    pub fn count_if(&mut self, has_happened: bool, what: &'static str) {
+        *self.record.tally.entry(what).or_default() += u64::from(has_happened);
+    }
+
+    pub fn next_serial(&mut self) -> u64 {
+        self.serial += 1;
+        self.serial
+    }
+
+    pub fn fresh_name(&mut self, prefix: &str) -> String {
+        format!("{prefix}{}", self.next_serial())
+    }
+
+    pub fn node(&self) -> &Node {
+        self.cluster.up().cycle().nth(self.coordinator).unwrap()
+    }
+
+    /// Whether the keyspace exists, and takes writes and changes of its schema.
+    pub fn serves(&self) -> bool {
+        self.keyspace.as_ref().is_some_and(|keyspace| self.cluster.has_quorum(keyspace.replication_factor))
+    }
+
+    pub fn has_tables(&self) -> bool {
+        self.serves() && self.table_names().next().is_some()
+    }
+
+    pub fn table_names(&self) -> impl Iterator<Item = String> + use<> {
+        Vec::from_iter(self.keyspace.iter().flat_map(|keyspace| keyspace.tables.keys().cloned())).into_iter()
+    }
+
+    pub fn any_table(&mut self) -> String {
+        self.dice.any(self.table_names()).unwrap()
+    }
+
+    pub fn table(&self, name: &str) -> Option<&Table> {
+        self.keyspace.as_ref()?.tables.get(name)
+    }
+
+    pub fn keyspace_mut(&mut self) -> &mut Keyspace {
+        self.keyspace.as_mut().unwrap()
+    }
+
+    pub fn table_mut(&mut self, name: &str) -> &mut Table {
+        self.keyspace_mut().tables.get_mut(name).unwrap()
+    }
+
+    /// `ALL` where it can be had, so that the model knows which replicas have a write.
+    pub fn level(&self) -> Consistency {
+        if self.cluster.is_whole() { Consistency::All } else { Consistency::Quorum }
+    }
+
+    /// Runs a statement that must succeed.
+    pub fn execute(&mut self, statement: &str) -> Outcome<Vec<Vec<String>>> {
+        self.tell(format!("{}> {statement}", self.node().name));
+        self.node().query(statement, self.level()).map_err(|error| Failure::Stuck(format!("{statement}: {error}")))
+    }
+
+    /// Starts `kula` with the words of a line, in which `STORE` stands for the store's URL.
+    pub fn start(&mut self, line: &str) -> Running {
+        self.tell(format!("{}$ kula {}", self.node().name, Vec::from_iter(line.split_whitespace()).join(" ")));
+        Running::start(self.sandbox, self.record.story.len(), &self.node().url(), line)
+    }
+
+    /// Adds a command's exit code to the story.
+    pub fn tell_end(&mut self, ended: Ended) -> Ended {
+        let code = ended.code.map_or("killed".into(), |code| format!("exit {code}"));
+        *self.record.story.last_mut().unwrap() += &format!("  -> {code}");
+        ended
+    }
+
+    pub fn run(&mut self, line: &str) -> Outcome<Ended> {
+        self.start(line).finish().map(|ended| self.tell_end(ended))
+    }
+
+    pub fn succeed(&mut self, line: &str) -> Outcome<Ended> {
+        let ended = self.run(line)?;
+        if ended.is(0) { Ok(ended) } else { wrong(format!("the command must succeed, and ended with {ended}")) }
+    }
+}

@@ -1,0 +1,121 @@
+//! The drill: seeded stories of writes and an operator's actions on real nodes, judged against a plain model of rows.
+//!
+//! It knows Kula only by the command line, HTTP, CQL and the names of files. A seed fixes the actions, not the races.
+
+#![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "a test of real processes, files and time")]
+
+mod actions;
+mod check;
+mod dice;
+mod draw;
+mod drill;
+mod failure;
+mod model;
+mod mutants;
+mod story;
+mod world;
+
+use clap::{Parser, builder::PossibleValuesParser};
+use drill::Record;
+use failure::{Failure, stuck};
+use mutants::MUTANTS;
+use std::{
+    collections::BTreeMap,
+    ops::Range,
+    panic::{AssertUnwindSafe, catch_unwind},
+    path::PathBuf,
+    process::ExitCode,
+    sync::Mutex,
+};
+use world::sandbox::{Sandbox, Subject};
+
+/// Seeded stories of backups and restores on real nodes, judged against a model of rows
+#[derive(Parser)]
+struct Arguments {
+    /// The binary under test
+    #[arg(long, value_name = "PATH")]
+    kula: PathBuf,
+    /// Run this one seed
+    #[arg(long, value_name = "S", conflicts_with_all = ["first", "seeds"])]
+    seed: Option<u64>,
+    /// The first seed; 1, or with --mutant the one that is known to find it
+    #[arg(long, value_name = "S")]
+    first: Option<u64>,
+    /// The number of seeds
+    #[arg(long, value_name = "N", default_value_t = 1)]
+    seeds: u64,
+    /// Seeds that run at once; three for each core, because a seed mostly waits
+    #[arg(long, value_name = "J", value_parser = clap::value_parser!(u16).range(1..=64))]
+    jobs: Option<u16>,
+    /// Plant this mistake in a debug build, and succeed only if a seed finds it
+    #[arg(long, value_name = "NAME", value_parser = PossibleValuesParser::new(MUTANTS.map(|(name, _)| name)))]
+    mutant: Option<String>,
+    /// Print the stories of passing seeds too
+    #[arg(long)]
+    stories: bool,
+}
+
+/// The seeds that are left, and the results of the others.
+struct Progress {
+    seeds: Range<u64>,
+    tally: BTreeMap<&'static str, u64>,
+    passed: usize,
+    failed: Vec<u64>,
+    is_mutant_found: bool,
+}
+
+fn main() -> ExitCode {
+    let arguments = Arguments::parse();
+    let Ok(binary) = arguments.kula.canonicalize() else {
+        eprintln!("{} does not exist", arguments.kula.display());
+        return ExitCode::from(2);
+    };
+    let subject = Subject { binary, mutant: arguments.mutant.clone() };
+    let known = MUTANTS.iter().find(|(name, _)| Some(*name) == subject.mutant.as_deref()).map(|(_, seed)| *seed);
+    let first = arguments.seed.or(arguments.first).or(known).unwrap_or(1);
+    let seeds = first..first.saturating_add(arguments.seeds);
+    let progress = Progress { seeds, tally: BTreeMap::new(), passed: 0, failed: Vec::new(), is_mutant_found: false };
+    let (progress, cores) = (Mutex::new(progress), std::thread::available_parallelism().map_or(1, usize::from));
+    std::thread::scope(|scope| {
+        for _ in 0..arguments.jobs.map_or((3 * cores).min(24), usize::from) {
+            scope.spawn(|| work(&subject, &progress, arguments.stories));
+        }
+    });
+    let Progress { tally, passed, failed, is_mutant_found, .. } = progress.into_inner().unwrap();
+    tally.iter().for_each(|(what, count)| println!("{count:>7} {what}"));
+    if !failed.is_empty() {
+        println!("failed seeds: {failed:?}");
+    }
+    if let Some(name) = &subject.mutant {
+        println!("the mutant {name} {}", if is_mutant_found { "was found" } else { "SURVIVED" });
+    }
+    println!("{passed} passed, {} failed", failed.len());
+    let is_good = if subject.mutant.is_some() { is_mutant_found } else { failed.is_empty() };
+    if is_good { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+fn work(subject: &Subject, progress: &Mutex<Progress>, tells_all: bool) {
+    let next = || Some(progress.lock().unwrap()).filter(|it| !it.is_mutant_found)?.seeds.next();
+    while let Some(seed) = next() {
+        let (sandbox, mut record) = (Sandbox::new(subject, seed), Record::default());
+        let outcome = catch_unwind(AssertUnwindSafe(|| story::play(seed, &sandbox, &mut record)));
+        let outcome = outcome.unwrap_or_else(|_| stuck("the drill itself panicked"));
+        let mut progress = progress.lock().unwrap();
+        record.tally.iter().for_each(|(what, count)| *progress.tally.entry(what).or_default() += count);
+        if outcome.is_err() || tells_all {
+            println!("seed {seed}:");
+            (1..).zip(&record.story).for_each(|(number, line)| println!("  {number:>3} {line}"));
+        }
+        let Err(failure) = outcome else {
+            progress.passed += 1;
+            std::fs::remove_dir_all(&sandbox.directory).ok();
+            continue;
+        };
+        progress.failed.push(seed);
+        progress.is_mutant_found |= subject.mutant.is_some() && matches!(failure, Failure::Wrong(_));
+        let mutant = subject.mutant.as_ref().map(|name| format!(" --mutant {name}")).unwrap_or_default();
+        println!("seed {seed} {failure}");
+        println!("  logs, data and the commands' output: {}", sandbox.directory.display());
+        println!("  to repeat: cargo run -p kula-drill -- --kula {} --seed {seed}{mutant}\n", subject.binary.display());
+    }
+}

@@ -1,0 +1,123 @@
+//! One node: its process, and clients of its HTTP and CQL ports.
+
+use super::{HANG, pause, sandbox::Sandbox};
+use crate::failure::{Outcome, stuck};
+use kula_cql_protocol::{
+    client::{Blocking, ClientError, Config},
+    protocol::Consistency,
+};
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
+use std::{
+    cell::RefCell,
+    fs::File,
+    path::PathBuf,
+    process::{Child, Stdio},
+    time::Instant,
+};
+
+/// Its process is killed on drop.
+pub struct Node {
+    pub name: String,
+    pub address: String,
+    pub directory: PathBuf,
+    arguments: Vec<String>,
+    process: Option<Child>,
+    http: ureq::Agent,
+    cql: RefCell<Option<Blocking>>,
+}
+
+impl Node {
+    pub fn new(name: String, address: String, directory: PathBuf, arguments: Vec<String>) -> Node {
+        let config = ureq::Agent::config_builder().http_status_as_error(false).proxy(None).timeout_global(Some(HANG));
+        std::fs::create_dir_all(&directory).unwrap();
+        Node {
+            name,
+            address,
+            directory,
+            arguments,
+            process: None,
+            http: config.build().into(),
+            cql: RefCell::new(None),
+        }
+    }
+
+    pub fn is_up(&self) -> bool {
+        self.process.is_some()
+    }
+
+    pub fn spawn(&mut self, sandbox: &Sandbox) {
+        let log = File::options().create(true).append(true).open(self.directory.join("log.jsonl")).unwrap();
+        let mut command = sandbox.kula();
+        command.args(["node", "--name", &self.name, "--address", &self.address]).args(&self.arguments);
+        command.arg("--data").arg(self.directory.join("data")).stdout(Stdio::null()).stderr(log);
+        self.process = Some(command.spawn().unwrap());
+    }
+
+    pub fn wait_ready(&mut self) -> Outcome {
+        let began = Instant::now();
+        while self.get_text("/healthz/ready").is_err() {
+            if let Some(status) = self.process.as_mut().unwrap().try_wait().unwrap() {
+                return stuck(format!("{} ended with {status}", self.name));
+            }
+            if began.elapsed() > HANG {
+                return stuck(format!("{} does not become ready", self.name));
+            }
+            pause(began);
+        }
+        Ok(())
+    }
+
+    /// Sends SIGKILL, and waits for the exit.
+    pub fn kill(&mut self) {
+        self.cql.take();
+        if let Some(mut process) = self.process.take() {
+            process.kill().ok();
+            process.wait().ok();
+        }
+    }
+
+    /// Sends SIGTERM, and waits for the exit.
+    pub fn stop(&mut self) -> Outcome {
+        self.cql.take();
+        let process = self.process.as_mut().unwrap();
+        kill_process(Pid::from_child(process), Signal::TERM).unwrap();
+        super::wait_for("a node to end", || process.try_wait().unwrap().ok_or("it runs".into()))?;
+        self.process = None;
+        Ok(())
+    }
+
+    pub fn url(&self) -> String {
+        format!("http://{}:7080", self.address)
+    }
+
+    pub fn get_text(&self, path: &str) -> Result<String, String> {
+        let mut answer = self.http.get(self.url() + path).call().map_err(|error| format!("{path}: {error}"))?;
+        let body = answer.body_mut().read_to_string().map_err(|error| format!("{path}: {error}"))?;
+        if answer.status().is_success() { Ok(body) } else { Err(format!("{path}: {body}")) }
+    }
+
+    pub fn get(&self, path: &str) -> Result<Value, String> {
+        serde_json::from_str(&self.get_text(path)?).map_err(|error| format!("{path}: {error}"))
+    }
+
+    /// The rows of a statement's answer, as texts.
+    pub fn query(&self, text: &str, level: Consistency) -> Result<Vec<Vec<String>>, ClientError> {
+        let mut connection = self.cql.borrow_mut();
+        let mut cql = connection.take().map_or_else(|| connect(&self.address), Ok)?;
+        cql.options.consistency = level;
+        let rows = cql.rows(text);
+        *connection = matches!(rows, Ok(_) | Err(ClientError::Node(_))).then_some(cql);
+        rows
+    }
+}
+
+impl Drop for Node {
+    fn drop(&mut self) {
+        self.kill();
+    }
+}
+
+pub fn connect(address: &str) -> Result<Blocking, ClientError> {
+    Blocking::connect(&format!("{address}:9042"), Config { timeout: HANG, ..Config::default() })
+}
