@@ -6,7 +6,7 @@
 use crate::{
     Access, Disk, DiskError, DiskLock, File, Operation, Space,
     descriptor::Descriptor,
-    file_pool::FilePool,
+    file_pool::{DELETED, FilePool, Unpooled},
     limits,
     name::{check_dir, check_name},
 };
@@ -61,14 +61,9 @@ impl OsDisk {
         let shown = root.to_string_lossy();
         let root = retry_on_intr(|| fs::openat(CWD, root, flags, Mode::empty()));
         let root = Arc::new(root.map_err(root_failed(Operation::Open, &shown))?);
-        let own = root.clone();
-        let open = move |name: &str| -> Result<Arc<dyn File>, DiskError> {
-            let file = retry_on_intr(|| fs::openat(&*own, name, OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty()));
-            let file = file.map_err(failed(Operation::Open, name))?;
-            Ok(Arc::new(OsFile { file: file.into(), name: name.to_owned(), is_direct: false }))
-        };
         let share = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX) / limits::POOLED_FILES_SHARE;
-        Ok(OsDisk { root, pool: FilePool::new(usize::try_from(share).unwrap_or(usize::MAX), Box::new(open)) })
+        let pool = FilePool::new(usize::try_from(share).unwrap_or(usize::MAX), root.clone());
+        Ok(OsDisk { root, pool })
     }
 
     /// As `open`; makes the directory, and those above it, where they are missing, and makes their names durable.
@@ -117,6 +112,28 @@ impl OsDisk {
         let file = self.open_file(name, OFlags::RDONLY).map_err(&error)?;
         fs::fadvise(&file, 0, None::<NonZeroU64>, Advice::DontNeed).map_err(error)?;
         Ok(OsFile { file: file.into(), name: name.to_owned(), is_direct: false })
+    }
+}
+
+/// The root of a tree.
+impl Unpooled for OwnedFd {
+    fn open(&self, name: &str) -> Result<Arc<dyn File>, DiskError> {
+        let file = retry_on_intr(|| fs::openat(self, name, OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty()));
+        let file = file.map_err(failed(Operation::Open, name))?;
+        Ok(Arc::new(OsFile { file: file.into(), name: name.to_owned(), is_direct: false }))
+    }
+
+    fn link(&self, from: &str, to: &str) -> Result<(), DiskError> {
+        let linked = match retry_on_intr(|| fs::mkdirat(self, DELETED, Mode::RWXU)) {
+            Ok(()) | Err(Errno::EXIST) => retry_on_intr(|| fs::linkat(self, from, self, to, AtFlags::empty())),
+            refused => refused,
+        };
+        linked.map_err(failed(Operation::Link, from))
+    }
+
+    fn unlink(&self, name: &str) {
+        // The next lock of the tree removes a name that stays.
+        retry_on_intr(|| fs::unlinkat(self, name, AtFlags::empty())).unwrap_or_default();
     }
 }
 
@@ -270,7 +287,12 @@ impl Disk for OsDisk {
         let error = failed(Operation::Lock, name);
         let file = self.open_file(name, OFlags::CREATE | OFlags::RDWR).map_err(&error)?;
         match retry_on_intr(|| fs::flock(&file, FlockOperation::NonBlockingLockExclusive)) {
-            Ok(()) => Ok(Box::new(OsLock { _file: file })),
+            Ok(()) => {
+                // The lock proves that the process which left these names has ended.
+                let left = self.list(DELETED).unwrap_or_default();
+                left.iter().for_each(|name| Unpooled::unlink(&*self.root, &format!("{DELETED}/{name}")));
+                Ok(Box::new(OsLock { _file: file }))
+            }
             Err(Errno::WOULDBLOCK) => Err(DiskError::Locked { name: name.to_owned() }),
             Err(errno) => Err(error(errno)),
         }

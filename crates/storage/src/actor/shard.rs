@@ -236,7 +236,7 @@ impl ShardActor {
                 slog::warn!(self.logger, "{found}"; "event" => "scrubbed");
             }
             Effect::Waits { what, cause, retry } => {
-                slog::warn!(self.logger, "no room on the disk for {what}"; "event" => "flush_waits", "cause" => cause,
+                slog::warn!(self.logger, "{what} waits: {cause}"; "event" => "flush_waits", "cause" => &cause,
                     "retry_ms" => retry.as_millis());
             }
             Effect::IndexFailed { error } => self.say_index_unusable(&error),

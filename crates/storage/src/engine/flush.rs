@@ -233,9 +233,10 @@ impl FlushJob {
 
 /// Opens the new SSTables before a manifest names them: if that exceeds the limit of open files, no later start could
 /// open them either. Some spare files are opened for a moment as well, because merges and a start need a few more.
+/// A disk with a pool of descriptors needs no such proof.
 fn open_all(disk: &dyn Disk, directory: &str, new: &[SstableMeta]) -> Result<Vec<Sstable>, SstableError> {
     let tables = new.iter().map(|meta| Sstable::open(disk, directory, meta)).collect::<Result<Vec<_>, _>>()?;
-    if let Some(meta) = new.first() {
+    if let Some(meta) = new.first().filter(|_| disk.pooled_descriptors().is_none()) {
         let name = Component::Data.file_name(directory, meta.file);
         let spare = (0..limits::OPEN_FILES_SPARE).map(|_| disk.open(&name, Access::Read));
         drop(spare.collect::<Result<Vec<_>, _>>()?);
