@@ -135,6 +135,35 @@ fn a_write_that_meets_a_truncate_goes_to_the_new_generation_and_the_retry_of_an_
 }
 
 #[test]
+fn an_addition_goes_to_the_new_generation_only_if_no_owner_can_have_it_in_the_old_one() {
+    use kula_lattice::{Cell, CellId, Partition};
+    use kula_schema::{TableDefinition, TableKind};
+    for refusing in [2, 3] {
+        let (mut cluster, keyspace) = (Cluster::new(), table("lww").keyspace.clone());
+        let counters = TableDefinition::simple("n".parse().unwrap(), TableKind::Counter, Default::default());
+        let (created, old) = cluster.coordinator.schema.create_table(&keyspace, &counters, at(1)).unwrap();
+        cluster.coordinator.schema.join(created);
+        let refusal = Some(ReplicaError::UnknownTable { table: old.id });
+        cluster.owners[3 - refusing..].iter_mut().for_each(|owner| owner.refuses = refusal.clone());
+        let partition =
+            Partition::of_cell(Default::default(), CellId::simple(old.value_column()), Cell::delete(at(DATE)));
+        let change = crate::Change::Delta(crate::Delta { partition, kind: crate::DeltaKind::New }.into());
+        let (_, sends) = cluster.coordinator.write(Write { table: old.clone(), change, ..put("lww", "k", "v") });
+        cluster.serve(sends);
+
+        let (delta, new) = cluster.coordinator.schema.truncate_table(&keyspace, &old.name, at(DATE)).unwrap();
+        cluster.coordinator.schema.join(delta);
+        cluster.owners.iter_mut().for_each(|owner| owner.refuses = None);
+        cluster.coordinator.advance(Duration::from_secs(1));
+        let sends = cluster.coordinator.wake();
+        let answer = |effect| if let Effect::AnswerWrite { answer, .. } = effect { Some(answer) } else { None };
+        let answer = cluster.serve(sends).into_iter().find_map(answer).unwrap();
+        let is_in_new = cluster.applied.iter().any(|(mutation, _)| mutation.table == new.id);
+        assert_eq!((answer.is_ok(), is_in_new), (refusing == 3, refusing == 3), "{answer:?}");
+    }
+}
+
+#[test]
 fn before_format_4_a_clients_own_date_is_refused_from_the_fence_on_and_nothing_is_sent() {
     let mut cluster = Cluster::new();
     cluster.coordinator.ring = Ring::new(RingFacts { format: 3, ..cluster.coordinator.ring.facts().clone() }).unwrap();

@@ -8,6 +8,7 @@
 
 #[cfg(any(debug_assertions, feature = "mutants"))]
 mod armed;
+mod drill;
 mod list;
 mod mutant;
 mod site;
@@ -16,6 +17,7 @@ mod unarmed;
 
 #[cfg(any(debug_assertions, feature = "mutants"))]
 pub use armed::{Armed, IS_BUILT_IN, arm, buggify, inside, planted};
+pub use drill::DrillMutant;
 pub use mutant::Mutant;
 pub use site::Site;
 #[cfg(not(any(debug_assertions, feature = "mutants")))]

@@ -15,7 +15,7 @@ use crate::{
     turn::{Pending, Request, Turn},
 };
 use bytes::Bytes;
-use kula_fault::{Mutant, planted};
+use kula_fault::{DrillMutant, Mutant, planted};
 use kula_lattice::{Basis, Mutation};
 use kula_replica::{Op, Origin, Outcome, ReplicaError};
 use kula_types::{Mono, NodeId, SealVersion, Timestamp};
@@ -183,9 +183,14 @@ impl Replication {
         }
     }
 
-    /// Sends an undecided write to the table's new generation, because it may have begun after the truncate.
+    /// Sends an undecided write to the table's new generation, because it may have begun after the truncate. An
+    /// addition that the old generation may hold is not sent again: a restore of that generation would count it twice.
     fn follow_truncate(mut self: Box<Self>, turn: &mut Turn<'_, '_>, plan: Plan) -> Option<Pending> {
-        let is_new = !self.is_answered() && !matches!(self.outgoing.terms, Terms::State(_));
+        let mut may_count_twice = plan.doubtful && plan.table.has_entries();
+        if DrillMutant::AdditionFollowsTruncate.is_planted() {
+            may_count_twice = false;
+        }
+        let is_new = !self.is_answered() && !matches!(self.outgoing.terms, Terms::State(_)) && !may_count_twice;
         let Some(mutation) = Mutation::decode(&self.outgoing.mutation).ok().filter(|_| is_new) else {
             let error = verdict::timeout(&self.plan);
             return self.fail(turn, error);
