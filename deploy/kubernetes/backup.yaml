@@ -23,7 +23,8 @@ spec:
           initContainers:
             - name: create
               image: kula:0.2.0
-              args: [backup, create, --to, $(STORE), --at, "https://kula-0.kula:7080", --certs, /certs]
+              # The service leads to any node that is ready, so the backup goes on while one is lost.
+              args: [backup, create, --to, $(STORE), --at, "https://kula-clients:7080", --certs, /certs]
               envFrom: [{secretRef: {name: kula-backup}}]
               volumeMounts: [{name: certs, mountPath: /certs, readOnly: true}]
               securityContext: &confined

@@ -36,3 +36,13 @@ fn who_asks_for_the_sample_and_has_another_data_set_is_told() {
     let sample = fs::read_to_string(original.join("sample/packages.deb822")).unwrap();
     assert!(!up(&sample).contains("--clean"));
 }
+
+#[test]
+fn the_nightly_backup_in_kubernetes_asks_the_service_of_the_ready_nodes() {
+    let [job, nodes] =
+        [include_str!("../../../deploy/kubernetes/backup.yaml"), include_str!("../../../deploy/kubernetes/kula.yaml")];
+    let host = job.split_once("--at, \"https://").unwrap().1.split(':').next().unwrap();
+    let is_it = |it: &&str| it.contains("kind: Service\n") && it.contains(&format!("  name: {host}\n"));
+    let service = nodes.split("---\n").find(is_it).unwrap_or_else(|| panic!("{host} is no service"));
+    assert!(!service.contains("publishNotReadyAddresses") && !service.contains("clusterIP: None"), "{service}");
+}
