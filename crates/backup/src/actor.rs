@@ -4,8 +4,9 @@
 
 use crate::{
     AnyOrder, BackupError, Backups, JobKind,
+    background::unblocked,
     dropped::{self, Kept, Serve},
-    job::{self, Pacer},
+    job::{self, Done, Pacer},
     limits,
     newest::NewestBackup,
 };
@@ -25,11 +26,11 @@ use kula_streaming::{
 };
 use kula_transport::{Inbound, InboundBatch};
 use kula_wire::{
-    Service,
+    Blob, Service,
     verbs::{
         backup::{
-            AskBackupState, AskBackupStrain, AskDropped, AskTableRestore, BackupState, Busy, ReadDropped,
-            StartBackupJob,
+            AskBackupState, AskBackupStrain, AskDropped, AskJobReport, AskTableRestore, BackupState, Busy, KeepDropped,
+            ReadDropped, StartBackupJob,
         },
         streaming::Foreground,
         tasks::TaskId,
@@ -47,6 +48,7 @@ pub struct Spawn {
     pub latencies: Latencies,
     /// The thread of the actor, which reads a small file.
     pub thread: ActorThread,
+    /// The thread that starts those of a job, which get its priority.
     pub job_thread: ActorThread,
     /// The thread for the snapshots of dropped and truncated tables, which it links, reads and deletes.
     pub snapshot_thread: ActorThread,
@@ -63,6 +65,8 @@ pub(crate) struct BackupActor {
     job_lock: Arc<Mutex<()>>,
     /// The task of the latest job, whether or not it has ended.
     latest: Option<TaskId>,
+    /// The JSON of its report, once it is done.
+    report: Option<Blob>,
     watch: LatencyWatch,
     /// The requests of this node's clients in the last tick.
     foreground: Foreground,
@@ -89,6 +93,13 @@ pub(crate) struct Start {
     pub reply: Reply<Result<(), Busy>>,
 }
 
+#[derive(Message)]
+#[rtype(result = "()")]
+pub(crate) struct GetReport {
+    pub task: TaskId,
+    pub reply: Reply<Option<Blob>>,
+}
+
 /// Creates the actors at the paths `backup` and `backup/snapshots`. Call it before the actors run.
 pub fn spawn(parts: Spawn) -> (Backups, [ChildSpec; 2]) {
     let (kept, of_snapshots) = dropped::spawn(&parts);
@@ -102,6 +113,7 @@ pub fn spawn(parts: Spawn) -> (Backups, [ChildSpec; 2]) {
         running: None,
         job_lock: Arc::clone(&job_lock),
         latest: None,
+        report: None,
         watch: LatencyWatch::new(parts.latencies.counts()),
         foreground: Foreground::default(),
         is_asked: false,
@@ -123,6 +135,7 @@ impl BackupActor {
         }
         let (parts, pacer) = (self.parts.clone(), Pacer::new(self.parts.operator.clock().clone()));
         (self.latest, self.running) = (Some(task), Some(Running { task, kind, pacer: pacer.clone() }));
+        self.report = None;
         let tracked = parts.operator.track_task(task, kind.of_task(), pacer.control.clone());
         let backup = order.backup().map(|(_, name)| name.to_string()).unwrap_or_default();
         let log = parts.log.new(slog::o!("kind" => kind.of_task().name(), "backup" => backup));
@@ -131,11 +144,15 @@ impl BackupActor {
         let (job_lock, kept, newest) = (Arc::clone(&self.job_lock), self.kept.clone(), self.newest.clone());
         self.parts.job_thread.spawn(move || async move {
             let _held = job_lock.lock().await;
-            reply.send(job::run(parts, kept, newest, order, pacer).await);
+            reply.send(unblocked(move || job::run(parts, kept, &newest, order, pacer)).await);
         });
         ctx.spawn(end.into_actor(self).map(move |end, actor, _| {
             actor.running = None;
-            tracked.send(logged(&log, task, end.unwrap_or_else(|lost| Err(BackupError::failed(lost)))));
+            let note = end.unwrap_or_else(|lost| Err(lost.into())).and_then(|Done { note, report }| {
+                actor.report = report.as_ref().map(serde_json::to_vec).transpose()?.map(|json| Blob(json.into()));
+                Ok(note)
+            });
+            tracked.send(logged(&log, task, note));
         }));
         Ok(())
     }
@@ -143,6 +160,10 @@ impl BackupActor {
     fn answer_state(&mut self, reply: Reply<BackupState>, ctx: &mut KulaContext<Self>) {
         let (operator, running) = (self.parts.operator.clone(), self.running.as_ref().map(|running| running.task));
         ctx.spawn(async move { reply.send(job::state(&operator, running).await) }.into_actor(self));
+    }
+
+    fn report_of(&self, task: TaskId) -> Option<Blob> {
+        self.report.clone().filter(|_| self.latest == Some(task))
     }
 
     /// Passes on the requests that need the disk. A refused one is answered as lost.
@@ -153,6 +174,8 @@ impl BackupActor {
             self.kept.serve(Serve::Read(read, inbound.reply_of::<ReadDropped>()));
         } else if let Ok(ask) = inbound.read::<AskTableRestore>() {
             self.kept.serve(Serve::Restore(ask, inbound.reply_of::<AskTableRestore>()));
+        } else if let Ok(keep) = inbound.read::<KeepDropped>() {
+            self.kept.serve(Serve::Keep(keep, inbound.reply_of::<KeepDropped>()));
         }
     }
 
@@ -221,6 +244,14 @@ impl Handler<GetState> for BackupActor {
     }
 }
 
+impl Handler<GetReport> for BackupActor {
+    type Result = ();
+
+    fn handle(&mut self, GetReport { task, reply }: GetReport, _: &mut Self::Context) {
+        reply.send(self.report_of(task));
+    }
+}
+
 impl Handler<Start> for BackupActor {
     type Result = ();
 
@@ -239,6 +270,8 @@ impl Handler<InboundBatch> for BackupActor {
                 inbound.reply_of::<AskBackupStrain>().send(self.foreground);
             } else if inbound.read::<AskBackupState>().is_ok() {
                 self.answer_state(inbound.reply_of::<AskBackupState>(), ctx);
+            } else if let Ok(AskJobReport { task }) = inbound.read() {
+                inbound.reply_of::<AskJobReport>().send(self.report_of(task));
             } else if let Ok(StartBackupJob { order }) = inbound.read()
                 && let Ok(order) = serde_json::from_slice(&order.0)
             {

@@ -1,64 +1,64 @@
-//! Blocking calls on threads of their own, so that many requests to a store are in flight.
+//! The one model of concurrency of this crate: blocking calls on a pool with a bounded number of threads.
 //!
-//! Every such call ends within the store's timeout, or when its task is cancelled. So a dropped handle needs no join.
+//! SSTable readers, folders and the HTTP client all block, so jobs are plain functions. Every call to a store ends within
+//! its timeout, or when its task is cancelled. So a dropped handle needs no join.
 
 use crate::BackupError;
 use kula_actor::Reply;
 use std::{
     collections::VecDeque,
+    panic::{AssertUnwindSafe, catch_unwind},
     sync::{
-        Arc, Mutex, PoisonError,
-        mpsc::{Receiver, sync_channel},
+        Arc, Condvar, Mutex, MutexGuard, PoisonError,
+        mpsc::{Receiver, RecvTimeoutError, sync_channel},
     },
     thread,
+    time::Duration,
 };
 
-pub(crate) struct Background<T>(std::io::Result<thread::JoinHandle<Result<T, BackupError>>>);
-
-impl<T: Send + 'static> Background<T> {
-    pub fn start(call: impl FnOnce() -> Result<T, BackupError> + Send + 'static) -> Self {
-        Background(thread::Builder::new().name("backup-request".into()).spawn(call))
-    }
-
-    pub fn wait(self) -> Result<T, BackupError> {
-        self.0
-            .map_err(BackupError::failed)?
-            .join()
-            .unwrap_or_else(|_| Err(BackupError::failed("a request has panicked")))
-    }
-}
-
-/// A bound on the threads of calls that are started far ahead of their use. Calls begin in their order.
+/// Threads that are started when calls need them, and end with the last clone of the pool. Calls begin in their order.
+/// A thread has the priority of the one that started it.
 #[derive(Clone)]
-pub(crate) struct Pool(Arc<Mutex<Queue>>);
+pub(crate) struct Pool(Arc<Owner>);
+
+struct Owner(Arc<Shared>);
+
+struct Shared {
+    queue: Mutex<Queue>,
+    has_changed: Condvar,
+}
 
 struct Queue {
     calls: VecDeque<Box<dyn FnOnce() + Send>>,
-    /// Threads that may still be started. A thread ends when no call waits.
+    idle_threads: usize,
+    /// Threads that may still be started.
     spare_threads: usize,
+    is_closed: bool,
 }
 
-pub(crate) struct Queued<T> {
+/// A call that was given to a pool. If the handle is dropped before the call begins, it never does.
+pub(crate) struct Call<T> {
     result: Receiver<Result<T, BackupError>>,
-    /// The sign that the result is wanted. A call whose handle is dropped does not begin.
     _wanted: Arc<()>,
 }
 
+/// The means by which blocking code waits for the answers of actors, with their timeouts.
+pub(crate) struct Waiting(tokio::runtime::Runtime);
+
 impl Pool {
     pub fn new(threads: usize) -> Pool {
-        Pool(Arc::new(Mutex::new(Queue { calls: VecDeque::new(), spare_threads: threads })))
+        let queue = Queue { calls: VecDeque::new(), idle_threads: 0, spare_threads: threads, is_closed: false };
+        Pool(Arc::new(Owner(Arc::new(Shared { queue: Mutex::new(queue), has_changed: Condvar::new() }))))
     }
 
-    pub fn start<T: Send + 'static>(
-        &self,
-        call: impl FnOnce() -> Result<T, BackupError> + Send + 'static,
-    ) -> Queued<T> {
-        let ((sender, result), wanted, pool) = (sync_channel(1), Arc::new(()), self.clone());
-        let (handle, mut queue) = (Arc::downgrade(&wanted), self.0.lock().unwrap_or_else(PoisonError::into_inner));
-        if queue.spare_threads > 0 {
-            if let Err(error) = thread::Builder::new().name("backup-request".into()).spawn(move || pool.work()) {
-                drop(sender.send(Err(BackupError::failed(error))));
-                return Queued { result, _wanted: wanted };
+    pub fn start<T: Send + 'static>(&self, call: impl FnOnce() -> Result<T, BackupError> + Send + 'static) -> Call<T> {
+        let ((sender, result), wanted, shared) = (sync_channel(1), Arc::new(()), &self.0.0);
+        let (handle, mut queue) = (Arc::downgrade(&wanted), shared.queue());
+        if queue.calls.len() >= queue.idle_threads && queue.spare_threads > 0 {
+            let own = shared.clone();
+            if let Err(error) = thread::Builder::new().name("backup-worker".into()).spawn(move || own.work()) {
+                drop(sender.send(Err(error.into())));
+                return Call { result, _wanted: wanted };
             }
             queue.spare_threads -= 1;
         }
@@ -67,26 +67,68 @@ impl Pool {
                 drop(sender.send(call()));
             }
         }));
-        Queued { result, _wanted: wanted }
+        shared.has_changed.notify_one();
+        Call { result, _wanted: wanted }
+    }
+}
+
+impl Shared {
+    fn work(&self) {
+        let mut queue = self.queue();
+        loop {
+            if let Some(call) = queue.calls.pop_front() {
+                drop(queue);
+                // The caller sees a panic as a missing result, and the thread is needed for the other calls.
+                drop(catch_unwind(AssertUnwindSafe(call)));
+                queue = self.queue();
+            } else if queue.is_closed {
+                return;
+            } else {
+                queue.idle_threads += 1;
+                queue = self.has_changed.wait(queue).unwrap_or_else(PoisonError::into_inner);
+                queue.idle_threads -= 1;
+            }
+        }
     }
 
-    fn work(&self) {
-        loop {
-            let mut queue = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-            let Some(call) = queue.calls.pop_front() else {
-                queue.spare_threads += 1;
-                return;
-            };
-            drop(queue);
-            // The caller sees a panic as a missing result, and the thread is needed for the other calls.
-            drop(std::panic::catch_unwind(std::panic::AssertUnwindSafe(call)));
+    fn queue(&self) -> MutexGuard<'_, Queue> {
+        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for Owner {
+    fn drop(&mut self) {
+        self.0.queue().is_closed = true;
+        self.0.has_changed.notify_all();
+    }
+}
+
+impl<T> Call<T> {
+    pub fn wait(self) -> Result<T, BackupError> {
+        self.result.recv().unwrap_or_else(|_| Err(panicked()))
+    }
+
+    /// None if the call has not ended after this time.
+    pub fn wait_at_most(&self, time: Duration) -> Option<Result<T, BackupError>> {
+        match self.result.recv_timeout(time) {
+            Ok(result) => Some(result),
+            Err(RecvTimeoutError::Timeout) => None,
+            Err(RecvTimeoutError::Disconnected) => Some(Err(panicked())),
         }
     }
 }
 
-impl<T> Queued<T> {
-    pub fn wait(self) -> Result<T, BackupError> {
-        self.result.recv().unwrap_or_else(|_| Err(BackupError::failed("a request has panicked")))
+fn panicked() -> BackupError {
+    BackupError::failed("a thread of the job has panicked")
+}
+
+impl Waiting {
+    pub fn new() -> Result<Waiting, BackupError> {
+        Ok(Waiting(tokio::runtime::Builder::new_current_thread().enable_time().build()?))
+    }
+
+    pub fn until<T>(&self, answer: impl Future<Output = T>) -> T {
+        self.0.block_on(answer)
     }
 }
 
@@ -95,11 +137,13 @@ pub(crate) async fn unblocked<T: Send + 'static>(
     call: impl FnOnce() -> Result<T, BackupError> + Send + 'static,
 ) -> Result<T, BackupError> {
     let (reply, result) = Reply::pair();
-    Background::start(move || {
+    let started = Pool::new(1).start(move || {
         reply.send(call());
         Ok(())
     });
-    result.await.map_err(BackupError::failed)?
+    result
+        .await
+        .unwrap_or_else(|_| Err(started.wait_at_most(Duration::ZERO).and_then(Result::err).unwrap_or_else(panicked)))
 }
 
 /// The results of `call` for each item, in order, with up to `width` calls in flight.
@@ -108,12 +152,12 @@ pub(crate) fn in_parallel<I: Send + 'static, T: Send + 'static>(
     width: usize,
     call: impl Fn(I) -> Result<T, BackupError> + Clone + Send + 'static,
 ) -> impl Iterator<Item = Result<T, BackupError>> {
-    let (mut items, mut in_flight) = (items.into_iter(), VecDeque::new());
+    let (pool, mut items, mut in_flight) = (Pool::new(width), items.into_iter(), VecDeque::new());
     std::iter::from_fn(move || {
         for item in items.by_ref().take(width - in_flight.len()) {
             let call = call.clone();
-            in_flight.push_back(Background::start(move || call(item)));
+            in_flight.push_back(pool.start(move || call(item)));
         }
-        in_flight.pop_front().map(Background::wait)
+        in_flight.pop_front().map(Call::wait)
     })
 }

@@ -1,21 +1,24 @@
 //! One backup, as its parts describe it.
 
 use crate::{
-    BackupError, BackupName, Manifest, Repository,
-    background::{Pool, in_parallel},
+    BackupError, BackupName, Manifest, Repository, SourceSet,
+    background::in_parallel,
     coverage::Source,
     format::{Part, StoredSstable},
-    limits::{OBJECT_BYTES, OBJECTS_IN_FLIGHT, REQUESTS_IN_FLIGHT},
-    stored_files::StoredFiles,
+    limits::{OBJECT_BYTES, OBJECTS_IN_FLIGHT},
 };
 use kula_access::Roles;
 use kula_lattice::Join;
 use kula_placement::{Partitioner, Ring};
 use kula_schema::Schema;
-use kula_storage::engine::sstable::FORMAT_VERSION;
-use kula_types::NodeId;
-use std::sync::Arc;
+use kula_storage::engine::{
+    TokenSet,
+    sstable::{FORMAT_VERSION, FileId},
+};
+use kula_types::{ClusterId, NodeId, TableId};
+use std::collections::{BTreeMap, BTreeSet};
 
+#[derive(Clone)]
 pub struct Backup {
     pub name: BackupName,
     /// Invariant: not empty.
@@ -25,9 +28,13 @@ pub struct Backup {
     /// The joins of all parts.
     pub(crate) schema: Schema,
     pub(crate) roles: Roles,
+    /// By SSTable: the tokens that cannot be read. The parts list them as lacking.
+    pub(crate) left_out: BTreeMap<FileId, TokenSet>,
+    pub(crate) findings: Vec<BackupError>,
 }
 
 /// A part with its ring, schema and roles decoded.
+#[derive(Clone)]
 pub(crate) struct NodeSnapshot {
     pub node: NodeId,
     pub ring: Ring,
@@ -60,8 +67,7 @@ impl NodeSnapshot {
 impl Backup {
     /// Reads the manifest and the parts of a finished backup, and none of its data.
     pub fn load(repository: &Repository, name: &BackupName) -> Result<Backup, BackupError> {
-        let what = format!("backup {name} does not exist or is not finished: {} is missing", name.manifest());
-        let manifest = repository.manifest(name)?.ok_or(BackupError::NotFound { what })?;
+        let manifest = repository.manifest(name)?.ok_or_else(|| unfinished(name))?;
         Backup::of_senders(repository, name, &manifest.parts)
     }
 
@@ -73,14 +79,44 @@ impl Backup {
         repository.put_document(&name.manifest(), &Backup::of_senders(repository, name, senders)?.manifest())
     }
 
-    fn of_senders(repository: &Repository, name: &BackupName, senders: &[NodeId]) -> Result<Backup, BackupError> {
-        let repository = repository.clone();
-        let read = move |(node, object): (NodeId, String)| {
-            let Some(part) = repository.document(&object)? else { return Err(BackupError::Missing { object }) };
-            NodeSnapshot::decode(node, part).ok_or(BackupError::Newer { object })
+    /// As `load`, from the parts that can be read: a damaged one counts as that of an absent node. Without a manifest the
+    /// store's list names the parts, which alone decide whether the backup is complete. Fails if none can be read.
+    pub fn salvage(repository: &Repository, name: &BackupName) -> Result<Backup, BackupError> {
+        let (mut findings, mut nodes) = (Vec::new(), Vec::new());
+        let senders = match repository.manifest(name) {
+            Ok(Some(manifest)) => manifest.parts,
+            Err(error) if !error.is_damage() => return Err(error),
+            unread => {
+                findings.push(unread.err().unwrap_or_else(|| unfinished(name)));
+                repository.parts()?.into_iter().filter(|(backup, _)| backup == name).map(|(_, node)| node).collect()
+            }
         };
-        let parts = senders.iter().map(|node| (*node, name.part(*node)));
-        Backup::new(name.clone(), in_parallel(parts, OBJECTS_IN_FLIGHT, read).collect::<Result<_, _>>()?)
+        for snapshot in snapshots(repository, name, &senders) {
+            match snapshot {
+                Err(damage) if damage.is_damage() => findings.push(damage),
+                snapshot => nodes.push(snapshot?),
+            }
+        }
+        match findings.last() {
+            Some(finding) if nodes.is_empty() => Err(finding.clone()),
+            _ => Ok(Backup { findings, ..Backup::new(name.clone(), nodes)? }),
+        }
+    }
+
+    /// The backup as an order names it. Without a set of sources every part and object must be whole.
+    pub(crate) fn of_order(
+        repository: &Repository,
+        name: &BackupName,
+        sources: Option<&SourceSet>,
+    ) -> Result<Backup, BackupError> {
+        let Some(SourceSet { nodes, left_out }) = sources else { return Backup::load(repository, name) };
+        let mut backup = Backup::of_senders(repository, name, nodes)?;
+        backup.leave_out(left_out);
+        Ok(backup)
+    }
+
+    fn of_senders(repository: &Repository, name: &BackupName, senders: &[NodeId]) -> Result<Backup, BackupError> {
+        Backup::new(name.clone(), snapshots(repository, name, senders).collect::<Result<_, _>>()?)
     }
 
     pub(crate) fn new(name: BackupName, nodes: Vec<NodeSnapshot>) -> Result<Backup, BackupError> {
@@ -91,7 +127,7 @@ impl Backup {
             schema.join(node.schema.clone());
             roles.join(node.roles.clone());
         }
-        Ok(Backup { name, nodes, ring, schema, roles })
+        Ok(Backup { name, nodes, ring, schema, roles, left_out: BTreeMap::new(), findings: Vec::new() })
     }
 
     pub fn manifest(&self) -> Manifest {
@@ -116,55 +152,56 @@ impl Backup {
         self.ring.partitioner
     }
 
-    /// Reads every object, compares it with its digest, and opens every SSTable. Returns the objects that are damaged
-    /// or missing; fails if the store does. `advance` is told the bytes of each good object.
-    pub fn verify(
-        &self,
-        repository: &Repository,
-        mut advance: impl FnMut(u64),
-    ) -> Result<Vec<BackupError>, BackupError> {
-        let mut findings = Vec::new();
-        for verified in verify(repository, self.sources_of_all()) {
-            match verified {
-                Err(finding @ (BackupError::Damaged { .. } | BackupError::Missing { .. })) => findings.push(finding),
-                verified => advance(verified?),
-            }
-        }
-        // The opening of an SSTable meets the damage of its objects again.
-        findings.sort_by_key(BackupError::to_string);
-        findings.dedup();
-        Ok(findings)
+    /// The number of tables that have SSTables.
+    pub fn table_count(&self) -> usize {
+        let tables = self.sstables().map(|sstable| sstable.table).filter(|table| self.schema.table(*table).is_some());
+        BTreeSet::from_iter(tables).len()
+    }
+
+    pub(crate) fn has_data_of(&self, table: TableId) -> bool {
+        self.sstables().any(|sstable| sstable.table == table)
+    }
+
+    pub fn cluster(&self) -> ClusterId {
+        self.ring.cluster
+    }
+
+    /// The manifest and the parts that `salvage` could not read.
+    pub fn findings(&self) -> &[BackupError] {
+        &self.findings
     }
 
     pub(crate) fn sources_of_all(&self) -> impl Iterator<Item = Source<'_>> {
         self.nodes.iter().flat_map(|snapshot| {
-            snapshot.part.sstables.iter().map(|sstable| Source { node: snapshot.node, sstable, stale_below: None })
+            let node = snapshot.node;
+            snapshot.part.sstables.iter().map(move |sstable| Source {
+                node,
+                sstable,
+                stale_below: None,
+                is_damaged: false,
+            })
         })
     }
 
-    fn sstables(&self) -> impl Iterator<Item = &StoredSstable> {
+    pub(crate) fn sstables(&self) -> impl Iterator<Item = &StoredSstable> {
         self.nodes.iter().flat_map(|node| &node.part.sstables)
     }
 }
 
-/// Reads each object of these SSTables and opens them. An item is the bytes of a good object, or an error.
-pub(crate) fn verify<'a>(
-    repository: &Repository,
-    sources: impl Iterator<Item = Source<'a>>,
-) -> impl Iterator<Item = Result<u64, BackupError>> {
-    let checks = sources.flat_map(|Source { node, sstable, .. }| {
-        sstable.content.digests.iter().cloned().map(Check::Object).chain([Check::Open(node, sstable.clone())])
-    });
-    let (repository, pool) = (repository.clone(), Pool::new(REQUESTS_IN_FLIGHT));
-    in_parallel(checks, 2 * OBJECTS_IN_FLIGHT, move |check| match check {
-        Check::Object(digest) => repository.verify_data(&digest),
-        Check::Open(node, sstable) => {
-            StoredFiles::new(Arc::new(repository.clone()), pool.clone(), node, sstable).open_sstable().map(|_| 0)
-        }
-    })
+fn unfinished(name: &BackupName) -> BackupError {
+    BackupError::NotFound {
+        what: format!("backup {name} does not exist or is not finished: {} is missing", name.manifest()),
+    }
 }
 
-enum Check {
-    Object(String),
-    Open(NodeId, StoredSstable),
+/// The parts of these nodes, each with its own result.
+fn snapshots(
+    repository: &Repository,
+    name: &BackupName,
+    senders: &[NodeId],
+) -> impl Iterator<Item = Result<NodeSnapshot, BackupError>> {
+    let (repository, name) = (repository.clone(), name.clone());
+    in_parallel(senders.iter().copied(), OBJECTS_IN_FLIGHT, move |node| {
+        NodeSnapshot::decode(node, repository.part(&name, node)?).ok_or(BackupError::Newer { object: name.part(node) })
+    })
 }

@@ -8,11 +8,11 @@ use kula_placement::{KeyspaceSettings, Mode, Ring};
 use kula_schema::Table;
 use kula_storage::engine::{TokenSet, sstable::TokenSpan};
 use kula_types::{Horizon, NodeId, Seal, Token};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Tokens of a table for which a backup may lack acknowledged writes.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Gap {
     /// As `keyspace.table`.
     pub table: String,
@@ -32,6 +32,8 @@ pub(crate) struct Source<'a> {
     /// The seal below which its values are left out. Another source has all that was not deleted there, and may have
     /// purged the tombstones for the rest.
     pub stale_below: Option<Horizon>,
+    /// Whether it has damage at other tokens.
+    pub is_damaged: bool,
 }
 
 impl Backup {
@@ -44,7 +46,7 @@ impl Backup {
         let (ranges, mut gaps) = (self.ranges(), Vec::new());
         for table in tables {
             let mut by_nodes: BTreeMap<BTreeSet<String>, Vec<TokenSpan>> = BTreeMap::new();
-            for range in &ranges {
+            for range in &self.cut_at_lacks(table, &ranges) {
                 if let Some(nodes) = self.missing_quorum(table, *range) {
                     by_nodes
                         .entry(nodes.into_iter().map(|node| self.ring.name_of(node)).collect())
@@ -61,11 +63,24 @@ impl Backup {
         gaps
     }
 
-    /// All tokens, in ranges whose keys have the same owners.
     pub(crate) fn ranges(&self) -> Vec<TokenSpan> {
-        let segments = (0..self.ring.facts().partitions).flat_map(|partition| self.ring.segments(partition));
-        let spans = segments.flat_map(|segment| segment.spans());
-        spans.map(|span| TokenSpan { first: *span.start(), last: *span.end() }).collect()
+        ranges_of(&self.ring).collect()
+    }
+
+    /// The ranges in pieces of which each node has all or nothing. Two nodes that lack different ends of a range leave no gap.
+    pub(crate) fn cut_at_lacks(&self, table: &Table, ranges: &[TokenSpan]) -> Vec<TokenSpan> {
+        let lacks = self.nodes.iter().flat_map(|snapshot| &snapshot.part.lacking).filter(|lack| lack.table == table.id);
+        let starts: BTreeSet<i64> =
+            lacks.flat_map(|lack| [Some(lack.first.0), lack.last.0.checked_add(1)]).flatten().collect();
+        let mut pieces = Vec::new();
+        for &TokenSpan { mut first, last } in ranges {
+            for start in starts.range(first.0..=last.0).filter(move |start| **start > first.0) {
+                pieces.push(TokenSpan { first, last: Token(start - 1) });
+                first = Token(*start);
+            }
+            pieces.push(TokenSpan { first, last });
+        }
+        pieces
     }
 
     /// The nodes without a whole snapshot of a range, if they are a quorum of the cluster or of a data centre.
@@ -82,15 +97,12 @@ impl Backup {
             }
         };
         let missing: Vec<NodeId> = self.ring.nodes.iter().map(|node| node.id).filter(is_missing).collect();
-        let count_in = |dc: Option<&String>, nodes: &[NodeId]| {
-            nodes.iter().filter_map(|id| self.ring.node(*id)).filter(|node| dc.is_none_or(|dc| node.dc == *dc)).count()
-        };
-        let is_quorum = |dc| count_in(dc, &owners) > 0 && count_in(dc, &missing) > count_in(dc, &owners) / 2;
-        let has_quorum = self.ring.datacentres.iter().map(|dc| Some(&dc.name)).chain([None]).any(is_quorum);
-        has_quorum.then_some(missing)
+        let is_quorum =
+            counts_by_datacentre(&self.ring, &missing, &owners).any(|(missing, owners)| missing > owners / 2);
+        is_quorum.then_some(missing)
     }
 
-    /// The SSTables of the owners of a range, and all guests. `range` lies within one of `ranges`. Data that a former
+    /// The SSTables of the owners of a range, and all guests. `range` lies within a piece of `cut_at_lacks`. Data that a former
     /// owner has not cleaned up is left out, because its tombstones may be gone.
     pub(crate) fn sources(&self, table: &Table, range: TokenSpan) -> Vec<Source<'_>> {
         let sealed_at = |snapshot: &NodeSnapshot| {
@@ -104,7 +116,10 @@ impl Backup {
                 snapshot.part.sstables.iter().filter(|it| it.table == table.id && it.meta.tokens().overlaps(range));
             for sstable in of_range.filter(|sstable| is_owner || sstable.is_guest()) {
                 let stale_below = newest.filter(|_| sstable.is_guest() || !is_current);
-                sources.push(Source { node: snapshot.node, sstable, stale_below });
+                let left_out = self.left_out.get(&sstable.meta.file);
+                if !left_out.is_some_and(|tokens| tokens.overlaps(range)) {
+                    sources.push(Source { node: snapshot.node, sstable, stale_below, is_damaged: left_out.is_some() });
+                }
             }
         }
         sources
@@ -125,6 +140,25 @@ impl NodeSnapshot {
         settings.is_none_or(|settings| owners_with_data(&self.ring, settings, range.last).contains(&self.node))
             && !lacking.any(|lack| range.overlaps(TokenSpan { first: lack.first, last: lack.last }))
     }
+}
+
+/// The numbers of `nodes` and of `owners` in each data centre that has owners, and in the whole cluster.
+pub(crate) fn counts_by_datacentre(
+    ring: &Ring,
+    nodes: &[NodeId],
+    owners: &[NodeId],
+) -> impl Iterator<Item = (usize, usize)> {
+    let count_in = move |dc: Option<&String>, nodes: &[NodeId]| {
+        nodes.iter().filter_map(|id| ring.node(*id)).filter(|node| dc.is_none_or(|dc| node.dc == *dc)).count()
+    };
+    let all = ring.datacentres.iter().map(|dc| Some(&dc.name)).chain([None]);
+    all.map(move |dc| (count_in(dc, nodes), count_in(dc, owners))).filter(|(_, owners)| *owners > 0)
+}
+
+/// All tokens, in ranges whose keys have the same owners.
+pub(crate) fn ranges_of(ring: &Ring) -> impl Iterator<Item = TokenSpan> {
+    let segments = (0..ring.facts().partitions).flat_map(|partition| ring.segments(partition));
+    segments.flat_map(|segment| segment.spans()).map(|span| TokenSpan { first: *span.start(), last: *span.end() })
 }
 
 /// The owners of a token, without those that are still fetching its data.

@@ -1,11 +1,13 @@
 //! Errors of backups and restores. No text holds a key or credentials.
 
+use crate::BackupName;
 use kula_operator::{Code, codes};
 use kula_wire::verbs::tasks::TaskId;
-use std::fmt::Display;
+use std::{error::Error, fmt::Display, sync::Arc};
 
 /// No error changes a finished backup. After an error in a restore the cluster may have a part of the data.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum BackupError {
     #[error("{what}")]
     NotFound { what: String },
@@ -24,6 +26,9 @@ pub enum BackupError {
     Damaged { object: String },
     #[error("the object {object} is missing")]
     Missing { object: String },
+    /// The object is in a storage class that must be thawed before a read.
+    #[error("the object {object} is archived")]
+    Archived { object: String },
     #[error("the object {object} has a format of a newer version")]
     Newer { object: String },
     #[error("{node} still runs the task {task}")]
@@ -31,14 +36,70 @@ pub enum BackupError {
     /// The state of the cluster does not allow the job.
     #[error("{why}")]
     Refused { why: String },
-    /// A part of this node failed.
+    /// The store belongs to another cluster.
+    #[error("this cluster neither made the backups in this store nor was restored from them; the latest is {latest}")]
+    Foreign { latest: BackupName },
+    /// A member that the job needs is out of reach. A later attempt may succeed.
+    #[error("{node} does not answer")]
+    Away { node: String },
+    /// This node's disk or one of its actors failed.
+    #[error(transparent)]
+    Node(Cause),
+    /// The job met something that it cannot go on with.
     #[error("{why}")]
     Failed { why: String },
     #[error("the task was cancelled")]
     Cancelled,
 }
 
+/// The error of another part of the node. Two are equal if their texts are.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error(transparent)]
+pub struct Cause(Arc<dyn Error + Send + Sync>);
+
+impl PartialEq for Cause {
+    fn eq(&self, other: &Cause) -> bool {
+        self.to_string() == other.to_string()
+    }
+}
+
+impl Eq for Cause {}
+
+/// Makes these errors causes of `BackupError::Node`. A store's errors never take this way: its adapter gives each a kind.
+macro_rules! of_node {
+    ($($source:ty),+ $(,)?) => {
+        $(impl From<$source> for BackupError {
+            fn from(error: $source) -> BackupError {
+                BackupError::Node(Cause(Arc::new(error)))
+            }
+        })+
+    };
+}
+
+of_node!(
+    std::io::Error,
+    serde_json::Error,
+    kula_actor::Lost,
+    kula_actor::MailboxError,
+    kula_catalog::CatalogError,
+    kula_clock::EntropyError,
+    kula_disk::DiskError,
+    kula_disk::atomic::StateError,
+    kula_operator::OperatorError,
+    kula_replica::ReplicaError,
+    kula_schema::form::SchemaFormError,
+    kula_storage::StorageError,
+    kula_storage::engine::sstable::SstableError,
+    kula_values::ValueError,
+);
+
 impl BackupError {
+    /// Whether one copy of some data cannot be read, so that the others must serve. A store that does not answer or
+    /// refuses access has no damage.
+    pub fn is_damage(&self) -> bool {
+        matches!(self, BackupError::Damaged { .. } | BackupError::Missing { .. } | BackupError::Archived { .. })
+    }
+
     pub fn failed(why: impl Display) -> BackupError {
         BackupError::Failed { why: why.to_string() }
     }
@@ -60,11 +121,14 @@ impl BackupError {
             BackupError::Silent { .. } => &codes::STORE_SILENT,
             BackupError::Passphrase => &codes::BACKUP_PASSPHRASE,
             BackupError::Damaged { .. } => &codes::BACKUP_DAMAGED,
-            BackupError::Missing { .. } => &codes::BACKUP_OBJECT_MISSING,
+            BackupError::Missing { .. } | BackupError::Archived { .. } => &codes::BACKUP_OBJECT_MISSING,
             BackupError::Newer { .. } => &codes::BACKUP_NEWER,
             BackupError::Busy { .. } => &codes::BACKUP_RUNNING,
             BackupError::Refused { .. } => &codes::BACKUP_REFUSED,
-            BackupError::Failed { .. } | BackupError::Cancelled => &codes::BACKUP_FAILED,
+            BackupError::Foreign { .. } => &codes::FOREIGN_STORE,
+            BackupError::Away { .. } | BackupError::Node(_) | BackupError::Failed { .. } | BackupError::Cancelled => {
+                &codes::BACKUP_FAILED
+            }
         }
     }
 }
@@ -83,14 +147,13 @@ pub fn next_step(code: &Code) -> &'static str {
         codes::STORE_SILENT => "check AWS_ENDPOINT_URL or the mount, and run the same command again",
         codes::BACKUP_PASSPHRASE => "set KULA_BACKUP_PASSPHRASE to the passphrase of the first backup",
         codes::BACKUP_DAMAGED | codes::BACKUP_OBJECT_MISSING => {
-            "put the object back from a copy of the store, or choose another backup with --backup; \
-             a damaged object that is deleted is sent again by the next backup"
+            "kula backup create sends the object again if a node still has its data; a restore reads the other copies"
+        }
+        codes::FOREIGN_STORE => {
+            "kula backup restore brings that cluster's data back; to back this one up as it is, use another store, or add --new-cluster"
         }
         codes::BACKUP_NEWER => "use the release that made the backup",
         codes::BACKUP_RUNNING => "kula task list: how far it is",
-        codes::BACKUP_REFUSED => {
-            "kula status: the state of the nodes; remove the cause, and run the same command again"
-        }
         _ => "kula status: the state of the nodes; remove the cause, and run the same command again",
     }
 }

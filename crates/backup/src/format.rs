@@ -10,10 +10,12 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 
 pub const HEADER: &str = "kula-backup";
+pub const HEADER_COPY: &str = "kula-backup.copy";
 pub const MANIFESTS: &str = "backups";
 pub const PARTS: &str = "parts";
 pub const DATA: &str = "data";
 pub const LOCKS: &str = "locks";
+pub const DAMAGED: &str = "damaged";
 const MAGIC: &[u8; 8] = b"KULABACK";
 const VERSION: u32 = 1;
 
@@ -100,6 +102,11 @@ pub struct Content {
 #[serde(into = "String", try_from = "String")]
 pub struct Base64(pub Vec<u8>);
 
+/// The first 64 bits of a digest; None for another name.
+pub fn short(digest: &str) -> Option<u64> {
+    blake3::Hash::from_hex(digest).ok()?.as_bytes().first_chunk().copied().map(u64::from_le_bytes)
+}
+
 /// Puts magic and version before the body of a header, part or manifest, and a checksum after it.
 pub fn frame(body: &[u8]) -> Vec<u8> {
     let mut framed = [MAGIC, &VERSION.to_le_bytes()[..], body].concat();
@@ -126,6 +133,29 @@ impl BackupName {
     /// Whether the backup began before this time.
     pub(crate) fn is_before(&self, time: Timestamp) -> bool {
         *self < BackupName::new(time, TaskId(0))
+    }
+
+    /// The start of the backup; None for a name that no release has made.
+    pub(crate) fn began(&self) -> Option<Timestamp> {
+        let at = |digits: std::ops::Range<usize>| &self.0[digits];
+        let text = format!(
+            "{}-{}-{}T{}:{}:{}.{}Z",
+            at(0..4),
+            at(4..6),
+            at(6..8),
+            at(9..11),
+            at(11..13),
+            at(13..15),
+            at(16..19)
+        );
+        let since_1970 = humantime::parse_rfc3339(&text).ok()?.duration_since(std::time::UNIX_EPOCH).ok()?;
+        Timestamp::from_micros(since_1970.as_micros().try_into().ok()?).ok()
+    }
+
+    /// The backup and the node of an object in `PARTS`; None for a name of another form.
+    pub(crate) fn of_part(object: &str) -> Option<(BackupName, NodeId)> {
+        let (backup, node) = object.split_once('.')?;
+        Some((backup.to_owned().try_into().ok()?, NodeId(node.parse().ok()?)))
     }
 
     pub(crate) fn manifest(&self) -> String {
@@ -171,6 +201,14 @@ impl StoredSstable {
 }
 
 impl Content {
+    /// The digest of each object, with its plain bytes.
+    pub fn objects(&self) -> impl Iterator<Item = (&str, u64)> {
+        let (size, bytes) = (crate::limits::OBJECT_BYTES as u64, self.bytes());
+        (0..)
+            .zip(&self.digests)
+            .map(move |(number, digest)| (&digest[..], bytes.saturating_sub(number * size).min(size)))
+    }
+
     pub fn bytes(&self) -> u64 {
         self.file_bytes.iter().fold(0, |sum, bytes| sum.saturating_add(*bytes))
     }

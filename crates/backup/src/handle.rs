@@ -1,21 +1,23 @@
 //! `Backups`: the handle through which a front end starts a job on all members.
 
 use crate::{
-    AnyOrder, BackupError, BackupName, Job, JobKind, Order, Started, StoreAccess, Work,
-    actor::{BackupActor, GetState, Start},
+    AnyOrder, BackupError, BackupName, Job, JobKind, Order, Report, Repository, SourceSet, Started, StoreAccess,
+    TableSource, Work,
+    actor::{BackupActor, GetReport, GetState, Start},
+    background::unblocked,
     dropped::Kept,
     limits::MEMBER_TIMEOUT,
-    order::{States, all_members},
+    order::{States, all_members, check_format},
 };
 use futures::future::join_all;
 use kula_actor::{ActorRef, Reply};
 use kula_clock::{Clock, Entropy};
-use kula_operator::{Operator, Steer};
+use kula_operator::{Operator, Steer, TaskControl};
 use kula_transport::TransportError;
 use kula_types::NodeId;
 use kula_wire::{
-    Blob,
-    verbs::backup::{AskBackupState, Busy, StartBackupJob},
+    Blob, Verb,
+    verbs::backup::{AskBackupState, AskJobReport, Busy, StartBackupJob},
 };
 use std::sync::Arc;
 
@@ -29,19 +31,42 @@ pub struct Backups {
 }
 
 impl Backups {
-    /// Starts a backup on the members that are up.
+    /// Starts a backup on the members that are up. Fails with `Foreign` if the store is that of another cluster.
     pub async fn create(&self, store: StoreAccess) -> Result<Job, BackupError> {
-        let task = self.operator.new_task_id().map_err(BackupError::failed)?;
+        let (states, ring) = (self.states().await?, self.operator.catalog().ring);
+        let job = self.new_backup(states.clone())?;
+        self.with_store(store.clone(), move |repository| repository.check_own(&ring, &states)).await?;
+        self.start(Order { store, job, sources: None }).await
+    }
+
+    /// As `create`, whichever clusters have made the store's backups.
+    pub async fn create_in_any_store(&self, store: StoreAccess) -> Result<Job, BackupError> {
+        let job = self.new_backup(self.states().await?)?;
+        self.start(Order { store, job, sources: None }).await
+    }
+
+    fn new_backup(&self, states: States) -> Result<Job, BackupError> {
+        let task = self.operator.new_task_id()?;
         let backup = BackupName::new(self.operator.clock().wall(), task);
-        let job = Job::new(JobKind::Backup, task, backup, &self.operator.catalog().ring, self.states().await?)?;
-        self.start(Order { store, job }).await
+        Job::new(JobKind::Backup, task, backup, &self.operator.catalog().ring, states)
     }
 
     /// Starts a restore. `Refused` unless all members are up, and the cluster is new or partly restored from this backup.
     pub async fn restore(&self, store: StoreAccess, backup: BackupName) -> Result<Job, BackupError> {
-        let task = self.operator.new_task_id().map_err(BackupError::failed)?;
-        let job = Job::new(JobKind::Restore, task, backup, &self.operator.catalog().ring, self.states().await?)?;
-        self.start(Order { store, job }).await
+        self.restore_from(store, backup, None).await
+    }
+
+    /// As `restore`, from only these copies.
+    pub async fn restore_from(
+        &self,
+        store: StoreAccess,
+        backup: BackupName,
+        sources: Option<SourceSet>,
+    ) -> Result<Job, BackupError> {
+        let (task, ring) = (self.operator.new_task_id()?, self.operator.catalog().ring);
+        check_format(sources.is_none() || ring.records_restores())?;
+        let job = Job::new(JobKind::Restore, task, backup, &ring, self.states().await?)?;
+        self.start(Order { store, job, sources }).await
     }
 
     /// Sends an order to its members. Those that know it do nothing, so it may be repeated for one that missed or forgot it.
@@ -52,11 +77,74 @@ impl Backups {
 
     /// Starts a verification of a backup that all members share, after the checks that its restore would meet.
     pub async fn verify(&self, store: StoreAccess, backup: BackupName) -> Result<Started, BackupError> {
-        let (ring, states) = (self.operator.catalog().ring, self.states().await?);
-        let task = self.operator.new_task_id().map_err(BackupError::failed)?;
-        Job::new(JobKind::Restore, task, backup.clone(), &ring, states.clone())?;
-        let started = Started { task, members: all_members(&ring, states)? };
-        self.send(&started.with(Work::Verify { store, backup })).await.map(|()| started)
+        self.before_restore(backup.clone(), Work::Verify { store, backup }).await
+    }
+
+    /// As `verify`, for these copies. Damage does not fail the job: `report` names it.
+    pub async fn survey(
+        &self,
+        store: StoreAccess,
+        backup: BackupName,
+        sources: SourceSet,
+    ) -> Result<Started, BackupError> {
+        check_format(self.operator.catalog().ring.records_restores())?;
+        let source = TableSource::Backup { store, backup: backup.clone() };
+        self.before_restore(backup, Work::Survey { source, table: None, sources }).await
+    }
+
+    async fn before_restore(&self, backup: BackupName, work: Work) -> Result<Started, BackupError> {
+        let (ring, states, task) = (self.operator.catalog().ring, self.states().await?, self.operator.new_task_id()?);
+        Job::new(JobKind::Restore, task, backup, &ring, states.clone())?;
+        let started = Started { task, members: all_members(&ring, &states)? };
+        self.send(&started.with(work)).await.map(|()| started)
+    }
+
+    /// The sum of the members' reports on a job that they have done.
+    pub async fn report(&self, Started { task, members }: &Started) -> Result<Report, BackupError> {
+        let (task, nodes) = (*task, Vec::from_iter(members.iter().map(|member| member.id)));
+        let answers =
+            self.ask(&nodes, AskJobReport { task }, |_, reply| drop(self.actor.tell(GetReport { task, reply })));
+        let mut sum = Report::default();
+        for (node, answer) in answers.await {
+            match answer.flatten() {
+                Some(Blob(json)) => sum.add(serde_json::from_slice(&json)?),
+                None => sum.unreported.push(self.operator.catalog().ring.name_of(node)),
+            }
+        }
+        Ok(sum)
+    }
+
+    /// The answers of these members; None for one that gives none. `own` passes the question to this node.
+    pub(crate) async fn ask<V: Verb<Answer: Send + 'static> + Clone>(
+        &self,
+        nodes: &[NodeId],
+        verb: V,
+        own: impl Fn(V, Reply<V::Answer>),
+    ) -> Vec<(NodeId, Option<V::Answer>)> {
+        let parts = self.operator.parts();
+        let ask = async |node: &NodeId| {
+            let answer = if *node == parts.me {
+                let (reply, answer) = Reply::pair();
+                own(verb.clone(), reply);
+                answer.await.ok()
+            } else {
+                let (reply, answer) = Reply::pair();
+                parts.peers.ask(*node, &verb, parts.clock.mono().after(MEMBER_TIMEOUT), reply);
+                answer.await.ok().and_then(Result::ok)
+            };
+            (*node, answer)
+        };
+        join_all(nodes.iter().map(ask)).await
+    }
+
+    /// The result of blocking calls to a store.
+    pub(crate) async fn with_store<T: Send + 'static>(
+        &self,
+        store: StoreAccess,
+        calls: impl FnOnce(&Repository) -> Result<T, BackupError> + Send + 'static,
+    ) -> Result<T, BackupError> {
+        let entropy = self.entropy.clone();
+        unblocked(move || calls(&Repository::of_job(store, TaskControl::default(), entropy)?)).await
     }
 
     /// As `start`, for any order.
@@ -76,18 +164,11 @@ impl Backups {
 
     /// A missing answer is no error: the list of tasks shows whether the node has the job.
     async fn start_at(&self, node: NodeId, order: &AnyOrder) -> Result<(), BackupError> {
-        let parts = self.operator.parts();
-        let answer = if node == parts.me {
-            let (reply, answer) = Reply::pair();
-            self.actor.tell(Start { order: order.clone(), reply }).map_err(BackupError::failed)?;
-            answer.await.ok()
-        } else {
-            let order = Blob(serde_json::to_vec(order).map_err(BackupError::failed)?.into());
-            let (reply, answer) = Reply::pair();
-            parts.peers.ask(node, &StartBackupJob { order }, parts.clock.mono().after(MEMBER_TIMEOUT), reply);
-            answer.await.ok().and_then(Result::ok)
-        };
-        answer.unwrap_or(Ok(())).map_err(|Busy(task)| BackupError::Busy { node: parts.ring.load().name_of(node), task })
+        let verb = StartBackupJob { order: Blob(serde_json::to_vec(order)?.into()) };
+        let own = |_, reply| drop(self.actor.tell(Start { order: order.clone(), reply }));
+        let answer = self.ask(&[node], verb, own).await.pop().and_then(|(_, answer)| answer);
+        let busy = |Busy(task)| BackupError::Busy { node: self.operator.catalog().ring.name_of(node), task };
+        answer.unwrap_or(Ok(())).map_err(busy)
     }
 
     pub(crate) async fn states(&self) -> Result<States, BackupError> {
@@ -95,8 +176,8 @@ impl Backups {
         let mut states = States::new();
         if ring.node(me).is_some() {
             let (reply, own) = Reply::pair();
-            self.actor.tell(GetState { reply }).map_err(BackupError::failed)?;
-            states.insert(me, own.await.map_err(BackupError::failed)?);
+            self.actor.tell(GetState { reply })?;
+            states.insert(me, own.await?);
         }
         for (node, answer) in self.operator.ask_members(&AskBackupState, MEMBER_TIMEOUT).await {
             // Such a node could not read a list of tasks with a backup in it either.

@@ -42,7 +42,7 @@ impl StoreKey {
         stored: &mut Vec<u8>,
     ) -> Result<(), BackupError> {
         let mut nonce = [0; NONCE_LEN];
-        entropy.fill(&mut nonce).map_err(BackupError::failed)?;
+        entropy.fill(&mut nonce)?;
         stored.extend_from_slice(&nonce);
         let start = stored.len();
         stored.extend_from_slice(plain);

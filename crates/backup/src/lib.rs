@@ -1,17 +1,21 @@
 //! Backups of a cluster in a folder or an S3 bucket, their verification, and restores (`docs/backup.md`).
 //!
 //! Each node sends the SSTables of a snapshot, and then a *part* that describes them. The parts alone decide whether a
-//! backup is complete (`coverage`). In a restore each node reads its own ranges from all parts, joins them (`merge`),
-//! and gives the result to its replicas like streamed data.
+//! backup is complete (`coverage`), and damage counts as data that a part lacks (`survey`). In a restore each node reads
+//! its own ranges from all parts, joins them (`merge`), and gives the result to its replicas like streamed data.
+//!
+//! Code that touches a store or an SSTable blocks, on the threads of `background`. An `async fn` never does.
 
 mod actor;
 mod background;
 mod backup;
+mod clusters;
 mod coverage;
 mod dropped;
 mod error;
 mod format;
 mod handle;
+mod header;
 mod job;
 mod key;
 pub mod limits;
@@ -20,10 +24,15 @@ mod merge;
 mod newest;
 mod order;
 mod prune;
+mod report;
 mod repository;
+mod reuse;
 mod sample;
+mod source_set;
 mod store;
 mod stored_files;
+mod survey;
+mod survivor;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -31,13 +40,15 @@ mod tests;
 pub use actor::{Spawn, spawn};
 pub use backup::Backup;
 pub use coverage::Gap;
-pub use error::{BackupError, next_step};
+pub use error::{BackupError, Cause, next_step};
 pub use format::{BackupName, Manifest};
 pub use handle::Backups;
 pub use job::restore::is_restoring;
 pub use order::{AnyOrder, Assignment, Job, JobKind, Member, Order, Started, TableSource, Work};
 pub use prune::{Pruned, Removal};
+pub use report::{Amount, Finding, Report};
 pub use repository::{Repository, StoreAccess};
 pub use sample::read_sample;
+pub use source_set::{LeftOut, SourceSet};
 pub use store::{Location, S3Settings, StoreUrl};
 pub use table::{TableRequest, TableRestore};

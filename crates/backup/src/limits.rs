@@ -42,6 +42,19 @@ pub const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval at which a waiting job checks whether it may go on, or is cancelled.
 pub const POLL: Duration = Duration::from_millis(20);
 
+/// Time in which the backups of a node read every object that they reuse. A nightly one reads a fourteenth.
+pub const REUSED_VERIFIED_WITHIN: Duration = Duration::from_secs(14 * 86_400);
+/// Bytes of reused objects that each backup of a node reads besides, on average. A smaller node has all of them read.
+pub const REUSED_VERIFIED_MIN_BYTES: u64 = 64 << 20;
+/// Damaged places that an order names. Past it, the node with the most of them is left out as a whole.
+pub const LEFT_OUT_MAX: usize = 50_000;
+/// Size of an order over HTTP, with room for those places.
+pub const ORDER_BYTES_MAX: usize = 8 << 20;
+/// Damaged objects that one node names in its report.
+pub const FINDINGS_MAX: usize = 1_000;
+
+/// Longest wait for a change of the schema, above the 10 s after which the catalog names the members that lack it.
+pub const SCHEMA_TIMEOUT: Duration = Duration::from_secs(15);
 /// Longest wait for a member's answer to the start of a job.
 pub const MEMBER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Snapshots that a node makes until neither the ring nor a seal has changed during one.
@@ -76,5 +89,6 @@ pub const SEGMENT_TIMEOUT: Duration = Duration::from_secs(60);
 pub const MAILBOX: usize = 1_024;
 
 const _: () = assert!(2 * AUTO_SNAPSHOTS_MAX <= kula_wire::verbs::tasks::SNAPSHOTS_MAX);
+const _: () = assert!(128 * LEFT_OUT_MAX < ORDER_BYTES_MAX && ORDER_BYTES_MAX < kula_wire::limits::BODY_BYTES_MAX);
 const _: () = assert!(BATCH_MUTATIONS <= kula_replica::limits::BATCH_REQUESTS_MAX);
 const _: () = assert!(PIECE_BYTES <= kula_streaming::limits::PART_BYTES);

@@ -5,7 +5,7 @@
 
 use crate::{
     BackupError, Repository,
-    background::Background,
+    background::{Call, Pool},
     format::LOCKS,
     limits,
     store::{Existing, Store},
@@ -43,7 +43,7 @@ pub(crate) struct Lock {
     object: String,
     /// Last moment at which a request may begin: it ends before any waiter takes the lock for abandoned.
     valid_until: Arc<Mutex<Instant>>,
-    renewal: Option<(SyncSender<()>, Background<()>)>,
+    renewal: Option<(SyncSender<()>, Call<()>)>,
 }
 
 /// A waiter for the locks of one side.
@@ -66,8 +66,7 @@ impl Holder {
 impl Lock {
     pub fn take(repository: &Repository, holder: Holder) -> Result<Lock, BackupError> {
         // A name is never used again, so emptying an abandoned lock cannot release a new one.
-        let object =
-            format!("{LOCKS}/{}{:016x}", holder.prefix(), repository.entropy.draw().map_err(BackupError::failed)?);
+        let object = format!("{LOCKS}/{}{:016x}", holder.prefix(), repository.entropy.draw()?);
         let timeout = repository.store.patience.timeout;
         let lease = (3 * timeout).max(limits::LEASE_MIN);
         let mut held = Held { lease_ms: millis(lease), renewals: 0 };
@@ -76,7 +75,7 @@ impl Lock {
         write(&repository.store, &lock.object, held)?;
         let (store, object, valid_until) = (lock.store.clone(), lock.object.clone(), lock.valid_until.clone());
         let (stop, stopped) = sync_channel(0);
-        let renewal = Background::start(move || {
+        let renewal = Pool::new(1).start(move || {
             while stopped.recv_timeout(lease / 6) == Err(RecvTimeoutError::Timeout) {
                 held.renewals += 1;
                 let (began, written) = (now(), write(&store, &object, held));
@@ -142,7 +141,7 @@ impl<'a> Waiter<'a> {
 }
 
 fn write(store: &Store, object: &str, held: Held) -> Result<(), BackupError> {
-    store.put(object, serde_json::to_vec(&held).map_err(BackupError::failed)?.into(), Existing::Replaced)
+    store.put(object, serde_json::to_vec(&held)?.into(), Existing::Replaced)
 }
 
 fn release(store: &Store, object: &str) -> Result<(), BackupError> {

@@ -13,10 +13,11 @@ use crate::{
 use kula_schema::Table;
 use kula_storage::engine::{
     Scan, ScanError, Scanned,
-    sstable::{Caching, FileId, ScanLimits, Sstable, TokenSpan},
+    sstable::{Caching, FileId, ScanLimits, Sstable, SstableError, TokenSpan},
 };
 use kula_types::{DecoratedKey, Token};
 use std::{
+    cell::OnceCell,
     collections::{BTreeMap, BTreeSet, VecDeque},
     ops::Bound,
     sync::Arc,
@@ -36,6 +37,8 @@ pub(crate) struct Merge<'a> {
 struct OpenSstable {
     sstable: Sstable,
     files: StoredFiles,
+    /// The cause of the error that has ended a scan, which a `ScanError` cannot carry.
+    failure: OnceCell<BackupError>,
 }
 
 impl<'a> Merge<'a> {
@@ -59,7 +62,13 @@ impl<'a> Merge<'a> {
     fn open_only(&mut self, sources: &[Source<'_>]) -> Result<(), BackupError> {
         self.open.retain(|file, _| sources.iter().any(|source| source.sstable.meta.file == *file));
         let request = |source: &Source<'_>| {
-            StoredFiles::new(self.segments.clone(), self.pool.clone(), source.node, source.sstable.clone())
+            StoredFiles::new(
+                self.segments.clone(),
+                self.pool.clone(),
+                source.node,
+                Arc::new(source.sstable.clone()),
+                source.is_damaged,
+            )
         };
         let mut new = BTreeMap::new();
         for source in sources.iter().filter(|source| !self.open.contains_key(&source.sstable.meta.file)) {
@@ -78,7 +87,7 @@ impl<'a> Merge<'a> {
         let ahead = (limits::SEGMENTS_AHEAD / sources.len().max(1)).clamp(*each.start(), *each.end());
         new.values().chain(self.open.values().map(|open| &open.files)).for_each(|files| files.read_ahead(ahead));
         for (file, files) in new {
-            self.open.insert(file, OpenSstable { sstable: files.open_sstable()?, files });
+            self.open.insert(file, OpenSstable { sstable: files.open_sstable()?, files, failure: OnceCell::new() });
         }
         Ok(())
     }
@@ -95,7 +104,9 @@ impl<'a> Merge<'a> {
         let scans = sources.iter().map(|source| scan(&open[&source.sstable.meta.file], source, range));
         let (table_floor, mut last_key, mut floor) = (table.floor(), None, None);
         Ok(Scan::of_pieces(scans, PIECE_BYTES).map(move |scanned| {
-            let (key, mut piece) = scanned.map_err(|ScanError { file, error }| open[&file].files.cause_of(&error))?;
+            let (key, mut piece) = scanned.map_err(|ScanError { file, error }| {
+                open[&file].failure.get().cloned().unwrap_or_else(|| error.into())
+            })?;
             // Only the first piece of a partition comes with its floor.
             if last_key.as_ref() != Some(&key) {
                 (last_key, floor) = (Some(key.clone()), piece.floor);
@@ -109,15 +120,21 @@ impl<'a> Merge<'a> {
 
 fn scan<'a>(
     open: &'a OpenSstable,
-    &Source { sstable, stale_below, .. }: &Source<'_>,
+    &Source { sstable, stale_below, is_damaged, .. }: &Source<'_>,
     range: TokenSpan,
 ) -> impl Iterator<Item = Result<Scanned, ScanError>> + use<'a> {
     let (shard, meta) = (sstable.shard, sstable.meta);
     let past = range.last.0.checked_add(1).map(|next| DecoratedKey::before(Token(next)));
     let to = past.map_or(Bound::Unbounded, Bound::Excluded);
     let limits = ScanLimits { to, piece_bytes: PIECE_BYTES, caching: Caching::Leaves };
-    open.sstable.scan(Bound::Included(DecoratedKey::before(range.first)), limits).map(move |scanned| {
-        let (key, mut piece) = scanned.map_err(|error| ScanError::of_sstable(shard, &meta, error))?;
+    // A scan finds its end in the block after its last key, which may be the first damaged one.
+    let is_before_end = move |scanned: &Result<_, _>| !matches!(scanned, Err(SstableError::Damaged { tokens, .. }) if is_damaged && tokens.first > range.last);
+    let scan = open.sstable.scan(Bound::Included(DecoratedKey::before(range.first)), limits);
+    scan.take_while(is_before_end).map(move |scanned| {
+        let (key, mut piece) = scanned.map_err(|error| {
+            open.failure.get_or_init(|| open.files.cause_of(&error));
+            ScanError::of_sstable(shard, &meta, error)
+        })?;
         stale_below.into_iter().for_each(|sealed| piece.forget_below(sealed));
         Ok((key, piece))
     })

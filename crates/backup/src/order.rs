@@ -1,8 +1,9 @@
 //! The order for a backup or a restore, and the conditions under which one may start. Pure.
 
-use crate::{BackupError, BackupName, StoreAccess, StoreUrl, job::restore::FILE};
-use kula_placement::Ring;
-use kula_types::NodeId;
+use crate::{BackupError, BackupName, SourceSet, StoreAccess, StoreUrl, coverage, job::restore::FILE};
+use kula_fault::DrillMutant;
+use kula_placement::{KeyspaceSettings, Ring};
+use kula_types::{NodeId, TableId};
 use kula_wire::verbs::{
     backup::{BackupState, GuestEpoch, TableRestoreId},
     tasks::{TaskId, TaskKind},
@@ -16,6 +17,9 @@ use std::collections::BTreeMap;
 pub struct Order {
     pub store: StoreAccess,
     pub job: Job,
+    /// The copies that a restore reads, from cluster format 5 on; None for all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sources: Option<SourceSet>,
 }
 
 /// The part of an order that is not secret.
@@ -50,16 +54,26 @@ pub struct Member {
 #[serde(deny_unknown_fields)]
 pub struct Assignment {
     pub task: TaskId,
-    /// All members, by rising id.
+    /// The members that take part, by rising id.
     pub members: Vec<Member>,
     pub work: Work,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "snake_case")]
+#[non_exhaustive]
 pub enum Work {
+    /// Fails at the first damage.
     Verify { store: StoreAccess, backup: BackupName },
-    RestoreTable { source: TableSource, restore: TableRestoreId },
+    /// Reports the damage of one table's copies, or of all. From cluster format 5 on.
+    Survey { source: TableSource, table: Option<TableId>, sources: SourceSet },
+    RestoreTable {
+        source: TableSource,
+        restore: TableRestoreId,
+        /// As in `Order`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        sources: Option<SourceSet>,
+    },
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -122,9 +136,11 @@ impl AnyOrder {
         let (store, backup) = match self {
             AnyOrder::Whole(order) => (&order.store, &order.job.backup),
             AnyOrder::Assignment(assignment) => match &assignment.work {
-                Work::Verify { store, backup }
-                | Work::RestoreTable { source: TableSource::Backup { store, backup }, .. } => (store, backup),
-                Work::RestoreTable { source: TableSource::Snapshots { .. }, .. } => return None,
+                Work::Verify { store, backup } => (store, backup),
+                Work::Survey { source, .. } | Work::RestoreTable { source, .. } => match source {
+                    TableSource::Backup { store, backup } => (store, backup),
+                    TableSource::Snapshots { .. } => return None,
+                },
             },
         };
         Some((&store.location.url, backup))
@@ -137,13 +153,45 @@ impl AnyOrder {
 }
 
 /// The members that share an assignment. Fails unless all are up and idle, and stay the same.
-pub(crate) fn all_members(ring: &Ring, states: States) -> Result<Vec<Member>, BackupError> {
-    if !ring.has_epochs() {
-        return Err(BackupError::refused("this needs a newer cluster format; run `kula upgrade finalize` first"));
+pub(crate) fn all_members(ring: &Ring, states: &States) -> Result<Vec<Member>, BackupError> {
+    check_all_up(ring, states)?;
+    members_up(ring, states)
+}
+
+/// The members that restore a table with this replication. Fails unless they are idle, stay the same, and are a quorum of
+/// every range, also in each data centre: the absent ones copy from them later.
+pub(crate) fn table_members(
+    ring: &Ring,
+    states: &States,
+    settings: &KeyspaceSettings,
+) -> Result<Vec<Member>, BackupError> {
+    if DrillMutant::RestoreNeedsAllMembers.is_planted() || !ring.records_restores() {
+        return all_members(ring, states);
     }
-    check_idle(ring, &states)?;
-    check_all_up(ring, &states)?;
-    Ok(states.into_keys().map(|id| Member { id, name: ring.name_of(id), guests: Vec::new() }).collect())
+    for range in coverage::ranges_of(ring) {
+        let owners = ring.owners(settings, range.last).owners;
+        let (up, down): (Vec<NodeId>, Vec<NodeId>) = owners.iter().partition(|owner| states.contains_key(owner));
+        if coverage::counts_by_datacentre(ring, &up, &owners).any(|(up, owners)| up <= owners / 2) {
+            let names = Vec::from_iter(down.into_iter().map(|node| ring.name_of(node))).join(" and ");
+            return Err(BackupError::refused(format!(
+                "a restore needs a quorum of the replicas of every range, and {names} does not answer"
+            )));
+        }
+    }
+    members_up(ring, states)
+}
+
+fn members_up(ring: &Ring, states: &States) -> Result<Vec<Member>, BackupError> {
+    check_format(ring.has_epochs())?;
+    check_idle(ring, states)?;
+    check_no_transfer(ring)?;
+    Ok(states.keys().map(|&id| Member { id, name: ring.name_of(id), guests: Vec::new() }).collect())
+}
+
+pub(crate) fn check_format(is_new_enough: bool) -> Result<(), BackupError> {
+    is_new_enough
+        .then_some(())
+        .ok_or_else(|| BackupError::refused("this needs a newer cluster format; run `kula upgrade finalize` first"))
 }
 
 fn check_idle(ring: &Ring, states: &States) -> Result<(), BackupError> {
@@ -157,8 +205,14 @@ fn check_all_up(ring: &Ring, states: &States) -> Result<(), BackupError> {
     if let Some(down) = ring.nodes.iter().find(|node| !states.contains_key(&node.id)) {
         return Err(BackupError::refused(format!("a restore needs all members, and {} does not answer", down.name)));
     }
+    check_no_transfer(ring)
+}
+
+fn check_no_transfer(ring: &Ring) -> Result<(), BackupError> {
     if ring.transfer.is_some() {
-        return Err(BackupError::refused("the members of the cluster are still changing"));
+        return Err(BackupError::refused(
+            "the members of the cluster are still changing; `kula task list` shows how far that is",
+        ));
     }
     Ok(())
 }
@@ -203,7 +257,7 @@ fn check_backup(ring: &Ring, states: &States) -> Result<(), BackupError> {
         if let Some(restore) = state.restore.as_ref().filter(|restore| !restore.is_done) {
             let (node, backup) = (ring.name_of(*node), &restore.backup);
             return Err(BackupError::refused(format!(
-                "{node} is partly restored from {backup}: finish that restore, or give it up by deleting {FILE} there"
+                "{node} is partly restored from {backup}: finish that restore, or give it up by deleting {FILE} on every node"
             )));
         }
     }

@@ -4,26 +4,30 @@
 //! same command deletes the rest.
 
 use crate::{
-    BackupError, BackupName, Manifest, Repository,
+    BackupError, BackupName, Finding, Manifest, Repository,
     background::in_parallel,
-    format::{self, Part},
+    format::{self, Part, short},
     limits,
     lock::{Holder, Lock, Waiter},
     repository::data_object,
+    survivor::{Spared, Survivors},
 };
+use kula_fault::DrillMutant;
 use kula_types::{Set, Timestamp};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The backups to delete.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub enum Removal {
+    /// Refused if a cluster would lose its last backup that can be restored.
     Named(BTreeSet<BackupName>),
-    /// All that are older than both the `last` complete backups and the time `since`. The newest complete one always stays.
-    Keeping {
-        last: usize,
-        since: Option<Timestamp>,
-    },
+    /// As `Named`, whatever remains.
+    NamedEvenIfLast(BTreeSet<BackupName>),
+    /// All that are older than both the `last` complete backups and the time `since`. Of each cluster, the last backup that
+    /// can be restored always stays.
+    Keeping { last: usize, since: Option<Timestamp> },
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -33,20 +37,26 @@ pub struct Pruned {
     /// Number and stored bytes of the objects of data that no kept backup uses.
     pub objects: u64,
     pub bytes: u64,
+    /// The backups among `kept` that only stay because their cluster has no newer one that can be restored.
+    pub spared: Vec<BackupName>,
+    /// The damage that was met on the way to that decision.
+    pub findings: Vec<Finding>,
 }
 
 impl Removal {
     /// The chosen ones of `backups`, which says of each whether it is complete.
     fn choose(&self, backups: &BTreeMap<BackupName, bool>) -> Result<BTreeSet<BackupName>, BackupError> {
         match self {
-            Removal::Named(names) => match names.iter().find(|name| !backups.contains_key(name)) {
-                Some(name) => Err(BackupError::NotFound {
-                    what: format!(
-                        "backup {name} does not exist; if its removal was interrupted, a prune frees its data"
-                    ),
-                }),
-                None => Ok(names.clone()),
-            },
+            Removal::Named(names) | Removal::NamedEvenIfLast(names) => {
+                match names.iter().find(|name| !backups.contains_key(name)) {
+                    Some(name) => Err(BackupError::NotFound {
+                        what: format!(
+                            "backup {name} does not exist; if its removal was interrupted, a prune frees its data"
+                        ),
+                    }),
+                    None => Ok(names.clone()),
+                }
+            }
             Removal::Keeping { last, since } => {
                 let complete = backups.iter().rev().filter(|(_, is_complete)| **is_complete).map(|(name, _)| name);
                 let oldest_kept = complete.take((*last).max(1)).last();
@@ -96,12 +106,19 @@ impl Repository {
     fn sweep(&self, removal: &Removal, lock: Option<&Lock>) -> Result<Pruned, BackupError> {
         let backups = self.manifests()?;
         let is_complete = |manifest: &Option<Manifest>| manifest.as_ref().is_some_and(|it| it.is_complete);
-        let removed = removal.choose(&backups.iter().map(|(name, it)| (name.clone(), is_complete(it))).collect())?;
+        let mut removed =
+            removal.choose(&backups.iter().map(|(name, it)| (name.clone(), is_complete(it))).collect())?;
+        let mut survivors = Survivors::new(self)?;
+        let spared = self.spared(removal, &removed, &mut survivors)?;
+        removed.retain(|name| !spared.contains(name));
+        if lock.is_some() {
+            self.mark_as_damaged(&survivors.findings)?;
+        }
         let is_removed = |part: &String| removed.iter().any(|name| part.starts_with(&format!("{name}.")));
         let (removed_parts, kept_parts): (Vec<_>, Vec<_>) =
             self.store.list(format::PARTS)?.into_iter().partition(is_removed);
         let listed = BTreeSet::from_iter(kept_parts.iter().map(|part| format!("{}/{part}", format::PARTS)));
-        for (name, manifest) in backups.iter().filter(|(name, _)| !removed.contains(name)) {
+        for (name, manifest) in backups.iter().filter(|(name, _)| !removed.contains(name) && !spared.contains(name)) {
             // A backup that cannot be restored must not take the place of an older one.
             let mut named = manifest.iter().flat_map(|it| &it.parts).map(|node| name.part(*node));
             if let Some(object) = named.find(|object| !listed.contains(object)) {
@@ -112,14 +129,18 @@ impl Repository {
         self.delete(removed.iter().map(BackupName::manifest), lock)?;
         self.delete(removed_parts.iter().map(|part| format!("{}/{part}", format::PARTS)), lock)?;
         let kept = backups.into_keys().filter(|name| !removed.contains(name)).collect();
-        let mut pruned = Pruned { removed: removed.into_iter().collect(), kept, ..Pruned::default() };
+        let findings = BTreeSet::from_iter(survivors.findings.iter().map(Finding::from)).into_iter().collect();
+        let mut pruned = Pruned { removed: removed.into_iter().collect(), kept, spared, findings, ..Pruned::default() };
+        let is_unused = |name: &str| short(name).is_some_and(|digest| !used.contains(&digest));
         for page in self.store.pages(format::DATA) {
             let mut unused = page?;
-            unused.retain(|object| short(&object.name).is_some_and(|digest| !used.contains(&digest)));
+            unused.retain(|object| is_unused(&object.name));
             self.delete(unused.iter().map(|object| data_object(&object.name)), lock)?;
             pruned.objects += unused.len() as u64;
             pruned.bytes += unused.iter().map(|object| object.bytes).sum::<u64>();
         }
+        let marks = self.store.listed(format::DAMAGED)?.into_iter().filter(|it| it.bytes == 0 || is_unused(&it.name));
+        self.delete(marks.map(|mark| format!("{}/{}", format::DAMAGED, mark.name)), lock)?;
         // The names are sorted, so the lock that stays for `check_backups_lock` is that of a backup.
         let locks = self.store.listed(format::LOCKS)?.into_iter().filter(|lock| lock.bytes == 0);
         let released: BTreeSet<String> = locks.map(|lock| format!("{}/{}", format::LOCKS, lock.name)).collect();
@@ -127,17 +148,46 @@ impl Repository {
         Ok(pruned)
     }
 
+    /// The backups among `removed` that must stay. Fails instead if an operator has named one.
+    fn spared(
+        &self,
+        removal: &Removal,
+        removed: &BTreeSet<BackupName>,
+        survivors: &mut Survivors<'_>,
+    ) -> Result<Vec<BackupName>, BackupError> {
+        let mut spared = Vec::new();
+        if matches!(removal, Removal::NamedEvenIfLast(_)) || DrillMutant::PruneIgnoresClusters.is_planted() {
+            return Ok(spared);
+        }
+        let mut by_cluster = BTreeMap::<_, Vec<BackupName>>::new();
+        self.clusters()?.into_iter().for_each(|(name, cluster)| by_cluster.entry(cluster).or_default().push(name));
+        for names in by_cluster.into_values() {
+            let (going, staying): (Vec<_>, Vec<_>) = names.into_iter().partition(|name| removed.contains(name));
+            match (survivors.spared(&going, &staying)?, matches!(removal, Removal::Named(_))) {
+                (Spared::Last(name), true) => {
+                    return Err(BackupError::refused(format!(
+                        "{name} is the last backup of its cluster that can be restored; --accept-loss removes it all the same"
+                    )));
+                }
+                (Spared::Last(name), false) => spared.push(name),
+                (Spared::All, false) => spared.extend(going),
+                (Spared::All, true) | (Spared::Nothing, _) => {}
+            }
+        }
+        Ok(spared)
+    }
+
     /// Each backup with its manifest; None where that is missing or damaged.
     fn manifests(&self) -> Result<BTreeMap<BackupName, Option<Manifest>>, BackupError> {
         let repository = self.clone();
         let read = move |name: BackupName| match repository.manifest(&name) {
-            Err(BackupError::Damaged { .. }) => Ok((name, None)),
+            Err(error) if error.is_damage() => Ok((name, None)),
             manifest => Ok((name, manifest?)),
         };
         in_parallel(self.names()?, limits::REQUESTS_IN_FLIGHT, read).collect()
     }
 
-    /// Fails at a part that cannot be read, because any object could be its data.
+    /// Fails at a part that cannot be read, because any object could be its data. Two digests that begin alike only spare an unused object.
     fn used_data(&self, parts: Vec<String>) -> Result<Set<u64>, BackupError> {
         let (repository, mut used) = (self.clone(), Set::default());
         let read = move |part: String| repository.document::<Part>(&format!("{}/{part}", format::PARTS));
@@ -154,9 +204,4 @@ impl Repository {
         let allowed = objects.map(|object| lock.check().map(|()| object));
         in_parallel(allowed, limits::REQUESTS_IN_FLIGHT, move |object| store.delete(&object?)).collect()
     }
-}
-
-/// The first 64 bits of a digest; None for another name. A collision only spares an unused object.
-fn short(digest: &str) -> Option<u64> {
-    blake3::Hash::from_hex(digest).ok()?.as_bytes().first_chunk().copied().map(u64::from_le_bytes)
 }

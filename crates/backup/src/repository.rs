@@ -4,6 +4,7 @@ use crate::{
     BackupError, BackupName, Location, Manifest,
     background::in_parallel,
     format::{self, Base64, Header, Part},
+    header,
     key::{OVERHEAD_BYTES, StoreKey},
     limits::{DOCUMENT_BYTES_MAX, OBJECT_BYTES, REQUESTS_IN_FLIGHT, SEGMENT_BYTES},
     store::{Existing, Store},
@@ -36,7 +37,7 @@ impl Repository {
     /// Opens a store that exists. Fails with `Passphrase` if it was made with another one.
     pub fn open(location: Location, passphrase: &[u8], entropy: Arc<dyn Entropy>) -> Result<Self, BackupError> {
         let store = Store::open(&location, false, TaskControl::default())?;
-        let key = StoreKey::derive(passphrase, &existing_header(&store, &location)?.salt.0)?;
+        let key = StoreKey::derive(passphrase, &header::existing(&store, &location)?.salt.0)?;
         Repository { store, access: StoreAccess { location, key }, entropy }.checked()
     }
 
@@ -44,12 +45,11 @@ impl Repository {
     pub fn create(location: Location, passphrase: &[u8], entropy: Arc<dyn Entropy>) -> Result<Self, BackupError> {
         let store = Store::open(&location, true, TaskControl::default())?;
         let mut salt = vec![0; 16];
-        entropy.fill(&mut salt).map_err(BackupError::failed)?;
+        entropy.fill(&mut salt)?;
         let key = StoreKey::derive(passphrase, &salt)?;
-        if read_header(&store)?.is_none() {
+        if header::read(&store)?.is_none() {
             let header = Header { salt: Base64(salt), fingerprint: Base64(key.fingerprint().to_vec()) };
-            let json = serde_json::to_vec(&header).map_err(BackupError::failed)?;
-            store.put(format::HEADER, format::frame(&json).into(), Existing::Kept)?;
+            header::write(&store, format::HEADER, &header, Existing::Kept)?;
         }
         let access = StoreAccess { location: location.clone(), key };
         match (Repository { store, access, entropy: entropy.clone() }).checked() {
@@ -67,8 +67,13 @@ impl Repository {
         Repository { store: Store::open(&access.location, false, control)?, access, entropy }.checked()
     }
 
+    /// The damage of the store's header, of which one copy is enough.
+    pub fn verify_header(&self) -> Result<Vec<BackupError>, BackupError> {
+        header::findings(&self.store)
+    }
+
     fn checked(self) -> Result<Self, BackupError> {
-        let header = existing_header(&self.store, &self.access.location)?;
+        let header = header::existing(&self.store, &self.access.location)?;
         if header.fingerprint.0 == self.access.key.fingerprint() { Ok(self) } else { Err(BackupError::Passphrase) }
     }
 
@@ -90,11 +95,25 @@ impl Repository {
         in_parallel(nodes.iter().copied(), REQUESTS_IN_FLIGHT, sender).filter_map(Result::transpose).collect()
     }
 
-    /// The newest part of a node; None if there is none, or it cannot be read.
-    pub(crate) fn latest_part(&self, node: NodeId) -> Result<Option<Part>, BackupError> {
-        let (parts, ending) = (self.store.list(format::PARTS)?, node.0.to_string());
-        let latest = parts.into_iter().filter(|name| name.ends_with(&ending)).max();
-        Ok(latest.and_then(|name| self.document(&format!("{}/{name}", format::PARTS)).ok()?))
+    /// The backup and the node of each part, oldest first.
+    pub(crate) fn parts(&self) -> Result<BTreeSet<(BackupName, NodeId)>, BackupError> {
+        Ok(self.store.list(format::PARTS)?.iter().filter_map(|object| BackupName::of_part(object)).collect())
+    }
+
+    pub(crate) fn part(&self, backup: &BackupName, node: NodeId) -> Result<Part, BackupError> {
+        let object = backup.part(node);
+        self.document(&object)?.ok_or(BackupError::Missing { object })
+    }
+
+    /// The newest part of a node that this release can read, with its backup.
+    pub(crate) fn latest_part(&self, node: NodeId) -> Result<Option<(BackupName, Part)>, BackupError> {
+        for (backup, _) in self.parts()?.into_iter().rev().filter(|(_, sender)| *sender == node) {
+            match self.part(&backup, node) {
+                Err(error) if error.is_damage() || matches!(error, BackupError::Newer { .. }) => {}
+                part => return Ok(Some((backup, part?))),
+            }
+        }
+        Ok(None)
     }
 
     pub(crate) fn document<T: DeserializeOwned>(&self, object: &str) -> Result<Option<T>, BackupError> {
@@ -105,7 +124,7 @@ impl Repository {
 
     /// Writes a part or a manifest, unless it is there.
     pub(crate) fn put_document(&self, object: &str, document: &impl Serialize) -> Result<(), BackupError> {
-        let (json, mut body) = (serde_json::to_vec(document).map_err(BackupError::failed)?, Vec::new());
+        let (json, mut body) = (serde_json::to_vec(document)?, Vec::new());
         self.access.key.encrypt(object, 0, &json, &*self.entropy, &mut body)?;
         let framed = format::frame(&body);
         if framed.len() as u64 > DOCUMENT_BYTES_MAX {
@@ -114,9 +133,12 @@ impl Repository {
         self.store.put(object, framed.into(), Existing::Kept)
     }
 
-    /// Whether the store has this object of data, in its full length.
+    /// Whether the store has this object of data, in its full length and not archived.
     pub(crate) fn has_data(&self, digest: &str, plain_bytes: u64) -> Result<bool, BackupError> {
-        Ok(self.store.size(&data_object(digest))? == Some(stored_bytes(plain_bytes)))
+        match self.store.size(&data_object(digest)) {
+            Err(BackupError::Archived { .. }) => Ok(false),
+            size => Ok(size? == Some(stored_bytes(plain_bytes))),
+        }
     }
 
     pub(crate) fn put_data(&self, digest: &str, plain: &[u8]) -> Result<(), BackupError> {
@@ -160,21 +182,7 @@ fn stored_bytes(plain_bytes: u64) -> u64 {
     plain_bytes + plain_bytes.div_ceil(SEGMENT_BYTES as u64) * OVERHEAD_BYTES as u64
 }
 
-/// The store's header; None only if the store has no backups: a new header would make them unreadable.
-fn read_header(store: &Store) -> Result<Option<Header>, BackupError> {
-    match store.get(format::HEADER, 0..SEGMENT_BYTES as u64)? {
-        Some(framed) => parse(format::HEADER, format::unframe(format::HEADER, &framed)?).map(Some),
-        None if store.list(format::PARTS)?.is_empty() => Ok(None),
-        None => Err(BackupError::Missing { object: format::HEADER.into() }),
-    }
-}
-
-fn existing_header(store: &Store, location: &Location) -> Result<Header, BackupError> {
-    read_header(store)?
-        .ok_or_else(|| BackupError::NotFound { what: format!("{} is not a store of backups", location.url) })
-}
-
 /// The bytes have passed a checksum, so a field that cannot be read is one of a later release.
-fn parse<T: DeserializeOwned>(object: &str, json: &[u8]) -> Result<T, BackupError> {
+pub(crate) fn parse<T: DeserializeOwned>(object: &str, json: &[u8]) -> Result<T, BackupError> {
     serde_json::from_slice(json).map_err(|_| BackupError::Newer { object: object.into() })
 }

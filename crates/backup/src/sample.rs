@@ -1,6 +1,11 @@
 //! The proof that a restored node serves what the backup holds, for some keys of every table and range.
 
-use crate::{Backup, BackupError, Repository, limits, merge::Merge};
+use crate::{
+    Backup, BackupError, Repository,
+    background::{Waiting, unblocked},
+    limits,
+    merge::Merge,
+};
 use kula_actor::Reply;
 use kula_clock::Clock;
 use kula_lattice::{Digest, Partition, Slice};
@@ -13,9 +18,14 @@ use std::ops::Bound;
 /// Compares partitions of the backup with the answers of a single node that was restored from it, and has had no
 /// clients. Of a wide partition the first piece is compared. Returns their number; fails at the first difference.
 pub async fn read_sample(node: &Operator, repository: &Repository, backup: &Backup) -> Result<u64, BackupError> {
-    let (mut merge, ranges, mut count) = (Merge::new(repository), backup.ranges(), 0);
+    let (node, repository, backup) = (node.clone(), repository.clone(), backup.clone());
+    unblocked(move || compare_all(&node, &repository, &backup)).await
+}
+
+fn compare_all(node: &Operator, repository: &Repository, backup: &Backup) -> Result<u64, BackupError> {
+    let (waiting, mut merge, ranges, mut count) = (Waiting::new()?, Merge::new(repository), backup.ranges(), 0);
     for table in backup.schema.tables() {
-        for range in &ranges {
+        for range in &backup.cut_at_lacks(table, &ranges) {
             let sources = backup.sources(table, *range);
             let pieces = merge.read(table, *range, &sources)?.take(limits::SAMPLED_PER_RANGE);
             let mut pieces = pieces.collect::<Result<Vec<_>, _>>()?;
@@ -23,7 +33,7 @@ pub async fn read_sample(node: &Operator, repository: &Repository, backup: &Back
             let dropped = node.catalog().schema.columns_to_forget().remove(&table.id).unwrap_or_default();
             for (key, mut piece) in pieces {
                 piece.forget_columns(&dropped);
-                compare(node.parts(), table, key, piece).await?;
+                waiting.until(compare(node.parts(), table, key, piece))?;
                 count += 1;
             }
         }
@@ -41,7 +51,7 @@ async fn compare(node: &OperatorParts, table: &Table, key: DecoratedKey, piece: 
     let (reply, answer) = Reply::pair();
     node.replicas
         .send_or_refuse(node.replicas.index_of(token), vec![Request { from: None, fence, deadline, op, reply }]);
-    let served = answer.await.map_err(BackupError::failed)?.map_err(BackupError::failed)?;
+    let served = answer.await??;
     if matches!(served, Outcome::Digest { digest } if digest == expected) {
         return Ok(());
     }

@@ -3,14 +3,14 @@
 
 use crate::{
     BackupError, Repository,
-    background::{Pool, Queued},
+    background::{Call, Pool},
     format::{FILES, StoredSstable},
     limits::{OBJECT_BYTES, SEGMENT_BYTES},
     repository::data_object,
 };
 use bytes::Bytes;
 use kula_disk::{Access, Disk, DiskError, DiskLock, File, Operation, Space};
-use kula_storage::engine::sstable::{Component, Sstable};
+use kula_storage::engine::sstable::{Component, FileCheck, Sstable, SstableError, TokenSpan};
 use kula_types::NodeId;
 use std::{
     collections::BTreeMap,
@@ -28,10 +28,13 @@ pub(crate) trait Segments: Send + Sync {
     /// A whole segment of an SSTable's content. Blocks.
     fn segment(&self, node: NodeId, sstable: &StoredSstable, number: u64) -> Result<Bytes, BackupError>;
 
-    /// The error for an SSTable of `node` that its reader refuses.
-    fn damaged(&self, _node: NodeId, why: &dyn fmt::Display) -> BackupError {
-        BackupError::failed(format!("in the backup, {why}"))
+    /// Reads an object and compares it with its digest. Returns its plain bytes.
+    fn verify_object(&self, digest: &str) -> Result<u64, BackupError> {
+        Err(BackupError::Missing { object: data_object(digest) })
     }
+
+    /// The name of an SSTable in a message about its damage.
+    fn name_of(&self, node: NodeId, sstable: &StoredSstable) -> String;
 }
 
 #[derive(Clone)]
@@ -42,6 +45,8 @@ struct Shared {
     pool: Pool,
     node: NodeId,
     sstable: Arc<StoredSstable>,
+    /// Whether a damaged segment reads as zeros. The checksums of the SSTable's blocks then tell which tokens it had.
+    skips_damage: bool,
     cache: Mutex<Cache>,
     /// The first error of the store, which a `DiskError` cannot carry.
     failure: OnceLock<BackupError>,
@@ -57,7 +62,7 @@ struct Cache {
 }
 
 enum Segment {
-    Requested(Queued<Bytes>),
+    Requested(Call<Bytes>),
     Here(Bytes),
 }
 
@@ -77,16 +82,35 @@ impl Segments for Repository {
         let digest = usize::try_from(number / per_object).ok().and_then(|object| sstable.content.digests.get(object));
         let digest = digest.ok_or_else(|| BackupError::failed("an SSTable of the backup has too few objects"))?;
         let plain = self.segments(digest, number % per_object..number % per_object + 1)?;
-        let is_whole = plain.len() as u64 == sstable.content.bytes().saturating_sub(number * SEGMENT).min(SEGMENT);
+        let is_whole = plain.len() == segment_bytes(sstable, number);
         if is_whole { Ok(plain.into()) } else { Err(BackupError::damaged(&data_object(digest))) }
     }
+
+    fn verify_object(&self, digest: &str) -> Result<u64, BackupError> {
+        self.verify_data(digest)
+    }
+
+    fn name_of(&self, _: NodeId, sstable: &StoredSstable) -> String {
+        format!("with the SSTable {}", sstable.meta.file)
+    }
+}
+
+pub(crate) fn segment_bytes(sstable: &StoredSstable, number: u64) -> usize {
+    let left = sstable.content.bytes().saturating_sub(number.saturating_mul(SEGMENT));
+    usize::try_from(left).unwrap_or(usize::MAX).min(SEGMENT_BYTES)
 }
 
 impl StoredFiles {
     /// Requests the first segment of each file, which the opening and the first read need.
-    pub fn new(segments: Arc<dyn Segments>, pool: Pool, node: NodeId, sstable: StoredSstable) -> StoredFiles {
-        let (sstable, cache, failure) = (Arc::new(sstable), Mutex::default(), OnceLock::new());
-        let files = StoredFiles(Arc::new(Shared { segments, pool, node, sstable, cache, failure }));
+    pub fn new(
+        segments: Arc<dyn Segments>,
+        pool: Pool,
+        node: NodeId,
+        sstable: Arc<StoredSstable>,
+        skips_damage: bool,
+    ) -> StoredFiles {
+        let (cache, failure) = (Mutex::default(), OnceLock::new());
+        let files = StoredFiles(Arc::new(Shared { segments, pool, node, sstable, skips_damage, cache, failure }));
         (0..FILES.len())
             .for_each(|index| files.move_window(&mut files.cache(), index, files.bytes_of(index).start / SEGMENT));
         files
@@ -99,6 +123,28 @@ impl StoredFiles {
         Ok(sstable)
     }
 
+    pub fn tokens(&self) -> TokenSpan {
+        self.0.sstable.meta.tokens()
+    }
+
+    /// Opens the SSTable, and compares its index and its data with their checksums. Returns its bytes.
+    pub fn check_files(&self) -> Result<u64, BackupError> {
+        let sstable = self.open_sstable()?;
+        for index in [INDEX, DATA] {
+            let (Range { mut start, end }, mut check) = (self.bytes_of(index), sstable.file_check(FILES[index]));
+            while start < end {
+                let mut plain = self.read_from(index, start)?;
+                plain.truncate(usize::try_from(end - start).unwrap_or(usize::MAX));
+                check.iter_mut().for_each(|check| check.update(&plain));
+                start += plain.len() as u64;
+            }
+            if !check.is_none_or(FileCheck::is_passed) {
+                return Err(self.damaged());
+            }
+        }
+        Ok(self.0.sstable.content.bytes())
+    }
+
     /// Sets the number of segments that are requested beyond the one that is read.
     pub fn read_ahead(&self, segments: usize) {
         let mut cache = self.cache();
@@ -108,8 +154,20 @@ impl StoredFiles {
     }
 
     /// The store's error behind an error of the SSTable's reader.
-    pub fn cause_of(&self, error: &dyn fmt::Display) -> BackupError {
-        self.0.failure.get().cloned().unwrap_or_else(|| self.0.segments.damaged(self.0.node, error))
+    pub fn cause_of(&self, error: &SstableError) -> BackupError {
+        match (self.0.failure.get(), error) {
+            (Some(failure), _) => failure.clone(),
+            (None, SstableError::TooNew { .. }) => BackupError::Newer { object: self.name() },
+            (None, _) => self.damaged(),
+        }
+    }
+
+    fn damaged(&self) -> BackupError {
+        BackupError::Damaged { object: self.name() }
+    }
+
+    fn name(&self) -> String {
+        self.0.segments.name_of(self.0.node, &self.0.sstable)
     }
 
     /// The content from `offset`, which lies in the file `index`, to the end of its segment; never empty.
@@ -117,12 +175,17 @@ impl StoredFiles {
         let (number, mut cache) = (offset / SEGMENT, self.cache());
         self.move_window(&mut cache, index, number);
         let plain = match cache.segments.remove(&number).unwrap_or_else(|| self.request(number)) {
-            Segment::Requested(request) => request.wait()?,
+            Segment::Requested(request) => match request.wait() {
+                Err(error) if error.is_damage() && self.0.skips_damage => {
+                    vec![0; segment_bytes(&self.0.sstable, number)].into()
+                }
+                plain => plain?,
+            },
             Segment::Here(plain) => plain,
         };
         cache.segments.insert(number, Segment::Here(plain.clone()));
         let within = usize::try_from(offset % SEGMENT).ok().filter(|within| *within < plain.len());
-        Ok(plain.slice(within.ok_or_else(|| BackupError::failed("an SSTable is shorter than its description"))?..))
+        Ok(plain.slice(within.ok_or_else(|| self.damaged())?..))
     }
 
     /// Requests the segments of a file from `current` on, and forgets those that no file needs.

@@ -3,16 +3,18 @@
 //! These routes need a superuser. A backup sends all data and password hashes to a place that the caller chooses, under the
 //! caller's key, and a restore can create superusers.
 
-use crate::{front::Front, problem::Problem, request::Request, roles::read_secret};
+use crate::{front::Front, problem::Problem, request::Request, roles::read_secret_within};
 use actix_web::HttpResponse;
 use kula_access::need_superuser;
-use kula_backup::{AnyOrder, Assignment, BackupError, BackupName, Started, StoreAccess, TableRequest};
+use kula_backup::{AnyOrder, Assignment, BackupError, BackupName, SourceSet, Started, StoreAccess, TableRequest};
 use serde::{Deserialize, de::DeserializeOwned};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Create {
     store: StoreAccess,
+    #[serde(default)]
+    new_cluster: bool,
 }
 
 #[derive(Deserialize)]
@@ -20,18 +22,22 @@ struct Create {
 struct Restore {
     store: StoreAccess,
     backup: BackupName,
+    #[serde(default)]
+    sources: Option<SourceSet>,
 }
 
 pub async fn create(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
-    let Create { store } = read(front, &mut request, "store").await?;
+    let Create { store, new_cluster } = read(front, &mut request, "store").await?;
     describe(&request, format!("BACKUP TO {}", store.location.url));
-    Ok(HttpResponse::Accepted().json(front.backups.create(store).await?))
+    let job =
+        if new_cluster { front.backups.create_in_any_store(store).await } else { front.backups.create(store).await };
+    Ok(HttpResponse::Accepted().json(job?))
 }
 
 pub async fn restore(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
-    let Restore { store, backup } = read(front, &mut request, "store and backup").await?;
+    let Restore { store, backup, sources } = read(front, &mut request, "store and backup").await?;
     describe(&request, format!("RESTORE {backup} FROM {}", store.location.url));
-    Ok(HttpResponse::Accepted().json(front.backups.restore(store, backup).await?))
+    Ok(HttpResponse::Accepted().json(front.backups.restore_from(store, backup, sources).await?))
 }
 
 pub async fn resume(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
@@ -47,9 +53,19 @@ pub async fn resume(front: &Front, mut request: Request<'_>) -> Result<HttpRespo
 }
 
 pub async fn verify(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
-    let Restore { store, backup } = read(front, &mut request, "store and backup").await?;
+    let Restore { store, backup, sources } = read(front, &mut request, "store and backup").await?;
     describe(&request, format!("VERIFY {backup} FROM {}", store.location.url));
-    Ok(HttpResponse::Accepted().json(front.backups.verify(store, backup).await?))
+    let started = match sources {
+        Some(sources) => front.backups.survey(store, backup, sources).await,
+        None => front.backups.verify(store, backup).await,
+    };
+    Ok(HttpResponse::Accepted().json(started?))
+}
+
+pub async fn report(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
+    let started: Started = read(front, &mut request, "task and members").await?;
+    describe(&request, format!("REPORT {}", started.task));
+    Ok(HttpResponse::Ok().json(front.backups.report(&started).await?))
 }
 
 pub async fn restore_table(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
@@ -57,7 +73,8 @@ pub async fn restore_table(front: &Front, mut request: Request<'_>) -> Result<Ht
     let from = asked.backup.as_ref().map(|(store, backup)| format!(" FROM {backup} IN {}", store.location.url));
     let TableRequest { keyspace, table, new_name, .. } = &asked;
     let name = new_name.as_ref().unwrap_or(table);
-    describe(&request, format!("RESTORE TABLE {keyspace}.{table} AS {name}{}", from.unwrap_or_default()));
+    let verb = if asked.surveys { "VERIFY" } else { "RESTORE" };
+    describe(&request, format!("{verb} TABLE {keyspace}.{table} AS {name}{}", from.unwrap_or_default()));
     Ok(HttpResponse::Accepted().json(front.backups.restore_table(asked).await?))
 }
 
@@ -66,7 +83,7 @@ async fn read<T: DeserializeOwned>(front: &Front, request: &mut Request<'_>, fie
         need_superuser(&caller.principal, "back up or restore")?;
     }
     front.open()?;
-    read_secret(front, request, fields).await
+    read_secret_within(front, request, fields, kula_backup::limits::ORDER_BYTES_MAX).await
 }
 
 /// Sets the text for the audit.

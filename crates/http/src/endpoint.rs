@@ -350,6 +350,7 @@ async fn dispatch(front: &Front, route: Route<'_>, request: Request<'_>) -> Resu
         Route::ResumeBackup => backups::resume(front, request).await,
         Route::VerifyBackup => backups::verify(front, request).await,
         Route::RestoreTable => backups::restore_table(front, request).await,
+        Route::BackupReport => backups::report(front, request).await,
         Route::Snapshots => Ok(answer::json(&front.operator.snapshots().await)),
         Route::Snapshot { snapshot } => admin::remove_snapshot(front, &snapshot).await,
         Route::Roles if *method == Method::POST => roles::create(front, request).await,

@@ -61,6 +61,7 @@ impl<'a> Need<'a> {
             | Route::ResumeBackup
             | Route::VerifyBackup
             | Route::RestoreTable
+            | Route::BackupReport
             | Route::Snapshots
             | Route::Snapshot { .. }
             | Route::Hints

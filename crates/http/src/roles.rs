@@ -108,9 +108,19 @@ pub async fn read_secret<T: DeserializeOwned>(
     request: &mut Request<'_>,
     fields: &str,
 ) -> Result<T, Problem> {
+    read_secret_within(front, request, fields, limits::COMMAND_BYTES_MAX).await
+}
+
+/// As `read_secret`, for a body of at most `bytes_max`.
+pub async fn read_secret_within<T: DeserializeOwned>(
+    front: &Front,
+    request: &mut Request<'_>,
+    fields: &str,
+    bytes_max: usize,
+) -> Result<T, Problem> {
     request.head.check_json()?;
     let past = |max| Refusal::Json { what: format!("a command has at most {max} bytes") };
-    let (body, _) = request.body(SizeLimit { bytes_max: limits::COMMAND_BYTES_MAX, past }, front.clock()).await?;
+    let (body, _) = request.body(SizeLimit { bytes_max, past }, front.clock()).await?;
     serde_json::from_slice(&body).map_err(|error| {
         let what = format!("at line {} column {}: expected an object with {fields}", error.line(), error.column());
         Refusal::Json { what }.into()

@@ -80,6 +80,7 @@ pub enum Route<'a> {
     ResumeBackup,
     VerifyBackup,
     RestoreTable,
+    BackupReport,
     Snapshots,
     /// One snapshot, on all nodes.
     Snapshot {
@@ -146,6 +147,7 @@ impl Route<'_> {
             | Route::ResumeBackup
             | Route::VerifyBackup
             | Route::RestoreTable
+            | Route::BackupReport
             | Route::Grant { .. }
             | Route::Revoke { .. }
             | Route::RecoverRing => "POST",
@@ -279,6 +281,7 @@ fn path_of(path: &str) -> Option<Route<'_>> {
         "/v1/backups/resume" => Route::ResumeBackup,
         "/v1/backups/verify" => Route::VerifyBackup,
         "/v1/backups/restore-table" => Route::RestoreTable,
+        "/v1/backups/report" => Route::BackupReport,
         "/v1/snapshots" => Route::Snapshots,
         "/v1/hints" => Route::Hints,
         "/v1/keyspaces" => Route::Keyspaces,

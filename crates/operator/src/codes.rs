@@ -195,6 +195,7 @@ codes! {
     BACKUP_FAILED = "K0761", Some(503), "backup-failed", "A node could not do its part of a backup or restore";
     RESTORE_UNFINISHED = "K0762", None, "restore-unfinished", "A restore is unfinished";
     NO_AUTO_SNAPSHOT = "K0763", Some(404), "no-auto-snapshot", "The table has no snapshot";
+    FOREIGN_STORE = "K0764", Some(409), "foreign-store", "The store holds the backups of another cluster";
     // Mistakes in this program.
     INTERNAL = "K0801", Some(500), "internal", "Internal error";
     // Files of import and export.

@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// The newest cluster format that this release knows (`docs/upgrade.md`). Format 2 added `staged` and `transfer` to the
-/// ring, format 3 the field `format` itself, and format 4 what `Ring::has_epochs` names.
-pub const FORMAT_NEWEST: u8 = 4;
+/// ring, format 3 the field `format` itself, format 4 what `Ring::has_epochs` names, and format 5 what `Ring::records_restores` does.
+pub const FORMAT_NEWEST: u8 = 5;
 /// The format of a ring that names none.
 pub const FORMAT_IMPLIED: u8 = 2;
 

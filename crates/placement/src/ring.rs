@@ -167,6 +167,12 @@ impl Ring {
         self.format >= 4
     }
 
+    /// Whether restores name their sources, and the schema records those of tables. A restore can then do without a
+    /// damaged copy or an absent member.
+    pub fn records_restores(&self) -> bool {
+        self.format >= 5
+    }
+
     /// Checks the facts and builds the lookup tables.
     pub fn new(facts: RingFacts) -> Result<Ring, RingValueError> {
         let partitions = Partitions::new(facts.partitions)?;

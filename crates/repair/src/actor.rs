@@ -1,7 +1,7 @@
 //! The shell of anti-entropy: a timer, peers and operators → machine → peers, shards and replicas.
 
 use crate::{
-    CompareError, Heal, RepairConfig, RunRepair, SteerRepair, incomplete, limits,
+    CompareError, EndRound, Heal, MarkIncomplete, RepairConfig, RunRepair, SteerRepair, incomplete, limits,
     machine::{Effect, Event, Init, Machine, Note, View},
     metrics::Metrics,
     progress, seal,
@@ -322,5 +322,25 @@ impl Handler<Heal> for RepairActor {
 
     fn handle(&mut self, heal: Heal, ctx: &mut Self::Context) {
         self.run(Event::Heal(heal), ctx);
+    }
+}
+
+impl Handler<MarkIncomplete> for RepairActor {
+    type Result = ();
+
+    fn handle(&mut self, MarkIncomplete { table, reply }: MarkIncomplete, ctx: &mut Self::Context) {
+        self.machine.iter_mut().for_each(|machine| machine.mark_incomplete(table));
+        self.run(Event::Woken, ctx);
+        reply.send(incomplete::load(&*self.parts.disk).is_ok_and(|stored| !stored.of(table).is_empty()));
+    }
+}
+
+impl Handler<EndRound> for RepairActor {
+    type Result = ();
+
+    fn handle(&mut self, EndRound { reply }: EndRound, ctx: &mut Self::Context) {
+        self.machine.iter_mut().for_each(Machine::end_round);
+        self.run(Event::Woken, ctx);
+        reply.send(());
     }
 }

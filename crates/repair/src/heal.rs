@@ -18,10 +18,10 @@ use kula_replica::SchemaState;
 use kula_schema::{Schema, Table};
 use kula_storage::{
     Flush, Inspect, RepairRequest, Steer,
-    engine::{DamagedRange, Incomplete, TokenSet},
+    engine::{DamagedRange, Incomplete, TokenSet, sstable::TokenSpan},
     votes,
 };
-use kula_types::{NodeId, Seal, TableId};
+use kula_types::{NodeId, Seal, TableId, Timestamp};
 use kula_wire::verbs::{
     repair::{AskVersions, Scope, Versions},
     status::IncompleteRanges,
@@ -40,6 +40,8 @@ pub enum Obstacle {
     /// Too few other owners exist, or they are incomplete or damaged themselves.
     TooFewOwners,
     Failed(CompareError),
+    /// A restore into the table is unfinished, so the other owners may lack its rows.
+    Restoring,
 }
 
 /// The damage of all shards.
@@ -125,7 +127,7 @@ pub async fn on_command(
             Err(Obstacle::Away(away)) if !away.is_empty() => {
                 return Err(HealError::OwnerAway { owner: node.ring().name_of(away[0]) });
             }
-            Ok(()) | Err(Obstacle::Away(_) | Obstacle::TooFewOwners) => {}
+            Ok(()) | Err(Obstacle::Away(_) | Obstacle::TooFewOwners | Obstacle::Restoring) => {}
         }
         if steer.get() == Steer::Cancel {
             return Err(HealError::Comparison(CompareError::Cancelled));
@@ -245,11 +247,18 @@ async fn heal_table(node: &Node, table: &Table, is_last: bool) -> Result<(), Obs
     // A range that this node owns again later is streamed to it anew. ADR 0024 covers its old data.
     let mut whole = wanted.without(&owners::owned(&ring, table, node.me));
     set_whole(node, table.id, &whole, false);
+    if !is_last && table.restores().any(|(_, restore)| !restore.is_finished) {
+        return Err(Obstacle::Restoring);
+    }
     let mut outcome = Ok(());
     for (owners, tokens) in owners::by_owners(&ring, table, node.me) {
         let tokens = tokens.intersection(&wanted);
         if !tokens.is_empty() {
             let (pulled, obstacle) = pull_from_owners(node, &ring, scope, &owners, &tokens, is_last).await;
+            // A pull from before the end of a restore says nothing about its rows.
+            if !is_last && node.schema().table(table.id).is_some_and(|now| !attempts(now).eq(attempts(table))) {
+                return Err(Obstacle::Restoring);
+            }
             set_whole(node, table.id, &pulled, false);
             whole = whole.union(&pulled);
             outcome = both(outcome, obstacle.map_or(Ok(()), Err));
@@ -267,6 +276,11 @@ async fn heal_table(node: &Node, table: &Table, is_last: bool) -> Result<(), Obs
         }
     }
     outcome
+}
+
+/// The start of the latest attempt of each restore into a table, and whether it is finished.
+fn attempts(table: &Table) -> impl Iterator<Item = (Timestamp, bool)> {
+    table.restores().map(|(_, restore)| (restore.began, restore.is_finished))
 }
 
 /// Pulls these tokens from the other owners. Returns the tokens that enough of them have sent, and why others are missing.
@@ -357,6 +371,15 @@ fn set_whole(node: &Node, table: TableId, tokens: &TokenSet, is_given_up: bool) 
     publish(node, Incomplete::Tables(tables));
 }
 
+/// Adds all tokens of a table. The next attempt sets those whole that this node does not own.
+pub fn mark_incomplete(node: &Node, table: TableId) {
+    if let Incomplete::Tables(tables) = &*node.incomplete() {
+        let mut tables = tables.clone();
+        tables.insert(table, TokenSpan::ALL.into());
+        publish(node, Incomplete::Tables(tables));
+    }
+}
+
 /// The write of the file is not awaited: if it is not stored, the next process only compares the ranges again.
 pub fn publish(node: &Node, incomplete: Incomplete) {
     let incomplete = Arc::new(incomplete);
@@ -377,13 +400,21 @@ pub fn report(node: &Node, obstacle: Option<&Obstacle>) -> IncompleteRanges {
     let unknown: TokenSet = schema.tables().flat_map(|table| node.unknown(table.id).spans().to_vec()).collect();
     let mut partitions: Vec<u32> = owners::partitions(&ring, &unknown).collect();
     partitions.dedup();
-    let cause = if node.incomplete().is_empty() { "blocks were damaged" } else { "a loss was accepted" };
+    let was_absent = |id: &TableId| {
+        schema.table(*id).is_some_and(|table| table.restores().any(|(_, restore)| restore.absent.contains(&node.me)))
+    };
+    let cause = match &*node.incomplete() {
+        incomplete if incomplete.is_empty() => "blocks were damaged",
+        Incomplete::Tables(tables) if tables.keys().all(was_absent) => "a table was restored while this node was away",
+        Incomplete::Tables(_) | Incomplete::Everything => "a loss was accepted",
+    };
     let next = match obstacle {
         Some(Obstacle::Away(away)) if !away.is_empty() => {
             let names: Vec<String> = away.iter().take(3).map(|node| ring.name_of(*node)).collect();
             format!("they wait for {}", names.join(", "))
         }
         Some(Obstacle::TooFewOwners) => "too few whole owners are left: `kula scrub --accept-loss`".into(),
+        Some(Obstacle::Restoring) => "they wait for the end of a table's restore".into(),
         Some(Obstacle::Failed(failure)) => format!("a comparison with an owner failed: {failure}"),
         Some(Obstacle::Away(_)) | None => "other owners are sending them".into(),
     };

@@ -27,5 +27,7 @@ mod throttle;
 
 pub use actor::{Repair, RepairActor, Spawn, spawn};
 pub use config::{ConfigError, RepairConfig};
-pub use messages::{CompareError, Heal, HealError, Healed, RepairEnd, RunRepair, SteerRepair, Totals};
+pub use messages::{
+    CompareError, EndRound, Heal, HealError, Healed, MarkIncomplete, RepairEnd, RunRepair, SteerRepair, Totals,
+};
 pub use seal::{describe, is_in_rounds, leader, progress};

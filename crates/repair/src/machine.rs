@@ -28,7 +28,7 @@ use kula_storage::{
     engine::{Incomplete, Seals},
 };
 use kula_transport::Inbound;
-use kula_types::{Mono, NodeId, Timestamp, span::millis};
+use kula_types::{Mono, NodeId, TableId, Timestamp, span::millis};
 use kula_wire::{
     Verb,
     verbs::{
@@ -200,6 +200,16 @@ impl Machine {
         self.node.is_progress_stored.set(start.stored.is_some());
         start.stored.into_iter().for_each(|stored| drop(self.node.progress.replace(stored)));
         self
+    }
+
+    /// Carries out a `MarkIncomplete`. The next step returns its effects.
+    pub fn mark_incomplete(&mut self, table: TableId) {
+        heal::mark_incomplete(&self.node, table);
+    }
+
+    /// Carries out an `EndRound`. The next step returns its effects.
+    pub fn end_round(&mut self) {
+        self.node.count_loss();
     }
 
     /// Replaces `repair.budget`.

@@ -34,6 +34,22 @@ pub struct Heal {
     pub reply: Reply<Result<Healed, HealError>>,
 }
 
+/// Marks this node's ranges of a table as incomplete, so that it copies them from the other owners. The answer is whether
+/// the mark is durable.
+#[derive(Debug, Message)]
+#[rtype(result = "()")]
+pub struct MarkIncomplete {
+    pub table: TableId,
+    pub reply: Reply<bool>,
+}
+
+/// Ends the running round of the seal, whose comparisons would miss the rows of a restore that begins now.
+#[derive(Debug, Message)]
+#[rtype(result = "()")]
+pub struct EndRound {
+    pub reply: Reply<()>,
+}
+
 /// The reason why a loss was not accepted. Nothing was given up.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HealError {

@@ -77,12 +77,20 @@ pub struct Machine {
     pull_ring_at: Mono,
     pull_schema_at: Mono,
     epochs: KnownEpochs,
+    /// This node; None where no table is restored.
+    me: Option<NodeId>,
 }
 
 impl Machine {
     pub fn new(path: Arc<str>, shard: usize, shard_of: ShardOf) -> Self {
         let (pull_ring_at, pull_schema_at) = (Mono::default(), Mono::default());
-        Machine { path, shard, shard_of, pull_ring_at, pull_schema_at, epochs: KnownEpochs::default() }
+        Machine { path, shard, shard_of, pull_ring_at, pull_schema_at, epochs: KnownEpochs::default(), me: None }
+    }
+
+    /// The machine of this node, which refuses to read a table whose restore the node has missed.
+    #[must_use]
+    pub fn of_node(self, me: NodeId) -> Self {
+        Machine { me: Some(me), ..self }
     }
 
     pub fn step(&mut self, view: View<'_>, batch: ReplicaBatch, effects: &mut Effects) {
@@ -187,7 +195,7 @@ impl Machine {
                 let checked = match table {
                     // The nodes write it by themselves, and no schema has it.
                     idempotency::TABLE => self.check_shard(token),
-                    table => self.check_token(view.schema, table, token),
+                    table => self.check_shard(token).and_then(|()| self.check_readable(view.schema, table)),
                 };
                 match checked {
                     Ok(()) => {
@@ -209,7 +217,7 @@ impl Machine {
             }
             Op::Search(search) => {
                 let (search, span) = *search;
-                match check_table(view.schema, span.table) {
+                match self.check_readable(view.schema, span.table) {
                     Ok(()) => effects.searches.push(SearchOp { search, span, reply }),
                     Err(refusal) => return Err((reply, refusal)),
                 }
@@ -217,7 +225,7 @@ impl Machine {
             }
             // A range is read from all shards, so there is no shard to check.
             Op::ReadRange { table, after, through, partitions_max, bytes_max } => {
-                match check_table(view.schema, table) {
+                match self.check_readable(view.schema, table) {
                     Ok(()) => {
                         let range = Range { table, after, through, partitions_max, bytes_max };
                         effects.ranges.push(RangeOp { range, reply });
@@ -256,6 +264,12 @@ impl Machine {
     fn check_token(&self, schema: &Schema, table: TableId, token: Token) -> Result<(), ReplicaError> {
         self.check_shard(token)?;
         check_table(schema, table)
+    }
+
+    /// A missed restore is known with the schema, a moment before storage has the table among its incomplete ones.
+    fn check_readable(&self, schema: &Schema, id: TableId) -> Result<(), ReplicaError> {
+        let table = schema.table(id).ok_or(ReplicaError::UnknownTable { table: id })?;
+        if self.me.is_some_and(|me| table.has_restore_missed_by(me)) { Err(ReplicaError::Damaged) } else { Ok(()) }
     }
 
     fn check_shard(&self, token: Token) -> Result<(), ReplicaError> {

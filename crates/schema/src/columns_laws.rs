@@ -80,6 +80,7 @@ fn shop() -> Schema {
     created(&schema, &definition(&schema, &["customer text", "day date"], &["at timestamp"], &others)).unwrap()
 }
 
+mod fit;
 mod indexes_and_types;
 
 #[derive(Clone, Debug)]

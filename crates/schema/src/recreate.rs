@@ -1,74 +1,32 @@
-//! The table that takes restored data: a copy of an earlier definition, or an existing table with the same columns.
-//!
-//! Keys and set elements store the fields that a user type has gained in a form of their own. So a copy keeps each type
-//! as it was declared, and an existing table must have declared it alike.
+//! A table that is created to take restored data: a copy of an earlier definition, declared with the types of today.
 
 use crate::{
-    ChangeError, Column, IndexedColumn, Keyspace, Schema, Table,
+    ChangeError, IndexedColumn, Schema, Table,
     change::impossible,
+    fit::{Fit, Growth},
     ids::column_id,
     limits,
     type_changes::with_types,
-    user_types::{TypeDefinition, TypeFact},
 };
 use kula_lattice::Join;
 use kula_types::{ColumnId, Name, Seal, Timestamp};
-use kula_values::{Identifier, Type};
+use kula_values::{Field, Identifier, Type, UserType};
 use std::{collections::BTreeMap, sync::Arc};
 
-impl Table {
-    /// The columns of `target` by the ids of this table's columns. Fails if `target` cannot hold this table's data.
-    pub fn columns_in(&self, target: &Table) -> Result<BTreeMap<ColumnId, ColumnId>, ChangeError> {
-        let differs = |what: String| ChangeError::Impossible {
-            problem: format!("table {}.{} has {what}", target.keyspace, target.name),
-        };
-        let same_key = |own: &[crate::KeyColumn], theirs: &[crate::KeyColumn]| {
-            own.len() == theirs.len()
-                && own.iter().zip(theirs).all(|(own, theirs)| own.order == theirs.order && fits(&own.ty, &theirs.ty))
-        };
-        if self.kind != target.kind {
-            return Err(differs(format!("the kind {}, not {}", target.kind, self.kind)));
-        }
-        if !same_key(&self.partition_key, &target.partition_key) || !same_key(&self.clustering, &target.clustering) {
-            return Err(differs("another primary key".into()));
-        }
-        let pair = |own: &Column| {
-            let is_same = |it: &&Column| it.name == own.name && it.kind == own.kind && fits(&own.ty, &it.ty);
-            let found = target.columns.iter().find(is_same);
-            found.map(|it| (own.id, it.id)).ok_or_else(|| differs(format!("no column {} {}", own.name, own.ty)))
-        };
-        self.columns.iter().map(pair).collect()
-    }
+/// The user types of the copy, by those of the earlier table.
+type Replacements = BTreeMap<UserType, UserType>;
 
+impl Table {
     /// Whether a drop or a truncate keeps a snapshot of the table.
     pub fn allows_auto_snapshot(&self) -> bool {
         crate::CqlOption::named("allow_auto_snapshot").and_then(|option| self.options.cql(option)) != Some("false")
     }
 }
 
-/// Whether the stored values of `old` are the same values of `new`.
-fn fits(old: &Type, new: &Type) -> bool {
-    match (old, new) {
-        (Type::List(old), Type::List(new))
-        | (Type::Set(old), Type::Set(new))
-        | (Type::Frozen(old), Type::Frozen(new)) => fits(old, new),
-        (Type::Map(old_key, old), Type::Map(new_key, new)) => fits(old_key, new_key) && fits(old, new),
-        (Type::Vector(old, old_size), Type::Vector(new, new_size)) => old_size == new_size && fits(old, new),
-        (Type::Tuple(old), Type::Tuple(new)) => {
-            old.len() == new.len() && old.iter().zip(new.iter()).all(|(old, new)| fits(old, new))
-        }
-        (Type::User(old), Type::User(new)) => {
-            old.fields.len() <= new.fields.len()
-                && old.as_declared().fields.len() == new.as_declared().fields.len()
-                && old.fields.iter().zip(&new.fields).all(|(old, new)| fits(&old.ty, &new.ty))
-        }
-        _ => old == new,
-    }
-}
-
 impl Schema {
     /// The delta that creates an empty copy of `table`, a table of the schema `earlier`, with its options, its indexes and
-    /// the user types that are missing. An index whose name is taken gets the table's name in front.
+    /// the user types that are missing. An index whose name is taken gets the table's name in front. So does a type whose
+    /// name another type has now, if the copy has a new name.
     pub fn recreate_table(
         &self,
         earlier: &Schema,
@@ -78,7 +36,7 @@ impl Schema {
     ) -> Result<Schema, ChangeError> {
         let home = self.existing(&table.keyspace)?;
         self.check_count("tables", self.tables().count(), limits::TABLES_MAX)?;
-        let declared = with_types(table.clone(), &|ty, _| ty.as_declared());
+        let (mut delta, types) = self.recreate_types(earlier, table, name, now)?;
         let mut copy = Table {
             name: name.clone(),
             keyspace_generation: home.generation,
@@ -91,14 +49,16 @@ impl Schema {
             truncation: None,
             retention: None,
             indexes: BTreeMap::new(),
-            ..Table::clone(&declared)
+            restores: BTreeMap::new(),
+            ..Table::clone(&with_types(table.clone(), &|ty, _| replaced(ty, &types)))
         };
         copy.id = copy.expected_id();
+        let mut columns = BTreeMap::new();
         for column in &mut copy.columns {
-            column.id = column_id(copy.id, column.name.as_str(), column.generation, &column.ty, column.kind);
+            let id = column_id(copy.id, column.name.as_str(), column.generation, &column.ty, column.kind);
+            columns.insert(std::mem::replace(&mut column.id, id), id);
         }
         copy.columns.sort_unstable_by_key(|column| column.id);
-        let columns = declared.columns_in(&copy)?;
         for (index, definition) in table.indexes() {
             let mut definition = definition.clone();
             if let IndexedColumn::Cell(id) = &mut definition.column {
@@ -106,35 +66,52 @@ impl Schema {
             }
             copy.create_index(&self.free_index_name(&copy, index)?, &definition, now)?;
         }
-        let mut delta = Schema::of_tables([Arc::new(copy)]);
-        for used in table.types().flat_map(Type::user_types) {
-            delta.join(self.recreate_type(earlier, home, &used.name, now)?);
-        }
+        delta.join(Schema::of_tables([Arc::new(copy)]));
         let mut next = self.clone();
         next.join(delta.clone());
-        table.columns_in(&*next.existing_table(&table.keyspace, &name.clone().into())?)?;
+        next.columns_for(earlier, table, &*next.existing_table(&table.keyspace, &name.clone().into())?)?;
         Ok(delta)
     }
 
-    /// The delta is empty if the keyspace has the type, and another type of its name is an error.
-    fn recreate_type(
+    /// The delta that creates the missing user types of a copy called `name`, and the types that the copy uses.
+    fn recreate_types(
         &self,
         earlier: &Schema,
-        home: &Keyspace,
-        name: &Identifier,
+        table: &Table,
+        name: &Name,
         now: Timestamp,
-    ) -> Result<Schema, ChangeError> {
-        let definition = |schema: &Schema| schema.type_definition(home.name.as_str(), name.as_str()).cloned();
-        let old = match (definition(self), definition(earlier)) {
-            (None, Some(old)) => old,
-            (Some(now), Some(old)) if now.ty.fields != old.ty.fields => {
-                return impossible(format!("keyspace {} has another type {name} now; drop that first", home.name));
+    ) -> Result<(Schema, Replacements), ChangeError> {
+        let (mut next, mut delta, mut types) = (self.clone(), Schema::default(), Replacements::new());
+        let in_partition_key = Vec::from_iter(table.partition_key.iter().flat_map(|column| column.ty.user_types()));
+        for old in table.types().flat_map(Type::user_types) {
+            if types.contains_key(old) {
+                continue;
             }
-            _ => return Ok(Schema::default()),
-        };
-        let generation = self.next_type_generation(home, name);
-        let new = TypeDefinition::new((*old.ty).clone(), home.generation, generation, now);
-        Ok(Schema::of_type(new.id, TypeFact::Alive(TypeDefinition { alterations: old.alterations, ..new })))
+            let growth = if in_partition_key.contains(&old) { Growth::Forbidden } else { Growth::Allowed };
+            let present = |name: &Identifier| next.user_type(table.keyspace.as_str(), name.as_str()).cloned();
+            let difference =
+                |name: &Identifier| Fit { earlier, present: &next }.user_types(old, &*present(name)?, growth).err();
+            let prefixed = format!("{name}_{}", old.name.as_str()).parse().ok().filter(|_| *name != table.name);
+            let Some(chosen) = [old.name.clone()].into_iter().chain(prefixed).find(|it| difference(it).is_none())
+            else {
+                let why = difference(&old.name).unwrap_or_default();
+                return impossible(format!("keyspace {} has another type {} now: {why}", table.keyspace, old.name));
+            };
+            let new = match present(&chosen) {
+                Some(new) => new,
+                None => {
+                    let field = |field: &Field| Field { name: field.name.clone(), ty: replaced(&field.ty, &types) };
+                    let fields = old.fields.iter().map(field).collect();
+                    let (created, new) =
+                        next.create_type(&table.keyspace, &chosen, without_history(old, fields), now)?;
+                    next.join(created.clone());
+                    delta.join(created);
+                    new
+                }
+            };
+            types.insert(UserType::clone(old), UserType::clone(&new));
+        }
+        Ok((delta, types))
     }
 
     fn free_index_name(&self, table: &Table, index: &Identifier) -> Result<Identifier, ChangeError> {
@@ -142,5 +119,18 @@ impl Schema {
         let mut names = [index.clone()].into_iter().chain(prefixed);
         let free = names.find(|name| self.table_of_index(table.keyspace.as_str(), name.as_str()).is_none());
         free.map_or_else(|| impossible(format!("keyspace {} has an index {index} already", table.keyspace)), Ok)
+    }
+}
+
+/// The type for a new declaration, with the user types of the copy.
+fn replaced(ty: &Type, types: &Replacements) -> Type {
+    ty.map_user_types(&mut |old| types.get(old).unwrap_or(old).clone()).redeclared()
+}
+
+/// The fields as a new type declares them: none counts as added or renamed.
+fn without_history(old: &UserType, fields: Vec<Field>) -> Vec<Field> {
+    match Type::User(Arc::new(old.with_fields(fields))).redeclared() {
+        Type::User(new) => new.fields.clone(),
+        other => unreachable!("a user type stays one, and is not {other}"),
     }
 }

@@ -3,7 +3,7 @@
 //! The generation is a part of the id under which data is stored and sent. Earlier generations count as dropped tables, so
 //! their files, hints and batches go whatever their timestamps are. The definition stays under the first id, its *identity*.
 
-use crate::{ChangeError, Schema, Table, canonical::Canonical, limits, schema::TableFact};
+use crate::{ChangeError, Schema, Table, canonical::Canonical, limits, restores::Restores, schema::TableFact};
 use kula_types::{Name, TableId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::{cmp::Reverse, collections::BTreeSet, sync::Arc};
@@ -67,6 +67,7 @@ impl Table {
         self.truncation = Truncation::joined(self.truncation.as_deref(), other);
         self.id = in_generation(identity, self.storage_generation());
         self.truncated.take_if(|_| self.truncation.is_some());
+        self.join_restores(&Restores::new());
     }
 }
 

@@ -150,7 +150,7 @@ impl Table {
 }
 
 impl TypeDefinition {
-    fn fields(&self) -> impl Iterator<Item = &Field> {
+    pub(crate) fn fields(&self) -> impl Iterator<Item = &Field> {
         self.ty.fields.iter().chain(&self.alterations.added)
     }
 

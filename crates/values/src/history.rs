@@ -127,7 +127,7 @@ mod tests {
     use super::*;
     use crate::{
         KeyColumn, Native, Order, assemble, compare,
-        key::{clustering_key, clustering_slice, clustering_values, element_path},
+        key::{clustering_key, clustering_slice, clustering_values, element_path, translate_position},
     };
     use proptest::prelude::*;
     use std::ops::Bound::Unbounded;
@@ -182,6 +182,16 @@ mod tests {
             prop_assert_eq!(&clustering_values(&columns, &keys[0]).unwrap()[..], &values[0][..]);
             let slice = clustering_slice(&columns, &values[0][..1], Unbounded, Unbounded).unwrap();
             prop_assert_eq!(slice.contains(&keys[1]), order.is_eq());
+
+            let fresh = columns.clone().map(|column| KeyColumn { ty: column.ty.redeclared(), ..column });
+            let key = clustering_key(&fresh, &values[0]).unwrap();
+            prop_assert_eq!(&translate_position(&columns, &fresh, &keys[0].0).unwrap()[..], &key.0[..]);
+            prop_assert_eq!(&translate_position(&fresh, &columns, &key.0).unwrap()[..], &keys[0].0[..]);
+            let end = |columns| match clustering_slice(columns, &values[0][..1], Unbounded, Unbounded).unwrap().to {
+                std::ops::Bound::Excluded(end) => end.0.to_vec(),
+                other => panic!("{other:?}"),
+            };
+            prop_assert_eq!(translate_position(&columns, &fresh, &end(&columns)).unwrap(), end(&fresh));
         }
     }
 }

@@ -709,6 +709,8 @@ fn the_bytes_of_the_restore_of_a_table() {
     ];
     assert_eq!(states.map(bytes).concat(), [0, 1, 0, 1, 2]);
     assert_eq!([AskDropped::CODE, ReadDropped::CODE, AskTableRestore::CODE], [0x0d04, 0x0d05, 0x0d06]);
+    assert_eq!((bytes(KeepDropped { table }), KeepDropped::CODE), (vec![1; 16], 0x0d07));
+    assert_eq!((bytes(AskJobReport { task: crate::verbs::tasks::TaskId(2) }), AskJobReport::CODE), (vec![2], 0x0d08));
 }
 
 #[test]

@@ -91,6 +91,8 @@ fn of_values(input: &Input, meter: &Meter) -> bool {
         kula_wire::verbs::backup::ReadDropped,
         kula_wire::verbs::backup::DroppedBytes,
         kula_wire::verbs::backup::AskTableRestore,
+        kula_wire::verbs::backup::KeepDropped,
+        kula_wire::verbs::backup::AskJobReport,
         kula_wire::verbs::status::AskUsage,
     )
 }

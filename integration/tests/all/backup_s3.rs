@@ -24,6 +24,8 @@ const TABLES: [&str; 3] = ["a", "b", "c"];
 enum Fault {
     /// The answer is this status with this code.
     Refuse(u16, &'static str),
+    /// The answer says that the object is in an archive.
+    Archived,
     /// The server does not get the request.
     HoldRequest,
     /// As `HoldRequest`, and all other requests are held too until `S3::thaw`.
@@ -155,6 +157,10 @@ fn serve(mut client: &TcpStream, number: usize, server: &str, proxy: &Mutex<Prox
         Some(Fault::Refuse(status, code)) => {
             let error = format!("<Error><Code>{code}</Code><AWSAccessKeyId>{MARK}</AWSAccessKeyId></Error>");
             return write!(client, "HTTP/1.1 {status} No\r\nConnection: close\r\n\r\n{error}");
+        }
+        Some(Fault::Archived) => {
+            let answer = String::from_utf8(pass_on()?).unwrap();
+            return client.write_all(answer.replacen("\r\n", "\r\nx-amz-storage-class: GLACIER\r\n", 1).as_bytes());
         }
         Some(Fault::FreezeAfter) => drop(pass_on()?),
         Some(Fault::HoldRequest | Fault::FreezeBefore) => {}
@@ -324,6 +330,13 @@ fn many_requests_are_in_flight_and_keys_renew_at_a_store_that_throttles_and_has_
     held.0.wait().unwrap();
     wait_for("the end of the task", HANG, || latest_task(&node)["state"] == "cancelled");
 
+    // A server may refuse the header with the checksum, and a lifecycle rule may archive an object.
+    s3.plan(&[("PUT /bucket/k/locks/", Fault::Refuse(400, "InvalidArgument"))]);
+    succeeds(&mut create());
+    s3.plan(&[("HEAD /bucket/k/data/", Fault::Archived); 2 * TABLES.len()]);
+    assert!(succeeds(&mut create()).contains("sent again"));
+    assert_eq!(s3.proxy.lock().unwrap().data_puts, TABLES.len());
+
     // Only the timeout ends the attempts.
     let throttled = [("PUT /bucket/k/parts/", Fault::Refuse(503, "SlowDown")); 7];
     s3.plan(&[&throttled[..], &[("PUT /bucket/k/parts/", Fault::Refuse(501, "NotImplemented"))]].concat());
@@ -335,6 +348,6 @@ fn many_requests_are_in_flight_and_keys_renew_at_a_store_that_throttles_and_has_
     assert!(keys.collect::<std::collections::BTreeSet<_>>().len() > 7, "{puts:?}");
     succeeds(&mut s3.backup(&node, "verify --from"));
     succeeds(&mut s3.backup(&node, "create --to"));
-    assert_eq!(json_of(&mut s3.backup(&node, "prune --keep-last 1 --from"))["removed"].as_array().unwrap().len(), 1);
+    assert_eq!(json_of(&mut s3.backup(&node, "prune --keep-last 1 --from"))["removed"].as_array().unwrap().len(), 3);
     assert_nowhere(&sandbox.directory, MARK);
 }

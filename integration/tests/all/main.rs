@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "these are tests, helpers included")]
 
 mod backup;
+mod backup_damage;
 mod backup_s3;
 mod binary;
 mod clients;
@@ -57,6 +58,8 @@ mod migrate;
 mod namespaces;
 mod overload;
 mod released;
+mod restore_meaning;
+mod restore_quorum;
 mod restore_table;
 mod roles;
 mod scale;

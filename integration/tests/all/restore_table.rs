@@ -67,9 +67,9 @@ fn a_truncated_table_and_a_dropped_keyspace_come_back_with_timestamps_ttls_and_c
     script(&cql, "DELETE FROM shop.t WHERE k = 3");
     let before = shown(&cql, "t");
     script(&cql, "TRUNCATE shop.t; TRUNCATE shop.t; TRUNCATE shop.n; UPDATE shop.n SET n = n + 3 WHERE k = 1");
-    fails_with(&mut kula(cluster.node(1), "table restore shop.t"), &["K0760", "n3 does not answer"]);
     // The kill may come before the snapshot's links.
     cluster.kill(2);
+    fails_with(&mut kula(cluster.node(1), "table restore shop.t"), &["K0760", "needs a quorum"]);
     [2, 3].into_iter().for_each(|number| cluster.restart(number));
     cluster.wait_linked();
     wait_for("the room in the status", HANG, || {

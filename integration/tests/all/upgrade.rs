@@ -109,7 +109,7 @@ fn nodes_go_from_the_last_release_to_this_one_and_back_without_a_failed_request(
     rolling.wait_versions([version; 3]);
     let claim = || rolling.cluster.node(1).ask("PUT", "/kv/t/lww/claim", &[("If-None-Match", "*")], b"v");
     assert_eq!(claim().problem(), (501, "K0502".into()));
-    assert!(rolling.finalize().unwrap().starts_with("the cluster writes format 4"));
+    assert!(rolling.finalize().unwrap().starts_with("the cluster writes format 5"));
     assert_eq!([claim().status, claim().status], [204, 412]);
 
     let Rolling { cluster, acknowledged, .. } = rolling;
@@ -134,9 +134,9 @@ fn nodes_go_to_this_release_and_back_without_a_failed_request_until_the_upgrade_
     assert!(refusal.contains("K0414") && refusal.contains("n3 knows only format 2"), "{refusal}");
 
     rolling.restart(3, new);
-    assert!(rolling.finalize().unwrap().starts_with("the cluster writes format 4;"));
+    assert!(rolling.finalize().unwrap().starts_with("the cluster writes format 5;"));
     let Rolling { mut cluster, acknowledged, .. } = rolling;
-    wait_for("n3 to have the format", HANG, || cluster.node(3).get("/v1/upgrade").json()["format"] == 4);
+    wait_for("n3 to have the format", HANG, || cluster.node(3).get("/v1/upgrade").json()["format"] == 5);
     cluster.kill(3);
     release.set(&old);
     cluster.spawn(3);

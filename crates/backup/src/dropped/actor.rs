@@ -1,7 +1,10 @@
 //! The shell of `backup/snapshots`: links the files of dropped tables, serves them to restores, and deletes them.
 
 use super::keeper::Keeper;
-use crate::{Spawn, limits, table::ledger};
+use crate::{
+    Spawn, limits,
+    table::{ending, ledger},
+};
 use actix::prelude::{Actor, ActorFutureExt, AsyncContext, Handler, WrapFuture};
 use kula_actor::{ActorRef, ChildSpec, Gauge, KulaContext, MailboxConfig, Message, OnPanic, Reply, child, supervised};
 use kula_catalog::BeforeStore;
@@ -10,7 +13,7 @@ use kula_gossip::FactKey;
 use kula_schema::Schema;
 use kula_storage::SnapshotId;
 use kula_wire::verbs::backup::{
-    AskDropped, AskTableRestore, DroppedBytes, DroppedTables, ReadDropped, TableRestoreState,
+    AskDropped, AskTableRestore, DroppedBytes, DroppedTables, KeepDropped, ReadDropped, TableRestoreState,
 };
 use std::sync::Arc;
 
@@ -24,6 +27,7 @@ pub(crate) struct Kept(ActorRef<SnapshotsActor>);
 pub(crate) enum Serve {
     List(AskDropped, Reply<DroppedTables>),
     Read(ReadDropped, Reply<DroppedBytes>),
+    Keep(KeepDropped, Reply<()>),
     Restore(AskTableRestore, Reply<Result<TableRestoreState, String>>),
 }
 
@@ -37,6 +41,8 @@ pub(crate) struct SnapshotsActor {
     bytes: Gauge,
     /// The snapshot whose links are being made.
     linking: Option<SnapshotId>,
+    /// Whether `ending::follow` is under way.
+    is_following: bool,
 }
 
 /// Creates the actor. Call it before the actors run, so that no shard deletes what a killed process has not linked.
@@ -45,7 +51,8 @@ pub(crate) fn spawn(parts: &Spawn) -> (Kept, ChildSpec) {
     let bytes =
         node.registry.gauge("kula_auto_snapshot_bytes", "Bytes of the snapshots of dropped and truncated tables.", &[]);
     let own = keeper.clone();
-    let factory = move || SnapshotsActor { keeper: own.clone(), bytes: bytes.clone(), linking: None };
+    let factory =
+        move || SnapshotsActor { keeper: own.clone(), bytes: bytes.clone(), linking: None, is_following: false };
     let (mailbox, thread) = (MailboxConfig { cap: limits::MAILBOX }, parts.snapshot_thread.clone());
     let (actor, spec) = child(&node.registry, "backup/snapshots", mailbox, OnPanic::Restart, thread, factory);
     let woken = actor.clone();
@@ -70,8 +77,12 @@ impl SnapshotsActor {
     fn tick(&mut self, ctx: &mut KulaContext<Self>) {
         ctx.run_later(self.keeper.node().clock.mono().until_tick(limits::AUTO_SNAPSHOT_TICK), Self::tick);
         ledger::forget_abandoned(&*self.keeper.node().disk, &self.keeper.node().schema);
-        let operator = self.keeper.operator.clone();
-        ctx.spawn(async move { ledger::settle(&operator).await }.into_actor(self));
+        if !std::mem::replace(&mut self.is_following, true) {
+            let keeper = self.keeper.clone();
+            let followed =
+                async move { ending::follow(&keeper.operator, |table| keeper.set_wanted(table, false)).await };
+            ctx.spawn(followed.into_actor(self).map(|(), actor, _| actor.is_following = false));
+        }
         self.keeper.expire(self.linking);
         self.link_next(ctx);
         self.publish();
@@ -126,6 +137,10 @@ impl Handler<Serve> for SnapshotsActor {
         match request {
             Serve::List(ask, reply) => reply.send(self.keeper.list(&ask)),
             Serve::Read(read, reply) => reply.send(self.keeper.read(read)),
+            Serve::Keep(KeepDropped { table }, reply) => {
+                self.keeper.set_wanted(table, true);
+                reply.send(());
+            }
             Serve::Restore(ask, reply) => {
                 let operator = self.keeper.operator.clone();
                 let answer =

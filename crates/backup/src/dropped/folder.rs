@@ -26,6 +26,8 @@ use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, sync::Arc};
 
 const FORMAT: Format = Format { magic: *b"KULADROP", version: 1 };
+/// Start of the name of an empty file, which a table's id completes.
+const WANTED: &str = "wanted-";
 
 /// The tables that one change of the schema has ended.
 #[derive(Clone, Serialize, Deserialize)]
@@ -80,7 +82,7 @@ pub(super) fn begin(
     let (disk, folder) = (&*node.disk, id.folder());
     let names = tables.iter().map(|table| (table.id, format!("{}.{}", table.keyspace, table.name)));
     let dropped = Dropped { at: node.clock.wall(), tables: names.collect(), is_truncate };
-    let (incomplete, mut lacking) = (kula_repair::incomplete::load(disk).map_err(BackupError::failed)?, Vec::new());
+    let (incomplete, mut lacking) = (kula_repair::incomplete::load(disk)?, Vec::new());
     let restoring = ledger::unfinished(disk);
     for table in dropped.ids() {
         let is_half_restored = restoring.iter().any(|restore| restore.target == table);
@@ -92,9 +94,9 @@ pub(super) fn begin(
         snapshot::make_folder(disk, id)?;
         disk.link(kula_catalog::STATE_FILE, &format!("{folder}/{}", kula_catalog::STATE_FILE))
     };
-    make_folder().map_err(BackupError::failed)?;
-    let json = serde_json::to_vec(&record).map_err(BackupError::failed)?;
-    atomic::write_atomic(disk, &file_of(id), FORMAT, &json).map_err(BackupError::failed)?;
+    make_folder()?;
+    let json = serde_json::to_vec(&record)?;
+    atomic::write_atomic(disk, &file_of(id), FORMAT, &json)?;
     Ok(record.dropped)
 }
 
@@ -109,15 +111,29 @@ pub(super) fn is_removed(disk: &dyn Disk, id: SnapshotId) -> bool {
     matches!(disk.exists(&file_of(id)), Ok(false))
 }
 
+/// Notes durably that somebody has tried to restore a table of the snapshot, or ends that.
+pub(super) fn set_wanted(disk: &dyn Disk, id: SnapshotId, table: TableId, is_wanted: bool) -> Result<(), DiskError> {
+    let name = format!("{}/{WANTED}{table}", id.folder());
+    match if is_wanted { disk.create(&name).map(drop) } else { disk.unlink(&name) } {
+        Err(DiskError::Exists { .. } | DiskError::NotFound { .. }) => Ok(()),
+        changed => changed.and_then(|()| disk.sync_dir(&id.folder())),
+    }
+}
+
+/// A folder that cannot be listed counts as wanted.
+pub(super) fn is_wanted(disk: &dyn Disk, id: SnapshotId) -> bool {
+    disk.list(&id.folder()).ok().is_none_or(|names| names.iter().any(|name| name.starts_with(WANTED)))
+}
+
 /// One table of a finished snapshot, as the part of a backup.
 pub(super) fn part(node: &OperatorParts, id: SnapshotId, table: TableId) -> Result<Part, BackupError> {
     let Record { ring, lacking, has_no_guests, .. } = read(&*node.disk, id)?;
-    let schema = kula_catalog::load_in(&*node.disk, &id.folder()).map_err(BackupError::failed)?;
+    let schema = kula_catalog::load_in(&*node.disk, &id.folder())?;
     let schema = schema.ok_or_else(|| BackupError::failed(format!("the snapshot {id} has no schema")))?;
     let mut part = Part {
         sstable_format: FORMAT_VERSION,
         ring,
-        schema: Base64(kula_schema::form::encode(&schema).map_err(BackupError::failed)?),
+        schema: Base64(kula_schema::form::encode(&schema)?),
         roles: Base64(kula_access::form::encode(&kula_access::Roles::default())),
         lacking,
         has_all_guests: has_no_guests,
@@ -125,14 +141,15 @@ pub(super) fn part(node: &OperatorParts, id: SnapshotId, table: TableId) -> Resu
         sent_bytes: 0,
     };
     add_shards(&mut part, node, id, &[(table, table)].into())?;
-    for sstable in &mut part.sstables {
-        let files = open(&*node.disk, id, sstable.shard, sstable.meta.file).map_err(BackupError::failed)?;
-        sstable
-            .content
-            .file_bytes
-            .iter_mut()
-            .zip(files)
-            .for_each(|(bytes, file)| *bytes = file.map_or(0, |(_, bytes)| bytes));
+    for mut sstable in std::mem::take(&mut part.sstables) {
+        match open(&*node.disk, id, sstable.shard, sstable.meta.file) {
+            Err(error) if error.is_unreadable() => part.lacks(table, false, sstable.meta.tokens()),
+            files => {
+                let lengths = sstable.content.file_bytes.iter_mut().zip(files?);
+                lengths.for_each(|(bytes, file)| *bytes = file.map_or(0, |(_, bytes)| bytes));
+                part.sstables.push(sstable);
+            }
+        }
     }
     Ok(part)
 }
@@ -163,7 +180,7 @@ fn open(disk: &dyn Disk, id: SnapshotId, shard: u16, file: FileId) -> Result<Vec
 }
 
 fn read(disk: &dyn Disk, id: SnapshotId) -> Result<Record, BackupError> {
-    let json = atomic::read_atomic(disk, &file_of(id), FORMAT).map_err(BackupError::failed)?;
+    let json = atomic::read_atomic(disk, &file_of(id), FORMAT)?;
     let record = json.and_then(|json| serde_json::from_slice(&json).ok());
     record.ok_or_else(|| BackupError::failed(format!("the snapshot {id} has no record of its tables")))
 }

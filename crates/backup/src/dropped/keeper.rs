@@ -15,6 +15,7 @@ use kula_storage::{
     engine::SpaceRule,
     snapshot::{self, SnapshotAbout},
 };
+use kula_types::TableId;
 use kula_wire::{
     Blob,
     verbs::{
@@ -142,7 +143,7 @@ impl Keeper {
                 break;
             }
         }
-        snapshot::remove_links(&*node.disk, id).map_err(BackupError::failed)?;
+        snapshot::remove_links(&*node.disk, id)?;
         let linked = node.storage.shards.iter().map(|shard| {
             let (reply, part) = Reply::pair();
             drop(shard.tell_forced(SnapshotTables { id, tables: Some(tables.clone()), reply }));
@@ -150,12 +151,12 @@ impl Keeper {
         });
         let mut bytes = 0;
         for part in join_all(linked).await {
-            bytes += part.map_err(BackupError::failed)?.map_err(BackupError::failed)?.bytes;
+            bytes += part??.bytes;
         }
         let ((reply, sealed), about) =
             (Reply::pair(), SnapshotAbout { made: dropped.at, bytes, table: Some(dropped.title()) });
         drop(node.storage.identity.tell_forced(SealSnapshot { id, about, state_files: Vec::new(), reply }));
-        sealed.await.map_err(BackupError::failed)?.map_err(BackupError::failed)?;
+        sealed.await??;
         Ok(bytes)
     }
 
@@ -183,6 +184,17 @@ impl Keeper {
         DroppedTables(found)
     }
 
+    /// Keeps the snapshots of a table from expiring, or ends that. One that was restored already is not kept for a repetition.
+    pub fn set_wanted(&self, table: TableId, is_wanted: bool) {
+        let disk = &*self.node().disk;
+        let is_wanted = is_wanted && !ledger::has_restored_snapshot(disk, table);
+        for (id, _) in self.snapshots().clone().into_iter().filter(|(_, it)| it.dropped.ids().contains(&table)) {
+            if let Err(error) = folder::set_wanted(disk, id, table, is_wanted) {
+                slog::warn!(self.log, "the lifetime of the snapshot {id} is unchanged: {error}"; "event" => "auto_snapshot_failed");
+            }
+        }
+    }
+
     pub fn read(&self, ReadDropped { table, segment }: ReadDropped) -> DroppedBytes {
         let holds = |entry: &Entry| entry.bytes.is_some() && entry.dropped.tables.iter().any(|(id, _)| *id == table);
         let latest =
@@ -191,9 +203,8 @@ impl Keeper {
             return DroppedBytes::NoSnapshot;
         };
         let read = match segment {
-            Some(segment) => folder::segment(&*self.node().disk, id, segment).map_err(BackupError::failed),
-            None => folder::part(self.node(), id, table)
-                .and_then(|part| serde_json::to_vec(&part).map_err(BackupError::failed)),
+            Some(segment) => folder::segment(&*self.node().disk, id, segment).map_err(BackupError::from),
+            None => folder::part(self.node(), id, table).and_then(|part| Ok(serde_json::to_vec(&part)?)),
         };
         read.map_or_else(
             |error| DroppedBytes::Failed { cause: error.to_string() },
@@ -225,6 +236,7 @@ impl Keeper {
                     name: dropped.name(),
                     at: dropped.at,
                     is_empty: *bytes == Some(0),
+                    is_wanted: folder::is_wanted(&*node.disk, *id),
                 });
             }
         }

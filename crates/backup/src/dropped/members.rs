@@ -2,7 +2,8 @@
 
 use super::{Kept, Serve};
 use crate::{
-    Backup, BackupError, BackupName, backup::NodeSnapshot, format::StoredSstable, limits, stored_files::Segments,
+    Backup, BackupError, BackupName, SourceSet, backup::NodeSnapshot, format::StoredSstable, limits,
+    stored_files::Segments,
 };
 use bytes::Bytes;
 use kula_actor::{Lost, Reply};
@@ -14,7 +15,7 @@ use kula_wire::verbs::{
     backup::{DroppedBytes, ReadDropped, SstableSegment},
     tasks::TaskId,
 };
-use std::{fmt::Display, sync::mpsc::sync_channel};
+use std::sync::mpsc::sync_channel;
 
 #[derive(Clone)]
 pub(crate) struct Members {
@@ -28,33 +29,63 @@ impl Members {
         Members { operator, own, control }
     }
 
-    pub fn backup(&self, table: TableId, holders: &[NodeId]) -> Result<Backup, BackupError> {
-        let snapshot = |node: &NodeId| {
-            let json = self.read(*node, ReadDropped { table, segment: None })?;
-            let snapshot =
-                serde_json::from_slice(&json).ok().and_then(|part| NodeSnapshot::of_local_files(*node, part));
-            snapshot.ok_or_else(|| BackupError::Newer { object: format!("snapshot of {}", self.name_of(*node)) })
-        };
-        let name = BackupName::new(self.operator.clock().wall(), TaskId(0));
-        Backup::new(name, with_keyspace(holders.iter().map(snapshot).collect::<Result<_, _>>()?, table)?)
+    /// The snapshots that can be read. A damaged one counts as that of an absent member. Fails if none can.
+    pub fn salvage(&self, table: TableId, holders: &[NodeId]) -> Result<Backup, BackupError> {
+        let (mut snapshots, mut findings) = (Vec::new(), Vec::new());
+        for node in holders {
+            match self.snapshot(*node, table) {
+                Err(damage) if damage.is_damage() => findings.push(damage),
+                snapshot => snapshots.push(snapshot?),
+            }
+        }
+        match findings.last() {
+            Some(finding) if snapshots.is_empty() => Err(finding.clone()),
+            _ => Ok(Backup { findings, ..self.backup_of(with_keyspace(snapshots, table)?)? }),
+        }
+    }
+
+    /// The snapshots as an order names them.
+    pub fn of_order(
+        &self,
+        table: TableId,
+        holders: &[NodeId],
+        sources: Option<&SourceSet>,
+    ) -> Result<Backup, BackupError> {
+        let snapshots = holders.iter().map(|node| self.snapshot(*node, table)).collect::<Result<_, _>>()?;
+        let mut backup = self.backup_of(with_keyspace(snapshots, table)?)?;
+        sources.into_iter().for_each(|sources| backup.leave_out(&sources.left_out));
+        Ok(backup)
+    }
+
+    /// This node's snapshot alone, for a survey of its files.
+    pub fn own(&self, table: TableId) -> Result<Backup, BackupError> {
+        self.backup_of(vec![self.snapshot(self.operator.parts().me, table)?])
+    }
+
+    fn backup_of(&self, snapshots: Vec<NodeSnapshot>) -> Result<Backup, BackupError> {
+        Backup::new(BackupName::new(self.operator.clock().wall(), TaskId(0)), snapshots)
+    }
+
+    fn snapshot(&self, node: NodeId, table: TableId) -> Result<NodeSnapshot, BackupError> {
+        let json = self.read(node, ReadDropped { table, segment: None })?;
+        let snapshot = serde_json::from_slice(&json).ok().and_then(|part| NodeSnapshot::of_local_files(node, part));
+        snapshot.ok_or_else(|| BackupError::Newer { object: format!("snapshot of {}", self.node_name(node)) })
     }
 
     /// Repeats the request while the member is away, as it is during a restart.
     fn read(&self, node: NodeId, read: ReadDropped) -> Result<Bytes, BackupError> {
-        let clock = self.operator.clock();
+        let (clock, object) = (self.operator.clock(), || format!("snapshot of {}", self.node_name(node)));
         let until = clock.mono().after(limits::SEGMENT_TIMEOUT);
         while !self.control.is_cancelled() {
-            let why = match self.ask(node, read) {
+            match self.ask(node, read) {
                 Some(DroppedBytes::Found(bytes)) => return Ok(bytes.0),
-                Some(DroppedBytes::NoSnapshot) => "has deleted its snapshot",
-                Some(DroppedBytes::Failed { cause }) => return Err(self.damaged(node, &cause)),
-                None if clock.mono() >= until => "does not answer",
-                None => {
-                    std::thread::sleep(limits::RETRY_PAUSE_MIN);
-                    continue;
+                Some(DroppedBytes::NoSnapshot) => return Err(BackupError::Missing { object: object() }),
+                Some(DroppedBytes::Failed { cause }) => {
+                    return Err(BackupError::damaged(&format!("{} ({cause})", object())));
                 }
-            };
-            return Err(BackupError::failed(format!("{} {why}", self.name_of(node))));
+                None if clock.mono() >= until => return Err(BackupError::Away { node: self.node_name(node) }),
+                None => std::thread::sleep(limits::RETRY_PAUSE_MIN),
+            }
         }
         Err(BackupError::Cancelled)
     }
@@ -73,7 +104,7 @@ impl Members {
         answer.recv_timeout(limits::SEGMENT_TIMEOUT).ok().flatten()
     }
 
-    fn name_of(&self, node: NodeId) -> String {
+    fn node_name(&self, node: NodeId) -> String {
         self.operator.catalog().ring.name_of(node)
     }
 }
@@ -84,11 +115,8 @@ impl Segments for Members {
         self.read(node, ReadDropped { table: sstable.table, segment: Some(segment) })
     }
 
-    fn damaged(&self, node: NodeId, why: &dyn Display) -> BackupError {
-        BackupError::failed(format!(
-            "the snapshot of {} cannot be read: {why}; to go on without it, move its folder out of snapshots/ on that node",
-            self.name_of(node)
-        ))
+    fn name_of(&self, node: NodeId, sstable: &StoredSstable) -> String {
+        format!("{} in the snapshot of {}", sstable.meta.file, self.node_name(node))
     }
 }
 

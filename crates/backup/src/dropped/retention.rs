@@ -11,6 +11,8 @@ pub(crate) struct Candidate<'a> {
     pub name: &'a str,
     pub at: Timestamp,
     pub is_empty: bool,
+    /// Whether somebody has tried to restore it, and that has not worked yet. It has no age then, and goes last.
+    pub is_wanted: bool,
 }
 
 pub(crate) struct Circumstances {
@@ -22,12 +24,16 @@ pub(crate) struct Circumstances {
 
 /// A snapshot that must go, with the reason.
 pub(crate) fn next_to_go(all: &[Candidate<'_>], given: &Circumstances) -> Option<(SnapshotId, &'static str)> {
-    let oldest = all.iter().min_by_key(|it| it.at)?;
-    if oldest.at.saturating_add(given.lifetime.unwrap_or_default()) <= given.now {
+    let oldest = all.iter().min_by_key(|it| (it.is_wanted, it.at))?;
+    if !oldest.is_wanted && oldest.at.saturating_add(given.lifetime.unwrap_or_default()) <= given.now {
         return Some((oldest.id, "its time is over"));
     }
     if given.is_disk_tight {
-        return all.iter().filter(|it| !it.is_empty).min_by_key(|it| it.at).map(|it| (it.id, "the disk is filling up"));
+        return all
+            .iter()
+            .filter(|it| !it.is_empty)
+            .min_by_key(|it| (it.is_wanted, it.at))
+            .map(|it| (it.id, "the disk is filling up"));
     }
     if all.len() <= AUTO_SNAPSHOTS_MAX {
         return None;
@@ -35,5 +41,7 @@ pub(crate) fn next_to_go(all: &[Candidate<'_>], given: &Circumstances) -> Option
     // A table that is truncated every minute must not push out the snapshot of a mistake.
     let mut counts = BTreeMap::<&str, usize>::new();
     all.iter().for_each(|it| *counts.entry(it.name).or_default() += 1);
-    all.iter().max_by_key(|it| (counts[it.name], it.is_empty, Reverse(it.at))).map(|it| (it.id, "there are too many"))
+    all.iter()
+        .max_by_key(|it| (!it.is_wanted, counts[it.name], it.is_empty, Reverse(it.at)))
+        .map(|it| (it.id, "there are too many"))
 }

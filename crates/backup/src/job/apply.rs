@@ -1,10 +1,15 @@
 //! Gives restored partitions to this node's own replicas, in batches, as streaming does with fetched ones.
 
-use super::Pacer;
-use crate::{Backup, BackupError, coverage::Source, limits, merge::Merge};
+use super::{Context, Done};
+use crate::{
+    Amount, Backup, BackupError, Report,
+    coverage::{Source, ranges_of},
+    limits,
+    merge::Merge,
+};
 use bytes::Bytes;
 use kula_actor::{Pending, Reply};
-use kula_clock::{Clock, Entropy};
+use kula_clock::Clock;
 use kula_lattice::Partition;
 use kula_operator::OperatorParts;
 use kula_placement::Ring;
@@ -12,12 +17,15 @@ use kula_replica::{Origin, Outcome, ReplicaError};
 use kula_schema::Table;
 use kula_storage::engine::{TokenSet, sstable::TokenSpan};
 use kula_streaming::bulk::{BulkWrite, MutationIds, by_shard};
-use kula_types::{Actor, DecoratedKey, TableId, Token};
-use std::{collections::VecDeque, sync::Arc};
+use kula_types::{Actor, DecoratedKey, Name, NodeId, TableId, Token};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+};
 
 pub(super) struct Applier<'a> {
     node: &'a OperatorParts,
-    pacer: &'a Pacer,
+    context: &'a Context,
     /// The ring by which this node chose its ranges.
     ring: Arc<Ring>,
     ids: MutationIds,
@@ -31,7 +39,7 @@ pub(super) struct Share<'a> {
     pub table: &'a Table,
     pub owned: &'a TokenSet,
     /// The table that takes the data.
-    pub target: TableId,
+    pub target: &'a Table,
 }
 
 struct Encoded {
@@ -45,78 +53,96 @@ struct Sent {
 }
 
 impl<'a> Applier<'a> {
-    pub fn new(
-        node: &'a OperatorParts,
-        pacer: &'a Pacer,
-        entropy: &dyn Entropy,
-        ring: Arc<Ring>,
-    ) -> Result<Self, BackupError> {
-        let ids = MutationIds::new(Actor::of(node.me, entropy.draw().map_err(BackupError::failed)?));
-        Ok(Applier { node, pacer, ring, ids, batch: Vec::new(), batch_bytes: 0, in_flight: VecDeque::new() })
+    pub fn new(context: &'a Context, ring: Arc<Ring>) -> Result<Self, BackupError> {
+        let node = context.operator.parts();
+        let ids = MutationIds::new(Actor::of(node.me, context.entropy.draw()?));
+        Ok(Applier { node, context, ring, ids, batch: Vec::new(), batch_bytes: 0, in_flight: VecDeque::new() })
     }
 
-    /// Stores these shares of a backup, each piece as `convert` leaves it. Returns the number of partitions.
-    pub async fn restore<'b>(
+    /// Stores these shares of a backup durably, each piece as `convert` leaves it. `members` are those that do the same.
+    pub fn restore<'b>(
         mut self,
         backup: &'b Backup,
         mut merge: Merge<'b>,
         shares: &[Share<'_>],
+        members: &[NodeId],
         convert: impl Fn(&mut Partition) -> Result<(), BackupError>,
-    ) -> Result<u64, BackupError> {
-        let (ranges, progress) = (backup.ranges(), &self.pacer.control.progress);
-        let steps = || {
-            shares.iter().flat_map(|share| {
-                let owned = ranges.iter().flat_map(|range| share.owned.within(*range));
-                owned.map(move |range| (share, range, backup.sources(share.table, range)))
-            })
+    ) -> Result<Done, BackupError> {
+        let (ranges, progress) = (backup.ranges(), &self.context.pacer.control.progress);
+        let owned = |share: &Share<'_>| {
+            let pieces = backup.cut_at_lacks(share.table, &ranges);
+            Vec::from_iter(pieces.into_iter().flat_map(|range| share.owned.within(range)))
         };
-        progress.expect(steps().map(|(_, range, sources)| bytes_of(&sources, range)).sum());
-        merge.expect(steps().flat_map(|(_, _, sources)| sources));
-        let mut partitions = 0;
-        for (share, range, sources) in steps() {
-            let mut last_key = None;
-            for scanned in merge.read(share.table, range, &sources)? {
-                let (key, mut piece) = scanned?;
-                partitions += u64::from(last_key.as_ref() != Some(&key));
-                convert(&mut piece)?;
-                self.add(share.target, last_key.insert(key), piece).await?;
+        let sources =
+            || shares.iter().flat_map(|it| owned(it).into_iter().map(|range| (range, backup.sources(it.table, range))));
+        progress.expect(sources().map(|(range, sources)| bytes_of(&sources, range)).sum());
+        merge.expect(sources().flat_map(|(_, sources)| sources));
+        let (mut stored, mut report, mut counted) = (0, Report::default(), BTreeMap::new());
+        for share in shares {
+            let Table { id, keyspace, name, .. } = share.target;
+            let (counted, mut amount) =
+                (counted.entry(keyspace).or_insert_with(|| self.counted(keyspace, members)), Amount::default());
+            for range in owned(share) {
+                let (sources, mut last_key, mut has_values) = (backup.sources(share.table, range), None, false);
+                for scanned in merge.read(share.table, range, &sources)? {
+                    let (key, mut piece) = scanned?;
+                    if last_key.as_ref() != Some(&key) {
+                        (stored, has_values) = (stored + 1, false);
+                    }
+                    convert(&mut piece)?;
+                    let is_counted = counted.contains(key.token);
+                    if is_counted && !has_values && has_more_than_tombstones(&piece) {
+                        (amount.partitions, has_values) = (amount.partitions + 1, true);
+                    }
+                    let bytes = self.add(*id, last_key.insert(key), piece)?;
+                    amount.bytes += if is_counted { bytes } else { 0 };
+                }
+                progress.advance(bytes_of(&sources, range));
+                progress.wait_for(None);
             }
-            progress.advance(bytes_of(&sources, range));
-            progress.wait_for(None);
+            report.tables.insert(format!("{keyspace}.{name}"), amount);
         }
-        self.finish().await?;
-        Ok(partitions)
+        self.send_batch(0)?;
+        self.ring_version()?;
+        self.context.flush()?;
+        Ok(Done { note: format!("partitions restored: {stored}"), report: Some(report) })
     }
 
-    async fn add(&mut self, table: TableId, key: &DecoratedKey, piece: Partition) -> Result<(), BackupError> {
+    /// The tokens whose partitions this node reports: those of which it is the first owner among `members`.
+    fn counted(&self, keyspace: &Name, members: &[NodeId]) -> TokenSet {
+        let Some(settings) = self.ring.settings(keyspace) else { return TokenSet::default() };
+        let first = |range: &TokenSpan| {
+            self.ring.owners(settings, range.last).owners.into_iter().find(|it| members.contains(it))
+        };
+        ranges_of(&self.ring).filter(|range| first(range) == Some(self.node.me)).collect()
+    }
+
+    /// Returns the bytes of the piece's mutations.
+    fn add(&mut self, table: TableId, key: &DecoratedKey, piece: Partition) -> Result<u64, BackupError> {
+        let mut bytes = 0;
         if piece.is_empty() {
-            return Ok(());
+            return Ok(bytes);
         }
         for mutation in self.ids.mutations(table, key, piece, limits::PIECE_BYTES) {
+            bytes += mutation.len() as u64;
             self.batch_bytes += mutation.len();
             self.batch.push(Encoded { token: key.token, mutation });
             if self.batch.len() >= limits::BATCH_MUTATIONS || self.batch_bytes >= limits::BATCH_BYTES {
-                self.send_batch(limits::BATCHES_IN_FLIGHT).await?;
+                self.send_batch(limits::BATCHES_IN_FLIGHT)?;
             }
         }
-        Ok(())
+        Ok(bytes)
     }
 
-    /// Waits until the replicas have acknowledged everything.
-    async fn finish(mut self) -> Result<(), BackupError> {
-        self.send_batch(0).await?;
-        self.ring_version().map(drop)
-    }
-
-    async fn send_batch(&mut self, in_flight_max: usize) -> Result<(), BackupError> {
-        self.pacer.proceed().await?;
+    fn send_batch(&mut self, in_flight_max: usize) -> Result<(), BackupError> {
+        self.context.pacer.proceed()?;
         let batch = std::mem::take(&mut self.batch);
         self.batch_bytes = 0;
         self.in_flight.push_back(self.send(batch)?);
         while self.in_flight.len() > in_flight_max
             && let Some(oldest) = self.in_flight.pop_front()
         {
-            self.settle(oldest).await?;
+            self.settle(oldest)?;
         }
         Ok(())
     }
@@ -136,13 +162,14 @@ impl<'a> Applier<'a> {
     }
 
     /// Waits for the answers to a batch, and repeats the mutations that were refused for the moment.
-    async fn settle(&self, mut sent: Vec<Sent>) -> Result<(), BackupError> {
+    fn settle(&self, mut sent: Vec<Sent>) -> Result<(), BackupError> {
         let clock = &self.node.clock;
         let until = clock.mono().after(limits::RESTORE_WAIT_MAX);
         loop {
             let mut refused = Vec::new();
-            for Sent { encoded, answer } in sent {
-                match answer.await.map_err(BackupError::failed)? {
+            let (batch, answers): (Vec<_>, Vec<_>) = sent.into_iter().map(|it| (it.encoded, it.answer)).unzip();
+            for (encoded, answer) in batch.into_iter().zip(self.context.waiting.until(in_order(answers))) {
+                match answer? {
                     Ok(_) => {}
                     Err(ReplicaError::Overloaded(_) | ReplicaError::StaleRing { .. }) if clock.mono() < until => {
                         refused.push(encoded)
@@ -153,7 +180,7 @@ impl<'a> Applier<'a> {
             if refused.is_empty() {
                 return Ok(());
             }
-            self.pacer.wait_for("waits for flushes of this node").await?;
+            self.context.pacer.wait_for("waits for flushes of this node")?;
             sent = self.send(refused)?;
         }
     }
@@ -170,6 +197,19 @@ impl<'a> Applier<'a> {
         }
         Ok(now.version)
     }
+}
+
+/// Awaits one answer after the other, which wakes the thread less often than awaiting all at once.
+async fn in_order<F: Future>(answers: Vec<F>) -> Vec<F::Output> {
+    let mut all = Vec::with_capacity(answers.len());
+    for answer in answers {
+        all.push(answer.await);
+    }
+    all
+}
+
+fn has_more_than_tombstones(piece: &Partition) -> bool {
+    piece.has_values() || piece.rows.values().any(|row| row.marker.is_some())
 }
 
 /// An estimate of the bytes that are read for a range.

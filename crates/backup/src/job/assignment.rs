@@ -1,90 +1,137 @@
-//! One node's part of an `Assignment`: its share of a backup's verification, or its ranges of one table.
+//! One node's part of an `Assignment`: its share of a verification, or its ranges of one table.
 
 use super::{
-    Pacer,
+    Context, Done,
     apply::{Applier, Share},
 };
 use crate::{
-    Assignment, Backup, BackupError, Repository, Spawn, TableSource, Work, backup,
-    dropped::{Kept, Members},
+    Assignment, Backup, BackupError, Finding, Report, SourceSet, TableSource, Work,
+    dropped::Members,
+    limits,
     merge::Merge,
-    table::{Conversion, ledger},
+    survey::{self, Check, Survey},
+    table::{Conversion, ending, ledger, source_of},
 };
-use kula_types::NodeId;
+use kula_schema::Table;
+use kula_types::{NodeId, TableId};
 use kula_wire::verbs::backup::{TableRestoreId, TableRestoreState};
+use std::sync::Arc;
 
-pub(super) async fn run(parts: &Spawn, kept: &Kept, order: Assignment, pacer: &Pacer) -> Result<String, BackupError> {
+pub(super) fn run(context: &Context, order: Assignment) -> Result<Done, BackupError> {
     let members = Vec::from_iter(order.members.iter().map(|member| member.id));
-    let load = |store, name| {
-        let repository = Repository::of_job(store, pacer.control.clone(), parts.entropy.clone())?;
-        Backup::load(&repository, name).map(|backup| (repository, backup))
-    };
-    match &order.work {
+    match order.work {
         Work::Verify { store, backup } => {
-            let (repository, backup) = load(store.clone(), backup)?;
-            verify(&repository, &backup, (parts.operator.parts().me, &members), pacer).await
+            let (count, survey) = survey(context, TableSource::Backup { store, backup }, None, None, &members)?;
+            let done = Done { note: format!("SSTables verified: {count}"), report: None };
+            survey.findings.into_iter().next().map_or(Ok(done), Err)
         }
-        Work::RestoreTable { restore, .. }
-            if ledger::state(&*parts.operator.parts().disk, *restore)? == Some(TableRestoreState::Done) =>
-        {
-            Ok("restored already".into())
+        Work::Survey { source, table, sources } => {
+            let (count, Survey { findings, left_out }) = survey(context, source, table, Some(&sources), &members)?;
+            let note = format!("SSTables verified: {count}; damaged or missing objects: {}", findings.len());
+            let findings = findings.iter().take(limits::FINDINGS_MAX).map(Finding::from).collect();
+            Ok(Done { note, report: Some(Report { findings, left_out, ..Report::default() }) })
         }
-        Work::RestoreTable { source: TableSource::Backup { store, backup }, restore } => {
-            let (repository, backup) = load(store.clone(), backup)?;
-            restore_table(parts, &backup, Merge::new(&repository), *restore, &members, pacer).await
-        }
-        Work::RestoreTable { source: TableSource::Snapshots { holders }, restore } => {
-            let snapshots = Members::new(parts.operator.clone(), kept.clone(), pacer.control.clone());
-            let backup = snapshots.backup(restore.source, holders)?;
-            restore_table(parts, &backup, Merge::new(&snapshots), *restore, &members, pacer).await
+        Work::RestoreTable { source, restore, sources } => {
+            let done = match ledger::state(&*context.operator.parts().disk, restore)? {
+                Some(TableRestoreState::Done) => Done::already(),
+                _ => restore_table(context, source, restore, sources.as_ref(), &members)?,
+            };
+            // The command ends after the absent members are told. After a failure `ending::follow` tries again.
+            drop(context.waiting.until(ending::conclude(&context.operator, restore)));
+            Ok(done)
         }
     }
 }
 
-/// Verifies the SSTables that fall to this member.
-async fn verify(
-    repository: &Repository,
-    backup: &Backup,
-    (me, members): (NodeId, &[NodeId]),
-    pacer: &Pacer,
-) -> Result<String, BackupError> {
-    let own =
-        || backup.sources_of_all().zip(members.iter().cycle()).filter(|(_, member)| **member == me).map(|(it, _)| it);
-    pacer.control.progress.expect(own().map(|source| source.sstable.content.bytes()).sum());
-    for verified in backup::verify(repository, own()) {
-        pacer.control.progress.advance(verified?);
-        pacer.proceed().await?;
-    }
-    Ok(format!("SSTables verified: {}", own().count()))
-}
-
-async fn restore_table<'a>(
-    Spawn { operator, entropy, .. }: &Spawn,
-    backup: &'a Backup,
-    merge: Merge<'a>,
-    restore: TableRestoreId,
+/// Surveys this member's own snapshot, or the SSTables of a backup that fall to it. Returns their number too.
+fn survey(
+    context: &Context,
+    source: TableSource,
+    table: Option<TableId>,
+    sources: Option<&SourceSet>,
     members: &[NodeId],
-    pacer: &Pacer,
-) -> Result<String, BackupError> {
-    let (node, catalog) = (operator.parts(), operator.catalog());
+) -> Result<(usize, Survey), BackupError> {
+    let (me, pacer) = (context.operator.parts().me, &context.pacer);
+    let mut advance = |bytes| {
+        pacer.control.progress.advance(bytes);
+        pacer.proceed()
+    };
+    match (source, table) {
+        (TableSource::Backup { store, backup }, _) => {
+            let repository = context.open(store)?;
+            let backup = Backup::of_order(&repository, &backup, sources)?;
+            let all = backup.sources_of_all().filter(|source| table.is_none_or(|table| source.sstable.table == table));
+            let own = Vec::from_iter(all.zip(members.iter().cycle()).filter(|(_, it)| **it == me).map(|(it, _)| it));
+            pacer.control.progress.expect(own.iter().map(|source| source.sstable.content.bytes()).sum());
+            Ok((own.len(), survey::in_store(&repository, &own, |_| true, &mut advance)?))
+        }
+        (TableSource::Snapshots { holders }, Some(table)) if holders.contains(&me) => {
+            let snapshots = snapshots(context);
+            let backup = snapshots.own(table)?;
+            let own = Vec::from_iter(backup.sources_of_all());
+            pacer.control.progress.expect(backup.bytes());
+            Ok((own.len(), survey::survey(Arc::new(snapshots), &own, |_| vec![Check::Files], &mut advance)?))
+        }
+        (TableSource::Snapshots { .. }, _) => Ok((0, Survey::default())),
+    }
+}
+
+fn snapshots(context: &Context) -> Members {
+    Members::new(context.operator.clone(), context.kept.clone(), context.pacer.control.clone())
+}
+
+fn restore_table(
+    context: &Context,
+    source: TableSource,
+    restore: TableRestoreId,
+    sources: Option<&SourceSet>,
+    members: &[NodeId],
+) -> Result<Done, BackupError> {
+    let backup;
+    let merge = match source {
+        TableSource::Backup { store, backup: name } => {
+            let repository = context.open(store)?;
+            backup = Backup::of_order(&repository, &name, sources)?;
+            Merge::new(&repository)
+        }
+        TableSource::Snapshots { holders } => {
+            let snapshots = snapshots(context);
+            backup = snapshots.of_order(restore.source, &holders, sources)?;
+            Merge::new(&snapshots)
+        }
+    };
     let table = backup.schema.table(restore.source).ok_or_else(|| BackupError::failed("the backup lacks the table"))?;
+    if !backup.has_data_of(table.id) {
+        return Ok(Done { note: "partitions restored: 0".into(), report: Some(Report::default()) });
+    }
+    let (node, catalog) = (context.operator.parts(), context.operator.catalog());
     let dropped = || BackupError::refused("the table was dropped or truncated during the restore");
     // Replicas acknowledge streamed data of a dropped table.
     let check_target = || if node.schema.load().is_dropped(restore.target) { Err(dropped()) } else { Ok(()) };
     let target = catalog.schema.table(restore.target).ok_or_else(dropped)?;
-    if !catalog.ring.nodes.iter().map(|node| &node.id).eq(members) {
+    let mut known = members.to_vec();
+    if let Some(sources) = sources {
+        known.extend(absent(target, restore, sources)?);
+        known.sort_unstable();
+    }
+    if !catalog.ring.nodes.iter().map(|node| &node.id).eq(&known) {
         return Err(BackupError::refused("the members changed during the restore"));
     }
-    let conversion = Conversion::new(table, target, restore)?;
+    let conversion = Conversion::new((&backup.schema, table), (&catalog.schema, target), restore)?;
     let owned = kula_streaming::clean_up::owned(node.me, &catalog.ring, &catalog.schema);
-    let share = owned.get(&target.id).map(|owned| Share { table, owned, target: target.id });
-    let applier = Applier::new(node, pacer, &**entropy, catalog.ring.clone())?;
-    let partitions = applier
-        .restore(backup, merge, share.as_slice(), |piece| check_target().and_then(|()| conversion.apply(piece)))
-        .await?;
-    // A commit log that is synced by periods acknowledges data before it is durable.
-    operator.flush_own().await.map_err(BackupError::failed)?;
+    let share = owned.get(&target.id).map(|owned| Share { table, owned, target });
+    let convert = |piece: &mut _| check_target().and_then(|()| conversion.apply(piece));
+    let done =
+        Applier::new(context, catalog.ring.clone())?.restore(&backup, merge, share.as_slice(), members, convert)?;
     check_target()?;
-    ledger::record(&*node.disk, restore, true, &operator.catalog().schema)?;
-    Ok(format!("partitions restored: {partitions}"))
+    ledger::record(&*node.disk, restore, true, &context.operator.catalog().schema)?;
+    Ok(done)
+}
+
+/// The members that the schema records as absent from a restore. Fails if it records other sources.
+fn absent(target: &Table, restore: TableRestoreId, sources: &SourceSet) -> Result<Vec<NodeId>, BackupError> {
+    let ordered = serde_json::to_string(sources)?;
+    let record = target.restore(source_of(restore)).filter(|it| it.sources.as_ref().is_none_or(|it| *it == ordered));
+    let record = record.ok_or_else(|| BackupError::refused("another command has begun this restore again"))?;
+    Ok(record.absent.iter().copied().collect())
 }

@@ -4,12 +4,10 @@
 //! cluster that is no longer new.
 
 use super::{
-    Context,
+    Context, Done,
     apply::{Applier, Share},
 };
-use crate::{Backup, BackupError, Job, limits, merge::Merge};
-use kula_access::RoleStore;
-use kula_clock::Clock;
+use crate::{Backup, BackupError, Job, Repository, SourceSet, limits, merge::Merge};
 use kula_disk::{
     Disk,
     atomic::{self, Format},
@@ -53,28 +51,38 @@ pub(crate) fn check_fit(backup: &Backup, ring: &Ring) -> Result<(), BackupError>
     Ok(())
 }
 
-pub(super) async fn run(context: &Context, roles: &RoleStore) -> Result<String, BackupError> {
-    let Context { operator, job, repository, .. } = context;
+pub(super) fn run(
+    context: &Context,
+    repository: &Repository,
+    job: &Job,
+    sources: Option<&SourceSet>,
+) -> Result<Done, BackupError> {
+    let Context { operator, waiting, .. } = context;
     let node = operator.parts();
     // The cluster may serve by now. A second pass would reset its keyspaces, and bring back values whose tombstones are purged.
     if has_finished(&*node.disk, job) {
-        return Ok("restored already".into());
+        return Ok(Done::already());
     }
-    let backup = Backup::load(repository, &job.backup)?;
+    let backup = Backup::of_order(repository, &job.backup, sources)?;
     check_fit(&backup, &node.ring.load())?;
-    if !is_begun(load_state(&*node.disk).as_ref(), job) && !is_new(operator).await && !is_unfinished(context).await {
+    if !is_begun(load_state(&*node.disk).as_ref(), job)
+        && !waiting.until(is_new(operator))
+        && !is_unfinished(context, job)
+    {
         return Err(BackupError::refused("a restore needs a new cluster, and this node has data or a changed schema"));
     }
     store_state(&*node.disk, job, false)?;
-    let ring = restore_schema(context, &backup).await?;
-    let partitions = restore_data(context, &backup, ring).await?;
-    // A commit log that is synced by periods acknowledges data before it is durable.
-    operator.flush_own().await.map_err(BackupError::failed)?;
-    if !roles.join(&backup.roles).await {
+    let ring = restore_schema(context, job, &backup)?;
+    let owned = kula_streaming::clean_up::owned(node.me, &ring, &backup.schema);
+    let share = |table| Some(Share { table, owned: owned.get(&table.id)?, target: table });
+    let shares = Vec::from_iter(backup.schema.tables().map(|table| &**table).filter_map(share));
+    let done =
+        Applier::new(context, ring)?.restore(&backup, Merge::new(repository), &shares, &job.nodes(), |_| Ok(()))?;
+    if !waiting.until(context.roles.join(&backup.roles)) {
         return Err(BackupError::failed("the roles of the backup cannot be stored"));
     }
     store_state(&*node.disk, job, true)?;
-    Ok(format!("partitions restored: {partitions}"))
+    Ok(done)
 }
 
 /// Whether this node has no data and the first schema, whose seal may have advanced.
@@ -107,8 +115,7 @@ fn read_state(disk: &dyn Disk) -> Option<StoredState> {
 /// Records durably that this node has begun or finished its part of a job.
 pub fn store_state(disk: &dyn Disk, job: &Job, is_done: bool) -> Result<(), BackupError> {
     let state = StoredState { backup: job.backup.to_string(), task: job.task, is_done };
-    let json = serde_json::to_vec(&state).map_err(BackupError::failed)?;
-    atomic::write_atomic(disk, FILE, FORMAT, &json).map_err(BackupError::failed)
+    Ok(atomic::write_atomic(disk, FILE, FORMAT, &serde_json::to_vec(&state)?)?)
 }
 
 fn is_begun(state: Option<&RestoreState>, job: &Job) -> bool {
@@ -116,53 +123,41 @@ fn is_begun(state: Option<&RestoreState>, job: &Job) -> bool {
 }
 
 /// The states of the other members; None for one that does not answer.
-async fn other_states(operator: &Operator) -> Vec<Option<RestoreState>> {
-    let answers = operator.ask_members(&AskBackupState, limits::MEMBER_TIMEOUT).await;
+fn other_states(context: &Context) -> Vec<Option<RestoreState>> {
+    let answers = context.waiting.until(context.operator.ask_members(&AskBackupState, limits::MEMBER_TIMEOUT));
     answers.into_values().map(|answer| answer.ok().and_then(|state: BackupState| state.restore)).collect()
 }
 
 /// Whether another member is in the middle of this restore, so that this node has joined a partly restored cluster.
-async fn is_unfinished(Context { operator, job, .. }: &Context) -> bool {
-    other_states(operator).await.iter().flatten().any(|state| is_begun(Some(state), job) && !state.is_done)
+fn is_unfinished(context: &Context, job: &Job) -> bool {
+    other_states(context).iter().flatten().any(|state| is_begun(Some(state), job) && !state.is_done)
 }
 
 /// The first member changes ring and schema, and all wait for both. Returns the ring under which data is restored.
-async fn restore_schema(context: &Context, backup: &Backup) -> Result<Arc<Ring>, BackupError> {
-    let Context { operator, job, .. } = context;
+fn restore_schema(context: &Context, job: &Job, backup: &Backup) -> Result<Arc<Ring>, BackupError> {
+    let Context { operator, waiting, .. } = context;
     let (keyspaces, context_keys) = (keyspaces(backup, &operator.catalog().ring), &backup.ring.context_keys);
     if job.nodes().first() == Some(&operator.parts().me) {
         // A member without its state file could not tell later that the restore is unfinished.
-        let all_have_begun = async || other_states(operator).await.iter().all(|state| is_begun(state.as_ref(), job));
-        wait_until(context, "the other members to begin", all_have_begun).await?;
+        let all_have_begun = || other_states(context).iter().all(|state| is_begun(state.as_ref(), job));
+        context.wait_until("the other members to begin", all_have_begun)?;
         let change = RingChange::Restore { keyspaces: keyspaces.clone(), context_keys: context_keys.clone() };
-        operator.change_ring(change, limits::RESTORE_WAIT_MAX).await.map_err(BackupError::failed)?;
+        waiting.until(operator.change_ring(change, limits::RESTORE_WAIT_MAX))?;
         let change = SchemaCommand::Restore { schema: Arc::new(backup.schema.clone()) };
-        operator.change_schema(change, limits::RESTORE_WAIT_MAX).await.map_err(BackupError::failed)?;
+        waiting.until(operator.change_schema(change, limits::RESTORE_WAIT_MAX))?;
     }
-    let has_both = async || {
+    let has_both = || {
         let (Catalog { ring, schema }, mut joined) = (operator.catalog(), backup.schema.clone());
         joined.join(Schema::clone(&schema));
         let has_settings = keyspaces.iter().all(|(name, settings)| ring.settings(name) == Some(settings));
         joined == *schema && has_settings && ring.context_keys == *context_keys
     };
-    wait_until(context, "the schema of the backup", has_both).await?;
+    context.wait_until("the schema of the backup", has_both)?;
     let ring = operator.catalog().ring;
     if !ring.nodes.iter().map(|node| node.id).eq(job.nodes()) {
         return Err(BackupError::refused("the members changed during the restore"));
     }
     Ok(ring)
-}
-
-async fn wait_until(context: &Context, what: &str, holds: impl AsyncFn() -> bool) -> Result<(), BackupError> {
-    let clock = context.operator.clock();
-    let until = clock.mono().after(limits::RESTORE_WAIT_MAX);
-    while !holds().await {
-        if clock.mono() >= until {
-            return Err(BackupError::failed(format!("the node waited in vain for {what}")));
-        }
-        context.pacer.wait_for(&format!("waits for {what}")).await?;
-    }
-    Ok(())
 }
 
 fn keyspaces(backup: &Backup, ring: &Ring) -> BTreeMap<Name, KeyspaceSettings> {
@@ -179,16 +174,4 @@ pub fn fitted(mut settings: KeyspaceSettings, ring: &Ring) -> KeyspaceSettings {
     }
     settings.rf_by_dc.retain(|name, _| ring.datacentres.iter().any(|dc| dc.name == *name));
     settings
-}
-
-/// Returns the number of partitions.
-async fn restore_data(context: &Context, backup: &Backup, ring: Arc<Ring>) -> Result<u64, BackupError> {
-    let Context { operator, repository, pacer, .. } = context;
-    let owned = kula_streaming::clean_up::owned(operator.parts().me, &ring, &backup.schema);
-    let shares = backup
-        .schema
-        .tables()
-        .filter_map(|table| Some(Share { table, owned: owned.get(&table.id)?, target: table.id }));
-    let applier = Applier::new(operator.parts(), pacer, &*repository.entropy, ring)?;
-    applier.restore(backup, Merge::new(repository), &Vec::from_iter(shares), |_| Ok(())).await
 }

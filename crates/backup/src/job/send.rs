@@ -2,22 +2,31 @@
 
 use super::{Context, Pacer, snapshot};
 use crate::{
-    Backup, BackupError, Repository,
-    background::{Background, in_parallel},
-    format::{Content, FILES, StoredSstable},
+    Backup, BackupError, Job, Repository,
+    background::{Call, Pool, in_parallel},
+    format::{Content, FILES, Part, StoredSstable},
+    header,
     limits::{self, OBJECT_BYTES, SEGMENT_BYTES},
     lock::{Holder, Lock, Waiter},
     newest::NewestBackup,
+    reuse::{Reuse, Turn},
 };
 use kula_clock::Clock;
 use kula_disk::{Disk, File};
 use kula_storage::engine::sstable::{Component, ComponentFiles, FileCheck, FileId, Format, Sstable, SstableMeta};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    sync::Arc,
+};
 
-pub(super) async fn run(context: &Context, newest: &NewestBackup) -> Result<String, BackupError> {
-    let Context { operator, job, repository, .. } = context;
-    let sent = send_part(context, newest).await;
-    let removed = snapshot::remove(&*operator.parts().disk);
+pub(super) fn run(
+    context: &Context,
+    repository: &Repository,
+    job: &Job,
+    newest: &NewestBackup,
+) -> Result<String, BackupError> {
+    let sent = send_part(context, repository, job, newest);
+    let removed = snapshot::remove(&*context.operator.parts().disk);
     let note = sent?;
     let nodes = job.nodes();
     if repository.senders(&job.backup, &nodes)? == nodes {
@@ -26,20 +35,26 @@ pub(super) async fn run(context: &Context, newest: &NewestBackup) -> Result<Stri
     removed.map(|()| note)
 }
 
-async fn send_part(context: &Context, newest: &NewestBackup) -> Result<String, BackupError> {
-    let Context { operator, job, repository, pacer } = context;
+fn send_part(
+    context: &Context,
+    repository: &Repository,
+    job: &Job,
+    newest: &NewestBackup,
+) -> Result<String, BackupError> {
+    let Context { operator, pacer, .. } = context;
     let (node, began) = (operator.parts(), operator.clock().wall());
     if !repository.senders(&job.backup, &[node.me])?.is_empty() {
         return Ok("sent before the restart".into());
     }
-    let mut part = snapshot::take(context).await?;
+    let mut part = snapshot::take(context, job)?;
     // Releases before format 4 take no locks, and no prune runs in their stores.
-    let lock = if node.ring.load().has_epochs() { Some(lock(repository, pacer).await?) } else { None };
-    let earlier = repository.latest_part(node.me)?.into_iter().flat_map(|part| part.sstables);
-    let mut earlier: BTreeMap<FileId, Content> = earlier.map(|sstable| (sstable.meta.file, sstable.content)).collect();
-    let live: BTreeSet<FileId> = part.sstables.iter().map(|sstable| sstable.meta.file).collect();
-    earlier.retain(|file, _| live.contains(file));
-    keep_stored(repository, &mut earlier)?;
+    let lock = if node.ring.load().has_epochs() { Some(lock(repository, pacer)?) } else { None };
+    let (last, earlier) = repository.latest_part(node.me)?.unzip();
+    let bytes = part.sstables.iter().map(|sstable| sstable.meta.bytes()).sum();
+    let turn =
+        Turn::new(last.and_then(|it| it.began()), job.backup.began().unwrap_or(began), bytes, context.entropy.draw()?);
+    let reuse = Arc::new(Reuse::new(repository, turn)?);
+    let (mut earlier, bad_count) = reusable(&reuse, earlier, &part)?;
     let mut new = Vec::new();
     for sstable in std::mem::take(&mut part.sstables) {
         match earlier.remove(&sstable.meta.file) {
@@ -48,10 +63,10 @@ async fn send_part(context: &Context, newest: &NewestBackup) -> Result<String, B
         }
     }
     pacer.control.progress.expect(new.iter().map(|sstable| sstable.meta.bytes()).sum());
-    let mut note = format!("SSTables: {} new, {} in the store already", new.len(), part.sstables.len());
-    let (mut sender, mut damaged_count) = (Sender::new(repository, pacer), 0);
+    let mut note = format!("SSTables: {} new, {} in the store already", new.len() - bad_count, part.sstables.len());
+    let (mut sender, mut damaged_count) = (Sender::new(repository, reuse.clone(), pacer), 0);
     for sstable in new {
-        match sender.send(&*node.disk, &snapshot::ID.shard_folder(sstable.shard), &sstable.meta).await? {
+        match sender.send(&*node.disk, &snapshot::ID.shard_folder(sstable.shard), &sstable.meta)? {
             Some(content) => part.sstables.push(StoredSstable { content, ..sstable }),
             None => {
                 damaged_count += 1;
@@ -59,11 +74,20 @@ async fn send_part(context: &Context, newest: &NewestBackup) -> Result<String, B
             }
         }
     }
+    part.sent_bytes = sender.finish()?;
+    if reuse.verified_bytes() > 0 {
+        note += &format!("; {} bytes of the store verified", reuse.verified_bytes());
+    }
+    if bad_count > 0 {
+        note += &format!("; {bad_count} damaged, missing or archived in the store and sent again");
+    }
     if damaged_count > 0 {
         note += &format!("; {damaged_count} damaged on this node and left out: run kula scrub");
     }
-    part.sent_bytes = sender.finish()?;
-    pacer.proceed().await?;
+    pacer.proceed()?;
+    if node.ring.load().records_restores() {
+        header::mend(&repository.store, &repository.access.key)?;
+    }
     lock.iter().try_for_each(Lock::check)?;
     repository.put_document(&job.backup.part(node.me), &part)?;
     if part.lacking.is_empty() {
@@ -73,70 +97,74 @@ async fn send_part(context: &Context, newest: &NewestBackup) -> Result<String, B
 }
 
 /// Locks the store, and waits until no prune deletes objects that this backup might count on.
-async fn lock(repository: &Repository, pacer: &Pacer) -> Result<Lock, BackupError> {
+fn lock(repository: &Repository, pacer: &Pacer) -> Result<Lock, BackupError> {
     let (lock, mut prunes) = (Lock::take(repository, Holder::Backup)?, Waiter::new(&repository.store, Holder::Prune));
     while prunes.is_locked()? {
         pacer.control.progress.wait_for(Some("waits for a prune of the store"));
-        tokio::time::sleep(limits::LOCK_POLL).await;
+        std::thread::sleep(limits::LOCK_POLL);
     }
     Ok(lock)
 }
 
-/// Keeps the SSTables of which the store has all objects.
-fn keep_stored(repository: &Repository, contents: &mut BTreeMap<FileId, Content>) -> Result<(), BackupError> {
-    let objects = contents.iter().flat_map(|(file, content)| {
-        let starts = (0..content.bytes()).step_by(OBJECT_BYTES);
-        let sizes = starts.map(|start| (content.bytes() - start).min(OBJECT_BYTES as u64));
-        content.digests.iter().zip(sizes).map(|(digest, bytes)| (*file, digest.clone(), bytes))
-    });
-    let repository = repository.clone();
-    let lacks =
-        move |(file, digest, bytes): (FileId, String, u64)| Ok((!repository.has_data(&digest, bytes)?).then_some(file));
-    let lacking = in_parallel(objects, limits::REQUESTS_IN_FLIGHT, lacks).filter_map(Result::transpose);
-    let lacking: BTreeSet<FileId> = lacking.collect::<Result<_, _>>()?;
-    contents.retain(|file, _| !lacking.contains(file));
-    Ok(())
+/// The contents of the SSTables of `part` that an earlier part has too, and whose objects are all good. The number counts
+/// those with a bad object.
+fn reusable(
+    reuse: &Arc<Reuse>,
+    earlier: Option<Part>,
+    part: &Part,
+) -> Result<(BTreeMap<FileId, Content>, usize), BackupError> {
+    let live: BTreeSet<FileId> = part.sstables.iter().map(|sstable| sstable.meta.file).collect();
+    let earlier =
+        earlier.into_iter().flat_map(|part| part.sstables).filter(|sstable| live.contains(&sstable.meta.file));
+    let mut contents: BTreeMap<FileId, Content> = earlier.map(|sstable| (sstable.meta.file, sstable.content)).collect();
+    let objects =
+        contents.iter().flat_map(|(file, it)| it.objects().map(|(digest, bytes)| (*file, digest.to_owned(), bytes)));
+    let reuse = reuse.clone();
+    let check =
+        move |(file, digest, bytes): (FileId, String, u64)| Ok((!reuse.is_good(&digest, bytes)?).then_some(file));
+    let bad = in_parallel(objects, limits::REQUESTS_IN_FLIGHT, check).filter_map(Result::transpose);
+    let bad: BTreeSet<FileId> = bad.collect::<Result<_, _>>()?;
+    contents.retain(|file, _| !bad.contains(file));
+    Ok((contents, bad.len()))
 }
 
 /// A writer of SSTables as objects.
 pub struct Sender<'a> {
     repository: &'a Repository,
+    reuse: Arc<Reuse>,
     pacer: &'a Pacer,
+    pool: Pool,
     /// The object that is being filled, and the digests of the SSTable's objects before it.
     object: Vec<u8>,
     digests: Vec<String>,
     /// The objects on their way with their plain bytes, oldest first. Each answers the bytes that it had to send.
-    in_flight: VecDeque<(usize, Background<u64>)>,
+    in_flight: VecDeque<(usize, Call<u64>)>,
     sent_bytes: u64,
 }
 
 impl<'a> Sender<'a> {
-    pub fn new(repository: &'a Repository, pacer: &'a Pacer) -> Self {
-        Sender { repository, pacer, object: Vec::new(), digests: Vec::new(), in_flight: VecDeque::new(), sent_bytes: 0 }
+    pub fn new(repository: &'a Repository, reuse: Arc<Reuse>, pacer: &'a Pacer) -> Self {
+        let (pool, in_flight) = (Pool::new(limits::REQUESTS_IN_FLIGHT), VecDeque::new());
+        Sender { repository, reuse, pacer, pool, object: Vec::new(), digests: Vec::new(), in_flight, sent_bytes: 0 }
     }
 
     /// The content, which is stored once `finish` returns; None if the SSTable is damaged on the disk: damage is never copied into a backup.
-    pub async fn send(
-        &mut self,
-        disk: &dyn Disk,
-        folder: &str,
-        meta: &SstableMeta,
-    ) -> Result<Option<Content>, BackupError> {
+    pub fn send(&mut self, disk: &dyn Disk, folder: &str, meta: &SstableMeta) -> Result<Option<Content>, BackupError> {
         self.object.clear();
         self.digests.clear();
         let sstable = match Sstable::open(disk, folder, meta) {
             Err(error) if error.is_damage() => return Ok(None),
-            opened => opened.map_err(BackupError::failed)?,
+            opened => opened?,
         };
-        let files = ComponentFiles::find(disk, folder, meta.file).map_err(BackupError::failed)?;
+        let files = ComponentFiles::find(disk, folder, meta.file)?;
         let mut file_bytes = [0; FILES.len()];
         for (component, bytes) in FILES.into_iter().zip(&mut file_bytes) {
             if component == Component::Summary && matches!(sstable.statistics().format, Format::V1 { .. }) {
                 continue;
             }
-            let file = files.open(component).map_err(BackupError::failed)?;
-            *bytes = file.len().map_err(BackupError::failed)?;
-            if !self.append(&*file, *bytes, sstable.file_check(component)).await? {
+            let file = files.open(component)?;
+            *bytes = file.len()?;
+            if !self.append(&*file, *bytes, sstable.file_check(component))? {
                 return Ok(None);
             }
         }
@@ -147,17 +175,17 @@ impl<'a> Sender<'a> {
     }
 
     /// Returns whether the file is intact.
-    async fn append(&mut self, file: &dyn File, bytes: u64, mut check: Option<FileCheck>) -> Result<bool, BackupError> {
+    fn append(&mut self, file: &dyn File, bytes: u64, mut check: Option<FileCheck>) -> Result<bool, BackupError> {
         let mut offset = 0;
         while offset < bytes {
             let start = self.object.len();
             let count =
                 (SEGMENT_BYTES - start % SEGMENT_BYTES).min(usize::try_from(bytes - offset).unwrap_or(usize::MAX));
-            self.pacer.admit(count as u64).await?;
+            self.pacer.admit(count as u64)?;
             self.object.resize(start + count, 0);
             match file.read_exact_at(&mut self.object[start..], offset) {
                 Err(error) if error.is_unreadable() => return Ok(false),
-                read => read.map_err(BackupError::failed)?,
+                read => read?,
             }
             check.iter_mut().for_each(|check| check.update(&self.object[start..]));
             if self.object.len() == OBJECT_BYTES {
@@ -176,16 +204,10 @@ impl<'a> Sender<'a> {
         {
             self.wait_for_oldest()?;
         }
-        let (repository, object) = (self.repository.clone(), std::mem::take(&mut self.object));
-        let (digest, bytes) = (repository.access.key.digest(&object), object.len());
+        let (reuse, object) = (self.reuse.clone(), std::mem::take(&mut self.object));
+        let (digest, bytes) = (self.repository.access.key.digest(&object), object.len());
         self.digests.push(digest.clone());
-        let put = move || {
-            if repository.has_data(&digest, bytes as u64)? {
-                return Ok(0);
-            }
-            repository.put_data(&digest, &object).map(|()| bytes as u64)
-        };
-        self.in_flight.push_back((bytes, Background::start(put)));
+        self.in_flight.push_back((bytes, self.pool.start(move || reuse.put(&digest, &object))));
         Ok(())
     }
 

@@ -2,7 +2,7 @@
 
 use super::Context;
 use crate::{
-    BackupError, BackupName,
+    BackupError, BackupName, Job,
     format::{Base64, Content, Part, StoredSstable},
     limits,
 };
@@ -39,21 +39,21 @@ struct Draft {
 }
 
 /// Makes the snapshot, unless an earlier process has made it for this backup. The part's SSTables have no content yet.
-pub(super) async fn take(context: &Context) -> Result<Part, BackupError> {
+pub(super) fn take(context: &Context, job: &Job) -> Result<Part, BackupError> {
     let (disk, file) = (&*context.operator.parts().disk, format!("{}/backup", ID.folder()));
     let stored = atomic::read_atomic(disk, &file, FORMAT).ok().flatten();
     let earlier = stored.and_then(|json| serde_json::from_slice::<Draft>(&json).ok());
-    if let Some(draft) = earlier.filter(|draft| draft.backup == context.job.backup) {
+    if let Some(draft) = earlier.filter(|draft| draft.backup == job.backup) {
         return Ok(draft.part);
     }
     for _ in 0..limits::SNAPSHOT_ATTEMPTS_MAX {
-        context.pacer.proceed().await?;
-        let Some(part) = attempt(context).await? else { continue };
-        let draft = Draft { backup: context.job.backup.clone(), part };
-        let json = serde_json::to_vec(&draft).map_err(BackupError::failed)?;
+        context.pacer.proceed()?;
+        let Some(part) = attempt(context, job)? else { continue };
+        let draft = Draft { backup: job.backup.clone(), part };
+        let json = serde_json::to_vec(&draft)?;
         // Without the file a restarted node makes a new snapshot, which is as good.
         if json.len() <= kula_disk::limits::STATE_BYTES_MAX {
-            atomic::write_atomic(disk, &file, FORMAT, &json).map_err(BackupError::failed)?;
+            atomic::write_atomic(disk, &file, FORMAT, &json)?;
         }
         return Ok(draft.part);
     }
@@ -61,7 +61,7 @@ pub(super) async fn take(context: &Context) -> Result<Part, BackupError> {
 }
 
 pub fn remove(disk: &dyn Disk) -> Result<(), BackupError> {
-    snapshot::remove(disk, ID).map(drop).map_err(BackupError::failed)
+    Ok(snapshot::remove(disk, ID).map(drop)?)
 }
 
 /// The guests that this node keeps now.
@@ -71,23 +71,23 @@ pub fn guests(node: &OperatorParts) -> Vec<GuestEpoch> {
 }
 
 /// This node's part; None if data may have been cleaned up or purged under a newer ring or seal than the one at the flush.
-async fn attempt(Context { operator, job, .. }: &Context) -> Result<Option<Part>, BackupError> {
+fn attempt(Context { operator, waiting, .. }: &Context, job: &Job) -> Result<Option<Part>, BackupError> {
     let node = operator.parts();
     remove(&*node.disk)?;
     // A range that becomes whole after the flush is still incomplete in the snapshot.
-    let incomplete = kula_repair::incomplete::load(&*node.disk).map_err(BackupError::failed)?;
+    let incomplete = kula_repair::incomplete::load(&*node.disk)?;
     let before = operator.catalog();
-    operator.snapshot_own(ID).await.map_err(BackupError::failed)?;
+    waiting.until(operator.snapshot_own(ID)).map_err(BackupError::failed)?;
     let Catalog { ring, schema } = operator.catalog();
     if !keeps_data(&before.ring, &ring) || !has_same_seals(&before.schema, &schema) {
         return Ok(None);
     }
     let (guests, me) = (guests(node), job.members.iter().find(|member| member.id == node.me));
-    let roles = kula_access::form::load(&*node.disk).map_err(BackupError::failed)?;
+    let roles = kula_access::form::load(&*node.disk)?;
     let mut part = Part {
         sstable_format: if ring.has_epochs() { FORMAT_VERSION } else { FORMAT_BEFORE_FINALIZE },
         ring: (&*before.ring).into(),
-        schema: Base64(kula_schema::form::encode(&schema).map_err(BackupError::failed)?),
+        schema: Base64(kula_schema::form::encode(&schema)?),
         roles: Base64(kula_access::form::encode(&roles)),
         lacking: Vec::new(),
         // A guest that was delivered meanwhile may have reached its owner after that owner's snapshot.
@@ -129,7 +129,7 @@ pub(crate) fn add_shards(
     tables: &BTreeMap<TableId, TableId>,
 ) -> Result<(), BackupError> {
     for shard in (0..).take(node.storage.shards.len()) {
-        let manifest = Manifest::read_in(&*node.disk, &id.folder(), shard).map_err(BackupError::failed)?;
+        let manifest = Manifest::read_in(&*node.disk, &id.folder(), shard)?;
         let manifest = manifest.ok_or_else(|| BackupError::failed(format!("the snapshot {id} was removed")))?;
         for meta in manifest.tables {
             let stored = |&table| StoredSstable { shard, table, meta, content: Content::default() };

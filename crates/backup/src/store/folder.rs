@@ -2,6 +2,7 @@
 
 use super::{Existing, Listed, Objects, Page};
 use crate::BackupError;
+use bytes::Bytes;
 use kula_disk::{Access, Disk, DiskError, OsDisk};
 use std::{io::ErrorKind, ops::Range, path::Path};
 
@@ -46,7 +47,7 @@ impl Objects for Folder {
         found(self.0.open(name, Access::Read).and_then(|file| file.len()))
     }
 
-    fn put(&self, name: &str, bytes: &[u8], existing: Existing) -> Result<(), BackupError> {
+    fn put(&self, name: &str, bytes: &Bytes, existing: Existing) -> Result<(), BackupError> {
         let temporary = format!("{TEMPORARY}/{:016x}", self.0.salt().map_err(of_disk)?);
         let written = self.write(&temporary, name, bytes, existing);
         // The temporary name is gone already after a rename.

@@ -1,4 +1,4 @@
-//! The HTTP client below `object_store`. Its calls block, because each request to a store has a thread of its own.
+//! The HTTP client below `object_store`. Its calls block, on the thread that `limit` has given the attempt.
 //!
 //! Failures become a `BackupError` here, where status and code are known. The library's own messages quote answers,
 //! which may repeat credentials.
@@ -12,7 +12,7 @@ use object_store::{
 use std::{error::Error, net::IpAddr, time::Duration};
 use ureq::{
     Agent, Proxy,
-    http::{HeaderValue, Method, Request, Uri},
+    http::{HeaderMap, HeaderValue, Method, Request, Uri},
     tls::{Certificate, RootCerts, TlsConfig},
 };
 
@@ -26,7 +26,7 @@ pub struct Http {
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{error}")]
 pub struct Refusal {
-    /// The answer's status; None if there was no answer.
+    /// The answer's status; None if there was no answer, or if `error` says all.
     pub status: Option<u16>,
     pub error: BackupError,
 }
@@ -59,12 +59,16 @@ impl Http {
         if request.body().len() > limits::UNANNOUNCED_BYTES_MAX {
             request.headers_mut().insert("expect", HeaderValue::from_static("100-continue"));
         }
+        let is_head = request.method() == Method::HEAD;
         let has_body = [Method::PUT, Method::POST].contains(request.method());
         let answer = if has_body { agent.run(request) } else { agent.run(request.map(drop)) };
         let (head, mut body) = answer.map_err(silent)?.into_parts();
         if !head.status.is_success() {
             let body = body.with_config().limit(limits::S3_ANSWER_BYTES_MAX).read_to_vec().unwrap_or_default();
             return Err(refusal(head.status.as_u16(), &String::from_utf8_lossy(&body)));
+        }
+        if is_archived(&head.headers) && is_head {
+            return Err(Refusal { status: None, error: BackupError::Archived { object: String::new() } });
         }
         // The library refuses a body of exactly its limit.
         let bytes = body.with_config().limit(limits::DOCUMENT_BYTES_MAX + 1).read_to_vec().map_err(silent)?;
@@ -95,6 +99,13 @@ impl From<object_store::Error> for Refusal {
             || Refusal { status: None, error: BackupError::Silent { why: "its answer cannot be read".into() } };
         causes.find_map(|cause| cause.downcast_ref::<Refusal>()).cloned().unwrap_or_else(unreadable)
     }
+}
+
+/// Whether an object cannot be read at once. A thawed copy does not count, because it is removed again after some days.
+fn is_archived(headers: &HeaderMap) -> bool {
+    let class = headers.get("x-amz-storage-class");
+    class.is_some_and(|class| class == "GLACIER" || class == "DEEP_ARCHIVE")
+        || headers.contains_key("x-amz-archive-status")
 }
 
 /// Whether no proxy can reach the host. The services that hand out credentials have link-local addresses.
@@ -138,11 +149,13 @@ fn refusal(status: u16, body: &str) -> Refusal {
     let error = match status {
         _ if status == 507 || code.contains("Quota") => BackupError::Full { why },
         _ if code == "RequestTimeout" => BackupError::Silent { why },
+        _ if code == "InvalidObjectState" => BackupError::Archived { object: String::new() },
         404 => BackupError::NotFound { what: format!("the bucket does not exist: {why}") },
         408 | 409 | 429 | 500.. => BackupError::Silent { why },
         _ => BackupError::Denied { why },
     };
-    Refusal { status: Some(status), error }
+    // Without a status, a bucket that is gone is not taken for a missing object.
+    Refusal { status: Some(status).filter(|_| code != "NoSuchBucket"), error }
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use super::{
     Existing, Listed, Objects, Page,
     http::{Http, Refusal},
 };
-use crate::BackupError;
+use crate::{BackupError, background::Waiting};
 use bytes::Bytes;
 use object_store::{
     GetOptions, ObjectStore, ObjectStoreExt, PutMode, RetryConfig,
@@ -13,7 +13,11 @@ use object_store::{
     path::Path,
 };
 use serde::{Deserialize, Serialize};
-use std::{ops::Range, time::Duration};
+use std::{
+    ops::Range,
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
 use ureq::http::Uri;
 
 /// The variables by which AWS tells a process where its role's keys are. Without any, the instance's metadata has them.
@@ -43,6 +47,9 @@ pub struct S3Settings {
 
 pub struct S3 {
     store: AmazonS3,
+    /// The same bucket for a server that refuses the header with a checksum, and whether this one has done so.
+    without_checksums: AmazonS3,
+    refuses_checksums: AtomicBool,
     prefix: String,
 }
 
@@ -57,8 +64,6 @@ impl S3 {
             .with_bucket_name(bucket)
             .with_region(region)
             .with_virtual_hosted_style_request(is_virtual_hosted)
-            // A bucket with Object Lock takes no object without a checksum.
-            .with_checksum_algorithm(Checksum::SHA256)
             // Google Cloud Storage has no bulk deletes.
             .with_disable_bulk_delete(true)
             // `Patience` repeats the requests of all stores alike.
@@ -77,11 +82,12 @@ impl S3 {
             ]);
         }
         let given = options.into_iter().filter_map(|(key, value)| Some((key, value?)));
-        let built = given.fold(builder, |builder, (key, value)| builder.with_config(key, value)).build();
-        Ok(S3 {
-            store: built.map_err(|_| BackupError::Denied { why: "the settings of S3 are invalid".into() })?,
-            prefix,
-        })
+        let builder = given.fold(builder, |builder, (key, value)| builder.with_config(key, value));
+        let invalid = |_| BackupError::Denied { why: "the settings of S3 are invalid".into() };
+        // A bucket with Object Lock takes no object without a checksum.
+        let store = builder.clone().with_checksum_algorithm(Checksum::SHA256).build().map_err(invalid)?;
+        let without_checksums = builder.with_credentials(store.credentials().clone()).build().map_err(invalid)?;
+        Ok(S3 { store, without_checksums, refuses_checksums: AtomicBool::new(false), prefix })
     }
 
     fn path(&self, name: &str) -> Path {
@@ -90,15 +96,28 @@ impl S3 {
 
     /// Carries out a request on this thread.
     fn run<T>(&self, request: impl Future<Output = object_store::Result<T>>) -> Result<T, Refusal> {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
-        let runtime = runtime.map_err(|error| Refusal { status: None, error: BackupError::failed(error) })?;
+        let waiting = Waiting::new().map_err(|error| Refusal { status: None, error })?;
         // The keys are fetched first, so that a refusal of their service is not taken for one of the bucket.
-        runtime.block_on(self.store.credentials().get_credential()).map_err(without_keys)?;
-        Ok(runtime.block_on(request)?)
+        waiting.until(self.store.credentials().get_credential()).map_err(without_keys)?;
+        Ok(waiting.until(request)?)
     }
 
-    fn put_as(&self, name: &str, bytes: &[u8], mode: PutMode) -> Result<(), Refusal> {
-        self.run(self.store.put_opts(&self.path(name), Bytes::copy_from_slice(bytes).into(), mode.into())).map(drop)
+    fn put_as(&self, name: &str, bytes: &Bytes, mode: PutMode) -> Result<(), Refusal> {
+        let path = self.path(name);
+        let put =
+            |store: &AmazonS3| self.run(store.put_opts(&path, bytes.clone().into(), mode.clone().into())).map(drop);
+        if self.refuses_checksums.load(Ordering::Relaxed) {
+            return put(&self.without_checksums);
+        }
+        match put(&self.store) {
+            Err(first @ Refusal { status: Some(400), error: BackupError::Denied { .. } }) => {
+                match put(&self.without_checksums) {
+                    Err(Refusal { status: Some(400), .. }) => Err(first),
+                    second => second.inspect(|()| self.refuses_checksums.store(true, Ordering::Relaxed)),
+                }
+            }
+            answer => answer,
+        }
     }
 }
 
@@ -133,8 +152,9 @@ fn without_keys(error: object_store::Error) -> Refusal {
     Refusal { status: None, error }
 }
 
-fn found<T>(answer: Result<T, Refusal>) -> Result<Option<T>, BackupError> {
+fn found<T>(name: &str, answer: Result<T, Refusal>) -> Result<Option<T>, BackupError> {
     match answer {
+        Err(Refusal { error: BackupError::Archived { .. }, .. }) => Err(BackupError::Archived { object: name.into() }),
         Err(Refusal { status: Some(404), .. }) => Ok(None),
         answer => answer.map(Some).map_err(|refusal| refusal.error),
     }
@@ -146,15 +166,15 @@ impl Objects for S3 {
         match self.run(async { self.store.get_opts(&self.path(name), options).await?.bytes().await }) {
             // The object ends before the range.
             Err(Refusal { status: Some(416), .. }) => Ok(Some(Vec::new())),
-            answer => found(answer.map(Vec::from)),
+            answer => found(name, answer.map(Vec::from)),
         }
     }
 
     fn size(&self, name: &str) -> Result<Option<u64>, BackupError> {
-        found(self.run(self.store.head(&self.path(name))).map(|object| object.size))
+        found(name, self.run(self.store.head(&self.path(name))).map(|object| object.size))
     }
 
-    fn put(&self, name: &str, bytes: &[u8], existing: Existing) -> Result<(), BackupError> {
+    fn put(&self, name: &str, bytes: &Bytes, existing: Existing) -> Result<(), BackupError> {
         if existing == Existing::Kept {
             match self.put_as(name, bytes, PutMode::Create) {
                 Ok(()) | Err(Refusal { status: Some(304 | 412), .. }) => return Ok(()),
@@ -178,6 +198,6 @@ impl Objects for S3 {
     }
 
     fn delete(&self, name: &str) -> Result<(), BackupError> {
-        found(self.run(self.store.delete(&self.path(name)))).map(drop)
+        found(name, self.run(self.store.delete(&self.path(name)))).map(drop)
     }
 }

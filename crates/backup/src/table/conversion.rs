@@ -1,37 +1,62 @@
 //! Restored data in the terms of the table that takes it. Pure.
 //!
-//! Cells get the ids of that table's columns. A counter becomes one addition of its sum: its folds would compete with those of
+//! Cells get the ids of that table's columns, and keys the form of its user types. A counter becomes one addition of its sum: its folds would compete with those of
 //! additions made since, and the later fold would win. The addition's dot depends only on the restore, so every replica and
 //! every repetition stores the same one.
 
 use crate::BackupError;
+use bytes::Bytes;
 use kula_lattice::{
-    Body, Cell, CellId, Dots, Join, Live, Partition, Row, Tally,
+    Body, Cell, CellId, Dots, Join, Live, Partition, RangeFloors, Row, Tally,
     entry::{Effect, Entry, EntryCell},
 };
-use kula_schema::Table;
-use kula_types::{Actor, ColumnId, Dot};
+use kula_schema::{Schema, Table};
+use kula_types::{Actor, ClusteringKey, ColumnId, Dot};
+use kula_values::{
+    Field, KeyColumn, Type,
+    key::{element_path, element_value, translate_position},
+};
 use kula_wire::verbs::backup::TableRestoreId;
-use std::{collections::BTreeMap, mem::take};
+use std::{collections::BTreeMap, mem::take, ops::Bound};
 
 pub(crate) struct Conversion {
     columns: BTreeMap<ColumnId, ColumnId>,
+    /// The clustering columns of before and of after, if their keys have other bytes.
+    clustering: Option<[Vec<KeyColumn>; 2]>,
+    /// By a set or map of the source: the same for the type of its elements or keys.
+    paths: BTreeMap<ColumnId, [Type; 2]>,
     has_entries: bool,
     actor: Actor,
 }
 
 impl Conversion {
-    /// Fails if `target` cannot hold the data of `source`.
-    pub fn new(source: &Table, target: &Table, restore: TableRestoreId) -> Result<Conversion, BackupError> {
+    /// Each table comes with its schema. Fails if `target` cannot hold the data of `source`.
+    pub fn new(
+        (earlier, source): (&Schema, &Table),
+        (present, target): (&Schema, &Table),
+        restore: TableRestoreId,
+    ) -> Result<Conversion, BackupError> {
         let refused = |why: String| BackupError::refused(format!("{why}; restore under another name with --as NAME"));
         if target.floor() > source.floor() {
             return Err(refused(format!("a truncate of release 0.1.0 hides older data in {}", target.name)));
         }
-        let columns = source.columns_in(target).map_err(|error| refused(error.to_string()))?;
+        let columns = present.columns_for(earlier, source, target).map_err(|error| refused(error.to_string()))?;
+        let clustering = [source, target].map(Table::clustering_columns);
+        let has_other_keys =
+            clustering[0].iter().zip(&clustering[1]).any(|(old, new)| has_other_form(&old.ty, &new.ty));
+        let path_type = |table: &Table, id: ColumnId| match &table.columns.iter().find(|it| it.id == id)?.ty {
+            Type::Set(key) | Type::Map(key, _) => Some(Type::clone(key)),
+            _ => None,
+        };
+        let paths =
+            columns.iter().filter_map(|(old, new)| Some((*old, [path_type(source, *old)?, path_type(target, *new)?])));
+        let paths = paths.filter(|(_, [old, new])| has_other_form(old, new)).collect();
         let hash = blake3::hash(&[&restore.source.0[..], &restore.backup.to_le_bytes(), &restore.target.0].concat());
         let [a, b, c, d, e, f, g, h, ..] = *hash.as_bytes();
         Ok(Conversion {
             columns,
+            clustering: has_other_keys.then_some(clustering),
+            paths,
             has_entries: source.has_entries(),
             actor: Actor(u64::from_le_bytes([a, b, c, d, e, f, g, h])),
         })
@@ -44,7 +69,7 @@ impl Conversion {
         }
         piece.statics.take_if(|row| row.is_bottom());
         piece.rows.retain(|_, row| !row.is_bottom());
-        Ok(())
+        self.clustering.iter().try_for_each(|[old, new]| translate_keys(piece, old, new))
     }
 
     /// Cells of dropped columns are left out.
@@ -52,10 +77,13 @@ impl Conversion {
         let floors = take(&mut row.collections).into_iter();
         row.collections = floors.filter_map(|(column, floor)| Some((*self.columns.get(&column)?, floor))).collect();
         let mut cells = Vec::new();
-        for (id, mut cell) in take(&mut row.cells) {
+        for (mut id, mut cell) in take(&mut row.cells) {
             let Some(column) = self.columns.get(&id.column) else { continue };
             if self.has_entries && EntryCell::of(&id) == Some(EntryCell::Counter) {
                 cell = self.sum_of(&cell)?;
+            }
+            if let Some([old, new]) = self.paths.get(&id.column) {
+                id.path = element_path(new, &element_value(old, &id.path)?)?.into();
             }
             cells.extend((!cell.is_bottom()).then_some((CellId::element(*column, id.path), cell)));
         }
@@ -81,4 +109,28 @@ impl Conversion {
         }
         Err(BackupError::failed("a counter of the backup has an impossible sum"))
     }
+}
+
+/// Whether keys of the same values have other bytes. A field that `ALTER TYPE` has added is stored in a form of its own.
+fn has_other_form(old: &Type, new: &Type) -> bool {
+    let form = |ty: &Type| {
+        Vec::from_iter(ty.user_types().iter().map(|it| Vec::from_iter(it.fields.iter().map(Field::is_added))))
+    };
+    form(old) != form(new)
+}
+
+/// Keys sort as their values do in both forms, so rows and range tombstones keep their order.
+fn translate_keys(piece: &mut Partition, old: &[KeyColumn], new: &[KeyColumn]) -> Result<(), BackupError> {
+    let translate =
+        |position: &Bytes| Ok::<_, BackupError>(ClusteringKey(translate_position(old, new, position)?.into()));
+    let rows = take(&mut piece.rows).into_iter().map(|(key, row)| Ok((translate(&key.0)?, row)));
+    piece.rows = rows.collect::<Result<Vec<_>, BackupError>>()?.into_iter().collect();
+    let steps = piece.ranges.iter().map(|(start, floor)| Ok((translate(start)?, floor)));
+    let steps = steps.collect::<Result<Vec<_>, BackupError>>()?;
+    let ends = steps.iter().skip(1).map(|(end, _)| Bound::Excluded(end.clone())).chain([Bound::Unbounded]);
+    piece.ranges = RangeFloors::new();
+    for ((start, floor), end) in steps.iter().zip(ends) {
+        floor.iter().for_each(|floor| piece.ranges.cover(Bound::Included(start.clone()), end.clone(), *floor));
+    }
+    Ok(())
 }

@@ -4,13 +4,16 @@
 //! finished one is not repeated. A record ends with the table that took the data.
 
 use crate::{BackupError, limits};
+use kula_actor::Reply;
 use kula_catalog::SchemaHandle;
 use kula_disk::{
     Disk,
     atomic::{self, Format},
 };
 use kula_operator::Operator;
+use kula_repair::EndRound;
 use kula_schema::Schema;
+use kula_types::TableId;
 use kula_wire::verbs::backup::{AskTableRestore, TableRestoreId, TableRestoreState};
 use serde::{Deserialize, Serialize};
 use std::sync::{Mutex, PoisonError};
@@ -46,17 +49,19 @@ pub(crate) fn unsettled(disk: &dyn Disk) -> Vec<TableRestoreId> {
     read(disk).into_iter().flatten().filter(|record| !record.is_settled).map(|record| record.restore).collect()
 }
 
-/// Asks the members about the restores that this node has finished. A failure leaves them to the next call.
-pub(crate) async fn settle(operator: &Operator) {
-    let disk = &*operator.parts().disk;
-    for Record { restore, .. } in read(disk).into_iter().flatten().filter(|it| it.is_done && !it.is_settled) {
-        let answers = operator.ask_members(&AskTableRestore { restore, begins: false }, limits::MEMBER_TIMEOUT).await;
-        if answers.into_iter().all(|(_, it)| matches!(it, Ok(Ok(state)) if state != TableRestoreState::Unfinished)) {
-            drop(change(disk, &operator.catalog().schema, |records| {
-                records.iter_mut().filter(|it| it.restore == restore).for_each(|it| it.is_settled = it.is_done);
-            }));
-        }
-    }
+/// The restores that this node has finished, and some member perhaps not.
+pub(crate) fn done_but_unsettled(disk: &dyn Disk) -> Vec<TableRestoreId> {
+    read(disk).into_iter().flatten().filter(|it| it.is_done && !it.is_settled).map(|record| record.restore).collect()
+}
+
+/// Whether a table that still exists has taken the snapshots of this one.
+pub(crate) fn has_restored_snapshot(disk: &dyn Disk, table: TableId) -> bool {
+    read(disk).into_iter().flatten().any(|it| it.is_settled && (it.restore.source, it.restore.backup) == (table, 0))
+}
+
+/// Records that every member which took part is done.
+pub(crate) fn settle(disk: &dyn Disk, restore: TableRestoreId, schema: &Schema) -> Result<(), BackupError> {
+    store(disk, Record { restore, is_done: true, is_settled: true }, schema)
 }
 
 pub(crate) fn record(
@@ -65,9 +70,13 @@ pub(crate) fn record(
     is_done: bool,
     schema: &Schema,
 ) -> Result<(), BackupError> {
+    store(disk, Record { restore, is_done, is_settled: false }, schema)
+}
+
+fn store(disk: &dyn Disk, record: Record, schema: &Schema) -> Result<(), BackupError> {
     change(disk, schema, |records| {
-        records.retain(|record| record.restore != restore);
-        records.push(Record { restore, is_done, is_settled: false });
+        records.retain(|known| known.restore != record.restore);
+        records.push(record);
     })
 }
 
@@ -82,11 +91,14 @@ pub(crate) async fn answer(operator: &Operator, ask: AskTableRestore) -> Result<
     let (AskTableRestore { restore, begins }, disk) = (ask, &*operator.parts().disk);
     if begins {
         record(disk, restore, false, &operator.catalog().schema)?;
+        let (reply, ended) = Reply::pair();
+        operator.parts().repair.actor.tell(EndRound { reply })?;
+        ended.await?;
     }
     if let Some(state) = state(disk, restore)? {
         return Ok(state);
     }
-    let newest = operator.own_newest(restore.target, limits::MEMBER_TIMEOUT / 2).await.map_err(BackupError::failed)?;
+    let newest = operator.own_newest(restore.target, limits::MEMBER_TIMEOUT / 2).await?;
     let target_was_restored = read(disk)?.iter().any(|record| record.restore.target == restore.target);
     Ok(TableRestoreState::NotBegun { target_has_data: newest.is_some(), target_was_restored })
 }
@@ -96,12 +108,12 @@ fn change(disk: &dyn Disk, schema: &Schema, edit: impl FnOnce(&mut Vec<Record>))
     let mut records = read(disk)?;
     edit(&mut records);
     records.retain(|record| !schema.is_dropped(record.restore.target));
-    let json = serde_json::to_vec(&records).map_err(BackupError::failed)?;
-    atomic::write_atomic(disk, FILE, FORMAT, &json).map_err(BackupError::failed)
+    let json = serde_json::to_vec(&records)?;
+    Ok(atomic::write_atomic(disk, FILE, FORMAT, &json)?)
 }
 
 fn read(disk: &dyn Disk) -> Result<Vec<Record>, BackupError> {
-    let json = atomic::read_atomic(disk, FILE, FORMAT).map_err(BackupError::failed)?;
+    let json = atomic::read_atomic(disk, FILE, FORMAT)?;
     json.map_or(Ok(Vec::new()), |json| {
         serde_json::from_slice(&json).map_err(|_| BackupError::Newer { object: FILE.into() })
     })

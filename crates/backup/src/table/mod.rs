@@ -1,8 +1,38 @@
-//! The restore of one table into a running cluster, from a backup or from the snapshots of its drop (ADR 0032).
+//! The restore of one table into a running cluster, from a backup or from the snapshots of its drop (ADR 0032 and 0035).
+//!
+//! `find` locates the data, `admission` decides whether the table may take it, and `start` orders the members. Each notes
+//! its progress in its `ledger`, and `ending` tells the members that were absent.
 
+pub(crate) mod admission;
 mod conversion;
+pub(crate) mod ending;
+mod find;
 pub(crate) mod ledger;
+mod request;
 mod start;
 
 pub(crate) use conversion::Conversion;
-pub use start::{TableRequest, TableRestore};
+pub use request::{TableRequest, TableRestore};
+
+use crate::{BackupError, limits};
+use kula_operator::{Operator, OperatorError, SchemaCommand};
+use kula_schema::{RestoreSource, Schema};
+use kula_wire::verbs::backup::TableRestoreId;
+use std::sync::Arc;
+
+/// The key of a restore's record in the schema of its target.
+pub(crate) const fn source_of(restore: TableRestoreId) -> RestoreSource {
+    RestoreSource::new(restore.source, restore.backup)
+}
+
+async fn join_schema(operator: &Operator, delta: Schema) -> Result<(), BackupError> {
+    change_schema(operator, SchemaCommand::Restore { schema: Arc::new(delta) }).await
+}
+
+/// A member that lacks the change is no error, because one that has just gone down still counts as live.
+async fn change_schema(operator: &Operator, change: SchemaCommand) -> Result<(), BackupError> {
+    match operator.change_schema(change, limits::SCHEMA_TIMEOUT).await {
+        Err(OperatorError::NotEverywhere { .. }) => Ok(()),
+        changed => Ok(changed?),
+    }
+}

@@ -1,286 +1,267 @@
-//! The start of a table's restore: finds the data, makes or checks the table that takes it, and orders all members.
+//! The start of a table's restore: checks everything, and only then makes the table that takes the data and orders the members.
 
-use super::Conversion;
+use super::{
+    Conversion, TableRequest, TableRestore,
+    admission::{Admission, admit},
+    change_schema,
+    find::Found,
+    join_schema, source_of,
+};
 use crate::{
-    AnyOrder, Backup, BackupError, BackupName, Backups, Gap, Member, Repository, Started, StoreAccess, TableSource,
-    Work,
-    background::unblocked,
-    dropped::{Members, Serve},
+    BackupError, BackupName, Backups, Finding, Gap, SourceSet, Started,
+    dropped::Serve,
     job::restore::{check_fit, fitted},
     limits::{self, MEMBER_TIMEOUT},
-    order::all_members,
+    order::{States, check_format, table_members},
 };
-use futures::future::join;
-use kula_actor::Reply;
 use kula_clock::Clock;
-use kula_operator::{SchemaCommand, TaskControl};
-use kula_schema::{Schema, Table, TableKind};
-use kula_types::{Name, NodeId, Seal, TableId};
-use kula_wire::{
-    Verb,
-    verbs::backup::{AskDropped, AskTableRestore, DroppedTable, TableRestoreId, TableRestoreState},
+use kula_lattice::Join;
+use kula_operator::{Catalog, SchemaCommand};
+use kula_placement::KeyspaceSettings;
+use kula_schema::{Schema, Table};
+use kula_types::{Name, NodeId};
+use kula_wire::verbs::{
+    backup::{AskTableRestore, TableRestoreId, TableRestoreState},
+    repair::AskVersions,
 };
-use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeSet, sync::Arc};
 
-#[derive(Clone, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct TableRequest {
-    pub keyspace: Name,
-    pub table: Name,
-    /// The name of the table that takes the data, in the same keyspace; None for the table's own.
-    #[serde(default, rename = "as")]
-    pub new_name: Option<Name>,
-    /// The source; None for a snapshot.
-    #[serde(default)]
-    pub backup: Option<(StoreAccess, BackupName)>,
-    /// The snapshot's id; None for the latest one with data.
-    #[serde(default)]
-    pub snapshot: Option<String>,
-    /// Whether the source may lack acknowledged writes.
-    #[serde(default)]
-    pub accept_loss: bool,
-}
-
-#[derive(Serialize, Deserialize)]
-pub struct TableRestore {
-    pub started: Started,
-    pub restore: TableRestoreId,
-    /// The members whose snapshots are read; none for a backup.
-    pub holders: Vec<NodeId>,
-    /// The source in words.
-    pub from: String,
-    /// Ids of the table's other snapshots with data, latest first.
-    pub other_snapshots: Vec<String>,
-    /// Whether the source may lack acknowledged writes.
-    pub has_gaps: bool,
-}
-
-impl TableRestore {
-    /// The order, of which an answer leaves out the request's secrets.
-    pub fn order(&self, request: &TableRequest) -> AnyOrder {
-        let source = match request.backup.clone() {
-            Some((store, backup)) => TableSource::Backup { store, backup },
-            None => TableSource::Snapshots { holders: self.holders.clone() },
-        };
-        self.started.with(Work::RestoreTable { source, restore: self.restore })
-    }
-}
-
-struct Found {
-    backup: Backup,
+/// The table that takes the data.
+struct Target {
     table: Arc<Table>,
-    holders: Vec<NodeId>,
-    from: String,
-    other_snapshots: Vec<String>,
+    /// The schema with that table.
+    schema: Schema,
+    exists: bool,
 }
-
-/// The snapshots that the members have of one generation of a table.
-type Generation = BTreeMap<NodeId, DroppedTable>;
 
 impl Backups {
-    /// Starts to restore one table, or continues such a restore. `Refused` unless all members are up.
+    /// Starts to restore one table, or continues such a restore. `Refused` unless a quorum of each range's replicas is up.
+    /// A refusal changes nothing, except that a snapshot which was asked for no longer expires.
     pub async fn restore_table(&self, request: TableRequest) -> Result<TableRestore, BackupError> {
-        let members = all_members(&self.operator.catalog().ring, self.states().await?)?;
-        let Found { backup, table, holders, from, other_snapshots } = match request.backup.clone() {
-            Some((store, name)) => self.find_in_backup(&request, store, name).await?,
-            None => self.find_snapshots(&request).await?,
-        };
-        check_fit(&backup, &self.operator.catalog().ring)?;
-        let gaps = backup.gaps_of([&*table]);
-        if let Some(Gap { nodes, .. }) = gaps.first().filter(|_| !request.accept_loss) {
-            let other = other_snapshots
-                .first()
-                .map(|id| format!(", and --snapshot {id} takes another snapshot"))
-                .unwrap_or_default();
-            return Err(BackupError::refused(format!(
-                "{from} may lack acknowledged writes, because it lacks data of {}; --accept-loss restores the rest{other}",
-                Vec::from_iter(nodes.clone()).join(" and ")
-            )));
-        }
-        let target = self.target(&backup, &table, request.new_name.as_ref().unwrap_or(&request.table)).await?;
-        let backup_hash = request.backup.as_ref().map_or(0, |(_, name)| hash_of(name));
-        let restore = TableRestoreId { source: table.id, backup: backup_hash, target: target.id };
-        Conversion::new(&table, &target, restore)?;
-        self.begin(restore, &table, &target, &members).await?;
-        let task = self.operator.new_task_id().map_err(BackupError::failed)?;
-        let begun = TableRestore {
-            started: Started { task, members },
-            restore,
-            holders,
-            from,
-            other_snapshots,
-            has_gaps: !gaps.is_empty(),
-        };
-        self.send(&begun.order(&request)).await.map(|()| begun)
-    }
-
-    async fn find_in_backup(
-        &self,
-        request: &TableRequest,
-        store: StoreAccess,
-        name: BackupName,
-    ) -> Result<Found, BackupError> {
-        let (from, entropy) = (format!("backup {name}"), self.entropy.clone());
-
-        let backup =
-            unblocked(move || Backup::load(&Repository::of_job(store, TaskControl::default(), entropy)?, &name))
-                .await?;
-        let table = backup.schema.resolve(request.keyspace.as_str(), request.table.as_str());
-        let table = table.map_err(|error| BackupError::NotFound { what: format!("in {from}, {error}") })?;
-        Ok(Found { backup, table, holders: Vec::new(), from, other_snapshots: Vec::new() })
-    }
-
-    async fn find_snapshots(&self, request: &TableRequest) -> Result<Found, BackupError> {
-        let name = format!("{}.{}", request.keyspace, request.table);
-        let mut generations = self.generations(&name).await?;
-        let has_data = |generation: &Generation| generation.values().any(|it| it.bytes > Some(0));
-        let chosen = generations.iter().position(|generation| match &request.snapshot {
-            Some(id) => generation.values().any(|it| it.snapshot.to_string() == *id),
-            None => has_data(generation),
-        });
-        // A dropped table without data still has its definition.
-        let chosen = chosen.or((request.snapshot.is_none() && !generations.is_empty()).then_some(0));
-        let none = || BackupError::NoSnapshot { table: name.clone(), id: request.snapshot.clone() };
-        let generation = generations.remove(chosen.ok_or_else(none)?);
-        let (first, holders) = (earliest(&generation).ok_or_else(none)?, Vec::from_iter(generation.keys().copied()));
-
-        let members = Members::new(self.operator.clone(), self.kept.clone(), TaskControl::default());
-        let (backup, holders) = unblocked(move || Ok((members.backup(first.table, &holders)?, holders))).await?;
-        let others = generations.iter().filter(|generation| has_data(generation)).filter_map(earliest);
-        Ok(Found {
-            table: backup.schema.table(first.table).ok_or_else(none)?.clone(),
-            backup,
-            holders,
-            from: format!("snapshot {} of {:.19}Z", first.snapshot, first.at.to_rfc3339()),
-            other_snapshots: others.map(|it| it.snapshot.to_string()).collect(),
+        let ring = self.operator.catalog().ring;
+        check_format(
+            ring.has_epochs() && (ring.records_restores() || !(request.surveys || request.sources.is_some())),
+        )?;
+        let states = self.states().await?;
+        let found = self.find(&request, &Vec::from_iter(states.keys().copied())).await?;
+        let kept = found.snapshot.clone().filter(|_| found.backup.bytes() > 0);
+        self.start_table(&request, found, &states).await.map_err(|error| match (error, kept) {
+            (BackupError::Refused { why }, Some(id)) => BackupError::refused(format!(
+                "{why}. Until it is restored, the snapshot stays; `kula snapshot remove {id}` gives it up"
+            )),
+            (error, _) => error,
         })
     }
 
-    /// The snapshots of the tables that had this name, latest first. Waits for those that are being made.
-    async fn generations(&self, name: &str) -> Result<Vec<Generation>, BackupError> {
-        let until = self.operator.clock().mono().after(limits::SNAPSHOT_WAIT_MAX);
-        loop {
-            let mut by_table = BTreeMap::<TableId, Generation>::new();
-            for (node, listed) in self.ask_all(AskDropped { name: name.into() }, Serve::List).await? {
-                listed.0.into_iter().for_each(|it| _ = by_table.entry(it.table).or_default().insert(node, it));
+    async fn start_table(
+        &self,
+        request: &TableRequest,
+        mut found: Found,
+        states: &States,
+    ) -> Result<TableRestore, BackupError> {
+        let (ring, name) = (self.operator.catalog().ring, request.new_name.as_ref().unwrap_or(&request.table));
+        let members = table_members(&ring, states, &self.replication(&found))?;
+        let nodes = Vec::from_iter(members.iter().map(|member| member.id));
+        check_fit(&found.backup, &ring)?;
+        // A member that has just returned may not know of an earlier attempt.
+        self.agree(&nodes).await?;
+        let target = self.plan_target(&found, name)?;
+        let backup = request.backup.as_ref().map_or(0, |(_, name)| hash_of(name));
+        let mut restore = TableRestoreId { source: found.table.id, backup, target: target.table.id };
+        Conversion::new((&found.backup.schema, &found.table), (&target.schema, &target.table), restore)?;
+        request.sources.iter().try_for_each(|sources| found.restrict(sources))?;
+        let has_data = found.backup.has_data_of(found.table.id);
+        if has_data && target.exists && self.admit(restore, &target.table, &nodes).await? == Admission::Continued {
+            found.keep_recorded_sources(&target.table, restore)?;
+        }
+        let gaps = found.backup.gaps_of([&*found.table]);
+        check_gaps(&found, &gaps, request)?;
+        let sources = ring.records_restores().then(|| found.backup.source_set());
+        let absent: BTreeSet<NodeId> = ring.nodes.iter().map(|node| node.id).filter(|it| !nodes.contains(it)).collect();
+        if !request.surveys {
+            if !target.exists {
+                restore.target = self.create_target(&found, name, &nodes).await?.table.id;
             }
-            let Some((node, _)) = by_table.values().flatten().find(|(_, it)| it.bytes.is_none()) else {
-                let mut generations = Vec::from_iter(by_table.into_values());
-                generations.sort_by_key(|generation| std::cmp::Reverse(earliest(generation).map(|it| it.at)));
-                return Ok(generations);
-            };
-            if self.operator.clock().mono() >= until {
-                let node = self.operator.catalog().ring.name_of(*node);
-                return Err(BackupError::refused(format!("{node} is still making its snapshot; try again later")));
+            if has_data {
+                self.begin(restore, &found.table, sources.as_ref(), &nodes, &absent).await?;
             }
-            tokio::time::sleep(limits::POLL).await;
+        }
+        let holders = Vec::from_iter(found.backup.nodes.iter().map(|snapshot| snapshot.node));
+        let begun = TableRestore {
+            started: Started { task: self.operator.new_task_id()?, members },
+            restore,
+            holders: if request.backup.is_some() { Vec::new() } else { holders },
+            has_gaps: !gaps.is_empty(),
+            gaps,
+            sources,
+            absent: absent.into_iter().map(|node| ring.name_of(node)).collect(),
+            unread: found.backup.manifest().absent,
+            findings: found.backup.findings.iter().map(Finding::from).collect(),
+            from: found.from,
+            snapshot: found.snapshot,
+            other_snapshots: found.other_snapshots,
+        };
+        self.send(&begun.order(request)).await.map(|()| begun)
+    }
+
+    /// The settings of the table's keyspace, or those with which it would be created.
+    fn replication(&self, Found { backup, table, .. }: &Found) -> KeyspaceSettings {
+        let Catalog { ring, schema } = self.operator.catalog();
+        let present = ring.settings(&table.keyspace).filter(|_| schema.keyspace(table.keyspace.as_str()).is_some());
+        present
+            .cloned()
+            .unwrap_or_else(|| fitted(backup.ring.settings(&table.keyspace).cloned().unwrap_or_default(), &ring))
+    }
+
+    /// The table of this name, or the one that would be created. Changes nothing.
+    fn plan_target(&self, Found { backup, table, .. }: &Found, name: &Name) -> Result<Target, BackupError> {
+        let (mut schema, now) = (Schema::clone(&self.operator.catalog().schema), self.operator.clock().wall());
+        let (keyspace, refused) = (table.keyspace.as_str(), BackupError::refused);
+        let exists = schema.resolve(keyspace, name.as_str()).is_ok();
+        if schema.keyspace(keyspace).is_none() {
+            schema.join(schema.create_keyspace(&table.keyspace, now).map_err(|it| refused(it.to_string()))?.0);
+        }
+        if !exists {
+            let advice = if *name == table.name { "; restore under another name with --as NAME" } else { "" };
+            let created = schema.recreate_table(&backup.schema, table, name, now);
+            schema.join(created.map_err(|error| refused(format!("{error}{advice}")))?);
+        }
+        Ok(Target {
+            table: schema.resolve(keyspace, name.as_str()).map_err(|it| refused(it.to_string()))?,
+            schema,
+            exists,
+        })
+    }
+
+    async fn create_target(&self, found: &Found, name: &Name, members: &[NodeId]) -> Result<Target, BackupError> {
+        let keyspace = &found.table.keyspace;
+        if self.operator.catalog().schema.keyspace(keyspace.as_str()).is_none() {
+            change_schema(
+                &self.operator,
+                SchemaCommand::CreateKeyspace { name: keyspace.clone(), settings: self.replication(found) },
+            )
+            .await?;
+        }
+        let target = self.plan_target(found, name)?;
+        join_schema(&self.operator, target.schema.clone()).await?;
+        self.agree(members).await.map(|()| target)
+    }
+
+    async fn admit(
+        &self,
+        restore: TableRestoreId,
+        target: &Table,
+        members: &[NodeId],
+    ) -> Result<Admission, BackupError> {
+        let states = self.restore_states(restore, false, members).await?;
+        // A member tells whether the table has data only for a restore that it has not begun.
+        let other = self
+            .restore_states(TableRestoreId { source: restore.target, backup: 0, ..restore }, false, members)
+            .await?;
+        let has_data = other.iter().any(|it| matches!(it, TableRestoreState::NotBegun { target_has_data: true, .. }));
+        match admit(restore, target, &states, has_data) {
+            Admission::Refused(why) => Err(BackupError::refused(format!(
+                "{}.{} {why}; restore under another name with --as NAME",
+                target.keyspace, target.name
+            ))),
+            admission => Ok(admission),
         }
     }
 
-    /// The table that takes the data. One that is missing is created, with its keyspace.
-    async fn target(&self, backup: &Backup, table: &Arc<Table>, name: &Name) -> Result<Arc<Table>, BackupError> {
-        let (catalog, keyspace) = (self.operator.catalog(), &table.keyspace);
-        if let Ok(existing) = catalog.schema.resolve(keyspace.as_str(), name.as_str()) {
-            return Ok(existing);
-        }
-        if catalog.schema.keyspace(keyspace.as_str()).is_none() {
-            let settings = fitted(backup.ring.settings(keyspace).cloned().unwrap_or_default(), &catalog.ring);
-            self.change(SchemaCommand::CreateKeyspace { name: keyspace.clone(), settings }).await?;
-        }
-        let now = self.operator.clock().wall();
-        let delta = self.operator.catalog().schema.recreate_table(&backup.schema, table, name, now);
-        self.join_schema(delta.map_err(BackupError::refused)?).await?;
-        self.operator.catalog().schema.resolve(keyspace.as_str(), name.as_str()).map_err(BackupError::refused)
-    }
-
-    /// Has every member record the restore as unfinished, unless it could add a counter twice.
+    /// The steps before any row is stored (`docs/mechanism/backup.md`). The ledgers come first, so that no seal round that
+    /// begins after the change of the schema can end before the restore does.
     async fn begin(
         &self,
         restore: TableRestoreId,
         table: &Table,
-        target: &Table,
-        members: &[Member],
+        sources: Option<&SourceSet>,
+        members: &[NodeId],
+        absent: &BTreeSet<NodeId>,
     ) -> Result<(), BackupError> {
-        let (states, name) =
-            (self.restore_states(restore, false).await?, format!("{}.{}", target.keyspace, target.name));
-        if let Some(why) = obstacle(restore, table, &states) {
-            return Err(BackupError::refused(format!("{name} {why}; restore under another name with --as NAME")));
+        self.restore_states(restore, true, members).await?;
+        let (schema, now) = (self.operator.catalog().schema, self.operator.clock().wall());
+        let mut delta = schema.unseal_for_restore(restore.target, table, now);
+        if let Some(sources) = sources {
+            // Other data is joined, so any copies will do for a repetition.
+            let recorded = table.has_entries().then(|| serde_json::to_string(sources)).transpose()?;
+            delta.join(schema.begin_restore(restore.target, source_of(restore), recorded.as_deref(), absent, now));
         }
-        if target.seal.opened < table.seal.opened {
-            let seal = Seal { opened: table.seal.opened, ..Seal::default() };
-            self.join_schema(self.operator.catalog().schema.advance_seals(&[target.id], seal)).await?;
-        }
-        if self.restore_states(restore, true).await?.len() != members.len() {
-            return Err(BackupError::refused("the members of the cluster are still changing"));
-        }
-        Ok(())
+        join_schema(&self.operator, delta).await?;
+        self.agree(members).await
     }
 
     async fn restore_states(
         &self,
         restore: TableRestoreId,
         begins: bool,
+        members: &[NodeId],
     ) -> Result<Vec<TableRestoreState>, BackupError> {
-        let answers = self.ask_all(AskTableRestore { restore, begins }, Serve::Restore).await?.into_iter();
-        let failed =
-            |node, cause| BackupError::failed(format!("on {}: {cause}", self.operator.catalog().ring.name_of(node)));
-        answers.map(|(node, answer)| answer.map_err(|cause| failed(node, cause))).collect()
-    }
-
-    /// The answers of all members. Fails if one is missing.
-    async fn ask_all<V: Verb<Answer: Send + 'static> + Clone>(
-        &self,
-        verb: V,
-        serve: fn(V, Reply<V::Answer>) -> Serve,
-    ) -> Result<Vec<(NodeId, V::Answer)>, BackupError> {
-        let (me, ring, (reply, own)) = (self.operator.parts().me, self.operator.catalog().ring, Reply::pair());
-        self.kept.serve(serve(verb.clone(), reply));
-        let (own, others) = join(own, self.operator.ask_members(&verb, MEMBER_TIMEOUT)).await;
-        let own = ring.node(me).map(|_| (me, own.ok()));
-        let answers = others.into_iter().map(|(node, answer)| (node, answer.ok())).chain(own);
-        let silent = |node| {
-            BackupError::refused(format!("a restore needs all members, and {} does not answer", ring.name_of(node)))
+        let own = |ask, reply| self.kept.serve(Serve::Restore(ask, reply));
+        let state = |(node, answer): (NodeId, Option<Result<_, String>>)| {
+            let node = self.operator.catalog().ring.name_of(node);
+            answer
+                .ok_or_else(|| BackupError::Away { node: node.clone() })?
+                .map_err(|it| BackupError::failed(format!("on {node}: {it}")))
         };
-        answers.map(|(node, answer)| Ok((node, answer.ok_or_else(|| silent(node))?))).collect()
+        self.ask(members, AskTableRestore { restore, begins }, own).await.into_iter().map(state).collect()
     }
 
-    async fn join_schema(&self, delta: Schema) -> Result<(), BackupError> {
-        self.change(SchemaCommand::Restore { schema: Arc::new(delta) }).await
-    }
-
-    async fn change(&self, change: SchemaCommand) -> Result<(), BackupError> {
-        self.operator.change_schema(change, MEMBER_TIMEOUT).await.map_err(BackupError::failed)
+    /// Waits until each of these members has had the same schema as this node.
+    async fn agree(&self, members: &[NodeId]) -> Result<(), BackupError> {
+        let (me, until) = (self.operator.parts().me, self.operator.clock().mono().after(MEMBER_TIMEOUT));
+        let mut left = Vec::from_iter(members.iter().copied().filter(|member| *member != me));
+        loop {
+            let answers = self.ask(&left, AskVersions, |_, _| ()).await;
+            let Catalog { ring, schema } = self.operator.catalog();
+            let own = schema.digest().0;
+            left = answers
+                .into_iter()
+                .filter(|(_, it)| it.is_none_or(|it| it.schema != own))
+                .map(|(node, _)| node)
+                .collect();
+            let Some(node) = left.first() else { return Ok(()) };
+            if self.operator.clock().mono() >= until {
+                return Err(BackupError::failed(format!("{} has another schema", ring.name_of(*node))));
+            }
+            tokio::time::sleep(limits::POLL).await;
+        }
     }
 }
 
-/// The reason why the target cannot take the data, by the members' states.
-fn obstacle(restore: TableRestoreId, table: &Table, states: &[TableRestoreState]) -> Option<&'static str> {
-    use TableRestoreState::{Done, NotBegun, Unfinished};
-    if states.contains(&Unfinished) {
-        return None;
-    }
-    let has_dots = table.has_entries() || table.kind != TableKind::Lww;
-    let has_data = states.iter().any(|it| matches!(it, NotBegun { target_has_data: true, .. }));
-    // A snapshot ends where its table's next generation begins, but a backup may overlap with the table's data.
-    let may_overlap = restore.backup != 0 && has_data;
-    if states.contains(&Done) {
-        Some("was restored from this source already")
-    } else if has_dots && states.iter().any(|it| matches!(it, NotBegun { target_was_restored: true, .. })) {
-        Some("was restored from another source, whose counters or siblings this one could repeat")
-    } else if has_data && table.kind == TableKind::Causal {
-        Some("has values, which would replace some restored ones instead of becoming their siblings")
-    } else if may_overlap && has_dots {
-        Some("has data, which the backup's counters or siblings could repeat")
-    } else {
-        (may_overlap && restore.source == restore.target)
-            .then_some("is still in use, and only some of the rows deleted since the backup would come back")
+impl Found {
+    /// Restricts a repetition to the copies of the first attempt. Fails if one of them can no longer be read: other copies
+    /// could give a counter another sum than the one that some replicas have.
+    fn keep_recorded_sources(&mut self, target: &Table, restore: TableRestoreId) -> Result<(), BackupError> {
+        let Some(json) = target.restore(source_of(restore)).and_then(|record| record.sources.as_ref()) else {
+            return Ok(());
+        };
+        let recorded: SourceSet = serde_json::from_str(json)?;
+        if !self.backup.can_read(&recorded) {
+            let is_here = |node: &&NodeId| self.backup.nodes.iter().any(|snapshot| snapshot.node == **node);
+            let copy = recorded.nodes.iter().find(|node| !is_here(node)).map(|node| self.backup.ring.name_of(*node));
+            return Err(BackupError::refused(format!(
+                "{}.{} has counters from an unfinished restore, and {} that it read is now out of reach or damaged; bring that back, \
+                 or restore under another name with --as NAME",
+                target.keyspace,
+                target.name,
+                copy.map_or_else(|| "a copy".into(), |node| format!("the copy of {node}"))
+            )));
+        }
+        self.restrict(&recorded)
     }
 }
 
-/// The snapshot of the member that learnt of the drop first.
-fn earliest(generation: &Generation) -> Option<DroppedTable> {
-    generation.values().min_by_key(|it| it.at).copied()
+fn check_gaps(found: &Found, gaps: &[Gap], request: &TableRequest) -> Result<(), BackupError> {
+    let Some(Gap { first, last, nodes, .. }) = gaps.first().filter(|_| !request.accept_loss) else { return Ok(()) };
+    let other = found.other_snapshots.first().filter(|_| request.backup.is_none());
+    Err(BackupError::refused(format!(
+        "{} may lack acknowledged writes, because it lacks data of {} (ranges: {}, the first from token {first} to {last}); \
+         --accept-loss restores the rest{}",
+        found.from,
+        Vec::from_iter(nodes.clone()).join(" and "),
+        gaps.len(),
+        other.map(|id| format!(", and --snapshot {id} takes another snapshot")).unwrap_or_default()
+    )))
 }
 
 /// Never 0, which stands for a snapshot.

@@ -1,9 +1,12 @@
 //! Backups without nodes: parts that are made by hand, and a store on a simulated disk.
 
+mod contract;
 mod coverage;
+mod damage;
 mod objects;
 mod prune;
 mod restored;
+mod reuse;
 mod tables;
 
 use crate::{
@@ -13,6 +16,7 @@ use crate::{
     job::{Pacer, send::Sender},
     key::StoreKey,
     merge::Merge,
+    reuse::{Reuse, Turn},
     store::{Folder, Patience, Store},
 };
 use kula_clock::{ManualClock, SeededEntropy};
@@ -84,7 +88,7 @@ fn repository(disk: &SimDisk) -> Repository {
     let patience = Patience { timeout: Duration::from_secs(60), control: TaskControl::default() };
     let location = Location { url: StoreUrl::Folder("/".into()), s3: None, timeout_ms: 60_000 };
     Repository {
-        store: Store { objects: Arc::new(Folder(Box::new(disk.clone()))), patience },
+        store: Store::new(Arc::new(Folder(Box::new(disk.clone()))), patience),
         access: StoreAccess { location, key: StoreKey(Base64(vec![1; 32])) },
         entropy: Arc::new(SeededEntropy::new(1)),
     }
@@ -108,9 +112,8 @@ fn write(disk: &SimDisk, file: u8, partition: &Partition) -> SstableMeta {
 fn send(repository: &Repository, disk: &SimDisk, meta: &SstableMeta) -> Result<Option<Content>, BackupError> {
     let pacer = Pacer::new(Arc::new(ManualClock::at(at(1))));
     pacer.adjust(Foreground::default());
-    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-    let mut sender = Sender::new(repository, &pacer);
-    let content = runtime.block_on(sender.send(disk, "", meta))?;
+    let mut sender = Sender::new(repository, Arc::new(Reuse::new(repository, Turn::default())?), &pacer);
+    let content = sender.send(disk, "", meta)?;
     sender.finish().map(|_| content)
 }
 

@@ -99,6 +99,48 @@ fn a_prune_deletes_nothing_while_a_backup_holds_its_lock_or_a_kept_part_is_damag
     assert_eq!(data_count(&disk), 4);
 }
 
+/// Adds an empty backup of another cluster for each of these days.
+fn add_successor(repository: &Repository, days: &[u8]) {
+    let mut facts = ring_of(vec![member(7, "dc1")], 1, Mode::Strict).facts().clone();
+    facts.cluster = ClusterId(Uuid::from_u128(100));
+    let snapshot = snapshots(&Ring::new(facts).unwrap()).remove(0);
+    for day in days {
+        repository.put_document(&of_day(*day).part(snapshot.node), &snapshot.part).unwrap();
+        Backup::finish(repository, &of_day(*day), &[snapshot.node]).unwrap();
+    }
+}
+
+fn damage_own_sstable(disk: &SimDisk, day: u8) {
+    let backup = Backup::salvage(&repository(disk), &of_day(day)).unwrap();
+    disk.flip_bit(&format!("data/{}", backup.nodes[0].part.sstables[1].content.digests[0]), 50, 0).unwrap();
+}
+
+#[test]
+fn the_backups_of_another_cluster_never_push_out_the_last_one_of_a_lost_cluster() {
+    let repository = repository(&five());
+    add_successor(&repository, &[6, 7, 8]);
+    for _ in 0..2 {
+        let pruned = repository.prune(&keeping(2), || ()).unwrap();
+        assert_eq!((pruned.kept, pruned.spared), ([5, 7, 8].map(of_day).into(), vec![of_day(5)]));
+    }
+    assert_whole(&repository, 5);
+    let last = || [of_day(5)].into();
+    assert!(matches!(repository.prune(&Removal::Named(last()), || ()), Err(BackupError::Refused { .. })));
+    assert_eq!(repository.prune(&Removal::NamedEvenIfLast(last()), || ()).unwrap().objects, 2);
+}
+
+#[test]
+fn a_backup_whose_data_is_damaged_pushes_out_no_older_one_that_can_be_restored() {
+    let disk = five();
+    [4, 5].into_iter().for_each(|day| damage_own_sstable(&disk, day));
+    let pruned = repository(&disk).prune(&keeping(1), || ()).unwrap();
+    assert_eq!((pruned.kept, pruned.findings.len()), ([3, 5].map(of_day).into(), 2));
+    assert_whole(&repository(&disk), 3);
+
+    damage_own_sstable(&disk, 3);
+    assert_eq!(repository(&disk).prune(&keeping(1), || ()).unwrap().removed, [], "each may have what the other lacks");
+}
+
 #[test]
 fn the_lock_of_a_killed_process_lapses_after_its_lease() {
     let store = repository(&SimDisk::new(1)).store;

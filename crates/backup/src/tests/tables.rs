@@ -7,7 +7,10 @@ use crate::{
         retention::{Candidate, Circumstances, next_to_go},
     },
     limits::AUTO_SNAPSHOTS_MAX,
-    table::Conversion,
+    table::{
+        Conversion,
+        admission::{Admission, admit},
+    },
 };
 use kula_disk::{
     Disk, Survivors,
@@ -20,7 +23,7 @@ use kula_lattice::{
 use kula_schema::TableKind;
 use kula_storage::{SnapshotId, snapshot};
 use kula_types::TableId;
-use kula_wire::verbs::backup::TableRestoreId;
+use kula_wire::verbs::backup::{TableRestoreId, TableRestoreState};
 
 #[test]
 fn the_oldest_snapshot_goes_by_age_or_for_room_and_a_busy_table_pushes_out_only_its_own() {
@@ -29,6 +32,7 @@ fn the_oldest_snapshot_goes_by_age_or_for_room_and_a_busy_table_pushes_out_only_
         name: if id == 0 { "shop.orders" } else { "shop.staging" },
         at: at(i64::from(id) * 1_000_000),
         is_empty: false,
+        is_wanted: false,
     };
     let all = Vec::from_iter((0..).map(candidate).take(AUTO_SNAPSHOTS_MAX + 1));
     let goes = |all: &[Candidate<'_>], lifetime: Option<u64>, is_disk_tight| {
@@ -39,6 +43,34 @@ fn the_oldest_snapshot_goes_by_age_or_for_room_and_a_busy_table_pushes_out_only_
     assert_eq!([Some(1_001), Some(1_000), None].map(|it| goes(&all[..3], it, false)), [None, Some(0), Some(0)]);
     assert_eq!(goes(&all[..3], Some(1_001), true), Some(0));
     assert_eq!(goes(&all, Some(1_001), false), Some(1));
+}
+
+#[test]
+fn a_snapshot_that_somebody_tried_to_restore_has_no_age_and_is_the_last_to_go_for_room() {
+    let candidate =
+        |id: u32| Candidate { id: SnapshotId(id), name: "a.t", at: at(id.into()), is_empty: false, is_wanted: id == 0 };
+    let goes = |count: u32, is_disk_tight| {
+        let given = Circumstances { now: at(1_000_000_000), lifetime: Some(Duration::from_secs(1)), is_disk_tight };
+        next_to_go(&Vec::from_iter((0..count).map(candidate)), &given).map(|(id, _)| id.0)
+    };
+    assert_eq!([goes(1, false), goes(2, false), goes(2, true), goes(1, true)], [None, Some(1), Some(1), Some(0)]);
+}
+
+#[test]
+fn a_counter_table_takes_any_source_while_it_is_empty_and_no_source_twice() {
+    let target = Table::unnamed(TableId([2; 16]), TableKind::Counter);
+    let verdict = |backup, state, has_data| {
+        admit(TableRestoreId { source: TableId([1; 16]), backup, target: target.id }, &target, &[state], has_data)
+    };
+    let not_begun = |target_was_restored| TableRestoreState::NotBegun { target_has_data: false, target_was_restored };
+    for state in [not_begun(false), not_begun(true), TableRestoreState::Done] {
+        assert_eq!([verdict(0, state, false), verdict(1, state, false)], [Admission::New; 2]);
+    }
+    assert_eq!(verdict(0, not_begun(false), true), Admission::New);
+    assert_eq!(verdict(0, TableRestoreState::Unfinished, true), Admission::Continued);
+    for (backup, state) in [(1, not_begun(false)), (0, not_begun(true)), (0, TableRestoreState::Done)] {
+        assert!(matches!(verdict(backup, state, true), Admission::Refused(_)), "{backup} {state:?}");
+    }
 }
 
 #[test]
@@ -55,7 +87,10 @@ fn a_restored_counter_adds_to_a_folded_one_once() {
     let restore = TableRestoreId { source: source.id, backup: 0, target: target.id };
     for sum in [10, 0, i128::from(i64::MIN) - 2] {
         let (mut restored, mut live) = (folded(source.columns[0].id, 1, sum), folded(ColumnId(7), 2, 5));
-        Conversion::new(&source, &target, restore).unwrap().apply(&mut restored).unwrap();
+        Conversion::new((&Schema::first(), &source), (&Schema::first(), &target), restore)
+            .unwrap()
+            .apply(&mut restored)
+            .unwrap();
         live.join(restored.clone());
         live.join(restored);
         let cell = live.cell(&ClusteringKey::default(), &EntryCell::Counter.id(ColumnId(7))).unwrap();

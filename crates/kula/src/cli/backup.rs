@@ -21,6 +21,9 @@ pub enum Backup {
         /// How long to wait for a node that stops answering, before the backup ends without it
         #[arg(long, value_name = "SPAN", default_value = "60s", value_parser = humantime::parse_duration)]
         wait: Duration,
+        /// Use a store although this cluster neither made its backups nor was restored from them
+        #[arg(long)]
+        new_cluster: bool,
     },
     /// The backups in a store; needs no cluster
     #[command(after_help = ENVIRONMENT)]
@@ -49,13 +52,16 @@ pub enum Backup {
         /// The backups, as `kula backup list` names them
         #[arg(value_name = "NAME", required = true)]
         backups: Vec<String>,
+        /// Also delete a cluster's last backup that can be restored
+        #[arg(long)]
+        accept_loss: bool,
         /// Only show what would be deleted
         #[arg(long)]
         dry_run: bool,
         #[command(flatten)]
         store: StoreOptions,
     },
-    /// Delete the backups that no rule keeps, and their data; needs no cluster. The newest complete backup always stays
+    /// Delete the backups that no rule keeps, and their data; needs no cluster. Each cluster's last backup that can be restored stays
     #[command(after_help = ENVIRONMENT)]
     Prune {
         /// The store
@@ -78,7 +84,7 @@ pub enum Backup {
     Restore {
         #[command(flatten)]
         of: OfBackup,
-        /// Restore only this table, into a running cluster. Damage stops the restore midway
+        /// Restore only this table, into a running cluster
         #[arg(long, value_name = "KEYSPACE.TABLE")]
         table: Option<String>,
         /// The table that takes the data, in the same keyspace; it is created if it is missing
@@ -87,7 +93,7 @@ pub enum Backup {
         /// Restore a backup that may lack acknowledged writes
         #[arg(long)]
         accept_loss: bool,
-        /// Do not read the whole backup first. Damage then stops the restore midway
+        /// Verify the backup only once the restore meets damage. One table is always verified first
         #[arg(long)]
         skip_verify: bool,
         /// How long to wait for a node that stops answering, before the restore fails

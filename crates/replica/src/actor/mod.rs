@@ -94,7 +94,7 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> (Replicas, Vec<ChildSpec>) {
 pub fn spawn_with(spawn: Spawn, more_inbound: Vec<ActorThread>, registry: &Registry) -> (Replicas, Vec<ChildSpec>) {
     let Spawn { ring, schema, clock, storage, threads, peers, inbound, ring_actor, catalog_actor, handoff } = spawn;
     assert_eq!(threads.len(), storage.shards.len(), "a replica beside each shard");
-    let handles = storage.shards.clone();
+    let (handles, me) = (storage.shards.clone(), peers.me().node);
     let sharding = storage.sharding();
     let shard_of: ShardOf = Arc::new(move |token| usize::from(sharding.shard_of(token)));
     let metrics = Metrics::new(registry);
@@ -107,7 +107,7 @@ pub fn spawn_with(spawn: Spawn, more_inbound: Vec<ActorThread>, registry: &Regis
         let (ring_actor, catalog_actor, storage) = (ring_actor.clone(), catalog_actor.clone(), storage.clone());
         let (shard_of, name, handoff) = (Arc::clone(&shard_of), Arc::clone(&path), handoff.clone());
         child(registry, &path, mailbox, OnPanic::Fence, thread, move || ReplicaActor {
-            machine: Machine::new(Arc::clone(&name), index, Arc::clone(&shard_of)),
+            machine: Machine::new(Arc::clone(&name), index, Arc::clone(&shard_of)).of_node(me),
             ring: ring.clone(),
             schema: schema.clone(),
             schema_state: schema_state.clone(),

@@ -13,6 +13,7 @@ use crate::{
     indexes::IndexRegister,
     limits,
     options::OptionRegisters,
+    restores::{RestoreRecord, RestoreSource},
     retention::Retention,
     schema::{DroppedTable, Keyspace, KeyspaceFact, KeyspaceId, Schema, TableFact},
     table::{Column, ColumnKind, DroppedColumn, KeyColumn, Table, TableKind, built_in},
@@ -98,6 +99,8 @@ struct TableForm {
     retention: Option<Box<Retention>>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     indexes: BTreeMap<Identifier, IndexRegister>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    restores: Vec<(RestoreSource, RestoreRecord)>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -334,6 +337,7 @@ fn table_form(table: &Table) -> TableForm {
         truncation: table.truncation.clone(),
         retention: table.retention.clone(),
         indexes: table.indexes.clone(),
+        restores: table.restores.clone().into_iter().collect(),
     }
 }
 
@@ -385,6 +389,7 @@ fn table_of(form: TableForm) -> Result<Table, SchemaFormError> {
         truncation: None,
         retention: form.retention,
         indexes: form.indexes,
+        restores: form.restores.into_iter().collect(),
     };
     table.join_truncation(form.truncation.as_deref());
     check("a purge horizon is not sealed", table.retention.iter().all(|it| it.is_within(table.seal)))?;

@@ -53,6 +53,20 @@ pub fn clustering_values(columns: &[KeyColumn], key: &ClusteringKey) -> Result<V
     Ok((0..columns.len()).filter_map(|column| values.get(column)).map(<[u8]>::to_vec).collect())
 }
 
+/// A position among the rows of a table with the columns `from`, as that position in a table with the columns `to`. The
+/// values must be valid in both. A position is a key or its first columns, perhaps with bytes that mean "after".
+pub fn translate_position(from: &[KeyColumn], to: &[KeyColumn], mut position: &[u8]) -> Result<Vec<u8>, ValueError> {
+    let mut translated = Vec::new();
+    for (old, new) in from.iter().zip(to) {
+        if matches!(position.first(), None | Some(&0 | &form::AFTER)) {
+            break;
+        }
+        form::put_column(new, &form::take_column(old, &mut position)?, &mut translated)?;
+    }
+    let stored = translated.len();
+    Ok([&bounded_form(translated, stored)?[..], position].concat())
+}
+
 /// As `clustering_values`, in memory that serves one key after the other.
 #[derive(Default)]
 pub struct ClusteringValues {

@@ -123,6 +123,18 @@ pub enum TableRestoreState {
     Done,
 }
 
+/// Tells the receiver that somebody wants to restore this dropped or truncated table, so its snapshot must not expire.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeepDropped {
+    pub table: TableId,
+}
+
+/// Asks what the receiver found or restored in a job. The answer is JSON; None unless that was its last job, and is done.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AskJobReport {
+    pub task: TaskId,
+}
+
 impl Verb for AskBackupState {
     const CODE: u16 = 0x0d01;
     const NAME: &'static str = "backup_state";
@@ -163,4 +175,18 @@ impl Verb for AskTableRestore {
     const NAME: &'static str = "backup_table_restore";
     const LANE: Lane = Lane::Request;
     type Answer = Result<TableRestoreState, String>;
+}
+
+impl Verb for KeepDropped {
+    const CODE: u16 = 0x0d07;
+    const NAME: &'static str = "backup_keep_dropped";
+    const LANE: Lane = Lane::Request;
+    type Answer = ();
+}
+
+impl Verb for AskJobReport {
+    const CODE: u16 = 0x0d08;
+    const NAME: &'static str = "backup_report";
+    const LANE: Lane = Lane::Bulk;
+    type Answer = Option<Blob>;
 }

@@ -7,7 +7,7 @@ use crate::{
     exit::Verdict,
     print,
 };
-use kula_backup::{AnyOrder, BackupError, Job, JobKind, Order, Repository};
+use kula_backup::{AnyOrder, BackupError, Job, JobKind, Order, Report, Repository, SourceSet, Started};
 use kula_clock::stopwatch::now;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -18,17 +18,51 @@ use std::{
     time::{Duration, Instant},
 };
 
+/// The cluster format from which a restore names the copies that it reads.
+pub const SOURCES_FROM_FORMAT: u64 = 5;
 pub const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// Shortest interval between two repetitions of the order. Each is an entry of the audit.
 const RESUME_EVERY: Duration = Duration::from_secs(1);
 /// Interval between two lines of progress, if the output is no terminal.
 const LINE_EVERY: Duration = Duration::from_secs(10);
 
-pub fn start(client: &Client, route: &str, mut body: Value, repository: &Repository) -> Result<Order, Failure> {
+pub fn start(
+    client: &Client,
+    route: &str,
+    mut body: Value,
+    repository: &Repository,
+    sources: Option<SourceSet>,
+) -> Result<Order, Failure> {
     body["store"] = json!(repository.access);
+    sources.iter().for_each(|sources| body["sources"] = json!(sources));
     let job: Job = post(client, route, &body)?;
     announce(job.task);
-    Ok(Order { store: repository.access.clone(), job })
+    Ok(Order { store: repository.access.clone(), job, sources })
+}
+
+pub fn cluster_format(client: &Client) -> Result<u64, Failure> {
+    Ok(client.ask("GET", "/v1/status", &[], b"")?.json(&client.at)?["format"].as_u64().unwrap_or(0))
+}
+
+/// The reports of the members on a job that is done. The job has succeeded even if they cannot be had.
+pub fn report(client: &Client, order: &AnyOrder) -> Report {
+    let started = Started { task: order.task(), members: order.members().to_vec() };
+    post(client, "report", &json!(started)).unwrap_or_else(|_| {
+        let mut report = Report::default();
+        report.unreported = started.members.into_iter().map(|member| member.name).collect();
+        report
+    })
+}
+
+/// Waits for a job that looks for damage, and returns what all members have found.
+pub fn survey(client: &Client, order: &AnyOrder, wait: Duration) -> Result<Report, Failure> {
+    errln!("task {} verifies the data first", order.task());
+    until_over(client, order, wait)?;
+    let report = report(client, order);
+    match report.unreported.first() {
+        Some(node) => Err(of_cause(node, "the result of its verification is lost; nothing was restored")),
+        None => Ok(report),
+    }
 }
 
 pub fn post<T: DeserializeOwned>(client: &Client, route: &str, body: &Value) -> Result<T, Failure> {
@@ -78,7 +112,7 @@ pub fn until_over(client: &Client, order: &AnyOrder, wait: Duration) -> Result<V
             true
         });
         if is_restore && let Some(failure) = failures.pop() {
-            drop(client.ask("POST", &format!("/v1/tasks/{id}/cancel"), &[], b""));
+            cancel(client, &id);
             return Err(failure);
         }
         if is_forgotten && resumed.is_none_or(|resumed| resumed.elapsed() >= RESUME_EVERY) {
@@ -90,6 +124,15 @@ pub fn until_over(client: &Client, order: &AnyOrder, wait: Duration) -> Result<V
         if open.is_empty() && found.iter().all(|task| is_over(task)) {
             return Ok(failures);
         }
+    }
+}
+
+/// Cancels a task and waits for its end, so that the next command finds no member busy with it.
+fn cancel(client: &Client, id: &str) {
+    drop(client.ask("POST", &format!("/v1/tasks/{id}/cancel"), &[], b""));
+    let (began, is_running) = (now(), || tasks(client).is_ok_and(|all| !of_task(&all, id).into_iter().all(is_over)));
+    while began.elapsed() < kula_backup::limits::MEMBER_TIMEOUT && is_running() {
+        sleep(LOOK_EVERY);
     }
 }
 

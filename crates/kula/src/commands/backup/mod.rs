@@ -1,10 +1,12 @@
 //! `kula backup`. The nodes move the data; this command opens the store, watches their tasks, and judges the result.
 
 mod follow;
+mod outcome;
 mod prune;
 mod scratch;
 mod store;
 pub mod table;
+mod whole;
 
 use crate::{
     cli::{self, Global, OfBackup, Output},
@@ -13,23 +15,24 @@ use crate::{
     print,
 };
 pub use follow::ProgressLine;
-use kula_backup::{AnyOrder, Backup, BackupError, BackupName, Gap, Repository, TableRequest};
+use kula_backup::{AnyOrder, Backup, BackupError, BackupName, Repository, TableRequest};
 use kula_operator::{Code, codes};
 use serde_json::{Value, json};
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
+pub use whole::restore;
 
-const VERIFIES_FROM_FORMAT: u64 = 4;
-/// Gaps or damaged objects that are printed for people.
-const LINES_MAX: usize = 20;
-/// The start of a job waits three times for members that hang.
-const START_TIMEOUT: Duration = kula_backup::limits::MEMBER_TIMEOUT.saturating_mul(4);
+/// The start of a job waits for members that hang, for their snapshots, and for changes of the schema. That can take longer
+/// than any deadline that a node accepts.
+const START_DEADLINE: Duration = kula_backup::limits::MEMBER_TIMEOUT.saturating_mul(4);
+const START_GRACE: Duration = kula_backup::limits::MEMBER_TIMEOUT.saturating_mul(6);
 
 pub fn run(command: &cli::Backup, global: &Global) -> Result<Verdict, Failure> {
     match command {
-        cli::Backup::Create { to, store, wait } => {
-            let backup = create(&client(global)?, &store::open_or_create(to, store)?, *wait)?;
+        cli::Backup::Create { to, store, wait, new_cluster } => {
+            let options = if *new_cluster { json!({ "new_cluster": true }) } else { json!({}) };
+            let backup = create_with(&client(global)?, &store::open_or_create(to, store)?, options, *wait)?;
             let sent = print::bytes(backup.manifest().sent_bytes);
-            Ok(report(&backup, &format!("created, {sent} sent"), json!({}), global))
+            Ok(outcome::of_backup(&backup, &format!("created, {sent} sent"), json!({}), global))
         }
         cli::Backup::List { from, store } => list(&store::open(from, store)?, global),
         cli::Backup::Verify { of, restore } => {
@@ -38,34 +41,25 @@ pub fn run(command: &cli::Backup, global: &Global) -> Result<Verdict, Failure> {
             verify(&repository, &backup)?;
             let sampled = restore.then(|| scratch::restore_and_sample(&repository, &backup)).transpose()?;
             let sample = sampled.map(|count| format!(", and read from a scratch node (partitions: {count})"));
-            Ok(report(
-                &backup,
-                &format!("verified{}", sample.unwrap_or_default()),
-                json!({ "sampled": sampled }),
-                global,
-            ))
+            let done = format!("verified{}", sample.unwrap_or_default());
+            Ok(outcome::of_backup(&backup, &done, json!({ "sampled": sampled }), global))
         }
-        cli::Backup::Remove { from, backups, dry_run, store } => prune::remove(from, backups, *dry_run, store, global),
+        cli::Backup::Remove { from, backups, accept_loss, dry_run, store } => {
+            prune::remove(from, backups, *accept_loss, *dry_run, store, global)
+        }
         cli::Backup::Prune { from, keep_last, keep_within, dry_run, store } => {
             prune::keep(&store::open(from, store)?, *keep_last, *keep_within, *dry_run, global)
         }
         cli::Backup::Restore { of, table: Some(name), target, accept_loss, wait, .. } => {
             let (request, client) = (table::request(name, target.as_deref(), *accept_loss)?, client(global)?);
             let repository = store::open(&of.from, &of.store)?;
-            let backup = Some((repository.access.clone(), chosen(&repository, of)?.name));
+            let backup = Some((repository.access.clone(), chosen_to_restore(&repository, of)?.name));
             table::restore(&client, &TableRequest { backup, ..request }, *wait, global)
         }
         cli::Backup::Restore { of, table: None, accept_loss, skip_verify, wait, .. } => {
-            let (client, repository) = (client(global)?, store::open(&of.from, &of.store)?);
-            let backup = chosen(&repository, of)?;
-            if !accept_loss && !backup.gaps().is_empty() {
-                return Ok(report(&backup, "not restored without --accept-loss", json!({ "restored": false }), global));
-            }
-            if !skip_verify {
-                verify_on_nodes(&client, &repository, &backup, *wait)?;
-            }
-            restore(&client, &repository, &backup.name, *wait)?;
-            Ok(report(&backup, "restored", json!({ "restored": true }), global))
+            let (client, repository) = (&client(global)?, &store::open(&of.from, &of.store)?);
+            let restore = whole::Restore { client, repository, accepts_loss: *accept_loss, wait: *wait, global };
+            restore.run(chosen_to_restore(repository, of)?, *skip_verify)
         }
     }
 }
@@ -74,12 +68,16 @@ pub fn run(command: &cli::Backup, global: &Global) -> Result<Verdict, Failure> {
 fn client(global: &Global) -> Result<Client, Failure> {
     let client = Client::new(global)?;
     client.expect("GET", "/v1/time", &[], b"")?;
-    Ok(Client::with_timeout(&client.at, START_TIMEOUT, client.credentials))
+    Ok(Client::with_deadline(&client.at, START_DEADLINE, START_GRACE, client.credentials))
 }
 
 /// Makes a backup, which may have gaps. Fails if a node's task does.
 pub fn create(client: &Client, repository: &Repository, wait: Duration) -> Result<Backup, Failure> {
-    let order = follow::start(client, "create", json!({}), repository)?;
+    create_with(client, repository, json!({}), wait)
+}
+
+fn create_with(client: &Client, repository: &Repository, options: Value, wait: Duration) -> Result<Backup, Failure> {
+    let order = follow::start(client, "create", options, repository, None)?;
     let failures = follow::until_over(client, &AnyOrder::Whole(order.clone()), wait)?;
     let name = &order.job.backup;
     let finished =
@@ -94,35 +92,50 @@ pub fn create(client: &Client, repository: &Repository, wait: Duration) -> Resul
     Err(failure)
 }
 
-pub fn restore(client: &Client, repository: &Repository, name: &BackupName, wait: Duration) -> Result<(), Failure> {
-    let order = follow::start(client, "restore", json!({ "backup": name }), repository)?;
-    let end = follow::until_over(client, &AnyOrder::Whole(order), wait);
-    end.map(drop).inspect_err(|_| errln!("note: the restore is not finished; keep clients away from this cluster"))
-}
-
-/// Shares the reading among the members. A cluster before format 4 cannot, so this command reads all then.
-fn verify_on_nodes(client: &Client, repository: &Repository, backup: &Backup, wait: Duration) -> Result<(), Failure> {
-    let status = client.ask("GET", "/v1/status", &[], b"")?.json(&client.at)?;
-    if status["format"].as_u64() < Some(VERIFIES_FROM_FORMAT) {
-        return verify(repository, backup);
-    }
-    let started: kula_backup::Started =
-        follow::post(client, "verify", &json!({ "store": repository.access, "backup": backup.name }))?;
-    let order =
-        started.with(kula_backup::Work::Verify { store: repository.access.clone(), backup: backup.name.clone() });
-    errln!("task {} verifies the backup first", order.task());
-    follow::until_over(client, &order, wait).map(drop)
-}
-
+/// Fails if any object is damaged. The error then says whether the other copies would serve a restore.
 pub fn verify(repository: &Repository, backup: &Backup) -> Result<(), Failure> {
     let (mut line, total, mut done) = (ProgressLine::new(), print::bytes(backup.bytes()), 0);
-    let findings = backup.verify(repository, move |bytes| {
+    let mut backup = backup.clone();
+    let mut findings = backup.verify_and_leave_out(repository, move |bytes| {
         done += bytes;
         line.show(&format!("verify  {} of {total}", print::bytes(done)));
     })?;
+    findings.extend(repository.verify_header()?);
     let Some((first, others)) = findings.split_first() else { return Ok(()) };
-    print_some(others, |finding| format!("also {}: {finding}", finding.code().code));
+    if let Err(error) = repository.mark_as_damaged(&findings) {
+        errln!("note: the next backup cannot be told to send the damaged objects again: {error}");
+    }
+    match backup.gaps().len() {
+        0 => errln!("note: backup {} can still be restored, from the other copies", backup.name),
+        count => errln!("note: backup {} can be restored only with --accept-loss (short ranges: {count})", backup.name),
+    }
+    outcome::print_some(others, |finding| format!("also {}: {finding}", finding.code().code));
     Err(first.clone().into())
+}
+
+/// As `chosen`. By default it does not take the empty backup of a new cluster for that of the lost one.
+fn chosen_to_restore(repository: &Repository, of: &OfBackup) -> Result<Backup, Failure> {
+    let backup = chosen(repository, of)?;
+    if of.backup.is_some() {
+        return Ok(backup);
+    }
+    let mut last: BTreeMap<_, _> = repository.clusters()?.into_iter().map(|(name, cluster)| (cluster, name)).collect();
+    last.remove(&backup.cluster());
+    let mut others = Vec::from_iter(last.into_values());
+    others.sort();
+    for other in others.iter().rev() {
+        let bytes = repository.manifest(other).ok().flatten().map(|manifest| manifest.bytes);
+        let size = bytes.map_or_else(|| "of unknown size".into(), print::bytes);
+        if backup.bytes() == 0 && bytes != Some(0) {
+            let why = format!(
+                "the latest backup, {}, holds no data, and the last one of another cluster is {other} ({size}); choose with --backup NAME",
+                backup.name
+            );
+            return Err(BackupError::Refused { why }.into());
+        }
+        errln!("note: the store also holds backups of another cluster, whose last is {other} ({size})");
+    }
+    Ok(backup)
 }
 
 /// The latest backup is the default also if it is unfinished: an older one is never taken silently.
@@ -133,7 +146,7 @@ fn chosen(repository: &Repository, of: &OfBackup) -> Result<Backup, Failure> {
             repository.names()?.pop_last().ok_or(BackupError::NotFound { what: "the store has no backups".into() })?
         }
     };
-    Backup::load(repository, &name).map_err(|error| match error {
+    Backup::salvage(repository, &name).map_err(|error| match error {
         BackupError::NotFound { what } => {
             BackupError::NotFound { what: format!("{what}; --backup NAME takes another") }.into()
         }
@@ -142,16 +155,17 @@ fn chosen(repository: &Repository, of: &OfBackup) -> Result<Backup, Failure> {
 }
 
 fn list(repository: &Repository, global: &Global) -> Result<Verdict, Failure> {
-    let mut backups = Vec::new();
+    let (mut backups, clusters) = (Vec::new(), repository.clusters()?);
     for name in repository.names()?.iter().rev() {
         let (state, mut facts) = match repository.manifest(name) {
             Ok(Some(manifest)) => (if manifest.is_complete { "complete" } else { "incomplete" }, json!(manifest)),
             Ok(None) => ("unfinished", json!({})),
-            Err(BackupError::Damaged { .. }) => ("damaged", json!({})),
+            Err(error) if error.is_damage() => ("damaged", json!({})),
             Err(BackupError::Newer { .. }) => ("newer", json!({})),
             Err(error) => return Err(error.into()),
         };
         (facts["backup"], facts["state"]) = (json!(name), json!(state));
+        facts["cluster_id"] = json!(clusters.get(name));
         backups.push(facts);
     }
     let row = |backup: &Value| {
@@ -160,49 +174,23 @@ fn list(repository: &Repository, global: &Global) -> Result<Verdict, Failure> {
         let counts = backup["parts"].as_array().zip(backup["absent"].as_array());
         let nodes =
             counts.map_or("-".into(), |(parts, absent)| format!("{} of {}", parts.len(), parts.len() + absent.len()));
-        vec![text("backup"), text("state"), text("cluster"), nodes, size("bytes"), size("sent_bytes")]
+        vec![
+            text("backup"),
+            text("state"),
+            text("cluster"),
+            nodes,
+            size("bytes"),
+            size("sent_bytes"),
+            format!("{:.8}", text("cluster_id")),
+        ]
     };
-    let titles = ["BACKUP", "STATE", "CLUSTER", "NODES", "SIZE", "SENT"];
+    let titles = ["BACKUP", "STATE", "CLUSTER", "NODES", "SIZE", "SENT", "CLUSTER ID"];
     match global.output {
         Output::Json => outln!("{}", json!({ "backups": backups })),
         Output::Human if backups.is_empty() => outln!("no backups"),
         Output::Human => outln!("{}", print::table(&titles, backups.iter().map(row).collect())),
     }
     Ok(Verdict::Ok)
-}
-
-/// Prints what was done with a backup, and its gaps. `facts` are further members of the JSON output.
-fn report(backup: &Backup, done: &str, mut facts: Value, global: &Global) -> Verdict {
-    let (name, manifest, gaps) = (&backup.name, backup.manifest(), backup.gaps());
-    let verdict = if gaps.is_empty() { Verdict::Ok } else { Verdict::Degraded };
-    if global.output == Output::Json {
-        json!(manifest).as_object().into_iter().flatten().for_each(|(key, value)| facts[key] = value.clone());
-        (facts["backup"], facts["gaps"]) = (json!(name), json!(gaps));
-        outln!("{facts}");
-        return verdict;
-    }
-    let (senders, size) = (manifest.parts.len(), print::bytes(manifest.bytes));
-    outln!("backup {name} ({size}, {senders} of {} nodes): {done}", senders + manifest.absent.len());
-    if !gaps.is_empty() {
-        let Code { code, title, .. } = codes::BACKUP_INCOMPLETE;
-        errln!("error {code}: {title}");
-        print_some(&gaps, |Gap { table, first, last, nodes }| {
-            format!("{table}: tokens {first} to {last} lack {}", Vec::from_iter(nodes.clone()).join(" ").escape_debug())
-        });
-        errln!("  next: bring these nodes back and make a new backup; --output json lists all ranges");
-        errln!("  more: kula explain {code}");
-    } else if !manifest.absent.is_empty() {
-        let absent = manifest.absent.join(" ");
-        errln!("note: without {}, it has every write at QUORUM, and may lack writes at ONE", absent.escape_debug());
-    }
-    verdict
-}
-
-fn print_some<T>(all: &[T], line: impl Fn(&T) -> String) {
-    all.iter().take(LINES_MAX).for_each(|one| errln!("  {}", line(one)));
-    if all.len() > LINES_MAX {
-        errln!("  and {} more", all.len() - LINES_MAX);
-    }
 }
 
 fn problem(code: &Code, detail: &str) -> Failure {

@@ -1,6 +1,6 @@
 //! `kula backup remove` and `kula backup prune`.
 
-use super::store;
+use super::{outcome, store};
 use crate::{
     cli::{Global, Output, StoreOptions},
     client::Failure,
@@ -16,12 +16,14 @@ use std::time::Duration;
 pub fn remove(
     url: &str,
     names: &[String],
+    accepts_loss: bool,
     is_dry: bool,
     options: &StoreOptions,
     global: &Global,
 ) -> Result<Verdict, Failure> {
     let parsed = names.iter().cloned().map(BackupName::try_from).collect::<Result<_, _>>();
-    let removal = Removal::Named(parsed.map_err(|accepts| Failure::Usage(accepts.into()))?);
+    let parsed = parsed.map_err(|accepts| Failure::Usage(accepts.into()))?;
+    let removal = if accepts_loss { Removal::NamedEvenIfLast(parsed) } else { Removal::Named(parsed) };
     let repository = store::open(url, options)?;
     if !is_dry {
         confirm(global, &format!("delete {} for good", names.join(", ")))?;
@@ -45,6 +47,10 @@ fn run(repository: &Repository, removal: &Removal, is_dry: bool, global: &Global
         errln!("note: waiting for a backup to end; the lock of a killed one lapses after three of its --store-timeout")
     };
     let pruned = if is_dry { repository.dry_run(removal) } else { repository.prune(removal, on_wait) }?;
+    outcome::of_findings(&pruned.findings);
+    for name in &pruned.spared {
+        errln!("note: {name} stays, because its cluster has no newer backup that can be restored");
+    }
     if global.output == Output::Json {
         let mut facts = json!(pruned);
         facts["dry_run"] = json!(is_dry);

@@ -43,7 +43,7 @@ impl Shard {
         }
         let incomplete = self.incomplete.first_within(table, tokens).map(|tokens| {
             let what =
-                "writes may be missing since a loss was accepted, and other owners have not sent them yet".into();
+                "writes may be missing after a loss or a restore, and other owners have not sent them yet".into();
             Unknown { tokens, error: StorageError::Damaged { shard: self.index, table, file: None, what } }
         });
         damaged.into_iter().chain(incomplete).min_by_key(|unknown| unknown.tokens.first)

@@ -1,0 +1,140 @@
+//! Finds the data of a table: in a backup, or in the snapshots of the members that are up.
+
+use super::TableRequest;
+use crate::{
+    Backup, BackupError, BackupName, Backups, SourceSet, StoreAccess,
+    background::unblocked,
+    dropped::{Members, Serve},
+    limits,
+};
+use kula_clock::Clock;
+use kula_operator::TaskControl;
+use kula_schema::Table;
+use kula_types::{NodeId, TableId};
+use kula_wire::verbs::backup::{AskDropped, DroppedTable, KeepDropped};
+use std::{collections::BTreeMap, sync::Arc};
+
+pub(super) struct Found {
+    /// The parts that can be read.
+    pub backup: Backup,
+    pub table: Arc<Table>,
+    /// The source in words.
+    pub from: String,
+    /// The id of the snapshot; None for a backup.
+    pub snapshot: Option<String>,
+    pub other_snapshots: Vec<String>,
+}
+
+/// The snapshots that the members have of one generation of a table.
+type Generation = BTreeMap<NodeId, DroppedTable>;
+
+impl Found {
+    /// Keeps only the copies that `sources` names. Fails if none of them is left.
+    pub fn restrict(&mut self, sources: &SourceSet) -> Result<(), BackupError> {
+        let mut nodes = self.backup.nodes.clone();
+        nodes.retain(|snapshot| sources.nodes.contains(&snapshot.node));
+        // The joined ring and schema stay, because they say more than those of the remaining parts.
+        self.backup.nodes = Backup::new(self.backup.name.clone(), nodes)?.nodes;
+        self.backup.leave_out(&sources.left_out);
+        Ok(())
+    }
+}
+
+impl Backups {
+    /// `up` are the members that answer. A snapshot that is found does not expire until it is restored or removed.
+    pub(super) async fn find(&self, request: &TableRequest, up: &[NodeId]) -> Result<Found, BackupError> {
+        let name = format!("{}.{}", request.keyspace, request.table);
+        match request.backup.clone() {
+            Some((store, backup)) => {
+                self.find_in_backup(request, store, backup, &self.generations(&name, up).await).await
+            }
+            None => self.find_snapshots(request, &name, up).await,
+        }
+    }
+
+    async fn find_in_backup(
+        &self,
+        request: &TableRequest,
+        store: StoreAccess,
+        name: BackupName,
+        snapshots: &[Generation],
+    ) -> Result<Found, BackupError> {
+        let from = format!("backup {name}");
+        let load = if self.operator.catalog().ring.records_restores() { Backup::salvage } else { Backup::load };
+        let backup = self.with_store(store, move |repository| load(repository, &name)).await?;
+        let table = backup.schema.resolve(request.keyspace.as_str(), request.table.as_str());
+        let table = table.map_err(|error| BackupError::NotFound { what: format!("in {from}, {error}") })?;
+        Ok(Found { backup, table, from, snapshot: None, other_snapshots: ids_with_data(snapshots) })
+    }
+
+    async fn find_snapshots(&self, request: &TableRequest, name: &str, up: &[NodeId]) -> Result<Found, BackupError> {
+        let mut generations = self.finished_generations(name, up).await?;
+        let chosen = generations.iter().position(|generation| match &request.snapshot {
+            Some(id) => generation.values().any(|it| it.snapshot.to_string() == *id),
+            None => has_data(generation),
+        });
+        // A dropped table without data still has its definition.
+        let chosen = chosen.or((request.snapshot.is_none() && !generations.is_empty()).then_some(0));
+        let none = || BackupError::NoSnapshot { table: name.into(), id: request.snapshot.clone() };
+        let generation = generations.remove(chosen.ok_or_else(none)?);
+        let (first, holders) = (earliest(&generation).ok_or_else(none)?, Vec::from_iter(generation.keys().copied()));
+        if has_data(&generation) {
+            self.ask(&holders, KeepDropped { table: first.table }, |it, reply| self.kept.serve(Serve::Keep(it, reply)))
+                .await;
+        }
+        let members = Members::new(self.operator.clone(), self.kept.clone(), TaskControl::default());
+        let backup = unblocked(move || members.salvage(first.table, &holders)).await?;
+        Ok(Found {
+            table: backup.schema.table(first.table).ok_or_else(none)?.clone(),
+            backup,
+            from: format!("snapshot {} of {:.19}Z", first.snapshot, first.at.to_rfc3339()),
+            snapshot: Some(first.snapshot.to_string()),
+            other_snapshots: ids_with_data(&generations),
+        })
+    }
+
+    /// As `generations`, after the snapshots that are being made.
+    async fn finished_generations(&self, name: &str, up: &[NodeId]) -> Result<Vec<Generation>, BackupError> {
+        let until = self.operator.clock().mono().after(limits::SNAPSHOT_WAIT_MAX);
+        loop {
+            let generations = self.generations(name, up).await;
+            let Some((node, _)) = generations.iter().flatten().find(|(_, it)| it.bytes.is_none()) else {
+                return Ok(generations);
+            };
+            if self.operator.clock().mono() >= until {
+                let node = self.operator.catalog().ring.name_of(*node);
+                return Err(BackupError::refused(format!("{node} is still making its snapshot; try again later")));
+            }
+            tokio::time::sleep(limits::POLL).await;
+        }
+    }
+
+    /// The snapshots of the tables that had this name, latest first.
+    async fn generations(&self, name: &str, up: &[NodeId]) -> Vec<Generation> {
+        let mut by_table = BTreeMap::<TableId, Generation>::new();
+        let ask = AskDropped { name: name.into() };
+        for (node, listed) in self.ask(up, ask, |ask, reply| self.kept.serve(Serve::List(ask, reply))).await {
+            listed
+                .unwrap_or_default()
+                .0
+                .into_iter()
+                .for_each(|it| _ = by_table.entry(it.table).or_default().insert(node, it));
+        }
+        let mut generations = Vec::from_iter(by_table.into_values());
+        generations.sort_by_key(|generation| std::cmp::Reverse(earliest(generation).map(|it| it.at)));
+        generations
+    }
+}
+
+fn has_data(generation: &Generation) -> bool {
+    generation.values().any(|it| it.bytes != Some(0))
+}
+
+fn ids_with_data(generations: &[Generation]) -> Vec<String> {
+    generations.iter().filter(|it| has_data(it)).filter_map(earliest).map(|it| it.snapshot.to_string()).collect()
+}
+
+/// The snapshot of the member that learnt of the drop first.
+fn earliest(generation: &Generation) -> Option<DroppedTable> {
+    generation.values().min_by_key(|it| it.at).copied()
+}

@@ -1,0 +1,105 @@
+//! The lines in which a command says what it found in a backup, and what it restored.
+
+use crate::{
+    cli::{Global, Output},
+    exit::Verdict,
+    print,
+};
+use kula_backup::{Backup, Finding, Gap, Report};
+use kula_operator::{Code, codes};
+use serde_json::{Value, json};
+
+/// Gaps, damaged objects or tables that are printed for people.
+const LINES_MAX: usize = 20;
+
+/// Prints what was done with a backup, and its gaps. `facts` are further members of the JSON output.
+pub fn of_backup(backup: &Backup, done: &str, mut facts: Value, global: &Global) -> Verdict {
+    let (name, manifest, gaps) = (&backup.name, backup.manifest(), backup.gaps());
+    let verdict = if gaps.is_empty() { Verdict::Ok } else { Verdict::Degraded };
+    if global.output == Output::Json {
+        json!(manifest).as_object().into_iter().flatten().for_each(|(key, value)| facts[key] = value.clone());
+        (facts["backup"], facts["gaps"]) = (json!(name), json!(gaps));
+        (facts["cluster_id"], facts["table_count"]) = (json!(backup.cluster()), json!(backup.table_count()));
+        outln!("{facts}");
+    } else {
+        let (senders, size, tables) = (manifest.parts.len(), print::bytes(manifest.bytes), backup.table_count());
+        let nodes = senders + manifest.absent.len();
+        outln!("backup {name} ({size}, {senders} of {nodes} nodes, tables with data: {tables}): {done}");
+        of_gaps(&gaps, "bring these nodes back and make a new backup, or choose another with --backup");
+    }
+    if gaps.is_empty() {
+        of_unread(&manifest.absent);
+    }
+    if manifest.bytes == 0 {
+        errln!("WARNING: backup {name} holds NO DATA, only the schema and the roles");
+    }
+    verdict
+}
+
+pub fn of_gaps(gaps: &[Gap], next: &str) {
+    if gaps.is_empty() {
+        return;
+    }
+    let Code { code, title, .. } = codes::BACKUP_INCOMPLETE;
+    errln!("error {code}: {title}");
+    print_some(gaps, |Gap { table, first, last, nodes }| {
+        format!("{table}: tokens {first} to {last} lack {}", Vec::from_iter(nodes.clone()).join(" ").escape_debug())
+    });
+    errln!("  next: {next}; --output json lists all ranges");
+    errln!("  more: kula explain {code}");
+}
+
+/// Names the nodes without whose copies the others are still a quorum.
+pub fn of_unread(nodes: &[String]) {
+    if !nodes.is_empty() {
+        let nodes = nodes.join(" ");
+        errln!("note: without {}, it has every write at QUORUM, and may lack writes at ONE", nodes.escape_debug());
+    }
+}
+
+pub fn of_findings(findings: &[Finding]) {
+    if !findings.is_empty() {
+        errln!("WARNING: objects that cannot be read, and count as data that their node lacks: {}", findings.len());
+        print_some(findings, |Finding { code, detail, .. }| format!("{code}: {detail}"));
+    }
+}
+
+/// The sum of a restore's tables, in words.
+pub fn amount(report: &Report) -> String {
+    let (total, least) = (report.total(), if report.unreported.is_empty() { "" } else { "at least " });
+    format!("partitions: {least}{}, {}", total.partitions, print::bytes(total.bytes))
+}
+
+/// The members of the JSON output that say what a restore stored and met.
+pub fn facts(report: &Report) -> Value {
+    let total = report.total();
+    json!({
+        "tables": report.tables,
+        "partitions": total.partitions,
+        "restored_bytes": total.bytes,
+        "uncounted_nodes": report.unreported,
+        "findings": report.findings,
+    })
+}
+
+/// Says so if a restore has brought no data, or its counts are short. Returns whether it has brought none.
+pub fn warn_if_nothing(report: &Report, from: &str) -> bool {
+    let is_nothing = report.total().partitions == 0 && report.unreported.is_empty();
+    if is_nothing {
+        errln!("WARNING: NO DATA was restored: {from} has no partitions to give");
+    }
+    if !report.unreported.is_empty() {
+        errln!(
+            "note: the counts lack those of {}, after a restart or from an earlier release",
+            report.unreported.join(" and ").escape_debug()
+        );
+    }
+    is_nothing
+}
+
+pub fn print_some<T>(all: &[T], line: impl Fn(&T) -> String) {
+    all.iter().take(LINES_MAX).for_each(|one| errln!("  {}", line(one)));
+    if all.len() > LINES_MAX {
+        errln!("  and {} more", all.len() - LINES_MAX);
+    }
+}

@@ -1,0 +1,135 @@
+//! `kula backup restore` of a whole backup. The nodes verify it, and then all read the copies that have passed.
+
+use super::{follow, outcome, verify};
+use crate::{
+    cli::{Global, Output},
+    client::{Client, Failure},
+    exit::Verdict,
+    print,
+};
+use kula_backup::{
+    AnyOrder, Backup, BackupError, BackupName, Finding, Report, Repository, SourceSet, Started, TableSource, Work,
+};
+use kula_operator::codes;
+use serde_json::json;
+use std::time::Duration;
+
+/// The cluster format from which the nodes share a verification.
+const VERIFIES_FROM_FORMAT: u64 = 4;
+
+pub struct Restore<'a> {
+    pub client: &'a Client,
+    pub repository: &'a Repository,
+    pub accepts_loss: bool,
+    pub wait: Duration,
+    pub global: &'a Global,
+}
+
+impl Restore<'_> {
+    pub fn run(&self, mut backup: Backup, skips_verify: bool) -> Result<Verdict, Failure> {
+        let format = follow::cluster_format(self.client)?;
+        let names_sources = format >= follow::SOURCES_FROM_FORMAT;
+        let findings = [&self.repository.verify_header()?[..], backup.findings()].concat();
+        let mut report = Report::default();
+        report.findings = findings.iter().map(Finding::from).collect();
+        let mut verifies = !skips_verify;
+        loop {
+            if verifies && self.may_restore(&backup) {
+                report.add(if names_sources { self.survey(&mut backup)? } else { self.verify(&backup, format)? });
+            }
+            if !self.may_restore(&backup) {
+                return self.refuse(&backup, &report);
+            }
+            let sources = names_sources.then(|| backup.source_set());
+            match restore_from(self.client, self.repository, &backup.name, sources, self.wait) {
+                Err(failure) if names_sources && !verifies && is_damage(&failure) => {
+                    errln!("note: the restore has met damage, and begins again after a verification");
+                    verifies = true;
+                }
+                restored => {
+                    report.add(restored?);
+                    return Ok(self.conclude(&backup, &report));
+                }
+            }
+        }
+    }
+
+    fn may_restore(&self, backup: &Backup) -> bool {
+        self.accepts_loss || backup.gaps().is_empty()
+    }
+
+    /// Has the members look for damage, and leaves it out of `backup`.
+    fn survey(&self, backup: &mut Backup) -> Result<Report, Failure> {
+        let (store, name, sources) = (self.repository.access.clone(), backup.name.clone(), backup.source_set());
+        let started: Started =
+            follow::post(self.client, "verify", &json!({ "store": store, "backup": name, "sources": sources }))?;
+        let order =
+            started.with(Work::Survey { source: TableSource::Backup { store, backup: name }, table: None, sources });
+        let report = follow::survey(self.client, &order, self.wait)?;
+        backup.leave_out(&report.left_out);
+        Ok(report)
+    }
+
+    /// The verification for a cluster whose upgrade is not finalized, which needs every copy.
+    fn verify(&self, backup: &Backup, format: u64) -> Result<Report, Failure> {
+        let verified = if format < VERIFIES_FROM_FORMAT {
+            verify(self.repository, backup)
+        } else {
+            let (store, name) = (self.repository.access.clone(), backup.name.clone());
+            let started: Started = follow::post(self.client, "verify", &json!({ "store": store, "backup": name }))?;
+            errln!("task {} verifies the backup first", started.task);
+            follow::until_over(self.client, &started.with(Work::Verify { store, backup: name }), self.wait).map(drop)
+        };
+        if verified.as_ref().is_err_and(is_damage) {
+            errln!("note: after `kula upgrade finalize` a restore reads the other copies instead");
+        }
+        verified.map(|()| Report::default())
+    }
+
+    fn refuse(&self, backup: &Backup, report: &Report) -> Result<Verdict, Failure> {
+        outcome::of_findings(&report.findings);
+        if let Some(BackupError::NotFound { what }) = backup.findings().first() {
+            let what = format!("{what}; --backup NAME takes another, and --accept-loss what this one has");
+            return Err(BackupError::NotFound { what }.into());
+        }
+        let facts = json!({ "restored": false, "findings": report.findings });
+        Ok(outcome::of_backup(backup, "not restored without --accept-loss", facts, self.global))
+    }
+
+    fn conclude(&self, backup: &Backup, report: &Report) -> Verdict {
+        outcome::of_findings(&report.findings);
+        let mut facts = outcome::facts(report);
+        facts["restored"] = json!(true);
+        let filled = Vec::from_iter(report.tables.iter().filter(|(_, amount)| amount.partitions > 0));
+        let done = format!("restored (tables: {}, {})", filled.len(), outcome::amount(report));
+        let verdict = outcome::of_backup(backup, &done, facts, self.global);
+        if self.global.output == Output::Human {
+            outcome::print_some(&filled, |(table, it)| {
+                format!("{table}: partitions: {}, {}", it.partitions, print::bytes(it.bytes))
+            });
+        }
+        outcome::warn_if_nothing(report, &format!("backup {}", backup.name));
+        verdict
+    }
+}
+
+pub fn restore(client: &Client, repository: &Repository, name: &BackupName, wait: Duration) -> Result<(), Failure> {
+    restore_from(client, repository, name, None, wait).map(drop)
+}
+
+fn restore_from(
+    client: &Client,
+    repository: &Repository,
+    name: &BackupName,
+    sources: Option<SourceSet>,
+    wait: Duration,
+) -> Result<Report, Failure> {
+    let order = AnyOrder::Whole(follow::start(client, "restore", json!({ "backup": name }), repository, sources)?);
+    follow::until_over(client, &order, wait)
+        .inspect_err(|_| errln!("note: the restore is not finished; keep clients away from this cluster"))?;
+    Ok(follow::report(client, &order))
+}
+
+fn is_damage(failure: &Failure) -> bool {
+    matches!(failure, Failure::Problem(it) if [codes::BACKUP_DAMAGED, codes::BACKUP_OBJECT_MISSING].iter().any(|code| it["code"] == code.code))
+}
