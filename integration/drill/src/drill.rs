@@ -16,13 +16,30 @@ use crate::{
     },
 };
 use kula_cql_protocol::protocol::Consistency;
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::{SystemTime, UNIX_EPOCH},
+};
 
 /// What a seed has done. It outlives the seed's processes.
 #[derive(Default)]
 pub struct Record {
     pub story: Vec<String>,
     pub tally: BTreeMap<&'static str, u64>,
+}
+
+impl Record {
+    /// Each line has the time of day in UTC, as the nodes' logs do.
+    pub fn tell(&mut self, line: &str) {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
+        let (seconds, millis) = (now.as_secs(), now.subsec_millis());
+        self.story.push(format!(
+            "{:02}:{:02}:{:02}.{millis:03} {line}",
+            seconds / 3_600 % 24,
+            seconds / 60 % 60,
+            seconds % 60
+        ));
+    }
 }
 
 pub struct Drill<'a> {
@@ -53,7 +70,7 @@ pub struct Drill<'a> {
 
 impl Drill<'_> {
     pub fn tell(&mut self, line: impl Into<String>) {
-        self.record.story.push(line.into());
+        self.record.tell(&line.into());
     }
 
     pub fn count(&mut self, what: &'static str) {

@@ -18,10 +18,9 @@ mod world;
 use clap::{Parser, builder::PossibleValuesParser};
 use drill::Record;
 use failure::{Failure, stuck};
-use mutants::MUTANTS;
+use mutants::{MUTANTS, TRIES};
 use std::{
     collections::BTreeMap,
-    ops::Range,
     panic::{AssertUnwindSafe, catch_unwind},
     path::PathBuf,
     process::ExitCode,
@@ -38,16 +37,16 @@ struct Arguments {
     /// Run this one seed
     #[arg(long, value_name = "S", conflicts_with_all = ["first", "seeds"])]
     seed: Option<u64>,
-    /// The first seed; 1, or with --mutant the one that is known to find it
+    /// The first seed; 1 by default
     #[arg(long, value_name = "S")]
     first: Option<u64>,
     /// The number of seeds
     #[arg(long, value_name = "N", default_value_t = 1)]
     seeds: u64,
-    /// Seeds that run at once; three for each core, because a seed mostly waits
+    /// Seeds that run at once; two for each core, because a seed also waits
     #[arg(long, value_name = "J", value_parser = clap::value_parser!(u16).range(1..=64))]
     jobs: Option<u16>,
-    /// Plant this mistake in a debug build, and succeed only if a seed finds it
+    /// Plant this mistake in a debug build, and succeed only if a seed finds it; without seeds, its stored one runs
     #[arg(long, value_name = "NAME", value_parser = PossibleValuesParser::new(MUTANTS.map(|(name, _)| name)))]
     mutant: Option<String>,
     /// Print the stories of passing seeds too
@@ -57,7 +56,7 @@ struct Arguments {
 
 /// The seeds that are left, and the results of the others.
 struct Progress {
-    seeds: Range<u64>,
+    seeds: Box<dyn Iterator<Item = u64> + Send>,
     tally: BTreeMap<&'static str, u64>,
     passed: usize,
     failed: Vec<u64>,
@@ -72,12 +71,18 @@ fn main() -> ExitCode {
     };
     let subject = Subject { binary, mutant: arguments.mutant.clone() };
     let known = MUTANTS.iter().find(|(name, _)| Some(*name) == subject.mutant.as_deref()).map(|(_, seed)| *seed);
-    let first = arguments.seed.or(arguments.first).or(known).unwrap_or(1);
-    let seeds = first..first.saturating_add(arguments.seeds);
+    let (given, cores) =
+        (arguments.seed.or(arguments.first), std::thread::available_parallelism().map_or(1, usize::from));
+    let (first, jobs) = (given.unwrap_or(1), arguments.jobs.map_or((2 * cores).min(24), usize::from));
+    let (seeds, jobs): (Box<dyn Iterator<Item = u64> + Send>, _) =
+        match known.filter(|_| given.is_none() && arguments.seeds == 1) {
+            Some(seed) => (Box::new(std::iter::repeat_n(seed, TRIES)), 1),
+            None => (Box::new(first..first.saturating_add(arguments.seeds)), jobs),
+        };
     let progress = Progress { seeds, tally: BTreeMap::new(), passed: 0, failed: Vec::new(), is_mutant_found: false };
-    let (progress, cores) = (Mutex::new(progress), std::thread::available_parallelism().map_or(1, usize::from));
+    let progress = Mutex::new(progress);
     std::thread::scope(|scope| {
-        for _ in 0..arguments.jobs.map_or((3 * cores).min(24), usize::from) {
+        for _ in 0..jobs {
             scope.spawn(|| work(&subject, &progress, arguments.stories));
         }
     });

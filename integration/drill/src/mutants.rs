@@ -2,10 +2,13 @@
 //!
 //! A change of any draw changes the stories. `--mutant NAME --first 1 --seeds 100` then finds a new seed.
 
+/// Runs of a stored seed before its mutant counts as surviving, because a race may go the other way.
+pub const TRIES: usize = 5;
+
 pub const MUTANTS: [(&str, u64); 5] = [
-    ("KeysByPosition", 1),
-    ("DamageStopsRestore", 1),
-    ("PruneIgnoresClusters", 1),
-    ("AdditionFollowsTruncate", 1),
-    ("RestoreNeedsAllMembers", 1),
+    ("KeysByPosition", 7),
+    ("DamageStopsRestore", 16),
+    ("PruneIgnoresClusters", 16),
+    ("AdditionFollowsTruncate", 22),
+    ("RestoreNeedsAllMembers", 33),
 ];

@@ -13,7 +13,13 @@ use crate::{
 };
 use std::{collections::BTreeSet, fs};
 
-const STEPS: u64 = 20;
+/// The length of a story, in plain steps.
+const BUDGET: u64 = 16;
+/// The price of a step while there are more nodes than replicas. Scans and restores then go range by range, which
+/// takes ten times the CPU.
+const SPREAD_STEP: u64 = 3;
+/// The price of a new cluster or of a transfer, each of which costs as much as several restores.
+const NEW_RING: u64 = 3;
 
 pub fn play(seed: u64, sandbox: &Sandbox, record: &mut Record) -> Outcome {
     let outcome = act(seed, sandbox, record);
@@ -28,10 +34,10 @@ pub fn play(seed: u64, sandbox: &Sandbox, record: &mut Record) -> Outcome {
 
 fn act(seed: u64, sandbox: &Sandbox, record: &mut Record) -> Outcome {
     let mut dice = Dice::new(seed, 0);
-    let (size, is_sealed) = (dice.pick(&[1, 2, 3, 3, 3, 3, 3, 4]), dice.percent(15));
+    let (size, is_sealed) = (dice.pick(&[1, 1, 2, 2, 3, 3, 3, 3, 3, 3, 3, 4]), dice.percent(15));
     // Each seed favours some actions and leaves others out, which makes long chains of a few kinds likely.
     let favours = ACTIONS.map(|action| dice.pick(if action.is_optional { &[0, 1, 1, 3] } else { &[1, 1, 1, 2] }));
-    record.story.push(format!("a cluster of {size}, {} seal rounds", if is_sealed { "with" } else { "without" }));
+    record.tell(&format!("a cluster of {size}, {} seal rounds", if is_sealed { "with" } else { "without" }));
     let mut drill = Drill {
         dice,
         sandbox,
@@ -49,7 +55,10 @@ fn act(seed: u64, sandbox: &Sandbox, record: &mut Record) -> Outcome {
         is_over: false,
     };
     actions::open(&mut drill)?;
-    for step in 1..=STEPS {
+    let (mut step, mut spent) = (0, 0);
+    while spent < BUDGET {
+        step += 1;
+        let ring = (drill.cluster.number, drill.cluster.names());
         drill.dice = Dice::new(seed, step);
         drill.coordinator = drill.dice.below(12);
         let weights = Vec::from_iter(ACTIONS.iter().zip(favours).map(|(it, favour)| (it.weight)(&drill) * favour));
@@ -57,6 +66,9 @@ fn act(seed: u64, sandbox: &Sandbox, record: &mut Record) -> Outcome {
         if drill.is_over {
             return Ok(());
         }
+        let is_spread = drill.keyspace.as_ref().is_some_and(|it| it.replication_factor < drill.cluster.nodes.len());
+        spent += if is_spread { SPREAD_STEP } else { 1 };
+        spent += if ring == (drill.cluster.number, drill.cluster.names()) { 0 } else { NEW_RING };
     }
     actions::close(&mut drill)
 }

@@ -94,7 +94,7 @@ pub fn index(drill: &mut Drill, table: &str, column: &str) -> Outcome {
 
 fn keyspace(drill: &mut Drill) -> Outcome {
     if drill.keyspace.is_none() {
-        let factor = if drill.cluster.is_whole() { drill.dice.pick(&[1, 2, 3, 3, 3, 3, 3, 3]) } else { 3 };
+        let factor = if drill.cluster.is_whole() { drill.dice.pick(&[1, 2, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3]) } else { 3 };
         let replication = format!("{{'class': 'SimpleStrategy', 'replication_factor': {factor}}}");
         drill.execute(&format!("CREATE KEYSPACE {KEYSPACE} WITH replication = {replication}"))?;
         drill.keyspace = Some(Keyspace::new(factor));

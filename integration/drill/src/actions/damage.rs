@@ -8,8 +8,15 @@ use crate::{
     world::{items, require, sandbox::files, store::Harm, wait_for},
 };
 
-pub const HARM_STORE: Action =
-    Action { weight: |drill| when(!drill.backups.is_empty(), 7), run: harm_store, is_optional: true };
+pub const HARM_STORE: Action = Action {
+    weight: |drill| when(!drill.backups.is_empty(), 7),
+    run: |drill| {
+        let index = drill.dice.below(drill.backups.len()).max(drill.dice.below(drill.backups.len()));
+        harm_store(drill, index)?;
+        if drill.dice.percent(60) { restore_table::from_backup(drill, |it| it == index) } else { Ok(()) }
+    },
+    is_optional: true,
+};
 
 pub const HARM_SNAPSHOT: Action = Action {
     weight: |drill| when(!drill.snapshots.is_empty() && drill.cluster.is_whole(), 3),
@@ -20,13 +27,13 @@ pub const HARM_SNAPSHOT: Action = Action {
     is_optional: true,
 };
 
-pub fn harm_store(drill: &mut Drill) -> Outcome {
+/// Harms one object, mostly of the backup at `index`.
+pub fn harm_store(drill: &mut Drill, index: usize) -> Outcome {
     let (kind, harm) = (drill.dice.below(10), Harm::any(&mut drill.dice));
-    let count = drill.backups.len();
-    let backup = &drill.backups[drill.dice.below(count).max(drill.dice.below(count))];
+    let backup = &drill.backups[index];
     let mut objects = match kind {
-        0..4 => backup.own_objects.clone(),
-        4..6 => drill.store.objects("data/"),
+        0..5 => backup.own_objects.clone(),
+        5 => drill.store.objects("data/"),
         6..8 => drill.store.objects(&format!("parts/{}.", backup.name)),
         8 => drill.store.objects(&format!("backups/{}", backup.name)),
         // Nothing can be read without a header, so one of its two copies stays whole.

@@ -72,8 +72,8 @@ fn remove(drill: &mut Drill) -> Outcome {
     }
     let is_restorable = |backup: &Backup| !backup::coverage(drill, backup).is_short;
     let others = drill.backups.iter().filter(|it| it.cluster == backup.cluster && it.name != backup.name);
-    let has_later = others.filter(|it| it.name > backup.name).map(is_restorable).max().unwrap_or(Known::No);
-    let is_last = is_restorable(&backup).min(!has_later);
+    let has_other = others.map(is_restorable).max().unwrap_or(Known::No);
+    let is_last = is_restorable(&backup).min(!has_other);
     let accepts_loss = is_last != Known::No && drill.dice.percent(30);
     let flag = if accepts_loss { "--accept-loss" } else { "" };
     let before = drill.store.contents();

@@ -21,7 +21,7 @@ fn has_rows(backup: &Backup) -> bool {
 }
 
 fn lose_and_restore(drill: &mut Drill) -> Outcome {
-    let (number, size) = (drill.cluster.number + 1, drill.dice.pick(&[1, 2, 3, 3, 3, 4]));
+    let (number, size) = (drill.cluster.number + 1, drill.dice.pick(&[1, 1, 2, 2, 3, 3, 3, 4]));
     drill.tell(format!("the cluster is lost, and a new one of {size} starts"));
     drill.cluster.nodes.clear();
     drill.cluster = Cluster::start(drill.sandbox, number, size, drill.is_sealed)?;
@@ -32,10 +32,10 @@ fn lose_and_restore(drill: &mut Drill) -> Outcome {
     if drill.dice.percent(35) && drill.backups.iter().any(|it| !backup::coverage(drill, it).may_be_gone) {
         nightly_job(drill)?;
     }
-    if drill.dice.percent(35) {
-        damage::harm_store(drill)?;
-    }
     let mut candidates = Vec::from_iter((0..drill.backups.len()).filter(|it| drill.backups[*it].cluster != number));
+    if let Some(latest) = candidates.last().filter(|_| drill.dice.percent(55)) {
+        damage::harm_store(drill, *latest)?;
+    }
     while !candidates.is_empty() {
         let position = if drill.dice.percent(70) { candidates.len() - 1 } else { drill.dice.below(candidates.len()) };
         let index = candidates.remove(position);

@@ -32,8 +32,11 @@ pub const FROM_SNAPSHOT: Action = Action {
     is_optional: false,
 };
 
-pub const FROM_BACKUP: Action =
-    Action { weight: |drill| when(!tables_in_backups(drill).is_empty(), 8), run: from_backup, is_optional: false };
+pub const FROM_BACKUP: Action = Action {
+    weight: |drill| when(!tables_in_backups(drill).is_empty(), 8),
+    run: |drill| from_backup(drill, |_| true),
+    is_optional: false,
+};
 
 /// The data that a command names.
 struct Source {
@@ -103,8 +106,10 @@ fn tables_in_backups(drill: &Drill) -> Vec<(usize, String)> {
     keyspaces.flat_map(|(index, it)| it.tables.keys().map(move |name| (index, name.clone()))).collect()
 }
 
-fn from_backup(drill: &mut Drill) -> Outcome {
-    let (index, name) = drill.dice.any(tables_in_backups(drill)).unwrap();
+/// Restores a table of one of the backups that `is_wanted` chooses by their indexes, if they have any.
+pub fn from_backup(drill: &mut Drill, is_wanted: impl Fn(usize) -> bool) -> Outcome {
+    let tables = tables_in_backups(drill).into_iter().filter(|(index, _)| is_wanted(*index));
+    let Some((index, name)) = drill.dice.any(tables) else { return Ok(()) };
     let (chosen, choice) = (drill.backups[index].clone(), backup::choice(drill, index));
     let (keyspace, copies) = (chosen.keyspace.as_ref().unwrap(), backup::copies(drill, &chosen));
     let source = Source {
@@ -195,6 +200,7 @@ fn attempt(drill: &mut Drill, source: &Source, request: &Request) -> Outcome<boo
         if !is_refusal {
             return wrong(format!("the restore must succeed or be refused ({}), and ended with {ended}", obstacle.why));
         }
+        drill.tell(format!("the model expects that, as {}", obstacle.why));
         drill.count("table restores refused");
         return check_unchanged(drill, request).map(|()| false);
     }
