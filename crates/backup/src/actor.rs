@@ -9,6 +9,7 @@ use crate::{
     job::{self, Done, Pacer},
     limits,
     newest::NewestBackup,
+    table::reservation::{Hold, Reserved},
 };
 use actix::prelude::{Actor, ActorFutureExt, AsyncContext, Handler, WrapFuture};
 use futures::lock::Mutex;
@@ -17,7 +18,7 @@ use kula_actor::{
     ActorThread, ChildSpec, KulaContext, Latencies, MailboxConfig, Message, OnPanic, Reply, Subscriber, child,
     supervised,
 };
-use kula_clock::Entropy;
+use kula_clock::{Clock, Entropy};
 use kula_operator::{Operator, Steer, TaskOutcome};
 use kula_storage::StorageConfig;
 use kula_streaming::{
@@ -61,6 +62,7 @@ pub(crate) struct BackupActor {
     kept: Kept,
     newest: NewestBackup,
     running: Option<Running>,
+    reserved: Reserved,
     /// The lock that a job holds. It outlasts a restart, so that a cancelled job cannot remove the next one's snapshot.
     job_lock: Arc<Mutex<()>>,
     /// The task of the latest job, whether or not it has ended.
@@ -95,6 +97,13 @@ pub(crate) struct Start {
 
 #[derive(Message)]
 #[rtype(result = "()")]
+pub(crate) struct Reserve {
+    pub hold: Hold,
+    pub reply: Reply<Result<(), Busy>>,
+}
+
+#[derive(Message)]
+#[rtype(result = "()")]
 pub(crate) struct GetReport {
     pub task: TaskId,
     pub reply: Reply<Option<Blob>>,
@@ -111,6 +120,7 @@ pub fn spawn(parts: Spawn) -> (Backups, [ChildSpec; 2]) {
         kept: own_kept.clone(),
         newest: newest.clone(),
         running: None,
+        reserved: Reserved::default(),
         job_lock: Arc::clone(&job_lock),
         latest: None,
         report: None,
@@ -133,6 +143,7 @@ impl BackupActor {
         if let Some(running) = &self.running {
             return Err(Busy(running.task));
         }
+        self.reserved.change(Hold { task, is_held: false }, self.parts.operator.clock().mono())?;
         let (parts, pacer) = (self.parts.clone(), Pacer::new(self.parts.operator.clock().clone()));
         (self.latest, self.running) = (Some(task), Some(Running { task, kind, pacer: pacer.clone() }));
         self.report = None;
@@ -155,6 +166,13 @@ impl BackupActor {
             tracked.send(logged(&log, task, note));
         }));
         Ok(())
+    }
+
+    fn reserve(&mut self, hold: Hold) -> Result<(), Busy> {
+        match &self.running {
+            Some(running) if hold.is_held => Err(Busy(running.task)),
+            _ => self.reserved.change(hold, self.parts.operator.clock().mono()),
+        }
     }
 
     fn answer_state(&mut self, reply: Reply<BackupState>, ctx: &mut KulaContext<Self>) {
@@ -260,6 +278,14 @@ impl Handler<Start> for BackupActor {
     }
 }
 
+impl Handler<Reserve> for BackupActor {
+    type Result = ();
+
+    fn handle(&mut self, Reserve { hold, reply }: Reserve, _: &mut Self::Context) {
+        reply.send(self.reserve(hold));
+    }
+}
+
 impl Handler<InboundBatch> for BackupActor {
     type Result = ();
 
@@ -276,6 +302,10 @@ impl Handler<InboundBatch> for BackupActor {
                 && let Ok(order) = serde_json::from_slice(&order.0)
             {
                 inbound.reply_of::<StartBackupJob>().send(self.start(order, ctx));
+            } else if let Ok(StartBackupJob { order }) = inbound.read()
+                && let Ok(hold) = serde_json::from_slice(&order.0)
+            {
+                inbound.reply_of::<StartBackupJob>().send(self.reserve(hold));
             } else {
                 self.serve(inbound);
             }

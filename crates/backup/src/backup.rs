@@ -190,7 +190,10 @@ impl Backup {
 
 fn unfinished(name: &BackupName) -> BackupError {
     BackupError::NotFound {
-        what: format!("backup {name} does not exist or is not finished: {} is missing", name.manifest()),
+        what: format!(
+            "backup {name} is not finished, has lost its manifest, or does not exist: {} is missing",
+            name.manifest()
+        ),
     }
 }
 

@@ -57,6 +57,14 @@ pub enum BackupError {
 #[error(transparent)]
 pub struct Cause(Arc<dyn Error + Send + Sync>);
 
+impl Cause {
+    /// Whether the disk lacks room or descriptors.
+    pub(crate) fn is_temporary(&self) -> bool {
+        let mut causes = std::iter::successors(Some(&*self.0 as &dyn Error), |cause| Error::source(*cause));
+        causes.any(|cause| cause.downcast_ref().is_some_and(kula_disk::DiskError::is_temporary))
+    }
+}
+
 impl PartialEq for Cause {
     fn eq(&self, other: &Cause) -> bool {
         self.to_string() == other.to_string()
@@ -147,11 +155,12 @@ pub fn next_step(code: &Code) -> &'static str {
         codes::STORE_SILENT => "check AWS_ENDPOINT_URL or the mount, and run the same command again",
         codes::BACKUP_PASSPHRASE => "set KULA_BACKUP_PASSPHRASE to the passphrase of the first backup",
         codes::BACKUP_DAMAGED | codes::BACKUP_OBJECT_MISSING => {
-            "kula backup create sends the object again if a node still has its data; a restore reads the other copies"
+            "a restore reads the other copies; kula backup create sends an object in data/ again; put any other back from a copy of the store, or use a new backup"
         }
         codes::FOREIGN_STORE => {
             "kula backup restore brings that cluster's data back; to back this one up as it is, use another store, or add --new-cluster"
         }
+        codes::BACKUP_REFUSED => "do what the reason advises, or remove its cause; kula status: the state of the nodes",
         codes::BACKUP_NEWER => "use the release that made the backup",
         codes::BACKUP_RUNNING => "kula task list: how far it is",
         _ => "kula status: the state of the nodes; remove the cause, and run the same command again",

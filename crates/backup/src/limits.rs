@@ -57,6 +57,8 @@ pub const FINDINGS_MAX: usize = 1_000;
 pub const SCHEMA_TIMEOUT: Duration = Duration::from_secs(15);
 /// Longest wait for a member's answer to the start of a job.
 pub const MEMBER_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time for which members start no other job while a table's restore is checked. It has room for two waits for them.
+pub const RESERVED_FOR: Duration = Duration::from_secs(30);
 /// Snapshots that a node makes until neither the ring nor a seal has changed during one.
 pub const SNAPSHOT_ATTEMPTS_MAX: usize = 20;
 /// Time after a node's start for which it keeps the snapshot of an interrupted backup.
@@ -78,6 +80,8 @@ pub const SAMPLED_PER_RANGE: usize = 4;
 pub const AUTO_SNAPSHOTS_MAX: usize = 512;
 /// Interval at which a node checks their ages and its free space.
 pub const AUTO_SNAPSHOT_TICK: Duration = Duration::from_secs(1);
+/// Age of its links to a majority from which a node lets snapshots expire. By then it has heard which of them are wanted.
+pub const WANTED_HEARD_WITHIN: Duration = Duration::from_secs(5);
 /// Time after which a node forgets a drop whose schema it could not store.
 pub const DROP_STORED_WITHIN: Duration = Duration::from_secs(60);
 /// Longest wait for snapshots that are being made, within the timeout of the command that wants to restore them.

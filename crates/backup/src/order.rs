@@ -172,9 +172,9 @@ pub(crate) fn table_members(
         let owners = ring.owners(settings, range.last).owners;
         let (up, down): (Vec<NodeId>, Vec<NodeId>) = owners.iter().partition(|owner| states.contains_key(owner));
         if coverage::counts_by_datacentre(ring, &up, &owners).any(|(up, owners)| up <= owners / 2) {
-            let names = Vec::from_iter(down.into_iter().map(|node| ring.name_of(node))).join(" and ");
+            let names = Vec::from_iter(down.into_iter().map(|node| ring.name_of(node))).join(" or ");
             return Err(BackupError::refused(format!(
-                "a restore needs a quorum of the replicas of every range, and {names} does not answer"
+                "a restore needs a quorum of the replicas of every range, and there is no answer from {names}"
             )));
         }
     }

@@ -4,7 +4,7 @@
 //! same command deletes the rest.
 
 use crate::{
-    BackupError, BackupName, Finding, Manifest, Repository,
+    Backup, BackupError, BackupName, Finding, Manifest, Repository,
     background::in_parallel,
     format::{self, Part, short},
     limits,
@@ -42,6 +42,9 @@ pub struct Pruned {
     /// The damage that was met on the way to that decision.
     pub findings: Vec<Finding>,
 }
+
+/// A backup, and the error that names one of its parts as damaged or missing.
+type LostPart = (BackupName, BackupError);
 
 impl Removal {
     /// The chosen ones of `backups`, which says of each whether it is complete.
@@ -118,14 +121,19 @@ impl Repository {
         let (removed_parts, kept_parts): (Vec<_>, Vec<_>) =
             self.store.list(format::PARTS)?.into_iter().partition(is_removed);
         let listed = BTreeSet::from_iter(kept_parts.iter().map(|part| format!("{}/{part}", format::PARTS)));
-        for (name, manifest) in backups.iter().filter(|(name, _)| !removed.contains(name) && !spared.contains(name)) {
-            // A backup that cannot be restored must not take the place of an older one.
-            let mut named = manifest.iter().flat_map(|it| &it.parts).map(|node| name.part(*node));
-            if let Some(object) = named.find(|object| !listed.contains(object)) {
-                return Err(BackupError::Missing { object });
-            }
+        let (used, mut lost_parts) = self.used_data(kept_parts)?;
+        for (name, manifest) in backups.iter().filter(|(name, _)| !removed.contains(name)) {
+            let named = manifest.iter().flat_map(|it| &it.parts).map(|node| name.part(*node));
+            let missing = named.filter(|object| !listed.contains(object));
+            lost_parts.extend(missing.map(|object| (name.clone(), BackupError::Missing { object })));
         }
-        let used = self.used_data(kept_parts)?;
+        for (name, finding) in lost_parts {
+            // A backup that cannot be restored must not take the place of an older one.
+            if !spared.contains(&name) && survivors.complete(&name)?.is_none() {
+                return Err(finding);
+            }
+            survivors.findings.push(finding);
+        }
         self.delete(removed.iter().map(BackupName::manifest), lock)?;
         self.delete(removed_parts.iter().map(|part| format!("{}/{part}", format::PARTS)), lock)?;
         let kept = backups.into_keys().filter(|name| !removed.contains(name)).collect();
@@ -159,8 +167,16 @@ impl Repository {
         if matches!(removal, Removal::NamedEvenIfLast(_)) || DrillMutant::PruneIgnoresClusters.is_planted() {
             return Ok(spared);
         }
-        let mut by_cluster = BTreeMap::<_, Vec<BackupName>>::new();
-        self.clusters()?.into_iter().for_each(|(name, cluster)| by_cluster.entry(cluster).or_default().push(name));
+        let (clusters, mut by_cluster) = (self.clusters()?, BTreeMap::<_, Vec<BackupName>>::new());
+        for name in removed.iter().filter(|name| !clusters.contains_key(name)) {
+            // An archived backup, or one of a later release, may be its cluster's last.
+            match Backup::salvage(self, name) {
+                Ok(_)
+                | Err(BackupError::Damaged { .. } | BackupError::Missing { .. } | BackupError::NotFound { .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        clusters.into_iter().for_each(|(name, cluster)| by_cluster.entry(cluster).or_default().push(name));
         for names in by_cluster.into_values() {
             let (going, staying): (Vec<_>, Vec<_>) = names.into_iter().partition(|name| removed.contains(name));
             match (survivors.spared(&going, &staying)?, matches!(removal, Removal::Named(_))) {
@@ -187,15 +203,23 @@ impl Repository {
         in_parallel(self.names()?, limits::REQUESTS_IN_FLIGHT, read).collect()
     }
 
-    /// Fails at a part that cannot be read, because any object could be its data. Two digests that begin alike only spare an unused object.
-    fn used_data(&self, parts: Vec<String>) -> Result<Set<u64>, BackupError> {
-        let (repository, mut used) = (self.clone(), Set::default());
-        let read = move |part: String| repository.document::<Part>(&format!("{}/{part}", format::PARTS));
-        for part in in_parallel(parts, limits::OBJECTS_IN_FLIGHT, read) {
-            let sstables = part?.into_iter().flat_map(|part| part.sstables);
-            used.extend(sstables.flat_map(|sstable| sstable.content.digests).filter_map(|digest| short(&digest)));
+    /// The objects that these parts name, and the damaged parts with their backups. Fails at a part that may be readable
+    /// later, because any object could be its data. Two digests that begin alike only spare an unused object.
+    fn used_data(&self, parts: Vec<String>) -> Result<(Set<u64>, Vec<LostPart>), BackupError> {
+        let (repository, mut used, mut damaged) = (self.clone(), Set::default(), Vec::new());
+        let read = move |part: String| {
+            Ok((BackupName::of_part(&part), repository.document::<Part>(&format!("{}/{part}", format::PARTS))))
+        };
+        for read in in_parallel(parts, limits::OBJECTS_IN_FLIGHT, read) {
+            match read? {
+                (Some((backup, _)), Err(damage @ BackupError::Damaged { .. })) => damaged.push((backup, damage)),
+                (_, part) => {
+                    let sstables = part?.into_iter().flat_map(|part| part.sstables);
+                    used.extend(sstables.flat_map(|it| it.content.digests).filter_map(|digest| short(&digest)));
+                }
+            }
         }
-        Ok(used)
+        Ok((used, damaged))
     }
 
     fn delete(&self, objects: impl Iterator<Item = String>, lock: Option<&Lock>) -> Result<(), BackupError> {

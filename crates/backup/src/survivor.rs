@@ -35,7 +35,7 @@ impl<'a> Survivors<'a> {
             ([], _) => return Ok(Spared::Nothing),
             // A lost cluster's last backup is not read again each night: there is no other to choose.
             ([only], []) => {
-                let is_complete = self.load(only)?.is_some_and(|backup| backup.gaps().is_empty());
+                let is_complete = self.complete(only)?.is_some();
                 return Ok(if is_complete { Spared::Last(only.clone()) } else { Spared::All });
             }
             _ => {}
@@ -58,7 +58,7 @@ impl<'a> Survivors<'a> {
     fn shared_by(&self, backups: &[BackupName]) -> Result<Set<u64>, BackupError> {
         let mut shared: Option<Set<u64>> = None;
         for name in backups {
-            let Some(backup) = self.load(name)?.filter(|backup| backup.gaps().is_empty()) else { continue };
+            let Some(backup) = self.complete(name)? else { continue };
             shared =
                 Some(objects(&backup).filter(|it| shared.as_ref().is_none_or(|shared| shared.contains(it))).collect());
         }
@@ -67,7 +67,7 @@ impl<'a> Survivors<'a> {
 
     /// `unread` are taken for whole only if the backup has every copy and shows no damage, so that it has no copy less than another.
     fn is_restorable(&mut self, name: &BackupName, unread: &Set<u64>) -> Result<bool, BackupError> {
-        let Some(mut backup) = self.load(name)?.filter(|backup| backup.gaps().is_empty()) else { return Ok(false) };
+        let Some(mut backup) = self.complete(name)? else { return Ok(false) };
         let has_every_copy = backup.nodes.len() == backup.ring.nodes.len()
             && backup.nodes.iter().all(|snapshot| snapshot.part.lacking.is_empty())
             && !objects(&backup).any(|object| self.marked.contains(&object));
@@ -83,11 +83,11 @@ impl<'a> Survivors<'a> {
         Ok(backup.gaps().is_empty())
     }
 
-    /// None if no part can be read.
-    fn load(&self, name: &BackupName) -> Result<Option<Backup>, BackupError> {
+    /// The backup, if the parts that can be read are enough.
+    pub fn complete(&self, name: &BackupName) -> Result<Option<Backup>, BackupError> {
         match Backup::salvage(self.repository, name) {
             Err(error) if error.is_damage() => Ok(None),
-            backup => backup.map(Some),
+            backup => Ok(Some(backup?).filter(|backup| backup.gaps().is_empty())),
         }
     }
 }

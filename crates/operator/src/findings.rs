@@ -54,8 +54,13 @@ impl Operator {
     }
 
     pub(crate) fn add_findings(&self, status: &mut Status, findings: BTreeMap<NodeId, Findings>) {
-        let restoring =
-            status.nodes.iter().filter(|node| findings.get(&node.id).is_some_and(|found| found.is_restoring));
+        let (ring, schema) = (self.parts().ring.load(), self.parts().schema.load());
+        // A node that returns after a table's restore reports the table as incomplete only a moment later.
+        let has_missed = |node| schema.tables().any(|table| table.has_restore_missed_by(node));
+        let restoring = status
+            .nodes
+            .iter()
+            .filter(|node| findings.get(&node.id).is_some_and(|found| found.is_restoring || has_missed(node.id)));
         let restoring: Vec<String> = restoring.map(|node| node.name.clone()).collect();
         if !restoring.is_empty() {
             status.sentence += &format!(".  a restore is unfinished at {}, so data may be missing", listed(&restoring));
@@ -65,7 +70,6 @@ impl Operator {
         for (bytes, name) in largest(findings.into_values().flat_map(|found| found.large)) {
             status.warnings.push(format!("{name} has about {} MiB ({})", bytes >> 20, codes::LARGE_ROW.code));
         }
-        let (ring, schema) = (self.parts().ring.load(), self.parts().schema.load());
         let unrepaired =
             ring.keyspaces.iter().filter(|(name, of)| !of.anti_entropy && schema.keyspace(name.as_str()).is_some());
         status.warnings.extend(unrepaired.map(|(name, _)| {

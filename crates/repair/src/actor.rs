@@ -331,7 +331,10 @@ impl Handler<MarkIncomplete> for RepairActor {
     fn handle(&mut self, MarkIncomplete { table, reply }: MarkIncomplete, ctx: &mut Self::Context) {
         self.machine.iter_mut().for_each(|machine| machine.mark_incomplete(table));
         self.run(Event::Woken, ctx);
-        reply.send(incomplete::load(&*self.parts.disk).is_ok_and(|stored| !stored.of(table).is_empty()));
+        let (stored, marked) =
+            (incomplete::load(&*self.parts.disk), self.machine.as_ref().map(|it| it.incomplete_tokens(table)));
+        reply
+            .send(stored.ok().zip(marked).is_some_and(|(stored, marked)| marked.without(&stored.of(table)).is_empty()));
     }
 }
 

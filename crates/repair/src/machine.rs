@@ -25,7 +25,7 @@ use kula_replica::SchemaState;
 use kula_schema::Schema;
 use kula_storage::{
     RepairRequest, Steer, UnsealedRequest,
-    engine::{Incomplete, Seals},
+    engine::{Incomplete, Seals, TokenSet},
 };
 use kula_transport::Inbound;
 use kula_types::{Mono, NodeId, TableId, Timestamp, span::millis};
@@ -205,6 +205,11 @@ impl Machine {
     /// Carries out a `MarkIncomplete`. The next step returns its effects.
     pub fn mark_incomplete(&mut self, table: TableId) {
         heal::mark_incomplete(&self.node, table);
+    }
+
+    /// The tokens of a table that are marked as incomplete, whether or not that is stored yet.
+    pub fn incomplete_tokens(&self, table: TableId) -> TokenSet {
+        self.node.incomplete().of(table)
     }
 
     /// Carries out an `EndRound`. The next step returns its effects.

@@ -24,6 +24,8 @@ const TABLES: [&str; 3] = ["a", "b", "c"];
 enum Fault {
     /// The answer is this status with this code.
     Refuse(u16, &'static str),
+    /// The request is served, so that a later one meets the next fault.
+    Pass,
     /// The answer says that the object is in an archive.
     Archived,
     /// The server does not get the request.
@@ -153,7 +155,7 @@ fn serve(mut client: &TcpStream, number: usize, server: &str, proxy: &Mutex<Prox
                 ("http://s3.amazonaws.com/doc/2006-03-01/\"", "http://doc.s3.amazonaws.com/2006-03-01\" ");
             return client.write_all(listed.replace(amazon, google).as_bytes());
         }
-        None => return client.write_all(&pass_on()?),
+        None | Some(Fault::Pass) => return client.write_all(&pass_on()?),
         Some(Fault::Refuse(status, code)) => {
             let error = format!("<Error><Code>{code}</Code><AWSAccessKeyId>{MARK}</AWSAccessKeyId></Error>");
             return write!(client, "HTTP/1.1 {status} No\r\nConnection: close\r\n\r\n{error}");
@@ -267,6 +269,27 @@ fn a_backup_continues_after_a_kill_at_ten_places_and_so_does_its_restore() {
     succeeds(&mut s3.backup(&node, "restore --from"));
     assert!(!is_unfinished());
     TABLES.into_iter().for_each(|table| assert_eq!(node.get(&format!("/kv/shop/{table}/key")).text(), table));
+}
+
+#[test]
+fn a_backup_of_a_table_whose_restore_is_unfinished_is_incomplete() {
+    let sandbox = Sandbox::new("backup_half_restored");
+    let Some(s3) = S3::start(&sandbox) else { return };
+    let node = filled(&sandbox);
+    let whole = json_of(&mut s3.backup(&node, "create --to"))["backup"].take();
+    let restore =
+        || s3.backup(&node, &format!("restore --table shop.a --as old --backup {} --from", whole.as_str().unwrap()));
+    // The verification reads the object twice, for its digest and as an SSTable.
+    s3.plan(&[
+        ("GET /bucket/k/data/", Fault::Pass),
+        ("GET /bucket/k/data/", Fault::Pass),
+        ("GET /bucket/k/data/", Fault::Refuse(403, "ExpiredToken")),
+    ]);
+    fails_with(&mut restore(), &["K0751", "only a part of the data"]);
+    fails_with(&mut s3.backup(&node, "create --to"), &["K0759", "shop.old: tokens"]);
+    fails_with(&mut s3.backup(&node, "restore --table shop.a --as old --from"), &["K0760", whole.as_str().unwrap()]);
+    succeeds(&mut restore());
+    succeeds(&mut s3.backup(&node, "create --to"));
 }
 
 #[test]

@@ -6,10 +6,13 @@ use crate::{
     columns::cql,
     harness::{HANG, Node, Sandbox},
     restore_table::{kula, script},
-    tls::{fails_with, succeeds},
+    tls::{fails_with, run, succeeds},
 };
 use kula_cql::client::Config;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::{
+    collections::BTreeSet,
+    sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+};
 
 const ROOMY: [&str; 2] = ["--set", "storage.reserve=0"];
 
@@ -106,4 +109,32 @@ fn additions_that_meet_a_truncate_are_restored_once() {
         let count = cql.rows(&format!("SELECT n FROM a.c WHERE k = {key}")).unwrap().concat().concat();
         assert!(expected.contains(&count.parse().unwrap_or(0)), "counter {key} is {count}, not {expected:?}");
     }
+}
+
+#[test]
+fn of_two_restores_at_once_the_refused_one_leaves_nothing_behind() {
+    let sandboxes = Sandboxes::new("restore_twice", 2);
+    let cluster = Cluster::start_with(&sandboxes, &ROOMY);
+    cluster.wait_linked();
+    let cql = sandboxes.cql(1, Config::default());
+    script(&cql, "CREATE KEYSPACE a WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 2}");
+    script(&cql, "CREATE TABLE a.c (k int PRIMARY KEY, n counter); UPDATE a.c SET n = n + 5 WHERE k = 1");
+    script(&cql, "TRUNCATE a.c");
+    succeeds(&mut kula(cluster.node(1), "table restore a.c"));
+    script(&cql, "TRUNCATE a.c");
+    let listed = || cluster.node(1).get("/v1/snapshots").json()["snapshots"].as_array().unwrap().clone();
+    wait_for("two snapshots on each node", HANG, || listed().iter().filter(|it| !it["target"].is_null()).count() == 4);
+    let ids = BTreeSet::from_iter(listed().iter().map(|it| it["id"].as_str().unwrap().to_owned()));
+    let start = |(number, id): (usize, &String)| {
+        let body = format!(r#"{{"keyspace":"a","table":"c","snapshot":"{id}"}}"#);
+        let node = cluster.clients().remove(number);
+        move || node.ask("POST", "/v1/backups/restore-table", &[], body.as_bytes()).status
+    };
+    std::thread::scope(|scope| ids.iter().enumerate().for_each(|it| drop(scope.spawn(start(it)))));
+    wait_for("no unfinished restore", HANG, || {
+        let is_idle = !cluster.node(1).get("/v1/tasks").text().contains("running");
+        is_idle && !cluster.node(1).get("/v1/status").text().contains("unfinished")
+    });
+    ids.iter().for_each(|id| _ = run(&mut kula(cluster.node(1), &format!("table restore a.c --snapshot {id}"))));
+    assert_eq!(cql.rows("SELECT n FROM a.c").unwrap(), [["5"]]);
 }

@@ -3,7 +3,7 @@
 use crate::{
     backup::json_of,
     cluster::{Cluster, Sandboxes, wait_for},
-    harness::HANG,
+    harness::{HANG, Node, Sandbox},
     restore_table::{kula, script},
     tls::{fails_with, run},
 };
@@ -75,11 +75,14 @@ fn a_snapshot_that_somebody_tried_to_restore_outlives_its_time_until_it_is_resto
     fill(&sandboxes);
     let cql = sandboxes.cql(1, Config::default());
     script(&cql, "TRUNCATE a.c; DROP TABLE a.t; CREATE TABLE a.t (k text PRIMARY KEY)");
-    cluster.kill(3);
-    cluster.wait_down(3);
+    wait_for("the snapshots", HANG, || {
+        run(&mut kula(cluster.node(1), "snapshot list")).1.matches("a.t (dropped)").count() == 3
+    });
+    // n2 must hear of the attempt from n1.
+    [2, 3].into_iter().for_each(|number| cluster.kill(number));
     fails_with(&mut kula(cluster.node(1), "table restore a.t"), &["K0760", "the snapshot stays"]);
-    for number in [1, 2] {
-        cluster.kill(number);
+    cluster.kill(1);
+    for number in [2, 1] {
         cluster.spawn_with(number, &["--set", "storage.auto_snapshot=1s"]);
         cluster.wait_ready(number);
     }
@@ -89,4 +92,17 @@ fn a_snapshot_that_somebody_tried_to_restore_outlives_its_time_until_it_is_resto
     wait_for("a quorum", HANG, || cluster.sees(1, 2, "up") && cluster.sees(2, 1, "up"));
     assert_eq!(json_of(&mut kula(cluster.node(1), "table restore a.t --as old"))["partitions"], ROWS);
     wait_for("the restored snapshot to expire", HANG, || !listed().contains("a.t"));
+}
+
+#[test]
+fn a_restored_snapshot_expires_although_its_table_is_dropped_at_once() {
+    let sandbox = Sandbox::new("restore_then_drop");
+    let node = Node::start(&sandbox, &["--set", "storage.reserve=0"]);
+    let cql = crate::columns::cql(&node);
+    script(&cql, "CREATE TABLE kv.t (k int PRIMARY KEY); INSERT INTO kv.t (k) VALUES (1); TRUNCATE kv.t");
+    assert_eq!(json_of(&mut kula(&node, "table restore kv.t"))["partitions"], 1);
+    script(&cql, "DROP TABLE kv.t");
+    node.kill();
+    let node = Node::start(&sandbox, &["--set", "storage.auto_snapshot=1s"]);
+    wait_for("both snapshots to expire", HANG, || node.get("/v1/snapshots").json()["snapshots"] == json!([]));
 }

@@ -83,6 +83,7 @@ impl SnapshotsActor {
                 async move { ending::follow(&keeper.operator, |table| keeper.set_wanted(table, false)).await };
             ctx.spawn(followed.into_actor(self).map(|(), actor, _| actor.is_following = false));
         }
+        self.keeper.spread_wanted();
         self.keeper.expire(self.linking);
         self.link_next(ctx);
         self.publish();
@@ -136,7 +137,11 @@ impl Handler<Serve> for SnapshotsActor {
     fn handle(&mut self, request: Serve, ctx: &mut Self::Context) {
         match request {
             Serve::List(ask, reply) => reply.send(self.keeper.list(&ask)),
-            Serve::Read(read, reply) => reply.send(self.keeper.read(read)),
+            Serve::Read(read, reply) => {
+                if let Some(bytes) = self.keeper.read(read) {
+                    reply.send(bytes);
+                }
+            }
             Serve::Keep(KeepDropped { table }, reply) => {
                 self.keeper.set_wanted(table, true);
                 reply.send(());

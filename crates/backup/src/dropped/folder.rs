@@ -82,11 +82,11 @@ pub(super) fn begin(
     let (disk, folder) = (&*node.disk, id.folder());
     let names = tables.iter().map(|table| (table.id, format!("{}.{}", table.keyspace, table.name)));
     let dropped = Dropped { at: node.clock.wall(), tables: names.collect(), is_truncate };
+    let half_restored = ledger::half_restored(node);
     let (incomplete, mut lacking) = (kula_repair::incomplete::load(disk)?, Vec::new());
-    let restoring = ledger::unfinished(disk);
     for table in dropped.ids() {
-        let is_half_restored = restoring.iter().any(|restore| restore.target == table);
-        let lacked = if is_half_restored { vec![TokenSpan::ALL] } else { incomplete.of(table).spans().to_vec() };
+        let lacked =
+            if half_restored.contains(&table) { vec![TokenSpan::ALL] } else { incomplete.of(table).spans().to_vec() };
         lacking.extend(lacked.iter().map(|span| Lack { table, first: span.first, last: span.last }));
     }
     let record = Record { dropped, ring: (&*node.ring.load()).into(), lacking, has_no_guests: guests(node).is_empty() };
@@ -120,9 +120,10 @@ pub(super) fn set_wanted(disk: &dyn Disk, id: SnapshotId, table: TableId, is_wan
     }
 }
 
-/// A folder that cannot be listed counts as wanted.
-pub(super) fn is_wanted(disk: &dyn Disk, id: SnapshotId) -> bool {
-    disk.list(&id.folder()).ok().is_none_or(|names| names.iter().any(|name| name.starts_with(WANTED)))
+/// The tables of the snapshot that somebody has tried to restore; None if the folder cannot be listed.
+pub(super) fn wanted(disk: &dyn Disk, id: SnapshotId, dropped: &Dropped) -> Option<Vec<TableId>> {
+    let names = disk.list(&id.folder()).ok()?;
+    Some(dropped.ids().into_iter().filter(|table| names.contains(&format!("{WANTED}{table}"))).collect())
 }
 
 /// One table of a finished snapshot, as the part of a backup.

@@ -15,11 +15,12 @@ use kula_storage::{
     engine::SpaceRule,
     snapshot::{self, SnapshotAbout},
 };
-use kula_types::TableId;
+use kula_transport::LinkState;
+use kula_types::{NodeId, TableId};
 use kula_wire::{
     Blob,
     verbs::{
-        backup::{AskDropped, DroppedBytes, DroppedTable, DroppedTables, ReadDropped},
+        backup::{AskDropped, DroppedBytes, DroppedTable, DroppedTables, KeepDropped, ReadDropped},
         tasks::TaskId,
     },
 };
@@ -104,6 +105,12 @@ impl Keeper {
     /// drop, which may be the operator's way to free a full disk.
     pub fn record(&self, stored: &Schema, next: &Schema) -> bool {
         let node = self.node();
+        // The record of a restore ends with its table, perhaps before `ending::follow` has seen it finished.
+        for (source, record) in stored.tables().filter(|table| next.is_dropped(table.id)).flat_map(|it| it.restores()) {
+            if record.is_finished && source.backup == 0 {
+                self.set_wanted(source.table, false);
+            }
+        }
         let is_ended = |table: &&Arc<kula_schema::Table>| next.is_dropped(table.id) && table.allows_auto_snapshot();
         let tables = Vec::from_iter(stored.tables().filter(is_ended));
         let Some(first) = tables.first().filter(|_| self.lifetime.is_some() && node.ring.load().has_epochs()) else {
@@ -187,7 +194,7 @@ impl Keeper {
     /// Keeps the snapshots of a table from expiring, or ends that. One that was restored already is not kept for a repetition.
     pub fn set_wanted(&self, table: TableId, is_wanted: bool) {
         let disk = &*self.node().disk;
-        let is_wanted = is_wanted && !ledger::has_restored_snapshot(disk, table);
+        let is_wanted = is_wanted && !ledger::has_restored_snapshot(disk, table, &self.node().schema.load());
         for (id, _) in self.snapshots().clone().into_iter().filter(|(_, it)| it.dropped.ids().contains(&table)) {
             if let Err(error) = folder::set_wanted(disk, id, table, is_wanted) {
                 slog::warn!(self.log, "the lifetime of the snapshot {id} is unchanged: {error}"; "event" => "auto_snapshot_failed");
@@ -195,21 +202,38 @@ impl Keeper {
         }
     }
 
-    pub fn read(&self, ReadDropped { table, segment }: ReadDropped) -> DroppedBytes {
+    /// Tells the members that have just connected which snapshots are wanted, because they may have missed the attempt.
+    pub fn spread_wanted(&self) {
+        let (node, new) = (self.node(), self.members_linked(|age| age < limits::WANTED_HEARD_WITHIN));
+        if new.is_empty() {
+            return;
+        }
+        let deadline = node.clock.mono().after(limits::MEMBER_TIMEOUT);
+        for (id, entry) in self.snapshots().clone() {
+            for table in folder::wanted(&*node.disk, id, &entry.dropped).unwrap_or_default() {
+                new.iter()
+                    .for_each(|member| node.peers.ask(*member, &KeepDropped { table }, deadline, Reply::ignored()));
+            }
+        }
+    }
+
+    /// None if the disk lacks room or descriptors for the moment. The reader asks again then, and sees no damage.
+    pub fn read(&self, ReadDropped { table, segment }: ReadDropped) -> Option<DroppedBytes> {
         let holds = |entry: &Entry| entry.bytes.is_some() && entry.dropped.tables.iter().any(|(id, _)| *id == table);
         let latest =
             self.snapshots().iter().filter(|(_, it)| holds(it)).max_by_key(|(_, it)| it.dropped.at).map(|(id, _)| *id);
         let Some(id) = latest.filter(|id| !folder::is_removed(&*self.node().disk, *id)) else {
-            return DroppedBytes::NoSnapshot;
+            return Some(DroppedBytes::NoSnapshot);
         };
         let read = match segment {
             Some(segment) => folder::segment(&*self.node().disk, id, segment).map_err(BackupError::from),
             None => folder::part(self.node(), id, table).and_then(|part| Ok(serde_json::to_vec(&part)?)),
         };
-        read.map_or_else(
-            |error| DroppedBytes::Failed { cause: error.to_string() },
-            |it| DroppedBytes::Found(Blob(it.into())),
-        )
+        match read {
+            Ok(bytes) => Some(DroppedBytes::Found(Blob(bytes.into()))),
+            Err(BackupError::Node(cause)) if cause.is_temporary() => None,
+            Err(error) => Some(DroppedBytes::Failed { cause: error.to_string() }),
+        }
     }
 
     fn next_to_go(&self, linking: Option<SnapshotId>) -> Option<(SnapshotId, &'static str)> {
@@ -236,12 +260,28 @@ impl Keeper {
                     name: dropped.name(),
                     at: dropped.at,
                     is_empty: *bytes == Some(0),
-                    is_wanted: folder::is_wanted(&*node.disk, *id),
+                    is_wanted: folder::wanted(&*node.disk, *id, dropped).is_none_or(|tables| !tables.is_empty()),
                 });
             }
         }
         let is_disk_tight = node.disk.space().is_ok_and(|space| self.space.judge(space, false).is_tight);
-        next_to_go(&candidates, &Circumstances { now, lifetime: self.lifetime, is_disk_tight })
+        let has_heard_majority =
+            self.members_linked(|age| age >= limits::WANTED_HEARD_WITHIN).len() >= node.ring.load().nodes.len() / 2;
+        next_to_go(&candidates, &Circumstances { now, lifetime: self.lifetime, is_disk_tight, has_heard_majority })
+    }
+
+    /// The other members to which a link of such an age is up.
+    fn members_linked(&self, has_age: impl Fn(Duration) -> bool) -> Vec<NodeId> {
+        let node = self.node();
+        let is_linked = |member: &NodeId| matches!(node.peers.link_state(*member), Some(LinkState::Up { since }) if has_age(node.clock.mono().since(since)));
+        node.ring
+            .load()
+            .nodes
+            .iter()
+            .map(|member| member.id)
+            .filter(|member| *member != node.me)
+            .filter(is_linked)
+            .collect()
     }
 
     /// Returns false if the next snapshot should wait: this one is still there, or its room is not free yet.

@@ -20,12 +20,17 @@ pub(crate) struct Circumstances {
     /// The setting `storage.auto_snapshot`.
     pub lifetime: Option<Duration>,
     pub is_disk_tight: bool,
+    /// Whether a majority of the members has had the time to say which snapshots are wanted. Without one no restore can run.
+    pub has_heard_majority: bool,
 }
 
 /// A snapshot that must go, with the reason.
 pub(crate) fn next_to_go(all: &[Candidate<'_>], given: &Circumstances) -> Option<(SnapshotId, &'static str)> {
     let oldest = all.iter().min_by_key(|it| (it.is_wanted, it.at))?;
-    if !oldest.is_wanted && oldest.at.saturating_add(given.lifetime.unwrap_or_default()) <= given.now {
+    if given.has_heard_majority
+        && !oldest.is_wanted
+        && oldest.at.saturating_add(given.lifetime.unwrap_or_default()) <= given.now
+    {
         return Some((oldest.id, "its time is over"));
     }
     if given.is_disk_tight {

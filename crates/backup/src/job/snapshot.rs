@@ -5,6 +5,7 @@ use crate::{
     BackupError, BackupName, Job,
     format::{Base64, Content, Part, StoredSstable},
     limits,
+    table::ledger,
 };
 use kula_disk::{
     Disk,
@@ -18,7 +19,7 @@ use kula_storage::{
     SnapshotId,
     engine::{
         Manifest,
-        sstable::{FORMAT_BEFORE_FINALIZE, FORMAT_VERSION},
+        sstable::{FORMAT_BEFORE_FINALIZE, FORMAT_VERSION, TokenSpan},
     },
     snapshot,
 };
@@ -75,6 +76,7 @@ fn attempt(Context { operator, waiting, .. }: &Context, job: &Job) -> Result<Opt
     let node = operator.parts();
     remove(&*node.disk)?;
     // A range that becomes whole after the flush is still incomplete in the snapshot.
+    let half_restored = ledger::half_restored(node);
     let incomplete = kula_repair::incomplete::load(&*node.disk)?;
     let before = operator.catalog();
     waiting.until(operator.snapshot_own(ID)).map_err(BackupError::failed)?;
@@ -98,6 +100,7 @@ fn attempt(Context { operator, waiting, .. }: &Context, job: &Job) -> Result<Opt
     for table in schema.tables() {
         incomplete.of(table.id).spans().iter().for_each(|tokens| part.lacks(table.id, false, *tokens));
     }
+    half_restored.into_iter().for_each(|table| part.lacks(table, false, TokenSpan::ALL));
     add_shards(&mut part, node, ID, &tables_by_stored_id(&schema, &guests))?;
     Ok(Some(part))
 }

@@ -17,6 +17,13 @@ impl Folder {
         Ok(Folder(Box::new(disk.map_err(of_disk)?)))
     }
 
+    fn read(&self, name: &str, range: &Range<u64>) -> Result<Vec<u8>, DiskError> {
+        let file = self.0.open(name, Access::Read)?;
+        let length = file.len()?.min(range.end).saturating_sub(range.start);
+        let mut bytes = vec![0; usize::try_from(length).unwrap_or(0)];
+        file.read_exact_at(&mut bytes, range.start).map(|()| bytes)
+    }
+
     fn write(&self, temporary: &str, name: &str, bytes: &[u8], existing: Existing) -> Result<(), DiskError> {
         let (disk, directory) = (&self.0, name.rsplit_once('/').map_or("", |(directory, _)| directory));
         for directory in [TEMPORARY, directory].into_iter().filter(|directory| !directory.is_empty()) {
@@ -35,12 +42,15 @@ impl Folder {
 
 impl Objects for Folder {
     fn get(&self, name: &str, range: Range<u64>) -> Result<Option<Vec<u8>>, BackupError> {
-        found(self.0.open(name, Access::Read).and_then(|file| {
-            let length = file.len()?.min(range.end).saturating_sub(range.start);
-            let mut bytes = vec![0; usize::try_from(length).unwrap_or(0)];
-            file.read_exact_at(&mut bytes, range.start)?;
-            Ok(bytes)
-        }))
+        match self.read(name, &range) {
+            // A network file system gives the same error for a timeout as a disk does for a bad sector. Only the sector
+            // fails again while the folder answers.
+            Err(error) if error.is_unreadable() && self.0.list("").is_ok() => match self.read(name, &range) {
+                Err(error) if error.is_unreadable() => Err(BackupError::damaged(name)),
+                read => found(read),
+            },
+            read => found(read),
+        }
     }
 
     fn size(&self, name: &str) -> Result<Option<u64>, BackupError> {

@@ -5,8 +5,8 @@
 //! - A read or a list that begins after a `put` or a `delete` has returned sees its effect.
 //! - Every call may be repeated, also after an attempt whose outcome is unknown.
 //! - A missing object is an answer. An error says what the caller can do: `Silent` may pass, `Denied`, `Full` and
-//!   `NotFound` (the store itself) need an operator, and `Archived` concerns one object. None means damage to the bytes,
-//!   which only their checksums can show.
+//!   `NotFound` (the store itself) need an operator, and `Archived` concerns one object. So does `Damaged`, which a
+//!   store gives only for bytes that it cannot read at all. Checksums show all other damage.
 
 use crate::BackupError;
 use bytes::Bytes;

@@ -39,7 +39,7 @@ pub(crate) fn admit(
         // An empty table repeats nothing, whatever was tried before.
         return Admission::New;
     } else if is_finished {
-        "was restored from this source already"
+        "was restored from this source already, or that restore was given up"
     } else if has_dots && took_another {
         "was restored from another source, whose counters or siblings this one could repeat"
     } else if target.kind == TableKind::Causal {

@@ -10,13 +10,16 @@ use kula_disk::{
     Disk,
     atomic::{self, Format},
 };
-use kula_operator::Operator;
+use kula_operator::{Operator, OperatorParts};
 use kula_repair::EndRound;
-use kula_schema::Schema;
+use kula_schema::{RestoreSource, Schema, Table};
 use kula_types::TableId;
 use kula_wire::verbs::backup::{AskTableRestore, TableRestoreId, TableRestoreState};
 use serde::{Deserialize, Serialize};
-use std::sync::{Mutex, PoisonError};
+use std::{
+    collections::BTreeSet,
+    sync::{Mutex, PoisonError},
+};
 
 const FILE: &str = "table-restores.state";
 const FORMAT: Format = Format { magic: *b"KULATRES", version: 1 };
@@ -55,8 +58,18 @@ pub(crate) fn done_but_unsettled(disk: &dyn Disk) -> Vec<TableRestoreId> {
 }
 
 /// Whether a table that still exists has taken the snapshots of this one.
-pub(crate) fn has_restored_snapshot(disk: &dyn Disk, table: TableId) -> bool {
-    read(disk).into_iter().flatten().any(|it| it.is_settled && (it.restore.source, it.restore.backup) == (table, 0))
+pub(crate) fn has_restored_snapshot(disk: &dyn Disk, table: TableId, schema: &Schema) -> bool {
+    let mut settled = read(disk).into_iter().flatten().filter(|it| it.is_settled).map(|it| it.restore);
+    settled.any(|it| (it.source, it.backup) == (table, 0) && !schema.is_dropped(it.target))
+        || schema.tables().any(|it| it.restore(RestoreSource::new(table, 0)).is_some_and(|record| record.is_finished))
+}
+
+/// The tables of which this node lacks restored rows, without having them marked as incomplete.
+pub(crate) fn half_restored(node: &OperatorParts) -> BTreeSet<TableId> {
+    let is_absent = |table: &Table| table.restores().any(|(_, it)| !it.is_finished && it.absent.contains(&node.me));
+    let schema = node.schema.load();
+    let missed = schema.tables().filter(|table| is_absent(table) || table.has_restore_missed_by(node.me));
+    missed.map(|table| table.id).chain(unfinished(&*node.disk).into_iter().map(|restore| restore.target)).collect()
 }
 
 /// Records that every member which took part is done.

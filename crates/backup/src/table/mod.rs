@@ -9,6 +9,7 @@ pub(crate) mod ending;
 mod find;
 pub(crate) mod ledger;
 mod request;
+pub(crate) mod reservation;
 mod start;
 
 pub(crate) use conversion::Conversion;

@@ -5,10 +5,12 @@ use super::{
     admission::{Admission, admit},
     change_schema,
     find::Found,
-    join_schema, source_of,
+    join_schema, ledger,
+    reservation::Reservation,
+    source_of,
 };
 use crate::{
-    BackupError, BackupName, Backups, Finding, Gap, SourceSet, Started,
+    BackupError, BackupName, Backups, Finding, Gap, Repository, SourceSet, Started,
     dropped::Serve,
     job::restore::{check_fit, fitted},
     limits::{self, MEMBER_TIMEOUT},
@@ -44,7 +46,9 @@ impl Backups {
         )?;
         let states = self.states().await?;
         let found = self.find(&request, &Vec::from_iter(states.keys().copied())).await?;
-        let kept = found.snapshot.clone().filter(|_| found.backup.bytes() > 0);
+        let node = self.operator.parts();
+        let was_restored = ledger::has_restored_snapshot(&*node.disk, found.table.id, &node.schema.load());
+        let kept = found.snapshot.clone().filter(|_| found.backup.bytes() > 0 && !was_restored);
         self.start_table(&request, found, &states).await.map_err(|error| match (error, kept) {
             (BackupError::Refused { why }, Some(id)) => BackupError::refused(format!(
                 "{why}. Until it is restored, the snapshot stays; `kula snapshot remove {id}` gives it up"
@@ -63,11 +67,15 @@ impl Backups {
         let members = table_members(&ring, states, &self.replication(&found))?;
         let nodes = Vec::from_iter(members.iter().map(|member| member.id));
         check_fit(&found.backup, &ring)?;
+        let task = self.operator.new_task_id()?;
+        let reservation =
+            if ring.records_restores() { Some(Reservation::take(self, task, &nodes).await?) } else { None };
         // A member that has just returned may not know of an earlier attempt.
         self.agree(&nodes).await?;
         let target = self.plan_target(&found, name)?;
         let backup = request.backup.as_ref().map_or(0, |(_, name)| hash_of(name));
         let mut restore = TableRestoreId { source: found.table.id, backup, target: target.table.id };
+        self.check_no_other_backup(request, &target.table).await?;
         Conversion::new((&found.backup.schema, &found.table), (&target.schema, &target.table), restore)?;
         request.sources.iter().try_for_each(|sources| found.restrict(sources))?;
         let has_data = found.backup.has_data_of(found.table.id);
@@ -82,13 +90,14 @@ impl Backups {
             if !target.exists {
                 restore.target = self.create_target(&found, name, &nodes).await?.table.id;
             }
+            reservation.iter().try_for_each(Reservation::check)?;
             if has_data {
                 self.begin(restore, &found.table, sources.as_ref(), &nodes, &absent).await?;
             }
         }
         let holders = Vec::from_iter(found.backup.nodes.iter().map(|snapshot| snapshot.node));
         let begun = TableRestore {
-            started: Started { task: self.operator.new_task_id()?, members },
+            started: Started { task, members },
             restore,
             holders: if request.backup.is_some() { Vec::new() } else { holders },
             has_gaps: !gaps.is_empty(),
@@ -102,6 +111,25 @@ impl Backups {
             other_snapshots: found.other_snapshots,
         };
         self.send(&begun.order(request)).await.map(|()| begun)
+    }
+
+    /// Fails if the table has an unfinished restore from another backup of the same store. A repeated command takes the
+    /// latest backup by default, which may be a new one by then.
+    async fn check_no_other_backup(&self, request: &TableRequest, target: &Table) -> Result<(), BackupError> {
+        let Some((store, chosen)) = &request.backup else { return Ok(()) };
+        let unfinished =
+            target.restores().filter(|(source, it)| !it.is_finished && ![0, hash_of(chosen)].contains(&source.backup));
+        let unfinished = Vec::from_iter(unfinished.map(|(source, _)| source.backup));
+        if unfinished.is_empty() {
+            return Ok(());
+        }
+        let names = self.with_store(store.clone(), Repository::names).await?;
+        names.iter().find(|name| unfinished.contains(&hash_of(name))).map_or(Ok(()), |name| {
+            Err(BackupError::refused(format!(
+                "{}.{} has an unfinished restore from backup {name}; --backup {name} continues it, and TRUNCATE gives it up",
+                target.keyspace, target.name
+            )))
+        })
     }
 
     /// The settings of the table's keyspace, or those with which it would be created.
@@ -241,7 +269,8 @@ impl Found {
             let copy = recorded.nodes.iter().find(|node| !is_here(node)).map(|node| self.backup.ring.name_of(*node));
             return Err(BackupError::refused(format!(
                 "{}.{} has counters from an unfinished restore, and {} that it read is now out of reach or damaged; bring that back, \
-                 or restore under another name with --as NAME",
+                 or restore under another name with --as NAME, or TRUNCATE the table and name this source again, which loses the \
+                 additions made since",
                 target.keyspace,
                 target.name,
                 copy.map_or_else(|| "a copy".into(), |node| format!("the copy of {node}"))

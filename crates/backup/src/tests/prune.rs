@@ -130,6 +130,25 @@ fn the_backups_of_another_cluster_never_push_out_the_last_one_of_a_lost_cluster(
 }
 
 #[test]
+fn a_damaged_part_does_not_stop_a_prune_while_the_other_parts_are_enough() {
+    let disk = five();
+    let (repository, all) = (repository(&disk), snapshots(&ring(3, 3, Mode::Strict)));
+    all.iter().for_each(|it| repository.put_document(&of_day(6).part(it.node), &it.part).unwrap());
+    Backup::finish(&repository, &of_day(6), &Vec::from_iter(all.iter().map(|it| it.node))).unwrap();
+    disk.flip_bit(&of_day(6).part(all[1].node), 20, 0).unwrap();
+    let pruned = repository.prune(&keeping(1), || ()).unwrap();
+    assert_eq!((pruned.kept, pruned.findings.len()), (vec![of_day(6)], 1));
+}
+
+#[test]
+fn a_backup_whose_cluster_only_a_later_release_can_tell_is_not_deleted() {
+    let repository = repository(&five());
+    repository.put_document(&of_day(0).part(member(8, "dc1").id), &"of a later release").unwrap();
+    assert!(matches!(repository.prune(&keeping(1), || ()), Err(BackupError::Newer { .. })));
+    assert_eq!(repository.prune(&Removal::NamedEvenIfLast([of_day(0)].into()), || ()).unwrap().removed, [of_day(0)]);
+}
+
+#[test]
 fn a_backup_whose_data_is_damaged_pushes_out_no_older_one_that_can_be_restored() {
     let disk = five();
     [4, 5].into_iter().for_each(|day| damage_own_sstable(&disk, day));

@@ -6,10 +6,11 @@ use crate::{
         members::with_keyspace,
         retention::{Candidate, Circumstances, next_to_go},
     },
-    limits::AUTO_SNAPSHOTS_MAX,
+    limits::{AUTO_SNAPSHOTS_MAX, RESERVED_FOR},
     table::{
         Conversion,
         admission::{Admission, admit},
+        reservation::{Hold, Reserved},
     },
 };
 use kula_disk::{
@@ -36,8 +37,12 @@ fn the_oldest_snapshot_goes_by_age_or_for_room_and_a_busy_table_pushes_out_only_
     };
     let all = Vec::from_iter((0..).map(candidate).take(AUTO_SNAPSHOTS_MAX + 1));
     let goes = |all: &[Candidate<'_>], lifetime: Option<u64>, is_disk_tight| {
-        let given =
-            Circumstances { now: at(1_000_000_000), lifetime: lifetime.map(Duration::from_secs), is_disk_tight };
+        let given = Circumstances {
+            now: at(1_000_000_000),
+            lifetime: lifetime.map(Duration::from_secs),
+            is_disk_tight,
+            has_heard_majority: true,
+        };
         next_to_go(all, &given).map(|(id, _)| id.0)
     };
     assert_eq!([Some(1_001), Some(1_000), None].map(|it| goes(&all[..3], it, false)), [None, Some(0), Some(0)]);
@@ -50,10 +55,26 @@ fn a_snapshot_that_somebody_tried_to_restore_has_no_age_and_is_the_last_to_go_fo
     let candidate =
         |id: u32| Candidate { id: SnapshotId(id), name: "a.t", at: at(id.into()), is_empty: false, is_wanted: id == 0 };
     let goes = |count: u32, is_disk_tight| {
-        let given = Circumstances { now: at(1_000_000_000), lifetime: Some(Duration::from_secs(1)), is_disk_tight };
+        let given = Circumstances {
+            now: at(1_000_000_000),
+            lifetime: Some(Duration::from_secs(1)),
+            is_disk_tight,
+            has_heard_majority: true,
+        };
         next_to_go(&Vec::from_iter((0..count).map(candidate)), &given).map(|(id, _)| id.0)
     };
     assert_eq!([goes(1, false), goes(2, false), goes(2, true), goes(1, true)], [None, Some(1), Some(1), Some(0)]);
+}
+
+#[test]
+fn a_member_is_reserved_for_one_task_until_that_releases_it_or_its_time_is_over() {
+    let (mut reserved, start) = (Reserved::default(), kula_types::Mono::default());
+    let mut hold = |task, is_held, now| reserved.change(Hold { task: TaskId(task), is_held }, now).is_ok();
+    assert_eq!(
+        [hold(1, true, start), hold(2, true, start), hold(2, false, start), hold(2, true, start)],
+        [true, false, false, false]
+    );
+    assert!(hold(1, false, start) && hold(2, true, start) && hold(3, true, start.after(RESERVED_FOR)));
 }
 
 #[test]

@@ -18,6 +18,8 @@ pub(super) struct Command {
     released: u8,
     /// Whether any attempt has finished, from when on the row is promised.
     pub has_finished: bool,
+    /// The latest attempt that has finished without being abandoned.
+    pub finished: u8,
 }
 
 impl World {
@@ -96,14 +98,19 @@ impl World {
         require(self.all_have(Part::Done) || !setup.obeys(Rule::FinishAfterAll))?;
         self.published.is_finished = true;
         self.command.has_finished = true;
+        self.command.finished = self.command.attempt;
         self.replicas.iter_mut().for_each(|replica| replica.is_listed = replica.part == Part::Absent);
         self.end_command();
         Some(())
     }
 
-    /// An operator ends the command, and deletes the records one node at a time.
+    /// An operator ends the command, and deletes the records one node at a time. Without any left, the schema records the
+    /// restore as finished, although nothing is promised.
     pub(super) fn abandon(&mut self, replica: usize) -> Option<()> {
         self.replicas[replica].ledger.take()?;
+        if self.replicas.iter().all(|replica| replica.ledger.is_none()) && !self.command.has_finished {
+            self.published.is_finished = self.published.attempt > 0;
+        }
         self.end_command();
         Some(())
     }

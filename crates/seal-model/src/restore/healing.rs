@@ -48,7 +48,8 @@ impl World {
         let (source, healing) = (self.replicas[from], &mut self.replicas[replica]);
         let seal = healing.schema.seal;
         require(healing.health == Health::Incomplete && source.is_whole() && seal.matches(setup, source.schema.seal))?;
-        require(source.ledger.is_none() || !setup.obeys(Rule::LedgerRefusesPulls))?;
+        let is_restoring = healing.schema.attempt > 0 && !healing.schema.is_finished;
+        require(!is_restoring || !setup.obeys(Rule::HealingWaitsForFinish))?;
         let trusts_seal = seal.is_agreed() || !setup.obeys(Rule::NoTombstonesUnlessAgreed);
         healing.restored = healed(healing.restored, source.restored, trusts_seal);
         healing.deleted = healed(healing.deleted, source.deleted, trusts_seal && seal.covers_delete());

@@ -27,7 +27,8 @@ impl World {
     fn check_whole_replicas(&self) -> Result<(), Violation> {
         let seal = self.published.seal;
         for replica in self.whole() {
-            ensure(!replica.schema.is_finished || replica.restored == Row::Value, Violation::FalselyWhole)?;
+            let is_promised = replica.schema.is_finished && replica.schema.attempt == self.command.finished;
+            ensure(!is_promised || replica.restored == Row::Value, Violation::FalselyWhole)?;
             ensure(!seal.covers_delete() || replica.deleted != Row::Value, Violation::Resurrected)?;
             let is_alike = self.whole().all(|other| other.restored == replica.restored);
             ensure(!seal.is_agreed() || is_alike, Violation::Diverged)?;

@@ -10,8 +10,8 @@ pub enum Rule {
     LedgerFailsConfirm,
     /// A new record changes the loss counter, because the date of a round in flight may be ahead of a slow clock.
     LedgerCountsAsLoss,
-    /// A member with an unfinished record is no source for healing, because the healing node may have lost restored rows.
-    LedgerRefusesPulls,
+    /// A member whose schema has an unfinished restore does not heal, because its sources may not have the rows yet.
+    HealingWaitsForFinish,
     /// The restore sets `given_up`, because replicas are about to differ below the seal.
     MarkGivenUp,
     /// Each repetition sets `given_up` anew, because a round may have made the seal agreed since the last attempt.

@@ -106,7 +106,7 @@ mod without {
         ledger_before_mark: LedgerBeforeMark, round => Diverged;
         ledger_fails_check: LedgerFailsCheck, round => Diverged;
         ledger_counts_as_loss: LedgerCountsAsLoss, slow_clock => Diverged;
-        ledger_refuses_pulls: LedgerRefusesPulls, fault => Lost;
+        healing_waits_for_finish: HealingWaitsForFinish, fault => Lost;
         mark_given_up: MarkGivenUp, round => Diverged;
         mark_each_attempt: MarkEachAttempt, repeated_with_round => Diverged;
         mark_covers_opened: MarkCoversOpened, slow_clock => Diverged;

@@ -158,6 +158,9 @@ fn list(repository: &Repository, global: &Global) -> Result<Verdict, Failure> {
     let (mut backups, clusters) = (Vec::new(), repository.clusters()?);
     for name in repository.names()?.iter().rev() {
         let (state, mut facts) = match repository.manifest(name) {
+            Ok(Some(manifest)) if repository.senders(name, &manifest.parts)? != manifest.parts => {
+                ("damaged", json!(manifest))
+            }
             Ok(Some(manifest)) => (if manifest.is_complete { "complete" } else { "incomplete" }, json!(manifest)),
             Ok(None) => ("unfinished", json!({})),
             Err(error) if error.is_damage() => ("damaged", json!({})),

@@ -25,7 +25,12 @@ pub fn of_backup(backup: &Backup, done: &str, mut facts: Value, global: &Global)
         let (senders, size, tables) = (manifest.parts.len(), print::bytes(manifest.bytes), backup.table_count());
         let nodes = senders + manifest.absent.len();
         outln!("backup {name} ({size}, {senders} of {nodes} nodes, tables with data: {tables}): {done}");
-        of_gaps(&gaps, "bring these nodes back and make a new backup, or choose another with --backup");
+        let next = if facts["restored"] == true {
+            "all that could be read is restored"
+        } else {
+            "bring these nodes back and make a new backup, or choose another with --backup; a restore with --accept-loss gives the rest"
+        };
+        of_gaps(&gaps, next);
     }
     if gaps.is_empty() {
         of_unread(&manifest.absent);

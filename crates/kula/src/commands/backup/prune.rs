@@ -46,7 +46,12 @@ fn run(repository: &Repository, removal: &Removal, is_dry: bool, global: &Global
     let on_wait = || {
         errln!("note: waiting for a backup to end; the lock of a killed one lapses after three of its --store-timeout")
     };
-    let pruned = if is_dry { repository.dry_run(removal) } else { repository.prune(removal, on_wait) }?;
+    let pruned = if is_dry { repository.dry_run(removal) } else { repository.prune(removal, on_wait) };
+    let pruned = pruned.inspect_err(|error| {
+        if error.is_damage() {
+            errln!("note: nothing was deleted. The object's name begins with that of its backup: put the object back, or delete that backup with `kula backup remove NAME --accept-loss`");
+        }
+    })?;
     outcome::of_findings(&pruned.findings);
     for name in &pruned.spared {
         errln!("note: {name} stays, because its cluster has no newer backup that can be restored");

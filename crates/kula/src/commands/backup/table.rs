@@ -54,7 +54,8 @@ pub(super) fn restore(
     let table = format!("{}.{}", request.keyspace, request.new_name.as_ref().unwrap_or(&request.table));
     follow::announce(order.task());
     follow::until_over(client, &order, wait).inspect_err(|_| {
-        errln!("note: {table} has only a part of the data; the same command continues, and `kula explain K0762` says how to give up")
+        let same = request.backup.as_ref().map(|(_, name)| format!(" with --backup {name}")).unwrap_or_default();
+        errln!("note: {table} may have only a part of the data; the same command{same} continues, and `kula explain K0762` says how to give up")
     })?;
     report.add(follow::report(client, &order));
     let TableRestore { from, other_snapshots, has_gaps, gaps, absent, unread, .. } = begun;
@@ -81,7 +82,7 @@ pub(super) fn restore(
     let is_nothing = outcome::warn_if_nothing(&report, &from);
     if let Some(latest) = other_snapshots.first().filter(|_| is_nothing || request.backup.is_none()) {
         errln!(
-            "note: {}snapshots with data of the table: {}; `kula table restore {}.{} --snapshot {latest}` restores the latest",
+            "note: {}snapshots with data of the table: {}; `kula table restore {}.{} --snapshot {latest}` restores the latest of them",
             if request.backup.is_none() { "other " } else { "" },
             other_snapshots.len(),
             request.keyspace,

@@ -38,6 +38,11 @@ impl Restore<'_> {
                 report.add(if names_sources { self.survey(&mut backup)? } else { self.verify(&backup, format)? });
             }
             if !self.may_restore(&backup) {
+                if verifies && skips_verify {
+                    errln!(
+                        "note: the cluster has a part of the data; keep clients away, and continue with --accept-loss"
+                    );
+                }
                 return self.refuse(&backup, &report);
             }
             let sources = names_sources.then(|| backup.source_set());
@@ -102,12 +107,12 @@ impl Restore<'_> {
         facts["restored"] = json!(true);
         let filled = Vec::from_iter(report.tables.iter().filter(|(_, amount)| amount.partitions > 0));
         let done = format!("restored (tables: {}, {})", filled.len(), outcome::amount(report));
-        let verdict = outcome::of_backup(backup, &done, facts, self.global);
         if self.global.output == Output::Human {
             outcome::print_some(&filled, |(table, it)| {
                 format!("{table}: partitions: {}, {}", it.partitions, print::bytes(it.bytes))
             });
         }
+        let verdict = outcome::of_backup(backup, &done, facts, self.global);
         outcome::warn_if_nothing(report, &format!("backup {}", backup.name));
         verdict
     }
