@@ -8,6 +8,8 @@ use serde::{Deserialize, Serialize};
 
 /// Bytes that encryption adds to a segment.
 pub const OVERHEAD_BYTES: usize = NONCE_LEN + MAX_TAG_LEN;
+/// The part of them that stands before the plain bytes.
+pub const NONCE_BYTES: usize = NONCE_LEN;
 
 /// The secret from which all keys of a store are derived. It has no `Debug`, so that no log can show it.
 #[derive(Clone, Serialize, Deserialize)]
@@ -29,7 +31,14 @@ impl StoreKey {
 
     /// 64 hexadecimal digits. The hash is keyed, so an object's name tells nothing about its content.
     pub fn digest(&self, plain: &[u8]) -> String {
-        blake3::keyed_hash(&self.subkey("kula backup 1 digest"), plain).to_string()
+        self.digest_of_pieces(&[plain])
+    }
+
+    /// The digest of the bytes that these pieces make together.
+    pub fn digest_of_pieces(&self, pieces: &[impl AsRef<[u8]>]) -> String {
+        let mut hasher = blake3::Hasher::new_keyed(&self.subkey("kula backup 1 digest"));
+        pieces.iter().for_each(|piece| _ = hasher.update(piece.as_ref()));
+        hasher.finalize().to_string()
     }
 
     /// Appends the encrypted form of an object's segment to `stored`.

@@ -5,10 +5,11 @@ use crate::{
     background::in_parallel,
     format::{self, Base64, Header, Part},
     header,
-    key::{OVERHEAD_BYTES, StoreKey},
+    key::{NONCE_BYTES, OVERHEAD_BYTES, StoreKey},
     limits::{DOCUMENT_BYTES_MAX, OBJECT_BYTES, REQUESTS_IN_FLIGHT, SEGMENT_BYTES},
     store::{Existing, Store},
 };
+use bytes::Bytes;
 use kula_clock::Entropy;
 use kula_operator::TaskControl;
 use kula_types::NodeId;
@@ -150,27 +151,29 @@ impl Repository {
         self.store.put(&object, stored.into(), Existing::Replaced)
     }
 
-    /// The plain bytes of these segments, as far as the object has them.
-    pub(crate) fn segments(&self, digest: &str, numbers: Range<u64>) -> Result<Vec<u8>, BackupError> {
+    /// The plain bytes of these segments, as far as the object has them. They are decrypted in place, without a copy.
+    pub(crate) fn segments(&self, digest: &str, numbers: Range<u64>) -> Result<Vec<Bytes>, BackupError> {
         let (object, size) = (data_object(digest), STORED_SEGMENT_BYTES as u64);
         let Some(mut stored) = self.store.get(&object, numbers.start * size..numbers.end * size)? else {
             return Err(BackupError::Missing { object });
         };
-        let mut plain = Vec::with_capacity(stored.len());
+        let mut places = Vec::new();
         for (number, segment) in numbers.zip(stored.chunks_mut(STORED_SEGMENT_BYTES)) {
-            plain.extend_from_slice(self.access.key.decrypt(&object, number, segment)?);
+            let start = places.len() * STORED_SEGMENT_BYTES + NONCE_BYTES;
+            places.push(start..start + self.access.key.decrypt(&object, number, segment)?.len());
         }
-        Ok(plain)
+        let stored = Bytes::from(stored);
+        Ok(places.into_iter().map(|place| stored.slice(place)).collect())
     }
 
     /// Reads an object of data, and compares it with the digest that its node took. Returns its plain length.
     pub(crate) fn verify_data(&self, digest: &str) -> Result<u64, BackupError> {
         // One segment more than an object has, so that appended bytes are found too.
         let plain = self.segments(digest, 0..(OBJECT_BYTES / SEGMENT_BYTES + 1) as u64)?;
-        if self.access.key.digest(&plain) != digest {
+        if self.access.key.digest_of_pieces(&plain) != digest {
             return Err(BackupError::damaged(&data_object(digest)));
         }
-        Ok(plain.len() as u64)
+        Ok(plain.iter().map(|segment| segment.len() as u64).sum())
     }
 }
 

@@ -81,9 +81,9 @@ impl Segments for Repository {
         let per_object = (OBJECT_BYTES / SEGMENT_BYTES) as u64;
         let digest = usize::try_from(number / per_object).ok().and_then(|object| sstable.content.digests.get(object));
         let digest = digest.ok_or_else(|| BackupError::failed("an SSTable of the backup has too few objects"))?;
-        let plain = self.segments(digest, number % per_object..number % per_object + 1)?;
+        let plain = self.segments(digest, number % per_object..number % per_object + 1)?.pop().unwrap_or_default();
         let is_whole = plain.len() == segment_bytes(sstable, number);
-        if is_whole { Ok(plain.into()) } else { Err(BackupError::damaged(&data_object(digest))) }
+        if is_whole { Ok(plain) } else { Err(BackupError::damaged(&data_object(digest))) }
     }
 
     fn verify_object(&self, digest: &str) -> Result<u64, BackupError> {

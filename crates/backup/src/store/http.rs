@@ -70,8 +70,12 @@ impl Http {
         if is_archived(&head.headers) && is_head {
             return Err(Refusal { status: None, error: BackupError::Archived { object: String::new() } });
         }
+        // A buffer of the announced size is never copied to grow.
+        let announced = body.content_length().filter(|_| !is_head).and_then(|bytes| usize::try_from(bytes).ok());
+        let mut bytes = Vec::with_capacity(announced.unwrap_or(0).min(2 * limits::OBJECT_BYTES));
         // The library refuses a body of exactly its limit.
-        let bytes = body.with_config().limit(limits::DOCUMENT_BYTES_MAX + 1).read_to_vec().map_err(silent)?;
+        let mut reader = body.with_config().limit(limits::DOCUMENT_BYTES_MAX + 1).reader();
+        std::io::Read::read_to_end(&mut reader, &mut bytes).map_err(|error| silent(error.into()))?;
         Ok(HttpResponse::from_parts(head, bytes.into()))
     }
 }
