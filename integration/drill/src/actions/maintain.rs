@@ -4,11 +4,14 @@ use super::{Action, when};
 use crate::{
     drill::Drill,
     failure::{Failure, Outcome, wrong},
-    world::{require, wait_for},
+    world::{HANG, require, wait_within},
 };
+use std::time::Duration;
 
 /// The first round that ends may have begun before the last write, the second seals it, and the third purges.
 const ROUNDS: u64 = 3;
+/// Time until a logged batch that met a drop is replayed. Rounds wait for that (`docs/guarantees.md`).
+const BATCH_REPLAYED_WITHIN: Duration = Duration::from_secs(180);
 
 pub const MAINTAIN: Action = Action {
     weight: |drill| when(drill.has_tables() && drill.cluster.is_whole(), 5),
@@ -34,7 +37,8 @@ fn task(drill: &mut Drill, kind: &str) -> Outcome {
 fn seal(drill: &mut Drill) -> Outcome {
     drill.tell(format!("{ROUNDS} seal rounds pass"));
     let goal = rounds(drill).map_err(Failure::Stuck)? + ROUNDS;
-    if let Err(failure) = wait_for("seal rounds", || rounds(drill).and_then(|it| require(it >= goal, it))) {
+    let have_passed = || rounds(drill).and_then(|it| require(it >= goal, it));
+    if let Err(failure) = wait_within(BATCH_REPLAYED_WITHIN + HANG, "seal rounds", have_passed) {
         return wrong(format!("all nodes are up and no restore runs, but rounds do not end: {failure}"));
     }
     drill.count("waits for seal rounds");

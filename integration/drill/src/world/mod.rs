@@ -14,12 +14,16 @@ use std::time::{Duration, Instant};
 pub const HANG: Duration = Duration::from_secs(120);
 
 /// Repeats an attempt until it gives a value. Its last complaint explains a wait that runs out.
-pub fn wait_for<T>(what: &str, mut attempt: impl FnMut() -> Result<T, String>) -> Outcome<T> {
+pub fn wait_for<T>(what: &str, attempt: impl FnMut() -> Result<T, String>) -> Outcome<T> {
+    wait_within(HANG, what, attempt)
+}
+
+pub fn wait_within<T>(bound: Duration, what: &str, mut attempt: impl FnMut() -> Result<T, String>) -> Outcome<T> {
     let began = Instant::now();
     loop {
         match attempt() {
             Ok(value) => return Ok(value),
-            Err(why) if began.elapsed() > HANG => return stuck(format!("waited in vain for {what}: {why}")),
+            Err(why) if began.elapsed() > bound => return stuck(format!("waited in vain for {what}: {why}")),
             Err(_) => pause(began),
         }
     }
