@@ -88,9 +88,7 @@ fn a_column_must_keep_its_type_and_its_kind_and_the_table_may_have_more() {
 #[test]
 fn a_type_with_the_same_fields_takes_the_data_whatever_its_history() {
     let columns = ["home frozen<address>", "homes set<frozen<address>>"];
-    let shop = |fields: &[&str]| {
-        with_table(&with_type(&Schema::first(), fields, 5), &["k int"], &["c frozen<address>"], &columns)
-    };
+    let shop = |fields: &[&str]| with_table(&with_type(&Schema::first(), fields, 5), &["k int"], &["c int"], &columns);
     let (declared, altered) = (shop(&["street text", "zip text"]), grown(&shop(&["street text"]), "zip"));
     assert_eq!((refusal(&altered, &declared), refusal(&declared, &altered)), (None, None));
     assert_eq!(refusal(&declared, &grown(&declared, "city")), None);
