@@ -246,7 +246,8 @@ impl Keeper {
         let mut candidates = Vec::new();
         for (id, Entry { dropped, bytes }) in &snapshots {
             let tables = || dropped.tables.iter().map(|(table, _)| *table);
-            if folder::is_removed(&*node.disk, *id) {
+            // A removal that is still under way would fail if this one took its files.
+            if matches!(node.disk.exists(&id.folder()), Ok(false)) {
                 return Some((*id, "an operator has removed it"));
             }
             if !tables().all(|table| schema.is_dropped(table))
