@@ -108,7 +108,7 @@ impl<T> Call<T> {
         self.result.recv().unwrap_or_else(|_| Err(panicked()))
     }
 
-    /// None if the call has not ended after this time.
+    /// The result; None if the call has not ended after this time.
     pub fn wait_at_most(&self, time: Duration) -> Option<Result<T, BackupError>> {
         match self.result.recv_timeout(time) {
             Ok(result) => Some(result),

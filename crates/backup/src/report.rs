@@ -1,4 +1,4 @@
-//! What the nodes found in a verification, or stored in a restore. A command adds up the reports of all members.
+//! The damage that a verification found, and the amounts that a restore stored. A command adds up the reports of all members.
 
 use crate::{BackupError, LeftOut};
 use serde::{Deserialize, Serialize};

@@ -21,7 +21,7 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-/// What a seed has done. It outlives the seed's processes.
+/// The record of a seed's actions, which outlives the seed's processes.
 #[derive(Default)]
 pub struct Record {
     pub story: Vec<String>,

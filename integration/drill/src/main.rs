@@ -1,6 +1,6 @@
 //! The drill: seeded stories of writes and an operator's actions on real nodes, judged against a plain model of rows.
 //!
-//! It knows Kula only by the command line, HTTP, CQL and the names of files. A seed fixes the actions, not the races.
+//! The drill knows Kula only by the command line, HTTP, CQL and the names of files. A seed fixes the actions, not the races.
 
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "a test of real processes, files and time")]
 

@@ -217,7 +217,7 @@ impl Keeper {
         }
     }
 
-    /// None if the disk lacks room or descriptors for the moment. The reader asks again then, and sees no damage.
+    /// The answer to a reader; None while the disk lacks room or descriptors, so that the reader asks again and sees no damage.
     pub fn read(&self, ReadDropped { table, segment }: ReadDropped) -> Option<DroppedBytes> {
         let holds = |entry: &Entry| entry.bytes.is_some() && entry.dropped.tables.iter().any(|(id, _)| *id == table);
         let latest =

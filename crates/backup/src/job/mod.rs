@@ -36,7 +36,7 @@ struct Context {
 pub(crate) struct Done {
     /// The text for the list of tasks.
     pub note: String,
-    /// None if an earlier process has done the work.
+    /// The findings and counts; None if an earlier process has done the work.
     pub report: Option<Report>,
 }
 

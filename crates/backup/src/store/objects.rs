@@ -15,7 +15,7 @@ use std::ops::Range;
 pub(crate) trait Objects: Send + Sync {
     /// Fewer bytes than asked for if the object ends earlier; None if it does not exist.
     fn get(&self, name: &str, range: Range<u64>) -> Result<Option<Vec<u8>>, BackupError>;
-    /// None if the object does not exist.
+    /// The object's length; None if it does not exist.
     fn size(&self, name: &str) -> Result<Option<u64>, BackupError>;
     fn put(&self, name: &str, bytes: &Bytes, existing: Existing) -> Result<(), BackupError>;
     /// The page of a directory that begins at `from`, which is `next` of the page before. A missing directory is empty.

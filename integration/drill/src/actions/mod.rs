@@ -1,4 +1,4 @@
-//! What clients and an operator do. An action acts on the cluster and on the model, and judges what it sees.
+//! The actions of clients and of an operator. An action acts on the cluster and on the model, and judges what it sees.
 //!
 //! A new feature joins with a file here and a line in `ACTIONS`.
 

@@ -23,7 +23,7 @@ pub struct Copies {
     pub is_even: bool,
 }
 
-/// What a source must give.
+/// The result that a restore from a source must give.
 #[derive(Clone, Copy)]
 pub struct Coverage {
     /// Whether the missing copies form a quorum of some range.
