@@ -190,7 +190,7 @@ impl Clients {
             after: None,
             read_repair,
             is_denied: false,
-            dated: Dated { began: cluster.now(), need, owners: 0, knows_time: false },
+            dated: Dated { began: cluster.now(), need, owners: 0, knows_time: false, lag: 0 },
             before: None,
             answer: None,
         };

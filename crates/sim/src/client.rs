@@ -297,6 +297,7 @@ impl Clients {
                 need: if level == Consistency::Any { 0 } else { need },
                 owners: 0,
                 knows_time: false,
+                lag: 0,
             },
             before: None,
         };
@@ -345,14 +346,15 @@ impl Clients {
         if table == REGISTERS {
             let owners = world.owners(machine, id, &key).len();
             let knows_time = timestamp.is_none() && world.plan.are_most_clocks_right() && world.knows_time(machine);
+            let lag = world.plan.time_lag_max(machine, world.now);
             if timestamp.is_some() {
                 world.oracle.dated_by_clients.insert((id, key.clone()));
                 crate::seals::dated_by_client(world, index, machine, id);
             }
             if let Some(going) = self.going.get_mut(&index) {
-                going.dated = Dated { owners, knows_time, ..going.dated };
+                going.dated = Dated { owners, knows_time, lag, ..going.dated };
                 let date_it = timestamp.is_none();
-                going.before = date_it.then(|| world.oracle.must_follow(&(id, key.clone()), going.dated)).flatten();
+                going.before = date_it.then(|| world.must_follow(&(id, key.clone()), going.dated)).flatten();
             }
         }
         let target = Target { keyspace: KEYSPACE.into(), table: table.into(), key: key.clone() };
@@ -653,7 +655,7 @@ impl Clients {
                 // Two writes at fallbacks may have no node in common that compares their dates.
                 let (dated, before) = (going.dated, going.before);
                 if world.plan.mode == Mode::Strict {
-                    judge_order(world, index, &key, dated, before);
+                    world.judge_order(index, &key, dated, before);
                 } else {
                     world.trace.count("forgiven: order of sloppy writes");
                 }
@@ -859,16 +861,6 @@ impl Clients {
 /// Owners whose writes a read must show. In sloppy mode fallbacks answer too, so no owner's writes are certain to be seen.
 fn needed_to_show(world: &World, need: usize) -> usize {
     if world.plan.mode == Mode::Sloppy { 0 } else { need }
-}
-
-/// A write that begins after another was acknowledged wins over it: whatever clocks show if they share an owner, else as far
-/// as time is known.
-fn judge_order(world: &mut World, index: usize, key: &KeyId, dated: Dated, before: Option<(Key, usize)>) {
-    if let Some((operation, ahead)) = world.oracle.acknowledged(world.now, index, key, dated, before) {
-        world.oracle.violated(format!(
-            "write {index} began after {operation} was acknowledged, and lies below it by {ahead} us"
-        ));
-    }
 }
 
 /// The answer of a coordinator whose mailbox is full (`Coordinators::write`, `read`, `scan`).

@@ -7,6 +7,7 @@
 //! ledger.
 
 mod losses;
+mod order;
 
 pub use crate::sameness::{holds_the_same, normal};
 use crate::{
@@ -117,6 +118,8 @@ pub struct Dated {
     pub owners: usize,
     /// The cluster dated it, by a node that knew the time while most clocks were right.
     pub knows_time: bool,
+    /// The longest time by which slow links can have set that node's time back (`Plan::time_lag_max`).
+    pub lag: Micros,
 }
 
 struct Acknowledged {
@@ -593,8 +596,8 @@ impl Oracle {
         let earlier = self.acknowledged.get(key)?.iter().filter(|earlier| {
             // An owner of both refuses a date that is too low. Else time decides, where it is known.
             let is_shared = earlier.by.need + write.need > write.owners;
-            let is_past =
-                is_by_time && earlier.by.knows_time && write.knows_time && earlier.at + TIME_APART_MAX <= write.began;
+            let is_apart = earlier.at + TIME_APART_MAX + write.lag <= write.began;
+            let is_past = is_by_time && earlier.by.knows_time && write.knows_time && is_apart;
             is_shared || is_past
         });
         earlier.map(|earlier| (earlier.key, earlier.operation)).max()

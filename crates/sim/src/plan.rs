@@ -592,6 +592,26 @@ impl Plan {
         2 * self.wrong_clocks().len() < self.hosts.len() - self.spares
     }
 
+    /// The longest time by which the cluster's time can lag at `machine`. A clock that is read over a slow link seems to
+    /// be behind, which moves the median once such clocks and those that are behind are half of all.
+    pub fn time_lag_max(&self, machine: usize, now: Micros) -> Micros {
+        let (mut behind, mut lag) = (BTreeSet::new(), 0);
+        for Fault { at, lasts, kind } in self.faults.iter().filter(|fault| fault.at <= now) {
+            match *kind {
+                // Frames that were sent before the fault's end delay those behind them.
+                FaultKind::Slow { from, to, by } if to == machine && now <= at + lasts + by => {
+                    behind.insert(from);
+                    lag = lag.max(by);
+                }
+                FaultKind::ClockJump { machine, by: ..0 }
+                | FaultKind::ClockDrift { machine, ppm: ..0 }
+                | FaultKind::ClockFreeze { machine } => _ = behind.insert(machine),
+                _ => {}
+            }
+        }
+        if 2 * behind.len() < self.hosts.len() - self.spares { 0 } else { lag }
+    }
+
     /// Microseconds by which the cluster's time may have been ahead. Values that had expired by then may be gone.
     pub fn time_ahead_max(&self) -> i64 {
         let jump = |fault: &Fault| if let FaultKind::ClockJump { by, .. } = fault.kind { by.max(0) } else { 0 };

@@ -75,6 +75,25 @@ fn transfers_end_in_time_and_leave_no_hint_behind() {
 }
 
 #[test]
+fn order_is_waived_only_while_slow_links_and_wrong_clocks_can_move_a_nodes_median() {
+    let fault = |kind| Fault { at: 10 * SECOND, lasts: 10 * SECOND, kind };
+    let slow = |from, by| fault(FaultKind::Slow { from, to: 2, by });
+    let frozen = |machine| fault(FaultKind::ClockFreeze { machine });
+    let lag = |faults, machine, second| Plan { faults, ..three() }.time_lag_max(machine, second * SECOND);
+    assert_eq!(lag(vec![slow(0, 300)], 2, 15), 0);
+    assert_eq!(lag(vec![slow(0, 300), frozen(0)], 2, 15), 0);
+    assert_eq!(lag(vec![slow(0, 300), slow(1, 400)], 2, 15), 400);
+    let jump = |by| fault(FaultKind::ClockJump { machine: 1, by });
+    assert_eq!([5, -5].map(|by| lag(vec![slow(0, 300), jump(by)], 2, 15)), [0, 300]);
+    assert_eq!(lag(vec![slow(0, 300), Fault { at: 16 * SECOND, ..frozen(1) }], 2, 15), 0);
+    for wrong in [1, 2] {
+        let lags =
+            [(2, 9), (2, 15), (2, 21), (0, 15)].map(|(at, second)| lag(vec![slow(0, 300), frozen(wrong)], at, second));
+        assert_eq!(lags, [0, 300, 0, 0]);
+    }
+}
+
+#[test]
 fn one_seed_makes_one_history() {
     let story = || {
         let report = run(&Plan::of(7), true);
