@@ -1,14 +1,18 @@
 #!/usr/bin/env python3
-"""Times a backup and a restore of one node at an S3 store with and without a delay (bench/README.md)."""
+"""Measures a backup and a restore of one node at an S3 store with and without a delay (bench/README.md)."""
 
 from __future__ import annotations
 
 import argparse
 import os
 import random
+import resource
 import statistics
 import threading
 import time
+from collections import defaultdict
+from contextlib import ExitStack
+from dataclasses import dataclass
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import parse_qs, urlsplit
 
@@ -74,47 +78,77 @@ class Request(BaseHTTPRequestHandler):
         return f"<ListBucketResult>{entries}</ListBucketResult>".encode()
 
 
-def timed(node: indexes.Node, *words: str) -> float:
-    began = time.monotonic()
+@dataclass
+class Cost:
+    seconds: float
+    cpu_seconds: float
+
+
+def cost_of(node: indexes.Node, *words: str) -> Cost:
+    """Runs a backup command. The CPU is that of the node and the command together."""
+
+    def cpu() -> float:
+        commands = resource.getrusage(resource.RUSAGE_CHILDREN)
+        return node.server.cpu() + commands.ru_utime + commands.ru_stime
+
+    began, cpu_before = time.monotonic(), cpu()
     node.command("backup", *words, "s3://b/k")
-    return time.monotonic() - began
+    return Cost(time.monotonic() - began, cpu() - cpu_before)
 
 
-def measure(binary: str, store: Store, rows: int) -> dict[tuple[str, float], list[float]]:
-    seconds: dict[tuple[str, float], list[float]] = {}
-    with indexes.started(binary, "127.49.1.1") as old:
-        old.server.query("CREATE TABLE t (k int PRIMARY KEY, v blob)")
-        old.server.load(
-            "INSERT INTO t (k, v) VALUES (?, ?)", lambda k: [indexes.number(k), random.randbytes(1000)], rows, 50
-        )
-        old.command("flush")
-        old.server.settle()
+def fill(node: indexes.Node, rows: int) -> None:
+    node.server.query("CREATE TABLE t (k int PRIMARY KEY, v blob)")
+    node.server.load(
+        "INSERT INTO t (k, v) VALUES (?, ?)", lambda k: [indexes.number(k), random.randbytes(1000)], rows, 50
+    )
+    node.command("flush")
+    node.server.settle()
+
+
+def measure(binaries: list[str], store: Store, rows: int) -> dict[tuple[str, str, float], list[Cost]]:
+    """The costs by binary, step and delay. The binaries take turns."""
+    costs: dict[tuple[str, str, float], list[Cost]] = defaultdict(list)
+    with ExitStack() as stack:
+        sources = {}
+        for number, binary in enumerate(binaries):
+            sources[binary] = stack.enter_context(indexes.started(binary, f"127.49.1.{10 + number}"))
+            fill(sources[binary], rows)
         for store.delay in [0.0, DELAY] * ROUNDS:
-            store.objects = {}
-            seconds.setdefault(("backup", store.delay), []).append(timed(old, "create", "--to"))
-            with indexes.started(binary, "127.49.1.2") as new:
-                new.server.query(f"DROP KEYSPACE {indexes.KEYSPACE}")
-                restored = timed(new, "restore", "--table", f"{indexes.KEYSPACE}.t", "--from")
-                seconds.setdefault(("restore", store.delay), []).append(restored)
-    return seconds
+            for binary, source in sources.items():
+                store.objects = {}
+                costs[binary, "backup", store.delay].append(cost_of(source, "create", "--to"))
+                with indexes.started(binary, "127.49.1.2") as new:
+                    new.server.query(f"DROP KEYSPACE {indexes.KEYSPACE}")
+                    restore = cost_of(new, "restore", "--table", f"{indexes.KEYSPACE}.t", "--from")
+                    costs[binary, "restore", store.delay].append(restore)
+    return costs
+
+
+def describe(near: list[Cost], far: list[Cost], megabytes: float) -> str:
+    ratios = sorted(one.seconds / other.seconds for one, other in zip(near, far, strict=True))
+    rates = [megabytes / statistics.median(cost.seconds for cost in costs) for costs in (near, far)]
+    cpu = sorted(1000 * cost.cpu_seconds / megabytes for cost in near + far)
+    return (
+        f"{rates[0]:.0f} MB/s, and {rates[1]:.0f} MB/s at {DELAY * 1000:.0f} ms a request: "
+        f"{statistics.median(ratios):.2f} ({ratios[0]:.2f}-{ratios[-1]:.2f}); "
+        f"{statistics.median(cpu):.1f} ms of CPU for each MB ({cpu[0]:.1f}-{cpu[-1]:.1f})"
+    )
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("binary")
+    parser.add_argument("binaries", nargs="+", metavar="binary", help="several binaries are measured in turns")
     parser.add_argument("--rows", type=int, default=1_000_000, help="rows of 1,000 random bytes, a multiple of 50")
     arguments = parser.parse_args()
     store = Store(("127.49.1.3", 0), Request)
     threading.Thread(target=store.serve_forever, daemon=True).start()
     os.environ.update(AWS_ACCESS_KEY_ID="bench", AWS_SECRET_ACCESS_KEY="bench", KULA_BACKUP_PASSPHRASE="bench")
     os.environ["AWS_ENDPOINT_URL_S3"] = f"http://127.49.1.3:{store.server_port}"
-    seconds = measure(arguments.binary, store, arguments.rows)
+    costs = measure(arguments.binaries, store, arguments.rows)
     for step in ["backup", "restore"]:
-        near, far = seconds[step, 0.0], seconds[step, DELAY]
-        ratios = sorted(one / other for one, other in zip(near, far, strict=True))
-        rates = [arguments.rows / 1000 / statistics.median(times) for times in (near, far)]
-        spread = f"{statistics.median(ratios):.2f} ({ratios[0]:.2f}-{ratios[-1]:.2f})"
-        print(f"{step}: {rates[0]:.0f} MB/s, and {rates[1]:.0f} MB/s at {DELAY * 1000:.0f} ms a request: {spread}")
+        for binary in arguments.binaries:
+            near, far = costs[binary, step, 0.0], costs[binary, step, DELAY]
+            print(f"{step}, {binary}: {describe(near, far, arguments.rows / 1000)}")
 
 
 if __name__ == "__main__":
