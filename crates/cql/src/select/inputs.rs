@@ -194,7 +194,7 @@ impl RowInputs {
     ) -> Result<(), Refusal> {
         let mut is_key_read = false;
         // The inputs are in the order of their column ids, so one pass over an encoded row serves them all.
-        let mut cursor = None;
+        let (mut cursor, mut stamps_cursor) = (None, None);
         for input in &self.of_row {
             let column = &table.columns[input.column];
             if let (Cells::Encoded { row, buffer, visible_at }, ColumnLocation::Regular(id), None) =
@@ -210,6 +210,17 @@ impl RowInputs {
                     own.next().map(|cell| buffer.slice_ref(cell.body))
                 };
                 values[input.position] = found.filter(|value| !is_no_content_type(table, id, value));
+                continue;
+            }
+            if let (Cells::Encoded { row, buffer, visible_at }, ColumnLocation::Regular(id), Some((stamp, part))) =
+                (cells, column.location, &input.stamp)
+            {
+                let rest = stamps_cursor.get_or_insert_with(|| RowCursor::open(row).into_iter().flatten().peekable());
+                while rest.next_if(|cell| cell.column < id).is_some() {}
+                // A column can have several stamps, so each reads a copy of the cursor.
+                let own = rest.clone().take_while(|cell| cell.column == id);
+                let own = own.filter_map(|cell| VisibleCell::of_encoded(cell, buffer, visible_at));
+                values[input.position] = stamp.of_cells(column, part, own, (visible_at, context))?;
                 continue;
             }
             values[input.position] = match (column.location, key) {
@@ -250,12 +261,6 @@ impl Input {
                     Some((stamp, part)) => stamp.of_cells(column, part, cells, (visible_at, context)),
                 }
             }
-            // `take_row` has the values of an encoded row. Such a row has no dots, so its counters are null.
-            (Cells::Encoded { row, buffer, visible_at }, ColumnLocation::Regular(id), Some((stamp, part))) => {
-                let cells = RowCursor::open(row).into_iter().flatten().filter(|cell| cell.column == id);
-                let cells = cells.filter_map(|cell| VisibleCell::of_encoded(cell, buffer, visible_at));
-                stamp.of_cells(column, part, cells, (visible_at, context))
-            }
             (Cells::Sibling { sibling, visible_at }, location, stamp) => {
                 let value = if location == ColumnLocation::ContentType {
                     sibling.content_type.as_ref()
@@ -268,6 +273,7 @@ impl Input {
                 })
             }
             (Cells::Computed(row), _, None) => Ok(row.0.get(self.column).cloned().flatten()),
+            // `take_row` has the values and stamps of an encoded row. Such a row has no dots, so its counters are null.
             (Cells::Absent | Cells::Stored { .. } | Cells::Encoded { .. } | Cells::Computed(_), ..) => Ok(None),
         }
     }
