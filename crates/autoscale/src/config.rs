@@ -67,9 +67,9 @@ pub enum ProvisionerKind {
 /// A value is outside its range. Nothing was started.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
-    #[error("autoscale.min_nodes is 1 to 1000, not {nodes}")]
+    #[error("autoscale.min_nodes is 1 to 256, not {nodes}")]
     MinNodes { nodes: u32 },
-    #[error("autoscale.max_nodes is {min} (autoscale.min_nodes) to 1000, not {nodes}")]
+    #[error("autoscale.max_nodes is {min} (autoscale.min_nodes) to 256, not {nodes}")]
     MaxNodes { min: u32, nodes: u32 },
     #[error("autoscale.targets.{key} is at most 100%, not {percent}%")]
     Share { key: &'static str, percent: u8 },
@@ -144,6 +144,7 @@ impl AutoscaleConfig {
     /// Whether every value lies in its range.
     pub fn check(&self) -> Result<(), ConfigError> {
         let AutoscaleConfig { min_nodes, max_nodes, targets, window, .. } = *self;
+        // Releases accept up to 1000, more than a cluster can have. `decide` counts such a value as 256.
         if !(1..=1000).contains(&min_nodes) {
             return Err(ConfigError::MinNodes { nodes: min_nodes });
         }

@@ -191,7 +191,7 @@ pub fn decide(signals: &Signals, ring: &RingView, policy: &AutoscaleConfig) -> D
 
 /// Fewest and most nodes. Each copy of a key needs a node of its own, whatever the policy says.
 fn bounds(ring: &RingView, policy: &AutoscaleConfig) -> (usize, usize) {
-    let whole = |count: u32| usize::try_from(count).unwrap_or(usize::MAX);
+    let whole = |count: u32| usize::try_from(count).unwrap_or(usize::MAX).min(kula_placement::limits::MEMBERS_MAX);
     let min = whole(policy.min_nodes.max(ring.copies));
     (min, whole(policy.max_nodes).max(min))
 }

@@ -72,6 +72,12 @@ fn cpu_of(cores: f64) -> Minute {
     Minute { cpu: cores, ..Minute::default() }
 }
 
+#[test]
+fn no_policy_asks_for_more_nodes_than_a_cluster_can_have() {
+    let cluster = Cluster::new(3, AutoscaleConfig { min_nodes: 300, max_nodes: 1_000, ..AutoscaleConfig::default() });
+    assert_eq!(bounds(&cluster.ring, &cluster.policy), (256, 256));
+}
+
 fn wide() -> AutoscaleConfig {
     AutoscaleConfig { max_nodes: 100, ..AutoscaleConfig::default() }
 }

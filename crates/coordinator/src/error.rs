@@ -66,14 +66,14 @@ pub enum CoordinatorError {
     #[error("{siblings} siblings of {bytes} bytes are in the way of a write that replaces none of them")]
     SiblingCap { siblings: usize, bytes: usize, context: Option<Context>, applied: Applied },
     /// The client's own date lies too far ahead of the cluster's time.
-    #[error("the write is dated {} ms ahead of the cluster's time", by.as_millis())]
+    #[error("the write's timestamp is {} ms ahead of the cluster's time", by.as_millis())]
     ClockAhead { by: Duration },
     #[error("earlier data has the highest possible timestamp, so no write can replace it")]
     NoHigherTimestamp,
-    #[error("the disk of the owners is full")]
+    #[error("the replicas' disks are full")]
     DiskFull { applied: Applied },
     /// Too many owners have damaged data, so the answer is unknown, not "not found".
-    #[error("the data is damaged at {damaged} of its owners; {acked} of {need} replicas needed answered")]
+    #[error("the data is damaged at {damaged} of its replicas; {acked} of {need} replicas needed answered")]
     Damaged { need: u32, acked: u32, damaged: u32, replicas: Vec<ReplicaReport> },
     /// Too many owners have not finished an index. The sizes are those of one of them, as in `ReplicaError::IndexBuilding`.
     #[error("the index is being built: one replica has done {} %, with {} MiB left", 100 * total_bytes.saturating_sub(*left_bytes) / total_bytes.max(&1), left_bytes >> 20)]

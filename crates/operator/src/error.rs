@@ -77,7 +77,7 @@ pub enum OperatorError {
     #[error("done here; not yet known at {}", lacking.join(", "))]
     NotEverywhere { lacking: Vec<String> },
     /// This node has no copy of the key.
-    #[error("{node} does not own this key; its owners are {}", owners.join(", "))]
+    #[error("{node} does not own this key; its replicas are {}", owners.join(", "))]
     NotAnOwner { node: String, owners: Vec<String> },
     #[error(transparent)]
     Overloaded(Overload),

@@ -124,7 +124,7 @@ pub enum TransferError {
     TooManyNodes { nodes: usize, max: usize },
     #[error("a ring of {have} partitions can get more, and not {wanted}")]
     FewerPartitions { have: u32, wanted: u32 },
-    #[error("{partitions} partitions have too few owners left whose data is not lost")]
+    #[error("{partitions} partitions have too few replicas left whose data is not lost")]
     TooFewSources { partitions: usize },
     #[error("data cannot move back to a node that has lost it")]
     LostNode,

@@ -58,7 +58,9 @@ pub enum HealError {
          (without a quorum: `kula plan recover`)"
     )]
     OwnerAway { owner: String },
-    #[error("nothing is given up, because a comparison with an owner that may have the data failed: {0}; run it again")]
+    #[error(
+        "nothing is given up, because a comparison with a replica that may have the data failed: {0}; run it again"
+    )]
     Comparison(CompareError),
     #[error(
         "nothing is given up, because too few members have confirmed which ranges this node owns; start them, or accept the \

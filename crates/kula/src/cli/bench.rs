@@ -23,13 +23,13 @@ pub enum BenchKind {
     Grow(BenchGrow),
     /// Several times as many puts as small nodes can take: what they serve meanwhile and afterwards
     Overload(BenchOverload),
-    /// Gets through the Rust client, which asks owners, beside gets through random nodes, on a cluster of its own
+    /// Gets through the Rust client, which asks replicas, beside gets through random nodes, on a cluster of its own
     Client(BenchClient),
     /// Pipelined puts and gets in the binary protocol, on a node or a cluster of its own
     Binary(BenchBinary),
     /// Durable puts through the coordinators, without HTTP
     Process(BenchProcess),
-    /// How long it takes to find the owners of a key, in a ring of 64 nodes and 4,096 partitions
+    /// How long it takes to find the replicas of a key, in a ring of 64 nodes and 4,096 partitions
     Owners(BenchOwners),
     /// Anti-entropy on a cluster of its own: what a comparison sends, how long it takes, and what requests notice of it
     Repair(BenchRepair),
@@ -434,7 +434,7 @@ pub struct BenchBinary {
 
 #[derive(Args, Debug)]
 pub struct BenchClient {
-    /// How many nodes; with three copies of each key, half of six are owners
+    /// How many nodes; with three copies of each key, half of six are its replicas
     #[arg(long, default_value_t = 6)]
     pub nodes: u32,
     /// Requests under way at once

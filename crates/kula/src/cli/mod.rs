@@ -176,7 +176,7 @@ pub enum Command {
     Flush(OnTable),
     Snapshot(Snapshot),
     Scrub(Scrub),
-    /// Compare all owners of each key now, and send each what it lacks
+    /// Compare all replicas of each key now, and send each what it lacks
     Repair(OnTable),
     /// Let nodes join, leave, be replaced, or own more or less
     #[command(subcommand)]
@@ -428,7 +428,7 @@ pub struct KeyspaceSettings {
     #[arg(long)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rf: Option<String>,
-    /// strict (the default) counts owners alone; sloppy also other nodes, which keep writes for owners that are down
+    /// strict (the default) counts only replicas; sloppy also other nodes, which keep writes for replicas that are down
     #[arg(long)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub mode: Option<String>,
@@ -436,7 +436,7 @@ pub struct KeyspaceSettings {
     #[arg(long)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub read_repair: Option<String>,
-    /// Whether a node keeps writes for owners that are down (the default is on)
+    /// Whether a node keeps writes for replicas that are down (the default is on)
     #[arg(long, value_name = "on|off", value_parser = switch)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hinted_handoff: Option<bool>,

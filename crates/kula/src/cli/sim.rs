@@ -46,7 +46,7 @@ pub struct Sim {
     /// Consistency of writes
     #[arg(long, value_name = "LEVEL,..", value_delimiter = ',', default_value = "quorum")]
     pub write: Vec<Consistency>,
-    /// Copies that count for a level: strict (owners' alone) or sloppy (fallbacks' too; needs more nodes than copies)
+    /// Copies that count for a level: strict (replicas' alone) or sloppy (fallbacks' too; needs more nodes than copies)
     #[arg(long, value_name = "MODE", default_value = "strict")]
     pub mode: Mode,
     /// Whether a read mends what it finds apart, and waits for it
@@ -83,7 +83,7 @@ pub enum Repair {
     Background,
     /// Reads mend nothing
     Off,
-    /// As blocking; after each answer the other owners are compared too
+    /// As blocking; after each answer the other replicas are compared too
     All,
 }
 

@@ -26,12 +26,12 @@ pub struct Snapshot {
 /// Read every byte on disk, on every node, and mend what can be mended
 ///
 /// Everything but the data itself is made again from the data. A damaged block of the data is restored from the other
-/// owners. If too few of them have it, the block is named, and its keys are unknown on that node.
+/// replicas. If too few of them have it, the block is named, and its keys are unknown on that node.
 #[derive(Args, Debug)]
 pub struct Scrub {
     #[command(flatten)]
     pub on: OnTable,
-    /// Give up what too few other owners can restore: incomplete ranges, and the damaged blocks that the last scrub named.
+    /// Give up what too few other replicas can restore: incomplete ranges, and the damaged blocks that the last scrub named.
     /// Reads of their keys then get what is left
     #[arg(long)]
     pub accept_loss: bool,

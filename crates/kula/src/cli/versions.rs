@@ -17,7 +17,7 @@ pub struct History {
 /// Count the writes that were acknowledged and destroyed by a later one that had not seen them
 ///
 /// Only tables where the last writer wins lose writes. OVERWRITTEN: the later writer had read an older version. BLIND: it had read
-/// nothing, as a put without a context. OUTRANKED: never shown, because an earlier write had a later date.
+/// nothing, as a put without a context. OUTRANKED: never shown, because an earlier write had a higher timestamp.
 #[derive(Args, Debug)]
 pub struct Lost {
     /// One table alone

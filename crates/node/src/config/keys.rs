@@ -73,7 +73,7 @@ pub const KEYS: &[Key] = &[
     number(
         "node.memory",
         "",
-        "Bytes of memory by which the node sizes its memtables and cache, from 256 MiB; those of the machine or cgroup.",
+        "Bytes of memory, from 256 MiB, by which the node sizes its memtables, cache, Bloom filters and buffers for requests; those of the machine or cgroup.",
     ),
     text(
         "listen.address",
@@ -129,7 +129,7 @@ pub const KEYS: &[Key] = &[
     number("gossip.down_sources", "2", "How many nodes must have lost a node before it counts as down: 1 to 5."),
     number("hints.max_bytes", "1073741824", "Bytes of hints kept for one node; past it they are counted, not kept."),
     number("hints.rate", "16777216", "Bytes of hints a second delivered to one node."),
-    text("repair.interval", "10m", "How often each pair of owners compares all that it shares: 1s to 720h."),
+    text("repair.interval", "10m", "How often each pair of replicas compares all that it shares: 1s to 720h."),
     number("repair.budget", "33554432", "Bytes a second that comparisons read on this node, at least 1 MiB."),
     text("repair.seal_every", "1h", "How often a round lets old tombstones go. off, or 1s to 720h."),
     number("streaming.rate", "0", "Bytes a second that this node stores of data that moves to it; 0 sets no bound."),
@@ -207,7 +207,7 @@ pub const KEYS: &[Key] = &[
     text(
         "coordinator.retry_budget",
         "10%",
-        "Share of the reads that may ask one more owner because an answer takes long: 0% to 100%.",
+        "Share of the reads that may ask one more replica because an answer takes long: 0% to 100%.",
     ),
     list("actors.off", "", "Added actors that this node does not start, such as expiry or lost."),
     number("actors.coordinator.instances", "", "Coordinators; as many as node.threads."),
@@ -219,8 +219,12 @@ pub const KEYS: &[Key] = &[
         "none",
         "Who starts and stops machines: process, systemd, kubernetes or exec. none: no nodes are added, removed or replaced.",
     ),
-    number("autoscale.min_nodes", "3", "Fewest nodes: 1 to 1000. There are never fewer than copies of a key."),
-    number("autoscale.max_nodes", "9", "Most nodes: autoscale.min_nodes to 1000."),
+    number("autoscale.min_nodes", "3", "Fewest nodes: 1 to 256. There are never fewer than copies of a key."),
+    number(
+        "autoscale.max_nodes",
+        "9",
+        "Most nodes: autoscale.min_nodes to 256, the most that a cluster has. Up to 1000 counts as 256.",
+    ),
     number(
         "autoscale.targets.operations",
         "0",

@@ -66,12 +66,12 @@ impl Page<'_> {
         } else if lost > 0 {
             Some(match self.scenario.synced_every {
                 Some(_) => "the same with --sync group: nothing is acknowledged before it is synced",
-                None => "the same with --write quorum: a write is acknowledged when most owners have it",
+                None => "the same with --write quorum: a write is acknowledged when most replicas have it",
             })
         } else if outranked > 0 {
             Some("the same with --workload bucket: it orders nothing by clocks and keeps both values")
         } else if is_stale {
-            Some("the same with --write quorum --read quorum: each read meets an owner that has the write")
+            Some("the same with --write quorum --read quorum: each read meets a replica that has the write")
         } else {
             None
         }
