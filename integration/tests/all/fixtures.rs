@@ -23,6 +23,9 @@ struct Read {
     expires: Option<u64>,
 }
 
+/// A lifetime under which the fixtures' snapshots have not expired.
+const SNAPSHOTS_KEPT: &[&str] = &["--set", "storage.auto_snapshot=100years"];
+
 fn succeeded(output: Output) -> String {
     assert!(output.status.success(), "{output:?}");
     String::from_utf8(output.stdout).unwrap()
@@ -31,7 +34,11 @@ fn succeeded(output: Output) -> String {
 fn unpack(commit: &str, directory: &Path) -> Vec<Read> {
     let archive = format!("{}/../../integration/fixtures/{commit}.tar.gz", env!("CARGO_MANIFEST_DIR"));
     succeeded(Command::new("tar").args(["-xzf", &archive, "-C"]).arg(directory).output().unwrap());
-    let mut reads: Vec<Read> = serde_json::from_slice(&std::fs::read(directory.join("reads.json")).unwrap()).unwrap();
+    recorded(&directory.join("reads.json"))
+}
+
+fn recorded(file: &Path) -> Vec<Read> {
+    let mut reads: Vec<Read> = serde_json::from_slice(&std::fs::read(file).unwrap()).unwrap();
     let soon = UNIX_EPOCH.elapsed().unwrap().as_secs() + 3_600;
     if reads.extract_if(.., |read| read.expires.is_some_and(|end| end < soon)).count() > 0 {
         report_skipped("the tables with TTLs have expired by this machine's date");
@@ -121,13 +128,57 @@ fn directories_of_format_3_open_whole() {
 }
 
 #[test]
-fn a_backup_of_the_last_release_is_restored_whole() {
-    let sandbox = Sandbox::new("fixture_backup");
-    let reads = unpack("615e5a7a", &sandbox.directory);
+fn directories_of_format_4_open_whole() {
+    assert_opens_whole("0ef3b95b", 4);
+}
+
+#[test]
+fn snapshots_and_paxos_state_of_format_4_serve_before_and_after_the_upgrade_is_finalized() {
+    let sandboxes = Sandboxes::new("fixture_snapshots", 2);
+    let reads = unpack("0ef3b95b", &sandboxes.home.directory);
+    let cluster = Cluster::start_with(&sandboxes, SNAPSHOTS_KEPT);
+    cluster.wait_linked();
+    let node = cluster.node(1);
+    let applied = |statement: &str| {
+        let answer = succeeded(node.kula(&["cql", "--output", "json", "-e", statement]));
+        serde_json::from_str::<Value>(&answer).unwrap()["[applied]"].as_bool().unwrap()
+    };
+    // The last conditional write to key 1 is in an SSTable, and that to key 2 in the commit log.
+    let change_and_undo = || {
+        for (key, age) in [(1, 101), (2, 102)] {
+            assert!(!applied(&format!("INSERT INTO old.people (k) VALUES ({key}) IF NOT EXISTS")));
+            assert!(applied(&format!("UPDATE old.people SET age = 0 WHERE k = {key} IF age = {age}")));
+            assert!(applied(&format!("UPDATE old.people SET age = {age} WHERE k = {key} IF age = 0")));
+        }
+        assert!(!applied("DELETE FROM old.people WHERE k = 25 IF EXISTS"));
+    };
+    change_and_undo();
+    succeeded(node.kula(&["table", "restore", "old.gone"]));
+    succeeded(node.kula(&["upgrade", "finalize"]));
+    change_and_undo();
+    succeeded(node.kula(&["table", "restore", "old.emptied"]));
+    assert_whole(cluster.node(2), &recorded(&sandboxes.home.directory.join("restored.json")));
+    assert_whole(cluster.node(2), &reads[reads.iter().position(|read| read.query.contains("old.people")).unwrap()..]);
+    cluster.assert_calm();
+}
+
+fn assert_backup_is_restored_whole(commit: &str) {
+    let sandbox = Sandbox::new(&format!("fixture_backup_{commit}"));
+    let reads = unpack(commit, &sandbox.directory);
     let node = Node::start(&sandbox, &[]);
     let store = format!("file://{}", sandbox.directory.join("backup").display());
     let mut restore = Command::new(binary());
     restore.args(["--at", &node.url(), "backup", "restore", "--from", &store]);
     succeeded(restore.env("KULA_BACKUP_PASSPHRASE", "the passphrase of the fixture").output().unwrap());
     assert_whole(&node, &reads);
+}
+
+#[test]
+fn a_backup_of_format_3_is_restored_whole() {
+    assert_backup_is_restored_whole("615e5a7a");
+}
+
+#[test]
+fn a_backup_of_the_last_release_is_restored_whole() {
+    assert_backup_is_restored_whole("0ef3b95b");
 }

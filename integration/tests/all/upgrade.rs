@@ -2,7 +2,7 @@
 
 use crate::{
     cluster::{Cluster, Sandboxes, arguments, wait_for},
-    harness::{Client, DEADLINE, HANG, binary, target},
+    harness::{Client, DEADLINE, HANG, Response, binary, target},
     level::Level,
     load::{Load, assert_all_there},
 };
@@ -76,6 +76,10 @@ impl<'a> Rolling<'a> {
         run_task(cluster.node(number), if number == 2 { "repair" } else { "flush" });
     }
 
+    fn claim(&self, key: &str) -> Response {
+        self.cluster.node(1).ask("PUT", &format!("/kv/t/lww/{key}"), &[("If-None-Match", "*")], b"v")
+    }
+
     fn finalize(&self) -> Result<String, String> {
         let output = self.cluster.node(1).kula(&["upgrade", "finalize"]);
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
@@ -93,24 +97,19 @@ fn run_task(node: &Client, kind: &str) {
     });
 }
 
-// Promise: P18, R37, R38
-#[test]
-fn nodes_go_from_the_last_release_to_this_one_and_back_without_a_failed_request() {
-    let Some(old) = released("615e5a7a", Level::Ci) else { return };
+/// Takes three nodes from the release `old_version` to this one, back and forward again, and leaves the finalizing to `end`.
+fn assert_upgrades(old: &Path, old_version: &str, end: impl FnOnce(&Rolling<'_>)) {
     let (new, version) = (binary(), env!("CARGO_PKG_VERSION"));
-    let (sandboxes, release) = (Sandboxes::new("upgrade_last", 3), Cell::new(old.as_path()));
+    let (sandboxes, release) = (Sandboxes::new(&format!("upgrade_{old_version}"), 3), Cell::new(old));
     let mut rolling = Rolling::start(&sandboxes, &release);
     rolling.restart(1, new);
-    rolling.wait_versions([version, "0.1.0", "0.1.0"]);
+    rolling.wait_versions([version, old_version, old_version]);
     (2..=3).for_each(|number| rolling.restart(number, new));
-    (1..=3).for_each(|number| rolling.restart(number, &old));
-    rolling.wait_versions(["0.1.0"; 3]);
+    (1..=3).for_each(|number| rolling.restart(number, old));
+    rolling.wait_versions([old_version; 3]);
     (1..=3).for_each(|number| rolling.restart(number, new));
     rolling.wait_versions([version; 3]);
-    let claim = || rolling.cluster.node(1).ask("PUT", "/kv/t/lww/claim", &[("If-None-Match", "*")], b"v");
-    assert_eq!(claim().problem(), (501, "K0502".into()));
-    assert!(rolling.finalize().unwrap().starts_with("the cluster writes format 5"));
-    assert_eq!([claim().status, claim().status], [204, 412]);
+    end(&rolling);
 
     let Rolling { cluster, acknowledged, .. } = rolling;
     assert!(acknowledged.len() > 100, "too few writes to mean anything: {}", acknowledged.len());
@@ -118,6 +117,28 @@ fn nodes_go_from_the_last_release_to_this_one_and_back_without_a_failed_request(
         assert_all_there(cluster.node(number), "/kv", "quorum", &acknowledged);
     }
     cluster.assert_calm();
+}
+
+// Promise: P18, R37, R38
+#[test]
+fn nodes_go_from_the_last_release_to_this_one_and_back_without_a_failed_request() {
+    let Some(old) = released("0ef3b95b", Level::Ci) else { return };
+    assert_upgrades(&old, "0.2.0", |rolling| {
+        assert_eq!([rolling.claim("before").status, rolling.claim("before").status], [204, 412]);
+        assert!(rolling.finalize().unwrap().starts_with("the cluster writes format 5"));
+        assert_eq!([rolling.claim("before").status, rolling.claim("after").status], [412, 204]);
+    });
+}
+
+// Promise: P18, R37, R38
+#[test]
+fn nodes_go_from_format_3_to_this_release_and_back_without_a_failed_request() {
+    let Some(old) = released("615e5a7a", Level::Ci) else { return };
+    assert_upgrades(&old, "0.1.0", |rolling| {
+        assert_eq!(rolling.claim("claim").problem(), (501, "K0502".into()));
+        assert!(rolling.finalize().unwrap().starts_with("the cluster writes format 5"));
+        assert_eq!([rolling.claim("claim").status, rolling.claim("claim").status], [204, 412]);
+    });
 }
 
 // Promise: P18, R37, R38
