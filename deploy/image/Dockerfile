@@ -1,4 +1,4 @@
-# deploy/static && docker build -f deploy/image/Dockerfile -t kula:0.2.0 target/static
+# deploy/static && docker build -f deploy/image/Dockerfile -t kula:0.3.0 target/static
 FROM scratch
 COPY kula /kula
 USER 65532:65532

@@ -68,24 +68,14 @@ pub fn add(root: &Path, new: &NewActor) -> anyhow::Result<()> {
     let is_known = TAKEN.contains(&name) || tidy::CRATES.contains(&name) || folder.exists();
     ensure!(!is_known, "{name} is taken: take another name");
 
-    let number = free_number(root, name)?;
-    let capitalised = name[..1].to_uppercase() + &name[1..];
-    let fill = |text: &str| {
-        let text = text.replace("__number__", &format!("{number:#04x}"));
-        text.replace("__Name__", &capitalised).replace("__name__", name)
-    };
     let flags = Flags { peers: new.peers, http: new.http };
-    let template = root.join(TEMPLATE);
-    for file in files_below(&template)? {
-        let text = fill(&flags.choose(&tidy::read(&file)?)?);
-        let path = folder.join(fill(&file.strip_prefix(&template)?.to_string_lossy()));
-        write(&path, &text)?;
-    }
+    fill_template(root, &folder, name, free_number(root, name)?, flags)?;
     for (file, behind, line) in CONNECTED_IN {
+        let line = line.replace("__name__", name);
         let text = tidy::read(&root.join(file))?;
         let at = text.find(behind).and_then(|at| Some(at + text[at..].find('\n')? + 1));
         let at = at.with_context(|| format!("{file} has no line {behind:?}"))?;
-        write(&root.join(file), &format!("{}{}\n{}", &text[..at], fill(line), &text[at..]))?;
+        write(&root.join(file), &format!("{}{line}\n{}", &text[..at], &text[at..]))?;
     }
     let package = format!("kula-{name}");
     let is_sound = update_lock(root).and_then(|()| cargo(root, &["fmt", "--package", &package], &[]));
@@ -96,6 +86,21 @@ pub fn add(root: &Path, new: &NewActor) -> anyhow::Result<()> {
     }
     println!("crates/{name} is there and part of every node: cargo test -p kula-{name}");
     println!("next: docs/tutorial/new-actor.md; cargo xtask remove-actor {name} takes it away");
+    Ok(())
+}
+
+/// Writes the crate of the actor `name` into `folder`, from the template of the sources at `root`.
+pub fn fill_template(root: &Path, folder: &Path, name: &str, number: u8, flags: Flags) -> anyhow::Result<()> {
+    let capitalised = name[..1].to_uppercase() + &name[1..];
+    let fill = |text: &str| {
+        let text = text.replace("__number__", &format!("{number:#04x}"));
+        text.replace("__Name__", &capitalised).replace("__name__", name)
+    };
+    let template = root.join(TEMPLATE);
+    for file in files_below(&template)? {
+        let text = fill(&flags.choose(&tidy::read(&file)?)?);
+        write(&folder.join(fill(&file.strip_prefix(&template)?.to_string_lossy())), &text)?;
+    }
     Ok(())
 }
 
@@ -123,9 +128,9 @@ fn disconnect(root: &Path, name: &str) -> anyhow::Result<()> {
 
 /// The optional parts of the template that are wanted.
 #[derive(Clone, Copy)]
-struct Flags {
-    peers: bool,
-    http: bool,
+pub struct Flags {
+    pub peers: bool,
+    pub http: bool,
 }
 
 impl Flags {

@@ -11,6 +11,7 @@ mod figures;
 mod long;
 mod page;
 mod promises;
+mod released;
 mod sim;
 mod test;
 mod tidy;
@@ -86,6 +87,8 @@ enum Chore {
     /// Measure Kula beside other stores
     #[command(subcommand)]
     Bench(bench::Bench),
+    /// Compile the last release's actor template, example actors and client examples against this checkout
+    Released,
     /// Write docs/promises.md from the marks in tests
     Promises,
     /// Run every command of a page as a newcomer would; what it prints must be what the page shows
@@ -166,6 +169,7 @@ fn run() -> anyhow::Result<()> {
         Chore::Applications(applications) => applications.run(&root),
         Chore::Page(page) => page.run(&root),
         Chore::Differential(differential) => differential.run(&root),
+        Chore::Released => released::run(&root),
         Chore::Promises => promises::run(&root),
         Chore::Bench(bench) => bench.run(&root),
         Chore::Sim(sim) => sim.run(&root),

@@ -8,6 +8,7 @@ mod page;
 
 use crate::{
     figures,
+    test::deferred::{self, Deferred},
     tidy::{self, Fault, Source},
 };
 use anyhow::Context;
@@ -74,12 +75,27 @@ fn distinct(marks: &[Mark]) -> usize {
 }
 
 /// The page agrees with the code, and no promise is listed that no test proves.
-pub fn check(sources: &[Source], faults: &mut Vec<Fault>) -> anyhow::Result<()> {
+pub fn check(root: &Path, sources: &[Source], faults: &mut Vec<Fault>) -> anyhow::Result<()> {
     let (marks, wrong) = marks::of(sources);
     faults.extend(wrong);
     let page = sources.iter().find(|source| source.name == PAGE).map_or("", |source| source.text.as_str());
     disagreements(&list()?, &marks, page, faults);
+    let deferred = tidy::read(&root.join(deferred::FILE))?;
+    faults.extend(left_to_ci(&list()?, &marks, &Deferred::parse(&deferred)));
     Ok(())
+}
+
+/// The promises whose tests are all on the list of those that are left to CI.
+fn left_to_ci(list: &List, marks: &[Mark], deferred: &Deferred<'_>) -> Vec<Fault> {
+    let runs = |promise: &&Promise| {
+        marks.iter().any(|mark| mark.number == promise.number && !mark.is_mutant && !deferred.has_function(&mark.name))
+    };
+    let fault = |promise: &Promise| Fault {
+        file: deferred::FILE.into(),
+        line: 0,
+        what: format!("lists every test of {}; keep one", promise.number),
+    };
+    list.promise.iter().filter(|promise| !runs(promise)).map(fault).collect()
 }
 
 fn disagreements(list: &List, marks: &[Mark], page: &str, faults: &mut Vec<Fault>) {
@@ -125,6 +141,12 @@ mod tests {
         let mut faults = Vec::new();
         disagreements(&list(), marks, page, &mut faults);
         faults.into_iter().map(|fault| fault.what).collect()
+    }
+
+    #[test]
+    fn a_promise_keeps_a_test_outside_ci() {
+        let faults = |text| left_to_ci(&list(), &marks("it_is_kept"), &Deferred::parse(text)).len();
+        assert_eq!([faults("[x-lib]\ntests::another\n"), faults("[x-lib]\ntests::it_is_kept\n")], [0, 1]);
     }
 
     #[test]

@@ -1,9 +1,11 @@
 //! `cargo xtask test`: the tests of `cargo test --workspace`, two binaries at a time, with one summary (ADR 0025).
 
+pub mod deferred;
 mod summary;
 
 use crate::{cargo_command, figures, long, tidy};
 use anyhow::{Context, ensure};
+use deferred::Deferred;
 use serde_json::Value;
 use std::{
     fs::File,
@@ -16,8 +18,11 @@ use summary::{Outcome, Summary};
 
 /// Test binaries that run at once. The real-process tests mostly wait, and the other lane uses the cores meanwhile.
 const LANES: usize = 2;
-/// The longest suite, which starts first.
 const PROCESSES: &str = "kula-processes";
+/// The longest suites. They start first, so that no lane is left alone with one of them at the end.
+const LONGEST: [&str; 6] = [PROCESSES, "sim-runs", "coordinator-lib", "cql-lib", "sim-actors-seeds", "repair-lib"];
+/// The packages whose documentation has examples. CI asks rustdoc about all, which takes half a second for each.
+const WITH_EXAMPLES: [&str; 3] = ["--package=kula-client", "--package=kula-cql-protocol", "--package=kula-sim-actors"];
 /// Real-process tests that run at once.
 const PROCESS_THREADS: &str = "6";
 
@@ -25,14 +30,23 @@ const PROCESS_THREADS: &str = "6";
 struct Suite {
     name: String,
     command: Command,
+    /// Number of its tests that are left to CI.
+    deferred: usize,
 }
 
 pub fn run(root: &Path) -> anyhow::Result<()> {
     let mut suites = build(root)?;
-    suites.sort_by_key(|suite| (suite.name != PROCESSES, suite.name.clone()));
+    let place = |suite: &Suite| LONGEST.iter().position(|name| *name == suite.name).unwrap_or(LONGEST.len());
+    suites.sort_by_key(|suite| (place(suite), suite.name.clone()));
     let mut command = cargo_command(root);
-    command.args(["test", "--workspace", "--locked", "--doc", "--no-fail-fast"]);
-    suites.push(Suite { name: "documentation".into(), command });
+    command.args(["test", "--locked", "--doc", "--no-fail-fast"]);
+    if std::env::var("KULA_TEST_LEVEL").is_ok_and(|level| level != "test") {
+        command.arg("--workspace");
+    } else {
+        command.args(WITH_EXAMPLES);
+        defer(&mut suites, &Deferred::parse(&tidy::read(&root.join(deferred::FILE))?))?;
+    }
+    suites.push(Suite { name: "documentation".into(), command, deferred: 0 });
 
     let (queue, logs) = (Mutex::new(suites.into_iter()), long::target(root).join("test-logs"));
     let next = || queue.lock().unwrap_or_else(PoisonError::into_inner).next();
@@ -47,6 +61,18 @@ pub fn run(root: &Path) -> anyhow::Result<()> {
     let summary = Summary(outcomes?);
     println!("\n{summary}");
     ensure!(summary.has_passed(), "tests failed; the output of each suite is in {}", logs.display());
+    Ok(())
+}
+
+fn defer(suites: &mut [Suite], deferred: &Deferred<'_>) -> anyhow::Result<()> {
+    for name in deferred.suites() {
+        ensure!(suites.iter().any(|suite| suite.name == name), "{}: there is no suite {name:?}", deferred::FILE);
+    }
+    for suite in suites {
+        let tests = deferred.of_suite(&suite.name);
+        suite.command.arg("--exact").args(tests.iter().flat_map(|test| ["--skip", test]));
+        suite.deferred = tests.len();
+    }
     Ok(())
 }
 
@@ -75,7 +101,7 @@ impl Suite {
         if name == PROCESSES {
             command.args(["--test-threads", PROCESS_THREADS]);
         }
-        Some(Suite { name, command })
+        Some(Suite { name, command, deferred: 0 })
     }
 
     /// Runs the suite with its output in a file below `logs`, and shows that output if it fails.
@@ -90,8 +116,8 @@ impl Suite {
         if !status.success() {
             println!("{printed}");
         }
-        let outcome = Outcome::read(self.name, &printed, status.success());
-        println!("{outcome} {:>6.1} s", began.elapsed().as_secs_f64());
+        let outcome = Outcome::read(self.name, &printed, status.success(), began.elapsed()).deferring(self.deferred);
+        println!("{outcome}");
         Ok(outcome)
     }
 }

@@ -1,11 +1,18 @@
 //! The results of test binaries, read from their output, and the summary of all of them. Pure.
 
-use std::{collections::BTreeSet, fmt};
+use super::deferred::FILE;
+use std::{cmp::Reverse, collections::BTreeSet, fmt, time::Duration};
+
+/// Number of suites that the summary names as the slowest.
+const SLOWEST: usize = 5;
 
 /// The result of one suite.
 pub struct Outcome {
     suite: String,
+    took: Duration,
     passed: usize,
+    /// Number of tests that the suite was told to leave out.
+    deferred: usize,
     /// Names of the failed tests.
     failed: Vec<String>,
     /// Names of the tests that were skipped, wholly or in part, each with the reason.
@@ -14,7 +21,7 @@ pub struct Outcome {
 
 impl Outcome {
     /// The exit status decides (`is_success`), so a binary that crashes fails whatever it has printed.
-    pub fn read(suite: String, printed: &str, is_success: bool) -> Outcome {
+    pub fn read(suite: String, printed: &str, is_success: bool, took: Duration) -> Outcome {
         let passed_in =
             |line: &str| -> Option<usize> { line.strip_prefix("test result: ")?.split(' ').nth(1)?.parse().ok() };
         let owned = |(test, why): (&str, &str)| (test.to_owned(), why.to_owned());
@@ -29,14 +36,26 @@ impl Outcome {
             failed.push("the suite ended with an error".into());
         }
         let passed = printed.lines().filter_map(passed_in).sum::<usize>().saturating_sub(skipping.len());
-        Outcome { suite, passed, failed, skipped: skips.chain(ignored).map(owned).collect() }
+        let deferred_in = |line: &str| -> Option<usize> {
+            line.strip_prefix("test result: ")?.split_once(" filtered out")?.0.rsplit(' ').next()?.parse().ok()
+        };
+        let deferred = printed.lines().filter_map(deferred_in).sum();
+        Outcome { suite, took, passed, deferred, failed, skipped: skips.chain(ignored).map(owned).collect() }
+    }
+
+    /// Fails the suite unless it has left out `listed` tests, so that a renamed test does not stay on the list.
+    pub fn deferring(mut self, listed: usize) -> Outcome {
+        if self.failed.is_empty() && self.deferred != listed {
+            self.failed.push(format!("{FILE} lists {listed} of its tests, and only {} of them exist", self.deferred));
+        }
+        self
     }
 }
 
 impl fmt::Display for Outcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let verdict = if self.failed.is_empty() { "ok" } else { "FAILED" };
-        write!(f, "{verdict:<6} {:<28} {:>4} passed", self.suite, self.passed)
+        write!(f, "{verdict:<6} {:<28} {:>4} passed {:>6.1} s", self.suite, self.passed, self.took.as_secs_f64())
     }
 }
 
@@ -53,12 +72,23 @@ impl fmt::Display for Summary {
         for Outcome { suite, skipped, .. } in &self.0 {
             skipped.iter().try_for_each(|(test, why)| writeln!(f, "skipped {suite} {test}\n        {why}"))?;
         }
+        let mut slowest = Vec::from_iter(&self.0);
+        slowest.sort_by_key(|outcome| Reverse(outcome.took));
+        for Outcome { suite, took, .. } in slowest.into_iter().take(SLOWEST) {
+            writeln!(f, "slowest {suite:<28} {:>4} s", took.as_secs())?;
+        }
         for Outcome { suite, failed, .. } in &self.0 {
             failed.iter().try_for_each(|test| writeln!(f, "FAILED  {suite} {test}"))?;
         }
         let sum = |count: fn(&Outcome) -> usize| self.0.iter().map(count).sum::<usize>();
         let (failed, skipped) = (sum(|outcome| outcome.failed.len()), sum(|outcome| outcome.skipped.len()));
-        write!(f, "{} passed, {failed} failed, {skipped} skipped", sum(|outcome| outcome.passed))
+        write!(f, "{} passed, {failed} failed, {skipped} skipped", sum(|outcome| outcome.passed))?;
+        match sum(|outcome| outcome.deferred) {
+            0 => Ok(()),
+            deferred => {
+                write!(f, "; {deferred} slow tests are left to CI ({FILE}), and `cargo test --workspace` runs them too")
+            }
+        }
     }
 }
 
@@ -70,15 +100,34 @@ mod tests {
     fn a_summary_names_what_failed_and_what_was_skipped() {
         let printed = "test a ... ok\nSKIPPED: m::b: needs root\ntest m::b ... ok\ntest c ... ignored, slow\n\
                        test d ... FAILED\ntest result: FAILED. 2 passed; 1 failed; 1 ignored\n";
-        let summary = Summary(vec![Outcome::read("x".into(), printed, false)]);
-        let text =
-            "skipped x c\n        slow\nskipped x m::b\n        needs root\nFAILED  x d\n1 passed, 1 failed, 2 skipped";
+        let summary = Summary(vec![Outcome::read("x".into(), printed, false, Duration::from_secs(3))]);
+        let text = "skipped x c\n        slow\nskipped x m::b\n        needs root\n\
+                    slowest x                               3 s\nFAILED  x d\n1 passed, 1 failed, 2 skipped";
         assert_eq!((summary.to_string().as_str(), summary.has_passed()), (text, false));
     }
 
     #[test]
     fn a_suite_that_crashes_fails() {
-        let passes = |is_success| Summary(vec![Outcome::read("x".into(), "test a ... ok\n", is_success)]).has_passed();
-        assert!(passes(true) && !passes(false));
+        let outcome = |is_success| Outcome::read("x".into(), "test a ... ok\n", is_success, Duration::ZERO);
+        assert!(Summary(vec![outcome(true)]).has_passed() && !Summary(vec![outcome(false)]).has_passed());
+    }
+
+    #[test]
+    fn a_summary_names_the_five_slowest_suites_in_order() {
+        let outcome = |seconds| Outcome::read(format!("s{seconds}"), "", true, Duration::from_secs(seconds));
+        let text = Summary([3, 7, 1, 5, 6, 2, 4].map(outcome).into()).to_string();
+        let named = text.lines().filter_map(|line| line.strip_prefix("slowest ")?.split(' ').next());
+        assert_eq!(Vec::from_iter(named), ["s7", "s6", "s5", "s4", "s3"]);
+    }
+
+    #[test]
+    fn deferred_tests_are_counted_and_one_that_does_not_exist_fails_its_suite() {
+        let printed = "test result: ok. 4 passed; 0 failed; 0 ignored; 0 measured; 12 filtered out; finished in 1s\n";
+        let summary =
+            |listed| Summary(vec![Outcome::read("x".into(), printed, true, Duration::ZERO).deferring(listed)]);
+        assert!(
+            summary(12).has_passed() && summary(12).to_string().contains("0 skipped; 12 slow tests are left to CI")
+        );
+        assert!(!summary(13).has_passed() && summary(13).to_string().contains("lists 13 of its tests, and only 12"));
     }
 }

@@ -4,6 +4,7 @@
 //! odd cases: then the rule is mended here, in the open, never by a marker in the code.
 
 mod citations;
+mod headline;
 mod layers;
 mod links;
 mod metrics;
@@ -50,10 +51,11 @@ pub fn faults(root: &Path) -> anyhow::Result<Vec<Fault>> {
         check_conflicts(source, &mut faults);
     }
     pages::check(&sources, &mut faults);
+    headline::check(&sources, &mut faults);
     metrics::check(&sources, &mut faults);
     citations::check(&sources, &mut faults);
     links::check(&sources, |path| root.join(path).exists(), &mut faults);
-    promises::check(&sources, &mut faults)?;
+    promises::check(root, &sources, &mut faults)?;
     Ok(faults)
 }
 

@@ -1,0 +1,107 @@
+#!/usr/bin/env python3
+"""Compares the Rust API that docs/rust-api.md names with that of a release. Exits with 1 if a program could break.
+
+cargo-semver-checks judges whole crates, so the checker gets only the release's items that the API reaches. This script
+compares what the checker ignores: the types of parameters, results and fields, written traits, and re-exports.
+"""
+
+from __future__ import annotations
+
+import argparse
+import hashlib
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+from reach import Crates
+
+ROOT = Path(__file__).resolve().parents[2]
+WORK = ROOT / "target/api"
+CHECKER_VERSION = "0.51.0"
+CHECKER = WORK / f"checker-{CHECKER_VERSION}/bin/cargo-semver-checks"
+RUSTDOC_FLAGS = "-Zunstable-options --output-format=json --document-private-items --document-hidden-items"
+
+
+def roots() -> dict[str, list[str]]:
+    """The crates in the page's table with their items. An empty list stands for all public items."""
+    rows = re.findall(r"^\W*(kula-[\w-]+)`\s*\|(.*)", (ROOT / "docs/rust-api.md").read_text(), re.MULTILINE)
+    named = {package.replace("-", "_"): re.findall(r"`(\w+)`", items) for package, items in rows}
+    if named.get("kula_client") != [] or named.get("kula_extension") != []:
+        sys.exit("the table of docs/rust-api.md must name all of kula-client and kula-extension")
+    return named
+
+
+def document(sources: Path, folder: Path) -> None:
+    """Writes rustdoc's JSON of the crates that the API can reach into `folder`."""
+    tree = ["cargo", "tree", "--locked", "--edges=normal", "--prefix=none", "-p", "kula-client", "-p", "kula-extension"]
+    used = re.findall(r"^kula-[\w-]+", subprocess.check_output(tree, cwd=sources, text=True), re.MULTILINE)
+    packages = sorted({*used, *(crate.replace("_", "-") for crate in roots())})
+    # Only unstable rustdoc writes JSON. The variable would make cargo rebuild the tests, hence a folder of its own.
+    flags = f"{RUSTDOC_FLAGS} --cap-lints=allow --cfg tokio_unstable"
+    environment = {**os.environ, "RUSTC_BOOTSTRAP": "1", "RUSTDOCFLAGS": flags, "CARGO_TARGET_DIR": str(WORK / "build")}
+    # Cargo would take the crates of the other commit for these, if they have the same version and are newer.
+    for stale in [WORK / "build/doc", *WORK.glob("build/debug/.fingerprint/kula-*")]:
+        shutil.rmtree(stale, ignore_errors=True)
+    command = ["cargo", "doc", "--quiet", "--locked", "--lib", "--no-deps", *(f"--package={name}" for name in packages)]
+    subprocess.run(command, cwd=sources, env=environment, check=True)
+    shutil.rmtree(folder, ignore_errors=True)
+    (WORK / "build/doc").rename(folder)
+
+
+def released(commit: str) -> Crates:
+    asked = [["git", "rev-parse", commit], ["rustc", "--version"]]
+    inputs = [subprocess.check_output(command, cwd=ROOT) for command in asked], sorted(roots())
+    folder = WORK / f"release-{hashlib.sha256(repr(inputs).encode()).hexdigest()[:16]}"
+    if not folder.exists():
+        # Below this repository, cargo would read the configuration of both commits.
+        with tempfile.TemporaryDirectory() as sources:
+            archive = subprocess.check_output(["git", "archive", commit], cwd=ROOT)
+            subprocess.run(["tar", "-xf", "-", "-C", sources], input=archive, check=True)
+            shutil.copy(ROOT / "rust-toolchain.toml", sources)
+            document(Path(sources), folder)
+    return Crates(folder, roots())
+
+
+def install_checker() -> None:
+    if not CHECKER.exists():
+        print(f"building cargo-semver-checks {CHECKER_VERSION}", flush=True)
+        command = ["cargo", "install", "--quiet", "--locked", "--debug", "--config", "profile.dev.debug=false"]
+        subprocess.run([*command, "--root", CHECKER.parents[1], f"cargo-semver-checks@{CHECKER_VERSION}"], check=True)
+
+
+def passes_checker(old: Crates, crate: str) -> bool:
+    baseline = WORK / "baseline.json"
+    baseline.write_text(json.dumps(old.pruned(crate)))
+    # By the version numbers alone, a step from 0.2 to 0.3 may break anything, and nothing would be checked.
+    command = [str(CHECKER), "semver-checks", "--release-type=minor", f"--baseline-rustdoc={baseline}"]
+    command.append(f"--current-rustdoc={WORK}/current/{crate}.json")
+    checked = subprocess.run(command, capture_output=True, text=True)
+    if checked.returncode != 0:
+        print(f"== {crate}\n{checked.stdout}{checked.stderr}", flush=True)
+    return checked.returncode == 0
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("commit", nargs="?", default="0ef3b95b", help="the release; 0.2.0 unless given")
+    commit = parser.parse_args().commit
+    install_checker()
+    old = released(commit)
+    document(ROOT, WORK / "current")
+    new = Crates(WORK / "current", roots())
+    crates = sorted({crate for crate, _ in old.reached})
+    faults = [f"{name}: docs/rust-api.md names it, and it does not exist" for name in new.missing_roots]
+    faults += [f"{name}: it is no longer exported" for name in sorted(old.exported_roots - new.exported_roots)]
+    faults += sorted({f"{name}: it is gone, or its type differs" for name, _ in old.signatures() - new.signatures()})
+    faults += [f"{crate}: cargo-semver-checks fails" for crate in crates if not passes_checker(old, crate)]
+    print(*faults, f"{len(old.reached)} items in {len(crates)} crates of {commit}: {len(faults)} faults", sep="\n")
+    return 1 if faults else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,191 @@
+"""The items that a program reaches from some names, found in rustdoc's JSON of several crates."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from typing import Any
+
+Json = Any
+# A crate's name, and the id of an item in that crate's JSON.
+Place = tuple[str, int]
+
+
+def kind_of(item: Json) -> tuple[str, Json]:
+    ((kind, details),) = item["inner"].items()
+    return kind, details
+
+
+def ids_in(value: Json) -> Iterator[int]:
+    """The ids of all types and traits that a signature names."""
+    if isinstance(value, dict):
+        if "path" in value and "id" in value:
+            yield value["id"]
+        value = list(value.values())
+    if isinstance(value, list):
+        for part in value:
+            yield from ids_in(part)
+
+
+def trait_name(block: Json) -> str:
+    return str(block["trait"]["path"]).rpartition("::")[2]
+
+
+def fields_of(details: Json) -> list[int]:
+    """The fields of a struct or of a variant."""
+    form = details["kind"]
+    if isinstance(form, str):
+        return []
+    ((_, fields),) = form.items()
+    return [field for field in (fields["fields"] if isinstance(fields, dict) else fields) if field is not None]
+
+
+class Crates:
+    """The documentation of some crates, and the items of theirs that `roots` reach."""
+
+    def __init__(self, folder: Path, roots: dict[str, list[str]]) -> None:
+        self.documents = {path.stem: json.loads(path.read_bytes()) for path in sorted(folder.glob("*.json"))}
+        self.by_path = {
+            (summary["kind"], *summary["path"]): (crate, int(number))
+            for crate, document in self.documents.items()
+            for number, summary in document["paths"].items()
+            if summary["crate_id"] == 0
+        }
+        self.missing_roots: list[str] = []
+        self.exported_roots: set[str] = set()
+        # Each item with its name, such as `Client::table`.
+        self.reached: dict[Place, str] = {}
+        for crate, names in roots.items():
+            exported = list(self.exports((crate, self.documents[crate]["root"])))
+            self.missing_roots += [f"{crate}::{name}" for name in names if name not in dict(exported)]
+            chosen = [(name, place) for name, place in exported if name in names or not names]
+            self.exported_roots |= {f"{crate}::{name}" for name, _ in chosen}
+            self.reach(place for _, place in chosen if place)
+
+    def item(self, place: Place) -> Json:
+        return self.documents[place[0]]["index"][str(place[1])]
+
+    def find(self, crate: str, number: int | None) -> Place | None:
+        """The item that `crate` means by this id. None for an item of a third party."""
+        document = self.documents[crate]
+        summary = document["paths"].get(str(number))
+        if summary and summary["crate_id"] != 0:
+            is_ours = summary["path"][0].startswith("kula_")
+            return self.by_path[(summary["kind"], *summary["path"])] if is_ours else None
+        return (crate, number) if number is not None and str(number) in document["index"] else None
+
+    def exports(self, module: Place) -> Iterator[tuple[str, Place | None]]:
+        crate = module[0]
+        for number in kind_of(self.item(module))[1].get("items", []):
+            item = self.item((crate, number))
+            kind, details = kind_of(item)
+            if item["visibility"] != "public":
+                continue
+            target = self.find(crate, details["id"] if kind == "use" else number)
+            if kind == "use" and details["is_glob"]:
+                yield from self.exports(target) if target else []
+            else:
+                yield details["name"] if kind == "use" else item["name"], target
+
+    def reach(self, places: Iterable[Place]) -> None:
+        waiting = [(place, "") for place in places]
+        while waiting:
+            place, owner = waiting.pop()
+            if place not in self.reached:
+                name = self.reached[place] = owner + self.item(place)["name"]
+                waiting += [(member, f"{name}::") for member in self.members(place)]
+                waiting += [(mentioned, "") for mentioned in self.mentioned(place) if mentioned]
+
+    def members(self, place: Place) -> list[Place]:
+        """The fields, variants and methods of an item that a program can use."""
+        crate, (kind, details) = place[0], kind_of(self.item(place))
+
+        def public(numbers: Iterable[int]) -> list[int]:
+            return [number for number in numbers if self.item((crate, number))["visibility"] == "public"]
+
+        members: list[int] = []
+        if kind == "struct":
+            members += public(fields_of(details))
+        elif kind == "variant":
+            members += fields_of(details)
+        elif kind in ("enum", "trait"):
+            members += details["variants" if kind == "enum" else "items"]
+        for block in self.blocks(place):
+            members += public(block["items"]) if block["trait"] is None else []
+        return [(crate, member) for member in members]
+
+    def blocks(self, place: Place) -> Iterator[Json]:
+        """The `impl` blocks that are written for a type and name no private item."""
+        crate, (kind, details) = place[0], kind_of(self.item(place))
+        for number in details["impls"] if kind in ("struct", "enum") else []:
+            block = kind_of(self.item((crate, number)))[1]
+            if block["blanket_impl"] or block["is_synthetic"]:
+                continue
+            named = [self.find(crate, number) for number in ids_in([block["trait"], block["for"]])]
+            # rustdoc also lists `impl From<A> for B` under A, and that does not make B reachable.
+            is_own = self.find(crate, next(ids_in(block["for"]), None)) in (place, None)
+            if is_own and all(self.item(other)["visibility"] == "public" for other in named if other):
+                yield block
+
+    def traits(self, place: Place) -> Iterator[Json]:
+        """The traits that a type implements, with their bounds and associated types."""
+        for block in self.blocks(place):
+            members = [self.item((place[0], member)) for member in block["items"]]
+            types = {member["name"]: member["inner"] for member in members if "assoc_type" in member["inner"]}
+            if block["trait"]:
+                yield {"trait": block["trait"], "for": block["for"], "generics": block["generics"], "types": types}
+
+    def mentioned(self, place: Place) -> list[Place | None]:
+        kind, details = kind_of(self.item(place))
+        if kind == "module":
+            return [exported for _, exported in self.exports(place)]
+        return [self.find(place[0], number) for number in ids_in([details, list(self.traits(place))])]
+
+    def spelling(self, crate: str, value: Json) -> Json:
+        """A signature without what may change: ids, the places of Kula's types, names of parameters, and constness."""
+        if isinstance(value, list):
+            return [self.spelling(crate, part) for part in value]
+        if not isinstance(value, dict):
+            return value
+        free = ("id", "is_const", "has_body")
+        spelt = {key: self.spelling(crate, part) for key, part in value.items() if key not in free}
+        if "path" in value and "id" in value:
+            summary = self.documents[crate]["paths"].get(str(value["id"]))
+            path = summary["path"] if summary else ["kula_", value["path"].rpartition("::")[2]]
+            spelt["path"] = path[-1] if path[0].startswith("kula_") else f"{path[0]}::{path[-1]}"
+        if "is_c_variadic" in value:
+            spelt["inputs"] = [parameter_type for _, parameter_type in spelt["inputs"]]
+        return spelt
+
+    def signatures(self) -> set[tuple[str, str]]:
+        """The name and the type of each function, field, constant, alias and implemented trait that is reached."""
+        found = []
+        for place, name in self.reached.items():
+            kind, details = kind_of(self.item(place))
+            if kind in ("constant", "assoc_const", "static"):
+                found.append((place, name, details["type"]))
+            elif kind in ("function", "struct_field", "assoc_type", "type_alias"):
+                found.append((place, name, details))
+            found += [(place, f"impl {trait_name(block)} for {name}", block) for block in self.traits(place)]
+        return {(name, json.dumps(self.spelling(place[0], value), sort_keys=True)) for place, name, value in found}
+
+    def is_needed(self, place: Place) -> bool:
+        """Whether an item is reached, or is a module that exports one that is."""
+        is_module = kind_of(self.item(place))[0] == "module"
+        return place in self.reached or is_module and any(it and self.is_needed(it) for _, it in self.exports(place))
+
+    def pruned(self, crate: str) -> Json:
+        """The crate's JSON, in which modules export only what is reached."""
+
+        def stays(number: int) -> bool:
+            kind, details = kind_of(self.item((crate, number)))
+            target = self.find(crate, details["id"]) if kind == "use" else (crate, number)
+            return target is None or self.is_needed(target)
+
+        index = dict(self.documents[crate]["index"])
+        for number, item in index.items():
+            kind, details = kind_of(item)
+            if kind == "module":
+                index[number] = {**item, "inner": {kind: {**details, "items": list(filter(stays, details["items"]))}}}
+        return {**self.documents[crate], "index": index}
