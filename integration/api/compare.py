@@ -70,7 +70,9 @@ def released(commit: str) -> Crates:
 def install_checker() -> None:
     if not CHECKER.exists():
         print(f"building cargo-semver-checks {CHECKER_VERSION}", flush=True)
-        command = ["cargo", "install", "--quiet", "--locked", "--debug", "--config", "profile.dev.debug=false"]
+        # Optimising the checker takes far longer than its one run.
+        command = ["cargo", "install", "--quiet", "--locked", "--debug", "--config=profile.dev.debug=false"]
+        command.append('--config=profile.dev.package."*".opt-level=0')
         subprocess.run([*command, "--root", CHECKER.parents[1], f"cargo-semver-checks@{CHECKER_VERSION}"], check=True)
 
 
