@@ -59,7 +59,6 @@ def tuples(statement, kula, cassandra):
 
 def ignored_options(statement, *answers):
     forms = rb"(?<=bloom_filter_fp_chance = )0\.0?1(?=.*Leveled)|(?<=\d)(PERCENTILE|p)(?=')"
-    forms += rb"|(?<=UnifiedCompactionStrategy'), 'max_threshold': '32', 'min_threshold': '4'"
     if not statement.text.startswith("DESCRIBE TABLE o"):
         return answers
     return [replace(a, rows=[[re.sub(forms, b"", value, flags=re.S) for value in row] for row in a.rows]) for a in answers]

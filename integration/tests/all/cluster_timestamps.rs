@@ -115,7 +115,7 @@ fn a_wrong_clock_is_reported_and_a_table_can_ignore_it() {
         ["client", "server"].map(|table| cql.rows(&format!("SELECT v FROM s.{table}")).unwrap()),
         [[["1"]], [["2"]]]
     );
-    assert!(cql.rows("DESCRIBE TABLE s.server").unwrap().concat().concat().contains("timestamps = 'server'"));
+    assert!(cql.rows("DESCRIBE TABLE s.server").unwrap().concat().concat().contains("'kula.timestamps': 'server'"));
     assert!(cluster.node(1).get("/metrics").text().contains("kula_cql_timestamps_off_total 2"));
     wait_for("another node's status to name the client", HANG, || {
         cluster.node(2).get("/v1/status").text().contains("client 127.")

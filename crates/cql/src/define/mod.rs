@@ -20,9 +20,11 @@ pub use carry_out::Arbiter;
 pub use events::changes;
 pub(crate) use events::in_order_of_use;
 pub use kula_operator::Catalog;
+pub(crate) use option_warnings::{problems, refused_entries};
+pub(crate) use options::{EXTENSION_TIMESTAMPS, EXTENSION_WINDOW};
 pub use prepare::prepare;
 pub(crate) use replication::shown_replication;
-pub(crate) use storage_options::{map_entries, shown_option};
+pub(crate) use storage_options::{compression, map_entries, portable_compaction, shown_option};
 
 use crate::{
     protocol::{SchemaChange, SchemaChangeKind, SchemaTarget},

@@ -1,4 +1,4 @@
-//! Warnings for table options that Cassandra refuses. Release 0.1.0 accepted them, so they are no errors.
+//! Table options that Cassandra refuses. Release 0.1.0 accepted them, so they get warnings, and `DESCRIBE` leaves them out.
 
 use super::{
     excerpt,
@@ -9,8 +9,6 @@ use crate::syntax::TableOption;
 const OF_ANY_STRATEGY: &[&str] = &[
     "class",
     "enabled",
-    "min_threshold",
-    "max_threshold",
     "tombstone_threshold",
     "tombstone_compaction_interval",
     "unchecked_tombstone_compaction",
@@ -18,15 +16,10 @@ const OF_ANY_STRATEGY: &[&str] = &[
     "provide_overlapping_tombstones",
     "log_all",
 ];
-const OF_TIERS: &[&str] = &["min_sstable_size", "bucket_low", "bucket_high"];
+const OF_TIERS: &[&str] = &["min_threshold", "max_threshold", "min_sstable_size", "bucket_low", "bucket_high"];
 const OF_LEVELS: &[&str] = &["sstable_size_in_mb", "fanout_size", "single_sstable_uplevel"];
-const OF_WINDOWS: &[&str] = &[
-    "compaction_window_size",
-    "compaction_window_unit",
-    "timestamp_resolution",
-    "expired_sstable_check_frequency_seconds",
-    "unsafe_aggressive_sstable_expiration",
-];
+const OF_WINDOWS: &[&str] = &["compaction_window_size", "compaction_window_unit", "timestamp_resolution"];
+const OF_EXPIRY: &[&str] = &["expired_sstable_check_frequency_seconds", "unsafe_aggressive_sstable_expiration"];
 const OF_UNIFIED: &[&str] = &[
     "scaling_parameters",
     "min_sstable_size",
@@ -37,50 +30,49 @@ const OF_UNIFIED: &[&str] = &[
     "max_sstables_to_compact",
     "overlap_inclusion_method",
 ];
-const OF_COMPRESSION: &[&str] = &[
-    "class",
-    "enabled",
-    "chunk_length_in_kb",
-    "min_compress_ratio",
-    "compression_level",
-    "lz4_compressor_type",
-    "lz4_high_compressor_level",
-];
+const OF_COMPRESSION: &[&str] = &["class", "enabled", "chunk_length_in_kb", "min_compress_ratio"];
 /// Warnings for one option. A map can have any number of unknown entries.
 const WARNINGS_MAX: usize = 8;
 
 pub fn warnings(options: &[TableOption]) -> Vec<String> {
+    let of_option = |option: &TableOption| {
+        let warning = |problem| format!("option {}: {problem} has no effect; Cassandra refuses it", option.name.text);
+        Vec::from_iter(problems(option, options).into_iter().take(WARNINGS_MAX).map(warning))
+    };
+    options.iter().flat_map(of_option).collect()
+}
+
+/// The things that Cassandra refuses in one of `options`, and that have no effect in Kula.
+pub fn problems(TableOption { name, value }: &TableOption, options: &[TableOption]) -> Vec<String> {
     let number = |name: &str, default: i32| {
         let given = options.iter().find(|option| option.name.text == name);
         given.and_then(|option| Given { name: "", value: &option.value }.parsed("").ok()).unwrap_or(default)
     };
-    let of_option = |TableOption { name, value }: &TableOption| {
-        let given = Given { name: "", value };
-        let text: String = given.parsed("").unwrap_or_default();
-        let problems = match &*name.text {
-            "compaction" => of_compaction(&given.entries().unwrap_or_default()),
-            "compression" => of_compression(&given.entries().unwrap_or_default()),
-            "bloom_filter_fp_chance" if given.parsed::<f64>("").is_ok_and(|chance| chance <= 0.0) => {
-                vec!["a chance of 0".into()]
+    let given = Given { name: "", value };
+    let text: String = given.parsed("").unwrap_or_default();
+    match &*name.text {
+        "compaction" | "compression" => {
+            let mut refused = refused_entries(&name.text, &given.entries().unwrap_or_default());
+            // A window size takes effect with every strategy.
+            if name.text == "compaction" && given.entries().is_ok_and(|entries| entries.contains_key(OF_WINDOWS[0])) {
+                refused.retain(|key, _| !OF_WINDOWS[..2].contains(&key.as_str()));
             }
-            "speculative_retry" | "additional_write_policy" if !is_retry_policy(&text) => {
-                vec![format!("{:?}", excerpt(&text))]
-            }
-            "memtable" if !["default", "skiplist", "trie"].contains(&&*text) => vec![format!("{:?}", excerpt(&text))],
-            "min_index_interval" | "max_index_interval"
-                if number("min_index_interval", 128) > number("max_index_interval", 2_048) =>
-            {
-                vec!["a minimum above the maximum".into()]
-            }
-            _ => Vec::new(),
-        };
-        Vec::from_iter(
-            problems
-                .iter()
-                .map(|problem| format!("option {}: {problem} has no effect; Cassandra refuses it", name.text)),
-        )
-    };
-    options.iter().flat_map(of_option).collect()
+            refused.into_values().collect()
+        }
+        "bloom_filter_fp_chance" if given.parsed::<f64>("").is_ok_and(|chance| chance <= 0.0) => {
+            vec!["a chance of 0".into()]
+        }
+        "speculative_retry" | "additional_write_policy" if !is_retry_policy(&text) => {
+            vec![format!("{:?}", excerpt(&text))]
+        }
+        "memtable" if !["default", "skiplist", "trie"].contains(&&*text) => vec![format!("{:?}", excerpt(&text))],
+        "min_index_interval" | "max_index_interval"
+            if number("min_index_interval", 128) > number("max_index_interval", 2_048) =>
+        {
+            vec!["a minimum above the maximum".into()]
+        }
+        _ => Vec::new(),
+    }
 }
 
 /// Whether the text, in lower case, is a word, a latency, a percentile, or `min` or `max` of the last two.
@@ -96,32 +88,30 @@ fn is_retry_policy(text: &str) -> bool {
         || limits.map_or_else(|| is_limit(text), |limits| limits.split(',').all(is_limit))
 }
 
-fn of_compaction(entries: &Entries) -> Vec<String> {
-    let own = match entries.get("class").and_then(|class| class.rsplit('.').next()) {
-        Some("TimeWindowCompactionStrategy") => [OF_TIERS, OF_WINDOWS],
-        Some("LeveledCompactionStrategy") => [OF_TIERS, OF_LEVELS],
-        Some("UnifiedCompactionStrategy") => [OF_UNIFIED, OF_WINDOWS],
-        _ => [OF_TIERS, &[]],
-    };
-    // A window size takes effect with every strategy.
-    let window = if entries.contains_key(OF_WINDOWS[0]) { &OF_WINDOWS[..2] } else { &[] };
-    of_entries(entries, &[OF_ANY_STRATEGY, own[0], own[1], window].concat())
-}
-
-fn of_compression(entries: &Entries) -> Vec<String> {
+/// The keys of `compaction` or `compression` that Cassandra refuses, each with the problem in words.
+pub fn refused_entries(option: &str, entries: &Entries) -> Entries {
     let is_off = entries.get("enabled").is_some_and(|word| word.eq_ignore_ascii_case("false"));
-    of_entries(entries, if is_off { &["enabled"] } else { OF_COMPRESSION })
-}
-
-fn of_entries(entries: &Entries, known: &[&str]) -> Vec<String> {
+    let known: &[&[&str]] = match (option, entries.get("class").and_then(|class| class.rsplit('.').next())) {
+        ("compression", _) if is_off => &[&["enabled"]],
+        ("compression", Some("ZstdCompressor")) => &[OF_COMPRESSION, &["compression_level"]],
+        ("compression", Some("LZ4Compressor")) => {
+            &[OF_COMPRESSION, &["lz4_compressor_type", "lz4_high_compressor_level"]]
+        }
+        ("compression", _) => &[OF_COMPRESSION],
+        (_, Some("TimeWindowCompactionStrategy")) => &[OF_ANY_STRATEGY, OF_TIERS, OF_WINDOWS, OF_EXPIRY],
+        (_, Some("LeveledCompactionStrategy")) => &[OF_ANY_STRATEGY, OF_TIERS, OF_LEVELS],
+        (_, Some("UnifiedCompactionStrategy")) => &[OF_ANY_STRATEGY, OF_UNIFIED, OF_EXPIRY],
+        _ => &[OF_ANY_STRATEGY, OF_TIERS],
+    };
     let problem = |(key, value): (&String, &String)| {
-        if !known.contains(&key.as_str()) {
-            return Some(format!("the entry {:?}", excerpt(key)));
+        if !known.iter().any(|keys| keys.contains(&key.as_str())) {
+            return Some((key.clone(), format!("the entry {:?}", excerpt(key))));
         }
         let number = value.parse::<u32>().unwrap_or(0);
         let is_valid = match key.as_str() {
             "sstable_size_in_mb" | "base_shard_count" => number > 0,
             "max_threshold" => number >= entries.get("min_threshold").and_then(|min| min.parse().ok()).unwrap_or(4),
+            "compaction_window_unit" => value != "SECONDS",
             "chunk_length_in_kb" => number.is_power_of_two(),
             "tombstone_threshold" | "tombstone_compaction_interval" | "bucket_low" | "bucket_high" => {
                 value.parse::<f64>().is_ok_and(|number| number >= 0.0)
@@ -131,7 +121,7 @@ fn of_entries(entries: &Entries, known: &[&str]) -> Vec<String> {
             }
             _ => true,
         };
-        (!is_valid).then(|| format!("the value {:?} of {key}", excerpt(value)))
+        (!is_valid).then(|| (key.clone(), format!("the value {:?} of {key}", excerpt(value))))
     };
-    entries.iter().filter_map(problem).take(WARNINGS_MAX).collect()
+    entries.iter().filter_map(problem).collect()
 }

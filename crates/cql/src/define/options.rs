@@ -6,6 +6,7 @@ use crate::{
     syntax::{OptionValue, TableOption},
 };
 use kula_schema::{CQL_OPTIONS, CqlOption, TIME_TO_LIVE_SECONDS_MAX, TableOptions};
+use kula_types::Window;
 use kula_values::{Native, Type};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,6 +17,10 @@ use uuid::Uuid;
 
 /// The entries of an option that is a map. Numbers and booleans are text here, as in Cassandra.
 pub type Entries = BTreeMap<String, String>;
+
+/// Entries of `extensions`, which Cassandra accepts and ignores. In them `DESCRIBE` prints the settings that only Kula has.
+pub const EXTENSION_TIMESTAMPS: &str = "kula.timestamps";
+pub const EXTENSION_WINDOW: &str = "kula.window";
 
 /// Passes each option to `take` under its name from `known`. Refuses those that are unknown or stand twice.
 pub fn each_option(
@@ -99,16 +104,37 @@ impl<'a> Given<'a> {
 pub fn table_options(given: &[TableOption]) -> Result<(TableOptions, Option<Uuid>), Refusal> {
     let names = CQL_OPTIONS.iter().map(|option| option.name);
     let known: Vec<_> = names.chain(["comment", "default_time_to_live", "id", "timestamps"]).collect();
-    let (mut options, mut id) = (TableOptions::default(), None);
+    let (mut options, mut id, mut window) = (TableOptions::default(), None, None);
     each_option(given, &known, |option| {
         if option.name == "id" {
             id = Some(option.text()?.parse().map_err(|_| option.wrong("it is a uuid"))?);
             return Ok(());
         }
-        let literal = literal(option, &mut options)?;
+        let literal = match option.name {
+            "extensions" => extensions(option, &mut options, &mut window)?,
+            _ => literal(option, &mut options)?,
+        };
         options.set_cql(option.name, &literal).map_err(|error| option.wrong(error))
     })?;
+    options.window = window.or(options.window);
     Ok((options, id))
+}
+
+/// The literal of `extensions` without Kula's own entries, which take effect.
+fn extensions(option: Given, options: &mut TableOptions, window: &mut Option<Window>) -> Result<String, Reason> {
+    let mut entries = option.entries()?;
+    *window = entries.remove(EXTENSION_WINDOW).map(|span| span.parse()).transpose().map_err(|why| option.wrong(why))?;
+    if let Some(word) = entries.remove(EXTENSION_TIMESTAMPS) {
+        options.set_cql("timestamps", &timestamps(option, &word)?).map_err(|error| option.wrong(error))?;
+    }
+    Ok(map_literal(&entries))
+}
+
+fn timestamps(option: Given, word: &str) -> Result<String, Reason> {
+    match word.to_ascii_lowercase().as_str() {
+        word @ ("client" | "server") => Ok(text_literal(word)),
+        _ => Err(option.wrong("it is 'client' or 'server'")),
+    }
 }
 
 /// The value in the form in which Cassandra shows it. An option with an effect on storage sets that in `options`.
@@ -129,10 +155,7 @@ fn literal(option: Given, options: &mut TableOptions) -> Result<String, Reason> 
         "caching" => caching(option.entries()?).map(|entries| map_literal(&entries)).map_err(wrong),
         "default_time_to_live" => option.integer(0..=TIME_TO_LIVE_SECONDS_MAX.into()),
         "min_index_interval" | "max_index_interval" => option.integer(1..=INT_MAX),
-        "timestamps" => match option.text()?.to_ascii_lowercase().as_str() {
-            word @ ("client" | "server") => Ok(text_literal(word)),
-            _ => Err(option.wrong("it is 'client' or 'server'")),
-        },
+        "timestamps" => timestamps(option, option.text()?),
         "read_repair" => match option.text()?.to_ascii_uppercase().as_str() {
             word @ ("BLOCKING" | "NONE") => Ok(text_literal(word)),
             _ => Err(option.wrong("it is 'BLOCKING' or 'NONE'")),

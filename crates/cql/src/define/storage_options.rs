@@ -2,6 +2,7 @@
 
 use super::{
     excerpt,
+    option_warnings::refused_entries,
     options::{Entries, map_literal},
 };
 use kula_schema::{CqlOption, Table};
@@ -10,6 +11,8 @@ use kula_values::{from_literal, parts};
 
 const STRATEGIES: &str = "org.apache.cassandra.db.compaction.";
 const COMPRESSORS: &str = "org.apache.cassandra.io.compress.";
+const UNIFIED: &str = "UnifiedCompactionStrategy";
+const THRESHOLDS: [(&str, &str); 2] = [("min_threshold", "4"), ("max_threshold", "32")];
 const WINDOW_SIZE: &str = "compaction_window_size";
 const WINDOW_UNIT: &str = "compaction_window_unit";
 /// Cassandra's units of a time window, with the letters that `Window` has for them. Seconds are Kula's addition.
@@ -38,8 +41,14 @@ fn full_class(entries: &mut Entries, package: &str) -> Result<String, String> {
 
 pub fn compaction(mut entries: Entries) -> Result<Compaction, String> {
     let class = full_class(&mut entries, STRATEGIES)?;
-    entries.entry("min_threshold".into()).or_insert("4".into());
-    entries.entry("max_threshold".into()).or_insert("32".into());
+    for (key, default) in THRESHOLDS {
+        if class == UNIFIED {
+            // Cassandra refuses them for this class, and tables of 0.2.0 have them.
+            entries.remove(key);
+        } else {
+            entries.entry(key.into()).or_insert(default.into());
+        }
+    }
     let scaling = match class.as_str() {
         "SizeTieredCompactionStrategy" | "TimeWindowCompactionStrategy" => {
             Scaling::Tiered(fanout(&entries["min_threshold"], "min_threshold")?)
@@ -47,7 +56,7 @@ pub fn compaction(mut entries: Entries) -> Result<Compaction, String> {
         "LeveledCompactionStrategy" => {
             Scaling::Levelled(entries.get("fanout_size").map_or(Ok(10), |size| fanout(size, "fanout_size"))?)
         }
-        "UnifiedCompactionStrategy" => entries.get("scaling_parameters").map_or(Ok(Scaling::default()), |list| {
+        UNIFIED => entries.get("scaling_parameters").map_or(Ok(Scaling::default()), |list| {
             scaling_parameter(list.split(',').next().unwrap_or_default().trim())
         })?,
         other => {
@@ -120,11 +129,12 @@ pub fn compression(mut entries: Entries) -> Result<Compressor, String> {
 /// `kula table alter` has changed its effect since: then it is one with the present effect.
 pub fn shown_option(table: &Table, option: &CqlOption) -> Option<String> {
     let (given, settings) = (table.options.cql(option)?, table.settings());
-    let has_scaling = |given: Compaction| (given.scaling, given.window) == (settings.scaling, settings.window);
+    let has_scaling = |given: &Compaction| (given.scaling, given.window) == (settings.scaling, settings.window);
     let has_compression = |given: Compressor| given.effect == settings.compression;
     let entries = match option.name {
-        "compaction" if !compaction(map_entries(option, given)).is_ok_and(has_scaling) => {
-            compaction(compaction_of(settings)).ok()?.entries
+        "compaction" => {
+            let given = compaction(map_entries(option, given)).ok().filter(has_scaling);
+            given.or_else(|| compaction(compaction_of(settings)).ok())?.entries
         }
         "compression" if !compression(map_entries(option, given)).is_ok_and(has_compression) => {
             compression(compression_of(settings.compression)).ok()?.entries
@@ -143,11 +153,28 @@ pub fn map_entries(option: &CqlOption, literal: &str) -> Entries {
     std::iter::from_fn(|| texts.next().zip(texts.next())).collect()
 }
 
+/// Entries of `compaction` that Cassandra takes, and the window that they leave out, if any.
+pub fn portable_compaction(mut entries: Entries, settings: TableSettings) -> (Entries, Option<Window>) {
+    let refused = refused_entries("compaction", &entries);
+    if refused.contains_key(WINDOW_SIZE) || (refused.contains_key(WINDOW_UNIT) && settings.window != Window::NONE) {
+        let plain = compaction(compaction_of(TableSettings { window: Window::NONE, ..settings }));
+        return (plain.map_or(entries, |plain| plain.entries), Some(settings.window));
+    }
+    entries.retain(|key, _| !refused.contains_key(key));
+    if refused.contains_key("max_threshold") {
+        entries.extend(entries.get("min_threshold").cloned().map(|least| ("max_threshold".into(), least)));
+    }
+    (compaction(entries.clone()).map_or(entries, |filled| filled.entries), None)
+}
+
 fn compaction_of(TableSettings { scaling, window, .. }: TableSettings) -> Entries {
-    let mut entries = Entries::from([
-        ("class".into(), "UnifiedCompactionStrategy".into()),
-        ("scaling_parameters".into(), scaling.to_string()),
-    ]);
+    let (class, key, value) = match scaling {
+        Scaling::Tiered(fanout) if window != Window::NONE => {
+            ("TimeWindowCompactionStrategy", "min_threshold", fanout.to_string())
+        }
+        _ => (UNIFIED, "scaling_parameters", scaling.to_string()),
+    };
+    let mut entries = Entries::from([("class".into(), class.into()), (key.into(), value)]);
     let span = window.to_string();
     for (unit, letter) in WINDOW_UNITS {
         if let Some(size) = span.strip_suffix(letter) {

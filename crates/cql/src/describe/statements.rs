@@ -2,7 +2,10 @@
 
 use super::{KeyspaceText, Kind, TableText, TypeText};
 use crate::{
-    define::{map_entries, shown_option, shown_replication},
+    define::{
+        EXTENSION_TIMESTAMPS, EXTENSION_WINDOW, compression, map_entries, portable_compaction, problems,
+        refused_entries, shown_option, shown_replication,
+    },
     definitions::{self, ColumnLocation},
     syntax::{
         self, ClusteringOrder, ColumnDefinition, Constant, ConstantKind, CreateKeyspace, CreateTable, CreateType,
@@ -57,9 +60,6 @@ const PRINTED_OPTIONS: [&str; 19] = [
     "read_repair",
     "speculative_retry",
 ];
-
-/// Options of Cassandra 3, which are printed only if a table has another value than the default.
-const OBSOLETE_OPTIONS: [&str; 2] = ["dclocal_read_repair_chance", "read_repair_chance"];
 
 impl Element<'_> {
     pub fn kind(&self) -> Kind {
@@ -234,23 +234,40 @@ fn written(ty: &Type) -> syntax::Type<'_> {
     }
 }
 
-fn table_options(table: &Table) -> impl Iterator<Item = TableOption<'static>> {
-    let is_set = |name: &&str| CqlOption::named(name).is_some_and(|option| table.options.cql(option) != option.default);
-    let names = PRINTED_OPTIONS
-        .into_iter()
-        .chain(OBSOLETE_OPTIONS.into_iter().chain([kula_schema::TIMESTAMPS.name]).filter(is_set));
-    names.filter_map(|name| Some(option(name, option_value(table, name)?)))
+/// The options as Cassandra 5 takes them. One that it refuses has no effect in Kula, and is printed as its default.
+fn table_options(table: &Table) -> Vec<TableOption<'static>> {
+    let shown = |name| CqlOption::named(name).and_then(|option| Some((option, shown_option(table, option)?)));
+    let entries = |name| shown(name).map(|(option, literal)| map_entries(option, &literal)).unwrap_or_default();
+    let (compaction, window) = portable_compaction(entries("compaction"), table.settings());
+    let mut extensions = entries("extensions");
+    extensions.extend(window.map(|window| (EXTENSION_WINDOW.into(), window.to_string())));
+    extensions
+        .extend(table.options.ignores_request_timestamps().then(|| (EXTENSION_TIMESTAMPS.into(), "server".into())));
+    let (mut compressor, refused) = (entries("compression"), refused_entries("compression", &entries("compression")));
+    compressor.retain(|key, _| !refused.contains_key(key));
+    let compressor = compression(compressor.clone()).map_or(compressor, |filled| filled.entries);
+
+    let value = |name| match name {
+        "comment" => Some(constant(ConstantKind::String, table.options.comment())),
+        "default_time_to_live" => Some(constant(ConstantKind::Integer, table.options.default_time_to_live())),
+        "compaction" => Some(map(compaction.clone())),
+        "compression" => Some(map(compressor.clone())),
+        "extensions" => Some(map(extensions.clone())),
+        _ => option_value(CqlOption::named(name)?, shown(name).map(|(_, literal)| literal)),
+    };
+    let given = Vec::from_iter(PRINTED_OPTIONS.into_iter().filter_map(|name| Some(option(name, value(name)?))));
+    let taken = |it: &TableOption<'static>| match CqlOption::named(&it.name.text) {
+        Some(known) if !problems(it, &given).is_empty() => {
+            Some(option(known.name, option_value(known, known.default.map(String::from))?))
+        }
+        _ => Some(it.clone()),
+    };
+    given.iter().filter_map(taken).collect()
 }
 
-fn option_value(table: &Table, name: &str) -> Option<OptionValue<'static>> {
-    let Some(option) = CqlOption::named(name) else {
-        return Some(match name {
-            "comment" => constant(ConstantKind::String, table.options.comment()),
-            _ => constant(ConstantKind::Integer, table.options.default_time_to_live()),
-        });
-    };
+fn option_value(option: &CqlOption, literal: Option<String>) -> Option<OptionValue<'static>> {
     // The options that are null until they are set are printed with the value that null stands for.
-    let literal = shown_option(table, option).unwrap_or_else(|| match name {
+    let literal = literal.unwrap_or_else(|| match option.name {
         "cdc" => "false".into(),
         "memtable" => "'default'".into(),
         _ => "true".into(),

@@ -110,3 +110,34 @@ fn settings_that_were_changed_by_another_door_are_described_with_their_effect() 
         assert_eq!(settings(&made_again(&model, "DESCRIBE SCHEMA")), settings(&model));
     }
 }
+
+/// `integration/migration` sends the same kinds of table to a real Cassandra.
+#[test]
+fn what_cassandra_refuses_is_not_described_and_the_table_comes_back_the_same() {
+    let unified = "'class': 'UnifiedCompactionStrategy', 'scaling_parameters': 'L8'";
+    for (options, refused) in [
+        (&*format!("compaction = {{{unified}}}"), "_threshold"),
+        (&format!("compaction = {{{unified}, 'min_threshold': 4}}"), "_threshold"),
+        (&format!("compaction = {{{unified}, 'compaction_window_size': 2}}"), "compaction_window"),
+        (
+            "compaction = {'class': 'TimeWindowCompactionStrategy', 'compaction_window_unit': 'SECONDS', 'compaction_window_size': 90}",
+            "SECONDS",
+        ),
+        ("compaction = {'class': 'SizeTieredCompactionStrategy', 'min_threshold': 64}", "'32'"),
+        ("compaction = {'class': 'LeveledCompactionStrategy', 'sstable_size_mb': 9}", "size_mb"),
+        ("compression = {'class': 'SnappyCompressor', 'compression_level': 3, 'chunk_length_in_kb': 3}", "'3'"),
+        ("timestamps = 'server'", "timestamps ="),
+        ("read_repair_chance = 0.5 AND dclocal_read_repair_chance = 0.1", "repair_chance"),
+        ("speculative_retry = 'often' AND memtable = 'often'", "often"),
+        ("min_index_interval = 4096", "4096"),
+    ] {
+        let model = Model::after(&[SHOP, &format!("CREATE TABLE t (k int PRIMARY KEY) WITH {options}")]);
+        let statement = &described(&model, None, "DESCRIBE shop.t").unwrap()[0][3];
+        assert!(!statement.contains(refused), "{statement}");
+        let effects = |model: &Model| {
+            let table = model.cluster.schema.resolve("shop", "t").unwrap();
+            (table.settings(), table.options.ignores_request_timestamps())
+        };
+        assert_eq!(effects(&made_again(&model, "DESCRIBE SCHEMA")), effects(&model), "{options}");
+    }
+}
