@@ -34,6 +34,7 @@ const OF_A_NODE: &[&str] = &[
     "cql",
     "import",
     "export",
+    "migrate",
     "compact",
     "flush",
     "snapshot",

@@ -2,7 +2,11 @@
 
 #![allow(clippy::disallowed_methods, reason = "a file of the command's own, not the database's")]
 
-use crate::{MigrateError, limits::NAMED_ROWS_MAX};
+use crate::{
+    MigrateError,
+    counts::Tally,
+    scan::{Piece, Unread},
+};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -23,47 +27,28 @@ pub(crate) struct Checkpoint {
     pub graces: BTreeMap<String, u64>,
 }
 
+/// The progress of a table's rows, or of its static columns. That of another release is read, and then void.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(default)]
 pub(crate) struct TableProgress {
-    /// The table's ids and its query. The progress of another is void.
+    /// The table's ids, its columns and its stated TTLs. The progress of another is void.
     pub identity: String,
     pub ranges: u32,
     pub done: BTreeSet<u32>,
-    /// The ranges that are begun, each with the paging state of its first page that is not stored, in base64.
-    pub begun: BTreeMap<u32, String>,
+    /// The ranges that a copy has begun, each with the pieces that are not stored.
+    pub left: BTreeMap<u32, Vec<Piece>>,
     /// The share that is read of each range that is begun.
     pub shares: BTreeMap<u32, f64>,
     /// The key of a row that was copied. Its absence from the target shows a truncate, which keeps the table's id.
     pub witness: Option<Vec<Vec<u8>>>,
-    pub counts: Counts,
+    pub tally: Tally,
+    /// The places that could not be read, by their range.
+    pub unread: BTreeMap<u32, Vec<Unread>>,
 }
 
-#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct Counts {
-    pub rows: u64,
-    /// Rows that were refused or differ, and the first of them in words.
-    pub faulty: u64,
-    pub named: Vec<String>,
-    pub mended: u64,
-    /// Rows that are equal but for later timestamps in the target.
-    pub later: u64,
-}
-
-impl Counts {
-    pub fn fault(&mut self, line: String) {
-        self.faulty += 1;
-        self.named.extend((self.named.len() < NAMED_ROWS_MAX).then_some(line));
-    }
-
-    pub fn add(&mut self, other: Counts) {
-        self.rows += other.rows;
-        self.faulty += other.faulty;
-        self.mended += other.mended;
-        self.later += other.later;
-        self.named.extend(other.named);
-        self.named.truncate(NAMED_ROWS_MAX);
+impl TableProgress {
+    pub fn is_done(&self) -> bool {
+        self.ranges > 0 && self.done.len() == self.ranges as usize
     }
 }
 
@@ -111,12 +96,19 @@ impl CheckpointFile {
     }
 }
 
-fn beside(path: &Path, ending: &str) -> PathBuf {
+pub(crate) fn remove_if_there(path: &Path) -> Result<(), MigrateError> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(failed(path, error)),
+        _ => Ok(()),
+    }
+}
+
+pub(crate) fn beside(path: &Path, ending: &str) -> PathBuf {
     let mut path = path.as_os_str().to_owned();
     path.push(ending);
     path.into()
 }
 
-fn failed(path: &Path, why: impl ToString) -> MigrateError {
+pub(crate) fn failed(path: &Path, why: impl ToString) -> MigrateError {
     MigrateError::Checkpoint { path: path.display().to_string(), why: why.to_string() }
 }

@@ -159,6 +159,10 @@ impl Cluster {
         self.contact.addresses.join(",")
     }
 
+    pub(crate) fn role(&self) -> Option<&str> {
+        self.contact.credentials.login.as_ref().map(|login| login.user.as_str())
+    }
+
     pub(crate) fn options(&self) -> Options {
         Options { consistency: self.contact.consistency, ..Options::default() }
     }
@@ -180,7 +184,8 @@ impl Cluster {
                 }
                 Err(error) => error,
             };
-            if !is_temporary(&error) || began.elapsed() >= self.contact.patience {
+            let patience = if is_read_failure(&error) { self.read_failure_patience() } else { self.contact.patience };
+            if !is_temporary(&error) || began.elapsed() >= patience {
                 return Err(self.error(&error));
             }
             if let ClientError::Timeout { .. } = error {
@@ -192,6 +197,44 @@ impl Cluster {
             }
             tokio::time::sleep(pause.mul_f64(0.5 + SystemEntropy.roll() / 2.0)).await;
             pause = (pause * 2).min(limits::RETRY_PAUSE_MAX);
+        }
+    }
+
+    /// As `run`, for a write. A refusal of this row is returned as its reason; a missing permission concerns all rows.
+    pub(crate) async fn write(
+        &self,
+        attempt: impl AsyncFn(&Client) -> Result<(), ClientError>,
+    ) -> Result<Option<String>, MigrateError> {
+        let is_of_row = |error: &ClientError| {
+            let is_refusal = error.kind().is_some_and(|kind| !kind.is_temporary() && *kind != ErrorKind::Unauthorized);
+            is_refusal || matches!(error, ClientError::Values { .. })
+        };
+        self.run(async |client| match attempt(client).await {
+            Err(error) if is_of_row(&error) => Ok(Some(error.to_string())),
+            written => written.map(|()| None),
+        })
+        .await
+    }
+
+    pub(crate) fn read_failure_patience(&self) -> Duration {
+        self.contact.patience.min(limits::READ_FAILURE_PATIENCE)
+    }
+
+    /// The reason of a failed read, with the limit of tombstones if that may be its cause.
+    pub(crate) async fn with_threshold(&self, why: String) -> String {
+        const SETTING: &str = "tombstone_failure_threshold";
+        if why.ends_with("failures") {
+            return format!(
+                "{why}; the node's system.log has the cause, which is often its {SETTING} (100000 by default)"
+            );
+        }
+        if !why.contains("TOMBSTONES") {
+            return why;
+        }
+        let rows = self.rows(&format!("SELECT value FROM system_views.settings WHERE name = '{SETTING}'")).await;
+        match rows.ok().and_then(|mut rows| Some(rows.pop()?["value"].as_str()?.to_owned())) {
+            Some(threshold) => format!("{why}; its {SETTING} is {threshold}"),
+            None => format!("{why}; the limit is its {SETTING}"),
         }
     }
 
@@ -229,7 +272,7 @@ impl Cluster {
     fn error(&self, error: &ClientError) -> MigrateError {
         let (cluster, why) = (self.name(), error.to_string());
         match error.kind() {
-            _ if is_temporary(error) => MigrateError::GaveUp { cluster, why },
+            _ if is_temporary(error) && !is_read_failure(error) => MigrateError::GaveUp { cluster, why },
             Some(ErrorKind::BadCredentials) if self.contact.credentials.login.is_none() => MigrateError::Refused {
                 cluster,
                 why: "it asks for a login: --remote-user for the other cluster, --user for Kula".into(),
@@ -254,6 +297,10 @@ async fn rows(client: &Client, query: &str) -> Result<Vec<Value>, ClientError> {
             return Ok(all);
         }
     }
+}
+
+fn is_read_failure(error: &ClientError) -> bool {
+    matches!(error.kind(), Some(ErrorKind::ReadFailure { .. }))
 }
 
 fn is_temporary(error: &ClientError) -> bool {

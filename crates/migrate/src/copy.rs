@@ -1,46 +1,52 @@
 //! `kula migrate copy`: the schema, and then the rows of each table.
 
 use crate::{
-    Cluster, MigrateError, Migration, Outcome,
-    checkpoint::{Counts, TableProgress},
+    Cause, Cluster, MigrateError, Migration, Outcome, TableOutcome,
+    checkpoint::TableProgress,
+    journal::Account,
     limits::{self, GRACE_DURING_COPY},
     ranges::Range,
-    rows::{Reader, Row, Writer},
-    run::Run,
-    scan::{Page, Source},
+    rows::{Reader, Row, Writer, wall_micros},
+    run::{Ended, Part, Run},
+    scan::{Page, Piece, Source},
     schema::{Keyspace, Table},
 };
-use bytes::Bytes;
 use futures::{StreamExt, future::try_join, stream};
-use std::cell::Cell;
 
 impl Migration<'_> {
     /// Creates what the target lacks of the keyspace, its types, tables and indexes.
     pub async fn copy_schema(&self) -> Result<usize, MigrateError> {
         let keyspace = self.source_keyspace().await?;
-        keyspace.create_in(self).await.map(|()| keyspace.tables.len())
+        keyspace.create_in(self).await.map(|_| keyspace.tables.len())
     }
 
-    /// Copies schema and rows. Rows that the target refuses are counted and named, unless a table has too many.
+    /// Copies schema and rows. Rows that cannot be written and places that cannot be read are counted and named.
     pub async fn copy(&self) -> Result<Outcome, MigrateError> {
         let keyspace = self.source_keyspace().await?;
-        let run = Run::open(self, &keyspace.tables, format!("copy {}", self.keyspace))?;
-        keyspace.create_in(self).await?;
+        let run = Run::open(self, &keyspace.tables, &format!("copy {}", self.keyspace))?;
+        let refused_indexes = keyspace.create_in(self).await?;
         let targets = Keyspace::read(self.target, &self.keyspace).await?;
-        run.drive(async {
-            for table in &keyspace.tables {
-                let target = table.counterpart(targets.as_ref())?;
+        let copy = async |part: &Part<'_>| {
+            let (table, target) = (part.table, part.table.counterpart(targets.as_ref())?);
+            if !part.is_static {
                 self.hold_tombstones(&run, table, target).await?;
-                self.copy_table(&run, table, target).await?;
-                let grace = run.checkpoint.borrow().graces.get(&table.name).copied();
-                if let Some(grace) = grace {
-                    self.set_grace(table, grace).await?;
-                    run.checkpoint.borrow_mut().graces.remove(&table.name);
-                }
             }
-            Ok(())
-        })
-        .await
+            let copied = self.copy_part(&run, part, target).await;
+            let grace = run.checkpoint.borrow().graces.get(&table.name).copied();
+            let is_last = part.is_static == table.shape.has_statics();
+            if let Some(grace) =
+                grace.filter(|_| is_last && matches!(copied, Ok(()) | Err(MigrateError::Refused { .. })))
+            {
+                self.set_grace(table, grace).await?;
+                run.checkpoint.borrow_mut().graces.remove(&table.name);
+            }
+            copied
+        };
+        let outcome = run.drive(copy).await?;
+        if outcome.by_table.iter().all(TableOutcome::is_read) {
+            run.close()?;
+        }
+        Ok(Outcome { not_covered: [keyspace.not_covered(), refused_indexes].concat(), ..outcome })
     }
 
     /// Raises a short grace. A delete that reaches the target between the read and the write of its row must still hide it.
@@ -59,21 +65,20 @@ impl Migration<'_> {
         self.target.define(&format!("ALTER TABLE {} WITH gc_grace_seconds = {seconds}", table.shape.table)).await
     }
 
-    async fn copy_table(&self, run: &Run<'_>, table: &Table, target: &Table) -> Result<(), MigrateError> {
-        let reader = self.source.run(async |client| Reader::prepare(client, table.shape.clone()).await).await?;
-        let writer = self.target.run(async |client| Writer::prepare(client, table.shape.clone()).await).await?;
-        let source = Source::prepare(self.source, &reader, run.page_rows_max()).await?;
-        run.settle(table).await;
-        if let Some(key) = run.change(table, |progress| progress.witness.clone())
+    async fn copy_part(&self, run: &Run<'_>, part: &Part<'_>, target: &Table) -> Result<(), MigrateError> {
+        let shape = &part.table.shape;
+        let reader = self.source.run(async |client| Reader::prepare(client, shape.clone()).await).await?;
+        let writer = self.target.run(async |client| Writer::prepare(client, shape.clone()).await).await?;
+        let source = Source::new(self.source, &reader, part, run.page_rows_max());
+        run.settle(part.table).await;
+        if let Some(key) = run.change(part, |progress| progress.witness.clone())
             && self.target_lacks(&key, &reader, &writer).await?
         {
-            self.observer
-                .note(&format!("the target has lost copied rows of {}, so that table begins anew", table.name));
-            run.change(table, |progress| *progress = TableProgress::default());
+            self.observer.note(&format!("the target has lost copied rows of {}, so that table begins anew", part.name));
+            run.change(part, |progress| *progress = TableProgress::default());
         }
-        let copy = TableCopy { run, table, source: &source, writer: &writer, refused: Cell::new(0) };
-        let identity = format!("{} {} {}", table.id, target.id, source.text());
-        run.each_range(table, identity, async |range, from| copy.range(range, from).await).await
+        let copy = TableCopy { run, part, target, source: &source, writer: &writer };
+        run.each_range(part, target, async |range, left, account| copy.range(range, left, account).await).await
     }
 
     async fn target_lacks(&self, key: &[Vec<u8>], reader: &Reader, writer: &Writer) -> Result<bool, MigrateError> {
@@ -86,50 +91,73 @@ impl Migration<'_> {
 
 struct TableCopy<'a> {
     run: &'a Run<'a>,
-    table: &'a Table,
+    part: &'a Part<'a>,
+    target: &'a Table,
     source: &'a Source<'a>,
     writer: &'a Writer,
-    refused: Cell<usize>,
+}
+
+enum Fate {
+    Written,
+    Expired,
+    Refused(String),
 }
 
 impl TableCopy<'_> {
-    /// Reads each page while the one before is written. Returns the counts of the last page.
-    async fn range(&self, range: Range, from: Option<Bytes>) -> Result<Counts, MigrateError> {
-        let mut scan = self.source.scan(range, from);
-        let mut page = scan.next().await?;
-        while let Some(Page { rows, next }) = page {
-            self.run.pace(range, scan.position, rows.len()).await;
-            let (following, counts) = try_join(scan.next(), self.write(rows)).await?;
-            let Some(next) = next else { return Ok(counts) };
-            self.run.stored(self.table, range, &next, counts);
-            page = following;
+    /// Reads each page while the one before is written.
+    async fn range(
+        &self,
+        range: Range,
+        left: Option<Vec<Piece>>,
+        account: &mut Account<'_>,
+    ) -> Result<Ended, MigrateError> {
+        let mut scan = self.source.scan(range, left);
+        let mut next = scan.next().await?;
+        while let Some(page) = next {
+            self.run.pace(range, scan.position, page.received).await;
+            let left = scan.left();
+            let store = async {
+                self.write(page, account).await?;
+                self.run.stored(self.part, range, left, account);
+                Ok(())
+            };
+            (next, ()) = try_join(scan.next(), store).await?;
         }
-        Ok(Counts::default())
+        Ok(Ended { unread: scan.unread(), left: scan.left() })
     }
 
-    async fn write(&self, rows: Vec<(f64, Row)>) -> Result<Counts, MigrateError> {
-        let (target, mut counts) = (self.run.migration.target, Counts { rows: rows.len() as u64, ..Counts::default() });
+    async fn write(&self, page: Page, account: &mut Account<'_>) -> Result<(), MigrateError> {
+        account.read(&page)?;
+        let (target, shape) = (self.run.migration.target, self.writer.shape());
         let options = target.options();
         let write = async |(_, row): (f64, Row)| {
-            let written = target.run(async |client| self.writer.write(client, &row, &options).await).await;
-            match written {
-                Ok(()) => Ok(row),
-                Err(error) => Err((row, error)),
+            if row.has_expired(shape, wall_micros()) {
+                return Ok((row, Fate::Expired));
             }
+            if let Some(why) = self.target.shape.cannot_hold(&row) {
+                return Ok((row, Fate::Refused(why.into())));
+            }
+            let refusal = target.write(async |client| self.writer.write(client, &row, &options).await).await?;
+            Ok::<_, MigrateError>((row, refusal.map_or(Fate::Written, Fate::Refused)))
         };
-        let mut written = stream::iter(rows).map(write).buffer_unordered(limits::ROWS_IN_FLIGHT);
-        let mut witness = None;
-        while let Some(written) = written.next().await {
-            match written {
-                Ok(row) => witness = Some(row.key),
-                Err((row, MigrateError::Refused { why, .. })) if self.refused.get() < limits::NAMED_ROWS_MAX => {
-                    self.refused.set(self.refused.get() + 1);
-                    counts.fault(format!("{} {}: {why}", self.table.name, self.table.shape.key_text(&row.key)));
+        let mut fates = stream::iter(page.rows).map(write).buffer_unordered(limits::ROWS_IN_FLIGHT);
+        let (mut witness, now) = (None, wall_micros());
+        while let Some(fate) = fates.next().await {
+            match fate? {
+                (row, Fate::Written) => {
+                    account.tally.counts.written += 1;
+                    account.tally.counts.guess(row.guessed(shape, now));
+                    witness = Some(row.key);
                 }
-                Err((_, error)) => return Err(error),
+                (_, Fate::Expired) => account.tally.counts.gone += 1,
+                (row, Fate::Refused(why)) => account.leave_out(&row.key, Cause::Refused, &why)?,
             }
         }
-        self.run.change(self.table, |progress| progress.witness = witness.or(progress.witness.take()));
-        Ok(counts)
+        if witness.is_none() && account.tally.counts.left_out.contains_key(&Cause::Refused) {
+            // A dropped table or column refuses every row, and must end the table.
+            target.run(async |client| Writer::prepare(client, shape.clone()).await).await?;
+        }
+        self.run.change(self.part, |progress| progress.witness = witness.or(progress.witness.take()));
+        Ok(())
     }
 }

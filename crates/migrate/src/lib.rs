@@ -6,8 +6,11 @@
 mod checkpoint;
 mod cluster;
 mod copy;
+mod counts;
 mod error;
+mod journal;
 pub mod limits;
+mod outcome;
 mod ranges;
 pub mod rows;
 mod run;
@@ -16,7 +19,10 @@ mod schema;
 mod verify;
 
 pub use cluster::{Cluster, Contact};
+pub use counts::{Cause, Counts};
 pub use error::MigrateError;
-pub use run::{Migration, Observer, Outcome, Progress};
-pub use schema::{Finding, KeyspaceReport, Severity, check};
+pub use outcome::{Outcome, TableOutcome};
+pub use run::{Migration, Observer, Progress, StatedTtl};
+pub use scan::Unread;
+pub use schema::{Choice, Finding, KeyspaceReport, Severity, check, check_choice};
 pub use verify::Mend;

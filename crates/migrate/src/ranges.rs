@@ -1,5 +1,6 @@
 //! Token ranges as shares of a ring, so that clusters with different partitioners can be cut alike. Pure.
 
+use crate::scan::Piece;
 use kula_values::{Native, Type, from_text, to_text};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,6 +45,26 @@ impl Partitioner {
             from_text(&ty, &token.to_string()).ok()
         };
         Some([bound(index)?, bound(index + 1)?])
+    }
+
+    pub fn token(self) -> Type {
+        self.tokens().map_or(Type::BLOB, |(ty, ..)| ty)
+    }
+
+    /// The piece that reads a range. Without numeric tokens the first range is the whole table, and the others are empty.
+    pub fn piece(self, range: Range) -> Option<Piece> {
+        match self.bounds(range) {
+            Some([after, through]) => Some(Piece::of_tokens(after, Some(through))),
+            None => (range.index == 0).then(|| Piece::of_tokens(Vec::new(), None)),
+        }
+    }
+
+    /// A token near this share of the ring.
+    pub fn token_at(self, share: f64) -> Vec<u8> {
+        #[allow(clippy::cast_possible_truncation, reason = "the share is below 1, and the cast saturates")]
+        let index = (share * f64::from(u16::MAX)) as u16;
+        let range = Range { index: index.into(), count: 1 << 16 };
+        self.bounds(range).map_or_else(|| index.to_be_bytes().into(), |[_, last]| last)
     }
 
     /// The share of the ring that lies before a token.

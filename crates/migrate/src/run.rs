@@ -1,24 +1,28 @@
 //! The frame of a copy and of a verification: the ranges of each table in parallel, their rate, progress and checkpoint.
 
 use crate::{
-    Cluster, MigrateError,
-    checkpoint::{Checkpoint, CheckpointFile, Counts, TableProgress},
+    Cluster, MigrateError, Outcome, TableOutcome, Unread,
+    checkpoint::{Checkpoint, CheckpointFile, TableProgress},
+    counts::Tally,
+    journal::{Account, Journal},
     limits,
     ranges::Range,
     rows::Column,
+    scan::Piece,
     schema::Table,
 };
-use base64::{Engine, engine::general_purpose::STANDARD};
-use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use kula_clock::stopwatch::now;
-use serde::Serialize;
+use serde_json::json;
 use std::{
     cell::{Cell, RefCell},
     collections::BTreeMap,
     path::PathBuf,
     time::{Duration, Instant},
 };
+
+/// The version of a checkpoint's progress, as a part of its job. Only the raised graces of another version are kept.
+const VERSION: u32 = 2;
 
 pub struct Migration<'a> {
     pub source: &'a Cluster,
@@ -37,7 +41,19 @@ pub struct Migration<'a> {
     pub restarts: bool,
     /// Whether the user has said that the source's role reads masked columns in the clear.
     pub is_unmasked: bool,
+    /// The TTLs of rows that the user has stated, and those of collections.
+    pub row_ttls: Vec<StatedTtl>,
+    pub collection_ttls: Vec<StatedTtl>,
     pub observer: &'a dyn Observer,
+}
+
+/// A TTL that takes the place of a guess.
+#[derive(Clone, Debug)]
+pub struct StatedTtl {
+    /// The table; None for all that have no statement of their own.
+    pub table: Option<String>,
+    /// 0 is no TTL, as in CQL.
+    pub seconds: u32,
 }
 
 pub trait Observer {
@@ -55,26 +71,30 @@ pub struct Progress<'a> {
     pub time_left: Option<Duration>,
 }
 
-#[derive(Debug, Default, Serialize)]
-pub struct Outcome {
-    pub tables: usize,
-    /// Rows, with the static columns of a partition as one more.
-    pub rows: u64,
-    /// Rows that the target refused, or that differ, and the first of each table in words.
-    pub faulty: u64,
-    pub named: Vec<String>,
-    pub mended: u64,
-    /// Rows that are equal but for later timestamps in the target.
-    pub later: u64,
-    pub seconds: f64,
+/// The rows of a table, or its static columns. They are scanned apart, because CQL repeats static columns in every row.
+pub(crate) struct Part<'a> {
+    pub table: &'a Table,
+    pub is_static: bool,
+    /// The name in the checkpoint and in the progress.
+    pub name: String,
+}
+
+/// The end of a range's work.
+pub(crate) struct Ended {
+    pub unread: Vec<Unread>,
+    /// The pieces that a later run takes up.
+    pub left: Vec<Piece>,
 }
 
 pub(crate) struct Run<'a> {
     pub migration: &'a Migration<'a>,
-    tables: &'a [Table],
+    pub parts: Vec<Part<'a>>,
     file: CheckpointFile,
+    journal: Journal,
     pub checkpoint: RefCell<Checkpoint>,
-    /// The name of the table at work.
+    /// The errors that have ended parts, by their names.
+    failures: RefCell<BTreeMap<String, String>>,
+    /// The name of the part at work.
     current: RefCell<String>,
     began: Instant,
     /// The share and the rows of earlier runs.
@@ -84,8 +104,17 @@ pub(crate) struct Run<'a> {
     follows_kill: bool,
 }
 
+impl Table {
+    pub fn parts(&self) -> impl Iterator<Item = Part<'_>> {
+        let statics = Part { table: self, is_static: true, name: format!("{} (static columns)", self.name) };
+        let rows = Part { table: self, is_static: false, name: self.name.clone() };
+        [rows].into_iter().chain(self.shape.has_statics().then_some(statics))
+    }
+}
+
 impl<'a> Run<'a> {
-    pub fn open(migration: &'a Migration<'a>, tables: &'a [Table], job: String) -> Result<Run<'a>, MigrateError> {
+    pub fn open(migration: &'a Migration<'a>, tables: &'a [Table], job: &str) -> Result<Run<'a>, MigrateError> {
+        let job = format!("{job} {VERSION}");
         let (file, earlier) = CheckpointFile::open(&migration.checkpoint, migration.restarts)?;
         let follows_kill = earlier.is_some();
         let hosts = [migration.source, migration.target].map(|cluster| cluster.host_ids.clone());
@@ -93,18 +122,21 @@ impl<'a> Run<'a> {
             .filter(|it| it.hosts.iter().zip(&hosts).all(|(then, now)| !then.is_disjoint(now)))
             .unwrap_or_default();
         let resumes = earlier.job == job && !migration.restarts;
-        let checkpoint = Checkpoint {
-            job,
-            hosts,
-            tables: if resumes { earlier.tables } else { BTreeMap::new() },
-            graces: earlier.graces,
-        };
+        let parts = Vec::from_iter(tables.iter().flat_map(Table::parts));
+        let mut progress = if resumes { earlier.tables } else { BTreeMap::new() };
+        // With nothing left to take up, the command is a new request for these tables.
+        if parts.iter().all(|part| progress.get(&part.name).is_some_and(TableProgress::is_done)) {
+            progress.retain(|name, _| parts.iter().all(|part| part.name != *name));
+        }
+        let checkpoint = Checkpoint { job, hosts, tables: progress, graces: earlier.graces };
         file.save(&checkpoint)?;
         let (checkpoint, current) = (RefCell::new(checkpoint), RefCell::default());
         let mut run = Run {
             migration,
-            tables,
+            parts,
             file,
+            journal: Journal::beside(&migration.checkpoint),
+            failures: RefCell::default(),
             checkpoint,
             current,
             began: now(),
@@ -112,16 +144,31 @@ impl<'a> Run<'a> {
             next_read: Cell::new(now()),
             follows_kill,
         };
-        run.before = (run.share(), run.counts().rows);
-        if run.before.1 > 0 {
+        run.before = (run.share(), run.rows());
+        if run.before != (0.0, 0) {
             let (path, percent) = (migration.checkpoint.display(), run.before.0 * 100.0);
             migration.observer.note(&format!("resuming from {path} at {percent:.0} %; --restart begins anew"));
         }
         Ok(run)
     }
 
-    /// Carries out `work`, and saves the checkpoint meanwhile. The checkpoint goes once the work is done.
-    pub async fn drive(&self, work: impl Future<Output = Result<(), MigrateError>>) -> Result<Outcome, MigrateError> {
+    /// Carries out `work` for each part, and saves the checkpoint meanwhile. A refusal ends only its part.
+    pub async fn drive(
+        &self,
+        work: impl AsyncFn(&Part<'a>) -> Result<(), MigrateError>,
+    ) -> Result<Outcome, MigrateError> {
+        let work = async {
+            for part in &self.parts {
+                self.current.replace(part.name.clone());
+                match work(part).await {
+                    Err(error @ MigrateError::Refused { .. }) => {
+                        self.failures.borrow_mut().insert(part.name.clone(), error.to_string());
+                    }
+                    ended => ended?,
+                }
+            }
+            Ok(())
+        };
         let ticks = async {
             loop {
                 tokio::time::sleep(limits::CHECKPOINT_EVERY).await;
@@ -139,53 +186,82 @@ impl<'a> Run<'a> {
                 .note(&format!("stopped at {percent:.0} %, in table {table}; the same command resumes from {path}"));
             return Err(error);
         }
-        let Counts { rows, faulty, named, mended, later } = self.counts();
-        let mut rest = self.checkpoint.take();
-        rest.tables.retain(|name, _| self.tables.iter().all(|table| table.name != *name));
-        // The file may also have the place of an interrupted run for other tables.
-        if rest.tables.is_empty() && rest.graces.is_empty() {
-            self.file.remove()?;
-        } else {
-            self.file.save(&rest)?;
+        self.save()?;
+        self.outcome()
+    }
+
+    fn outcome(&self) -> Result<Outcome, MigrateError> {
+        let (mut sum, mut by_table, mut places) = (Tally::default(), Vec::new(), Vec::new());
+        for Part { table, is_static, name } in &self.parts {
+            let progress = self.checkpoint.borrow().tables.get(name).cloned().unwrap_or_default();
+            let (counts, failure) = (progress.tally.counts.clone(), self.failures.borrow().get(name).cloned());
+            let unread = Vec::from_iter(progress.unread.into_values().flatten());
+            let of_unread = unread.iter().map(|it| (Some(&it.condition), it.more, &it.why));
+            places.extend(of_unread.chain(failure.iter().map(|why| (None, 0, why))).map(|(condition, more, why)| {
+                json!({
+                    "table": table.name, "static": is_static, "where": condition, "more": more, "cause": "unread", "why": why
+                })
+            }));
+            by_table.push(TableOutcome { table: table.name.clone(), is_static: *is_static, counts, unread, failure });
+            sum.add(progress.tally);
         }
+        let Tally { counts, named, lines } = sum;
         Ok(Outcome {
-            tables: self.tables.len(),
-            rows,
-            faulty,
+            tables: self.parts.iter().filter(|part| !part.is_static).count(),
+            rows: counts.read - counts.only_static,
+            faulty: counts.faulty(),
             named,
-            mended,
-            later,
+            mended: counts.mended,
+            later: counts.later,
             seconds: self.began.elapsed().as_secs_f64(),
+            complete: by_table.iter().all(|it| it.is_read() && it.counts.faulty() + it.counts.unaccounted() == 0),
+            by_table,
+            not_covered: Vec::new(),
+            left_out_file: self.journal.publish(&self.parts, lines, &places)?,
         })
     }
 
-    /// Calls `work` for each range of a table that is not done, with the paging state at which it stopped.
+    /// Forgets the progress of this run's tables. The checkpoint goes unless it has the place of a run for other tables.
+    pub fn close(&self) -> Result<(), MigrateError> {
+        let mut rest = self.checkpoint.take();
+        rest.tables.retain(|name, _| self.parts.iter().all(|part| part.name != *name));
+        if rest.tables.is_empty() && rest.graces.is_empty() {
+            self.journal.remove().and_then(|()| self.file.remove())
+        } else {
+            self.file.save(&rest)
+        }
+    }
+
+    /// Calls `work` for each range that is not done, with the pieces that an earlier run has left of it.
     pub async fn each_range(
         &self,
-        table: &Table,
-        identity: String,
-        work: impl AsyncFn(Range, Option<Bytes>) -> Result<Counts, MigrateError>,
+        part: &Part<'_>,
+        target: &Table,
+        work: impl AsyncFn(Range, Option<Vec<Piece>>, &mut Account<'_>) -> Result<Ended, MigrateError>,
     ) -> Result<(), MigrateError> {
-        self.current.replace(table.name.clone());
+        let (table, shape) = (part.table, &part.table.shape);
+        let columns = Vec::from_iter(shape.columns.iter().map(|it| format!("{} {}", it.name, it.ty)));
+        let identity = format!("{} {} {columns:?} {:?}", table.id, target.id, shape.ttls);
         let ranges = (table.bytes / limits::RANGE_BYTES).clamp(u64::from(self.migration.parallel), limits::RANGES_MAX);
-        let left: Vec<_> = self.change(table, |progress| {
+        let left: Vec<_> = self.change(part, |progress| {
             if progress.identity != identity {
+                if !progress.identity.is_empty() {
+                    let why = "its definition or its stated TTLs have changed";
+                    self.migration.observer.note(&format!("{} begins anew, because {why}", part.name));
+                }
                 *progress =
                     TableProgress { identity, ranges: u32::try_from(ranges).unwrap_or(1), ..TableProgress::default() };
             }
-            let state =
-                |index| progress.begun.get(&index).and_then(|state| STANDARD.decode(state).ok()).map(Bytes::from);
             let left = (0..progress.ranges).filter(|index| !progress.done.contains(index));
-            left.map(|index| (Range { index, count: progress.ranges }, state(index))).collect()
+            left.map(|index| (Range { index, count: progress.ranges }, progress.left.get(&index).cloned())).collect()
         });
-        let one = async |(range, state): (Range, _)| {
-            let counts = work(range, state).await?;
-
-            self.change(table, |progress| {
-                progress.begun.remove(&range.index);
-                progress.shares.remove(&range.index);
-                progress.done.insert(range.index);
-                progress.counts.add(counts);
+        let one = async |(range, pieces): (Range, _)| {
+            let mut account = self.journal.account(part);
+            let Ended { unread, left } = work(range, pieces, &mut account).await?;
+            self.stored(part, range, left, &mut account);
+            self.change(part, |progress| {
+                progress.unread.remove(&range.index);
+                progress.unread.extend((!unread.is_empty()).then_some((range.index, unread)));
             });
             Ok(())
         };
@@ -199,16 +275,23 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Records that a range is stored up to the page `next`.
-    pub fn stored(&self, table: &Table, range: Range, next: &Bytes, counts: Counts) {
-        self.change(table, |progress| {
-            progress.begun.insert(range.index, STANDARD.encode(next));
-            progress.counts.add(counts);
+    /// Records that all of a range but `left` is done, and takes the account's counts so far.
+    pub fn stored(&self, part: &Part<'_>, range: Range, left: Vec<Piece>, account: &mut Account<'_>) {
+        self.change(part, |progress| {
+            progress.tally.add(std::mem::take(&mut account.tally));
+            if left.is_empty() {
+                progress.left.remove(&range.index);
+                progress.shares.remove(&range.index);
+                progress.unread.remove(&range.index);
+                progress.done.insert(range.index);
+            } else {
+                progress.left.insert(range.index, left);
+            }
         });
     }
 
     /// Shows the position of a range, and waits until the rate allows these rows.
-    pub async fn pace(&self, range: Range, position: f64, rows: usize) {
+    pub async fn pace(&self, range: Range, position: f64, rows: u64) {
         if let Some(progress) = self.checkpoint.borrow_mut().tables.get_mut(&*self.current.borrow()) {
             progress.shares.insert(range.index, range.done_at(position));
         }
@@ -225,36 +308,34 @@ impl<'a> Run<'a> {
         if *rate == 0 { limits::PAGE_ROWS_MAX } else { (rate / parallel).clamp(1, limits::PAGE_ROWS_MAX) }
     }
 
-    pub fn change<T>(&self, table: &Table, change: impl FnOnce(&mut TableProgress) -> T) -> T {
-        change(self.checkpoint.borrow_mut().tables.entry(table.name.clone()).or_default())
+    pub fn change<T>(&self, part: &Part<'_>, change: impl FnOnce(&mut TableProgress) -> T) -> T {
+        change(self.checkpoint.borrow_mut().tables.entry(part.name.clone()).or_default())
     }
 
     pub fn save(&self) -> Result<(), MigrateError> {
+        self.journal.sync()?;
         self.file.save(&self.checkpoint.borrow())
     }
 
-    fn counts(&self) -> Counts {
-        let (checkpoint, mut sum) = (self.checkpoint.borrow(), Counts::default());
-        self.tables
-            .iter()
-            .filter_map(|table| checkpoint.tables.get(&table.name))
-            .for_each(|it| sum.add(it.counts.clone()));
-        sum
+    fn rows(&self) -> u64 {
+        let checkpoint = self.checkpoint.borrow();
+        self.parts.iter().filter_map(|part| checkpoint.tables.get(&part.name)).map(|it| it.tally.counts.read).sum()
     }
 
     fn share(&self) -> f64 {
         let checkpoint = self.checkpoint.borrow();
-        let weight = |table: &Table| table.bytes.max(1 << 20) as f64;
-        let done = self.tables.iter().filter_map(|table| {
-            let progress = checkpoint.tables.get(&table.name).filter(|progress| progress.ranges > 0)?;
+        // The estimates do not tell static columns apart, and those are mostly the smaller part.
+        let weight = |part: &Part<'_>| part.table.bytes.max(1 << 20) as f64 / if part.is_static { 8.0 } else { 1.0 };
+        let done = self.parts.iter().filter_map(|part| {
+            let progress = checkpoint.tables.get(&part.name).filter(|progress| progress.ranges > 0)?;
             let begun: f64 = progress.shares.values().sum();
-            Some(weight(table) * (progress.done.len() as f64 + begun) / f64::from(progress.ranges))
+            Some(weight(part) * (progress.done.len() as f64 + begun) / f64::from(progress.ranges))
         });
-        done.fold(0.0, |sum, done| sum + done) / self.tables.iter().map(weight).sum::<f64>().max(1.0)
+        done.fold(0.0, |sum, done| sum + done) / self.parts.iter().map(weight).sum::<f64>().max(1.0)
     }
 
     fn report(&self) {
-        let (share, rows, seconds) = (self.share(), self.counts().rows, self.began.elapsed().as_secs_f64());
+        let (share, rows, seconds) = (self.share(), self.rows(), self.began.elapsed().as_secs_f64());
         let time_left = Duration::try_from_secs_f64(seconds * (1.0 - share) / (share - self.before.0)).ok();
         let rows_per_second = rows.saturating_sub(self.before.1) as f64 / seconds;
         self.migration.observer.progress(&Progress {

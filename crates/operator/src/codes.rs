@@ -216,6 +216,7 @@ codes! {
     MIGRATE_GAVE_UP = "K0920", None, "migrate-gave-up", "A cluster does not answer";
     MIGRATE_REFUSED = "K0921", None, "migrate-refused", "The keyspace cannot be copied as it is";
     MIGRATE_DIFFERS = "K0922", None, "migrate-differs", "The two clusters differ";
+    MIGRATE_UNREAD = "K0923", None, "migrate-unread", "A part of a table cannot be read";
     // Commands on this machine, and its development clusters.
     NO_ANSWER = "K1001", None, "no-answer", "No node answers at this address";
     FOREIGN_ANSWER = "K1002", None, "foreign-answer", "Something else answers at this address";

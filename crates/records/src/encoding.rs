@@ -1,11 +1,19 @@
-//! Turns a text file as people save it into UTF-8: gzip, UTF-16, a byte order mark, and lines that end in a carriage return.
+//! Turns a text file as people save it into UTF-8: gzip, UTF-16 or a named encoding, a byte order mark, and lines that end in a carriage return.
 
-use crate::limits::FILE_BUFFER_BYTES;
-use encoding_rs::{Decoder, DecoderResult, UTF_16BE, UTF_16LE};
+use crate::{TextEncoding, limits::FILE_BUFFER_BYTES};
+use encoding_rs::{Decoder, DecoderResult, UTF_8, UTF_16BE, UTF_16LE};
 use std::io::{self, BufRead, BufReader, Read};
 
 /// The text of a source. Only bytes that have arrived decide, so a pipe is read as soon as it has a line.
-pub fn decoded<'a>(mut source: Box<dyn BufRead + 'a>) -> io::Result<Box<dyn BufRead + 'a>> {
+pub fn decoded<'a>(source: Box<dyn BufRead + 'a>) -> io::Result<Box<dyn BufRead + 'a>> {
+    decoded_from(source, None)
+}
+
+/// As `decoded`, of a text in this encoding unless a byte order mark names another.
+pub(crate) fn decoded_from<'a>(
+    mut source: Box<dyn BufRead + 'a>,
+    named: Option<TextEncoding>,
+) -> io::Result<Box<dyn BufRead + 'a>> {
     if source.fill_buf()?.starts_with(b"\x1f\x8b") {
         source = buffered(flate2::bufread::MultiGzDecoder::new(source));
     }
@@ -14,12 +22,16 @@ pub fn decoded<'a>(mut source: Box<dyn BufRead + 'a>) -> io::Result<Box<dyn BufR
     let encoding = match source.fill_buf()? {
         [b'P', b'K', 3, 4, ..] => return refused("a zip archive or a workbook"),
         [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => return refused("UTF-32"),
-        [0xff, 0xfe, ..] | [1..=255, 0, 1..=255, 0, ..] => Some(UTF_16LE),
-        [0xfe, 0xff, ..] | [0, 1..=255, 0, 1..=255, ..] => Some(UTF_16BE),
-        _ => None,
+        [0xff, 0xfe, ..] => UTF_16LE,
+        [0xfe, 0xff, ..] => UTF_16BE,
+        [0xef, 0xbb, 0xbf, ..] => UTF_8,
+        _ if let Some(TextEncoding(named)) = named => named,
+        [1..=255, 0, 1..=255, 0, ..] => UTF_16LE,
+        [0, 1..=255, 0, 1..=255, ..] => UTF_16BE,
+        _ => UTF_8,
     };
-    if let Some(encoding) = encoding {
-        source = buffered(Utf16 { source, decoder: Some(encoding.new_decoder_with_bom_removal()) });
+    if encoding != UTF_8 {
+        source = buffered(Recoded { source, decoder: Some(encoding.new_decoder_with_bom_removal()) });
     }
     if source.fill_buf()?.starts_with(b"\xef\xbb\xbf") {
         source.consume(3);
@@ -35,22 +47,23 @@ fn buffered<'a>(source: impl Read + 'a) -> Box<dyn BufRead + 'a> {
 }
 
 /// A strict decoder, because a replacement character would change data in silence.
-struct Utf16<R> {
+struct Recoded<R> {
     source: R,
     /// None after the end of the source.
     decoder: Option<Decoder>,
 }
 
-impl<R: BufRead> Read for Utf16<R> {
+impl<R: BufRead> Read for Recoded<R> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         while let Some(decoder) = &mut self.decoder {
             let bytes = self.source.fill_buf()?;
             let is_last = bytes.is_empty();
             let (result, read, written) = decoder.decode_to_utf8_without_replacement(bytes, out, is_last);
             self.source.consume(read);
+            let name = decoder.encoding().name();
             self.decoder.take_if(|_| is_last);
             if matches!(result, DecoderResult::Malformed(..)) {
-                return Err(io::Error::new(io::ErrorKind::InvalidData, "its UTF-16 is damaged or cut short"));
+                return Err(io::Error::new(io::ErrorKind::InvalidData, format!("its {name} is damaged or cut short")));
             }
             if written > 0 {
                 return Ok(written);

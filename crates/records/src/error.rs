@@ -41,6 +41,9 @@ pub enum TransferError {
     /// Nothing has changed.
     #[error("rows are read and written through CQL, which has no level of {0} replicas")]
     Level(Consistency),
+    /// An option does not fit the format or the table. Nothing has changed.
+    #[error("{why}")]
+    Options { why: String },
     /// A node answered with an error that a retry cannot change.
     #[error(transparent)]
     Request(#[from] RequestError),

@@ -1,6 +1,6 @@
 //! A ledger of imported or read keys, each with a hash of its record: exact, and bounded in memory.
 //!
-//! An entry has two hashes, one of the key and one of the record. Entries are divided into parts by the key's hash, and
+//! An entry has a hash of the key, a hash of the record, and the record's line. Entries are divided into parts by the key's hash, and
 //! a full part is written to a temporary file. At the end the parts are read one after the other; the last entry of a
 //! key counts.
 
@@ -12,8 +12,8 @@ use crate::{
 use kula_types::Map;
 use std::{fs::File, io, os::unix::fs::FileExt};
 
-/// Two hashes of 16 bytes.
-const ENTRY_BYTES: usize = 32;
+/// Two hashes of 16 bytes, and a line.
+const ENTRY_BYTES: usize = 40;
 
 pub struct Ledger {
     parts: Vec<Part>,
@@ -46,10 +46,11 @@ impl Ledger {
         Ledger { parts: (0..LEDGER_PARTS).map(|_| Part::default()).collect(), spilled: None, chunks: 0 }
     }
 
-    pub fn add(&mut self, key_hash: u128, record_hash: u128) -> io::Result<()> {
+    pub fn add(&mut self, key_hash: u128, record_hash: u128, line: u64) -> io::Result<()> {
         let part = &mut self.parts[part_of(key_hash)];
         part.waiting.extend_from_slice(&key_hash.to_le_bytes());
         part.waiting.extend_from_slice(&record_hash.to_le_bytes());
+        part.waiting.extend_from_slice(&line.to_le_bytes());
         if part.waiting.len() < LEDGER_PART_ENTRIES * ENTRY_BYTES {
             return Ok(());
         }
@@ -80,6 +81,8 @@ impl Ledger {
             let (expected, mut found) = (self.last_of_each(part)?, read.last_of_each(part)?);
             for (key_hash, record_hash) in expected {
                 match found.remove(&key_hash) {
+                    // The hash 0 is a null, which a table does not show.
+                    None if record_hash == 0 => {}
                     None => comparison.missing += 1,
                     Some(read) => {
                         comparison.digest.add(read);
@@ -92,18 +95,36 @@ impl Ledger {
         Ok(comparison)
     }
 
+    /// The line of the first entry whose key an earlier one has, and the line of that one. `counts_equal` takes equal records too.
+    pub fn first_repeat(&self, counts_equal: bool) -> io::Result<Option<[u64; 2]>> {
+        let mut first = None;
+        for part in 0..LEDGER_PARTS {
+            let mut last = Map::default();
+            self.each_entry(part, |(key_hash, record_hash, line)| {
+                let before =
+                    last.insert(key_hash, (record_hash, line)).filter(|it| counts_equal || it.0 != record_hash);
+                first = first.into_iter().chain(before.map(|(_, before)| [line, before])).min();
+            })?;
+        }
+        Ok(first)
+    }
+
     fn last_of_each(&self, part: usize) -> io::Result<Map<u128, u128>> {
-        let part = &self.parts[part];
         let mut last = Map::default();
+        self.each_entry(part, |(key_hash, record_hash, _)| last.extend([(key_hash, record_hash)])).map(|()| last)
+    }
+
+    fn each_entry(&self, part: usize, mut take: impl FnMut((u128, u128, u64))) -> io::Result<()> {
+        let part = &self.parts[part];
         let mut chunk = vec![0; if part.chunks.is_empty() { 0 } else { LEDGER_PART_ENTRIES * ENTRY_BYTES }];
         for &chunk_number in &part.chunks {
             if let Some(file) = &self.spilled {
                 file.read_exact_at(&mut chunk, offset_of(chunk_number))?;
             }
-            last.extend(entries(&chunk));
+            entries(&chunk).for_each(&mut take);
         }
-        last.extend(entries(&part.waiting));
-        Ok(last)
+        entries(&part.waiting).for_each(take);
+        Ok(())
     }
 }
 
@@ -115,9 +136,10 @@ fn offset_of(chunk: u64) -> u64 {
     chunk * u64::try_from(LEDGER_PART_ENTRIES * ENTRY_BYTES).unwrap_or(u64::MAX)
 }
 
-fn entries(bytes: &[u8]) -> impl Iterator<Item = (u128, u128)> + '_ {
+fn entries(bytes: &[u8]) -> impl Iterator<Item = (u128, u128, u64)> + '_ {
     let hash = |half: &[u8]| half.try_into().map_or(0, u128::from_le_bytes);
-    bytes.chunks_exact(ENTRY_BYTES).map(move |entry| (hash(&entry[..16]), hash(&entry[16..])))
+    let line = |bytes: &[u8]| bytes.try_into().map_or(0, u64::from_le_bytes);
+    bytes.chunks_exact(ENTRY_BYTES).map(move |entry| (hash(&entry[..16]), hash(&entry[16..32]), line(&entry[32..])))
 }
 
 #[cfg(test)]
@@ -127,9 +149,9 @@ mod tests {
 
     fn ledger(records: impl Iterator<Item = (u64, u64)>) -> Ledger {
         let mut ledger = Ledger::new();
-        for (key, value) in records {
+        for (line, (key, value)) in (1..).zip(records) {
             let (key, value) = (key.to_le_bytes(), value.to_le_bytes());
-            ledger.add(key_hash(&key), record_hash(&key, "t", &value)).unwrap();
+            ledger.add(key_hash(&key), record_hash(&key, "t", &value), line).unwrap();
         }
         ledger
     }
@@ -141,6 +163,7 @@ mod tests {
     fn the_last_record_of_each_key_counts() {
         let twice = ledger((0..MANY).map(|key| (key, 1)).chain((0..MANY / 2).map(|key| (key, 2))));
         assert!(twice.chunks > 0);
+        assert_eq!(twice.first_repeat(false).unwrap(), Some([MANY + 1, 1]));
         let once = ledger((0..MANY).rev().map(|key| (key, if key < MANY / 2 { 2 } else { 1 })));
         assert_eq!(twice.digest().unwrap(), once.digest().unwrap());
         assert_eq!(twice.digest().unwrap().records, MANY);

@@ -11,6 +11,7 @@
 //! let imported = import.start()?.run()?;
 //! ```
 
+mod conventions;
 mod digest;
 mod encoding;
 mod error;
@@ -31,6 +32,7 @@ mod table;
 mod typed;
 mod verify;
 
+pub use conventions::{Conventions, TextEncoding, Zone};
 pub use digest::Digest;
 pub use encoding::decoded;
 pub use error::TransferError;

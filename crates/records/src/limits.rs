@@ -4,8 +4,8 @@ use std::time::Duration;
 
 pub use kula_types::limits::{CONTENT_TYPE_BYTES_MAX, HTTP_KEY_BYTES_MAX as KEY_BYTES_MAX, VALUE_BYTES_MAX};
 
-/// Bytes of one record in a file: the largest value in base64 with its key and names. A longer record is skipped
-/// without being held in memory.
+/// Bytes of one record in a file: the largest value in base64 with its key and names. A longer record is refused
+/// at this length, without being held in memory.
 pub const RECORD_BYTES_MAX: usize = 12 << 20;
 /// Fields of one record and columns of a csv. Names are compared with each other, so their number must be small.
 /// Package indexes have about 60.
@@ -68,10 +68,13 @@ pub const STATE_EVERY: Duration = Duration::from_millis(250);
 /// Number of skipped records that the observer is told one by one. The others are only counted.
 pub const LEFT_OUT_NAMED_MAX: u64 = 20;
 
+/// Bytes at the start of a file that are read for their notes before the first write. That takes a fraction of a second.
+pub const SURVEY_BYTES: u64 = 4 << 20;
+
 /// Bytes of a file's buffer.
 pub const FILE_BUFFER_BYTES: usize = 256 << 10;
 
 /// Parts of a ledger. At the end one part at a time is in memory.
 pub const LEDGER_PARTS: usize = 64;
-/// Entries of a part that are held in memory: 32 bytes each, 8 MiB for all parts.
-pub const LEDGER_PART_ENTRIES: usize = 4_096;
+/// Entries of a part that are held in memory: 40 bytes each, 8 MiB for all parts.
+pub const LEDGER_PART_ENTRIES: usize = 3_276;

@@ -5,8 +5,9 @@
 //! not bring do not matter.
 
 use crate::{
-    Comparison, Nodes, Observer, Progress, RequestError, TransferError,
+    Comparison, Digest, Nodes, Observer, Progress, RequestError, TransferError,
     digest::key_hash,
+    import::Ledgers,
     ledger::Ledger,
     pages::{Pages, Scan},
     retries::Retries,
@@ -33,23 +34,26 @@ pub struct ReadBack {
 struct Reading<'a> {
     scan: Scan<'a>,
     nodes: &'a Nodes<'a>,
+    /// Whether the ledgers have an entry for each value, as `Columns::cell_hashes` makes them.
+    is_by_cell: bool,
     retries: Retries,
     records: AtomicU64,
     bytes: AtomicU64,
     nodes_done: AtomicU64,
 }
 
-/// Reads the table through every node and compares it with what was imported, which had `keys` distinct keys.
+/// Reads the table through every node and compares it with what was imported, whose records have this digest.
 pub(crate) fn read_back(
     scan: Scan<'_>,
-    imported: &Ledger,
-    keys: u64,
+    imported: &Ledgers,
+    digest: Digest,
     nodes: &Nodes<'_>,
     observer: &dyn Observer,
 ) -> Result<Vec<ReadBack>, TransferError> {
     let reading = Reading {
         scan,
         nodes,
+        is_by_cell: imported.is_partial,
         retries: Retries::default(),
         records: AtomicU64::new(0),
         bytes: AtomicU64::new(0),
@@ -58,7 +62,7 @@ pub(crate) fn read_back(
     let each: Vec<_> = (0..nodes.all.len()).collect();
     let mut all = Vec::new();
     std::thread::scope(|scope| {
-        let watch = scope.spawn(|| reading.watch(keys, observer));
+        let watch = scope.spawn(|| reading.watch(digest.records, observer));
         for some in each.chunks(AT_ONCE_MAX) {
             let reading = &reading;
             let started: Vec<_> = some.iter().map(|&index| scope.spawn(move || reading.through(index))).collect();
@@ -73,7 +77,7 @@ pub(crate) fn read_back(
     for (read, node) in all.into_iter().zip(&nodes.all) {
         let (ledger, took) = read?;
         let outcome = match ledger {
-            Ok(ledger) => Ok(imported.compare(&ledger).map_err(TransferError::file("read the ledger"))?),
+            Ok(ledger) => Ok(imported.compare(&ledger, digest).map_err(TransferError::file("read the ledger"))?),
             Err(why) => Err(why),
         };
         read_backs.push(ReadBack { node: node.name.clone(), took, outcome });
@@ -102,9 +106,13 @@ impl Reading<'_> {
             };
             for entry in page {
                 let stored = entry.stored();
-                ledger
-                    .add(key_hash(&entry.key), stored.hash())
-                    .map_err(TransferError::file("write a temporary file"))?;
+                let added = match self.scan.table.columns.as_ref().filter(|_| self.is_by_cell) {
+                    Some(columns) => {
+                        columns.cell_hashes(stored.value, true).into_iter().try_for_each(|it| ledger.add(it.0, it.1, 0))
+                    }
+                    None => ledger.add(key_hash(&entry.key), stored.hash(), 0),
+                };
+                added.map_err(TransferError::file("write a temporary file"))?;
                 self.records.fetch_add(1, Ordering::Relaxed);
                 self.bytes.fetch_add(u64::try_from(stored.bytes()).unwrap_or(u64::MAX), Ordering::Relaxed);
             }
@@ -160,7 +168,6 @@ pub fn judge(all: &[ReadBack], keys: u64) -> Result<(), TransferError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Digest;
 
     #[test]
     fn a_difference_weighs_more_than_a_node_that_was_not_read() {

@@ -31,7 +31,7 @@ pub use duration::Duration;
 pub use error::ValueError;
 pub use identifier::{Identifier, IdentifierError, Quoted, is_reserved};
 pub use key::{KeyColumn, Order};
-pub use literal::from_literal;
+pub use literal::{ReadNative, from_literal, from_loose_literal};
 pub use native::{Native, NoNativeType};
 pub use number::Decimal;
 pub use parts::{Part, Parts, assemble, parts};

@@ -6,23 +6,37 @@ use crate::{Type, UserType, ValueError, assemble, from_text, normal};
 
 /// Reads a literal of a type. Sets and maps come in their order. Null is refused but for fields.
 pub fn from_literal(ty: &Type, text: &str) -> Result<Vec<u8>, ValueError> {
-    let mut literal = Literal { text, rest: text };
+    read(ty, Literal { text, rest: text, loose: None }).and_then(|value| Ok(normal(ty, &value)?.into_owned()))
+}
+
+/// The reader of a native value's text.
+pub type ReadNative<'a> = dyn FnMut(&Type, &str) -> Result<Vec<u8>, ValueError> + 'a;
+
+/// As `from_literal`, for files: a list or set has either kind of brackets, and text may stand in double quotes or be one word, as
+/// PostgreSQL and Python write them. The result is not in its normal form yet.
+pub fn from_loose_literal(ty: &Type, text: &str, native: &mut ReadNative<'_>) -> Result<Vec<u8>, ValueError> {
+    read(ty, Literal { text, rest: text, loose: Some(native) })
+}
+
+fn read(ty: &Type, mut literal: Literal<'_, '_>) -> Result<Vec<u8>, ValueError> {
+    let text = literal.text;
     let value = literal.value(ty)?.ok_or_else(|| ValueError::text(ty, "a value that is not null", text))?;
     match literal.rest.trim_start() {
-        "" => Ok(normal(ty, &value)?.into_owned()),
+        "" => Ok(value),
         _ => Err(literal.expected(ty, "the end")),
     }
 }
 
-struct Literal<'a> {
+struct Literal<'a, 'n> {
     text: &'a str,
     rest: &'a str,
+    loose: Option<&'a mut ReadNative<'n>>,
 }
 
 /// The value of a field or element; none is null.
 type Part = Option<Vec<u8>>;
 
-impl<'a> Literal<'a> {
+impl Literal<'_, '_> {
     fn expected(&self, ty: &Type, expected: &'static str) -> ValueError {
         ValueError::text(ty, expected, if self.rest.is_empty() { self.text } else { self.rest })
     }
@@ -48,10 +62,12 @@ impl<'a> Literal<'a> {
         }
         let parts = match ty {
             Type::Native(_) => return self.native(ty, word_len).map(Some),
-            Type::List(element) | Type::Vector(element, _) => {
-                self.parts(ty, ('[', ']'), |literal, _| Ok(vec![literal.value(element)?]))?
+            Type::List(element) | Type::Vector(element, _) | Type::Set(element) => {
+                let has_braces =
+                    if self.loose.is_some() { self.rest.starts_with('{') } else { matches!(ty, Type::Set(_)) };
+                let brackets = if has_braces { ('{', '}') } else { ('[', ']') };
+                self.parts(ty, brackets, |literal, _| Ok(vec![literal.value(element)?]))?
             }
-            Type::Set(element) => self.parts(ty, ('{', '}'), |literal, _| Ok(vec![literal.value(element)?]))?,
             Type::Tuple(fields) => {
                 let mut values = self.parts(ty, ('(', ')'), |literal, index| match fields.get(index) {
                     Some(field) => Ok(vec![literal.value(field)?]),
@@ -138,16 +154,39 @@ impl<'a> Literal<'a> {
         self.rest.find(|c: char| c.is_whitespace() || ",:]})".contains(c)).unwrap_or(self.rest.len())
     }
 
+    /// A text in double quotes, within which a backslash escapes a quote or a backslash.
+    fn escaped(&mut self, ty: &Type) -> Result<String, ValueError> {
+        let (mut text, mut letters) = (String::new(), self.rest[1..].chars());
+        loop {
+            match letters.next() {
+                Some('"') => break,
+                Some('\\') => {
+                    let letter = letters.next().filter(|letter| matches!(letter, '"' | '\\'));
+                    text.push(letter.ok_or_else(|| self.expected(ty, "a quote or a backslash after a backslash"))?);
+                }
+                Some(letter) => text.push(letter),
+                None => return Err(self.expected(ty, "a closing quote")),
+            }
+        }
+        self.rest = letters.as_str();
+        Ok(text)
+    }
+
     fn native(&mut self, ty: &Type, word_len: usize) -> Result<Vec<u8>, ValueError> {
-        if let Some(mark) = ["'", "$$"].into_iter().find(|mark| self.rest.starts_with(mark)) {
-            return from_text(ty, &self.quoted(ty, mark)?);
-        }
         let (word, rest) = self.rest.split_at(word_len);
-        if word.is_empty() || *ty == Type::TEXT {
+        let text = if let Some(mark) = ["'", "$$"].into_iter().find(|mark| self.rest.starts_with(mark)) {
+            self.quoted(ty, mark)?
+        } else if self.loose.is_some() && self.rest.starts_with('"') {
+            self.escaped(ty)?
+        } else if word.is_empty()
+            || (*ty == Type::TEXT && (self.loose.is_none() || word.contains(['\'', '"', '{', '[', '\\'])))
+        {
             return Err(self.expected(ty, if *ty == Type::TEXT { "text in single quotes" } else { "a value" }));
-        }
-        self.rest = rest;
-        from_text(ty, word)
+        } else {
+            self.rest = rest;
+            word.into()
+        };
+        self.loose.as_mut().map_or_else(|| from_text(ty, &text), |native| native(ty, &text))
     }
 }
 

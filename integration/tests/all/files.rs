@@ -2,9 +2,14 @@
 
 use crate::{
     columns::{cql, said},
-    harness::{Node, Sandbox},
+    harness::{Node, Sandbox, binary},
 };
-use std::fs;
+use std::{
+    collections::BTreeSet,
+    fs,
+    io::Write,
+    process::{Command, Stdio},
+};
 
 const TABLE: &str =
     "CREATE TABLE kv.t (id int PRIMARY KEY, day date, name text, paid boolean, qty int, seen timestamp)";
@@ -12,7 +17,7 @@ const TEA: &str = r#"{"id":7,"name":"Tea","qty":2}"#;
 
 /// A file's name with the command's options, its content, the rows afterwards, and a word of the message.
 const IMPORTS: &[(&str, &str, &str, &str)] = &[
-    ("a.csv --columns", "id;name;qty\r\n7;Tea;2\r\n;;\r\n", TEA, "null in all imported rows: day, paid, seen"),
+    ("a.csv --columns", "id;name;qty\r\n7;Tea;2\r\n;;\r\n", TEA, "become null: day, paid, seen; --update"),
     ("a.csv --columns", "ID, Name , qty\n7, \"Tea\", 2.0\n", TEA, ""),
     ("a.tsv", "id\tname\tqty\tpaid\r7\tTea\t2\t\\N\r", TEA, ""),
     ("a.csv", "Stock,,\n\nid,name,qty\n7,Tea,2\n", TEA, "the header is in line 3"),
@@ -28,6 +33,70 @@ const IMPORTS: &[(&str, &str, &str, &str)] = &[
     ("a.csv", "id,seen\n7,202403041015\n", r#"{"id":7,"seen":"1976-05-31T15:04:01.015Z"}"#, "like a date"),
     ("a.csv --format cqlsh", "ID,Name,town\n7,Tea,Rome\n", "", "no column for the field town"),
     ("a.json", "[{\"id\": 7", "", "never closes"),
+    ("a.csv", "7,Tea,2\n", "", "needs --names"),
+    ("a.csv --names id,name,qty", "7,Tea,2\n", TEA, ""),
+    ("a.csv --names id,name,qty --skip-lines 1 --delimiter :", "Nr:Ware:Zahl\n7:Tea:2\n", TEA, ""),
+    ("a.tsv --names id,name,qty", "7\ta,b,c,d\t2\n", r#"{"id":7,"name":"a,b,c,d","qty":2}"#, ""),
+    ("a.csv", "id,name\n7,NA\n", r#"{"id":7,"name":"NA"}"#, "--null WORD"),
+    (
+        "a.csv --null NA --null -",
+        "id,name,qty\n7,NA,-\n8,\"NA\",\n",
+        "{\"id\":7}\n{\"id\":8,\"name\":\"NA\"}",
+        "in quotes",
+    ),
+    ("a.tsv", "id\tname\n6\tok\n7\t\"Big\n8\tRice\n9\tnail, 7\"\n", "", "--quote none"),
+    (
+        "a.tsv --quote none",
+        "id\tname\n7\t\"Big\n8\t7\"\n",
+        "{\"id\":7,\"name\":\"\\\"Big\"}\n{\"id\":8,\"name\":\"7\\\"\"}",
+        "",
+    ),
+    ("a.tsv --quote double", "id\tname\n7\t\"a\n8\tb\"\n", r#"{"id":7,"name":"a\n8\tb"}"#, ""),
+    ("a.tsv", "id\tname\n7\t\"Tea\"\n", r#"{"id":7,"name":"Tea"}"#, "--quote none keeps them"),
+    ("a.tsv", "id\tname\n6\tok\n7\ta\\tb\n", "", "--escapes backslash"),
+    ("a.tsv", "id\tname\n7\tC:\\temp\\x\n", r#"{"id":7,"name":"C:\\temp\\x"}"#, ""),
+    ("a.tsv --escapes none", "id\tname\n7\tC:\\temp\n", r#"{"id":7,"name":"C:\\temp"}"#, ""),
+    (
+        "a.tsv --escapes backslash",
+        "id\tname\tqty\n7\t\"a\\tb\\\nc\\\\n\t\\N\n\\.\n",
+        r#"{"id":7,"name":"\"a\tb\nc\\n"}"#,
+        "",
+    ),
+    ("a.csv", "id,name\r\n7,a\\\\nb\r\n", "", "--format cqlsh"),
+    ("a.csv", "id,name\n7,a\\\\nb\n", r#"{"id":7,"name":"a\\\\nb"}"#, "backslashes are stored"),
+    (
+        "a.csv",
+        "id,seen\n7,2024-11-03 01:30:00.5004 EST\n",
+        r#"{"id":7,"seen":"2024-11-03T06:30:00.500Z"}"#,
+        "milliseconds",
+    ),
+    (
+        "a.csv --time-zone Asia/Shanghai",
+        "id,seen\n7,2024-07-04 10:15 CST\n",
+        r#"{"id":7,"seen":"2024-07-04T02:15:00.000Z"}"#,
+        "",
+    ),
+    ("a.jsonl --epoch s", r#"{"id":7,"seen":1728000000.5}"#, r#"{"id":7,"seen":"2024-10-04T00:00:00.500Z"}"#, ""),
+    ("a.csv --decimal-mark ,", "id;qty\n7;2.000\n", r#"{"id":7,"qty":2000}"#, ""),
+    (
+        "a.csv",
+        "id,name\n07,Rice\n8,Salt\n7,Tea\n",
+        "{\"id\":7,\"name\":\"Tea\"}\n{\"id\":8,\"name\":\"Salt\"}",
+        "line 4: the record has the same key as that of line 2",
+    ),
+    ("a.tsv --escapes backslash --names id,name,qty", "7\t\t\\N\n", r#"{"id":7,"name":""}"#, ""),
+    (
+        "a.csv --escapes backslash --names id,name",
+        "7,\"Tea\"\n",
+        r#"{"id":7,"name":"\"Tea\""}"#,
+        "--quote double removes",
+    ),
+    ("a.csv --null NA", "id,name,qty\n7,,NA\n", r#"{"id":7,"name":""}"#, ""),
+    ("a.csv --names ,id,name,qty --skip-lines 1", ",id,name,qty\n0,7,Tea,2\n", TEA, ""),
+    ("a.csv --escapes none", "id,name\n7,\"'=1\"\n", r#"{"id":7,"name":"=1"}"#, "--keep-apostrophes"),
+    ("a.csv --keep-apostrophes", "id,name\n7,\"'=1\"\n", r#"{"id":7,"name":"'=1"}"#, ""),
+    ("a.csv --decimal-mark ,", "id;qty\n7;0.125\n", "", "do not fit --decimal-mark"),
+    ("a.jsonl --null NA", TEA, "", "--null is not for jsonl"),
 ];
 
 #[test]
@@ -52,10 +121,11 @@ fn an_import_stores_what_the_file_means_or_says_why_not() {
             "{content}: {}",
             said(&output)
         );
-        assert_eq!(exported("jsonl").trim_end(), *rows, "{content}");
+        let stored = exported("jsonl");
+        assert_eq!(BTreeSet::from_iter(stored.lines()), BTreeSet::from_iter(rows.lines()), "{content}");
         assert_eq!(cql.query("SELECT * FROM kv.t").unwrap().columns().len(), 6, "{content}");
     }
-    for (text, cell) in [("=2*3", "\"'=2*3\""), ("'@x", "\"''@x\""), ("-1.5", "-1.5")] {
+    for (text, cell) in [("=2*3", "\"'=2*3\""), ("'@x", "\"''@x\""), ("-1.5", "-1.5"), ("a\\\\nb", "a\\\\nb")] {
         import("a.csv", &format!("id,name\n7,{text}\n"));
         assert_eq!(exported("csv"), format!("id,name\n7,{cell}\n"));
         import("a.csv", &exported("csv"));
@@ -97,4 +167,87 @@ fn a_refused_file_creates_neither_the_default_table_nor_its_keyspace() {
     }
     assert!(import(&["--key", "id", "--columns"]).status.success());
     assert_eq!(node.get("/v1/keyspaces/demo").status, 200);
+}
+
+#[test]
+fn a_changed_value_is_told_once_for_all_columns_and_an_update_keeps_the_other_columns() {
+    let sandbox = Sandbox::new("files_changed");
+    let node = Node::start(&sandbox, &[]);
+    let (cql, file) = (cql(&node), sandbox.directory.join("a.csv"));
+    let columns = "owner text STATIC, a text, b text, f float, tags set<text>, times list<timestamp>";
+    cql.query(&format!("CREATE TABLE kv.t (k int, c decimal, {columns}, PRIMARY KEY (k, c))")).unwrap();
+    let import = |content: &[u8], words: &[&str]| {
+        fs::write(&file, content).unwrap();
+        let output = node.kula(&[&["import", file.to_str().unwrap(), "-t", "kv.t", "--verify"], words].concat());
+        (output.status.success(), said(&output))
+    };
+    let rows = |selectors: &str| cql.rows(&format!("SELECT {selectors} FROM kv.t WHERE k = 1")).unwrap();
+    for (content, note, selectors, stored) in [
+        ("k;c;a;b\n1;1;NA;\\N\n", "line 2: a, b: a word such as NULL", "a", "NA"),
+        ("k;c;f\n1;1;16777217\n", "f: a number has more digits", "f", "16777216.0"),
+        ("k;c;tags\n1;1;{\"b\",\"a\",\"b\"}\n", "tags: a set or map has an element or key twice", "tags", "{'a', 'b'}"),
+        ("k;c;tags\n1;1;['b', 'c']\n", "become null: a, b, f, times", "tags", "{'b', 'c'}"),
+        (
+            "k;c;times\n1;1;['2024-11-03 01:30:00.0001 EST']\n",
+            "times: a timestamp has milliseconds",
+            "times",
+            "['2024-11-03T06:30:00.000Z']",
+        ),
+        ("k;c;tags\n1;1;{a,\"b c\"}\n", "become null", "tags", "{'a', 'b c'}"),
+        ("k;c;f\n1;1;2.500\n", "2.500 is not 2500", "f", "2.5"),
+        ("k;c;a\n1;1.0;x\n1;1.00;y\n", "line 3: the record has the same key", "a", "y"),
+    ] {
+        let (is_done, said) = import(content.as_bytes(), &["--output", "json"]);
+        let told = said.lines().filter(|line| line.starts_with("note: ") && line.contains(note));
+        assert!(is_done && told.count() == 1, "{content}: {said}");
+        assert_eq!(rows(selectors), [[stored]], "{content}");
+    }
+    for (content, refusal) in [
+        (&b"k;c;f\n1;1;1e39\n"[..], "within the range"),
+        (b"k;c;tags\n1;1;a|b\n", "the column is a set<text>"),
+        (b"k;c;a\n1;1;Caf\xe9\n", "--encoding windows-1252"),
+    ] {
+        let (is_done, said) = import(content, &[]);
+        assert!(!is_done && said.contains(refusal), "{said}");
+    }
+    assert!(import(b"k;c;a;b;f\n1;1;Caf\xe9;old;0.1\n", &["--encoding", "windows-1252"]).0);
+    let (is_done, said) = import(b"k;c;b;owner\n1;1;;ann\n1;2;new;bo\n", &["--update"]);
+    assert!(
+        is_done && said.contains("line 3: a static column has another value") && !said.contains("become null"),
+        "{said}"
+    );
+    assert_eq!(rows("a, b, f, owner"), [["Café", "null", "0.1", "bo"], ["null", "new", "null", "bo"]]);
+    let lines = br#"{"k":1,"c":1,"b":"x"} {"k":1,"c":1,"f":null} {"k":1,"owner":"cy"}"#;
+    assert!(import(lines, &["--update", "--format", "json"]).0);
+    assert_eq!(rows("a, b, f, owner")[0], ["Café", "x", "null", "cy"]);
+    cql.query("UPDATE kv.t USING TIMESTAMP 9000000000000000 SET b = 'later' WHERE k = 1 AND c = 1").unwrap();
+    assert!(import(b"k;c;b\n1;1;y\n", &["--update"]).1.contains("1 are different"));
+
+    cql.query("DROP TABLE kv.t")
+        .and_then(|_| cql.query("CREATE TABLE kv.t (k int PRIMARY KEY, m counter, n counter)"))
+        .unwrap();
+    assert!(import(b"k,m,n\n1,5,6\n", &[]).0 && import(b"k,n\n1,2\n", &["--update"]).0);
+    assert_eq!(rows("m, n"), [["5", "2"]]);
+}
+
+#[test]
+fn an_endless_record_is_refused_at_the_limit() {
+    let sandbox = Sandbox::new("files_endless");
+    let node = Node::start(&sandbox, &[]);
+    cql(&node).query(TABLE).unwrap();
+    for (words, start, filling) in [
+        ("--format jsonl -t kv.t", "{", "x"),
+        ("--format csv -t kv.t --columns", "id,name\n7,", "x"),
+        ("--format deb822 --key id", "id: 7\nname: x\n", &*format!(" {}\n", "x".repeat(999))),
+    ] {
+        let mut command = Command::new(binary());
+        command.args(["--at", &node.url(), "import", "-"]).args(words.split(' '));
+        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+        let (mut pipe, mebibyte) = (child.stdin.take().unwrap(), filling.repeat((1 << 20) / filling.len()));
+        pipe.write_all(start.as_bytes()).unwrap();
+        let taken = (0..64).take_while(|_| pipe.write_all(mebibyte.as_bytes()).is_ok()).count();
+        drop(pipe);
+        let said = said(&child.wait_with_output().unwrap());
+        assert!(taken < 14 && said.contains("more than 12582912 bytes"), "{words}: {taken} MiB, {said}");
+    }
 }

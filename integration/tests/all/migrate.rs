@@ -4,12 +4,21 @@ use crate::{
     backup::json_of,
     cluster::{Cluster, Sandboxes, wait_for},
     columns::cql,
-    harness::{Client, HANG, Node, Sandbox},
+    harness::{Client, HANG, Node, Sandbox, binary},
     restore_table::{kula, script},
     tls::{fails_with, run, succeeds},
 };
 use kula_cql::client::Blocking;
-use std::{fs, process::Command};
+use std::{
+    fs,
+    io::{Read, Write},
+    net::{Shutdown, SocketAddr, TcpListener, TcpStream},
+    process::Command,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+};
 
 const SHOP: &str = "
     CREATE KEYSPACE shop WITH replication = {'class': 'NetworkTopologyStrategy', 'dc1': 3};
@@ -114,7 +123,7 @@ fn a_copy_resumes_after_a_kill_and_after_its_source_has_gone_and_a_delete_on_bot
     let stored = || {
         let checkpoint =
             serde_json::from_slice(&fs::read(new.home.directory.join("shop.kula-copy")).unwrap_or_default());
-        checkpoint.map_or(0, |it: serde_json::Value| it["tables"]["t"]["counts"]["rows"].as_u64().unwrap_or(0))
+        checkpoint.map_or(0, |it: serde_json::Value| it["tables"]["t"]["tally"]["counts"]["read"].as_u64().unwrap_or(0))
     };
     let grace = || {
         here.rows("SELECT gc_grace_seconds FROM system_schema.tables WHERE keyspace_name = 'shop' AND table_name = 't'")
@@ -142,6 +151,7 @@ fn a_copy_resumes_after_a_kill_and_after_its_source_has_gone_and_a_delete_on_bot
     cluster.wait_down(3);
     let said = succeeds(&mut copy(0));
     assert!(said.contains("resuming") && stored() == 0, "{said}");
+    assert!(said.contains(&format!("rows: {}", ROWS + 7)), "no row is counted twice: {said}");
     let there = cql(&source);
     script(&there, "DELETE FROM shop.t WHERE k = '3'");
     assert_eq!((shown(&here), grace().unwrap()), (shown(&there), vec![vec!["5".to_owned()]]));
@@ -161,8 +171,130 @@ fn large_rows_behind_small_ones_are_read_in_smaller_pages_and_a_refused_row_is_n
         there.execute(&insert, &[&c.to_string(), &"v".repeat(v), &"w".repeat(w)]).unwrap();
     }
     let from = |line: &str| migrate(&target, &new, &format!("{line} --from {}", old.address));
-    fails_with(&mut from("copy"), &["K0921", "t k = 1 AND c = 3: ", "refused: 1"]);
-    fails_with(&mut from("verify"), &["c = 3: missing in the target", "differ: 1"]);
+    fails_with(&mut from("copy"), &["K0921", "t k = 1 AND c = 3: ", "1 row that the target refused", "left out: 1"]);
+    let file = fs::read(new.directory.join("shop.kula-copy.left-out.jsonl")).unwrap();
+    let named: serde_json::Value = serde_json::from_slice(&file).unwrap();
+    assert_eq!([&named["table"], &named["where"], &named["cause"]], ["t", "k = 1 AND c = 3", "refused"]);
+    fails_with(&mut from("verify"), &["c = 3: missing in the target", "verdict: NOT EQUAL, in 1 row", "differ: 1"]);
+    script(&there, "DELETE FROM shop.t WHERE k = 1 AND c = 3; CREATE TABLE shop.u (k int PRIMARY KEY)");
+    succeeds(&mut from("copy --table u"));
+    assert_eq!(
+        fs::read(new.directory.join("shop.kula-copy.left-out.jsonl")).unwrap(),
+        file,
+        "another table's keys stay"
+    );
+    assert!(succeeds(&mut from("verify")).contains("verdict: no differences"));
+    assert!(!new.directory.join("shop.kula-verify.left-out.jsonl").exists());
+}
+
+#[test]
+fn ranges_without_a_replica_stop_no_other_table_and_the_same_command_takes_them_up() {
+    const ROWS: u64 = 60;
+    let (old, new) = (Sandboxes::new("migrate_gap_old", 3), Sandbox::new("migrate_gap_new"));
+    let (mut cluster, target) = (Cluster::start(&old), Node::start(&new, &[]));
+    cluster.wait_linked();
+    let (there, here) = (cql(cluster.node(1)), cql(&target));
+    script(
+        &there,
+        "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1};
+        CREATE TABLE shop.t (k int PRIMARY KEY, v int); CREATE TABLE shop.u (k int PRIMARY KEY, v int)",
+    );
+    (0..ROWS).for_each(|k| script(&there, &format!("INSERT INTO shop.t (k, v) VALUES ({k}, 1)")));
+    cluster.kill(3);
+    cluster.wait_down(3);
+    let copy = || migrate(&target, &new, &format!("copy --from {} --patience 5s --parallel 2", old.of(1).address));
+    fails_with(&mut copy(), &["K0923", "t token(k) ", "u token(k) ", "NOT READ WHOLE"]);
+    let copied = || here.rows("SELECT k FROM shop.t").unwrap().len() as u64;
+    assert!(copied() < ROWS, "{}", copied());
+    cluster.restart(3);
+    cluster.wait_linked();
+    assert_eq!((json_of(&mut copy())["by_table"][0]["written"].as_u64(), copied()), (Some(ROWS), ROWS));
+}
+
+/// A way to a node's CQL port, and the number of bytes that the node has sent through it.
+fn counted(node: &str) -> (SocketAddr, Arc<AtomicUsize>) {
+    let (listener, sent, node) =
+        (TcpListener::bind((node, 0)).unwrap(), Arc::new(AtomicUsize::new(0)), node.to_owned());
+    let (address, count) = (listener.local_addr().unwrap(), sent.clone());
+    std::thread::spawn(move || {
+        for client in listener.incoming().flatten() {
+            let (server, count) = (TcpStream::connect((&*node, 9042)).unwrap(), count.clone());
+            for (mut from, mut to, counts) in
+                [(client.try_clone().unwrap(), server.try_clone().unwrap(), 0), (server, client, 1)]
+            {
+                let (count, mut buffer) = (count.clone(), vec![0; 1 << 16]);
+                to.set_nodelay(true).unwrap();
+                std::thread::spawn(move || {
+                    while let Ok(read @ 1..) = from.read(&mut buffer) {
+                        count.fetch_add(read * counts, Ordering::Relaxed);
+                        to.write_all(&buffer[..read]).ok();
+                    }
+                    to.shutdown(Shutdown::Both).ok();
+                });
+            }
+        }
+    });
+    (address, sent)
+}
+
+#[test]
+fn static_columns_and_long_keys_are_read_once_for_a_partition() {
+    const ROWS: usize = 500;
+    let (old, new) = (Sandbox::new("migrate_bytes_old"), Sandbox::new("migrate_bytes_new"));
+    let (source, target) = (Node::start(&old, &[]), Node::start(&new, &[]));
+    let there = cql(&source);
+    script(
+        &there,
+        "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1};
+        CREATE TABLE shop.t (k text, c int, s text STATIC, v text, PRIMARY KEY (k, c))",
+    );
+    let (key, value) = ("k".repeat(2_000), "v".repeat(200));
+    let insert = there.prepare("INSERT INTO shop.t (k, c, v) VALUES (?, ?, ?)").unwrap();
+    for row in 0..ROWS {
+        there.execute(&insert, &[&format!("{key}{}", row % 2), &row.to_string(), &value]).unwrap();
+    }
+    there.query(&format!("UPDATE shop.t SET s = '{}' WHERE k = '{key}0'", "s".repeat(100_000))).unwrap();
+    let (address, sent) = counted(&old.address.to_string());
+    for (command, right) in [("copy", "written"), ("verify", "equal")] {
+        let outcome = json_of(&mut migrate(&target, &new, &format!("{command} --from {address}")));
+        let counts = [0, 1].map(|part| ["read", right].map(|count| outcome["by_table"][part][count].as_u64()));
+        assert_eq!(counts, [[Some(ROWS as u64); 2], [Some(1); 2]], "{outcome}");
+        let (sent, data) = (sent.swap(0, Ordering::Relaxed), 100_000 + 2 * key.len() + ROWS * value.len());
+        assert!(sent <= 2 * data, "{command} reads {sent} bytes for {data}");
+    }
+}
+
+#[test]
+fn check_prints_the_copy_that_works_and_a_stated_ttl_takes_the_place_of_a_counted_guess() {
+    let (old, new) = (Sandbox::new("migrate_check_old"), Sandbox::new("migrate_check_new"));
+    let (source, target) = (Node::start(&old, &[]), Node::start(&new, &[]));
+    let (there, here) = (cql(&source), cql(&target));
+    let keyspace = "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}";
+    script(&here, &format!("{keyspace}; CREATE TABLE shop.clash (k text PRIMARY KEY)"));
+    script(
+        &there,
+        &format!(
+            "{keyspace}; CREATE TABLE shop.clash (k int PRIMARY KEY); CREATE TABLE shop.seen (k int PRIMARY KEY);
+            CREATE TABLE shop.kept (k int PRIMARY KEY); INSERT INTO shop.kept (k) VALUES (1); INSERT INTO shop.seen (k) VALUES (1)"
+        ),
+    );
+    let from = |line: &str| migrate(&target, &new, &format!("{line} --from {}", old.address));
+    let (code, checked) = run(&mut from("check"));
+    assert!(code == Some(1) && checked.contains("stops a copy  table clash cannot be copied"), "{checked}");
+    fails_with(&mut from("copy"), &["K0921", "table clash cannot be copied"]);
+    fails_with(&mut from("copy --table seen --row-ttl sen=1"), &["K0921", "table sen"]);
+    succeeds(&mut from("check --table kept --table seen"));
+
+    let printed = checked.lines().find_map(|line| line.strip_prefix("  kula ")).unwrap();
+    let mut copy = Command::new(binary());
+    let copied = succeeds(copy.args(printed.split(' ')).args(["--row-ttl", "seen=2s"]).current_dir(&new.directory));
+    for line in
+        ["kept: 1 row with only a key, whose TTL is hidden; a copy gives them none", "table clash, which --table"]
+    {
+        assert!(copied.contains(line), "{copied}");
+    }
+    wait_for("the stated TTL", HANG, || here.rows("SELECT * FROM shop.seen").unwrap().is_empty());
+    assert_eq!(here.rows("SELECT * FROM shop.kept").unwrap(), [["1"]]);
 }
 
 #[test]

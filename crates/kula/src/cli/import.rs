@@ -1,8 +1,8 @@
 //! The words of `kula import` and `kula export`.
 
 use clap::{Args, ValueEnum};
-use kula_records::{Dialect, Format};
-use std::path::PathBuf;
+use kula_records::{Conventions, Dialect, Format, TextEncoding, Zone};
+use std::{path::PathBuf, time::Duration};
 
 /// How a file holds its records
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -104,6 +104,74 @@ pub struct Import {
     /// In a bucket: do not read first; every record becomes one more sibling
     #[arg(long)]
     pub blind: bool,
+    #[command(flatten)]
+    pub conventions: FileConventions,
+}
+
+#[derive(Args, Debug)]
+pub struct FileConventions {
+    /// Write only the file's columns; a row's other columns keep their values
+    #[arg(long)]
+    update: bool,
+    /// The file's encoding, such as windows-1252 or shift_jis [default: UTF-8 or UTF-16]
+    #[arg(long, value_name = "NAME")]
+    encoding: Option<TextEncoding>,
+    /// The columns of a csv that has no header; an empty name leaves its column out
+    #[arg(long, value_name = "NAME,..", value_delimiter = ',')]
+    names: Vec<String>,
+    /// Lines at the start that are not read, such as a header that --names replaces
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    skip_lines: u64,
+    /// The character between cells, or tab [default: what the first line shows]
+    #[arg(long, value_name = "CHAR", value_parser = delimiter)]
+    delimiter: Option<u8>,
+    /// Whether double quotes enclose cells [default: double, and none with --escapes backslash]
+    #[arg(long, value_name = "KIND", value_parser = ["double", "none"])]
+    quote: Option<String>,
+    /// backslash: \t, \n, \\ and \N as PostgreSQL and MySQL write them; none: a backslash is an ordinary character
+    #[arg(long, value_name = "KIND", value_parser = ["backslash", "none"])]
+    escapes: Option<String>,
+    /// Store the apostrophe in a cell such as "'=1+1", which an export writes so that spreadsheets do not compute it
+    #[arg(long)]
+    keep_apostrophes: bool,
+    /// A cell that stands for null, such as NA, in place of the empty one; with its quotes if it has any. May be given several times
+    #[arg(long = "null", value_name = "TEXT", allow_hyphen_values = true)]
+    nulls: Vec<String>,
+    /// The zone of timestamps that name none or only an abbreviation, such as Europe/Berlin or +05:30 [default: UTC]
+    #[arg(long, value_name = "ZONE", allow_hyphen_values = true)]
+    time_zone: Option<Zone>,
+    /// The unit of timestamps that are numbers [default: ms]
+    #[arg(long, value_name = "UNIT", value_parser = ["s", "ms", "us", "ns"])]
+    epoch: Option<String>,
+    /// The character before a number's fraction; the other one then separates thousands
+    #[arg(long, value_name = "CHAR", value_parser = [".", ","])]
+    decimal_mark: Option<String>,
+}
+
+impl FileConventions {
+    pub fn apply_to(&self, conventions: &mut Conventions) {
+        let unit = |unit: &String| -> Option<Duration> { humantime::parse_duration(&format!("1{unit}")).ok() };
+        conventions.is_partial = self.update;
+        conventions.encoding = self.encoding;
+        conventions.names = self.names.iter().map(|name| name.trim().to_owned()).collect();
+        conventions.skipped_lines = self.skip_lines;
+        conventions.delimiter = self.delimiter;
+        conventions.has_quotes = self.quote.as_ref().map(|kind| kind != "none");
+        conventions.has_escapes = self.escapes.as_ref().map(|kind| kind != "none");
+        conventions.keeps_apostrophes = self.keep_apostrophes;
+        conventions.nulls.clone_from(&self.nulls);
+        conventions.time_zone.clone_from(&self.time_zone);
+        conventions.epoch_unit = self.epoch.as_ref().and_then(unit);
+        conventions.decimal_mark = self.decimal_mark.as_ref().and_then(|mark| mark.chars().next());
+    }
+}
+
+fn delimiter(text: &str) -> Result<u8, &'static str> {
+    match text.as_bytes() {
+        b"tab" | b"\\t" => Ok(b'\t'),
+        [byte] if !b"\"\\\r\n".contains(byte) => Ok(*byte),
+        _ => Err("a delimiter is tab or one ASCII character, and no quote, backslash or line break"),
+    }
 }
 
 /// Write every record of a table to a file (jsonl, csv, deb822)

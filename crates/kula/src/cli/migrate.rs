@@ -1,12 +1,15 @@
 //! The words of `kula migrate`.
 
 use clap::{Args, Subcommand};
-use kula_migrate::limits::PARALLEL_MAX;
+use kula_migrate::{
+    StatedTtl,
+    limits::{PARALLEL_MAX, TTL_MAX},
+};
 use std::{path::PathBuf, time::Duration};
 
 #[derive(Subcommand, Debug)]
 pub enum Migrate {
-    /// Say what Kula would refuse, do differently or approximate, and how large the data is. Changes nothing
+    /// Say what would stop a copy, what it would leave out or guess, and which copy command works. Changes nothing
     Check {
         /// Nodes of Cassandra or ScyllaDB, in one data centre
         #[arg(long, value_name = "HOST[:PORT],..", required = true, value_delimiter = ',')]
@@ -14,6 +17,12 @@ pub enum Migrate {
         /// The keyspace [default: all]
         #[arg(long, value_name = "NAME")]
         keyspace: Option<String>,
+        /// Only this table; may be given several times
+        #[arg(long = "table", value_name = "NAME", requires = "keyspace")]
+        tables: Vec<String>,
+        /// Take tables with masked columns: the source's role has UNMASK
+        #[arg(long)]
+        unmasked: bool,
         #[command(flatten)]
         clusters: Clusters,
     },
@@ -25,7 +34,7 @@ pub enum Migrate {
         #[arg(long)]
         schema_only: bool,
     },
-    /// Compare values, timestamps and expiries in both clusters, and name the rows that differ
+    /// Compare values, timestamps and expiries in both clusters, count every row, and name those that differ
     Verify {
         #[command(flatten)]
         of: Between,
@@ -73,6 +82,12 @@ pub struct Between {
     /// Take tables with masked columns: the source's role has UNMASK
     #[arg(long)]
     pub unmasked: bool,
+    /// The TTL with which rows were inserted, which CQL hides: seconds, a span such as 30d, or none. May be given for each table
+    #[arg(long = "row-ttl", value_name = "[TABLE=]TTL", value_parser = stated_ttl)]
+    pub row_ttls: Vec<StatedTtl>,
+    /// The TTL of collections, counted from the copy, where the source hides it. May be given for each table [default: they expire with the row's other cells]
+    #[arg(long = "collection-ttl", value_name = "[TABLE=]TTL", value_parser = stated_ttl)]
+    pub collection_ttls: Vec<StatedTtl>,
     #[command(flatten)]
     pub clusters: Clusters,
 }
@@ -101,4 +116,19 @@ pub struct Clusters {
 
 fn renaming(text: &str) -> Result<(String, String), &'static str> {
     text.split_once('=').map(|(old, new)| (old.into(), new.into())).ok_or("write OLD=NEW, as in datacenter1=dc1")
+}
+
+fn stated_ttl(text: &str) -> Result<StatedTtl, &'static str> {
+    let (table, ttl) = text.split_once('=').map_or((None, text), |(table, ttl)| (Some(table.to_owned()), ttl));
+    if table.as_ref().is_some_and(|table| table.is_empty() || table.contains('.')) {
+        return Err("a table is named without its keyspace, as in sessions=30d");
+    }
+    let span =
+        || humantime::parse_duration(ttl).ok().filter(|span| span.subsec_nanos() == 0)?.as_secs().try_into().ok();
+    let seconds = if ttl.eq_ignore_ascii_case("none") { Some(0) } else { ttl.parse().ok().or_else(span) };
+    let seconds = seconds.filter(|seconds| *seconds <= TTL_MAX);
+    Ok(StatedTtl {
+        table,
+        seconds: seconds.ok_or("a TTL is none or whole seconds up to 20 years, as in 3600 or sessions=30d")?,
+    })
 }

@@ -1,7 +1,8 @@
 //! The prepared statements of one table in one cluster. Each call is one attempt, which the caller may repeat.
 
 use super::{
-    Cell, Row, Shape, Stamp,
+    Cell, Key, Row, Shape, Stamp,
+    row::stamp_of,
     shape::Form,
     writes::{Mode, Write, plan},
 };
@@ -12,13 +13,15 @@ use kula_cql_protocol::{
     client::{Client, ClientError, Options, Statement},
     protocol::{BatchKind, BoundValue, Consistency, ErrorKind, Values},
 };
-use kula_values::{Quoted, Type};
+use kula_values::{Quoted, Type, ValueError};
 use std::collections::BTreeMap;
 
 pub struct Reader {
     pub shape: Shape,
     /// For each column, whether the cluster shows the timestamps and TTLs of its cells.
     pub(crate) shows_times: Vec<bool>,
+    /// The selectors of the stamp of `Shape::empty_column`; None if the cluster does not show that column.
+    own_stamp: Option<String>,
     /// The reads of one row, and of the static columns of one partition.
     get: [Statement; 2],
 }
@@ -54,16 +57,21 @@ impl Reader {
                 },
             });
         }
+        let mut own_stamp = shape.empty_column.as_deref().map(Quoted).map(|it| format!("writetime({it}), ttl({it})"));
+        if let Some(selectors) = &own_stamp {
+            match client.prepare(&format!("SELECT {selectors} FROM {}", shape.table)).await {
+                Err(error) if error.kind() == Some(&ErrorKind::Invalid) => own_stamp = None,
+                probe => drop(probe?),
+            }
+        }
+        // The token stands for the key, which the caller has, so that a row without cells is answered too.
         let get = |is_static| {
-            format!(
-                "SELECT {} FROM {} WHERE {} LIMIT 1",
-                shape.selectors(&shows_times),
-                shape.table,
-                shape.condition(is_static)
-            )
+            let selectors = [vec![shape.token()], cell_selectors(&shape, &shows_times, own_stamp.as_ref(), is_static)];
+            let selectors = selectors.concat().join(", ");
+            format!("SELECT {selectors} FROM {} WHERE {} LIMIT 1", shape.table, shape.condition(is_static))
         };
         let get = [client.prepare(&get(false)).await?, client.prepare(&get(true)).await?];
-        Ok(Reader { shape, shows_times, get })
+        Ok(Reader { shape, shows_times, own_stamp, get })
     }
 
     /// The list of a `SELECT` whose rows `cells` reads.
@@ -74,7 +82,7 @@ impl Reader {
     /// The cells of each column in the values of `selectors`. `asked` is the time at which the request was sent.
     pub fn cells(&self, values: &[Option<&[u8]>], asked: i64) -> Result<Vec<Vec<Cell>>, ClientError> {
         self.shape
-            .decode(&self.shows_times, values, asked)
+            .decode(&self.shows_times, |_| true, values.get(self.shape.key.len()..).unwrap_or_default(), asked)
             .map_err(|error| ClientError::Protocol { why: error.to_string() })
     }
 
@@ -86,9 +94,23 @@ impl Reader {
         values.iter().zip(is_value).filter_map(|(value, is_value)| is_value.then_some(*value)).collect()
     }
 
-    /// The static columns and the row, as `Row::split` has them.
-    pub(crate) fn rows(&self, values: &[Option<&[u8]>], asked: i64) -> Result<[Option<Row>; 2], ClientError> {
-        Ok(Row::split(&self.shape, values.get(..self.shape.key.len()).unwrap_or_default(), self.cells(values, asked)?))
+    /// The selectors of the static or of the regular columns, whose values `row` reads.
+    pub(crate) fn cell_selectors(&self, is_static: bool) -> Vec<String> {
+        cell_selectors(&self.shape, &self.shows_times, self.own_stamp.as_ref(), is_static)
+    }
+
+    /// The row with this key, or the static columns of the partition with it.
+    pub(crate) fn row(&self, key: Key, values: &[Option<&[u8]>], asked: i64) -> Result<Row, ValueError> {
+        let is_static = key.len() < self.shape.key.len();
+        let cells = self.shape.decode(&self.shows_times, |column| column.is_static == is_static, values, asked)?;
+        let own = values.last_chunk().filter(|_| self.own_stamp.is_some() && !is_static);
+        Ok(Row { key, cells, own_stamp: own.and_then(|[timestamp, ttl]| stamp_of(*timestamp, *ttl, asked)) })
+    }
+
+    /// Whether a row has cells whose stamps this cluster does not show.
+    pub(crate) fn hides_stamps_of(&self, row: &Row) -> bool {
+        let mut columns = self.shows_times.iter().zip(&row.cells);
+        !self.shape.has_counters() && columns.any(|(shows_times, cells)| !shows_times && !cells.is_empty())
     }
 
     pub(crate) async fn get(
@@ -101,9 +123,15 @@ impl Reader {
         let values = Values::of(key.iter().map(|value| BoundValue::Bytes(value)));
         let answer = client.execute(&self.get[usize::from(is_static)], values, options).await?;
         let Some(values) = answer.rows().and_then(|rows| rows.iter().next()) else { return Ok(None) };
-        let [statics, row] = self.rows(&values, asked)?;
-        Ok(if is_static { statics } else { row })
+        let row = self.row(key.to_vec(), values.get(1..).unwrap_or_default(), asked);
+        let row = row.map_err(|error| ClientError::Protocol { why: error.to_string() })?;
+        Ok((!is_static || row.cells.iter().any(|cells| !cells.is_empty())).then_some(row))
     }
+}
+
+fn cell_selectors(shape: &Shape, shows_times: &[bool], own_stamp: Option<&String>, is_static: bool) -> Vec<String> {
+    let cells = shape.columns_of(is_static).map(|(at, column)| column.selectors(shows_times[at]));
+    cells.chain(own_stamp.filter(|_| !is_static).cloned()).collect()
 }
 
 impl Writer {
@@ -130,6 +158,11 @@ impl Writer {
     /// Writes the cells of a row with their stamps, and sets its counters. A repetition changes nothing.
     pub async fn write(&self, client: &Client, row: &Row, options: &Options) -> Result<(), ClientError> {
         self.write_as(client, row, Mode::Add, options).await
+    }
+
+    /// As `write`, but a counter that `row` lacks keeps its value.
+    pub async fn update(&self, client: &Client, row: &Row, options: &Options) -> Result<(), ClientError> {
+        self.write_as(client, row, Mode::Update, options).await
     }
 
     pub(crate) async fn write_as(

@@ -2,6 +2,7 @@
 
 mod access;
 mod compare;
+mod guess;
 mod row;
 mod shape;
 #[cfg(test)]
@@ -10,6 +11,8 @@ mod writes;
 
 pub use access::{Reader, Writer, wall_micros};
 pub(crate) use compare::{Likeness, compare};
+pub use guess::{Guess, StatedTtls};
 pub use row::{Cell, Row, Stamp, cells_of, value_of};
+pub(crate) use row::{Key, literal};
 pub use shape::{Column, Shape};
 pub(crate) use writes::Mode;

@@ -1,12 +1,12 @@
 //! A row as its cells, and its making from the values of a `SELECT`. Pure.
 
 use super::Shape;
-use crate::limits::KEY_CHARS_MAX;
-use kula_values::{Type, ValueError, parts, to_literal};
+use kula_values::{Quoted, Type, ValueError, parts, to_literal};
 
-/// The timestamp of data for which CQL shows none. Every write or delete of an application wins over it.
-const UNKNOWN_TIMESTAMP: i64 = 1;
 const MICROS: i64 = 1_000_000;
+
+/// The values of a primary key, or of its first columns.
+pub(crate) type Key = Vec<Vec<u8>>;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Stamp {
@@ -34,6 +34,8 @@ pub struct Row {
     pub key: Vec<Vec<u8>>,
     /// For each of `Shape::columns`, in the order of the value.
     pub cells: Vec<Vec<Cell>>,
+    /// The stamp of `Shape::empty_column`, which stands for the row itself.
+    pub(crate) own_stamp: Option<Stamp>,
 }
 
 /// The cells of a column's value, without stamps.
@@ -84,9 +86,9 @@ impl Row {
         let statics = shape.columns_of(true).any(|(at, _)| !cells[at].is_empty()).then(|| {
             let mut statics = vec![Vec::new(); cells.len()];
             shape.columns_of(true).for_each(|(at, _)| std::mem::swap(&mut statics[at], &mut cells[at]));
-            Row { key: key.iter().take(shape.partition_columns).cloned().collect(), cells: statics }
+            Row { key: key.iter().take(shape.partition_columns).cloned().collect(), cells: statics, own_stamp: None }
         });
-        [statics, (key.len() == shape.key.len()).then_some(Row { key, cells })]
+        [statics, (key.len() == shape.key.len()).then_some(Row { key, cells, own_stamp: None })]
     }
 
     pub(crate) fn is_static(&self, shape: &Shape) -> bool {
@@ -94,21 +96,7 @@ impl Row {
     }
 
     pub(crate) fn stamps(&self) -> impl Iterator<Item = Stamp> {
-        self.cells.iter().flatten().filter_map(|cell| cell.stamp)
-    }
-
-    /// The stamp of the row's own existence, which CQL does not show. The oldest cell most likely came with the `INSERT`.
-    pub(super) fn marker(&self, shape: &Shape, now: i64) -> Stamp {
-        let by_default = (shape.default_ttl > 0).then(|| now + i64::from(shape.default_ttl) * MICROS);
-        self.stamps().min().unwrap_or(Stamp { timestamp: UNKNOWN_TIMESTAMP, expires: by_default })
-    }
-
-    /// The stamp for cells that have none. A TTL of another cell says nothing of theirs, so only a default TTL lets them
-    /// expire, and no sooner than one that was written now.
-    pub(super) fn guess(&self, shape: &Shape, now: i64) -> Stamp {
-        let by_default = (shape.default_ttl > 0).then(|| now + i64::from(shape.default_ttl) * MICROS);
-        let expires = self.stamps().fold(by_default, |last, stamp| Some(last?.max(stamp.expires?)));
-        Stamp { expires, ..self.marker(shape, now) }
+        self.cells.iter().flatten().filter_map(|cell| cell.stamp).chain(self.own_stamp)
     }
 
     /// An estimate of the row's memory.
@@ -120,16 +108,20 @@ impl Row {
 }
 
 impl Shape {
-    /// The cells in the values of `selectors`, which were asked for at `asked`.
+    /// The cells of the columns that `is_selected`, in the values that were asked for at `asked`.
     pub(super) fn decode(
         &self,
         shows_times: &[bool],
+        is_selected: impl Fn(&super::Column) -> bool,
         values: &[Option<&[u8]>],
         asked: i64,
     ) -> Result<Vec<Vec<Cell>>, ValueError> {
-        let mut values = values.iter().copied().skip(self.key.len());
+        let mut values = values.iter().copied();
         let mut next = || values.next().flatten();
         let column = |(column, shows_times): (&super::Column, &bool)| {
+            if !is_selected(column) {
+                return Ok(Vec::new());
+            }
             let mut cells = next().map(|value| cells_of(&column.ty, value)).transpose()?.unwrap_or_default();
             if *shows_times {
                 let is_list = column.ty.is_multi_cell();
@@ -145,14 +137,31 @@ impl Shape {
         self.columns.iter().zip(shows_times).map(column).collect()
     }
 
-    /// A key for people, as in `id = 7 AND day = '2026-01-02'`.
-    pub(crate) fn key_text(&self, key: &[Vec<u8>]) -> String {
-        let equal = self.key.iter().zip(key).map(|(column, value)| {
-            format!("{} = {}", column.name, to_literal(&column.ty, value).unwrap_or_else(|_| "?".into()))
-        });
-        let shown: String = Vec::from_iter(equal).join(" AND ").chars().take(KEY_CHARS_MAX).collect();
-        if key.len() < self.key.len() { format!("{shown} (static columns)") } else { shown }
+    /// The reason why a write of this row to a table of this shape would store nothing.
+    pub(crate) fn cannot_hold(&self, row: &Row) -> Option<&'static str> {
+        (self.lacks_markers && row.cells.iter().all(Vec::is_empty))
+            .then_some("a compact table has no row without a value")
     }
+
+    /// A key as the condition of a `SELECT`, as in `id = 7 AND day = '2026-01-02'`.
+    pub(crate) fn key_text(&self, key: &[Vec<u8>]) -> String {
+        let equal = self.key.iter().zip(key);
+        Vec::from_iter(equal.map(|(it, value)| format!("{} = {}", Quoted(&it.name), literal(&it.ty, value))))
+            .join(" AND ")
+    }
+}
+
+/// The literal of a value, or that of its bytes if they are no value of the type.
+pub(crate) fn literal(ty: &Type, value: &[u8]) -> String {
+    to_literal(ty, value).or_else(|_| to_literal(&Type::BLOB, value)).unwrap_or_default()
+}
+
+/// The stamp in the values of `writetime` and `ttl` of one cell.
+pub(super) fn stamp_of(timestamp: Option<&[u8]>, ttl: Option<&[u8]>, asked: i64) -> Option<Stamp> {
+    Some(Stamp {
+        timestamp: numbers(timestamp, false)[0]?,
+        expires: numbers(ttl, false)[0].map(|ttl| asked + ttl * MICROS),
+    })
 }
 
 /// The numbers of `writetime` or `ttl`. Their list has nulls, which no other list has, so `parts` would refuse it.

@@ -1,5 +1,6 @@
 //! The columns of a table, and the statements that read and write its cells. Pure.
 
+use super::StatedTtls;
 use kula_values::{Quoted, Type};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -9,7 +10,7 @@ pub struct Column {
     pub is_static: bool,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Shape {
     /// The name as CQL has it, with its keyspace.
     pub table: String,
@@ -19,6 +20,11 @@ pub struct Shape {
     /// The other columns.
     pub columns: Vec<Column>,
     pub default_ttl: u32,
+    pub ttls: StatedTtls,
+    /// Whether a row exists only through its cells, as in a compact table with values.
+    pub lacks_markers: bool,
+    /// The column of type `empty` in a table of keys alone that has or had `COMPACT STORAGE`. It is not among `columns`.
+    pub empty_column: Option<String>,
 }
 
 /// A kind of statement. Its markers for values are unset unless the cells have its timestamp and expiry.
@@ -36,6 +42,11 @@ pub(super) enum Form {
 impl Column {
     fn quoted(&self) -> String {
         Quoted(&self.name).to_string()
+    }
+
+    pub(super) fn selectors(&self, shows_times: bool) -> String {
+        let name = self.quoted();
+        if shows_times { format!("{name}, writetime({name}), ttl({name})") } else { name }
     }
 
     /// The assignments of `Form::Add`.
@@ -61,6 +72,10 @@ impl Shape {
         self.columns.iter().any(|column| column.ty.is_counter())
     }
 
+    pub(crate) fn has_statics(&self) -> bool {
+        self.columns.iter().any(|column| column.is_static)
+    }
+
     /// The static or the regular columns, each with its position in `columns`.
     pub(super) fn columns_of(&self, is_static: bool) -> impl Iterator<Item = (usize, &Column)> + Clone {
         self.columns.iter().enumerate().filter(move |(_, column)| column.is_static == is_static)
@@ -72,11 +87,8 @@ impl Shape {
 
     /// The key, then each column with its timestamps and TTLs if it `shows_times`.
     pub(super) fn selectors(&self, shows_times: &[bool]) -> String {
-        let of_column = |(column, shows_times): (&Column, &bool)| {
-            let name = column.quoted();
-            if *shows_times { format!("{name}, writetime({name}), ttl({name})") } else { name }
-        };
-        joined(self.key.iter().map(Column::quoted).chain(self.columns.iter().zip(shows_times).map(of_column)), ", ")
+        let cells = self.columns.iter().zip(shows_times).map(|(column, shows_times)| column.selectors(*shows_times));
+        joined(self.key.iter().map(Column::quoted).chain(cells), ", ")
     }
 
     pub(super) fn condition(&self, is_static: bool) -> String {

@@ -10,7 +10,7 @@ fn shape(ty: &str) -> Shape {
         key: vec![column("k", "int")],
         partition_columns: 1,
         columns: vec![column("v", ty)],
-        default_ttl: 0,
+        ..Shape::default()
     }
 }
 
@@ -25,7 +25,7 @@ fn row(cells: &[(i64, i64)]) -> Row {
         value: value.to_be_bytes().into(),
         stamp: (timestamp != HIDDEN).then_some(Stamp { timestamp, expires: None }),
     };
-    Row { key: vec![vec![0; 4]], cells: vec![cells.iter().map(cell).collect()] }
+    Row { key: vec![vec![0; 4]], cells: vec![cells.iter().map(cell).collect()], own_stamp: None }
 }
 
 fn writes(ty: &str, source: &[(i64, i64)], target: &[(i64, i64)], mode: Mode) -> String {
@@ -72,16 +72,66 @@ fn a_counter_gets_its_difference() {
 }
 
 #[test]
-fn an_expired_cell_is_not_written_and_only_a_default_ttl_lets_a_guess_expire() {
+fn an_expired_cell_is_not_written() {
     let (shape, mut source) = (shape("bigint"), row(&[(1, 10)]));
     source.cells[0][0].stamp = Some(Stamp { timestamp: 10, expires: Some(5_000_000) });
     assert_eq!(plan(&shape, &source, None, Mode::Add, 4_000_000).len(), 1);
     assert_eq!(plan(&shape, &source, None, Mode::Add, 5_000_000), []);
-    assert_eq!(source.guess(&shape, 0), Stamp { timestamp: 10, expires: None });
-    let shape = Shape { default_ttl: 60, ..shape };
-    assert_eq!(source.guess(&shape, 0).expires, Some(60_000_000));
-    source.cells.push(row(&[(2, 20)]).cells.remove(0));
-    assert_eq!(source.guess(&shape, 0).expires, None);
+    assert!(!source.has_expired(&shape, 4_000_000) && source.has_expired(&shape, 5_000_000));
+}
+
+/// The seconds until a row and its collection expire, 0 for never, and the kind of guess. `cells` are the TTLs that the source
+/// shows, of cells that were written 5 s ago.
+fn lives(cells: &[i64], has_collection: bool, default_ttl: u32, stated: [Option<u32>; 2]) -> (i64, i64, Option<Guess>) {
+    const NOW: i64 = 1_000_000_000;
+    let shape =
+        Shape { default_ttl, ttls: StatedTtls { row: stated[0], collections: stated[1] }, ..shape("set<bigint>") };
+    let mut source = row(if has_collection { &[(1, HIDDEN)] } else { &[] });
+    for (order, ttl) in (0..).zip(cells) {
+        let stamp = Stamp { timestamp: NOW - 5_000_000 + order, expires: (*ttl > 0).then(|| NOW + ttl * 1_000_000) };
+        source.cells.push(vec![Cell { stamp: Some(stamp), ..row(&[(1, 0)]).cells[0][0].clone() }]);
+    }
+    let writes = plan(&shape, &source, None, Mode::Add, NOW);
+    let seconds = |at: usize| writes.get(at).and_then(|it| it.stamp.expires).map_or(0, |it| (it - NOW) / 1_000_000);
+    (seconds(0), seconds(1), source.guessed(&shape, NOW))
+}
+
+#[test]
+fn hidden_ttls_follow_the_cells_that_show_theirs_unless_the_user_states_them() {
+    use Guess::*;
+    let none = [None, None];
+    assert_eq!(lives(&[20], true, 0, none), (20, 20, Some(CollectionsExpire)), "INSERT .. USING TTL 20");
+    assert_eq!(lives(&[20, 30], true, 900, none), (20, 30, Some(CollectionsExpire)));
+    assert_eq!(lives(&[20, 0], true, 900, none), (20, 0, Some(CollectionsStay)));
+    assert_eq!(lives(&[], true, 900, none), (900, 900, Some(CollectionsExpire)));
+    assert_eq!(lives(&[], true, 900, [Some(0), None]), (0, 0, Some(CollectionsStay)), "INSERT .. USING TTL 0");
+    assert_eq!(lives(&[20], true, 0, [None, Some(0)]), (20, 0, Some(CollectionsStay)));
+    assert_eq!(lives(&[], true, 0, [None, Some(70)]), (70, 70, Some(CollectionsExpire)));
+
+    assert_eq!(lives(&[], false, 0, none), (0, 0, Some(KeyOnlyStays)));
+    assert_eq!(lives(&[], false, 900, none), (900, 0, Some(KeyOnlyExpires)));
+    assert_eq!(lives(&[], false, 900, [Some(60), None]), (60, 0, Some(KeyOnlyExpires)));
+    assert_eq!(lives(&[20], false, 900, none), (20, 0, Some(RowExpires)));
+    assert_eq!(lives(&[20], false, 0, [Some(0), None]), (0, 0, Some(RowStays)));
+    assert_eq!(lives(&[20], false, 0, [Some(26), None]), (20, 0, Some(RowExpires)), "the TTL of its cells");
+    assert_eq!(lives(&[20], false, 0, [Some(60), None]), (55, 0, Some(RowExpires)), "counted from its write");
+    assert_eq!(lives(&[20, 0], false, 0, none).2, None);
+}
+
+#[test]
+fn a_collection_that_was_copied_without_the_ttl_of_its_row_is_found() {
+    let (shape, mut source) = (shape("set<bigint>"), row(&[(1, HIDDEN)]));
+    source.own_stamp = Some(Stamp { timestamp: 10, expires: Some(50_000_000) });
+    assert_eq!(source.unexpiring_in(&shape, &row(&[(1, 10)]), 0), Some("v"));
+    assert_eq!(source.unexpiring_in(&shape, &row(&[(1, 11)]), 0), None, "an application has written it");
+    let stated = Shape { ttls: StatedTtls { row: None, collections: Some(0) }, ..shape };
+    assert_eq!(source.unexpiring_in(&stated, &row(&[(1, 10)]), 0), None);
+}
+
+#[test]
+fn a_row_of_a_compact_table_exists_only_through_its_cells() {
+    let (shape, source) = (Shape { lacks_markers: true, ..shape("bigint") }, row(&[(1, 10)]));
+    assert_eq!(Vec::from_iter(plan(&shape, &source, None, Mode::Add, 0).iter().map(|it| it.form)), [shape::Form::Set]);
 }
 
 #[test]

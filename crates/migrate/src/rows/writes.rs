@@ -8,7 +8,7 @@ use super::{
     compare::{Likeness, compare_column},
     shape::Form,
 };
-use crate::limits::REQUEST_BYTES;
+use crate::limits::{REQUEST_BYTES, TTL_MAX};
 use kula_cql_protocol::protocol::{BoundValue, Values};
 use kula_values::Type;
 use std::{borrow::Cow, collections::BTreeMap};
@@ -17,6 +17,8 @@ use std::{borrow::Cow, collections::BTreeMap};
 pub(crate) enum Mode {
     /// Nothing is removed but the older elements of a list.
     Add,
+    /// As `Add`, and a counter without a value is not set to 0.
+    Update,
     /// Elements that are older than all of the source's collection are removed too.
     Replace,
 }
@@ -43,13 +45,14 @@ struct Writes<'a> {
 pub(super) fn plan<'a>(shape: &Shape, row: &'a Row, target: Option<&Row>, mode: Mode, now: i64) -> Vec<Write<'a>> {
     let (is_static, marker) = (row.is_static(shape), row.marker(shape, now));
     let mut writes = Writes { all: Vec::new(), open: BTreeMap::new(), guess: row.guess(shape, now), mode, now };
-    if !is_static && !shape.has_counters() {
+    if row.has_marker(shape) {
         writes.open.insert((Form::Set, marker), (0, 0));
         writes.all.push(Write { form: Form::Insert, stamp: marker, values: BTreeMap::new() });
     }
     for (at, column) in shape.columns_of(is_static) {
         let (cells, held) = (&row.cells[at][..], target.map_or(&[][..], |target| &target.cells[at]));
         match &column.ty {
+            _ if cells.is_empty() && mode == Mode::Update => {}
             ty if ty.is_counter() => writes.counter(at, cells, held),
             _ if cells.is_empty() => {}
             Type::List(_) => writes.list(at, column, cells, held),
@@ -120,7 +123,7 @@ impl<'a> Writes<'a> {
         let timestamps = || stamped.iter().map(|(stamp, _)| stamp.timestamp);
         let held_newest = held.iter().map(|cell| cell.stamp.map_or(self.now, |stamp| stamp.timestamp)).max();
         // A guessed timestamp does not prove that the target's list is the newer one. A copy still leaves it to `--fix`.
-        let trusts_source = self.mode == Mode::Add || cells.iter().all(|cell| cell.stamp.is_some());
+        let trusts_source = self.mode != Mode::Replace || cells.iter().all(|cell| cell.stamp.is_some());
         let is_newer =
             held_newest > timestamps().max() && trusts_source && held.iter().all(|cell| cell.stamp.is_some());
         let is_start =
@@ -173,15 +176,13 @@ fn runs(ty: &Type, mut cells: &[(Stamp, &Cell)]) -> impl Iterator<Item = (Stamp,
 
 impl Stamp {
     /// The TTL that gives this expiry, 0 for none; None once it has passed.
-    fn ttl(self, now: i64) -> Option<i32> {
+    pub(super) fn ttl(self, now: i64) -> Option<i32> {
         let Some(expires) = self.expires else { return Some(0) };
         let seconds = expires.saturating_sub(now).saturating_add(500_000) / 1_000_000;
-        (seconds > 0).then(|| i32::try_from(seconds).unwrap_or(i32::MAX).min(TTL_MAX))
+        // The rounding must not pass the longest TTL.
+        (seconds > 0).then(|| i32::try_from(seconds.min(TTL_MAX.into())).unwrap_or(i32::MAX))
     }
 }
-
-/// The longest TTL of both databases, which the rounding must not pass.
-const TTL_MAX: i32 = 630_720_000;
 
 impl Write<'_> {
     /// The values for the markers of `Shape::statement`.

@@ -11,14 +11,14 @@ const OPTIONS: [&str; 3] = ["comment", "default_time_to_live", "gc_grace_seconds
 const STORAGE_OPTIONS: [&str; 3] = ["compaction", "compression", "allow_auto_snapshot"];
 
 impl Keyspace {
-    pub async fn create_in(&self, migration: &Migration<'_>) -> Result<(), MigrateError> {
+    /// Returns the indexes that the target refuses, in words.
+    pub async fn create_in(&self, migration: &Migration<'_>) -> Result<Vec<String>, MigrateError> {
         let Migration { target, observer, datacentres, .. } = migration;
         let existing = Keyspace::read(target, &self.name).await?;
         let exists = |table: &Table| existing.iter().flat_map(|it| &it.tables).any(|it| it.name == table.name);
-        self.tables
-            .iter()
-            .filter(|table| exists(table))
-            .try_for_each(|table| table.counterpart(existing.as_ref()).map(drop))?;
+        if let Some(obstacle) = self.conflicts(existing.as_ref(), &target.datacentres, datacentres).into_iter().next() {
+            return Err(MigrateError::unfit(obstacle.why));
+        }
         if existing.is_none() {
             let replication = self.replication_in(&target.datacentres, datacentres).map_err(MigrateError::unfit)?;
             target
@@ -37,10 +37,16 @@ impl Keyspace {
             if let Err(MigrateError::Refused { why, .. }) =
                 refusal(target.define(&table.create(&[OPTIONS, STORAGE_OPTIONS].concat())).await)?
             {
-                target.define(&table.create(&OPTIONS)).await?;
+                if let Err(error) = refusal(target.define(&table.create(&OPTIONS)).await)? {
+                    return Err(MigrateError::unfit(format!(
+                        "table {} cannot be created, and --table takes others: {error}",
+                        table.name
+                    )));
+                }
                 observer.note(&format!("table {} has the target's compaction and compression: {why}", table.name));
             }
         }
+        let mut refused = Vec::new();
         for (table, index) in self.tables.iter().flat_map(|table| table.indexes.iter().map(move |index| (table, index)))
         {
             let held = existing.iter().flat_map(|it| &it.tables).flat_map(|it| &it.indexes);
@@ -49,10 +55,11 @@ impl Keyspace {
                     refusal(target.define(&create_index(table, index)).await)?
             {
                 observer.note(&format!("index {} is left out: {why}", text(index, "index_name")));
+                refused.push(format!("index {}", text(index, "index_name")));
             }
         }
         self.left_out.iter().for_each(|what| observer.note(&format!("{what} is left out")));
-        Ok(())
+        Ok(refused)
     }
 
     /// The replication as a literal, with the target's data centres. If both sides have one, it needs no mapping.
@@ -67,6 +74,9 @@ impl Keyspace {
         }
         let factors =
             Vec::from_iter(self.replication.as_object().into_iter().flatten().filter(|(key, _)| *key != "class"));
+        if factors.iter().any(|(_, factor)| factor.as_str().is_some_and(|it| it.contains('/'))) {
+            return Err(format!("Kula has no transient replicas; create keyspace {} in the target first", self.name));
+        }
         let mut options = serde_json::Map::from_iter([("class".to_owned(), class.into())]);
         for (name, factor) in &factors {
             let only = there.first().filter(|_| there.len() == 1 && factors.len() == 1);

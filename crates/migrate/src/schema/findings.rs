@@ -1,9 +1,14 @@
-//! `kula migrate check`: what a copy of a keyspace would refuse, change or approximate. It only reads.
+//! `kula migrate check`: what would stop a copy of a keyspace, and what it would leave out, change or guess. It only reads.
 
-use super::{Keyspace, Table, existing, is_system, text};
+use super::{
+    Choice, Keyspace, Table, existing, is_system,
+    obstacles::{Obstacle, WayRound},
+    text,
+};
 use crate::{
     Cluster, MigrateError,
     rows::{Column, Reader},
+    scan::Source,
 };
 use kula_values::{Native, Type};
 use serde::Serialize;
@@ -12,8 +17,10 @@ use std::collections::BTreeMap;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Severity {
-    /// Kula lacks it.
+    /// It stops the copy.
     Refused,
+    /// Kula lacks it, and the copy goes on without it.
+    LeftOut,
     /// Applications must not change it during the copy.
     NeedsPause,
     /// Kula behaves differently.
@@ -34,6 +41,10 @@ pub struct KeyspaceReport {
     /// The source's estimate of one copy of each table. Cassandra counts only flushed data, every five minutes.
     pub table_bytes: BTreeMap<String, u64>,
     pub findings: Vec<Finding>,
+    /// The options with which a copy takes all that it can; None if it can take no table.
+    pub copy_with: Option<Choice>,
+    /// Whether the keyspace must be created in the target before that copy.
+    pub needs_keyspace: bool,
 }
 
 /// Checks one keyspace, or all of users. With a `target`, its data centres and existing tables are checked too.
@@ -43,44 +54,66 @@ pub async fn check(
     keyspace: Option<&str>,
     datacentres: &BTreeMap<String, String>,
 ) -> Result<Vec<KeyspaceReport>, MigrateError> {
+    check_choice(source, target, keyspace, datacentres, &Choice::default()).await
+}
+
+/// As `check`, for a copy with these options. That copy begins if no finding is `Severity::Refused`.
+pub async fn check_choice(
+    source: &Cluster,
+    target: Option<&Cluster>,
+    keyspace: Option<&str>,
+    datacentres: &BTreeMap<String, String>,
+    choice: &Choice,
+) -> Result<Vec<KeyspaceReport>, MigrateError> {
     let all = source.rows("SELECT keyspace_name FROM system_schema.keyspaces").await?;
     let of_users = all.iter().map(|row| text(row, "keyspace_name")).filter(|name| !is_system(name));
     let mut reports = Vec::new();
     for name in keyspace.map_or_else(|| Vec::from_iter(of_users), |name| vec![name]) {
-        let keyspace = existing(source, name).await?;
-        let mut findings = keyspace.findings(source);
+        let mut keyspace = existing(source, name).await?;
+        let (mut obstacles, mut findings) = (keyspace.choose(choice), keyspace.findings(source));
+        obstacles.extend(keyspace.masks_in_force(source).await);
         for table in &keyspace.tables {
-            let reader = source.run(async |client| Reader::prepare(client, table.shape.clone()).await).await?;
-            findings.extend(table.findings(&reader.shows_times));
+            match table.try_read(source).await {
+                Ok(reader) => findings.extend(table.findings(&reader.shows_times)),
+                Err(error @ MigrateError::Refused { .. }) => {
+                    obstacles.push(Obstacle::of_table(&table.name, &error.to_string()));
+                }
+                Err(error) => return Err(error),
+            }
         }
         if let Some(target) = target {
-            findings
-                .extend(keyspace.conflicts(target, datacentres).await?.into_iter().map(|why| (Severity::Refused, why)));
+            let there = Keyspace::read(target, name).await?;
+            obstacles.extend(keyspace.conflicts(there.as_ref(), &target.datacentres, datacentres));
         }
+        findings.extend(obstacles.iter().map(|obstacle| (Severity::Refused, obstacle.why.clone())));
         findings.sort();
         reports.push(KeyspaceReport {
             keyspace: name.into(),
             table_bytes: keyspace.tables.iter().map(|table| (table.name.clone(), table.bytes)).collect(),
             findings: findings.into_iter().map(|(severity, what)| Finding { severity, what }).collect(),
+            copy_with: keyspace.choice_round(&obstacles, choice),
+            needs_keyspace: obstacles.iter().any(|obstacle| obstacle.way_round == WayRound::CreateKeyspace),
         });
     }
     Ok(reports)
 }
 
 impl Keyspace {
-    fn findings(&self, source: &Cluster) -> Vec<(Severity, String)> {
-        let refused = self.refused.iter().map(|(table, why)| format!("table {table}: {why}"));
-        let left_out = self.left_out.iter().map(|what| format!("{what}: Kula has none, and the copy leaves it out"));
-        let mut findings = Vec::from_iter(refused.chain(left_out).map(|what| (Severity::Refused, what)));
-        if self
-            .replication
-            .as_object()
-            .into_iter()
-            .flatten()
-            .any(|(_, factor)| factor.as_str().is_some_and(|it| it.contains('/')))
-        {
-            findings.push((Severity::Refused, "transient replicas: create the keyspace in Kula first".into()));
+    /// The choice that avoids the obstacles.
+    fn choice_round(&self, obstacles: &[Obstacle], given: &Choice) -> Option<Choice> {
+        let takes = |way_round: WayRound| obstacles.iter().any(|obstacle| obstacle.way_round == way_round);
+        let mut tables = given.tables.clone();
+        if obstacles.iter().any(|obstacle| matches!(obstacle.way_round, WayRound::Without(_))) {
+            tables = self.tables.iter().map(|table| table.name.clone()).collect();
+            tables.retain(|name| !takes(WayRound::Without(name.clone())));
+            tables.first()?;
         }
+        (!takes(WayRound::None)).then(|| Choice { tables, is_unmasked: given.is_unmasked || takes(WayRound::Unmasked) })
+    }
+
+    fn findings(&self, source: &Cluster) -> Vec<(Severity, String)> {
+        let left_out = self.left_out.iter().map(|what| (Severity::LeftOut, format!("{what}: Kula has none")));
+        let mut findings = Vec::from_iter(left_out);
         if text(&self.replication, "class").ends_with("SimpleStrategy") && source.datacentres.len() > 1 {
             findings.push((Severity::Differs, "SimpleStrategy keeps its replicas in each data centre".into()));
         }
@@ -91,28 +124,24 @@ impl Keyspace {
             ));
         }
         let hidden = [
-            "CQL shows no row markers: each row exists as if it had been inserted with its oldest cell, and a row whose cells all have a TTL expires with them",
-            "a row with only a key gets the timestamp 1, and the table's default TTL",
+            "CQL hides a row's own TTL: a row whose cells all have a TTL expires with them, and a row with only a key gets the table's default TTL; --row-ttl states another",
             "tombstones and the ids of list elements are not copied",
         ];
         findings.extend(hidden.map(|what| (Severity::Approximated, what.to_owned())));
         findings
     }
-
-    async fn conflicts(
-        &self,
-        target: &Cluster,
-        datacentres: &BTreeMap<String, String>,
-    ) -> Result<Vec<String>, MigrateError> {
-        let Some(there) = Keyspace::read(target, &self.name).await? else {
-            return Ok(self.replication_in(&target.datacentres, datacentres).err().into_iter().collect());
-        };
-        let both = self.tables.iter().filter(|table| there.tables.iter().any(|it| it.name == table.name));
-        Ok(both.filter_map(|table| table.counterpart(Some(&there)).err()).map(|error| error.to_string()).collect())
-    }
 }
 
 impl Table {
+    /// The table's reader, after a read that shows whether the role may use it.
+    async fn try_read(&self, source: &Cluster) -> Result<Reader, MigrateError> {
+        let reader = source.run(async |client| Reader::prepare(client, self.shape.clone()).await).await?;
+        for part in self.parts() {
+            Source::new(source, &reader, &part, 1).probe().await?;
+        }
+        Ok(reader)
+    }
+
     fn findings(&self, shows_times: &[bool]) -> Vec<(Severity, String)> {
         let (shape, mut findings) = (&self.shape, Vec::new());
         let mut about = |severity, columns: Vec<&Column>, what: &str| {
@@ -129,10 +158,14 @@ impl Table {
         );
         let hidden =
             shape.columns.iter().zip(shows_times).filter(|(column, shows)| !**shows && !column.ty.is_counter());
-        let guessed = "the source shows no timestamps and TTLs, so these take the row's oldest timestamp, and expire only by a default TTL";
+        let guessed = "the source shows no timestamps and TTLs, so these take the row's oldest timestamp, and expire with the last of its other cells; --collection-ttl states another TTL";
         about(Severity::Approximated, hidden.map(|(column, _)| column).collect(), guessed);
         let only_key = shape.key.iter().filter(|_| shape.columns.iter().all(|column| column.is_static));
-        about(Severity::Approximated, only_key.collect(), "all columns are in the key, so CQL shows no TTL of any row");
+        about(
+            Severity::Approximated,
+            only_key.collect(),
+            "all columns are in the key, so CQL shows no TTL of any row; --row-ttl states one",
+        );
         let is_decimal = |ty: &Type| *ty == Native::Decimal.into();
         let decimals = shape.key[shape.partition_columns..].iter().filter(|column| is_decimal(&column.ty));
         let elements = shape
@@ -140,6 +173,20 @@ impl Table {
             .iter()
             .filter(|column| matches!(&column.ty, Type::Set(key) | Type::Map(key, _) if is_decimal(key)));
         about(Severity::Differs, decimals.chain(elements).collect(), "a decimal such as 1.50 is returned as 1.5");
+        if self.is_compact {
+            let what = "it has COMPACT STORAGE, and becomes the ordinary table that CQL shows; an INSERT needs the whole key there";
+            findings.push((Severity::Differs, format!("table {}: {what}", self.name)));
+        }
+        if self.is_compact && shape.key.len() > shape.partition_columns + 1 {
+            let what =
+                "rows that lack their last clustering values, if it has any; the copy names them and exits with 1";
+            findings.push((Severity::LeftOut, format!("table {}: {what}", self.name)));
+        }
+        if self.is_compact && shape.key.len() == shape.partition_columns {
+            let what =
+                "cells that Thrift wrote under names which the table does not declare, if it has any; CQL hides them";
+            findings.push((Severity::LeftOut, format!("table {}: {what}", self.name)));
+        }
         if self.options["cdc"] == true {
             findings.push((Severity::Differs, format!("table {}: Kula writes no CDC log", self.name)));
         }
@@ -149,10 +196,7 @@ impl Table {
                 && !class.eq_ignore_ascii_case("sai")
                 && !class.to_ascii_lowercase().ends_with("storageattachedindex")
             {
-                findings.push((
-                    Severity::Refused,
-                    format!("index {name}: Kula has no {class}, and the copy leaves it out"),
-                ));
+                findings.push((Severity::LeftOut, format!("index {name}: Kula has no {class}")));
             }
         }
         findings

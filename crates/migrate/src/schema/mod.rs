@@ -2,14 +2,18 @@
 
 mod define;
 mod findings;
+mod obstacles;
 
-pub use findings::{Finding, KeyspaceReport, Severity, check};
+pub use findings::{Finding, KeyspaceReport, Severity, check, check_choice};
+pub use obstacles::Choice;
 
 use crate::{
-    Cluster, MigrateError, Migration,
-    rows::{Column, Shape},
+    Cluster, MigrateError, Migration, StatedTtl,
+    limits::COLUMNS_MAX,
+    rows::{Column, Shape, StatedTtls},
 };
-use kula_values::{Field, Quoted, Type, UserType};
+use kula_values::{Field, Identifier, Quoted, Type, UserType};
+use obstacles::Obstacle;
 use serde_json::Value;
 use std::sync::Arc;
 
@@ -25,6 +29,8 @@ pub(crate) struct Keyspace {
     left_out: Vec<String>,
     /// The tables with masked columns.
     masked: Vec<String>,
+    /// The tables that the user has not chosen.
+    passed_over: Vec<String>,
 }
 
 pub(crate) struct Table {
@@ -32,7 +38,8 @@ pub(crate) struct Table {
     pub id: String,
     pub shape: Shape,
     /// For each clustering column, whether its order is descending.
-    descending: Vec<bool>,
+    pub descending: Vec<bool>,
+    is_compact: bool,
     /// The table's row of `system_schema.tables`, and its rows of `system_schema.indexes`.
     options: Value,
     indexes: Vec<Value>,
@@ -68,13 +75,14 @@ impl Keyspace {
             refused: Vec::new(),
             left_out: Vec::new(),
             masked: Vec::new(),
+            passed_over: Vec::new(),
         };
-        // ScyllaDB keeps a CDC log as a table, and an index as a view.
-        let is_log = |row: &Value| text(row, "table_name").ends_with("_scylla_cdc_log");
+        // ScyllaDB keeps a CDC log and the state of conditional writes as tables, and an index as a view.
+        let is_internal = |row: &Value| is_of_scylla(text(row, "table_name"));
         let is_index = |row: &Value| {
             indexes.iter().any(|it| text(row, "view_name").strip_suffix("_index") == Some(text(it, "index_name")))
         };
-        for options in rows("system_schema.tables").await?.into_iter().filter(|row| !is_log(row)) {
+        for options in rows("system_schema.tables").await?.into_iter().filter(|row| !is_internal(row)) {
             let name = text(&options, "table_name").to_owned();
             let own = |rows: &[Value]| Vec::from_iter(rows.iter().filter(|row| row["table_name"] == name).cloned());
             match keyspace.table(options, own(&columns)) {
@@ -108,13 +116,25 @@ impl Keyspace {
         let name = text(&options, "table_name").to_owned();
         name.parse::<kula_types::Name>().map_err(|error| error.to_string())?;
         let has_flag = |flag: &str| options["flags"].as_array().is_some_and(|flags| flags.iter().any(|it| it == flag));
-        if !has_flag("compound") || has_flag("dense") || has_flag("super") {
-            return Err("it has COMPACT STORAGE; ALTER TABLE .. DROP COMPACT STORAGE removes that".into());
+        if has_flag("super") {
+            return Err("it has Thrift's super columns, which CQL shows only in part".into());
+        }
+        let is_compact = !has_flag("compound") || has_flag("dense");
+        // Without clustering columns a compact table stores its values as static ones, beside two columns that CQL hides.
+        if is_compact && !has_flag("dense") && columns.iter().any(|row| row["kind"] == "static") {
+            columns.retain(|row| row["kind"] == "partition_key" || row["kind"] == "static");
+            columns.iter_mut().filter(|row| row["kind"] == "static").for_each(|row| row["kind"] = "regular".into());
+        }
+        let is_empty = |row: &mut Value| row["type"] == "empty" && row["kind"] == "regular";
+        let empty_column = columns.extract_if(.., is_empty).last().map(|row| text(&row, "column_name").to_owned());
+        if columns.len() > COLUMNS_MAX {
+            return Err(format!("it has {} columns, and Kula takes {COLUMNS_MAX}", columns.len()));
         }
         columns.sort_by_key(|row| (row["kind"] != "partition_key", row["position"].as_i64()));
         let of_kinds = |kinds: [&'static str; 2]| columns.iter().filter(move |row| kinds.contains(&text(row, "kind")));
         let column = |row: &Value| {
             let name = text(row, "column_name").to_owned();
+            name.parse::<Identifier>().map_err(|error| format!("column {name}: {error}"))?;
             let ty = parse(text(row, "type"), &self.types).map_err(|error| format!("column {name}: {error}"))?;
             Ok::<_, String>(Column { name, ty, is_static: row["kind"] == "static" })
         };
@@ -124,10 +144,57 @@ impl Keyspace {
             partition_columns: columns.iter().filter(|row| row["kind"] == "partition_key").count(),
             columns: of_kinds(["static", "regular"]).map(column).collect::<Result<_, _>>()?,
             default_ttl: options["default_time_to_live"].as_u64().and_then(|ttl| ttl.try_into().ok()).unwrap_or(0),
+            ttls: StatedTtls::default(),
+            lacks_markers: is_compact && columns.iter().any(|row| row["kind"] == "regular"),
+            empty_column,
         };
         let clustering = columns.iter().filter(|row| row["kind"] == "clustering");
         let descending = clustering.map(|row| text(row, "clustering_order").eq_ignore_ascii_case("desc")).collect();
-        Ok(Table { id: text(&options, "id").into(), name, shape, descending, options, indexes: Vec::new(), bytes: 0 })
+        Ok(Table {
+            id: text(&options, "id").into(),
+            name,
+            shape,
+            descending,
+            is_compact,
+            options,
+            indexes: Vec::new(),
+            bytes: 0,
+        })
+    }
+
+    /// The chosen tables whose masks the role would read as values. A source that does not show its grants yields none.
+    async fn masks_in_force(&self, source: &Cluster) -> Vec<Obstacle> {
+        let mut obstacles = Vec::new();
+        for table in self.tables.iter().filter(|table| self.masked.contains(&table.name)) {
+            let Some(role) = source.role() else { break };
+            let grants = source.rows(&format!("LIST UNMASK ON TABLE {} OF {}", table.shape.table, literal(role))).await;
+            let roles = source.rows(&format!("LIST ROLES OF {}", literal(role))).await;
+            if grants.is_ok_and(|it| it.is_empty()) && roles.is_ok_and(|it| it.iter().all(|role| role["super"] != true))
+            {
+                let why = format!("role {role} lacks UNMASK on it, and would read the masks as values");
+                obstacles.push(Obstacle::of_table(&table.name, &why));
+            }
+        }
+        obstacles
+    }
+
+    /// The things of this keyspace that neither a copy nor a comparison covers.
+    pub fn not_covered(&self) -> Vec<String> {
+        let tables = self.passed_over.iter().map(|name| format!("table {name}, which --table does not name"));
+        tables.chain(self.left_out.iter().cloned()).collect()
+    }
+
+    /// The tables and columns of this keyspace, in the target, that the source lacks.
+    pub fn beyond(&self, source: &Keyspace) -> Vec<String> {
+        let of_table = |table: &Table| match source.tables.iter().find(|it| it.name == table.name) {
+            Some(own) => {
+                let more = table.shape.columns.iter().filter(|column| !own.shape.columns.contains(column));
+                more.map(|column| format!("column {}.{}", table.name, column.name)).collect()
+            }
+            None if source.passed_over.contains(&table.name) => Vec::new(),
+            None => vec![format!("table {}", table.name)],
+        };
+        self.tables.iter().flat_map(of_table).map(|what| format!("{what}, which only the target has")).collect()
     }
 }
 
@@ -149,7 +216,7 @@ impl Table {
         }
         match own.columns.iter().find(|column| !theirs.columns.contains(column)) {
             Some(Column { name, ty, .. }) => {
-                Err(MigrateError::unfit(format!("{} has no such column in the target: {name} {ty}", own.table)))
+                Err(MigrateError::unfit(format!("{} has no column {name} of type {ty} in the target", own.table)))
             }
             None => Ok(found),
         }
@@ -167,21 +234,35 @@ impl Migration<'_> {
             )));
         }
         let mut keyspace = existing(self.source, &self.keyspace).await?;
-        let is_chosen = |name: &String| self.tables.is_empty() || self.tables.contains(name);
-        if let Some((name, why)) = keyspace.refused.iter().find(|(name, _)| is_chosen(name)) {
-            return Err(MigrateError::unfit(format!("table {name} cannot be copied: {why}")));
+        let choice = Choice { tables: self.tables.clone(), is_unmasked: self.is_unmasked };
+        if let Some(obstacle) = keyspace.choose(&choice).into_iter().next() {
+            return Err(MigrateError::unfit(obstacle.why));
         }
-        if let Some(name) = self.tables.iter().find(|name| keyspace.tables.iter().all(|table| table.name != **name)) {
-            return Err(MigrateError::unfit(format!("keyspace {} has no table {name} in the source", self.keyspace)));
+        if let Some(obstacle) = keyspace.masks_in_force(self.source).await.into_iter().next() {
+            return Err(MigrateError::unfit(obstacle.why));
         }
-        if let Some(name) = keyspace.masked.iter().find(|name| is_chosen(name) && !self.is_unmasked) {
+        let mut named = self.row_ttls.iter().chain(&self.collection_ttls).filter_map(|ttl| ttl.table.as_ref());
+        let exists =
+            |name: &String| keyspace.tables.iter().map(|it| &it.name).chain(&keyspace.passed_over).any(|it| it == name);
+        if let Some(name) = named.find(|name| !exists(name)) {
             return Err(MigrateError::unfit(format!(
-                "table {name} has masked columns, and a role without UNMASK reads the masks as values; grant that, and pass --unmasked"
+                "a TTL is given for table {name}, which keyspace {} lacks",
+                self.keyspace
             )));
         }
-        keyspace.tables.retain(|table| is_chosen(&table.name));
+        for table in &mut keyspace.tables {
+            let stated = |ttls: &[StatedTtl]| {
+                let own = ttls.iter().rfind(|ttl| ttl.table.as_ref() == Some(&table.name));
+                own.or_else(|| ttls.iter().rfind(|ttl| ttl.table.is_none())).map(|ttl| ttl.seconds)
+            };
+            table.shape.ttls = StatedTtls { row: stated(&self.row_ttls), collections: stated(&self.collection_ttls) };
+        }
         Ok(keyspace)
     }
+}
+
+fn is_of_scylla(table: &str) -> bool {
+    table.ends_with("_scylla_cdc_log") || table.ends_with("$paxos")
 }
 
 async fn existing(cluster: &Cluster, name: &str) -> Result<Keyspace, MigrateError> {

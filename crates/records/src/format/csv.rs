@@ -6,7 +6,8 @@
 
 use super::{
     Dialect, ReadError, Record,
-    csv_row::{Cell, Row, Syntax},
+    csv_doubts::Doubts,
+    csv_row::{Cell, Escapes, Row, Syntax},
     formula,
     limits::{FIELDS_MAX, TITLE_ROWS_MAX},
     record_source::RecordSource,
@@ -16,16 +17,21 @@ use crate::rows::column_name;
 use kula_types::{Map, Set};
 use std::io::BufRead;
 
+const NO_NAME: &str = "has no name";
+
 /// The columns' names. A column without a name, such as the row numbers of pandas and R, is named after its position. A
 /// second column with the same name is called `name.1`, as in pandas and R.
 #[derive(Default)]
 pub struct Header {
     names: Vec<String>,
+    /// Positions of the columns that `--names` leaves out.
+    ignored: Vec<usize>,
     /// Number of columns up to the last one with a name in the file.
     named: usize,
     /// Remarks about names that were invented, and about doubtful rows.
     notes: Vec<String>,
     syntax: Syntax,
+    doubts: Doubts,
     /// The first record of a file without a header.
     unread: Option<Row>,
 }
@@ -42,7 +48,8 @@ pub fn next<R: BufRead>(
             None => return Ok(None),
         },
     };
-    let Some(Row { line, cells, .. }) = header.next_row(source)? else { return Ok(None) };
+    let Some(Row { line, mut cells, .. }) = header.next_row(source)? else { return Ok(None) };
+    header.ignored.iter().for_each(|at| drop(cells.get_mut(*at).map(Option::take)));
     // Commas at the end of a line only add empty cells.
     let filled = cells.iter().rposition(Option::is_some).map_or(0, |last| last + 1);
     if cells.len() < header.named || filled > header.names.len() {
@@ -72,46 +79,84 @@ impl Header {
             other => other,
         };
         let Some(first) = Row::read(source, None).map_err(unusable)? else { return Ok(None) };
-        let columns = &source.columns;
+        let (columns, names) = (&source.columns, &source.conventions.names);
         let is_column = |cell: &&str| columns.contains(&cell.to_string()) || columns.contains(&column_name(cell));
-        let is_header = 2 * first.filled().filter(is_column).count() >= first.cells.len();
-        if source.dialect == Dialect::Cqlsh && !columns.is_empty() && !is_header {
-            let header = Header::new(columns.iter().cloned().map(Some).collect());
-            return Ok(Some(Header { syntax: first.syntax, unread: Some(first), ..header }));
-        }
-        let title = first.line;
-        let Row { line, cells, syntax, .. } = below_titles(source, first)?;
-        let mut header = Header { syntax, ..Header::new(cells) };
-        if syntax.is_padded {
-            header
-                .notes
-                .push("the header has spaces behind its delimiters, so those around cells are not stored".into());
-        }
-        if line > title {
-            header.notes.push(format!("the header is in line {line}; the lines above it are not imported"));
-        }
+        let is_header = 2 * first.filled().filter(is_column).count() > first.cells.len();
+        let has_default_order =
+            names.is_empty() && source.dialect == Dialect::Cqlsh && !columns.is_empty() && !is_header;
+        let (header, line) = if has_default_order || !names.is_empty() {
+            let mut header =
+                Header::new((if has_default_order { columns } else { names }).iter().cloned().map(Some).collect());
+            header.ignored.extend((0..names.len()).filter(|at| names[*at].is_empty()));
+            header.notes.retain(|note| !note.contains(NO_NAME));
+            let note = format!(
+                "the file has no header, so its columns are taken to be {}; --names gives others",
+                columns.join(",")
+            );
+            header.notes.extend(has_default_order.then_some(note));
+            let repeats =
+                first.filled().map(|name| column_name(name.trim())).eq(names.iter().map(|name| column_name(name)));
+            let (line, doubts) = (first.line, Doubts::new(&first, source.text(), &source.conventions));
+            header.notes.extend(repeats.then(|| format!("line {line} has the names of --names, and is not imported")));
+            (Header { syntax: first.syntax, doubts, unread: (!repeats).then_some(first), ..header }, line)
+        } else {
+            let title = first.line;
+            let row = below_titles(source, first)?;
+            let (line, syntax, doubts) = (row.line, row.syntax, Doubts::new(&row, source.text(), &source.conventions));
+            let mut header = Header { syntax, doubts, ..Header::new(row.cells) };
+            header.notes.extend(syntax.is_padded.then(|| {
+                "the header has spaces behind its delimiters, so those around cells are not stored; --delimiter keeps them".into()
+            }));
+            let above = format!(
+                "the header is in line {line}; the lines above it are not imported, which --skip-lines {} confirms",
+                line - 1
+            );
+            header.notes.extend((line > title).then_some(above));
+            (header, line)
+        };
         if source.is_of_rows { Ok(Some(header)) } else { header.with_key(source.key(), line).map(Some) }
     }
 
     fn next_row<R: BufRead>(&mut self, source: &mut RecordSource<R>) -> Result<Option<Row>, ReadError> {
-        if self.unread.is_some() {
-            return Ok(self.unread.take());
-        }
-        while let Some(row) = Row::read(source, Some(self.syntax))? {
+        while let Some(mut row) =
+            self.unread.take().map_or_else(|| Row::read(source, Some(self.syntax)), |row| Ok(Some(row)))?
+        {
             // A line of spaces is a value only if the file has a single column.
             if row.cells.len() < self.named && row.filled().all(|text| text.trim().is_empty()) {
                 continue;
             }
             let repeats =
                 row.filled().eq(&self.names).then_some("the header stands here again, and is read as a record");
-            if let Some(remark) =
-                row.remark.or(repeats).filter(|new| !self.notes.iter().any(|note| note.ends_with(new)))
+            let (line, given) = (row.line, &source.conventions);
+            let doubts = self.doubts.of(&row, source.text(), self.named, given);
+            let doubts = doubts.map_err(|what| ReadError::Header { line, what: what.into() })?;
+            for remark in doubts.into_iter().chain([repeats]).flatten() {
+                if !self.notes.iter().any(|note| note.ends_with(remark)) {
+                    self.notes.push(format!("line {line}: {remark}"));
+                }
+            }
+            for (at, (cell, is_quoted)) in
+                row.cells.iter_mut().zip(&row.quoted).enumerate().filter(|_| !given.nulls.is_empty())
             {
-                self.notes.push(format!("line {}: {remark}", row.line));
+                // A writer with a word for null means text by an empty cell.
+                if self.syntax.escapes != Escapes::Backslash && at < self.named {
+                    cell.get_or_insert_default();
+                }
+                cell.take_if(|text| {
+                    given.nulls.contains(&if *is_quoted { format!("\"{text}\"") } else { text.clone() })
+                });
             }
             return Ok(Some(row));
         }
         Ok(None)
+    }
+
+    pub fn delimiter(&self) -> u8 {
+        self.syntax.delimiter
+    }
+
+    pub fn names(&self) -> &[String] {
+        &self.names
     }
 
     /// Remarks about columns whose names were invented.
@@ -133,14 +178,17 @@ impl Header {
                 continue;
             }
             let (plain, why) = match name.is_empty() {
-                true => (Some(format!("column_{number}")), "has no name".to_string()),
+                true => (Some(format!("column_{number}")), NO_NAME.to_string()),
                 false => (None, format!("is another {}", shortened(&name))),
             };
             let stem = plain.clone().unwrap_or(name);
             let mut names = plain.into_iter().chain((1..).map(|count| format!("{stem}.{count}")));
             // There are more candidates than columns, so one is free.
             let free = names.find(|free| taken.insert(free.clone())).unwrap_or_default();
-            header.notes.push(format!("column {number} {why}: what stands in it is stored as {}", shortened(&free)));
+            header.notes.push(format!(
+                "column {number} {why}: what stands in it is stored as {}; --skip-lines 1 --names gives other names, and leaves out a column for an empty one",
+                shortened(&free)
+            ));
             header.names.push(free);
         }
         header
@@ -161,6 +209,13 @@ fn below_titles<R: BufRead>(source: &mut RecordSource<R>, first: Row) -> Result<
     let key = (!source.is_of_rows).then(|| source.key().unwrap_or(value::KEY));
     let known: Set<String> = source.columns.iter().map(String::as_str).chain(key).map(column_name).collect();
     let is_header = |row: &Row| row.filled().any(|name| known.contains(&column_name(name.trim())));
+    if source.columns.len() > 1 && first.filled().count() > 1 && !is_header(&first) {
+        let what = format!(
+            "it names no column of the table; a file without a header needs --names, as in --names {}",
+            source.columns.join(",")
+        );
+        return Err(ReadError::Header { line: first.line, what });
+    }
     if known.is_empty() || is_header(&first) || first.filled().count() > 1 {
         return Ok(first);
     }
@@ -174,8 +229,10 @@ fn below_titles<R: BufRead>(source: &mut RecordSource<R>, first: Row) -> Result<
     let names = Vec::from_iter(first.filled().map(String::from));
     Err(match source.is_of_rows {
         true => {
-            let what =
-                format!("the header {} names no column; commas, tabs, ; or | separate names", shortened(&names[0]));
+            let what = format!(
+                "the header {} names no column; commas, tabs, ; or | separate names, or --delimiter does; a file without a header needs --names",
+                shortened(&names[0])
+            );
             ReadError::Header { line: first.line, what }
         }
         false => value::no_key_column(first.line, source.key(), &names),

@@ -1,39 +1,62 @@
-//! One row of a csv as cells, in the syntax that the file's header shows.
+//! One row of a csv as cells, in the syntax that the file's header shows or its user names.
 
 use super::{
-    Dialect, ReadError, formula,
-    limits::FIELDS_MAX,
+    Dialect, NOT_UTF8, ReadError, formula,
+    limits::{FIELDS_MAX, RECORD_BYTES_MAX},
     lines::Next,
     record_source::{RecordSource, too_large},
     value,
 };
+use crate::Conventions;
 use std::io::BufRead;
 
-/// A cell; None if it is empty and has no quotes.
+/// A cell; None if it is empty and has no quotes, or is the `\N` of a database's text format.
 pub type Cell = Option<String>;
 
 #[derive(Clone, Copy, Default)]
 pub struct Syntax {
-    delimiter: u8,
+    pub delimiter: u8,
     /// Whether spaces around cells are layout, as in `id, name`.
     pub is_padded: bool,
-    /// Whether a backslash escapes the next byte, as in cqlsh.
-    has_escapes: bool,
+    has_quotes: bool,
+    keeps_apostrophes: bool,
+    pub escapes: Escapes,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub enum Escapes {
+    /// Nobody has said what a backslash means. It is stored, with a note or a refusal if it looks like an escape.
+    #[default]
+    Unknown,
+    None,
+    Cqlsh,
+    /// The text format of PostgreSQL and MySQL.
+    Backslash,
 }
 
 impl Syntax {
-    /// The delimiter is the most frequent candidate outside quotes, and of equally frequent ones the comma.
-    fn of(header: &[u8], dialect: Dialect) -> Syntax {
-        if dialect == Dialect::Cqlsh {
-            return Syntax { delimiter: b',', is_padded: false, has_escapes: true };
-        }
-        let unquoted: Vec<u8> = Vec::from_iter(header.split(|byte| *byte == b'"').step_by(2)).join(&b'"');
+    /// The delimiter is the candidate that gives a cell for each given name, or else the most frequent one outside quotes.
+    fn of(first: &[u8], dialect: Dialect, given: &Conventions) -> Syntax {
+        let escapes = match (given.has_escapes, dialect) {
+            (Some(true), _) => Escapes::Backslash,
+            (Some(false), _) => Escapes::None,
+            (None, Dialect::Cqlsh) => Escapes::Cqlsh,
+            (None, Dialect::Plain | Dialect::Json) => Escapes::Unknown,
+        };
+        let has_quotes = given.has_quotes.unwrap_or(escapes != Escapes::Backslash);
+        let outside = first.split(|byte| *byte == b'"').step_by(if has_quotes { 2 } else { 1 });
+        let unquoted: Vec<u8> = Vec::from_iter(outside).join(&b'"');
         let count = |delimiter: &u8| unquoted.split(|byte| byte == delimiter).count();
-        let delimiter =
-            b"|;\t,".iter().copied().max_by_key(count).filter(|_| !header.starts_with(b"_key,")).unwrap_or(b',');
+        let is_known = dialect == Dialect::Cqlsh || first.starts_with(b"_key,");
+        let delimiter = (given.delimiter.or(is_known.then_some(b',')))
+            .or_else(|| b",\t;|".iter().copied().find(|delimiter| count(delimiter) == given.names.len()))
+            .or_else(|| b"|;\t,".iter().copied().max_by_key(count))
+            .unwrap_or(b',');
         let mut later = unquoted.split(|byte| *byte == delimiter).skip(1).peekable();
         let is_padded = later.peek().is_some() && later.all(|name| name.starts_with(b" "));
-        Syntax { delimiter, is_padded: is_padded && !header.starts_with(value::KEY.as_bytes()), has_escapes: false }
+        let is_exact = is_known || given.delimiter.is_some() || !given.names.is_empty();
+        let is_padded = is_padded && !is_exact && !first.starts_with(value::KEY.as_bytes());
+        Syntax { delimiter, is_padded, has_quotes, keeps_apostrophes: given.keeps_apostrophes, escapes }
     }
 }
 
@@ -58,9 +81,11 @@ pub struct Row {
     /// The line on which the row begins.
     pub line: u64,
     pub cells: Vec<Cell>,
+    /// For each cell, whether it stands in quotes.
+    pub quoted: Vec<bool>,
     pub syntax: Syntax,
-    /// A doubt about the meaning of a cell, for the user.
-    pub remark: Option<&'static str>,
+    /// Whether a cell has lost the apostrophe before a formula.
+    pub is_unmarked: bool,
     at: At,
     cell: Vec<u8>,
     is_quoted: bool,
@@ -78,16 +103,28 @@ impl Row {
                 Next::TooLong => return Err(too_large(line, "the row")),
                 Next::Line => {}
             }
-            let syntax = syntax.unwrap_or_else(|| Syntax::of(source.text(), source.dialect));
+            let syntax = syntax.unwrap_or_else(|| Syntax::of(source.text(), source.dialect, &source.conventions));
+            // PostgreSQL ends the data of a dump with this line.
+            if syntax.escapes == Escapes::Backslash && source.text().trim_ascii_end() == b"\\." {
+                continue;
+            }
             let mut row = Row { line, syntax, ..Row::default() };
             let malformed = |what: &str| ReadError::Malformed { line, what: what.into() };
             row.take(source.text()).map_err(malformed)?;
             // A stray quote swallows the following records, so skipping this row would lose them in silence.
-            let broken = |what: &str| ReadError::Header { line, what: format!("a quote that is opened here {what}") };
-            while row.at == At::Quoted {
+            let (is_quoted, cause) =
+                (row.at == At::Quoted, ["a row that is continued here", "a quote that is opened here"]);
+            let broken =
+                |what: &str| ReadError::Header { line, what: format!("{} {what}", cause[usize::from(is_quoted)]) };
+            // An escaped line break leaves a row unfinished, as an open quote does.
+            while row.at == At::Quoted || (row.at != At::Over && source.text().ends_with(b"\n")) {
                 let from = source.text().len();
-                if source.next_line()? != Next::Line {
-                    return Err(broken("never closes"));
+                match source.next_line()? {
+                    Next::Line => {}
+                    Next::TooLong => {
+                        return Err(broken(&format!("never closes within the {RECORD_BYTES_MAX} bytes of a record")));
+                    }
+                    Next::End => return Err(broken("never closes; --quote none reads quotes as text")),
                 }
                 row.take(&source.text()[from..])
                     .map_err(|what| broken(&format!("reaches line {}: {what}", source.number())))?;
@@ -105,18 +142,21 @@ impl Row {
     }
 
     fn take(&mut self, line: &[u8]) -> Result<(), &'static str> {
-        let Syntax { delimiter, is_padded, has_escapes } = self.syntax;
+        let Syntax { delimiter, is_padded, has_quotes, escapes, .. } = self.syntax;
         for &byte in line {
             self.at = match (self.at, byte) {
                 _ if std::mem::take(&mut self.is_escaped) => self.push(byte, self.at),
-                (At::Start | At::Plain | At::Quoted, b'\\') if has_escapes => {
+                (At::Start | At::Plain | At::Quoted, b'\\')
+                    if matches!(escapes, Escapes::Cqlsh | Escapes::Backslash) =>
+                {
+                    self.cell.extend((escapes == Escapes::Backslash).then_some(byte));
                     self.is_escaped = true;
                     if self.at == At::Start { At::Plain } else { self.at }
                 }
                 (At::Quoted, b'"') => At::Quote,
                 (At::Quoted, _) | (At::Plain, b'"') => self.push(byte, self.at),
                 (At::Quote, b'"') => self.push(byte, At::Quoted),
-                (At::Start, b'"') => {
+                (At::Start, b'"') if has_quotes => {
                     self.is_quoted = true;
                     At::Quoted
                 }
@@ -129,9 +169,11 @@ impl Row {
                 (_, b'\r') => At::Return,
                 (At::Start | At::Plain, _) => self.push(byte, At::Plain),
                 (At::Quote, _) if self.cell.ends_with(b"\\") => {
-                    return Err("a backslash before a quote needs --format cqlsh");
+                    return Err(
+                        "a backslash before a quote needs --format cqlsh, or --escapes backslash --quote double",
+                    );
                 }
-                (At::Quote, _) => return Err("characters behind a closing quote"),
+                (At::Quote, _) => return Err("characters behind a closing quote; --quote none reads quotes as text"),
                 (At::Return | At::Over, _) => return Err("a carriage return outside of quotes"),
             };
         }
@@ -144,25 +186,51 @@ impl Row {
     }
 
     fn close(&mut self) -> Result<(), &'static str> {
-        let mut text = String::from_utf8(std::mem::take(&mut self.cell)).map_err(|_| "it is not UTF-8")?;
+        let mut text = String::from_utf8(std::mem::take(&mut self.cell)).map_err(|_| NOT_UTF8)?;
         let is_quoted = std::mem::take(&mut self.is_quoted);
-        if self.syntax.has_escapes {
-            text = unescaped(&text);
-        } else if let Some(formula) = formula::unmarked(&text).filter(|_| is_quoted) {
-            text = formula.into();
-            self.remark = Some("the apostrophe that marks a formula as text for spreadsheets is not stored");
-        } else if !is_quoted && text.contains("\\\"") {
-            self.remark =
-                Some("a backslash before a quote is stored as it is; the output of cqlsh needs --format cqlsh");
+        let is_null = !is_quoted && text == if self.syntax.escapes == Escapes::Backslash { "\\N" } else { "" };
+        match self.syntax.escapes {
+            _ if is_null => {}
+            Escapes::Cqlsh => text = unescaped(&text),
+            Escapes::Backslash => text = without_backslashes(&text).ok_or(UNKNOWN_ESCAPE)?,
+            Escapes::Unknown | Escapes::None => {
+                if let Some(formula) = formula::unmarked(&text).filter(|_| is_quoted && !self.syntax.keeps_apostrophes)
+                {
+                    (text, self.is_unmarked) = (formula.into(), true);
+                }
+            }
         }
+        self.quoted.push(is_quoted);
         if self.syntax.is_padded && !is_quoted {
             text.truncate(text.trim_end_matches(' ').len());
         }
-        self.cells.push((is_quoted || !text.is_empty()).then_some(text));
+        self.cells.push((!is_null).then_some(text));
         if self.cells.len() > FIELDS_MAX { Err("more than 1024 cells") } else { Ok(()) }
     }
 }
 const _: () = assert!(FIELDS_MAX == 1_024);
+
+const UNKNOWN_ESCAPE: &str = "a backslash begins no escape of PostgreSQL or MySQL; --escapes none stores backslashes";
+
+/// Undoes the escapes that PostgreSQL and MySQL write; None if the text has another one.
+pub fn without_backslashes(escaped: &str) -> Option<String> {
+    let (mut text, mut letters) = (String::with_capacity(escaped.len()), escaped.chars());
+    while let Some(letter) = letters.next() {
+        text.push(match if letter == '\\' { Some(letters.next()?) } else { None } {
+            None => letter,
+            Some('t') => '\t',
+            Some('n') => '\n',
+            Some('r') => '\r',
+            Some('b') => '\x08',
+            Some('f') => '\x0c',
+            Some('v') => '\x0b',
+            Some('0') => '\0',
+            Some(itself @ ('\\' | '"' | '\t' | '\n' | '\r' | ',' | ';' | '|')) => itself,
+            Some(_) => return None,
+        });
+    }
+    Some(text)
+}
 
 /// Undoes cqlsh's display of text, which doubles backslashes and spells out control characters before the csv is written.
 fn unescaped(mut rest: &str) -> String {

@@ -5,7 +5,7 @@
 //! without case, and a name may occur only once in a stanza (Debian policy 5.1).
 
 use super::{
-    ReadError, Record,
+    NOT_UTF8, ReadError, Record,
     limits::{FIELDS_MAX, RECORD_BYTES_MAX},
     lines::Next,
     record_source::{RecordSource, too_large},
@@ -13,10 +13,13 @@ use super::{
 };
 use std::io::BufRead;
 
-/// The record of the next stanza. An invalid stanza is skipped to its end.
-pub fn next<R: BufRead>(source: &mut RecordSource<R>) -> Result<Option<Record>, ReadError> {
+/// The record of the next stanza. An invalid stanza is refused at once, and the next call skips its rest.
+pub fn next<R: BufRead>(
+    source: &mut RecordSource<R>,
+    is_in_bad_stanza: &mut bool,
+) -> Result<Option<Record>, ReadError> {
     let mut fields: Vec<(String, String)> = Vec::new();
-    let (mut first, mut bytes, mut fault) = (None, 0, None);
+    let (mut first, mut bytes) = (None, 0);
     loop {
         let next = source.first_line()?;
         let line = source.number();
@@ -24,31 +27,26 @@ pub fn next<R: BufRead>(source: &mut RecordSource<R>) -> Result<Option<Record>, 
         match next {
             Next::End => break,
             Next::Line if text.iter().all(|byte| matches!(byte, b' ' | b'\t')) => {
+                *is_in_bad_stanza = false;
                 if first.is_some() {
                     break;
                 }
                 continue;
             }
             Next::Line if text.starts_with(b"#") => continue,
+            Next::Line | Next::TooLong if *is_in_bad_stanza => continue,
             Next::Line | Next::TooLong => {}
         }
         let began = *first.get_or_insert(line);
         bytes += text.len();
-        if fault.is_some() {
-            continue;
-        }
-        if next == Next::TooLong || bytes > RECORD_BYTES_MAX {
-            fault = Some(too_large(began, "the stanza"));
-            fields.clear();
-        } else if let Err(what) = take(&mut fields, text) {
-            fault = Some(ReadError::Malformed { line, what });
-        }
+        let taken = match next == Next::TooLong || bytes > RECORD_BYTES_MAX {
+            true => Err(too_large(began, "the stanza")),
+            false => take(&mut fields, text).map_err(|what| ReadError::Malformed { line, what }),
+        };
+        taken.inspect_err(|_| *is_in_bad_stanza = true)?;
     }
-    match (fault, first) {
-        (Some(fault), _) => Err(fault),
-        (None, None) => Ok(None),
-        (None, Some(line)) => source.record(fields, str::eq_ignore_ascii_case, line).map(Some),
-    }
+    fields.retain(|(_, text)| !source.conventions.nulls.contains(text));
+    first.map(|line| source.record(fields, str::eq_ignore_ascii_case, line)).transpose()
 }
 
 /// A line without its end. All carriage returns before the line break are removed too, so that no value has a line that
@@ -63,7 +61,7 @@ fn line_of(mut line: &[u8]) -> &[u8] {
 
 /// Adds one line of a stanza to its fields.
 fn take(fields: &mut Vec<(String, String)>, line: &[u8]) -> Result<(), String> {
-    let text = std::str::from_utf8(line).map_err(|_| "it is not UTF-8".to_string())?;
+    let text = std::str::from_utf8(line).map_err(|_| NOT_UTF8.to_string())?;
     if let Some(more) = text.strip_prefix([' ', '\t']) {
         let (_, value) = fields.last_mut().ok_or("a line that continues nothing")?;
         value.push('\n');

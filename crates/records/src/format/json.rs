@@ -1,6 +1,6 @@
 //! JSON with any line breaks: an array of objects, or objects one after another. Only one object is in memory.
 
-use super::{ReadError, Record, jsonl, limits::RECORD_BYTES_MAX, record_source::RecordSource};
+use super::{NOT_UTF8, ReadError, Record, jsonl, limits::RECORD_BYTES_MAX, record_source::RecordSource};
 use std::io::BufRead;
 
 /// Finds the ends of objects; `jsonl` parses them.
@@ -20,7 +20,7 @@ impl Splitter {
                 (Some(b' ' | b'\t' | b'\r' | b'\n'), _) | (Some(b','), true) => {}
                 (Some(b'{'), _) => {
                     let text = String::from_utf8(object(source, line)?);
-                    let text = text.map_err(|_| ReadError::Malformed { line, what: "it is not UTF-8".into() })?;
+                    let text = text.map_err(|_| ReadError::Malformed { line, what: NOT_UTF8.into() })?;
                     return if source.is_of_rows {
                         jsonl::row(&text, line)
                     } else {

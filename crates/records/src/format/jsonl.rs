@@ -9,7 +9,7 @@
 //! ```
 
 use super::{
-    ReadError, Record, Sibling, Stored,
+    NOT_UTF8, ReadError, Record, Sibling, Stored,
     limits::{RECORD_BYTES_MAX, TEXT_BYTES_MAX},
     lines::Next,
     record_source::{RecordSource, too_large},
@@ -33,8 +33,8 @@ pub fn next<R: BufRead>(source: &mut RecordSource<R>) -> Result<Option<Record>, 
             Next::TooLong => return Err(too_large(line, "the line")),
             Next::Line => {}
         }
-        let text = std::str::from_utf8(source.text())
-            .map_err(|_| ReadError::Malformed { line, what: "it is not UTF-8".into() })?;
+        let text =
+            std::str::from_utf8(source.text()).map_err(|_| ReadError::Malformed { line, what: NOT_UTF8.into() })?;
         let text = text.trim_ascii();
         if !text.is_empty() {
             return if source.is_of_rows { row(text, line) } else { record(text, source.key(), line) }.map(Some);

@@ -1,4 +1,5 @@
-//! Reads lines of a file, with their numbers and offsets. A line that is too long is skipped without being held.
+//! Reads lines of a file, with their numbers and offsets. A line that is too long is refused at the limit, and its
+//! rest is skipped only if the caller goes on.
 
 use std::io::{self, BufRead, ErrorKind};
 
@@ -10,7 +11,7 @@ const MARK: &[u8] = b"\xef\xbb\xbf";
 pub enum Next {
     /// A line with its end was appended.
     Line,
-    /// A line was skipped, because the buffer would have become too large.
+    /// A line was not appended, because the buffer would have become too large.
     TooLong,
     End,
 }
@@ -19,11 +20,13 @@ pub struct Lines<R> {
     source: R,
     offset: u64,
     number: u64,
+    /// Whether the end of a line that was too long is still to come.
+    is_in_long_line: bool,
 }
 
 impl<R: BufRead> Lines<R> {
     pub fn new(source: R) -> Self {
-        Lines { source, offset: 0, number: 0 }
+        Lines { source, offset: 0, number: 0, is_in_long_line: false }
     }
 
     /// Number of bytes read so far.
@@ -46,6 +49,9 @@ impl<R: BufRead> Lines<R> {
 
     /// Appends the next line with its end to `into`, which may become at most `most` bytes long.
     pub fn next(&mut self, into: &mut Vec<u8>, most: usize) -> io::Result<Next> {
+        if std::mem::take(&mut self.is_in_long_line) {
+            self.offset += u64::try_from(self.source.skip_until(b'\n')?).unwrap_or(u64::MAX);
+        }
         let (began, is_first) = (into.len(), self.offset == 0);
         let (mut any, mut fits) = (false, true);
         loop {
@@ -66,7 +72,8 @@ impl<R: BufRead> Lines<R> {
             }
             self.source.consume(taken);
             self.offset += u64::try_from(taken).unwrap_or(u64::MAX);
-            if end.is_some() {
+            self.is_in_long_line = !fits && end.is_none();
+            if end.is_some() || !fits {
                 break;
             }
         }
@@ -120,7 +127,7 @@ mod tests {
     #[test]
     fn a_line_that_is_too_long_is_passed_over_and_the_next_one_read() {
         let read = lines(b"0123456789\nok\n", 4);
-        assert_eq!((read[0].0, read[0].3), (Next::TooLong, 11));
+        assert_eq!((read[0].0, read[0].3, read[1].3), (Next::TooLong, 6, 14));
         assert_eq!((read[1].0, read[1].1.as_slice(), read[1].2), (Next::Line, b"ok\n".as_slice(), 2));
     }
 

@@ -5,6 +5,7 @@
 //! memory for any input: a line without end is skipped, not held.
 
 mod csv;
+mod csv_doubts;
 mod csv_row;
 mod deb822;
 mod formula;
@@ -21,7 +22,7 @@ pub(crate) use jsonl::date;
 pub(crate) use value::{JSON, Text, no_key_column, text_of, walk};
 pub use value::{Unrepresentable, shortened};
 
-use crate::{digest::record_hash, limits};
+use crate::{Conventions, digest::record_hash, limits};
 use kula_types::Timestamp;
 use record_source::RecordSource;
 use std::{
@@ -30,6 +31,8 @@ use std::{
     io::{self, BufRead},
     path::Path,
 };
+
+const NOT_UTF8: &str = "it is not UTF-8; --encoding reads others, such as --encoding windows-1252 for Excel's";
 
 /// The form of the records in a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -135,7 +138,7 @@ pub struct Sibling {
 pub enum ReadError {
     #[error("{0}")]
     Io(#[from] io::Error),
-    /// The header or the end of a record cannot be found, so the rest of the file has no meaning.
+    /// The header, the dialect or the end of a record cannot be found, so the rest of the file has no meaning.
     #[error("line {line}: {what}")]
     Header { line: u64, what: String },
     /// No column holds the key. `field` is a column that could.
@@ -180,7 +183,9 @@ enum Form {
     Json(json::Splitter),
     /// The header; None until the first line was read.
     Csv(Option<csv::Header>),
-    Deb822,
+    Deb822 {
+        is_in_bad_stanza: bool,
+    },
 }
 
 impl<R: BufRead> Reader<R> {
@@ -190,7 +195,7 @@ impl<R: BufRead> Reader<R> {
         let form = match format {
             Format::Jsonl => Form::Jsonl,
             Format::Csv => Form::Csv(None),
-            Format::Deb822 => Form::Deb822,
+            Format::Deb822 => Form::Deb822 { is_in_bad_stanza: false },
         };
         Reader { source: RecordSource::new(source, key), form }
     }
@@ -203,7 +208,8 @@ impl<R: BufRead> Reader<R> {
     }
 
     /// `columns` are those of the table in the order of `SELECT *`. They tell a header from a title.
-    pub(crate) fn expecting(mut self, dialect: Dialect, columns: Vec<String>) -> Self {
+    pub(crate) fn expecting(mut self, dialect: Dialect, conventions: &Conventions, columns: Vec<String>) -> Self {
+        self.source.conventions = conventions.clone();
         if dialect == Dialect::Json {
             self.form = Form::Json(json::Splitter::default());
         }
@@ -213,11 +219,14 @@ impl<R: BufRead> Reader<R> {
 
     /// The next record; `None` at the end of the file.
     pub fn next_record(&mut self) -> Result<Option<Record>, ReadError> {
+        while self.source.number() < self.source.conventions.skipped_lines
+            && self.source.first_line()? != lines::Next::End
+        {}
         let read = match &mut self.form {
             Form::Jsonl => jsonl::next(&mut self.source),
             Form::Json(splitter) => splitter.next(&mut self.source),
             Form::Csv(header) => csv::next(&mut self.source, header),
-            Form::Deb822 => deb822::next(&mut self.source),
+            Form::Deb822 { is_in_bad_stanza } => deb822::next(&mut self.source, is_in_bad_stanza),
         };
         if self.source.is_of_rows { read } else { read.and_then(|record| record.map(fits).transpose()) }
     }
@@ -226,8 +235,13 @@ impl<R: BufRead> Reader<R> {
     pub fn notes(&self) -> &[String] {
         match &self.form {
             Form::Csv(Some(header)) => header.notes(),
-            Form::Csv(None) | Form::Jsonl | Form::Json(_) | Form::Deb822 => &[],
+            Form::Csv(None) | Form::Jsonl | Form::Json(_) | Form::Deb822 { .. } => &[],
         }
+    }
+
+    /// The fields of all records, if the file names them at its start, and its delimiter.
+    pub(crate) fn header(&self) -> Option<(&[String], u8)> {
+        if let Form::Csv(Some(header)) = &self.form { Some((header.names(), header.delimiter())) } else { None }
     }
 
     /// Number of bytes read for the records so far.

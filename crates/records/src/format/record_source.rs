@@ -6,6 +6,7 @@ use super::{
     lines::{Lines, Next},
     value::{self, JSON},
 };
+use crate::Conventions;
 use std::io::{self, BufRead};
 
 pub struct RecordSource<R> {
@@ -14,6 +15,7 @@ pub struct RecordSource<R> {
     /// Whether records are rows: all their fields are columns, and the table knows which are the key.
     pub is_of_rows: bool,
     pub dialect: Dialect,
+    pub conventions: Conventions,
     /// As in `Reader::expecting`; empty if they are unknown.
     pub columns: Vec<String>,
     /// The lines of the current record.
@@ -27,6 +29,7 @@ impl<R: BufRead> RecordSource<R> {
             key: key.map(str::to_string),
             is_of_rows: false,
             dialect: Dialect::Plain,
+            conventions: Conventions::default(),
             columns: Vec::new(),
             buffer: Vec::new(),
         }

@@ -113,6 +113,8 @@ pub struct Lanes<'a> {
     pub consistency: Consistency,
     /// Whether present values are read first and then replaced, as in a bucket.
     pub reads_first: bool,
+    /// Whether a record adds to its row, so that a later one with its key cannot stand for it.
+    pub is_partial: bool,
     /// The timestamps of the records, for an LWW table.
     pub dates: Option<Dates>,
     /// A random text for this run, so that its idempotency keys are unique.
@@ -149,7 +151,10 @@ impl Lanes<'_> {
             batch.take(first);
             while batch.has_room(self.reads_first) {
                 match records.try_recv() {
-                    Ok(record) if batch.bytes + record.bytes() > BATCH_BYTES_MAX => {
+                    Ok(record)
+                        if batch.bytes + record.bytes() > BATCH_BYTES_MAX
+                            || (self.is_partial && batch.indices.contains_key(&record.key)) =>
+                    {
                         kept = Some(record);
                         break;
                     }

@@ -12,19 +12,21 @@
 mod dates;
 mod failures;
 mod lanes;
+mod ledgers;
 mod lifetimes;
 mod source;
+mod spool;
 mod state;
 mod state_file;
 mod window;
 
+pub(crate) use ledgers::Ledgers;
 pub use source::Source;
 
 use crate::{
-    Digest, Format, Nodes, Notice, Observer, Progress, ReadBack, Record, RetryCounts, Sibling, Table, TransferError,
-    digest::key_hash,
-    ledger::Ledger,
-    limits::{LANE_RECORDS_MAX, LANES_MAX, LANES_PER_NODE, STATE_EVERY},
+    Conventions, Digest, Format, Nodes, Notice, Observer, Progress, ReadBack, ReadError, Record, RetryCounts, Sibling,
+    Table, TransferError,
+    limits::{LANE_RECORDS_MAX, LANES_MAX, LANES_PER_NODE, STATE_EVERY, SURVEY_BYTES},
     pages::Scan,
     rows::RowWriter,
     verify,
@@ -40,6 +42,7 @@ use source::Input;
 use state::{EarlierImport, State, Subject};
 use state_file::StateFile;
 use std::{
+    collections::BTreeMap,
     sync::{
         Arc, Mutex, PoisonError,
         atomic::{AtomicBool, AtomicU64, Ordering},
@@ -83,7 +86,7 @@ pub struct Stop(Arc<Window>);
 /// An import whose records are all stored.
 pub struct Imported<'a> {
     import: Import<'a>,
-    ledger: Ledger,
+    ledger: Ledgers,
     pub totals: Totals,
 }
 
@@ -101,6 +104,9 @@ pub struct Totals {
     pub left_out: u64,
     /// Number of records that had expired already and were not stored.
     pub expired: u64,
+    /// Number of fields that were changed or read by a guess, and all notes about how the file was read.
+    pub doubtful: u64,
+    pub notes: Vec<String>,
     /// Number of retries by reason.
     pub retries: RetryCounts,
     pub took: Duration,
@@ -108,13 +114,15 @@ pub struct Totals {
 
 /// The result of reading a file.
 struct ReadRecords {
-    ledger: Ledger,
+    ledger: Ledgers,
     expired: u64,
+    doubtful: u64,
+    notes: Vec<String>,
 }
 
 struct StartedImport<'a> {
     input: Input<'a>,
-    ledger: Ledger,
+    ledger: Ledgers,
     /// Number of records before the checkpoint that have expired.
     expired: u64,
     checkpoint: Checkpoint,
@@ -149,10 +157,10 @@ impl<'a> Importing<'a> {
             let (records, can_resume) = (window.done().records, state_file.works());
             return Err(TransferError::Interrupted { records, can_resume });
         }
-        let (ReadRecords { ledger, expired }, retries) = put?;
+        let (ReadRecords { ledger, expired, doubtful, notes }, retries) = put?;
         state_file.forget();
         let done = window.done();
-        let digest = ledger.digest().map_err(TransferError::file("read a temporary file"))?;
+        let digest = ledger.records.digest().map_err(TransferError::file("read a temporary file"))?;
         let totals = Totals {
             records: done.records,
             bytes: done.bytes,
@@ -160,6 +168,8 @@ impl<'a> Importing<'a> {
             resumed,
             left_out: left_out.load(Ordering::Relaxed),
             expired,
+            doubtful,
+            notes,
             retries,
             took: began.elapsed(),
         };
@@ -178,7 +188,7 @@ impl Imported<'_> {
     pub fn read_back(&self, observer: &dyn Observer) -> Result<Vec<ReadBack>, TransferError> {
         let Import { table, consistency, nodes, .. } = self.import;
         let scan = Scan { table, consistency, newest: false, has_stamps: false };
-        verify::read_back(scan, &self.ledger, self.totals.digest.records, nodes, observer)
+        verify::read_back(scan, &self.ledger, self.totals.digest, nodes, observer)
     }
 }
 
@@ -187,8 +197,14 @@ impl<'a> Import<'a> {
     pub fn start(self) -> Result<Importing<'a>, TransferError> {
         self.table.check_key(self.key.as_deref())?;
         let Table { name, id, .. } = self.table;
-        let subject = Subject::new(&self.nodes.cluster_id, name, id, self.format, self.key.as_deref());
-        let begun = self.begin(&subject)?;
+        let mut subject = Subject::new(&self.nodes.cluster_id, name, id, self.format, self.key.as_deref());
+        if self.source.conventions != Conventions::default() {
+            subject.format += &format!(" {:?}", self.source.conventions);
+        }
+        let told = self.survey()?;
+        let mut begun = self.begin(&subject)?;
+        begun.input.follows_survey = told.is_some();
+        begun.input.told = told.unwrap_or_default();
         let records = begun.checkpoint.digest.records;
         if records > 0 {
             self.observer.notice(Notice::Resumes { source: self.source.name(), records });
@@ -196,6 +212,24 @@ impl<'a> Import<'a> {
         let window = Arc::new(Window::new(begun.checkpoint));
         let state_file = StateFile::new(&self.source, subject, begun.begun_at, self.observer);
         Ok(Importing { import: self, begun, window, state_file })
+    }
+
+    /// Reads the start of a file, so that its notes and a refusal of its dialect come before the first write. Returns those
+    /// notes as `Input::told` has them; None for a pipe, which is not held up for this.
+    fn survey(&self) -> Result<Option<BTreeMap<String, usize>>, TransferError> {
+        if self.source.length().is_none() {
+            return Ok(None);
+        }
+        let (mut input, mut ledger) = (Input::new(self)?, Ledgers::new(self.source.conventions.is_partial));
+        while input.offset() < SURVEY_BYTES {
+            match input.next(false) {
+                Ok(Some(record)) => drop(ledger.enter(self.table, &record)?),
+                Err(error @ TransferError::Record { error: ReadError::Header { .. }, .. }) => return Err(error),
+                Ok(None) | Err(_) => break,
+            }
+        }
+        input.tell_notes(true, ledger.notes(self.table)?);
+        Ok(Some(input.told))
     }
 
     fn begin(&self, subject: &Subject) -> Result<StartedImport<'a>, TransferError> {
@@ -222,7 +256,8 @@ impl<'a> Import<'a> {
 
     fn beginning(&self, begun_at: i64) -> Result<StartedImport<'a>, TransferError> {
         let input = Input::new(self)?;
-        let (ledger, checkpoint, lifetimes) = (Ledger::new(), Checkpoint::default(), Lifetimes::new(begun_at));
+        let ledger = Ledgers::new(self.source.conventions.is_partial);
+        let (checkpoint, lifetimes) = (Checkpoint::default(), Lifetimes::new(begun_at));
         Ok(StartedImport { input, ledger, expired: 0, checkpoint, begun_at, lifetimes })
     }
 
@@ -237,7 +272,7 @@ impl<'a> Import<'a> {
             let Ok(Some(record)) = begun.input.next(false) else { return Ok(None) };
             begun.checkpoint.digest.add(record.stored().hash());
             if let Some(record) = self.unexpired(record, &begun.lifetimes) {
-                enter(&mut begun.ledger, self.table, &record)?;
+                begun.ledger.enter(self.table, &record)?;
             } else {
                 begun.expired += 1;
             }
@@ -280,6 +315,7 @@ impl<'a> Import<'a> {
             failures: &failures,
             consistency: self.consistency,
             reads_first: is_causal && !self.blind,
+            is_partial: self.source.conventions.is_partial,
             dates: (!is_causal).then(|| Dates::new(begun.begun_at, begun.lifetimes.now_us())),
             run: format!("{:016x}", rand::random::<u64>()),
             file: self.source.name(),
@@ -319,7 +355,8 @@ impl<'a> Import<'a> {
     fn target(&self, failures: &Arc<Failures>) -> Result<Target<'a>, TransferError> {
         let Import { table, nodes, consistency, .. } = *self;
         if let Some(columns) = &table.columns {
-            let writer = RowWriter::prepare(&table.name, columns, consistency, nodes)?;
+            let writer =
+                RowWriter::prepare(&table.name, columns, consistency, nodes, self.source.conventions.is_partial)?;
             return Ok(Target::Rows(Box::new(writer)));
         }
         let counted = Arc::clone(failures);
@@ -351,22 +388,15 @@ impl<'a> Import<'a> {
                 expired += 1;
                 continue;
             };
-            let key_hash = enter(&mut ledger, self.table, &record)?;
+            let key_hash = ledger.enter(self.table, &record)?;
             let lane = usize::try_from(key_hash % lane_count).unwrap_or(0);
             if lanes[lane].send(QueuedRecord::new(number, record, &lifetimes)).is_err() {
                 break;
             }
         }
-        input.tell_notes();
-        Ok(ReadRecords { ledger, expired })
+        let notes = input.tell_notes(true, ledger.notes(self.table)?);
+        Ok(ReadRecords { ledger, expired, doubtful: input.doubtful(), notes })
     }
-}
-
-/// Enters a record in the ledger and returns the hash of its key.
-fn enter(ledger: &mut Ledger, table: &Table, record: &Record) -> Result<u128, TransferError> {
-    let key_hash = key_hash(&record.key);
-    ledger.add(key_hash, table.hash_of(record.stored())).map_err(TransferError::file("write a temporary file"))?;
-    Ok(key_hash)
 }
 
 /// Reports the progress of a running import.

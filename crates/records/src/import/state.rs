@@ -90,7 +90,7 @@ impl Subject {
         } else if self.table_id != other.table_id {
             Some("a table of that name that is no more")
         } else if (&self.format, &self.key) != (&other.format, &other.key) {
-            Some("another format or key")
+            Some("another format, key or option")
         } else {
             None
         }

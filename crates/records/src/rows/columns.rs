@@ -7,6 +7,7 @@ use super::{
 };
 use crate::{
     ReadError, Record,
+    digest::{key_hash, record_hash},
     format::{JSON, walk},
     shortened,
 };
@@ -30,6 +31,14 @@ pub enum Kind {
     Clustering,
     Static,
     Regular,
+}
+
+/// The fields of a record.
+pub(super) struct Fields {
+    pub row: Row,
+    pub stamps: Option<Stamps>,
+    /// Positions of the columns whose field is null.
+    pub nulls: Vec<usize>,
 }
 
 /// The columns of a table in the order of `SELECT *`.
@@ -86,7 +95,7 @@ impl Columns {
 
     /// A record of a file as the row that it becomes.
     pub(crate) fn normal(&self, record: &Record, remarks: &mut Remarks) -> Result<Record, ReadError> {
-        let (line, (row, stamps)) = (record.line, self.row(record.line, &record.value, Some(remarks))?);
+        let (line, Fields { row, stamps, nulls }) = (record.line, self.row(record.line, &record.value, Some(remarks))?);
         let malformed = |what| ReadError::Malformed { line, what };
         let record = self.record(line, &row.iter().map(Option::as_deref).collect::<Vec<_>>());
         let mut record = record.map_err(|error| malformed(error.to_string()))?;
@@ -94,9 +103,43 @@ impl Columns {
             Some(stamps) => {
                 self.cells(&row, &stamps).map(|_| stamps::append(&mut record.value, &stamps)).map_err(malformed)?
             }
-            None => remarks.replaces_rows |= !self.has_counters(),
+            None if remarks.conventions.is_partial && self.has_counters() => {}
+            None if remarks.conventions.is_partial => {
+                let named = |at: &usize| nulls.contains(at) || remarks.header.iter().flatten().any(|it| it == at);
+                record.value.pop();
+                for at in (0..row.len()).filter(|at| row[*at].is_none() && !self.all[*at].is_key()).filter(named) {
+                    record.value.extend(format!(",{}:null", serde_json::Value::from(&*self.all[at].name)).bytes());
+                }
+                record.value.push(b'}');
+            }
+            None => remarks.replaces_rows = true,
         }
         Ok(record)
+    }
+
+    /// The ledger's entries for the static values in a row's object. With `is_partial` there is also one for each other value,
+    /// and one for the row itself. A null has the hash 0.
+    pub(crate) fn cell_hashes(&self, json: &[u8], is_partial: bool) -> Vec<(u128, u128)> {
+        let (mut members, mut entries) = (Vec::new(), Vec::new());
+        if is_partial || self.all.iter().any(|column| column.kind == Kind::Static) {
+            walk(std::str::from_utf8(json).unwrap_or_default(), |name, value| members.push((name, value.get()))).ok();
+        }
+        let of_kind = |name: &str| self.positions.get(name).map(|at| self.all[*at].kind);
+        let key = |last| {
+            Vec::from_iter(members.iter().filter(|it| of_kind(&it.0).is_some_and(|kind| kind <= last)).map(|it| it.1))
+        };
+        let (partition, row) = (key(Kind::PartitionKey), key(Kind::Clustering));
+        let place = |key: &[&str], name: &str| key_hash(format!("{}\n{name}", key.join(",")).as_bytes());
+        entries.extend((is_partial && row.len() == self.key().len()).then(|| (place(&row, ""), 1)));
+        for (name, value) in &members {
+            let key = match of_kind(name) {
+                Some(Kind::Static) => &partition,
+                Some(Kind::Regular) if is_partial => &row,
+                _ => continue,
+            };
+            entries.push((place(key, name), if *value == "null" { 0 } else { record_hash(&[], "", value.as_bytes()) }));
+        }
+        entries
     }
 
     /// The record of a row. Its key is the object of the primary key's columns.
@@ -110,18 +153,13 @@ impl Columns {
     }
 
     /// The values of a JSON object's members, and its stamps. Without `remarks` the object is one that `normal` has made.
-    pub(super) fn row(
-        &self,
-        line: u64,
-        json: &[u8],
-        mut remarks: Option<&mut Remarks>,
-    ) -> Result<(Row, Option<Stamps>), ReadError> {
+    pub(super) fn row(&self, line: u64, json: &[u8], mut remarks: Option<&mut Remarks>) -> Result<Fields, ReadError> {
         let malformed = |what: String| ReadError::Malformed { line, what };
         let mut members = Vec::new();
         let text = std::str::from_utf8(json).map_err(|_| malformed("it is not UTF-8".into()))?;
         walk(text, |name, value| members.push((name, value))).map_err(|error| malformed(error.to_string()))?;
         let mut row: Row = vec![None; self.all.len()];
-        let (mut stamps, mut blank): (Option<Stamps>, _) = (None, Vec::new());
+        let (mut stamps, mut blank, mut nulls): (Option<Stamps>, _, _) = (None, Vec::new(), Vec::new());
         for (field, json) in members {
             if field == stamps::MEMBER && self.takes_stamps() {
                 let given = crate::format::text_of(json).and_then(|text| serde_json::from_str(&text).ok());
@@ -138,6 +176,7 @@ impl Columns {
             };
             let value = value.map_err(|why| malformed(format!("{}: {why}", shortened(&field))))?;
             let value = value.filter(|value| !is_stored_as_null(ty, value));
+            nulls.extend(value.is_none().then_some(at));
             blank.extend(
                 (value.is_none()
                     && !ty.is_multi_cell()
@@ -154,7 +193,7 @@ impl Columns {
             row[at].get_or_insert_default();
         }
         self.check_key(line, &row)?;
-        Ok((row, stamps))
+        Ok(Fields { row, stamps, nulls })
     }
 
     /// Whether a row is a partition with static columns and no rows, as `SELECT` shows one.
@@ -197,9 +236,10 @@ mod tests {
             column("Note", Type::TEXT, Kind::Regular),
             column("tags", Type::set(Type::TEXT).unwrap(), Kind::Regular),
         ]);
-        match columns
-            .normal(&Record::new(3, Vec::new(), json.into(), JSON.into()), &mut Remarks::new(crate::Format::Jsonl))
-        {
+        match columns.normal(
+            &Record::new(3, Vec::new(), json.into(), JSON.into()),
+            &mut Remarks::new(crate::Format::Jsonl, &Default::default()),
+        ) {
             Ok(record) => {
                 format!("{} {}", String::from_utf8(record.key).unwrap(), String::from_utf8(record.value).unwrap())
             }

@@ -94,8 +94,8 @@ pub fn define_columns_skipping(
     // A file of cqlsh for a new table must have a header.
     let of_new_table = || Vec::from_iter(key.filter(|_| source.dialect != crate::Dialect::Cqlsh).map(String::from));
     let names = known.map_or_else(of_new_table, Columns::names);
-    let reader = || source.read().map(|text| Reader::of_rows(text, format).expecting(source.dialect, names.clone()));
-    let fields = fields(reader()?).map_err(|error| unreadable(source, error))?;
+    let reader = || source.reader(format, None, Some(names.clone()));
+    let fields = fields(reader()?, left_out_max).map_err(|error| unreadable(source, error))?;
     let unknown = fields
         .iter()
         .filter(|field| *field != super::stamps::MEMBER)
@@ -118,7 +118,8 @@ pub fn define_columns_skipping(
             Column { name: name.as_str().into(), ty: Type::TEXT, kind }
         }));
         planned.sort_by_key(|column| column.kind);
-        let checked = find_row(reader()?, &Columns::new(planned), Remarks::new(format), left_out_max);
+        let checked =
+            find_row(reader()?, &Columns::new(planned), Remarks::new(format, &source.conventions), left_out_max);
         checked.map_err(|error| unreadable(source, error))?;
         keyspace?;
         nodes.link(0, DEFINE_TIMEOUT)?.ask_any(|cql| cql.query(&statement))?;
@@ -166,14 +167,18 @@ fn declared(columns: &BTreeSet<Identifier>) -> String {
 }
 
 /// The names of all fields, in the order in which they are first seen. Records that cannot be read are the import's to
-/// report.
-fn fields(mut reader: Reader<impl std::io::BufRead>) -> Result<Vec<String>, ReadError> {
+/// report, and the search ends where the import will.
+fn fields(mut reader: Reader<impl std::io::BufRead>, mut skips: u64) -> Result<Vec<String>, ReadError> {
     let (mut fields, mut seen) = (Vec::new(), BTreeSet::new());
     loop {
         let record = match reader.next_record() {
             Ok(Some(record)) => record,
             Ok(None) => return Ok(fields),
-            Err(error) if error.is_of_one_record() => continue,
+            Err(error) if error.is_of_one_record() && skips > 0 => {
+                skips -= 1;
+                continue;
+            }
+            Err(error) if error.is_of_one_record() => return Ok(fields),
             Err(error) => return Err(error),
         };
         let walked = walk(std::str::from_utf8(&record.value).unwrap_or_default(), |name, _| {

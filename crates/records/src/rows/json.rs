@@ -4,7 +4,7 @@
 //! a collection.
 
 use crate::format::{text_of, walk};
-use kula_values::{Type, UserType, ValueError, assemble, from_text, normal};
+use kula_values::{ReadNative, Type, UserType, ValueError, assemble, from_loose_literal, from_text, normal};
 use serde_json::value::RawValue;
 
 /// One part of a compound value; `None` is null.
@@ -20,18 +20,20 @@ pub enum JsonError {
 
 /// The value in its normal form; `None` for null.
 pub fn value_of(ty: &Type, json: &RawValue) -> Result<Option<Vec<u8>>, JsonError> {
-    let Some(value) = part(ty, json)? else { return Ok(None) };
+    let Some(value) = part(ty, json, &mut from_text)? else { return Ok(None) };
     Ok(Some(if matches!(ty, Type::Native(_)) { value } else { normal(ty, &value)?.into_owned() }))
 }
 
-/// The depth of the recursion is that of the type.
-fn part(ty: &Type, json: &RawValue) -> Result<Part, JsonError> {
+/// The value as it is written, with each native one from `native`. The depth of the recursion is that of the type.
+pub fn part(ty: &Type, json: &RawValue, native: &mut ReadNative<'_>) -> Result<Part, JsonError> {
     if json.get() == "null" {
         return Ok(None);
     }
     let text =
         text_of(json).ok_or_else(|| JsonError::Shape { ty: ty.clone(), expected: "a string with valid escapes" })?;
     let is_literal = || json.get().starts_with('"') && serde_json::from_str::<&RawValue>(&text).is_err();
+    // `{}` is JSON too, and PostgreSQL's empty array.
+    let is_braces = || json.get() == "\"{}\"";
     let shape = |expected| JsonError::Shape { ty: ty.clone(), expected };
     let elements = || serde_json::from_str::<Vec<&RawValue>>(&text).map_err(|_| shape("an array"));
     let members = || {
@@ -39,22 +41,28 @@ fn part(ty: &Type, json: &RawValue) -> Result<Part, JsonError> {
         walk(&text, |name, value| members.push((name, value))).map(|()| members).map_err(|_| shape("an object"))
     };
     let parts: Vec<Part> = match ty.thawed() {
-        Type::Native(_) | Type::Frozen(_) => return Ok(Some(from_text(ty, &text)?)),
-        _ if is_literal() => return Ok(Some(from_text(ty, &text)?)),
+        Type::Native(_) | Type::Frozen(_) => return Ok(Some(native(ty, &text)?)),
+        _ if is_literal() || is_braces() => return Ok(Some(from_loose_literal(ty, &text, native)?)),
         Type::List(element) | Type::Set(element) | Type::Vector(element, _) => {
-            elements()?.into_iter().map(|json| part(element, json)).collect::<Result<_, _>>()?
+            elements()?.into_iter().map(|json| part(element, json, native)).collect::<Result<_, _>>()?
         }
         Type::Tuple(fields) => {
             let elements = elements()?;
             if elements.len() > fields.len() {
                 return Err(shape("an array of no more elements than it has fields"));
             }
-            fields.iter().zip(elements).map(|(field, json)| part(field, json)).collect::<Result<_, _>>()?
+            fields.iter().zip(elements).map(|(field, json)| part(field, json, native)).collect::<Result<_, _>>()?
         }
         Type::Map(key, value) => {
-            let entry =
-                |(name, json): &(_, &RawValue)| Ok([Some(from_text(key, AsRef::as_ref(name))?), part(value, json)?]);
-            members()?.iter().map(entry).collect::<Result<Vec<_>, JsonError>>()?.concat()
+            let mut entries = Vec::new();
+            for (name, json) in members()? {
+                let key = match key.thawed() {
+                    Type::Native(_) => native(key, &name)?,
+                    _ => from_loose_literal(key, &name, native)?,
+                };
+                entries.extend([Some(key), part(value, json, native)?]);
+            }
+            entries
         }
         Type::User(user) => {
             let UserType { fields, .. } = &**user;
@@ -62,7 +70,7 @@ fn part(ty: &Type, json: &RawValue) -> Result<Part, JsonError> {
             for (name, json) in members()? {
                 let at = fields.iter().position(|field| field.name.as_str() == name);
                 let at = at.ok_or_else(|| shape("an object of its fields"))?;
-                parts[at] = part(&fields[at].ty, json)?;
+                parts[at] = part(&fields[at].ty, json, native)?;
             }
             parts
         }

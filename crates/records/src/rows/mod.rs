@@ -5,6 +5,7 @@
 
 mod columns;
 mod define;
+mod instants;
 mod json;
 mod link;
 mod pages;
@@ -16,6 +17,7 @@ mod writer;
 pub use columns::Columns;
 pub(crate) use columns::column_name;
 pub use define::{Defined, define_columns, define_columns_skipping};
+pub(crate) use instants::local_millis;
 pub(crate) use link::Link;
 pub(crate) use pages::RowPages;
 pub(crate) use remarks::Remarks;

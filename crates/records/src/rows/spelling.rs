@@ -1,18 +1,19 @@
 //! The ways in which files spell null, booleans, numbers and dates. An ambiguous spelling stays as it is, and is refused.
 
-use kula_values::Native;
+use kula_values::{Decimal, Native};
 use std::borrow::Cow;
 
 const NULLS: [&str; 8] = ["null", "\\N", "NA", "N/A", "#N/A", "None", "NaT", "<NA>"];
+const EMPTY_IS_NULL: &str =
+    r#"an empty value is read as null, which --null '' confirms, or --null '""' for one in quotes"#;
 const BOOLEANS: [(&str, [&str; 5]); 2] =
     [("true", ["t", "y", "yes", "on", "1"]), ("false", ["f", "n", "no", "off", "0"])];
-/// Milliseconds from 1973 to 5138. Seconds and microseconds of our time lie outside.
-const LIKELY_MILLIS: std::ops::Range<u64> = 100_000_000_000..100_000_000_000_000;
 /// A spreadsheet's numbers of the days from 1900 to 9999.
 const SPREADSHEET_DAYS: std::ops::RangeInclusive<u32> = 1..=2_958_465;
 
 pub enum Reading<'a> {
-    Null,
+    /// The remark is for a field that is not plainly empty.
+    Null(Option<&'static str>),
     /// The text as `kula_values::from_text` takes it.
     Value(Cow<'a, str>),
     /// The text is taken as it is, and the user gets this remark.
@@ -21,24 +22,39 @@ pub enum Reading<'a> {
 }
 
 /// `is_json` holds for formats with a null of their own, in which any exported value must come back as it was.
-pub fn read(native: Native, written: &str, is_json: bool, is_key: bool) -> Reading<'_> {
+pub fn read(native: Native, written: &str, is_json: bool, is_key: bool, mark: Option<char>) -> Reading<'_> {
     use Native::{
-        Ascii, Bigint, Boolean, Date, Decimal, Double, Float, Int, Smallint, Text, Timestamp, Tinyint, Varint,
+        Ascii, Bigint, Blob, Boolean, Date, Decimal, Double, Float, Int, Smallint, Text, Timestamp, Tinyint, Varint,
     };
     let (text, is_empty_null) = (written.trim(), !is_json && !is_key && native != Native::Blob);
     let is_one_of = |words: &[&str]| words.iter().any(|word| word.eq_ignore_ascii_case(text));
     Reading::Value(match native {
         Ascii | Text if is_empty_null && is_one_of(&NULLS) => {
-            return Reading::Doubtful("a word such as NULL or N/A is stored as text; only an empty cell is null");
+            return Reading::Doubtful(
+                r#"a word such as NULL or N/A is stored as text; --null WORD makes it null, and --null '"WORD"' one in quotes"#,
+            );
         }
         Ascii | Text => written.into(),
         _ if written.is_empty() && !is_empty_null => {
             return Reading::Doubtful("\"\" is stored as an empty value, not as null");
         }
-        _ if text.is_empty() || is_one_of(&NULLS) => return Reading::Null,
-        Double | Float => number(text),
-        _ if is_one_of(&["NaN"]) => return Reading::Null,
-        Decimal => number(text),
+        _ if text.is_empty() => return Reading::Null(Some(EMPTY_IS_NULL)),
+        _ if is_one_of(&NULLS) || (is_one_of(&["NaN"]) && !matches!(native, Double | Float)) => {
+            return Reading::Null(Some("a word such as NULL or N/A is read as null, which --null WORD confirms"));
+        }
+        Bigint | Int | Smallint | Tinyint | Varint | Double | Float | Decimal if let Some(mark) = mark => {
+            let Some(number) = with_mark(text, mark) else {
+                return Reading::Refused("its separators do not fit --decimal-mark");
+            };
+            let is_integer = !matches!(native, Double | Float | Decimal);
+            match number.split_once('.').filter(|(_, zeros)| is_integer && zeros.bytes().all(|digit| digit == b'0')) {
+                Some((whole, _)) => whole.to_owned().into(),
+                None => number.into(),
+            }
+        }
+        Double | Float | Decimal => number(text),
+        // PostgreSQL's form of bytes.
+        Blob if let Some(digits) = text.strip_prefix("\\x") => format!("0x{digits}").into(),
         Bigint | Int | Smallint | Tinyint | Varint => match text.split_once(['.', ',']) {
             // Three zeros may be a group of thousands.
             Some((whole, zeros))
@@ -59,16 +75,6 @@ pub fn read(native: Native, written: &str, is_json: bool, is_key: bool) -> Readi
             Ok(_) => return Reading::Doubtful("a date that is a number counts days, with 1970-01-01 at 2147483648"),
             Err(_) => year_first(text.strip_suffix(" 00:00:00").or(text.strip_suffix("T00:00:00")).unwrap_or(text)),
         },
-        Timestamp if text.parse::<i64>().is_ok_and(|millis| !LIKELY_MILLIS.contains(&millis.unsigned_abs())) => {
-            return Reading::Doubtful(
-                "a number is read as milliseconds since 1970, but looks like seconds or another unit",
-            );
-        }
-        Timestamp
-            if matches!(text.len(), 12 | 14) && text.parse::<u64>().is_ok() && matches!(&text[..2], "19" | "20") =>
-        {
-            return Reading::Doubtful("a number is read as milliseconds since 1970, but looks like a date and a time");
-        }
         Timestamp => year_first(text),
         _ => text.into(),
     })
@@ -84,6 +90,37 @@ fn number(text: &str) -> Cow<'_, str> {
         None => fraction.len() != 3,
     };
     if is_certain { format!("{}.{fraction}", whole.replace(separator, "")).into() } else { text.into() }
+}
+
+/// Whether the text is a whole number with separators between its thousands.
+pub fn has_thousands(text: &str, separators: &[char]) -> bool {
+    let mut groups = text.strip_prefix(['-', '+']).unwrap_or(text).split(separators);
+    let is_digits = |group: &str| group.bytes().all(|digit| digit.is_ascii_digit());
+    groups.next().is_some_and(|first| (1..=3).contains(&first.len()) && is_digits(first) && !first.starts_with('0'))
+        && text.contains(separators)
+        && groups.all(|group| group.len() == 3 && is_digits(group))
+}
+
+/// A number without the separators of its thousands, and with a point for `mark`. None if its groups are uneven.
+fn with_mark(text: &str, mark: char) -> Option<String> {
+    let separators = [if mark == ',' { '.' } else { ',' }, ' ', '\u{a0}', '\u{202f}', '\''];
+    let (whole, fraction) = text.split_once(mark).map_or((text, None), |(whole, fraction)| (whole, Some(fraction)));
+    let is_even = !whole.contains(separators) || has_thousands(whole, &separators);
+    let number = [whole.replace(separators, "")].into_iter().chain(fraction.map(String::from));
+    is_even.then(|| Vec::from_iter(number).join("."))
+}
+
+/// Whether a float or a double has other digits than the text from which it was read.
+pub fn is_rounded(text: &str, value: f64, shortest: impl FnOnce() -> String) -> bool {
+    let digits = |text: &str| {
+        let digits = text.parse::<Decimal>().ok()?.unscaled.magnitude().to_string();
+        Some(digits.trim_end_matches('0').to_owned())
+    };
+    // Programs print more digits than the shortest form has, as C's %.17g does.
+    digits(text).is_some_and(|written| {
+        let as_many = || format!("{value:.*e}", written.len().saturating_sub(1));
+        digits(&shortest()).as_ref() != Some(&written) && digits(&as_many()).as_ref() != Some(&written)
+    })
 }
 
 /// `2024-03-04` for `2024/03/04` or `2024.03.04`.

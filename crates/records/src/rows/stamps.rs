@@ -4,7 +4,7 @@
 
 use super::{
     Columns,
-    columns::{Kind, Row},
+    columns::{Fields, Kind, Row},
 };
 use crate::Record;
 use kula_migrate::rows::{self, Cell, Shape, Stamp, cells_of, value_of};
@@ -35,7 +35,7 @@ impl Columns {
                 .collect()
         };
         let partition_columns = self.all.iter().filter(|column| column.kind == Kind::PartitionKey).count();
-        Shape { table, key: of(true), partition_columns, columns: of(false), default_ttl }
+        Shape { table, key: of(true), partition_columns, columns: of(false), default_ttl, ..Shape::default() }
     }
 
     /// The record of `normal` without its stamps.
@@ -55,7 +55,9 @@ impl Columns {
         if !self.split_stamps(&record.value).is_some_and(|(_, stamps)| stamps.values().flatten().any(is_over)) {
             return Some(record);
         }
-        let Ok((mut row, Some(mut stamps))) = self.row(record.line, &record.value, None) else { return Some(record) };
+        let Ok(Fields { mut row, stamps: Some(mut stamps), .. }) = self.row(record.line, &record.value, None) else {
+            return Some(record);
+        };
         let Ok(cells) = self.cells(&row, &stamps) else { return Some(record) };
         let has =
             |row: &Row, kind| self.all.iter().zip(row).any(|(column, value)| column.kind == kind && value.is_some());

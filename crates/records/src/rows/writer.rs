@@ -2,10 +2,11 @@
 //!
 //! A record replaces its row: one mutation deletes the row and inserts it a microsecond later. Nulls for the missing
 //! fields would do the same with a tombstone for each. Both dates are given, so a record that is sent twice is one write.
+//! A record of a partial file is only inserted, with a null for each field that it has as null.
 
 use super::{
     Columns, Link,
-    columns::{Column, Kind},
+    columns::{Column, Fields, Kind},
     link::level,
 };
 use crate::{Nodes, RequestError, TableName, TransferError};
@@ -23,8 +24,9 @@ pub struct RowWriter<'a> {
     columns: &'a Columns,
     nodes: &'a Nodes<'a>,
     port: u16,
-    /// The batch that replaces a row; None for a table with counters.
+    /// The statement that replaces or updates a row; None for a table with counters.
     replace: Option<Statement>,
+    is_partial: bool,
     /// The writer of counters, and of records with stamps, which add to their rows.
     cells: Writer,
     /// For a partition without rows; None if the table has no static column.
@@ -46,6 +48,7 @@ impl<'a> RowWriter<'a> {
         columns: &'a Columns,
         consistency: Consistency,
         nodes: &'a Nodes<'a>,
+        is_partial: bool,
     ) -> Result<Self, TransferError> {
         let consistency = level(consistency).ok_or(TransferError::Level(consistency))?;
         let default_ttl = format!(
@@ -61,6 +64,7 @@ impl<'a> RowWriter<'a> {
         let key = columns.all.iter().filter(|column| column.is_key()).map(|column| format!("{} = ?", column.quoted()));
         let delete = format!("DELETE FROM {table} USING TIMESTAMP ? WHERE {}", key.collect::<Vec<_>>().join(" AND "));
         let replace = format!("BEGIN UNLOGGED BATCH {delete}; {}; APPLY BATCH", insert(|_| true));
+        let replace = if is_partial { insert(|_| true) } else { replace };
         let has_statics = columns.all.iter().any(|column| column.kind == Kind::Static);
         let set_statics = (has_statics && !columns.has_counters()).then(|| insert(|column| is_of_partition(column)));
         let mut link = nodes.link(0, nodes.cql_timeout())?;
@@ -73,6 +77,7 @@ impl<'a> RowWriter<'a> {
             nodes,
             port: nodes.cql_port()?,
             replace: (!columns.has_counters()).then(|| prepare(replace)).transpose()?,
+            is_partial,
             cells,
             set_statics: set_statics.map(prepare).transpose()?,
             options: Options { consistency, ..Options::default() },
@@ -100,29 +105,34 @@ impl<'a> RowWriter<'a> {
     }
 
     async fn put(&self, client: &Client, put: &RowPut<'_>) -> Result<(), ClientError> {
-        let (row, stamps) =
+        let Fields { row, stamps, nulls } =
             self.columns.row(0, put.json, None).map_err(|error| ClientError::Values { why: error.to_string() })?;
         let Some(replace) = self.replace.as_ref().filter(|_| stamps.is_none()) else {
             let cells =
                 self.columns.cells(&row, &stamps.unwrap_or_default()).map_err(|why| ClientError::Values { why })?;
             let key = Vec::from_iter(row.iter().take(self.cells.shape().key.len()).map(Option::as_deref));
             for part in Row::split(self.cells.shape(), &key, cells).iter().flatten() {
-                self.cells.write(client, part, &self.options).await?;
+                match self.is_partial {
+                    true => self.cells.update(client, part, &self.options).await?,
+                    false => self.cells.write(client, part, &self.options).await?,
+                }
             }
             return Ok(());
         };
         let (deleted, inserted) = (put.micros.to_be_bytes(), put.micros.saturating_add(1).to_be_bytes());
+        let (row, nulls) = (&row, &nulls);
         let values = |is_named: fn(&Column) -> bool| {
-            let named = self.columns.all.iter().zip(&row).filter(move |(column, _)| is_named(column));
-            named.map(|(_, value)| value.as_deref().map_or(BoundValue::Unset, BoundValue::Bytes))
+            let named = (0..row.len()).filter(move |at| is_named(&self.columns.all[*at]));
+            let absent = |at| if nulls.contains(&at) { BoundValue::Null } else { BoundValue::Unset };
+            named.map(move |at| row[at].as_deref().map_or_else(|| absent(at), BoundValue::Bytes))
         };
         let (deleted, inserted) = ([BoundValue::Bytes(&deleted)], [BoundValue::Bytes(&inserted)]);
         let (statement, values) = match &self.set_statics {
-            Some(set_statics) if self.columns.is_static_only(&row) => {
+            Some(set_statics) if self.columns.is_static_only(row) => {
                 (set_statics, Values::of(values(is_of_partition).chain(inserted)))
             }
             _ => {
-                let of_delete = deleted.into_iter().chain(values(Column::is_key));
+                let of_delete = deleted.into_iter().chain(values(Column::is_key)).filter(|_| !self.is_partial);
                 (replace, Values::of(of_delete.chain(values(|_| true)).chain(inserted)))
             }
         };

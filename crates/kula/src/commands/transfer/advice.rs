@@ -23,7 +23,9 @@ fn page(error: &TransferError) -> Option<&'static Code> {
         TransferError::Unread { .. } => &codes::READ_BACK_INCOMPLETE,
         TransferError::Unrepresentable { .. } => &codes::RECORD_UNFIT,
         TransferError::Siblings { .. } => &codes::EXPORT_SIBLINGS,
-        TransferError::NoColumns { .. } | TransferError::OtherKey { .. } => &codes::RECORDS_UNLIKE_TABLE,
+        TransferError::NoColumns { .. } | TransferError::OtherKey { .. } | TransferError::Options { .. } => {
+            &codes::RECORDS_UNLIKE_TABLE
+        }
         TransferError::Level(_) => &codes::CONSISTENCY_LEVEL,
         TransferError::Request(RequestError::Problem(problem)) => return codes::find(problem["code"].as_str()?),
         TransferError::Request(_) | TransferError::Client(_) | TransferError::Panicked(_) => return None,
@@ -58,6 +60,9 @@ pub fn next(error: &TransferError) -> String {
             ReadError::Io(_) => {
                 "check the disk or pipe it comes from; the same command again goes on where it was".into()
             }
+            ReadError::Header { what, .. } | ReadError::Malformed { what, .. } if what.contains(" --") => {
+                "the same command with the option that fits the file, or mend that line".into()
+            }
             ReadError::Header { .. } => "correct that line, or say with --format what the file holds".into(),
             ReadError::NoKey { field, .. } | ReadError::NoKeyColumn { field, .. } => {
                 let field = next::word(field);
@@ -75,7 +80,7 @@ pub fn next(error: &TransferError) -> String {
             format!("kula status: what is amiss; then {}", resumed(*can_resume))
         }
         TransferError::Differs { .. } => {
-            "was the table written to meanwhile? if not, import again: it puts every record once more".into()
+            "do the notes above say why, or was the table written to meanwhile? if not, import again: it puts every record once more".into()
         }
         TransferError::Unread { .. } => {
             "kula status: whether it is back; then import once more with --verify, which changes nothing".into()
@@ -91,6 +96,7 @@ pub fn next(error: &TransferError) -> String {
         }
         TransferError::NoColumns { .. } => "leave --columns out, or name a new table with -t".into(),
         TransferError::OtherKey { .. } => "leave --key out: a table with columns knows its key".into(),
+        TransferError::Options { .. } => "leave that option out".into(),
         TransferError::Level(_) => "the same command with -c quorum, or with -c all".into(),
         TransferError::Request(_) | TransferError::Client(_) | TransferError::Panicked(_) => {
             "kula status: what is amiss".into()
@@ -102,7 +108,10 @@ pub fn verdict(error: &TransferError) -> Verdict {
     match error {
         TransferError::GaveUp { .. } => Verdict::Unavailable,
         TransferError::Unread { .. } => Verdict::Degraded,
-        TransferError::NoColumns { .. } | TransferError::OtherKey { .. } | TransferError::Level(_) => Verdict::Usage,
+        TransferError::NoColumns { .. }
+        | TransferError::OtherKey { .. }
+        | TransferError::Level(_)
+        | TransferError::Options { .. } => Verdict::Usage,
         TransferError::File { .. }
         | TransferError::Record { .. }
         | TransferError::Refused { .. }

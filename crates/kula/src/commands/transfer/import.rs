@@ -20,6 +20,7 @@ pub fn run(wanted: &Import, global: &Global) -> Result<Verdict, Failure> {
     let consistency = level(&wanted.consistency)?;
     let mut source = if is_standard(&wanted.file) { Source::standard_input() } else { Source::file(&wanted.file)? };
     source.dialect = dialect;
+    wanted.conventions.apply_to(&mut source.conventions);
     let client = Client::new(global)?;
     let http = HttpClients(client.credentials.clone());
     let nodes = kula_records::Nodes::find(&http, &client.at, global.timeout)?;

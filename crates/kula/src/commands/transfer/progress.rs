@@ -92,8 +92,8 @@ impl Observer for ProgressLine {
                 errln!("resuming: {} of {source} are stored already", many(records, "record"))
             }
             Notice::StartsOver { why } if self.is_human => errln!("beginning at the beginning: {why}"),
-            Notice::ReadAs { source, note } if self.is_human => errln!("note: {source}, {note}"),
-            Notice::Resumes { .. } | Notice::StartsOver { .. } | Notice::ReadAs { .. } => {}
+            Notice::ReadAs { source, note } => errln!("note: {source}, {note}"),
+            Notice::Resumes { .. } | Notice::StartsOver { .. } => {}
         }
     }
 }

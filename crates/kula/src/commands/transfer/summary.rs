@@ -34,15 +34,24 @@ impl Summary<'_> {
             (totals.resumed, "of them stored by an earlier import"),
             (totals.left_out, "left out, unreadable"),
             (totals.expired, "left out, expired"),
+            (self.repeated(), "with the key of an earlier one; the later one wins"),
         ] {
             if count > 0 {
                 lines.push(format!("{} {what}", many(count, "record")));
             }
         }
+        lines.extend(
+            (totals.doubtful > 0)
+                .then(|| format!("{} changed or guessed, as the notes say", many(totals.doubtful, "value"))),
+        );
         for (why, &count) in &totals.retries {
             lines.push(format!("{} tried again: {why}", many(count, "put")));
         }
         lines.join("\n")
+    }
+
+    fn repeated(&self) -> u64 {
+        self.totals.records.saturating_sub(self.totals.expired + self.totals.digest.records)
     }
 
     pub fn json(&self, read_back: &[ReadBack]) -> Value {
@@ -51,7 +60,7 @@ impl Summary<'_> {
             "table": self.table, "records": totals.records, "keys": totals.digest.records, "bytes": totals.bytes,
             "digest": totals.digest.to_string(), "resumed": totals.resumed, "left_out": totals.left_out, "expired": totals.expired,
             "failures": totals.retries.values().sum::<u64>(), "failures_by": totals.retries, "seconds": totals.took.as_secs_f64(), "nodes": self.nodes,
-            "consistency": self.consistency,
+            "consistency": self.consistency, "repeated": self.repeated(), "doubtful": totals.doubtful, "notes": totals.notes,
             "read_back": read_back.iter().map(read_back_json).collect::<Vec<_>>(),
         })
     }

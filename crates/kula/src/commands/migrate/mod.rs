@@ -1,6 +1,9 @@
-//! `kula migrate`: connects to both clusters, and prints progress and results.
+//! `kula migrate`: connects to both clusters, runs the job, and gives its exit code.
 
-use super::{admin::confirm, backup::ProgressLine, cql::address};
+mod check;
+mod report;
+
+use super::{admin::confirm, backup::ProgressLine, cql::address, transfer::many};
 use crate::{
     cli::{Between, Clusters, Global, Migrate, Output},
     client::{Client, Failure},
@@ -9,9 +12,7 @@ use crate::{
 };
 use anyhow::Context;
 use kula_cql::protocol::Consistency;
-use kula_migrate::{
-    Cluster, Contact, KeyspaceReport, Mend, MigrateError, Migration, Observer, Outcome, Progress, Severity,
-};
+use kula_migrate::{Cause, Choice, Cluster, Contact, Mend, MigrateError, Migration, Observer, Outcome, Progress};
 use kula_operator::{Code, codes};
 use kula_tls::{Credentials, Login};
 use kula_types::span::{in_words, millis};
@@ -25,7 +26,10 @@ pub fn run(command: &Migrate, global: &Global) -> Result<Verdict, Failure> {
         tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot start a runtime")?;
     runtime.block_on(async {
         match command {
-            Migrate::Check { from, keyspace, clusters } => check(from, keyspace.as_deref(), clusters, global).await,
+            Migrate::Check { from, keyspace, tables, unmasked, clusters } => {
+                let choice = Choice { tables: tables.clone(), is_unmasked: *unmasked };
+                check::run(from, keyspace.as_deref(), &choice, clusters, global).await
+            }
             Migrate::Copy { of, schema_only } => {
                 between(of, global, async |migration| copy(migration, of, *schema_only, global).await).await
             }
@@ -69,6 +73,8 @@ async fn between(
         checkpoint: of.checkpoint.clone().unwrap_or_else(|| format!("{}.kula-copy", of.keyspace).into()),
         restarts: of.restart,
         is_unmasked: of.unmasked,
+        row_ttls: of.row_ttls.clone(),
+        collection_ttls: of.collection_ttls.clone(),
         observer: &Terminal(RefCell::new(ProgressLine::new())),
     };
     work(migration).await.map(|()| Verdict::Ok)
@@ -85,84 +91,56 @@ async fn copy(migration: Migration<'_>, of: &Between, is_schema_only: bool, glob
         return Ok(());
     }
     let outcome = migration.copy().await?;
-    report(global, &outcome, "copied", of);
-    if outcome.faulty > 0 {
-        let hint = "change or delete these rows in the source, and run kula migrate verify --fix";
-        return Err(problem(
-            &codes::MIGRATE_REFUSED,
-            &format!("rows that the target has refused: {}", outcome.faulty),
-            hint,
-        ));
+    show(global, &json!(outcome), &report::of_copy(&outcome, &of.keyspace));
+    is_read(&outcome, "the same command then reads only what is left")?;
+    if !outcome.complete {
+        let hint = "change or delete these rows in the source, and run the same command again";
+        return Err(problem(&codes::MIGRATE_REFUSED, &report::faults(&outcome, "rows that were left out"), hint));
     }
     if of.to.is_empty() { Ok(()) } else { verify(migration, of, Mend::Copy, global).await }
 }
 
 async fn verify(migration: Migration<'_>, of: &Between, mend: Mend, global: &Global) -> Result<(), Failure> {
     let checkpoint = of.checkpoint.clone().unwrap_or_else(|| format!("{}.kula-verify", of.keyspace).into());
+    let clusters = [migration.source, migration.target].map(Cluster::name);
     let outcome = Migration { checkpoint, ..migration }.verify(mend).await?;
-    report(global, &outcome, "compared", of);
+    show(global, &json!(outcome), &report::of_verify(&outcome, &of.keyspace, &clusters));
+    is_read(&outcome, "then run the same command again")?;
+    let has = |causes: &[Cause]| {
+        outcome.by_table.iter().flat_map(|table| table.counts.left_out.keys()).any(|cause| causes.contains(cause))
+    };
     let hint = match mend {
-        _ if outcome.faulty == 0 => return Ok(()),
-        Mend::Nothing => "kula migrate verify --fix copies them again",
-        Mend::Copy => {
+        _ if outcome.complete => return Ok(()),
+        Mend::Overwrite if has(&[Cause::Missing, Cause::Different, Cause::OnlyInTarget]) => {
+            "stop all writes and run the same command again"
+        }
+        Mend::Nothing if has(&[Cause::Missing, Cause::Different]) => "kula migrate verify --fix copies them again",
+        _ if has(&[Cause::Missing, Cause::Different, Cause::OnlyInTarget]) => {
             "the target has newer data or deletes; stop all writes, and kula migrate verify --overwrite replaces them"
         }
-        Mend::Overwrite => "stop all writes and run the same command again",
+        _ => "change or delete these rows in the source, and run the same command with --fix",
     };
-    Err(problem(&codes::MIGRATE_DIFFERS, &format!("rows that differ: {}", outcome.faulty), hint))
+    Err(problem(&codes::MIGRATE_DIFFERS, &report::faults(&outcome, "rows that differ"), hint))
 }
 
-fn report(global: &Global, outcome: &Outcome, done: &str, of: &Between) {
-    let Outcome { tables, rows, faulty, named, mended, later, seconds } = outcome;
-    let mut lines = Vec::from_iter(named.iter().map(|row| printable(row)));
-    lines.extend((*faulty > named.len() as u64).then(|| format!("and {} more", faulty - named.len() as u64)));
-    lines.push(format!("{done} {} in {seconds:.1} s (tables: {tables}, rows: {})", of.keyspace, print::count(*rows)));
-    lines.extend((*mended > 0).then(|| format!("rows that differed and are equal now: {mended}")));
-    lines.extend((*later > 0).then(|| format!("rows with equal values and later write times in the target: {later}")));
-    show(global, &json!(outcome), &lines.join("\n"));
-}
-
-async fn check(
-    from: &[String],
-    keyspace: Option<&str>,
-    clusters: &Clusters,
-    global: &Global,
-) -> Result<Verdict, Failure> {
-    let (of_source, of_target) = (remote(from, clusters)?, kula(clusters, global)?);
-    let (source, target) = (Cluster::connect(of_source).await?, Cluster::connect(of_target).await);
-    let other = |target: Cluster| if target.is_same_as(&source) { Err("it is the source".into()) } else { Ok(target) };
-    let target = target.map_err(|error| printable(&error.to_string())).and_then(other);
-    let target = target.inspect_err(|why| errln!("note: Kula's data centres and tables are not checked: {why}")).ok();
-    let reports =
-        kula_migrate::check(&source, target.as_ref(), keyspace, &clusters.datacentres.iter().cloned().collect())
-            .await?;
-    let pages = reports.iter().map(|report| format!("\n\n{}", page(report))).collect::<String>();
-    let head = format!("{}: release {}, keyspaces: {}", source.name(), printable(&source.release), reports.len());
-    show(global, &json!({ "release": source.release, "keyspaces": reports }), &(head + &pages));
-    let refused =
-        reports.iter().flat_map(|report| &report.findings).filter(|it| it.severity == Severity::Refused).count();
-    if refused > 0 {
-        let hint = "change the source or the application; kula migrate copy --table takes chosen tables";
-        return Err(problem(&codes::MIGRATE_REFUSED, &format!("things that Kula refuses: {refused}"), hint));
+/// Fails if a table, or a part of one, could not be read. `then` says what follows once the cause is removed.
+fn is_read(outcome: &Outcome, then: &str) -> Result<(), Failure> {
+    if let Some((table, why)) = outcome.by_table.iter().find_map(|it| Some((&it.table, it.failure.as_ref()?))) {
+        let detail = format!("table {table} is not done: {why}");
+        return Err(problem(&codes::MIGRATE_REFUSED, &detail, &format!("remove the cause; {then}")));
     }
-    Ok(Verdict::Ok)
-}
-
-fn page(KeyspaceReport { keyspace, table_bytes, findings }: &KeyspaceReport) -> String {
-    let size = match table_bytes.values().fold(0_u64, |sum, bytes| sum.saturating_add(*bytes)) {
-        0 => "no estimate of its size yet".into(),
-        bytes => format!("about {} in each replica", print::bytes(bytes)),
+    let mut unread = outcome.by_table.iter().flat_map(|table| table.unread.iter().map(move |it| (&table.table, it)));
+    let Some((table, first)) = unread.next() else { return Ok(()) };
+    let more = match unread.count() {
+        0 => String::new(),
+        count => format!("; and {}", many(count as u64, "more place")),
     };
-    let lines = findings.iter().map(|finding| {
-        let severity = match finding.severity {
-            Severity::Refused => "refused",
-            Severity::NeedsPause => "needs a pause",
-            Severity::Differs => "differs",
-            Severity::Approximated => "approximated",
-        };
-        format!("\n  {severity:<14}{}", printable(&finding.what))
-    });
-    format!("keyspace {} (tables: {}): {size}{}", printable(keyspace), table_bytes.len(), lines.collect::<String>())
+    let remedy = match first.why.contains("tombstone") {
+        true => "for tombstones, raise the source's tombstone_failure_threshold or compact them away",
+        false => "remove the cause in that cluster",
+    };
+    let hint = format!("{remedy}; {then}");
+    Err(problem(&codes::MIGRATE_UNREAD, &format!("{table} {}: {}{more}", first.condition, first.why), &hint))
 }
 
 fn remote(hosts: &[String], clusters: &Clusters) -> Result<Contact, Failure> {
@@ -220,7 +198,7 @@ impl From<MigrateError> for Failure {
         let (code, hint) = match error {
             MigrateError::GaveUp { .. } => (
                 &codes::MIGRATE_GAVE_UP,
-                "check the address, the nodes and --remote-certs, and run the same command again",
+                "check the address, the nodes, --consistency and --remote-certs, and run the same command again",
             ),
             MigrateError::Refused { .. } | MigrateError::Unfit { .. } => {
                 (&codes::MIGRATE_REFUSED, "remove the cause, and run the same command again")
