@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"log"
-	"slices"
 	"strings"
 
 	gocql "github.com/apache/cassandra-gocql-driver/v2"
@@ -36,25 +35,17 @@ func compare(source, target *gocql.Session, table string) {
 	check(columns.Close())
 	query := fmt.Sprintf("SELECT %s FROM %s.%s", strings.Join(selectors, ", "), keyspace, table)
 	ours, theirs := scanner(target, query, len(selectors)), scanner(source, query, len(selectors))
-	for rows, furthest := 0, int64(0); ; rows++ {
+	for rows := 0; ; rows++ {
 		one, other := theirs(), ours()
 		if one == nil && other == nil && rows > 0 {
-			fmt.Printf("%s: %d rows are equal, with expiries within %d s\n", table, rows, furthest)
+			fmt.Printf("%s: %d rows are equal\n", table, rows)
 			return
 		}
 		if one == nil || other == nil {
 			log.Fatalf("%s: a side ends after %d rows", table, rows)
 		}
 		for at := 1; at < len(selectors); at++ {
-			isEqual := bytes.Equal(one[at], other[at]) && (one[at] == nil) == (other[at] == nil)
-			if strings.HasPrefix(selectors[at], "writetime(") && len(one[at]) > 8 {
-				isEqual = slices.Equal(numbers(one[at]), numbers(other[at]))
-			}
-			if strings.HasPrefix(selectors[at], "ttl(") {
-				distance := distanceOf(expiries(one[at], one[0]), expiries(other[at], other[0]))
-				isEqual, furthest = distance <= 2, max(furthest, distance)
-			}
-			if !isEqual {
+			if !isSame(selectors[at], at, one, other) {
 				log.Fatalf("%s: %s of row %d differs:\n%x\n%x", table, selectors[at], rows, one, other)
 			}
 		}

@@ -18,7 +18,7 @@ const keyspace = "kula_migration"
 func main() {
 	log.SetFlags(0)
 	if len(os.Args) != 5 || !strings.HasPrefix(os.Args[2], "127.") || !strings.HasPrefix(os.Args[3], "127.") {
-		log.Fatal("usage: migration load|dual|compare|plain CASSANDRA KULA ARGUMENT, with loopback addresses")
+		log.Fatal("usage: migration load|dual|compare|plain|search CASSANDRA KULA ARGUMENT, with loopback addresses")
 	}
 	source, target, argument := connect(os.Args[2]), connect(os.Args[3]), os.Args[4]
 	switch os.Args[1] {
@@ -32,6 +32,16 @@ func main() {
 		}
 	case "plain":
 		plain(source, target, keyspace+"."+argument)
+	case "search":
+		var first, count int
+		must(fmt.Sscanf(argument, "%d,%d", &first, &count))
+		t := trial{source: source, target: target, from: os.Args[2]}
+		check(source.Query("SELECT release_version FROM system.local").Scan(&t.release))
+		t.search(first, count)
+		t.unreadableRow()
+		if t.release >= "5" {
+			t.described()
+		}
 	default:
 		log.Fatalf("no command %s", os.Args[1])
 	}
