@@ -15,15 +15,21 @@ const SURROGATES: std::ops::Range<u32> = 0xD800..0xE000;
 
 /// A value above `low` and below `high`, near their middle. None if there is none, and for sets, maps and vectors.
 pub(super) fn between(ty: &Type, low: Option<&[u8]>, high: Option<&[u8]>) -> Option<Vec<u8>> {
-    let (from, to) = (low.filter(|low| !low.is_empty()), high);
-    let candidates = match ty.thawed() {
+    let middles = match ty.thawed() {
         Type::Native(native) => of_native(ty, *native, low, high)?,
-        compound => [of_parts(compound, from, to), None],
+        compound => [of_parts(compound, low.filter(|low| !low.is_empty()), high), None],
     };
-    candidates.into_iter().flatten().find(|value| {
+    // These lie at the ends of the order, where no middle reaches them.
+    let ends = ["NaN", "[]"].map(|text| from_text(ty, text).ok().filter(|_| !is_string(ty)));
+    let empty = matches!(ty, Type::Native(_)).then(Vec::new);
+    middles.into_iter().chain(ends).chain([empty]).flatten().find(|value| {
         low.is_none_or(|low| compare(ty, low, value).is_lt())
             && high.is_none_or(|high| compare(ty, value, high).is_lt())
     })
+}
+
+fn is_string(ty: &Type) -> bool {
+    matches!(ty, Type::Native(Native::Ascii | Native::Text))
 }
 
 /// The candidates for a native value, the better one first.
@@ -37,6 +43,7 @@ fn of_native(ty: &Type, native: Native, low: Option<&[u8]>, high: Option<&[u8]>)
         Native::Decimal => [of_decimals(ty, from, to), None],
         _ => {
             let [least, most] = extremes(native)?.map(|text| from_text(ty, text).ok());
+            let to = to.filter(|to| most.as_deref().is_some_and(|most| compare(ty, to, most).is_le()));
             [of_fixed(ty, from.or(least.as_deref())?, to.or(most.as_deref())?), most]
         }
     })
