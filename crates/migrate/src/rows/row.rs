@@ -1,7 +1,7 @@
 //! A row as its cells, and its making from the values of a `SELECT`. Pure.
 
 use super::Shape;
-use kula_values::{Quoted, Type, ValueError, parts, to_literal};
+use kula_values::{Native, Quoted, Type, ValueError, parts, to_literal};
 
 const MICROS: i64 = 1_000_000;
 
@@ -151,9 +151,15 @@ impl Shape {
     }
 }
 
-/// The literal of a value, or that of its bytes if they are no value of the type.
+/// A value as a term that Cassandra takes. One without a literal, such as an empty number, is made from its bytes.
 pub(crate) fn literal(ty: &Type, value: &[u8]) -> String {
-    to_literal(ty, value).or_else(|_| to_literal(&Type::BLOB, value)).unwrap_or_default()
+    let bytes = || to_literal(&Type::BLOB, value).unwrap_or_default();
+    match (ty, to_literal(ty, value)) {
+        (Type::Native(Native::Ascii | Native::Blob | Native::Text), Ok(literal)) => literal,
+        (_, Ok(literal)) if !value.is_empty() => literal,
+        (Type::Native(native), _) => format!("blobAs{native}({})", bytes()),
+        _ => bytes(),
+    }
 }
 
 /// The stamp in the values of `writetime` and `ttl` of one cell.

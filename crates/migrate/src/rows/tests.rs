@@ -154,3 +154,8 @@ fn a_list_with_hidden_timestamps_is_replaced_from_above() {
     let appended = |mode| writes("list<bigint>", &[(1, HIDDEN), (3, HIDDEN)], &[(3, 50)], mode);
     assert_eq!([appended(Mode::Add), appended(Mode::Replace)], ["", "Set [1, 3] @53"]);
 }
+
+#[test]
+fn a_key_without_a_literal_is_named_by_its_bytes() {
+    assert_eq!(shape("text").key_text(&[Vec::new()]), "k = blobAsint(0x)");
+}
